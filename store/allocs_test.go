@@ -7,8 +7,7 @@ import (
 )
 
 func TestAllocations(t *testing.T) {
-	// Few operations, so that all are done before the buffer is written to the file in
-	// the background.
+	// Use few operations, so that they finish before a background flush starts.
 	allocs.Check(t, 100, allocs.Ceilings{
 		"BenchmarkApply64Puts/over_0_keys":    147,
 		"BenchmarkPublishBesideWatches/10000": 9,

@@ -20,58 +20,58 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// An archive is what an operator keeps of a state: all keys, sessions and settings
-// at one revision, without history. It is a gzipped tar file of exactly
+// A snapshot file is the backup format for operators. It holds all keys, sessions and settings at
+// one revision, without history. It is a gzipped tar file with exactly these entries:
 //
 //	meta.json   raft.SnapshotMeta, with the size of state.bin
-//	state.bin   below
-//	SHA256SUMS  a line "<hex>  <name>" for each of the two
+//	state.bin   described below
+//	SHA256SUMS  a line "<hex>  <name>" for each of the other two
 //
-// state.bin is
+// The layout of state.bin is
 //
 //	magic (8) | items
 //
-// and each item
+// and the layout of each item is
 //
 //	type (1) | length of the body (uvarint) | body
 //
-// First comes the header, an archiveHeader as JSON; then one record for each key,
+// The first item is a snapshotHeader in JSON. It is followed by one record for each key:
 //
 //	revision | k | created | flags | lock index | session | key | value
 //
-// in the order of the changes that made them, numbers as uvarints, strings as a
-// uvarint length and their bytes; then the end, with the number of records. What
-// restores it can so append to its history, and needs to sort nothing but keys.
+// Numbers are uvarints, and strings are a uvarint length followed by the bytes. The last item holds
+// the number of records. Records are ordered by the change that last wrote them, so a restore can
+// append them to its history and only has to sort the keys.
 const (
-	archiveMagic  = "HFSTATE\n"
-	archiveFormat = 1
+	snapshotMagic  = "HFSTATE\n"
+	snapshotFormat = 1
 
-	archiveMeta  = "meta.json"
-	archiveState = "state.bin"
-	archiveSums  = "SHA256SUMS"
+	snapshotMetaFile  = "meta.json"
+	snapshotStateFile = "state.bin"
+	snapshotSumsFile  = "SHA256SUMS"
 
 	itemHeader = 'H'
 	itemRecord = 'R'
 	itemEnd    = 'E'
 
-	// itemMax is what a copy could carry, too.
-	itemMax = frameMax - 64<<10
+	// maxItemSize limits an item so that its record also fits into a frame of a state transfer.
+	maxItemSize = maxFrameSize - 64<<10
 )
 
-// ArchiveInfo says what an archive holds.
+// ArchiveInfo describes the contents of a snapshot file.
 type ArchiveInfo struct {
 	Format     int
 	Cluster    string
 	Datacenter string
 	Revision   uint64
-	Wall       time.Time // of the entry that made the revision
-	Keys       uint64    // of users
-	Bytes      uint64    // of these and their values
+	Wall       time.Time // time of the entry that created Revision
+	Keys       uint64    // number of user keys
+	Bytes      uint64    // size of the user keys and their values
 	Sessions   uint64
 	Settings   uint64
 }
 
-// count takes a record into account.
+// count adds rec to the totals.
 func (i *ArchiveInfo) count(rec *command.Record) {
 	switch {
 	case strings.HasPrefix(rec.Key, SpaceSessions):
@@ -86,110 +86,111 @@ func (i *ArchiveInfo) count(rec *command.Record) {
 
 func (i *ArchiveInfo) records() uint64 { return i.Keys + i.Sessions + i.Settings }
 
-// archived reports whether a record belongs in an archive: users' keys, sessions
-// and settings do. All else of the system's is of this cluster and this moment.
-func archived(key string) bool {
+// inSnapshot reports whether the record with the given key belongs in a snapshot file. User keys,
+// sessions and settings do. The other system records are only meaningful in the running cluster.
+func inSnapshot(key string) bool {
 	return !isSystem(key) || strings.HasPrefix(key, SpaceSessions) || strings.HasPrefix(key, SpaceSettings)
 }
 
-// Archive writes an archive of the state at one revision, the newest when it
-// begins, while reads and writes go on. Once that is known begin is called with it,
-// and returns where to write to. It may take any time: no view is open while the
-// writer is waited for. Until then no superfluous record is dropped from the file,
-// within the limit that holdForStream describes.
+// Archive writes a snapshot file of the revision that is newest when the call starts. Reads and
+// writes continue meanwhile. Archive passes that revision to begin, which returns the destination.
+// The destination may be slow, because no view is open while Archive waits for it. Compaction is
+// held until the file is written, within the limit that holdForStream describes.
 //
-// It walks over history three times and keeps 16 bytes in memory for each change of
-// it that replaced another one.
+// Archive walks the history three times. It uses 16 bytes of memory for each change that replaced
+// an earlier change.
 //
-// Errors: those of the writer, the context and holdForStream; command.ErrDamaged;
-// command.ErrStopping. What was written until then is not an archive.
+// It returns errors from the writer, the context and holdForStream, as well as command.ErrDamaged
+// and command.ErrStopping. After an error the output is not a valid snapshot file.
 func (s *State) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	return s.holdForStream(ctx, func(hold *streamHold) error {
-		snap := s.current.Load()
-		a := &archiver{ctx: ctx, revision: snap.meta.Revision, source: copySource{view: s.view, origin: snap.file.origin}, withTimes: true}
-		if err := a.write(&snap.meta, func(revision uint64) io.Writer { return hold.writer(begin(revision)) }); err != nil {
+		ver := s.current.Load()
+		a := &snapshotWriter{ctx: ctx, revision: ver.meta.Revision, source: pageSource{view: s.view, origin: ver.file.origin}, withTimes: true}
+		if err := a.write(&ver.meta, func(revision uint64) io.Writer { return hold.writer(begin(revision)) }); err != nil {
 			return fmt.Errorf("archive revision %d: %w", a.revision, err)
 		}
 		return nil
 	})
 }
 
-// archiver makes one archive.
-type archiver struct {
+// snapshotWriter writes one snapshot file.
+type snapshotWriter struct {
 	ctx      context.Context
-	source   copySource
+	source   pageSource
 	revision uint64
-	// replaced are the changes that later ones up to the revision followed, in order.
-	replaced []position
+	// replaced holds the sorted positions of the changes that a later change, at or before
+	// revision, has superseded.
+	replaced []schemaPosition
 	item     []byte
 
 	// withTimes adds the records' write times to the header.
 	withTimes bool
-	// wall is the time of revision wallOf, the last one whose first change walk has seen.
+	// wall is the time of revision wallOf, which is the last revision whose first change walk has
+	// seen.
 	wall   int64
 	wallOf uint64
 }
 
-func (a *archiver) write(m *meta, begin func(revision uint64) io.Writer) error {
+func (a *snapshotWriter) write(m *schemaMeta, begin func(revision uint64) io.Writer) error {
 	if err := a.findReplaced(); err != nil {
 		return err
 	}
 	wall := time.Unix(0, m.Wall).UTC()
-	t := archiveTally{info: ArchiveInfo{
-		Format: archiveFormat, Cluster: m.Cluster.ID, Datacenter: m.Cluster.Datacenter, Revision: m.Revision, Wall: wall,
+	t := snapshotTotals{info: ArchiveInfo{
+		Format: snapshotFormat, Cluster: m.Cluster.ID, Datacenter: m.Cluster.Datacenter, Revision: m.Revision, Wall: wall,
 	}}
-	if err := a.liveChanges(func(c *change) error {
+	if err := a.liveChanges(func(c *schemaChange) error {
 		if a.withTimes {
 			t.times.add(a.firstWritten(c))
 		}
-		return t.add(c.at, &c.rec)
+		return t.add(c.At, &c.Rec)
 	}); err != nil {
 		return err
 	}
 	return a.writeCounted(t, raft.SnapshotMeta{
 		Version: 1, ID: fmt.Sprintf("%d-%d-%d", m.RaftTerm, m.RaftIndex, wall.UnixMilli()), Index: m.RaftIndex, Term: m.RaftTerm,
-		Configuration: m.configuration(), ConfigurationIndex: m.ConfIndex,
+		Configuration: m.Configuration(), ConfigurationIndex: m.ConfIndex,
 	}, begin(m.Revision), a.live)
 }
 
 // firstWritten returns the Unix time at which the change that walk is visiting was first made, in this cluster or in
 // the one that sent it. It returns 0 if history no longer has the time.
-func (a *archiver) firstWritten(c *change) int64 {
-	if author := command.DecodeAuthor(c.author()); author != nil && !author.Written.IsZero() {
+func (a *snapshotWriter) firstWritten(c *schemaChange) int64 {
+	if author := command.DecodeAuthor(c.Author()); author != nil && !author.Written.IsZero() {
 		return author.Written.Unix()
 	}
-	if c.at.rev != a.wallOf {
+	if c.At.Rev != a.wallOf {
 		return 0
 	}
 	return time.Unix(0, a.wall).Unix()
 }
 
-// writeAll writes an archive of the records that live gives, in the order of their changes;
-// it is called twice. Their number and size need not be in info and meta.
-func (a *archiver) writeAll(info ArchiveInfo, meta raft.SnapshotMeta, begin func(revision uint64) io.Writer, live func(fn func(position, *command.Record) error) error) error {
-	t := archiveTally{info: info}
+// writeAll writes a snapshot file of the records that live yields in history order. It calls live
+// twice, and computes the record counts and sizes of info and meta itself.
+func (a *snapshotWriter) writeAll(info ArchiveInfo, meta raft.SnapshotMeta, begin func(revision uint64) io.Writer, live func(fn func(schemaPosition, *command.Record) error) error) error {
+	t := snapshotTotals{info: info}
 	if err := live(t.add); err != nil {
 		return err
 	}
 	return a.writeCounted(t, meta, begin(info.Revision), live)
 }
 
-// archiveTally is what an archive says of its records before they come.
-type archiveTally struct {
+// snapshotTotals holds the counts and sizes that a snapshot file declares ahead of its records.
+type snapshotTotals struct {
 	info  ArchiveInfo
-	size  int // of their items
+	size  int // total size of the record items in bytes
 	times writeTimesEncoder
 }
 
-func (t *archiveTally) add(at position, rec *command.Record) error {
+func (t *snapshotTotals) add(at schemaPosition, rec *command.Record) error {
 	t.info.count(rec)
 	body := itemSize(at, rec)
 	t.size += 1 + uvarintSize(uint64(body)) + body
 	return nil
 }
 
-// writeCounted is writeAll for records that were counted.
-func (a *archiver) writeCounted(t archiveTally, meta raft.SnapshotMeta, w io.Writer, live func(fn func(position, *command.Record) error) error) error {
+// writeCounted is like writeAll, for records whose totals are already known.
+func (a *snapshotWriter) writeCounted(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schemaPosition, *command.Record) error) error) error {
 	return stream(func(files io.Writer) error { return a.writeFiles(t, meta, files, live) }, func(files io.Reader) error {
 		zip, err := gzip.NewWriterLevel(w, gzip.BestSpeed)
 		if err != nil {
@@ -202,20 +203,20 @@ func (a *archiver) writeCounted(t archiveTally, meta raft.SnapshotMeta, w io.Wri
 	})
 }
 
-// writeFiles writes the tar file of an archive.
-func (a *archiver) writeFiles(t archiveTally, meta raft.SnapshotMeta, w io.Writer, live func(fn func(position, *command.Record) error) error) error {
+// writeFiles writes the uncompressed tar stream of a snapshot file.
+func (a *snapshotWriter) writeFiles(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schemaPosition, *command.Record) error) error) error {
 	info := t.info
-	header := appendItem(nil, itemHeader, mustJSON(&archiveHeader{info, t.times.flush()}))
+	header := appendItem(nil, itemHeader, mustJSON(&snapshotHeader{info, t.times.flush()}))
 	end := appendItem(nil, itemEnd, binary.AppendUvarint(nil, info.records()))
-	size := len(archiveMagic) + len(header) + t.size + len(end)
+	size := len(snapshotMagic) + len(header) + t.size + len(end)
 	meta.Size = int64(size)
 
-	out := archiveWriter{tar: tar.NewWriter(w), made: info.Wall}
-	out.file(archiveMeta, mustJSON(meta))
-	state := bufio.NewWriterSize(out.begin(archiveState, size), 64<<10)
-	_, _ = state.WriteString(archiveMagic) // a bufio.Writer keeps its first error
+	out := tarWriter{tar: tar.NewWriter(w), modTime: info.Wall}
+	out.file(snapshotMetaFile, mustJSON(meta))
+	state := bufio.NewWriterSize(out.begin(snapshotStateFile, size), 64<<10)
+	_, _ = state.WriteString(snapshotMagic) // the bufio.Writer keeps its first error for Flush
 	_, _ = state.Write(header)
-	if err := live(func(at position, rec *command.Record) error {
+	if err := live(func(at schemaPosition, rec *command.Record) error {
 		_, err := state.Write(a.record(at, rec))
 		return err
 	}); err != nil {
@@ -226,90 +227,89 @@ func (a *archiver) writeFiles(t archiveTally, meta raft.SnapshotMeta, w io.Write
 		return err
 	}
 	out.end()
-	out.file(archiveSums, []byte(out.sums.String()))
+	out.file(snapshotSumsFile, []byte(out.sums.String()))
 	if out.err == nil {
 		out.err = out.tar.Close()
 	}
 	return out.err
 }
 
-// walk calls fn for each change of a key that may be in the archive. The change is
-// valid during the call.
-func (a *archiver) walk(fn func(c *change) error) error {
-	a.source.out = pagesOf(func(page []byte) error {
+// walk calls fn for each change, up to the revision, of a key that belongs in a snapshot file. The
+// change is valid only during the call.
+func (a *snapshotWriter) walk(fn func(c *schemaChange) error) error {
+	a.source.out = historyFunc(func(page []byte) error {
 		if err := a.ctx.Err(); err != nil {
 			return err
 		}
-		return eachChange(page, func(at position, enc []byte) error {
-			var c change
-			if err := c.decode(at, enc, ""); err != nil {
+		return schemaEachChange(page, func(at schemaPosition, enc []byte) error {
+			var c schemaChange
+			if err := c.Decode(at, enc, ""); err != nil {
 				return err
 			}
-			if at.k == 0 {
-				a.wall, a.wallOf = c.header().wall, at.rev
+			if at.K == 0 {
+				a.wall, a.wallOf = c.Header().Wall, at.Rev
 			}
-			if c.table != tableKV || !archived(c.rec.Key) {
+			if c.Table != schemaTableKV || !inSnapshot(c.Rec.Key) {
 				return nil
 			}
 			return fn(&c)
 		})
 	})
-	return a.source.history(position{}, a.revision)
+	return a.source.history(schemaPosition{}, a.revision)
 }
 
-// findReplaced learns from history which of its changes hold no longer. The way
-// back from what the keys lead to now would not do: of a key that was deleted after
-// the revision, and made anew once that delete was forgotten, it does not reach the
+// findReplaced walks the history to find the changes that were superseded at the revision.
+// Following each key's chain back from its current pointer would not work. If a key was deleted
+// after the revision and recreated once that delete was compacted, its chain no longer reaches the
 // revision.
-func (a *archiver) findReplaced() error {
-	err := a.walk(func(c *change) error {
-		if !c.prev.zero() {
-			a.replaced = append(a.replaced, c.prev)
+func (a *snapshotWriter) findReplaced() error {
+	err := a.walk(func(c *schemaChange) error {
+		if !c.Prev.IsZero() {
+			a.replaced = append(a.replaced, c.Prev)
 		}
 		return nil
 	})
-	slices.SortFunc(a.replaced, comparePositions)
+	slices.SortFunc(a.replaced, schemaComparePositions)
 	return err
 }
 
-// live calls fn for each record that holds at the revision, in the order of their
-// changes.
-func (a *archiver) live(fn func(at position, rec *command.Record) error) error {
-	return a.liveChanges(func(c *change) error { return fn(c.at, &c.rec) })
+// live calls fn, in history order, for each record that is current at the revision.
+func (a *snapshotWriter) live(fn func(at schemaPosition, rec *command.Record) error) error {
+	return a.liveChanges(func(c *schemaChange) error { return fn(c.At, &c.Rec) })
 }
 
 // liveChanges is like live, but passes the change that made each record.
-func (a *archiver) liveChanges(fn func(*change) error) error {
+func (a *snapshotWriter) liveChanges(fn func(*schemaChange) error) error {
 	replaced := a.replaced
-	return a.walk(func(c *change) error {
-		for len(replaced) > 0 && replaced[0].less(c.at) {
+	return a.walk(func(c *schemaChange) error {
+		for len(replaced) > 0 && replaced[0].Less(c.At) {
 			replaced = replaced[1:]
 		}
-		if c.deleted || len(replaced) > 0 && replaced[0] == c.at {
+		if c.Deleted || len(replaced) > 0 && replaced[0] == c.At {
 			return nil
 		}
 		return fn(c)
 	})
 }
 
-// record returns a record's item, which is valid until the next call.
-func (a *archiver) record(at position, rec *command.Record) []byte {
+// record encodes rec as an item. The result is valid until the next call.
+func (a *snapshotWriter) record(at schemaPosition, rec *command.Record) []byte {
 	a.item = binary.AppendUvarint(append(a.item[:0], itemRecord), uint64(itemSize(at, rec)))
 	for _, n := range itemNumbers(at, rec) {
 		a.item = binary.AppendUvarint(a.item, n)
 	}
-	a.item = appendText(a.item, rec.Session)
-	a.item = appendText(a.item, rec.Key)
-	a.item = appendText(a.item, rec.Value)
+	a.item = schemaAppendText(a.item, rec.Session)
+	a.item = schemaAppendText(a.item, rec.Key)
+	a.item = schemaAppendText(a.item, rec.Value)
 	return a.item
 }
 
-func itemNumbers(at position, rec *command.Record) [5]uint64 {
-	return [...]uint64{at.rev, uint64(at.k), rec.CreateRevision, rec.Flags, rec.LockIndex}
+func itemNumbers(at schemaPosition, rec *command.Record) [5]uint64 {
+	return [...]uint64{at.Rev, uint64(at.K), rec.CreateRevision, rec.Flags, rec.LockIndex}
 }
 
-// itemSize is that of the body of a record's item.
-func itemSize(at position, rec *command.Record) (size int) {
+// itemSize returns the size of the body of rec's item.
+func itemSize(at schemaPosition, rec *command.Record) (size int) {
 	for _, n := range itemNumbers(at, rec) {
 		size += uvarintSize(n)
 	}
@@ -327,36 +327,36 @@ func appendItem(b []byte, kind byte, body []byte) []byte {
 	return append(b, body...)
 }
 
-// pagesOf takes pages of history for a function.
-type pagesOf func(page []byte) error
+// historyFunc is a pageWriter that passes history pages to a function and ignores pointer pages.
+type historyFunc func(page []byte) error
 
-func (p pagesOf) writeHistory(page []byte, _ uint64) error { return p(page) }
-func (p pagesOf) writePointers([]byte, uint64) error       { return nil }
+func (p historyFunc) writeHistory(page []byte, _ uint64) error { return p(page) }
+func (p historyFunc) writePointers([]byte, uint64) error       { return nil }
 
-// archiveWriter writes the files of an archive and adds up their checksums. After
-// an error it does nothing.
-type archiveWriter struct {
-	tar  *tar.Writer
-	made time.Time
-	name string
-	sum  hash.Hash // of the file being written
-	sums strings.Builder
-	err  error
+// tarWriter writes the entries of a snapshot file and collects their checksums. It keeps its first
+// error in err and writes no further headers after it.
+type tarWriter struct {
+	tar     *tar.Writer
+	modTime time.Time
+	name    string
+	sum     hash.Hash // checksum of the current entry
+	sums    strings.Builder
+	err     error
 }
 
-// begin begins a file of a size.
-func (w *archiveWriter) begin(name string, size int) io.Writer {
+// begin starts an entry of the given size and returns the writer for its contents.
+func (w *tarWriter) begin(name string, size int) io.Writer {
 	if w.err == nil {
-		w.err = w.tar.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(size), ModTime: w.made})
+		w.err = w.tar.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(size), ModTime: w.modTime})
 	}
 	w.name, w.sum = name, sha256.New()
 	return io.MultiWriter(w.tar, w.sum)
 }
 
-// end ends it.
-func (w *archiveWriter) end() { fmt.Fprintf(&w.sums, "%x  %s\n", w.sum.Sum(nil), w.name) }
+// end records the checksum of the current entry.
+func (w *tarWriter) end() { fmt.Fprintf(&w.sums, "%x  %s\n", w.sum.Sum(nil), w.name) }
 
-func (w *archiveWriter) file(name string, content []byte) {
+func (w *tarWriter) file(name string, content []byte) {
 	to := w.begin(name, len(content))
 	if w.err == nil {
 		_, w.err = to.Write(content)

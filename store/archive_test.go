@@ -22,8 +22,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// archiveOf is an archive of what a state holds now.
-func archiveOf(t testing.TB, s *State) []byte {
+// snapshotOf returns a snapshot file of the current state.
+func snapshotOf(t testing.TB, s *State) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	if err := s.Archive(context.Background(), func(uint64) io.Writer { return &b }); err != nil {
@@ -32,13 +32,13 @@ func archiveOf(t testing.TB, s *State) []byte {
 	return b.Bytes()
 }
 
-// archivedKeys is what an archive holds of users.
-func archivedKeys(t testing.TB, archive []byte) (ArchiveInfo, map[string]command.Record) {
+// snapshotKeys returns the user records in a snapshot file.
+func snapshotKeys(t testing.TB, snapshot []byte) (ArchiveInfo, map[string]command.Record) {
 	t.Helper()
 	keys := map[string]command.Record{}
-	a, err := readArchive(bytes.NewReader(archive), archiveTaker{
+	a, err := readSnapshot(bytes.NewReader(snapshot), snapshotVisitor{
 		begin: func(*ArchiveInfo) error { return nil },
-		record: func(_ position, rec *command.Record) error {
+		record: func(_ schemaPosition, rec *command.Record) error {
 			if !isSystem(rec.Key) {
 				own := *rec
 				own.Value = bytes.Clone(rec.Value)
@@ -53,7 +53,7 @@ func archivedKeys(t testing.TB, archive []byte) (ArchiveInfo, map[string]command
 	return a.info, keys
 }
 
-// putSession puts a session and the locks that it holds.
+// putSession adds a session and the locks that it holds.
 func putSession(b *Batch, id string, locked ...string) {
 	b.SetSession(&command.Session{ID: id, Name: "of " + id, TTL: "15s"})
 	for _, key := range locked {
@@ -62,7 +62,7 @@ func putSession(b *Batch, id string, locked ...string) {
 	}
 }
 
-func TestAnArchiveMadeWhileWritesRunIsOfOneRevision(t *testing.T) {
+func TestArchive_HasOneRevisionDuringWrites(t *testing.T) {
 	s := openTestState(t, StateConfig{BufferBytes: 64 << 10})
 	const keys = 500
 	write := func(round int) {
@@ -92,15 +92,15 @@ func TestAnArchiveMadeWhileWritesRunIsOfOneRevision(t *testing.T) {
 				return
 			default:
 			}
-			mu.Lock() // an archive begins before a round or after it
+			mu.Lock() // keep rounds in step with the revisions
 			write(round)
 			rounds[s.Revision()] = round
 			mu.Unlock()
-			inOneEntry(t, s, func(b *Batch) { b.Compact(b.Revision()) }) // which forgets deletes at once
+			inOneEntry(t, s, func(b *Batch) { b.Compact(b.Revision()) }) // compact the deletes at once
 		}
 	}()
 	for range 10 {
-		info, got := archivedKeys(t, archiveOf(t, s))
+		info, got := snapshotKeys(t, snapshotOf(t, s))
 		mu.Lock()
 		round := rounds[info.Revision]
 		mu.Unlock()
@@ -126,7 +126,7 @@ func TestAnArchiveMadeWhileWritesRunIsOfOneRevision(t *testing.T) {
 	<-done
 }
 
-func TestAnArchiveHoldsWhatTheModelHolds(t *testing.T) {
+func TestArchive_MatchesModel(t *testing.T) {
 	for seed := range uint64(5) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		s, m := openTestState(t, StateConfig{BufferBytes: 4 << 10}), newModel()
@@ -138,7 +138,7 @@ func TestAnArchiveHoldsWhatTheModelHolds(t *testing.T) {
 				compactAll(t, s)
 			}
 		}
-		info, got := archivedKeys(t, archiveOf(t, s))
+		info, got := snapshotKeys(t, snapshotOf(t, s))
 		now := m.under(uint64(len(m.past)-1), "", "")
 		var list []command.Record
 		for _, rec := range now {
@@ -150,7 +150,7 @@ func TestAnArchiveHoldsWhatTheModelHolds(t *testing.T) {
 	}
 }
 
-// repack makes an archive of files, in order.
+// repack builds a gzipped tar file from name and content pairs.
 func repack(t testing.TB, files ...[2]string) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -170,9 +170,9 @@ func repack(t testing.TB, files ...[2]string) []byte {
 	return b.Bytes()
 }
 
-func unpack(t testing.TB, archive []byte) (files [][2]string) {
+func unpack(t testing.TB, snapshot []byte) (files [][2]string) {
 	t.Helper()
-	zip, err := gzip.NewReader(bytes.NewReader(archive))
+	zip, err := gzip.NewReader(bytes.NewReader(snapshot))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,36 +192,36 @@ func unpack(t testing.TB, archive []byte) (files [][2]string) {
 	}
 }
 
-// withState repacks an archive with another state.bin and sums that fit.
-func withState(t testing.TB, archive []byte, state string) []byte {
-	files := unpack(t, archive)
+// withState returns the snapshot file with state.bin replaced and the checksums updated.
+func withState(t testing.TB, snapshot []byte, state string) []byte {
+	files := unpack(t, snapshot)
 	meta := strings.Replace(files[0][1], fmt.Sprintf(`"Size":%d`, len(files[1][1])), fmt.Sprintf(`"Size":%d`, len(state)), 1)
-	sums := fmt.Sprintf("%x  %s\n%x  %s\n", sha256.Sum256([]byte(meta)), archiveMeta, sha256.Sum256([]byte(state)), archiveState)
-	return repack(t, [2]string{archiveMeta, meta}, [2]string{archiveState, state}, [2]string{archiveSums, sums})
+	sums := fmt.Sprintf("%x  %s\n%x  %s\n", sha256.Sum256([]byte(meta)), snapshotMetaFile, sha256.Sum256([]byte(state)), snapshotStateFile)
+	return repack(t, [2]string{snapshotMetaFile, meta}, [2]string{snapshotStateFile, state}, [2]string{snapshotSumsFile, sums})
 }
 
 func item(kind byte, body string) string { return string(appendItem(nil, kind, []byte(body))) }
 
-func TestAnArchiveThatIsNotExactlyOneIsRefused(t *testing.T) {
+func TestCheckArchive_RejectsMalformedFiles(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	inOneEntry(t, s, func(b *Batch) { b.SetCluster(command.Cluster{ID: "c", Datacenter: "dc1"}) })
 	for i := range 20 {
 		putKey(t, s, fmt.Sprint("key/", i), strings.Repeat("v", i*100))
 	}
-	good := archiveOf(t, s)
+	good := snapshotOf(t, s)
 	info, meta, err := CheckArchive(bytes.NewReader(good), t.TempDir())
 	if err != nil || info.Keys != 20 || info.Cluster != "c" || info.Datacenter != "dc1" || info.Revision != s.Revision() || meta.Version != 1 || meta.Index != s.appliedIndex() {
 		t.Fatalf("%+v %+v %v", info, meta, err)
 	}
 	files := unpack(t, good)
 	state := files[1][1]
-	a := &archiver{}
-	record := func(at position, key string) string {
+	a := &snapshotWriter{}
+	record := func(at schemaPosition, key string) string {
 		return string(a.record(at, &command.Record{Key: key, CreateRevision: 1}))
 	}
 	header := func(i ArchiveInfo) string {
 		i.Format, i.Revision = 1, 9
-		return archiveMagic + item(itemHeader, string(mustJSON(&i)))
+		return snapshotMagic + item(itemHeader, string(mustJSON(&i)))
 	}
 	two := ArchiveInfo{Keys: 2, Bytes: 2}
 	for what, bad := range map[string][]byte{
@@ -234,23 +234,23 @@ func TestAnArchiveThatIsNotExactlyOneIsRefused(t *testing.T) {
 		"files in another order":     repack(t, files[1], files[0], files[2]),
 		"a file missing":             repack(t, files[0], files[1]),
 		"a file too many":            repack(t, files[0], files[1], files[2], [2]string{"more", ""}),
-		"sums of something else":     repack(t, files[0], files[1], [2]string{archiveSums, strings.Repeat("0", 64) + "  meta.json\n"}),
+		"sums of something else":     repack(t, files[0], files[1], [2]string{snapshotSumsFile, strings.Repeat("0", 64) + "  meta.json\n"}),
 		"another program's state":    withState(t, good, "consul's own"),
 		"an empty state":             withState(t, good, ""),
 		"a state that is cut short":  withState(t, good, state[:len(state)-10]),
 		"a state with more behind":   withState(t, good, state+"x"),
-		"records out of order":       withState(t, good, header(two)+record(position{2, 0}, "a")+record(position{1, 0}, "b")+item(itemEnd, "\x02")),
-		"a record beyond it":         withState(t, good, header(two)+record(position{2, 0}, "a")+record(position{10, 0}, "b")+item(itemEnd, "\x02")),
-		"a key twice":                withState(t, good, header(two)+record(position{1, 0}, "a")+record(position{2, 0}, "a")+item(itemEnd, "\x02")),
-		"a record too few":           withState(t, good, header(two)+record(position{1, 0}, "a")+item(itemEnd, "\x02")),
-		"an empty key":               withState(t, good, header(ArchiveInfo{Keys: 1})+record(position{1, 0}, "")+item(itemEnd, "\x01")),
-		"a record of the system":     withState(t, good, header(ArchiveInfo{Keys: 1, Bytes: 4})+record(position{1, 0}, SpaceOnce+"x")+item(itemEnd, "\x01")),
-		"a session that is none":     withState(t, good, header(ArchiveInfo{Sessions: 1})+record(position{1, 0}, SpaceSessions+"x")+item(itemEnd, "\x01")),
-		"a session of an odd name":   withState(t, good, header(ArchiveInfo{Sessions: 1})+string(a.record(position{1, 0}, &command.Record{Key: SpaceSessions + "a/b", Value: []byte(`{"id":"a/b"}`), CreateRevision: 1}))+item(itemEnd, "\x01")),
+		"records out of order":       withState(t, good, header(two)+record(schemaPosition{2, 0}, "a")+record(schemaPosition{1, 0}, "b")+item(itemEnd, "\x02")),
+		"a record beyond it":         withState(t, good, header(two)+record(schemaPosition{2, 0}, "a")+record(schemaPosition{10, 0}, "b")+item(itemEnd, "\x02")),
+		"a key twice":                withState(t, good, header(two)+record(schemaPosition{1, 0}, "a")+record(schemaPosition{2, 0}, "a")+item(itemEnd, "\x02")),
+		"a record too few":           withState(t, good, header(two)+record(schemaPosition{1, 0}, "a")+item(itemEnd, "\x02")),
+		"an empty key":               withState(t, good, header(ArchiveInfo{Keys: 1})+record(schemaPosition{1, 0}, "")+item(itemEnd, "\x01")),
+		"a record of the system":     withState(t, good, header(ArchiveInfo{Keys: 1, Bytes: 4})+record(schemaPosition{1, 0}, SpaceOnce+"x")+item(itemEnd, "\x01")),
+		"a session that is none":     withState(t, good, header(ArchiveInfo{Sessions: 1})+record(schemaPosition{1, 0}, SpaceSessions+"x")+item(itemEnd, "\x01")),
+		"a session of an odd name":   withState(t, good, header(ArchiveInfo{Sessions: 1})+string(a.record(schemaPosition{1, 0}, &command.Record{Key: SpaceSessions + "a/b", Value: []byte(`{"id":"a/b"}`), CreateRevision: 1}))+item(itemEnd, "\x01")),
 		"an item of an unknown kind": withState(t, good, header(ArchiveInfo{})+item('X', "")+item(itemEnd, "\x00")),
 		"a length without end":       withState(t, good, header(ArchiveInfo{})+"R\xff\xff\xff\xff\xff\xff\xff\xff\x7f"),
-		"another format":             withState(t, good, archiveMagic+item(itemHeader, `{"Format":2}`)+item(itemEnd, "\x00")),
-		"a revision without another": withState(t, good, archiveMagic+item(itemHeader, `{"Format":1,"Revision":18446744073709551615}`)+item(itemEnd, "\x00")),
+		"another format":             withState(t, good, snapshotMagic+item(itemHeader, `{"Format":2}`)+item(itemEnd, "\x00")),
+		"a revision without another": withState(t, good, snapshotMagic+item(itemHeader, `{"Format":1,"Revision":18446744073709551615}`)+item(itemEnd, "\x00")),
 	} {
 		if _, _, err := CheckArchive(bytes.NewReader(bad), t.TempDir()); !errors.Is(err, command.ErrArchive) {
 			t.Errorf("%s: %v", what, err)
@@ -261,11 +261,12 @@ func TestAnArchiveThatIsNotExactlyOneIsRefused(t *testing.T) {
 	}
 }
 
-// Some bits of a gzip file mean nothing, and a reference back may be moved to the same bytes elsewhere.
-func TestAnArchiveWithAFlippedBitIsRefusedOrHoldsTheSame(t *testing.T) {
+// A flipped bit can be harmless, because some bits of a gzip file are unused and a back reference
+// may move to identical bytes.
+func TestCheckArchive_FlippedBitIsRejectedOrHarmless(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "1")
-	good, tmp := archiveOf(t, s), t.TempDir()
+	good, tmp := snapshotOf(t, s), t.TempDir()
 	want, harmless := unpack(t, good), 0
 	for bit := range 8 * len(good) {
 		bad := bytes.Clone(good)
@@ -280,7 +281,7 @@ func TestAnArchiveWithAFlippedBitIsRefusedOrHoldsTheSame(t *testing.T) {
 	t.Logf("%d of %d bits change nothing", harmless, 8*len(good))
 }
 
-func TestKeysAreSortedInBoundedMemory(t *testing.T) {
+func TestKeySorter_SortsInBoundedMemory(t *testing.T) {
 	defer func(was int) { sorterBytes = was }(sorterBytes)
 	sorterBytes = 1000
 	dir := t.TempDir()
@@ -289,19 +290,19 @@ func TestKeysAreSortedInBoundedMemory(t *testing.T) {
 	var want []string
 	for i := range 1000 {
 		want = append(want, fmt.Sprintf("%x", i*7919%10007))
-		if err := s.add(want[i], pointer{at: position{uint64(i + 1), 3}}); err != nil {
+		if err := s.add(want[i], schemaPointer{At: schemaPosition{uint64(i + 1), 3}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(s.spilt) < 10 {
-		t.Fatalf("only %d files of sorted keys", len(s.spilt))
+	if len(s.spilled) < 10 {
+		t.Fatalf("only %d files of sorted keys", len(s.spilled))
 	}
 	slices.Sort(want)
 	var got []string
 	if err := s.each(func(page []byte) error {
-		return eachPointer(page, func(key, encoded []byte, _ bool) error {
+		return schemaEachPointer(page, func(key, encoded []byte, _ bool) error {
 			got = append(got, string(key))
-			_, err := decodePointer(key, encoded)
+			_, err := schemaDecodePointer(key, encoded)
 			return err
 		})
 	}); err != nil || !slices.Equal(got, want) {
@@ -309,7 +310,7 @@ func TestKeysAreSortedInBoundedMemory(t *testing.T) {
 	}
 }
 
-func TestAnArchiveIsReadAsRaftAndPeopleReadIt(t *testing.T) {
+func TestArchive_HasStandardTarLayoutAndRaftMetadata(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	b := s.Begin()
 	b.Configuration(1, 1, raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "n1"}}})
@@ -317,7 +318,7 @@ func TestAnArchiveIsReadAsRaftAndPeopleReadIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	putKey(t, s, "a", "1")
-	files := unpack(t, archiveOf(t, s))
+	files := unpack(t, snapshotOf(t, s))
 	if len(files) != 3 || files[0][0] != "meta.json" || files[1][0] != "state.bin" || files[2][0] != "SHA256SUMS" {
 		t.Fatalf("files %q", files)
 	}
@@ -325,7 +326,7 @@ func TestAnArchiveIsReadAsRaftAndPeopleReadIt(t *testing.T) {
 	if files[2][1] != want {
 		t.Errorf("sums %q, not %q", files[2][1], want)
 	}
-	_, meta, err := CheckArchive(bytes.NewReader(archiveOf(t, s)), "")
+	_, meta, err := CheckArchive(bytes.NewReader(snapshotOf(t, s)), "")
 	if err != nil || meta.ID == "" || meta.Term != 1 || meta.Index != 2 || meta.ConfigurationIndex != 1 || len(meta.Configuration.Servers) != 1 || meta.Size != int64(len(files[1][1])) {
 		t.Errorf("%+v, %v", meta, err)
 	}
@@ -335,11 +336,11 @@ func FuzzArchiveReader(f *testing.F) {
 	s := openTestState(f, StateConfig{})
 	inOneEntry(f, s, func(b *Batch) { putSession(b, "s1", "locked") })
 	putKey(f, s, "a", "1")
-	good := archiveOf(f, s)
+	good := snapshotOf(f, s)
 	f.Add([]byte(unpack(f, good)[1][1]))
-	f.Add([]byte(archiveMagic))
+	f.Add([]byte(snapshotMagic))
 	f.Fuzz(func(t *testing.T, state []byte) {
-		// The checksums fit, so that the fuzzer gets behind them.
+		// Use valid checksums, so that the fuzzer reaches the parser.
 		info, _, err := CheckArchive(bytes.NewReader(withState(t, good, string(state))), t.TempDir())
 		if err != nil {
 			if !errors.Is(err, command.ErrArchive) {
@@ -347,7 +348,7 @@ func FuzzArchiveReader(f *testing.F) {
 			}
 			return
 		}
-		// What is not refused can be restored.
+		// Any file that is accepted must be restorable.
 		to := openTestState(t, StateConfig{})
 		if rev := restoreInto(t, to, withState(t, good, string(state))); rev != info.Revision+1 && rev != to.Revision() {
 			t.Fatalf("revision %d of an archive of %d", rev, info.Revision)
@@ -374,11 +375,11 @@ func BenchmarkArchive(b *testing.B) {
 	}
 }
 
-func TestAnArchiveIsRestoredWithTheSessionsAndLocksOfNow(t *testing.T) {
-	_, archive := archivedCluster(t) // s1 holds lock/a and lock/b
+func TestSpoolRestore_KeepsCurrentSessionsAndLocks(t *testing.T) {
+	_, snapshot := clusterWithSnapshot(t) // s1 holds lock/a and lock/b
 	spool := func(s *State) (now []byte, held command.Held) {
 		t.Helper()
-		if err := s.SpoolRestore(t.Context(), bytes.NewReader(archive), func() error { return nil }, func(r io.Reader, sum func() [sha256.Size]byte, h command.Held) (err error) {
+		if err := s.SpoolRestore(t.Context(), bytes.NewReader(snapshot), func() error { return nil }, func(r io.Reader, sum func() [sha256.Size]byte, h command.Held) (err error) {
 			held = h
 			if now, err = io.ReadAll(r); sum() != sha256.Sum256(now) {
 				t.Error("the checksum is another")
@@ -405,7 +406,7 @@ func TestAnArchiveIsRestoredWithTheSessionsAndLocksOfNow(t *testing.T) {
 	}
 
 	s = openTestState(t, StateConfig{})
-	for i := range 1000 { // to be further than the archive
+	for i := range 1000 { // advance beyond the snapshot's revision
 		putKey(t, s, "later", strconv.Itoa(i))
 	}
 	inOneEntry(t, s, func(b *Batch) { putSession(b, "s9", "lock/b", "lock/new") })
@@ -430,8 +431,8 @@ func TestAnArchiveIsRestoredWithTheSessionsAndLocksOfNow(t *testing.T) {
 			t.Errorf("record %q: %v", key, err)
 		}
 	}
-	// What was restored can be archived again.
-	if _, _, err := CheckArchive(bytes.NewReader(archiveOf(t, s)), ""); err != nil {
+	// The restored state yields a valid snapshot file again.
+	if _, _, err := CheckArchive(bytes.NewReader(snapshotOf(t, s)), ""); err != nil {
 		t.Error(err)
 	}
 }

@@ -11,25 +11,27 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// Base is Archive for a journal: of a revision that is kept, whose moment it tells begin.
+// Base is like Archive, but writes the base snapshot of a journal. The snapshot can be of any
+// retained revision, and begin receives a description of that revision.
 func (s *State) Base(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
 	return s.holdForStream(ctx, func(hold *streamHold) error {
-		return s.withArchiver(ctx, want, func(a *archiver, m meta, base command.Base) error {
+		return s.withSnapshotWriter(ctx, want, func(a *snapshotWriter, m schemaMeta, base command.Base) error {
 			m.Revision, m.Wall = base.Revision, base.Time.UnixNano()
 			return a.write(&m, func(uint64) io.Writer { return hold.writer(begin(base)) })
 		})
 	})
 }
 
-// withArchiver keeps the records of a moment in the file while use runs.
-func (s *State) withArchiver(ctx context.Context, want command.BaseRequest, use func(*archiver, meta, command.Base) error) error {
+// withSnapshotWriter calls use with a writer for the requested revision. Compaction is held until
+// use returns.
+func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest, use func(*snapshotWriter, schemaMeta, command.Base) error) error {
 	_, release := s.holdCompaction()
 	defer release()
 	v, err := s.view()
 	if err != nil {
 		return err
 	}
-	m, origin, rev := v.snapshot.meta, v.snapshot.file.origin, want.Revision
+	m, origin, rev := v.version.meta, v.version.file.origin, want.Revision
 	var fork command.Fork
 	if len(m.Forks) > 0 {
 		fork = m.Forks[len(m.Forks)-1]
@@ -51,29 +53,32 @@ func (s *State) withArchiver(ctx context.Context, want command.BaseRequest, use 
 	if err != nil {
 		return err
 	}
-	return use(&archiver{ctx: ctx, revision: rev, source: copySource{view: s.view, origin: origin}}, m, base)
+	return use(&snapshotWriter{ctx: ctx, revision: rev, source: pageSource{view: s.view, origin: origin}}, m, base)
 }
 
-// TrialRestore builds a state file of the archive that open gives, as a restore would, verifies it, and throws it away. It
-// fails unless that held exactly the records that this state had at the moment.
+// TrialRestore checks a backup. It builds a state file from the snapshot file that open returns, as
+// a restore would, verifies that state file and deletes it. It fails unless the snapshot file holds
+// exactly the records that this state had at the given point in time. It returns the number of user
+// keys.
 func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func() (io.Reader, error)) (keys uint64, err error) {
 	want, got := sha256.New(), sha256.New()
-	// First this state: it may not keep the moment for as long as the archive takes.
-	if err := s.withArchiver(ctx, command.BaseRequest{Revision: at.Revision}, func(a *archiver, _ meta, own command.Base) error {
+	// Hash the local state first, because the revision may be compacted by the time the snapshot
+	// file has been read.
+	if err := s.withSnapshotWriter(ctx, command.BaseRequest{Revision: at.Revision}, func(a *snapshotWriter, _ schemaMeta, own command.Base) error {
 		if own.Lineage != at.Lineage {
 			return command.ErrJournal.With("its lineage at revision %d is not the cluster's", at.Revision)
 		}
 		if err := a.findReplaced(); err != nil {
 			return err
 		}
-		return a.live(func(at position, rec *command.Record) error {
+		return a.live(func(at schemaPosition, rec *command.Record) error {
 			bytesutil.WriteLarge(want, a.record(at, rec))
 			return nil
 		})
 	}); err != nil {
 		return 0, err
 	}
-	archive, err := open()
+	snapshot, err := open()
 	if err != nil {
 		return 0, err
 	}
@@ -81,16 +86,16 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 	if err != nil {
 		return 0, err
 	}
-	r, items := s.newRestorer(&command.Restore{}, "trial-"+rand.Text(), nil), archiver{}
-	if err := r.buildOf(func() error {
-		_, err := readArchive(contextReader{ctx, archive}, archiveTaker{
+	r, items := s.newRestorer(&command.Restore{}, "trial-"+rand.Text(), nil), snapshotWriter{}
+	if err := r.buildFrom(func() error {
+		_, err := readSnapshot(contextReader{ctx, snapshot}, snapshotVisitor{
 			begin: func(info *ArchiveInfo) error {
 				if keys = info.Keys; 2*info.Bytes+256*info.Keys > uint64(scratch.Room) {
 					return command.ErrDiskFull.With("there is no space for a second state")
 				}
 				return r.begin(info)
 			},
-			record: func(at position, rec *command.Record) error {
+			record: func(at schemaPosition, rec *command.Record) error {
 				bytesutil.WriteLarge(got, items.record(at, rec))
 				return r.record(at, rec)
 			},

@@ -14,17 +14,20 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Sessions and locks speak of processes that run now, not of data. So what is restored is
-// not an archive as it came, but one in which they are those of the present state: its own
-// sessions are left out, since they may have ended long ago, and no key in it is held; the
-// sessions there are, and the keys they hold, come last, as a change after all others. That
-// is done before the archive is put aside, and the nodes restore what they are given.
+// Some records describe the running cluster and not its data, so a restore must not take them from
+// a snapshot file. The node that receives the file merges it with the current state before staging
+// it. All nodes then restore the merged file unchanged. The rules are:
 //
-// The same holds for whether nodes need TLS: the archive's word would cut off members that
-// have none, or let in strangers. And an archive without tokens leaves those there are, with
-// their policies and roles: else whoever asks first would get one that may do everything.
-// Journals, the backup, jobs and mirrors stay too: see command.SettingsOfBackups and SettingsOfMoves.
-// Lockouts, join token records and site policies are merged: see AddedSiteSettings.
+//   - The file's sessions are dropped, because they may have expired long ago, and its keys are
+//     unlocked. The current sessions and the keys that they hold are appended as one final
+//     revision.
+//   - The current TLS setting is kept. The file's setting could cut off members that have no
+//     certificate, or admit unauthenticated peers.
+//   - If the file has no tokens, the current tokens, policies and roles are kept. Otherwise the
+//     first client to ask would get a token with full rights.
+//   - Journals, the backup, jobs and mirrors are kept. See command.SettingsOfBackups and
+//     SettingsOfMoves.
+//   - Lockouts, join token records and site policies are merged. See AddedSiteSettings.
 
 const (
 	tlsSettingKey = SpaceSettings + command.SettingTLS
@@ -33,34 +36,37 @@ const (
 	spaceSites    = SpaceSettings + command.SettingsOfSites
 )
 
-// presentSpaces are the settings that no archive replaces.
-var presentSpaces = []string{
+// preservedSpaces are the prefixes of the settings that a restore never replaces.
+var preservedSpaces = []string{
 	SpaceSettings + command.SettingsOfBackups, SpaceSettings + command.SettingsOfCoverage, SpaceSettings + command.SettingsOfMoves,
 	spaceSites,
 }
 
-func ofThePresent(key string) bool {
-	return slices.ContainsFunc(presentSpaces, func(space string) bool { return strings.HasPrefix(key, space) })
+func isPreserved(key string) bool {
+	return slices.ContainsFunc(preservedSpaces, func(space string) bool { return strings.HasPrefix(key, space) })
 }
 
-// Restorable reports whether a restore may take a record from the archive, as opposed to the present state.
+// Restorable reports whether a restore may take the record with this key from the snapshot file, as
+// opposed to the current state.
 func Restorable(key string) bool { return replacedByRestore(key) || mergedByRestore(key) }
 
-// replacedByRestore reports whether the archive alone determines a record.
+// replacedByRestore reports whether the snapshot file alone determines a record.
 func replacedByRestore(key string) bool {
-	return !isSystem(key) || key != tlsSettingKey && !strings.HasPrefix(key, SpaceSessions) && !ofThePresent(key)
+	return !isSystem(key) || key != tlsSettingKey && !strings.HasPrefix(key, SpaceSessions) && !isPreserved(key)
 }
 
-// mergedByRestore reports whether a restore takes a record from the archive only if the cluster does not have it.
+// mergedByRestore reports whether a restore takes a record from the snapshot file only if the
+// cluster does not have it.
 func mergedByRestore(key string) bool {
 	return strings.HasPrefix(key, spaceSites) && key != SpaceSettings+command.SettingProofsRequired
 }
 
-// AddedSiteSettings returns the sorted names of the lockouts, join token records and site policies that a restore adds:
-// those that the archive has and the cluster does not. Both maps hold the values of settings by name.
+// AddedSiteSettings returns the sorted names of the lockouts, join token records and site policies
+// that a restore adds, because the snapshot file has them and the cluster does not. Both maps hold
+// the values of settings by name.
 //
-// A restore must not lift a restriction, so it fails with command.ErrArchive if an added policy allows writes and may
-// take precedence over a pattern that restricts sites now.
+// A restore must not lift a restriction, so AddedSiteSettings fails with command.ErrArchive if an
+// added policy allows writes and may take precedence over a pattern that restricts sites now.
 func AddedSiteSettings(present, archived map[string]string) (added []string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(archived)) {
 		if _, exists := present[name]; exists || !mergedByRestore(SpaceSettings+name) {
@@ -100,8 +106,8 @@ func mayOverride(p, other command.SitePolicy) bool {
 		(strings.HasSuffix(endA, endB) || strings.HasSuffix(endB, endA))
 }
 
-// addSiteSettings adds those of an archive's site settings that the present state lacks.
-func (p *presentLocks) addSiteSettings(records []command.Record, members []command.Member) error {
+// addSiteSettings adds the snapshot file's site settings that the current state lacks.
+func (p *preservedState) addSiteSettings(records []command.Record, members []command.Member) error {
 	values := func(records []command.Record) map[string]string {
 		byName := map[string]string{}
 		for _, rec := range records {
@@ -129,24 +135,26 @@ func (p *presentLocks) addSiteSettings(records []command.Record, members []comma
 	return nil
 }
 
-// keptRecords counts what a restore keeps of an archive, if no key is held now.
-type keptRecords struct {
-	archiveTally
-	changed   bool // a record is left out, or loses its holder
+// restoredTotals counts the records that a restore takes from a snapshot file, assuming that no key
+// is currently locked.
+type restoredTotals struct {
+	snapshotTotals
+	changed   bool // a record is dropped or unlocked
 	hasTokens bool
 	uses      map[string]bool
-	sites     []command.Record // not counted, because the present state decides which of them are restored
+	// sites are not counted, because the current state decides which of them are restored.
+	sites []command.Record
 }
 
-func (k *keptRecords) add(at position, rec *command.Record) error {
+func (k *restoredTotals) add(at schemaPosition, rec *command.Record) error {
 	switch {
 	case mergedByRestore(rec.Key):
-		k.changed, k.sites = true, append(k.sites, outlastingView(*rec))
+		k.changed, k.sites = true, append(k.sites, cloneRecord(*rec))
 		return nil
 	case !replacedByRestore(rec.Key):
 		k.changed = true
 		return nil
-	case strings.HasPrefix(rec.Key, spaceUses): // the anonymous token is used before any is made
+	case strings.HasPrefix(rec.Key, spaceUses): // anonymous use is recorded before any token exists
 		if k.uses == nil {
 			k.uses = map[string]bool{}
 		}
@@ -155,36 +163,36 @@ func (k *keptRecords) add(at position, rec *command.Record) error {
 		k.hasTokens = true
 	}
 	k.changed, rec.Session = k.changed || rec.Session != "", ""
-	return k.archiveTally.add(at, rec)
+	return k.snapshotTotals.add(at, rec)
 }
 
-// SpoolRestore takes in an archive that is to be restored, as spool does, with the
-// sessions of now. When it has come it calls ready, which sees to it that this state is the
-// newest, and then use with the archive, and with the locks that are in it. sum gives the
-// archive's checksum once it is read to its end.
-func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error {
-	return s.spool(ctx, r, func(a *spooled) error {
+// SpoolRestore receives a snapshot file for a restore, as spool does, and merges it with the
+// current sessions and locks. Once the upload is complete it calls ready, which must bring this
+// state up to date. It then calls use with the merged file and the locks that the file contains.
+// The function sum returns the merged file's checksum after the file has been read to its end.
+func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(snapshot io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error {
+	return s.spool(ctx, r, func(a *spooledSnapshot) error {
 		if err := ready(); err != nil {
 			return err
 		}
-		p, err := s.presentLocks()
+		p, err := s.preservedState()
 		if err != nil {
 			return err
 		}
-		if err := p.addSiteSettings(a.kept.sites, s.Members()); err != nil {
+		if err := p.addSiteSettings(a.totals.sites, s.Members()); err != nil {
 			return err
 		}
 		for _, rec := range p.tokens {
-			if !a.kept.hasTokens && !a.kept.uses[rec.Key] {
+			if !a.totals.hasTokens && !a.totals.uses[rec.Key] {
 				p.records = append(p.records, rec)
 			}
 		}
-		if !a.kept.changed && len(p.records) == 0 {
+		if !a.totals.changed && len(p.records) == 0 {
 			return use(a.file, func() [sha256.Size]byte { return a.sum }, p.held)
 		}
 		return stream(func(joined io.Writer) error {
-			defer func() { _ = a.file.Truncate(0) }() // the restored state needs its space
-			return p.join(ctx, a, joined)
+			defer func() { _ = a.file.Truncate(0) }() // the restored state needs the space
+			return p.merge(ctx, a, joined)
 		}, func(joined io.Reader) error {
 			sum := sha256.New()
 			return use(io.TeeReader(joined, sum), func() [sha256.Size]byte { return [sha256.Size]byte(sum.Sum(nil)) }, p.held)
@@ -192,15 +200,16 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 	})
 }
 
-// presentLocks are the sessions of a state and the keys they hold.
-type presentLocks struct {
+// preservedState holds the current records that survive a restore, such as sessions and locked
+// keys.
+type preservedState struct {
 	held     command.Held
 	revision uint64
-	records  []command.Record // the sessions first, then the keys, then the settings of TLS and presentSpaces
-	tokens   []command.Record // the settings of access control
+	records  []command.Record // sessions, locked keys, the TLS setting, then preservedSpaces
+	tokens   []command.Record // access control settings
 }
 
-func (s *State) presentLocks() (p presentLocks, err error) {
+func (s *State) preservedState() (p preservedState, err error) {
 	v, err := s.view()
 	if err != nil {
 		return p, err
@@ -234,52 +243,53 @@ func (s *State) presentLocks() (p presentLocks, err error) {
 	} else if !errors.Is(err, command.ErrKeyNotFound) {
 		return p, err
 	}
-	for _, space := range presentSpaces {
+	for _, space := range preservedSpaces {
 		if err := v.Scan(space, "", func(rec command.Record) bool { p.add(rec); return true }); err != nil {
 			return p, err
 		}
 	}
 	err = v.Scan(spaceTokens, "", func(rec command.Record) bool {
-		p.tokens = append(p.tokens, outlastingView(rec))
+		p.tokens = append(p.tokens, cloneRecord(rec))
 		return true
 	})
 	return p, err
 }
 
-// outlastingView copies a record, to be kept longer than its view is open.
-func outlastingView(rec command.Record) command.Record {
+// cloneRecord returns a deep copy of rec, which stays valid after its view is closed.
+func cloneRecord(rec command.Record) command.Record {
 	rec.Key, rec.Session, rec.Value = strings.Clone(rec.Key), strings.Clone(rec.Session), append([]byte(nil), rec.Value...)
 	return rec
 }
 
-// add keeps a record, whatever the archive has.
-func (p *presentLocks) add(rec command.Record) command.Record {
-	rec = outlastingView(rec)
+// add preserves a copy of rec, regardless of the snapshot file's contents, and returns the copy.
+func (p *preservedState) add(rec command.Record) command.Record {
+	rec = cloneRecord(rec)
 	p.records = append(p.records, rec)
 	return rec
 }
 
-// join writes an archive anew, with these sessions and locks instead of its own.
-func (p *presentLocks) join(ctx context.Context, a *spooled, out io.Writer) error {
+// merge writes a new snapshot file to out. It has the records of a, with the preserved records in
+// place of a's own sessions and locks.
+func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.Writer) error {
 	info := ArchiveInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
 	if len(p.records) > 0 {
 		info.Revision = max(info.Revision, p.revision) + 1
 	}
-	present := func(fn func(position, *command.Record) error) error {
+	present := func(fn func(schemaPosition, *command.Record) error) error {
 		for k := range p.records {
-			if err := fn(position{info.Revision, uint32(k)}, &p.records[k]); err != nil {
+			if err := fn(schemaPosition{info.Revision, uint32(k)}, &p.records[k]); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	all := func(fn func(position, *command.Record) error) error {
+	all := func(fn func(schemaPosition, *command.Record) error) error {
 		if _, err := a.file.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		if _, err := readArchive(contextReader{ctx, a.file}, archiveTaker{
+		if _, err := readSnapshot(contextReader{ctx, a.file}, snapshotVisitor{
 			begin: func(*ArchiveInfo) error { return nil },
-			record: func(at position, rec *command.Record) error {
+			record: func(at schemaPosition, rec *command.Record) error {
 				if _, held := p.held.Keys[rec.Key]; held || !replacedByRestore(rec.Key) {
 					return nil
 				}
@@ -291,13 +301,13 @@ func (p *presentLocks) join(ctx context.Context, a *spooled, out io.Writer) erro
 		}
 		return present(fn)
 	}
-	t, uncounted := archiveTally{info: info}, all
-	if kept := &a.kept; len(p.held.Keys) == 0 {
+	t, uncounted := snapshotTotals{info: info}, all
+	if kept := &a.totals; len(p.held.Keys) == 0 {
 		t.size, t.info.Keys, t.info.Bytes, t.info.Settings = kept.size, kept.info.Keys, kept.info.Bytes, kept.info.Settings
 		uncounted = present
 	}
 	if err := uncounted(t.add); err != nil {
 		return err
 	}
-	return (&archiver{}).writeCounted(t, a.meta, out, all)
+	return (&snapshotWriter{}).writeCounted(t, a.meta, out, all)
 }

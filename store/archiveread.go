@@ -25,30 +25,30 @@ import (
 )
 
 const (
-	// archivesName is the folder for archives that are being restored, and what is
-	// made of them.
-	archivesName = "archives"
-	// smallFileMax bounds the files of an archive but state.bin.
-	smallFileMax = 1 << 20
+	// ScratchDir holds snapshot files that are being restored and the state files that are built
+	// from them.
+	datadirScratchDir = "archives"
+	// maxSmallFileSize limits the entries of a snapshot file other than state.bin.
+	maxSmallFileSize = 1 << 20
 )
 
-// CheckArchive reads a whole archive, verifies it, and says what it holds and what
-// its meta.json says. Large ones have their keys sorted in temporary files in tmp,
-// the system's folder when empty.
+// CheckArchive reads and verifies a whole snapshot file. It returns a description of the contents
+// and the decoded meta.json. The keys of a large file are sorted in temporary files in the
+// directory tmp, or in the system's temporary directory if tmp is empty.
 //
-// Errors: command.ErrArchive when it is not one that could be restored; those of r.
+// It returns command.ErrArchive if the file could not be restored, and passes on errors from r.
 func CheckArchive(r io.Reader, tmp string) (ArchiveInfo, raft.SnapshotMeta, error) {
-	return checkArchive(r, tmp, func(position, *command.Record) error { return nil })
+	return checkSnapshot(r, tmp, func(schemaPosition, *command.Record) error { return nil })
 }
 
-// checkArchive is CheckArchive that shows each record to visit.
-func checkArchive(r io.Reader, tmp string, visit func(position, *command.Record) error) (ArchiveInfo, raft.SnapshotMeta, error) {
+// checkSnapshot is like CheckArchive, but also passes each record to visit.
+func checkSnapshot(r io.Reader, tmp string, visit func(schemaPosition, *command.Record) error) (ArchiveInfo, raft.SnapshotMeta, error) {
 	keys := keySorter{dir: tmp}
 	defer keys.close()
-	a, err := readArchive(r, archiveTaker{
+	a, err := readSnapshot(r, snapshotVisitor{
 		begin: func(*ArchiveInfo) error { return nil },
-		record: func(at position, rec *command.Record) error {
-			return cmp.Or(keys.add(rec.Key, pointer{deleted: true}), visit(at, rec))
+		record: func(at schemaPosition, rec *command.Record) error {
+			return cmp.Or(keys.add(rec.Key, schemaPointer{Deleted: true}), visit(at, rec))
 		},
 	})
 	if err == nil {
@@ -57,47 +57,48 @@ func checkArchive(r io.Reader, tmp string, visit func(position, *command.Record)
 	return a.info, a.meta, err
 }
 
-// makeFolder makes a folder in the data directory, unless it is there. Nothing is made where
-// that directory is away: the storage is to find its place free when it comes back.
-func makeFolder(path string) error {
-	if err := os.Mkdir(path, dirMode); !errors.Is(err, fs.ErrExist) {
+// makeSubdir creates a subdirectory of the data directory unless it exists. It never creates
+// parents. If the data directory's volume is unmounted, the mount point must stay free for its
+// return.
+func makeSubdir(path string) error {
+	if err := os.Mkdir(path, datadirDirMode); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return nil
 }
 
-// spooled is an archive that was taken in.
-type spooled struct {
-	file *os.File // at its beginning
-	sum  [sha256.Size]byte
-	info ArchiveInfo
-	meta raft.SnapshotMeta
-	kept keptRecords
+// spooledSnapshot is a verified snapshot file that is held in a temporary file.
+type spooledSnapshot struct {
+	file   *os.File // positioned at the start
+	sum    [sha256.Size]byte
+	info   ArchiveInfo
+	meta   raft.SnapshotMeta
+	totals restoredTotals
 }
 
-// spool takes in an archive and, once it is whole and verified, calls use with it. What was spooled is
-// gone when it returns.
+// spool copies a snapshot file from r to a temporary file, verifies it, and then calls use. The
+// temporary file is deleted when spool returns.
 //
-// Errors: command.ErrArchive; command.ErrDiskFull;
-// those of r, of use and of the context, as they are.
-func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooled) error) error {
+// It returns command.ErrArchive or command.ErrDiskFull, and passes on errors from r, use and the
+// context unchanged.
+func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooledSnapshot) error) error {
 	scratch, err := s.Scratch()
 	if err != nil {
 		return err
 	}
-	folder, room := scratch.Dir, scratch.Room // it may be written once more
-	spool, err := nameless(folder)
+	subdir, room := scratch.Dir, scratch.Room // leaves room for a merged second file
+	spool, err := createUnlinked(subdir)
 	if err != nil {
 		return err
 	}
 	defer spool.Close()
-	a, sum, limited := &spooled{file: spool}, sha256.New(), &io.LimitedReader{R: contextReader{ctx, r}, N: room + 1}
-	a.info, a.meta, err = checkArchive(io.TeeReader(limited, io.MultiWriter(spool, sum)), folder, a.kept.add)
+	a, sum, limited := &spooledSnapshot{file: spool}, sha256.New(), &io.LimitedReader{R: contextReader{ctx, r}, N: room + 1}
+	a.info, a.meta, err = checkSnapshot(io.TeeReader(limited, io.MultiWriter(spool, sum)), subdir, a.totals.add)
 	switch {
 	case limited.N == 0:
 		return command.ErrDiskFull.With("this node has no space for the archive: it can spare %d MiB", room>>20)
 	case errors.Is(err, command.ErrArchive):
-		_, _ = io.Copy(io.Discard, limited) // most clients read no answer before they have sent all
+		_, _ = io.Copy(io.Discard, limited) // most clients read the response only after sending
 		return err
 	case err != nil:
 		return err
@@ -109,9 +110,10 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooled) error
 	return use(a)
 }
 
-// nameless creates a file that is gone when it is closed.
-func nameless(folder string) (*os.File, error) {
-	f, err := os.CreateTemp(folder, "holdfast-*")
+// createUnlinked creates a temporary file without a name, so that its space is freed when it is
+// closed.
+func createUnlinked(subdir string) (*os.File, error) {
+	f, err := os.CreateTemp(subdir, "holdfast-*")
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +124,7 @@ func nameless(folder string) (*os.File, error) {
 	return f, nil
 }
 
-// contextReader ends with its context.
+// contextReader is a reader that fails once its context is done.
 type contextReader struct {
 	ctx context.Context
 	io.Reader
@@ -135,25 +137,25 @@ func (r contextReader) Read(b []byte) (int, error) {
 	return r.Reader.Read(b)
 }
 
-// archiveTaker takes what an archive holds.
-type archiveTaker struct {
+// snapshotVisitor holds the callbacks that receive the contents of a snapshot file.
+type snapshotVisitor struct {
 	begin func(*ArchiveInfo) error
-	// record takes the next record; it is valid during the call.
-	record func(at position, rec *command.Record) error
-	// times, if set, receives archiveHeader.WriteTimes before the first record.
+	// record receives the next record, which is valid only during the call.
+	record func(at schemaPosition, rec *command.Record) error
+	// times, if set, receives snapshotHeader.WriteTimes before the first record.
 	times func(encoded []byte)
 }
 
-// archiveReader reads one archive.
-type archiveReader struct {
-	to   archiveTaker
+// snapshotReader reads one snapshot file.
+type snapshotReader struct {
+	to   snapshotVisitor
 	info ArchiveInfo
 	meta raft.SnapshotMeta
 	buf  []byte
 }
 
-// sourceReader keeps the error of what it reads from, so that it is not taken for
-// one of the archive.
+// sourceReader remembers the error of the underlying reader, so that an I/O error is not mistaken
+// for an invalid snapshot file.
 type sourceReader struct {
 	io.Reader
 	err error
@@ -167,27 +169,27 @@ func (r *sourceReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// readArchive hands all that an archive holds to a taker, and refuses whatever
-// differs from what Archive writes. Until it returns nothing is known to be right:
-// the checksums come last.
-func readArchive(r io.Reader, to archiveTaker) (*archiveReader, error) {
+// readSnapshot passes the contents of a snapshot file to a visitor. It rejects any input that
+// Archive could not have written. The checksums are at the end of the file, so the visitor must not
+// trust the data until readSnapshot has returned without an error.
+func readSnapshot(r io.Reader, to snapshotVisitor) (*snapshotReader, error) {
 	source := &sourceReader{Reader: r}
-	a := &archiveReader{}
-	var taker error
-	a.to = archiveTaker{
+	a := &snapshotReader{}
+	var visitErr error
+	a.to = snapshotVisitor{
 		times: to.times,
-		begin: func(i *ArchiveInfo) error { taker = to.begin(i); return taker },
-		record: func(at position, rec *command.Record) error {
-			taker = to.record(at, rec)
-			return taker
+		begin: func(i *ArchiveInfo) error { visitErr = to.begin(i); return visitErr },
+		record: func(at schemaPosition, rec *command.Record) error {
+			visitErr = to.record(at, rec)
+			return visitErr
 		},
 	}
 	err := a.read(bufio.NewReaderSize(source, 64<<10))
 	var known *command.Error
 	switch {
 	case err == nil:
-	case taker != nil:
-		err = taker
+	case visitErr != nil:
+		err = visitErr
 	case source.err != nil:
 		err = source.err
 	case errors.As(err, &known):
@@ -199,13 +201,13 @@ func readArchive(r io.Reader, to archiveTaker) (*archiveReader, error) {
 	return a, err
 }
 
-func (a *archiveReader) read(r *bufio.Reader) error {
+func (a *snapshotReader) read(r *bufio.Reader) error {
 	zip, err := gzip.NewReader(r)
 	if err != nil {
 		return err
 	}
 	zip.Multistream(false)
-	if err := stream(copying(zip), a.readFiles); err != nil {
+	if err := stream(copyFrom(zip), a.readFiles); err != nil {
 		return err
 	}
 	if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {
@@ -214,14 +216,14 @@ func (a *archiveReader) read(r *bufio.Reader) error {
 	return nil
 }
 
-// readFiles reads the tar file of an archive.
-func (a *archiveReader) readFiles(zip io.Reader) error {
+// readFiles reads the uncompressed tar stream of a snapshot file.
+func (a *snapshotReader) readFiles(zip io.Reader) error {
 	files := tar.NewReader(zip)
 	var sums strings.Builder
 	for _, f := range []struct {
 		name string
 		read func(r io.Reader, size int64) error
-	}{{archiveMeta, a.readMeta}, {archiveState, a.readState}} {
+	}{{snapshotMetaFile, a.readMeta}, {snapshotStateFile, a.readState}} {
 		size, err := nextFile(files, f.name)
 		if err != nil {
 			return err
@@ -232,7 +234,7 @@ func (a *archiveReader) readFiles(zip io.Reader) error {
 		}
 		fmt.Fprintf(&sums, "%x  %s\n", sum.Sum(nil), f.name)
 	}
-	size, err := nextFile(files, archiveSums)
+	size, err := nextFile(files, snapshotSumsFile)
 	if err != nil {
 		return err
 	}
@@ -243,19 +245,19 @@ func (a *archiveReader) readFiles(zip io.Reader) error {
 	}
 	switch _, err := files.Next(); {
 	case err == nil:
-		return command.ErrArchive.With("something follows %s", archiveSums)
+		return command.ErrArchive.With("something follows %s", snapshotSumsFile)
 	case !errors.Is(err, io.EOF):
 		return err
 	}
-	if n, err := io.Copy(io.Discard, io.LimitReader(zip, smallFileMax)); err != nil {
+	if n, err := io.Copy(io.Discard, io.LimitReader(zip, maxSmallFileSize)); err != nil {
 		return err
-	} else if n == smallFileMax {
+	} else if n == maxSmallFileSize {
 		return command.ErrArchive.With("something follows the tar file in it")
 	}
 	return nil
 }
 
-// nextFile goes to the next file, which must have the name.
+// nextFile advances to the next tar entry, which must have the given name, and returns its size.
 func nextFile(files *tar.Reader, name string) (size int64, err error) {
 	switch h, err := files.Next(); {
 	case errors.Is(err, io.EOF):
@@ -270,34 +272,34 @@ func nextFile(files *tar.Reader, name string) (size int64, err error) {
 }
 
 func readSmall(r io.Reader, size int64) ([]byte, error) {
-	if size > smallFileMax {
+	if size > maxSmallFileSize {
 		return nil, command.ErrArchive.With("a file of %d bytes stands where a small one should be", size)
 	}
 	return io.ReadAll(r)
 }
 
-func (a *archiveReader) readMeta(r io.Reader, size int64) error {
+func (a *snapshotReader) readMeta(r io.Reader, size int64) error {
 	b, err := readSmall(r, size)
 	if err != nil {
 		return err
 	}
 	if err := json.Unmarshal(b, &a.meta); err != nil {
-		return command.ErrArchive.With("%s: %v", archiveMeta, err)
+		return command.ErrArchive.With("%s: %v", snapshotMetaFile, err)
 	}
 	return nil
 }
 
-func (a *archiveReader) readState(file io.Reader, size int64) error {
+func (a *snapshotReader) readState(file io.Reader, size int64) error {
 	r := bufio.NewReaderSize(file, 64<<10)
-	magic := make([]byte, len(archiveMagic))
+	magic := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(r, magic); err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return err
 	}
 	switch {
-	case string(magic) != archiveMagic:
+	case string(magic) != snapshotMagic:
 		return command.ErrArchive.With("it is a snapshot of another program; what Consul holds comes over by holdfast import --from FILE, or by kv export and kv import")
 	case a.meta.Size != size:
-		return command.ErrArchive.With("%s has %d bytes, not %d as %s says", archiveState, size, a.meta.Size, archiveMeta)
+		return command.ErrArchive.With("%s has %d bytes, not %d as %s says", snapshotStateFile, size, a.meta.Size, snapshotMetaFile)
 	}
 	kind, body, err := a.item(r)
 	if err != nil {
@@ -306,7 +308,7 @@ func (a *archiveReader) readState(file io.Reader, size int64) error {
 	if kind != itemHeader {
 		return command.ErrArchive.With("it begins with item %q", kind)
 	}
-	var head archiveHeader
+	var head snapshotHeader
 	if err := json.Unmarshal(body, &head); err != nil {
 		return command.ErrArchive.With("header: %v", err)
 	}
@@ -314,8 +316,8 @@ func (a *archiveReader) readState(file io.Reader, size int64) error {
 	if a.to.times != nil {
 		a.to.times(head.WriteTimes)
 	}
-	if a.info.Format != archiveFormat {
-		return command.ErrArchive.With("its format is %d, this build knows %d", a.info.Format, archiveFormat)
+	if a.info.Format != snapshotFormat {
+		return command.ErrArchive.With("its format is %d, this build knows %d", a.info.Format, snapshotFormat)
 	}
 	if a.info.Revision > math.MaxUint64/2 {
 		return command.ErrArchive.With("revision %d leaves none to go on with", a.info.Revision)
@@ -324,7 +326,7 @@ func (a *archiveReader) readState(file io.Reader, size int64) error {
 		return err
 	}
 	var found ArchiveInfo
-	var last, at position
+	var last, at schemaPosition
 	var rec command.Record
 	for {
 		kind, body, err := a.item(r)
@@ -333,11 +335,11 @@ func (a *archiveReader) readState(file io.Reader, size int64) error {
 		}
 		switch kind {
 		case itemRecord:
-			if at, rec, err = decodeArchived(body); err != nil {
+			if at, rec, err = decodeSnapshotRecord(body); err != nil {
 				return err
 			}
-			if !last.less(at) || at.rev > a.info.Revision {
-				return command.ErrArchive.With("key %q of revision %d.%d comes after %d.%d", rec.Key, at.rev, at.k, last.rev, last.k)
+			if !last.Less(at) || at.Rev > a.info.Revision {
+				return command.ErrArchive.With("key %q of revision %d.%d comes after %d.%d", rec.Key, at.Rev, at.K, last.Rev, last.K)
 			}
 			last = at
 			found.count(&rec)
@@ -351,7 +353,7 @@ func (a *archiveReader) readState(file io.Reader, size int64) error {
 				return command.ErrArchive.With("it does not hold as much as it says")
 			}
 			if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {
-				return cmp.Or(err, error(command.ErrArchive.With("something follows the end of %s", archiveState)))
+				return cmp.Or(err, error(command.ErrArchive.With("something follows the end of %s", snapshotStateFile)))
 			}
 			return nil
 		default:
@@ -360,9 +362,9 @@ func (a *archiveReader) readState(file io.Reader, size int64) error {
 	}
 }
 
-// item reads the next item; its body is valid until the next call. Memory grows
-// with what is there, not with what a length claims.
-func (a *archiveReader) item(r *bufio.Reader) (kind byte, body []byte, err error) {
+// item reads the next item. The body is valid until the next call. The buffer grows as data
+// arrives, so a false length cannot cause a large allocation.
+func (a *snapshotReader) item(r *bufio.Reader) (kind byte, body []byte, err error) {
 	if kind, err = r.ReadByte(); err != nil {
 		return 0, nil, err
 	}
@@ -370,7 +372,7 @@ func (a *archiveReader) item(r *bufio.Reader) (kind byte, body []byte, err error
 	if err != nil {
 		return 0, nil, err
 	}
-	if n > itemMax {
+	if n > maxItemSize {
 		return 0, nil, command.ErrArchive.With("item of %d bytes", n)
 	}
 	a.buf = a.buf[:0]
@@ -385,20 +387,20 @@ func (a *archiveReader) item(r *bufio.Reader) (kind byte, body []byte, err error
 	return kind, a.buf, nil
 }
 
-// decodeArchived reads a record and refuses what no state could hold. The value
-// shares memory with the body.
-func decodeArchived(body []byte) (at position, rec command.Record, err error) {
+// decodeSnapshotRecord decodes the body of a record item, and rejects records that no state could
+// hold. The record's value shares memory with body.
+func decodeSnapshotRecord(body []byte) (at schemaPosition, rec command.Record, err error) {
 	f := bytesutil.Fields{Left: body}
-	at.rev = f.Uvarint()
+	at.Rev = f.Uvarint()
 	k := f.Uvarint()
-	at.k = uint32(k)
-	rec.ModifyRevision = at.rev
+	at.K = uint32(k)
+	rec.ModifyRevision = at.Rev
 	rec.CreateRevision, rec.Flags, rec.LockIndex = f.Uvarint(), f.Uvarint(), f.Uvarint()
 	rec.Session, rec.Key, rec.Value = string(f.Bytes()), string(f.Bytes()), f.Bytes()
 	switch {
-	case f.Failed() || len(f.Left) > 0 || k > math.MaxUint32/2 || rec.CreateRevision == 0 || rec.CreateRevision > at.rev:
-		return at, rec, command.ErrArchive.With("fields of revision %d.%d", at.rev, at.k)
-	case !archived(rec.Key) || isSystem(rec.Key) && (rec.Session != "" || len(rec.Key) > command.MaxKey),
+	case f.Failed() || len(f.Left) > 0 || k > math.MaxUint32/2 || rec.CreateRevision == 0 || rec.CreateRevision > at.Rev:
+		return at, rec, command.ErrArchive.With("fields of revision %d.%d", at.Rev, at.K)
+	case !inSnapshot(rec.Key) || isSystem(rec.Key) && (rec.Session != "" || len(rec.Key) > command.MaxKey),
 		!isSystem(rec.Key) && command.Validate(&command.Put{Key: rec.Key}) != nil:
 		return at, rec, command.ErrArchive.With("key %q cannot be stored", rec.Key)
 	}

@@ -41,7 +41,7 @@ func TestAddSiteSettings_KeepsPresentRecordsAndNeedsCurrentMembers(t *testing.T)
 	archived := []command.Record{
 		record(command.SettingsOfLockouts+"east", "old"), record(command.SettingsOfLockouts+"west", "added"), record(command.SettingProofsRequired, "true"),
 	}
-	p := presentLocks{records: []command.Record{record(command.SettingsOfLockouts+"east", "present")}}
+	p := preservedState{records: []command.Record{record(command.SettingsOfLockouts+"east", "present")}}
 	if err := p.addSiteSettings(archived, []command.Member{{Level: command.LevelSites - 1}}); !errors.Is(err, command.ErrCommandLevel) {
 		t.Errorf("with an old member: %v", err)
 	}

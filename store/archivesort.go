@@ -12,34 +12,36 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// keySorter sorts keys that come in any order, with bounded memory: what is too
-// much for it waits in temporary files, sorted.
+// keySorter is an external merge sort for keys and their pointers. It spills sorted runs to
+// temporary files to bound its memory.
 type keySorter struct {
 	dir string
 
-	page  []byte // the keys held, as a page of pointers
-	held  []heldKey
-	spilt []*os.File
+	page    []byte // the keys in memory, encoded as a pointer page
+	held    []heldKey
+	spilled []*os.File
 }
 
-// heldKey is where a key's part of the page begins, its name does, and both end.
+// heldKey locates one entry of keySorter.page. Its fields are the offsets of the entry's start, of
+// its key, and of its end.
 type heldKey struct{ from, name, end uint32 }
 
-// sorterBytes bounds the memory a sorter holds keys in. A variable for tests.
+// sorterBytes limits the memory in which a keySorter holds keys. It is a variable so that tests can
+// lower it.
 var sorterBytes = 64 << 20
 
 func (s *keySorter) key(k heldKey) []byte { return s.page[k.name:k.end] }
 
-// add takes a key and where it leads.
-func (s *keySorter) add(key string, p pointer) error {
+// add adds a key and its pointer.
+func (s *keySorter) add(key string, p schemaPointer) error {
 	from := len(s.page)
-	if cap(s.page)-from < pointerHead+longestPointer+len(key) { // append alone would copy each key five times
+	if cap(s.page)-from < schemaPointerHeadSize+schemaMaxPointerSize+len(key) { // double; append alone copies each key five times
 		s.page = slices.Grow(s.page, max(min(from, sorterBytes-from), 0))
 	}
 	if len(s.held) == cap(s.held) {
 		s.held = slices.Grow(s.held, len(s.held))
 	}
-	s.page = appendPointer(s.page, key, p)
+	s.page = schemaAppendPointer(s.page, key, p)
 	s.held = append(s.held, heldKey{uint32(from), uint32(len(s.page) - len(key)), uint32(len(s.page))})
 	if len(s.page)+12*len(s.held) < sorterBytes {
 		return nil
@@ -47,14 +49,14 @@ func (s *keySorter) add(key string, p pointer) error {
 	return s.spill()
 }
 
-// spill writes what is held to a file of its own.
+// spill sorts the keys in memory and moves them to a new temporary file.
 func (s *keySorter) spill() error {
 	s.sort()
-	f, err := nameless(s.dir)
+	f, err := createUnlinked(s.dir)
 	if err != nil {
 		return err
 	}
-	s.spilt = append(s.spilt, f)
+	s.spilled = append(s.spilled, f)
 	w := bufio.NewWriterSize(f, 64<<10)
 	for _, k := range s.held {
 		if _, err := w.Write(s.page[k.from:k.end]); err != nil {
@@ -73,12 +75,12 @@ func (s *keySorter) sort() {
 	slices.SortFunc(s.held, func(a, b heldKey) int { return bytes.Compare(s.key(a), s.key(b)) })
 }
 
-// each calls fn for each key in order, as it stands in a page of pointers. A key
-// that came twice is command.ErrArchive. The sorter cannot be used again.
+// each calls fn in key order with each entry, encoded as in a pointer page. It returns
+// command.ErrArchive if a key was added twice. The sorter cannot be used afterwards.
 func (s *keySorter) each(fn func(pointer []byte) error) error {
 	s.sort()
-	runs := make([]keyRun, 0, len(s.spilt)+1)
-	for _, f := range s.spilt {
+	runs := make([]keyRun, 0, len(s.spilled)+1)
+	for _, f := range s.spilled {
 		runs = append(runs, keyRun{file: bufio.NewReaderSize(f, 64<<10)})
 	}
 	runs = append(runs, keyRun{held: s})
@@ -112,21 +114,21 @@ func (s *keySorter) each(fn func(pointer []byte) error) error {
 }
 
 func (s *keySorter) close() {
-	for _, f := range s.spilt {
+	for _, f := range s.spilled {
 		_ = f.Close()
 	}
 }
 
-// keyRun is keys in order: of a file, or those still held.
+// keyRun iterates over one sorted run, which is either a temporary file or the keys in memory.
 type keyRun struct {
 	file    *bufio.Reader
 	held    *keySorter
-	n       int    // how many of the held ones have been had
-	pointer []byte // the present one, nil at the end
+	n       int    // number of in-memory keys consumed
+	pointer []byte // the current entry; nil at the end
 	buf     []byte
 }
 
-func (r *keyRun) key() []byte { return r.pointer[pointerHead+int(r.pointer[2]):] }
+func (r *keyRun) key() []byte { return r.pointer[schemaPointerHeadSize+int(r.pointer[2]):] }
 
 func (r *keyRun) next() error {
 	r.pointer = nil
@@ -138,14 +140,14 @@ func (r *keyRun) next() error {
 		}
 		return nil
 	}
-	head, err := r.file.Peek(pointerHead)
+	head, err := r.file.Peek(schemaPointerHeadSize)
 	if errors.Is(err, io.EOF) && len(head) == 0 {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	size := pointerHead + int(head[2]) + int(binary.BigEndian.Uint16(head))
+	size := schemaPointerHeadSize + int(head[2]) + int(binary.BigEndian.Uint16(head))
 	r.buf = slices.Grow(r.buf[:0], size)[:size]
 	if _, err := io.ReadFull(r.file, r.buf); err != nil {
 		return err

@@ -10,8 +10,8 @@ import (
 // distinct seconds. Records beyond the limit have no time.
 const maxWriteTimes = 8 << 20
 
-// archiveHeader is the first item of state.bin.
-type archiveHeader struct {
+// snapshotHeader is the first item of state.bin.
+type snapshotHeader struct {
 	ArchiveInfo
 	// WriteTimes holds the second at which each record was first written. It is optional, and it is in the header
 	// because older releases ignore unknown header fields but reject unknown items.
@@ -21,7 +21,7 @@ type archiveHeader struct {
 	WriteTimes []byte `json:",omitempty"`
 }
 
-// writeTimesEncoder builds archiveHeader.WriteTimes.
+// writeTimesEncoder builds snapshotHeader.WriteTimes.
 type writeTimesEncoder struct {
 	encoded  []byte
 	previous int64  // the time of the last encoded run
@@ -47,7 +47,7 @@ func (e *writeTimesEncoder) flush() []byte {
 	return e.encoded
 }
 
-// writeTimesDecoder reads archiveHeader.WriteTimes.
+// writeTimesDecoder reads snapshotHeader.WriteTimes.
 type writeTimesDecoder struct {
 	runs    bytesutil.Fields
 	current int64

@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// asideName is how a damaged state file is called once it is set aside; behind it
-// comes the number of the start that did so.
-const asideName = stateName + ".damaged-"
+// CorruptStatePrefix starts the name of a corrupt state file that was set aside. The rest of the
+// name is the number of the start that renamed it.
+const datadirCorruptStatePrefix = datadirStateFile + ".damaged-"
 
-// SetStateAside takes the state file out of use, so that OpenState makes a new
-// one, and returns where it is now. At most one is kept. The state must not be
-// open. On return the change is durable.
+// SetStateAside renames the state file, so that store.OpenState creates a new one, and returns the
+// new path. It deletes any state file that was set aside earlier. The state must not be open. The
+// change is durable when SetStateAside returns.
 func (d *Dir) SetStateAside() (path string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -28,7 +28,7 @@ func (d *Dir) SetStateAside() (path string, err error) {
 			err = fmt.Errorf("set the state in %s aside: %w", d.path, err)
 		}
 	}()
-	old, err := filepath.Glob(filepath.Join(d.path, asideName+"*"))
+	old, err := filepath.Glob(filepath.Join(d.path, datadirCorruptStatePrefix+"*"))
 	if err != nil {
 		return "", err
 	}
@@ -37,20 +37,20 @@ func (d *Dir) SetStateAside() (path string, err error) {
 			return "", err
 		}
 	}
-	// From here on the directory need not have a state: a crash on the way leaves it
-	// as one that Inspect takes.
+	// Record first that the directory need not have a state file, so that Inspect accepts it after
+	// a crash at any later step.
 	id := d.id
 	id.HasState = false
 	if err := writeIdentity(d.path, id, d.step); err != nil {
 		return "", err
 	}
 	d.setLocked(id)
-	path = filepath.Join(d.path, fmt.Sprint(asideName, d.id.Starts))
-	if err := os.Rename(filepath.Join(d.path, stateName), path); err != nil {
+	path = filepath.Join(d.path, fmt.Sprint(datadirCorruptStatePrefix, d.id.Starts))
+	if err := os.Rename(filepath.Join(d.path, datadirStateFile), path); err != nil {
 		return "", err
 	}
-	// What was kept beside the state was of no use without it.
-	if err := os.Remove(filepath.Join(d.path, keptDeltaName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	// A saved delta is useless without the state file that it applies to.
+	if err := os.Remove(filepath.Join(d.path, datadirDeltaFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
 	return path, disk.SyncPath(d.path)

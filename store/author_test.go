@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// authorsOf lists who made the changes of a key, the newest first.
+// authorsOf lists the authors of a key's changes, newest first.
 func authorsOf(t testing.TB, s *State, key string) string {
 	t.Helper()
 	v := mustView(t, s)
@@ -23,7 +23,7 @@ func authorsOf(t testing.TB, s *State, key string) string {
 	return strings.Join(list, " ")
 }
 
-// putBy has somebody set a key.
+// putBy sets a key with the given author.
 func putBy(t testing.TB, s *State, author, key, value string) {
 	t.Helper()
 	inOneEntry(t, s, func(b *Batch) {
@@ -32,9 +32,9 @@ func putBy(t testing.TB, s *State, author, key, value string) {
 	})
 }
 
-func TestHistoryKeepsWhoMadeAChange(t *testing.T) {
-	s := eventful(t, StateConfig{})
-	for i := range 400 { // over many pages
+func TestKeyHistory_KeepsAuthors(t *testing.T) {
+	s := stateWithHistory(t, StateConfig{})
+	for i := range 400 { // enough to fill many pages
 		putBy(t, s, fmt.Sprint("u", i), fmt.Sprint("shared/", i%40), strings.Repeat("v", 500)+fmt.Sprint(i))
 	}
 	inOneEntry(t, s, func(b *Batch) {
@@ -56,16 +56,16 @@ func TestHistoryKeepsWhoMadeAChange(t *testing.T) {
 		}
 	}
 	want("in memory", s)
-	wantSound(t, s)
+	wantNoCorruption(t, s)
 	want("in the file", s)
 	learner := newLearner(t, s, StateConfig{})
 	backfill(t, s, learner)
 	want("in a new copy", learner)
-	wantSound(t, learner)
+	wantNoCorruption(t, learner)
 	s, learner = reopen(t, s), reopen(t, learner)
 	want("after a restart", s)
 	putBy(t, s, "bob", "both", "bob's")
-	if st := sendCopy(t, s, learner); st.Kind != command.CopyDelta {
+	if st := syncState(t, s, learner); st.Kind != command.CopyDelta {
 		t.Errorf("what was missing came as %+v", st)
 	}
 	if got := authorsOf(t, learner, "both"); got != "bob ann" {
@@ -76,23 +76,23 @@ func TestHistoryKeepsWhoMadeAChange(t *testing.T) {
 	if got := authorsOf(t, s, "shared/39"); got != "u399" {
 		t.Errorf("what is left after a compaction was changed by %s", got)
 	}
-	wantSound(t, s)
+	wantNoCorruption(t, s)
 }
 
-// Builds of the first release take a change with an author for a damaged one.
-func TestOnlyAStateWithAuthorsIsClosedToTheFirstRelease(t *testing.T) {
+// The first release would treat a change with an author as corrupt.
+func TestFormat_IsExtendedOnlyOnceChangesHaveAuthors(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "1")
-	if got := formatOf(t, s); got != stateFormat {
+	if got := formatOf(t, s); got != schemaFormat {
 		t.Errorf("a state without authors is of format %d", got)
 	}
 	putBy(t, s, "ann", "a", "2")
-	if got := formatOf(t, s); got != extendedFormat {
+	if got := formatOf(t, s); got != schemaExtendedFormat {
 		t.Errorf("a state with an author is of format %d", got)
 	}
 	s = reopen(t, s)
 	putKey(t, s, "a", "3")
-	if got := formatOf(t, s); got != extendedFormat {
+	if got := formatOf(t, s); got != schemaExtendedFormat {
 		t.Errorf("later it is of format %d", got)
 	}
 }

@@ -13,22 +13,24 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-// What is written under a directory that is not there any more has no name: two looks after
-// it went, nothing is stored any more. What the node itself replaces and deletes is not that.
-func TestADataDirectoryThatIsAwayEndsTheStoring(t *testing.T) {
+// Data written to a removed file cannot be found again, so writes must fail once two disk checks
+// have missed the file. Files that the node itself replaces or deletes do not count.
+func TestDataDir_WritesFailAfterFilesAreRemoved(t *testing.T) {
 	for what, remove := range map[string]func(path string) error{
-		"nothing":        func(string) error { return nil },
-		"all":            os.RemoveAll,
-		"the log":        func(path string) error { return os.RemoveAll(filepath.Join(path, raftlog.WALDir)) },
-		"the vote":       func(path string) error { return os.Remove(filepath.Join(path, raftlog.StableFile)) },
-		"the state":      func(path string) error { return os.Remove(filepath.Join(path, stateName)) },
-		"its parent":     func(path string) error { return os.Rename(filepath.Dir(path), filepath.Dir(path)+".away") },
-		"for another":    func(path string) error { return errors.Join(os.Rename(path, path+".away"), os.Mkdir(path, dirMode)) },
-		"a file's place": func(path string) error { return replaceBy(filepath.Join(path, markerName)) },
+		"nothing":    func(string) error { return nil },
+		"all":        os.RemoveAll,
+		"the log":    func(path string) error { return os.RemoveAll(filepath.Join(path, raftlog.WALDir)) },
+		"the vote":   func(path string) error { return os.Remove(filepath.Join(path, raftlog.StableFile)) },
+		"the state":  func(path string) error { return os.Remove(filepath.Join(path, datadirStateFile)) },
+		"its parent": func(path string) error { return os.Rename(filepath.Dir(path), filepath.Dir(path)+".away") },
+		"for another": func(path string) error {
+			return errors.Join(os.Rename(path, path+".away"), os.Mkdir(path, datadirDirMode))
+		},
+		"a file's place": func(path string) error { return replaceBy(filepath.Join(path, datadirMarkerFile)) },
 	} {
 		path := filepath.Join(t.TempDir(), "storage", "data")
 		d := openTestDir(t, path)
-		d.walSegment = raftlog.MinSegmentBytes
+		d.SegmentBytes = raftlog.MinSegmentBytes
 		d.disk.WatchPath(d.path)
 		s, err := OpenState(StateConfig{Dir: path, Disk: d.disk})
 		if err != nil {
@@ -36,7 +38,7 @@ func TestADataDirectoryThatIsAwayEndsTheStoring(t *testing.T) {
 		}
 		defer s.Close()
 		l := openTestLogs(t, d, raftlog.WAL)
-		for i := uint64(1); i <= 40; i++ { // several segments, and some are deleted
+		for i := uint64(1); i <= 40; i++ { // fill several segments, so that some can be deleted
 			if err := l.Log.StoreLogs([]*raft.Log{logtest.Entry(i, 1, 100<<10)}); err != nil {
 				t.Fatal(err)
 			}
@@ -57,7 +59,7 @@ func TestADataDirectoryThatIsAwayEndsTheStoring(t *testing.T) {
 	}
 }
 
-// replaceBy puts another file in the place of one.
+// replaceBy replaces the file at path with a new, empty file.
 func replaceBy(path string) error {
-	return errors.Join(os.Remove(path), os.WriteFile(path, nil, dataFileMode))
+	return errors.Join(os.Remove(path), os.WriteFile(path, nil, datadirFileMode))
 }

@@ -14,40 +14,41 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A state that was copied without its past (present.go) serves the present while the
-// past comes: a builder makes a new file of it, beside the one in use, as a rewrite
-// does. History up to the floor is another state's, all else this one's own. So what is
-// applied and read meanwhile waits for nothing, and a crash leaves one file or the other.
+// A replica that received the current state first (see transfer_current.go) serves requests while
+// it fetches the older history. As in a rewrite, a builder creates a new state file beside the one
+// in use. The history up to the floor comes from a peer, and everything else comes from the local
+// file. Reads and writes therefore never wait for a backfill, and a crash leaves either the old
+// file or the new one.
 
-// opener opens the stream with which another state's WriteCopy answers a request.
+// opener sends a request to a peer's WriteCopy and returns the response stream.
 type opener func(ctx context.Context, request []byte) (io.ReadCloser, error)
 
-// Backfilled reports whether the file has all of history that is kept.
+// Backfilled reports whether the state file has all the history that the cluster retains.
 func (s *State) Backfilled() bool { return s.current.Load().file.local().Floor == 0 }
 
-// HistoryFrom is the revision from which on all of history is here, and 0 when that is
-// all that is kept.
+// HistoryFrom returns the first revision of the complete local history. It returns 0 if no retained
+// history is missing.
 func (s *State) HistoryFrom() uint64 {
-	snap := s.current.Load()
-	if floor := snap.file.local().Floor; floor > snap.meta.Oldest {
+	ver := s.current.Load()
+	if floor := ver.file.local().Floor; floor > ver.meta.Oldest {
 		return floor
 	}
 	return 0
 }
 
-// Backfill fetches the history that this state lacks. open opens the stream with which
-// another one's WriteCopy answers a request; what has come of one that breaks off is kept
-// by this process, and the next call asks for the rest. When it returns without an error,
-// Backfilled.
+// Backfill fetches the history that this state lacks. The function open must send the request to a
+// peer's WriteCopy and return the response stream. If the stream is interrupted, the process keeps
+// the data received so far and the next call requests the rest. Backfilled is true after a
+// successful call.
 //
-// Errors: those of open and of the stream; command.ErrNotReady when the other state does
-// not know the past of this one; command.ErrDiverged when what came leads elsewhere;
-// command.ErrDiskFull.
+// Backfill passes on errors from open and the stream. It returns command.ErrNotReady if the peer
+// does not have this state's history, command.ErrDiverged if the received history does not lead to
+// this state, and command.ErrDiskFull if there is no space.
 func (s *State) Backfill(ctx context.Context, open func(ctx context.Context, request []byte) (io.ReadCloser, error)) error {
-	if !s.copies.rewriting.TryLock() {
+	if !s.transfers.rewriting.TryLock() {
 		return errors.New("backfill: the state file is being rewritten")
 	}
-	defer s.copies.rewriting.Unlock()
+	defer s.transfers.rewriting.Unlock()
 	err := s.backfill(ctx, open)
 	if err != nil {
 		err = fmt.Errorf("backfill: %w", err)
@@ -75,46 +76,45 @@ func (s *State) backfill(ctx context.Context, open opener) error {
 	if err != nil {
 		return err
 	}
-	b, err := s.fetchPast(ctx, revisionMark{floor, digest(lineage)}, open)
+	b, err := s.fetchPast(ctx, revisionMark{floor, schemaDigest(lineage)}, open)
 	if err != nil {
 		return err
 	}
-	s.copies.past = b // until it is needed
+	s.transfers.past = b // keep it for the next call if a step below fails
 	if err := s.awaitCompaction(ctx, b.dropped); err != nil {
 		return err
 	}
 	own, release := s.holdCompaction()
 	defer release()
-	old, m := s.filed()
+	old, m := s.durableFile()
 	switch {
 	case old != file:
 		return errReplaced
 	case own.Target > floor:
-		return s.clearFloor() // this file has dropped records that followed the past
+		return s.clearFloor() // compaction has passed the floor meanwhile
 	}
-	if err := s.roomFor(s.fileBytes.Load()); err != nil {
+	if err := s.checkRoom(s.fileBytes.Load()); err != nil {
 		return err
 	}
-	s.copies.past = nil
+	s.transfers.past = nil
 	b.from.Revision, b.from.Lineage = m.Revision, m.Lineage
-	b.pace = pace{stop: ctx.Done(), rate: rewriteRate, began: time.Now(), alone: s.holds.isOverdue}
-	if err := s.rebuild(ctx, old, b, position{rev: floor + 1}); err != nil {
+	b.pace = rateLimiter{stop: ctx.Done(), rate: rewriteRate, began: time.Now(), unlimited: s.holds.isOverdue}
+	if err := s.rebuild(ctx, old, b, schemaPosition{Rev: floor + 1}); err != nil {
 		return err
 	}
 	s.log.Info("all of history is here", "up-to", floor, "took", time.Since(began))
 	return nil
 }
 
-// fetchPast builds the beginning of a file from another state's history up to the floor,
-// or goes on with it.
+// fetchPast starts or resumes a new state file that holds a peer's history up to the floor.
 func (s *State) fetchPast(ctx context.Context, floor revisionMark, open opener) (*builder, error) {
-	if b := s.copies.past; b != nil && (revisionMark{b.from.Revision, b.from.Lineage}) != floor {
-		s.dropPast() // another copy has taken the place of the state
+	if b := s.transfers.past; b != nil && (revisionMark{b.from.Revision, b.from.Lineage}) != floor {
+		s.dropPast() // a full transfer has replaced the state
 	}
-	in, h, err := s.askPast(ctx, floor, s.copies.past, open)
-	if s.copies.past != nil && errors.Is(err, command.ErrNotReady) {
-		// The other state may have dropped what had not come yet.
-		if in, h, err = s.askPast(ctx, floor, nil, open); err == nil {
+	in, h, err := s.requestPast(ctx, floor, s.transfers.past, open)
+	if s.transfers.past != nil && errors.Is(err, command.ErrNotReady) {
+		// The peer may have compacted the part that is still missing, so start again.
+		if in, h, err = s.requestPast(ctx, floor, nil, open); err == nil {
 			s.dropPast()
 		}
 	}
@@ -122,56 +122,57 @@ func (s *State) fetchPast(ctx context.Context, floor revisionMark, open opener) 
 		return nil, err
 	}
 	defer in.stream.Close()
-	b := s.copies.past
+	b := s.transfers.past
 	if b != nil {
-		b.joinedBy(&h.Compaction)
-	} else if b, err = s.newPast(h); err != nil {
+		b.addSource(&h.Compaction)
+	} else if b, err = s.newPastBuilder(h); err != nil {
 		return nil, err
 	}
-	s.copies.past = nil
+	s.transfers.past = nil
 	b.start()
-	_, err = in.body(pastTaker{b, s})
+	_, err = in.body(pastSink{b, s})
 	if derr := b.drain(); derr != nil {
 		err = derr
 	}
 	switch {
-	case err == nil, errors.Is(err, errPastEnds):
-		if (revisionMark{b.next.rev, digest(b.lineage)}) == floor {
+	case err == nil, errors.Is(err, errPastComplete):
+		if (revisionMark{b.next.Rev, schemaDigest(b.lineage)}) == floor {
 			return b, nil
 		}
 		err = command.ErrDiverged.With("the history that came does not lead to revision %d as it is here", floor.rev)
-	case err == in.broken, errors.Is(err, command.ErrDiskFull):
-		s.copies.past = b
+	case err == in.streamErr, errors.Is(err, command.ErrDiskFull):
+		s.transfers.past = b
 		return nil, err
 	}
 	b.discard()
 	return nil, err
 }
 
-// pastReader reads the answer to askPast.
+// pastReader reads the response to requestPast.
 type pastReader struct {
-	*copyReader
+	*transferReader
 	stream io.Closer
 }
 
-// askPast asks for the history up to the floor, or for what has not come of it yet. It is
-// what a full copy that broke off would ask for: also a build that knows of no backfill
-// answers that, and goes on with what is here already. Errors: command.ErrNotReady when
-// the other state cannot begin there.
-func (s *State) askPast(ctx context.Context, floor revisionMark, come *builder, open opener) (*pastReader, *copyHeader, error) {
-	// Where nothing has come yet, nobody can have dropped too much of the rest.
-	rest := &copyResume{Anchor: floor.rev, Lineage: floor.lineage, Reach: floor.rev, Compaction: local{NextRev: math.MaxUint64}}
+// requestPast requests the history up to the floor, or the part that the builder come still lacks.
+// The request looks like the resumption of an interrupted full transfer. Releases without backfill
+// therefore serve it too, although they continue with data that this state already has. requestPast
+// returns command.ErrNotReady if the peer cannot start at the requested position.
+func (s *State) requestPast(ctx context.Context, floor revisionMark, come *builder, open opener) (*pastReader, *transferHeader, error) {
+	// Nothing has been received yet, so the peer's compaction progress cannot conflict with earlier
+	// data.
+	rest := &transferResume{Anchor: floor.rev, Lineage: floor.lineage, Reach: floor.rev, Compaction: schemaLocal{NextRev: math.MaxUint64}}
 	if come != nil {
 		rest = come.resume()
 	}
 	rest.Past = true
-	r, err := open(ctx, mustJSON(copyRequest{
-		Format: stateFormat, Cluster: s.current.Load().meta.Cluster.ID, Revision: floor.rev, Lineage: floor.lineage, Resume: rest,
+	r, err := open(ctx, mustJSON(transferRequest{
+		Format: schemaFormat, Cluster: s.current.Load().meta.Cluster.ID, Revision: floor.rev, Lineage: floor.lineage, Resume: rest,
 	}))
 	if err != nil {
 		return nil, nil, err
 	}
-	in := &pastReader{s.newCopyReader(ctx, r), r}
+	in := &pastReader{s.newTransferReader(ctx, r), r}
 	h, err := in.header()
 	if err == nil && (h.Kind != command.CopyFull || !h.Resumed || (revisionMark{h.Revision, h.Lineage}) != floor) {
 		err = command.ErrNotReady.With("the other node does not know the past of revision %d", floor.rev)
@@ -183,9 +184,9 @@ func (s *State) askPast(ctx context.Context, floor revisionMark, come *builder, 
 	return in, &h, nil
 }
 
-func (s *State) newPast(h *copyHeader) (*builder, error) {
-	path := filepath.Join(s.cfg.Dir, rewriteName)
-	if err := removeState(path); err != nil {
+func (s *State) newPastBuilder(h *transferHeader) (*builder, error) {
+	path := filepath.Join(s.cfg.Dir, datadirRewriteFile)
+	if err := pagesRemoveFile(path); err != nil {
 		return nil, err
 	}
 	b, err := newBuilder(path, h, s.cfg.MaxData)
@@ -195,38 +196,39 @@ func (s *State) newPast(h *copyHeader) (*builder, error) {
 	return b, err
 }
 
-// dropPast gives up what has come of a backfill. Needs rewriting.
+// dropPast discards a partial backfill. The caller must hold transfers.rewriting.
 func (s *State) dropPast() {
-	if b := s.copies.past; b != nil {
+	if b := s.transfers.past; b != nil {
 		b.discard()
-		s.copies.past = nil
+		s.transfers.past = nil
 	}
 }
 
-// pastTaker takes history up to the floor only, and leaves the disk room for the log.
-type pastTaker struct {
+// pastSink is a pageSink that accepts history only up to the floor, and leaves disk space for the
+// Raft log.
+type pastSink struct {
 	*builder
 	s *State
 }
 
-// errPastEnds ends a stream that goes on with what is here already.
-var errPastEnds = errors.New("the past is complete")
+// errPastComplete stops a stream that continues with data that this state already has.
+var errPastComplete = errors.New("the past is complete")
 
-func (p pastTaker) pointers([]byte) error { return errPastEnds }
+func (p pastSink) pointers([]byte) error { return errPastComplete }
 
-func (p pastTaker) history(page []byte) error {
-	if first := positionFrom(page[:min(len(page), positionSize)]); first.rev > p.from.Revision {
-		return errPastEnds
+func (p pastSink) history(page []byte) error {
+	if first := schemaPositionFromBound(page[:min(len(page), schemaPositionSize)]); first.Rev > p.from.Revision {
+		return errPastComplete
 	}
-	if err := p.s.roomFor(0); err != nil {
+	if err := p.s.checkRoom(0); err != nil {
 		return err
 	}
 	return p.builder.history(page)
 }
 
-// roomFor returns command.ErrDiskFull unless the disk has room for so many bytes beside
-// what is to stay free.
-func (s *State) roomFor(bytes int64) error {
+// checkRoom returns command.ErrDiskFull unless the disk can take the given number of bytes and
+// still keep twice its reserve free.
+func (s *State) checkRoom(bytes int64) error {
 	room, err := disk.Free(s.cfg.Dir)
 	if err == nil && int64(room) < bytes+2*int64(s.cfg.Disk.Reserve()) {
 		err = command.ErrDiskFull.With("there is no room for the past")
@@ -234,8 +236,9 @@ func (s *State) roomFor(bytes int64) error {
 	return err
 }
 
-// awaitCompaction waits until the file's compaction point is at a revision: the other
-// state had dropped records for it. It does not wait on a full disk, which the past may have filled.
+// awaitCompaction waits until the state file's compaction point has reached to, the point for which
+// the peer had already dropped records. It does not wait if the disk is full, because the backfill
+// itself may have filled it.
 func (s *State) awaitCompaction(ctx context.Context, to uint64) error {
 	for {
 		if err := cmp.Or(s.usable(), s.cfg.Disk.CheckSpace()); err != nil {
@@ -245,8 +248,8 @@ func (s *State) awaitCompaction(ctx context.Context, to uint64) error {
 		if s.durable.Load().meta.Oldest >= to {
 			return nil
 		}
-		if snap := s.current.Load(); snap.meta.Oldest >= to {
-			s.wantDurable(snap.seq)
+		if ver := s.current.Load(); ver.meta.Oldest >= to {
+			s.wantDurable(ver.seq)
 		}
 		select {
 		case <-progress:
@@ -257,8 +260,8 @@ func (s *State) awaitCompaction(ctx context.Context, to uint64) error {
 	}
 }
 
-// clearFloor makes the file a whole one, which it is once the compaction point has
-// passed its floor.
+// clearFloor marks the file's history as complete. That is true once the compaction point has
+// passed the floor.
 func (s *State) clearFloor() error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
@@ -270,14 +273,14 @@ func (s *State) clearFloor() error {
 		return errReplaced
 	}
 	if err := s.cfg.Disk.CheckSpace(); err != nil {
-		return err // Backfill is called again
+		return err // the caller retries Backfill
 	}
-	return file.update(func(tx *writeTx, l *local) error {
+	return file.update(func(tx *writeTx, l *schemaLocal) error {
 		l.Floor = 0
 		if err := putLocal(tx.Tx, *l); err != nil {
 			return err
 		}
-		m, err := readMeta(tx.Bucket(bucketMeta))
+		m, err := readMeta(tx.Bucket(schemaBucketMeta))
 		if err != nil {
 			return err
 		}

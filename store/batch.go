@@ -15,61 +15,58 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Batch collects what committed entries change. Nothing of it is visible to
-// views before Publish, all of it is after.
+// Batch collects the changes of committed entries. Publish makes them all visible to views at once.
 //
-// There is one batch at a time, used by one goroutine. It ends with Publish,
-// with Discard, or with the first error one of its methods returns: then it has
-// discarded itself, and only Discard may follow.
+// Only one batch exists at a time, and only one goroutine may use it. A batch ends with Publish,
+// with Discard, or when one of its methods returns an error. After an error the batch has already
+// been discarded, and only Discard may be called.
 type Batch struct {
 	s *State
 	overlay
-	base     *snapshot
-	meta     meta
-	members  []member
-	own      int  // where this batch begins in top.history
-	closed   int  // where the revision being made begins there
-	kv       bool // among them is one of a user's key
-	other    bool // among them is one of a member or the cluster
-	sessions bool // among them is one of a session
+	base     *stateVersion
+	meta     schemaMeta
+	members  []schemaMember
+	own      int  // index in top.history where this batch starts
+	closed   int  // index in top.history where the pending revision starts
+	kv       bool // the pending revision changes a user key
+	other    bool // the pending revision changes a member or the cluster
+	sessions bool // the pending revision changes a session
 	settings bool // the batch changes a setting
 	author   []byte
 	done     bool
 	err      error
 
-	// The key that was looked up last: a decision reads a key, then sets it.
+	// These fields cache the last lookup, because a command usually reads a key and then sets it.
 	seen      string
 	seenAt    located
 	seenFound bool
 	seenValid bool
 }
 
-// Begin starts a batch on the newest state. It waits for the batch before it to
-// end, and for a SwapCopy under way. An applier that skips entries the state
-// already holds must ask the batch's Applied, not the State's, since a swap may
-// come in between.
+// Begin starts a batch on the newest state. It waits for the previous batch to end and for a
+// running SwapCopy. To skip entries that the state already holds, callers must use the batch's
+// Applied method and not the State's, because a swap may happen between the two calls.
 func (s *State) Begin() *Batch {
 	s.applying.Lock()
-	snap := s.current.Load()
+	ver := s.current.Load()
 	b := &Batch{
-		s: s, base: snap, meta: snap.meta, members: snap.members,
-		own: len(snap.active.history), closed: len(snap.active.history),
+		s: s, base: ver, meta: ver.meta, members: ver.members,
+		own: len(ver.active.history), closed: len(ver.active.history),
 	}
 	b.overlay = overlay{
-		top: snap.active.fork(), under: snap.immutable, oldest: snap.meta.Oldest, floor: snap.file.floor(snap.meta.Oldest),
+		top: ver.active.fork(), under: ver.immutable, oldest: ver.meta.Oldest, floor: ver.file.floor(ver.meta.Oldest),
 		open: s.beginTx,
 	}
 	return b
 }
 
-// By has what is changed from now on carry who asked for it: an encoded author, nil for nobody.
+// By sets the encoded author that is recorded with subsequent changes. A nil author records none.
 func (b *Batch) By(author []byte) { b.author = author }
 
-// Author is what By was given last.
+// Author returns the author that was last passed to By.
 func (b *Batch) Author() []byte { return b.author }
 
-// Discard drops the batch. After Publish it does nothing, so that it can be
-// deferred.
+// Discard drops the batch. It does nothing after Publish, so it can be deferred.
 func (b *Batch) Discard() {
 	if b.done {
 		return
@@ -87,19 +84,19 @@ func (b *Batch) fail(err error) error {
 	return err
 }
 
-// Applied is the Raft index of the last entry in the batch or before it.
+// Applied returns the Raft index of the last applied entry, including the entries in this batch.
 func (b *Batch) Applied() uint64 { return b.meta.Applied }
 
-// Revision is the store's counter after the last Step.
+// Revision returns the revision after the last Step.
 func (b *Batch) Revision() uint64 { return b.meta.Revision }
 
-// NextRevision is the revision the next Step closes if anything changes.
+// NextRevision returns the revision that the next Step creates if anything has changed.
 func (b *Batch) NextRevision() uint64 { return b.meta.Revision + 1 }
 
-// Get returns the record of a key as the batch leaves it so far. The record's
-// value is valid until the batch ends.
+// Get returns the record of key, including the batch's changes so far. The record's value is valid
+// until the batch ends.
 func (b *Batch) Get(key string) (rec command.Record, ok bool, err error) {
-	l, ok, err := b.look(key)
+	l, ok, err := b.lookupKey(key)
 	if err != nil || !ok || l.deleted {
 		return command.Record{}, false, b.fail(err)
 	}
@@ -107,20 +104,21 @@ func (b *Batch) Get(key string) (rec command.Record, ok bool, err error) {
 	return rec, err == nil, b.fail(err)
 }
 
-// Modified returns the revision of the last change of a key as the batch leaves
-// it so far. It reads no record.
+// Modified returns the revision at which key last changed, including the batch's changes so far. It
+// does not read the record.
 func (b *Batch) Modified(key string) (rev uint64, ok bool, err error) {
-	l, ok, err := b.look(key)
+	l, ok, err := b.lookupKey(key)
 	if err != nil || !ok || l.deleted {
 		return 0, false, b.fail(err)
 	}
-	return l.at.rev, true, nil
+	return l.at.Rev, true, nil
 }
 
-// Holder returns the session that holds the lock of a key, as the batch leaves it
-// so far; empty when none does. It reads no record of a key that was never locked.
+// Holder returns the session that holds the lock on key, including the batch's changes so far. The
+// session is empty if the key is not locked, and ok is false if the key does not exist. Holder does
+// not read the record of a key that has never been locked.
 func (b *Batch) Holder(key string) (session string, ok bool, err error) {
-	l, ok, err := b.look(key)
+	l, ok, err := b.lookupKey(key)
 	if err != nil || !ok || l.deleted {
 		return "", false, b.fail(err)
 	}
@@ -128,8 +126,8 @@ func (b *Batch) Holder(key string) (session string, ok bool, err error) {
 	return session, err == nil, b.fail(err)
 }
 
-// look finds the key's last change, including its delete.
-func (b *Batch) look(key string) (located, bool, error) {
+// lookupKey finds the last change of key, which may be a delete.
+func (b *Batch) lookupKey(key string) (located, bool, error) {
 	if b.err != nil {
 		return located{}, false, b.err
 	}
@@ -143,32 +141,32 @@ func (b *Batch) look(key string) (located, bool, error) {
 	return l, ok, err
 }
 
-// Scan calls fn for each record under prefix whose key is greater than after, in
-// ascending byte order, until fn returns false. The batch must not be changed
-// meanwhile. Records stay valid.
+// Scan calls fn for each record under prefix whose key is greater than after, in ascending byte
+// order, until fn returns false. The batch must not be changed during the scan. The records stay
+// valid afterwards.
 func (b *Batch) Scan(prefix, after string, fn func(command.Record) bool) error {
 	if b.err != nil {
 		return b.err
 	}
-	return b.fail(b.scanRecords(prefix, behindSystem(prefix, after), fn))
+	return b.fail(b.scanRecords(prefix, skipSystem(prefix, after), fn))
 }
 
-// ScanKeys is Scan without reading values.
+// ScanKeys is like Scan, but does not read values.
 func (b *Batch) ScanKeys(prefix string, fn func(key string) bool) error {
 	if b.err != nil {
 		return b.err
 	}
-	return b.fail(b.scan(prefix, behindSystem(prefix, ""), false, func(key string, _ located) (bool, error) {
+	return b.fail(b.scan(prefix, skipSystem(prefix, ""), false, func(key string, _ located) (bool, error) {
 		return fn(strings.Clone(key)), nil
 	}))
 }
 
-// Set gives a key a value and flags, unless it has both already. Lock and session
-// stay: locks are advisory, and LockIndex must not go down while the key exists.
-// The value is copied. The key's record is read from the file only when its
-// pointer does not tell enough.
+// Set sets the value and flags of key, and does nothing if both are unchanged. It keeps the key's
+// session and lock index, because locks are advisory and LockIndex must not decrease while the key
+// exists. Set copies the value. It reads the old record from the file only if the key's pointer
+// does not have enough information.
 func (b *Batch) Set(key string, value []byte, flags uint64) error {
-	l, ok, err := b.look(key)
+	l, ok, err := b.lookupKey(key)
 	if err != nil {
 		return b.fail(err)
 	}
@@ -176,8 +174,8 @@ func (b *Batch) Set(key string, value []byte, flags uint64) error {
 	switch {
 	case !ok || l.deleted:
 		rec.CreateRevision = b.NextRevision()
-	case l.change == nil && !l.filed.held && l.filed.differs(value, flags):
-		rec.CreateRevision = l.filed.created
+	case l.change == nil && !l.stored.Locked && l.stored.Differs(value, flags):
+		rec.CreateRevision = l.stored.Created
 	default:
 		if rec, err = b.peek(key, l); err != nil {
 			return b.fail(err)
@@ -191,14 +189,13 @@ func (b *Batch) Set(key string, value []byte, flags uint64) error {
 	return b.err
 }
 
-// Put sets a key to rec, except for ModifyRevision, which becomes NextRevision.
-// The value is copied. A key that is empty or longer than the file format
-// allows fails the batch: such a command must be refused before.
+// Put stores rec with its ModifyRevision set to NextRevision. It copies the value. A key that is
+// empty or too long for the file format fails the batch, so such commands must be rejected earlier.
 func (b *Batch) Put(rec command.Record) {
-	if b.unfit(rec.Key) {
+	if b.rejectKey(rec.Key) {
 		return
 	}
-	l, ok, err := b.look(rec.Key)
+	l, ok, err := b.lookupKey(rec.Key)
 	if err != nil {
 		_ = b.fail(err)
 		return
@@ -209,15 +206,15 @@ func (b *Batch) Put(rec command.Record) {
 		b.meta.count(rec.Key, 0, len(rec.Value)-int(l.valueSize()))
 	}
 	rec.ModifyRevision = b.NextRevision()
-	b.change(change{prev: l.at, table: tableKV, rec: rec})
+	b.change(schemaChange{Prev: l.at, Table: schemaTableKV, Rec: rec})
 }
 
-// Delete removes a key. Removing an absent one changes nothing.
+// Delete removes key. It does nothing if the key does not exist.
 func (b *Batch) Delete(key string) {
-	if b.unfit(key) {
+	if b.rejectKey(key) {
 		return
 	}
-	l, ok, err := b.look(key)
+	l, ok, err := b.lookupKey(key)
 	if err != nil {
 		_ = b.fail(err)
 		return
@@ -227,20 +224,20 @@ func (b *Batch) Delete(key string) {
 	}
 }
 
-// deletePage is how many keys DeleteRange looks up before it deletes them.
+// deletePage is the number of keys that DeleteRange looks up before it deletes them.
 const deletePage = 1024
 
-// DeleteRange removes all keys under prefix that are greater than after and, unless
-// before is empty, less than that, in ascending order: as many calls of Delete would,
-// at a fraction of their cost. released is called behind the delete of each key that a
-// session held, and may change the batch elsewhere.
+// DeleteRange removes the keys under prefix that are greater than after and, unless before is
+// empty, less than before. The result is the same as calling Delete for each key in ascending
+// order, at a fraction of the cost. DeleteRange calls released after deleting each key that a
+// session held. That function may change keys outside the range.
 func (b *Batch) DeleteRange(prefix, after, before string, released func(key, session string) error) error {
 	type found struct {
-		key string // valid while the batch reads the file
+		key string // valid while the batch's file transaction is open
 		located
 	}
 	page := make([]found, 0, deletePage)
-	after = behindSystem(prefix, after)
+	after = skipSystem(prefix, after)
 	for more := true; more; {
 		if b.err != nil {
 			return b.err
@@ -261,7 +258,7 @@ func (b *Batch) DeleteRange(prefix, after, before string, released func(key, ses
 				break
 			}
 			c := b.deleteAt(f.key, f.located)
-			if after = c.rec.Key; session != "" {
+			if after = c.Rec.Key; session != "" {
 				err = released(after, session)
 			}
 		}
@@ -272,27 +269,27 @@ func (b *Batch) DeleteRange(prefix, after, before string, released func(key, ses
 	return nil
 }
 
-// holderAt is the session that holds the lock of a key that is there. A record that
-// never was locked is not read.
+// holderAt returns the session that holds the lock on an existing key. It does not read the record
+// of a key that has never been locked.
 func (b *Batch) holderAt(key string, l located) (session string, err error) {
-	if l.change == nil && !l.filed.held {
+	if l.change == nil && !l.stored.Locked {
 		return "", nil
 	}
 	rec, err := b.peek(key, l)
 	return rec.Session, err
 }
 
-// deleteAt deletes a key that is there. The change has a copy of the key.
-func (b *Batch) deleteAt(key string, l located) *change {
+// deleteAt deletes an existing key. The returned change has its own copy of the key.
+func (b *Batch) deleteAt(key string, l located) *schemaChange {
 	b.meta.count(key, -1, -len(key)-int(l.valueSize()))
 	if !isSystem(key) {
 		b.meta.LastDelete = b.NextRevision()
 	}
-	return b.change(change{prev: l.at, table: tableKV, deleted: true, rec: command.Record{Key: key, ModifyRevision: b.NextRevision()}})
+	return b.change(schemaChange{Prev: l.at, Table: schemaTableKV, Deleted: true, Rec: command.Record{Key: key, ModifyRevision: b.NextRevision()}})
 }
 
-// count notes that there are so many more keys and bytes of data.
-func (m *meta) count(key string, keys, bytes int) {
+// countData adds keys and bytes, which may be negative, to the counters in m that cover key.
+func (m *schemaMeta) count(key string, keys, bytes int) {
 	m.Keys += uint64(keys)
 	m.DataBytes += uint64(bytes)
 	if isSystem(key) {
@@ -304,19 +301,19 @@ func (m *meta) count(key string, keys, bytes int) {
 	}
 }
 
-// OnceBytes is the size of all records under SpaceOnce.
+// OnceBytes returns the total size of the records under SpaceOnce.
 func (b *Batch) OnceBytes() uint64 { return b.meta.OnceBytes }
 
-// Stamp is the cluster time of the entry, and Wall its wall time.
+// Stamp returns the cluster time and the wall time of the current entry.
 func (b *Batch) Stamp() (command.Stamp, time.Time) {
 	return b.meta.Stamp, time.Unix(0, b.meta.Wall)
 }
 
-// longestKey is what bbolt takes; command.MaxKey is far below it.
-const longestKey = 32 << 10
+// MaxKeySize is bbolt's limit on the length of a key. command.MaxKey is far below it.
+const pagesMaxKeySize = 32 << 10
 
-func (b *Batch) unfit(key string) bool {
-	if b.err == nil && (key == "" || len(key) >= longestKey) {
+func (b *Batch) rejectKey(key string) bool {
+	if b.err == nil && (key == "" || len(key) >= pagesMaxKeySize) {
 		_ = b.fail(command.ErrInvalidCommand.With("key of %d bytes cannot be stored", len(key)))
 	}
 	return b.err != nil
@@ -328,28 +325,28 @@ func (b *Batch) SetMember(m command.Member) {
 		return
 	}
 	i, ok := memberRow(b.members, m.ID)
-	var prev position
+	var prev schemaPosition
 	rows := slices.Clone(b.members)
 	if ok {
-		prev = position{rows[i].Rev, rows[i].K}
+		prev = schemaPosition{rows[i].Rev, rows[i].K}
 	} else {
-		rows = slices.Insert(rows, i, member{})
+		rows = slices.Insert(rows, i, schemaMember{})
 	}
-	c := b.change(change{prev: prev, table: tableMember, rec: command.Record{
+	c := b.change(schemaChange{Prev: prev, Table: schemaTableMember, Rec: command.Record{
 		Key: m.ID, Value: mustJSON(m), ModifyRevision: b.NextRevision(),
 	}})
-	rows[i] = member{Member: m, Rev: c.at.rev, K: c.at.k}
+	rows[i] = schemaMember{Member: m, Rev: c.At.Rev, K: c.At.K}
 	b.members = rows
 }
 
-// RemoveMember removes a member. Removing an absent one changes nothing.
+// RemoveMember removes a member. It does nothing if the member does not exist.
 func (b *Batch) RemoveMember(id string) {
 	i, ok := memberRow(b.members, id)
 	if !ok || b.err != nil {
 		return
 	}
-	prev := position{b.members[i].Rev, b.members[i].K}
-	b.change(change{prev: prev, table: tableMember, deleted: true, rec: command.Record{Key: id, ModifyRevision: b.NextRevision()}})
+	prev := schemaPosition{b.members[i].Rev, b.members[i].K}
+	b.change(schemaChange{Prev: prev, Table: schemaTableMember, Deleted: true, Rec: command.Record{Key: id, ModifyRevision: b.NextRevision()}})
 	b.members = slices.Delete(slices.Clone(b.members), i, i+1)
 }
 
@@ -358,10 +355,10 @@ func (b *Batch) SetCluster(c command.Cluster) {
 	if b.err != nil {
 		return
 	}
-	ch := b.change(change{prev: position{b.meta.ClusterRev, b.meta.ClusterK}, table: tableCluster, rec: command.Record{
+	ch := b.change(schemaChange{Prev: schemaPosition{b.meta.ClusterRev, b.meta.ClusterK}, Table: schemaTableCluster, Rec: command.Record{
 		Value: mustJSON(c), ModifyRevision: b.NextRevision(),
 	}})
-	b.meta.Cluster, b.meta.ClusterRev, b.meta.ClusterK = c, ch.at.rev, ch.at.k
+	b.meta.Cluster, b.meta.ClusterRev, b.meta.ClusterK = c, ch.At.Rev, ch.At.K
 }
 
 func mustJSON(v any) []byte {
@@ -372,7 +369,7 @@ func mustJSON(v any) []byte {
 	return j
 }
 
-// Member returns one member.
+// Member returns the member with the given ID.
 func (b *Batch) Member(id string) (command.Member, bool) {
 	if i, ok := memberRow(b.members, id); ok {
 		return b.members[i].Member, true
@@ -383,51 +380,51 @@ func (b *Batch) Member(id string) (command.Member, bool) {
 // Members lists all members, ordered by ID.
 func (b *Batch) Members() []command.Member { return memberList(b.members) }
 
-// Cluster is the cluster's identity; the zero value before Init.
+// Cluster returns the cluster's identity, which is the zero value before Init has been applied.
 func (b *Batch) Cluster() command.Cluster { return b.meta.Cluster }
 
-// revision are the changes of the revision being made.
-func (b *Batch) revision() []*change { return b.top.history[b.closed:] }
+// pending returns the changes made since the last Step.
+func (b *Batch) pending() []*schemaChange { return b.top.history[b.closed:] }
 
-// change makes c the next change of the revision being made.
-func (b *Batch) change(c change) *change {
-	c.at = position{b.NextRevision(), uint32(len(b.revision()))}
+// change appends c to the pending revision and returns the stored change.
+func (b *Batch) change(c schemaChange) *schemaChange {
+	c.At = schemaPosition{b.NextRevision(), uint32(len(b.pending()))}
 	a := &b.s.arena
-	size := c.encodedBound(b.author)
+	size := c.MaxSize(b.author)
 	p := a.change(size)
 	*p = c
-	a.keep(p.encode(a.reserve(size), header{
-		stamp: b.meta.Stamp, wall: b.meta.Wall, changes: b.meta.Changes, bytes: b.meta.ChangeBytes,
+	a.keep(p.Encode(a.reserve(size), schemaHeader{
+		Stamp: b.meta.Stamp, Wall: b.meta.Wall, Changes: b.meta.Changes, Bytes: b.meta.ChangeBytes,
 	}, b.author))
 	b.meta.Authored = b.meta.Authored || len(b.author) > 0
 	b.top.add(p)
-	if c.table == tableKV {
-		b.kv = b.kv || !isSystem(c.rec.Key)
-		b.sessions = b.sessions || strings.HasPrefix(c.rec.Key, SpaceSessions)
-		b.settings = b.settings || strings.HasPrefix(c.rec.Key, SpaceSettings)
-		b.seen, b.seenAt, b.seenFound, b.seenValid = p.rec.Key, inMemory(p), true, true
+	if c.Table == schemaTableKV {
+		b.kv = b.kv || !isSystem(c.Rec.Key)
+		b.sessions = b.sessions || strings.HasPrefix(c.Rec.Key, SpaceSessions)
+		b.settings = b.settings || strings.HasPrefix(c.Rec.Key, SpaceSettings)
+		b.seen, b.seenAt, b.seenFound, b.seenValid = p.Rec.Key, inMemory(p), true, true
 	} else {
 		b.other = true
 	}
 	return p
 }
 
-// Step closes a revision: if anything changed since the last Step, the revision
-// goes up by one and the lineage is extended by the changes,
+// Step completes the pending revision. If anything has changed since the last Step, it increments
+// the revision and extends the lineage with the changes:
 //
 //	L(r) = first 16 bytes of SHA-256( L(r-1) | r | bodies of its changes, in order )
 //
-// It returns the revision now, which is the one at which the command before was
+// Step returns the resulting revision, which is the revision at which the preceding command was
 // decided.
 func (b *Batch) Step() uint64 {
-	if len(b.revision()) == 0 || b.err != nil {
+	if len(b.pending()) == 0 || b.err != nil {
 		return b.meta.Revision
 	}
 	m := &b.meta
 	m.Revision++
-	m.Changes += uint64(len(b.revision()))
-	for _, c := range b.revision() {
-		m.ChangeBytes += uint64(len(c.enc))
+	m.Changes += uint64(len(b.pending()))
+	for _, c := range b.pending() {
+		m.ChangeBytes += uint64(len(c.Enc))
 	}
 	if b.kv {
 		m.KVRevision = m.Revision
@@ -438,41 +435,41 @@ func (b *Batch) Step() uint64 {
 	if b.sessions {
 		m.SessionsRevision = m.Revision
 	}
-	m.Lineage = extendLineage(m.Lineage, m.Revision, b.revision())
-	for _, c := range b.revision() {
-		c.seal(command.Lineage(m.Lineage))
+	m.Lineage = schemaExtendLineage(m.Lineage, m.Revision, b.pending())
+	for _, c := range b.pending() {
+		c.Seal(command.Lineage(m.Lineage))
 	}
 	b.closed, b.kv, b.other, b.sessions = len(b.top.history), false, false, false
 	return m.Revision
 }
 
-func extendLineage(l digest, rev uint64, changes []*change) digest {
-	h := sha256.New() // it stays on the stack as long as it is handed to nobody
+func schemaExtendLineage(l schemaDigest, rev uint64, changes []*schemaChange) schemaDigest {
+	h := sha256.New() // stays on the stack unless it is passed to a function
 	var sum [sha256.Size]byte
 	_, _ = h.Write(binary.BigEndian.AppendUint64(append(sum[:0], l[:]...), rev))
 	for _, c := range changes {
-		_, _ = h.Write(c.body()) // in pieces, between which the collector may stop it
+		_, _ = h.Write(c.Body()) // hashes in chunks, so the garbage collector can preempt it
 	}
-	return digest(h.Sum(sum[:0]))
+	return schemaDigest(h.Sum(sum[:0]))
 }
 
-// Entry begins a command entry: the state stands for index from now on, cluster
-// time is stamp, and what the entry's commands change was made then. The second
-// hash takes in what steps no revision,
+// Entry starts a command entry. It advances the applied index to index and the cluster time to
+// stamp, and the entry's changes carry these times. It also updates Head.Hash, which covers the
+// data that creates no revision:
 //
 //	A(i) = first 16 bytes of SHA-256( A(i-1) | index | stamp | wall )
 //
-// An index that is not above Applied fails the batch.
+// The batch fails if index is not greater than Applied.
 func (b *Batch) Entry(index, term uint64, stamp command.Stamp, wall time.Time) {
 	m := &b.meta
 	if !b.advance(index, term) {
 		return
 	}
 	m.Stamp, m.Wall = stamp, wall.UnixNano()
-	m.rollHash(index, uint64(stamp), uint64(m.Wall))
+	m.RollHash(index, uint64(stamp), uint64(m.Wall))
 }
 
-func (m *meta) rollHash(numbers ...uint64) {
+func (m *schemaMeta) RollHash(numbers ...uint64) {
 	in := make([]byte, 0, len(m.Hash)+3*8)
 	in = append(in, m.Hash[:]...)
 	for _, n := range numbers {
@@ -482,13 +479,11 @@ func (m *meta) rollHash(numbers ...uint64) {
 	copy(m.Hash[:], sum[:])
 }
 
-// Compact raises the compaction point to a revision, if that is above it: views
-// of the state answer for no revision below. The second hash takes it in. A
-// revision beyond the newest counts as that.
+// Compact raises the compaction point to rev, or to the newest revision if rev is greater. It never
+// lowers the point. Views reject reads below the compaction point, and Head.Hash covers it.
 //
-// From here on a delete below the point is as if the key had never been, for
-// whatever is decided next; the records that become superfluous are dropped
-// from the file later, bit by bit.
+// From this call on, a key that was deleted below the point is treated as if it had never existed.
+// The obsolete records are dropped from the file later, in small steps.
 func (b *Batch) Compact(rev uint64) {
 	m := &b.meta
 	rev = min(rev, m.Revision)
@@ -501,19 +496,19 @@ func (b *Batch) Compact(rev uint64) {
 	if m.LastDelete >= rev {
 		m.Buried = rev - 1
 	}
-	m.rollHash(rev)
+	m.RollHash(rev)
 }
 
-// Configuration notes that the entry at index carried a Raft configuration. An
-// index that is not above Applied fails the batch.
+// Configuration records that the entry at index carried the Raft configuration c. The batch fails
+// if index is not greater than Applied.
 func (b *Batch) Configuration(index, term uint64, c raft.Configuration) {
 	if b.advance(index, term) {
 		b.meta.ConfIndex, b.meta.Conf = index, raft.EncodeConfiguration(c)
 	}
 }
 
-// advance moves the batch to the entry at index. To apply an entry twice would
-// make this replica differ from the others, so it is refused.
+// advance moves the batch to the entry at index. It fails the batch if that entry has been applied
+// already, because applying it twice would make this replica diverge.
 func (b *Batch) advance(index, term uint64) bool {
 	if b.err == nil && index <= b.meta.Applied {
 		_ = b.fail(fmt.Errorf("entry %d is in the state already, which is at %d", index, b.meta.Applied))
@@ -525,14 +520,13 @@ func (b *Batch) advance(index, term uint64) bool {
 	return true
 }
 
-// Publish makes the batch visible to views, in one step, and wakes who waits
-// for its index or revision. Before that, the commit marker has been handed to
-// the operating system: after a crash of the process the node knows that it
-// must apply this far again before it answers. On return nothing is durable by
-// itself yet; Flush, or the log and the marker, see to that.
+// Publish atomically makes the batch visible to views, and wakes the goroutines that wait for its
+// index or revision. It first writes the commit marker to the operating system, so that after a
+// process crash the node knows how far it must reapply the log before serving reads. Publish syncs
+// nothing. Durability comes from Flush, or from the Raft log together with the marker.
 //
-// Publish waits while more than twice the buffer's bound is in memory. An error means
-// that the store has failed for good and nothing was made visible.
+// Publish blocks while the memtables hold more than twice the buffer limit. An error means that the
+// store has failed permanently and that nothing was made visible.
 func (b *Batch) Publish() error {
 	if b.err != nil {
 		return b.err
@@ -540,7 +534,7 @@ func (b *Batch) Publish() error {
 	if b.done {
 		return command.ErrStopping.With("batch has ended")
 	}
-	if len(b.revision()) > 0 {
+	if len(b.pending()) > 0 {
 		panic("store: Publish with a revision still open")
 	}
 	b.overlay.close()
@@ -549,11 +543,11 @@ func (b *Batch) Publish() error {
 		return b.fail(err)
 	}
 	if b.meta.Applied == b.base.meta.Applied && len(b.top.history) == b.own {
-		b.Discard() // every entry was in the state already
+		b.Discard() // the state already held every entry
 		return nil
 	}
 	if b.meta.Applied != b.base.meta.Applied {
-		if err := s.marked(s.marker.setIndex(b.meta.Applied)); err != nil {
+		if err := s.checkMarkerWrite(s.marker.SetIndex(b.meta.Applied)); err != nil {
 			return b.fail(err)
 		}
 	}

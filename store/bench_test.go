@@ -13,7 +13,7 @@ import (
 )
 
 func benchState(b *testing.B, keys int) *State {
-	flushPages = 4096 // as in real life
+	flushPages = 4096 // the production value
 	s := openTestState(b, StateConfig{BufferBytes: 32 << 20, BufferAge: time.Second})
 	value := bytes.Repeat([]byte("v"), 256)
 	for i := 0; i < keys; {
@@ -32,7 +32,7 @@ func benchState(b *testing.B, keys int) *State {
 
 func benchKey(i int) string { return fmt.Sprintf("app/%03d/setting/%06d", i%997, i) }
 
-// One operation is a batch of 64 entries, each a put of 256 bytes and a revision.
+// One operation is a batch of 64 entries. Each entry puts 256 bytes in its own revision.
 func BenchmarkApply64Puts(b *testing.B) {
 	for _, keys := range []int{0, 100_000, 1_000_000} {
 		b.Run(fmt.Sprintf("over %d keys", keys), func(b *testing.B) {
@@ -93,8 +93,7 @@ func BenchmarkGet(b *testing.B) {
 	}
 }
 
-// One operation reads a key as it was 1,000 revisions ago, over 10 versions of
-// each key.
+// One operation reads a key as it was 30 revisions ago. Each key has 10 versions.
 func BenchmarkGetPast(b *testing.B) {
 	s := benchState(b, 10_000)
 	value := bytes.Repeat([]byte("w"), 256)
@@ -187,8 +186,8 @@ func BenchmarkReopen(b *testing.B) {
 	}
 }
 
-// For scale: the same puts and gets on a plain bbolt file, where a batch is a
-// synced transaction.
+// BenchmarkPlainBolt is a baseline with the same puts and gets on a plain bbolt file, where each
+// batch is a synced transaction.
 func BenchmarkPlainBolt(b *testing.B) {
 	const keys = 100_000
 	bucket := []byte("b")
@@ -246,8 +245,8 @@ func BenchmarkPlainBolt(b *testing.B) {
 	})
 }
 
-// What is asked of a folder costs what it returns and the depth of the tree, however many
-// keys there are. One operation asks half of the keys, after a change to one of them.
+// The cost of a prefix query should depend on the size of its result and the depth of the tree, not
+// on the number of keys. One operation queries a prefix with many keys after one key has changed.
 func BenchmarkFolder(b *testing.B) {
 	for _, keys := range []int{1000, 100_000, 10_000_000} {
 		if testing.Short() && keys > 100_000 {
@@ -259,7 +258,7 @@ func BenchmarkFolder(b *testing.B) {
 			n := 0
 			return v.ScanAt(half, "", rev, func(command.Record) bool { n++; return n < 10 })
 		}
-		for _, ask := range []struct {
+		for _, req := range []struct {
 			name string
 			of   func(v *View) error
 		}{
@@ -268,7 +267,7 @@ func BenchmarkFolder(b *testing.B) {
 			{"ten records", func(v *View) error { return ten(v, v.Revision()) }},
 			{"ten records of the past", func(v *View) error { return ten(v, v.Revision()-1) }},
 		} {
-			b.Run(fmt.Sprintf("%s of %d keys", ask.name, keys), func(b *testing.B) {
+			b.Run(fmt.Sprintf("%s of %d keys", req.name, keys), func(b *testing.B) {
 				n := 0
 				for b.Loop() {
 					b.StopTimer()
@@ -276,7 +275,7 @@ func BenchmarkFolder(b *testing.B) {
 					inOneEntry(b, s, func(batch *Batch) { batch.Put(command.Record{Key: benchKey(n), Value: []byte{byte(n)}}) })
 					v := mustView(b, s)
 					b.StartTimer()
-					if err := ask.of(v); err != nil {
+					if err := req.of(v); err != nil {
 						b.Fatal(err)
 					}
 					b.StopTimer()

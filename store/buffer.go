@@ -9,125 +9,126 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// keyTree is an ordered map from a key to its last change. Its copies are made
-// in constant time and share what neither has changed since.
-type keyTree = btree.Map[string, *change]
+// keyTree is an ordered map from a key to its last change. It is copy-on-write, so a copy takes
+// constant time.
+type keyTree = btree.Map[string, *schemaChange]
 
-// memtable is a run of changes that follows those in the state file. A published
-// one never changes: a batch builds the next one from a copy of the tree and
-// by appending behind the end of history.
+// memtable holds a run of changes that are newer than the state file. A published memtable is
+// immutable. A batch builds the next memtable by copying the tree and appending to history beyond
+// the published length.
 type memtable struct {
 	keys    *keyTree
-	history []*change // ascending by position
-	bytes   int64     // memory held, roughly
-	delta   int64     // of that, by a delta that was laid over the file
-	large   int64     // of that, by the largest batch if it alone is more than the buffer
-	members bool      // the members table changed within
-	since   time.Time // when the first batch was published into it
+	history []*schemaChange // ascending by position
+	bytes   int64           // approximate memory in use
+	delta   int64           // part of bytes that came from a delta
+	large   int64           // part of bytes from the largest batch, if it exceeds the buffer
+	members bool            // a member changed in this memtable
+	since   time.Time       // when the first batch was published into it
 }
 
-// treeDegree trades the copying of nodes by each batch against the tree's
-// depth; a small node wins, since most batches touch many nodes once.
+// treeDegree trades the cost of copying nodes in each batch against the depth of the tree. Small
+// nodes are better, because most batches touch many nodes once.
 const treeDegree = 16
 
-func newMemtable() *memtable { return &memtable{keys: btree.NewMap[string, *change](treeDegree)} }
+func newMemtable() *memtable { return &memtable{keys: btree.NewMap[string, *schemaChange](treeDegree)} }
 
-// fork returns a memtable that may be changed while l is being read. Only one fork
-// of a memtable may be published.
+// fork returns a copy that may be changed while l is being read. Only one fork of a memtable may be
+// published.
 func (l *memtable) fork() *memtable {
 	f := *l
 	f.keys = l.keys.Copy()
 	return &f
 }
 
-// changeOverhead is what a change costs in memory besides its encoding.
+// changeOverhead is the memory in bytes that a change needs in addition to its encoding.
 const changeOverhead = 240
 
-func (l *memtable) add(c *change) {
+func (l *memtable) add(c *schemaChange) {
 	l.history = append(l.history, c)
-	l.bytes += int64(len(c.enc)+len(c.rec.Key)) + changeOverhead
-	switch c.table {
-	case tableKV:
-		l.keys.Set(c.rec.Key, c)
-	case tableMember:
+	l.bytes += int64(len(c.Enc)+len(c.Rec.Key)) + changeOverhead
+	switch c.Table {
+	case schemaTableKV:
+		l.keys.Set(c.Rec.Key, c)
+	case schemaTableMember:
 		l.members = true
 	}
 }
 
 // get returns the key's last change within the memtable.
-func (l *memtable) get(key string) (*change, bool) {
+func (l *memtable) get(key string) (*schemaChange, bool) {
 	if l == nil {
 		return nil, false
 	}
 	return l.keys.Get(key)
 }
 
-// at returns the change at exactly p, nil when the memtable does not hold it.
-func (l *memtable) at(p position) *change {
+// at returns the change at p, or nil if the memtable does not hold it.
+func (l *memtable) at(p schemaPosition) *schemaChange {
 	if l == nil {
 		return nil
 	}
-	if i := l.from(p); i < len(l.history) && l.history[i].at == p {
+	if i := l.from(p); i < len(l.history) && l.history[i].At == p {
 		return l.history[i]
 	}
 	return nil
 }
 
-// from is the index of the first change at or after p.
-func (l *memtable) from(p position) int {
-	return sort.Search(len(l.history), func(i int) bool { return !l.history[i].at.less(p) })
+// from returns the index of the first change at or after p.
+func (l *memtable) from(p schemaPosition) int {
+	return sort.Search(len(l.history), func(i int) bool { return !l.history[i].At.Less(p) })
 }
 
-// snapshot is one published state: the file, the memtables over it, and meta.
-// It never changes.
-type snapshot struct {
-	// seq counts what has been published; a flush covers all up to its seq.
+// stateVersion is one published, immutable version of the state. It consists of the file, the
+// memtables over it, and the metadata.
+type stateVersion struct {
+	// seq numbers the published versions. Flushing a version also makes all earlier versions
+	// durable.
 	seq uint64
-	// active takes the next batch. immutable, when not nil, is older, is being
-	// written to the file, and stays until that transaction has committed.
+	// The next batch builds on active. If immutable is not nil, it holds older changes that are
+	// being flushed, and it stays until the flush has committed.
 	active, immutable *memtable
-	meta              meta
-	members           []member // ascending by ID
+	meta              schemaMeta
+	members           []schemaMember // ascending by ID
 	file              *stateFile
-	// ahead: the file is ahead of meta, by what a delta is putting into it, and no
-	// memtable hides that. Views then look past it.
+	// ahead is set while a delta is being written into the file. The file then has changes that are
+	// newer than meta and that no memtable hides, so views must skip them.
 	ahead bool
 }
 
-// arena hands out memory in large pieces. What it handed out lives as long as
-// anything of the same piece does. Not safe for concurrent use.
+// arena allocates from large blocks. A block stays in memory as long as any allocation from it is
+// referenced. An arena is not safe for concurrent use.
 type arena struct {
 	free    []byte
-	changes []change
+	changes []schemaChange
 }
 
 const (
-	arenaPiece   = 64 << 10
+	arenaBlock   = 64 << 10
 	arenaChanges = 64
 )
 
-// change returns memory for one change whose encoding takes up to size bytes. A large one
-// shares a piece with no other, which might be needed for much longer.
-func (a *arena) change(size int) *change {
-	if size > arenaPiece/4 {
-		return new(change)
+// change allocates a change whose encoding takes up to size bytes. A large change gets its own
+// allocation, because a longer-lived neighbor in the same block would keep its encoding in memory.
+func (a *arena) change(size int) *schemaChange {
+	if size > arenaBlock/4 {
+		return new(schemaChange)
 	}
 	if len(a.changes) == 0 {
-		a.changes = make([]change, arenaChanges)
+		a.changes = make([]schemaChange, arenaChanges)
 	}
 	c := &a.changes[0]
 	a.changes = a.changes[1:]
 	return c
 }
 
-// reserve returns an empty slice with room for n bytes; keep then takes what
-// was used of it.
+// reserve returns an empty slice with capacity n. The caller then passes the part that it used to
+// keep.
 func (a *arena) reserve(n int) []byte {
-	if n > arenaPiece/4 {
+	if n > arenaBlock/4 {
 		return make([]byte, 0, n)
 	}
 	if len(a.free) < n {
-		a.free = make([]byte, arenaPiece)
+		a.free = make([]byte, arenaBlock)
 	}
 	return a.free[:0:n]
 }

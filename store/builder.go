@@ -13,31 +13,30 @@ import (
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
-// A builder makes a state file from the pages of another one: its history up to
-// a revision, the anchor; then what its keys lead to, in the order of the keys;
-// then the history made meanwhile. So all but the last part comes in the order of
-// its table, and a bulkFile takes it; for the rest the file is opened as usual. A
-// pointer may lead beyond the anchor, since it is read later than the history
-// before it; the history that follows sets it right.
+// builder creates a state file from the history and pointer pages of another state. The pages
+// arrive in three stages: the history up to a revision called the anchor, the pointers in key
+// order, and the history that was written meanwhile. The first two stages arrive in table order, so
+// a pages.BulkFile writes them. The file is then opened with bbolt for the last stage. A pointer
+// may refer to a change after the anchor, because pointers are read later than the first stage. The
+// last stage supplies that change.
 //
-// Pages are verified when they are handed in, and written by a goroutine of the
-// builder's own. Nothing is synced before finish, but what has been written is
-// pushed to the disk steadily, so that finish does not take long and other files'
-// syncs do not wait behind it.
+// The caller's goroutine verifies each page, and a writer goroutine stores it. Nothing is synced
+// before finish. The writer starts writeback regularly, so that finish is quick and does not delay
+// the syncs of other files.
 type builder struct {
-	stateFile // open once the bulk is sealed
-	disk      *os.File
+	stateFile // open once the bulk file is sealed
+	osFile    *os.File
 	path      string
-	reserve   int64      // address space to map
-	from      copyHeader // Revision is the anchor
-	dropped   uint64     // the highest point any source had dropped records for
+	reserve   int64          // bytes of address space to map
+	from      transferHeader // from.Revision is the anchor
+	dropped   uint64         // highest compaction point for which any source had dropped records
 
-	// What has been handed in. These belong to the caller.
+	// These fields track the accepted pages. They belong to the caller's goroutine.
 	stage   buildStage
-	next    position        // where history goes on
-	lineage command.Lineage // of the last revision
-	key     string          // the last one
-	reach   uint64          // the highest revision anything belongs to
+	next    schemaPosition  // where the history continues
+	lineage command.Lineage // lineage of the last revision
+	key     string          // last key accepted
+	reach   uint64          // highest revision that any accepted data refers to
 
 	piece  piece
 	pieces chan piece
@@ -45,29 +44,29 @@ type builder struct {
 	writer sync.WaitGroup
 	failed atomic.Pointer[error]
 
-	// These belong to the writer.
+	// These fields belong to the writer goroutine.
 	bulk     bulk
-	unit     int // of write-back
+	unit     int // bytes per writeback
 	unpushed int
-	pushing  chan error // nil while no push is under way
-	pace     pace
+	pushing  chan error // nil unless a writeback is running
+	pace     rateLimiter
 }
 
 type buildStage uint8
 
 const (
-	buildHistory buildStage = iota // up to the anchor
+	buildHistory buildStage = iota // history up to the anchor
 	buildKeys
 	buildRounds // history after the anchor
 )
 
-// bulk is what is written before the file is opened.
+// bulk holds the file and its tables until bbolt opens the file.
 type bulk struct {
-	file                 *bulkFile
-	history, keys, tombs *bulkTable
+	file                 *pagesBulkFile
+	history, keys, tombs *pagesBulkTable
 }
 
-// piece is what the writer takes at once. Its pages are of one stage.
+// piece is a group of pages of one stage that the writer stores together.
 type piece struct {
 	stage buildStage
 	pages [][]byte
@@ -75,55 +74,56 @@ type piece struct {
 }
 
 const (
-	// pieceBytes is how much the writer takes at once.
+	// pieceBytes is the size at which a piece is handed to the writer.
 	pieceBytes = 1 << 20
-	// pieceQueue pieces may wait for the writer.
+	// pieceQueue is the number of pieces that may wait for the writer.
 	pieceQueue = 4
-	// writeBackUnit is how many bytes are pushed to the disk at once.
+	// writeBackUnit is the number of bytes that are written between two writebacks.
 	writeBackUnit = 16 << 20
-	// keysFill leaves some room in the pages of keys, as those fill up at random.
+	// keysFill is the fill factor of key pages. It leaves room because later keys arrive in random
+	// order.
 	keysFill = 0.9
 )
 
-// newBuilder creates the file at path. reserve is the address space to map.
-func newBuilder(path string, from *copyHeader, reserve int64) (*builder, error) {
+// newBuilder creates the file at path. reserve is the address space to map, in bytes.
+func newBuilder(path string, from *transferHeader, reserve int64) (*builder, error) {
 	disk, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	b := &builder{
-		disk: disk, path: path, reserve: reserve, from: *from, dropped: from.Compaction.Target,
+		osFile: disk, path: path, reserve: reserve, from: *from, dropped: from.Compaction.Target,
 		unit:  writeBackUnit,
-		spare: make(chan []byte, (pieceQueue+2)*pieceBytes/copyPage),
+		spare: make(chan []byte, (pieceQueue+2)*pieceBytes/transferPage),
 	}
-	b.bulk.file = newBulkFile(disk)
-	b.bulk.history = b.bulk.file.table(1)
-	b.bulk.keys, b.bulk.tombs = b.bulk.file.table(keysFill), b.bulk.file.table(keysFill)
+	b.bulk.file = pagesNewBulkFile(disk)
+	b.bulk.history = b.bulk.file.Table(1)
+	b.bulk.keys, b.bulk.tombs = b.bulk.file.Table(keysFill), b.bulk.file.Table(keysFill)
 	return b, nil
 }
 
-// open makes of the bulk a file that can be read and written, with a meta that
-// says nothing yet.
+// open seals the bulk file, with empty metadata, and opens it with bbolt. It does nothing if the
+// file is already open.
 func (b *builder) open() error {
 	if b.db != nil {
 		return nil
 	}
-	head := b.bulk.file.table(1)
+	head := b.bulk.file.Table(1)
 	for _, r := range []struct {
 		name []byte
 		v    any
-	}{{recordLocal, local{Records: b.bulk.history.records, Floor: b.from.Floor}}, {recordMembers, []member(nil)}, {recordState, meta{Format: stateFormat}}} {
-		if err := head.put(r.name, sealJSON(r.v)); err != nil {
+	}{{schemaRecordLocal, schemaLocal{Records: b.bulk.history.Records, Floor: b.from.Floor}}, {schemaRecordMembers, []schemaMember(nil)}, {schemaRecordState, schemaMeta{Format: schemaFormat}}} {
+		if err := head.Put(r.name, schemaEncodeJSON(r.v)); err != nil {
 			return err
 		}
 	}
-	if err := b.bulk.file.seal([]bulkBucket{
-		{bucketHistory, b.bulk.history}, {bucketKeys, b.bulk.keys}, {bucketMeta, head}, {bucketTombs, b.bulk.tombs},
+	if err := b.bulk.file.Seal([]pagesBulkBucket{
+		{schemaBucketHistory, b.bulk.history}, {schemaBucketKeys, b.bulk.keys}, {schemaBucketMeta, head}, {schemaBucketTombs, b.bulk.tombs},
 	}); err != nil {
 		return err
 	}
 	sums := b.bulk.file.sums
-	b.bulk, b.sums = bulk{}, newPageSums(b.path)
+	b.bulk, b.sums = bulk{}, pagesNewChecksums(b.path)
 	db, err := bbolt.Open(b.path, 0o600, &bbolt.Options{
 		FreelistType: bbolt.FreelistMapType, NoSync: true, NoGrowSync: true, NoStatistics: true, InitialMmapSize: int(b.reserve),
 	})
@@ -142,7 +142,7 @@ func (b *builder) open() error {
 	})
 }
 
-// start makes the builder take pages, until drain.
+// start starts the writer goroutine. The builder accepts pages until drain is called.
 func (b *builder) start() {
 	b.pieces = make(chan piece, pieceQueue)
 	b.writer.Go(func() {
@@ -159,7 +159,7 @@ func (b *builder) start() {
 	})
 }
 
-// drain waits until everything that was handed in is in the file.
+// drain waits until all accepted pages are in the file, and stops the writer goroutine.
 func (b *builder) drain() error {
 	b.emit()
 	close(b.pieces)
@@ -175,19 +175,19 @@ func (b *builder) err() error {
 	return nil
 }
 
-// buffer returns memory for a page.
+// buffer returns an empty buffer for a page.
 func (b *builder) buffer() []byte {
 	select {
 	case page := <-b.spare:
 		return page[:0]
 	default:
-		return make([]byte, 0, copyPage+copyPage/4)
+		return make([]byte, 0, transferPage+transferPage/4)
 	}
 }
 
 func (b *builder) recycle(page []byte) {
-	if cap(page) > 4*copyPage {
-		return // of one huge record
+	if cap(page) > 4*transferPage {
+		return // it held one huge record
 	}
 	select {
 	case b.spare <- page:
@@ -195,51 +195,51 @@ func (b *builder) recycle(page []byte) {
 	}
 }
 
-// history takes in a page of history, which becomes the builder's. It must
-// follow what was taken in before, and lie on one side of the anchor.
+// history verifies a history page and takes ownership of it. The page must follow the earlier pages
+// and lie entirely on one side of the anchor.
 func (b *builder) history(page []byte) error {
 	stage, next, n := b.stage, b.next, uint64(0)
-	err := eachChange(page, func(at position, enc []byte) error {
+	err := schemaEachChange(page, func(at schemaPosition, enc []byte) error {
 		side := buildHistory
-		if at.rev > b.from.Revision {
+		if at.Rev > b.from.Revision {
 			side = buildRounds
 		}
 		switch {
-		case at.less(next) || side < stage || n > 0 && side != stage:
-			return command.ErrDamaged.With("revision %d.%d comes after the place it belongs to", at.rev, at.k)
-		case at.k == 0 && len(enc) < 4+len(b.lineage):
-			return command.ErrDamaged.With("fields of revision %d.%d", at.rev, at.k)
-		case at.k == 0:
+		case at.Less(next) || side < stage || n > 0 && side != stage:
+			return command.ErrDamaged.With("revision %d.%d comes after the place it belongs to", at.Rev, at.K)
+		case at.K == 0 && len(enc) < 4+len(b.lineage):
+			return command.ErrDamaged.With("fields of revision %d.%d", at.Rev, at.K)
+		case at.K == 0:
 			copy(b.lineage[:], enc[4:])
 		}
-		stage, next = side, position{at.rev, at.k + 1}
+		stage, next = side, schemaPosition{at.Rev, at.K + 1}
 		n++
-		return checkChange(at, enc)
+		return schemaVerifyChange(at, enc)
 	})
 	if err != nil || n == 0 {
 		return err
 	}
-	b.stage, b.next, b.reach = stage, next, max(b.reach, next.rev)
+	b.stage, b.next, b.reach = stage, next, max(b.reach, next.Rev)
 	return b.put(stage, page)
 }
 
-// pointers takes in a page of pointers, which becomes the builder's.
+// pointers verifies a pointer page and takes ownership of it.
 func (b *builder) pointers(page []byte) error {
 	if b.stage > buildKeys {
 		return command.ErrDamaged.With("keys come after later history")
 	}
 	last := b.key
 	var key []byte
-	err := eachPointer(page, func(k, pointer []byte, deleted bool) error {
-		if textOf(k) <= last {
+	err := schemaEachPointer(page, func(k, pointer []byte, deleted bool) error {
+		if schemaStringOf(k) <= last {
 			return command.ErrDamaged.With("key %q comes after the place it belongs to", k)
 		}
-		p, err := decodePointerIn(deleted, k, pointer)
+		p, err := schemaDecodePointerIn(deleted, k, pointer)
 		if err != nil {
 			return err
 		}
-		b.reach = max(b.reach, p.at.rev)
-		key, last = k, textOf(k)
+		b.reach = max(b.reach, p.At.Rev)
+		key, last = k, schemaStringOf(k)
 		return nil
 	})
 	if err != nil {
@@ -272,36 +272,36 @@ func (b *builder) emit() {
 	b.piece = piece{stage: b.piece.stage}
 }
 
-// write puts a piece into the file.
+// write stores a piece in the file.
 func (b *builder) write(p piece) error {
 	var err error
 	switch p.stage {
 	case buildHistory:
 		err = p.each(func(page []byte) error {
-			return eachChange(page, func(at position, enc []byte) error {
-				key := at.bytes()
-				return b.bulk.history.put(key[:], enc)
+			return schemaEachChange(page, func(at schemaPosition, enc []byte) error {
+				key := at.Bytes()
+				return b.bulk.history.Put(key[:], enc)
 			})
 		})
 	case buildKeys:
 		err = p.each(func(page []byte) error {
-			return eachPointer(page, func(key, pointer []byte, deleted bool) error {
+			return schemaEachPointer(page, func(key, pointer []byte, deleted bool) error {
 				if deleted {
-					return b.bulk.tombs.put(key, pointer)
+					return b.bulk.tombs.Put(key, pointer)
 				}
-				return b.bulk.keys.put(key, pointer)
+				return b.bulk.keys.Put(key, pointer)
 			})
 		})
 	case buildRounds:
 		if err := b.open(); err != nil {
 			return err
 		}
-		var changes []*change
+		var changes []*schemaChange
 		err = p.each(func(page []byte) error {
-			return eachChange(page, func(at position, enc []byte) error {
-				c := &change{}
+			return schemaEachChange(page, func(at schemaPosition, enc []byte) error {
+				c := &schemaChange{}
 				changes = append(changes, c)
-				return c.decode(at, enc, "")
+				return c.Decode(at, enc, "")
 			})
 		})
 		for len(changes) > 0 && err == nil {
@@ -313,7 +313,7 @@ func (b *builder) write(p piece) error {
 	if err != nil {
 		return err
 	}
-	b.pace.after(p.bytes)
+	b.pace.wait(p.bytes)
 	return b.writeBack(p.bytes)
 }
 
@@ -326,54 +326,55 @@ func (p *piece) each(fn func(page []byte) error) error {
 	return nil
 }
 
-// newestOf tells which changes are the newest of their key.
-func newestOf(changes []*change) func(*change) bool {
-	newest := make(map[string]*change, len(changes))
+// newestOf returns a function that reports whether a change is the last change of its key in
+// changes.
+func newestOf(changes []*schemaChange) func(*schemaChange) bool {
+	newest := make(map[string]*schemaChange, len(changes))
 	for _, c := range changes {
-		if c.table == tableKV {
-			newest[c.rec.Key] = c
+		if c.Table == schemaTableKV {
+			newest[c.Rec.Key] = c
 		}
 	}
-	return func(c *change) bool { return newest[c.rec.Key] == c }
+	return func(c *schemaChange) bool { return newest[c.Rec.Key] == c }
 }
 
-// extend stores changes that follow what is in the file, ahead of its meta, as
-// putChanges does. With whole they will never be rolled back.
-func (f *stateFile) extend(changes []*change, whole bool, newest func(*change) bool) error {
-	return f.update(func(tx *writeTx, local *local) error {
+// extend appends changes to the file without advancing its metadata. whole and newest are as in
+// putChanges. The caller may set whole only if the changes will never be rolled back.
+func (f *stateFile) extend(changes []*schemaChange, whole bool, newest func(*schemaChange) bool) error {
+	return f.update(func(tx *writeTx, local *schemaLocal) error {
 		local.Records += uint64(len(changes))
 		return putChanges(tx, changes, whole, newest)
 	})
 }
 
-// writeBack counts what was written and pushes it to the disk from time to time,
-// while the writer goes on. No more than two units are on their way.
+// writeBack counts written bytes and starts a background writeback after each unit. At most two
+// units are in flight.
 func (b *builder) writeBack(bytes int) error {
 	if b.unpushed += bytes; b.unpushed < b.unit {
 		return nil
 	}
 	b.unpushed = 0
-	if err := b.pushed(); err != nil {
+	if err := b.awaitPush(); err != nil {
 		return err
 	}
 	done := make(chan error, 1)
 	b.pushing = done
-	go func() { done <- pushToDisk(b.disk) }()
+	go func() { done <- pushToDisk(b.osFile) }()
 	return nil
 }
 
-// sync makes what was written durable, though the file may not be complete. The
-// builder must have been drained.
+// sync makes the data written so far durable, even if the file is incomplete. The builder must have
+// been drained.
 func (b *builder) sync() error {
-	if err := b.pushed(); err != nil {
+	if err := b.awaitPush(); err != nil {
 		return err
 	}
 	b.unpushed = 0
-	return b.disk.Sync()
+	return b.osFile.Sync()
 }
 
-// pushed waits until the push under way has begun.
-func (b *builder) pushed() error {
+// awaitPush waits until the last writeback has been submitted to the disk.
+func (b *builder) awaitPush() error {
 	if b.pushing == nil {
 		return nil
 	}
@@ -382,26 +383,26 @@ func (b *builder) pushed() error {
 	return err
 }
 
-// joinedBy notes how far another source of the same copy has got with dropping
-// records. What the file lacks is as if the least of them had dropped it.
-func (b *builder) joinedBy(c *local) {
+// addSource records the compaction progress of another peer that continues the same transfer. The
+// new file inherits the progress of the source that was least advanced.
+func (b *builder) addSource(c *schemaLocal) {
 	b.dropped = max(b.dropped, c.Target)
-	if c.next().less(b.from.Compaction.next()) {
+	if c.next().Less(b.from.Compaction.next()) {
 		b.from.Compaction = *c
 	}
 }
 
-// resume says where a copy that broke off goes on.
-func (b *builder) resume() *copyResume {
-	return &copyResume{
-		Anchor: b.from.Revision, Lineage: b.from.Lineage, Stage: b.stage, NextRev: b.next.rev, NextK: b.next.k,
+// resume returns the position at which an interrupted transfer continues.
+func (b *builder) resume() *transferResume {
+	return &transferResume{
+		Anchor: b.from.Revision, Lineage: b.from.Lineage, Stage: b.stage, NextRev: b.next.Rev, NextK: b.next.K,
 		Key: []byte(b.key), Reach: b.reach, Compaction: b.from.Compaction, Dropped: b.dropped, Present: b.from.Floor > 0,
 	}
 }
 
-// complete verifies the whole against what a received copy says of itself, and
-// makes the file durable with it.
-func (b *builder) complete(state *copyState) error {
+// complete verifies the file against the transfer's final state frame, stores that state, and makes
+// the file durable.
+func (b *builder) complete(state *transferState) error {
 	if err := b.check(&state.Meta); err != nil {
 		return err
 	}
@@ -415,12 +416,12 @@ func (b *builder) complete(state *copyState) error {
 	})
 }
 
-// check compares what was taken in with what the state says of itself.
-func (b *builder) check(m *meta) error {
-	if err := checkFormat(m.Format); err != nil {
+// check verifies that the accepted pages match the metadata m.
+func (b *builder) check(m *schemaMeta) error {
+	if err := schemaCheckFormat(m.Format); err != nil {
 		return err
 	}
-	last := b.next.rev
+	last := b.next.Rev
 	switch {
 	case b.reach > m.Revision:
 		return command.ErrDamaged.With("the state is at revision %d, its parts are of %d", m.Revision, b.reach)
@@ -434,7 +435,7 @@ func (b *builder) check(m *meta) error {
 	}
 	keys := uint64(0)
 	if err := b.db.View(func(tx *bbolt.Tx) error {
-		keys = uint64(tx.Bucket(bucketKeys).Stats().KeyN) - 1 // the table's mark
+		keys = uint64(tx.Bucket(schemaBucketKeys).Stats().KeyN) - 1 // do not count the table's mark
 		return nil
 	}); err != nil {
 		return err
@@ -445,29 +446,30 @@ func (b *builder) check(m *meta) error {
 	return nil
 }
 
-// checkTombs is for a copy without the past. A node that went on with it may know a
-// delete which the one before had forgotten, and had left out.
+// checkTombs verifies that each tombstone's delete is in the history of a transfer without the
+// past. A peer that resumed the transfer may send a tombstone for a delete that the previous peer
+// had already compacted and therefore omitted.
 func (b *builder) checkTombs() error {
 	return b.db.View(func(tx *bbolt.Tx) error {
-		records := lookupIn{tx.Bucket(bucketHistory).Cursor()}
-		tombs := tx.Bucket(bucketTombs).Cursor()
-		for k, v := firstRecord(tombs); k != nil; k, v = tombs.Next() {
-			p, err := decodePointer(k, v)
+		records := historyLookup{tx.Bucket(schemaBucketHistory).Cursor()}
+		tombs := tx.Bucket(schemaBucketTombs).Cursor()
+		for k, v := pagesFirstRecord(tombs); k != nil; k, v = tombs.Next() {
+			p, err := schemaDecodePointer(k, v)
 			if err != nil {
 				return err
 			}
-			if records.get(p.at) == nil {
-				return command.ErrDamaged.With("the delete of key %q at revision %d.%d is missing", k, p.at.rev, p.at.k)
+			if records.get(p.At) == nil {
+				return command.ErrDamaged.With("the delete of key %q at revision %d.%d is missing", k, p.At.Rev, p.At.K)
 			}
 		}
 		return nil
 	})
 }
 
-// finish stores what is neither history nor keys, and makes the file durable.
-// The builder must have been drained and checked.
+// finish calls put to store the metadata, and makes the file durable. The builder must have been
+// drained and checked.
 func (b *builder) finish(put func(tx *writeTx) error) error {
-	if err := b.update(func(tx *writeTx, local *local) error {
+	if err := b.update(func(tx *writeTx, local *schemaLocal) error {
 		c := &b.from.Compaction
 		local.Target, local.NextRev, local.NextK = c.Target, c.NextRev, c.NextK
 		return put(tx)
@@ -477,64 +479,64 @@ func (b *builder) finish(put func(tx *writeTx) error) error {
 	return b.sync()
 }
 
-// close ends the use of the file, which stays.
+// close closes the file without removing it.
 func (b *builder) close() error {
-	err := b.pushed()
+	err := b.awaitPush()
 	if b.db != nil {
 		err = errors.Join(err, b.stateFile.close())
 	}
-	return errors.Join(err, b.disk.Close())
+	return errors.Join(err, b.osFile.Close())
 }
 
-// discard gives the file up.
+// discard closes and removes the file.
 func (b *builder) discard() {
 	if b.pieces != nil {
 		_ = b.drain()
 	}
 	_ = b.close()
-	_ = removeState(b.path)
+	_ = pagesRemoveFile(b.path)
 }
 
-// A page of pointers holds for each key
+// A pointer page is the unit in which a state transfer carries keys. Each entry is
 //
-//	length of the key, and the top bit when it is deleted (2) |
+//	length of the key, with the top bit set if the key is deleted (2) |
 //	length of the pointer (1) | pointer | key
 const (
-	pointerHead    = 2 + 1
-	pointerDeleted = 1 << 15
+	schemaPointerHeadSize = 2 + 1
+	pointerDeleted        = 1 << 15
 )
 
-func appendPointer(page []byte, key string, p pointer) []byte {
+func schemaAppendPointer(page []byte, key string, p schemaPointer) []byte {
 	n := uint16(len(key))
-	if p.deleted {
+	if p.Deleted {
 		n |= pointerDeleted
 	}
 	page = append(binary.BigEndian.AppendUint16(page, n), 0)
 	start := len(page)
-	page = p.append(page, bytesOf(key))
+	page = p.Append(page, schemaBytesOf(key))
 	page[start-1] = byte(len(page) - start)
 	return append(page, key...)
 }
 
-// countPointers is how many pointers a page holds, if it is whole.
-func countPointers(page []byte) (n uint64) {
-	_ = eachPointer(page, func(_, _ []byte, _ bool) error { n++; return nil })
+// CountPointers returns the number of entries in a pointer page, up to the first malformed entry.
+func schemaCountPointers(page []byte) (n uint64) {
+	_ = schemaEachPointer(page, func(_, _ []byte, _ bool) error { n++; return nil })
 	return n
 }
 
-// eachPointer splits a page into its pointers, which share memory with it.
-func eachPointer(page []byte, fn func(key, pointer []byte, deleted bool) error) error {
+// EachPointer calls fn for each entry of a pointer page. The arguments share memory with the page.
+func schemaEachPointer(page []byte, fn func(key, pointer []byte, deleted bool) error) error {
 	for len(page) > 0 {
-		if len(page) < pointerHead {
+		if len(page) < schemaPointerHeadSize {
 			return command.ErrDamaged.With("a page of keys ends within a pointer")
 		}
 		n := binary.BigEndian.Uint16(page)
-		name := pointerHead + int(page[2])
+		name := schemaPointerHeadSize + int(page[2])
 		size := name + int(n&^pointerDeleted)
 		if size == name || size > len(page) {
 			return command.ErrDamaged.With("a page of keys ends within a key")
 		}
-		if err := fn(page[name:size:size], page[pointerHead:name:name], n&pointerDeleted != 0); err != nil {
+		if err := fn(page[name:size:size], page[schemaPointerHeadSize:name:name], n&pointerDeleted != 0); err != nil {
 			return err
 		}
 		page = page[size:]

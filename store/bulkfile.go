@@ -9,42 +9,41 @@ import (
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
-// A bulkFile writes a file of the storage library from its front to its end. It is
-// for tables whose records come in ascending order: there is nothing to be found,
-// split or moved, and each page is written once. Nothing of it can be read before
-// seal, with which it becomes a file like any other. The layout is that of
-// package boltfile.
+// BulkFile writes a bbolt file sequentially, from tables whose records arrive in ascending order.
+// It never searches, splits or moves a page, and it writes each page once. The file cannot be read
+// before Seal, and is an ordinary bbolt file afterwards. Package boltfile describes the layout.
 //
-// The pages of the tables lie among one another in the order in which they were
-// filled. What bbolt takes for granted holds: a page is used once; keys ascend; a
-// branch has at least two pages below it, under the first key of each.
-type bulkFile struct {
+// The pages of different tables are interleaved in the order in which they were filled. The file
+// satisfies bbolt's invariants: each page is used once, keys ascend, and a branch has at least two
+// children, each listed under its first key.
+type pagesBulkFile struct {
 	f        *os.File
 	pageSize int
-	pages    uint64   // given out
-	out      []byte   // the last of them, not written yet
-	sums     []uint32 // of those that are written
+	pages    uint64   // number of pages allocated
+	out      []byte   // the last allocated pages, not yet written
+	sums     []uint32 // checksums of the written pages
 }
 
-// bulkWrite is how many bytes are written at once.
+// bulkWrite is the number of bytes that are buffered before a write.
 const bulkWrite = 1 << 20
 
-// bulkNoBucket is an empty bucket as it lies in its parent's leaf: its header and
-// an empty leaf.
-var bulkNoBucket = func() []byte {
+// emptyBucket is an empty inline bucket as it is stored in its parent's leaf: a bucket header
+// followed by an empty leaf.
+var emptyBucket = func() []byte {
 	b := make([]byte, boltfile.BucketHeader+boltfile.PageHeader)
 	boltfile.ByteOrder.PutUint16(b[boltfile.BucketHeader+8:], boltfile.LeafPage)
 	return b
 }()
 
-// newBulkFile begins to write f, which is empty and stays the caller's.
-func newBulkFile(f *os.File) *bulkFile {
-	return &bulkFile{f: f, pageSize: os.Getpagesize(), pages: 2} // the metas come last
+// NewBulkFile returns a BulkFile that writes to the empty file f. The caller remains responsible
+// for closing f.
+func pagesNewBulkFile(f *os.File) *pagesBulkFile {
+	return &pagesBulkFile{f: f, pageSize: os.Getpagesize(), pages: 2} // the two meta pages are written last
 }
 
-// page gives out the pages for size bytes. They are zero, and to be filled before
+// page allocates enough zeroed, contiguous pages for size bytes. The caller must fill them before
 // the next call.
-func (b *bulkFile) page(size int) (id uint64, page []byte, err error) {
+func (b *pagesBulkFile) page(size int) (id uint64, page []byte, err error) {
 	if len(b.out) >= bulkWrite {
 		if err := b.flush(); err != nil {
 			return 0, nil, err
@@ -59,8 +58,8 @@ func (b *bulkFile) page(size int) (id uint64, page []byte, err error) {
 	return id, page, nil
 }
 
-// flush writes the pages that were given out.
-func (b *bulkFile) flush() error {
+// flush writes the allocated pages and records their checksums.
+func (b *pagesBulkFile) flush() error {
 	at := int64(b.pages)*int64(b.pageSize) - int64(len(b.out))
 	for i := 0; i < len(b.out); i += b.pageSize {
 		b.sums = append(b.sums, pageSum(b.out[i:i+b.pageSize]))
@@ -70,24 +69,24 @@ func (b *bulkFile) flush() error {
 	return err
 }
 
-// bulkBucket is a table under its name.
-type bulkBucket struct {
-	name  []byte
-	table *bulkTable
+// BulkBucket gives a table its name in the file.
+type pagesBulkBucket struct {
+	Name  []byte
+	Table *pagesBulkTable
 }
 
-// seal writes what remains and makes the tables those of the file. Their names
-// must ascend. Nothing is synced.
-func (b *bulkFile) seal(tables []bulkBucket) error {
+// Seal writes the remaining pages, the root bucket that lists the tables, and the meta pages. The
+// names of the tables must ascend. Seal does not sync the file.
+func (b *pagesBulkFile) Seal(tables []pagesBulkBucket) error {
 	top := b.plain(1)
 	for _, t := range tables {
-		root, err := t.table.finish()
+		root, err := t.Table.finish()
 		if err != nil {
 			return err
 		}
 		bucket := make([]byte, boltfile.BucketHeader)
 		boltfile.ByteOrder.PutUint64(bucket, root)
-		if err := top.add(t.name, bucket, boltfile.BucketElement); err != nil {
+		if err := top.add(t.Name, bucket, boltfile.BucketElement); err != nil {
 			return err
 		}
 	}
@@ -95,7 +94,7 @@ func (b *bulkFile) seal(tables []bulkBucket) error {
 	if err != nil {
 		return err
 	}
-	free, page, err := b.page(boltfile.PageHeader) // an empty list
+	free, page, err := b.page(boltfile.PageHeader) // an empty freelist
 	if err != nil {
 		return err
 	}
@@ -115,7 +114,7 @@ func (b *bulkFile) seal(tables []bulkBucket) error {
 		boltfile.ByteOrder.PutUint64(meta[16:], root)
 		boltfile.ByteOrder.PutUint64(meta[32:], free)
 		boltfile.ByteOrder.PutUint64(meta[40:], b.pages)
-		boltfile.ByteOrder.PutUint64(meta[48:], uint64(i)) // the transaction
+		boltfile.ByteOrder.PutUint64(meta[48:], uint64(i)) // transaction ID
 		sum := fnv.New64a()
 		_, _ = sum.Write(meta[:56])
 		boltfile.ByteOrder.PutUint64(meta[56:], sum.Sum64())
@@ -124,74 +123,73 @@ func (b *bulkFile) seal(tables []bulkBucket) error {
 	return err
 }
 
-// bulkTable is a table of a bulkFile. Of each level of its tree, from the leaves
-// up, one page is being filled.
-type bulkTable struct {
-	file   *bulkFile
-	full   int // bytes in a page, above which it takes no further element
+// BulkTable is a table of a BulkFile. It fills one page at a time on each level of its tree. Level
+// 0 holds the leaves.
+type pagesBulkTable struct {
+	file   *pagesBulkFile
+	full   int // size in bytes at which a page is full
 	levels []bulkNode
-	// records is how many were put.
-	records uint64
+	// Records is the number of records added by Put.
+	Records uint64
 }
 
-// bulkNode is what a page is made of, and up to two elements of the next.
+// bulkNode buffers the elements of one page, plus up to two elements of the next page.
 type bulkNode struct {
 	items []bulkItem
 	data  []byte // keys and values
-	// fits is how many items the page takes; 0 while it takes them all.
+	// fits is the number of items that fit into the page, or 0 while all of them fit.
 	fits int
 }
 
 type bulkItem struct {
-	at, key, value uint32 // where the key lies in data; lengths
-	flags          uint32 // in a leaf
-	child          uint64 // in a branch
+	at, key, value uint32 // offset of the key in data; lengths of the key and the value
+	flags          uint32 // leaves only
+	child          uint64 // branches only
 }
 
-// bulkLeast is how many elements a page has at least, unless it is a root: else
-// bbolt could not merge it with its neighbour. A page runs on over several for it.
-const bulkLeast = 2
+// minPageElements is the minimum number of elements in a page other than a root. bbolt cannot merge
+// a smaller page with its sibling. A page overflows into following pages if necessary.
+const minPageElements = 2
 
-// table returns a new table, with its mark. fill is the part of a page to be used.
-func (b *bulkFile) table(fill float64) *bulkTable {
+// Table returns a new table that already has its mark. fill is the fraction of each page to use.
+func (b *pagesBulkFile) Table(fill float64) *pagesBulkTable {
 	t := b.plain(fill)
-	t.levels[0].append(bulkItem{flags: boltfile.BucketElement}, tableMark, bulkNoBucket, t.full)
+	t.levels[0].append(bulkItem{flags: boltfile.BucketElement}, tableMark, emptyBucket, t.full)
 	return t
 }
 
-func (b *bulkFile) plain(fill float64) *bulkTable {
-	return &bulkTable{file: b, full: int(fill * float64(b.pageSize)), levels: make([]bulkNode, 1)}
+func (b *pagesBulkFile) plain(fill float64) *pagesBulkTable {
+	return &pagesBulkTable{file: b, full: int(fill * float64(b.pageSize)), levels: make([]bulkNode, 1)}
 }
 
-// put adds a record, whose key must follow all before. It does not keep key and
-// value.
-func (t *bulkTable) put(key, value []byte) error {
+// Put adds a record. Its key must be greater than all earlier keys. Put copies key and value.
+func (t *pagesBulkTable) Put(key, value []byte) error {
 	leaf := &t.levels[0]
-	last := leaf.items[len(leaf.items)-1] // the mark, if nothing else
+	last := leaf.items[len(leaf.items)-1] // there is always at least the mark
 	if bytes.Compare(key, leaf.keyOf(last)) <= 0 {
 		return command.ErrDamaged.With("key %q comes after the place it belongs to", key)
 	}
-	t.records++
+	t.Records++
 	return t.add(key, value, 0)
 }
 
-func (t *bulkTable) add(key, value []byte, flags uint32) error {
+func (t *pagesBulkTable) add(key, value []byte, flags uint32) error {
 	t.levels[0].append(bulkItem{flags: flags}, key, value, t.full)
 	return t.closeFullPages(0)
 }
 
-// closeFullPages closes the page of a level when the next one has all it needs.
-func (t *bulkTable) closeFullPages(level int) error {
+// closeFullPages writes the level's page once it is full and the next page has its minimum number
+// of elements.
+func (t *pagesBulkTable) closeFullPages(level int) error {
 	n := &t.levels[level]
-	if n.fits == 0 || len(n.items) < n.fits+bulkLeast {
+	if n.fits == 0 || len(n.items) < n.fits+minPageElements {
 		return nil
 	}
 	return t.closePage(level, n.fits)
 }
 
-// closePage writes the first items of a level as a page and hangs it into the level
-// above.
-func (t *bulkTable) closePage(level, items int) error {
+// closePage writes the first items of a level as a page and links it into the level above.
+func (t *pagesBulkTable) closePage(level, items int) error {
 	id, err := t.write(level, items)
 	if err != nil {
 		return err
@@ -205,12 +203,12 @@ func (t *bulkTable) closePage(level, items int) error {
 	return t.closeFullPages(level + 1)
 }
 
-// finish closes all pages and returns the root.
-func (t *bulkTable) finish() (root uint64, err error) {
+// finish writes all remaining pages and returns the ID of the root page.
+func (t *pagesBulkTable) finish() (root uint64, err error) {
 	for level := 0; ; level++ {
 		n := &t.levels[level]
-		if n.fits > 0 && len(n.items) >= 2*bulkLeast { // what is left is too little for a page
-			if err := t.closePage(level, len(n.items)-bulkLeast); err != nil {
+		if n.fits > 0 && len(n.items) >= 2*minPageElements { // leave enough elements for the last page
+			if err := t.closePage(level, len(n.items)-minPageElements); err != nil {
 				return 0, err
 			}
 			n = &t.levels[level]
@@ -225,7 +223,7 @@ func (t *bulkTable) finish() (root uint64, err error) {
 }
 
 // write writes the first items of a level as a page.
-func (t *bulkTable) write(level, items int) (id uint64, err error) {
+func (t *pagesBulkTable) write(level, items int) (id uint64, err error) {
 	n := &t.levels[level]
 	data := n.data[:n.end(items)]
 	id, page, err := t.file.page(boltfile.PageHeader + items*boltfile.ElementSize + len(data))
@@ -241,7 +239,7 @@ func (t *bulkTable) write(level, items int) (id uint64, err error) {
 	heads := page[boltfile.PageHeader:]
 	for i := range n.items[:items] {
 		item, head := &n.items[i], heads[i*boltfile.ElementSize:]
-		pos := item.at + uint32((items-i)*boltfile.ElementSize) // from the head on
+		pos := item.at + uint32((items-i)*boltfile.ElementSize) // relative to the element's header
 		if level == 0 {
 			boltfile.ByteOrder.PutUint32(head, item.flags)
 			boltfile.ByteOrder.PutUint32(head[4:], pos)
@@ -257,12 +255,12 @@ func (t *bulkTable) write(level, items int) (id uint64, err error) {
 	return id, nil
 }
 
-// append adds an item. Pages are full at that many bytes.
+// append adds an item. full is the size in bytes at which a page is full.
 func (n *bulkNode) append(item bulkItem, key, value []byte, full int) {
 	item.at, item.key, item.value = uint32(len(n.data)), uint32(len(key)), uint32(len(value))
 	n.items = append(n.items, item)
 	n.data = append(append(n.data, key...), value...)
-	if n.fits == 0 && len(n.items) > bulkLeast && boltfile.PageHeader+len(n.items)*boltfile.ElementSize+len(n.data) > full {
+	if n.fits == 0 && len(n.items) > minPageElements && boltfile.PageHeader+len(n.items)*boltfile.ElementSize+len(n.data) > full {
 		n.fits = len(n.items) - 1
 	}
 }
@@ -278,7 +276,7 @@ func (n *bulkNode) drop(items int) {
 	n.fits = 0
 }
 
-// end is where the data of the first items ends.
+// end returns the offset in data at which the first items end.
 func (n *bulkNode) end(items int) uint32 {
 	if items == len(n.items) {
 		return uint32(len(n.data))

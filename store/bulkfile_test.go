@@ -19,7 +19,7 @@ import (
 
 type pair struct{ key, value []byte }
 
-// ascending makes pairs in the order of their keys.
+// ascending returns n pairs in key order.
 func ascending(n int, key func(i int) []byte, size func(i int) int) []pair {
 	all := make([]pair, n)
 	for i := range all {
@@ -32,7 +32,8 @@ func number(i int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(i))
 
 func always(n int) func(int) int { return func(int) int { return n } }
 
-// bulkWritten makes a file with one table for each name, which ascend.
+// bulkWritten writes a file with one table for each name and returns its path. The names must
+// ascend.
 func bulkWritten(t *testing.T, names []string, tables [][]pair) string {
 	path := filepath.Join(t.TempDir(), "bulk.db")
 	f, err := os.Create(path)
@@ -40,37 +41,37 @@ func bulkWritten(t *testing.T, names []string, tables [][]pair) string {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	b := newBulkFile(f)
-	var buckets []bulkBucket
+	b := pagesNewBulkFile(f)
+	var buckets []pagesBulkBucket
 	for _, name := range names {
-		buckets = append(buckets, bulkBucket{[]byte(name), b.table(0.9)})
+		buckets = append(buckets, pagesBulkBucket{[]byte(name), b.Table(0.9)})
 	}
-	// In turn, as far as each goes: their pages lie among one another.
+	// Fill the tables in turn, so that their pages are interleaved.
 	for i, more := 0, true; more; i++ {
 		more = false
 		for j, records := range tables {
 			if i < len(records) {
 				more = true
-				if err := buckets[j].table.put(records[i].key, records[i].value); err != nil {
+				if err := buckets[j].Table.Put(records[i].key, records[i].value); err != nil {
 					t.Fatal(err)
 				}
 			}
 		}
 	}
 	for j, records := range tables {
-		if n := buckets[j].table.records; n != uint64(len(records)) {
+		if n := buckets[j].Table.Records; n != uint64(len(records)) {
 			t.Fatalf("%d records were counted, %d put", n, len(records))
 		}
 	}
-	if err := b.seal(buckets); err != nil {
+	if err := b.Seal(buckets); err != nil {
 		t.Fatal(err)
 	}
 	return path
 }
 
-// sound fails the test when bbolt finds a fault in its file, or when a table holds
-// something else.
-func sound(t *testing.T, db *bbolt.DB, names []string, tables [][]pair) {
+// wantValidFile fails the test if bbolt's consistency check fails or a table has unexpected
+// contents.
+func wantValidFile(t *testing.T, db *bbolt.DB, names []string, tables [][]pair) {
 	t.Helper()
 	if err := db.View(func(tx *bbolt.Tx) error {
 		for err := range tx.Check() {
@@ -78,12 +79,12 @@ func sound(t *testing.T, db *bbolt.DB, names []string, tables [][]pair) {
 		}
 		for j, name := range names {
 			table, i := tx.Bucket([]byte(name)), 0
-			for k, v := firstRecord(table.Cursor()); k != nil; i++ {
+			for k, v := pagesFirstRecord(table.Cursor()); k != nil; i++ {
 				if i == len(tables[j]) || !bytes.Equal(k, tables[j][i].key) || !bytes.Equal(v, tables[j][i].value) {
 					return fmt.Errorf("table %s: record %d is not what was put", name, i)
 				}
 				c := table.Cursor()
-				c.Seek(k) // each is found from the root down as well
+				c.Seek(k) // each key must also be found by a search from the root
 				k, v = c.Next()
 			}
 			if i != len(tables[j]) {
@@ -99,9 +100,8 @@ func sound(t *testing.T, db *bbolt.DB, names []string, tables [][]pair) {
 	}
 }
 
-// What a bulkFile writes is a file of bbolt with the same records, from which bbolt
-// can remove them one by one, and to which it can add.
-func TestABulkFileIsAFileOfBbolt(t *testing.T) {
+// bbolt must be able to read the records of a BulkFile, delete them and add new ones.
+func TestBulkFile_IsAValidBoltFile(t *testing.T) {
 	page := os.Getpagesize()
 	r := rand.New(rand.NewPCG(1, 2))
 	small := func(int) int { return r.IntN(300) }
@@ -139,7 +139,7 @@ func TestABulkFileIsAFileOfBbolt(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer db.Close()
-			sound(t, db, names, tables)
+			wantValidFile(t, db, names, tables)
 			more := pair{bytes.Repeat([]byte{0xff}, 9), make([]byte, page)}
 			if err := db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("none")).Put(more.key, more.value) }); err != nil {
 				t.Fatal(err)
@@ -164,16 +164,16 @@ func TestABulkFileIsAFileOfBbolt(t *testing.T) {
 					tables[0] = append(tables[0], all[i])
 				}
 				r.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
-				sound(t, db, names, tables)
+				wantValidFile(t, db, names, tables)
 			}
 		})
 	}
 }
 
-// For each number of records around those that fill pages and levels, no page but a
-// root has fewer elements than bbolt needs to merge it.
-func TestAPageOfABulkFileHasTwoElements(t *testing.T) {
-	wide := func(i int) []byte { return append(number(i), make([]byte, 1000)...) } // few fit a page
+// Every page except a root needs enough elements for bbolt to merge it. The record counts cover the
+// boundaries at which pages and levels fill up.
+func TestBulkFile_PagesHaveAtLeastTwoElements(t *testing.T) {
+	wide := func(i int) []byte { return append(number(i), make([]byte, 1000)...) } // only a few fit into a page
 	for n := range 200 {
 		all := ascending(n, wide, always(1))
 		path := bulkWritten(t, []string{"all"}, [][]pair{all})
@@ -199,7 +199,7 @@ func TestAPageOfABulkFileHasTwoElements(t *testing.T) {
 				t.Fatal(err)
 			}
 			root := leaf && (e.Bucket || n == 0)
-			if count < bulkLeast && !root {
+			if count < minPageElements && !root {
 				t.Fatalf("%d records: page %d has %d elements", n, boltfile.ByteOrder.Uint64(page), count)
 			}
 		}
@@ -207,37 +207,37 @@ func TestAPageOfABulkFileHasTwoElements(t *testing.T) {
 	}
 }
 
-func TestABulkFileTakesNoRecordOutOfOrder(t *testing.T) {
+func TestBulkTable_RejectsKeysOutOfOrder(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "bulk.db"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	table := newBulkFile(f).table(1)
+	table := pagesNewBulkFile(f).Table(1)
 	for _, r := range []struct {
 		key  string
 		good bool
 	}{{"", false}, {string(tableMark), false}, {"b", true}, {"b", false}, {"a", false}, {"c", true}} {
-		if err := table.put([]byte(r.key), nil); errors.Is(err, command.ErrDamaged) == r.good {
+		if err := table.Put([]byte(r.key), nil); errors.Is(err, command.ErrDamaged) == r.good {
 			t.Errorf("key %q: %v", r.key, err)
 		}
 	}
-	if table.records != 2 {
-		t.Errorf("%d records", table.records)
+	if table.Records != 2 {
+		t.Errorf("%d records", table.Records)
 	}
 }
 
-// The disk's refusal is not lost between the writes.
-func TestABulkFileReportsThatItCannotBeWritten(t *testing.T) {
+// Writes are buffered, but their errors must still reach the caller.
+func TestBulkTable_ReportsWriteErrors(t *testing.T) {
 	f, err := os.OpenFile(os.DevNull, os.O_RDONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	b := newBulkFile(f)
-	table := b.table(1)
+	b := pagesNewBulkFile(f)
+	table := b.Table(1)
 	for i := range 5 {
-		if err = errors.Join(err, table.put(number(i+1), make([]byte, bulkWrite))); err != nil {
+		if err = errors.Join(err, table.Put(number(i+1), make([]byte, bulkWrite))); err != nil {
 			return
 		}
 	}

@@ -17,33 +17,33 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// Problem is one thing that Check found.
+// Problem is one finding of Check.
 type Problem struct {
-	// File is the part of the data directory, by its name there.
+	// File is the name of the affected file or subdirectory of the data directory.
 	File string
-	// Table is the table of that file, when it is one with tables.
+	// Table is the affected table, if the file has tables.
 	Table string `json:",omitempty"`
-	// At is the place: a revision, a key or a log index.
+	// At locates the problem by revision, key or log index.
 	At   string `json:",omitempty"`
 	What string
-	// Hint says what to do about it.
+	// Hint tells the operator what to do.
 	Hint string `json:",omitempty"`
-	// Note says that nothing is damaged: a start copes with it by itself.
+	// Note is set if the finding is not corruption and the node handles it at its next start.
 	Note bool `json:",omitempty"`
 }
 
-// CheckStats is what Check saw.
+// CheckStats summarizes the data directory that Check has read.
 type CheckStats struct {
-	// ID is the node's; empty when its identity cannot be read.
+	// ID is the node's ID. It is empty if the identity cannot be read.
 	ID       string
 	LogStore string
-	// LogFirst and LogLast are 0 when the log is empty.
+	// LogFirst and LogLast are 0 if the log is empty.
 	LogFirst, LogLast, LogEntries uint64
-	// RaftIndex is the log index the state stands for.
+	// RaftIndex is the log index up to which the state file is current.
 	RaftIndex        uint64
 	Revision, Oldest uint64
 	Keys, DataBytes  uint64
-	// Records is how many changes the state file holds.
+	// Records is the number of changes in the state file.
 	Records         uint64
 	Problems, Notes uint64
 }
@@ -53,24 +53,23 @@ const (
 	hintRejoin = "move the directory away and let the node join anew"
 )
 
-// Check reads everything in the data directory of a node that does not run, and
-// calls report for each thing that is not as it should be, in the order of the
-// files. It writes nothing. Memory use does not depend on the number of keys,
-// beyond some bytes for each page of a file.
+// Check reads the whole data directory of a stopped node and calls report for each finding, file by
+// file. It writes nothing. It needs a few bytes of memory for each page of a file, but none for
+// each key.
 //
-// An error means that the directory cannot be checked: it is not one, a node is
-// using it, or this user may not read it. Damage is no error.
+// Corruption is reported, not returned. An error means that the directory cannot be checked,
+// because it is not a data directory, a node is using it, or this user may not read it.
 func Check(dir string, report func(Problem)) (CheckStats, error) {
-	names, err := listDir(dir)
+	names, err := datadirList(dir)
 	if err != nil {
 		return CheckStats{}, err
 	}
-	lock, err := lockForCheck(dir)
+	lock, err := datadirLockShared(dir)
 	if err != nil {
 		return CheckStats{}, err
 	}
 	if lock != nil {
-		defer func() { _ = unlock(lock) }()
+		defer func() { _ = datadirUnlock(lock) }()
 	}
 	c := &checker{dir: dir, names: names, report: report}
 	if err := c.identity(); err != nil {
@@ -79,15 +78,16 @@ func Check(dir string, report func(Problem)) (CheckStats, error) {
 	c.marker()
 	c.stable()
 	c.state()
-	c.keptDelta()
+	c.savedDelta()
 	c.log()
 	c.compareParts()
 	c.leftovers()
 	return c.stats, c.err
 }
 
-// listDir returns the names in a data directory, and refuses any other.
-func listDir(dir string) ([]string, error) {
+// List returns the names of the entries in a data directory. It fails if dir holds no data of a
+// node.
+func datadirList(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -100,7 +100,7 @@ func listDir(dir string) ([]string, error) {
 	for _, e := range entries {
 		names = append(names, e.Name())
 		switch e.Name() {
-		case identityFile, stateName, markerName, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile:
+		case datadirIdentityFile, datadirStateFile, datadirMarkerFile, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile:
 			ours = true
 		}
 	}
@@ -110,9 +110,10 @@ func listDir(dir string) ([]string, error) {
 	return names, nil
 }
 
-// lockForCheck keeps nodes out of the directory without leaving a trace. There is
-// nothing to lock, and no node, in a copy without the lock file.
-func lockForCheck(dir string) (*os.File, error) {
+// LockShared keeps nodes from opening the directory until the returned file is passed to Unlock. It
+// changes nothing on disk. It returns nil if the lock file is missing, as it may be in a copy of
+// the directory, because no node can be using such a directory.
+func datadirLockShared(dir string) (*os.File, error) {
 	f, err := os.Open(filepath.Join(dir, lockFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -131,21 +132,22 @@ func lockForCheck(dir string) (*os.File, error) {
 	return nil, &DirError{Path: dir, Cause: "is in use by " + lockHolder(f), Remedy: "stop the node first"}
 }
 
-// checker is one run of Check.
+// checker holds the state of one call to Check.
 type checker struct {
 	dir    string
 	names  []string
 	report func(Problem)
 	stats  CheckStats
-	err    error // why a part could not be checked
+	err    error // why a file could not be checked
 
 	id     Identity
 	slot   markerSlot
 	slotOK bool
-	term   uint64 // Raft's current term, 0 when not known
-	// stateOK and logOK say that what stats has of them can be relied on.
+	term   uint64 // Raft's current term; 0 if unknown
+	// stateOK and logOK report whether the figures in stats for the state and the log can be
+	// trusted.
 	stateOK, logOK bool
-	kept           uint64 // the index that a kept delta leads to
+	deltaIndex     uint64 // Raft index that the saved delta leads to
 }
 
 func (c *checker) has(name string) bool { return slices.Contains(c.names, name) }
@@ -161,8 +163,8 @@ func (c *checker) add(p Problem) {
 	c.report(p)
 }
 
-// failed reports that a part cannot be read, or that it is not this user's to
-// read.
+// failed reports p with err as its cause. A permission error is not corruption, so it becomes the
+// error that Check returns instead.
 func (c *checker) failed(p Problem, err error) {
 	if errors.Is(err, fs.ErrPermission) {
 		if c.err == nil {
@@ -170,37 +172,37 @@ func (c *checker) failed(p Problem, err error) {
 		}
 		return
 	}
-	p.What = whatIs(err)
+	p.What = describe(err)
 	c.add(p)
 }
 
-// whatIs is an error in the words of a Problem.
-func whatIs(err error) string {
+// describe formats err for Problem.What.
+func describe(err error) string {
 	if errors.Is(err, command.ErrDamaged) {
-		return problemOf(err)
+		return pagesProblemOf(err)
 	}
-	return plainPart(err)
+	return datadirDescribeError(err)
 }
 
 func (c *checker) identity() error {
 	hint := "put the file back from a copy, or " + hintRejoin
-	id, err := readIdentity(c.dir)
+	id, err := datadirReadIdentity(c.dir)
 	switch {
 	case err != nil:
-		c.failed(Problem{File: identityFile, Hint: hint}, err)
-		switch { // no identity says which one counts
+		c.failed(Problem{File: datadirIdentityFile, Hint: hint}, err)
+		switch { // without an identity, guess which log store is in use
 		case c.has(raftlog.WALDir):
 			c.id.LogStore = raftlog.WAL
 		case c.has(raftlog.BoltFile):
 			c.id.LogStore = raftlog.Bolt
 		}
-	case id.Format > identityFormat:
-		return &DirError{Path: c.dir, Cause: fmt.Sprintf("was written by a newer release: its format is %d, this build knows up to %d", id.Format, identityFormat),
+	case id.Format > datadirIdentityFormat:
+		return &DirError{Path: c.dir, Cause: fmt.Sprintf("was written by a newer release: its format is %d, this build knows up to %d", id.Format, datadirIdentityFormat),
 			Remedy: "check it with that release"}
 	default:
 		c.id = id
 		if id.LogStore != "" && id.LogStore != raftlog.WAL && id.LogStore != raftlog.Bolt {
-			c.add(Problem{File: identityFile, What: fmt.Sprintf("its log store %q is not known", id.LogStore), Hint: hint})
+			c.add(Problem{File: datadirIdentityFile, What: fmt.Sprintf("its log store %q is not known", id.LogStore), Hint: hint})
 		}
 	}
 	c.stats.ID, c.stats.LogStore = c.id.ID, c.id.LogStore
@@ -208,11 +210,11 @@ func (c *checker) identity() error {
 }
 
 func (c *checker) marker() {
-	b, err := os.ReadFile(c.path(markerName))
+	b, err := os.ReadFile(c.path(datadirMarkerFile))
 	if errors.Is(err, fs.ErrNotExist) && !c.id.HasMarker {
 		return
 	}
-	p := Problem{File: markerName, Hint: hintRejoin}
+	p := Problem{File: datadirMarkerFile, Hint: hintRejoin}
 	if err != nil {
 		c.failed(p, err)
 		return
@@ -223,7 +225,7 @@ func (c *checker) marker() {
 		var s markerSlot
 		switch {
 		case s.decode(slot):
-			if !c.slotOK || s.seq > c.slot.seq {
+			if !c.slotOK || s.Seq > c.slot.Seq {
 				c.slot, c.slotOK = s, true
 			}
 		case slices.ContainsFunc(slot, func(b byte) bool { return b != 0 }):
@@ -235,19 +237,19 @@ func (c *checker) marker() {
 		p.What = "has no valid slot"
 		c.add(p)
 	case bad > 0:
-		c.add(Problem{File: markerName, Note: true, What: "one of its two slots is not valid, as a write that was cut short leaves it; the other one counts"})
+		c.add(Problem{File: datadirMarkerFile, Note: true, What: "one of its two slots is not valid, as a write that was cut short leaves it; the other one counts"})
 	}
 }
 
-// openBoltToCheck verifies a bbolt file as a whole and opens it. It reports what is wrong; db is nil
-// when it cannot be read.
+// openBoltToCheck verifies the structure of a bbolt file and opens it. It reports any problems, and
+// returns nil if the file cannot be read.
 func (c *checker) openBoltToCheck(name, hint string) (db *bbolt.DB) {
 	return boltfile.OpenVerified(c.path(name), func(err error) { c.failed(Problem{File: name, Hint: hint}, err) })
 }
 
 func (c *checker) stable() {
 	if c.has(raftlog.StableFile) || c.id.LogStore != "" {
-		c.term = raftlog.CheckStable(c.dir, c.id.ID, c.ofLog)
+		c.term = raftlog.CheckStable(c.dir, c.id.ID, c.logFinding)
 	}
 }
 
@@ -260,13 +262,13 @@ func (c *checker) log() {
 	if c.stateOK {
 		applied = c.stats.RaftIndex
 	}
-	s := raftlog.Check(c.dir, c.id.LogStore, c.term, applied, c.ofLog)
+	s := raftlog.Check(c.dir, c.id.LogStore, c.term, applied, c.logFinding)
 	c.stats.LogFirst, c.stats.LogLast, c.stats.LogEntries = s.First, s.Last, s.Entries
 	c.logOK = c.stats.Problems == problems
 }
 
-// ofLog reports what was found in Raft's stores.
-func (c *checker) ofLog(f raftlog.Finding) {
+// logFinding reports a finding in Raft's log or stable store.
+func (c *checker) logFinding(f raftlog.Finding) {
 	p := Problem{File: f.File, At: f.At, What: f.What, Note: f.Note}
 	if !f.Note {
 		p.Hint = hintRejoin
@@ -278,20 +280,20 @@ func (c *checker) ofLog(f raftlog.Finding) {
 	c.add(p)
 }
 
-// keptDelta reads what is to get into the state file yet.
-func (c *checker) keptDelta() {
-	if !c.has(keptDeltaName) {
+// savedDelta checks the saved delta, whose changes may not be in the state file yet.
+func (c *checker) savedDelta() {
+	if !c.has(datadirDeltaFile) {
 		return
 	}
-	m, err := verifyKeptDelta(c.path(keptDeltaName))
+	m, err := verifySavedDelta(c.path(datadirDeltaFile))
 	if err != nil {
-		c.failed(Problem{File: keptDeltaName, Hint: hintState}, err)
+		c.failed(Problem{File: datadirDeltaFile, Hint: hintState}, err)
 		return
 	}
-	c.kept = m.RaftIndex
+	c.deltaIndex = m.RaftIndex
 }
 
-// compareParts compares the parts with each other, as far as they could be read.
+// compareParts checks that the log, the state and the commit marker agree, if they could be read.
 func (c *checker) compareParts() {
 	s := &c.stats
 	if !c.stateOK || !c.logOK {
@@ -306,28 +308,29 @@ func (c *checker) compareParts() {
 		c.add(Problem{File: kind, At: fmt.Sprintf("log index %d", s.LogLast+1), Note: true,
 			What: fmt.Sprintf("the log ends at %d, the state stands for %d", s.LogLast, s.RaftIndex)})
 	}
-	if end := max(s.LogLast, s.RaftIndex, c.kept); c.slotOK && c.slot.index > end {
-		c.add(Problem{File: markerName, At: fmt.Sprintf("log index %d", end+1), Hint: hintRejoin,
-			What: fmt.Sprintf("the node has applied entries up to %d, but its log and state end at %d", c.slot.index, end)})
+	if end := max(s.LogLast, s.RaftIndex, c.deltaIndex); c.slotOK && c.slot.Index > end {
+		c.add(Problem{File: datadirMarkerFile, At: fmt.Sprintf("log index %d", end+1), Hint: hintRejoin,
+			What: fmt.Sprintf("the node has applied entries up to %d, but its log and state end at %d", c.slot.Index, end)})
 	}
 }
 
-// leftovers notes what the next start removes, and what nobody does.
+// leftovers adds a note for each leftover file, and says whether the next start or the operator
+// removes it.
 func (c *checker) leftovers() {
 	for _, name := range c.names {
 		what := ""
 		switch {
-		case name == incomingName:
+		case name == datadirIncomingDir:
 			what = "a copy from another node that was not finished; a start removes it"
-		case name == keptDeltaName:
+		case name == datadirDeltaFile:
 			what = "what came from another node and may not be in the state file; a start puts it there"
-		case name == rewriteName:
+		case name == datadirRewriteFile:
 			what = "a new state file that was not finished; a start removes it"
-		case name == archivesName:
+		case name == datadirScratchDir:
 			what = "what archives were restored from; a start removes it"
-		case name == identityTmpFile, name == raftlog.StableFile+".tmp", name == raftlog.BoltFile+".tmp":
+		case name == datadirIdentityTmpFile, name == raftlog.StableFile+".tmp", name == raftlog.BoltFile+".tmp":
 			what = "a file that was not finished; a start makes it anew when it needs it"
-		case strings.HasPrefix(name, asideName):
+		case strings.HasPrefix(name, datadirCorruptStatePrefix):
 			what = "a damaged state that a start has set aside; remove it when nobody wants to look at it"
 		case c.stats.ID != "" && c.id.LogStore != "" && name == raftlog.PathOf(raftlog.Other(c.id.LogStore)):
 			what = fmt.Sprintf("a log that does not count, as the log store is %s; a start removes it", c.id.LogStore)

@@ -22,9 +22,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-// stoppedNode makes the data directory of a node that has stopped in an orderly
-// way: keys changed and deleted, history partly compacted, a log that reaches back
-// behind the state.
+// stoppedNode creates the data directory of a node that was shut down cleanly. It has changed and
+// deleted keys, a partly compacted history, and a log that overlaps the state.
 func stoppedNode(t testing.TB, kind string, seed uint64) string {
 	t.Helper()
 	const entries = 120
@@ -63,7 +62,7 @@ func stoppedNode(t testing.TB, kind string, seed uint64) string {
 	return path
 }
 
-// checked runs Check and returns what it reported.
+// checked runs Check and returns its findings.
 func checked(t testing.TB, dir string) (stats CheckStats, problems, notes []Problem) {
 	t.Helper()
 	stats, err := Check(dir, func(p Problem) {
@@ -82,7 +81,7 @@ func checked(t testing.TB, dir string) (stats CheckStats, problems, notes []Prob
 	return stats, problems, notes
 }
 
-func TestAWholeDirectoryIsCheckedWithoutAComplaintAndWithoutATrace(t *testing.T) {
+func TestCheck_AcceptsIntactDirectoryAndChangesNothing(t *testing.T) {
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		for seed := range uint64(8) {
 			t.Run(fmt.Sprint(kind, seed), func(t *testing.T) {
@@ -95,7 +94,7 @@ func TestAWholeDirectoryIsCheckedWithoutAComplaintAndWithoutATrace(t *testing.T)
 				if after := tree(t, dir); after != before {
 					t.Errorf("the check changed\n%s\nto\n%s", before, after)
 				}
-				records := recordsOf(t, dir) // once a state is open, it may drop some
+				records := recordsOf(t, dir) // read this first, as an open state may compact records
 				s := openTestState(t, StateConfig{Dir: dir})
 				if m := s.current.Load().meta; stats.LogFirst != 21 || stats.LogLast != 120 || stats.LogEntries != 100 || stats.LogStore != kind ||
 					stats.ID == "" || stats.Revision != m.Revision || stats.Keys != m.Keys || stats.DataBytes != m.DataBytes ||
@@ -109,19 +108,19 @@ func TestAWholeDirectoryIsCheckedWithoutAComplaintAndWithoutATrace(t *testing.T)
 
 func recordsOf(t *testing.T, dir string) uint64 {
 	t.Helper()
-	db, err := bbolt.Open(filepath.Join(dir, stateName), dataFileMode, &bbolt.Options{ReadOnly: true})
+	db, err := bbolt.Open(filepath.Join(dir, datadirStateFile), datadirFileMode, &bbolt.Options{ReadOnly: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer db.Close()
-	var l local
+	var l schemaLocal
 	if err := db.View(func(tx *bbolt.Tx) (err error) { l, err = loadLocal(tx); return err }); err != nil {
 		t.Fatal(err)
 	}
 	return l.Records
 }
 
-func TestADirectoryThatCannotBeCheckedIsRefused(t *testing.T) {
+func TestCheck_RejectsUnusableDirectories(t *testing.T) {
 	dir := stoppedNode(t, raftlog.WAL, 1)
 	refused := func(dir, cause string) {
 		t.Helper()
@@ -139,13 +138,12 @@ func TestADirectoryThatCannotBeCheckedIsRefused(t *testing.T) {
 	}
 	refused(filepath.Join(dir, "none"), "does not exist")
 	refused(t.TempDir(), "holds no data of a node")
-	refused(filepath.Join(dir, markerName), "cannot be read")
+	refused(filepath.Join(dir, datadirMarkerFile), "cannot be read")
 }
 
-// A check in progress keeps a node from starting.
-func TestNoNodeStartsDuringACheck(t *testing.T) {
+func TestCheck_KeepsNodesFromStarting(t *testing.T) {
 	dir := stoppedNode(t, raftlog.WAL, 1)
-	write(t, filepath.Join(dir, rewriteName), nil)
+	write(t, filepath.Join(dir, datadirRewriteFile), nil)
 	id, _, _ := Inspect(dir)
 	if _, err := Check(dir, func(Problem) {
 		if _, err := OpenDir(dir, id, nil); err == nil {
@@ -157,7 +155,7 @@ func TestNoNodeStartsDuringACheck(t *testing.T) {
 	openTestDir(t, dir)
 }
 
-// contents is all that a node has in its directory, as a start finds it.
+// contents holds everything that a starting node finds in its directory.
 type contents struct {
 	head    Head
 	applied uint64
@@ -168,7 +166,7 @@ type contents struct {
 	vote    string
 }
 
-// contentsOf opens a copy of a directory as a node does.
+// contentsOf opens a copy of a directory as a node would, and reads its contents.
 func contentsOf(t testing.TB, dir string) (c contents, err error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "copy")
@@ -242,8 +240,7 @@ func contentsOf(t testing.TB, dir string) (c contents, err error) {
 	return c, nil
 }
 
-// same reports whether a start that finds c has lost nothing of what one that
-// finds want has.
+// same returns an error if c lacks anything that want has.
 func (c contents) same(want contents) error {
 	if c.head != want.head || c.oldest != want.oldest || c.vote != want.vote {
 		return fmt.Errorf("head %+v, vote %q; want %+v, %q", c.head, c.vote, want.head, want.vote)
@@ -264,7 +261,7 @@ func (c contents) same(want contents) error {
 	return nil
 }
 
-// dataFiles are the files of a directory, but the lock.
+// dataFiles lists the files in a directory, except the lock file.
 func dataFiles(t testing.TB, dir string) (files []string) {
 	t.Helper()
 	if err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -278,7 +275,7 @@ func dataFiles(t testing.TB, dir string) (files []string) {
 	return files
 }
 
-func TestAFlippedByteIsReportedOrHarmless(t *testing.T) {
+func TestCheck_FlippedBitIsReportedOrHarmless(t *testing.T) {
 	samples := 80
 	if testing.Short() {
 		samples = 15
@@ -297,7 +294,7 @@ func TestAFlippedByteIsReportedOrHarmless(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer write(t, file, whole)
-				// Where something is written: most of a log is not yet.
+				// Prefer nonzero bytes, because most of a log segment is unused.
 				var at []int
 				for i, b := range whole {
 					if b != 0 {
@@ -332,7 +329,7 @@ func TestAFlippedByteIsReportedOrHarmless(t *testing.T) {
 	}
 }
 
-func TestAFileThatIsCutShortIsReported(t *testing.T) {
+func TestCheck_ReportsTruncatedFiles(t *testing.T) {
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		dir := stoppedNode(t, kind, 3)
 		want, err := contentsOf(t, dir)
@@ -363,7 +360,7 @@ func TestAFileThatIsCutShortIsReported(t *testing.T) {
 			if err := os.Remove(file); err != nil {
 				t.Fatal(err)
 			}
-			if _, problems, _ := checked(t, dir); len(problems) == 0 && !strings.HasSuffix(file, sumsSuffix) { // older builds write none
+			if _, problems, _ := checked(t, dir); len(problems) == 0 && !strings.HasSuffix(file, pagesChecksumSuffix) { // optional; older builds write none
 				t.Errorf("%s: the loss of %s is not reported", kind, filepath.Base(file))
 			}
 			write(t, file, whole)
@@ -371,41 +368,41 @@ func TestAFileThatIsCutShortIsReported(t *testing.T) {
 	}
 }
 
-// Damage no flipped bit makes: each part is valid by itself.
-func TestPartsThatDoNotFitTogetherAreReported(t *testing.T) {
-	// last is the position of a key's last change, and of the one before.
-	last := func(tx *bbolt.Tx) (key []byte, at, prev position) {
-		c := tx.Bucket(bucketHistory).Cursor()
+// In these cases each record has a valid checksum, but the records contradict each other.
+func TestCheck_ReportsInconsistentRecords(t *testing.T) {
+	// last returns a key, the position of its last change, and the position of the change before.
+	last := func(tx *bbolt.Tx) (key []byte, at, prev schemaPosition) {
+		c := tx.Bucket(schemaBucketHistory).Cursor()
 		for k, v := c.Last(); ; k, v = c.Prev() {
-			p, _ := positionOf(k)
-			var ch change
-			if err := ch.decode(p, v, ""); err != nil {
+			p, _ := schemaDecodePosition(k)
+			var ch schemaChange
+			if err := ch.Decode(p, v, ""); err != nil {
 				t.Fatal(err)
 			}
-			if b := tx.Bucket(bucketKeys).Get([]byte(ch.rec.Key)); b == nil || ch.prev.zero() || ch.created() {
+			if b := tx.Bucket(schemaBucketKeys).Get([]byte(ch.Rec.Key)); b == nil || ch.Prev.IsZero() || ch.Created() {
 				continue
-			} else if lead, _ := decodePointer([]byte(ch.rec.Key), b); lead.at == p {
-				return []byte(ch.rec.Key), p, ch.prev
+			} else if lead, _ := schemaDecodePointer([]byte(ch.Rec.Key), b); lead.At == p {
+				return []byte(ch.Rec.Key), p, ch.Prev
 			}
 		}
 	}
-	inMeta := func(fn func(*meta)) func(*bbolt.Tx) error {
+	inMeta := func(fn func(*schemaMeta)) func(*bbolt.Tx) error {
 		return func(tx *bbolt.Tx) error {
-			var m meta
-			if err := openJSON("state", tx.Bucket(bucketMeta).Get(recordState), &m); err != nil {
+			var m schemaMeta
+			if err := schemaDecodeJSON("state", tx.Bucket(schemaBucketMeta).Get(schemaRecordState), &m); err != nil {
 				return err
 			}
 			fn(&m)
 			return putMeta(tx, m, nil, false)
 		}
 	}
-	pointerTo := func(tx *bbolt.Tx, at position) []byte {
-		var ch change
-		p := at.bytes()
-		if err := ch.decode(at, tx.Bucket(bucketHistory).Get(p[:]), ""); err != nil {
+	pointerTo := func(tx *bbolt.Tx, at schemaPosition) []byte {
+		var ch schemaChange
+		p := at.Bytes()
+		if err := ch.Decode(at, tx.Bucket(schemaBucketHistory).Get(p[:]), ""); err != nil {
 			t.Fatal(err)
 		}
-		return encodePointer(nil, &ch)
+		return schemaEncodePointer(nil, &ch)
 	}
 	for name, c := range map[string]struct {
 		do   func(tx *bbolt.Tx) error
@@ -413,45 +410,45 @@ func TestPartsThatDoNotFitTogetherAreReported(t *testing.T) {
 	}{
 		"a key that leads to an older change": {func(tx *bbolt.Tx) error {
 			k, _, prev := last(tx)
-			return tx.Bucket(bucketKeys).Put(k, pointerTo(tx, prev))
+			return tx.Bucket(schemaBucketKeys).Put(k, pointerTo(tx, prev))
 		}, "but was changed at"},
 		"a key whose pointer has another value's checksum": {func(tx *bbolt.Tx) error {
 			k, _, _ := last(tx)
-			p, err := decodePointer(k, tx.Bucket(bucketKeys).Get(k))
-			p.sum++
-			return errors.Join(err, tx.Bucket(bucketKeys).Put(k, p.append(nil, k)))
+			p, err := schemaDecodePointer(k, tx.Bucket(schemaBucketKeys).Get(k))
+			p.Sum++
+			return errors.Join(err, tx.Bucket(schemaBucketKeys).Put(k, p.Append(nil, k)))
 		}, "what its pointer says"},
 		"a key that is missing": {func(tx *bbolt.Tx) error {
 			k, _, _ := last(tx)
-			return tx.Bucket(bucketKeys).Delete(k)
+			return tx.Bucket(schemaBucketKeys).Delete(k)
 		}, "keys"},
 		"a key that is held to be deleted": {func(tx *bbolt.Tx) error {
 			k, at, _ := last(tx)
-			return errors.Join(tx.Bucket(bucketKeys).Delete(k), tx.Bucket(bucketTombs).Put(k, pointerTo(tx, at)))
+			return errors.Join(tx.Bucket(schemaBucketKeys).Delete(k), tx.Bucket(schemaBucketTombs).Put(k, pointerTo(tx, at)))
 		}, "belongs in the other table"},
 		"a change that is missing": {func(tx *bbolt.Tx) error {
 			_, at, _ := last(tx)
-			p := at.bytes()
-			return tx.Bucket(bucketHistory).Delete(p[:])
+			p := at.Bytes()
+			return tx.Bucket(schemaBucketHistory).Delete(p[:])
 		}, "which is missing"},
 		"a change that was exchanged": {func(tx *bbolt.Tx) error {
 			_, at, _ := last(tx)
-			p := at.bytes()
-			enc := bytes.Clone(tx.Bucket(bucketHistory).Get(p[:]))
+			p := at.Bytes()
+			enc := bytes.Clone(tx.Bucket(schemaBucketHistory).Get(p[:]))
 			enc[len(enc)-1] ^= 1
-			ch := change{at: at, enc: enc}
-			ch.seal(ch.lineage())
-			return tx.Bucket(bucketHistory).Put(p[:], enc)
+			ch := schemaChange{At: at, Enc: enc}
+			ch.Seal(ch.Lineage())
+			return tx.Bucket(schemaBucketHistory).Put(p[:], enc)
 		}, "lineage"},
-		"a count of keys":     {inMeta(func(m *meta) { m.Keys++ }), "the state counts"},
-		"a count of bytes":    {inMeta(func(m *meta) { m.DataBytes++ }), "the state counts"},
-		"a count of changes":  {inMeta(func(m *meta) { m.Changes++ }), "the state counts"},
-		"another lineage":     {inMeta(func(m *meta) { m.Lineage[0]++ }), "lineage"},
-		"another revision":    {inMeta(func(m *meta) { m.Revision++ }), "history ends"},
-		"a log behind a hole": {inMeta(func(m *meta) { m.RaftIndex, m.Applied = 10, 10 }), "the log begins at 21"},
+		"a count of keys":     {inMeta(func(m *schemaMeta) { m.Keys++ }), "the state counts"},
+		"a count of bytes":    {inMeta(func(m *schemaMeta) { m.DataBytes++ }), "the state counts"},
+		"a count of changes":  {inMeta(func(m *schemaMeta) { m.Changes++ }), "the state counts"},
+		"another lineage":     {inMeta(func(m *schemaMeta) { m.Lineage[0]++ }), "lineage"},
+		"another revision":    {inMeta(func(m *schemaMeta) { m.Revision++ }), "history ends"},
+		"a log behind a hole": {inMeta(func(m *schemaMeta) { m.RaftIndex, m.Applied = 10, 10 }), "the log begins at 21"},
 		"a count of records": {func(tx *bbolt.Tx) error {
-			var l local
-			if err := openJSON("local", tx.Bucket(bucketMeta).Get(recordLocal), &l); err != nil {
+			var l schemaLocal
+			if err := schemaDecodeJSON("local", tx.Bucket(schemaBucketMeta).Get(schemaRecordLocal), &l); err != nil {
 				return err
 			}
 			l.Records++
@@ -460,7 +457,7 @@ func TestPartsThatDoNotFitTogetherAreReported(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := stoppedNode(t, raftlog.WAL, 4)
-			db, err := bbolt.Open(filepath.Join(dir, stateName), 0o600, nil)
+			db, err := bbolt.Open(filepath.Join(dir, datadirStateFile), 0o600, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -472,45 +469,45 @@ func TestPartsThatDoNotFitTogetherAreReported(t *testing.T) {
 			if !strings.Contains(text, c.want) {
 				t.Errorf("%q is not in %s", c.want, text)
 			}
-			remove(t, filepath.Join(dir, stateName)) // else the end of the test looks at it
+			remove(t, filepath.Join(dir, datadirStateFile)) // keep the cleanup from inspecting it
 		})
 	}
 }
 
-// What a crash leaves is not damage.
-func TestWhatACrashLeavesIsNoted(t *testing.T) {
+// The leftovers of a crash are notes, not problems.
+func TestCheck_ReportsCrashLeftoversAsNotes(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			dir := stoppedNode(t, raftlog.WAL, seed)
 			r := rand.New(rand.NewPCG(seed, 3))
 			s := openTestState(t, StateConfig{Dir: dir})
-			_, release := s.holdCompaction() // which would go on while the file is copied
+			_, release := s.holdCompaction() // compaction must not run while the file is copied
 			defer release()
 			for index := uint64(121); index < 150; index++ {
 				applyScript(t, s, randomEntry(r, index))
 			}
-			snap := s.current.Load()
-			some := snap.active.history[:1+r.IntN(len(snap.active.history))]
+			ver := s.current.Load()
+			some := ver.active.history[:1+r.IntN(len(ver.active.history))]
 			path := filepath.Join(t.TempDir(), "crashed")
 			if err := os.CopyFS(path, os.DirFS(dir)); err != nil {
 				t.Fatal(err)
 			}
-			f, _, _, err := openStateFile(filepath.Join(path, stateName), 1<<30)
+			f, _, _, err := openStateFile(filepath.Join(path, datadirStateFile), 1<<30)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(f.update(func(tx *writeTx, l *local) error {
+			if err := errors.Join(f.update(func(tx *writeTx, l *schemaLocal) error {
 				l.Records += uint64(len(some))
-				return putChanges(tx, some, false, func(c *change) bool {
-					newest, _ := snap.active.keys.Get(c.rec.Key)
+				return putChanges(tx, some, false, func(c *schemaChange) bool {
+					newest, _ := ver.active.keys.Get(c.Rec.Key)
 					return newest == c
 				})
-			}), closeUnsummed(f)); err != nil {
+			}), closeWithoutChecksums(f)); err != nil {
 				t.Fatal(err)
 			}
-			write(t, filepath.Join(path, markerName), markerSlot{seq: 1, index: 120}.encode())
-			write(t, filepath.Join(path, rewriteName), []byte("x"))
-			write(t, filepath.Join(path, asideName+"3"), []byte("x"))
+			write(t, filepath.Join(path, datadirMarkerFile), markerSlot{Seq: 1, Index: 120}.Encode())
+			write(t, filepath.Join(path, datadirRewriteFile), []byte("x"))
+			write(t, filepath.Join(path, datadirCorruptStatePrefix+"3"), []byte("x"))
 			_, problems, notes := checked(t, path)
 			if len(problems) > 0 || len(notes) != 3 {
 				t.Errorf("problems %+v, notes %+v", problems, notes)
@@ -519,9 +516,8 @@ func TestWhatACrashLeavesIsNoted(t *testing.T) {
 	}
 }
 
-// A node that has shown what is in a kept delta has lost nothing; one whose kept
-// delta is damaged has.
-func TestAKeptDeltaCountsAsPartOfTheState(t *testing.T) {
+// A marker that is covered by a saved delta means no data loss, unless that delta is corrupt.
+func TestCheck_CountsSavedDeltaAsPartOfTheState(t *testing.T) {
 	dir := stoppedNode(t, raftlog.WAL, 4)
 	to := openTestState(t, StateConfig{Dir: dir})
 	inOneEntry(t, to, func(b *Batch) { b.SetCluster(command.Cluster{ID: "c"}) })
@@ -530,7 +526,7 @@ func TestAKeptDeltaCountsAsPartOfTheState(t *testing.T) {
 	for i := range 30 {
 		putKey(t, from, fmt.Sprint("since/", i), "x")
 	}
-	stream := answer(t, from, to.CopyRequest(false))
+	stream := transferFor(t, from, to.CopyRequest(false))
 	if err := to.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -538,18 +534,18 @@ func TestAKeptDeltaCountsAsPartOfTheState(t *testing.T) {
 	if err := os.CopyFS(path, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(path, markerName), markerSlot{seq: 1, index: from.appliedIndex()}.encode())
-	write(t, filepath.Join(path, keptDeltaName), stream)
+	write(t, filepath.Join(path, datadirMarkerFile), markerSlot{Seq: 1, Index: from.appliedIndex()}.Encode())
+	write(t, filepath.Join(path, datadirDeltaFile), stream)
 	if _, problems, notes := checked(t, path); len(problems) > 0 || len(notes) == 0 {
 		t.Errorf("problems %+v, notes %+v", problems, notes)
 	}
 	stream[len(stream)/2] ^= 1
-	write(t, filepath.Join(path, keptDeltaName), stream)
+	write(t, filepath.Join(path, datadirDeltaFile), stream)
 	_, problems, _ := checked(t, path)
-	if !slices.ContainsFunc(problems, func(p Problem) bool { return p.File == keptDeltaName }) {
+	if !slices.ContainsFunc(problems, func(p Problem) bool { return p.File == datadirDeltaFile }) {
 		t.Errorf("problems %+v", problems)
 	}
-	// A start that sets the state aside does not meet it again.
+	// Setting the state aside also removes the corrupt delta.
 	d := openTestDir(t, path)
 	if _, err := OpenState(StateConfig{Dir: path, MaxData: 1 << 28}); !errors.Is(err, command.ErrDamaged) {
 		t.Errorf("a start: %v", err)

@@ -11,77 +11,76 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// stateFormat is the version of everything in the state file. A build refuses a
-// newer one. Builds before the first release wrote formats 1 and 2: without times
-// in the records, and with pointers that held a position only.
-const stateFormat = 3
+// Format is the version of the state file's format. A build rejects files with a newer format.
+// Formats 1 and 2 predate the first release. Their records had no times, and their pointers held
+// only a position.
+const schemaFormat = 3
 
-// extendedFormat is that of a state that has what builds of stateFormat alone do not
-// know, and is otherwise the same: changes with an author (meta.Authored), or a history
-// that is still to be backfilled (local.Floor). They refuse it, instead of taking it for
-// damaged or for whole.
-const extendedFormat = 4
+// ExtendedFormat is Format with features that the first release does not know: changes with an
+// author (Meta.Authored) or history that still has to be backfilled (Local.Floor). The higher
+// number makes older builds reject the file, instead of treating it as corrupt or as complete.
+const schemaExtendedFormat = 4
 
-// position names one change: the k-th of a revision. The zero position means
-// "no change"; revisions start at 1.
-type position struct {
-	rev uint64
-	k   uint32
+// Position identifies the K-th change of revision Rev, counting from 0. Revisions start at 1, so
+// the zero Position means "no change".
+type schemaPosition struct {
+	Rev uint64
+	K   uint32
 }
 
-const positionSize = 8 + 4
+const schemaPositionSize = 8 + 4
 
-func (p position) less(o position) bool {
-	return p.rev < o.rev || p.rev == o.rev && p.k < o.k
+func (p schemaPosition) Less(o schemaPosition) bool {
+	return p.Rev < o.Rev || p.Rev == o.Rev && p.K < o.K
 }
 
-func (p position) zero() bool { return p.rev == 0 }
+func (p schemaPosition) IsZero() bool { return p.Rev == 0 }
 
-// bytes is p as a key of the history bucket: big endian, so that byte order is
-// the order of changes.
-func (p position) bytes() (b [positionSize]byte) {
-	binary.BigEndian.PutUint64(b[:], p.rev)
-	binary.BigEndian.PutUint32(b[8:], p.k)
+// Bytes encodes p as a key of the history bucket. The encoding is big-endian, so keys sort in
+// history order.
+func (p schemaPosition) Bytes() (b [schemaPositionSize]byte) {
+	binary.BigEndian.PutUint64(b[:], p.Rev)
+	binary.BigEndian.PutUint32(b[8:], p.K)
 	return b
 }
 
-func positionOf(b []byte) (position, error) {
-	if len(b) != positionSize {
-		return position{}, command.ErrDamaged.With("history key of %d bytes", len(b))
+func schemaDecodePosition(b []byte) (schemaPosition, error) {
+	if len(b) != schemaPositionSize {
+		return schemaPosition{}, command.ErrDamaged.With("history key of %d bytes", len(b))
 	}
-	return position{rev: binary.BigEndian.Uint64(b), k: binary.BigEndian.Uint32(b[8:])}, nil
+	return schemaPosition{Rev: binary.BigEndian.Uint64(b), K: binary.BigEndian.Uint32(b[8:])}, nil
 }
 
-// table says which part of the state a change belongs to. Numbers are part of
-// the file format.
-type table byte
+// Table identifies the part of the state that a change belongs to. Its values are part of the file
+// format.
+type schemaTable byte
 
 const (
-	tableKV      table = 0
-	tableMember  table = 1
-	tableCluster table = 2
+	schemaTableKV      schemaTable = 0
+	schemaTableMember  schemaTable = 1
+	schemaTableCluster schemaTable = 2
 )
 
 const (
 	opSet    = 1
 	opDelete = 2
-	// opAuthored is added when an author follows.
+	// opAuthored is a flag that is set if an author follows.
 	opAuthored = 8
 )
 
-// change is one complete record of history: what a key became, and where its
-// change before that is found. It is immutable once its revision is closed.
-type change struct {
-	at, prev position
-	table    table
-	deleted  bool
-	bodyAt   uint8 // where the body starts in enc
-	// rec is the record after the change; of a deleted key, only Key is set.
-	// rec.Value, and the Key of a deleted one, share memory with enc.
-	rec command.Record
-	// enc is the change as it is stored under its position:
+// Change is one record of the history. It holds the new state of a key and the position of the
+// key's previous change. A Change is immutable once its revision is complete.
+type schemaChange struct {
+	At, Prev schemaPosition
+	Table    schemaTable
+	Deleted  bool
+	bodyAt   uint8 // offset of the body in Enc
+	// Rec is the key's record after the change. For a delete, only Key and ModifyRevision are set.
+	// Rec.Value, and the Key of a delete, share memory with Enc.
+	Rec command.Record
+	// Enc is the encoded change, which is stored under its position:
 	//
-	//	CRC-32C of position and all that follows (4) | header, when k is 0 | body
+	//	CRC-32C of the position and all that follows (4) | header, if K is 0 | body
 	//
 	// The header is
 	//
@@ -89,282 +88,284 @@ type change struct {
 	//
 	// and the body is
 	//
-	//	table<<4|op (1) | [ author ] | prev.rev | prev.k | key
+	//	table<<4|op (1) | [ author ] | Prev.Rev | Prev.K | key
 	//	[ created | flags | lock index | session | value ]   unless deleted
 	//
-	// Numbers are uvarints, strings a uvarint length and their bytes.
-	enc []byte
+	// Numbers are uvarints, and strings are a uvarint length followed by the bytes.
+	Enc []byte
 }
 
-// header says of a revision when it was made and how much there was before it,
-// so that a moment, a count or a size is found by a binary search.
-type header struct {
-	lineage command.Lineage
-	stamp   command.Stamp
-	wall    int64  // Unix nanoseconds
-	changes uint64 // made before this revision, ever
-	bytes   uint64 // of their encodings
+// Header is stored with the first change of each revision. It records the revision's time and the
+// amount of history before it, so that a binary search can find a revision by time, count or size.
+type schemaHeader struct {
+	Lineage command.Lineage
+	Stamp   command.Stamp
+	Wall    int64  // Unix nanoseconds
+	Changes uint64 // number of changes ever made before this revision
+	Bytes   uint64 // total encoded size of those changes
 }
 
-// created reports whether the key did not exist before the change's revision.
-func (c *change) created() bool {
-	return !c.deleted && c.rec.CreateRevision == c.at.rev && c.prev.rev < c.at.rev
+// Created reports whether the key did not exist before the change's revision.
+func (c *schemaChange) Created() bool {
+	return !c.Deleted && c.Rec.CreateRevision == c.At.Rev && c.Prev.Rev < c.At.Rev
 }
 
-// body is what lineage is computed over.
-func (c *change) body() []byte { return c.enc[c.bodyAt:] }
+// Body returns the part of the encoding that the lineage covers.
+func (c *schemaChange) Body() []byte { return c.Enc[c.bodyAt:] }
 
-// lineage is the lineage of the change's revision; valid when k is 0.
-func (c *change) lineage() (l command.Lineage) {
-	copy(l[:], c.enc[4:])
+// Lineage returns the lineage of the change's revision. It is valid only if c.At.K is 0.
+func (c *schemaChange) Lineage() (l command.Lineage) {
+	copy(l[:], c.Enc[4:])
 	return l
 }
 
-// header is the header of the change's revision; valid when k is 0.
-func (c *change) header() (h header) {
-	f := bytesutil.Fields{Left: c.enc[4:]}
+// Header returns the header of the change's revision. It is valid only if c.At.K is 0.
+func (c *schemaChange) Header() (h schemaHeader) {
+	f := bytesutil.Fields{Left: c.Enc[4:]}
 	h.decode(&f)
 	return h
 }
 
-func (h *header) decode(f *bytesutil.Fields) {
-	copy(h.lineage[:], f.Take(len(h.lineage)))
-	h.stamp, h.wall = command.Stamp(f.Uvarint()), int64(f.Uvarint())
-	h.changes, h.bytes = f.Uvarint(), f.Uvarint()
+func (h *schemaHeader) decode(f *bytesutil.Fields) {
+	copy(h.Lineage[:], f.Take(len(h.Lineage)))
+	h.Stamp, h.Wall = command.Stamp(f.Uvarint()), int64(f.Uvarint())
+	h.Changes, h.Bytes = f.Uvarint(), f.Uvarint()
 }
 
-func (h *header) append(b []byte) []byte {
-	b = append(b, h.lineage[:]...)
-	b = binary.AppendUvarint(b, uint64(h.stamp))
-	b = binary.AppendUvarint(b, uint64(h.wall))
-	b = binary.AppendUvarint(b, h.changes)
-	return binary.AppendUvarint(b, h.bytes)
+func (h *schemaHeader) append(b []byte) []byte {
+	b = append(b, h.Lineage[:]...)
+	b = binary.AppendUvarint(b, uint64(h.Stamp))
+	b = binary.AppendUvarint(b, uint64(h.Wall))
+	b = binary.AppendUvarint(b, h.Changes)
+	return binary.AppendUvarint(b, h.Bytes)
 }
 
-// author is who asked for the change, encoded; nil when nobody has said it.
-func (c *change) author() []byte {
-	if c.enc[c.bodyAt]&opAuthored == 0 {
+// Author returns the encoded author of the change, or nil if none was recorded.
+func (c *schemaChange) Author() []byte {
+	if c.Enc[c.bodyAt]&opAuthored == 0 {
 		return nil
 	}
-	f := bytesutil.Fields{Left: c.enc[c.bodyAt+1:]}
+	f := bytesutil.Fields{Left: c.Enc[c.bodyAt+1:]}
 	return f.Bytes()
 }
 
-// encodedBound is at least the size of c's encoding with an author.
-func (c *change) encodedBound(author []byte) int {
+// MaxSize returns an upper bound on the size of c's encoding with the given author.
+func (c *schemaChange) MaxSize(author []byte) int {
 	return 4 + len(command.Lineage{}) + 1 + 13*binary.MaxVarintLen64 +
-		len(author) + len(c.rec.Key) + len(c.rec.Session) + len(c.rec.Value)
+		len(author) + len(c.Rec.Key) + len(c.Rec.Session) + len(c.Rec.Value)
 }
 
-// encode appends c's encoding to b, with room for lineage and checksum, which
-// seal fills in, and makes c.enc and what c.rec shares with it part of b. The header counts when
-// k is 0; author may be nil.
-func (c *change) encode(b []byte, h header, author []byte) []byte {
+// Encode appends c's encoding to b and returns the result. It leaves room for the lineage and the
+// checksum, which Seal fills in. Afterwards c.Enc, and the parts of c.Rec that share memory with
+// it, refer to the result. The header h is used only if c.At.K is 0, and author may be nil.
+func (c *schemaChange) Encode(b []byte, h schemaHeader, author []byte) []byte {
 	start := len(b)
 	b = append(b, 0, 0, 0, 0)
-	if c.at.k == 0 {
+	if c.At.K == 0 {
 		b = h.append(b)
 	}
 	c.bodyAt = uint8(len(b) - start)
 	op := byte(opSet)
-	if c.deleted {
+	if c.Deleted {
 		op = opDelete
 	}
 	if len(author) > 0 {
-		b = append(b, byte(c.table)<<4|op|opAuthored)
-		b = appendText(b, author)
+		b = append(b, byte(c.Table)<<4|op|opAuthored)
+		b = schemaAppendText(b, author)
 	} else {
-		b = append(b, byte(c.table)<<4|op)
+		b = append(b, byte(c.Table)<<4|op)
 	}
-	b = binary.AppendUvarint(b, c.prev.rev)
-	b = binary.AppendUvarint(b, uint64(c.prev.k))
-	b = appendText(b, c.rec.Key)
-	if !c.deleted {
-		b = binary.AppendUvarint(b, c.rec.CreateRevision)
-		b = binary.AppendUvarint(b, c.rec.Flags)
-		b = binary.AppendUvarint(b, c.rec.LockIndex)
-		b = appendText(b, c.rec.Session)
-		b = appendText(b, c.rec.Value)
-		n := len(c.rec.Value)
-		c.rec.Value = b[len(b)-n : len(b) : len(b)]
+	b = binary.AppendUvarint(b, c.Prev.Rev)
+	b = binary.AppendUvarint(b, uint64(c.Prev.K))
+	b = schemaAppendText(b, c.Rec.Key)
+	if !c.Deleted {
+		b = binary.AppendUvarint(b, c.Rec.CreateRevision)
+		b = binary.AppendUvarint(b, c.Rec.Flags)
+		b = binary.AppendUvarint(b, c.Rec.LockIndex)
+		b = schemaAppendText(b, c.Rec.Session)
+		b = schemaAppendText(b, c.Rec.Value)
+		n := len(c.Rec.Value)
+		c.Rec.Value = b[len(b)-n : len(b) : len(b)]
 	}
-	c.enc = b[start:len(b):len(b)]
-	if c.deleted {
-		c.rec.Key = textOf(c.enc[len(c.enc)-len(c.rec.Key):])
+	c.Enc = b[start:len(b):len(b)]
+	if c.Deleted {
+		c.Rec.Key = schemaStringOf(c.Enc[len(c.Enc)-len(c.Rec.Key):])
 	}
 	return b
 }
 
-// seal writes the lineage (when k is 0) and the checksum into the encoding.
-func (c *change) seal(l command.Lineage) {
-	if c.at.k == 0 {
-		copy(c.enc[4:], l[:])
+// Seal writes the checksum into the encoding, and also the lineage if c.At.K is 0.
+func (c *schemaChange) Seal(l command.Lineage) {
+	if c.At.K == 0 {
+		copy(c.Enc[4:], l[:])
 	}
-	binary.BigEndian.PutUint32(c.enc, changeSum(c.at, c.enc[4:]))
+	binary.BigEndian.PutUint32(c.Enc, changeSum(c.At, c.Enc[4:]))
 }
 
-// decode makes c the change stored as enc at the position. c shares memory
-// with enc. When key is not empty the change must be one of that key, and no
-// copy of the key is made. Anything that does not fit is ErrDamaged.
-func (c *change) decode(at position, enc []byte, key string) error {
-	if err := checkChange(at, enc); err != nil {
+// Decode sets c to the change that is stored as enc at the given position. c shares memory with
+// enc. If key is not empty, the change must belong to that key, and Decode uses key instead of
+// allocating a copy. Any mismatch is reported as command.ErrDamaged.
+func (c *schemaChange) Decode(at schemaPosition, enc []byte, key string) error {
+	if err := schemaVerifyChange(at, enc); err != nil {
 		return err
 	}
 	f := bytesutil.Fields{Left: enc[4:]}
-	if at.k == 0 {
-		var h header
+	if at.K == 0 {
+		var h schemaHeader
 		h.decode(&f)
 	}
 	bodyAt := uint8(len(enc) - len(f.Left))
 	kind := f.Byte()
-	*c = change{at: at, table: table(kind >> 4), enc: enc, bodyAt: bodyAt}
+	*c = schemaChange{At: at, Table: schemaTable(kind >> 4), Enc: enc, bodyAt: bodyAt}
 	if kind&opAuthored != 0 {
 		f.Bytes()
 	}
 	op := kind & 0xf &^ opAuthored
-	c.deleted = op == opDelete
-	c.prev = position{rev: f.Uvarint(), k: uint32(f.Uvarint())}
+	c.Deleted = op == opDelete
+	c.Prev = schemaPosition{Rev: f.Uvarint(), K: uint32(f.Uvarint())}
 	name := f.Bytes()
 	if key != "" && string(name) == key {
-		c.rec.Key = key
+		c.Rec.Key = key
 	} else {
-		c.rec.Key = string(name)
+		c.Rec.Key = string(name)
 	}
-	c.rec.ModifyRevision = at.rev
-	if !c.deleted {
-		c.rec.CreateRevision = f.Uvarint()
-		c.rec.Flags = f.Uvarint()
-		c.rec.LockIndex = f.Uvarint()
-		c.rec.Session = string(f.Bytes())
-		c.rec.Value = f.Bytes()
+	c.Rec.ModifyRevision = at.Rev
+	if !c.Deleted {
+		c.Rec.CreateRevision = f.Uvarint()
+		c.Rec.Flags = f.Uvarint()
+		c.Rec.LockIndex = f.Uvarint()
+		c.Rec.Session = string(f.Bytes())
+		c.Rec.Value = f.Bytes()
 	}
 	switch {
 	case f.Failed() || len(f.Left) > 0:
-		return command.ErrDamaged.With("fields of revision %d.%d", at.rev, at.k)
-	case op != opSet && op != opDelete || c.table > tableCluster:
-		return command.ErrDamaged.With("kind %#x of revision %d.%d is not known", kind, at.rev, at.k)
-	case key != "" && c.rec.Key != key:
-		return command.ErrDamaged.With("revision %d.%d belongs to key %q, not %q", at.rev, at.k, c.rec.Key, key)
+		return command.ErrDamaged.With("fields of revision %d.%d", at.Rev, at.K)
+	case op != opSet && op != opDelete || c.Table > schemaTableCluster:
+		return command.ErrDamaged.With("kind %#x of revision %d.%d is not known", kind, at.Rev, at.K)
+	case key != "" && c.Rec.Key != key:
+		return command.ErrDamaged.With("revision %d.%d belongs to key %q, not %q", at.Rev, at.K, c.Rec.Key, key)
 	}
 	return nil
 }
 
-// checkChange verifies the checksum of a change's encoding.
-func checkChange(at position, enc []byte) error {
+// VerifyChange verifies the checksum of an encoded change.
+func schemaVerifyChange(at schemaPosition, enc []byte) error {
 	if len(enc) <= 4 || binary.BigEndian.Uint32(enc) != changeSum(at, enc[4:]) {
-		return command.ErrDamaged.With("checksum of revision %d.%d", at.rev, at.k)
+		return command.ErrDamaged.With("checksum of revision %d.%d", at.Rev, at.K)
 	}
 	return nil
 }
 
-// changeSum covers the position, so that a record found under another one is
-// as bad as a flipped bit.
-func changeSum(at position, b []byte) uint32 {
-	// By hand: what is handed to package crc32 is allocated.
+// changeSum returns the checksum of a change. It covers the position, so a record under the wrong
+// position is detected like a flipped bit.
+func changeSum(at schemaPosition, b []byte) uint32 {
+	// Hash the position inline, because a slice passed to package crc32 escapes to the heap.
 	sum := ^uint32(0)
-	for _, v := range at.bytes() {
+	for _, v := range at.Bytes() {
 		sum = bytesutil.Castagnoli[byte(sum)^v] ^ sum>>8
 	}
 	return bytesutil.CRC32C(^sum, b)
 }
 
-// A pointer is what the keys and tombs buckets hold for a key: the position of
-// its last change, and of that what is needed to decide on the next, so that a
-// value can be overwritten without being read. It follows from the change alone.
+// Pointer is the value that the keys and tombs buckets hold for a key. It has the position of the
+// key's last change, and enough of that change to overwrite the value without reading it. A Pointer
+// is derived from the change alone.
 //
 // It is stored as
 //
-//	rev | k | [ rev - created | flags | size<<1 + held | sum (4) ] | checksum (4)
+//	rev | k | [ rev - created | flags | size<<1 + locked | sum (4) ] | checksum (4)
 //
-// without the middle when the key is deleted. Numbers are uvarints; the checksum
-// is the CRC-32C of all before it and of the key.
-type pointer struct {
-	at      position
-	deleted bool
-	// Of a key that is there, as its record says:
-	created uint64
-	flags   uint64
-	size    uint64 // of the value
-	sum     uint32 // CRC-32C of the value
-	held    bool   // there is a session or a lock index, which only the record holds
+// The middle part is omitted if the key is deleted. Numbers are uvarints. The checksum is the
+// CRC-32C of the preceding bytes and the key.
+type schemaPointer struct {
+	At      schemaPosition
+	Deleted bool
+	// The remaining fields are copied from the record, and are set only if the key exists.
+	Created uint64
+	Flags   uint64
+	Size    uint64 // length of the value
+	Sum     uint32 // CRC-32C of the value
+	Locked  bool   // the record has a session or a lock index, which the pointer omits
 }
 
-// pointer is the pointer to c.
-func (c *change) pointer() pointer {
-	if c.deleted {
-		return pointer{at: c.at, deleted: true}
+// Pointer returns the pointer to c.
+func (c *schemaChange) Pointer() schemaPointer {
+	if c.Deleted {
+		return schemaPointer{At: c.At, Deleted: true}
 	}
-	return pointer{
-		at: c.at, created: c.rec.CreateRevision, flags: c.rec.Flags,
-		size: uint64(len(c.rec.Value)), sum: bytesutil.CRC32C(0, c.rec.Value),
-		held: c.rec.LockIndex != 0 || c.rec.Session != "",
+	return schemaPointer{
+		At: c.At, Created: c.Rec.CreateRevision, Flags: c.Rec.Flags,
+		Size: uint64(len(c.Rec.Value)), Sum: bytesutil.CRC32C(0, c.Rec.Value),
+		Locked: c.Rec.LockIndex != 0 || c.Rec.Session != "",
 	}
 }
 
-// keyPointer is a key and where it leads to.
+// keyPointer pairs a key with its pointer.
 type keyPointer struct {
 	key string
-	pointer
+	schemaPointer
 }
 
-// differs reports that a value or its flags are certainly not those of the key.
-func (p *pointer) differs(value []byte, flags uint64) bool {
-	return p.flags != flags || p.size != uint64(len(value)) || p.sum != bytesutil.CRC32C(0, value)
+// Differs reports whether value or flags certainly differ from the key's. If it returns false, they
+// may still differ.
+func (p *schemaPointer) Differs(value []byte, flags uint64) bool {
+	return p.Flags != flags || p.Size != uint64(len(value)) || p.Sum != bytesutil.CRC32C(0, value)
 }
 
-// longestPointer is at least the size of an encoded pointer.
-const longestPointer = 5*binary.MaxVarintLen64 + 2*4
+// MaxPointerSize is an upper bound on the size of an encoded pointer.
+const schemaMaxPointerSize = 5*binary.MaxVarintLen64 + 2*4
 
-// encodePointer appends the pointer to c to dst.
-func encodePointer(dst []byte, c *change) []byte {
-	p := c.pointer()
-	return p.append(dst, bytesOf(c.rec.Key))
+// EncodePointer appends the encoded pointer to c to dst.
+func schemaEncodePointer(dst []byte, c *schemaChange) []byte {
+	p := c.Pointer()
+	return p.Append(dst, schemaBytesOf(c.Rec.Key))
 }
 
-func (p *pointer) append(dst, key []byte) []byte {
+func (p *schemaPointer) Append(dst, key []byte) []byte {
 	start := len(dst)
-	dst = binary.AppendUvarint(dst, p.at.rev)
-	dst = binary.AppendUvarint(dst, uint64(p.at.k))
-	if !p.deleted {
-		dst = binary.AppendUvarint(dst, p.at.rev-p.created)
-		dst = binary.AppendUvarint(dst, p.flags)
-		size := p.size << 1
-		if p.held {
+	dst = binary.AppendUvarint(dst, p.At.Rev)
+	dst = binary.AppendUvarint(dst, uint64(p.At.K))
+	if !p.Deleted {
+		dst = binary.AppendUvarint(dst, p.At.Rev-p.Created)
+		dst = binary.AppendUvarint(dst, p.Flags)
+		size := p.Size << 1
+		if p.Locked {
 			size++
 		}
 		dst = binary.AppendUvarint(dst, size)
-		dst = binary.BigEndian.AppendUint32(dst, p.sum)
+		dst = binary.BigEndian.AppendUint32(dst, p.Sum)
 	}
 	return binary.BigEndian.AppendUint32(dst, pointerSum(key, dst[start:]))
 }
 
-// decodePointer reads the pointer of a key.
-func decodePointer(key, b []byte) (p pointer, err error) {
+// DecodePointer decodes and verifies the pointer b of key.
+func schemaDecodePointer(key, b []byte) (p schemaPointer, err error) {
 	n := len(b) - 4
 	if n < 0 || binary.BigEndian.Uint32(b[n:]) != pointerSum(key, b[:n]) {
-		return pointer{}, command.ErrDamaged.With("pointer of key %q", key)
+		return schemaPointer{}, command.ErrDamaged.With("pointer of key %q", key)
 	}
 	f := bytesutil.Fields{Left: b[:n]}
-	p.at = position{rev: f.Uvarint(), k: uint32(f.Uvarint())}
-	if p.deleted = len(f.Left) == 0; !p.deleted {
-		p.created = p.at.rev - f.Uvarint()
-		p.flags = f.Uvarint()
+	p.At = schemaPosition{Rev: f.Uvarint(), K: uint32(f.Uvarint())}
+	if p.Deleted = len(f.Left) == 0; !p.Deleted {
+		p.Created = p.At.Rev - f.Uvarint()
+		p.Flags = f.Uvarint()
 		size := f.Uvarint()
-		p.size, p.held = size>>1, size&1 == 1
+		p.Size, p.Locked = size>>1, size&1 == 1
 		if sum := f.Take(4); sum != nil {
-			p.sum = binary.BigEndian.Uint32(sum)
+			p.Sum = binary.BigEndian.Uint32(sum)
 		}
 	}
 	if f.Failed() || len(f.Left) > 0 {
-		return pointer{}, command.ErrDamaged.With("fields of the pointer of key %q", key)
+		return schemaPointer{}, command.ErrDamaged.With("fields of the pointer of key %q", key)
 	}
 	return p, nil
 }
 
-// decodePointerIn is decodePointer for the table of deleted keys or the other.
-func decodePointerIn(deleted bool, key, b []byte) (pointer, error) {
-	p, err := decodePointer(key, b)
-	if err == nil && p.deleted != deleted {
+// DecodePointerIn is like DecodePointer, but also checks that the pointer is in the right bucket.
+// deleted is true for the tombs bucket.
+func schemaDecodePointerIn(deleted bool, key, b []byte) (schemaPointer, error) {
+	p, err := schemaDecodePointer(key, b)
+	if err == nil && p.Deleted != deleted {
 		err = command.ErrDamaged.With("pointer of key %q belongs in the other table", key)
 	}
 	return p, err
@@ -374,95 +375,95 @@ func pointerSum(key, b []byte) uint32 {
 	return bytesutil.CRC32C(bytesutil.CRC32C(0, b), key)
 }
 
-// meta is all of the state that is neither a key nor history. It is written in
-// the same transaction as the changes it counts.
-type meta struct {
+// Meta holds the replicated state other than keys, members and history. It is written in the
+// transaction that completes the changes that it counts.
+type schemaMeta struct {
 	Format int `json:"format"`
-	// Applied and AppliedTerm are of the last entry in the state.
+	// Applied and AppliedTerm identify the last applied entry.
 	Applied     uint64 `json:"applied"`
 	AppliedTerm uint64 `json:"applied_term"`
-	// RaftIndex >= Applied: entries between the two are known to change
-	// nothing (barriers), so the state stands for RaftIndex as well.
+	// RaftIndex is at least Applied. The entries between the two, such as barriers, are known to
+	// change nothing, so the state is also current at RaftIndex.
 	RaftIndex uint64 `json:"raft_index"`
 	RaftTerm  uint64 `json:"raft_term"`
-	// Conf is the last Raft configuration at or below RaftIndex, encoded.
+	// Conf is the last Raft configuration at or below RaftIndex, in encoded form. ConfIndex is its
+	// index.
 	ConfIndex uint64 `json:"conf_index"`
 	Conf      []byte `json:"conf"`
 
 	Revision        uint64 `json:"revision"`
 	KVRevision      uint64 `json:"kv_revision"`
 	MembersRevision uint64 `json:"members_revision"`
-	// SessionsRevision is the last revision at which a session began or ended.
+	// SessionsRevision is the last revision at which a session was created or removed.
 	SessionsRevision uint64 `json:"sessions_revision"`
-	// LastDelete is the last revision at which a user's key was deleted.
+	// LastDelete is the last revision at which a user key was deleted.
 	LastDelete uint64 `json:"last_delete"`
-	// Oldest is the compaction point: the oldest revision whose state can still
-	// be read. Buried bounds the revisions of the deletes it has made forget.
+	// Oldest is the compaction point, which is the oldest revision that can still be read. Buried
+	// is an upper bound on the revisions of the deletes that have been compacted.
 	Oldest uint64 `json:"oldest"`
 	Buried uint64 `json:"buried"`
-	// Restored is the last time an archive took the place of the state.
-	Restored restored `json:"restored"`
-	Lineage  digest   `json:"lineage"`
-	// Hash rolls over what steps no revision: index, cluster time and wall
-	// time of each command entry, and the compaction point. Compare it at equal
-	// Applied.
-	Hash  digest        `json:"hash"`
+	// Restored describes the last restore from a snapshot file.
+	Restored schemaRestored `json:"restored"`
+	Lineage  schemaDigest   `json:"lineage"`
+	// Hash is a rolling hash of the data that creates no revision: the index, cluster time and wall
+	// time of each command entry, and the compaction point. It is comparable between states with
+	// equal Applied.
+	Hash  schemaDigest  `json:"hash"`
 	Stamp command.Stamp `json:"stamp"`
 	Wall  int64         `json:"wall"` // Unix nanoseconds
 
 	Keys uint64 `json:"keys"`
-	// DataBytes is the size of all keys and their values.
+	// DataBytes is the total size of all keys and their values.
 	DataBytes uint64 `json:"data_bytes"`
-	// SystemKeys and SystemBytes are those among them that are not of users, and
-	// OnceBytes what SpaceOnce takes of these.
+	// SystemKeys and SystemBytes are the parts of Keys and DataBytes that belong to system records.
+	// OnceBytes is the part of SystemBytes that belongs to idempotency records.
 	SystemKeys  uint64 `json:"system_keys"`
 	SystemBytes uint64 `json:"system_bytes"`
 	OnceBytes   uint64 `json:"once_bytes"`
-	// Changes and ChangeBytes count all changes ever made, and their encodings.
+	// Changes and ChangeBytes are the number and the encoded size of all changes ever made.
 	Changes     uint64 `json:"changes"`
 	ChangeBytes uint64 `json:"change_bytes"`
-	// Authored: there may be changes that have an author.
+	// Authored is set if any change may have an author.
 	Authored bool `json:"authored,omitempty"`
 
 	Cluster    command.Cluster `json:"cluster"`
 	ClusterRev uint64          `json:"cluster_rev"`
 	ClusterK   uint32          `json:"cluster_k"`
-	// Forks are where the epochs behind the first began, in order.
+	// Forks records, in order, where each epoch after the first began.
 	Forks []command.Fork `json:"forks,omitempty"`
 }
 
-// local is what is true of one state file and not of the state in it: two files
-// that hold the same state may differ here.
-type local struct {
-	// Records is how many changes the file's history holds.
+// Local holds the facts about one state file that are not replicated. Two files that hold the same
+// state may differ in them.
+type schemaLocal struct {
+	// Records is the number of changes in the file's history.
 	Records uint64 `json:"records"`
-	// Target is the compaction point that superfluous records are dropped for,
-	// and NextRev and NextK the position at which that goes on; it is done when
-	// that lies behind Target.
+	// Target is the compaction point for which obsolete records are being dropped. NextRev and
+	// NextK are the position at which dropping continues. It is finished once that position is
+	// after Target.
 	Target  uint64 `json:"target"`
 	NextRev uint64 `json:"next_rev"`
 	NextK   uint32 `json:"next_k"`
-	// Floor, when above the compaction point, is the revision from which on history
-	// is whole. Of what was before, the file has the last change of each key, until
-	// it has been backfilled.
+	// Floor, if it is above the compaction point, is the first revision of the complete history.
+	// Below the floor the file has only the last change of each key, until it has been backfilled.
 	Floor uint64 `json:"floor,omitempty"`
 }
 
-// member is one row of the members table and the position of its last change.
-type member struct {
+// Member is one row of the members table, together with the position of its last change.
+type schemaMember struct {
 	command.Member
 	Rev uint64 `json:"rev"`
 	K   uint32 `json:"k"`
 }
 
-// digest is a command.Lineage that is readable in JSON.
-type digest command.Lineage
+// Digest is a command.Lineage that appears in JSON as a hexadecimal string.
+type schemaDigest command.Lineage
 
 // MarshalText implements encoding.TextMarshaler.
-func (d digest) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d[:]), nil }
+func (d schemaDigest) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d[:]), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
-func (d *digest) UnmarshalText(b []byte) error {
+func (d *schemaDigest) UnmarshalText(b []byte) error {
 	if len(b) != 2*len(d) {
 		return fmt.Errorf("digest of %d characters", len(b))
 	}
@@ -470,8 +471,8 @@ func (d *digest) UnmarshalText(b []byte) error {
 	return err
 }
 
-// sealJSON encodes v with a checksum in front.
-func sealJSON(v any) []byte {
+// EncodeJSON encodes v as JSON, preceded by a checksum.
+func schemaEncodeJSON(v any) []byte {
 	j, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // plain structs always marshal
@@ -480,8 +481,8 @@ func sealJSON(v any) []byte {
 	return append(b, j...)
 }
 
-// openJSON is the inverse of sealJSON; what names the record in errors.
-func openJSON(what string, b []byte, v any) error {
+// DecodeJSON verifies and decodes the output of EncodeJSON. what is the record's name in errors.
+func schemaDecodeJSON(what string, b []byte, v any) error {
 	if len(b) < 4 || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) {
 		return command.ErrDamaged.With("checksum of the %s record", what)
 	}
@@ -491,13 +492,14 @@ func openJSON(what string, b []byte, v any) error {
 	return nil
 }
 
-func appendText[T string | []byte](b []byte, v T) []byte {
+func schemaAppendText[T string | []byte](b []byte, v T) []byte {
 	b = binary.AppendUvarint(b, uint64(len(v)))
 	return bytesutil.AppendLarge(b, v)
 }
 
-// bytesOf is key as bytes, to look something up with; never to be modified.
-func bytesOf(key string) []byte { return unsafe.Slice(unsafe.StringData(key), len(key)) }
+// BytesOf returns the bytes of key without copying them. The result must not be modified.
+func schemaBytesOf(key string) []byte { return unsafe.Slice(unsafe.StringData(key), len(key)) }
 
-// textOf is b as a string that lives only as long as b does.
-func textOf(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+// StringOf returns b as a string without copying it. The result is valid only while b is valid and
+// unchanged.
+func schemaStringOf(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -10,73 +10,73 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// Compaction has two halves. The compaction point is part of the replicated
-// state: from the entry that raises it on, every node answers ErrCompacted below
-// it. What becomes superfluous is dropped from each file later, by the flusher,
-// in steps so small that no write waits for one.
+// Compaction has two parts. The compaction point is replicated: once the entry that raises it is
+// applied, every node returns command.ErrCompacted for older revisions. Each node's flusher later
+// drops the obsolete records from its file, in steps that are small enough not to delay writes.
 //
-// At a point T all records of revision T and later are kept, and of each key the
-// last one before it. So a record below T is superfluous when a later one of its
-// key is at or below T, and so is a delete below T. Since each record names the
-// one before it, one walk over the records up to T finds them all, and the walk
-// for the next point goes on where this one ended.
+// At compaction point T, the file keeps all records of revision T and later, and the last record
+// before T of each key. A record below T is therefore obsolete if it is a delete, or if its key has
+// a later record at or below T. Each record names its predecessor, so one walk over the records up
+// to T finds all obsolete records. The walk for the next point continues where this one ended.
 
 const (
-	// compactChanges bounds the records one step looks at. Each may drop one from
-	// a page of its own. compactBytes bounds what it reads of them, but for one.
+	// compactChanges limits the number of records that one step examines, because each may drop a
+	// record from a different page. compactBytes limits the bytes that a step reads, although it
+	// always reads at least one record.
 	compactChanges = 2048
 	compactBytes   = 4 << 20
-	// compactPause is the shortest time between two steps. A step that took longer
-	// is followed by compactShare times as long a pause, since it shares the disk
-	// with the log.
+	// compactPause is the minimum time between two steps. After a slow step the pause is
+	// compactShare times the step's duration, because compaction shares the disk with the Raft log.
 	compactPause = 10 * time.Millisecond
 	compactShare = 1
 )
 
-// compactTarget is the point records may be dropped for: what the file itself
-// says.
+// compactTarget returns the compaction point that is durable in the state file. Records may be
+// dropped only for that point.
 func (s *State) compactTarget() uint64 { return s.durable.Load().meta.Oldest }
 
-// holdCompaction keeps all records in the file until release is called, whatever
-// the compaction point, and returns how far dropping has got. Who reads a state in
-// more than one view needs that: of a key that was deleted, the delete might be
-// dropped after the record that it deletes was read.
+// holdCompaction stops the dropping of records until release is called, and returns the progress of
+// compaction so far. Callers that read the state through several views need this. Otherwise they
+// could read a record and then miss the delete of its key, because that delete was dropped in
+// between.
 //
-// The caller must work at the speed of the disk. One that writes to a peer or a client uses
-// holdForStream.
-func (s *State) holdCompaction() (done local, release func()) {
-	c := &s.copies
-	c.held.Add(1)
-	c.dropping.Lock() // a step under way ends
+// The caller must work at the speed of the disk. Callers that write to a peer or a client use
+// holdForStream instead.
+func (s *State) holdCompaction() (done schemaLocal, release func()) {
+	c := &s.transfers
+	c.holds.Add(1)
+	c.dropping.Lock() // wait for a running step
 	defer c.dropping.Unlock()
 	return s.current.Load().file.local(), sync.OnceFunc(func() {
-		c.held.Add(-1)
+		c.holds.Add(-1)
 		s.wakeFlusher()
 	})
 }
 
-// compactDue reports whether superfluous records may be left and may be dropped.
+// compactDue reports whether the file may have obsolete records and compaction is not held.
 func (s *State) compactDue() bool {
-	return s.copies.held.Load() == 0 && !s.compactedTo(s.compactTarget())
+	return s.transfers.holds.Load() == 0 && !s.compactedTo(s.compactTarget())
 }
 
-// compactedTo reports whether the file has dropped all that a compaction point makes superfluous.
+// compactedTo reports whether the file has dropped all records that are obsolete at the given
+// compaction point.
 func (s *State) compactedTo(point uint64) bool {
 	l := s.current.Load().file.local()
 	return l.Target >= point && (l.NextRev > point || point == 0)
 }
 
-// Compacting reports whether the file still has records that the compaction point makes superfluous.
+// Compacting reports whether the file still has records that are obsolete at the current compaction
+// point.
 func (s *State) Compacting() bool { return !s.compactedTo(s.OldestRevision()) }
 
-// compactOnce drops some superfluous records, if there are any. An error is
-// damage, want of space, or has ended the store's life.
+// compactOnce runs one step of compaction. Any error other than corruption or a full disk fails the
+// store permanently.
 func (s *State) compactOnce() error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
-	s.copies.dropping.Lock()
-	defer s.copies.dropping.Unlock()
-	if s.copies.held.Load() > 0 {
+	s.transfers.dropping.Lock()
+	defer s.transfers.dropping.Unlock()
+	if s.transfers.holds.Load() > 0 {
 		return nil
 	}
 	if err := s.Err(); err != nil {
@@ -87,49 +87,52 @@ func (s *State) compactOnce() error {
 	switch {
 	case err == nil:
 		return nil
-	case canWait(err):
+	case isRetryable(err):
 		return fmt.Errorf("compact state: %w", err)
 	}
-	// Before anybody else may write to the file.
+	// Fail the store while the lock is held, so that no other goroutine writes to the file.
 	return s.failWith(fmt.Errorf("compact state: %w", err))
 }
 
-// canWait reports whether what failed can be done later: damage is repaired, and a
-// disk that is full need not stay so.
-func canWait(err error) bool {
+// isRetryable reports whether a failed write may succeed later, because corruption can be repaired
+// and a full disk can be cleared.
+func isRetryable(err error) bool {
 	return errors.Is(err, command.ErrDamaged) || disk.Full(err)
 }
 
-// compact carries out one step towards a target, in one transaction. The step ends once it has
-// dropped about limit bytes.
+// compact runs one step towards target in one transaction. The step ends once it has dropped about
+// limit bytes.
 func (f *stateFile) compact(target uint64, limit int) error {
-	return f.update(func(tx *writeTx, l *local) error {
+	return f.update(func(tx *writeTx, l *schemaLocal) error {
 		if l.NextRev > l.Target && target > l.Target || l.Target == 0 {
-			// The records at the point before were kept; they are looked at again.
+			// Start at the previous target, because the records of that revision were kept and may
+			// be obsolete now.
 			l.Target, l.NextRev, l.NextK = target, l.Target, 0
 		}
-		history, tombs := tx.table(bucketHistory), tx.table(bucketTombs)
-		history.FillPercent = 1 // merges pages that are less than half full, and nothing is inserted there
-		cursor, err := history.cursor()
+		history, tombs := tx.table(schemaBucketHistory), tx.table(schemaBucketTombs)
+		// Nothing is inserted here, so the only effect is that bbolt merges pages that are less
+		// than half full.
+		history.FillPercent = 1
+		cursor, err := history.Cursor()
 		if err != nil {
 			return err
 		}
-		drop, next, err := superfluous(cursor, position{l.NextRev, l.NextK}, l.Target)
+		drop, next, err := findObsolete(cursor, schemaPosition{l.NextRev, l.NextK}, l.Target)
 		if err != nil {
 			return err
 		}
 		size := 0
 		for i, d := range drop {
-			if max(size, pages(tx)*pageBytes) >= limit && i > 0 && d.by != drop[i-1].by {
+			if max(size, dirtyPages(tx)*pageBytes) >= limit && i > 0 && d.by != drop[i-1].by {
 				next = d.by
 				break
 			}
-			at := d.at.bytes()
-			there, err := history.get(at[:])
+			at := d.at.Bytes()
+			there, err := history.Get(at[:])
 			if err != nil {
 				return err
 			} else if there == nil {
-				continue // dropped for an earlier point
+				continue // already dropped for an earlier point
 			}
 			size += len(there)
 			if err := history.Delete(at[:]); err != nil {
@@ -139,80 +142,81 @@ func (f *stateFile) compact(target uint64, limit int) error {
 			if d.tomb == "" {
 				continue
 			}
-			key := bytesOf(d.tomb)
-			if b, err := tombs.get(key); err != nil {
+			key := schemaBytesOf(d.tomb)
+			if b, err := tombs.Get(key); err != nil {
 				return err
 			} else if b != nil {
-				if p, err := decodePointer(key, b); err != nil {
+				if p, err := schemaDecodePointer(key, b); err != nil {
 					return err
-				} else if p.at == d.at {
+				} else if p.At == d.at {
 					if err := tombs.Delete(key); err != nil {
 						return err
 					}
 				}
 			}
 		}
-		l.NextRev, l.NextK = next.rev, next.k
+		l.NextRev, l.NextK = next.Rev, next.K
 		return nil
 	})
 }
 
-// dropped is a superfluous record, and by the record that shows it to be so. tomb is its key when
-// it is a key's delete.
-type dropped struct {
-	at, by position
+// obsoleteRecord is a record that can be dropped. at is its position, and by is the position of the
+// record that proves it obsolete. tomb is the key if the record is a key's delete.
+type obsoleteRecord struct {
+	at, by schemaPosition
 	tomb   string
 }
 
-// superfluous looks at the next records from a position on and up to target, and
-// returns what they show to be superfluous, and where to go on.
-func superfluous(cursor *fileCursor, from position, target uint64) (drop []dropped, next position, err error) {
-	key := from.bytes()
+// findObsolete examines a limited number of records, starting at from and ending at revision target
+// at the latest. It returns the records that they make obsolete, and the position at which to
+// continue.
+func findObsolete(cursor *pagesCursor, from schemaPosition, target uint64) (drop []obsoleteRecord, next schemaPosition, err error) {
+	key := from.Bytes()
 	n, read := 0, 0
-	for err = cursor.seek(key[:]); ; err = cursor.next() {
-		k, v := cursor.k, cursor.v
+	for err = cursor.Seek(key[:]); ; err = cursor.Next() {
+		k, v := cursor.Key, cursor.Value
 		if err != nil {
-			return nil, position{}, err
+			return nil, schemaPosition{}, err
 		}
 		if k == nil {
-			return drop, position{rev: target + 1}, nil
+			return drop, schemaPosition{Rev: target + 1}, nil
 		}
-		at, err := positionOf(k)
+		at, err := schemaDecodePosition(k)
 		if err != nil {
-			return nil, position{}, err
+			return nil, schemaPosition{}, err
 		}
-		if at.rev > target {
-			return drop, position{rev: target + 1}, nil
+		if at.Rev > target {
+			return drop, schemaPosition{Rev: target + 1}, nil
 		}
 		if n++; n > compactChanges || read >= compactBytes {
 			return drop, at, nil
 		}
 		read += len(v)
-		var c change
-		if err := c.decode(at, v, ""); err != nil {
-			return nil, position{}, err
+		var c schemaChange
+		if err := c.Decode(at, v, ""); err != nil {
+			return nil, schemaPosition{}, err
 		}
-		if !c.prev.zero() && c.prev.rev < target {
-			drop = append(drop, dropped{at: c.prev, by: at})
+		if !c.Prev.IsZero() && c.Prev.Rev < target {
+			drop = append(drop, obsoleteRecord{at: c.Prev, by: at})
 		}
-		if c.deleted && at.rev < target {
-			d := dropped{at: at, by: at}
-			if c.table == tableKV {
-				d.tomb = c.rec.Key
+		if c.Deleted && at.Rev < target {
+			d := obsoleteRecord{at: at, by: at}
+			if c.Table == schemaTableKV {
+				d.tomb = c.Rec.Key
 			}
 			drop = append(drop, d)
 		}
 	}
 }
 
-// compactor paces the steps of compaction. It is used by the flusher only.
+// compactor schedules the steps of compaction. Only the flusher uses it.
 type compactor struct {
 	s       *State
 	next    time.Time
-	lastErr error // why the last step could not be done
+	lastErr error // error of the last step
 }
 
-// due is the time until the next step; ok is false when there is nothing to do.
+// due returns the time until the next step. ok is false if there is nothing to do.
 func (c *compactor) due() (d time.Duration, ok bool) {
 	if c.s.Err() != nil || !c.s.compactDue() {
 		return 0, false
@@ -220,7 +224,7 @@ func (c *compactor) due() (d time.Duration, ok bool) {
 	return time.Until(c.next), true
 }
 
-// step carries out one step and plans the next.
+// step runs one step and schedules the next.
 func (c *compactor) step() {
 	began := time.Now()
 	err := c.s.compactOnce()
@@ -229,9 +233,9 @@ func (c *compactor) step() {
 	switch {
 	case err == nil:
 		c.lastErr = nil
-	case canWait(err):
-		// Somebody repairs the one and clears the other; until then the file
-		// keeps what it could do without.
+	case isRetryable(err):
+		// The file keeps its obsolete records until the corruption is repaired or the disk has
+		// space.
 		if c.lastErr == nil || c.lastErr.Error() != err.Error() {
 			c.s.log.Warn("history is not compacted", "error", err)
 		}
@@ -240,5 +244,5 @@ func (c *compactor) step() {
 	}
 }
 
-// compactRetry is the pause after a step that could not be done.
+// compactRetry is the pause after a failed step.
 const compactRetry = 10 * time.Second

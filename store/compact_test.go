@@ -21,9 +21,9 @@ func compactAll(t testing.TB, s *State) {
 	}
 }
 
-// What a node still has of a forgotten delete, in memory or in its file, depends
-// on when it flushed and compacted; what it decides must not.
-func TestNodesThatCompactAtDifferentMomentsStayEqual(t *testing.T) {
+// Whether a node still stores a compacted delete depends on when it flushed and compacted. Its
+// decisions must not depend on that.
+func TestCompaction_TimingDoesNotAffectState(t *testing.T) {
 	for seed := range uint64(10) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 11))
@@ -52,7 +52,7 @@ func TestNodesThatCompactAtDifferentMomentsStayEqual(t *testing.T) {
 	}
 }
 
-func TestCompactionDropsWhatNoReadNeeds(t *testing.T) {
+func TestCompaction_DropsObsoleteRecords(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	for i := range 50 {
 		putKey(t, s, "kept", fmt.Sprint(i))
@@ -62,7 +62,7 @@ func TestCompactionDropsWhatNoReadNeeds(t *testing.T) {
 	now := s.Revision()
 	inOneEntry(t, s, func(b *Batch) { b.Compact(now) })
 	compactAll(t, s)
-	if n := s.Stats().HistoryRecords; n > 3 { // the key, and revision now, which is kept whole
+	if n := s.Stats().HistoryRecords; n > 3 { // the live key, plus the whole revision now
 		t.Errorf("%d records are kept for one key", n)
 	}
 	v := mustView(t, s)
@@ -77,8 +77,8 @@ func TestCompactionDropsWhatNoReadNeeds(t *testing.T) {
 	}
 }
 
-// No flush waits until hundreds of megabytes have been read.
-func TestAStepOfCompactionReadsNoMoreOfLargeRecordsThanOfSmallOnes(t *testing.T) {
+// A step blocks flushes, so it must not read hundreds of megabytes.
+func TestFindObsolete_LimitsBytesPerStep(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	value := strings.Repeat("v", compactBytes/4)
 	const changes = 20
@@ -87,18 +87,18 @@ func TestAStepOfCompactionReadsNoMoreOfLargeRecordsThanOfSmallOnes(t *testing.T)
 	}
 	mustFlush(t, s)
 	if err := s.current.Load().file.read(func(tx *fileTx) error {
-		cursor, err := tx.cursor(bucketHistory)
+		cursor, err := tx.cursor(schemaBucketHistory)
 		if err != nil {
 			return err
 		}
 		dropped := 0
-		for at := (position{}); at.rev <= changes; {
-			drop, next, err := superfluous(cursor, at, changes)
+		for at := (schemaPosition{}); at.Rev <= changes; {
+			drop, next, err := findObsolete(cursor, at, changes)
 			if err != nil {
 				return err
 			}
-			if next.rev <= at.rev || next.rev > at.rev+5 {
-				t.Errorf("a step went from revision %d to %d", at.rev, next.rev)
+			if next.Rev <= at.Rev || next.Rev > at.Rev+5 {
+				t.Errorf("a step went from revision %d to %d", at.Rev, next.Rev)
 			}
 			at, dropped = next, dropped+len(drop)
 		}
@@ -111,7 +111,7 @@ func TestAStepOfCompactionReadsNoMoreOfLargeRecordsThanOfSmallOnes(t *testing.T)
 	}
 }
 
-func TestAnOldPrefixIndexLearnsOfAForgottenDelete(t *testing.T) {
+func TestPrefixRevision_CoversCompactedDeletes(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a/1", "1")
 	putKey(t, s, "a/2", "2")
@@ -129,7 +129,7 @@ func TestAnOldPrefixIndexLearnsOfAForgottenDelete(t *testing.T) {
 	}
 }
 
-func TestRecordsStayWhileACopyNeedsThem(t *testing.T) {
+func TestHoldCompaction_KeepsRecordsUntilReleased(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	for i := range 20 {
 		putKey(t, s, "k", fmt.Sprint(i))
@@ -155,7 +155,7 @@ func TestRecordsStayWhileACopyNeedsThem(t *testing.T) {
 	}
 }
 
-func TestHistoryIsKeptByAgeCountAndBytes(t *testing.T) {
+func TestHistoryStart_HonorsAgeCountAndBytes(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	for i := range 100 { // one change per entry, 1000 ns of cluster time apart
 		putKey(t, s, fmt.Sprintf("%03d", i), "value")
@@ -165,7 +165,7 @@ func TestHistoryIsKeptByAgeCountAndBytes(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		keep command.Retention
-		want uint64 // oldest revision
+		want uint64 // expected oldest revision
 	}{
 		{"nothing asked for", command.Retention{Bytes: huge}, 100},
 		{"by age", command.Retention{Age: 10 * 1000, Bytes: huge}, 90},

@@ -5,52 +5,53 @@ import (
 	"math"
 )
 
-// continuity follows a walk over history. From the compaction point on nothing is
-// missing: revisions follow each other, or leap where an epoch begins, and so do the changes
-// of each. So a walk notices what a bad page hides from it.
+// continuity detects gaps during a walk over the history, such as the records that a corrupt page
+// hides. At and above the compaction point the history is complete. Revisions are consecutive,
+// except for the jump at the start of an epoch, and so are the changes within each revision.
 type continuity struct {
-	at    position // of the last change
+	at    schemaPosition // position of the last change seen
 	known bool
 }
 
-// continuityFrom is for a walk that begins at a position.
-func continuityFrom(from position, oldest uint64) continuity {
+// continuityFrom returns the continuity for a walk that starts at from.
+func continuityFrom(from schemaPosition, oldest uint64) continuity {
 	switch {
-	case from.rev <= oldest || from.rev == 0:
+	case from.Rev <= oldest || from.Rev == 0:
 		return continuity{}
-	case from.k == 0:
-		return continuity{position{from.rev - 1, math.MaxUint32 - 1}, true}
+	case from.K == 0:
+		return continuity{schemaPosition{from.Rev - 1, math.MaxUint32 - 1}, true}
 	}
-	return continuity{position{from.rev, from.k - 1}, true}
+	return continuity{schemaPosition{from.Rev, from.K - 1}, true}
 }
 
-// take moves on to the change that the walk came to.
-func (c *continuity) take(at position, oldest uint64) error {
+// advance records that the walk has reached at, and returns an error if a change was skipped.
+func (c *continuity) advance(at schemaPosition, oldest uint64) error {
 	was := *c
-	c.at, c.known = at, at.rev >= oldest
+	c.at, c.known = at, at.Rev >= oldest
 	switch {
-	case !was.known || was.at.rev < oldest && at.rev <= oldest:
-	case at == position{was.at.rev, was.at.k + 1}, at == position{was.at.rev + 1, 0}:
-	case at.k == 0 && at.rev > was.at.rev && (at.rev-was.at.rev)%epochLeap == 0:
+	case !was.known || was.at.Rev < oldest && at.Rev <= oldest:
+	case at == schemaPosition{was.at.Rev, was.at.K + 1}, at == schemaPosition{was.at.Rev + 1, 0}:
+	case at.K == 0 && at.Rev > was.at.Rev && (at.Rev-was.at.Rev)%epochGap == 0:
 	default:
 		return was.gap(at)
 	}
 	return nil
 }
 
-// end is called when there is no change left up to a revision that is reached.
+// end is called when the walk has found no more changes. It returns an error if the walk should
+// have reached rev.
 func (c *continuity) end(rev, oldest uint64) error {
-	if c.known && c.at.rev < rev && rev > oldest {
-		return c.gap(position{rev: rev + 1})
+	if c.known && c.at.Rev < rev && rev > oldest {
+		return c.gap(schemaPosition{Rev: rev + 1})
 	}
 	return nil
 }
 
-// gap is the damage that nothing is found between c and at.
-func (c *continuity) gap(at position) error {
-	from, to := position{c.at.rev, c.at.k + 1}.bytes(), at.bytes()
-	return &damageError{
-		table: string(bucketHistory), from: from[:], to: to[:],
-		problem: fmt.Sprintf("history lacks what follows revision %d.%d and comes before %d.%d", c.at.rev, c.at.k, at.rev, at.k),
+// gap returns the corruption error for the changes that are missing between c and at.
+func (c *continuity) gap(at schemaPosition) error {
+	from, to := schemaPosition{c.at.Rev, c.at.K + 1}.Bytes(), at.Bytes()
+	return &pagesCorruptionError{
+		Table: string(schemaBucketHistory), From: from[:], To: to[:],
+		Problem: fmt.Sprintf("history lacks what follows revision %d.%d and comes before %d.%d", c.at.Rev, c.at.K, at.Rev, at.K),
 	}
 }

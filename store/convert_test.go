@@ -20,8 +20,8 @@ var conversions = []struct{ from, to string }{
 	{raftlog.Bolt, raftlog.WAL},
 }
 
-// convertible makes a directory with a log in one kind of store: entries 501
-// to 1600, as after a snapshot, and a vote.
+// convertible creates a directory with a vote and a log of the given kind. The log has entries 501
+// to 1600, as after a Raft snapshot.
 func convertible(t *testing.T, kind string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "data")
@@ -39,7 +39,8 @@ func convertible(t *testing.T, kind string) string {
 	return path
 }
 
-// wantConvertible opens the directory with a kind and checks all it held.
+// wantConvertible opens the directory with the given kind of log and checks that the entries and
+// the vote are intact.
 func wantConvertible(t *testing.T, path, kind string) {
 	t.Helper()
 	d := openTestDir(t, path)
@@ -52,7 +53,7 @@ func wantConvertible(t *testing.T, path, kind string) {
 		t.Fatalf("vote %q, %v", v, err)
 	}
 	for range 3 {
-		d.disk.Check() // who finds nothing amiss because the other log is gone
+		d.disk.Check() // the removal of the other log must not count as a failure
 	}
 	logtest.Append(t, l.Log, 1601, 1601, 100)
 	if err := l.Log.DeleteRange(1601, 1601); err != nil {
@@ -70,7 +71,7 @@ func wantConvertible(t *testing.T, path, kind string) {
 	}
 }
 
-func TestLogMovesToTheOtherStore(t *testing.T) {
+func TestOpenLogs_ConvertsToTheOtherStore(t *testing.T) {
 	for _, c := range conversions {
 		t.Run(c.from+" to "+c.to, func(t *testing.T) {
 			path := convertible(t, c.from)
@@ -81,7 +82,7 @@ func TestLogMovesToTheOtherStore(t *testing.T) {
 	}
 }
 
-func TestEmptyLogMovesToo(t *testing.T) {
+func TestOpenLogs_ConvertsEmptyLog(t *testing.T) {
 	for _, c := range conversions {
 		t.Run(c.from+" to "+c.to, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "data")
@@ -97,9 +98,9 @@ func TestEmptyLogMovesToo(t *testing.T) {
 	}
 }
 
-// The conversion is stopped after each of its changes on disk in turn, and the
-// directory is then started with either kind.
-func TestConversionMayStopAnywhere(t *testing.T) {
+// The test stops the conversion after each step in turn, and then opens the directory with each
+// kind of log.
+func TestOpenLogs_ConversionSurvivesCrashAtAnyStep(t *testing.T) {
 	crash := errors.New("crash")
 	for _, c := range conversions {
 		for _, then := range []string{c.from, c.to} {
@@ -159,9 +160,8 @@ func TestConversionMayStopAnywhere(t *testing.T) {
 	}
 }
 
-// Below a gap, which a restored snapshot leaves in a boltdb log, nothing is of
-// use any more.
-func TestOnlyTheUnbrokenEndMoves(t *testing.T) {
+// A restored Raft snapshot leaves a gap in a boltdb log. The entries before the gap are useless.
+func TestOpenLogs_ConvertsOnlyEntriesAfterLastGap(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	d := openTestDir(t, path)
 	l := openTestLogs(t, d, raftlog.Bolt)
@@ -176,14 +176,14 @@ func TestOnlyTheUnbrokenEndMoves(t *testing.T) {
 	logtest.WantEntry(t, l.Log, 101, 1, 100)
 }
 
-func TestDamagedLogIsNotConverted(t *testing.T) {
+func TestOpenLogs_DoesNotConvertCorruptLog(t *testing.T) {
 	path := convertible(t, raftlog.WAL)
 	names := segments(t, path)
 	b, err := os.ReadFile(names[1])
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := 1 << 10; i < 16<<10; i++ { // frames in the middle
+	for i := 1 << 10; i < 16<<10; i++ { // corrupt some frames in the middle
 		b[i] = 0xff
 	}
 	write(t, names[1], b)
@@ -197,7 +197,7 @@ func TestDamagedLogIsNotConverted(t *testing.T) {
 	logtest.WantBounds(t, l.Log, 501, 1600)
 }
 
-func TestUnknownLogStoreIsRefused(t *testing.T) {
+func TestOpenLogs_RejectsUnknownStore(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	d := openTestDir(t, path)
 	before := tree(t, path)
@@ -208,7 +208,7 @@ func TestUnknownLogStoreIsRefused(t *testing.T) {
 	}
 }
 
-func TestLogsAreOpenedOnce(t *testing.T) {
+func TestOpenLogs_RejectsSecondOpen(t *testing.T) {
 	d := openTestDir(t, filepath.Join(t.TempDir(), "data"))
 	l := openTestLogs(t, d, raftlog.WAL)
 	if _, err := d.OpenLogs(raftlog.WAL); err == nil {
@@ -227,8 +227,7 @@ func TestLogsAreOpenedOnce(t *testing.T) {
 	var _ raft.LogStore = l.Log
 }
 
-// A part of Raft's stores that cannot be opened is refused with what to do about it.
-func TestADamagedLogIsRefusedWithARemedy(t *testing.T) {
+func TestOpenLogs_RejectsCorruptLogWithRemedy(t *testing.T) {
 	for _, c := range []struct{ kind, part, file string }{
 		{raftlog.WAL, raftlog.StableFile, raftlog.StableFile},
 		{raftlog.WAL, raftlog.WALDir, filepath.Join(raftlog.WALDir, metadb.FileName)},
@@ -241,7 +240,7 @@ func TestADamagedLogIsRefusedWithARemedy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i := 2 * os.Getpagesize(); i < len(b); i++ { // all but the header
+		for i := 2 * os.Getpagesize(); i < len(b); i++ { // corrupt everything except the header
 			b[i] = 0xff
 		}
 		write(t, name, b)

@@ -17,202 +17,207 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A copy is a stream of
+// A state transfer is a stream with the layout
 //
 //	magic (8) | frames
 //
 // and each frame is
 //
-//	type (1) | length of the payload (4) | CRC-32C of the two and the payload (4) | payload
+//	type (1) | length of the payload (4) | CRC-32C of type, length and payload (4) | payload
 //
-// First comes the header. A delta goes on with pages of history, a full copy
-// with the history up to a revision, the anchor; with pointers, in the order of
-// their keys; and with the history after the anchor. A repair has what was asked
-// for of either. Then comes the state frame,
-// which holds all that is neither, and the end frame, which holds how many
-// changes, keys and bytes came before it: a stream without it is cut off.
+// The first frame is the header. The following frames depend on the kind of transfer:
 //
-// What was taken of a stream that breaks off is kept, and the next request asks
-// for the rest.
+//   - A delta has history pages.
+//   - A full transfer has the history up to a revision called the anchor, then pointer pages in key
+//     order, then the history after the anchor.
+//   - A repair has the requested history and pointer pages.
+//
+// Next comes the state frame, with the metadata and the members. The end frame holds the number of
+// changes, keys and bytes before it. A stream without an end frame is incomplete.
+//
+// The receiver keeps the data of an interrupted stream, and its next request asks for the rest.
 const (
-	copyMagic = "HFCOPY2\n"
+	transferMagic = "HFCOPY2\n"
 
-	frameHeader   = 'C' // copyHeader
-	frameHistory  = 'H' // a page of history
-	framePointers = 'P' // a page of pointers
-	frameState    = 'S' // copyState
+	frameHeader   = 'C' // transferHeader
+	frameHistory  = 'H' // a history page
+	framePointers = 'P' // a pointer page
+	frameState    = 'S' // transferState
 	frameEnd      = 'E'
 
 	frameHeadSize = 1 + 4 + 4
-	copyEndSize   = 8 + 8 + 8
-	// frameMax is far above what a page may hold with one change in it.
-	frameMax = 64 << 20
+	endFrameSize  = 8 + 8 + 8
+	// maxFrameSize is far above the size of a page that holds the largest possible change.
+	maxFrameSize = 64 << 20
 )
 
-// copyRequest says what a state has, so that another one can tell what it lacks.
-type copyRequest struct {
+// transferRequest describes the receiver's state, so that the sender can determine what it lacks.
+type transferRequest struct {
 	Format int `json:"format"`
-	// Full asks for everything, whatever the state has.
-	Full     bool   `json:"full,omitempty"`
-	Cluster  string `json:"cluster"`
-	Revision uint64 `json:"revision"`
-	Lineage  digest `json:"lineage"` // at Revision
-	Applied  uint64 `json:"applied"`
-	// Least and Most, when Most is not 0, bound what a delta takes in memory there:
-	// the answer is such a delta or none.
+	// Full requests a full transfer regardless of the receiver's state.
+	Full     bool         `json:"full,omitempty"`
+	Cluster  string       `json:"cluster"`
+	Revision uint64       `json:"revision"`
+	Lineage  schemaDigest `json:"lineage"` // at Revision
+	Applied  uint64       `json:"applied"`
+	// If Most is not 0, the sender must send a delta that takes between Least and Most bytes of the
+	// receiver's memory, or nothing.
 	Least int64 `json:"least,omitempty"`
 	Most  int64 `json:"most,omitempty"`
-	// Present says that a full copy may leave out the past.
+	// Present allows a full transfer to omit the past.
 	Present bool `json:"present,omitempty"`
-	// NoLease says that the last copy did not fit: the sender keeps nothing if this one breaks off.
+	// NoLease is set if the last transfer did not fit on the receiver's disk. The sender then does
+	// not hold compaction after an interruption.
 	NoLease bool `json:"no_lease,omitempty"`
-	// Resume is how far a full copy had come when it broke off.
-	Resume *copyResume `json:"resume,omitempty"`
-	// Repair asks for what is damaged, and if that cannot be had, for everything.
-	Repair *repairAsk `json:"repair,omitempty"`
+	// Resume is the position at which a full transfer was interrupted.
+	Resume *transferResume `json:"resume,omitempty"`
+	// Repair requests the corrupt ranges, or a full transfer if the sender cannot supply them.
+	Repair *repairRequest `json:"repair,omitempty"`
 }
 
-// copyResume is where a full copy goes on.
-type copyResume struct {
-	Anchor  uint64     `json:"anchor"`
-	Lineage digest     `json:"lineage"` // at Anchor
-	Stage   buildStage `json:"stage"`
-	NextRev uint64     `json:"next_rev"` // NextRev and NextK: where history goes on
-	NextK   uint32     `json:"next_k"`
-	Key     []byte     `json:"key"` // the last that came
-	// Reach is the highest revision that anything taken so far belongs to.
+// transferResume is the position at which an interrupted full transfer continues.
+type transferResume struct {
+	Anchor  uint64       `json:"anchor"`
+	Lineage schemaDigest `json:"lineage"` // at Anchor
+	Stage   buildStage   `json:"stage"`
+	NextRev uint64       `json:"next_rev"` // with NextK, where the history continues
+	NextK   uint32       `json:"next_k"`
+	Key     []byte       `json:"key"` // last key received
+	// Reach is the highest revision that any data received so far refers to.
 	Reach uint64 `json:"reach"`
-	// Compaction is how far the senders had got with dropping records: the least
-	// of them. Dropped is the highest point any of them dropped records for.
-	Compaction local  `json:"compaction"`
-	Dropped    uint64 `json:"dropped"`
-	// Present: the copy leaves out the past. Past: nothing but history up to the anchor
-	// is wanted; a build that does not know this sends all that follows, too.
+	// Compaction is the compaction progress of the least advanced sender so far. Dropped is the
+	// highest compaction point for which any sender had dropped records.
+	Compaction schemaLocal `json:"compaction"`
+	Dropped    uint64      `json:"dropped"`
+	// Present is set if the transfer omits the past. Past requests only the history up to the
+	// anchor. Releases that do not know Past send the remaining stages as well.
 	Present bool `json:"present,omitempty"`
 	Past    bool `json:"past,omitempty"`
 }
 
-// copyHeader says what a stream holds.
-type copyHeader struct {
+// transferHeader describes the contents of a stream.
+type transferHeader struct {
 	Kind   string `json:"kind"` // as in CopyStats
 	Format int    `json:"format"`
-	// Revision is what a delta follows, and of a full copy the anchor. Lineage is
-	// that of the revision.
-	Revision uint64 `json:"revision"`
-	Lineage  digest `json:"lineage"`
-	// Resumed: the full copy goes on where the request said.
-	Resumed    bool  `json:"resumed,omitempty"`
-	Compaction local `json:"compaction"`
-	// Floor, when not 0, is the revision from which on the full copy has all of history.
+	// Revision is the revision that a delta follows, or the anchor of a full transfer. Lineage is
+	// the lineage at that revision.
+	Revision uint64       `json:"revision"`
+	Lineage  schemaDigest `json:"lineage"`
+	// Resumed is set if a full transfer continues at the requested position.
+	Resumed    bool        `json:"resumed,omitempty"`
+	Compaction schemaLocal `json:"compaction"`
+	// Floor, if not 0, is the first revision of the complete history in a full transfer.
 	Floor uint64 `json:"floor,omitempty"`
 }
 
-// copyState is all of a state but its history.
-type copyState struct {
-	Meta    meta     `json:"meta"`
-	Members []member `json:"members"`
+// transferState holds the parts of a state other than its keys and history.
+type transferState struct {
+	Meta    schemaMeta     `json:"meta"`
+	Members []schemaMember `json:"members"`
 }
 
-// CopyStats says what a received copy brought.
+// CopyStats describes a received state transfer.
 type CopyStats struct {
 	Kind     string // command.CopyDelta, CopyRange or CopyFull
-	Records  uint64 // changes of history that came, after a break only the rest
-	Bytes    uint64 // of the stream
-	Revision uint64 // of the copy
-	// Index is the Raft index the copy stands for.
+	Records  uint64 // changes received in this stream, excluding interrupted earlier ones
+	Bytes    uint64 // length of the stream
+	Revision uint64 // revision of the transferred state
+	// Index is the Raft index at which the transferred state is current.
 	Index   uint64
 	Elapsed time.Duration
 }
 
-// copies is the state's dealings with copies of other nodes.
-type copies struct {
-	receiving sync.Mutex                // held by ReceiveCopy
-	unfit     atomic.Pointer[unfitCopy] // nil unless the last copy that ended found no room
-	ended     atomic.Pointer[time.Time] // when ReceiveCopy last returned; nil once its leftovers are gone
+// transfers holds the State's bookkeeping for sending and receiving state transfers.
+type transfers struct {
+	receiving sync.Mutex                   // held by ReceiveCopy
+	noSpace   atomic.Pointer[spaceFailure] // nil unless the last transfer ran out of space
+	ended     atomic.Pointer[time.Time]    // when ReceiveCopy last returned; nil once its leftovers are gone
 
-	mu      sync.Mutex
-	staged  *meta              // complete in incoming/, not swapped in yet
-	partial *builder           // of a full copy that broke off; taken out while it goes on
-	spool   *spool             // of a delta that broke off; likewise
-	created *raft.SnapshotMeta // the snapshot Raft is about to restore
+	mu        sync.Mutex
+	staged    *schemaMeta        // complete in incoming/, but not yet swapped in
+	partial   *builder           // interrupted full transfer; nil while it is resumed
+	spool     *spool             // interrupted delta; nil while it is resumed
+	announced *raft.SnapshotMeta // the Raft snapshot that Raft is about to restore
 
-	// kept is what the kept delta leads to, nil when there is none. It is changed
-	// with flushing held.
-	kept atomic.Pointer[durableState]
+	// savedDelta is the state that the saved delta leads to, or nil if there is none. It is changed
+	// only while State.flushing is held.
+	savedDelta atomic.Pointer[durableState]
 
-	held     atomic.Int64 // who needs the file's records kept: see holdCompaction
+	holds    atomic.Int64 // number of holdCompaction calls not yet released
 	dropping sync.Mutex   // held while records are being dropped
 
 	rewriting sync.Mutex     // held by rewrite and Backfill
-	past      *builder       // of a backfill that broke off; guarded by rewriting
-	retiring  sync.WaitGroup // files swapped out that views still use
+	past      *builder       // interrupted backfill; guarded by rewriting
+	retiring  sync.WaitGroup // replaced files that views still use
 }
 
-// CopyRequest is what this state asks another one for: what it lacks, or with
-// full everything. After a copy that broke off it asks for the rest, and for
-// everything again when the sender cannot go on with it.
+// CopyRequest returns a request for a peer's WriteCopy. It asks for the data that this state lacks,
+// or for everything if full is set. After an interrupted transfer it asks for the rest, and the
+// sender starts again if it cannot resume.
 func (s *State) CopyRequest(full bool) []byte {
-	snap := s.current.Load()
-	m := &snap.meta
-	req := copyRequest{
-		Format: stateFormat, Full: full, Cluster: m.Cluster.ID,
+	ver := s.current.Load()
+	m := &ver.meta
+	req := transferRequest{
+		Format: schemaFormat, Full: full, Cluster: m.Cluster.ID,
 		Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
-		NoLease: s.copies.unfit.Load() != nil,
-		Present: s.cfg.PresentFirst && !full && (m.Revision == 0 || snap.file.floor(m.Oldest) > m.Oldest),
+		NoLease: s.transfers.noSpace.Load() != nil,
+		Present: s.cfg.PresentFirst && !full && (m.Revision == 0 || ver.file.floor(m.Oldest) > m.Oldest),
 	}
-	if found := s.current.Load().file.damage.ranges(); len(found) > 0 && !full {
-		req.Repair = s.repairRequest()
+	if found := s.current.Load().file.corruption.ranges(); len(found) > 0 && !full {
+		req.Repair = s.newRepairRequest()
 		req.Full = req.Repair == nil
 	}
-	s.copies.mu.Lock()
-	defer s.copies.mu.Unlock()
-	if b := s.copies.partial; b != nil {
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
+	if b := s.transfers.partial; b != nil {
 		req.Resume = b.resume()
-	} else if sp := s.copies.spool; sp != nil && !full && sp.through.rev > m.Revision {
+	} else if sp := s.transfers.spool; sp != nil && !full && sp.through.rev > m.Revision {
 		req.Revision, req.Lineage = sp.through.rev, sp.through.lineage
 	}
 	return mustJSON(req)
 }
 
-// leastStartupDelta is the size in memory of a delta that the log does as well.
-const leastStartupDelta = 8 << 20
+// minStartupDelta is the size in memory below which the Raft log catches a node up as fast as a
+// delta does.
+const minStartupDelta = 8 << 20
 
-// LeapRequest is CopyRequest for a delta that is much but fits into memory, and for
-// nothing else. It is nil when the state is empty or damaged.
+// LeapRequest is like CopyRequest, but accepts only a delta that is large and still fits into
+// memory. It returns nil if the state is empty or corrupt.
 func (s *State) LeapRequest() []byte {
-	snap := s.current.Load()
-	m := &snap.meta
-	if m.Revision == 0 || len(snap.file.damage.ranges()) > 0 {
+	ver := s.current.Load()
+	m := &ver.meta
+	if m.Revision == 0 || len(ver.file.corruption.ranges()) > 0 {
 		return nil
 	}
-	return mustJSON(copyRequest{
-		Format: stateFormat, Cluster: m.Cluster.ID, Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
-		Least: leastStartupDelta, Most: s.keepable() / 8 * 7, // more comes while it is sent
+	return mustJSON(transferRequest{
+		Format: schemaFormat, Cluster: m.Cluster.ID, Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
+		Least: minStartupDelta, Most: s.maxDeltaMemory() / 8 * 7, // allow for changes made during the transfer
 	})
 }
 
-// copyWriter writes a stream and counts. After an error it does nothing.
-type copyWriter struct {
+// transferWriter writes the frames of a stream and counts their contents. It keeps its first error
+// and writes nothing after it.
+type transferWriter struct {
 	ctx           context.Context
 	w             *bufio.Writer
 	records, keys uint64
 	bytes         uint64
 	err           error
-	told          interface{ CopyKind(kind string) } // nil: does not ask
+	observer      interface{ CopyKind(kind string) } // may be nil
 }
 
-func newCopyWriter(ctx context.Context, w io.Writer) *copyWriter {
-	return &copyWriter{ctx: ctx, w: bufio.NewWriterSize(w, 64<<10)}
+func newTransferWriter(ctx context.Context, w io.Writer) *transferWriter {
+	return &transferWriter{ctx: ctx, w: bufio.NewWriterSize(w, 64<<10)}
 }
 
-func (c *copyWriter) raw(b []byte) {
+func (c *transferWriter) raw(b []byte) {
 	if c.err == nil {
 		c.bytes += uint64(len(b))
 		_, c.err = c.w.Write(b)
 	}
 }
 
-func (c *copyWriter) frame(kind byte, payload []byte) error {
+func (c *transferWriter) frame(kind byte, payload []byte) error {
 	if c.err == nil {
 		c.err = c.ctx.Err()
 	}
@@ -229,27 +234,27 @@ func frameSum(head, payload []byte) uint32 {
 	return bytesutil.CRC32C(bytesutil.CRC32C(0, head), payload)
 }
 
-func (c *copyWriter) json(kind byte, v any) { _ = c.frame(kind, mustJSON(v)) }
+func (c *transferWriter) json(kind byte, v any) { _ = c.frame(kind, mustJSON(v)) }
 
-func (c *copyWriter) header(h *copyHeader) {
-	if c.told != nil {
-		c.told.CopyKind(h.Kind)
+func (c *transferWriter) header(h *transferHeader) {
+	if c.observer != nil {
+		c.observer.CopyKind(h.Kind)
 	}
-	c.raw([]byte(copyMagic))
+	c.raw([]byte(transferMagic))
 	c.json(frameHeader, h)
 }
 
-func (c *copyWriter) writeHistory(page []byte, records uint64) error {
+func (c *transferWriter) writeHistory(page []byte, records uint64) error {
 	c.records += records
 	return c.frame(frameHistory, page)
 }
 
-func (c *copyWriter) writePointers(page []byte, keys uint64) error {
+func (c *transferWriter) writePointers(page []byte, keys uint64) error {
 	c.keys += keys
 	return c.frame(framePointers, page)
 }
 
-func (c *copyWriter) end() error {
+func (c *transferWriter) end() error {
 	e := binary.BigEndian.AppendUint64(nil, c.records)
 	e = binary.BigEndian.AppendUint64(e, c.keys)
 	e = binary.BigEndian.AppendUint64(e, c.bytes)
@@ -259,27 +264,27 @@ func (c *copyWriter) end() error {
 	return c.err
 }
 
-// copyReader is the inverse of copyWriter.
-type copyReader struct {
+// transferReader reads and verifies the frames that a transferWriter wrote.
+type transferReader struct {
 	ctx           context.Context
 	stop          <-chan struct{}
 	r             *bufio.Reader
 	records, keys uint64
 	bytes         uint64
-	broken        error // of the stream itself
+	streamErr     error // set if the stream was interrupted, as opposed to invalid
 }
 
-func (s *State) newCopyReader(ctx context.Context, r io.Reader) *copyReader {
-	return newCopyReader(ctx, s.stop, r)
+func (s *State) newTransferReader(ctx context.Context, r io.Reader) *transferReader {
+	return newTransferReader(ctx, s.stop, r)
 }
 
-func newCopyReader(ctx context.Context, stop <-chan struct{}, r io.Reader) *copyReader {
-	return &copyReader{ctx: ctx, stop: stop, r: bufio.NewReaderSize(r, 64<<10)}
+func newTransferReader(ctx context.Context, stop <-chan struct{}, r io.Reader) *transferReader {
+	return &transferReader{ctx: ctx, stop: stop, r: bufio.NewReaderSize(r, 64<<10)}
 }
 
-// take reads n bytes and appends them to b. Memory grows with what arrives, not
-// with what a header claims.
-func (c *copyReader) take(b []byte, n int) ([]byte, error) {
+// read reads n bytes and appends them to b. The buffer grows as data arrives, so a false length
+// cannot cause a large allocation.
+func (c *transferReader) read(b []byte, n int) ([]byte, error) {
 	for n > 0 {
 		step := min(n, max(cap(b)-len(b), 1<<20))
 		have := len(b)
@@ -288,7 +293,7 @@ func (c *copyReader) take(b []byte, n int) ([]byte, error) {
 			if errors.Is(err, io.EOF) {
 				err = io.ErrUnexpectedEOF
 			}
-			c.broken = err
+			c.streamErr = err
 			return b, err
 		}
 		n -= step
@@ -297,26 +302,26 @@ func (c *copyReader) take(b []byte, n int) ([]byte, error) {
 	return b, nil
 }
 
-// frame reads a frame, and its payload into buf.
-func (c *copyReader) frame(buf []byte) (kind byte, payload []byte, err error) {
+// frame reads the next frame, using buf for the payload.
+func (c *transferReader) frame(buf []byte) (kind byte, payload []byte, err error) {
 	select {
 	case <-c.stop:
-		c.broken = command.ErrStopping
+		c.streamErr = command.ErrStopping
 	default:
-		c.broken = c.ctx.Err()
+		c.streamErr = c.ctx.Err()
 	}
-	if c.broken != nil {
-		return 0, nil, c.broken
+	if c.streamErr != nil {
+		return 0, nil, c.streamErr
 	}
-	head, err := c.take(make([]byte, 0, frameHeadSize), frameHeadSize)
+	head, err := c.read(make([]byte, 0, frameHeadSize), frameHeadSize)
 	if err != nil {
 		return 0, nil, err
 	}
 	n := binary.BigEndian.Uint32(head[1:])
-	if n > frameMax {
+	if n > maxFrameSize {
 		return 0, nil, command.ErrDamaged.With("copy: frame of %d bytes", n)
 	}
-	if payload, err = c.take(buf[:0], int(n)); err != nil {
+	if payload, err = c.read(buf[:0], int(n)); err != nil {
 		return 0, nil, err
 	}
 	if binary.BigEndian.Uint32(head[5:]) != frameSum(head[:5], payload) {
@@ -325,12 +330,12 @@ func (c *copyReader) frame(buf []byte) (kind byte, payload []byte, err error) {
 	return head[0], payload, nil
 }
 
-func (c *copyReader) header() (h copyHeader, err error) {
-	magic, err := c.take(nil, len(copyMagic))
+func (c *transferReader) header() (h transferHeader, err error) {
+	magic, err := c.read(nil, len(transferMagic))
 	if err != nil {
 		return h, err
 	}
-	if string(magic) != copyMagic {
+	if string(magic) != transferMagic {
 		return h, errors.New("the stream is not a copy this build understands")
 	}
 	kind, payload, err := c.frame(nil)
@@ -343,19 +348,19 @@ func (c *copyReader) header() (h copyHeader, err error) {
 	if err := json.Unmarshal(payload, &h); err != nil {
 		return h, command.ErrDamaged.With("copy: header: %v", err)
 	}
-	return h, checkFormat(h.Format)
+	return h, schemaCheckFormat(h.Format)
 }
 
-// pageTaker takes the pages that come, verifies them and does something with them.
-type pageTaker interface {
-	buffer() []byte             // memory for a page
-	history(page []byte) error  // the page becomes the taker's
-	pointers(page []byte) error // likewise
+// pageSink verifies and stores the pages of a stream.
+type pageSink interface {
+	buffer() []byte             // returns a buffer for the next page
+	history(page []byte) error  // takes ownership of page
+	pointers(page []byte) error // takes ownership of page
 }
 
-// body reads all that follows the header. Everything that the taker was given
-// has been verified by it; state is nil unless the stream is complete.
-func (c *copyReader) body(to pageTaker) (state *copyState, err error) {
+// body reads the frames after the header and passes the pages to the sink, which verifies them.
+// state is nil unless the stream is complete.
+func (c *transferReader) body(to pageSink) (state *transferState, err error) {
 	for {
 		before := c.bytes
 		kind, payload, err := c.frame(to.buffer())
@@ -364,18 +369,18 @@ func (c *copyReader) body(to pageTaker) (state *copyState, err error) {
 		}
 		switch {
 		case kind == frameHistory && state == nil:
-			c.records += countChanges(payload)
+			c.records += schemaCountChanges(payload)
 			err = to.history(payload)
 		case kind == framePointers && state == nil:
-			c.keys += countPointers(payload)
+			c.keys += schemaCountPointers(payload)
 			err = to.pointers(payload)
 		case kind == frameState && state == nil:
-			state = &copyState{}
+			state = &transferState{}
 			if err := json.Unmarshal(payload, state); err != nil {
 				return nil, command.ErrDamaged.With("copy: state: %v", err)
 			}
 		case kind == frameEnd && state != nil:
-			if len(payload) != copyEndSize || binary.BigEndian.Uint64(payload) != c.records ||
+			if len(payload) != endFrameSize || binary.BigEndian.Uint64(payload) != c.records ||
 				binary.BigEndian.Uint64(payload[8:]) != c.keys || binary.BigEndian.Uint64(payload[16:]) != before {
 				return nil, command.ErrDamaged.With("copy: it is not as long as it says")
 			}

@@ -20,16 +20,16 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// copyOfFiles copies the data directory as a crash of the process would leave
-// it: what is in memory only is lost, what was handed to the system is not.
+// copyOfFiles copies the data directory as a process crash would leave it. The memtables are lost,
+// but data that was written to the operating system is kept.
 func copyOfFiles(t testing.TB, s *State) string {
 	t.Helper()
-	s.flushing.Lock() // a copy made during a commit is not what a crash leaves
+	s.flushing.Lock() // a copy made during a commit would not match any crash
 	defer s.flushing.Unlock()
 	to := t.TempDir()
-	for _, name := range []string{stateName, markerName, keptDeltaName} {
+	for _, name := range []string{datadirStateFile, datadirMarkerFile, datadirDeltaFile} {
 		b, err := os.ReadFile(filepath.Join(s.cfg.Dir, name))
-		if name == keptDeltaName && errors.Is(err, fs.ErrNotExist) {
+		if name == datadirDeltaFile && errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
@@ -42,14 +42,14 @@ func copyOfFiles(t testing.TB, s *State) string {
 	return to
 }
 
-// writeCopy is a full copy.
+// writeCopy returns a full transfer of s.
 func writeCopy(t testing.TB, s *State) []byte {
 	t.Helper()
-	return answer(t, s, nil)
+	return transferFor(t, s, nil)
 }
 
-// answer is the copy that a state answers a request with.
-func answer(t testing.TB, s *State, request []byte) []byte {
+// transferFor returns the stream with which s responds to request.
+func transferFor(t testing.TB, s *State, request []byte) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	if err := s.WriteCopy(context.Background(), request, &b); err != nil {
@@ -58,10 +58,10 @@ func answer(t testing.TB, s *State, request []byte) []byte {
 	return b.Bytes()
 }
 
-// sendCopy brings to up to from.
-func sendCopy(t testing.TB, from, to *State) CopyStats {
+// syncState uses a state transfer to bring the state to up to date with the state from.
+func syncState(t testing.TB, from, to *State) CopyStats {
 	t.Helper()
-	st := receiveCopy(t, to, answer(t, from, to.CopyRequest(false)))
+	st := receiveCopy(t, to, transferFor(t, from, to.CopyRequest(false)))
 	if st.Kind == command.CopyFull {
 		if err := to.SwapCopy(false); err != nil {
 			t.Fatal(err)
@@ -82,8 +82,8 @@ func receiveCopy(t testing.TB, s *State, stream []byte) CopyStats {
 	return st
 }
 
-// throughACopy moves a state into a new one by a full copy.
-func throughACopy(t testing.TB, from *State) *State {
+// viaFullTransfer returns a new state that was filled by a full transfer.
+func viaFullTransfer(t testing.TB, from *State) *State {
 	t.Helper()
 	to := openTestState(t, StateConfig{BufferBytes: from.cfg.BufferBytes})
 	putKey(t, to, "of its own", "before the copy")
@@ -97,14 +97,14 @@ func throughACopy(t testing.TB, from *State) *State {
 	return to
 }
 
-// history is all that a state holds, as bytes.
+// history returns the whole history of s as one page.
 func history(t testing.TB, s *State) []byte {
 	t.Helper()
 	var all []byte
 	v := mustView(t, s)
 	defer v.Close()
-	if err := v.walk(position{}, s.Revision(), func(at position, enc []byte) (bool, error) {
-		all = appendChange(all, at, enc)
+	if err := v.walk(schemaPosition{}, s.Revision(), func(at schemaPosition, enc []byte) (bool, error) {
+		all = schemaAppendChange(all, at, enc)
 		return true, nil
 	}); err != nil {
 		t.Fatal(err)
@@ -132,7 +132,7 @@ func someState(t testing.TB) *State {
 	return s
 }
 
-func TestACopyHoldsEverything(t *testing.T) {
+func TestFullTransfer_CopiesWholeState(t *testing.T) {
 	from := someState(t)
 	to := openTestState(t, StateConfig{})
 	st := receiveCopy(t, to, writeCopy(t, from))
@@ -167,8 +167,8 @@ func TestACopyHoldsEverything(t *testing.T) {
 	same(reopen(t, to))
 }
 
-// decodeNow reads the marker file as the next process would.
-func (m *marker) decodeNow(t *testing.T) (index uint64, wall int64) {
+// markerOnDisk reads the marker file of s as the next process would.
+func (m *markerFile) decodeNow(t *testing.T) (index uint64, wall int64) {
 	t.Helper()
 	var newest markerSlot
 	for i := range int64(2) {
@@ -177,14 +177,14 @@ func (m *marker) decodeNow(t *testing.T) (index uint64, wall int64) {
 			continue
 		}
 		var s markerSlot
-		if s.decode(b) && s.seq > newest.seq {
+		if s.decode(b) && s.Seq > newest.Seq {
 			newest = s
 		}
 	}
-	return newest.index, newest.wall
+	return newest.Index, newest.Wall
 }
 
-func TestACutOrDamagedCopyIsRefused(t *testing.T) {
+func TestReceiveCopy_RejectsTruncatedOrCorruptStream(t *testing.T) {
 	stream := writeCopy(t, someState(t))
 	to := openTestState(t, StateConfig{})
 	for n := 0; n < len(stream); n += 1 + len(stream)/60 {
@@ -201,12 +201,12 @@ func TestACutOrDamagedCopyIsRefused(t *testing.T) {
 			t.Fatalf("swapped in a bad copy: %v", err)
 		}
 	}
-	if _, err := os.Stat(filepath.Join(to.cfg.Dir, incomingName)); !os.IsNotExist(err) {
+	if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadirIncomingDir)); !os.IsNotExist(err) {
 		t.Errorf("a refused copy left files: %v", err)
 	}
 }
 
-func TestSwapCopyRefusesACopyThatIsTooOld(t *testing.T) {
+func TestSwapCopy_RejectsOldState(t *testing.T) {
 	from := someState(t)
 	index, _ := from.Applied()
 	to := openTestState(t, StateConfig{})
@@ -228,9 +228,9 @@ func TestSwapCopyRefusesACopyThatIsTooOld(t *testing.T) {
 	}
 }
 
-// A new leader whose state machine lags may send a snapshot of less than a copy
-// from its predecessor already brought. Both are prefixes of one history.
-func TestACopyOfLessThanTheStateHoldsTakesNothingBack(t *testing.T) {
+// A new leader whose state machine lags may send a Raft snapshot that is older than a transfer from
+// the previous leader. Both are prefixes of one history.
+func TestSwapCopy_DropsRedundantOlderState(t *testing.T) {
 	from := someState(t)
 	index, _ := from.Applied()
 	to := openTestState(t, StateConfig{})
@@ -262,14 +262,14 @@ func TestACopyOfLessThanTheStateHoldsTakesNothingBack(t *testing.T) {
 	}
 }
 
-// announce does what Raft does with an incoming snapshot before it restores.
+// announce creates an incoming Raft snapshot, as Raft does before it calls Restore.
 func announce(t testing.TB, s *State, index uint64, conf raft.Configuration, confIndex uint64) string {
 	t.Helper()
 	sink, err := s.Snapshots().Create(1, index, 1, conf, confIndex, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.Copy(sink, strings.NewReader(snapshotDescriptor)); err != nil {
+	if _, err := io.Copy(sink, strings.NewReader(raftSnapshotDescriptor)); err != nil {
 		t.Fatal(err)
 	}
 	if err := sink.Close(); err != nil {
@@ -278,7 +278,7 @@ func announce(t testing.TB, s *State, index uint64, conf raft.Configuration, con
 	return sink.ID()
 }
 
-func TestACopyOfAnotherClusterIsNotSwappedIn(t *testing.T) {
+func TestSwapCopy_RejectsOtherCluster(t *testing.T) {
 	to := openTestState(t, StateConfig{})
 	inOneEntry(t, to, func(b *Batch) { b.SetCluster(command.Cluster{ID: "mine"}) })
 	receiveCopy(t, to, writeCopy(t, someState(t)))
@@ -287,7 +287,7 @@ func TestACopyOfAnotherClusterIsNotSwappedIn(t *testing.T) {
 	}
 }
 
-func TestViewsStayWhereTheyAreThroughASwap(t *testing.T) {
+func TestSwapCopy_LeavesOpenViewsUnchanged(t *testing.T) {
 	from := someState(t)
 	to := openTestState(t, StateConfig{})
 	putKey(t, to, "old", "1")
@@ -311,10 +311,10 @@ func TestViewsStayWhereTheyAreThroughASwap(t *testing.T) {
 	rec, err := to.Get("old")
 	wantValue(t, rec, err, "-")
 	v.Close()
-	to.copies.retiring.Wait()
+	to.transfers.retiring.Wait()
 }
 
-func TestAStagedCopyIsDroppedByARestart(t *testing.T) {
+func TestOpenState_DropsStagedTransfer(t *testing.T) {
 	to := openTestState(t, StateConfig{})
 	receiveCopy(t, to, writeCopy(t, someState(t)))
 	to = reopen(t, to)
@@ -323,7 +323,7 @@ func TestAStagedCopyIsDroppedByARestart(t *testing.T) {
 	}
 }
 
-func TestACopyMadeUnderLoadIsOneConsistentState(t *testing.T) {
+func TestFullTransfer_IsConsistentUnderLoad(t *testing.T) {
 	from := openTestState(t, StateConfig{BufferBytes: 32 << 10})
 	stop := make(chan struct{})
 	var writer sync.WaitGroup
@@ -352,7 +352,7 @@ func TestACopyMadeUnderLoadIsOneConsistentState(t *testing.T) {
 		if !bytes.Equal(a.Value, b.Value) {
 			t.Errorf("the copy holds %q and %q", a.Value, b.Value)
 		}
-		// What was made of a prefix of the log must become equal when it goes on.
+		// The whole transferred state must be readable.
 		if err := to.Export(context.Background(), "", 0, func(command.Record) error { return nil }); err != nil {
 			t.Error(err)
 		}
@@ -361,8 +361,7 @@ func TestACopyMadeUnderLoadIsOneConsistentState(t *testing.T) {
 	writer.Wait()
 }
 
-// slowWriter takes two seconds for every write, and lets the sender write more
-// while it does.
+// slowWriter takes two seconds for each write, and then calls during.
 type slowWriter struct {
 	bytes.Buffer
 	during func()
@@ -374,7 +373,7 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 	return w.Buffer.Write(p)
 }
 
-func TestALongCopyEndsWithWhatWasWrittenMeanwhile(t *testing.T) {
+func TestFullTransfer_IncludesConcurrentWrites(t *testing.T) {
 	dir, dir2 := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		s := openTestState(t, StateConfig{Dir: dir, BufferAge: time.Second})
@@ -396,7 +395,7 @@ func TestALongCopyEndsWithWhatWasWrittenMeanwhile(t *testing.T) {
 	})
 }
 
-func TestOneCopyIsReceivedAtATime(t *testing.T) {
+func TestReceiveCopy_RejectsConcurrentTransfer(t *testing.T) {
 	to := openTestState(t, StateConfig{})
 	r, w := io.Pipe()
 	first := make(chan error)
@@ -404,7 +403,7 @@ func TestOneCopyIsReceivedAtATime(t *testing.T) {
 		_, err := to.ReceiveCopy(context.Background(), r)
 		first <- err
 	}()
-	if _, err := w.Write([]byte(copyMagic)); err != nil {
+	if _, err := w.Write([]byte(transferMagic)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := to.ReceiveCopy(context.Background(), strings.NewReader("")); err == nil {

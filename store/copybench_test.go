@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// logical is the size of what a client put in.
+// logical returns the size of the given number of benchmark keys and their values.
 func logical(keys int) int64 { return int64(keys * (len(benchKey(0)) + 256)) }
 
-// One operation is a full copy of 200,000 keys from one state to another.
+// One operation is a full transfer of 200,000 keys from one state to another.
 func BenchmarkFullCopy(b *testing.B) {
 	const keys = 200_000
 	s := benchState(b, keys)
@@ -31,8 +31,7 @@ func pipeCopy(b *testing.B, from, to *State, request []byte) {
 	}
 }
 
-// One operation is a delta of 20,000 changes of random keys to a state of
-// 200,000.
+// One operation sends a delta with 20,000 changes of random keys to a state with 200,000 keys.
 func BenchmarkDelta(b *testing.B) {
 	const keys, changes = 200_000, 20_000
 	s := benchState(b, keys)

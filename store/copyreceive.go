@@ -13,34 +13,37 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// ReceiveCopy takes in what WriteCopy sends and verifies it. A delta is in place
-// when it returns, durably and in one step for whoever reads. A full copy is
-// staged in the data directory as a complete, durable state file, and no view
-// sees it before SwapCopy; a copy staged before is gone.
+// ReceiveCopy receives and verifies a stream from WriteCopy. When it returns, a delta has been
+// applied durably, and readers have seen it take effect atomically. A full transfer is staged in
+// the data directory as a complete, durable state file that replaces any earlier staged file. Views
+// do not see that file until SwapCopy.
 //
-// One copy is received at a time. The context is looked at between pieces: who
-// cancels it also closes r. What was taken of a stream that breaks off is kept by
-// this process, and CopyRequest then asks for the rest.
+// Only one transfer is received at a time. The context is checked only between frames, so a caller
+// that cancels it must also close r. The process keeps the data of an interrupted stream, and
+// CopyRequest then asks for the rest.
 //
-// A stream that ends early is io.ErrUnexpectedEOF; one that does not match its
-// checksums is command.ErrDamaged; a delta that does not follow from this state is
-// command.ErrDiverged, and changes nothing; a repair without what is damaged is
-// command.ErrNotRepaired, and mends nothing; a copy that does not fit is command.ErrDiskFull.
+// ReceiveCopy returns these errors:
+//
+//   - io.ErrUnexpectedEOF if the stream ends early.
+//   - command.ErrDamaged if the stream does not match its checksums.
+//   - command.ErrDiverged if a delta does not follow from this state. Nothing is changed.
+//   - command.ErrNotRepaired if a repair lacks the corrupt data. Nothing is repaired.
+//   - command.ErrDiskFull if the transfer does not fit on the disk.
 func (s *State) ReceiveCopy(ctx context.Context, r io.Reader) (CopyStats, error) {
-	if !s.copies.receiving.TryLock() {
+	if !s.transfers.receiving.TryLock() {
 		return CopyStats{}, errors.New("receive copy: another copy is being received")
 	}
-	defer s.copies.receiving.Unlock()
+	defer s.transfers.receiving.Unlock()
 	began := time.Now()
 	stats, err := s.receiveCopy(ctx, r)
-	s.copies.ended.Store(new(time.Now()))
+	s.transfers.ended.Store(new(time.Now()))
 	if err == nil {
-		s.copies.unfit.Store(nil)
+		s.transfers.noSpace.Store(nil)
 	} else if disk.Full(err) {
-		err = s.noteUnfit(err, time.Since(began))
+		err = s.recordSpaceFailure(err, time.Since(began))
 	}
 	if s.isClosed() {
-		s.dropIncoming() // Close may have found it in use
+		s.dropIncoming() // Close skips this while a transfer is running
 	}
 	if err != nil {
 		return CopyStats{}, fmt.Errorf("receive copy: %w", err)
@@ -50,12 +53,12 @@ func (s *State) ReceiveCopy(ctx context.Context, r io.Reader) (CopyStats, error)
 
 func (s *State) receiveCopy(ctx context.Context, r io.Reader) (stats CopyStats, err error) {
 	start := time.Now()
-	in := s.newCopyReader(ctx, r)
+	in := s.newTransferReader(ctx, r)
 	h, err := in.header()
 	if err != nil {
 		return stats, err
 	}
-	var m *meta
+	var m *schemaMeta
 	switch h.Kind {
 	case command.CopyFull:
 		m, err = s.receiveFull(in, &h)
@@ -74,8 +77,8 @@ func (s *State) receiveCopy(ctx context.Context, r io.Reader) (stats CopyStats, 
 	}, nil
 }
 
-// receiveFull builds a state file from a full copy, or goes on building it.
-func (s *State) receiveFull(in *copyReader, h *copyHeader) (*meta, error) {
+// receiveFull starts or resumes building a state file from a full transfer.
+func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schemaMeta, error) {
 	b, err := s.takePartial(h)
 	if err != nil {
 		return nil, err
@@ -94,10 +97,10 @@ func (s *State) receiveFull(in *copyReader, h *copyHeader) (*meta, error) {
 	switch {
 	case err == nil:
 		return &state.Meta, nil
-	case err == in.broken:
-		s.copies.mu.Lock()
-		s.copies.partial = b
-		s.copies.mu.Unlock()
+	case err == in.streamErr:
+		s.transfers.mu.Lock()
+		s.transfers.partial = b
+		s.transfers.mu.Unlock()
 	default:
 		_ = b.close()
 		s.dropIncoming()
@@ -105,15 +108,15 @@ func (s *State) receiveFull(in *copyReader, h *copyHeader) (*meta, error) {
 	return nil, err
 }
 
-// takePartial returns the builder a stream goes on with, or a new one. Whatever
-// else was coming in is dropped.
-func (s *State) takePartial(h *copyHeader) (*builder, error) {
-	s.copies.mu.Lock()
-	b := s.copies.partial
+// takePartial returns the builder of the interrupted transfer that h resumes. If h starts a new
+// transfer, it drops all earlier incoming data and returns a new builder.
+func (s *State) takePartial(h *transferHeader) (*builder, error) {
+	s.transfers.mu.Lock()
+	b := s.transfers.partial
 	if h.Resumed {
-		s.copies.partial = nil
+		s.transfers.partial = nil
 	}
-	s.copies.mu.Unlock()
+	s.transfers.mu.Unlock()
 	if h.Resumed {
 		if b == nil || b.from.Revision != h.Revision || b.from.Lineage != h.Lineage {
 			if b != nil {
@@ -122,48 +125,48 @@ func (s *State) takePartial(h *copyHeader) (*builder, error) {
 			s.dropIncoming()
 			return nil, errors.New("the stream goes on with another copy")
 		}
-		b.joinedBy(&h.Compaction)
+		b.addSource(&h.Compaction)
 		return b, nil
 	}
 	s.dropIncoming()
-	folder := filepath.Join(s.cfg.Dir, incomingName)
-	if err := os.Mkdir(folder, 0o700); err != nil {
+	subdir := filepath.Join(s.cfg.Dir, datadirIncomingDir)
+	if err := os.Mkdir(subdir, 0o700); err != nil {
 		return nil, err
 	}
-	return newBuilder(filepath.Join(folder, stateName+".part"), h, s.cfg.MaxData)
+	return newBuilder(filepath.Join(subdir, datadirStateFile+".part"), h, s.cfg.MaxData)
 }
 
-// stage makes a complete file the staged copy.
-func (s *State) stage(b *builder, m *meta) error {
+// stage closes a complete file and durably makes it the staged state file.
+func (s *State) stage(b *builder, m *schemaMeta) error {
 	if err := b.close(); err != nil {
 		return err
 	}
-	folder := filepath.Join(s.cfg.Dir, incomingName)
-	s.copies.mu.Lock()
-	defer s.copies.mu.Unlock()
-	if err := renameState(b.path, filepath.Join(folder, stateName)); err != nil {
+	subdir := filepath.Join(s.cfg.Dir, datadirIncomingDir)
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
+	if err := pagesRenameFile(b.path, filepath.Join(subdir, datadirStateFile)); err != nil {
 		return err
 	}
-	if err := disk.SyncPath(folder); err != nil {
+	if err := disk.SyncPath(subdir); err != nil {
 		return err
 	}
-	s.copies.staged = m
+	s.transfers.staged = m
 	return nil
 }
 
-// dropIncoming drops whatever was taken of copies and is not in place. A receiver
-// must not be at work, or be the caller.
+// dropIncoming drops all interrupted and staged transfers. No transfer may be running, unless its
+// receiver is the caller.
 func (s *State) dropIncoming() {
-	s.copies.mu.Lock()
-	defer s.copies.mu.Unlock()
-	if b := s.copies.partial; b != nil {
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
+	if b := s.transfers.partial; b != nil {
 		_ = b.close()
 	}
-	if sp := s.copies.spool; sp != nil {
+	if sp := s.transfers.spool; sp != nil {
 		sp.close()
 	}
-	s.copies.partial, s.copies.spool, s.copies.staged = nil, nil, nil
-	if err := os.RemoveAll(filepath.Join(s.cfg.Dir, incomingName)); err != nil {
+	s.transfers.partial, s.transfers.spool, s.transfers.staged = nil, nil, nil
+	if err := os.RemoveAll(filepath.Join(s.cfg.Dir, datadirIncomingDir)); err != nil {
 		s.log.Warn("remove unfinished copy", "error", err) // OpenState removes it too
 	}
 }

@@ -11,68 +11,60 @@ import (
 )
 
 const (
-	copyPage = 256 << 10 // bytes read under one view
-	// copyPageTime bounds a page whose records come from a slow disk: no view
-	// lives much longer.
-	copyPageTime = 20 * time.Millisecond
-	// copyRounds bounds how often a sender goes after what was written meanwhile,
-	// and copyRoundTime is a round that is short enough to be the last.
-	copyRounds    = 8
-	copyRoundTime = time.Second
-	// copyLease is how long records are kept for a copy that broke off, so that it
-	// can be taken up again.
-	copyLease = 30 * time.Second
+	transferPage = 256 << 10 // bytes of records that are read under one view
+	// transferPageTime limits the time spent on one page, which keeps views short on a slow disk.
+	transferPageTime = 20 * time.Millisecond
+	// maxTransferRounds limits how often a sender goes back for the changes that were made
+	// meanwhile. A round that takes less than finalRoundTime is the last.
+	maxTransferRounds = 8
+	finalRoundTime    = time.Second
+	// transferLease is how long compaction stays held after an interrupted transfer, so that the
+	// transfer can be resumed.
+	transferLease = 30 * time.Second
 
-	// deltaWeight is how much more it costs to put a byte into a file in use than
-	// to build a new one from it; deltaFree is the size in bytes of a delta that is
-	// never worth a full copy.
-	deltaWeight = 3
-	deltaFree   = 1 << 20
+	// deltaWeight is the cost of writing a byte into a live file, relative to building a new file.
+	// A delta of up to alwaysDeltaBytes is always preferred to a full transfer.
+	deltaWeight      = 3
+	alwaysDeltaBytes = 1 << 20
 
-	// usualKey stands for the size of a key where that is not worth a look.
-	usualKey = 32
+	// typicalKeySize is the key length that size estimates assume.
+	typicalKeySize = 32
 )
 
-// WriteCopy answers the request of another state (CopyRequest) with what that
-// state lacks. The answer is one of
+// WriteCopy responds to a peer's CopyRequest by writing the data that the peer lacks to w. The
+// response is one of the following:
 //
-//   - a repair of the ranges that are damaged there, when this state still has
-//     them as they were;
-//   - a delta, when the history after the asker's revision is kept and is much
-//     less than everything: that history;
-//   - a full copy otherwise, and for an empty request; or the rest of one. It may begin
-//     with the present where the asker can do with that (present.go).
+//   - A repair of the peer's corrupt ranges, if this state still has their original contents.
+//   - A delta with the history after the peer's revision, if that history is retained and is much
+//     smaller than the whole state.
+//   - A full transfer, or the rest of an interrupted one, in all other cases and for an empty
+//     request. It may omit the past if the peer allows that (see transfer_current.go).
 //
-// A state whose own past is still to be backfilled has deltas only.
+// A state that still has to be backfilled can send only deltas. The response to a LeapRequest is a
+// delta or command.ErrNotReady. If w has a method CopyKind(kind string), WriteCopy calls it before
+// writing anything.
 //
-// A writer that has a method CopyKind(kind string) is told which before anything is
-// written.
+// The transferred state is at least as new as the state at the time of the call. w may be slow,
+// because no view is open while WriteCopy waits for it. Changes that are applied meanwhile are sent
+// in further rounds as long as the rounds get shorter, so the peer is nearly caught up at the end.
+// Compaction is held until then, within the limit that holdForStream describes.
 //
-// A LeapRequest is answered with a delta or with command.ErrNotReady.
-//
-// A copy is at least as new as the call. It may take any time: w is never waited
-// for while a view is open. What is applied meanwhile is sent in further rounds
-// as long as they get shorter, so that the copy is nearly current when it ends.
-// Until then no superfluous record is dropped from the file, within the limit that
-// holdForStream describes.
-//
-// Errors: command.ErrNotReady when the asker is ahead of this state,
-// command.ErrHistoryAway when it needs what is still to be backfilled here,
-// command.ErrWrongCluster, command.ErrDamaged when what is to be sent is;
-// those of holdForStream.
+// WriteCopy returns command.ErrNotReady if the peer is ahead of this state, command.ErrHistoryAway
+// if the peer needs history that has not been backfilled here, and command.ErrDamaged if the data
+// to send is corrupt. It also returns command.ErrWrongCluster and the errors of holdForStream.
 func (s *State) WriteCopy(ctx context.Context, request []byte, w io.Writer) error {
-	var req copyRequest
+	var req transferRequest
 	if len(request) > 0 {
 		if err := json.Unmarshal(request, &req); err != nil {
 			return fmt.Errorf("write copy: decode request: %w", err)
 		}
 	}
 	if err := s.holdForStream(ctx, func(hold *streamHold) error {
-		out := newCopyWriter(ctx, hold.writer(w))
-		out.told, _ = w.(interface{ CopyKind(kind string) })
+		out := newTransferWriter(ctx, hold.writer(w))
+		out.observer, _ = w.(interface{ CopyKind(kind string) })
 		err := s.writeCopy(out, &req, hold.compaction)
 		if err != nil && out.records+out.keys > 0 && !req.NoLease {
-			hold.lease = copyLease
+			hold.lease = transferLease
 		}
 		return err
 	}); err != nil {
@@ -81,13 +73,13 @@ func (s *State) WriteCopy(ctx context.Context, request []byte, w io.Writer) erro
 	return nil
 }
 
-func (s *State) writeCopy(out *copyWriter, req *copyRequest, compaction local) (err error) {
-	send := &copySender{s: s, out: out, compaction: compaction}
-	snap := s.current.Load()
-	send.source = copySource{out: out, view: s.view, origin: snap.file.origin}
-	m := &snap.meta
+func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction schemaLocal) (err error) {
+	send := &transferSender{s: s, out: out, compaction: compaction}
+	ver := s.current.Load()
+	send.source = pageSource{out: out, view: s.view, origin: ver.file.origin}
+	m := &ver.meta
 	switch {
-	case req.Format > stateFormat:
+	case req.Format > schemaFormat:
 		return fmt.Errorf("the asker's state format %d is newer than this build knows; use a newer holdfast", req.Format)
 	case req.Cluster != "" && m.Cluster.ID != "" && req.Cluster != m.Cluster.ID:
 		return command.ErrWrongCluster.With("the request is of %q, this state of %q", req.Cluster, m.Cluster.ID)
@@ -95,8 +87,8 @@ func (s *State) writeCopy(out *copyWriter, req *copyRequest, compaction local) (
 		return command.ErrNotReady.With("this node is at revision %d and index %d, the asker at %d and %d",
 			m.Revision, m.Applied, req.Revision, req.Applied)
 	}
-	if floor := snap.file.floor(m.Oldest); floor > m.Oldest {
-		if ok, err := s.deltaFits(req); err != nil {
+	if floor := ver.file.floor(m.Oldest); floor > m.Oldest {
+		if ok, err := s.canSendDelta(req); err != nil {
 			return err
 		} else if ok && req.Repair == nil && (req.Resume == nil || !req.Resume.Past) {
 			return send.delta(req)
@@ -104,7 +96,7 @@ func (s *State) writeCopy(out *copyWriter, req *copyRequest, compaction local) (
 		return command.ErrHistoryAway.With("of this node only what follows revision %d can be had", floor)
 	}
 	if r := req.Resume; r != nil {
-		if ok, err := s.mayResume(r, m, compaction); err != nil {
+		if ok, err := s.canResume(r, m, compaction); err != nil {
 			return err
 		} else if ok {
 			return send.full(r)
@@ -113,12 +105,12 @@ func (s *State) writeCopy(out *copyWriter, req *copyRequest, compaction local) (
 		}
 	}
 	if req.Repair != nil && !req.Full {
-		if s.repairFits(req.Repair) {
+		if s.canRepair(req.Repair) {
 			return send.repair(req.Repair)
 		}
 		return send.full(nil)
 	}
-	if ok, err := s.deltaFits(req); err != nil {
+	if ok, err := s.canSendDelta(req); err != nil {
 		return err
 	} else if ok {
 		return send.delta(req)
@@ -127,33 +119,33 @@ func (s *State) writeCopy(out *copyWriter, req *copyRequest, compaction local) (
 		return command.ErrNotReady.With("there is no delta of the size that is asked for")
 	}
 	if req.Present {
-		if send.present, err = s.presentFits(); err != nil {
+		if send.currentOnly, err = s.shouldOmitPast(); err != nil {
 			return err
 		}
 	}
 	return send.full(nil)
 }
 
-// deltaFits reports whether the asker's state is a prefix of this one, and the
-// history after it is kept and worth sending.
-func (s *State) deltaFits(req *copyRequest) (bool, error) {
+// canSendDelta reports whether the requester's state is a prefix of this state, and the history
+// after it is retained and worth sending.
+func (s *State) canSendDelta(req *transferRequest) (bool, error) {
 	v, err := s.view()
 	if err != nil {
 		return false, err
 	}
 	defer v.Close()
-	m := &v.snapshot.meta
-	if req.Full || req.Cluster == "" || req.Revision == 0 || req.Revision < v.floor || m.given(req.Revision) != nil {
+	m := &v.version.meta
+	if req.Full || req.Cluster == "" || req.Revision == 0 || req.Revision < v.floor || m.CheckRevision(req.Revision) != nil {
 		return false, nil
 	}
 	at, err := v.header(req.Revision)
-	if err != nil || at.lineage != command.Lineage(req.Lineage) {
+	if err != nil || at.Lineage != command.Lineage(req.Lineage) {
 		return false, err
 	}
 	if req.Revision == m.Revision {
 		return req.Least == 0, nil
 	}
-	first, err := v.header(m.next(req.Revision))
+	first, err := v.header(m.NextRevision(req.Revision))
 	if err != nil {
 		return false, err
 	}
@@ -161,46 +153,47 @@ func (s *State) deltaFits(req *copyRequest) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// Below the oldest revision only live keys have records.
+	// The second estimate below is for a full transfer. Below the oldest revision, only live keys
+	// have records.
 	if req.Most > 0 {
-		size := int64(m.ChangeBytes-first.bytes) + int64(m.Changes-first.changes)*(changeOverhead+usualKey)
+		size := int64(m.ChangeBytes-first.Bytes) + int64(m.Changes-first.Changes)*(changeOverhead+typicalKeySize)
 		return size >= req.Least && size <= req.Most, nil
 	}
 	if v.floor > m.Oldest {
-		return true, nil // there is nothing else to be had here
+		return true, nil // a state without its past cannot send a full transfer
 	}
-	delta, full := m.ChangeBytes-first.bytes, m.ChangeBytes-oldest.bytes+min(m.DataBytes, oldest.bytes)
-	return delta <= deltaFree || delta*deltaWeight <= full, nil
+	delta, full := m.ChangeBytes-first.Bytes, m.ChangeBytes-oldest.Bytes+min(m.DataBytes, oldest.Bytes)
+	return delta <= alwaysDeltaBytes || delta*deltaWeight <= full, nil
 }
 
-// DeltaBytes is about what a delta takes for a state that ends with a revision of this
-// lineage; ok is false where none would be sent.
+// DeltaBytes estimates the size of a delta for a replica that is at the given revision and lineage.
+// ok is false if this state would not send a delta.
 func (s *State) DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint64, ok bool, err error) {
 	v, err := s.view()
 	if err != nil {
 		return 0, false, err
 	}
 	defer v.Close()
-	m := &v.snapshot.meta
-	ok, err = s.deltaFits(&copyRequest{Cluster: m.Cluster.ID, Revision: revision, Lineage: digest(lineage)})
+	m := &v.version.meta
+	ok, err = s.canSendDelta(&transferRequest{Cluster: m.Cluster.ID, Revision: revision, Lineage: schemaDigest(lineage)})
 	if err != nil || !ok || revision >= m.Revision {
 		return 0, ok, err
 	}
-	first, err := v.header(m.next(revision))
-	return m.ChangeBytes - first.bytes + (m.Changes-first.changes)*(changeOverhead+usualKey), ok, err
+	first, err := v.header(m.NextRevision(revision))
+	return m.ChangeBytes - first.Bytes + (m.Changes-first.Changes)*(changeOverhead+typicalKeySize), ok, err
 }
 
-// mayResume reports whether this state can go on with a full copy that broke off,
-// which may have come from another one.
-func (s *State) mayResume(r *copyResume, m *meta, compaction local) (bool, error) {
+// canResume reports whether this state can continue an interrupted full transfer, which another
+// node may have started.
+func (s *State) canResume(r *transferResume, m *schemaMeta, compaction schemaLocal) (bool, error) {
 	switch {
 	case r.Anchor < m.Oldest, r.Anchor > m.Revision, r.Reach > m.Revision:
-		return false, nil // this state does not know the anchor any more, or yet
+		return false, nil // the anchor is compacted here, or this state is too old
 	case m.Oldest < r.Dropped:
-		return false, nil // what was taken lacks records this state would promise
-	case !r.Present && r.Stage == buildHistory && r.next().less(compaction.next()) && r.Compaction.next().less(compaction.next()):
-		// Of a key that was deleted, the delete may have been dropped here before
-		// it was sent, and what it had deleted would stay there for ever.
+		return false, nil // the received part lacks records that this state retains
+	case !r.Present && r.Stage == buildHistory && r.next().Less(compaction.next()) && r.Compaction.next().Less(compaction.next()):
+		// A delete may have been dropped here before it was sent. The receiver would then keep the
+		// deleted record forever.
 		return false, nil
 	case r.Anchor == 0:
 		return true, nil
@@ -209,41 +202,42 @@ func (s *State) mayResume(r *copyResume, m *meta, compaction local) (bool, error
 	return err == nil && l == command.Lineage(r.Lineage), err
 }
 
-// next is the position at which dropping goes on.
-func (l *local) next() position { return position{l.NextRev, l.NextK} }
+// Next returns the position at which the dropping of obsolete records continues.
+func (l *schemaLocal) next() schemaPosition { return schemaPosition{l.NextRev, l.NextK} }
 
-func (r *copyResume) next() position { return position{r.NextRev, r.NextK} }
+func (r *transferResume) next() schemaPosition { return schemaPosition{r.NextRev, r.NextK} }
 
-// copySender sends one copy.
-type copySender struct {
-	s          *State
-	out        *copyWriter
-	source     copySource
-	compaction local
-	present    bool // a full copy leaves out the past
+// transferSender sends one state transfer.
+type transferSender struct {
+	s           *State
+	out         *transferWriter
+	source      pageSource
+	compaction  schemaLocal
+	currentOnly bool // a full transfer omits the past
 }
 
-func (c *copySender) delta(req *copyRequest) error {
-	c.out.header(&copyHeader{Kind: command.CopyDelta, Format: stateFormat, Revision: req.Revision, Lineage: req.Lineage})
-	return c.rounds(position{rev: req.Revision + 1})
+func (c *transferSender) delta(req *transferRequest) error {
+	c.out.header(&transferHeader{Kind: command.CopyDelta, Format: schemaFormat, Revision: req.Revision, Lineage: req.Lineage})
+	return c.rounds(schemaPosition{Rev: req.Revision + 1})
 }
 
-// full sends everything, or what a copy that broke off lacks.
-func (c *copySender) full(r *copyResume) error {
-	h := &copyHeader{Kind: command.CopyFull, Format: stateFormat, Compaction: c.compaction}
-	from, key, stage := position{}, "", buildHistory
+// full sends a full transfer, or the rest of an interrupted one if r is not nil.
+func (c *transferSender) full(r *transferResume) error {
+	h := &transferHeader{Kind: command.CopyFull, Format: schemaFormat, Compaction: c.compaction}
+	from, key, stage := schemaPosition{}, "", buildHistory
 	if r != nil {
 		h.Revision, h.Lineage, h.Resumed = r.Anchor, r.Lineage, true
-		from, key, stage, c.present = r.next(), string(r.Key), r.Stage, r.Present
+		from, key, stage, c.currentOnly = r.next(), string(r.Key), r.Stage, r.Present
 	} else {
 		m := &c.s.current.Load().meta
 		h.Revision, h.Lineage = m.Revision, m.Lineage
 	}
 	past := c.source.history
-	if c.present {
-		past = c.source.present
-		// Deletes that are forgotten are left out, as if they had been dropped: those of
-		// now, so that who goes on with the copy elsewhere knows which.
+	if c.currentOnly {
+		past = c.source.currentRecords
+		// Compacted deletes are omitted as if they had been dropped. Pin the compaction point and
+		// put it in the header, so that a node that resumes the transfer knows which deletes are
+		// missing.
 		oldest, view := c.s.OldestRevision(), c.source.view
 		c.source.view = func() (*View, error) {
 			v, err := view()
@@ -252,7 +246,7 @@ func (c *copySender) full(r *copyResume) error {
 			}
 			return v, err
 		}
-		h.Floor, h.Compaction = h.Revision, local{Target: oldest}
+		h.Floor, h.Compaction = h.Revision, schemaLocal{Target: oldest}
 	}
 	c.out.header(h)
 	if stage == buildHistory {
@@ -261,82 +255,83 @@ func (c *copySender) full(r *copyResume) error {
 		}
 	}
 	if r != nil && r.Past {
-		c.out.json(frameState, copyState{}) // the asker has its own
+		c.out.json(frameState, transferState{}) // the requester keeps its own metadata
 		return c.out.end()
 	}
 	if stage != buildRounds {
 		if err := c.source.pointers(key); err != nil {
 			return err
 		}
-		from = position{rev: h.Revision + 1}
+		from = schemaPosition{Rev: h.Revision + 1}
 	}
 	return c.rounds(from)
 }
 
-// rounds sends the history from a position on, what was written meanwhile, and in
-// the end what is not history.
-func (c *copySender) rounds(from position) error {
+// rounds sends the history starting at from, then the changes that were made meanwhile, and finally
+// the state and end frames.
+func (c *transferSender) rounds(from schemaPosition) error {
 	for round, before := 1, uint64(0); ; round++ {
-		snap := c.s.current.Load()
+		ver := c.s.current.Load()
 		sent, start := c.out.records, time.Now()
-		if err := c.source.history(from, snap.meta.Revision); err != nil {
+		if err := c.source.history(from, ver.meta.Revision); err != nil {
 			return err
 		}
 		sent = c.out.records - sent
-		if time.Since(start) < copyRoundTime || round == copyRounds || round > 1 && sent > before/2 {
-			c.out.json(frameState, copyState{Meta: snap.meta, Members: snap.members})
+		if time.Since(start) < finalRoundTime || round == maxTransferRounds || round > 1 && sent > before/2 {
+			c.out.json(frameState, transferState{Meta: ver.meta, Members: ver.members})
 			return c.out.end()
 		}
-		from, before = position{rev: snap.meta.Revision + 1}, sent
+		from, before = schemaPosition{Rev: ver.meta.Revision + 1}, sent
 	}
 }
 
-// copySource reads a state page by page, each under a view of its own.
-type copySource struct {
+// pageSource reads a state as history and pointer pages. It opens a new view for each page.
+type pageSource struct {
 	view   func() (*View, error)
 	origin uint64
 	out    pageWriter
 	page   []byte
 }
 
-// pageWriter takes the pages of a copy: a stream, or a builder in this process.
-// When it returns it needs the page no longer.
+// pageWriter receives pages from a pageSource, and passes them to a stream or a local builder. Its
+// methods must not retain the page.
 type pageWriter interface {
 	writeHistory(page []byte, records uint64) error
 	writePointers(page []byte, keys uint64) error
 }
 
-// read runs fn under a view.
-func (c *copySource) read(fn func(v *View) error) error {
+// read empties the page buffer and calls fn with a new view. It fails if the state has been
+// replaced.
+func (c *pageSource) read(fn func(v *View) error) error {
 	v, err := c.view()
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	if v.snapshot.file.origin != c.origin {
+	if v.version.file.origin != c.origin {
 		return errReplaced
 	}
 	c.page = c.page[:0]
 	return fn(v)
 }
 
-// enough reports whether a page is large enough, or took long enough, after n
-// records.
-func (c *copySource) enough(n uint64, began time.Time) bool {
-	return len(c.page) >= copyPage || n%64 == 0 && time.Since(began) > copyPageTime
+// pageFull reports whether the current page, which has n records, has reached its size or time
+// limit.
+func (c *pageSource) pageFull(n uint64, began time.Time) bool {
+	return len(c.page) >= transferPage || n%64 == 0 && time.Since(began) > transferPageTime
 }
 
-// history hands on the history from a position on and up to a revision.
-func (c *copySource) history(from position, through uint64) error {
+// history writes the history that starts at from and ends with revision through.
+func (c *pageSource) history(from schemaPosition, through uint64) error {
 	for {
 		n := uint64(0)
 		if err := c.read(func(v *View) error {
 			began := time.Now()
-			return v.walk(from, through, func(at position, enc []byte) (bool, error) {
-				c.page = appendChange(c.page, at, enc)
-				from = position{at.rev, at.k + 1}
+			return v.walk(from, through, func(at schemaPosition, enc []byte) (bool, error) {
+				c.page = schemaAppendChange(c.page, at, enc)
+				from = schemaPosition{at.Rev, at.K + 1}
 				n++
-				return !c.enough(n, began), nil
+				return !c.pageFull(n, began), nil
 			})
 		}); err != nil || n == 0 {
 			return err
@@ -347,17 +342,17 @@ func (c *copySource) history(from position, through uint64) error {
 	}
 }
 
-// pointers hands on what the keys after one lead to, deleted ones among them.
-func (c *copySource) pointers(after string) error {
+// pointers writes the pointers of all keys that are greater than after, including deleted keys.
+func (c *pageSource) pointers(after string) error {
 	for {
 		n := uint64(0)
 		if err := c.read(func(v *View) error {
 			began, last := time.Now(), 0
 			err := v.scan("", after, true, func(key string, l located) (bool, error) {
-				c.page = appendPointer(c.page, key, l.pointer())
+				c.page = schemaAppendPointer(c.page, key, l.pointer())
 				last = len(c.page) - len(key)
 				n++
-				return !c.enough(n, began), nil
+				return !c.pageFull(n, began), nil
 			})
 			if n > 0 {
 				after = string(c.page[last:])

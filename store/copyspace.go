@@ -6,38 +6,40 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A sender drops no history while it sends a copy, nor for copyLease after one broke off. A node that
-// asked again and again for a copy that does not fit would so fill the disks of the others. It pauses
-// instead, for unfitPause times as long as the attempt took, and asks for no lease.
+// A sender holds compaction during a transfer and for transferLease after an interruption. A node
+// that kept requesting a transfer that does not fit on its disk would therefore fill the disks of
+// its peers. Such a node pauses for noSpacePauseFactor times the duration of the failed attempt,
+// and then asks the sender not to keep a lease.
 const (
-	unfitPause        = 10
-	longestUnfitPause = time.Hour
-	// moreSpace is by how many bytes free space must grow, and by an eighth, to end the pause.
-	moreSpace = 1 << 20
+	noSpacePauseFactor = 10
+	maxNoSpacePause    = time.Hour
+	// The pause ends early once free space has grown by an eighth plus minSpaceGain bytes.
+	minSpaceGain = 1 << 20
 )
 
-// unfitCopy is what a state remembers of a copy for which the disk had no room.
-type unfitCopy struct {
+// spaceFailure records a transfer that did not fit on the disk.
+type spaceFailure struct {
 	err   error
-	free  uint64 // bytes, without the copy
+	free  uint64 // free bytes after the transfer was removed
 	until time.Time
 }
 
-// noteUnfit begins the pause after a copy that failed for want of space, and returns its error.
-func (s *State) noteUnfit(cause error, took time.Duration) error {
-	u := &unfitCopy{free: s.cfg.Disk.Free(), until: time.Now().Add(min(max(unfitPause*took, spaceRetry), longestUnfitPause))}
+// recordSpaceFailure starts the pause after a transfer that ran out of space, and returns the error
+// to report.
+func (s *State) recordSpaceFailure(cause error, took time.Duration) error {
+	u := &spaceFailure{free: s.cfg.Disk.Free(), until: time.Now().Add(min(max(noSpacePauseFactor*took, spaceRetry), maxNoSpacePause))}
 	u.err = command.ErrDiskFull.With("a copy does not fit into %d MiB; free some space, or enlarge the disk: %v", u.free>>20, cause)
-	if s.copies.unfit.Swap(u) == nil {
+	if s.transfers.noSpace.Swap(u) == nil {
 		s.log.Error("this node cannot catch up", "error", u.err)
 	}
 	return u.err
 }
 
-// RoomForCopy returns command.ErrDiskFull while the caller is to ask for no copy: the last one did not
-// fit, and the disk has no more space now.
+// RoomForCopy returns command.ErrDiskFull while the caller should not request a state transfer,
+// because the last one did not fit and the disk has not gained space since.
 func (s *State) RoomForCopy() error {
-	u := s.copies.unfit.Load()
-	if u == nil || time.Now().After(u.until) || s.cfg.Disk.Free() > u.free+u.free/8+moreSpace {
+	u := s.transfers.noSpace.Load()
+	if u == nil || time.Now().After(u.until) || s.cfg.Disk.Free() > u.free+u.free/8+minSpaceGain {
 		return nil
 	}
 	return u.err

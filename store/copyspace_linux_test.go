@@ -16,25 +16,25 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// hangsUp takes so many bytes.
-type hangsUp struct{ left int }
+// failingWriter accepts left bytes and then fails.
+type failingWriter struct{ left int }
 
-func (w *hangsUp) Write(b []byte) (int, error) {
+func (w *failingWriter) Write(b []byte) (int, error) {
 	if w.left -= len(b); w.left < 0 {
 		return 0, io.ErrClosedPipe
 	}
 	return len(b), nil
 }
 
-func TestACopyThatDoesNotFitHoldsNoHistoryAtItsSender(t *testing.T) {
+func TestWriteCopy_KeepsNoLeaseForFullReceiver(t *testing.T) {
 	volume := faultfs.Mount(t)
-	from, s := eventful(t, StateConfig{}), openTestState(t, StateConfig{Dir: volume.Path()})
+	from, s := stateWithHistory(t, StateConfig{}), openTestState(t, StateConfig{Dir: volume.Path()})
 	stream := writeCopy(t, from)
 	leased := func() bool {
-		if from.WriteCopy(t.Context(), s.CopyRequest(true), &hangsUp{len(stream) / 2}) == nil {
+		if from.WriteCopy(t.Context(), s.CopyRequest(true), &failingWriter{len(stream) / 2}) == nil {
 			t.Fatal("the copy did not break off")
 		}
-		return from.copies.held.Load() > 0
+		return from.transfers.holds.Load() > 0
 	}
 	volume.Fail(faultfs.Fault{At: volume.Ops() + 1, Forever: true, Err: syscall.ENOSPC})
 	if _, err := s.ReceiveCopy(t.Context(), bytes.NewReader(stream)); !errors.Is(err, command.ErrDiskFull) {
@@ -50,20 +50,20 @@ func TestACopyThatDoesNotFitHoldsNoHistoryAtItsSender(t *testing.T) {
 	}
 }
 
-func TestNoCopyIsAskedForUntilThereIsSpaceOrTimeHasPassed(t *testing.T) {
+func TestRoomForCopy_WaitsForSpaceOrTimeout(t *testing.T) {
 	dir := t.TempDir()
 	var free atomic.Uint64
 	volume := disk.New(dir, hclog.NewNullLogger(), nil)
 	volume.Space = func(string) (uint64, error) { return free.Load() << 20, nil }
 	s := openTestState(t, StateConfig{Dir: dir, Disk: volume})
 	free.Store(800)
-	_ = s.noteUnfit(syscall.ENOSPC, time.Minute)
+	_ = s.recordSpaceFailure(syscall.ENOSPC, time.Minute)
 	for mib, want := range map[uint64]error{700: command.ErrDiskFull, 810: command.ErrDiskFull, 1000: nil} {
 		free.Store(mib)
 		if err := s.RoomForCopy(); !errors.Is(err, want) {
 			t.Errorf("with %d MiB: %v, want %v", mib, err, want)
 		}
 	}
-	_ = s.noteUnfit(syscall.EDQUOT, 0)
+	_ = s.recordSpaceFailure(syscall.EDQUOT, 0)
 	eventually(t, "the end of the pause", func() bool { return s.RoomForCopy() == nil })
 }

@@ -24,12 +24,12 @@ func crashEntry(index uint64) scriptEntry {
 	return randomEntry(rand.New(rand.NewPCG(9, index)), index)
 }
 
-// TestCrashingProcess is not a test: it is the process that the next one kills.
-// It applies entries for ever and tells of each once it is published.
+// TestCrashingProcess is not a test, but the child process that the next test kills. It applies
+// entries forever and prints the index of each one after publishing it.
 func TestCrashingProcess(t *testing.T) {
 	dir := os.Getenv(crashDirVar)
 	if dir == "" {
-		t.Skip("runs as a child of TestReadsNeverGoBackWhenTheProcessIsKilled")
+		t.Skip("runs as a child of TestKill_ReadsNeverGoBack")
 	}
 	s := openTestState(t, StateConfig{Dir: dir, BufferBytes: 32 << 10, BufferAge: 3 * time.Millisecond})
 	for index := s.appliedIndex() + 1; ; index++ {
@@ -38,7 +38,7 @@ func TestCrashingProcess(t *testing.T) {
 	}
 }
 
-func TestReadsNeverGoBackWhenTheProcessIsKilled(t *testing.T) {
+func TestKill_ReadsNeverGoBack(t *testing.T) {
 	dir := t.TempDir()
 	r := rand.New(rand.NewPCG(3, 4))
 	m, applied := newModel(), uint64(0)
@@ -81,7 +81,7 @@ func TestReadsNeverGoBackWhenTheProcessIsKilled(t *testing.T) {
 			m.apply(crashEntry(applied + 1))
 		}
 		m.check(t, s, r)
-		// As a node does on start: apply the log up to the marker.
+		// Apply the log up to the marker, as a starting node does.
 		for ; applied < marker; applied++ {
 			applyScript(t, s, crashEntry(applied+1))
 			m.apply(crashEntry(applied + 1))
@@ -93,21 +93,21 @@ func TestReadsNeverGoBackWhenTheProcessIsKilled(t *testing.T) {
 	}
 }
 
-func TestAStateFileCutShortIsRefused(t *testing.T) {
+func TestOpenState_RejectsTruncatedFile(t *testing.T) {
 	s := someState(t)
 	mustFlush(t, s)
 	whole := copyOfFiles(t, s)
-	info, err := os.Stat(filepath.Join(whole, stateName))
+	info, err := os.Stat(filepath.Join(whole, datadirStateFile))
 	if err != nil {
 		t.Fatal(err)
 	}
-	used := int64(0) // the file is longer than its pages in use
+	used := int64(0) // the file is longer than its used pages
 	v := mustView(t, s)
 	used = v.file.shared.tx.Size()
 	v.Close()
 	for _, size := range []int64{1, 100, 4096, 8192, used / 2, used - 1} {
 		dir := copyOfFiles(t, s)
-		if err := os.Truncate(filepath.Join(dir, stateName), min(size, info.Size())); err != nil {
+		if err := os.Truncate(filepath.Join(dir, datadirStateFile), min(size, info.Size())); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := OpenState(StateConfig{Dir: dir}); !errors.Is(err, command.ErrDamaged) {
@@ -116,14 +116,14 @@ func TestAStateFileCutShortIsRefused(t *testing.T) {
 	}
 }
 
-func TestADamagedRecordIsNeverServed(t *testing.T) {
+func TestCorruptRecord_FailsEveryKindOfRead(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "kept")
 	putKey(t, s, "b", "to be damaged")
 	putKey(t, s, "c", "kept")
 	mustFlush(t, s)
 	dir := copyOfFiles(t, s)
-	flip(t, filepath.Join(dir, stateName), "to be damaged")
+	flip(t, filepath.Join(dir, datadirStateFile), "to be damaged")
 	s = openTestState(t, StateConfig{Dir: dir})
 	v := mustView(t, s)
 	rec, err := v.Get("a")
@@ -149,7 +149,7 @@ func TestADamagedRecordIsNeverServed(t *testing.T) {
 	if err := b.Publish(); !errors.Is(err, command.ErrDamaged) {
 		t.Errorf("publish of a batch that met damage: %v", err)
 	}
-	// A copy from a peer heals it.
+	// A full transfer from a peer repairs the state.
 	from := openTestState(t, StateConfig{})
 	for i, value := range []string{"kept", "healed", "kept"} {
 		putKey(t, from, string(rune('a'+i)), value)
@@ -162,7 +162,7 @@ func TestADamagedRecordIsNeverServed(t *testing.T) {
 	wantValue(t, rec, err, "healed")
 }
 
-// flip changes one bit in the file, in each place where text is found.
+// flip flips one bit in each occurrence of text in the file.
 func flip(t testing.TB, path, text string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -179,7 +179,7 @@ func flip(t testing.TB, path, text string) {
 	}
 }
 
-func TestNoFlippedBitGivesAWrongAnswerOrEndsTheProcess(t *testing.T) {
+func TestFlippedBit_NeverGivesWrongResultOrCrashes(t *testing.T) {
 	s := someState(t)
 	mustFlush(t, s)
 	truth := map[string]string{}
@@ -190,7 +190,7 @@ func TestNoFlippedBitGivesAWrongAnswerOrEndsTheProcess(t *testing.T) {
 	}
 	v.Close()
 	good := copyOfFiles(t, s)
-	whole, err := os.ReadFile(filepath.Join(good, stateName))
+	whole, err := os.ReadFile(filepath.Join(good, datadirStateFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,11 +201,11 @@ func TestNoFlippedBitGivesAWrongAnswerOrEndsTheProcess(t *testing.T) {
 		bad := bytes.Clone(whole[:used])
 		at := r.IntN(used)
 		bad[at] ^= 1 << r.IntN(8)
-		_ = os.Remove(filepath.Join(dir, stateName))
-		if err := os.WriteFile(filepath.Join(dir, stateName), bad, 0o600); err != nil {
+		_ = os.Remove(filepath.Join(dir, datadirStateFile))
+		if err := os.WriteFile(filepath.Join(dir, datadirStateFile), bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		f, _, _, err := openStateFile(filepath.Join(dir, stateName), 1<<30)
+		f, _, _, err := openStateFile(filepath.Join(dir, datadirStateFile), 1<<30)
 		if err != nil {
 			refused++
 			continue
@@ -234,7 +234,7 @@ func TestNoFlippedBitGivesAWrongAnswerOrEndsTheProcess(t *testing.T) {
 		if err != nil {
 			refused++
 		}
-		if err := closeUnsummed(f); err != nil {
+		if err := closeWithoutChecksums(f); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,50 +14,50 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// damageError is damage with its place: the keys of a table from one on and up to
-// another, which is not among them; nil is the end of the table. It is
-// command.ErrDamaged.
-type damageError struct {
-	table    string
-	from, to []byte
-	problem  string
+// CorruptionError is a command.ErrDamaged that locates the corruption. It covers the keys of Table
+// from From up to, but not including, To. A nil To means the end of the table.
+type pagesCorruptionError struct {
+	Table    string
+	From, To []byte
+	Problem  string
 }
 
-func (e *damageError) Error() string { return e.Unwrap().Error() }
+func (e *pagesCorruptionError) Error() string { return e.Unwrap().Error() }
 
-// Unwrap makes it command.ErrDamaged.
-func (e *damageError) Unwrap() error { return command.ErrDamaged.With("%s", e.problem) }
+// Unwrap returns command.ErrDamaged with the problem as its detail.
+func (e *pagesCorruptionError) Unwrap() error { return command.ErrDamaged.With("%s", e.Problem) }
 
-// tableFile is damage that no range of a table stands for: pages that lead
-// nowhere.
-const tableFile = "file"
+// WholeFile is the CorruptionError.Table of corruption that cannot be attributed to a key range,
+// such as a bad branch page.
+const pagesWholeFile = "file"
 
-// damagedAt gives err, if it is damage, a place: what stands under one key of a
-// table.
-func damagedAt(table, key []byte, err error) error {
-	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*damageError)) {
+// corruptAt locates a corruption error at one key of a table. It returns other errors, and errors
+// that already have a location, unchanged.
+func corruptAt(table, key []byte, err error) error {
+	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*pagesCorruptionError)) {
 		return err
 	}
 	from := bytes.Clone(key)
-	return &damageError{string(table), from, append(from[:len(from):len(from)], 0), problemOf(err)}
+	return &pagesCorruptionError{string(table), from, append(from[:len(from):len(from)], 0), pagesProblemOf(err)}
 }
 
-// damagedChange is damagedAt for the change at p, or its absence.
-func damagedChange(p position, err error) error {
-	key := p.bytes()
-	return damagedAt(bucketHistory, key[:], err)
+// corruptChange is corruptAt for a corrupt or missing change at p.
+func corruptChange(p schemaPosition, err error) error {
+	key := p.Bytes()
+	return corruptAt(schemaBucketHistory, key[:], err)
 }
 
-// damagedFile is damagedAt for damage whose place is not known.
-func damagedFile(err error) error {
-	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*damageError)) {
+// corruptFile is like corruptAt, for corruption whose location is unknown.
+func corruptFile(err error) error {
+	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*pagesCorruptionError)) {
 		return err
 	}
-	return &damageError{table: tableFile, problem: problemOf(err)}
+	return &pagesCorruptionError{Table: pagesWholeFile, Problem: pagesProblemOf(err)}
 }
 
-// problemOf is what an ErrDamaged says beside that.
-func problemOf(err error) string {
+// ProblemOf returns the detail text of a command.ErrDamaged, or the whole text of an error without
+// a detail.
+func pagesProblemOf(err error) string {
 	var e *command.Error
 	if errors.As(err, &e) && e.Detail != "" {
 		return e.Detail
@@ -65,36 +65,37 @@ func problemOf(err error) string {
 	return err.Error()
 }
 
-// damageList is what was found bad in one state file and is not mended yet.
-type damageList struct {
+// corruptionList holds the ranges of one state file that were found corrupt and have not been
+// repaired.
+type corruptionList struct {
 	mu sync.Mutex
-	// Ascending by table and from; those of one table neither overlap nor touch.
-	found  []damagedRange
+	// found is sorted by table and start key. The ranges of one table neither overlap nor touch.
+	found  []corruptRange
 	notify chan<- struct{}
 	log    hclog.Logger
 }
 
-type damagedRange struct {
-	damageError
+type corruptRange struct {
+	pagesCorruptionError
 	found time.Time
 }
 
-// damageBound is how many ranges are kept apart. Beyond it neighbours become one,
-// with all that is between them.
-const damageBound = 256
+// maxCorruptRanges limits the number of separate ranges. Beyond it, neighboring ranges are merged
+// together with the keys between them.
+const maxCorruptRanges = 256
 
-// attach makes further finds known: notify is signalled by each, and at once when
-// there has been one already.
-func (d *damageList) attach(notify chan<- struct{}, log hclog.Logger) {
+// attach sets the logger and the channel that is signaled for each new range. It announces the
+// ranges that are already known at once.
+func (d *corruptionList) attach(notify chan<- struct{}, log hclog.Logger) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.notify, d.log = notify, log
 	for i := range d.found {
-		d.tell(&d.found[i])
+		d.announce(&d.found[i])
 	}
 }
 
-func (d *damageList) tell(r *damagedRange) {
+func (d *corruptionList) announce(r *corruptRange) {
 	if d.notify == nil {
 		return
 	}
@@ -106,16 +107,16 @@ func (d *damageList) tell(r *damagedRange) {
 	}
 }
 
-// note puts err on the list if it is damage with a place, and returns it. What is
-// on the list already is not told of again.
-func (d *damageList) note(err error) error {
-	e, ok := errors.AsType[*damageError](err)
+// add records err if it is a pages.CorruptionError, and returns err. A range that is already
+// covered is not announced again.
+func (d *corruptionList) add(err error) error {
+	e, ok := errors.AsType[*pagesCorruptionError](err)
 	if !ok {
 		return err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	r := damagedRange{*e, time.Now()}
+	r := corruptRange{*e, time.Now()}
 	first := 0
 	for first < len(d.found) && d.found[first].before(&r) {
 		first++
@@ -130,101 +131,101 @@ func (d *damageList) note(err error) error {
 		last++
 	}
 	d.found = slices.Replace(d.found, first, last, r)
-	if len(d.found) > damageBound {
+	if len(d.found) > maxCorruptRanges {
 		d.merge(first)
 	}
-	d.tell(&r)
+	d.announce(&r)
 	return err
 }
 
-// merge makes one range of the one at i and a neighbour in its table.
-func (d *damageList) merge(i int) {
-	if i == 0 || d.found[i-1].table != d.found[i].table {
+// merge merges the range at index i with a neighbor in the same table.
+func (d *corruptionList) merge(i int) {
+	if i == 0 || d.found[i-1].Table != d.found[i].Table {
 		i++
 	}
-	if i < len(d.found) && d.found[i-1].table == d.found[i].table {
+	if i < len(d.found) && d.found[i-1].Table == d.found[i].Table {
 		d.found[i-1].widen(&d.found[i])
 		d.found = slices.Delete(d.found, i, i+1)
 	}
 }
 
-// before reports whether r lies before o, with something between them.
-func (r *damagedRange) before(o *damagedRange) bool {
-	if c := strings.Compare(r.table, o.table); c != 0 {
+// before reports whether r sorts before o without touching it.
+func (r *corruptRange) before(o *corruptRange) bool {
+	if c := strings.Compare(r.Table, o.Table); c != 0 {
 		return c < 0
 	}
-	return r.to != nil && bytes.Compare(r.to, o.from) < 0
+	return r.To != nil && bytes.Compare(r.To, o.From) < 0
 }
 
-func (r *damagedRange) covers(o *damagedRange) bool {
-	return r.table == o.table && bytes.Compare(r.from, o.from) <= 0 &&
-		(r.to == nil || o.to != nil && bytes.Compare(o.to, r.to) <= 0)
+func (r *corruptRange) covers(o *corruptRange) bool {
+	return r.Table == o.Table && bytes.Compare(r.From, o.From) <= 0 &&
+		(r.To == nil || o.To != nil && bytes.Compare(o.To, r.To) <= 0)
 }
 
-func (r *damagedRange) widen(o *damagedRange) {
-	if bytes.Compare(o.from, r.from) < 0 {
-		r.from = o.from
+func (r *corruptRange) widen(o *corruptRange) {
+	if bytes.Compare(o.From, r.From) < 0 {
+		r.From = o.From
 	}
-	if o.to == nil || r.to != nil && bytes.Compare(r.to, o.to) < 0 {
-		r.to = o.to
+	if o.To == nil || r.To != nil && bytes.Compare(r.To, o.To) < 0 {
+		r.To = o.To
 	}
 	if o.found.Before(r.found) {
-		r.found, r.problem = o.found, o.problem
+		r.found, r.Problem = o.found, o.Problem
 	}
 }
 
-// mend takes a range off the list: it has been written anew.
-func (d *damageList) mend(r *damageError) {
+// markRepaired removes the ranges that r covers, after r has been rewritten.
+func (d *corruptionList) markRepaired(r *pagesCorruptionError) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	mended := damagedRange{damageError: *r}
-	d.found = slices.DeleteFunc(d.found, func(r damagedRange) bool { return mended.covers(&r) })
+	repaired := corruptRange{pagesCorruptionError: *r}
+	d.found = slices.DeleteFunc(d.found, func(r corruptRange) bool { return repaired.covers(&r) })
 }
 
-// retire empties the list: another file has taken the place of this one.
-func (d *damageList) retire() {
+// retire empties the list after its file has been replaced.
+func (d *corruptionList) retire() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.found, d.notify = nil, nil
 }
 
-func (d *damageList) ranges() []damagedRange {
+func (d *corruptionList) ranges() []corruptRange {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.found)
 }
 
-// public is r for people.
-func (r *damagedRange) public() command.Damage {
-	p := command.Damage{Table: r.table, Problem: r.problem, Found: r.found}
-	if r.table == tableFile {
+// public converts r to the form that the API shows.
+func (r *corruptRange) public() command.Damage {
+	p := command.Damage{Table: r.Table, Problem: r.Problem, Found: r.found}
+	if r.Table == pagesWholeFile {
 		return p
 	}
 	text := func(b []byte) string { return fmt.Sprintf("%q", bytes.TrimSuffix(b, []byte{0})) }
-	if r.table == string(bucketHistory) {
+	if r.Table == string(schemaBucketHistory) {
 		text = func(b []byte) string {
-			at, _ := positionOf(b[:min(len(b), positionSize)]) // without the zero behind the last one
-			return fmt.Sprintf("%d.%d", at.rev, at.k)
+			at, _ := schemaDecodePosition(b[:min(len(b), schemaPositionSize)]) // drop the zero byte of an end bound
+			return fmt.Sprintf("%d.%d", at.Rev, at.K)
 		}
 	}
 	p.From, p.To = "the first", "the last"
-	if len(r.from) > 0 {
-		p.From = text(r.from)
+	if len(r.From) > 0 {
+		p.From = text(r.From)
 	}
 	switch {
-	case r.to == nil:
-	case bytes.Equal(r.to, append(slices.Clone(r.from), 0)):
+	case r.To == nil:
+	case bytes.Equal(r.To, append(slices.Clone(r.From), 0)):
 		p.To = p.From
 	default:
-		p.To = text(r.to)
+		p.To = text(r.To)
 	}
 	return p
 }
 
-// Damaged lists what was found bad in the state file and is not mended yet. None
-// of it is served: reads that meet it fail with command.ErrDamaged.
+// Damaged lists the ranges of the state file that were found corrupt and have not been repaired.
+// Corrupt data is never served. Reads that reach it fail with command.ErrDamaged.
 func (s *State) Damaged() []command.Damage {
-	found := s.current.Load().file.damage.ranges()
+	found := s.current.Load().file.corruption.ranges()
 	list := make([]command.Damage, len(found))
 	for i := range found {
 		list[i] = found[i].public()
@@ -232,5 +233,5 @@ func (s *State) Damaged() []command.Damage {
 	return list
 }
 
-// DamageFound is signalled when damage is found that was not known before.
-func (s *State) DamageFound() <-chan struct{} { return s.damageFound }
+// DamageFound returns a channel that is signaled when new corruption is found.
+func (s *State) DamageFound() <-chan struct{} { return s.corruptionFound }

@@ -17,10 +17,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// flipIn flips a bit of the n-th place at which text stands in the state file.
+// flipIn flips one bit in each occurrence of text in the open state file.
 func flipIn(t testing.TB, s *State, text string) {
 	t.Helper()
-	path := filepath.Join(s.cfg.Dir, stateName)
+	path := filepath.Join(s.cfg.Dir, datadirStateFile)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func flipIn(t testing.TB, s *State, text string) {
 	}
 }
 
-// tamper changes the file behind the state's back.
+// tamper changes the state file directly through bbolt.
 func tamper(t testing.TB, s *State, fn func(tx *bbolt.Tx) error) {
 	t.Helper()
 	s.flushing.Lock()
@@ -58,8 +58,8 @@ func tamper(t testing.TB, s *State, fn func(tx *bbolt.Tx) error) {
 	}
 }
 
-// openDamaged opens a state whose file is not checked in the end.
-func openDamaged(t testing.TB) *State {
+// openUnchecked opens a state whose file is not inspected when the test ends.
+func openUnchecked(t testing.TB) *State {
 	s, err := OpenState(StateConfig{Dir: t.TempDir(), BufferAge: time.Hour})
 	if err != nil {
 		t.Fatal(err)
@@ -81,8 +81,8 @@ func fillFile(t testing.TB, s *State) {
 
 func noPause(int) error { return nil }
 
-func TestADamagedRecordIsReportedAndNeverServed(t *testing.T) {
-	s := openDamaged(t)
+func TestCorruptRecord_IsReportedOnceAndNeverServed(t *testing.T) {
+	s := openUnchecked(t)
 	fillFile(t, s)
 	flipIn(t, s, "value-123-")
 	if _, err := s.Get("key/123"); !errors.Is(err, command.ErrDamaged) {
@@ -94,7 +94,7 @@ func TestADamagedRecordIsReportedAndNeverServed(t *testing.T) {
 		t.Error("nobody was told")
 	}
 	found := s.Damaged()
-	var from, to uint64 // of the page it lies on
+	var from, to uint64 // range of the record's page
 	if len(found) == 1 {
 		from, _ = strconv.ParseUint(strings.TrimSuffix(found[0].From, ".0"), 10, 64)
 		to, _ = strconv.ParseUint(strings.TrimSuffix(found[0].To, ".0"), 10, 64)
@@ -115,7 +115,7 @@ func TestADamagedRecordIsReportedAndNeverServed(t *testing.T) {
 	}
 }
 
-var damages = []struct {
+var corruptions = []struct {
 	name  string
 	table string
 	make  func(t testing.TB, s *State)
@@ -123,46 +123,46 @@ var damages = []struct {
 	{"a record", "history", func(t testing.TB, s *State) { flipIn(t, s, "value-123-") }},
 	{"a pointer", "keys", func(t testing.TB, s *State) {
 		tamper(t, s, func(tx *bbolt.Tx) error {
-			return tx.Bucket(bucketKeys).Put([]byte("key/123"), (&pointer{at: position{rev: 124}}).append(nil, []byte("key/124")))
+			return tx.Bucket(schemaBucketKeys).Put([]byte("key/123"), (&schemaPointer{At: schemaPosition{Rev: 124}}).Append(nil, []byte("key/124")))
 		})
 	}},
 	{"a pointer that leads elsewhere", "keys", func(t testing.TB, s *State) {
 		tamper(t, s, func(tx *bbolt.Tx) error {
-			return tx.Bucket(bucketKeys).Put([]byte("key/123"), (&pointer{at: position{rev: 125}}).append(nil, []byte("key/123")))
+			return tx.Bucket(schemaBucketKeys).Put([]byte("key/123"), (&schemaPointer{At: schemaPosition{Rev: 125}}).Append(nil, []byte("key/123")))
 		})
 	}},
 	{"a pointer that lies about its record", "keys", func(t testing.TB, s *State) {
 		tamper(t, s, func(tx *bbolt.Tx) error {
 			key := []byte("key/123")
-			p, err := decodePointer(key, tx.Bucket(bucketKeys).Get(key))
-			p.size++
-			return errors.Join(err, tx.Bucket(bucketKeys).Put(key, p.append(nil, key)))
+			p, err := schemaDecodePointer(key, tx.Bucket(schemaBucketKeys).Get(key))
+			p.Size++
+			return errors.Join(err, tx.Bucket(schemaBucketKeys).Put(key, p.Append(nil, key)))
 		})
 	}},
 	{"a missing record", "history", func(t testing.TB, s *State) {
 		tamper(t, s, func(tx *bbolt.Tx) error {
-			at := position{rev: 124}.bytes()
-			return tx.Bucket(bucketHistory).Delete(at[:])
+			at := schemaPosition{Rev: 124}.Bytes()
+			return tx.Bucket(schemaBucketHistory).Delete(at[:])
 		})
 	}},
 	{"a missing delete", "history", func(t testing.TB, s *State) {
 		tamper(t, s, func(tx *bbolt.Tx) error {
-			at := position{rev: 510}.bytes()
-			return tx.Bucket(bucketHistory).Delete(at[:])
+			at := schemaPosition{Rev: 510}.Bytes()
+			return tx.Bucket(schemaBucketHistory).Delete(at[:])
 		})
 	}},
 	{"a hidden key", "keys", func(t testing.TB, s *State) {
-		tamper(t, s, func(tx *bbolt.Tx) error { return tx.Bucket(bucketKeys).Delete([]byte("key/123")) })
+		tamper(t, s, func(tx *bbolt.Tx) error { return tx.Bucket(schemaBucketKeys).Delete([]byte("key/123")) })
 	}},
 	{"a tombstone's pointer", "tombs", func(t testing.TB, s *State) {
-		tamper(t, s, func(tx *bbolt.Tx) error { return tx.Bucket(bucketTombs).Put([]byte("key/120"), []byte("bad")) })
+		tamper(t, s, func(tx *bbolt.Tx) error { return tx.Bucket(schemaBucketTombs).Put([]byte("key/120"), []byte("bad")) })
 	}},
 }
 
-// What a value is replaced by does not depend on it, so it need not be sound. To
-// say that it stays takes reading it.
-func TestADamagedValueCanBeReplacedButNotCompared(t *testing.T) {
-	s := openDamaged(t)
+// Overwriting a value does not need the old value, so it works even if that is corrupt. Detecting
+// that a value is unchanged does need it.
+func TestCorruptRecord_CanBeOverwrittenButNotCompared(t *testing.T) {
+	s := openUnchecked(t)
 	fillFile(t, s)
 	rec, err := s.Get("key/123")
 	if err != nil {
@@ -185,15 +185,15 @@ func TestADamagedValueCanBeReplacedButNotCompared(t *testing.T) {
 	}
 }
 
-func TestTheScrubFindsWhatNoReaderHasMet(t *testing.T) {
-	s := openDamaged(t)
+func TestScrub_FindsUnreadCorruption(t *testing.T) {
+	s := openUnchecked(t)
 	fillFile(t, s)
 	if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 {
 		t.Fatalf("a sound file: %v, %+v", err, s.Damaged())
 	}
-	for _, d := range damages {
+	for _, d := range corruptions {
 		t.Run(d.name, func(t *testing.T) {
-			s := openDamaged(t)
+			s := openUnchecked(t)
 			fillFile(t, s)
 			d.make(t, s)
 			if err := s.scrub(noPause); err != nil {
@@ -207,7 +207,7 @@ func TestTheScrubFindsWhatNoReaderHasMet(t *testing.T) {
 	}
 }
 
-func TestTheScrubAllowsForWhatGoesOnMeanwhile(t *testing.T) {
+func TestScrub_ToleratesConcurrentWrites(t *testing.T) {
 	s := openTestState(t, StateConfig{BufferBytes: 4 << 10, BufferAge: time.Millisecond, ScrubPeriod: time.Millisecond})
 	r := rand.New(rand.NewPCG(1, 1))
 	deadline := time.Now().Add(20 * time.Second)
@@ -222,7 +222,7 @@ func TestTheScrubAllowsForWhatGoesOnMeanwhile(t *testing.T) {
 	}
 }
 
-func TestAPassOfTheScrubFillsItsPeriod(t *testing.T) {
+func TestScrub_SpreadsPassOverPeriod(t *testing.T) {
 	s := openTestState(t, StateConfig{BufferAge: time.Hour})
 	fillFile(t, s)
 	s.cfg.ScrubPeriod = 400 * time.Millisecond
@@ -230,14 +230,14 @@ func TestAPassOfTheScrubFillsItsPeriod(t *testing.T) {
 	if err := s.scrub(s.scrubPace()); err != nil {
 		t.Fatal(err)
 	}
-	// The records are only a part of the file's pages, so a pass may be shorter.
+	// The records fill only part of the file, so a pass may take less than the period.
 	if took := time.Since(began); took < s.cfg.ScrubPeriod/10 {
 		t.Errorf("a pass took %v of a period of %v", took, s.cfg.ScrubPeriod)
 	}
 }
 
-// mend brings what from has to what to asked for, and returns the kind of copy.
-func mend(t testing.TB, to, from *State) (CopyStats, error) {
+// repairFrom sends the request of to to from, and receives the response.
+func repairFrom(t testing.TB, to, from *State) (CopyStats, error) {
 	t.Helper()
 	var stream bytes.Buffer
 	if err := from.WriteCopy(t.Context(), to.CopyRequest(false), &stream); err != nil {
@@ -246,26 +246,26 @@ func mend(t testing.TB, to, from *State) (CopyStats, error) {
 	return to.ReceiveCopy(t.Context(), &stream)
 }
 
-// The file of a copy is opened where it comes in, and moved while it is open.
-func TestDamageIsMendedInAFileThatHasMoved(t *testing.T) {
+// A transferred file is opened in the incoming directory and renamed while it is open.
+func TestRepair_WorksOnRenamedFile(t *testing.T) {
 	s, peer := openTestState(t, StateConfig{}), openTestState(t, StateConfig{})
 	fillFile(t, peer)
-	if st := sendCopy(t, peer, s); st.Kind != command.CopyFull {
+	if st := syncState(t, peer, s); st.Kind != command.CopyFull {
 		t.Fatalf("the copy is %+v", st)
 	}
 	flipIn(t, s, "value-123-")
 	if err := s.scrub(noPause); err != nil || len(s.Damaged()) == 0 {
 		t.Fatalf("the damage is not found: %v", err)
 	}
-	if stats, err := mend(t, s, peer); err != nil || stats.Kind != command.CopyRange || len(s.Damaged()) > 0 {
+	if stats, err := repairFrom(t, s, peer); err != nil || stats.Kind != command.CopyRange || len(s.Damaged()) > 0 {
 		t.Fatalf("%+v, %v, still damaged: %+v", stats, err, s.Damaged())
 	}
 	rec, err := s.Get("key/123")
 	wantValue(t, rec, err, "value-123-")
 }
 
-func TestDamageIsMendedByJustTheRangeFromAPeer(t *testing.T) {
-	for _, d := range damages {
+func TestRepair_FetchesOnlyCorruptRange(t *testing.T) {
+	for _, d := range corruptions {
 		t.Run(d.name, func(t *testing.T) {
 			s, peer := openTestState(t, StateConfig{BufferAge: time.Hour}), openTestState(t, StateConfig{BufferAge: time.Hour})
 			fillFile(t, s)
@@ -275,7 +275,7 @@ func TestDamageIsMendedByJustTheRangeFromAPeer(t *testing.T) {
 			if err := s.scrub(noPause); err != nil {
 				t.Fatal(err)
 			}
-			stats, err := mend(t, s, peer)
+			stats, err := repairFrom(t, s, peer)
 			if err != nil || stats.Kind != command.CopyRange {
 				t.Fatalf("%+v, %v", stats, err)
 			}
@@ -287,7 +287,7 @@ func TestDamageIsMendedByJustTheRangeFromAPeer(t *testing.T) {
 			}
 			rec, err := s.Get("key/123")
 			wantValue(t, rec, err, "value-123-")
-			// What is decided next is decided alike.
+			// Both states must decide the following commands identically.
 			for _, st := range []*State{s, peer} {
 				if st == s {
 					putKey(t, s, "key/123", "newer")
@@ -302,14 +302,14 @@ func TestDamageIsMendedByJustTheRangeFromAPeer(t *testing.T) {
 	}
 }
 
-func TestDamageThatNoRangeMendsAsksForAFullCopy(t *testing.T) {
-	s, peer := openDamaged(t), openTestState(t, StateConfig{})
+func TestRepair_FallsBackToFullTransfer(t *testing.T) {
+	s, peer := openUnchecked(t), openTestState(t, StateConfig{})
 	fillFile(t, s)
 	fillFile(t, peer)
 	flipIn(t, s, "value-123-")
 	_, _ = s.Get("key/123")
-	inOneEntry(t, peer, func(b *Batch) { b.Compact(b.Revision()) }) // it has forgotten deletes that s has not
-	stats, err := mend(t, s, peer)
+	inOneEntry(t, peer, func(b *Batch) { b.Compact(b.Revision()) }) // the peer compacts deletes that s still needs
+	stats, err := repairFrom(t, s, peer)
 	if err != nil || stats.Kind != command.CopyFull {
 		t.Fatalf("%+v, %v", stats, err)
 	}
@@ -323,15 +323,15 @@ func TestDamageThatNoRangeMendsAsksForAFullCopy(t *testing.T) {
 	wantValue(t, rec, err, "value-123-")
 }
 
-func TestWhatThePeerLacksStaysDamaged(t *testing.T) {
-	s, peer := openDamaged(t), openDamaged(t)
+func TestRepair_FailsIfPeerIsCorruptToo(t *testing.T) {
+	s, peer := openUnchecked(t), openUnchecked(t)
 	fillFile(t, s)
 	fillFile(t, peer)
 	for _, st := range []*State{s, peer} {
 		flipIn(t, st, "value-123-")
 	}
 	_, _ = s.Get("key/123")
-	if stats, err := mend(t, s, peer); err == nil {
+	if stats, err := repairFrom(t, s, peer); err == nil {
 		t.Errorf("a damaged peer mended it: %+v", stats)
 	}
 	if len(s.Damaged()) != 1 || len(peer.Damaged()) != 1 {
@@ -339,23 +339,23 @@ func TestWhatThePeerLacksStaysDamaged(t *testing.T) {
 	}
 }
 
-func TestDamageThatTouchesIsOneRange(t *testing.T) {
-	var d damageList
-	at := func(rev uint64) error { return damagedChange(position{rev: rev}, command.ErrDamaged.With("x")) }
+func TestCorruptionList_MergesAdjacentRanges(t *testing.T) {
+	var d corruptionList
+	at := func(rev uint64) error { return corruptChange(schemaPosition{Rev: rev}, command.ErrDamaged.With("x")) }
 	for _, rev := range []uint64{5, 9, 7} {
-		_ = d.note(at(rev))
+		_ = d.add(at(rev))
 	}
-	wide := &damageError{table: "history", problem: "y"}
-	from, to := position{rev: 6}.bytes(), position{rev: 9, k: 1}.bytes()
-	wide.from, wide.to = from[:], to[:]
-	_ = d.note(wide)
+	wide := &pagesCorruptionError{Table: "history", Problem: "y"}
+	from, to := schemaPosition{Rev: 6}.Bytes(), schemaPosition{Rev: 9, K: 1}.Bytes()
+	wide.From, wide.To = from[:], to[:]
+	_ = d.add(wide)
 	if got := d.ranges(); len(got) != 2 {
 		t.Errorf("%d ranges: %+v", len(got), got)
 	}
-	for rev := range uint64(3 * damageBound) {
-		_ = d.note(at(100 + 2*rev))
+	for rev := range uint64(3 * maxCorruptRanges) {
+		_ = d.add(at(100 + 2*rev))
 	}
-	if got := d.ranges(); len(got) > damageBound {
+	if got := d.ranges(); len(got) > maxCorruptRanges {
 		t.Errorf("%d ranges are kept", len(got))
 	}
 	for i, r := range d.ranges() {

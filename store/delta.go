@@ -17,59 +17,59 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A delta is taken in in two steps. What arrives is spooled to a file beside the
-// state and verified there, with the lineage computed anew revision by revision:
-// however slow the sender is, the state is not touched and nobody waits. Once it
-// is complete it is laid over the state file (see keep), or put into it when it is
-// too large for that, in transactions of bounded size. Only for that, which takes as
-// long as the disk does, does applying wait; reads go on from the state before, as
-// the pointers of the file lead back to it.
+// A delta is received in two steps. First it is spooled, to memory or to a file beside the state,
+// and verified by recomputing the lineage of each revision. This step does not touch the state, so
+// a slow sender blocks nothing. The complete delta then becomes a memtable over the state file (see
+// saveDelta). If it is too large for that, it is written into the file in transactions of bounded
+// size.
+//
+// Applying entries waits only for the second step, which runs at the speed of the disk. Reads
+// continue on the previous state, which they reach by following each key's chain of changes back.
 
-// deltaKeys is how many keys of a delta are gathered before they are led to their
-// changes. Each takes some 200 bytes and its name.
+// deltaKeys is the number of keys whose pointers writeDelta collects before it stores them. Each
+// takes about 200 bytes of memory plus the key.
 const deltaKeys = 128 << 10
 
-// spool is a delta coming in.
+// spool buffers and verifies an incoming delta.
 type spool struct {
 	file *os.File
 	w    *bufio.Writer
-	size int64 // of the pages in file and w
-	// memoryBytes is what its changes would take in memory, roughly. While that is not
-	// more than room they are held in memory, and nothing is in the file.
+	size int64 // total size of the accepted pages
+	// memoryBytes is the approximate memory that the changes need. While it does not exceed room,
+	// the changes are held in memory and the file is empty.
 	memoryBytes, room int64
 	building          *memtableBuilder
 	from              revisionMark
-	// through is the last revision that is known to be complete, which ends at
-	// sized.
-	through revisionMark
-	sized   int64
-	spare   []byte
+	// through is the last revision that is known to be complete. It ends at offset throughSize.
+	through     revisionMark
+	throughSize int64
+	spare       []byte
 
-	// The revision coming in. Its lineage as its first record says is open.lineage.
+	// open is the revision that is being received, with the lineage that its first record claims.
 	open revisionMark
-	next position
+	next schemaPosition
 	sum  hash.Hash
 }
 
 // revisionMark is a revision and its lineage.
 type revisionMark struct {
 	rev     uint64
-	lineage digest
+	lineage schemaDigest
 }
 
-// memtableBuilder gathers the changes of a delta in a memtable while another goroutine
-// verifies them.
+// memtableBuilder builds a memtable from the changes of a delta in its own goroutine, while the
+// receiver verifies the next page.
 type memtableBuilder struct {
 	table *memtable
-	in    chan []change
+	in    chan []schemaChange
 	done  chan struct{}
 }
 
-// builderPages is how many pages of changes may wait for the memtableBuilder.
+// builderPages is the number of pages that may wait for a memtableBuilder.
 const builderPages = 8
 
 func newMemtableBuilder() *memtableBuilder {
-	h := &memtableBuilder{table: newMemtable(), in: make(chan []change, builderPages), done: make(chan struct{})}
+	h := &memtableBuilder{table: newMemtable(), in: make(chan []schemaChange, builderPages), done: make(chan struct{})}
 	go func() {
 		defer close(h.done)
 		for page := range h.in {
@@ -81,7 +81,8 @@ func newMemtableBuilder() *memtableBuilder {
 	return h
 }
 
-// end waits for all that was gathered. Nothing more comes.
+// end waits until all queued changes are added and returns the memtable. No changes may be sent
+// afterwards.
 func (h *memtableBuilder) end() *memtable {
 	close(h.in)
 	<-h.done
@@ -101,17 +102,17 @@ func newSpool(path string, from revisionMark, room int64) (*spool, error) {
 	return sp, nil
 }
 
-// spoolTo is a spool that verifies what comes and hands it on.
+// spoolTo returns a spool that verifies a delta and writes its pages to w.
 func spoolTo(w io.Writer, from revisionMark) *spool {
 	return &spool{
-		w: bufio.NewWriterSize(w, copyPage), from: from, through: from, open: from,
-		next: position{rev: from.rev + 1}, sum: sha256.New(),
+		w: bufio.NewWriterSize(w, transferPage), from: from, through: from, open: from,
+		next: schemaPosition{Rev: from.rev + 1}, sum: sha256.New(),
 	}
 }
 
 func (sp *spool) buffer() []byte { return sp.spare }
 
-// close ends the use of a spool.
+// close releases the spool's goroutine and file.
 func (sp *spool) close() {
 	if sp.building != nil {
 		sp.building.end()
@@ -120,7 +121,7 @@ func (sp *spool) close() {
 	_ = sp.file.Close()
 }
 
-// spill puts what is held in memory into the file.
+// spill moves the changes that are held in memory to the file.
 func (sp *spool) spill() error {
 	if sp.building == nil {
 		return nil
@@ -129,7 +130,7 @@ func (sp *spool) spill() error {
 	sp.building = nil
 	var head []byte
 	for _, c := range l.history {
-		head = appendChange(head[:0], c.at, c.enc)
+		head = schemaAppendChange(head[:0], c.At, c.Enc)
 		if _, err := sp.w.Write(head); err != nil {
 			return err
 		}
@@ -137,35 +138,35 @@ func (sp *spool) spill() error {
 	return nil
 }
 
-// history takes in a page: it must go on where the one before ended, and each
-// revision must have the lineage that follows from its changes.
+// history accepts a page. The page must continue where the previous one ended, and each revision's
+// lineage must match its changes.
 func (sp *spool) history(page []byte) error {
 	at := sp.size
-	var held []change
+	var held []schemaChange
 	if sp.building != nil {
-		held = make([]change, 0, countChanges(page))
+		held = make([]schemaChange, 0, schemaCountChanges(page))
 	}
-	err := eachChange(page, func(p position, enc []byte) error {
-		var c change
-		if err := c.decode(p, enc, ""); err != nil {
+	err := schemaEachChange(page, func(p schemaPosition, enc []byte) error {
+		var c schemaChange
+		if err := c.Decode(p, enc, ""); err != nil {
 			return err
 		}
 		switch {
-		case p.k == 0 && p.rev > sp.open.rev:
+		case p.K == 0 && p.Rev > sp.open.rev:
 			if err := sp.closeRevision(at); err != nil {
 				return err
 			}
-			sp.open = revisionMark{p.rev, digest(c.lineage())}
+			sp.open = revisionMark{p.Rev, schemaDigest(c.Lineage())}
 			sp.sum.Reset()
 			_, _ = sp.sum.Write(sp.through.lineage[:])
-			_, _ = sp.sum.Write(binary.BigEndian.AppendUint64(nil, p.rev))
+			_, _ = sp.sum.Write(binary.BigEndian.AppendUint64(nil, p.Rev))
 		case p != sp.next:
-			return command.ErrDamaged.With("copy: revision %d.%d where %d.%d belongs", p.rev, p.k, sp.next.rev, sp.next.k)
+			return command.ErrDamaged.With("copy: revision %d.%d where %d.%d belongs", p.Rev, p.K, sp.next.Rev, sp.next.K)
 		}
-		bytesutil.WriteLarge(sp.sum, c.body())
-		sp.next = position{p.rev, p.k + 1}
-		at += int64(changeHead + len(enc))
-		sp.memoryBytes += int64(len(enc)+len(c.rec.Key)) + changeOverhead
+		bytesutil.WriteLarge(sp.sum, c.Body())
+		sp.next = schemaPosition{p.Rev, p.K + 1}
+		at += int64(schemaChangeHeadSize + len(enc))
+		sp.memoryBytes += int64(len(enc)+len(c.Rec.Key)) + changeOverhead
 		if held != nil {
 			held = append(held, c)
 		}
@@ -176,7 +177,7 @@ func (sp *spool) history(page []byte) error {
 	}
 	sp.size += int64(len(page))
 	if sp.building != nil {
-		sp.building.in <- held // the page is theirs
+		sp.building.in <- held // the changes now own the page
 		if sp.memoryBytes <= sp.room {
 			return nil
 		}
@@ -189,43 +190,43 @@ func (sp *spool) history(page []byte) error {
 
 func (sp *spool) pointers([]byte) error { return command.ErrDamaged.With("copy: pointers in a delta") }
 
-// closeRevision verifies the revision that came in last; it ends at size.
+// closeRevision verifies the lineage of the open revision, which ends at offset size.
 func (sp *spool) closeRevision(size int64) error {
 	if sp.open.rev == sp.through.rev {
-		return nil // there is none yet
+		return nil // no revision is open
 	}
 	var sum [sha256.Size]byte
 	sp.sum.Sum(sum[:0])
-	if sp.open.lineage != digest(sum[:len(digest{})]) {
+	if sp.open.lineage != schemaDigest(sum[:len(schemaDigest{})]) {
 		return command.ErrDiverged.With("revision %d does not follow from what this node has", sp.open.rev)
 	}
-	sp.through, sp.sized = sp.open, size
+	sp.through, sp.throughSize = sp.open, size
 	return nil
 }
 
-// cut forgets what came after the last complete revision, so that the spool can go
-// on from there.
-func (sp *spool) cut() error {
-	_ = sp.closeRevision(sp.size) // its lineage tells whether all of it came
+// rewind drops the data after the last complete revision, so that the delta can be resumed from
+// there.
+func (sp *spool) rewind() error {
+	_ = sp.closeRevision(sp.size) // the lineage shows whether the revision is complete
 	if err := sp.spill(); err != nil {
 		return err
 	}
 	if err := sp.w.Flush(); err != nil {
 		return err
 	}
-	if err := sp.file.Truncate(sp.sized); err != nil {
+	if err := sp.file.Truncate(sp.throughSize); err != nil {
 		return err
 	}
-	if _, err := sp.file.Seek(sp.sized, io.SeekStart); err != nil {
+	if _, err := sp.file.Seek(sp.throughSize, io.SeekStart); err != nil {
 		return err
 	}
-	sp.size, sp.open, sp.next = sp.sized, sp.through, position{rev: sp.through.rev + 1}
+	sp.size, sp.open, sp.next = sp.throughSize, sp.through, schemaPosition{Rev: sp.through.rev + 1}
 	return nil
 }
 
-// complete verifies the whole against the state it leads to.
-func (sp *spool) complete(m *meta) error {
-	if err := checkFormat(m.Format); err != nil {
+// complete verifies that the delta leads to the state that m describes.
+func (sp *spool) complete(m *schemaMeta) error {
+	if err := schemaCheckFormat(m.Format); err != nil {
 		return err
 	}
 	if err := sp.closeRevision(sp.size); err != nil {
@@ -237,9 +238,8 @@ func (sp *spool) complete(m *meta) error {
 	return sp.w.Flush()
 }
 
-// each calls fn for each change of the spool, which is complete, in order. A
-// change and what it holds stay valid.
-func (sp *spool) each(fn func(c *change) error) error {
+// each calls fn for each change of a complete spool, in order. fn may retain the changes.
+func (sp *spool) each(fn func(c *schemaChange) error) error {
 	if err := sp.spill(); err != nil {
 		return err
 	}
@@ -249,27 +249,27 @@ func (sp *spool) each(fn func(c *change) error) error {
 	if _, err := sp.file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	r := bufio.NewReaderSize(sp.file, copyPage)
+	r := bufio.NewReaderSize(sp.file, transferPage)
 	var memory arena
-	var head [changeHead]byte
+	var head [schemaChangeHeadSize]byte
 	for {
 		if _, err := io.ReadFull(r, head[:]); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
 			return err
 		}
-		at, err := positionOf(head[:positionSize])
+		at, err := schemaDecodePosition(head[:schemaPositionSize])
 		if err != nil {
 			return err
 		}
-		n := int(binary.BigEndian.Uint32(head[positionSize:]))
+		n := int(binary.BigEndian.Uint32(head[schemaPositionSize:]))
 		enc := memory.reserve(n)[:n]
 		if _, err := io.ReadFull(r, enc); err != nil {
 			return err
 		}
 		memory.keep(enc)
-		c := &change{}
-		if err := c.decode(at, enc, ""); err != nil {
+		c := &schemaChange{}
+		if err := c.Decode(at, enc, ""); err != nil {
 			return err
 		}
 		if err := fn(c); err != nil {
@@ -278,18 +278,18 @@ func (sp *spool) each(fn func(c *change) error) error {
 	}
 }
 
-// after calls fn for each change of the spool beyond own, which the spool must
-// know.
-func (sp *spool) after(own revisionMark, fn func(c *change) error) error {
+// after calls fn for each change after the revision own. It fails unless the delta starts at or
+// passes through own, with the same lineage.
+func (sp *spool) after(own revisionMark, fn func(c *schemaChange) error) error {
 	known := own == sp.from
-	err := sp.each(func(c *change) error {
+	err := sp.each(func(c *schemaChange) error {
 		switch {
-		case c.at.rev > own.rev && !known:
+		case c.At.Rev > own.rev && !known:
 			return errUnknownRevision(own)
-		case c.at.rev > own.rev:
+		case c.At.Rev > own.rev:
 			return fn(c)
-		case c.at == position{rev: own.rev}: // the state has come this far by itself
-			known = digest(c.lineage()) == own.lineage
+		case c.At == schemaPosition{Rev: own.rev}: // the state reached this revision through the log
+			known = schemaDigest(c.Lineage()) == own.lineage
 		}
 		return nil
 	})
@@ -299,7 +299,7 @@ func (sp *spool) after(own revisionMark, fn func(c *change) error) error {
 	return err
 }
 
-// memtable returns a memtable with the changes of the spool beyond own.
+// memtable returns a memtable with the spool's changes after own.
 func (sp *spool) memtable(own revisionMark) (*memtable, error) {
 	if sp.building != nil && own == sp.from {
 		l := sp.building.end()
@@ -307,23 +307,23 @@ func (sp *spool) memtable(own revisionMark) (*memtable, error) {
 		return l, nil
 	}
 	l := newMemtable()
-	return l, sp.after(own, func(c *change) error { l.add(c); return nil })
+	return l, sp.after(own, func(c *schemaChange) error { l.add(c); return nil })
 }
 
-// keepable is how much a delta may take in memory to be laid over the file.
-func (s *State) keepable() int64 { return 3 * s.cfg.BufferBytes }
+// maxDeltaMemory returns the size in memory of the largest delta that may become a memtable.
+func (s *State) maxDeltaMemory() int64 { return 3 * s.cfg.BufferBytes }
 
-// receiveDelta spools a delta and puts it in place.
-func (s *State) receiveDelta(in *copyReader, h *copyHeader) (*meta, error) {
+// receiveDelta spools a delta and applies it.
+func (s *State) receiveDelta(in *transferReader, h *transferHeader) (*schemaMeta, error) {
 	sp, err := s.takeSpool(revisionMark{h.Revision, h.Lineage})
 	if err != nil {
 		return nil, err
 	}
 	state, err := in.body(sp)
-	if err != nil && err == in.broken && sp.cut() == nil {
-		s.copies.mu.Lock()
-		s.copies.spool = sp
-		s.copies.mu.Unlock()
+	if err != nil && err == in.streamErr && sp.rewind() == nil {
+		s.transfers.mu.Lock()
+		s.transfers.spool = sp
+		s.transfers.mu.Unlock()
 		return nil, err
 	}
 	if err == nil {
@@ -339,13 +339,13 @@ func (s *State) receiveDelta(in *copyReader, h *copyHeader) (*meta, error) {
 	return &state.Meta, nil
 }
 
-// takeSpool returns the spool that a delta goes on with, or a new one. Whatever
-// else was coming in is dropped.
+// takeSpool returns the spool of the interrupted delta that continues at from. If there is none, it
+// drops all earlier incoming data and returns a new spool.
 func (s *State) takeSpool(from revisionMark) (*spool, error) {
-	s.copies.mu.Lock()
-	sp := s.copies.spool
-	s.copies.spool = nil
-	s.copies.mu.Unlock()
+	s.transfers.mu.Lock()
+	sp := s.transfers.spool
+	s.transfers.spool = nil
+	s.transfers.mu.Unlock()
 	if sp != nil {
 		if sp.through == from {
 			return sp, nil
@@ -353,23 +353,23 @@ func (s *State) takeSpool(from revisionMark) (*spool, error) {
 		sp.close()
 	}
 	s.dropIncoming()
-	folder := filepath.Join(s.cfg.Dir, incomingName)
-	if err := os.Mkdir(folder, 0o700); err != nil {
+	subdir := filepath.Join(s.cfg.Dir, datadirIncomingDir)
+	if err := os.Mkdir(subdir, 0o700); err != nil {
 		return nil, err
 	}
-	return newSpool(filepath.Join(folder, "delta"), from, s.keepable())
+	return newSpool(filepath.Join(subdir, "delta"), from, s.maxDeltaMemory())
 }
 
-// applyDelta makes the state what a spool leads to.
-func (s *State) applyDelta(ctx context.Context, sp *spool, state *copyState) (err error) {
+// applyDelta advances the state to the end of a complete spool.
+func (s *State) applyDelta(ctx context.Context, sp *spool, state *transferState) (err error) {
 	s.applying.Lock()
 	defer s.applying.Unlock()
 	if err := s.lockFlushed(ctx); err != nil {
 		return err
 	}
 	defer s.flushing.Unlock()
-	snap := s.current.Load()
-	m, now := state.Meta, &snap.meta
+	ver := s.current.Load()
+	m, now := state.Meta, &ver.meta
 	own := revisionMark{now.Revision, now.Lineage}
 	switch {
 	case m.Cluster.ID != now.Cluster.ID:
@@ -378,33 +378,33 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *copyState) (er
 		return command.ErrDiverged.With("the copy leads from revision %d to %d and index %d, this state is at %d and %d",
 			sp.from.rev, m.Revision, m.Applied, now.Revision, now.Applied)
 	case m.Applied < now.Applied, m.Applied == now.Applied && m.RaftIndex <= now.RaftIndex:
-		return nil // the state has come as far by itself
+		return nil // the state has caught up through the log
 	}
-	m.raise(now.RaftIndex, now.RaftTerm, now.Conf, now.ConfIndex)
+	m.Raise(now.RaftIndex, now.RaftTerm, now.Conf, now.ConfIndex)
 
-	mem, small := newMemtable(), sp.memoryBytes <= s.keepable()
+	mem, small := newMemtable(), sp.memoryBytes <= s.maxDeltaMemory()
 	if small {
 		if mem, err = sp.memtable(own); err != nil {
 			return err
 		}
 		mem.members, mem.delta = true, mem.bytes
-		if err := s.keepDelta(ctx, own, mem, copyState{m, state.Members}); err != nil {
+		if err := s.saveDelta(ctx, own, mem, transferState{m, state.Members}); err != nil {
 			return err
 		}
-	} else if err := s.putDelta(snap, sp, own, state, &m); err != nil {
+	} else if err := s.putDelta(ver, sp, own, state, &m); err != nil {
 		return err
 	}
-	if err := s.marked(s.marker.setIndex(m.Applied)); err != nil {
+	if err := s.checkMarkerWrite(s.marker.SetIndex(m.Applied)); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	old := s.current.Load()
-	n := &snapshot{seq: old.seq + 1, active: mem, meta: m, members: state.Members, file: snap.file}
-	raised := n.meta.raise(old.meta.RaftIndex, old.meta.RaftTerm, old.meta.Conf, old.meta.ConfIndex)
+	n := &stateVersion{seq: old.seq + 1, active: mem, meta: m, members: state.Members, file: ver.file}
+	raised := n.meta.Raise(old.meta.RaftIndex, old.meta.RaftTerm, old.meta.Conf, old.meta.ConfIndex)
 	switch {
 	case small:
-		s.copies.kept.Store(&durableState{seq: n.seq, meta: m})
-	case raised: // by a snapshot, meanwhile: that is to be flushed
+		s.transfers.savedDelta.Store(&durableState{seq: n.seq, meta: m})
+	case raised: // a Raft snapshot raised the index meanwhile, which needs a flush
 		s.durable.Store(&durableState{seq: old.seq, meta: m})
 	default:
 		s.durable.Store(&durableState{seq: n.seq, meta: m})
@@ -415,20 +415,20 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *copyState) (er
 	s.mu.Unlock()
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
-	s.watches.wakeAll() // few deltas come, so what each changed is not told apart
+	s.watches.wakeAll() // deltas are rare, so do not work out which keys changed
 	s.wakeFlusher()
 	return nil
 }
 
-// putDelta puts a delta into the state file, or leaves the file as it was.
-func (s *State) putDelta(snap *snapshot, sp *spool, own revisionMark, state *copyState, m *meta) error {
-	// Of a key that was deleted, and made anew once its delete was forgotten, the
-	// way back does not lead over the delete, which Buried makes up for.
-	now := &snap.meta
+// putDelta writes a delta into the state file. If that fails, the partial write is rolled back.
+func (s *State) putDelta(ver *stateVersion, sp *spool, own revisionMark, state *transferState, m *schemaMeta) error {
+	// If a key was deleted and then recreated after the delete was compacted, its chain of changes
+	// skips the delete. Raising Buried compensates for that while readers follow the chains.
+	now := &ver.meta
 	s.setAhead(true, max(now.Buried, min(m.Buried, now.Revision)))
-	err := s.writeDelta(snap.file, sp, own, state, m)
-	if err != nil && s.Err() == nil && !s.isClosed() { // else the next start rolls it back
-		if terr := guarded(func() error { return snap.file.rollBack(*now) }); terr != nil {
+	err := s.writeDelta(ver.file, sp, own, state, m)
+	if err != nil && s.Err() == nil && !s.isClosed() { // otherwise the next start rolls it back
+		if terr := pagesGuard(func() error { return ver.file.rollBack(*now) }); terr != nil {
 			return s.failWith(fmt.Errorf("take back a delta: %w", terr))
 		}
 		s.setAhead(false, now.Buried)
@@ -436,57 +436,58 @@ func (s *State) putDelta(snap *snapshot, sp *spool, own revisionMark, state *cop
 	return err
 }
 
-// lockFlushed takes the flushing lock at a moment at which nothing is left to be
-// flushed. Needs applying.
+// lockFlushed acquires s.flushing at a time when nothing is left to flush. The caller must hold
+// s.applying.
 func (s *State) lockFlushed(ctx context.Context) error {
 	for {
 		if err := s.Flush(ctx); err != nil {
 			return err
 		}
 		s.flushing.Lock()
-		if err := s.Err(); err != nil { // found meanwhile, in a file that is not to be written any more
+		if err := s.Err(); err != nil { // the store failed meanwhile, so the file must not be written
 			s.flushing.Unlock()
 			return err
 		}
-		if snap := s.current.Load(); snap.seq == s.durable.Load().seq && snap.immutable == nil {
+		if ver := s.current.Load(); ver.seq == s.durable.Load().seq && ver.immutable == nil {
 			return nil
 		}
-		s.flushing.Unlock() // a snapshot raised the index it stands for
+		s.flushing.Unlock() // a Raft snapshot raised the index, so flush again
 	}
 }
 
-// setAhead says whether the file is ahead of what is visible.
-func (s *State) setAhead(ahead bool, buried uint64) {
+// setAhead publishes whether the file has changes that are not yet visible, together with the value
+// of Buried that readers must use.
+func (s *State) setAhead(ahead bool, withDeleted uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := *s.current.Load()
-	n.ahead, n.meta.Buried = ahead, buried
+	n.ahead, n.meta.Buried = ahead, withDeleted
 	s.current.Store(&n)
 }
 
-// writeDelta puts the changes after own into the file, and then the meta they lead
-// to. On an error the file may be ahead.
-func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *copyState, m *meta) error {
+// writeDelta writes the changes after own to the file, and then the metadata m. After an error the
+// file may be ahead of its metadata.
+func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *transferState, m *schemaMeta) error {
 	write := func(fn func() error) error {
 		if s.isClosed() {
 			return command.ErrStopping
 		}
-		err := s.onceThereIsSpace(fn)
+		err := s.retryWhileFull(fn)
 		if err != nil && !errors.Is(err, command.ErrDamaged) && !errors.Is(err, command.ErrStopping) {
 			err = s.failWith(fmt.Errorf("apply delta: %w", err))
 		}
 		return err
 	}
-	// Keys are led to their changes in the order of the keys, for as many as there
-	// is memory for: neighbours share a page.
-	var piece []*change
-	newest := make(map[string]pointer)
+	// Collect as many pointers as memory allows and store them in key order, because neighboring
+	// keys share a page.
+	var piece []*schemaChange
+	newest := make(map[string]schemaPointer)
 	size := 0
 	putHistory := func() error {
-		err := write(func() error { return file.extend(piece, false, func(*change) bool { return false }) })
+		err := write(func() error { return file.extend(piece, false, func(*schemaChange) bool { return false }) })
 		for _, c := range piece {
-			if c.table == tableKV {
-				newest[c.rec.Key] = c.pointer()
+			if c.Table == schemaTableKV {
+				newest[c.Rec.Key] = c.Pointer()
 			}
 		}
 		piece, size = nil, 0
@@ -501,16 +502,16 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 		sortByKey(all)
 		for some := range slices.Chunk(all, flushChanges) {
 			if err := write(func() error {
-				return file.update(func(tx *writeTx, _ *local) error { return putPointers(tx, some, false) })
+				return file.update(func(tx *writeTx, _ *schemaLocal) error { return putPointers(tx, some, false) })
 			}); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	if err := sp.after(own, func(c *change) error {
+	if err := sp.after(own, func(c *schemaChange) error {
 		piece = append(piece, c)
-		if size += len(c.enc); size < flushBytes && len(piece) < flushChanges {
+		if size += len(c.Enc); size < flushBytes && len(piece) < flushChanges {
 			return nil
 		}
 		if err := putHistory(); err != nil || len(newest) < deltaKeys {
@@ -527,7 +528,7 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 		return err
 	}
 	return write(func() error {
-		return file.update(func(tx *writeTx, _ *local) error { return putHead(tx, *m, state.Members, true) })
+		return file.update(func(tx *writeTx, _ *schemaLocal) error { return putHead(tx, *m, state.Members, true) })
 	})
 }
 

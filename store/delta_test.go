@@ -23,7 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// twins are two states that hold the same.
+// twins returns two states with the same contents.
 func twins(t testing.TB) (from, to *State) {
 	t.Helper()
 	return twinsWith(t, StateConfig{})
@@ -32,11 +32,11 @@ func twins(t testing.TB) (from, to *State) {
 func twinsWith(t testing.TB, cfg StateConfig) (from, to *State) {
 	t.Helper()
 	from, to = someState(t), openTestState(t, cfg)
-	sendCopy(t, from, to)
+	syncState(t, from, to)
 	return from, to
 }
 
-// wantSame compares all that two states can be asked.
+// wantSame checks that two states have the same metadata, members, history and keys.
 func wantSame(t testing.TB, from, to *State) {
 	t.Helper()
 	a, b := from.current.Load().meta, to.current.Load().meta
@@ -80,14 +80,14 @@ func everythingAt(t testing.TB, s *State, rev uint64) string {
 	return all.String()
 }
 
-// pointersOf is what all keys lead to, deleted ones among them.
+// allPointers describes the pointers of all keys, including deleted keys.
 func allPointers(t testing.TB, s *State) string {
 	t.Helper()
 	v := mustView(t, s)
 	defer v.Close()
 	var all strings.Builder
 	if err := v.scan("", "", true, func(key string, l located) (bool, error) {
-		fmt.Fprintf(&all, "%s>%d.%d %v ", key, l.at.rev, l.at.k, l.deleted)
+		fmt.Fprintf(&all, "%s>%d.%d %v ", key, l.at.Rev, l.at.K, l.deleted)
 		return true, nil
 	}); err != nil {
 		t.Fatal(err)
@@ -95,9 +95,9 @@ func allPointers(t testing.TB, s *State) string {
 	return all.String()
 }
 
-// frames are the offsets at which the frames of a stream end, the magic first.
+// frames returns the offsets at which the magic and each frame of a stream end.
 func frames(stream []byte) []int {
-	ends := []int{len(copyMagic)}
+	ends := []int{len(transferMagic)}
 	for at := ends[0]; at < len(stream); {
 		at += frameHeadSize + int(binary.BigEndian.Uint32(stream[at+1:]))
 		ends = append(ends, at)
@@ -105,10 +105,11 @@ func frames(stream []byte) []int {
 	return ends
 }
 
-// deltaWays are the states that lay a delta over their file, and put it into it.
+// deltaWays holds one configuration that turns a delta into a memtable, and one that writes it into
+// the file.
 var deltaWays = map[string]StateConfig{"over the file": {}, "into the file": {BufferBytes: 1}}
 
-func TestADeltaBringsWhatHappenedSince(t *testing.T) {
+func TestDelta_BringsAllNewChanges(t *testing.T) {
 	for name, cfg := range deltaWays {
 		t.Run(name, func(t *testing.T) { bringsWhatHappenedSince(t, cfg) })
 	}
@@ -143,7 +144,7 @@ func bringsWhatHappenedSince(t *testing.T, cfg StateConfig) {
 	waited := make(chan error, 2)
 	go func() { waited <- to.WaitApplied(t.Context(), index) }()
 	go func() { waited <- to.WaitRevision(t.Context(), from.Revision()) }()
-	st := sendCopy(t, from, to)
+	st := syncState(t, from, to)
 	if st.Kind != command.CopyDelta || st.Revision != from.Revision() || st.Records < 30 || st.Records != from.current.Load().meta.Changes-beforeChanges(t, from, before) {
 		t.Errorf("stats %+v", st)
 	}
@@ -156,10 +157,10 @@ func bringsWhatHappenedSince(t *testing.T, cfg StateConfig) {
 	if i, _ := to.marker.decodeNow(t); i != index {
 		t.Errorf("marker at %d", i)
 	}
-	wantSame(t, from, openTestState(t, StateConfig{Dir: copyOfFiles(t, to)})) // it is durable
+	wantSame(t, from, openTestState(t, StateConfig{Dir: copyOfFiles(t, to)})) // the delta is durable
 	mustFlush(t, to)
 	eventually(t, "what was kept goes", func() bool {
-		_, err := os.Stat(filepath.Join(to.cfg.Dir, keptDeltaName))
+		_, err := os.Stat(filepath.Join(to.cfg.Dir, datadirDeltaFile))
 		return errors.Is(err, fs.ErrNotExist)
 	})
 	to = reopen(t, to)
@@ -168,13 +169,13 @@ func bringsWhatHappenedSince(t *testing.T, cfg StateConfig) {
 	putKey(t, to, "goes", "on")
 	wantSame(t, from, to)
 
-	st = sendCopy(t, from, to)
+	st = syncState(t, from, to)
 	if st.Kind != command.CopyDelta || st.Records != 0 {
 		t.Errorf("between equals went %+v", st)
 	}
 }
 
-// beforeChanges is how many changes were made up to a revision.
+// beforeChanges returns the number of changes up to and including revision rev.
 func beforeChanges(t testing.TB, s *State, rev uint64) uint64 {
 	t.Helper()
 	v := mustView(t, s)
@@ -183,12 +184,11 @@ func beforeChanges(t testing.TB, s *State, rev uint64) uint64 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return h.changes
+	return h.Changes
 }
 
-// A model decides at random when to flush, compact, restart and catch up by which
-// kind of copy.
-func TestCopiesOfEveryKindEqualTheirSource(t *testing.T) {
+// The test flushes, compacts, restarts and transfers in random order.
+func TestTransfer_RandomOperationsKeepReplicaEqual(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 21))
@@ -215,7 +215,7 @@ func TestCopiesOfEveryKindEqualTheirSource(t *testing.T) {
 				if r.IntN(3) > 0 {
 					continue
 				}
-				kinds[sendCopy(t, from, to).Kind]++
+				kinds[syncState(t, from, to).Kind]++
 				wantSame(t, from, to)
 			}
 			if kinds[command.CopyDelta] == 0 || kinds[command.CopyFull] == 0 {
@@ -225,21 +225,21 @@ func TestCopiesOfEveryKindEqualTheirSource(t *testing.T) {
 	}
 }
 
-func TestTheSenderChoosesByWhatIsKeptAndWhatItCosts(t *testing.T) {
+func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 	from, to := twins(t)
 	for i := range 100 {
 		putKey(t, from, fmt.Sprint("more", i), strings.Repeat("x", 100))
 	}
 	kind := func(req []byte) string {
 		t.Helper()
-		h, err := from.newCopyReader(t.Context(), bytes.NewReader(answer(t, from, req))).header()
+		h, err := from.newTransferReader(t.Context(), bytes.NewReader(transferFor(t, from, req))).header()
 		if err != nil {
 			t.Fatal(err)
 		}
 		return h.Kind
 	}
-	edit := func(fn func(*copyRequest)) []byte {
-		var req copyRequest
+	edit := func(fn func(*transferRequest)) []byte {
+		var req transferRequest
 		if err := json.Unmarshal(to.CopyRequest(false), &req); err != nil {
 			t.Fatal(err)
 		}
@@ -255,7 +255,7 @@ func TestTheSenderChoosesByWhatIsKeptAndWhatItCosts(t *testing.T) {
 		{"everything is asked for", to.CopyRequest(true), command.CopyFull},
 		{"nothing is said", nil, command.CopyFull},
 		{"of a new node", openTestState(t, StateConfig{}).CopyRequest(false), command.CopyFull},
-		{"contents differ", edit(func(r *copyRequest) { r.Lineage[3] ^= 1 }), command.CopyFull},
+		{"contents differ", edit(func(r *transferRequest) { r.Lineage[3] ^= 1 }), command.CopyFull},
 	} {
 		if got := kind(c.req); got != c.want {
 			t.Errorf("%s: %s; want %s", c.name, got, c.want)
@@ -265,9 +265,9 @@ func TestTheSenderChoosesByWhatIsKeptAndWhatItCosts(t *testing.T) {
 		req []byte
 		err error
 	}{
-		"ahead in revision": {edit(func(r *copyRequest) { r.Revision += 1000 }), command.ErrNotReady},
-		"ahead in index":    {edit(func(r *copyRequest) { r.Applied += 1000 }), command.ErrNotReady},
-		"another cluster":   {edit(func(r *copyRequest) { r.Cluster = "other" }), command.ErrWrongCluster},
+		"ahead in revision": {edit(func(r *transferRequest) { r.Revision += 1000 }), command.ErrNotReady},
+		"ahead in index":    {edit(func(r *transferRequest) { r.Applied += 1000 }), command.ErrNotReady},
+		"another cluster":   {edit(func(r *transferRequest) { r.Cluster = "other" }), command.ErrWrongCluster},
 	} {
 		var b bytes.Buffer
 		if err := from.WriteCopy(t.Context(), want.req, &b); !errors.Is(err, want.err) || b.Len() > 0 {
@@ -282,7 +282,7 @@ func TestTheSenderChoosesByWhatIsKeptAndWhatItCosts(t *testing.T) {
 	if got := kind(to.CopyRequest(false)); got != command.CopyFull {
 		t.Errorf("the oldest revision is above the asker's: %s", got)
 	}
-	// Of 6 MB most were written since: building anew is cheaper.
+	// Most of the 6 MB are new, so a full transfer is cheaper.
 	from, to = twins(t)
 	for i := range 60 {
 		putKey(t, from, fmt.Sprint("large", i), strings.Repeat("x", 100<<10))
@@ -292,13 +292,13 @@ func TestTheSenderChoosesByWhatIsKeptAndWhatItCosts(t *testing.T) {
 	}
 }
 
-func TestALeapIsADeltaThatIsMuchAndFitsOrNothing(t *testing.T) {
+func TestLeapRequest_GetsLargeDeltaOrNothing(t *testing.T) {
 	from, to := twins(t)
 	for i := range 100 {
 		putKey(t, from, fmt.Sprint("more", i), strings.Repeat("x", 100<<10))
 	}
-	edit := func(fn func(*copyRequest)) []byte {
-		var req copyRequest
+	edit := func(fn func(*transferRequest)) []byte {
+		var req transferRequest
 		if err := json.Unmarshal(to.LeapRequest(), &req); err != nil {
 			t.Fatal(err)
 		}
@@ -315,11 +315,11 @@ func TestALeapIsADeltaThatIsMuchAndFitsOrNothing(t *testing.T) {
 	if openTestState(t, StateConfig{}).LeapRequest() != nil {
 		t.Error("a state without anything asks for a delta")
 	}
-	refused("too little", edit(func(r *copyRequest) { r.Least = 11 << 20 }))
-	refused("too much", edit(func(r *copyRequest) { r.Most = 9 << 20 }))
-	refused("contents differ", edit(func(r *copyRequest) { r.Lineage[3] ^= 1 }))
-	refused("ahead", edit(func(r *copyRequest) { r.Applied += 1000 }))
-	st, err := to.ReceiveCopy(t.Context(), bytes.NewReader(answer(t, from, to.LeapRequest())))
+	refused("too little", edit(func(r *transferRequest) { r.Least = 11 << 20 }))
+	refused("too much", edit(func(r *transferRequest) { r.Most = 9 << 20 }))
+	refused("contents differ", edit(func(r *transferRequest) { r.Lineage[3] ^= 1 }))
+	refused("ahead", edit(func(r *transferRequest) { r.Applied += 1000 }))
+	st, err := to.ReceiveCopy(t.Context(), bytes.NewReader(transferFor(t, from, to.LeapRequest())))
 	if err != nil || st.Kind != command.CopyDelta || st.Records != 100 {
 		t.Errorf("%+v, %v", st, err)
 	}
@@ -332,21 +332,21 @@ func TestALeapIsADeltaThatIsMuchAndFitsOrNothing(t *testing.T) {
 	refused("history is not kept", to.LeapRequest())
 }
 
-// A delta may be larger than the buffer. Until it has been flushed, what is applied
-// after it has the room of a buffer all the same, and no more.
-func TestWhatFollowsADeltaIsAppliedBeforeThatIsFlushed(t *testing.T) {
+// A delta may be larger than the buffer. Until it is flushed, later entries may still use one
+// buffer's worth of memory, but no more.
+func TestDelta_DoesNotBlockEntriesUntilFlushed(t *testing.T) {
 	const bound = 64 << 10
 	from, to := twinsWith(t, StateConfig{BufferBytes: bound})
 	value := strings.Repeat("x", bound/4)
 	for i := range 10 {
 		putKey(t, from, fmt.Sprint("delta", i), value)
 	}
-	tx, err := to.current.Load().file.db.Begin(true) // a flush freezes the buffer and waits
+	tx, err := to.current.Load().file.db.Begin(true) // block the next flush
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer tx.Rollback() // or a failed test would never end
-	sendCopy(t, from, to)
+	defer tx.Rollback() // otherwise a failing test would hang
+	syncState(t, from, to)
 	wantSame(t, from, to)
 	done := make(chan struct{})
 	go func() {
@@ -361,7 +361,7 @@ func TestWhatFollowsADeltaIsAppliedBeforeThatIsFlushed(t *testing.T) {
 		if n := to.Revision() - had; n > 5 {
 			t.Fatalf("%d changes are in memory beside the delta", n)
 		}
-		time.Sleep(time.Millisecond) // let a faulty writer run on
+		time.Sleep(time.Millisecond) // give a faulty writer time to exceed the limit
 	}
 	if err := tx.Rollback(); err != nil {
 		t.Fatal(err)
@@ -369,15 +369,15 @@ func TestWhatFollowsADeltaIsAppliedBeforeThatIsFlushed(t *testing.T) {
 	<-done
 }
 
-func TestADeltaThatDoesNotFitIsRefusedAndLeavesNothing(t *testing.T) {
+func TestDelta_RejectedIfDivergedAndLeavesNothing(t *testing.T) {
 	from, to := twins(t)
 	other := openTestState(t, StateConfig{})
-	sendCopy(t, from, other)
+	syncState(t, from, other)
 	putKey(t, other, "differs", "1")
 	putKey(t, to, "differs", "2")
 	putKey(t, other, "more", "1")
 
-	var req copyRequest
+	var req transferRequest
 	if err := json.Unmarshal(to.CopyRequest(false), &req); err != nil {
 		t.Fatal(err)
 	}
@@ -396,41 +396,42 @@ func TestADeltaThatDoesNotFitIsRefusedAndLeavesNothing(t *testing.T) {
 		if to.Head() != head || allPointers(t, to) != pointers || to.current.Load().ahead {
 			t.Errorf("%s: it left something", what)
 		}
-		if _, err := os.Stat(filepath.Join(to.cfg.Dir, incomingName)); !os.IsNotExist(err) {
+		if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadirIncomingDir)); !os.IsNotExist(err) {
 			t.Errorf("%s: it left files: %v", what, err)
 		}
 	}
-	req.Lineage = digest(h.lineage)
-	refused("of another state at that revision", answer(t, other, mustJSON(req)))
-	// The same, said to follow this state.
-	stream := answer(t, other, mustJSON(req))
-	own := mustJSON(copyHeader{Kind: command.CopyDelta, Format: stateFormat, Revision: head.Revision, Lineage: digest(head.Lineage)})
+	req.Lineage = schemaDigest(h.Lineage)
+	refused("of another state at that revision", transferFor(t, other, mustJSON(req)))
+	// Send the same delta with a header that claims to follow this state.
+	stream := transferFor(t, other, mustJSON(req))
+	own := mustJSON(transferHeader{Kind: command.CopyDelta, Format: schemaFormat, Revision: head.Revision, Lineage: schemaDigest(head.Lineage)})
 	var b bytes.Buffer
-	w := newCopyWriter(t.Context(), &b)
-	w.raw([]byte(copyMagic))
+	w := newTransferWriter(t.Context(), &b)
+	w.raw([]byte(transferMagic))
 	_ = w.frame(frameHeader, own)
 	_ = w.w.Flush()
 	b.Write(stream[frames(stream)[1]:])
 	refused("with a header that lies", b.Bytes())
 
-	// What follows what this node has not, but is said to.
+	// Send a delta that starts before this state's revision and passes through a different version
+	// of it.
 	older := openTestState(t, StateConfig{})
-	sendCopy(t, from, older)
-	late := answer(t, other, older.CopyRequest(false))
+	syncState(t, from, older)
+	late := transferFor(t, other, older.CopyRequest(false))
 	refused("of a state that went another way meanwhile", late)
 	mustFlush(t, to)
-	wantFine(t, to)
+	wantValidAfterCrash(t, to)
 }
 
-// wantFine checks what a crash now would leave.
-func wantFine(t testing.TB, s *State) { t.Helper(); inspect(t, copyOfFiles(t, s)) }
+// wantValidAfterCrash inspects the files that a crash at this point would leave.
+func wantValidAfterCrash(t testing.TB, s *State) { t.Helper(); inspect(t, copyOfFiles(t, s)) }
 
-func TestADeltaMayComeToAStateThatMovedOn(t *testing.T) {
+func TestDelta_AppliesToStateThatHasAdvanced(t *testing.T) {
 	from, to := twins(t)
 	for i := range 10 {
 		putKey(t, from, "a/x", fmt.Sprint(i))
 	}
-	stream := answer(t, from, to.CopyRequest(false))
+	stream := transferFor(t, from, to.CopyRequest(false))
 	for i := range 4 {
 		putKey(t, to, "a/x", fmt.Sprint(i))
 	}
@@ -442,9 +443,8 @@ func TestADeltaMayComeToAStateThatMovedOn(t *testing.T) {
 	wantSame(t, from, to)
 }
 
-// A snapshot may be of an index that is a barrier, which only the sender's file
-// stands for.
-func TestADeltaBringsTheIndexRaftAsksFor(t *testing.T) {
+// A Raft snapshot may have the index of a barrier, which only the sender's state file records.
+func TestDelta_CarriesRaftSnapshotIndex(t *testing.T) {
 	from, to := twins(t)
 	index := from.appliedIndex() + 3
 	sink, err := from.Snapshots().Create(1, index, 1, raft.Configuration{}, 0, nil)
@@ -458,7 +458,7 @@ func TestADeltaBringsTheIndexRaftAsksFor(t *testing.T) {
 	if err := to.SwapCopy(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("before the delta: %v", err)
 	}
-	sendCopy(t, from, to)
+	syncState(t, from, to)
 	if err := to.SwapCopy(false); err != nil {
 		t.Error(err)
 	}
@@ -470,7 +470,7 @@ func TestADeltaBringsTheIndexRaftAsksFor(t *testing.T) {
 	}
 }
 
-// manyChanges makes a delta of more than one transaction.
+// manyChanges makes so many changes that a delta needs several transactions.
 func manyChanges(t testing.TB, s *State) {
 	for i := range 12 {
 		inOneEntry(t, s, func(b *Batch) {
@@ -487,7 +487,7 @@ func manyChanges(t testing.TB, s *State) {
 	}
 }
 
-func TestViewsSeeTheStateBeforeADeltaOrAfterIt(t *testing.T) {
+func TestDelta_IsAtomicForViews(t *testing.T) {
 	for name, cfg := range deltaWays {
 		t.Run(name, func(t *testing.T) { viewsSeeBeforeOrAfter(t, cfg) })
 	}
@@ -498,14 +498,14 @@ func viewsSeeBeforeOrAfter(t *testing.T, cfg StateConfig) {
 	for i := range 3000 {
 		putKey(t, from, fmt.Sprintf("bulk/%04d", i), "before")
 	}
-	sendCopy(t, from, to)
+	syncState(t, from, to)
 	manyChanges(t, from)
 	want := map[uint64]string{}
 	describe := func(s *State) string {
 		v := mustView(t, s)
 		defer v.Close()
 		var all strings.Builder
-		fmt.Fprint(&all, v.Revision(), v.Applied(), v.KVRevision(), len(v.snapshot.members))
+		fmt.Fprint(&all, v.Revision(), v.Applied(), v.KVRevision(), len(v.version.members))
 		if err := v.ScanKeys("", "", func(k string, rev uint64) bool { fmt.Fprint(&all, k, rev, " "); return true }); err != nil {
 			t.Error(err)
 		}
@@ -552,7 +552,7 @@ func viewsSeeBeforeOrAfter(t *testing.T, cfg StateConfig) {
 			}
 		})
 	}
-	if st := sendCopy(t, from, to); st.Kind != command.CopyDelta {
+	if st := syncState(t, from, to); st.Kind != command.CopyDelta {
 		t.Fatalf("it was a %s copy", st.Kind)
 	}
 	mustFlush(t, to)
@@ -570,9 +570,8 @@ func viewsSeeBeforeOrAfter(t *testing.T, cfg StateConfig) {
 	wantSame(t, from, to)
 }
 
-// What a delta has shown is there after a crash, though it is neither in the state
-// file nor in the log yet.
-func TestAStartTakesInAKeptDelta(t *testing.T) {
+// The changes of a delta must survive a crash, even before they are in the state file or the log.
+func TestOpenState_AppliesSavedDelta(t *testing.T) {
 	for name, cfg := range deltaWays {
 		t.Run(name, func(t *testing.T) {
 			from, to := twins(t)
@@ -581,12 +580,12 @@ func TestAStartTakesInAKeptDelta(t *testing.T) {
 			before := openTestState(t, StateConfig{Dir: copyOfFiles(t, to)})
 			putKey(t, from, "k1", "new")
 			deleteKey(t, from, "k2")
-			stream := answer(t, from, to.CopyRequest(false))
+			stream := transferFor(t, from, to.CopyRequest(false))
 			mustFlush(t, from)
 			mustFlush(t, other)
 			start := func(s *State, stream []byte) (*State, error) {
 				dir := copyOfFiles(t, s)
-				if err := os.WriteFile(filepath.Join(dir, keptDeltaName), stream, 0o600); err != nil {
+				if err := os.WriteFile(filepath.Join(dir, datadirDeltaFile), stream, 0o600); err != nil {
 					t.Fatal(err)
 				}
 				return OpenState(StateConfig{Dir: dir, MaxData: 1 << 28, BufferAge: time.Hour, BufferBytes: cfg.BufferBytes})
@@ -607,21 +606,21 @@ func TestAStartTakesInAKeptDelta(t *testing.T) {
 				if err := left.Close(); err != nil {
 					t.Fatal(err)
 				}
-				if _, err := os.Stat(filepath.Join(left.cfg.Dir, keptDeltaName)); !errors.Is(err, fs.ErrNotExist) {
+				if _, err := os.Stat(filepath.Join(left.cfg.Dir, datadirDeltaFile)); !errors.Is(err, fs.ErrNotExist) {
 					t.Errorf("it is still there: %v", err)
 				}
 				inspect(t, left.cfg.Dir)
 			}
 			takes(before, stream, from)
-			takes(from, stream, from)   // the file holds it already
-			takes(other, stream, other) // another state has taken the place
+			takes(from, stream, from)   // the file already has the delta
+			takes(other, stream, other) // the state has been replaced
 			for end := range frames(stream) {
 				end := frames(stream)[end] - 1
 				flipped := bytes.Clone(stream)
 				flipped[end] ^= 1
 				for what, bad := range map[string][]byte{"cut short": stream[:end], "flipped": flipped} {
 					left, err := start(before, bad)
-					if end < len(copyMagic) && what == "flipped" { // no copy at all
+					if end < len(transferMagic) && what == "flipped" { // not recognized as a transfer
 						if err == nil {
 							t.Error("it was taken for a copy")
 						}
@@ -637,14 +636,14 @@ func TestAStartTakesInAKeptDelta(t *testing.T) {
 	}
 }
 
-// A crash at any moment of putting a delta in place leaves the state before it,
-// and one after the last moment the state after it.
-func TestACrashDuringADeltaLeavesOneOfTwoStates(t *testing.T) {
+// A crash before the last transaction of a delta leaves the old state, and a crash after it leaves
+// the new state.
+func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
 	from, to := twins(t)
 	old := openTestState(t, StateConfig{Dir: copyOfFiles(t, to)})
 	putKey(t, from, "k1", "new")
 	deleteKey(t, from, "k2")
-	putKey(t, from, "k3", "anew") // it was deleted
+	putKey(t, from, "k3", "anew") // recreate a deleted key
 	deleteKey(t, from, "k4")
 	putKey(t, from, "k4", "anew")
 	inOneEntry(t, from, func(b *Batch) {
@@ -655,8 +654,8 @@ func TestACrashDuringADeltaLeavesOneOfTwoStates(t *testing.T) {
 	})
 	deleteKey(t, from, "many/3")
 
-	stream := answer(t, from, to.CopyRequest(false))
-	in := to.newCopyReader(t.Context(), bytes.NewReader(stream))
+	stream := transferFor(t, from, to.CopyRequest(false))
+	in := to.newTransferReader(t.Context(), bytes.NewReader(stream))
 	h, err := in.header()
 	if err != nil {
 		t.Fatal(err)
@@ -684,46 +683,48 @@ func TestACrashDuringADeltaLeavesOneOfTwoStates(t *testing.T) {
 	}
 	file := scratch.current.Load().file
 	crashed(old)
-	var all []*change
-	if err := sp.each(func(c *change) error {
+	var all []*schemaChange
+	if err := sp.each(func(c *schemaChange) error {
 		all = append(all, c)
 		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}
-	// History comes in pieces, and after some of them the keys lead there.
+	// Write the history in pieces, and the pointers after each piece.
 	for len(all) > 0 {
 		some := all[:min(7, len(all))]
 		all = all[len(some):]
 		for _, c := range some {
-			if err := file.extend([]*change{c}, false, func(*change) bool { return false }); err != nil {
+			if err := file.extend([]*schemaChange{c}, false, func(*schemaChange) bool { return false }); err != nil {
 				t.Fatal(err)
 			}
 			crashed(old)
 		}
 		newest := newestOf(some)
 		for _, c := range some {
-			if c.table != tableKV || !newest(c) {
+			if c.Table != schemaTableKV || !newest(c) {
 				continue
 			}
-			if err := file.update(func(tx *writeTx, _ *local) error {
-				return putPointers(tx, []keyPointer{{c.rec.Key, c.pointer()}}, false)
+			if err := file.update(func(tx *writeTx, _ *schemaLocal) error {
+				return putPointers(tx, []keyPointer{{c.Rec.Key, c.Pointer()}}, false)
 			}); err != nil {
 				t.Fatal(err)
 			}
 			crashed(old)
 		}
 	}
-	if err := file.update(func(tx *writeTx, _ *local) error { return putHead(tx, state.Meta, state.Members, true) }); err != nil {
+	if err := file.update(func(tx *writeTx, _ *schemaLocal) error { return putHead(tx, state.Meta, state.Members, true) }); err != nil {
 		t.Fatal(err)
 	}
 	crashed(from)
 }
 
-// breaking reads a stream up to a place.
-func breaking(stream []byte, at int) io.Reader { return bytes.NewReader(stream[:min(at, len(stream))]) }
+// truncated returns a reader for the first at bytes of stream.
+func truncated(stream []byte, at int) io.Reader {
+	return bytes.NewReader(stream[:min(at, len(stream))])
+}
 
-func TestACopyThatBreaksOffIsTakenUpWhereItWas(t *testing.T) {
+func TestTransfer_ResumesAfterInterruption(t *testing.T) {
 	for _, kind := range []string{command.CopyFull, command.CopyDelta} {
 		for name, end := range map[string]func(stream []byte, n int) int{
 			"after every frame":       func(s []byte, n int) int { return frames(s)[n] },
@@ -746,33 +747,33 @@ func TestACopyThatBreaksOffIsTakenUpWhereItWas(t *testing.T) {
 					fill(from)
 					to = openTestState(t, StateConfig{})
 				} else {
-					sendCopy(t, from, to)
+					syncState(t, from, to)
 					for i := range 30 {
 						putKey(t, from, fmt.Sprint("since", i), strings.Repeat("y", 30<<10))
 					}
 				}
-				sendCopy(t, from, second)
+				syncState(t, from, second)
 				senders := [2]*State{from, second}
-				took, whole := 0, len(answer(t, from, to.CopyRequest(false)))
+				took, whole := 0, len(transferFor(t, from, to.CopyRequest(false)))
 				for n := 0; ; n++ {
 					if n > 100 {
 						t.Fatal("it comes no further")
 					}
-					stream := answer(t, senders[n%2], to.CopyRequest(false))
-					if len(frames(stream)) <= 4 { // nothing but header, state and end
+					stream := transferFor(t, senders[n%2], to.CopyRequest(false))
+					if len(frames(stream)) <= 4 { // only the header, state and end frames
 						if st := receiveCopy(t, to, stream); st.Kind != kind {
 							t.Errorf("it was a %s copy", st.Kind)
 						}
 						took += len(stream)
 						break
 					}
-					// Two frames come: the header and one more.
+					// Deliver the header and one more frame.
 					cut := end(stream, 2)
 					took += cut
-					if _, err := to.ReceiveCopy(t.Context(), breaking(stream, cut)); !errors.Is(err, io.ErrUnexpectedEOF) {
+					if _, err := to.ReceiveCopy(t.Context(), truncated(stream, cut)); !errors.Is(err, io.ErrUnexpectedEOF) {
 						t.Fatal(err)
 					}
-					if n == 3 { // life goes on
+					if n == 3 { // the senders keep applying entries
 						for _, s := range senders {
 							putKey(t, s, "meanwhile", "1")
 							deleteKey(t, s, "k1")
@@ -793,9 +794,8 @@ func TestACopyThatBreaksOffIsTakenUpWhereItWas(t *testing.T) {
 	}
 }
 
-// What was taken of a copy is worth nothing once another kind of stream comes, or
-// one that does not go on with it.
-func TestARestOfACopyIsDroppedWhenItCannotBeContinued(t *testing.T) {
+// The data of an interrupted transfer is dropped when a stream arrives that does not continue it.
+func TestTransfer_DropsPartialDataThatCannotResume(t *testing.T) {
 	from := someState(t)
 	for i := range 100 {
 		putKey(t, from, fmt.Sprint("large", i), strings.Repeat("x", 10<<10))
@@ -804,16 +804,16 @@ func TestARestOfACopyIsDroppedWhenItCannotBeContinued(t *testing.T) {
 	stream := writeCopy(t, from)
 	broken := func() {
 		t.Helper()
-		if _, err := to.ReceiveCopy(t.Context(), breaking(stream, frames(stream)[3])); !errors.Is(err, io.ErrUnexpectedEOF) {
+		if _, err := to.ReceiveCopy(t.Context(), truncated(stream, frames(stream)[3])); !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatal(err)
 		}
 	}
 	broken()
-	rest := answer(t, from, to.CopyRequest(true))
+	rest := transferFor(t, from, to.CopyRequest(true))
 	if len(rest) >= len(stream)-(200<<10) {
 		t.Errorf("the rest of %d bytes has %d", len(stream), len(rest))
 	}
-	receiveCopy(t, to, stream) // but everything comes
+	receiveCopy(t, to, stream) // the whole stream arrives instead of the rest
 	if err := to.SwapCopy(false); err != nil {
 		t.Fatal(err)
 	}
@@ -826,7 +826,7 @@ func TestARestOfACopyIsDroppedWhenItCannotBeContinued(t *testing.T) {
 	broken()
 	putKey(t, from, "later", "1")
 	inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision()) })
-	if again := answer(t, from, to.CopyRequest(false)); len(again) < len(rest) {
+	if again := transferFor(t, from, to.CopyRequest(false)); len(again) < len(rest) {
 		t.Errorf("a sender that forgot the anchor sent %d bytes", len(again))
 	} else {
 		receiveCopy(t, to, again)
@@ -837,12 +837,12 @@ func TestARestOfACopyIsDroppedWhenItCannotBeContinued(t *testing.T) {
 	wantSame(t, from, to)
 }
 
-func TestDamageOnTheWayDropsWhatCameOfACopy(t *testing.T) {
+func TestDelta_CorruptStreamChangesNothing(t *testing.T) {
 	from, to := twins(t)
 	for i := range 40 {
 		putKey(t, from, "k1", fmt.Sprint("value ", i))
 	}
-	stream := answer(t, from, to.CopyRequest(false))
+	stream := transferFor(t, from, to.CopyRequest(false))
 	head := to.Head()
 	for n := 0; n < len(stream); n += 1 + len(stream)/80 {
 		bad := bytes.Clone(stream)
@@ -858,7 +858,7 @@ func TestDamageOnTheWayDropsWhatCameOfACopy(t *testing.T) {
 	wantSame(t, from, to)
 }
 
-// duringWriter runs a function once, when enough has been written.
+// duringWriter calls run once, at the first write after it has received the given number of bytes.
 type duringWriter struct {
 	bytes.Buffer
 	after int
@@ -874,9 +874,8 @@ func (w *duringWriter) Write(p []byte) (int, error) {
 	return w.Buffer.Write(p)
 }
 
-// While a copy is sent, a delete whose time has come is not dropped after the
-// record it deletes was sent.
-func TestACopyMadeDuringCompactionHasNothingSuperfluousForEver(t *testing.T) {
+// During a transfer, compaction must not drop a delete after the deleted record has been sent.
+func TestFullTransfer_DuringCompactionLeavesNoOrphanedRecords(t *testing.T) {
 	from := openTestState(t, StateConfig{})
 	for i := range 3000 {
 		putKey(t, from, fmt.Sprint(i), strings.Repeat("x", 200))
@@ -899,14 +898,14 @@ func TestACopyMadeDuringCompactionHasNothingSuperfluousForEver(t *testing.T) {
 	}
 	for _, s := range []*State{from, to} {
 		compactAll(t, s)
-		wantFine(t, s)
+		wantValidAfterCrash(t, s)
 		if n := s.Stats().HistoryRecords; n != 1 {
 			t.Errorf("%d records are kept for one key", n)
 		}
 	}
 }
 
-func TestSeveralReceiversAreServedAtOnce(t *testing.T) {
+func TestWriteCopy_ServesConcurrentReceivers(t *testing.T) {
 	from, to := twins(t)
 	manyChanges(t, from)
 	states := []*State{to, openTestState(t, StateConfig{}), openTestState(t, StateConfig{})}
@@ -931,12 +930,12 @@ func TestSeveralReceiversAreServedAtOnce(t *testing.T) {
 	}
 }
 
-func TestAForcedSwapTakesLessThanTheStateHolds(t *testing.T) {
+func TestSwapCopy_ForceAcceptsOlderState(t *testing.T) {
 	from, to := twins(t)
 	putKey(t, to, "wrong", "1")
 	putKey(t, to, "wrong", "2")
 	had, _ := to.Applied()
-	receiveCopy(t, to, answer(t, from, to.CopyRequest(true)))
+	receiveCopy(t, to, transferFor(t, from, to.CopyRequest(true)))
 	if err := to.SwapCopy(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("without force: %v", err)
 	}
@@ -949,9 +948,9 @@ func TestAForcedSwapTakesLessThanTheStateHolds(t *testing.T) {
 	}
 }
 
-// A delete that was dropped before it was sent cannot be made up for, so the copy
-// begins anew; once all history has come, it goes on.
-func TestACopyIsOnlyTakenUpWhereNothingWasDroppedThatItNeeds(t *testing.T) {
+// A transfer must restart if the sender has dropped a delete that it had not sent yet. It can
+// resume once all the history has been sent.
+func TestFullTransfer_ResumesOnlyIfNeededHistoryRemains(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		cut     func(ends []int, stream []byte) int
@@ -986,13 +985,13 @@ func TestACopyIsOnlyTakenUpWhereNothingWasDroppedThatItNeeds(t *testing.T) {
 			mustFlush(t, from)
 			stream := writeCopy(t, from)
 			to := openTestState(t, StateConfig{})
-			if _, err := to.ReceiveCopy(t.Context(), breaking(stream, c.cut(frames(stream), stream))); !errors.Is(err, io.ErrUnexpectedEOF) {
+			if _, err := to.ReceiveCopy(t.Context(), truncated(stream, c.cut(frames(stream), stream))); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatal(err)
 			}
 			inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision()) })
 			compactAll(t, from)
-			rest := answer(t, from, to.CopyRequest(false))
-			h, err := from.newCopyReader(t.Context(), bytes.NewReader(rest)).header()
+			rest := transferFor(t, from, to.CopyRequest(false))
+			h, err := from.newTransferReader(t.Context(), bytes.NewReader(rest)).header()
 			if err != nil || h.Resumed != c.resumed {
 				t.Errorf("resumed %v, %v", h.Resumed, err)
 			}
@@ -1005,7 +1004,7 @@ func TestACopyIsOnlyTakenUpWhereNothingWasDroppedThatItNeeds(t *testing.T) {
 			if a, b := from.Stats().HistoryRecords, to.Stats().HistoryRecords; a != b {
 				t.Errorf("%d records, its source has %d", b, a)
 			}
-			wantFine(t, to)
+			wantValidAfterCrash(t, to)
 		})
 	}
 }

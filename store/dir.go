@@ -21,28 +21,28 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// The names in a data directory; identity.json is in identity.go.
+// The names and permissions of the entries in a data directory.
 const (
-	lockFile      = "lock"
-	stateName     = "state.db"
-	markerName    = "marker"
-	incomingName  = "incoming"
-	keptDeltaName = "delta.copy"
-	dirMode       = 0o700
-	dataFileMode  = 0o600
+	lockFile           = "lock"
+	datadirStateFile   = "state.db"
+	datadirMarkerFile  = "marker"
+	datadirIncomingDir = "incoming"
+	datadirDeltaFile   = "delta.copy"
+	datadirDirMode     = 0o700
+	datadirFileMode    = 0o600
 )
 
-// CertificatesName is the folder of the node's certificates. The store leaves it alone, also when it empties the
-// directory: the node enters anew with them.
+// CertificatesName is the subdirectory that holds the node's certificates. This package never
+// touches it, even in Empty, because the node needs the certificates to join again.
 const CertificatesName = ".tls"
 
-// DirError says why a data directory cannot be used and what to do about it.
-// Its text is one line: cause; remedy.
+// Error explains why a data directory cannot be used and what to do about it. Its text is one line
+// of the form "cause; remedy".
 type DirError struct {
 	Path   string
 	Cause  string
-	Remedy string // unless Err has its own (disk.Remedy)
-	Err    error  // what the system said, if it said something
+	Remedy string // used unless disk.Remedy has one for Err
+	Err    error  // the underlying system error, if any
 }
 
 func (e *DirError) Error() string {
@@ -53,39 +53,39 @@ func (e *DirError) Error() string {
 	return s + "; " + cmp.Or(disk.Remedy(e.Err), e.Remedy)
 }
 
-// Unwrap returns what the system said.
+// Unwrap returns the underlying system error.
 func (e *DirError) Unwrap() error { return e.Err }
 
-// Dir is a data directory that this process holds. Its methods may be called
-// from any goroutine.
+// Dir is a data directory that this process has locked. It is safe for concurrent use.
 type Dir struct {
 	path string
 	log  hclog.Logger
 	lock *os.File
-	// hook, when set, is called after each change on disk that a write of the identity or a
-	// conversion of the log makes, with the name of the step; its error ends either there, as a
-	// crash would. For tests.
+	// hook lets tests simulate crashes. If set, it is called with the name of the step after each
+	// change on disk during a write of the identity or a conversion of the log. An error from it
+	// stops the operation at that step.
 	hook func(step string) error
-	// walSegment is the size of a raft-wal segment in bytes.
-	walSegment int
-	disk       *disk.Disk
+	// SegmentBytes is the size of a raft-wal segment. Guard may lower it. It must not be changed
+	// after OpenLogs.
+	SegmentBytes int
+	disk         *disk.Disk
 
-	// shown is id, for those who only ask: a write that hangs holds mu.
-	shown atomic.Pointer[Identity]
+	// published is a copy of id for readers, which must not wait for mu because a hanging write may
+	// hold it.
+	published atomic.Pointer[Identity]
 
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu sync.Mutex
-	// id is as identity.json has it.
+	// id is the identity as stored in identity.json.
 	id     Identity
-	logs   *raftlog.Logs // open, or nil
+	logs   *raftlog.Logs // nil unless open
 	closed bool
 }
 
-// OpenDir takes the directory at path for this process. An absent or empty one
-// becomes the directory of id; in any other, id must be what Inspect returned.
-// On return the directory is locked against other processes and Starts has
-// gone up by one, durably. A refusal leaves the directory as it was; its text
-// is one line with cause and remedy, as Inspect's.
+// Open locks the directory at path against other processes and durably increments Identity.Starts.
+// A missing or empty directory is initialized with id. For any other directory, id must be the
+// identity that Inspect returned. If Open rejects the directory, it leaves it unchanged and returns
+// a one-line error with a cause and a remedy, as Inspect does.
 func OpenDir(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	if log == nil {
 		log = hclog.NewNullLogger()
@@ -105,36 +105,36 @@ func OpenDir(path string, id Identity, log hclog.Logger) (*Dir, error) {
 		return nil, err
 	}
 	if err := syncOrReload(path); err != nil {
-		_ = unlock(lock)
+		_ = datadirUnlock(lock)
 		return nil, &DirError{Path: path, Cause: "cannot be read as the disk has it", Remedy: "check the disk", Err: err}
 	}
-	// Look again: until the lock was ours another process could have changed it.
+	// Inspect again, because another process could have changed the directory before we locked it.
 	found, ok, err = Inspect(path)
 	if err == nil {
 		err = sameNode(path, found, ok, id)
 	}
 	if err != nil {
-		_ = unlock(lock)
+		_ = datadirUnlock(lock)
 		return nil, err
 	}
 	if ok {
 		id = found
 	}
-	d := &Dir{path: path, log: log.Named("store"), lock: lock, id: id, walSegment: raftlog.SegmentBytes}
-	d.disk = disk.New(path, d.log, func() { mistrust(path) })
+	d := &Dir{path: path, log: log.Named("store"), lock: lock, id: id, SegmentBytes: raftlog.SegmentBytes}
+	d.disk = disk.New(path, d.log, func() { markUnsynced(path) })
 	id.Starts++
 	err = d.writeLocked(id)
 	if disk.Full(err) && os.Remove(filepath.Join(path, disk.BallastName)) == nil {
 		err = d.writeLocked(id)
 	}
 	if err != nil {
-		_ = unlock(lock)
+		_ = datadirUnlock(lock)
 		return nil, &DirError{Path: path, Cause: "cannot record this start", Remedy: "check the disk and its free space", Err: err}
 	}
 	return d, nil
 }
 
-// sameNode refuses an identity other than the one the directory has.
+// sameNode returns an error unless id matches the identity that was found in the directory.
 func sameNode(path string, found Identity, ok bool, id Identity) error {
 	if id.ID == "" {
 		return &DirError{Path: path, Cause: "was opened without an identity", Remedy: "make one with NewIdentity"}
@@ -143,7 +143,7 @@ func sameNode(path string, found Identity, ok bool, id Identity) error {
 		return &DirError{Path: path, Cause: fmt.Sprintf("belongs to node %s, not to %s", found.ID, id.ID),
 			Remedy: "choose another --data-dir, or start it as the node it belongs to"}
 	}
-	if !ok && id.Starts > 0 { // it was there when the identity was read
+	if !ok && id.Starts > 0 { // the directory existed when id was read from it
 		return &DirError{Path: path, Cause: "is away: it held the data of node " + id.ID, Remedy: "check the storage it lies on"}
 	}
 	return nil
@@ -155,7 +155,7 @@ func makeDir(path string) error {
 	if err != nil {
 		return err
 	}
-	var parents []string // of the directories that are missing
+	var parents []string // parents of the missing directories
 	for p := path; ; p = filepath.Dir(p) {
 		if _, err := os.Stat(p); err == nil {
 			break
@@ -167,7 +167,7 @@ func makeDir(path string) error {
 	if len(parents) == 0 {
 		return nil
 	}
-	if err := os.MkdirAll(path, dirMode); err != nil {
+	if err := os.MkdirAll(path, datadirDirMode); err != nil {
 		return err
 	}
 	for _, p := range parents {
@@ -178,10 +178,10 @@ func makeDir(path string) error {
 	return nil
 }
 
-// lockDir takes the lock of the directory, which the system gives back when
-// the process ends in whatever way. The file holds the process id, for people.
+// lockDir takes the directory's exclusive lock, which the operating system releases however the
+// process exits. It writes the process ID into the lock file for use in error messages.
 func lockDir(path string) (*os.File, error) {
-	f, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, dataFileMode)
+	f, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, datadirFileMode)
 	if err != nil {
 		return nil, &DirError{Path: path, Cause: "cannot be locked", Remedy: "give this user the right to write it", Err: err}
 	}
@@ -193,18 +193,18 @@ func lockDir(path string) (*os.File, error) {
 		return nil, &DirError{Path: path, Cause: "is in use by " + lockHolder(f), Remedy: "stop it, or choose another --data-dir"}
 	}
 	if err := f.Truncate(0); err == nil {
-		fmt.Fprintln(f, os.Getpid()) // only a help for people
+		fmt.Fprintln(f, os.Getpid()) // informational only, so errors are ignored
 	}
 	return f, nil
 }
 
-// unlock gives a lock back at once. To close the file is not enough: a child that is
-// being started has a copy of it for a moment.
-func unlock(f *os.File) error {
+// Unlock releases the lock on f immediately and closes f. Closing alone is not enough, because a
+// child process that is being started briefly holds a copy of the descriptor.
+func datadirUnlock(f *os.File) error {
 	return errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_UN), f.Close())
 }
 
-// lockHolder names the process that an open lock file was written by.
+// lockHolder describes the process whose ID is in the open lock file.
 func lockHolder(f *os.File) string {
 	if pid, err := io.ReadAll(io.LimitReader(f, 20)); err == nil && len(pid) > 0 {
 		return "process " + strings.TrimSpace(string(pid))
@@ -212,19 +212,19 @@ func lockHolder(f *os.File) string {
 	return "another process"
 }
 
-// Guard sets the limits of the directory's disk and watches its space until Close.
-// It makes the ballast, a file that is given up when space runs out, as soon as there
-// is room. It is called at most once, before OpenLogs.
+// Guard sets the limits of the directory's disk and monitors its free space until Close. As soon as
+// there is room, it creates the ballast, a file that is deleted when space runs out. Guard may be
+// called at most once, before OpenLogs.
 func (d *Dir) Guard(limits disk.Limits) {
-	// Two segments must fit into what is kept free when the disk counts as full.
-	d.walSegment = int(min(uint64(d.walSegment), max(limits.Reserve/2, raftlog.MinSegmentBytes)))
+	// Two segments must fit into the reserve that stays free when the disk counts as full.
+	d.SegmentBytes = int(min(uint64(d.SegmentBytes), max(limits.Reserve/2, raftlog.MinSegmentBytes)))
 	d.disk.WatchPath(d.path)
 	d.disk.WatchPath(filepath.Join(d.path, lockFile))
 	d.disk.Watch(limits)
 }
 
-// OpenLogs opens Raft's stores, or creates them. kind is the kind of log; a log of the other kind is
-// moved to it.
+// OpenLogs opens or creates Raft's log and stable store. kind names the log store to use. An
+// existing log in the other store is converted.
 func (d *Dir) OpenLogs(kind string) (*raftlog.Logs, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -235,7 +235,7 @@ func (d *Dir) OpenLogs(kind string) (*raftlog.Logs, error) {
 		return nil, fmt.Errorf("the logs of %s are open already", d.path)
 	}
 	l, err := raftlog.Open(raftlog.Config{
-		Dir: d.path, Node: d.id.ID, Kind: kind, Recorded: d.id.LogStore, SegmentBytes: d.walSegment, Disk: d.disk, Log: d.log, Step: d.step,
+		Dir: d.path, Node: d.id.ID, Kind: kind, Recorded: d.id.LogStore, SegmentBytes: d.SegmentBytes, Disk: d.disk, Log: d.log, Step: d.step,
 		Record: func(kind string) error {
 			id := d.id
 			id.LogStore = kind
@@ -251,7 +251,7 @@ func (d *Dir) OpenLogs(kind string) (*raftlog.Logs, error) {
 	if errors.As(err, &part) {
 		remedy := "check the disk; if the file is damaged, move the directory away and let the node join anew"
 		if errors.Is(err, fs.ErrPermission) {
-			remedy = ownRemedy(d.path)
+			remedy = chownRemedy(d.path)
 		}
 		return nil, &DirError{Path: d.path, Cause: part.Part + " cannot be opened", Remedy: remedy, Err: part.Err}
 	}
@@ -259,12 +259,12 @@ func (d *Dir) OpenLogs(kind string) (*raftlog.Logs, error) {
 	return l, err
 }
 
-// Disk is how the directory's disk does.
+// Disk returns the monitor of the directory's disk.
 func (d *Dir) Disk() *disk.Disk { return d.disk }
 
-// Well returns nil when a new start from this directory may succeed after a write in it has
-// failed: what its name leads to is whole, belongs to this node, and takes writes. It waits
-// for the disk.
+// Well reports whether a restart from this directory may succeed after a write has failed. It
+// returns nil if the path still leads to a complete, writable directory of this node. It blocks on
+// disk I/O.
 func (d *Dir) Well() error {
 	found, ok, err := Inspect(d.path)
 	if err != nil {
@@ -277,20 +277,21 @@ func (d *Dir) Well() error {
 }
 
 // Identity returns the identity as it is on disk. It never waits for the disk.
-func (d *Dir) Identity() Identity { return *d.shown.Load() }
+func (d *Dir) Identity() Identity { return *d.published.Load() }
 
-// setLocked makes id the identity, which is on disk. The caller holds mu, or is OpenDir.
+// setLocked sets the identity in memory after it has been written. The caller must hold mu or be
+// Open.
 func (d *Dir) setLocked(id Identity) {
 	d.id = id
-	d.shown.Store(&id)
+	d.published.Store(&id)
 }
 
 // Path returns the path of the directory.
 func (d *Dir) Path() string { return d.path }
 
-// SetCluster records the cluster the node belongs to, durably. The cluster of
-// a directory never changes (command.ErrWrongCluster), its epoch only goes up
-// (command.ErrStaleEpoch). What is recorded already is not written again.
+// SetCluster durably records the cluster that the node belongs to. It returns
+// command.ErrWrongCluster if the directory belongs to another cluster, and command.ErrStaleEpoch if
+// epoch is lower than the recorded epoch. It writes nothing if both are unchanged.
 func (d *Dir) SetCluster(clusterID string, epoch uint64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -316,7 +317,7 @@ func (d *Dir) SetCluster(clusterID string, epoch uint64) error {
 	return nil
 }
 
-// SetPaused records whether the copy in the directory is paused, durably.
+// SetPaused durably records whether replication to this node is paused.
 func (d *Dir) SetPaused(paused bool) error {
 	if d.Identity().Paused == paused {
 		return nil
@@ -324,32 +325,33 @@ func (d *Dir) SetPaused(paused bool) error {
 	return d.change("whether it is paused", func(id *Identity) { id.Paused = paused })
 }
 
-// SetOutdated records that the directory is no longer that of a member, durably.
+// SetOutdated durably records that the directory no longer belongs to a member of the cluster.
 func (d *Dir) SetOutdated(o command.Outdated) error {
 	return d.change("that it is outdated", func(id *Identity) { id.Outdated = &o })
 }
 
-// SetPromotion records the order to be the seed of a new home, durably; nil drops it.
+// SetPromotion durably records an operator's request that this node become the first voter of a new
+// home site. A nil request clears it.
 func (d *Dir) SetPromotion(p *command.Promotion) error {
 	return d.change("promotion", func(id *Identity) { id.Promotion = p })
 }
 
-// SetForks records what the node has learned of later epochs, durably.
+// SetForks durably records what the node has learned about later epochs.
 func (d *Dir) SetForks(forks []command.Fork) error {
 	return d.change("forks", func(id *Identity) { id.Forks = forks })
 }
 
-// EnterEpoch records that the node lives in an epoch of its cluster, and as the seed
-// of its home, in one step and durably. Its promotion is done with that. The forks stay,
-// for others to learn of before its state has them.
+// EnterEpoch atomically and durably records the node's epoch, and whether the node was promoted to
+// the first voter of that epoch's home site. It clears the promotion request. It keeps the forks,
+// so that peers can learn of them before this node's state has them.
 func (d *Dir) EnterEpoch(epoch uint64, promoted bool) error {
 	return d.change("epoch", func(id *Identity) {
 		id.Epoch, id.Promotion, id.Promoted = epoch, nil, promoted
 	})
 }
 
-// ForgetPromoted records that the node was started as a voter, durably: from now on it
-// is what it is started as.
+// ForgetPromoted durably clears Identity.Promoted. It is called when the node is started as a
+// voter. From then on the node has the role that it is started with.
 func (d *Dir) ForgetPromoted() error {
 	if !d.Identity().Promoted {
 		return nil
@@ -357,7 +359,8 @@ func (d *Dir) ForgetPromoted() error {
 	return d.change("role", func(id *Identity) { id.Promoted = false })
 }
 
-// change changes the identity, durably.
+// change applies fn to the identity and writes the result durably. what describes the change in
+// errors.
 func (d *Dir) change(what string, fn func(id *Identity)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -369,14 +372,14 @@ func (d *Dir) change(what string, fn func(id *Identity)) error {
 	return nil
 }
 
-// writeLocked makes id the identity, durably, and notes on the way which parts
-// of the directory have come to exist. On an error the identity stands as it
-// was, or as written: both are whole. The caller holds mu, or is OpenDir.
+// writeLocked durably replaces the identity with id, after recording in it which files now exist.
+// After an error the file holds either the old or the new identity. The caller must hold mu or be
+// Open.
 func (d *Dir) writeLocked(id Identity) error {
 	if d.closed {
 		return os.ErrClosed
 	}
-	defer d.disk.Begin("write "+identityFile, disk.Patient)()
+	defer d.disk.Begin("write "+datadirIdentityFile, disk.Patient)()
 	d.notePartsLocked(&id)
 	if err := writeIdentity(d.path, id, d.step); err != nil {
 		return err
@@ -387,10 +390,10 @@ func (d *Dir) writeLocked(id Identity) error {
 
 func (d *Dir) notePartsLocked(id *Identity) {
 	if !id.HasState {
-		id.HasState = boltfile.Check(filepath.Join(d.path, stateName)) == nil
+		id.HasState = boltfile.Check(filepath.Join(d.path, datadirStateFile)) == nil
 	}
 	if !id.HasMarker {
-		fi, err := os.Stat(filepath.Join(d.path, markerName))
+		fi, err := os.Stat(filepath.Join(d.path, datadirMarkerFile))
 		id.HasMarker = err == nil && fi.Size() > 0
 	}
 }
@@ -402,7 +405,7 @@ func (d *Dir) step(name string) error {
 	return d.hook(name)
 }
 
-// Close gives the directory back. Logs and State must be closed before.
+// Close unlocks the directory. The logs and the state must be closed first.
 func (d *Dir) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -410,7 +413,7 @@ func (d *Dir) Close() error {
 		return nil
 	}
 	d.closed = true
-	awaitMistrust(d.path)
+	awaitUnsyncedMark(d.path)
 	d.disk.StopWatching()
-	return unlock(d.lock)
+	return datadirUnlock(d.lock)
 }

@@ -15,15 +15,15 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// asNobody runs fn on a thread that has no rights but those of an ordinary
-// user. The thread ends with it.
+// asNobody runs fn on a thread that has only the rights of an ordinary user. The thread exits
+// afterwards.
 func asNobody(t *testing.T, fn func()) {
 	t.Helper()
 	done := make(chan bool)
 	go func() {
 		defer close(done)
 		if os.Geteuid() == 0 {
-			runtime.LockOSThread() // and never unlock: the thread is spoilt
+			runtime.LockOSThread() // never unlocked, so that the thread is not reused
 			const nobody = 65534
 			if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, ^uintptr(0), nobody, ^uintptr(0)); errno != 0 {
 				t.Errorf("setresuid: %v", errno)
@@ -35,7 +35,7 @@ func asNobody(t *testing.T, fn func()) {
 	<-done
 }
 
-func TestDirectoryWithoutRightsIsRefused(t *testing.T) {
+func TestOpen_RejectsDirectoryWithoutPermissions(t *testing.T) {
 	cases := []struct {
 		name  string
 		spoil func(dir string) (path string)
@@ -47,13 +47,13 @@ func TestDirectoryWithoutRightsIsRefused(t *testing.T) {
 		{"no right to create", func(d string) string { os.Chmod(d, 0o555); return filepath.Join(d, "a", "b") }, "cannot be created in "},
 		{"no right to read the identity", func(d string) string {
 			os.Chmod(d, 0o777)
-			os.Chmod(filepath.Join(d, identityFile), 0)
+			os.Chmod(filepath.Join(d, datadirIdentityFile), 0)
 			return d
 		}, "identity.json that cannot be read: permission denied"},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			base, err := os.MkdirTemp("/tmp", "store") // t.TempDir is closed to others
+			base, err := os.MkdirTemp("/tmp", "store") // other users cannot enter t.TempDir
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -64,7 +64,7 @@ func TestDirectoryWithoutRightsIsRefused(t *testing.T) {
 			d.Close()
 			path := c.spoil(dir)
 			root, before := os.Geteuid() == 0, ""
-			if root { // others cannot read what was spoilt
+			if root { // only root can still read the directory
 				before = tree(t, base)
 			}
 			asNobody(t, func() {
@@ -80,9 +80,9 @@ func TestDirectoryWithoutRightsIsRefused(t *testing.T) {
 	}
 }
 
-// staysThere checks that a refusal sends nobody to another directory: the data is whole, and a
-// node without it could begin a new cluster.
-func staysThere(t *testing.T, err error, cause, remedy string) {
+// wantRemedyInPlace checks that an error does not advise using another directory. The data is
+// intact, and a node without it could start a new cluster.
+func wantRemedyInPlace(t *testing.T, err error, cause, remedy string) {
 	t.Helper()
 	oneLine(t, err, cause)
 	if s := err.Error(); !strings.Contains(s, remedy) || strings.Contains(s, "--data-dir") || strings.Contains(s, "join anew") {
@@ -90,7 +90,7 @@ func staysThere(t *testing.T, err error, cause, remedy string) {
 	}
 }
 
-func TestAReadOnlyDiskIsSentToItsMount(t *testing.T) {
+func TestOpen_AdvisesRemountingReadOnlyDisk(t *testing.T) {
 	dir := wholeDir(t, raftlog.WAL)
 	id, _, err := Inspect(dir)
 	if err != nil {
@@ -108,27 +108,27 @@ func TestAReadOnlyDiskIsSentToItsMount(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, err = Inspect(dir)
-	staysThere(t, err, "read-only file system", "mount its file system for writing")
+	wantRemedyInPlace(t, err, "read-only file system", "mount its file system for writing")
 	_, err = OpenDir(dir, id, nil)
-	staysThere(t, err, "read-only file system", "mount its file system for writing")
+	wantRemedyInPlace(t, err, "read-only file system", "mount its file system for writing")
 	_, _, err = Inspect(filepath.Join(dir, "new"))
-	staysThere(t, err, "read-only file system", "mount its file system for writing")
+	wantRemedyInPlace(t, err, "read-only file system", "mount its file system for writing")
 }
 
-// What the system cannot read is neither missing nor known to be damaged.
-func TestAPartThatTheDiskCannotReadIsNotReplaced(t *testing.T) {
-	for _, part := range []string{identityFile, stateName, raftlog.StableFile, filepath.Join(raftlog.WALDir, metadb.FileName)} {
+// A file that gives an I/O error is neither missing nor known to be corrupt.
+func TestInspect_AdvisesCheckingDiskAfterIOError(t *testing.T) {
+	for _, part := range []string{datadirIdentityFile, datadirStateFile, raftlog.StableFile, filepath.Join(raftlog.WALDir, metadb.FileName)} {
 		t.Run(filepath.Base(part), func(t *testing.T) {
 			dir := wholeDir(t, raftlog.WAL)
-			t.Chdir(dir) // the address of a socket is short
+			t.Chdir(dir) // socket paths must be short
 			remove(t, part)
-			l, err := net.Listen("unix", part) // to open one is ENXIO, as of a disk that is gone
+			l, err := net.Listen("unix", part) // opening a socket gives ENXIO, as a missing disk does
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer l.Close()
 			_, _, err = Inspect(dir)
-			staysThere(t, err, "cannot be read", "check the disk")
+			wantRemedyInPlace(t, err, "cannot be read", "check the disk")
 			if !errors.Is(err, unix.ENXIO) {
 				t.Errorf("%v is not what the system said", err)
 			}
@@ -136,9 +136,9 @@ func TestAPartThatTheDiskCannotReadIsNotReplaced(t *testing.T) {
 	}
 }
 
-// A directory that cannot be written may be a wrong choice, unless a node has its data there.
-func TestOnlyADirectoryWithoutANodeIsLeftForAnother(t *testing.T) {
-	base, err := os.MkdirTemp("/tmp", "store") // t.TempDir is closed to others
+// An unwritable directory may simply be the wrong choice, unless it holds a node's data.
+func TestInspect_SuggestsOtherDirectoryOnlyWithoutNodeData(t *testing.T) {
+	base, err := os.MkdirTemp("/tmp", "store") // other users cannot enter t.TempDir
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,9 +149,9 @@ func TestOnlyADirectoryWithoutANodeIsLeftForAnother(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	write(t, filepath.Join(base, identityFile), nil)
+	write(t, filepath.Join(base, datadirIdentityFile), nil)
 	asNobody(t, func() {
 		_, _, err := Inspect(base)
-		staysThere(t, err, "cannot be written", "give this user the right to write it")
+		wantRemedyInPlace(t, err, "cannot be written", "give this user the right to write it")
 	})
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-// testSegment keeps segment files small, so that a test may fill several.
+// testSegment keeps segment files small, so that a test can fill several.
 const testSegment = 64 << 10
 
 func openTestDir(t testing.TB, path string) *Dir {
@@ -38,7 +38,7 @@ func openTestDir(t testing.TB, path string) *Dir {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.walSegment = testSegment
+	d.SegmentBytes = testSegment
 	t.Cleanup(func() { d.Close() })
 	return d
 }
@@ -53,17 +53,17 @@ func openTestLogs(t testing.TB, d *Dir, kind string) *raftlog.Logs {
 	return l
 }
 
-// vote is the last one that a node gave; 0 and empty when it gave none.
+// vote returns the node's last vote, or zero values if it has not voted.
 func vote(l *raftlog.Logs) (term uint64, candidate string) {
-	term, _ = l.Stable.GetUint64([]byte(raftlog.LastVoteTermKey)) // an error: it is not there
+	term, _ = l.Stable.GetUint64([]byte(raftlog.LastVoteTermKey)) // an error means that there is no vote
 	c, _ := l.Stable.Get([]byte(raftlog.LastVoteCandKey))
 	return term, string(c)
 }
 
-// testStateFile puts a bbolt file of some pages where the state belongs.
+// testStateFile creates a bbolt file of several pages under the state file's name.
 func testStateFile(t testing.TB, dir string) {
 	t.Helper()
-	db, err := bbolt.Open(filepath.Join(dir, stateName), 0o600, nil)
+	db, err := bbolt.Open(filepath.Join(dir, datadirStateFile), 0o600, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,14 +85,14 @@ func testStateFile(t testing.TB, dir string) {
 	}
 }
 
-// wholeDir makes the directory of a node that has run: state, marker, votes
-// and a log of several segments.
+// wholeDir creates the directory of a node that has run. It has a state file, a marker, a stable
+// store and a log of several segments.
 func wholeDir(t testing.TB, kind string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "data")
 	d := openTestDir(t, path)
 	testStateFile(t, path)
-	if err := os.WriteFile(filepath.Join(path, markerName), []byte("marker"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(path, datadirMarkerFile), []byte("marker"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	l := openTestLogs(t, d, kind)
@@ -109,8 +109,8 @@ func wholeDir(t testing.TB, kind string) string {
 	return path
 }
 
-// tree describes everything under a path, so that two trees compare equal only
-// when nothing was touched.
+// Tree describes all files under path, including their contents and modification times. Two results
+// are equal only if nothing was touched in between.
 func tree(t testing.TB, path string) string {
 	t.Helper()
 	var b strings.Builder
@@ -142,7 +142,7 @@ func tree(t testing.TB, path string) string {
 	return b.String()
 }
 
-// oneLine checks that an error is one line with a cause and a remedy.
+// WantOneLine checks that err is a single line with the given cause and a remedy.
 func oneLine(t testing.TB, err error, cause string) {
 	t.Helper()
 	if err == nil {
@@ -185,10 +185,10 @@ func segments(t testing.TB, dir string) []string {
 	return names
 }
 
-func TestBadDirectoryIsRefusedAndLeftAsItWas(t *testing.T) {
+func TestOpen_RejectsBadDirectoryAndChangesNothing(t *testing.T) {
 	in := filepath.Join
 	rewriteIdentity := func(t testing.TB, d string, change func(*Identity)) {
-		id, err := readIdentity(d)
+		id, err := datadirReadIdentity(d)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -197,11 +197,11 @@ func TestBadDirectoryIsRefusedAndLeftAsItWas(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		write(t, in(d, identityFile), b)
+		write(t, in(d, datadirIdentityFile), b)
 	}
 	cases := []struct {
 		name  string
-		kind  string // of the log store; "" for an absent directory
+		kind  string // log store; empty for a missing directory
 		spoil func(t testing.TB, dir string) (path string)
 		cause string
 	}{
@@ -215,13 +215,13 @@ func TestBadDirectoryIsRefusedAndLeftAsItWas(t *testing.T) {
 			return d
 		}, "not Holdfast's: it holds thesis.tex"},
 
-		{"the identity was not copied", raftlog.WAL, func(t testing.TB, d string) string { remove(t, in(d, identityFile)); return d }, "no identity.json: it was copied only in part"},
+		{"the identity was not copied", raftlog.WAL, func(t testing.TB, d string) string { remove(t, in(d, datadirIdentityFile)); return d }, "no identity.json: it was copied only in part"},
 		{"only the state was copied", "", func(t testing.TB, d string) string { os.Mkdir(d, 0o700); testStateFile(t, d); return d }, "holds state.db but no identity.json"},
-		{"the identity is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, identityFile), 40); return d }, "has a damaged identity.json"},
-		{"the identity is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, identityFile), 0); return d }, "has a damaged identity.json"},
+		{"the identity is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, datadirIdentityFile), 40); return d }, "has a damaged identity.json"},
+		{"the identity is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, datadirIdentityFile), 0); return d }, "has a damaged identity.json"},
 		{"the identity was edited", raftlog.WAL, func(t testing.TB, d string) string {
-			b, _ := os.ReadFile(in(d, identityFile))
-			write(t, in(d, identityFile), bytes.Replace(b, []byte(`"home"`), []byte(`"away"`), 1))
+			b, _ := os.ReadFile(in(d, datadirIdentityFile))
+			write(t, in(d, datadirIdentityFile), bytes.Replace(b, []byte(`"home"`), []byte(`"away"`), 1))
 			return d
 		}, "does not match its checksum"},
 		{"a newer release wrote it", raftlog.WAL, func(t testing.TB, d string) string {
@@ -233,17 +233,17 @@ func TestBadDirectoryIsRefusedAndLeftAsItWas(t *testing.T) {
 			return d
 		}, `log store "tape" is not known`},
 
-		{"the state was not copied", raftlog.WAL, func(t testing.TB, d string) string { remove(t, in(d, stateName)); return d }, "state.db is missing"},
-		{"the state is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, stateName), 40<<10); return d }, "state.db is cut short: it has 40960 bytes of at least"},
-		{"the state is cut in its header", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, stateName), 50); return d }, "state.db has no valid header"},
-		{"the state is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, stateName), 0); return d }, "state.db is empty"},
+		{"the state was not copied", raftlog.WAL, func(t testing.TB, d string) string { remove(t, in(d, datadirStateFile)); return d }, "state.db is missing"},
+		{"the state is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, datadirStateFile), 40<<10); return d }, "state.db is cut short: it has 40960 bytes of at least"},
+		{"the state is cut in its header", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, datadirStateFile), 50); return d }, "state.db has no valid header"},
+		{"the state is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, datadirStateFile), 0); return d }, "state.db is empty"},
 		{"the state is a directory", raftlog.WAL, func(t testing.TB, d string) string {
-			remove(t, in(d, stateName))
-			os.Mkdir(in(d, stateName), 0o700)
+			remove(t, in(d, datadirStateFile))
+			os.Mkdir(in(d, datadirStateFile), 0o700)
 			return d
 		}, "state.db is not a file"},
-		{"the marker was not copied", raftlog.WAL, func(t testing.TB, d string) string { remove(t, in(d, markerName)); return d }, "marker is missing"},
-		{"the marker is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, markerName), 0); return d }, "marker is empty"},
+		{"the marker was not copied", raftlog.WAL, func(t testing.TB, d string) string { remove(t, in(d, datadirMarkerFile)); return d }, "marker is missing"},
+		{"the marker is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, datadirMarkerFile), 0); return d }, "marker is empty"},
 		{"the votes were not copied", raftlog.WAL, func(t testing.TB, d string) string { remove(t, in(d, raftlog.StableFile)); return d }, "stable.db is missing"},
 		{"the votes are cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, raftlog.StableFile), 8<<10); return d }, "stable.db is cut short"},
 		{"the votes are another node's", raftlog.WAL, func(t testing.TB, d string) string {
@@ -306,7 +306,7 @@ func TestBadDirectoryIsRefusedAndLeftAsItWas(t *testing.T) {
 	}
 }
 
-func TestWholeDirectoryIsInspectedWithoutATrace(t *testing.T) {
+func TestInspect_ChangesNothing(t *testing.T) {
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(kind, func(t *testing.T) {
 			dir := wholeDir(t, kind)
@@ -325,7 +325,7 @@ func TestWholeDirectoryIsInspectedWithoutATrace(t *testing.T) {
 	}
 }
 
-func TestOtherNodesDirectoryIsRefused(t *testing.T) {
+func TestOpen_RejectsOtherNodesDirectory(t *testing.T) {
 	dir := wholeDir(t, raftlog.WAL)
 	before := tree(t, dir)
 	_, err := OpenDir(dir, NewIdentity("n2", "home"), nil)
@@ -335,7 +335,7 @@ func TestOtherNodesDirectoryIsRefused(t *testing.T) {
 	}
 }
 
-func TestDirectoryInUseIsRefused(t *testing.T) {
+func TestOpen_RejectsDirectoryInUse(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	d := openTestDir(t, dir)
 	before := tree(t, dir)
@@ -350,7 +350,7 @@ func TestDirectoryInUseIsRefused(t *testing.T) {
 	openTestDir(t, dir)
 }
 
-func TestAbsentOrEmptyDirectoryCanBeCreated(t *testing.T) {
+func TestOpen_InitializesMissingOrEmptyDirectory(t *testing.T) {
 	cases := []struct {
 		name string
 		make func(t *testing.T, base string) string
@@ -364,7 +364,7 @@ func TestAbsentOrEmptyDirectoryCanBeCreated(t *testing.T) {
 		}},
 		{"left by a first start cut short", func(t *testing.T, b string) string {
 			write(t, filepath.Join(b, lockFile), []byte("1\n"))
-			write(t, filepath.Join(b, identityTmpFile), []byte(`{"crc`))
+			write(t, filepath.Join(b, datadirIdentityTmpFile), []byte(`{"crc`))
 			return b
 		}},
 	}
@@ -387,7 +387,7 @@ func TestAbsentOrEmptyDirectoryCanBeCreated(t *testing.T) {
 	}
 }
 
-func TestStartsAreCountedAndIdentityStays(t *testing.T) {
+func TestOpen_CountsStartsAndKeepsID(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	var id string
 	for n := uint64(1); n <= 3; n++ {
@@ -395,7 +395,7 @@ func TestStartsAreCountedAndIdentityStays(t *testing.T) {
 		if n == 1 {
 			id = d.Identity().ID
 		}
-		got, ok, err := Inspect(path) // what is on disk, while in use
+		got, ok, err := Inspect(path) // read the identity from disk while the directory is in use
 		if err != nil || !ok || !reflect.DeepEqual(got, d.Identity()) || got.ID != id || got.Starts != n {
 			t.Fatalf("start %d: %+v, %v, %v", n, got, ok, err)
 		}
@@ -405,14 +405,14 @@ func TestStartsAreCountedAndIdentityStays(t *testing.T) {
 	}
 }
 
-func TestIdentitiesAreDistinct(t *testing.T) {
+func TestNewIdentity_IsUnique(t *testing.T) {
 	a, b := NewIdentity("n1", "home"), NewIdentity("n1", "home")
 	if a.ID == b.ID || !strings.HasPrefix(a.ID, "n1-") || len(a.ID) != len("n1-")+16 {
 		t.Errorf("ids %s and %s", a.ID, b.ID)
 	}
 }
 
-func TestClusterOfADirectoryNeverChanges(t *testing.T) {
+func TestSetCluster_RejectsOtherClusterAndOlderEpoch(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	d := openTestDir(t, path)
 	steps := []struct {
@@ -440,7 +440,7 @@ func TestClusterOfADirectoryNeverChanges(t *testing.T) {
 	}
 }
 
-func TestIdentityIsOldOrNewAfterACrash(t *testing.T) {
+func TestIdentity_IsOldOrNewAfterCrash(t *testing.T) {
 	crash := errors.New("crash")
 	for stop := 1; ; stop++ {
 		path := filepath.Join(t.TempDir(), "data")
@@ -473,11 +473,11 @@ func TestIdentityIsOldOrNewAfterACrash(t *testing.T) {
 	}
 }
 
-// A state that the first start had no time to finish is no loss.
-func TestUnfinishedStateOfAFirstStartIsNoLoss(t *testing.T) {
+// A state file that the first start did not finish does not count as lost data.
+func TestOpen_IgnoresUnfinishedStateFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	d := openTestDir(t, path)
-	write(t, filepath.Join(path, stateName), nil)
+	write(t, filepath.Join(path, datadirStateFile), nil)
 	d.Close()
 	d = openTestDir(t, path)
 	if d.Identity().HasState {
@@ -507,9 +507,9 @@ func FuzzIdentity(f *testing.F) {
 	})
 }
 
-func TestIdentityFileIsForPeopleToo(t *testing.T) {
+func TestIdentity_IsPlainJSON(t *testing.T) {
 	dir := wholeDir(t, raftlog.WAL)
-	b, err := os.ReadFile(filepath.Join(dir, identityFile))
+	b, err := os.ReadFile(filepath.Join(dir, datadirIdentityFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -521,9 +521,8 @@ func TestIdentityFileIsForPeopleToo(t *testing.T) {
 	}
 }
 
-// A process that starts another one has, for a moment, a child with copies of all
-// its files.
-func TestAClosedDirectoryIsFreeThoughAChildIsBeingStarted(t *testing.T) {
+// A child process that is being started briefly holds copies of all its parent's descriptors.
+func TestClose_UnlocksDespiteInheritedDescriptor(t *testing.T) {
 	path := t.TempDir()
 	d := openTestDir(t, path)
 	child, err := unix.Dup(int(d.lock.Fd()))
@@ -537,9 +536,9 @@ func TestAClosedDirectoryIsFreeThoughAChildIsBeingStarted(t *testing.T) {
 	openTestDir(t, path)
 }
 
-// A directory that goes between two looks is not made anew: the storage is to find its place
-// free when it comes back.
-func TestADirectoryThatIsAwayIsNotMadeAnew(t *testing.T) {
+// A directory that disappears between Inspect and Open must not be recreated, so that its volume
+// can be mounted there again.
+func TestOpen_DoesNotRecreateVanishedDirectory(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	if err := openTestDir(t, path).Close(); err != nil {
 		t.Fatal(err)

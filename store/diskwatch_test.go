@@ -12,14 +12,14 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A flush computes for most of its time, and on a busy host for many seconds: that is no
-// disk that hangs, as long as it gets on.
-func TestAFlushThatGetsOnDoesNotHang(t *testing.T) {
+// A flush is mostly computation, and can take many seconds on a busy host. It must not look like a
+// hanging disk as long as it makes progress.
+func TestFlush_ReportsProgressToDiskMonitor(t *testing.T) {
 	watched := disk.New(t.TempDir(), hclog.NewNullLogger(), nil)
 	s := openTestState(t, StateConfig{Disk: watched})
 	stop := make(chan struct{})
 	most := make(chan int)
-	go func() { // counts the steps it sees of one transaction
+	go func() { // counts the progress reports within one transaction
 		steps, best, before := 0, 0, time.Duration(0)
 		for {
 			select {
@@ -32,7 +32,7 @@ func TestAFlushThatGetsOnDoesNotHang(t *testing.T) {
 			switch {
 			case v.Call == "":
 				steps = 0
-			case v.Stalled < before || steps == 0: // a step begins the time anew
+			case v.Stalled < before || steps == 0: // each report restarts the stall timer
 				steps++
 			}
 			before = v.Stalled
@@ -41,7 +41,7 @@ func TestAFlushThatGetsOnDoesNotHang(t *testing.T) {
 	}()
 	for range 20 {
 		inOneEntry(t, s, func(b *Batch) {
-			for k := range flushChanges - 1 { // one transaction
+			for k := range flushChanges - 1 { // fits into one transaction
 				setKey(t, b, fmt.Sprintf("k/%04d", k), "v")
 			}
 		})
@@ -53,8 +53,7 @@ func TestAFlushThatGetsOnDoesNotHang(t *testing.T) {
 	}
 }
 
-// The ballast is a part of the directory that its next start knows.
-func TestADirectoryWithABallastIsWhole(t *testing.T) {
+func TestInspect_AcceptsBallastFile(t *testing.T) {
 	d := openTestDir(t, filepath.Join(t.TempDir(), "data"))
 	d.Guard(disk.Limits{Reserve: 16 << 20})
 	if _, err := os.Stat(filepath.Join(d.path, disk.BallastName)); err != nil {

@@ -1,49 +1,43 @@
-// Package store owns all that a node keeps on disk: the B+tree of the state
-// and its history, and the stream that copies a state to another node. What lies in a
-// data directory beside that has packages of its own: Raft's log and votes (store/raftlog).
-//
-// # The data directory
-//
-// A Dir is one node's data directory, held by one process at a time:
-//
-//	identity.json   who the node is and what the directory must hold
-//	lock            held while a process uses the directory
-//	state.db        the state (State)
-//	state.db.sums   the checksum of each of its pages
-//	marker          the highest Raft index the state machine was handed
-//	stable.db       Raft's term and vote, and what was seen of the peers
-//	log/ | log.db   Raft's log, in raft-wal or raft-boltdb
-//	incoming/       a copy of the state that is being received
-//	delta.copy      what came from another node and may not be in state.db yet
-//	rewrite.db      a state file being made of state.db: a smaller one, or one with all of history
-//	archives/       an archive being verified, and the state file being made of one
-//	unsynced        a write failed: the next start trusts only what the disk has
-//
-// Its promises:
-//
-//   - A directory that lacks a part it had, whose parts are cut short, or that has
-//     the votes of another node, is refused before anything is written: a voter that
-//     lost some of what it acknowledged must not vote again. Inspect tells without a
-//     trace.
-//   - identity.json is replaced as a whole. It names the log store in use, and
-//     that name alone decides which of two logs is the real one, so a
-//     conversion between log stores may stop at any point.
-//   - Each start is counted, durably, before anything else happens. Peers
-//     compare the count with what they last saw and so notice a directory that
-//     was put back from an older copy.
+// Package store keeps a node's replicated state and its history on disk. It also transfers that
+// state between nodes, writes and restores snapshot files, and repairs corruption. Package datadir
+// manages the directory that holds the files, and package raftlog stores Raft's log and votes.
 //
 // # The state
 //
-// State is a bbolt file under an ordered buffer in memory, the memtable. Applying
-// an entry changes the memtable and publishes a new snapshot. A flush makes the
-// memtable immutable and writes it into the file in the background, in synced
-// transactions of bounded size, the last of which moves the Raft index that the
-// file stands for. Readers lay a snapshot over a file transaction taken under the
-// same lock, so they see one revision.
+// A State is a bbolt file with an ordered in-memory buffer, the memtable, on top of it. Applying
+// entries in a Batch changes the memtable and publishes a new version of the state. A flush makes
+// the memtable immutable and writes it to the file in the background, in synced transactions of
+// bounded size. The last of these transactions advances the Raft index that the file records. A
+// View combines a version with a file transaction that was taken under the same lock, so it sees
+// exactly one revision.
 //
-// Every change is an append to the history, which holds the only copy of each
-// value; keys point into it. Another node that lacks something is sent that history
-// from where its own ends (a delta), or all of it and the pointers of the keys (a
-// full copy), and whatever breaks off goes on where it was. A new copy may get what
-// exists first, and the past behind it (Backfill).
+// Every change is appended to the history, which holds the only copy of each value. Each key has a
+// pointer to its last change, and each change names the previous change of its key. Compaction
+// drops the history below a replicated revision, the compaction point.
+//
+// # State transfers
+//
+// A node that is behind receives either the history after its own revision (a delta) or the whole
+// history and all pointers (a full transfer). An interrupted transfer resumes where it stopped. A
+// new replica may receive the current state first and fetch the older history with Backfill. Until
+// then its history is complete only from a revision called the floor.
+//
+// # Files
+//
+// The files of this package are named by subject:
+//
+//	state*     opening and closing, system records, epochs, Raft's snapshot store
+//	write_*    batches, memtables and flushing
+//	read_*     views, history, watches and the read cache
+//	file*      the bbolt file: transactions, rollback, building, rewriting and swapping
+//	compact*   dropping old history and freeing space
+//	transfer*  state transfers between nodes
+//	snapshot_* reading and writing snapshot files
+//	restore*   replacing the state with a snapshot file
+//	journal    history pages for journals
+//	repair*    finding and repairing corruption while the node runs
+//	check*     the offline check of a data directory
+//
+// Three internal packages hold the on-disk formats. Package schema encodes the records, package
+// pages reads and checksums bbolt's pages, and package marker stores the commit marker.
 package store

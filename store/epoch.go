@@ -10,24 +10,23 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// When a site is made the new home, an epoch of the cluster begins: in the state of
-// one node, behind the last entry of its log, and not by way of the log, which nobody
-// is there to decide. All other members take it over with a copy. Keys, sessions and
-// history go on; revisions leap, so that none is given twice, here and at an old home
-// that was not quite dead.
+// A new epoch begins when a site is promoted to be the new home. No quorum is left to commit an
+// entry, so one node starts the epoch directly in its state, after the last entry of its log. The
+// other members adopt it through a state transfer. Keys, sessions and history carry over. Revisions
+// jump ahead, so that no revision is assigned twice even if the old home is still running.
 
-// epochLeap is by how much revisions leap where an epoch begins, for each epoch since
-// the one of the state: a home between the two may have been lost with all it gave.
-const epochLeap = 1 << 32
+// epochGap is the jump in revisions at the start of an epoch. It is applied once for each epoch
+// since the state's own, because a home in between may have assigned revisions and then been lost.
+const epochGap = 1 << 32
 
-// BeginEpoch begins an epoch in this state, durably on return, and in one step: after
-// a crash the state is the one before, with all that it held, or this one. The voters and spares of the old home
-// leave the members, and Raft's configuration, which then stands two entries behind the last
-// one of the log. An epoch that has begun already is not begun again.
+// BeginEpoch atomically and durably starts an epoch in this state. A crash leaves either the
+// complete previous state or the new one. The voters and spares of the old home are removed from
+// the members and from Raft's configuration. The new configuration's index is two entries after the
+// last entry of the log. If the epoch has already begun, BeginEpoch only flushes.
 func (s *State) BeginEpoch(ctx context.Context, e command.EpochStart) error {
 	if s.Head().Cluster.Epoch < e.Fork.Epoch {
-		// The commit marker goes ahead of the file, behind the log's end. What was never
-		// flushed would pass for lost then.
+		// Flush first. The new epoch moves the commit marker past the end of the log, so after a
+		// crash any unflushed entries would appear to be lost.
 		if err := s.Flush(ctx); err != nil {
 			return err
 		}
@@ -49,19 +48,19 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 	if b.meta.RaftIndex > f.Index || b.Applied() > f.Index {
 		return fmt.Errorf("the state is at entry %d, behind the last of the log, %d", max(b.meta.RaftIndex, b.Applied()), f.Index)
 	}
-	f.Revision, f.Lineage, f.Begins = b.Revision(), command.Lineage(b.meta.Lineage), b.Revision()+epochLeap*(f.Epoch-b.Cluster().Epoch)
+	f.Revision, f.Lineage, f.Begins = b.Revision(), command.Lineage(b.meta.Lineage), b.Revision()+epochGap*(f.Epoch-b.Cluster().Epoch)
 	stamp, _ := b.Stamp()
 	b.Entry(f.Index+1, e.Term, stamp, f.At)
-	b.Compact(b.floor) // what was still to be backfilled: there may be nobody left who has it
+	b.Compact(b.floor) // give up history that was not backfilled, as no peer may have it
 	b.meta.Forks = append(slices.Clone(b.meta.Forks), f)
-	b.meta.Revision = f.Begins - 1 // which the next one follows
+	b.meta.Revision = f.Begins - 1 // Step increments it to f.Begins
 	cluster := b.Cluster()
 	cluster.Epoch, cluster.HomeSite = f.Epoch, f.Site
 	b.SetCluster(cluster)
 	voter.Role = command.RoleVoter
 	b.SetMember(voter)
 	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(e.Voter), Address: raft.ServerAddress(e.Voter)}}}
-	old := b.meta.configuration()
+	old := b.meta.Configuration()
 	for _, m := range b.Members() {
 		i := slices.IndexFunc(old.Servers, func(v raft.Server) bool { return string(v.ID) == m.ID })
 		switch {
@@ -77,11 +76,11 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 	return b.Publish()
 }
 
-// Forks are where the epochs of the cluster behind the first began, in order.
+// Forks returns, in order, where each epoch after the first began.
 func (s *State) Forks() []command.Fork { return s.current.Load().meta.Forks }
 
-// next is the revision that follows another one.
-func (m *meta) next(rev uint64) uint64 {
+// NextRevision returns the revision that follows rev, taking the jumps between epochs into account.
+func (m *schemaMeta) NextRevision(rev uint64) uint64 {
 	for i := range m.Forks {
 		if f := &m.Forks[i]; rev >= f.Revision && rev < f.Begins {
 			return f.Begins
@@ -90,10 +89,10 @@ func (m *meta) next(rev uint64) uint64 {
 	return rev + 1
 }
 
-// reach is where a look at up to n revisions behind another one ends: at the latest
-// where history leaps.
-func (m *meta) reach(after, n uint64) uint64 {
-	to := m.next(after) + n - 1
+// Reach returns the last revision of a range of up to n revisions that follows after. The range
+// ends early where the history jumps to a new epoch.
+func (m *schemaMeta) Reach(after, n uint64) uint64 {
+	to := m.NextRevision(after) + n - 1
 	for i := range m.Forks {
 		if at := m.Forks[i].Revision; after < at && at < to {
 			return at
@@ -102,9 +101,10 @@ func (m *meta) reach(after, n uint64) uint64 {
 	return to
 }
 
-// given returns command.ErrCompacted for a revision that was never given in this
-// history. Whoever knows it saw it at a home that had been given up.
-func (m *meta) given(rev uint64) error {
+// CheckRevision returns command.ErrCompacted if rev lies in the gap between two epochs. This
+// history never assigned such a revision, so the caller must have seen it at a home site that has
+// been replaced.
+func (m *schemaMeta) CheckRevision(rev uint64) error {
 	for i := range m.Forks {
 		if f := &m.Forks[i]; rev > f.Revision && rev < f.Begins {
 			return command.ErrCompacted.With("revision %d was given by a home that %s took the place of; history went on from %d to %d", rev, f.Site, f.Revision, f.Begins)

@@ -13,8 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// promotable is a pair of equal states of a cluster with a home of two voters, and two
-// learners.
+// promotable returns two equal states of a cluster that has two voters and two learners.
 func promotable(t *testing.T) (seed, other *State) {
 	t.Helper()
 	seed, other = openTestState(t, StateConfig{}), openTestState(t, StateConfig{})
@@ -53,14 +52,14 @@ func beginEpoch(t *testing.T, s *State) command.Fork {
 	return forks[len(forks)-1]
 }
 
-func TestAnEpochLeavesContentsAndHistoryAndChangesWhoTheHomeIs(t *testing.T) {
+func TestBeginEpoch_KeepsDataAndChangesHome(t *testing.T) {
 	s, _ := promotable(t)
 	before, at := s.Head(), s.Revision()
 	f := beginEpoch(t, s)
 	check := func(s *State) {
 		t.Helper()
 		h := s.Head()
-		if h.Cluster.Epoch != 2 || h.Cluster.HomeSite != "east" || h.Cluster.ID != "c" || h.Revision != at+epochLeap || h.Applied != before.Applied+2 {
+		if h.Cluster.Epoch != 2 || h.Cluster.HomeSite != "east" || h.Cluster.ID != "c" || h.Revision != at+epochGap || h.Applied != before.Applied+2 {
 			t.Errorf("the head is %+v", h)
 		}
 		if f.Revision != at || f.Lineage != before.Lineage || f.Begins != h.Revision {
@@ -87,7 +86,7 @@ func TestAnEpochLeavesContentsAndHistoryAndChangesWhoTheHomeIs(t *testing.T) {
 	check(s)
 	s = reopen(t, s)
 	check(s)
-	// And once more, as after a crash before it was noted elsewhere.
+	// Repeat the call, as a node does if it crashed before recording the epoch in its identity.
 	if err := s.BeginEpoch(t.Context(), command.EpochStart{Fork: f, Term: 9, Voter: "e1"}); err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +96,7 @@ func TestAnEpochLeavesContentsAndHistoryAndChangesWhoTheHomeIs(t *testing.T) {
 	}
 }
 
-func TestACrashBeforeAnEpochIsDurableLeavesTheOneBefore(t *testing.T) {
+func TestBeginEpoch_CrashBeforeFlushLeavesOldEpoch(t *testing.T) {
 	s, _ := promotable(t)
 	mustFlush(t, s)
 	before := s.Head()
@@ -112,8 +111,8 @@ func TestACrashBeforeAnEpochIsDurableLeavesTheOneBefore(t *testing.T) {
 	beginEpoch(t, crashed)
 }
 
-func TestAnEpochBehindOneThatWasLostGivesNoRevisionOfItAgain(t *testing.T) {
-	between, after := promotable(t) // of the first nothing is left but that it was
+func TestBeginEpoch_SkipsRevisionsOfLostEpoch(t *testing.T) {
+	between, after := promotable(t) // after never learns anything about between's epoch
 	beginEpoch(t, between)
 	lost := putKey(t, between, "a", "given by the home that was lost")
 	applied, term := after.Applied()
@@ -121,12 +120,12 @@ func TestAnEpochBehindOneThatWasLostGivesNoRevisionOfItAgain(t *testing.T) {
 	if err := after.BeginEpoch(t.Context(), e); err != nil {
 		t.Fatal(err)
 	}
-	if begins := after.Forks()[0].Begins; begins <= lost || begins < lost+epochLeap/2 {
+	if begins := after.Forks()[0].Begins; begins <= lost || begins < lost+epochGap/2 {
 		t.Errorf("epoch 3 begins with revision %d, epoch 2 had come to %d", begins, lost)
 	}
 }
 
-func TestNoEpochBeginsOnAStateThatIsNotDurable(t *testing.T) {
+func TestBeginEpoch_RequiresFlushedState(t *testing.T) {
 	s, _ := promotable(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // nothing is flushed
@@ -142,14 +141,14 @@ func TestNoEpochBeginsOnAStateThatIsNotDurable(t *testing.T) {
 	beginEpoch(t, s)
 }
 
-func TestCopiesCarryAnEpochToMembersOfTheOneBefore(t *testing.T) {
+func TestTransfer_CarriesNewEpoch(t *testing.T) {
 	seed, other := promotable(t)
-	putKey(t, seed, "a", "tail") // which the other has only in its log, or not at all
+	putKey(t, seed, "a", "tail") // other has this entry only in its log, if at all
 	f := beginEpoch(t, seed)
 	for i := range 20 {
 		putKey(t, seed, "b", string(rune('a'+i)))
 	}
-	if stats := sendCopy(t, seed, other); stats.Kind != command.CopyDelta {
+	if stats := syncState(t, seed, other); stats.Kind != command.CopyDelta {
 		t.Errorf("it took a %s copy", stats.Kind)
 	}
 	wantEqual(t, seed, other)
@@ -157,13 +156,13 @@ func TestCopiesCarryAnEpochToMembersOfTheOneBefore(t *testing.T) {
 		t.Errorf("it knows of the forks %+v", forks)
 	}
 	fresh := openTestState(t, StateConfig{})
-	if stats := sendCopy(t, seed, fresh); stats.Kind != command.CopyFull {
+	if stats := syncState(t, seed, fresh); stats.Kind != command.CopyFull {
 		t.Errorf("an empty one took a %s copy", stats.Kind)
 	}
 	wantEqual(t, seed, fresh)
 }
 
-// wantEqual is wantSame over the revisions that there are.
+// wantEqual is like wantSame, for states whose revisions have gaps.
 func wantEqual(t *testing.T, from, to *State) {
 	t.Helper()
 	if x, y := string(mustJSON(from.current.Load().meta)), string(mustJSON(to.current.Load().meta)); x != y {
@@ -174,7 +173,7 @@ func wantEqual(t *testing.T, from, to *State) {
 	}
 }
 
-func TestRevisionsBetweenTwoEpochsWereNeverGiven(t *testing.T) {
+func TestView_RejectsRevisionsBetweenEpochs(t *testing.T) {
 	s, _ := promotable(t)
 	f := beginEpoch(t, s)
 	putKey(t, s, "a", "4")
@@ -207,9 +206,9 @@ func TestRevisionsBetweenTwoEpochsWereNeverGiven(t *testing.T) {
 	}
 }
 
-// Who looks at history in steps comes over the places at which revisions leap, from wherever
-// it begins, and however many homes were lost there.
-func TestHistoryIsWalkedInStepsOverEpochs(t *testing.T) {
+// A reader that walks the history in steps must cross the gaps between epochs, wherever it starts
+// and however many epochs were lost.
+func TestReach_StepsAcrossEpochs(t *testing.T) {
 	s, _ := promotable(t)
 	beginEpoch(t, s)
 	putKey(t, s, "a", "4")
@@ -248,7 +247,7 @@ func TestHistoryIsWalkedInStepsOverEpochs(t *testing.T) {
 	}
 }
 
-func TestCompactionPassesAnEpoch(t *testing.T) {
+func TestCompaction_CrossesEpochs(t *testing.T) {
 	s, _ := promotable(t)
 	f := beginEpoch(t, s)
 	for _, v := range []string{"4", "5", "6"} {
@@ -268,7 +267,7 @@ func TestCompactionPassesAnEpoch(t *testing.T) {
 		if err := s.WriteCopy(context.Background(), nil, &stream); err != nil {
 			t.Errorf("at %d: %v", target, err)
 		}
-		wantFine(t, s)
+		wantValidAfterCrash(t, s)
 	}
 	if len(s.Damaged()) > 0 {
 		t.Errorf("damaged: %+v", s.Damaged())

@@ -7,18 +7,17 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A view must not wait for whoever reads an export, so records are gathered in
-// pages and handed out between views.
+// Export collects records in pages and calls its callback between views, so that no view stays open
+// while the consumer is slow. These constants limit a page.
 const (
 	exportRecords = 4096
 	exportBytes   = 1 << 20
 )
 
-// Export calls fn for every record whose key starts with prefix, in ascending
-// byte order, exactly as they were at revision rev (0: the newest when Export
-// begins). It may take any time: no view is open while fn runs. An error of fn
-// ends it and comes back unchanged; otherwise errors are those of View.ScanAt
-// and the context's.
+// Export calls fn for each record whose key starts with prefix, in ascending byte order, as of
+// revision rev. If rev is 0, it uses the revision that is newest when the call starts. fn may be
+// slow, because no view is open while it runs. An error from fn stops the export and is returned
+// unchanged. Other errors come from View.ScanAt or the context.
 func (s *State) Export(ctx context.Context, prefix string, rev uint64, fn func(command.Record) error) error {
 	if rev == 0 {
 		rev = s.Revision()

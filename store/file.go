@@ -21,62 +21,62 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// The buckets of the state file.
+// The buckets of the state file, and the keys of the records in BucketMeta.
 var (
-	bucketHistory = []byte("history") // position -> encoded change, append-only
-	bucketKeys    = []byte("keys")    // key -> pointer to its last change
-	bucketTombs   = []byte("tombs")   // deleted key -> pointer to its delete
-	bucketMeta    = []byte("meta")    // the records below
-	bucketUndo    = []byte("undo")    // of a partial flush: key -> the pointer tombs had for it
+	schemaBucketHistory = []byte("history") // position -> encoded change, append-only
+	schemaBucketKeys    = []byte("keys")    // key -> pointer to its last change
+	schemaBucketTombs   = []byte("tombs")   // deleted key -> pointer to its delete
+	schemaBucketMeta    = []byte("meta")    // the records below
+	schemaBucketUndo    = []byte("undo")    // during a partial flush: key -> its former pointer in tombs
 
-	recordState   = []byte("state")
-	recordMembers = []byte("members")
-	recordLocal   = []byte("local")
+	schemaRecordState   = []byte("state")
+	schemaRecordMembers = []byte("members")
+	schemaRecordLocal   = []byte("local")
 )
 
-// stateFile is one open state file. It is closed by retire, once no transaction
-// uses it any more.
+// stateFile is one open state file. retire closes it once no transaction uses it.
 //
-// A file may be ahead of its meta: changes are written in several transactions,
-// so that none takes much memory, and the last of them moves meta. What lies
-// beyond meta is a partial flush, which whoever opens the file rolls back.
+// A file may be ahead of its metadata. A flush writes its changes in several transactions to bound
+// memory, and only the last one updates the metadata. Changes that are newer than the metadata are
+// called a partial flush, and openStateFile rolls them back.
 type stateFile struct {
 	db *bbolt.DB
-	// handle is the library's own: the file may have moved since it was opened.
+	// handle is the descriptor that bbolt uses. It stays valid if the file is renamed.
 	handle *os.File
 	users  sync.WaitGroup
-	// origin changes when another state takes the place of this one: two files of
-	// one origin hold the same history.
+	// origin changes when the state is replaced. Two files with the same origin hold the same
+	// history.
 	origin uint64
-	// facts is local as the file has it. One goroutine at a time writes the file,
-	// and with it facts.
-	written atomic.Pointer[local]
-	// committed is the last transaction that this process has written.
+	// written caches the file's schema.Local record. Only the single goroutine that writes the file
+	// updates it.
+	written atomic.Pointer[schemaLocal]
+	// committed is the ID of the last transaction that this process has committed.
 	committed atomic.Int64
-	// damage is what was found bad in the file.
-	damage damageList
+	// corruption lists the ranges that were found corrupt.
+	corruption corruptionList
 	// sums are the checksums of the file's pages.
-	sums *pageSums
-	// tables is where the tables begin, as of the last transaction that was read.
+	sums *pagesChecksums
+	// tables caches the root pages of the tables for the last transaction that was read.
 	tables atomic.Pointer[tableRoots]
-	// sharing has the read transaction that views use together.
+	// sharing holds the read transaction that views share.
 	sharing txSharing
 	// readers counts the open read transactions.
 	readers readerCounts
-	// punched are the free pages that were returned to the file system.
-	punched punchedPages
+	// punched tracks the free pages that were returned to the file system.
+	punched pagesHolePuncher
 	// cache holds records of the newest transaction that was read.
 	cache atomic.Pointer[readCache]
-	// corrupt says why nothing in the file is to be believed any more.
-	corrupt atomic.Pointer[error]
-	// disk is told of each transaction; nil where nobody watches.
+	// fatal, once set, is the reason why nothing in the file can be trusted.
+	fatal atomic.Pointer[error]
+	// disk monitors each write transaction. It may be nil.
 	disk *disk.Disk
-	// step tells it that the transaction that writes gets on. Only its function calls it.
+	// step reports progress of the current write transaction to disk. Only the function passed to
+	// update may call it.
 	step func()
 }
 
-// floor is the oldest revision from which on the file has all of history, when the
-// compaction point is at oldest.
+// floor returns the first revision of the file's complete history, given the compaction point
+// oldest.
 func (f *stateFile) floor(oldest uint64) uint64 {
 	if l := f.written.Load(); l != nil {
 		return max(l.Floor, oldest)
@@ -84,30 +84,30 @@ func (f *stateFile) floor(oldest uint64) uint64 {
 	return oldest
 }
 
-func (f *stateFile) local() local {
+func (f *stateFile) local() schemaLocal {
 	if l := f.written.Load(); l != nil {
 		return *l
 	}
-	return local{}
+	return schemaLocal{}
 }
 
-// openStateFile opens or creates a state file and returns what it holds. reserve
-// is the address space in bytes to map, so that the map need not move while
-// readers hold it. A file that is cut short or fails a check is ErrDamaged.
-func openStateFile(path string, reserve int64) (_ *stateFile, m meta, members []member, err error) {
+// openStateFile opens or creates a state file and returns its metadata and members. reserve is the
+// address space to map, in bytes, so that the mapping need not move while readers use it. The error
+// is command.ErrDamaged if the file is truncated or fails a check.
+func openStateFile(path string, reserve int64) (_ *stateFile, m schemaMeta, members []schemaMember, err error) {
 	if err := checkStateFile(path); err != nil {
-		return nil, meta{}, nil, err
+		return nil, schemaMeta{}, nil, err
 	}
 	made := false
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		made = true
 		if err := createStateFile(path); err != nil {
-			return nil, meta{}, nil, fmt.Errorf("create state file %s: %w", path, err)
+			return nil, schemaMeta{}, nil, fmt.Errorf("create state file %s: %w", path, err)
 		}
 	}
 	f := &stateFile{}
 	if err := f.openSums(path, made); err != nil {
-		return nil, meta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
+		return nil, schemaMeta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
 	}
 	defer func() {
 		switch {
@@ -115,10 +115,10 @@ func openStateFile(path string, reserve int64) (_ *stateFile, m meta, members []
 		case f.db != nil:
 			_ = f.close()
 		case f.handle != nil:
-			_ = f.handle.Close() // and with it the lock, if bbolt panicked
+			_ = f.handle.Close() // releases the file lock if bbolt panicked
 		}
 	}()
-	err = guarded(func() (err error) {
+	err = pagesGuard(func() (err error) {
 		f.db, err = bbolt.Open(path, 0o600, &bbolt.Options{
 			Timeout:         time.Second,
 			FreelistType:    bbolt.FreelistMapType,
@@ -132,14 +132,14 @@ func openStateFile(path string, reserve int64) (_ *stateFile, m meta, members []
 		return err
 	})
 	if errors.Is(err, unix.ENOMEM) {
-		// Less would do for now. But of a file that outgrows its map the library gives up the
-		// old map before it makes a larger one: where that fails, nothing can be read any more.
+		// Do not retry with a smaller mapping. When a file outgrows its mapping, bbolt unmaps it
+		// before it maps a larger one, and if that fails nothing can be read any more.
 		err = fmt.Errorf("it takes %d GiB of address space, though no memory: %w", reserve>>30, err)
 	}
 	if err != nil {
-		return nil, meta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
+		return nil, schemaMeta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
 	}
-	err = guarded(func() error {
+	err = pagesGuard(func() error {
 		if err := f.catchUp(); err != nil {
 			return err
 		}
@@ -152,30 +152,30 @@ func openStateFile(path string, reserve int64) (_ *stateFile, m meta, members []
 		return f.read(func(t *fileTx) error { return t.checkHead(m) })
 	})
 	if err != nil {
-		return nil, meta{}, nil, fmt.Errorf("read state file %s: %w", path, err)
+		return nil, schemaMeta{}, nil, fmt.Errorf("read state file %s: %w", path, err)
 	}
 	return f, m, members, nil
 }
 
-// tableMark is an empty bucket at the front of each table. Without it the library
-// would keep a small table within the page of its parent, and read it from a copy
-// on the heap, where a damaged page leads to whatever lies beside.
+// tableMark is the key of an empty nested bucket at the start of each table. It stops bbolt from
+// storing a small table inline in its parent's page. bbolt reads inline tables from a copy on the
+// heap, where a corrupt offset would reach unrelated memory.
 var tableMark = []byte{0}
 
-// isMark reports whether a cursor stands on a table's mark, not on a record.
-func isMark(k, v []byte) bool { return v == nil && string(k) == string(tableMark) }
+// IsMark reports whether a cursor's key and value are a table's mark and not a record.
+func pagesIsMark(k, v []byte) bool { return v == nil && string(k) == string(tableMark) }
 
-// firstRecord moves a cursor to the first record of a table.
-func firstRecord(c *bbolt.Cursor) (k, v []byte) {
-	if k, v = c.First(); isMark(k, v) {
+// FirstRecord moves c to the first record of its table, skipping the mark.
+func pagesFirstRecord(c *bbolt.Cursor) (k, v []byte) {
+	if k, v = c.First(); pagesIsMark(k, v) {
 		return c.Next()
 	}
 	return k, v
 }
 
-// createStateFile makes an empty state file at path. Until it is whole it goes by
-// another name: a first start that is cut short leaves nothing that looks like a
-// state. The directory is not synced.
+// createStateFile creates an empty state file at path. It uses a temporary name until the file is
+// complete, so that an interrupted first start leaves nothing that looks like a state file. It does
+// not sync the directory.
 func createStateFile(path string) error {
 	unfinished := path + ".new"
 	if err := os.Remove(unfinished); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -197,7 +197,7 @@ func createStateFile(path string) error {
 
 func createTables(db *bbolt.DB) error {
 	return db.Update(func(tx *bbolt.Tx) error {
-		for _, name := range [][]byte{bucketHistory, bucketKeys, bucketTombs, bucketMeta} {
+		for _, name := range [][]byte{schemaBucketHistory, schemaBucketKeys, schemaBucketTombs, schemaBucketMeta} {
 			table, err := tx.CreateBucket(name)
 			if err != nil {
 				return err
@@ -206,10 +206,10 @@ func createTables(db *bbolt.DB) error {
 				return err
 			}
 		}
-		if err := putLocal(tx, local{}); err != nil {
+		if err := putLocal(tx, schemaLocal{}); err != nil {
 			return err
 		}
-		return putMeta(tx, meta{Format: stateFormat}, nil, true)
+		return putMeta(tx, schemaMeta{Format: schemaFormat}, nil, true)
 	})
 }
 
@@ -223,23 +223,23 @@ func (f *stateFile) read(fn func(t *fileTx) error) error {
 	return fn(t)
 }
 
-// load reads meta, members and local.
-func (f *stateFile) load() (m meta, members []member, err error) {
+// load reads the metadata, the members and the schema.Local record.
+func (f *stateFile) load() (m schemaMeta, members []schemaMember, err error) {
 	return m, members, f.read(func(t *fileTx) error {
 		if m, err = t.meta(); err != nil {
 			return err
 		}
-		if err := checkFormat(m.Format); err != nil {
+		if err := schemaCheckFormat(m.Format); err != nil {
 			return err
 		}
-		l := &local{}
+		l := &schemaLocal{}
 		for _, r := range [...]struct {
 			name []byte
 			to   any
-		}{{recordLocal, l}, {recordMembers, &members}} {
-			b, err := t.get(bucketMeta, r.name)
+		}{{schemaRecordLocal, l}, {schemaRecordMembers, &members}} {
+			b, err := t.get(schemaBucketMeta, r.name)
 			if err == nil {
-				err = openJSON(string(r.name), b, r.to)
+				err = schemaDecodeJSON(string(r.name), b, r.to)
 			}
 			if err != nil {
 				return err
@@ -250,116 +250,118 @@ func (f *stateFile) load() (m meta, members []member, err error) {
 	})
 }
 
-// meta reads what putMeta stored.
-func (t *fileTx) meta() (m meta, err error) {
-	b, err := t.get(bucketMeta, recordState)
+// meta reads the metadata that putMeta stored.
+func (t *fileTx) meta() (m schemaMeta, err error) {
+	b, err := t.get(schemaBucketMeta, schemaRecordState)
 	if err != nil {
 		return m, err
 	}
-	return decodeMeta(b)
+	return schemaDecodeMeta(b)
 }
 
-// readMeta reads what putMeta stored.
-func readMeta(b *bbolt.Bucket) (m meta, err error) { return decodeMeta(b.Get(recordState)) }
+// readMeta reads the metadata from the meta bucket b, without verifying page checksums.
+func readMeta(b *bbolt.Bucket) (m schemaMeta, err error) {
+	return schemaDecodeMeta(b.Get(schemaRecordState))
+}
 
-func decodeMeta(b []byte) (m meta, err error) {
-	err = openJSON("state", b, &m)
-	if m.Format == extendedFormat {
-		m.Format = stateFormat
+func schemaDecodeMeta(b []byte) (m schemaMeta, err error) {
+	err = schemaDecodeJSON("state", b, &m)
+	if m.Format == schemaExtendedFormat {
+		m.Format = schemaFormat
 	}
 	return m, err
 }
 
-func loadLocal(tx *bbolt.Tx) (l local, err error) {
-	return l, openJSON("local", tx.Bucket(bucketMeta).Get(recordLocal), &l)
+func loadLocal(tx *bbolt.Tx) (l schemaLocal, err error) {
+	return l, schemaDecodeJSON("local", tx.Bucket(schemaBucketMeta).Get(schemaRecordLocal), &l)
 }
 
-func checkFormat(format int) error {
+func schemaCheckFormat(format int) error {
 	switch {
-	case format > stateFormat:
-		return fmt.Errorf("state format %d is newer than this build, which knows %d; use a newer holdfast", format, stateFormat)
-	case format < stateFormat:
-		return fmt.Errorf("state format %d is older than this build reads, which is %d; move the data directory away and let the node join anew", format, stateFormat)
+	case format > schemaFormat:
+		return fmt.Errorf("state format %d is newer than this build, which knows %d; use a newer holdfast", format, schemaFormat)
+	case format < schemaFormat:
+		return fmt.Errorf("state format %d is older than this build reads, which is %d; move the data directory away and let the node join anew", format, schemaFormat)
 	}
 	return nil
 }
 
-// checkHead compares meta with the newest record of history.
-func (t *fileTx) checkHead(m meta) error {
+// checkHead verifies m against the newest revision in the history.
+func (t *fileTx) checkHead(m schemaMeta) error {
 	if m.Revision == 0 {
 		return nil
 	}
-	first := position{rev: m.Revision}
-	key := first.bytes()
-	enc, err := t.get(bucketHistory, key[:])
+	first := schemaPosition{Rev: m.Revision}
+	key := first.Bytes()
+	enc, err := t.get(schemaBucketHistory, key[:])
 	if err != nil {
 		return err
 	}
 	if enc == nil {
 		return command.ErrDamaged.With("history lacks revision %d, at which the state stands", m.Revision)
 	}
-	var c change
-	if err := c.decode(first, enc, ""); err != nil {
+	var c schemaChange
+	if err := c.Decode(first, enc, ""); err != nil {
 		return err
 	}
-	if c.lineage() != command.Lineage(m.Lineage) {
+	if c.Lineage() != command.Lineage(m.Lineage) {
 		return command.ErrDamaged.With("lineage of revision %d", m.Revision)
 	}
 	return nil
 }
 
-// retire closes the file when its last user has gone. The caller has made sure
-// that no new one comes.
+// retire waits for the file's last user and closes the file. The caller must ensure that no new
+// users arrive.
 func (f *stateFile) retire() error {
 	f.users.Wait()
 	return f.close()
 }
 
-// close closes a file that nobody uses, and keeps its checksums.
+// close saves the checksums and closes the file, which must have no users.
 func (f *stateFile) close() error {
 	f.sharing.suspend()
-	f.sums.close()
+	f.sums.Close()
 	return f.db.Close()
 }
 
-// Bounds of one transaction of a flush. History is appended to, so its pages are
-// few; but each key may lie on a page of its own, and a page being changed takes
-// some 10 KiB of memory.
+// Limits of one transaction of a flush. History is appended, so it touches few pages. Each key,
+// however, may be on a different page, and a modified page takes about 10 KiB of memory.
 const (
-	flushBytes   = 4 << 20 // of history
-	flushChanges = 4096    // of keys, where pages are not counted
-	flushStep    = 128     // changes between two looks at the pages, and steps of the disk
+	flushBytes   = 4 << 20 // bytes of history
+	flushChanges = 4096    // keys, where pages are not counted
+	flushStep    = 128     // changes between two page counts and progress reports
 )
 
-// flushPages bounds the pages of one transaction, where they are counted. Tests
-// lower it, so that small flushes take several as well.
+// flushPages limits the pages that one transaction of a flush modifies. Tests lower it so that
+// small flushes also take several transactions.
 var flushPages = 4096
 
-// flush stores a memtable, meta and, when members is set, the members table: first
-// the history, then the pointers in the order of the keys, so that each page of
-// theirs is written once, and with the last of them meta. On return it is durable
-// (unless the file was opened without syncing). On error the file may be ahead of
-// its meta, by changes of this memtable; done says how far it came, and a repeated
-// call goes on there.
-func (f *stateFile) flush(l *memtable, m *meta, members []member, setMembers bool, done *int) error {
+// flush stores a memtable in the file. It writes the history first, and then the pointers in key
+// order, so that each of their pages is written once. The last transaction also stores m, and the
+// members if setMembers is set. The data is durable when flush returns, unless the file was opened
+// without syncing.
+//
+// After an error the file may have changes of this memtable that are newer than its metadata. done
+// records the progress, and a repeated call continues there.
+func (f *stateFile) flush(l *memtable, m *schemaMeta, members []schemaMember, setMembers bool, done *int) error {
 	pointed := l.keys.Values()
 	for first := *done == 0; ; first = false {
-		if err := f.disk.CheckSpace(); err != nil { // the transactions before may have taken it
+		if err := f.disk.CheckSpace(); err != nil { // earlier transactions may have used up the space
 			return err
 		}
 		history := l.history[min(*done, len(l.history)):]
 		n, size, limit := 0, 0, transactionLimit(f.disk)
 		for n < len(history) && size < min(flushBytes, limit) {
-			size += len(history[n].enc)
+			size += len(history[n].Enc)
 			n++
 		}
-		var pointers []*change
+		var pointers []*schemaChange
 		if n == len(history) {
 			pointers = pointed[max(*done-len(l.history), 0):]
 		}
 		whole := first && n == len(history) && len(pointers) <= min(flushChanges, limit/pageBytes)
 		put, last := 0, false
-		err := f.update(func(tx *writeTx, local *local) error {
+		err := f.update(func(tx *writeTx, local *schemaLocal) error {
 			for some := range slices.Chunk(history[:n], flushStep) {
 				if err := putHistory(tx, some); err != nil {
 					return err
@@ -367,7 +369,7 @@ func (f *stateFile) flush(l *memtable, m *meta, members []member, setMembers boo
 				f.step()
 			}
 			local.Records += uint64(n)
-			for put < len(pointers) && (whole || put == 0 || pages(tx) < min(flushPages, limit/pageBytes)) {
+			for put < len(pointers) && (whole || put == 0 || dirtyPages(tx) < min(flushPages, limit/pageBytes)) {
 				some := pointers[put:min(put+flushStep, len(pointers))]
 				if err := putPointers(tx, pointersOf(some), whole); err != nil {
 					return err
@@ -389,47 +391,49 @@ func (f *stateFile) flush(l *memtable, m *meta, members []member, setMembers boo
 	}
 }
 
-// pages is how many pages a transaction has taken apart to change them.
-func pages(tx *writeTx) int {
+// dirtyPages returns the number of pages that tx has loaded for modification.
+func dirtyPages(tx *writeTx) int {
 	stats := tx.Stats()
 	return int(stats.GetNodeCount())
 }
 
-// current refuses a transaction that sees less than this process has written: the
-// library takes the header before when the newest one is damaged.
-func (f *stateFile) current(tx int64) error {
+// checkTxID returns an error if tx is older than the last transaction that this process committed.
+// That happens when the newest meta page is corrupt, because bbolt then falls back to the previous
+// one.
+func (f *stateFile) checkTxID(tx int64) error {
 	if committed := f.committed.Load(); tx < committed {
 		return command.ErrDamaged.With("the header of the state file: it is at transaction %d, %d was written", tx, committed)
 	}
 	return nil
 }
 
-// update runs fn in one transaction, which also stores what fn makes of local.
-// On return it is durable (unless the file was opened without syncing), on error
-// nothing of it is.
-func (f *stateFile) update(fn func(tx *writeTx, local *local) error) error {
+// update runs fn in a write transaction, and also stores any change that fn makes to local. On
+// success the transaction is durable, unless the file was opened without syncing. On error none of
+// it is.
+func (f *stateFile) update(fn func(tx *writeTx, local *schemaLocal) error) error {
 	step, end := f.disk.BeginSteps("write the state", disk.Patient)
 	defer end()
 	f.sharing.suspend()
 	defer f.sharing.resume()
 	var tx *bbolt.Tx
-	var was, l local
-	err := guarded(func() (err error) {
+	var was, l schemaLocal
+	err := pagesGuard(func() (err error) {
 		if tx, err = f.db.Begin(true); err != nil {
 			return err
 		}
 		f.step = step
-		if err := f.current(int64(tx.ID()) - 1); err != nil {
+		if err := f.checkTxID(int64(tx.ID()) - 1); err != nil {
 			return err
 		}
-		if err := f.catchUp(); err != nil { // with one that failed in the end
+		if err := f.catchUp(); err != nil { // an earlier commit may have failed at its very end
 			return err
 		}
 		w, err := f.writes(tx)
 		if err != nil {
 			return err
 		}
-		// As the file has it: a transaction that failed in the end may be in there.
+		// Read the record from the file and not from f.written, because a commit that failed at its
+		// very end may still have taken effect.
 		if was, err = loadLocal(tx); err != nil {
 			return err
 		}
@@ -451,52 +455,52 @@ func (f *stateFile) update(fn func(tx *writeTx, local *local) error) error {
 		return f.catchUp()
 	})
 	if err != nil && tx != nil {
-		// Frees the writer's lock; an error says that the commit did it already.
-		_ = guarded(tx.Rollback)
+		// Release bbolt's write lock. An error only means that Commit has already done so.
+		_ = pagesGuard(tx.Rollback)
 	}
 	if err == nil {
 		f.written.Store(&l)
 		f.punched.written(f.sums.wrote)
 	} else {
-		f.punched = punchedPages{} // it may have written to any free page
+		f.punched = pagesHolePuncher{} // the transaction may have written to any free page
 	}
-	return f.damage.note(err)
+	return f.corruption.add(err)
 }
 
-// putChanges stores changes, and for those that are the newest of their key, the
-// key's pointer to them; whole is as in putPointers.
-func putChanges(tx *writeTx, changes []*change, whole bool, newest func(*change) bool) error {
+// putChanges appends changes to the history, and stores a pointer for each change that newest
+// selects. whole is as in putPointers.
+func putChanges(tx *writeTx, changes []*schemaChange, whole bool, newest func(*schemaChange) bool) error {
 	if err := putHistory(tx, changes); err != nil {
 		return err
 	}
-	pointed := make([]*change, 0, len(changes))
+	pointed := make([]*schemaChange, 0, len(changes))
 	for _, c := range changes {
-		if c.table == tableKV && newest(c) {
+		if c.Table == schemaTableKV && newest(c) {
 			pointed = append(pointed, c)
 		}
 	}
 	pointers := pointersOf(pointed)
-	sortByKey(pointers) // as they are in the file: neighbours share a page
+	sortByKey(pointers) // neighboring keys share a page
 	return putPointers(tx, pointers, whole)
 }
 
-func putHistory(tx *writeTx, changes []*change) error {
-	history := tx.table(bucketHistory)
-	history.FillPercent = 1 // only ever appended to
+func putHistory(tx *writeTx, changes []*schemaChange) error {
+	history := tx.table(schemaBucketHistory)
+	history.FillPercent = 1 // the history is append-only
 	for _, c := range changes {
-		at := c.at.bytes()
-		if err := history.Put(at[:], c.enc); err != nil {
-			return fmt.Errorf("store revision %d.%d: %w", c.at.rev, c.at.k, err)
+		at := c.At.Bytes()
+		if err := history.Put(at[:], c.Enc); err != nil {
+			return fmt.Errorf("store revision %d.%d: %w", c.At.Rev, c.At.K, err)
 		}
 	}
 	return nil
 }
 
-// pointersOf are the keys of changes, and the pointers to them.
-func pointersOf(changes []*change) []keyPointer {
+// pointersOf returns the key and the pointer of each change.
+func pointersOf(changes []*schemaChange) []keyPointer {
 	pointers := make([]keyPointer, len(changes))
 	for i, c := range changes {
-		pointers[i] = keyPointer{c.rec.Key, c.pointer()}
+		pointers[i] = keyPointer{c.Rec.Key, c.Pointer()}
 	}
 	return pointers
 }
@@ -505,42 +509,43 @@ func sortByKey(pointers []keyPointer) {
 	slices.SortFunc(pointers, func(a, b keyPointer) int { return strings.Compare(a.key, b.key) })
 }
 
-// putPointers stores the pointers of keys. Unless the same transaction also moves
-// meta, which whole says, it keeps what rollBack needs beside the changes.
+// putPointers stores the pointers of keys. whole must be true only if the changes can never be
+// rolled back, as when the same transaction updates the metadata. Otherwise putPointers saves the
+// tombstones that rollBack needs.
 func putPointers(tx *writeTx, pointers []keyPointer, whole bool) error {
-	keys, tombs := tx.table(bucketKeys), tx.table(bucketTombs)
+	keys, tombs := tx.table(schemaBucketKeys), tx.table(schemaBucketTombs)
 	keys.FillPercent = 0.75
-	buried, err := tombs.any() // with no tombstone there is none to remove
+	withDeleted, err := tombs.HasRecords() // skip tombstone removal if there are none
 	if err != nil {
 		return err
 	}
-	encoded := make([]byte, 0, len(pointers)*longestPointer) // the library keeps them until the commit
+	encoded := make([]byte, 0, len(pointers)*schemaMaxPointerSize) // bbolt retains the values until the commit
 	for i := range pointers {
 		l := &pointers[i]
-		key, start := bytesOf(l.key), len(encoded)
-		if buried && !whole {
+		key, start := schemaBytesOf(l.key), len(encoded)
+		if withDeleted && !whole {
 			if err := saveTombstone(tx, tombs, key); err != nil {
 				return err
 			}
 		}
-		encoded = l.append(encoded, key)
-		if err := putPointer(keys, tombs, key, encoded[start:], l.deleted, buried); err != nil {
+		encoded = l.Append(encoded, key)
+		if err := putPointer(keys, tombs, key, encoded[start:], l.Deleted, withDeleted); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// putPointer stores a key's pointer, which must not be modified before the commit.
-// Without buried there is no tombstone to remove.
-func putPointer(keys, tombs *writeTable, key, pointer []byte, deleted, buried bool) (err error) {
+// putPointer stores the encoded pointer of a key, which must not be modified before the commit. If
+// withDeleted is false, the key must have no tombstone to remove.
+func putPointer(keys, tombs *pagesWriteTable, key, pointer []byte, deleted, withDeleted bool) (err error) {
 	switch {
 	case deleted:
 		if err = keys.Delete(key); err == nil {
 			err = tombs.Put(key, pointer)
 		}
 	default:
-		if err = keys.Put(key, pointer); err == nil && buried {
+		if err = keys.Put(key, pointer); err == nil && withDeleted {
 			err = tombs.Delete(key)
 		}
 	}
@@ -550,48 +555,48 @@ func putPointer(keys, tombs *writeTable, key, pointer []byte, deleted, buried bo
 	return nil
 }
 
-// putHead stores meta and, when members is set, the members table: the file is no
-// longer ahead of it.
-func putHead(tx *writeTx, m meta, members []member, setMembers bool) error {
-	if tx.Bucket(bucketUndo) != nil {
-		if err := tx.DeleteBucket(bucketUndo); err != nil {
+// putHead completes a flush, so that the file is no longer ahead of its metadata. It drops the undo
+// bucket and stores m, and also the members if setMembers is set.
+func putHead(tx *writeTx, m schemaMeta, members []schemaMember, setMembers bool) error {
+	if tx.Bucket(schemaBucketUndo) != nil {
+		if err := tx.DeleteBucket(schemaBucketUndo); err != nil {
 			return err
 		}
 	}
 	return putMeta(tx.Tx, m, members, setMembers)
 }
 
-func putLocal(tx *bbolt.Tx, l local) error {
-	return tx.Bucket(bucketMeta).Put(recordLocal, sealJSON(l))
+func putLocal(tx *bbolt.Tx, l schemaLocal) error {
+	return tx.Bucket(schemaBucketMeta).Put(schemaRecordLocal, schemaEncodeJSON(l))
 }
 
-func putMeta(tx *bbolt.Tx, m meta, members []member, setMembers bool) error {
-	b := tx.Bucket(bucketMeta)
+func putMeta(tx *bbolt.Tx, m schemaMeta, members []schemaMember, setMembers bool) error {
+	b := tx.Bucket(schemaBucketMeta)
 	l, err := loadLocal(tx)
 	if err != nil {
 		return err
 	}
 	if l.Floor > 0 || m.Authored {
-		m.Format = extendedFormat
+		m.Format = schemaExtendedFormat
 	}
 	if setMembers {
-		if err := b.Put(recordMembers, sealJSON(members)); err != nil {
+		if err := b.Put(schemaRecordMembers, schemaEncodeJSON(members)); err != nil {
 			return err
 		}
 	}
-	return b.Put(recordState, sealJSON(m))
+	return b.Put(schemaRecordState, schemaEncodeJSON(m))
 }
 
-// tableRoots are the pages at which the tables begin in one transaction.
+// tableRoots holds the root pages of the tables in transaction tx.
 type tableRoots struct {
 	tx                         uint64
 	history, keys, tombs, meta uint64
 }
 
-// root returns the page at which a table begins.
+// root returns the root page of a table.
 func (t *fileTx) root(table []byte) (root uint64, err error) {
 	if t.tables == nil {
-		if t.tables = t.file.tables.Load(); t.tables == nil || t.tables.tx != t.shared.pages.tx {
+		if t.tables = t.file.tables.Load(); t.tables == nil || t.tables.tx != t.shared.pages.TxID {
 			if t.tables, err = t.shared.pages.findTables(); err != nil {
 				t.tables = nil
 				return 0, err
@@ -600,26 +605,26 @@ func (t *fileTx) root(table []byte) (root uint64, err error) {
 		}
 	}
 	switch string(table) {
-	case string(bucketHistory):
+	case string(schemaBucketHistory):
 		return t.tables.history, nil
-	case string(bucketKeys):
+	case string(schemaBucketKeys):
 		return t.tables.keys, nil
-	case string(bucketTombs):
+	case string(schemaBucketTombs):
 		return t.tables.tombs, nil
 	default:
 		return t.tables.meta, nil
 	}
 }
 
-func (v *pageView) findTables() (*tableRoots, error) {
-	r := &tableRoots{tx: v.tx}
+func (v *pagesView) findTables() (*tableRoots, error) {
+	r := &tableRoots{tx: v.TxID}
 	for _, t := range [...]struct {
 		name []byte
 		root *uint64
-	}{{bucketHistory, &r.history}, {bucketKeys, &r.keys}, {bucketTombs, &r.tombs}, {bucketMeta, &r.meta}} {
+	}{{schemaBucketHistory, &r.history}, {schemaBucketKeys, &r.keys}, {schemaBucketTombs, &r.tombs}, {schemaBucketMeta, &r.meta}} {
 		var ok bool
 		var err error
-		if *t.root, ok, err = v.table(t.name); err != nil {
+		if *t.root, ok, err = v.FindTable(t.name); err != nil {
 			return nil, err
 		} else if !ok {
 			return nil, command.ErrDamaged.With("table %s is missing", t.name)
@@ -628,24 +633,24 @@ func (v *pageView) findTables() (*tableRoots, error) {
 	return r, nil
 }
 
-// cursor returns a new cursor of a table.
-func (t *fileTx) cursor(table []byte) (c *fileCursor, err error) {
-	defer caught(debug.SetPanicOnFault(true), &err)
+// cursor returns a new cursor over a table.
+func (t *fileTx) cursor(table []byte) (c *pagesCursor, err error) {
+	defer pagesRecover(debug.SetPanicOnFault(true), &err)
 	root, err := t.root(table)
 	if err != nil {
 		return nil, err
 	}
-	return &fileCursor{c: pageCursor{view: &t.shared.pages, table: table, root: root}}, nil
+	return &pagesCursor{c: pageCursor{view: &t.shared.pages, table: table, root: root}}, nil
 }
 
-// get returns the value of a key in a table, nil when there is none.
+// get returns the value of a key in a table, or nil if the key is missing.
 func (t *fileTx) get(table, key []byte) ([]byte, error) {
 	root, err := t.root(table)
 	if err != nil {
 		return nil, err
 	}
 	b, err := t.shared.pages.get(root, key)
-	if err != nil { // the cursor knows where
+	if err != nil { // repeat with a cursor, which can locate the corruption
 		c := pageCursor{view: &t.shared.pages, table: table, root: root}
 		if _, _, placed := c.seek(key); placed != nil {
 			err = placed
@@ -654,87 +659,87 @@ func (t *fileTx) get(table, key []byte) ([]byte, error) {
 	return b, err
 }
 
-// noted makes damage that was found here known, and returns err.
-func (t *fileTx) noted(err error) error { return t.file.damage.note(err) }
+// report adds err to the file's corruption list if it locates corruption, and returns err.
+func (t *fileTx) report(err error) error { return t.file.corruption.add(err) }
 
-// find returns the key's pointer. With buried, a deleted key is found too.
-func (t *fileTx) find(key string, buried bool) (p pointer, ok bool, err error) {
-	table, deleted := bucketKeys, false
-	defer func() { err = t.noted(damagedAt(table, bytesOf(key), err)) }()
-	defer caught(debug.SetPanicOnFault(true), &err)
-	k := bytesOf(key)
-	b, err := t.get(bucketKeys, k)
-	if b == nil && err == nil && buried {
-		table, deleted = bucketTombs, true
-		b, err = t.get(bucketTombs, k)
+// find returns the pointer of key. It finds deleted keys only if withDeleted is set.
+func (t *fileTx) find(key string, withDeleted bool) (p schemaPointer, ok bool, err error) {
+	table, deleted := schemaBucketKeys, false
+	defer func() { err = t.report(corruptAt(table, schemaBytesOf(key), err)) }()
+	defer pagesRecover(debug.SetPanicOnFault(true), &err)
+	k := schemaBytesOf(key)
+	b, err := t.get(schemaBucketKeys, k)
+	if b == nil && err == nil && withDeleted {
+		table, deleted = schemaBucketTombs, true
+		b, err = t.get(schemaBucketTombs, k)
 	}
 	if b == nil || err != nil {
-		return pointer{}, false, err
+		return schemaPointer{}, false, err
 	}
-	p, err = decodePointerIn(deleted, k, b)
+	p, err = schemaDecodePointerIn(deleted, k, b)
 	return p, err == nil, err
 }
 
-// change makes c the change at p, sharing memory with the file: it is valid
-// until the transaction is closed. key is as in change.decode. ok is false when
-// the file has none.
-func (t *fileTx) change(p position, key string, c *change) (ok bool, err error) {
-	if t.proven(p, key, c) == nil {
+// change sets c to the change at p. ok is false if the file has no such change. c shares memory
+// with the file and is valid until the transaction is closed. key is as in schema.Change.Decode.
+func (t *fileTx) change(p schemaPosition, key string, c *schemaChange) (ok bool, err error) {
+	if t.changeFast(p, key, c) == nil {
 		return true, nil
 	}
-	defer func() { err = t.noted(damagedChange(p, err)) }()
-	defer caught(debug.SetPanicOnFault(true), &err)
-	at := p.bytes()
-	enc, err := t.get(bucketHistory, at[:])
+	defer func() { err = t.report(corruptChange(p, err)) }()
+	defer pagesRecover(debug.SetPanicOnFault(true), &err)
+	at := p.Bytes()
+	enc, err := t.get(schemaBucketHistory, at[:])
 	if err != nil || enc == nil {
 		return false, err
 	}
-	if err = c.decode(p, enc, key); err != nil && c.decode(p, enc, "") == nil {
-		// The record is sound, and another's: the key should not lead to it.
-		err = damagedAt(bucketKeys, bytesOf(key), err)
+	if err = c.Decode(p, enc, key); err != nil && c.Decode(p, enc, "") == nil {
+		// The record is intact but belongs to another key, so the key's pointer is corrupt.
+		err = corruptAt(schemaBucketKeys, schemaBytesOf(key), err)
 	}
 	return true, err
 }
 
-// proven is change where the way to it is sound: a record of history has a checksum of its
-// own, which covers its position. From an error nothing follows.
-func (t *fileTx) proven(p position, key string, c *change) (err error) {
-	defer caught(debug.SetPanicOnFault(true), &err)
-	root, err := t.root(bucketHistory)
+// changeFast is the fast path of change. It skips the page checksums, which is safe because each
+// history record has a checksum that covers its position. An error proves nothing, and the caller
+// must then use the verified path.
+func (t *fileTx) changeFast(p schemaPosition, key string, c *schemaChange) (err error) {
+	defer pagesRecover(debug.SetPanicOnFault(true), &err)
+	root, err := t.root(schemaBucketHistory)
 	if err != nil {
 		return err
 	}
-	at := p.bytes()
-	enc, err := t.shared.pages.unproven(root, at[:])
+	at := p.Bytes()
+	enc, err := t.shared.pages.GetUnverified(root, at[:])
 	if err != nil {
 		return err
 	}
-	return c.decode(p, enc, key)
+	return c.Decode(p, enc, key)
 }
 
-// fileCursor walks a table. k is nil at the end. What it yields can be read
-// without a fault, however damaged the page is that it comes from.
-type fileCursor struct {
-	c    pageCursor
-	k, v []byte
-	read byte // keeps the compiler from leaving reads out
+// Cursor iterates over the records of a table. Key is nil at the end. Key and Value can be read
+// without a memory fault, however corrupt their page is.
+type pagesCursor struct {
+	c          pageCursor
+	Key, Value []byte
+	read       byte // keeps the compiler from removing the reads in touch
 }
 
-// seek goes to the first key at or after to.
-func (c *fileCursor) seek(to []byte) error {
+// Seek moves to the first key that is at or after to. An empty key selects the first record.
+func (c *pagesCursor) Seek(to []byte) error {
 	if len(to) > 0 {
 		return c.move(func() ([]byte, []byte, error) { return c.c.seek(to) })
 	}
 	return c.move(func() (k, v []byte, err error) {
-		if k, v, err = c.c.first(); err == nil && isMark(k, v) {
+		if k, v, err = c.c.first(); err == nil && pagesIsMark(k, v) {
 			return c.c.next()
 		}
 		return k, v, err
 	})
 }
 
-// seekBefore goes to the last key below to.
-func (c *fileCursor) seekBefore(to []byte) error {
+// SeekBefore moves to the last key that is before to.
+func (c *pagesCursor) SeekBefore(to []byte) error {
 	return c.move(func() ([]byte, []byte, error) {
 		if k, _, err := c.c.seek(to); err != nil {
 			return nil, nil, err
@@ -745,40 +750,41 @@ func (c *fileCursor) seekBefore(to []byte) error {
 	})
 }
 
-func (c *fileCursor) next() error {
-	before := c.k
+func (c *pagesCursor) Next() error {
+	before := c.Key
 	err := c.move(c.c.next)
-	if err == nil && c.k != nil && bytes.Compare(before, c.k) >= 0 {
-		c.k, c.v = nil, nil
+	if err == nil && c.Key != nil && bytes.Compare(before, c.Key) >= 0 {
+		c.Key, c.Value = nil, nil
 		return command.ErrDamaged.With("keys of a page are out of order")
 	}
 	return err
 }
 
-func (c *fileCursor) prev() error { return c.move(c.c.prev) }
-func (c *fileCursor) last() error { return c.move(c.c.last) }
+func (c *pagesCursor) Prev() error { return c.move(c.c.prev) }
+func (c *pagesCursor) Last() error { return c.move(c.c.last) }
 
-// longestValue is far above what a record can be.
-const longestValue = 1 << 30
+// maxValueSize is far above the size of any valid record.
+const maxValueSize = 1 << 30
 
-func (c *fileCursor) move(to func() (k, v []byte, err error)) (err error) {
-	defer caught(debug.SetPanicOnFault(true), &err)
-	c.k, c.v = nil, nil
+func (c *pagesCursor) move(to func() (k, v []byte, err error)) (err error) {
+	defer pagesRecover(debug.SetPanicOnFault(true), &err)
+	c.Key, c.Value = nil, nil
 	k, v, err := to()
-	if err != nil || isMark(k, v) { // a walk backward ends there
+	if err != nil || pagesIsMark(k, v) { // a backward walk ends at the mark
 		return err
 	}
-	if len(k) > longestKey || len(v) > longestValue {
+	if len(k) > pagesMaxKeySize || len(v) > maxValueSize {
 		return command.ErrDamaged.With("a page holds a key of %d and a value of %d bytes", len(k), len(v))
 	}
 	c.touch(k)
 	c.touch(v)
-	c.k, c.v = k, v
+	c.Key, c.Value = k, v
 	return nil
 }
 
-// touch reads a byte of each page that b lies on.
-func (c *fileCursor) touch(b []byte) {
+// touch reads one byte from each memory page of b, so that a fault happens here, where it is
+// recovered.
+func (c *pagesCursor) touch(b []byte) {
 	for i := 0; i < len(b); i += 4096 {
 		c.read ^= b[i]
 	}
@@ -787,24 +793,24 @@ func (c *fileCursor) touch(b []byte) {
 	}
 }
 
-// caught, deferred, turns a panic of the storage library, or a fault while it
-// reads the mapped file, into ErrDamaged: both mean that a page is not what it
-// should be, and neither may end the process.
-func caught(panicOnFault bool, err *error) {
+// Recover turns a bbolt panic, or a memory fault in the mapped file, into command.ErrDamaged. Both
+// mean that a page is corrupt, and neither should crash the process. Use it as
+//
+//	defer pages.Recover(debug.SetPanicOnFault(true), &err)
+func pagesRecover(panicOnFault bool, err *error) {
 	debug.SetPanicOnFault(panicOnFault)
 	if p := recover(); p != nil {
 		*err = command.ErrDamaged.With("state file: %v", p)
 	}
 }
 
-func guarded(fn func() error) (err error) {
-	defer caught(debug.SetPanicOnFault(true), &err)
+func pagesGuard(fn func() error) (err error) {
+	defer pagesRecover(debug.SetPanicOnFault(true), &err)
 	return fn()
 }
 
-// checkStateFile refuses a file that is shorter than its own header says: the
-// library would map it and fault on the missing pages. A missing one is fine, it
-// will be created.
+// checkStateFile rejects a file that is shorter than its header says, because bbolt would map it
+// and fault on the missing pages. A missing file is accepted, since the caller creates it.
 func checkStateFile(path string) error {
 	info, err := os.Stat(path)
 	switch {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// wakeFlusher makes the flusher look what is due.
+// wakeFlusher makes the flusher check for work.
 func (s *State) wakeFlusher() {
 	select {
 	case s.flushSignal <- struct{}{}:
@@ -18,9 +18,9 @@ func (s *State) wakeFlusher() {
 	}
 }
 
-// bufferBound is the size at which a memtable is flushed. It shrinks with the free space, since two
-// memtables may take four times their size in the file, and puts are accepted until the disk shows that
-// it is full.
+// bufferBound returns the size at which a memtable is flushed. The limit shrinks with the free disk
+// space, because two memtables may take four times their size in the file, and puts are accepted
+// until the disk is seen to be full.
 func (s *State) bufferBound() int64 {
 	const least = 256 << 10
 	d := s.cfg.Disk
@@ -28,19 +28,19 @@ func (s *State) bufferBound() int64 {
 	return int64(min(uint64(s.cfg.BufferBytes), spare))
 }
 
-// waitForBuffer waits while more than twice the buffer's bound is in memory, or once that
-// beside a delta and one large batch: such a batch is in memory already, and to wait for
-// its flush would keep others from writing for as long.
+// waitForBuffer blocks while the memtables hold more than twice the buffer limit. A delta and one
+// oversized batch do not block it as long as the rest stays within the limit itself. They are in
+// memory already, and waiting for their flush would stall all other writes.
 func (s *State) waitForBuffer() error {
 	for {
 		progress := s.progress.Wait()
-		snap := s.current.Load()
-		held, atOnce := snap.active.bytes, snap.active.delta+snap.active.large
-		if snap.immutable != nil {
-			held += snap.immutable.bytes
-			atOnce = snap.active.delta + snap.immutable.delta + max(snap.active.large, snap.immutable.large)
+		ver := s.current.Load()
+		held, atOnce := ver.active.bytes, ver.active.delta+ver.active.large
+		if ver.immutable != nil {
+			held += ver.immutable.bytes
+			atOnce = ver.active.delta + ver.immutable.delta + max(ver.active.large, ver.immutable.large)
 		}
-		if bound := s.bufferBound(); held <= max(2*bound, atOnce+bound) || s.Err() != nil || snap.file == s.unwritable.Load() {
+		if bound := s.bufferBound(); held <= max(2*bound, atOnce+bound) || s.Err() != nil || ver.file == s.unwritable.Load() {
 			return nil
 		}
 		s.wakeFlusher()
@@ -52,9 +52,8 @@ func (s *State) waitForBuffer() error {
 	}
 }
 
-// Flush makes everything published so far durable in the state file. It returns
-// when that is so, or with the store's error, the context's, or
-// command.ErrStopping.
+// Flush waits until everything that has been published so far is durable in the state file. It
+// returns early with the store's error, the context's error, or command.ErrStopping.
 func (s *State) Flush(ctx context.Context) error {
 	seq := s.current.Load().seq
 	for {
@@ -76,15 +75,15 @@ func (s *State) Flush(ctx context.Context) error {
 	}
 }
 
-// wantDurable has the flusher write everything up to a snapshot now.
+// wantDurable asks the flusher to write all versions up to seq now.
 func (s *State) wantDurable(seq uint64) {
 	for w := s.wanted.Load(); w < seq && !s.wanted.CompareAndSwap(w, seq); w = s.wanted.Load() {
 	}
 	s.wakeFlusher()
 }
 
-// runFlusher writes memtables into the file when they are due, and drops superfluous
-// records in between, until stop. After a failure it does nothing more.
+// runFlusher flushes memtables when they are due and runs compaction steps in between, until the
+// state is closed. It stays idle once the store has failed.
 func (s *State) runFlusher() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -93,7 +92,7 @@ func (s *State) runFlusher() {
 		timer.Stop()
 		wait := time.Duration(-1)
 		if due, ok := s.flushDue(); ok && due <= 0 {
-			_ = s.flushOnce() // kept as the store's error
+			_ = s.flushOnce() // the error is recorded in the State
 			continue
 		} else if ok {
 			wait = due
@@ -116,78 +115,78 @@ func (s *State) runFlusher() {
 	}
 }
 
-// flushDue is the time until the next flush; ok is false when nothing waits.
+// flushDue returns the time until the next flush. ok is false if there is nothing to flush.
 func (s *State) flushDue() (due time.Duration, ok bool) {
-	snap, durable := s.current.Load(), s.durable.Load().seq
+	ver, durable := s.current.Load(), s.durable.Load().seq
 	switch {
-	case s.Err() != nil || snap.seq == durable || snap.file == s.unwritable.Load():
+	case s.Err() != nil || ver.seq == durable || ver.file == s.unwritable.Load():
 		return 0, false
-	case s.wanted.Load() > durable || s.ripe(snap) || snap.active.since.IsZero():
+	case s.wanted.Load() > durable || s.readyToFlush(ver) || ver.active.since.IsZero():
 		return 0, true
 	default:
-		return s.cfg.BufferAge - time.Since(snap.active.since), true
+		return s.cfg.BufferAge - time.Since(ver.active.since), true
 	}
 }
 
-// ripe reports whether the active memtable is large enough to be flushed. Small changes gain by waiting,
-// since more of them then share a page of keys. Large ones fill pages of their own, and only take
-// memory. Over a damaged file they wait too: each flush voids the repair that was asked for.
-func (s *State) ripe(snap *snapshot) bool {
+// readyToFlush reports whether the active memtable is large enough to be flushed. Small changes
+// benefit from waiting, because more of them then share a key page. Large changes fill their own
+// pages, so waiting only costs memory and they are flushed early. That early flush is skipped if
+// the file is corrupt, because each flush invalidates a pending repair request.
+func (s *State) readyToFlush(ver *stateVersion) bool {
 	const largeChange = 16 << 10
-	m := snap.active
+	m := ver.active
 	large := m.bytes >= flushBytes && m.bytes >= largeChange*int64(len(m.history))
-	return m.bytes >= s.bufferBound() || large && len(snap.file.damage.ranges()) == 0
+	return m.bytes >= s.bufferBound() || large && len(ver.file.corruption.ranges()) == 0
 }
 
-// flushOnce writes what has been published into the file.
-// On return it is durable, or replaced (errReplaced), or the store has failed.
+// flushOnce writes all published changes to the file. When it returns, the changes are durable, or
+// the state has been replaced (errReplaced), or the store has failed.
 func (s *State) flushOnce() error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	if err := s.Err(); err != nil {
 		return err
 	}
-	if snap := s.current.Load(); snap.immutable != nil {
-		if snap.file == s.unwritable.Load() {
+	if ver := s.current.Load(); ver.immutable != nil {
+		if ver.file == s.unwritable.Load() {
 			return command.ErrDamaged.With("the flush before met it")
 		}
-		// The flush before gave up for want of space when the store was stopped.
-		// What the file lacks is in the Raft log.
+		// The previous flush ran out of space and gave up when the store was closed. The Raft log
+		// still has the missing changes.
 		return errUnflushed
 	}
-	// Freeze. A view that took the snapshot before has also taken its file
-	// transaction, since mu was held for both: no view can see a file that is
-	// newer than its memtables.
+	// Freeze the active memtable. A view takes its version and its file transaction together under
+	// mu, so no view can see a file that is newer than its memtables.
 	s.mu.Lock()
-	snap := s.current.Load()
-	if snap.seq == s.durable.Load().seq {
+	ver := s.current.Load()
+	if ver.seq == s.durable.Load().seq {
 		s.mu.Unlock()
 		return nil
 	}
-	freezing := *snap
-	freezing.immutable, freezing.active = snap.active, newMemtable()
+	freezing := *ver
+	freezing.immutable, freezing.active = ver.active, newMemtable()
 	s.current.Store(&freezing)
 	s.progress.Notify()
 	s.mu.Unlock()
 
 	start := time.Now()
-	if err := s.writeOnceThereIsSpace(snap); err != nil {
+	if err := s.writeMemtable(ver); err != nil {
 		return err
 	}
-	s.measure()
+	s.updateFileSize()
 	s.flushed.count.Add(1)
-	s.flushed.records.Add(uint64(len(snap.active.history)))
+	s.flushed.records.Add(uint64(len(ver.active.history)))
 	s.flushed.nanos.Add(uint64(time.Since(start)))
 
-	// Drop. Views taken from here on find in the file what the memtable held.
+	// Drop the immutable memtable. Later views find its changes in the file.
 	s.mu.Lock()
 	dropped := *s.current.Load()
 	dropped.immutable = nil
 	s.current.Store(&dropped)
-	s.durable.Store(&durableState{seq: snap.seq, meta: snap.meta})
+	s.durable.Store(&durableState{seq: ver.seq, meta: ver.meta})
 	s.progress.Notify()
 	s.mu.Unlock()
-	s.dropKeptDelta(snap.seq)
+	s.dropSavedDelta(ver.seq)
 	return nil
 }
 
@@ -195,24 +194,23 @@ var errReplaced = errors.New("the state was replaced meanwhile")
 
 var errUnflushed = errors.New("the last changes are not in the state file, for want of space; the next start applies them from the log")
 
-// writeOnceThereIsSpace writes an immutable memtable into the file. While the disk is
-// full, changes gather in memory, up to twice the buffer's bound; then applying
-// waits.
+// writeMemtable writes a frozen memtable to the file, and retries while the disk is full. Meanwhile
+// new changes accumulate in memory up to twice the buffer limit, and then applying blocks.
 //
-// Needs flushing, and releases it between attempts.
-func (s *State) writeOnceThereIsSpace(snap *snapshot) error {
+// The caller must hold s.flushing, which writeMemtable releases between attempts.
+func (s *State) writeMemtable(ver *stateVersion) error {
 	pause := func() error {
 		s.flushing.Unlock()
 		err := s.pauseForSpace()
 		s.flushing.Lock()
-		if s.current.Load().file != snap.file {
+		if s.current.Load().file != ver.file {
 			return errReplaced
 		}
 		return cmp.Or(err, s.Err())
 	}
 	done := 0
 	err := s.retryForSpace(pause, func() error {
-		return snap.file.flush(snap.active, &snap.meta, snap.members, snap.active.members, &done)
+		return ver.file.flush(ver.active, &ver.meta, ver.members, ver.active.members, &done)
 	})
 	switch {
 	case err == nil || errors.Is(err, errReplaced):
@@ -220,10 +218,9 @@ func (s *State) writeOnceThereIsSpace(snap *snapshot) error {
 	case errors.Is(err, command.ErrStopping):
 		return errUnflushed
 	case errors.Is(err, command.ErrDamaged):
-		// Nothing more goes into this file. Changes gather in memory until another
-		// one takes its place.
-		s.unwritable.Store(snap.file)
-		return snap.file.damage.note(damagedFile(err))
+		// Stop writing to this file. Changes accumulate in memory until the file is replaced.
+		s.unwritable.Store(ver.file)
+		return ver.file.corruption.add(corruptFile(err))
 	default:
 		return s.failWith(fmt.Errorf("flush state: %w", err))
 	}

@@ -30,7 +30,7 @@ func withFlushWaiting(t *testing.T) (s *State, free func()) {
 	return s, free
 }
 
-// withoutWaiting returns the error of do, which has to end by itself.
+// withoutWaiting returns the error of do, and fails the test if do blocks.
 func withoutWaiting(t *testing.T, what string, do func() error) error {
 	t.Helper()
 	done := make(chan error, 1)
@@ -39,14 +39,14 @@ func withoutWaiting(t *testing.T, what string, do func() error) error {
 	return <-done
 }
 
-// The second file may be what fills the disk.
-func TestARewriteGivesWayToAFlushThatWaitsForSpace(t *testing.T) {
+// The rewrite's file may be the reason why the disk is full.
+func TestRewrite_YieldsToFlushWaitingForSpace(t *testing.T) {
 	t.Parallel()
 	s, free := withFlushWaiting(t)
 	if withoutWaiting(t, "the rewrite", s.rewrite) == nil {
 		t.Error("a file was rewritten in the middle of a flush")
 	}
-	if _, err := os.Stat(filepath.Join(s.cfg.Dir, rewriteName)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(s.cfg.Dir, datadirRewriteFile)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the second file is left: %v", err)
 	}
 	free()
@@ -55,8 +55,8 @@ func TestARewriteGivesWayToAFlushThatWaitsForSpace(t *testing.T) {
 	wantValue(t, got, err, "1")
 }
 
-// The swap frees the space of the old file, and the flush into that file is void.
-func TestACopyIsSwappedInPastAFlushThatWaitsForSpace(t *testing.T) {
+// The swap frees the old file's space and cancels the flush into that file.
+func TestSwapCopy_OvertakesFlushWaitingForSpace(t *testing.T) {
 	t.Parallel()
 	s, free := withFlushWaiting(t)
 	from := someState(t)
@@ -76,7 +76,7 @@ func TestACopyIsSwappedInPastAFlushThatWaitsForSpace(t *testing.T) {
 	wantValue(t, got, err, "-")
 }
 
-func TestLargeValuesAreFlushedBeforeTheBufferIsFull(t *testing.T) {
+func TestFlusher_FlushesLargeValuesEarly(t *testing.T) {
 	fill := func(size int) *State {
 		s := openTestState(t, StateConfig{})
 		for i := range flushBytes / size {
@@ -91,7 +91,7 @@ func TestLargeValuesAreFlushedBeforeTheBufferIsFull(t *testing.T) {
 	}
 }
 
-func TestNoEarlyFlushVoidsARepair(t *testing.T) {
+func TestFlusher_SkipsEarlyFlushDuringRepair(t *testing.T) {
 	s, stream := awaitingRepair(t, StateConfig{})
 	putKey(t, s, "large", strings.Repeat("v", flushBytes))
 	if due, _ := s.flushDue(); due <= 0 {
@@ -100,12 +100,12 @@ func TestNoEarlyFlushVoidsARepair(t *testing.T) {
 	receiveCopy(t, s, stream)
 }
 
-// Without the floor the node could not even record its next start.
-func TestAFlushOfManyTransactionsStopsAtTheFloor(t *testing.T) {
+// Without the minimum free space, the node could not even record its next start.
+func TestFlush_StopsAtMinimumFreeSpace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	volume := disk.New(dir, hclog.NewNullLogger(), nil)
-	f, m, _, err := openStateFile(filepath.Join(dir, stateName), 1<<30)
+	f, m, _, err := openStateFile(filepath.Join(dir, datadirStateFile), 1<<30)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestAFlushOfManyTransactionsStopsAtTheFloor(t *testing.T) {
 	f.disk = volume
 	changes := newMemtable()
 	for rev := range uint64(3) {
-		changes.add(&change{at: position{rev: rev + 1}, table: tableCluster, enc: make([]byte, flushBytes)})
+		changes.add(&schemaChange{At: schemaPosition{Rev: rev + 1}, Table: schemaTableCluster, Enc: make([]byte, flushBytes)})
 	}
 	done := 0
 	volume.Space = func(string) (uint64, error) { return disk.DefaultLimits.Floor() - uint64(done), nil }

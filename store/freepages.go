@@ -8,28 +8,28 @@ import (
 )
 
 // bbolt reuses free pages but never shrinks its file, and a rewrite needs room for a second file.
-// So while the disk is low on space, the state punches holes where the free pages are, which needs
+// So while the disk is low on space, the store punches holes where the free pages are, which needs
 // no room at all. It touches only pages that bbolt's next transaction would be allowed to
-// overwrite, so readers and crash recovery see nothing new.
+// overwrite, so readers and crash recovery are not affected.
 
 const (
-	// punchTime and punchBytes bound one step, during which no flush runs.
+	// punchTime and punchBytes limit one step, during which no flush runs.
 	punchTime  = 50 * time.Millisecond
 	punchBytes = 64 << 20
-	// readersWait bounds how long a step waits for readers of earlier transactions.
+	// readersWait limits how long releaseFreePages waits for readers of earlier transactions.
 	readersWait = 100 * time.Millisecond
 )
 
-// punchedPages records which free pages of a state file are holes already. It belongs to
-// the goroutine that writes the file.
-type punchedPages struct {
+// HolePuncher returns the free pages of a file to the file system, and remembers which of them are
+// holes already. It belongs to the goroutine that writes the file.
+type pagesHolePuncher struct {
 	pages bitmap
-	done  bool // no page was freed since the last complete pass
+	Done  bool // no page was freed since the last complete pass
 }
 
-// written records a transaction that wrote these pages.
-func (p *punchedPages) written(pages []uint64) {
-	p.done = false
+// Committed forgets the holes that the last transaction recorded in sums has filled.
+func (p *pagesHolePuncher) written(pages []uint64) {
+	p.Done = false
 	for _, id := range pages {
 		if p.pages.has(id) {
 			p.pages.clear(id)
@@ -43,14 +43,14 @@ func (s *State) releaseFreePages() (more bool, err error) {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	file := s.current.Load().file
-	if s.usable() != nil || file.punched.done || len(file.damage.ranges()) > 0 {
+	if s.usable() != nil || file.punched.Done || len(file.corruption.ranges()) > 0 {
 		return false, nil
 	}
 	if !file.readers.awaitNoneBefore(file.sums.tx.Load(), readersWait) {
 		return false, nil
 	}
 	err = file.read(func(t *fileTx) error {
-		return guarded(func() (err error) {
+		return pagesGuard(func() (err error) {
 			more, err = file.punchFreePages(&t.shared.pages)
 			return err
 		})
@@ -58,10 +58,11 @@ func (s *State) releaseFreePages() (more bool, err error) {
 	return more, err
 }
 
-// punchFreePages is one step of releaseFreePages. No reader may use an earlier transaction than v.
-func (f *stateFile) punchFreePages(v *pageView) (more bool, err error) {
+// Punch punches holes for some free pages of file, and reports whether there are more. No reader
+// may be using a transaction older than v.
+func (f *stateFile) punchFreePages(v *pagesView) (more bool, err error) {
 	m, ok := v.header()
-	if !ok || v.tx != f.sums.tx.Load() {
+	if !ok || v.TxID != f.sums.tx.Load() {
 		return false, nil // a commit failed at its end; the next one settles which pages are free
 	}
 	list, err := v.page(m.Freelist)
@@ -72,7 +73,7 @@ func (f *stateFile) punchFreePages(v *pageView) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	// The header that frees the pages must be durable before their contents go.
+	// The header that frees the pages must be durable before their contents are discarded.
 	if err := f.handle.Sync(); err != nil {
 		return false, err
 	}
@@ -106,6 +107,6 @@ func (f *stateFile) punchFreePages(v *pageView) (more bool, err error) {
 	if err == nil && info.Size() > end {
 		err = disk.PunchHole(f.handle, end, info.Size()-end)
 	}
-	f.punched.done = err == nil
+	f.punched.Done = err == nil
 	return false, err
 }

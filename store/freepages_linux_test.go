@@ -17,7 +17,7 @@ import (
 func allocatedBytes(t *testing.T, s *State) int64 {
 	t.Helper()
 	var st unix.Stat_t
-	if err := unix.Stat(filepath.Join(s.cfg.Dir, stateName), &st); err != nil {
+	if err := unix.Stat(filepath.Join(s.cfg.Dir, datadirStateFile), &st); err != nil {
 		t.Fatal(err)
 	}
 	return st.Blocks * 512
@@ -26,7 +26,7 @@ func allocatedBytes(t *testing.T, s *State) int64 {
 func TestState_ReturnsFreePagesToAFullDisk(t *testing.T) {
 	t.Parallel()
 	cfg, setFree := onFakeDisk(t)
-	s := wasteful(t, cfg, 10_000)
+	s := stateWithFreePages(t, cfg, 10_000)
 	before := allocatedBytes(t, s)
 	setFree(disk.DefaultReserve / 2)
 	eventually(t, "the file takes a third of its space", func() bool { return allocatedBytes(t, s) < before/3 })

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A full disk is not a broken one: the state waits, readers go on, and it is
-// written once there is space.
-func TestAFullDiskHealsByItself(t *testing.T) {
+// A full disk is not a permanent failure. Reads continue, and the flush completes once there is
+// space.
+func TestFlush_RecoversFromFullDisk(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "small")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func TestAFullDiskHealsByItself(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// Take all the space there is.
+	// Use up all free space.
 	ballast := filepath.Join(dir, "ballast")
 	f, err := os.Create(ballast)
 	if err != nil {
@@ -61,7 +61,7 @@ func TestAFullDiskHealsByItself(t *testing.T) {
 	}
 	_ = f.Close()
 
-	for range 80 { // 20 MiB: more than the file has room for
+	for range 80 { // 20 MiB, more than the file's free pages hold
 		put()
 	}
 	durable := s.Stats().DurableIndex

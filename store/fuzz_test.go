@@ -13,11 +13,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// fuzzSteps bounds the operations of one run.
+// fuzzSteps limits the number of operations in one run.
 const fuzzSteps = 4000
 
-// The state answers as the model does, whatever happens to it in whatever order.
-// Each byte of the input is an operation.
+// The state must match the model after any sequence of operations. Each input byte is one
+// operation.
 func FuzzStoreAgainstModel(f *testing.F) {
 	const (
 		opFlush = 200 + iota
@@ -49,12 +49,12 @@ func FuzzStoreAgainstModel(f *testing.F) {
 		var entries []scriptEntry
 		cfg := StateConfig{BufferBytes: 4 << 10}
 		s, twin := openTestState(t, cfg), openTestState(t, cfg)
-		again := func(s *State) { // as a node does on start
+		again := func(s *State) { // replay the log, as a starting node does
 			for _, e := range entries[s.appliedIndex():] {
 				applyScript(t, s, e)
 			}
 		}
-		// Both are of a cluster, as all that send deltas are.
+		// Deltas require both states to belong to a cluster.
 		for _, s := range []*State{s, twin} {
 			b := s.Begin()
 			b.Entry(1, 1, 0, time.Unix(1, 0))
@@ -88,9 +88,9 @@ func FuzzStoreAgainstModel(f *testing.F) {
 				mustFlush(t, s)
 				eventually(t, "compacted", func() bool { return !s.compactDue() || s.Err() != nil })
 			case opFullCopy:
-				s = throughACopy(t, s)
+				s = viaFullTransfer(t, s)
 			case opSendCopy:
-				sendCopy(t, s, twin)
+				syncState(t, s, twin)
 				m.check(t, twin, r)
 			case opRewrite:
 				if err := s.rewrite(); err != nil {
@@ -104,9 +104,9 @@ func FuzzStoreAgainstModel(f *testing.F) {
 	})
 }
 
-// Whatever arrives as a copy, the receiver says so or has exactly what was sent.
-// The input is either the stream itself, or, so that the fuzzer gets past the
-// sums, frames without them.
+// For any input, the receiver must either return an error or hold exactly the state that was sent.
+// The input is a raw stream, or frames without checksums, which lets the fuzzer get past the
+// checksums.
 func FuzzReceiveCopy(f *testing.F) {
 	from, to := openTestState(f, StateConfig{}), openTestState(f, StateConfig{})
 	for _, s := range []*State{from, to} {
@@ -120,7 +120,7 @@ func FuzzReceiveCopy(f *testing.F) {
 	for _, k := range []string{"d", "b", "a"} {
 		putKey(f, from, k, "newer value of "+k)
 	}
-	full, delta := answer(f, from, nil), answer(f, from, to.CopyRequest(false))
+	full, delta := transferFor(f, from, nil), transferFor(f, from, to.CopyRequest(false))
 	for _, stream := range [][]byte{full, delta} {
 		f.Add(false, stream)
 		f.Add(true, stripSums(f, stream))
@@ -131,7 +131,7 @@ func FuzzReceiveCopy(f *testing.F) {
 	}
 	head, contents := to.Head(), everything(f, to)
 	files := map[string][]byte{}
-	for _, name := range []string{stateName, markerName} {
+	for _, name := range []string{datadirStateFile, datadirMarkerFile} {
 		b, err := os.ReadFile(filepath.Join(to.cfg.Dir, name))
 		if err != nil {
 			f.Fatal(err)
@@ -163,11 +163,11 @@ func FuzzReceiveCopy(f *testing.F) {
 			if genuine && (err != nil || s.Head() != from.Head()) {
 				t.Errorf("got %+v, %v; sent %+v", s.Head(), err, from.Head())
 			}
-			// Whatever it holds, it can be read without harm.
+			// Reading the accepted state must not crash.
 			_ = s.Export(context.Background(), "", 0, func(command.Record) error { return nil })
 			return
 		}
-		_ = s.SwapCopy(false) // must not find anything
+		_ = s.SwapCopy(false) // nothing may be staged
 		if s.Head() != head || s.Err() != nil {
 			t.Fatalf("a bad copy has changed the state to %+v, %v", s.Head(), s.Err())
 		}
@@ -177,12 +177,12 @@ func FuzzReceiveCopy(f *testing.F) {
 	})
 }
 
-// everything is what a state answers now.
+// everything returns the encoded keys and values of the current state.
 func everything(t testing.TB, s *State) []byte {
 	t.Helper()
 	var all []byte
 	if err := s.Export(context.Background(), "", 0, func(r command.Record) error {
-		all = appendText(appendText(all, r.Key), r.Value)
+		all = schemaAppendText(schemaAppendText(all, r.Key), r.Value)
 		return nil
 	}); err != nil {
 		t.Fatal(err)
@@ -190,11 +190,11 @@ func everything(t testing.TB, s *State) []byte {
 	return all
 }
 
-// A frame without sum is its type, the length of the payload (4 bytes) and the
-// payload.
+// stripSums removes the magic and the checksums from a stream. Each frame keeps its type, its
+// length (4 bytes) and its payload.
 
 func stripSums(t testing.TB, stream []byte) (b []byte) {
-	stream = stream[len(copyMagic):]
+	stream = stream[len(transferMagic):]
 	for len(stream) > 0 {
 		n := int(binary.BigEndian.Uint32(stream[1:]))
 		b = append(append(b, stream[:5]...), stream[frameHeadSize:frameHeadSize+n]...)
@@ -205,8 +205,8 @@ func stripSums(t testing.TB, stream []byte) (b []byte) {
 
 func withSums(b []byte) []byte {
 	var stream bytes.Buffer
-	w := newCopyWriter(context.Background(), &stream)
-	w.raw([]byte(copyMagic))
+	w := newTransferWriter(context.Background(), &stream)
+	w.raw([]byte(transferMagic))
 	for len(b) >= 5 {
 		n := min(int(binary.BigEndian.Uint32(b[1:])), len(b)-5)
 		w.frame(b[0], b[5:5+n])

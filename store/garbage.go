@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	// recordOverhead is what a record of history takes in the file beside its encoding.
-	recordOverhead = positionSize + boltfile.ElementSize
-	// deleteOverhead, plus twice the key, is about how much the file grows when a key is deleted: by the
-	// record of the delete and the tombstone, less the key's pointer.
+	// recordOverhead is the space that a history record takes in the file in addition to its
+	// encoding.
+	recordOverhead = schemaPositionSize + boltfile.ElementSize
+	// Deleting a key grows the file by about deleteOverhead plus twice the key's length. That is
+	// the size of the delete record and the tombstone, minus the removed pointer.
 	deleteOverhead = 64
 )
 
@@ -23,14 +24,15 @@ const (
 // disk read only new changes.
 type garbageScan struct {
 	mu            sync.Mutex
-	origin, floor uint64 // of the state that was read
-	next          position
+	origin, floor uint64 // identify the state that was scanned
+	next          schemaPosition
 	start, bytes  uint64
 }
 
 // HistoryStartToFree returns a compaction point that frees about want bytes of replaced and deleted
-// values with little loss of history, and how many bytes it frees. That is less than want if history
-// holds no more. The point is one above the newest revision if that revision has to go too.
+// values with little loss of history, and the number of bytes that it frees. That number is less
+// than want if the history holds no more. The point is one above the newest revision if that
+// revision must be compacted too.
 func (s *State) HistoryStartToFree(want uint64) (start, bytes uint64, err error) {
 	g := &s.garbage
 	g.mu.Lock()
@@ -48,42 +50,42 @@ func (s *State) scanGarbage(g *garbageScan, want uint64) (more bool, err error) 
 		return false, err
 	}
 	defer v.Close()
-	if origin := v.snapshot.file.origin; g.origin != origin || g.floor != v.floor || g.next.zero() {
-		g.origin, g.floor, g.next, g.start, g.bytes = origin, v.floor, position{rev: max(v.floor, 1)}, 0, 0
+	if origin := v.version.file.origin; g.origin != origin || g.floor != v.floor || g.next.IsZero() {
+		g.origin, g.floor, g.next, g.start, g.bytes = origin, v.floor, schemaPosition{Rev: max(v.floor, 1)}, 0, 0
 	}
 	began := time.Now()
-	err = v.walk(g.next, v.Revision(), func(at position, enc []byte) (bool, error) {
-		if at.k == 0 && g.bytes >= want {
+	err = v.walk(g.next, v.Revision(), func(at schemaPosition, enc []byte) (bool, error) {
+		if at.K == 0 && g.bytes >= want {
 			return false, nil
 		}
-		var c, prev change
-		if err := c.decode(at, enc, ""); err != nil {
+		var c, prev schemaChange
+		if err := c.Decode(at, enc, ""); err != nil {
 			return false, err
 		}
 		freed := 0
-		if c.table == tableKV && !c.prev.zero() && !c.created() && at.rev > v.floor {
-			if err := v.load(c.prev, "", &prev); err != nil {
+		if c.Table == schemaTableKV && !c.Prev.IsZero() && !c.Created() && at.Rev > v.floor {
+			if err := v.load(c.Prev, "", &prev); err != nil {
 				return false, err
 			}
-			freed += len(prev.enc) + recordOverhead
+			freed += len(prev.Enc) + recordOverhead
 		}
-		if c.deleted {
-			freed += deleteOverhead + 2*len(c.rec.Key)
+		if c.Deleted {
+			freed += deleteOverhead + 2*len(c.Rec.Key)
 		}
 		if freed > 0 {
-			g.start, g.bytes = at.rev+1, g.bytes+uint64(freed)
+			g.start, g.bytes = at.Rev+1, g.bytes+uint64(freed)
 		}
-		g.next = position{at.rev, at.k + 1}
-		more = time.Since(began) > copyPageTime
+		g.next = schemaPosition{at.Rev, at.K + 1}
+		more = time.Since(began) > transferPageTime
 		return !more, nil
 	})
 	return more, err
 }
 
-// SpaceToDelete estimates how much space it takes to delete all keys under the prefixes. A delete
-// is a change like any other, and frees space only once history has moved past it.
+// SpaceToDelete estimates the disk space needed to delete all keys under the prefixes. A delete is
+// recorded like any other change, and frees space only once it has been compacted.
 func (s *State) SpaceToDelete(prefixes []string) (bytes uint64, err error) {
-	const sample = 64 // keys whose length stands for that of all
+	const sample = 64 // number of keys used to estimate the average key length
 	v, err := s.view()
 	if err != nil {
 		return 0, err
@@ -106,8 +108,8 @@ func (s *State) SpaceToDelete(prefixes []string) (bytes uint64, err error) {
 	return bytes, nil
 }
 
-// SpaceToEndSession estimates how much space it takes to end a session. Each key that it holds is
-// deleted, or written again without its holder.
+// SpaceToEndSession estimates the disk space needed to remove a session. Each key that the session
+// holds is either deleted or rewritten without its holder.
 func (s *State) SpaceToEndSession(id string) (bytes uint64, err error) {
 	v, err := s.view()
 	if err != nil {
@@ -124,7 +126,7 @@ func (s *State) SpaceToEndSession(id string) (bytes uint64, err error) {
 	err = v.ScanKeys(holds, "", func(hold string, _ uint64) bool {
 		key := hold[len(holds):]
 		change := deleteOverhead + 2*uint64(len(key))
-		bytes += 2 * change // the key and the record of the hold
+		bytes += 2 * change // the key and its record under SpaceHolds
 		if session.LockDelay > 0 {
 			bytes += 4 * change // two records, and their pointers in half-filled pages
 		}
@@ -139,8 +141,8 @@ func (s *State) SpaceToEndSession(id string) (bytes uint64, err error) {
 
 // ReusableBytes returns the size of the free pages that the state file can use without taking disk space.
 func (s *State) ReusableBytes() uint64 {
-	path := filepath.Join(s.cfg.Dir, stateName)
-	free, size, err := freeBytes(path)
+	path := filepath.Join(s.cfg.Dir, datadirStateFile)
+	free, size, err := pagesFreeBytes(path)
 	if err != nil {
 		return 0 // a commit was in progress; count on no free page
 	}

@@ -56,7 +56,7 @@ func TestSpaceToDelete_CoversTheGrowthOfTheFile(t *testing.T) {
 	}
 }
 
-// A step copies the pages that it drops records from, and must not take the last of the space for that.
+// A step copies the pages from which it drops records, and must not use up the remaining space.
 func TestCompact_EndsAStepAtItsLimit(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	_, release := s.holdCompaction()

@@ -2,44 +2,46 @@ package store
 
 import "strings"
 
-// hindsight finds what keys led to at a revision. From a key's last change it follows the chain
-// of earlier ones. Where that is long, since the key has changed often, it also walks back through all changes
-// from the revision on: a key that changes often is met there soon. So a read of the past costs
-// the shorter one of the two ways.
-type hindsight struct {
+// lookback finds the changes that were current at a past revision. It follows a key's chain of
+// changes back from the newest. If that chain is long, it also walks the whole history backward
+// from the revision, where a frequently changed key appears soon. A read of the past therefore
+// costs about as much as the cheaper of the two searches.
+type lookback struct {
 	o   *overlay
 	rev uint64
-	// seen are the keys that the walk has met, and where: their last changes up to rev.
-	seen map[string]position
-	// at is how far the walk has come. ended: there is nothing before.
-	at    position
+	// seen maps each key that the backward walk has met to its last change at or before rev.
+	seen map[string]schemaPosition
+	// at is the position that the backward walk has reached. ended is set once it has reached the
+	// start of the history.
+	at    schemaPosition
 	ended bool
 }
 
 const (
-	// chainSteps is how many changes of a key are followed before the walk goes on, and
-	// between two of its parts.
+	// The two searches alternate between chainSteps steps along a key's chain and walkSteps steps
+	// of the backward walk.
 	chainSteps = 16
 	walkSteps  = 64
-	// mostSeen bounds the memory of the walk: after so many keys only chains are followed.
-	mostSeen = 1 << 18
+	// maxSeenKeys limits the memory of the backward walk. After this many keys, only chains are
+	// followed.
+	maxSeenKeys = 1 << 18
 )
 
-func (o *overlay) hindsight(rev uint64) *hindsight {
-	return &hindsight{o: o, rev: rev, at: position{rev: rev + 1}}
+func (o *overlay) lookback(rev uint64) *lookback {
+	return &lookback{o: o, rev: rev, at: schemaPosition{Rev: rev + 1}}
 }
 
-// find returns what a key led to at the revision. l is its last change; ok is false when there
-// was no such key, or its delete is forgotten.
-func (h *hindsight) find(key string, l located) (_ located, ok bool, err error) {
-	for l.at.rev > h.rev {
-		if l, ok, err = h.o.follow(key, l, h.rev, chainSteps); err != nil || !ok || l.at.rev <= h.rev {
+// find returns the change of key that was current at the revision. l is the key's newest change. ok
+// is false if the key did not exist then, or if its delete has been compacted.
+func (h *lookback) find(key string, l located) (_ located, ok bool, err error) {
+	for l.at.Rev > h.rev {
+		if l, ok, err = h.o.follow(key, l, h.rev, chainSteps); err != nil || !ok || l.at.Rev <= h.rev {
 			return l, ok, err
 		}
 		if at, met := h.seen[key]; met {
-			var c change
+			var c schemaChange
 			err := h.o.load(at, key, &c)
-			return inFile(c.pointer()), err == nil, err
+			return inFile(c.Pointer()), err == nil, err
 		}
 		if h.ended {
 			return located{}, false, nil
@@ -51,19 +53,19 @@ func (h *hindsight) find(key string, l located) (_ located, ok bool, err error) 
 	return l, true, nil
 }
 
-// walk looks at some more changes.
-func (h *hindsight) walk() error {
-	if len(h.seen) >= mostSeen {
+// walk continues the backward walk for up to walkSteps changes.
+func (h *lookback) walk() error {
+	if len(h.seen) >= maxSeenKeys {
 		return nil
 	}
 	if h.seen == nil {
-		h.seen = map[string]position{}
+		h.seen = map[string]schemaPosition{}
 	}
 	left := walkSteps
-	err := h.o.walkBack(h.at, func(c *change) bool {
-		h.at = c.at
-		if _, later := h.seen[c.rec.Key]; !later && c.table == tableKV { // a member may have a key's name
-			h.seen[strings.Clone(c.rec.Key)] = c.at
+	err := h.o.walkBack(h.at, func(c *schemaChange) bool {
+		h.at = c.At
+		if _, later := h.seen[c.Rec.Key]; !later && c.Table == schemaTableKV { // a member's ID may equal a key
+			h.seen[strings.Clone(c.Rec.Key)] = c.At
 		}
 		left--
 		return left > 0

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Both ways back lead to the same: along the changes of a key, and through all changes.
-func TestHindsightFindsWhatAChainLeadsTo(t *testing.T) {
+// The backward walk over all changes must find the same change as the key's own chain.
+func TestLookback_MatchesChainOfChanges(t *testing.T) {
 	s, err := OpenState(StateConfig{Dir: t.TempDir(), MaxData: 1 << 28})
 	if err != nil {
 		t.Fatal(err)
@@ -46,8 +46,8 @@ func TestHindsightFindsWhatAChainLeadsTo(t *testing.T) {
 	}
 	defer v.Close()
 	walked := 0
-	for rev := uint64(1); rev <= v.snapshot.meta.Revision; rev += 7 {
-		back := v.hindsight(rev)
+	for rev := uint64(1); rev <= v.version.meta.Revision; rev += 7 {
+		back := v.lookback(rev)
 		for _, key := range []string{"hot", "k0", "k1", "k5", "k11"} {
 			l, ok, err := v.find(key, true)
 			if err != nil || !ok {

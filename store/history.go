@@ -6,94 +6,95 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// History is an append-only log of every change, ordered by position. What is
-// in the file comes first, then the immutable memtable, then the active one; while a
-// flush is between its commit and the drop of the immutable memtable the two overlap,
-// which is why a walk goes on from the last position it saw.
+// The history is an append-only log of all changes, ordered by position. The oldest changes are in
+// the file, followed by the immutable memtable and then the active one. Between the commit of a
+// flush and the drop of the immutable memtable, the file and that memtable overlap. A walk
+// therefore always continues from the last position that it saw.
 
-// A page of history, as a copy carries it, holds for each change
+// ChangeHeadSize is the size of the fixed part of an entry in a history page. A history page is the
+// unit in which state transfers and journals carry changes. Each entry is
 //
-//	position (12) | length (4) | encoding
-const changeHead = positionSize + 4
+//	position (12) | length (4) | encoded change
+const schemaChangeHeadSize = schemaPositionSize + 4
 
-func appendChange(page []byte, at position, enc []byte) []byte {
-	b := at.bytes()
+func schemaAppendChange(page []byte, at schemaPosition, enc []byte) []byte {
+	b := at.Bytes()
 	page = append(page, b[:]...)
 	page = binary.BigEndian.AppendUint32(page, uint32(len(enc)))
 	return append(page, enc...)
 }
 
-// walk calls fn for each change from a position on, up to a revision, in order,
-// until fn returns false or an error. The encoding's checksum has been verified;
-// it is valid until the overlay is closed. through must not be beyond the state's
-// revision: that a change is missing is damage.
-func (o *overlay) walk(from position, through uint64, fn func(at position, enc []byte) (bool, error)) error {
+// walk calls fn, in order, for each change that starts at from and ends with revision through. It
+// stops when fn returns false or an error. The encoding passed to fn has a verified checksum and is
+// valid until the overlay is closed. through must not exceed the state's revision, because a
+// missing change is reported as corruption.
+func (o *overlay) walk(from schemaPosition, through uint64, fn func(at schemaPosition, enc []byte) (bool, error)) error {
 	t, err := o.tx()
 	if err != nil {
 		return err
 	}
-	c, err := t.cursor(bucketHistory)
+	c, err := t.cursor(schemaBucketHistory)
 	if err != nil {
 		return err
 	}
-	key := from.bytes()
+	key := from.Bytes()
 	order := continuityFrom(from, o.floor)
-	for err = c.seek(key[:]); err == nil && c.k != nil; err = c.next() {
-		at, err := positionOf(c.k)
+	for err = c.Seek(key[:]); err == nil && c.Key != nil; err = c.Next() {
+		at, err := schemaDecodePosition(c.Key)
 		if err != nil {
-			return t.noted(damagedAt(bucketHistory, c.k, err))
+			return t.report(corruptAt(schemaBucketHistory, c.Key, err))
 		}
-		if err := order.take(at, o.floor); err != nil {
-			return t.noted(err)
+		if err := order.advance(at, o.floor); err != nil {
+			return t.report(err)
 		}
-		if at.rev > through {
+		if at.Rev > through {
 			return nil
 		}
-		if err := checkChange(at, c.v); err != nil {
-			return t.noted(damagedChange(at, err))
+		if err := schemaVerifyChange(at, c.Value); err != nil {
+			return t.report(corruptChange(at, err))
 		}
-		if more, err := fn(at, c.v); err != nil || !more {
+		if more, err := fn(at, c.Value); err != nil || !more {
 			return err
 		}
-		from = position{at.rev, at.k + 1}
+		from = schemaPosition{at.Rev, at.K + 1}
 	}
 	if err != nil {
-		return t.noted(damagedFile(err))
+		return t.report(corruptFile(err))
 	}
 	for _, l := range [...]*memtable{o.under, o.top} {
 		if l == nil {
 			continue
 		}
 		for _, c := range l.history[l.from(from):] {
-			if err := order.take(c.at, o.floor); err != nil {
-				return t.noted(err)
+			if err := order.advance(c.At, o.floor); err != nil {
+				return t.report(err)
 			}
-			if c.at.rev > through {
+			if c.At.Rev > through {
 				return nil
 			}
-			if more, err := fn(c.at, c.enc); err != nil || !more {
+			if more, err := fn(c.At, c.Enc); err != nil || !more {
 				return err
 			}
-			from = position{c.at.rev, c.at.k + 1}
+			from = schemaPosition{c.At.Rev, c.At.K + 1}
 		}
 	}
-	return t.noted(order.end(through, o.floor))
+	return t.report(order.end(through, o.floor))
 }
 
-// eachChange splits a page into its changes, which share memory with it.
-func eachChange(page []byte, fn func(at position, enc []byte) error) error {
+// EachChange calls fn for each entry of a history page. enc shares memory with the page.
+func schemaEachChange(page []byte, fn func(at schemaPosition, enc []byte) error) error {
 	for len(page) > 0 {
-		if len(page) < changeHead {
+		if len(page) < schemaChangeHeadSize {
 			return command.ErrDamaged.With("copy: page of history ends within a header")
 		}
-		at, err := positionOf(page[:positionSize])
+		at, err := schemaDecodePosition(page[:schemaPositionSize])
 		if err != nil {
 			return err
 		}
-		n := binary.BigEndian.Uint32(page[positionSize:])
-		page = page[changeHead:]
+		n := binary.BigEndian.Uint32(page[schemaPositionSize:])
+		page = page[schemaChangeHeadSize:]
 		if uint64(n) > uint64(len(page)) {
-			return command.ErrDamaged.With("copy: page of history ends within revision %d.%d", at.rev, at.k)
+			return command.ErrDamaged.With("copy: page of history ends within revision %d.%d", at.Rev, at.K)
 		}
 		if err := fn(at, page[:n:n]); err != nil {
 			return err
@@ -103,8 +104,8 @@ func eachChange(page []byte, fn func(at position, enc []byte) error) error {
 	return nil
 }
 
-// countChanges is how many changes a page holds, if it is whole.
-func countChanges(page []byte) (n uint64) {
-	_ = eachChange(page, func(position, []byte) error { n++; return nil })
+// CountChanges returns the number of entries in a history page, up to the first malformed entry.
+func schemaCountChanges(page []byte) (n uint64) {
+	_ = schemaEachChange(page, func(schemaPosition, []byte) error { n++; return nil })
 	return n
 }

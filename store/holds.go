@@ -12,36 +12,38 @@ import (
 )
 
 // State transfers and snapshot files are read page by page while compaction is held, so the state
-// file grows by all that is written meanwhile. All holds share one budget: as many bytes of new
-// changes as the file had in use when compaction first had to wait. A transfer over a link that is
-// at least twice as fast as the writes ends within that.
+// file grows by everything that is written meanwhile. All holds share one budget of new changes,
+// equal to the bytes that the file had in use when compaction first had to wait. A transfer over a
+// link that is at least twice as fast as the writes finishes within that budget.
 //
-// Beyond the budget, or on a full disk, the holds are overdue. Each stream then writes its rest
-// to a temporary file, releases its hold, and is sent from that file at any speed (spill.go). New
-// streams wait until compaction has caught up, or overlapping ones could hold it for ever.
+// When the budget is exceeded or the disk is full, the holds are overdue. Each stream then writes
+// its remainder to a temporary file, releases its hold, and is sent from that file at any speed
+// (see spillWriter). New streams wait until compaction has caught up, because overlapping streams
+// could otherwise hold it forever.
 
 const (
-	// leastHoldBudget is the budget of a small state file.
-	leastHoldBudget = 16 << 20
-	// holdWait bounds how long a new stream waits for compaction to catch up.
+	// minHoldBudget is the budget of a small state file.
+	minHoldBudget = 16 << 20
+	// holdWait limits how long a new stream waits for compaction to catch up.
 	holdWait = 5 * time.Second
 )
 
 // holdBudget tracks how much has been written while compaction was held.
 type holdBudget struct {
-	failing atomic.Bool // the last step of compaction failed, so waiting for it is of no use
+	failing atomic.Bool // the last compaction step failed, so do not wait for compaction
 
 	mu      sync.Mutex
-	overdue context.Context // guarded by mu; ends when the holds become overdue
+	overdue context.Context // guarded by mu; cancelled when the holds become overdue
 	expire  context.CancelFunc
 
-	// These belong to checkHolds.
-	since   uint64 // meta.ChangeBytes when compaction had last caught up
+	// Only checkHolds uses these fields.
+	since   uint64 // Meta.ChangeBytes when compaction last caught up
 	limit   uint64 // 0 until compaction has to wait
 	catchUp uint64 // the compaction point when the holds became overdue
 }
 
-// context returns a context that ends when the holds become overdue, and has ended while they are.
+// context returns a context that is cancelled when the holds become overdue. It is already
+// cancelled while they are overdue.
 func (b *holdBudget) context() context.Context {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -53,7 +55,7 @@ func (b *holdBudget) context() context.Context {
 
 func (b *holdBudget) isOverdue() bool { return b.context().Err() != nil }
 
-// renew starts a new budget at a count of written bytes.
+// renew starts a new budget. written is the current value of Meta.ChangeBytes.
 func (b *holdBudget) renew(written uint64) {
 	b.since, b.limit = written, 0
 	b.mu.Lock()
@@ -63,10 +65,11 @@ func (b *holdBudget) renew(written uint64) {
 	}
 }
 
-// checkHolds decides whether the holds on compaction are overdue. One goroutine at a time calls it.
+// checkHolds decides whether the holds on compaction are overdue. Only one goroutine at a time may
+// call it.
 func (s *State) checkHolds() {
 	b, target := &s.holds, s.compactTarget()
-	written, held := s.current.Load().meta.ChangeBytes, s.copies.held.Load() > 0
+	written, held := s.current.Load().meta.ChangeBytes, s.transfers.holds.Load() > 0
 	switch {
 	case b.isOverdue():
 		if s.compactedTo(min(b.catchUp, target)) || !held && b.failing.Load() {
@@ -80,8 +83,8 @@ func (s *State) checkHolds() {
 		return
 	}
 	if b.limit == 0 {
-		free, size, _ := freeBytes(filepath.Join(s.cfg.Dir, stateName)) // 0 on an error, which readers meet too
-		b.limit = uint64(max(size-free, leastHoldBudget))
+		free, size, _ := pagesFreeBytes(filepath.Join(s.cfg.Dir, datadirStateFile)) // 0 on an error, which readers will report
+		b.limit = uint64(max(size-free, minHoldBudget))
 	}
 	if full := s.cfg.Disk.IsFull(); full || written-b.since > b.limit {
 		s.log.Info("state transfers and snapshot downloads must release history: each continues from a temporary file, or fails if there is no room",
@@ -91,28 +94,32 @@ func (s *State) checkHolds() {
 	}
 }
 
-// streamHold is the hold on compaction of one stream.
+// streamHold is one stream's hold on compaction.
 type streamHold struct {
 	s          *State
 	ctx        context.Context
 	overdue    context.Context
-	compaction local // as holdCompaction returns it
-	// lease, if produce sets it, is how long the hold outlasts the stream unless it becomes overdue.
+	compaction schemaLocal // as returned by holdCompaction
+	// If produce sets lease, the hold lasts that much longer than the stream, unless it becomes
+	// overdue.
 	lease time.Duration
 	out   *spillWriter
 }
 
-// writer returns the writer through which the stream must go to w. It is called at most once.
+// writer wraps the destination w. The stream must be written to the result. writer may be called at
+// most once.
 func (h *streamHold) writer(w io.Writer) io.Writer {
 	h.out = &spillWriter{ctx: h.ctx, s: h.s, to: w, overdue: h.overdue.Done()}
 	return h.out
 }
 
 // holdForStream holds compaction while produce writes a stream, and returns when the destination
-// has taken all of it. The destination may be as slow as it likes: see the comment at the top.
+// has accepted all of it. The destination may be arbitrarily slow, as the comment at the top of
+// this file explains.
 //
-// Errors: those of produce and of the context; command.ErrBusy if compaction is catching up;
-// command.ErrDiskFull if the stream was overdue and the disk has no room for its rest.
+// It passes on errors from produce and the context. It returns command.ErrBusy if compaction is
+// still catching up, and command.ErrDiskFull if the stream became overdue and the disk has no room
+// for its remainder.
 func (s *State) holdForStream(ctx context.Context, produce func(*streamHold) error) (err error) {
 	h := &streamHold{s: s, ctx: ctx, overdue: s.holds.context()}
 	for began := time.Now(); h.overdue.Err() != nil; h.overdue = s.holds.context() {

@@ -33,7 +33,7 @@ func onFakeDisk(t *testing.T) (cfg StateConfig, setFree func(uint64)) {
 	return StateConfig{Dir: dir, Disk: d}, setFree
 }
 
-// stalledWriter takes nothing until resume is closed.
+// stalledWriter blocks all writes until resume is closed.
 type stalledWriter struct {
 	got    bytes.Buffer
 	resume chan struct{}
@@ -44,7 +44,8 @@ func (w *stalledWriter) Write(b []byte) (int, error) {
 	return w.got.Write(b)
 }
 
-// stall starts a stream to a stalled receiver. finish resumes it and returns all that it got.
+// stall starts a stream to a stalled receiver. finish unblocks the receiver and returns the data
+// that it received.
 func stall(send func(io.Writer) error) (finish func() ([]byte, error)) {
 	w, done := &stalledWriter{resume: make(chan struct{})}, make(chan error)
 	go func() { done <- send(w) }()
@@ -58,7 +59,8 @@ func stall(send func(io.Writer) error) (finish func() ([]byte, error)) {
 
 const churnKeys = 8
 
-// churn overwrites the same keys with so many MiB, keeps no history, and lets the state do its background work.
+// churn overwrites the same keys with mib MiB of data. It compacts all history and gives the
+// background goroutines time to run.
 func churn(t *testing.T, s *State, mib int) {
 	t.Helper()
 	value := make([]byte, 256<<10)
@@ -102,9 +104,9 @@ func TestHoldForStream_StalledReceiverHoldsBoundedHistoryAndStillFinishes(t *tes
 				}
 				if name != "state transfer" {
 					records := 0
-					if _, err := readArchive(bytes.NewReader(stream), archiveTaker{
+					if _, err := readSnapshot(bytes.NewReader(stream), snapshotVisitor{
 						begin:  func(*ArchiveInfo) error { return nil },
-						record: func(position, *command.Record) error { records++; return nil },
+						record: func(schemaPosition, *command.Record) error { records++; return nil },
 					}); err != nil || records != churnKeys {
 						t.Errorf("the snapshot has %d records: %v", records, err)
 					}
@@ -180,7 +182,7 @@ func TestState_RemovesAnAbandonedTransfer(t *testing.T) {
 					kept  bool
 				}{{time.Hour, true}, {25 * time.Hour, false}} {
 					to.expireIncoming(time.Now().Add(c.after))
-					if _, err := os.Stat(filepath.Join(to.cfg.Dir, incomingName)); (err == nil) != c.kept {
+					if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadirIncomingDir)); (err == nil) != c.kept {
 						t.Errorf("after %v: %v", c.after, err)
 					}
 				}

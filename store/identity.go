@@ -15,69 +15,69 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// identityFormat is the newest layout of a data directory this build knows.
-// It goes up when an older build could no longer use the directory.
-const identityFormat = 1
+// IdentityFormat is the newest layout of a data directory that this build supports. It is
+// incremented when older builds can no longer use the directory.
+const datadirIdentityFormat = 1
 
 const (
-	identityFile    = "identity.json"
-	identityTmpFile = "identity.json.tmp"
+	datadirIdentityFile    = "identity.json"
+	datadirIdentityTmpFile = "identity.json.tmp"
 )
 
-// Identity says who a node is and what its data directory holds. It is made
-// with the directory, and the ID stays the same for as long as the directory
-// lives.
+// Identity identifies a node and records what its data directory holds. It is created with the
+// directory, and its ID never changes.
 type Identity struct {
-	// Format is the layout of the directory.
+	// Format is the version of the directory's layout.
 	Format int `json:"format"`
-	// ID is the Raft server id: the name and 16 random hex digits.
+	// ID is the Raft server ID, which consists of the name and 16 random hex digits.
 	ID   string `json:"id"`
 	Name string `json:"name"`
 	Site string `json:"site"`
-	// ClusterID and Epoch are those of the cluster the node belongs to; empty
-	// and 0 until it met one.
+	// ClusterID and Epoch identify the cluster that the node belongs to. They are zero until the
+	// node has joined one.
 	ClusterID string `json:"cluster_id,omitempty"`
 	Epoch     uint64 `json:"epoch,omitempty"`
-	// LogStore names the log store that holds the Raft log; empty until
-	// OpenLogs made one. A log of the other kind beside it is a left-over.
+	// LogStore names the store that holds the Raft log. It is empty until OpenLogs has created one.
+	// A log of the other kind in the directory is a leftover.
 	LogStore string `json:"log_store,omitempty"`
-	// Paused says that an operator has stopped the syncing of this copy.
+	// Paused is set if an operator has paused replication to this node.
 	Paused bool `json:"paused,omitempty"`
-	// Starts counts how often the directory was opened.
+	// Starts counts how often the directory has been opened.
 	Starts uint64 `json:"starts"`
-	// HasState and HasMarker say that the state file and the commit marker
-	// have been there, so that their absence is a loss.
+	// HasState and HasMarker are set once the state file and the commit marker have existed. From
+	// then on, a missing file means that data was lost.
 	HasState  bool `json:"has_state,omitempty"`
 	HasMarker bool `json:"has_marker,omitempty"`
-	// Promotion is the order to be the seed of a new home; nil when there is none.
+	// Promotion is an operator's request that this node become the first voter of a new home site,
+	// or nil.
 	Promotion *command.Promotion `json:"promotion,omitempty"`
-	// Promoted: the node became a voter as the seed of a new home, whatever role it is
-	// started with, until it has once been started as a voter.
+	// Promoted is set if the node became a voter by such a promotion. It overrides the configured
+	// role until the node has once been started as a voter.
 	Promoted bool `json:"promoted,omitempty"`
-	// Forks are what it has learned of epochs later than its own at that time.
+	// Forks holds what the node has learned about epochs that were later than its own at the time.
 	Forks []command.Fork `json:"forks,omitempty"`
-	// Outdated is why the directory is no longer that of a member, nil while it is.
+	// Outdated is the reason why the directory no longer belongs to a member, or nil if it still
+	// does.
 	Outdated *command.Outdated `json:"outdated,omitempty"`
-	// Emptied: what the cluster never saw of this directory was set aside, and the rest
-	// of it is being removed.
+	// Emptied is set while Empty removes the directory's contents. Any changes that the cluster
+	// never saw have been set aside by then.
 	Emptied bool `json:"emptied,omitempty"`
 }
 
-// NewIdentity makes the identity of a node that does not exist yet. Nothing is
-// written until OpenDir.
+// NewIdentity returns the identity for a new node. Nothing is written until Open.
 func NewIdentity(name, site string) Identity {
 	var random [8]byte
 	rand.Read(random[:]) // never fails; see crypto/rand
 	return Identity{
-		Format: identityFormat,
+		Format: datadirIdentityFormat,
 		ID:     name + "-" + hex.EncodeToString(random[:]),
 		Name:   name,
 		Site:   site,
 	}
 }
 
-// identityEnvelope is the file around an identity. The checksum covers the
-// identity's compact JSON, so that it may be indented for people.
+// identityEnvelope is the content of identity.json. The checksum covers the compact JSON of the
+// identity, so the file can be indented for readability.
 type identityEnvelope struct {
 	CRC32C   string          `json:"crc32c"`
 	Identity json.RawMessage `json:"identity"`
@@ -99,10 +99,10 @@ func encodeIdentity(id Identity) ([]byte, error) {
 	return append(b, '\n'), nil
 }
 
-var errIdentityDamaged = errors.New("does not match its checksum")
+var errIdentityChecksum = errors.New("does not match its checksum")
 
-// decodeIdentity is the inverse of encodeIdentity. It does not judge the
-// format: a newer one is not damage.
+// decodeIdentity is the inverse of encodeIdentity. It does not check the format number, because a
+// newer format is not corruption.
 func decodeIdentity(b []byte) (Identity, error) {
 	var env identityEnvelope
 	if err := json.Unmarshal(b, &env); err != nil {
@@ -113,7 +113,7 @@ func decodeIdentity(b []byte) (Identity, error) {
 		return Identity{}, err
 	}
 	if env.CRC32C != identityChecksum(compact.Bytes()) {
-		return Identity{}, errIdentityDamaged
+		return Identity{}, errIdentityChecksum
 	}
 	var id Identity
 	if err := json.Unmarshal(compact.Bytes(), &id); err != nil {
@@ -125,28 +125,27 @@ func decodeIdentity(b []byte) (Identity, error) {
 	return id, nil
 }
 
-func readIdentity(dir string) (Identity, error) {
-	b, err := os.ReadFile(filepath.Join(dir, identityFile))
+func datadirReadIdentity(dir string) (Identity, error) {
+	b, err := os.ReadFile(filepath.Join(dir, datadirIdentityFile))
 	if err != nil {
 		return Identity{}, err
 	}
 	return decodeIdentity(b)
 }
 
-// writeIdentity replaces the identity in one step: after a crash at any moment
-// the file is the old or the new one. It is durable on return. step is called
-// after each change on disk.
+// writeIdentity atomically and durably replaces identity.json, so that a crash leaves either the
+// old or the new file. It calls step after each change on disk.
 func writeIdentity(dir string, id Identity, step func(string) error) error {
 	b, err := encodeIdentity(id)
 	if err != nil {
 		return err
 	}
-	tmp := filepath.Join(dir, identityTmpFile)
+	tmp := filepath.Join(dir, datadirIdentityTmpFile)
 	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	if err := step("create " + identityTmpFile); err != nil {
+	if err := step("create " + datadirIdentityTmpFile); err != nil {
 		f.Close()
 		return err
 	}
@@ -160,13 +159,13 @@ func writeIdentity(dir string, id Identity, step func(string) error) error {
 	if err != nil {
 		return err
 	}
-	if err := step("write " + identityTmpFile); err != nil {
+	if err := step("write " + datadirIdentityTmpFile); err != nil {
 		return err
 	}
-	if err := os.Rename(tmp, filepath.Join(dir, identityFile)); err != nil {
+	if err := os.Rename(tmp, filepath.Join(dir, datadirIdentityFile)); err != nil {
 		return err
 	}
-	if err := step("rename " + identityTmpFile); err != nil {
+	if err := step("rename " + datadirIdentityTmpFile); err != nil {
 		return err
 	}
 	return disk.SyncPath(dir)

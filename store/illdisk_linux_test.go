@@ -14,17 +14,17 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-// What status and metrics ask is answered while the disk hangs, whatever waits for it.
-func TestWhoAsksHowTheNodeDoesNeverWaitsForTheDisk(t *testing.T) {
+// The calls behind status and metrics must return while any kind of write hangs on the disk.
+func TestHangingDisk_DoesNotBlockStatusCalls(t *testing.T) {
 	disk := faultfs.Mount(t)
 	t.Cleanup(disk.Release)
-	n := &living{t: t, life: wholeLife(), path: disk.Path()}
+	n := &testNode{t: t, scenario: fullScenario(), path: disk.Path()}
 	for _, s := range []step{start(raftlog.WAL), apply(3)} {
 		if err := s.do(n); err != nil {
 			t.Fatal(err)
 		}
 	}
-	ask := map[string]func(){
+	req := map[string]func(){
 		"certified": func() { n.state.LastCertified() },
 		"stats":     func() { n.state.Stats() },
 		"head":      func() { n.state.Head() },
@@ -48,7 +48,7 @@ func TestWhoAsksHowTheNodeDoesNeverWaitsForTheDisk(t *testing.T) {
 		written := make(chan struct{})
 		go func() { write(); close(written) }()
 		eventually(t, "a write of "+what+" hangs", disk.Hanging)
-		for asked, fn := range ask {
+		for asked, fn := range req {
 			answered := make(chan struct{})
 			go func() { fn(); close(answered) }()
 			select {
@@ -68,17 +68,17 @@ func TestWhoAsksHowTheNodeDoesNeverWaitsForTheDisk(t *testing.T) {
 	}
 }
 
-// Who opens a directory after a sync has failed there trusts nothing but what the disk
-// has, though the system shows all that was written; also in another process.
-func TestWhatASyncHasNotMadeDurableIsNotTrusted(t *testing.T) {
+// After a failed sync the page cache still shows the written data. The next start, in the same or
+// another process, must trust only what is on disk.
+func TestFailedSync_DataIsNotTrustedAfterRestart(t *testing.T) {
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		for _, another := range []bool{false, true} {
 			disk := faultfs.Mount(t)
-			linked := filepath.Join(t.TempDir(), "linked") // as an operator may do it
+			linked := filepath.Join(t.TempDir(), "linked") // operators may use a symbolic link
 			if err := os.Symlink(disk.Path(), linked); err != nil {
 				t.Fatal(err)
 			}
-			n := &living{t: t, life: wholeLife(), path: linked}
+			n := &testNode{t: t, scenario: fullScenario(), path: linked}
 			for _, s := range []step{start(kind), appendLog(1, 5, 1), apply(3), flush()} {
 				if err := s.do(n); err != nil {
 					t.Fatal(err)
@@ -89,13 +89,13 @@ func TestWhatASyncHasNotMadeDurableIsNotTrusted(t *testing.T) {
 			if err := n.logs.Log.StoreLog(logtest.Entry(6, 1, 10)); err == nil {
 				t.Fatal("a failed sync was not noticed")
 			}
-			_ = n.close() // says again that it has failed
+			_ = n.close() // reports the failure again
 			if another {
 				eventually(t, "the directory says so", func() bool {
-					_, err := os.Stat(filepath.Join(disk.Path(), unsyncedName))
+					_, err := os.Stat(filepath.Join(disk.Path(), datadirUnsyncedFile))
 					return err == nil
 				})
-				mistrusted.Delete(linked)
+				unsyncedDirs.Delete(linked)
 			}
 			for range 2 {
 				if err := start(kind).do(n); err != nil {
@@ -115,8 +115,8 @@ func TestWhatASyncHasNotMadeDurableIsNotTrusted(t *testing.T) {
 	}
 }
 
-// holdInMemory has the system hold the beginning of each file, as it does of what was
-// written where the file system is not another process.
+// holdInMemory reads the start of each file into the page cache. An ordinary file system caches
+// written data by itself, but this FUSE mount does not.
 func holdInMemory(t *testing.T, dir string) {
 	t.Helper()
 	if err := filepath.WalkDir(dir, func(name string, e fs.DirEntry, err error) error {

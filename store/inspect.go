@@ -18,19 +18,22 @@ import (
 
 const copyRemedy = "copy it again as a whole from a stopped node, or start with an empty --data-dir and let the node join anew"
 
-// Inspect looks at a data directory and leaves no trace: nothing is created,
-// changed or locked. ok is false when the directory is absent or empty and can
-// be created.
+// Inspect examines a data directory without creating, changing or locking anything. ok is false if
+// the directory is missing or empty and can be created.
 //
-// It refuses, with a *DirError or, without a path, a plain error: what is no directory or cannot be written; a
-// directory of something else; the layout of a newer release; a damaged
-// identity; and a directory of which only a part is there, because the
-// identity is missing, a part it had is missing or is another node's, or a file is
-// shorter than its own header says. Whether name and site are the wanted ones is the caller's
-// question.
+// Inspect returns an *Error if:
+//
+//   - the path is not a writable directory, or the directory holds unrelated files;
+//   - a newer release wrote the directory;
+//   - the identity is corrupt; or
+//   - the directory is incomplete, because the identity or another required file is missing, a file
+//     belongs to another node, or a file is shorter than its header says.
+//
+// An empty path gives a plain error. The caller must check that the name and the site are the
+// expected ones.
 func Inspect(path string) (id Identity, ok bool, err error) {
-	// Another process may be using the directory, and a file can look wrong
-	// while it is being written. What is wrong on disk is wrong each time.
+	// Retry, because another process may be using the directory and a file can look invalid while
+	// it is being written. A real problem shows up every time.
 	for range 3 {
 		if id, ok, err = inspectOnce(path); err == nil {
 			break
@@ -58,21 +61,21 @@ func inspectOnce(path string) (Identity, bool, error) {
 		return fail(nil, "choose another --data-dir", "is not a directory")
 	}
 	if err := mayWrite(path); err != nil {
-		return fail(err, mayLeave(path, "give this user the right to write it"), "cannot be written")
+		return fail(err, addOtherDirRemedy(path, "give this user the right to write it"), "cannot be written")
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		return fail(err, mayLeave(path, "give this user the right to read it"), "cannot be read")
+		return fail(err, addOtherDirRemedy(path, "give this user the right to read it"), "cannot be read")
 	}
 
-	if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == identityFile }) {
+	if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == datadirIdentityFile }) {
 		var ours, others []string
 		for _, e := range entries {
 			switch name := e.Name(); name {
-			case stateName, markerName, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile, incomingName, keptDeltaName, archivesName:
+			case datadirStateFile, datadirMarkerFile, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile, datadirIncomingDir, datadirDeltaFile, datadirScratchDir:
 				ours = append(ours, name)
-			case lockFile, identityTmpFile, disk.BallastName, disk.BallastName + ".new", disk.ProbeName, unsyncedName, stateName + sumsSuffix, "lost+found":
-				// left by a first start that was cut short, or by the file system
+			case lockFile, datadirIdentityTmpFile, disk.BallastName, disk.BallastName + ".new", disk.ProbeName, datadirUnsyncedFile, datadirStateFile + pagesChecksumSuffix, "lost+found":
+				// These are left by an interrupted first start, or by the file system.
 			default:
 				if !strings.HasPrefix(name, ".") && !strings.HasPrefix(name, AsidePrefix) {
 					others = append(others, name)
@@ -81,64 +84,67 @@ func inspectOnce(path string) (Identity, bool, error) {
 		}
 		switch {
 		case len(ours) > 0:
-			return fail(nil, copyRemedy, "holds %s but no %s: it was copied only in part", strings.Join(ours, ", "), identityFile)
+			return fail(nil, copyRemedy, "holds %s but no %s: it was copied only in part", strings.Join(ours, ", "), datadirIdentityFile)
 		case len(others) > 0:
 			return fail(nil, "choose an empty or new --data-dir", "is not empty and not Holdfast's: it holds %s", shortList(others))
 		}
 		return Identity{}, false, nil
 	}
 
-	id, err := readIdentity(path)
+	id, err := datadirReadIdentity(path)
 	switch {
 	case errors.Is(err, fs.ErrPermission), disk.Remedy(err) != "":
-		return fail(err, "give this user the right to read it", "has an %s that cannot be read", identityFile)
+		return fail(err, "give this user the right to read it", "has an %s that cannot be read", datadirIdentityFile)
 	case err != nil:
-		return fail(err, "put the file back from a copy, or start with an empty --data-dir and let the node join anew", "has a damaged %s", identityFile)
-	case id.Format > identityFormat:
-		return fail(nil, "start the newer release again", "was written by a newer release: its format is %d, this build knows up to %d", id.Format, identityFormat)
+		return fail(err, "put the file back from a copy, or start with an empty --data-dir and let the node join anew", "has a damaged %s", datadirIdentityFile)
+	case id.Format > datadirIdentityFormat:
+		return fail(nil, "start the newer release again", "was written by a newer release: its format is %d, this build knows up to %d", id.Format, datadirIdentityFormat)
 	}
 	if id.Emptied {
 		return fail(nil, "run holdfast rejoin again, which completes it", "is being made that of a new member")
 	}
 	if part, err := missingPart(path, id); errors.Is(err, fs.ErrPermission) {
-		return fail(err, ownRemedy(path), "has a %s that this user may not use", part)
+		return fail(err, chownRemedy(path), "has a %s that this user may not use", part)
 	} else if remedy := disk.Remedy(err); remedy != "" {
 		return fail(err, remedy, "has a %s that cannot be read", part)
 	} else if err != nil {
-		return fail(nil, copyRemedy, "is not complete: %s %s", part, plainPart(err))
+		return fail(nil, copyRemedy, "is not complete: %s %s", part, datadirDescribeError(err))
 	}
 	return id, true, nil
 }
 
-// mayLeave adds to a remedy that another directory would do, unless a node may have its data here:
-// elsewhere that node would be a new one, or even begin a new cluster.
-func mayLeave(path, remedy string) string {
-	if _, err := os.Lstat(filepath.Join(path, identityFile)); !errors.Is(err, fs.ErrNotExist) {
+// addOtherDirRemedy extends remedy with the advice to choose another directory, unless path may
+// hold a node's data. In another directory that node would start as a new node, and might even
+// start a new cluster.
+func addOtherDirRemedy(path, remedy string) string {
+	if _, err := os.Lstat(filepath.Join(path, datadirIdentityFile)); !errors.Is(err, fs.ErrNotExist) {
 		return remedy
 	}
 	return remedy + ", or choose another --data-dir"
 }
 
-// ownRemedy is what to do when files belong to another user, as after a start by root.
-func ownRemedy(path string) string {
+// chownRemedy returns the remedy for files that belong to another user, as happens after a start as
+// root.
+func chownRemedy(path string) string {
 	return fmt.Sprintf("give them to this user: chown -R %d:%d %s", os.Getuid(), os.Getgid(), path)
 }
 
-// missingPart names the first part of a directory that is absent, cut short or out of reach, and
-// says which it is; nil when all is whole.
+// missingPart returns the name of the first required file that is missing, truncated or
+// inaccessible, and an error that describes the problem. The error is nil if the directory is
+// complete.
 func missingPart(path string, id Identity) (part string, err error) {
 	if id.HasState {
-		if err := boltfile.Check(filepath.Join(path, stateName)); err != nil {
-			return stateName, err
+		if err := boltfile.Check(filepath.Join(path, datadirStateFile)); err != nil {
+			return datadirStateFile, err
 		}
 	}
 	if id.HasMarker {
-		fi, err := os.Stat(filepath.Join(path, markerName))
+		fi, err := os.Stat(filepath.Join(path, datadirMarkerFile))
 		if err == nil && fi.Size() == 0 {
 			err = errors.New("is empty")
 		}
 		if err != nil {
-			return markerName, err
+			return datadirMarkerFile, err
 		}
 	}
 	if id.LogStore == "" {
@@ -154,15 +160,15 @@ func missingPart(path string, id Identity) (part string, err error) {
 	return "its log store", fmt.Errorf("%q is not known", id.LogStore)
 }
 
-func plainPart(err error) string {
+func datadirDescribeError(err error) string {
 	if errors.Is(err, fs.ErrNotExist) {
 		return "is missing"
 	}
 	return disk.PlainCause(err)
 }
 
-// creatable says whether a directory that is absent can be made: its nearest
-// existing parent must be a directory that can be written.
+// creatable returns nil if the missing directory at path can be created, which requires that its
+// nearest existing parent is a writable directory.
 func creatable(path string) error {
 	abs, err := filepath.Abs(path)
 	if err != nil {
@@ -186,8 +192,7 @@ func creatable(path string) error {
 	}
 }
 
-// mayWrite asks the system whether this process may create files in a
-// directory, without creating one.
+// mayWrite returns nil if this process may create files in the directory. It does not create one.
 func mayWrite(path string) error {
 	return unix.Faccessat(unix.AT_FDCWD, path, unix.R_OK|unix.W_OK|unix.X_OK, unix.AT_EACCESS)
 }

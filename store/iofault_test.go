@@ -15,17 +15,16 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// failing lives a life on a disk with a fault, and checks what is left: as it
-// lies there once the disk is well again, and after a loss of power. It returns
-// false when nothing met the fault.
-func failing(t *testing.T, l *life, worlds []world, fault faultfs.Fault, seed uint64) (met bool) {
+// runWithFault runs a scenario on a disk with a fault. It checks the resulting files both after a
+// power loss and after the disk has recovered. It returns false if no operation hit the fault.
+func runWithFault(t *testing.T, l *scenario, facts []durableFacts, fault faultfs.Fault, seed uint64) (met bool) {
 	disk := faultfs.Mount(t)
 	disk.Fail(fault)
-	n := &living{t: t, life: l, path: disk.Path()}
+	n := &testNode{t: t, scenario: l, path: disk.Path()}
 	if fault.Err == syscall.ENOSPC {
 		n.free = disk.Heal
 	}
-	steps, err := n.live(nil)
+	steps, err := n.run(nil)
 	closed := n.close()
 	what := disk.Met()
 	defer func() {
@@ -40,7 +39,7 @@ func failing(t *testing.T, l *life, worlds []world, fault faultfs.Fault, seed ui
 		return false
 	}
 	disk.Heal()
-	before, after := worlds[steps], worlds[min(steps+1, len(worlds)-1)]
+	before, after := facts[steps], facts[min(steps+1, len(facts)-1)]
 	for _, seed := range []uint64{0, seed} {
 		left := disk.Crash(-1, seed)
 		l.want(t, left.Path(), before, after)
@@ -51,33 +50,33 @@ func failing(t *testing.T, l *life, worlds []world, fault faultfs.Fault, seed ui
 	return true
 }
 
-// Whatever operation fails, the node says so or does without it; it never ends
-// in a panic; and the next start finds all that was promised.
-func TestAFailedOperationBreaksNoPromise(t *testing.T) {
+// Whichever operation fails, the node must report or tolerate the failure without panicking, and
+// the next start must find all acknowledged data.
+func TestIOFault_LosesNoDurableData(t *testing.T) {
 	seed := faultSeed(t)
 	for _, c := range []struct {
 		name  string
-		life  *life
+		life  *scenario
 		most  int
 		fault faultfs.Fault
 	}{
-		{"one operation fails", wholeLife(), 60, faultfs.Fault{}},
-		{"one write is torn", wholeLife(), 20, faultfs.Fault{Torn: 3}},
-		{"the disk dies", wholeLife(), 12, faultfs.Fault{Forever: true}},
-		{"the disk is full for a moment", wholeLife(), 4, faultfs.Fault{Err: syscall.ENOSPC}},
-		{"the disk is full", wholeLife(), 4, faultfs.Fault{Err: syscall.ENOSPC, Forever: true}},
-		{"one operation of a large flush fails", largeLife(), 8, faultfs.Fault{}},
-		{"one operation of a new learner fails", newLearnerLife(), 20, faultfs.Fault{}},
+		{"one operation fails", fullScenario(), 60, faultfs.Fault{}},
+		{"one write is torn", fullScenario(), 20, faultfs.Fault{Torn: 3}},
+		{"the disk dies", fullScenario(), 12, faultfs.Fault{Forever: true}},
+		{"the disk is full for a moment", fullScenario(), 4, faultfs.Fault{Err: syscall.ENOSPC}},
+		{"the disk is full", fullScenario(), 4, faultfs.Fault{Err: syscall.ENOSPC, Forever: true}},
+		{"one operation of a large flush fails", largeScenario(), 8, faultfs.Fault{}},
+		{"one operation of a new learner fails", newLearnerScenario(), 20, faultfs.Fault{}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 1))
-			last := record(t, c.life).disk.Ops() + 3 // their number varies a little
-			worlds, met := c.life.worlds(), 0
+			last := record(t, c.life).disk.Ops() + 3 // the number of operations varies slightly
+			facts, met := c.life.facts(), 0
 			for _, op := range someOf(r, 1, last, c.most) {
 				fault := c.fault
 				fault.At = op
-				if failing(t, c.life, worlds, fault, seed+uint64(op)) {
+				if runWithFault(t, c.life, facts, fault, seed+uint64(op)) {
 					met++
 				}
 			}
@@ -88,10 +87,10 @@ func TestAFailedOperationBreaksNoPromise(t *testing.T) {
 	}
 }
 
-// A node whose disk is full waits for space, but not when it is to stop.
-func TestAFullDiskDoesNotKeepANodeFromStopping(t *testing.T) {
+// A node with a full disk waits for space, but not during shutdown.
+func TestIOFault_FullDiskDoesNotBlockClose(t *testing.T) {
 	disk := faultfs.Mount(t)
-	n := &living{t: t, life: wholeLife(), path: disk.Path()}
+	n := &testNode{t: t, scenario: fullScenario(), path: disk.Path()}
 	for _, s := range []step{start(raftlog.WAL), apply(10)} {
 		if err := s.do(n); err != nil {
 			t.Fatal(err)
@@ -109,15 +108,15 @@ func TestAFullDiskDoesNotKeepANodeFromStopping(t *testing.T) {
 	}
 }
 
-// A first start that is cut short, by a full disk or a loss of power, is no
-// reason to refuse the next one.
-func TestAnUnfinishedFirstStartIsTakenUp(t *testing.T) {
-	l := newLife(crashEntry, start(raftlog.WAL), stop())
+// A first start that was interrupted by a full disk or a power loss must not prevent the next
+// start.
+func TestIOFault_InterruptedFirstStartIsRetried(t *testing.T) {
+	l := newScenario(crashEntry, start(raftlog.WAL), stop())
 	rec := record(t, l)
 	for op := range rec.ops[1] {
 		met := faultfs.Fault{At: op + 1, Torn: 3, Err: syscall.ENOSPC}
 		t.Run(fmt.Sprint("operation ", op+1), func(t *testing.T) {
-			failing(t, l, rec.worlds, met, uint64(op+1))
+			runWithFault(t, l, rec.facts, met, uint64(op+1))
 			for seed := range uint64(3) {
 				rec.losePower(t, op+1, seed)
 			}

@@ -10,53 +10,58 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// Journals keep pages of history as copies carry them, each with whole revisions. They have the cluster's own records too,
-// so whoever reads them computes the lineage anew, and knows that nothing is missing or changed.
+// Journals store history pages in the format of state transfers, and each page holds whole
+// revisions. The pages include system records, so a reader can recompute the lineage and prove that
+// nothing is missing or altered.
 
-// journalPage is the size behind which a page ends with the next revision.
+// journalPage is the size after which a page ends at the next revision boundary.
 const journalPage = 1 << 20
 
-// ChangesAfter returns a page with the revisions that follow a moment in its epoch; an empty one when there are none yet.
+// ChangesAfter returns a history page with the revisions that follow after within its epoch. The
+// page is empty if there are none yet.
 //
-// Errors: command.ErrCompacted when this history does not go on from the moment; command.ErrRevisionNotReached;
-// command.ErrHistoryAway.
+// It returns command.ErrCompacted if this history does not continue from after, and may also return
+// command.ErrRevisionNotReached or command.ErrHistoryAway.
 func (s *State) ChangesAfter(after command.Moment) (page []byte, err error) {
 	v, err := s.view()
 	if err != nil {
 		return nil, err
 	}
 	defer v.Close()
-	m := &v.snapshot.meta
+	m := &v.version.meta
 	switch own, err := v.moment(after.Revision); {
 	case err != nil:
 		return nil, err
 	case own.Lineage != after.Lineage:
 		return nil, command.ErrCompacted.With("revision %d is another one here: the cluster was put back", after.Revision)
-	case m.next(after.Revision) != after.Revision+1:
+	case m.NextRevision(after.Revision) != after.Revision+1:
 		return nil, command.ErrCompacted.With("another site became home after revision %d", after.Revision)
 	case after.Revision == m.Revision:
 		return nil, nil
 	}
-	err = v.walk(position{rev: after.Revision + 1}, min(m.reach(after.Revision, journalPage), m.Revision), func(at position, enc []byte) (bool, error) {
-		if at.k == 0 && len(page) >= journalPage {
+	err = v.walk(schemaPosition{Rev: after.Revision + 1}, min(m.Reach(after.Revision, journalPage), m.Revision), func(at schemaPosition, enc []byte) (bool, error) {
+		if at.K == 0 && len(page) >= journalPage {
 			return false, nil
 		}
-		page = appendChange(page, at, enc)
+		page = schemaAppendChange(page, at, enc)
 		return true, nil
 	})
 	return page, err
 }
 
-// ReadPage verifies that a page goes on from a moment, up to a revision, and returns the moment that it has led to. What is
-// not behind the first is skipped. Unless nil, change gets each change of what archives hold, which is valid during the call
-// and not to be trusted before ReadPage returns; and revision each moment.
+// ReadPage verifies that a history page continues from after, and returns the last point in time
+// that it read. It skips revisions that are at or before after, or later than through.
+//
+// If change is not nil, it receives each change of a key that belongs in a snapshot file. The
+// change is valid only during the call and must not be trusted until ReadPage has returned without
+// an error. If revision is not nil, it is called for each verified revision.
 func ReadPage(page []byte, after command.Moment, through uint64, change func(*command.Change) error, revision func(command.Moment)) (command.Moment, error) {
 	r := pageReader{of: after, rev: after.Revision, sum: sha256.New(), change: change, revision: revision}
-	if err := (*digest)(&r.header.lineage).UnmarshalText([]byte(after.Lineage)); err != nil {
+	if err := (*schemaDigest)(&r.header.Lineage).UnmarshalText([]byte(after.Lineage)); err != nil {
 		return after, err
 	}
-	err := eachChange(page, func(at position, enc []byte) error {
-		if at.rev <= after.Revision || at.rev > through {
+	err := schemaEachChange(page, func(at schemaPosition, enc []byte) error {
+		if at.Rev <= after.Revision || at.Rev > through {
 			return nil
 		}
 		return r.take(at, enc)
@@ -67,7 +72,7 @@ func ReadPage(page []byte, after command.Moment, through uint64, change func(*co
 	if err != nil || r.rev == after.Revision {
 		return after, err
 	}
-	return r.header.moment(after, r.rev), nil
+	return r.header.Moment(after, r.rev), nil
 }
 
 type pageReader struct {
@@ -75,9 +80,9 @@ type pageReader struct {
 	change   func(*command.Change) error
 	revision func(command.Moment)
 
-	// Of the revision that is being read:
+	// These fields describe the revision that is being read.
 	rev     uint64
-	header  header
+	header  schemaHeader
 	changes uint32
 	sum     hash.Hash
 
@@ -85,29 +90,29 @@ type pageReader struct {
 	public  command.Change
 }
 
-func (r *pageReader) take(at position, enc []byte) error {
-	var c change
-	if err := c.decode(at, enc, ""); err != nil {
+func (r *pageReader) take(at schemaPosition, enc []byte) error {
+	var c schemaChange
+	if err := c.Decode(at, enc, ""); err != nil {
 		return err
 	}
-	if at == (position{rev: r.rev + 1}) {
+	if at == (schemaPosition{Rev: r.rev + 1}) {
 		if err := r.endRevision(); err != nil {
 			return err
 		}
 		r.sum.Reset()
-		r.scratch = binary.BigEndian.AppendUint64(append(r.scratch[:0], r.header.lineage[:]...), at.rev)
+		r.scratch = binary.BigEndian.AppendUint64(append(r.scratch[:0], r.header.Lineage[:]...), at.Rev)
 		_, _ = r.sum.Write(r.scratch)
-		r.rev, r.header, r.changes = at.rev, c.header(), 0
+		r.rev, r.header, r.changes = at.Rev, c.Header(), 0
 	}
-	if at != (position{r.rev, r.changes}) {
-		return command.ErrDamaged.With("change %d.%d follows revision %d", at.rev, at.k, r.rev)
+	if at != (schemaPosition{r.rev, r.changes}) {
+		return command.ErrDamaged.With("change %d.%d follows revision %d", at.Rev, at.K, r.rev)
 	}
 	r.changes++
-	bytesutil.WriteLarge(r.sum, c.body())
-	if r.change == nil || c.table != tableKV || !archived(c.rec.Key) {
+	bytesutil.WriteLarge(r.sum, c.Body())
+	if r.change == nil || c.Table != schemaTableKV || !inSnapshot(c.Rec.Key) {
 		return nil
 	}
-	r.public = c.public(r.header.wall)
+	r.public = c.Public(r.header.Wall)
 	return r.change(&r.public)
 }
 
@@ -115,30 +120,31 @@ func (r *pageReader) endRevision() error {
 	if r.changes == 0 {
 		return nil
 	}
-	if r.scratch = r.sum.Sum(r.scratch[:0]); command.Lineage(r.scratch) != r.header.lineage {
+	if r.scratch = r.sum.Sum(r.scratch[:0]); command.Lineage(r.scratch) != r.header.Lineage {
 		return command.ErrDamaged.With("the lineage of revision %d does not follow from the one before", r.rev)
 	}
 	if r.revision != nil {
-		r.revision(r.header.moment(r.of, r.rev))
+		r.revision(r.header.Moment(r.of, r.rev))
 	}
 	return nil
 }
 
-// AppendRevision appends to a page the revision that follows a moment, for journals that no cluster has made. Of the changes
-// Prev, Deleted, Record and Author count.
+// AppendRevision appends the revision that follows after to a history page. It is for journals that
+// are not written by a cluster. Only the Prev, Deleted, Record and Author fields of the changes are
+// used.
 func AppendRevision(page []byte, after command.Moment, wall time.Time, changes []command.Change) ([]byte, command.Moment) {
-	var before digest
-	_ = before.UnmarshalText([]byte(after.Lineage)) // ReadPage refuses what follows from a wrong one
-	rev, h := after.Revision+1, header{wall: wall.UnixNano()}
-	made := make([]*change, len(changes))
+	var before schemaDigest
+	_ = before.UnmarshalText([]byte(after.Lineage)) // if this is invalid, ReadPage rejects the page
+	rev, h := after.Revision+1, schemaHeader{Wall: wall.UnixNano()}
+	made := make([]*schemaChange, len(changes))
 	for k, c := range changes {
-		made[k] = &change{at: position{rev, uint32(k)}, prev: position{c.Prev.Revision, c.Prev.K}, deleted: c.Deleted, rec: c.Record}
-		made[k].encode(nil, h, c.Author)
+		made[k] = &schemaChange{At: schemaPosition{rev, uint32(k)}, Prev: schemaPosition{c.Prev.Revision, c.Prev.K}, Deleted: c.Deleted, Rec: c.Record}
+		made[k].Encode(nil, h, c.Author)
 	}
-	h.lineage = command.Lineage(extendLineage(before, rev, made))
+	h.Lineage = command.Lineage(schemaExtendLineage(before, rev, made))
 	for _, c := range made {
-		c.seal(h.lineage)
-		page = appendChange(page, c.at, c.enc)
+		c.Seal(h.Lineage)
+		page = schemaAppendChange(page, c.At, c.Enc)
 	}
-	return page, h.moment(after, rev)
+	return page, h.Moment(after, rev)
 }

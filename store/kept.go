@@ -13,28 +13,27 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// To put a delta into the state file takes longer than everything else about it,
-// since its keys lie all over the file. So one that fits the buffer is kept as a
-// stream of its own instead, durably, and visible as what is applied is: in a memtable
-// over the file. The next flush, which is due at once, writes the memtable, and the
-// kept delta goes. A start that finds one takes it in again: what it had shown is
-// there, though neither the state file nor the log has it.
+// Writing a delta into the state file is the slowest part of receiving it, because its keys are
+// spread over the whole file. A delta that fits into memory is therefore saved durably as a
+// separate file, and published as a memtable like applied entries. The next flush, which is due at
+// once, writes that memtable and removes the saved file. If OpenState finds a saved delta, it
+// applies it again. Reads therefore never go back, although neither the state file nor the Raft log
+// has those changes.
 
-// keepDelta makes a delta durable that leads from own to the state. Its changes are
-// those of the memtable.
-func (s *State) keepDelta(ctx context.Context, own revisionMark, l *memtable, state copyState) (err error) {
-	path := filepath.Join(s.cfg.Dir, incomingName, keptDeltaName)
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, dataFileMode)
+// saveDelta durably saves a delta that leads from own to state. The memtable l holds its changes.
+func (s *State) saveDelta(ctx context.Context, own revisionMark, l *memtable, state transferState) (err error) {
+	path := filepath.Join(s.cfg.Dir, datadirIncomingDir, datadirDeltaFile)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadirFileMode)
 	if err != nil {
 		return err
 	}
-	out := newCopyWriter(ctx, f)
-	out.header(&copyHeader{Kind: command.CopyDelta, Format: stateFormat, Revision: own.rev, Lineage: own.lineage})
+	out := newTransferWriter(ctx, f)
+	out.header(&transferHeader{Kind: command.CopyDelta, Format: schemaFormat, Revision: own.rev, Lineage: own.lineage})
 	var page []byte
 	for n, i := uint64(0), 0; i < len(l.history); i++ {
-		page = appendChange(page, l.history[i].at, l.history[i].enc)
-		if n++; len(page) >= copyPage || i+1 == len(l.history) {
-			_ = out.writeHistory(page, n) // an error stays
+		page = schemaAppendChange(page, l.history[i].At, l.history[i].Enc)
+		if n++; len(page) >= transferPage || i+1 == len(l.history) {
+			_ = out.writeHistory(page, n) // out keeps the error for end
 			page, n = page[:0], 0
 		}
 	}
@@ -49,21 +48,20 @@ func (s *State) keepDelta(ctx context.Context, own revisionMark, l *memtable, st
 	if err != nil {
 		return fmt.Errorf("keep a delta: %w", err)
 	}
-	if err := os.Rename(path, filepath.Join(s.cfg.Dir, keptDeltaName)); err != nil {
+	if err := os.Rename(path, filepath.Join(s.cfg.Dir, datadirDeltaFile)); err != nil {
 		return err
 	}
-	if err := disk.SyncPath(s.cfg.Dir); err != nil { // a start may find it or not
+	if err := disk.SyncPath(s.cfg.Dir); err != nil { // the next start may or may not find the file
 		return s.failWith(fmt.Errorf("keep a delta: %w", err))
 	}
 	return nil
 }
 
-// loadKeptDelta takes in the delta that was kept before the last stop and that may not
-// have got into the state file. One that does not fit, as another state has taken
-// the place of the one it was for, is dropped. A damaged one is ErrDamaged: reads
-// would go back without it.
-func (s *State) loadKeptDelta() error {
-	f, err := os.Open(filepath.Join(s.cfg.Dir, keptDeltaName))
+// loadSavedDelta applies the delta that was saved before the last stop, which may not have reached
+// the state file. It drops a delta that belongs to a state that has since been replaced. A corrupt
+// delta is reported as command.ErrDamaged, because reads would go back without it.
+func (s *State) loadSavedDelta() error {
+	f, err := os.Open(filepath.Join(s.cfg.Dir, datadirDeltaFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -71,7 +69,7 @@ func (s *State) loadKeptDelta() error {
 		return err
 	}
 	defer f.Close()
-	in := s.newCopyReader(context.Background(), f)
+	in := s.newTransferReader(context.Background(), f)
 	h, err := in.header()
 	if err == nil {
 		_, err = s.receiveDelta(in, &h)
@@ -83,37 +81,37 @@ func (s *State) loadKeptDelta() error {
 		s.log.Warn("a delta that was kept does not belong to the state", "error", err)
 		err = nil
 	}
-	if err == nil && s.copies.kept.Load() == nil { // the file holds it, or never will
+	if err == nil && s.transfers.savedDelta.Load() == nil { // the state file has the changes, or never will
 		err = os.Remove(f.Name())
 	}
 	if err != nil {
 		s.dropIncoming()
-		return fmt.Errorf("take in the delta kept in %s: %w", keptDeltaName, err)
+		return fmt.Errorf("take in the delta kept in %s: %w", datadirDeltaFile, err)
 	}
 	s.started = max(s.started, s.appliedIndex())
 	return nil
 }
 
-// dropKeptDelta drops the kept delta once the state file holds what was published up to
-// seq. Needs flushing.
-func (s *State) dropKeptDelta(seq uint64) {
-	if k := s.copies.kept.Load(); k == nil || seq < k.seq {
+// dropSavedDelta removes the saved delta if it is covered by version seq, which must be durable in
+// the state file. The caller must hold s.flushing.
+func (s *State) dropSavedDelta(seq uint64) {
+	if k := s.transfers.savedDelta.Load(); k == nil || seq < k.seq {
 		return
 	}
-	s.copies.kept.Store(nil)
-	if err := os.Remove(filepath.Join(s.cfg.Dir, keptDeltaName)); err != nil {
-		s.log.Warn("remove a delta that the state file holds", "error", err) // the next start does it
+	s.transfers.savedDelta.Store(nil)
+	if err := os.Remove(filepath.Join(s.cfg.Dir, datadirDeltaFile)); err != nil {
+		s.log.Warn("remove a delta that the state file holds", "error", err) // the next start removes it
 	}
 }
 
-// verifyKeptDelta reads a kept delta and returns the state it leads to.
-func verifyKeptDelta(path string) (m meta, err error) {
+// verifySavedDelta verifies a saved delta and returns the metadata of the state that it leads to.
+func verifySavedDelta(path string) (m schemaMeta, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return m, err
 	}
 	defer f.Close()
-	in := newCopyReader(context.Background(), nil, f)
+	in := newTransferReader(context.Background(), nil, f)
 	h, err := in.header()
 	if err != nil {
 		return m, err

@@ -20,26 +20,25 @@ const (
 	killKindVar = "HOLDFAST_TEST_KILL_LOG_STORE"
 )
 
-// killTerm is the term of the entry at an index, killVote who got the vote of a
-// term.
+// killTerm returns the term of the entry at index, and killVote returns the candidate that got the
+// vote in a term.
 func killTerm(index uint64) uint64 { return 1 + index/40 }
 func killVote(term uint64) string  { return fmt.Sprint("candidate ", term) }
 
-// killNode opens a whole node.
+// killNode opens the directory, the state and the logs of a node.
 func killNode(t *testing.T, dir, kind string) (*Dir, *State, *raftlog.Logs) {
 	d := openTestDir(t, dir)
-	d.walSegment = 16 << 10
+	d.SegmentBytes = 16 << 10
 	s := openTestState(t, StateConfig{Dir: dir, BufferBytes: 32 << 10, BufferAge: 2 * time.Millisecond})
 	return d, s, openTestLogs(t, d, kind)
 }
 
-// TestNodeToBeKilled is not a test: it is the process that the next one kills.
-// It lives like a node under load, for ever, and tells of each thing that is
-// durable, and of what is published, once it is so.
+// TestNodeToBeKilled is not a test, but the child process that the next test kills. It runs forever
+// like a node under load, and prints a line after each operation is durable or published.
 func TestNodeToBeKilled(t *testing.T) {
 	dir := os.Getenv(killDirVar)
 	if dir == "" {
-		t.Skip("runs as a child of TestStateAndLogAgreeWhenTheProcessIsKilled")
+		t.Skip("runs as a child of TestKill_StateAndLogAgree")
 	}
 	_, s, l := killNode(t, dir, os.Getenv(killKindVar))
 	done := func(err error, what string, n uint64) {
@@ -90,9 +89,9 @@ func TestNodeToBeKilled(t *testing.T) {
 	}
 }
 
-// A node that is killed at any moment finds in its log all that it has stored,
-// in its state all that it has flushed, and nothing missing between the two.
-func TestStateAndLogAgreeWhenTheProcessIsKilled(t *testing.T) {
+// After a kill at any point, the log must have every stored entry, the state must have every
+// flushed entry, and there must be no gap between the two.
+func TestKill_StateAndLogAgree(t *testing.T) {
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
@@ -126,7 +125,7 @@ func TestStateAndLogAgreeWhenTheProcessIsKilled(t *testing.T) {
 					m.apply(crashEntry(modelled + 1))
 				}
 				m.check(t, s, r)
-				// As a node does: what the state lacks comes from the log.
+				// Apply the entries that the state lacks from the log, as a node does.
 				for i := first; i <= last; i++ {
 					var e raft.Log
 					if err := l.Log.GetLog(i, &e); err != nil || !logtest.Same(&e, logtest.Entry(i, killTerm(i), len(e.Data))) {
@@ -150,7 +149,8 @@ func TestStateAndLogAgreeWhenTheProcessIsKilled(t *testing.T) {
 	}
 }
 
-// runUntilKilled runs a node, kills it at a random moment, and notes what it told.
+// runUntilKilled runs a child node, kills it at a random time, and records the progress that it
+// printed in known.
 func runUntilKilled(t *testing.T, dir, kind string, r *rand.Rand, known map[string]uint64) {
 	t.Helper()
 	child := exec.Command(os.Args[0], "-test.run=^TestNodeToBeKilled$")
@@ -173,7 +173,7 @@ func runUntilKilled(t *testing.T, dir, kind string, r *rand.Rand, known map[stri
 		}
 		known[what] = max(known[what], n)
 		if told++; told == after {
-			// Not at once: each kill should find it doing something else.
+			// Wait a random time, so that each kill interrupts a different operation.
 			time.AfterFunc(time.Duration(r.IntN(5000))*time.Microsecond, func() { _ = child.Process.Kill() })
 		}
 	}

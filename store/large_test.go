@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// A batch that is larger than the buffer is in memory whole. To wait for its flush would
-// keep others from writing for as long; only the next large one waits.
-func TestALargeBatchHoldsUpNobodyButTheNext(t *testing.T) {
+// A batch that is larger than the buffer is already in memory, and waiting for its flush would
+// stall other writes. Only the next oversized batch waits.
+func TestPublish_OversizedBatchBlocksOnlyTheNextOversizedBatch(t *testing.T) {
 	s := openTestState(t, StateConfig{BufferBytes: 64 << 10})
 	s.flushing.Lock()
 	large := func(i int) {
@@ -44,8 +44,7 @@ func TestALargeBatchHoldsUpNobodyButTheNext(t *testing.T) {
 	<-published
 }
 
-// DeleteRange leaves what as many deletes leave.
-func TestARangeIsDeletedAsItsKeysAre(t *testing.T) {
+func TestDeleteRange_EqualsSingleDeletes(t *testing.T) {
 	var heads [2]Head
 	for i := range heads {
 		s := openTestState(t, StateConfig{})

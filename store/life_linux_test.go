@@ -24,12 +24,12 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-// A life is what a node does to its data directory from its first start on, in
-// steps. Tests break the disk under it, or take the power away, at any operation
-// and compare what is left with what the steps had promised.
-type life struct {
+// scenario is a sequence of steps that a node performs on its data directory, beginning with its
+// first start. Tests inject a disk fault or a power loss at any operation, and compare the
+// remaining files with what the completed steps guarantee.
+type scenario struct {
 	steps []step
-	// entry is the command entry at an index.
+	// entry returns the command entry at an index.
 	entry func(index uint64) scriptEntry
 
 	mu      sync.Mutex
@@ -37,40 +37,40 @@ type life struct {
 	sources map[uint64]*State
 }
 
-func newLife(entry func(uint64) scriptEntry, steps ...step) *life {
-	return &life{steps: steps, entry: entry, models: map[uint64]*model{}, sources: map[uint64]*State{}}
+func newScenario(entry func(uint64) scriptEntry, steps ...step) *scenario {
+	return &scenario{steps: steps, entry: entry, models: map[uint64]*model{}, sources: map[uint64]*State{}}
 }
 
 type step struct {
 	name string
-	do   func(n *living) error
-	// then is what the world is once do has returned. While it runs, and when it
-	// fails, each part of the world is as before, as then, or on the way.
-	then func(w *world)
+	do   func(n *testNode) error
+	// then updates the facts to what holds once do has returned. While do runs, or if it fails,
+	// each fact may have its old value, its new value, or a value in between.
+	then func(w *durableFacts)
 }
 
-// living is a node with its directory open.
-type living struct {
-	t     *testing.T
-	life  *life
-	path  string
-	dir   *Dir
-	state *State
-	logs  *raftlog.Logs
-	// free makes room on a disk that is full; nil where none is.
+// testNode is a node that runs a scenario.
+type testNode struct {
+	t        *testing.T
+	scenario *scenario
+	path     string
+	dir      *Dir
+	state    *State
+	logs     *raftlog.Logs
+	// free makes room on a full disk. It is nil if the disk does not fill up.
 	free func()
 }
 
-// world is what was promised to be durable.
-type world struct {
+// durableFacts describes the data that is guaranteed to be durable.
+type durableFacts struct {
 	starts  uint64
 	cluster string
 	epoch   uint64
-	// The state is at one of the indices flushed to applied.
+	// The state's index is between flushed and applied.
 	flushed, applied uint64
-	snapshot         uint64 // the Raft index it stands for at least
-	marker           uint64 // likewise of the marker
-	// The log holds the entries first to last, each of the term in terms.
+	snapshot         uint64 // lower bound on the state's Raft index
+	marker           uint64 // lower bound on the marker's index
+	// The log holds the entries first to last, and terms has the term of each.
 	first, last uint64
 	terms       map[uint64]uint64
 	term        uint64
@@ -79,7 +79,7 @@ type world struct {
 	peer        peerproto.PeerSeen
 }
 
-func (w world) clone() world {
+func (w durableFacts) clone() durableFacts {
 	terms := map[uint64]uint64{}
 	for i, t := range w.terms {
 		terms[i] = t
@@ -88,9 +88,9 @@ func (w world) clone() world {
 	return w
 }
 
-// worlds returns what is promised before each step, and after the last.
-func (l *life) worlds() []world {
-	all := []world{{}}
+// facts returns the guarantees before each step and after the last one.
+func (l *scenario) facts() []durableFacts {
+	all := []durableFacts{{}}
 	for _, s := range l.steps {
 		w := all[len(all)-1].clone()
 		s.then(&w)
@@ -99,7 +99,7 @@ func (l *life) worlds() []world {
 	return all
 }
 
-// trial is a test within a test: what would end the test ends only the trial.
+// trial is a testing.TB that collects failures instead of failing the test.
 type trial struct {
 	testing.TB
 	problems []string
@@ -114,7 +114,7 @@ func (t *trial) Errorf(f string, a ...any) { t.problems = append(t.problems, fmt
 func (t *trial) Fatal(a ...any)            { t.Error(a...); runtime.Goexit() }
 func (t *trial) Fatalf(f string, a ...any) { t.Errorf(f, a...); runtime.Goexit() }
 
-// try runs what a test would, and returns its failure as an error.
+// try runs fn with a trial and returns its failures as an error.
 func try(t testing.TB, fn func(t testing.TB)) error {
 	trial := &trial{TB: t}
 	done := make(chan struct{})
@@ -129,24 +129,24 @@ func try(t testing.TB, fn func(t testing.TB)) error {
 	return nil
 }
 
-// lifeSegment is so small that the log fills several.
-const lifeSegment = 8 << 10
+// scenarioSegment is small enough for the log to fill several segments.
+const scenarioSegment = 8 << 10
 
-const lifeEntrySize = 400
+const scenarioEntrySize = 400
 
-// open starts the node, with what it finds.
-func (n *living) open(kind string) error {
+// open starts the node on its directory, which may be new.
+func (n *testNode) open(kind string) error {
 	id, ok, err := Inspect(n.path)
 	if err != nil {
 		return fmt.Errorf("inspect: %w", err)
 	}
 	if !ok {
-		id = Identity{Format: identityFormat, ID: "n1-0123456789abcdef", Name: "n1", Site: "home"}
+		id = Identity{Format: datadirIdentityFormat, ID: "n1-0123456789abcdef", Name: "n1", Site: "home"}
 	}
 	if n.dir, err = OpenDir(n.path, id, nil); err != nil {
 		return fmt.Errorf("open directory: %w", err)
 	}
-	n.dir.walSegment = lifeSegment
+	n.dir.SegmentBytes = scenarioSegment
 	if n.state, err = OpenState(StateConfig{Dir: n.path, BufferAge: time.Hour, MaxData: 1 << 30, PresentFirst: true}); err != nil {
 		return fmt.Errorf("open state: %w", err)
 	}
@@ -156,8 +156,8 @@ func (n *living) open(kind string) error {
 	return nil
 }
 
-// close ends the node, whatever its condition, and in reasonable time.
-func (n *living) close() error {
+// close stops the node in any condition, and fails the test if that takes too long.
+func (n *testNode) close() error {
 	was := *n
 	n.logs, n.state, n.dir = nil, nil, nil
 	done := make(chan error, 1)
@@ -183,29 +183,29 @@ func (n *living) close() error {
 	}
 }
 
-// The steps.
+// The following functions return the steps of scenarios.
 
 func start(kind string) step {
-	return step{"start with " + kind, func(n *living) error { return n.open(kind) }, func(w *world) { w.starts++ }}
+	return step{"start with " + kind, func(n *testNode) error { return n.open(kind) }, func(w *durableFacts) { w.starts++ }}
 }
 
 func stop() step {
-	return step{"stop", (*living).close, func(w *world) { w.flushed, w.marker = w.applied, w.applied }}
+	return step{"stop", (*testNode).close, func(w *durableFacts) { w.flushed, w.marker = w.applied, w.applied }}
 }
 
 func join(cluster string, epoch uint64) step {
-	return step{fmt.Sprint("note epoch ", epoch), func(n *living) error { return n.dir.SetCluster(cluster, epoch) },
-		func(w *world) { w.cluster, w.epoch = cluster, epoch }}
+	return step{fmt.Sprint("note epoch ", epoch), func(n *testNode) error { return n.dir.SetCluster(cluster, epoch) },
+		func(w *durableFacts) { w.cluster, w.epoch = cluster, epoch }}
 }
 
 func appendLog(first, last, term uint64) step {
-	return step{fmt.Sprintf("append %d to %d", first, last), func(n *living) error {
+	return step{fmt.Sprintf("append %d to %d", first, last), func(n *testNode) error {
 		var batch []*raft.Log
 		for i := first; i <= last; i++ {
-			batch = append(batch, logtest.Entry(i, term, lifeEntrySize))
+			batch = append(batch, logtest.Entry(i, term, scenarioEntrySize))
 		}
 		return n.logs.Log.StoreLogs(batch)
-	}, func(w *world) {
+	}, func(w *durableFacts) {
 		if w.first == 0 {
 			w.first = first
 		}
@@ -218,8 +218,8 @@ func appendLog(first, last, term uint64) step {
 
 func dropLog(first, last uint64) step {
 	return step{fmt.Sprintf("drop %d to %d from the log", first, last),
-		func(n *living) error { return n.logs.Log.DeleteRange(first, last) },
-		func(w *world) {
+		func(n *testNode) error { return n.logs.Log.DeleteRange(first, last) },
+		func(w *durableFacts) {
 			switch {
 			case first <= w.first && last >= w.last:
 				w.first, w.last = 0, 0
@@ -232,48 +232,48 @@ func dropLog(first, last uint64) step {
 }
 
 func newTerm(term uint64) step {
-	return step{fmt.Sprint("term ", term), func(n *living) error {
+	return step{fmt.Sprint("term ", term), func(n *testNode) error {
 		if err := n.logs.Stable.SetUint64([]byte(raftlog.CurrentTermKey), term); err != nil {
 			return err
 		}
-		return n.logs.Err() // a term that cannot be stored is kept, and nothing else is done
-	}, func(w *world) { w.term = term }}
+		return n.logs.Err() // a failure to store the term is reported only here
+	}, func(w *durableFacts) { w.term = term }}
 }
 
 func voteFor(term uint64, candidate string) step {
-	return step{"vote for " + candidate, func(n *living) error {
+	return step{"vote for " + candidate, func(n *testNode) error {
 		if err := n.logs.Stable.SetUint64([]byte(raftlog.LastVoteTermKey), term); err != nil {
 			return err
 		}
 		return n.logs.Stable.Set([]byte(raftlog.LastVoteCandKey), []byte(candidate))
-	}, func(w *world) { w.voteTerm, w.candidate = term, candidate }}
+	}, func(w *durableFacts) { w.voteTerm, w.candidate = term, candidate }}
 }
 
 func seePeer(starts uint64) step {
 	seen := peerproto.PeerSeen{Starts: starts}
-	return step{"see a peer", func(n *living) error { return n.logs.SetPeer("peer", seen) }, func(w *world) { w.peer = seen }}
+	return step{"see a peer", func(n *testNode) error { return n.logs.SetPeer("peer", seen) }, func(w *durableFacts) { w.peer = seen }}
 }
 
 const (
-	// birth is the index at which the cluster comes to be.
-	birth = 1
-	// barrier is an index that is no command's: entries of Raft itself.
+	// initIndex is the index of the entry that creates the cluster.
+	initIndex = 1
+	// barrier is the index of a Raft barrier, which has no command.
 	barrier = 41
 )
 
 func apply(last uint64) step {
-	return step{fmt.Sprint("apply to ", last), func(n *living) error {
-		return try(n.t, func(t testing.TB) { n.life.apply(t, n.state, last) })
-	}, func(w *world) { w.applied = last }}
+	return step{fmt.Sprint("apply to ", last), func(n *testNode) error {
+		return try(n.t, func(t testing.TB) { n.scenario.apply(t, n.state, last) })
+	}, func(w *durableFacts) { w.applied = last }}
 }
 
-// apply applies the entries up to an index, in small batches.
-func (l *life) apply(t testing.TB, s *State, last uint64) {
+// apply applies the entries up to index last, in small batches.
+func (l *scenario) apply(t testing.TB, s *State, last uint64) {
 	t.Helper()
 	var batch []scriptEntry
 	for index := s.appliedIndex() + 1; index <= last; index++ {
 		switch index {
-		case birth:
+		case initIndex:
 			b := s.Begin()
 			b.Entry(index, 1, 0, time.Unix(int64(index), 0))
 			b.SetCluster(command.Cluster{ID: "c"})
@@ -293,7 +293,7 @@ func (l *life) apply(t testing.TB, s *State, last uint64) {
 }
 
 func flush() step {
-	return step{"flush", func(n *living) error {
+	return step{"flush", func(n *testNode) error {
 		limit := time.Minute
 		if n.free != nil { // the flush may wait for space that never comes
 			limit = 4 * spaceRetry
@@ -301,85 +301,85 @@ func flush() step {
 		ctx, cancel := context.WithTimeout(context.Background(), limit)
 		defer cancel()
 		return n.state.Flush(ctx)
-	}, func(w *world) { w.flushed = w.applied }}
+	}, func(w *durableFacts) { w.flushed = w.applied }}
 }
 
 func syncMarker() step {
-	return step{"sync the marker", func(n *living) error { return n.state.marker.sync() }, func(w *world) { w.marker = w.applied }}
+	return step{"sync the marker", func(n *testNode) error { return n.state.marker.Sync() }, func(w *durableFacts) { w.marker = w.applied }}
 }
 
-// compact waits until the flusher has dropped what is superfluous; it promises
-// nothing, and waits longer than this when it has found no space.
+// compact waits up to a second for the flusher to drop obsolete records. It guarantees nothing,
+// because compaction pauses for longer than that on a full disk.
 func compact() step {
-	return step{"compact", func(n *living) error {
+	return step{"compact", func(n *testNode) error {
 		deadline := time.Now().Add(time.Second)
 		for n.state.compactDue() && n.state.Err() == nil && time.Now().Before(deadline) {
 			time.Sleep(time.Millisecond)
 		}
 		return nil
-	}, func(*world) {}}
+	}, func(*durableFacts) {}}
 }
 
 func takeSnapshot(index uint64) step {
-	return step{fmt.Sprint("snapshot at ", index), func(n *living) error {
+	return step{fmt.Sprint("snapshot at ", index), func(n *testNode) error {
 		sink, err := n.state.Snapshots().Create(1, index, 1, raft.Configuration{}, 0, nil)
 		if err != nil {
 			return err
 		}
 		return sink.Close()
-	}, func(w *world) { w.snapshot, w.flushed = index, w.applied }}
+	}, func(w *durableFacts) { w.snapshot, w.flushed = index, w.applied }}
 }
 
-// receiveHalf receives a full copy of the state at an index until it breaks off.
+// receiveHalf receives the first half of a full transfer of the state at index.
 func receiveHalf(index uint64) step {
-	return step{"receive half of a copy", func(n *living) error {
-		stream := answer(n.t, n.life.source(n.t, index), n.state.CopyRequest(true))
+	return step{"receive half of a copy", func(n *testNode) error {
+		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(true))
 		_, err := n.state.ReceiveCopy(context.Background(), bytes.NewReader(stream[:len(stream)/2]))
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil
 		}
 		return err
-	}, func(*world) {}}
+	}, func(*durableFacts) {}}
 }
 
-// receive receives a full copy, or the rest of it, and has Raft announce it.
+// receive receives a full transfer, or the rest of one, and announces its Raft snapshot.
 func receive(index uint64) step {
-	return step{"receive a copy", func(n *living) error {
-		stream := answer(n.t, n.life.source(n.t, index), n.state.CopyRequest(true))
+	return step{"receive a copy", func(n *testNode) error {
+		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(true))
 		if st, err := n.state.ReceiveCopy(context.Background(), bytes.NewReader(stream)); err != nil {
 			return err
 		} else if st.Kind != command.CopyFull {
 			n.t.Errorf("received a copy of kind %s", st.Kind)
 		}
 		return try(n.t, func(t testing.TB) { announce(t, n.state, index, raft.Configuration{}, 0) })
-	}, func(*world) {}}
+	}, func(*durableFacts) {}}
 }
 
-// receivePresent is receive for a new node, which gets the past later.
-func receivePresent(index uint64) step {
-	return step{"receive the present", func(n *living) error {
-		stream := answer(n.t, n.life.source(n.t, index), n.state.CopyRequest(false))
+// receiveCurrent is like receive, for a new node that gets the current state first.
+func receiveCurrent(index uint64) step {
+	return step{"receive the present", func(n *testNode) error {
+		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(false))
 		if _, err := n.state.ReceiveCopy(context.Background(), bytes.NewReader(stream)); err != nil {
 			return err
 		}
 		return try(n.t, func(t testing.TB) { announce(t, n.state, index, raft.Configuration{}, 0) })
-	}, func(*world) {}}
+	}, func(*durableFacts) {}}
 }
 
-// receivePast completes that, at an index.
+// receivePast backfills the history from a source that is at index.
 func receivePast(index uint64) step {
-	return step{"receive the past", func(n *living) error {
+	return step{"receive the past", func(n *testNode) error {
 		if n.state.HistoryFrom() == 0 {
 			n.t.Error("it is there already")
 		}
-		return n.state.Backfill(context.Background(), answering(n.life.source(n.t, index)))
-	}, func(*world) {}}
+		return n.state.Backfill(context.Background(), openerFor(n.scenario.source(n.t, index)))
+	}, func(*durableFacts) {}}
 }
 
 func receiveDelta(index uint64) step {
-	return step{"receive a delta", func(n *living) error {
-		stream := answer(n.t, n.life.source(n.t, index), n.state.CopyRequest(false))
-		if n.free != nil { // a delta that is being put in place waits for room, as long as it takes
+	return step{"receive a delta", func(n *testNode) error {
+		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(false))
+		if n.free != nil { // writing a delta waits for space indefinitely
 			defer time.AfterFunc(time.Second, n.free).Stop()
 		}
 		st, err := n.state.ReceiveCopy(context.Background(), bytes.NewReader(stream))
@@ -387,34 +387,34 @@ func receiveDelta(index uint64) step {
 			n.t.Errorf("received a copy of kind %s", st.Kind)
 		}
 		return err
-	}, func(w *world) { w.flushed, w.applied = index, index }}
+	}, func(w *durableFacts) { w.flushed, w.applied = index, index }}
 }
 
 func rewrite() step {
-	return step{"rewrite", func(n *living) error { return n.state.rewrite() }, func(*world) {}}
+	return step{"rewrite", func(n *testNode) error { return n.state.rewrite() }, func(*durableFacts) {}}
 }
 
 func swap(index uint64) step {
-	return step{"swap in a copy", func(n *living) error { return n.state.SwapCopy(false) },
-		func(w *world) { w.flushed, w.applied, w.snapshot = index, index, index }}
+	return step{"swap in a copy", func(n *testNode) error { return n.state.SwapCopy(false) },
+		func(w *durableFacts) { w.flushed, w.applied, w.snapshot = index, index, index }}
 }
 
-// source is another node's state, which is at an index.
-func (l *life) source(t *testing.T, index uint64) *State {
+// source returns the state of a peer that is at index.
+func (l *scenario) source(t *testing.T, index uint64) *State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s := l.sources[index]; s != nil {
 		return s
 	}
-	s := leavesAllPast(openTestState(t, StateConfig{}))
-	t.Cleanup(func() { delete(l.sources, index) }) // before it is closed
+	s := alwaysOmitPast(openTestState(t, StateConfig{}))
+	t.Cleanup(func() { delete(l.sources, index) }) // runs before the state is closed
 	l.apply(t, s, index)
 	l.sources[index] = s
 	return s
 }
 
-// modelAt is what the state is at an index.
-func (l *life) modelAt(index uint64) *model {
+// modelAt returns the model of the state at index.
+func (l *scenario) modelAt(index uint64) *model {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m := l.models[index]; m != nil {
@@ -423,8 +423,8 @@ func (l *life) modelAt(index uint64) *model {
 	m := newModel()
 	for i := uint64(1); i <= index; i++ {
 		switch i {
-		case birth:
-			m.past = append(m.past, m.now()) // a revision without keys
+		case initIndex:
+			m.past = append(m.past, m.now()) // a revision that changes no key
 		case barrier:
 		default:
 			m.apply(l.entry(i))
@@ -434,9 +434,9 @@ func (l *life) modelAt(index uint64) *model {
 	return m
 }
 
-// wholeLife does all that a node does to its directory.
-func wholeLife() *life {
-	return newLife(crashEntry,
+// fullScenario covers everything that a node does to its directory.
+func fullScenario() *scenario {
+	return newScenario(crashEntry,
 		start(raftlog.WAL), join("c", 1), newTerm(2), voteFor(2, "a"),
 		appendLog(1, 20, 2), apply(10), flush(), apply(20), syncMarker(), flush(),
 		appendLog(21, 41, 2), apply(40), takeSnapshot(barrier), compact(), dropLog(1, 30),
@@ -450,17 +450,17 @@ func wholeLife() *life {
 	)
 }
 
-// newLearnerLife begins with the present, and has the past behind it.
-func newLearnerLife() *life {
-	return newLife(crashEntry,
-		start(raftlog.WAL), join("c", 1), receivePresent(100), swap(100), appendLog(101, 112, 3), apply(105), flush(), apply(110),
+// newLearnerScenario receives the current state first and backfills the history later.
+func newLearnerScenario() *scenario {
+	return newScenario(crashEntry,
+		start(raftlog.WAL), join("c", 1), receiveCurrent(100), swap(100), appendLog(101, 112, 3), apply(105), flush(), apply(110),
 		receivePast(110), apply(111), stop(), start(raftlog.WAL), apply(112), flush(), compact(), stop(),
 	)
 }
 
-// largeLife flushes more than fits into one transaction, and drops as much from
-// history, so that the file is ahead of what it claims for most of the time.
-func largeLife() *life {
+// largeScenario flushes and compacts more than fits into one transaction, so the file is ahead of
+// its metadata most of the time.
+func largeScenario() *scenario {
 	const many = flushChanges + 500
 	keys := func(first int) (list []string) {
 		for i := range many {
@@ -481,13 +481,13 @@ func largeLife() *life {
 		}
 		return e
 	}
-	return newLife(entry, start(raftlog.Bolt), apply(2), flush(), apply(3), flush(), compact(), receiveDelta(4), rewrite(), stop())
+	return newScenario(entry, start(raftlog.Bolt), apply(2), flush(), apply(3), flush(), compact(), receiveDelta(4), rewrite(), stop())
 }
 
-// live takes the steps until one fails, and returns how many did not. after, when
-// set, is called after each.
-func (n *living) live(after func(steps int)) (steps int, err error) {
-	for i, s := range n.life.steps {
+// run performs the steps until one fails, and returns the number that succeeded. If after is not
+// nil, it is called after each step.
+func (n *testNode) run(after func(steps int)) (steps int, err error) {
+	for i, s := range n.scenario.steps {
 		if err := s.do(n); err != nil {
 			return i, fmt.Errorf("%s: %w", s.name, err)
 		}
@@ -495,15 +495,14 @@ func (n *living) live(after func(steps int)) (steps int, err error) {
 			after(i + 1)
 		}
 	}
-	return len(n.life.steps), nil
+	return len(n.scenario.steps), nil
 }
 
-// want starts the node that is in a directory and compares it with what was
-// promised before a step of its life, and after it: the step may have been done
-// in part.
-func (l *life) want(t *testing.T, path string, before, after world) {
+// want starts a node in the directory at path and checks its data. The last step may be partly
+// done, so the data may match the guarantees from before or after that step.
+func (l *scenario) want(t *testing.T, path string, before, after durableFacts) {
 	t.Helper()
-	n := &living{t: t, life: l, path: path}
+	n := &testNode{t: t, scenario: l, path: path}
 	id, found, err := Inspect(path)
 	if err != nil {
 		t.Fatal(err)
@@ -555,7 +554,7 @@ func (l *life) want(t *testing.T, path string, before, after world) {
 	}
 }
 
-// checkContents is check for states too large for it.
+// checkContents is a cheaper form of check for large states.
 func (m *model) checkContents(t *testing.T, s *State) {
 	t.Helper()
 	now := uint64(len(m.past) - 1)
@@ -574,13 +573,13 @@ func (m *model) checkContents(t *testing.T, s *State) {
 	}
 }
 
-func (n *living) wantLog(before, after world) {
+func (n *testNode) wantLog(before, after durableFacts) {
 	n.t.Helper()
 	first, last, err := n.logs.Bounds()
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	is := func(w world) bool { return first == w.first && last == w.last }
+	is := func(w durableFacts) bool { return first == w.first && last == w.last }
 	begun := before.first
 	if begun == 0 {
 		begun = after.first
@@ -593,13 +592,13 @@ func (n *living) wantLog(before, after world) {
 		if err := n.logs.Log.GetLog(i, &e); err != nil {
 			n.t.Fatalf("entry %d of %d to %d: %v", i, first, last, err)
 		}
-		if e.Term != before.terms[i] && e.Term != after.terms[i] || !logtest.Same(&e, logtest.Entry(i, e.Term, lifeEntrySize)) {
+		if e.Term != before.terms[i] && e.Term != after.terms[i] || !logtest.Same(&e, logtest.Entry(i, e.Term, scenarioEntrySize)) {
 			n.t.Fatalf("entry %d is of term %d, not %d or %d, or damaged", i, e.Term, before.terms[i], after.terms[i])
 		}
 	}
 }
 
-func (n *living) wantStable(before, after world) {
+func (n *testNode) wantStable(before, after durableFacts) {
 	n.t.Helper()
 	absent := func(err error) bool { return err != nil && err.Error() == "not found" }
 	term, err := n.logs.Stable.GetUint64([]byte(raftlog.CurrentTermKey))
@@ -607,7 +606,7 @@ func (n *living) wantStable(before, after world) {
 		n.t.Fatalf("term %d, %v; not %d or %d", term, err, before.term, after.term)
 	}
 	voted, candidate := vote(n.logs)
-	is := func(w world) bool { return voted == w.voteTerm && candidate == w.candidate }
+	is := func(w durableFacts) bool { return voted == w.voteTerm && candidate == w.candidate }
 	if !is(before) && !is(after) {
 		n.t.Fatalf("vote for %q in term %d; not for %q in %d or %q in %d", candidate, voted,
 			before.candidate, before.voteTerm, after.candidate, after.voteTerm)
@@ -617,13 +616,14 @@ func (n *living) wantStable(before, after world) {
 	}
 }
 
-// Exhaustive runs are asked for by a variable: they take minutes.
+// Exhaustive runs take minutes, so an environment variable enables them.
 const (
 	everyOperationVar = "HOLDFAST_TEST_EVERY_OPERATION"
 	faultSeedVar      = "HOLDFAST_TEST_FAULT_SEED"
 )
 
-// faultSeed seeds the choice of operations, differently each time.
+// faultSeed returns the seed for choosing operations. It differs in each run unless the environment
+// sets it.
 func faultSeed(t *testing.T) uint64 {
 	seed := uint64(time.Now().UnixNano())
 	if s := os.Getenv(faultSeedVar); s != "" {
@@ -636,8 +636,8 @@ func faultSeed(t *testing.T) uint64 {
 	return seed
 }
 
-// someOf returns, in order, so many of the numbers from first to last, or all of
-// them when asked for.
+// someOf returns a sorted random sample of up to most numbers from first to last. In an exhaustive
+// run it returns all of them.
 func someOf(r *rand.Rand, first, last, most int) (list []int) {
 	if testing.Short() {
 		most = (most + 3) / 4

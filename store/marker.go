@@ -13,19 +13,13 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// marker is the commit marker: the highest Raft index handed to the state, and
-// the wall-clock moment at which the state was last certified fresh. It lives in
-// a file of two slots that are written in turn, so that a write cut short by a
-// crash leaves the one before.
-//
-// A write goes to the operating system and survives a crash of the process;
-// sync makes it survive a loss of power.
-type marker struct {
+// File is an open commit marker. It is safe for concurrent use.
+type markerFile struct {
 	file *os.File
-	disk *disk.Disk // is told of each write; nil where nobody watches
+	Disk *disk.Disk // monitors each write; may be nil, and must be set before use
 
-	// certified is the newest wall given to setWall, for those who only ask: a write that
-	// hangs holds mu.
+	// certified is the latest time passed to SetWall. It lets readers avoid mu, which a hanging
+	// write may hold.
 	certified atomic.Int64
 
 	mu sync.Mutex
@@ -34,33 +28,33 @@ type marker struct {
 	closed bool
 }
 
-// markerSlot is what a slot records.
+// Slot is the content of one of the file's two slots.
 type markerSlot struct {
-	seq   uint64 // the higher of two valid slots counts
-	index uint64
-	wall  int64  // Unix nanoseconds, 0: never certified
-	boot  string // boot of the machine that wrote it, empty when unknown
-	clean bool   // written by an orderly stop, with everything synced
+	Seq   uint64 // the valid slot with the higher number is current
+	Index uint64
+	Wall  int64  // Unix nanoseconds; 0 if never set
+	Boot  string // boot ID of the machine that wrote the slot; empty if unknown
+	Clean bool   // written by a clean shutdown, after everything was synced
 }
 
 const (
 	markerMagic   = "HFMARK1\n"
-	markerSpacing = 4096 // one slot per page of the disk
+	markerSpacing = 4096 // each slot has its own disk page
 	markerBoot    = 48
 	markerSize    = len(markerMagic) + 3*8 + 1 + 1 + markerBoot + 4
 )
 
-func (m markerSlot) encode() []byte {
+func (m markerSlot) Encode() []byte {
 	b := make([]byte, 0, markerSize)
 	b = append(b, markerMagic...)
-	b = binary.BigEndian.AppendUint64(b, m.seq)
-	b = binary.BigEndian.AppendUint64(b, m.index)
-	b = binary.BigEndian.AppendUint64(b, uint64(m.wall))
+	b = binary.BigEndian.AppendUint64(b, m.Seq)
+	b = binary.BigEndian.AppendUint64(b, m.Index)
+	b = binary.BigEndian.AppendUint64(b, uint64(m.Wall))
 	clean := byte(0)
-	if m.clean {
+	if m.Clean {
 		clean = 1
 	}
-	boot := m.boot[:min(len(m.boot), markerBoot)]
+	boot := m.Boot[:min(len(m.Boot), markerBoot)]
 	b = append(b, clean, byte(len(boot)))
 	b = append(b, boot...)
 	b = append(b, make([]byte, markerBoot-len(boot))...)
@@ -76,18 +70,18 @@ func (m *markerSlot) decode(b []byte) bool {
 		return false
 	}
 	b = b[len(markerMagic):]
-	m.seq = binary.BigEndian.Uint64(b)
-	m.index = binary.BigEndian.Uint64(b[8:])
-	m.wall = int64(binary.BigEndian.Uint64(b[16:]))
-	m.clean = b[24] == 1
-	m.boot = string(b[26 : 26+min(int(b[25]), markerBoot)])
+	m.Seq = binary.BigEndian.Uint64(b)
+	m.Index = binary.BigEndian.Uint64(b[8:])
+	m.Wall = int64(binary.BigEndian.Uint64(b[16:]))
+	m.Clean = b[24] == 1
+	m.Boot = string(b[26 : 26+min(int(b[25]), markerBoot)])
 	return true
 }
 
-// openMarker opens or creates the marker file. last is what the process before
-// left, found is false when it left nothing readable. The file then says that
-// this process, in this boot, is at last.index; that is durable on return.
-func openMarker(path, boot string) (m *marker, last markerSlot, found bool, err error) {
+// Open opens or creates the marker file. last is the slot that the previous process left, and found
+// is false if no slot is valid. Before it returns, Open durably records last.Index together with
+// the given boot ID.
+func markerOpen(path, boot string) (m *markerFile, last markerSlot, found bool, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, markerSlot{}, false, fmt.Errorf("open commit marker: %w", err)
@@ -95,13 +89,13 @@ func openMarker(path, boot string) (m *marker, last markerSlot, found bool, err 
 	for i := range int64(2) {
 		var s markerSlot
 		b := make([]byte, markerSize)
-		if _, err := f.ReadAt(b, i*markerSpacing); err == nil && s.decode(b) && (!found || s.seq > last.seq) {
+		if _, err := f.ReadAt(b, i*markerSpacing); err == nil && s.decode(b) && (!found || s.Seq > last.Seq) {
 			last, found = s, true
 		}
 	}
-	m = &marker{file: f, markerSlot: last}
-	m.boot, m.clean = boot, false
-	m.certified.Store(last.wall)
+	m = &markerFile{file: f, markerSlot: last}
+	m.Boot, m.Clean = boot, false
+	m.certified.Store(last.Wall)
 	if err = m.writeLocked(); err == nil {
 		err = f.Sync()
 	}
@@ -113,42 +107,43 @@ func openMarker(path, boot string) (m *marker, last markerSlot, found bool, err 
 	return m, last, found, nil
 }
 
-// writeLocked hands the present slot to the operating system. After close it is
-// command.ErrStopping.
-func (m *marker) writeLocked() error {
+// writeLocked writes the current slot to the operating system. It returns command.ErrStopping after
+// Close.
+func (m *markerFile) writeLocked() error {
 	if m.closed {
 		return command.ErrStopping
 	}
-	defer m.disk.Begin("write the commit marker", disk.Urgent)()
-	m.seq++
+	defer m.Disk.Begin("write the commit marker", disk.Urgent)()
+	m.Seq++
 	m.dirty = true
-	_, err := m.file.WriteAt(m.encode(), int64(m.seq%2)*markerSpacing)
+	_, err := m.file.WriteAt(m.Encode(), int64(m.Seq%2)*markerSpacing)
 	return err
 }
 
-func (m *marker) setIndex(index uint64) error {
+func (m *markerFile) SetIndex(index uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.index = index
+	m.Index = index
 	return m.writeLocked()
 }
 
-func (m *marker) setWall(wall int64) error {
+func (m *markerFile) SetWall(wall int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if wall <= m.wall {
+	if wall <= m.Wall {
 		return nil
 	}
-	m.wall = wall
+	m.Wall = wall
 	m.certified.Store(wall)
 	return m.writeLocked()
 }
 
-// lastWall never waits for the disk.
-func (m *marker) lastWall() int64 { return m.certified.Load() }
+// LastWall returns the latest time passed to SetWall, including before a restart. It never waits
+// for the disk.
+func (m *markerFile) LastWall() int64 { return m.certified.Load() }
 
-// sync makes durable what has been written. Writers do not wait for it.
-func (m *marker) sync() error {
+// Sync makes the earlier writes durable. It does not block concurrent writes.
+func (m *markerFile) Sync() error {
 	m.mu.Lock()
 	dirty := m.dirty
 	m.dirty = false
@@ -156,18 +151,19 @@ func (m *marker) sync() error {
 	if !dirty {
 		return nil
 	}
-	defer m.disk.Begin("sync the commit marker", disk.Patient)()
+	defer m.Disk.Begin("sync the commit marker", disk.Patient)()
 	return m.file.Sync()
 }
 
-// close ends the file; clean records that all before it is durable.
-func (m *marker) close(clean bool) error {
+// Close writes a final slot, syncs it and closes the file. clean records that all applied entries
+// are durable.
+func (m *markerFile) Close(clean bool) error {
 	m.mu.Lock()
-	m.clean = clean
+	m.Clean = clean
 	err := m.writeLocked()
 	m.closed = true
 	m.mu.Unlock()
-	if serr := m.sync(); err == nil {
+	if serr := m.Sync(); err == nil {
 		err = serr
 	}
 	if cerr := m.file.Close(); err == nil {
@@ -176,8 +172,8 @@ func (m *marker) close(clean bool) error {
 	return err
 }
 
-// thisBoot names the boot of the machine, "" where the system does not tell.
-func thisBoot() string {
+// BootID returns an identifier of the machine's current boot, or "" if the system has none.
+func markerBootID() string {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return ""

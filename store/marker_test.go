@@ -7,61 +7,61 @@ import (
 	"time"
 )
 
-func TestTheMarkerTellsHowFarReadsHaveGone(t *testing.T) {
+func TestOpen_FindsLastValidSlot(t *testing.T) {
 	const boot = "this"
 	for name, c := range map[string]struct {
-		end   func(t *testing.T, path string, m *marker) // what happens to the process
+		end   func(t *testing.T, path string, m *markerFile) // simulates how the process ends
 		index uint64
 		found bool
 	}{
-		"orderly stop": {func(t *testing.T, _ string, m *marker) {
-			if err := m.close(true); err != nil {
+		"orderly stop": {func(t *testing.T, _ string, m *markerFile) {
+			if err := m.Close(true); err != nil {
 				t.Fatal(err)
 			}
 		}, 7, true},
-		"crash": {func(t *testing.T, _ string, m *marker) { m.file.Close() }, 7, true},
-		"last slot torn": {func(t *testing.T, _ string, m *marker) {
-			if _, err := m.file.WriteAt([]byte("torn"), int64(m.seq%2)*markerSpacing+20); err != nil {
+		"crash": {func(t *testing.T, _ string, m *markerFile) { m.file.Close() }, 7, true},
+		"last slot torn": {func(t *testing.T, _ string, m *markerFile) {
+			if _, err := m.file.WriteAt([]byte("torn"), int64(m.Seq%2)*markerSpacing+20); err != nil {
 				t.Fatal(err)
 			}
 		}, 6, true},
-		"file cut": {func(t *testing.T, path string, m *marker) {
+		"file cut": {func(t *testing.T, path string, m *markerFile) {
 			if err := os.Truncate(path, 10); err != nil {
 				t.Fatal(err)
 			}
 		}, 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			path := filepath.Join(t.TempDir(), markerName)
-			m, _, found, err := openMarker(path, boot)
+			path := filepath.Join(t.TempDir(), datadirMarkerFile)
+			m, _, found, err := markerOpen(path, boot)
 			if err != nil || found {
 				t.Fatalf("new marker: %v, %v", found, err)
 			}
 			for i := range uint64(7) {
-				if err := m.setIndex(i + 1); err != nil {
+				if err := m.SetIndex(i + 1); err != nil {
 					t.Fatal(err)
 				}
 			}
 			c.end(t, path, m)
-			_, last, found, err := openMarker(path, boot)
-			if err != nil || found != c.found || last.index != c.index {
-				t.Errorf("found %v at %d, %v; want %v at %d", found, last.index, err, c.found, c.index)
+			_, last, found, err := markerOpen(path, boot)
+			if err != nil || found != c.found || last.Index != c.index {
+				t.Errorf("found %v at %d, %v; want %v at %d", found, last.Index, err, c.found, c.index)
 			}
-			if found && (last.boot != boot || last.clean != (name == "orderly stop")) {
+			if found && (last.Boot != boot || last.Clean != (name == "orderly stop")) {
 				t.Errorf("slot %+v", last)
 			}
 		})
 	}
 }
 
-func TestALossOfPowerIsTold(t *testing.T) {
+func TestMarker_ReportsPowerLoss(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	if i, clean := s.Marker(); i != 0 || !clean {
 		t.Errorf("new state: %d, %v", i, clean)
 	}
 	putKey(t, s, "a", "1")
 	other := copyOfFiles(t, s)
-	m, _, _, err := openMarker(filepath.Join(other, markerName), "another boot")
+	m, _, _, err := markerOpen(filepath.Join(other, datadirMarkerFile), "another boot")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +71,7 @@ func TestALossOfPowerIsTold(t *testing.T) {
 	}
 	mustFlush(t, s)
 	lost := copyOfFiles(t, s)
-	if err := os.Remove(filepath.Join(lost, markerName)); err != nil {
+	if err := os.Remove(filepath.Join(lost, datadirMarkerFile)); err != nil {
 		t.Fatal(err)
 	}
 	if i, clean := openTestState(t, StateConfig{Dir: lost}).Marker(); i != 1 || clean {
@@ -82,14 +82,14 @@ func TestALossOfPowerIsTold(t *testing.T) {
 	}
 }
 
-func TestTheLastCertificateSurvivesACrash(t *testing.T) {
+func TestLastCertified_SurvivesCrash(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	if !s.LastCertified().IsZero() {
 		t.Error("a new state is certified")
 	}
 	at := time.Unix(1000, 5)
 	s.Certify(at)
-	s.Certify(at.Add(-time.Second)) // never back
+	s.Certify(at.Add(-time.Second)) // the time never moves back
 	putKey(t, s, "a", "1")
 	if got := openTestState(t, StateConfig{Dir: copyOfFiles(t, s)}).LastCertified(); !got.Equal(at) {
 		t.Errorf("certified at %v", got)

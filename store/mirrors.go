@@ -6,21 +6,22 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// SpaceCursors holds the cursor of each mirror under its ID. Cursors are no settings: they change with every write of
-// their mirror, and a restore must drop them, since the keys are others then.
+// SpaceCursors holds each mirror's cursor under the mirror's ID. Cursors are not settings, because
+// they change with every write of their mirror, and because a restore replaces the keys and must
+// drop them.
 const SpaceCursors = systemSpace + "m/"
 
 const mirrorsKey = SpaceSettings + command.SettingMirrors
 
-// mirrorCache spares writes the reading of the list of mirrors. State.applying guards it.
+// mirrorCache saves each write from reading the list of mirrors. State.applying guards it.
 type mirrorCache struct {
 	mirrors []command.Mirror
 	filled  bool
-	at      uint64 // State.SettingsChanged when it was filled
+	at      uint64 // value of State.SettingsChanged when the cache was filled
 }
 
-// Mirrors lists the mirrors that the cluster is the target of, as the batch leaves them so far. The caller must not
-// change the list.
+// Mirrors lists the mirrors that write to this cluster, including the batch's changes so far. The
+// caller must not modify the list.
 func (b *Batch) Mirrors() ([]command.Mirror, error) {
 	cache, now := &b.s.mirrors, b.s.SettingsChanged()
 	if cache.filled && cache.at == now && !b.settings {
@@ -31,7 +32,7 @@ func (b *Batch) Mirrors() ([]command.Mirror, error) {
 		return nil, err
 	}
 	mirrors, err := command.DecodeMirrors(rec.Value)
-	if err == nil && !b.settings { // what the batch has changed may yet be discarded
+	if err == nil && !b.settings { // the batch's changes may still be discarded
 		*cache = mirrorCache{mirrors, true, now}
 	}
 	return mirrors, b.fail(err)
@@ -46,7 +47,7 @@ func (b *Batch) SetMirrors(mirrors []command.Mirror) error {
 	return b.Set(mirrorsKey, mustJSON(mirrors), 0)
 }
 
-// MirrorCursor returns the cursor of a mirror; nil when it has none.
+// MirrorCursor returns the cursor of a mirror, or nil if it has none.
 func (v *View) MirrorCursor(id string) ([]byte, error) {
 	rec, err := v.Get(SpaceCursors + id)
 	if errors.Is(err, command.ErrKeyNotFound) {

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// scriptEntry is one log entry of a test: commands that are decided like the
-// state machine decides them.
+// scriptEntry is a log entry for tests. applyScript applies its commands as the state machine
+// would.
 type scriptEntry struct {
 	index    uint64
 	commands []scriptCommand
@@ -25,7 +25,7 @@ type scriptCommand struct {
 	op   string // put, delete, tree, member, unmember, compact, none
 	keys []string
 	val  string
-	back uint64 // compact: how many revisions before the newest to keep
+	back uint64 // for compact: number of revisions to keep before the newest
 }
 
 func randomKey(r *rand.Rand) string {
@@ -42,7 +42,7 @@ func randomEntry(r *rand.Rand, index uint64) scriptEntry {
 		case n < 12:
 			c.op = "put"
 			for range 5 {
-				c.keys = append(c.keys, randomKey(r)) // with repeats
+				c.keys = append(c.keys, randomKey(r)) // may repeat keys
 			}
 		case n < 16:
 			c.op, c.keys = "delete", []string{randomKey(r)}
@@ -101,11 +101,10 @@ func applyScript(t testing.TB, s *State, entries ...scriptEntry) {
 	}
 }
 
-// model is the simplest thing that answers as the state should: all keys at
-// each revision.
+// model is a trivial reference implementation of the state. It stores all keys at every revision.
 type model struct {
-	past    []map[string]command.Record // by revision
-	touched map[string]uint64           // last change or delete
+	past    []map[string]command.Record // indexed by revision
+	touched map[string]uint64           // revision of each key's last change or delete
 	members map[string]string
 	kv      uint64
 
@@ -113,7 +112,7 @@ type model struct {
 	oldest      uint64
 	lastDelete  uint64
 	buried      uint64
-	kvRevisions []uint64 // those at which a key changed
+	kvRevisions []uint64 // revisions at which a key changed
 }
 
 // modelChange is one change of a key.
@@ -203,8 +202,8 @@ func (m *model) under(rev uint64, prefix, after string) []command.Record {
 	return list
 }
 
-// prefixRevision is the last change under prefix as of a revision; deletes below
-// the compaction point are forgotten.
+// prefixRevision returns the revision of the last change under prefix as of revision at, ignoring
+// compacted deletes.
 func (m *model) prefixRevision(prefix string, at uint64) uint64 {
 	newest := m.kvRevision(at)
 	var last uint64
@@ -219,7 +218,7 @@ func (m *model) prefixRevision(prefix string, at uint64) uint64 {
 	return max(last, m.buried)
 }
 
-// lives reports whether a change still says what its key is at a revision.
+// lives reports whether c is still the current change of its key at revision at.
 func (m *model) lives(c modelChange, at uint64) bool {
 	rec, ok := m.past[at][c.key]
 	return ok && rec.ModifyRevision == c.rev
@@ -241,7 +240,7 @@ func sameRecords(a, b []command.Record) bool {
 	})
 }
 
-// check compares everything a view can be asked with the model.
+// check compares the results of all kinds of reads with the model.
 func (m *model) check(t *testing.T, s *State, r *rand.Rand) {
 	t.Helper()
 	v := mustView(t, s)
@@ -332,8 +331,8 @@ func (m *model) check(t *testing.T, s *State, r *rand.Rand) {
 	}
 }
 
-// firstKept is the first revision from the compaction point on that changed a
-// key: before it, it may be forgotten which was the last.
+// firstKept returns the first revision at or above the compaction point that changed a key. For
+// earlier revisions the state may no longer know the last key change.
 func (m *model) firstKept() uint64 {
 	for _, rev := range m.kvRevisions {
 		if rev >= m.oldest {
@@ -343,7 +342,7 @@ func (m *model) firstKept() uint64 {
 	return uint64(len(m.past))
 }
 
-// checkPast compares changes and histories with the model.
+// checkPast compares change feeds and key histories with the model.
 func (m *model) checkPast(t *testing.T, v *View, rev uint64, r *rand.Rand) {
 	t.Helper()
 	if v.OldestRevision() != m.oldest {
@@ -411,7 +410,7 @@ func (m *model) checkPast(t *testing.T, v *View, rev uint64, r *rand.Rand) {
 	}
 }
 
-func TestTheStateAnswersAsASimpleModelNowAndInThePast(t *testing.T) {
+func TestState_MatchesModelAtEveryRevision(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 7))
@@ -434,7 +433,7 @@ func TestTheStateAnswersAsASimpleModelNowAndInThePast(t *testing.T) {
 				case 1:
 					s = reopen(t, s)
 				case 2:
-					s = throughACopy(t, s)
+					s = viaFullTransfer(t, s)
 				case 3:
 					mustFlush(t, s)
 					for s.compactDue() {
@@ -460,7 +459,7 @@ func TestTheStateAnswersAsASimpleModelNowAndInThePast(t *testing.T) {
 	}
 }
 
-func TestExportSaysWhatItCannotDo(t *testing.T) {
+func TestExport_ReturnsErrors(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "1")
 	none := func(command.Record) error { return nil }
@@ -478,7 +477,7 @@ func TestExportSaysWhatItCannotDo(t *testing.T) {
 	}
 }
 
-func TestAnExportStaysAtItsRevisionWhileWritesGoOn(t *testing.T) {
+func TestExport_StaysAtItsRevisionDuringWrites(t *testing.T) {
 	s := openTestState(t, StateConfig{BufferBytes: 64 << 10})
 	m := newModel()
 	c := scriptCommand{op: "put", val: "old"}

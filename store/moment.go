@@ -7,7 +7,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Moment names the state at a revision; 0 is the newest. Errors as of View.GetAt.
+// Moment returns the point in time of revision rev, or of the newest revision if rev is 0. Its
+// errors are those of View.GetAt.
 func (s *State) Moment(rev uint64) (command.Moment, error) {
 	v, err := s.view()
 	if err != nil {
@@ -20,7 +21,7 @@ func (s *State) Moment(rev uint64) (command.Moment, error) {
 	return v.moment(rev)
 }
 
-// FirstMoment names the oldest state that this node's history has.
+// FirstMoment returns the oldest point in time in this node's history.
 func (s *State) FirstMoment() (command.Moment, error) {
 	v, err := s.view()
 	if err != nil {
@@ -31,10 +32,10 @@ func (s *State) FirstMoment() (command.Moment, error) {
 }
 
 func (v *View) moment(rev uint64) (command.Moment, error) {
-	if err := v.kept(rev); err != nil {
+	if err := v.checkReadable(rev); err != nil {
 		return command.Moment{}, err
 	}
-	m := &v.snapshot.meta
+	m := &v.version.meta
 	of := command.Moment{Cluster: command.ShortID(m.Cluster.ID), Epoch: 1}
 	for _, f := range m.Forks {
 		if f.Begins <= rev {
@@ -42,20 +43,22 @@ func (v *View) moment(rev uint64) (command.Moment, error) {
 		}
 	}
 	h, err := v.header(rev)
-	return h.moment(of, rev), err
+	return h.Moment(of, rev), err
 }
 
-// moment is that of the header's revision, in the cluster and epoch of another.
-func (h *header) moment(of command.Moment, rev uint64) command.Moment {
-	of.Revision, of.Lineage, of.Time, of.Stamp = rev, hex.EncodeToString(h.lineage[:]), time.Unix(0, h.wall).UTC(), h.stamp
+// Moment returns the point in time of revision rev, whose header is h. The cluster and the epoch
+// are taken from of.
+func (h *schemaHeader) Moment(of command.Moment, rev uint64) command.Moment {
+	of.Revision, of.Lineage, of.Time, of.Stamp = rev, hex.EncodeToString(h.Lineage[:]), time.Unix(0, h.Wall).UTC(), h.Stamp
 	return of
 }
 
-// timeSamples is in how many parts MomentAt cuts the history of an epoch. The clock may have jumped, so each is searched by
-// itself.
+// timeSamples is the number of intervals into which MomentAt divides the history of an epoch. Each
+// interval is searched separately, because the wall clock may have jumped.
 const timeSamples = 4096
 
-// MomentAt finds the moment at which the state stood at a time; command.ErrCompacted when history begins later.
+// MomentAt finds the revision that was current at time t. It returns command.ErrCompacted if the
+// history starts later.
 func (s *State) MomentAt(t time.Time) (command.Found, error) {
 	v, err := s.view()
 	if err != nil {
@@ -69,18 +72,18 @@ func (s *State) MomentAt(t time.Time) (command.Found, error) {
 		return m
 	}
 	var found []command.Crossing
-	m, first := &v.snapshot.meta, at(max(v.floor, 1))
+	m, first := &v.version.meta, at(max(v.floor, 1))
 	last := first
 	for begin := first.Revision; err == nil && last.Revision < m.Revision; {
-		if next := m.next(last.Revision); next > last.Revision+1 {
+		if next := m.NextRevision(last.Revision); next > last.Revision+1 {
 			begin = next
 		}
-		end := min(m.reach(begin-1, m.Revision), m.Revision) // of the epoch
+		end := min(m.Reach(begin-1, m.Revision), m.Revision) // last revision of the epoch
 		low, high := last, at(max(begin, min(last.Revision+(end-begin)/timeSamples+1, end)))
 		if last = high; low.Time.After(t) || !high.Time.After(t) {
 			continue
 		}
-		for err == nil && m.next(low.Revision) < high.Revision {
+		for err == nil && m.NextRevision(low.Revision) < high.Revision {
 			if mid := at(low.Revision + (high.Revision-low.Revision)/2); mid.Time.After(t) {
 				high = mid
 			} else {
@@ -98,7 +101,7 @@ func (s *State) MomentAt(t time.Time) (command.Found, error) {
 	case len(found) > 0:
 		return command.Narrowest(found), nil
 	case v.floor > m.Oldest:
-		return command.Found{}, v.notHere(v.floor - 1)
+		return command.Found{}, v.errNotBackfilled(v.floor - 1)
 	}
 	return command.Found{}, command.ErrCompacted.With("history begins at %s, revision %d", first.Time.Format(time.RFC3339), first.Revision)
 }

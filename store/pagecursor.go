@@ -7,50 +7,49 @@ import (
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
-// The tables are read here and not by the storage library, since each page must be
-// compared with its checksum before anything on it is believed, unless what it leads to
-// proves itself. The layout is that of package boltfile. What is returned is part of the mapped
-// file, and valid as long as the transaction. A page that has no checksum yet may lead
-// anywhere: then this panics, or faults, as the library would; see caught.
+// This file reads tables without bbolt, because each page must be verified against its checksum
+// before it is trusted. Returned slices point into the mapped file and are valid until the
+// transaction ends. A page that has no checksum yet may contain any offsets, so these functions can
+// panic or fault as bbolt would. Callers use Recover or Guard.
 
-// place is a page, and an element of it.
-type place struct {
+// node is a branch or leaf page with n elements, together with the index of the current element.
+type node struct {
 	page  []byte
 	at, n int
 	leaf  bool
 }
 
-func (v *pageView) place(id uint64) (place, error) {
+func (v *pagesView) node(id uint64) (node, error) {
 	page, err := v.page(id)
 	if err != nil {
-		return place{}, err
+		return node{}, err
 	}
-	return v.placeOn(page, id)
+	return v.parseNode(page, id)
 }
 
-func (v *pageView) placeOn(page []byte, id uint64) (p place, err error) {
+func (v *pagesView) parseNode(page []byte, id uint64) (p node, err error) {
 	p.page = page
 	flags := boltfile.ByteOrder.Uint16(p.page[8:])
 	if flags != boltfile.LeafPage && flags != boltfile.BranchPage {
-		return p, v.damaged(id, "is no part of a table")
+		return p, v.corrupt(id, "is no part of a table")
 	}
 	p.leaf, p.n = flags == boltfile.LeafPage, int(boltfile.ByteOrder.Uint16(p.page[10:]))
 	return p, nil
 }
 
-// key is that of an element.
-func (p *place) key(i int) []byte {
+// key returns the key of element i.
+func (p *node) key(i int) []byte {
 	e := p.page[boltfile.PageHeader+i*boltfile.ElementSize:]
 	from := boltfile.ByteOrder.Uint32(e)
 	size := boltfile.ByteOrder.Uint32(e[4:])
-	if p.leaf { // its elements begin with flags
+	if p.leaf { // leaf elements start with flags
 		from, size = size, boltfile.ByteOrder.Uint32(e[8:])
 	}
 	return e[from : from+size : from+size]
 }
 
-// item is the record a leaf stands at. The value of a bucket is nil.
-func (p *place) item() (k, v []byte) {
+// item returns the current record of a leaf. The value of a nested bucket is nil.
+func (p *node) item() (k, v []byte) {
 	e := p.page[boltfile.PageHeader+p.at*boltfile.ElementSize:]
 	from, size := boltfile.ByteOrder.Uint32(e[4:]), boltfile.ByteOrder.Uint32(e[8:])
 	value := from + size
@@ -62,14 +61,15 @@ func (p *place) item() (k, v []byte) {
 	return k, v
 }
 
-// child is the page below an element of a branch.
-func (p *place) child(i int) uint64 {
+// child returns the page ID in element i of a branch.
+func (p *node) child(i int) uint64 {
 	return boltfile.ByteOrder.Uint64(p.page[boltfile.PageHeader+i*boltfile.ElementSize+8:])
 }
 
-// search goes to the first element that is not below a key in a leaf, and to the last
-// that is not above it, or the first, in a branch.
-func (p *place) search(key []byte) {
+// search positions p for key. In a leaf it selects the first element that is at or after key. In a
+// branch it selects the last element that is at or before key, or the first element if there is
+// none.
+func (p *node) search(key []byte) {
 	low, high := 0, p.n
 	for low < high {
 		mid := int(uint(low+high) / 2)
@@ -86,12 +86,14 @@ func (p *place) search(key []byte) {
 	p.at = low
 }
 
-// get returns the value of a key in the table below a page, nil when there is none.
-func (v *pageView) get(root uint64, key []byte) ([]byte, error) { return v.lookUp(root, key, v.page) }
+// Get returns the value of key in the named table, whose root page is root, or nil if the key is
+// missing.
+func (v *pagesView) get(root uint64, key []byte) ([]byte, error) { return v.lookUp(root, key, v.page) }
 
-// unproven is get without a look at checksums: what it returns must say itself that it
-// belongs to the key, and nothing may be concluded from an error, a panic or nil.
-func (v *pageView) unproven(root uint64, key []byte) ([]byte, error) {
+// GetUnverified is like Get, but skips the page checksums. The caller must verify by other means
+// that the value belongs to key, and must not draw conclusions from an error, a panic or a nil
+// result.
+func (v *pagesView) GetUnverified(root uint64, key []byte) ([]byte, error) {
 	return v.lookUp(root, key, func(id uint64) ([]byte, error) {
 		from := id * v.size
 		to := from + v.size*v.span(id)
@@ -99,13 +101,13 @@ func (v *pageView) unproven(root uint64, key []byte) ([]byte, error) {
 	})
 }
 
-func (v *pageView) lookUp(root uint64, key []byte, page func(id uint64) ([]byte, error)) ([]byte, error) {
+func (v *pagesView) lookUp(root uint64, key []byte, page func(id uint64) ([]byte, error)) ([]byte, error) {
 	for range boltfile.MaxDepth {
 		b, err := page(root)
 		if err != nil {
 			return nil, err
 		}
-		p, err := v.placeOn(b, root)
+		p, err := v.parseNode(b, root)
 		if err != nil {
 			return nil, err
 		}
@@ -115,19 +117,20 @@ func (v *pageView) lookUp(root uint64, key []byte, page func(id uint64) ([]byte,
 			continue
 		}
 		if p.at < p.n {
-			if k, value := p.item(); textOf(k) == textOf(key) {
+			if k, value := p.item(); schemaStringOf(k) == schemaStringOf(key) {
 				return value, nil
 			}
 		}
 		return nil, nil
 	}
-	return nil, v.damaged(root, "leads to itself")
+	return nil, v.corrupt(root, "leads to itself")
 }
 
-// table returns the root of a table; ok is false when there is none of that name.
-func (v *pageView) table(name []byte) (root uint64, ok bool, err error) {
+// FindTable returns the root page of the named table. ok is false if the table does not exist. The
+// root is 0 if bbolt stores the table inline.
+func (v *pagesView) FindTable(name []byte) (root uint64, ok bool, err error) {
 	for id := v.root; ; id = root {
-		p, err := v.place(id)
+		p, err := v.node(id)
 		if err != nil {
 			return 0, false, err
 		}
@@ -147,40 +150,40 @@ func (v *pageView) table(name []byte) (root uint64, ok bool, err error) {
 	}
 }
 
-// checkTable compares all pages of a table with their checksums.
-func (v *pageView) checkTable(root uint64, depth int) error {
-	p, err := v.place(root)
+// VerifyTree verifies the checksums of the page root and of all pages below it.
+func (v *pagesView) VerifyTree(root uint64, depth int) error {
+	p, err := v.node(root)
 	if err != nil || p.leaf {
 		return err
 	}
 	if depth > boltfile.MaxDepth {
-		return v.damaged(root, "leads to itself")
+		return v.corrupt(root, "leads to itself")
 	}
 	for i := range p.n {
-		if err := v.checkTable(p.child(i), depth+1); err != nil {
+		if err := v.VerifyTree(p.child(i), depth+1); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// A pageCursor walks a table.
+// pageCursor iterates over the elements of a table. Cursor wraps it to recover from faults.
 type pageCursor struct {
-	view  *pageView
-	table []byte // its name
+	view  *pagesView
+	table []byte // name of the table
 	root  uint64
-	path  []place // from the root to a leaf
-	room  [6]place
+	path  []node // from the root to a leaf
+	room  [6]node
 }
 
-// push goes to a page below.
-func (c *pageCursor) push(id uint64) (*place, error) {
+// push descends to page id.
+func (c *pageCursor) push(id uint64) (*node, error) {
 	if len(c.path) > boltfile.MaxDepth {
-		return nil, c.view.damaged(id, "leads to itself")
+		return nil, c.view.corrupt(id, "leads to itself")
 	}
-	p, err := c.view.place(id)
+	p, err := c.view.node(id)
 	if err != nil {
-		return nil, c.placed(id, err)
+		return nil, c.locateCorruption(id, err)
 	}
 	if c.path == nil {
 		c.path = c.room[:0]
@@ -189,35 +192,35 @@ func (c *pageCursor) push(id uint64) (*place, error) {
 	return &c.path[len(c.path)-1], nil
 }
 
-// placed gives the damage of a page below the path its place, if it is a leaf that can be
-// filled anew by itself.
-func (c *pageCursor) placed(id uint64, err error) error {
-	if from, to, ok := c.leaf(id); ok {
-		return &damageError{string(c.table), bytes.Clone(from), bytes.Clone(to), problemOf(err)}
+// locateCorruption attaches a key range to the error for the corrupt child page id, if that page is
+// a leaf that can be repaired by itself.
+func (c *pageCursor) locateCorruption(id uint64, err error) error {
+	if from, to, ok := c.leafRange(id); ok {
+		return &pagesCorruptionError{string(c.table), bytes.Clone(from), bytes.Clone(to), pagesProblemOf(err)}
 	}
 	return err
 }
 
-// leaf returns the keys between which all of a damaged page below the path lie; nil is the
-// end. ok is false when it is a branch, or the first leaf, which holds the table's mark, or
-// may run on over others.
-func (c *pageCursor) leaf(id uint64) (from, to []byte, ok bool) {
-	if len(c.path) == 0 || !c.view.alone(id) {
+// leafRange returns the key range of the corrupt child page id. A nil to means the end of the
+// table. ok is false if the page is a branch, may have overflow pages, or is the first leaf, which
+// holds the table's mark.
+func (c *pageCursor) leafRange(id uint64) (from, to []byte, ok bool) {
+	if len(c.path) == 0 || !c.view.isSinglePage(id) {
 		return nil, nil, false
 	}
 	from, to = c.bounds()
 	above := &c.path[len(c.path)-1]
-	for _, i := range [...]int{above.at - 1, above.at + 1} { // all leaves are equally deep
+	for _, i := range [...]int{above.at - 1, above.at + 1} { // all leaves have the same depth
 		if i >= 0 && i < above.n && !ok {
-			beside, err := c.view.place(above.child(i))
+			beside, err := c.view.node(above.child(i))
 			ok = err == nil && beside.leaf
 		}
 	}
 	return from, to, ok && from != nil
 }
 
-// bounds are the keys between which all lie that are below the branches of the path; nil
-// is the end.
+// bounds returns the key range of the subtree that the branches on the path select. A nil bound is
+// open.
 func (c *pageCursor) bounds() (from, to []byte) {
 	for i := len(c.path) - 1; i >= 0; i-- {
 		p := &c.path[i]
@@ -233,7 +236,7 @@ func (c *pageCursor) bounds() (from, to []byte) {
 	return from, to
 }
 
-// seek goes to the first record whose key is not below one. k is nil behind the last.
+// seek moves to the first record that is at or after key. k is nil if there is none.
 func (c *pageCursor) seek(key []byte) (k, v []byte, err error) {
 	c.path = c.path[:0]
 	for id := c.root; ; {
@@ -271,12 +274,13 @@ func (c *pageCursor) end(step int) (k, v []byte, err error) {
 func (c *pageCursor) next() (k, v []byte, err error) { return c.move(1) }
 func (c *pageCursor) prev() (k, v []byte, err error) { return c.move(-1) }
 
-// move goes one record on, or back. k is nil where there is none.
+// move moves one record forward if step is 1, or backward if it is -1. k is nil if there is no such
+// record.
 func (c *pageCursor) move(step int) (k, v []byte, err error) {
 	for i := len(c.path) - 1; i >= 0; {
 		p := &c.path[i]
 		if to := p.at + step; to < 0 || to >= p.n {
-			i-- // to the page above
+			i-- // continue in the parent
 			continue
 		}
 		p.at += step

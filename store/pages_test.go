@@ -14,21 +14,21 @@ import (
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
-// pagesLife is a closed state, and what its file was after each flush.
-type pagesLife struct {
+// pageFixture is a closed state, together with the contents of its file after each flush.
+type pageFixture struct {
 	dir   string
 	size  int
 	files [][]byte
-	used  []uint64 // pages in use at the end, but for the headers
+	used  []uint64 // pages in use at the end, excluding the meta pages
 	truth map[string]string
 }
 
-func livePages(t *testing.T) *pagesLife {
+func newPageFixture(t *testing.T) *pageFixture {
 	t.Helper()
-	l := &pagesLife{dir: t.TempDir(), truth: map[string]string{}}
+	l := &pageFixture{dir: t.TempDir(), truth: map[string]string{}}
 	s := openTestState(t, StateConfig{Dir: l.dir})
 	file := func() []byte {
-		b, err := os.ReadFile(filepath.Join(l.dir, stateName))
+		b, err := os.ReadFile(filepath.Join(l.dir, datadirStateFile))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,7 +37,7 @@ func livePages(t *testing.T) *pagesLife {
 	for i := range 600 {
 		putKey(t, s, fmt.Sprintf("key/%03d", i), fmt.Sprint("first ", i))
 	}
-	putKey(t, s, "large", strings.Repeat("l", 20_000)) // on pages that run on
+	putKey(t, s, "large", strings.Repeat("l", 20_000)) // needs overflow pages
 	for i := 0; i < 600; i += 7 {
 		deleteKey(t, s, fmt.Sprintf("key/%03d", i))
 	}
@@ -59,7 +59,7 @@ func livePages(t *testing.T) *pagesLife {
 		t.Fatal(err)
 	}
 	l.files = append(l.files, file())
-	p, err := boltfile.Open(filepath.Join(l.dir, stateName))
+	p, err := boltfile.Open(filepath.Join(l.dir, datadirStateFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func livePages(t *testing.T) *pagesLife {
 		t.Fatal(err)
 	}
 	table := newSumTable(p.Pages)
-	if err := table.use(&p.Meta, list); err != nil {
+	if err := table.markUsed(&p.Meta, list); err != nil {
 		t.Fatal(err)
 	}
 	for id := range p.Pages {
@@ -81,21 +81,21 @@ func livePages(t *testing.T) *pagesLife {
 	return l
 }
 
-func (l *pagesLife) page(file int, id uint64) []byte {
+func (l *pageFixture) page(file int, id uint64) []byte {
 	if end := (int(id) + 1) * l.size; end <= len(l.files[file]) {
 		return l.files[file][end-l.size : end]
 	}
 	return nil
 }
 
-// with opens the state with some pages of its file replaced.
-func (l *pagesLife) with(t *testing.T, pages map[uint64][]byte) (*State, error) {
+// with opens a copy of the state in which some pages are replaced.
+func (l *pageFixture) with(t *testing.T, pages map[uint64][]byte) (*State, error) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(l.dir)); err != nil {
 		t.Fatal(err)
 	}
-	f, err := os.OpenFile(filepath.Join(dir, stateName), os.O_RDWR, 0)
+	f, err := os.OpenFile(filepath.Join(dir, datadirStateFile), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,9 +108,9 @@ func (l *pagesLife) with(t *testing.T, pages map[uint64][]byte) (*State, error) 
 	return OpenState(StateConfig{Dir: dir, BufferAge: 1 << 40, MaxData: 1 << 30})
 }
 
-// judge reads everything from a state with a bad page: each answer is right, or damage. The
-// scrub finds the damage at the latest.
-func (l *pagesLife) judge(t *testing.T, what string, s *State, err error) {
+// verify reads everything from a state with a bad page. Each read must return the right value or a
+// corruption error, and the corruption must be known after a scrub.
+func (l *pageFixture) verify(t *testing.T, what string, s *State, err error) {
 	t.Helper()
 	if err != nil {
 		if !errors.Is(err, command.ErrDamaged) {
@@ -147,14 +147,14 @@ func (l *pagesLife) judge(t *testing.T, what string, s *State, err error) {
 	}
 }
 
-func TestAFileWhoseEveryPageIsSoundIsSound(t *testing.T) {
-	l := livePages(t)
+func TestPageChecksums_AcceptIntactFile(t *testing.T) {
+	l := newPageFixture(t)
 	s, err := l.with(t, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if s.current.Load().file.sums.lacking() {
+	if s.current.Load().file.sums.Incomplete() {
 		t.Error("some pages have no checksum")
 	}
 	if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 {
@@ -162,8 +162,8 @@ func TestAFileWhoseEveryPageIsSoundIsSound(t *testing.T) {
 	}
 }
 
-func TestNoReadBelievesAPageWithAFlippedBit(t *testing.T) {
-	l := livePages(t)
+func TestPageChecksums_DetectFlippedBit(t *testing.T) {
+	l := newPageFixture(t)
 	r := rand.New(rand.NewPCG(1, 2))
 	for _, id := range l.used {
 		for range 2 {
@@ -171,21 +171,21 @@ func TestNoReadBelievesAPageWithAFlippedBit(t *testing.T) {
 			at, bit := r.IntN(len(page)), r.IntN(8)
 			page[at] ^= 1 << bit
 			s, err := l.with(t, map[uint64][]byte{id: page})
-			l.judge(t, fmt.Sprintf("bit %d of byte %d of page %d", bit, at, id), s, err)
+			l.verify(t, fmt.Sprintf("bit %d of byte %d of page %d", bit, at, id), s, err)
 		}
 	}
 }
 
-// A disk that loses a write leaves a page as it was, one flush ago or several.
-func TestNoReadBelievesAPageOfAnEarlierFlush(t *testing.T) {
-	l := livePages(t)
+// A lost write leaves a page with its contents from one or more flushes ago.
+func TestPageChecksums_DetectLostWrite(t *testing.T) {
+	l := newPageFixture(t)
 	last, n := len(l.files)-1, 0
 	for _, id := range l.used {
 		for back := 1; back <= 3; back++ {
 			if page := l.page(last-back, id); page != nil && !bytes.Equal(page, l.page(last, id)) {
 				n++
 				s, err := l.with(t, map[uint64][]byte{id: page})
-				l.judge(t, fmt.Sprintf("page %d as it was %d flushes ago", id, back), s, err)
+				l.verify(t, fmt.Sprintf("page %d as it was %d flushes ago", id, back), s, err)
 			}
 		}
 	}
@@ -194,22 +194,22 @@ func TestNoReadBelievesAPageOfAnEarlierFlush(t *testing.T) {
 	}
 }
 
-func TestNoReadBelievesAPageOfAnotherPlace(t *testing.T) {
-	l := livePages(t)
+func TestPageChecksums_DetectMisplacedPage(t *testing.T) {
+	l := newPageFixture(t)
 	r := rand.New(rand.NewPCG(3, 4))
 	last := len(l.files) - 1
 	for range 60 {
 		a, b := l.used[r.IntN(len(l.used))], l.used[r.IntN(len(l.used))]
 		if !bytes.Equal(l.page(last, a), l.page(last, b)) {
 			s, err := l.with(t, map[uint64][]byte{a: l.page(last, b), b: l.page(last, a)})
-			l.judge(t, fmt.Sprintf("pages %d and %d exchanged", a, b), s, err)
+			l.verify(t, fmt.Sprintf("pages %d and %d exchanged", a, b), s, err)
 		}
 	}
 }
 
-// The newest header may be lost as well: then the file would be as it was before.
-func TestAnOldHeaderIsNoticed(t *testing.T) {
-	l := livePages(t)
+// If the write of the newest header is lost, the file silently returns to an earlier transaction.
+func TestPageChecksums_DetectOldHeader(t *testing.T) {
+	l := newPageFixture(t)
 	last := len(l.files) - 1
 	for id := range uint64(2) {
 		for back := range 3 {
@@ -220,7 +220,7 @@ func TestAnOldHeaderIsNoticed(t *testing.T) {
 			newest, ok := boltfile.ParseMeta(l.page(last, id))
 			other, _ := boltfile.ParseMeta(l.page(last, 1-id))
 			if !ok || newest.TxID < other.TxID || bytes.Equal(page, l.page(last, id)) {
-				continue // the older one, which nobody reads
+				continue // the older header is never read
 			}
 			if s, err := l.with(t, map[uint64][]byte{id: page}); !errors.Is(err, command.ErrDamaged) {
 				t.Errorf("header %d as %d flushes ago: %v", id, back, err)
@@ -230,9 +230,9 @@ func TestAnOldHeaderIsNoticed(t *testing.T) {
 	}
 }
 
-// leaves are the pages of a table that can be mended alone: leaves that run on over no
-// other page, but for the first. Each comes with a key on it.
-func (l *pagesLife) leaves(t *testing.T, table []byte) map[uint64][]byte {
+// leaves returns the pages of a table that can be repaired by themselves, each with one of its
+// keys. These are all leaves without overflow pages, except the first leaf.
+func (l *pageFixture) leaves(t *testing.T, table []byte) map[uint64][]byte {
 	t.Helper()
 	s, err := l.with(t, nil)
 	if err != nil {
@@ -245,10 +245,10 @@ func (l *pagesLife) leaves(t *testing.T, table []byte) map[uint64][]byte {
 		if err != nil {
 			return err
 		}
-		for err = c.seek(nil); err == nil && c.k != nil; err = c.next() {
+		for err = c.Seek(nil); err == nil && c.Key != nil; err = c.Next() {
 			leaf := &c.c.path[len(c.c.path)-1]
 			if from, _ := c.c.bounds(); from != nil && len(leaf.page) == l.size {
-				leaves[boltfile.ByteOrder.Uint64(leaf.page)] = bytes.Clone(c.k)
+				leaves[boltfile.ByteOrder.Uint64(leaf.page)] = bytes.Clone(c.Key)
 			}
 		}
 		return err
@@ -261,21 +261,21 @@ func (l *pagesLife) leaves(t *testing.T, table []byte) map[uint64][]byte {
 	return leaves
 }
 
-// bad is a page with a bit flipped where its keys are.
-func (l *pagesLife) bad(id uint64) []byte {
+// bad returns page id with a bit flipped in one of its elements.
+func (l *pageFixture) bad(id uint64) []byte {
 	page := bytes.Clone(l.page(len(l.files)-1, id))
 	page[boltfile.PageHeader+boltfile.ElementSize+8] ^= 1
 	return page
 }
 
-func TestOnlyWhatADamagedLeafHoldsIsTakenFromAPeer(t *testing.T) {
-	l := livePages(t)
+func TestRepair_FetchesOnlyCorruptLeaf(t *testing.T) {
+	l := newPageFixture(t)
 	peer, err := l.with(t, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer peer.Close()
-	for _, table := range [][]byte{bucketHistory, bucketKeys} {
+	for _, table := range [][]byte{schemaBucketHistory, schemaBucketKeys} {
 		for id := range l.leaves(t, table) {
 			s, err := l.with(t, map[uint64][]byte{id: l.bad(id)})
 			if err != nil {
@@ -285,7 +285,7 @@ func TestOnlyWhatADamagedLeafHoldsIsTakenFromAPeer(t *testing.T) {
 			if err := s.scrub(noPause); err != nil {
 				t.Fatal(err)
 			}
-			if stats, err := mend(t, s, peer); err != nil || stats.Kind != command.CopyRange {
+			if stats, err := repairFrom(t, s, peer); err != nil || stats.Kind != command.CopyRange {
 				t.Errorf("page %d of %s: %+v, %v", id, table, stats, err)
 			}
 			for key, want := range l.truth {
@@ -304,10 +304,10 @@ func TestOnlyWhatADamagedLeafHoldsIsTakenFromAPeer(t *testing.T) {
 	}
 }
 
-// Of a leaf of history that is no longer kept in full nobody knows what it held, so no range
-// mends it, and whoever asks is told so.
-func TestADamagedLeafBelowTheCompactionPointIsNotMendedByARange(t *testing.T) {
-	l := livePages(t)
+// Below the compaction point it is unknown which records a history leaf held. A range repair must
+// therefore fail with command.ErrNotRepaired.
+func TestRepair_FailsForLeafBelowCompactionPoint(t *testing.T) {
+	l := newPageFixture(t)
 	peer, err := l.with(t, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -319,14 +319,14 @@ func TestADamagedLeafBelowTheCompactionPointIsNotMendedByARange(t *testing.T) {
 	}
 	compact(peer)
 	asked := 0
-	for id := range l.leaves(t, bucketHistory) {
+	for id := range l.leaves(t, schemaBucketHistory) {
 		s, err := l.with(t, map[uint64][]byte{id: l.bad(id)})
 		if err != nil {
-			continue // it is needed to open the file
+			continue // the file cannot be opened without this page
 		}
 		_ = s.scrub(noPause)
 		compact(s)
-		if stats, err := mend(t, s, peer); !errors.Is(err, command.ErrNotRepaired) || len(s.Damaged()) == 0 {
+		if stats, err := repairFrom(t, s, peer); !errors.Is(err, command.ErrNotRepaired) || len(s.Damaged()) == 0 {
 			t.Errorf("page %d: %+v, %v, damaged %+v", id, stats, err, s.Damaged())
 		}
 		_ = s.Close()
@@ -337,10 +337,10 @@ func TestADamagedLeafBelowTheCompactionPointIsNotMendedByARange(t *testing.T) {
 	}
 }
 
-// A write copies what stands beside what it changes.
-func TestNoWriteCarriesDamageOn(t *testing.T) {
-	l := livePages(t)
-	for id, key := range l.leaves(t, bucketKeys) {
+// A write copies the other records of the page that it changes.
+func TestFlush_DoesNotCopyCorruptPages(t *testing.T) {
+	l := newPageFixture(t)
+	for id, key := range l.leaves(t, schemaBucketKeys) {
 		for _, change := range []func(s *State){
 			func(s *State) { putKey(t, s, string(key), "anew") },
 			func(s *State) { deleteKey(t, s, string(key)) },
@@ -350,7 +350,7 @@ func TestNoWriteCarriesDamageOn(t *testing.T) {
 				t.Fatal(err)
 			}
 			change(s)
-			f, err := os.OpenFile(filepath.Join(s.cfg.Dir, stateName), os.O_RDWR, 0)
+			f, err := os.OpenFile(filepath.Join(s.cfg.Dir, datadirStateFile), os.O_RDWR, 0)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -369,59 +369,59 @@ func TestNoWriteCarriesDamageOn(t *testing.T) {
 	}
 }
 
-// Checksums are kept after the commit. A process that dies in between leaves them behind.
-func TestChecksumsThatAreBehindAreMadeUpFor(t *testing.T) {
-	l := livePages(t)
-	kept, err := os.ReadFile(filepath.Join(l.dir, stateName+sumsSuffix))
+// Checksums are saved after the commit, so a crash in between leaves them behind the state file.
+func TestPageChecksums_CatchUpAfterCrash(t *testing.T) {
+	l := newPageFixture(t)
+	kept, err := os.ReadFile(filepath.Join(l.dir, datadirStateFile+pagesChecksumSuffix))
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := readSums(filepath.Join(l.dir, stateName+sumsSuffix))
+	k, err := pagesReadChecksumFile(filepath.Join(l.dir, datadirStateFile+pagesChecksumSuffix))
 	if err != nil {
 		t.Fatal(err)
 	}
-	behind := map[uint64]int{} // a length of the file for each transaction
+	behind := map[uint64]int{} // length of the checksum file after each transaction
 	for size := len(kept); size > 0; size-- {
 		path := filepath.Join(t.TempDir(), "x")
 		if err := os.WriteFile(path, kept[:size], 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if k, err := readSums(path); err != nil || k.size == 0 {
+		if k, err := pagesReadChecksumFile(path); err != nil || k.Size == 0 {
 			break
-		} else if _, ok := behind[k.tx]; !ok {
-			behind[k.tx] = size
-			size = int(k.size)
+		} else if _, ok := behind[k.TxID]; !ok {
+			behind[k.TxID] = size
+			size = int(k.Size)
 		}
 	}
 	if len(behind) < 3 {
 		t.Fatalf("there are records of %d transactions", len(behind))
 	}
 	for tx, size := range behind {
-		if err := os.WriteFile(filepath.Join(l.dir, stateName+sumsSuffix), kept[:size], 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(l.dir, datadirStateFile+pagesChecksumSuffix), kept[:size], 0o600); err != nil {
 			t.Fatal(err)
 		}
 		s, err := l.with(t, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 || s.current.Load().file.sums.lacking() {
-			t.Errorf("%d transactions behind: %v, %+v", k.tx-tx, err, s.Damaged())
+		if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 || s.current.Load().file.sums.Incomplete() {
+			t.Errorf("%d transactions behind: %v, %+v", k.TxID-tx, err, s.Damaged())
 		}
 		_ = s.Close()
-		if k.tx-tx > 1 {
+		if k.TxID-tx > 1 {
 			continue
 		}
-		for id := range l.leaves(t, bucketKeys) {
+		for id := range l.leaves(t, schemaBucketKeys) {
 			if back := l.page(0, id); !bytes.Equal(back, l.page(len(l.files)-1, id)) {
-				continue // written since
+				continue // the page has been rewritten since
 			}
 			s, err := l.with(t, map[uint64][]byte{id: l.bad(id)})
-			l.judge(t, fmt.Sprintf("%d transactions behind, page %d", k.tx-tx, id), s, err)
+			l.verify(t, fmt.Sprintf("%d transactions behind, page %d", k.TxID-tx, id), s, err)
 		}
 	}
 }
 
-func TestAFileThatTakesThePlaceOfTheStatesHasItsChecksums(t *testing.T) {
+func TestPageChecksums_FollowReplacedFile(t *testing.T) {
 	from, to := someState(t), openTestState(t, StateConfig{})
 	mustFlush(t, from)
 	if err := from.rewrite(); err != nil {
@@ -432,9 +432,9 @@ func TestAFileThatTakesThePlaceOfTheStatesHasItsChecksums(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, s := range map[string]*State{"rewritten": from, "copied": to} {
-		k, err := readSums(filepath.Join(s.cfg.Dir, stateName+sumsSuffix))
-		if sums := s.current.Load().file.sums; err != nil || k.tx != sums.tx.Load() || sums.lacking() {
-			t.Errorf("%s: %v, kept for transaction %d of %d", name, err, k.tx, sums.tx.Load())
+		k, err := pagesReadChecksumFile(filepath.Join(s.cfg.Dir, datadirStateFile+pagesChecksumSuffix))
+		if sums := s.current.Load().file.sums; err != nil || k.TxID != sums.tx.Load() || sums.Incomplete() {
+			t.Errorf("%s: %v, kept for transaction %d of %d", name, err, k.TxID, sums.tx.Load())
 		}
 		putKey(t, s, "after", "it")
 		mustFlush(t, s)

@@ -9,42 +9,40 @@ import (
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
-// The storage library trusts its pages, and a disk may change one, lose a write of
-// one, or put it elsewhere. So there is a checksum of each page in use, and who reads
-// a page compares the two before it believes what stands there: the system may have read
-// it anew from the disk since the last time.
+// bbolt trusts its pages, but a disk may alter a page, lose a write, or write to the wrong place.
+// Every page in use therefore has a checksum. Readers verify it on each access, because the
+// operating system may have read the page from disk again since the last access.
 //
-// The library never writes to a page in use: what changes gets another page. So what a
-// transaction has written is what can be reached from its root without going through a
-// page that was in use before, and after each commit a walk over just that brings the
-// checksums up to date. Until it has, readers of the new transaction take a page that
-// was free before for what was just written.
+// bbolt never overwrites a page that is in use. The pages that a transaction wrote are thus exactly
+// those that can be reached from its root without passing through a page that was in use before.
+// After each commit, a walk over these pages updates the checksums. Until that walk is done,
+// readers of the new transaction trust any page that was free before.
 //
-// A page without a checksum, in a file that came without them, gets one from who reads
-// it first. Until then the checks of records and pointers vouch for it.
+// If a file came without checksums, each page gets one from its first reader. Until then only the
+// checksums of the records and pointers protect the page.
 
-// pageSums holds the checksums of a file's pages. Readers share it with the one
-// goroutine that writes the file.
-type pageSums struct {
-	// tx is the last transaction that was taken in. Who needs it and the table loads tx
-	// first: the table is then at least as new.
+// Checksums holds the checksums of a file's pages. Any number of readers may use it concurrently
+// with the single goroutine that writes the file.
+type pagesChecksums struct {
+	// tx is the last transaction that the checksums cover. Readers that need both tx and table must
+	// load tx first, so that the table is at least as new.
 	tx    atomic.Uint64
 	table atomic.Pointer[sumTable]
-	// adopted says that pages have got a checksum that the file of checksums lacks.
-	adopted atomic.Bool
-	tallies pageTallies
+	// adopted is set if some pages have checksums that are not yet in the checksum file.
+	adopted   atomic.Bool
+	summaries summaryCache
 
-	// These belong to who writes.
-	wrote   []uint64 // the pages of the last transaction
-	emptied []uint64 // damaged pages that were emptied, to be filled anew
-	behind  bool     // the process before did not take in its last transaction
+	// These fields belong to the writing goroutine.
+	wrote   []uint64 // pages that the last transaction wrote
+	emptied []uint64 // corrupt pages that were cleared for a repair
+	behind  bool     // the previous process did not record its last transaction
 	file    *sumsFile
 }
 
-// sumTable has an item for each page. All are used atomically.
+// sumTable has one entry for each page. All entries are accessed atomically.
 type sumTable struct {
-	sums []uint32 // 0: not known
-	used bitmap   // as of pageSums.tx
+	sums []uint32 // 0 means unknown
+	used bitmap   // as of Checksums.tx
 }
 
 type bitmap []uint64
@@ -55,21 +53,21 @@ func (b bitmap) has(i uint64) bool {
 func (b bitmap) set(i uint64)   { atomic.OrUint64(&b[i>>6], 1<<(i&63)) }
 func (b bitmap) clear(i uint64) { atomic.AndUint64(&b[i>>6], ^uint64(1<<(i&63))) }
 
-// newPageSums returns the checksums of a state file, none of which is known.
-func newPageSums(path string) *pageSums {
-	s := &pageSums{file: &sumsFile{path: path + sumsSuffix}}
+// NewChecksums returns an empty set of checksums for the state file at path.
+func pagesNewChecksums(path string) *pagesChecksums {
+	s := &pagesChecksums{file: &sumsFile{path: path + pagesChecksumSuffix}}
 	s.table.Store(&sumTable{})
 	return s
 }
 
-// newSumTable has room for so many pages, and some more.
+// newSumTable returns a table for the given number of pages, with room to grow.
 func newSumTable(pages uint64) *sumTable {
 	words := (pages+pages/4)/64 + 16
 	return &sumTable{sums: make([]uint32, 64*words), used: make(bitmap, words)}
 }
 
-// grow makes room for so many pages.
-func (s *pageSums) grow(pages uint64) *sumTable {
+// grow returns the table, after enlarging it to the given number of pages if necessary.
+func (s *pagesChecksums) grow(pages uint64) *sumTable {
 	old := s.table.Load()
 	if pages <= uint64(len(old.sums)) {
 		return old
@@ -85,8 +83,8 @@ func (s *pageSums) grow(pages uint64) *sumTable {
 	return t
 }
 
-// use takes for used all pages but those on a list of free ones.
-func (t *sumTable) use(m *boltfile.Meta, list []byte) error {
+// markUsed marks all pages as used, except those in the freelist page list.
+func (t *sumTable) markUsed(m *boltfile.Meta, list []byte) error {
 	for id := uint64(2); id < m.Pages; id++ {
 		t.used.set(id)
 	}
@@ -101,32 +99,33 @@ func (t *sumTable) use(m *boltfile.Meta, list []byte) error {
 	return err
 }
 
-// reset forgets all checksums: there are none that fit the file as it is now.
-func (s *pageSums) reset(v *pageView, m *boltfile.Meta) error {
-	list, err := v.list(m)
+// reset discards all checksums, because they do not match the current file. It computes new ones at
+// once only if the file is small.
+func (s *pagesChecksums) reset(v *pagesView, m *boltfile.Meta) error {
+	list, err := v.freelist(m)
 	if err != nil {
 		return err
 	}
 	t := newSumTable(m.Pages)
-	if err := t.use(m, list); err != nil {
-		return v.damaged(m.Freelist, "is not the list of free pages")
+	if err := t.markUsed(m, list); err != nil {
+		return v.corrupt(m.Freelist, "is not the list of free pages")
 	}
-	for id := uint64(2); id < m.Pages && m.Pages <= sumsAtOnce; id++ {
+	for id := uint64(2); id < m.Pages && m.Pages <= eagerSumPages; id++ {
 		t.sums[id] = pageSum(v.data[id*v.size : (id+1)*v.size])
 	}
 	s.wrote, s.behind = s.wrote[:0], false
-	s.tallies.dropAll()
+	s.summaries.dropAll()
 	s.table.Store(t)
-	s.tx.Store(v.tx)
-	s.file.close() // to be written anew
+	s.tx.Store(v.TxID)
+	s.file.close() // the next save rewrites it
 	return nil
 }
 
-// sumsAtOnce is how many pages may get their checksums while a file is opened.
-const sumsAtOnce = 256
+// eagerSumPages is the size, in pages, of the largest file whose checksums reset computes at once.
+const eagerSumPages = 256
 
-// resume takes over what was kept, as of a header and its list of free pages.
-func (s *pageSums) resume(k *keptSums, m *boltfile.Meta, list []byte) error {
+// resume loads the saved checksums k, which belong to the header m and its freelist page list.
+func (s *pagesChecksums) resume(k *pagesSavedChecksums, m *boltfile.Meta, list []byte) error {
 	t := newSumTable(max(m.Pages, uint64(len(k.sums))))
 	copy(t.sums, k.sums)
 	size := int(m.PageSize)
@@ -135,17 +134,18 @@ func (s *pageSums) resume(k *keptSums, m *boltfile.Meta, list []byte) error {
 			return boltfile.ErrPage
 		}
 	}
-	if err := t.use(m, list); err != nil {
+	if err := t.markUsed(m, list); err != nil {
 		return err
 	}
 	s.table.Store(t)
-	s.tx.Store(k.tx)
-	s.file.size, s.file.limit = k.size, 8*int64(len(k.sums))+sumsSlack
+	s.tx.Store(k.TxID)
+	s.file.size, s.file.limit = k.Size, 8*int64(len(k.sums))+sumsSlack
 	return nil
 }
 
-// seal has all pages of a file that was just written for known. sums begins with page 2.
-func (s *pageSums) seal(m *boltfile.Meta, sums []uint32) {
+// seal installs the checksums of a newly written file, all of whose pages are in use. sums starts
+// at page 2.
+func (s *pagesChecksums) seal(m *boltfile.Meta, sums []uint32) {
 	t := newSumTable(m.Pages)
 	copy(t.sums[2:], sums)
 	for id := uint64(2); id < m.Pages; id++ {
@@ -153,29 +153,30 @@ func (s *pageSums) seal(m *boltfile.Meta, sums []uint32) {
 	}
 	s.table.Store(t)
 	s.tx.Store(m.TxID)
-	s.file.follow(m.Sum)
+	s.file.push(m.Sum)
 	s.adopted.Store(true)
 }
 
-// close keeps what is not kept yet.
-func (s *pageSums) close() {
+// Close saves any unsaved checksums and closes the checksum file.
+func (s *pagesChecksums) Close() {
 	if s.adopted.Load() {
-		s.saveAll()
+		s.SaveAll()
 	}
 	s.file.close()
 }
 
-// pageSum is the checksum of a page, never 0. A page begins with its own number, so one
-// that stands elsewhere has another.
+// pageSum returns the checksum of a page, which is never 0. A page starts with its own ID, so the
+// checksum also detects a page that was written to the wrong place.
 func pageSum(page []byte) uint32 { return max(bytesutil.CRC32C(0, page), 1) }
 
-// matches reports whether a page, as a transaction sees it, is what was written there.
-func (s *pageSums) matches(tx, id uint64, page []byte) bool {
+// matches reports whether page id, as transaction tx sees it, matches its checksum. It computes the
+// checksum of a used page that has none.
+func (s *pagesChecksums) matches(tx, id uint64, page []byte) bool {
 	latest := s.tx.Load()
 	t := s.table.Load()
 	used := t.used.has(id)
 	if !used && tx > latest {
-		return true // just written, and not taken in yet
+		return true // newly written, and not yet recorded
 	}
 	if id >= uint64(len(t.sums)) {
 		return false
@@ -184,30 +185,30 @@ func (s *pageSums) matches(tx, id uint64, page []byte) bool {
 	switch {
 	case sum != 0:
 		return sum == pageSum(page)
-	case used: // and stays so while the transaction is open
+	case used: // the page cannot be reused while the transaction is open
 		atomic.CompareAndSwapUint32(&t.sums[id], 0, pageSum(page))
 		s.adopted.Store(true)
 	}
 	return true
 }
 
-// A pageView is the pages of a file as one transaction sees them. The mapped file stays
-// where it is while the transaction is open.
-type pageView struct {
-	sums *pageSums
-	data []byte // up to the last page that was ever in use
-	size uint64 // of a page
-	tx   uint64
-	root uint64 // of the table of tables
-	// emptied are damaged pages that this transaction has emptied, to fill them anew.
+// View gives verified access to the pages of a file as one transaction sees them. The file's
+// mapping does not move while the transaction is open.
+type pagesView struct {
+	sums *pagesChecksums
+	data []byte // the mapping, up to the last page that was ever used
+	size uint64 // page size
+	TxID uint64
+	root uint64 // root page of the bucket that lists the tables
+	// emptied lists the corrupt pages that this transaction has cleared for a repair.
 	emptied []uint64
 }
 
-// page returns a page, with those that it runs on over. It is what was written there.
-func (v *pageView) page(id uint64) ([]byte, error) {
+// page verifies page id and returns it together with its overflow pages.
+func (v *pagesView) page(id uint64) ([]byte, error) {
 	from := id * v.size
 	if id < 2 || from >= uint64(len(v.data)) {
-		return nil, v.damaged(id, "is asked for, and is none")
+		return nil, v.corrupt(id, "is asked for, and is none")
 	}
 	if err := v.check(id); err != nil {
 		return nil, err
@@ -216,64 +217,64 @@ func (v *pageView) page(id uint64) ([]byte, error) {
 	return v.data[from:to:to], nil
 }
 
-// span is the number of pages that one runs on over, itself among them.
-func (v *pageView) span(id uint64) uint64 {
+// span returns the number of pages that page id occupies, including its overflow pages.
+func (v *pagesView) span(id uint64) uint64 {
 	return 1 + uint64(boltfile.ByteOrder.Uint32(v.data[id*v.size+12:]))
 }
 
-// check compares a page, and those it runs on over, with their checksums.
-func (v *pageView) check(id uint64) error {
+// check verifies page id and its overflow pages against their checksums.
+func (v *pagesView) check(id uint64) error {
 	if slices.Contains(v.emptied, id) {
 		return nil
 	}
 	for i, n := uint64(0), uint64(1); i < n; i++ {
 		from := (id + i) * v.size
 		if from >= uint64(len(v.data)) {
-			return v.damaged(id, "runs on beyond the end")
+			return v.corrupt(id, "runs on beyond the end")
 		}
 		page := v.data[from : from+v.size]
-		if !v.sums.matches(v.tx, id+i, page) || i == 0 && boltfile.ByteOrder.Uint64(page) != id {
-			return v.damaged(id+i, "is not what was written there")
+		if !v.sums.matches(v.TxID, id+i, page) || i == 0 && boltfile.ByteOrder.Uint64(page) != id {
+			return v.corrupt(id+i, "is not what was written there")
 		}
-		n = v.span(id) // sound by now
+		n = v.span(id) // trustworthy now that the first page is verified
 	}
 	return nil
 }
 
-func (v *pageView) damaged(id uint64, problem string) error {
-	return &damageError{table: tableFile, problem: fmt.Sprintf("page %d of the state file %s", id, problem)}
+func (v *pagesView) corrupt(id uint64, problem string) error {
+	return &pagesCorruptionError{Table: pagesWholeFile, Problem: fmt.Sprintf("page %d of the state file %s", id, problem)}
 }
 
-// alone reports whether a page is known to run on over no other, whatever it says itself.
-func (v *pageView) alone(id uint64) bool {
+// isSinglePage reports whether page id certainly has no overflow pages. It does not rely on that
+// page's own header.
+func (v *pagesView) isSinglePage(id uint64) bool {
 	next := id + 1
 	return next*v.size == uint64(len(v.data)) || !v.sums.table.Load().used.has(next) ||
 		boltfile.ByteOrder.Uint64(v.data[next*v.size:]) == next && v.check(next) == nil
 }
 
-// header reads the header of the transaction; ok is false when a later one has taken
-// its place.
-func (v *pageView) header() (m boltfile.Meta, ok bool) {
+// header returns the meta page of the view's transaction. ok is false if a later transaction has
+// overwritten it.
+func (v *pagesView) header() (m boltfile.Meta, ok bool) {
 	for i := range uint64(2) {
-		if m, ok = boltfile.ParseMeta(v.data[i*v.size:]); ok && m.TxID == v.tx {
+		if m, ok = boltfile.ParseMeta(v.data[i*v.size:]); ok && m.TxID == v.TxID {
 			return m, true
 		}
 	}
 	return m, false
 }
 
-// take brings the checksums up to date with a transaction that is the next one after the
-// last that was taken in. No other may be writing. It finds out as well if a page that the
-// library has copied from was not what it should have been: then the new ones are not,
-// either.
-func (s *pageSums) take(v *pageView, m *boltfile.Meta) error {
-	list, err := v.list(m)
+// applyTx updates the checksums for the transaction that directly follows the last recorded one. No
+// other transaction may be writing. applyTx also verifies the pages that the transaction freed. If
+// bbolt copied from a corrupt page, the new pages are corrupt too.
+func (s *pagesChecksums) applyTx(v *pagesView, m *boltfile.Meta) error {
+	list, err := v.freelist(m)
 	if err != nil {
 		return err
 	}
 	free, err := boltfile.FreePages(list)
 	if err != nil {
-		return v.damaged(m.Freelist, "is not the list of free pages")
+		return v.corrupt(m.Freelist, "is not the list of free pages")
 	}
 	t := s.grow(m.Pages)
 	s.wrote = s.wrote[:0]
@@ -283,46 +284,47 @@ func (s *pageSums) take(v *pageView, m *boltfile.Meta) error {
 		if !t.used.has(id) {
 			continue
 		}
-		// It was freed just now, and still holds what it did, unless a transaction that was
-		// cut short by a loss of power has written to it since.
+		// The transaction freed this page, so it still has its old contents, unless a transaction
+		// that was interrupted by a power loss has overwritten it since.
 		if sum := t.sum(id); sum != 0 && !s.behind && sum != pageSum(v.data[id*v.size:(id+1)*v.size]) && !slices.Contains(s.emptied, id) {
 			bad = id
 		}
 		t.used.clear(id)
 	}
-	s.takePage(t, v, m.Freelist)
-	if err := s.takeTree(t, v, m.Root, true, 0); err != nil {
+	s.addPage(t, v, m.Freelist)
+	if err := s.addTree(t, v, m.Root, true, 0); err != nil {
 		return err
 	}
-	s.tx.Store(v.tx)
+	s.tx.Store(v.TxID)
 	s.behind = false
 	if bad != 0 {
-		return v.damaged(bad, "was not what had been written there, and was written on")
+		return v.corrupt(bad, "was not what had been written there, and was written on")
 	}
 	return nil
 }
 
-// takePage takes in a page that was written, and those it runs on over.
-func (s *pageSums) takePage(t *sumTable, v *pageView, id uint64) {
+// addPage records the checksums of a newly written page and its overflow pages.
+func (s *pagesChecksums) addPage(t *sumTable, v *pagesView, id uint64) {
 	for i := range v.span(id) {
 		at := id + i
 		atomic.StoreUint32(&t.sums[at], pageSum(v.data[at*v.size:(at+1)*v.size]))
-		s.tallies.drop(at)
+		s.summaries.drop(at)
 		t.used.set(at)
 		s.wrote = append(s.wrote, at)
 	}
 }
 
-// takeTree takes in what was written of a tree. Where a page was in use before, all
-// below it was as well. In the table of tables each leaf leads to further trees.
-func (s *pageSums) takeTree(t *sumTable, v *pageView, id uint64, tables bool, depth int) error {
+// addTree records the newly written pages of a tree. It skips the subtree of any page that was
+// already in use, because nothing below such a page has changed. If tables is set, the tree is the
+// root bucket, whose leaves refer to further trees.
+func (s *pagesChecksums) addTree(t *sumTable, v *pagesView, id uint64, tables bool, depth int) error {
 	if t.used.has(id) {
 		return nil
 	}
 	if id < 2 || id*v.size >= uint64(len(v.data)) || depth > boltfile.MaxDepth {
-		return v.damaged(id, "is led to, and is none")
+		return v.corrupt(id, "is led to, and is none")
 	}
-	s.takePage(t, v, id)
+	s.addPage(t, v, id)
 	page := v.data[id*v.size : (id+v.span(id))*v.size]
 	leaf, count, err := boltfile.Elements(page)
 	if err != nil || leaf && !tables {
@@ -335,9 +337,9 @@ func (s *pageSums) takeTree(t *sumTable, v *pageView, id uint64, tables bool, de
 		}
 		switch {
 		case !leaf:
-			err = s.takeTree(t, v, e.Child, tables, depth+1)
-		case e.Bucket && boltfile.ByteOrder.Uint64(e.Value) != 0: // else it lies within the leaf
-			err = s.takeTree(t, v, boltfile.ByteOrder.Uint64(e.Value), false, depth+1)
+			err = s.addTree(t, v, e.Child, tables, depth+1)
+		case e.Bucket && boltfile.ByteOrder.Uint64(e.Value) != 0: // root 0 means an inline bucket
+			err = s.addTree(t, v, boltfile.ByteOrder.Uint64(e.Value), false, depth+1)
 		}
 		if err != nil {
 			return err
@@ -346,17 +348,17 @@ func (s *pageSums) takeTree(t *sumTable, v *pageView, id uint64, tables bool, de
 	return nil
 }
 
-// list returns the list of free pages, which is not compared with anything.
-func (v *pageView) list(m *boltfile.Meta) ([]byte, error) {
+// freelist returns the freelist page without verifying its checksum.
+func (v *pagesView) freelist(m *boltfile.Meta) ([]byte, error) {
 	last := uint64(len(v.data)) / v.size
 	if m.Freelist < 2 || m.Freelist >= last || m.Freelist+v.span(m.Freelist) > last {
-		return nil, v.damaged(m.Freelist, "is not the list of free pages")
+		return nil, v.corrupt(m.Freelist, "is not the list of free pages")
 	}
 	return v.data[m.Freelist*v.size : (m.Freelist+v.span(m.Freelist))*v.size], nil
 }
 
-// lacking reports whether there are pages in use without a checksum.
-func (s *pageSums) lacking() bool {
+// Incomplete reports whether any page in use has no checksum.
+func (s *pagesChecksums) Incomplete() bool {
 	t := s.table.Load()
 	for id := range uint64(len(t.sums)) {
 		if t.sum(id) == 0 && t.used.has(id) {
@@ -366,7 +368,7 @@ func (s *pageSums) lacking() bool {
 	return false
 }
 
-// sum is the checksum of a page, 0 when it is not known.
+// sum returns the checksum of page id, or 0 if it is unknown.
 func (t *sumTable) sum(id uint64) uint32 {
 	if id >= uint64(len(t.sums)) {
 		return 0

@@ -13,144 +13,149 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// What a transaction changes the library copies from the pages that were there, so those
-// are looked at before: damage would else become a page with a right checksum.
+// bbolt copies a page when it modifies it, so a write transaction verifies each page before bbolt
+// reads it. Otherwise corrupt data would end up in a new page with a valid checksum.
 
-// view is the pages as a transaction sees them: of one that writes, those before it.
-func (f *stateFile) view(tx *bbolt.Tx) pageView {
+// View returns the pages as tx sees them. For a write transaction, these are the pages as they were
+// before it began, and View must be called exactly once.
+func (f *stateFile) view(tx *bbolt.Tx) pagesView {
 	info := f.db.Info()
-	v := pageView{
-		sums: f.sums, size: uint64(info.PageSize), tx: uint64(tx.ID()), root: uint64(tx.Cursor().Bucket().Root()),
+	v := pagesView{
+		sums: f.sums, size: uint64(info.PageSize), TxID: uint64(tx.ID()), root: uint64(tx.Cursor().Bucket().Root()),
 		data: unsafe.Slice(*(**byte)(unsafe.Pointer(&info.Data)), tx.Size()),
 	}
 	if tx.Writable() {
-		v.tx--
+		v.TxID--
 	}
 	return v
 }
 
-// writeTx is a transaction that writes. Its tables look at a page before the library
-// does.
+// writeTx is a write transaction whose tables verify each page before bbolt reads it.
 type writeTx struct {
 	*bbolt.Tx
-	pages  pageView // as they were before the transaction
-	tables [4]*writeTable
+	pages  pagesView // the pages before the transaction
+	tables [4]*pagesWriteTable
 }
 
-// writes prepares a transaction that has just begun.
+// writes wraps a write transaction that has just begun.
 func (f *stateFile) writes(tx *bbolt.Tx) (*writeTx, error) {
 	w := &writeTx{Tx: tx, pages: f.view(tx)}
 	f.sums.emptied = nil
-	root, ok, err := w.pages.table(bucketMeta) // small, and part of each transaction
+	root, ok, err := w.pages.FindTable(schemaBucketMeta) // small, and used by every transaction
 	if err == nil && ok {
-		err = w.pages.checkTable(root, 0)
+		err = w.pages.VerifyTree(root, 0)
 	}
 	return w, err
 }
 
-// table returns a table of records.
-func (tx *writeTx) table(name []byte) *writeTable {
+// table returns the named table.
+func (tx *writeTx) table(name []byte) *pagesWriteTable {
 	for i, t := range tx.tables {
 		if t == nil {
-			t = &writeTable{Bucket: tx.Tx.Bucket(name), name: name, view: &tx.pages}
+			t = &pagesWriteTable{Bucket: tx.Tx.Bucket(name), Name: name, view: &tx.pages}
 			tx.tables[i] = t
 		}
-		if string(t.name) == string(name) {
+		if string(t.Name) == string(name) {
 			return t
 		}
 	}
 	panic("more tables than there are")
 }
 
-// writeTable is a table of records in a transaction that writes.
-type writeTable struct {
+// WriteTable is a table in a write transaction. Its methods verify the affected pages before they
+// call bbolt.
+type pagesWriteTable struct {
 	*bbolt.Bucket
-	name []byte
-	view *pageView
+	Name []byte
+	view *pagesView
 	root uint64
-	// from and to enclose the keys whose pages were looked at last; to is nil for the
-	// end. beside says that so were those beside them.
-	from, to       []byte
-	looked, beside bool
+	// from and to are the key range of the last verified path. A nil to means the end of the table.
+	// siblings is set if the siblings of the pages on that path were verified too.
+	from, to           []byte
+	verified, siblings bool
 }
 
-func (t *writeTable) Put(key, value []byte) error {
-	if err := t.look(key, false); err != nil {
+func (t *pagesWriteTable) Put(key, value []byte) error {
+	if err := t.verifyPath(key, false); err != nil {
 		return err
 	}
 	return t.Bucket.Put(key, value)
 }
 
-// Delete removes a key. The library may then join its page, and those above it, with
-// one beside.
-func (t *writeTable) Delete(key []byte) error {
-	if err := t.look(key, true); err != nil {
+// Delete removes key. It also verifies the siblings of the key's page and of its ancestors, because
+// bbolt may merge them.
+func (t *pagesWriteTable) Delete(key []byte) error {
+	if err := t.verifyPath(key, true); err != nil {
 		return err
 	}
 	return t.Bucket.Delete(key)
 }
 
-// get returns the value of a key, nil when there is none.
-func (t *writeTable) get(key []byte) ([]byte, error) {
-	if err := t.look(key, false); err != nil {
+// Get returns the value of key, or nil if the key is missing.
+func (t *pagesWriteTable) Get(key []byte) ([]byte, error) {
+	if err := t.verifyPath(key, false); err != nil {
 		return nil, err
 	}
 	return t.Bucket.Get(key), nil
 }
 
-// cursor walks the table as it was before the transaction.
-func (t *writeTable) cursor() (*fileCursor, error) {
+// Cursor returns a cursor over the table as it was before the transaction.
+func (t *pagesWriteTable) Cursor() (*pagesCursor, error) {
 	err := t.find()
-	return &fileCursor{c: pageCursor{view: t.view, table: t.name, root: t.root}}, err
+	return &pagesCursor{c: pageCursor{view: t.view, table: t.Name, root: t.root}}, err
 }
 
-// any reports whether the table had any record before the transaction.
-func (t *writeTable) any() (bool, error) {
-	c, err := t.cursor()
+// HasRecords reports whether the table had any record before the transaction.
+func (t *pagesWriteTable) HasRecords() (bool, error) {
+	c, err := t.Cursor()
 	if err == nil {
-		err = c.last()
+		err = c.Last()
 	}
-	return c.k != nil, err
+	return c.Key != nil, err
 }
 
-func (t *writeTable) find() (err error) {
+func (t *pagesWriteTable) find() (err error) {
 	if t.root == 0 {
 		var ok bool
-		if t.root, ok, err = t.view.table(t.name); err == nil && !ok {
-			err = command.ErrDamaged.With("table %s is missing", t.name)
+		if t.root, ok, err = t.view.FindTable(t.Name); err == nil && !ok {
+			err = command.ErrDamaged.With("table %s is missing", t.Name)
 		}
 	}
 	return err
 }
 
-// empty empties the damaged leaves of a range, in place, so that the library can put into
-// them what belongs there. Until that is committed nobody believes them: they do not have
-// their checksums. It returns the only key of each, which the library needs to find it,
-// and which is no record. A leaf that begins below least is command.ErrNotRepaired.
-func (t *writeTable) empty(f *stateFile, r *repairRange, least []byte) (marks [][]byte, err error) {
+// ClearCorruptLeaves overwrites the corrupt leaves in the key range [from, to) of file with nearly
+// empty ones, so that bbolt can insert the repaired records. A nil to means the end of the table.
+// Other transactions reject the cleared pages until this one commits, because the pages do not
+// match their checksums.
+//
+// Each cleared leaf keeps one placeholder key, which bbolt needs to find the leaf.
+// ClearCorruptLeaves returns these keys, and the caller must delete or overwrite them. It returns
+// command.ErrNotRepaired if a corrupt leaf extends beyond the range or starts before least.
+func (t *pagesWriteTable) ClearCorruptLeaves(f *stateFile, r *repairRange, least []byte) (marks [][]byte, err error) {
 	if err := t.find(); err != nil {
 		return nil, err
 	}
 	for key := r.From; ; {
-		c := pageCursor{view: t.view, table: t.name, root: t.root}
+		c := pageCursor{view: t.view, table: t.Name, root: t.root}
 		_, _, err := c.seek(key)
-		damage := new(damageError)
+		damage := new(pagesCorruptionError)
 		switch {
 		case err == nil:
-		case !errors.As(err, &damage) || damage.table != string(t.name):
+		case !errors.As(err, &damage) || damage.Table != string(t.Name):
 			return nil, err
-		case r.To != nil && bytes.Compare(damage.from, r.To) >= 0:
+		case r.To != nil && bytes.Compare(damage.From, r.To) >= 0:
 			return marks, nil
-		case bytes.Compare(damage.from, r.From) < 0 || r.To != nil && (damage.to == nil || bytes.Compare(damage.to, r.To) > 0):
-			return nil, command.ErrNotRepaired // it holds more than what came
-		case bytes.Compare(damage.from, least) < 0:
+		case bytes.Compare(damage.From, r.From) < 0 || r.To != nil && (damage.To == nil || bytes.Compare(damage.To, r.To) > 0):
+			return nil, command.ErrNotRepaired // the leaf covers more keys than the repair
+		case bytes.Compare(damage.From, least) < 0:
 			return nil, command.ErrNotRepaired
 		default:
 			above := &c.path[len(c.path)-1]
-			if err := f.emptyLeaf(t.view, above.child(above.at), damage.from); err != nil {
+			if err := f.emptyLeaf(t.view, above.child(above.at), damage.From); err != nil {
 				return nil, err
 			}
-			marks = append(marks, damage.from)
+			marks = append(marks, damage.From)
 			continue
 		}
 		_, to := c.bounds()
@@ -161,8 +166,8 @@ func (t *writeTable) empty(f *stateFile, r *repairRange, least []byte) (marks []
 	}
 }
 
-// emptyLeaf writes a leaf with one key over a page.
-func (f *stateFile) emptyLeaf(v *pageView, id uint64, key []byte) error {
+// emptyLeaf overwrites page id with a leaf that holds only key, with an empty value.
+func (f *stateFile) emptyLeaf(v *pagesView, id uint64, key []byte) error {
 	page := make([]byte, v.size)
 	if boltfile.PageHeader+boltfile.ElementSize+len(key) > len(page) {
 		return command.ErrNotRepaired
@@ -180,39 +185,39 @@ func (f *stateFile) emptyLeaf(v *pageView, id uint64, key []byte) error {
 	return nil
 }
 
-// look compares the pages on the way to a key with their checksums, and with beside
-// also those on both sides of them.
-func (t *writeTable) look(key []byte, beside bool) error {
-	if t.looked && (t.beside || !beside) && bytes.Compare(key, t.from) >= 0 && (t.to == nil || bytes.Compare(key, t.to) < 0) {
+// verifyPath verifies the pages on the path to key. If beside is set, it also verifies their left
+// and right siblings.
+func (t *pagesWriteTable) verifyPath(key []byte, beside bool) error {
+	if t.verified && (t.siblings || !beside) && bytes.Compare(key, t.from) >= 0 && (t.to == nil || bytes.Compare(key, t.to) < 0) {
 		return nil
 	}
 	if err := t.find(); err != nil {
 		return err
 	}
-	t.from, t.to, t.looked, t.beside = nil, nil, false, beside
-	left, right := uint64(0), uint64(0) // the pages beside; 0: none
+	t.from, t.to, t.verified, t.siblings = nil, nil, false, beside
+	left, right := uint64(0), uint64(0) // sibling pages; 0 if there is none
 	for id, depth := t.root, 0; ; depth++ {
 		if depth > boltfile.MaxDepth {
-			return t.view.damaged(id, "leads to itself")
+			return t.view.corrupt(id, "leads to itself")
 		}
-		p, err := t.view.place(id)
-		if err != nil { // the cursor knows where
-			c := pageCursor{view: t.view, table: t.name, root: t.root}
+		p, err := t.view.node(id)
+		if err != nil { // repeat with a cursor, which can locate the corruption
+			c := pageCursor{view: t.view, table: t.Name, root: t.root}
 			if _, _, placed := c.seek(key); placed != nil {
 				err = placed
 			}
 			return err
 		}
-		var sides [2]place
+		var sides [2]node
 		for i, id := range [...]uint64{left, right} {
 			if id != 0 && beside {
-				if sides[i], err = t.view.place(id); err != nil {
+				if sides[i], err = t.view.node(id); err != nil {
 					return err
 				}
 			}
 		}
 		if p.leaf {
-			t.looked = true
+			t.verified = true
 			return nil
 		}
 		p.search(key)
@@ -231,8 +236,8 @@ func (t *writeTable) look(key []byte, beside bool) error {
 	}
 }
 
-// catchUp brings the checksums up to date with the newest transaction. When it cannot, the
-// file is not to be believed any more.
+// catchUp updates the checksums to the newest transaction. If that fails, it marks the whole file
+// as untrustworthy.
 func (f *stateFile) catchUp() error {
 	tx, err := f.db.Begin(false)
 	if err != nil {
@@ -240,36 +245,36 @@ func (f *stateFile) catchUp() error {
 	}
 	defer func() { _ = tx.Rollback() }()
 	v := f.view(tx)
-	if v.tx == f.sums.tx.Load() {
+	if v.TxID == f.sums.tx.Load() {
 		return nil
 	}
 	m, ok := v.header()
 	if !ok {
-		err = v.damaged(v.tx%2, "is not the header that was written")
-	} else if v.tx == f.sums.tx.Load()+1 {
-		err = f.sums.take(&v, &m)
+		err = v.corrupt(v.TxID%2, "is not the header that was written")
+	} else if v.TxID == f.sums.tx.Load()+1 {
+		err = f.sums.applyTx(&v, &m)
 	} else {
 		err = f.sums.reset(&v, &m)
 	}
 	if err != nil {
-		f.corrupt.CompareAndSwap(nil, &err)
+		f.fatal.CompareAndSwap(nil, &err)
 		return err
 	}
 	f.sums.save(m.Sum)
 	return nil
 }
 
-// openSums reads the checksums kept beside a file that is about to be opened. It checks
-// with them what the library reads of it at once. Those beside a file that was just made
-// are of another one.
+// OpenChecksums loads the saved checksums of the state file at path, before bbolt opens that file.
+// It verifies the header and the freelist, which bbolt reads immediately. made must be set if the
+// state file was just created, because any saved checksums then belong to an earlier file.
 func (f *stateFile) openSums(path string, made bool) error {
-	f.sums = newPageSums(path)
-	k, err := readSums(path + sumsSuffix)
+	f.sums = pagesNewChecksums(path)
+	k, err := pagesReadChecksumFile(path + pagesChecksumSuffix)
 	if disk.Scarce(err) {
 		return err
 	}
 	f.sums.file.headers = k.headers
-	if err != nil || k.size == 0 || made {
+	if err != nil || k.Size == 0 || made {
 		return nil
 	}
 	p, err := boltfile.Open(path)
@@ -277,7 +282,7 @@ func (f *stateFile) openSums(path string, made bool) error {
 		return err
 	}
 	defer p.Close()
-	var other boltfile.Meta // the header before, if it is valid
+	var other boltfile.Meta // the previous header, if it is valid
 	for i := range int64(2) {
 		if m, ok, err := p.ReadMeta(i * p.PageSize); err != nil {
 			return err
@@ -287,11 +292,11 @@ func (f *stateFile) openSums(path string, made bool) error {
 	}
 	m := p.Meta
 	switch {
-	case k.tx == p.TxID && k.last == p.Sum:
-	case k.tx+1 == p.TxID && other.TxID == k.tx && other.Sum == k.last:
-		m, f.sums.behind = other, true // catchUp takes in the rest
-	case k.left(p.Sum, other.Sum):
-		return command.ErrDamaged.With("the state file is as it was before: at transaction %d, and %d was written", p.TxID, k.tx)
+	case k.TxID == p.TxID && k.last == p.Sum:
+	case k.TxID+1 == p.TxID && other.TxID == k.TxID && other.Sum == k.last:
+		m, f.sums.behind = other, true // Update records the missing transaction
+	case k.isSuperseded(p.Sum, other.Sum):
+		return command.ErrDamaged.With("the state file is as it was before: at transaction %d, and %d was written", p.TxID, k.TxID)
 	default:
 		return nil
 	}
@@ -301,16 +306,16 @@ func (f *stateFile) openSums(path string, made bool) error {
 	}
 	if errors.Is(err, boltfile.ErrPage) {
 		if f.sums.behind {
-			return nil // that list was free itself, and has been written to since
+			return nil // the old freelist page was free, and has been reused since
 		}
 		err = command.ErrDamaged.With("the list of free pages of the state file")
 	}
 	return err
 }
 
-// checkSums compares all pages of a state file that nobody has open with their checksums, if
-// there are any that fit it.
-func checkSums(path string) error {
+// VerifyFile verifies all pages of a closed state file against its saved checksums. It returns nil
+// if no saved checksums belong to the file.
+func pagesVerifyFile(path string) error {
 	f := &stateFile{}
 	if err := f.openSums(path, false); err != nil || f.sums.tx.Load() == 0 {
 		return err

@@ -7,15 +7,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// This file reads the past: the state as it was at a revision, and the changes
-// that led from one to another. Feeds, watches and the history of a key are all
-// made of these.
+// This file implements reads of the past: the state at an earlier revision, and the changes between
+// two revisions. Feeds, watches and key histories are built on these.
 
-// GetAt is Get in the state as it was at a revision: command.ErrCompacted when
-// it is no longer kept, command.ErrRevisionNotReached when it is not there yet,
-// command.ErrHistoryAway when it is still to be backfilled.
+// GetAt is like Get, but reads the state at revision rev. It returns command.ErrCompacted if rev is
+// no longer retained, command.ErrRevisionNotReached if rev is in the future, and
+// command.ErrHistoryAway if rev has not been backfilled yet.
 func (v *View) GetAt(key string, rev uint64) (command.Record, error) {
-	if err := v.kept(rev); err != nil {
+	if err := v.checkReadable(rev); err != nil {
 		return command.Record{}, err
 	}
 	l, ok, err := v.find(key, true)
@@ -23,7 +22,7 @@ func (v *View) GetAt(key string, rev uint64) (command.Record, error) {
 		return command.Record{}, err
 	}
 	if ok {
-		l, ok, err = v.hindsight(rev).find(key, l)
+		l, ok, err = v.lookback(rev).find(key, l)
 	}
 	if err != nil {
 		return command.Record{}, err
@@ -34,13 +33,13 @@ func (v *View) GetAt(key string, rev uint64) (command.Record, error) {
 	return v.record(key, l, nil)
 }
 
-// GetAt is the record of a key as it was at a revision, or at the compaction point
-// when that is later; ok is false when there was none, or when it is Away. The record's
+// GetAt returns the record of key at revision rev, or at the compaction point if that is later. ok
+// is false if the key did not exist then, or if the answer needs history that is Away. The record's
 // value is valid until the batch ends.
 func (b *Batch) GetAt(key string, rev uint64) (rec command.Record, ok bool, err error) {
-	l, ok, err := b.look(key)
+	l, ok, err := b.lookupKey(key)
 	if rev = max(rev, b.oldest); err == nil && ok {
-		if l.at.rev > rev && b.Away(rev) {
+		if l.at.Rev > rev && b.Away(rev) {
 			return command.Record{}, false, nil
 		}
 		l, ok, err = b.asOf(key, l, rev)
@@ -52,28 +51,27 @@ func (b *Batch) GetAt(key string, rev uint64) (rec command.Record, ok bool, err 
 	return rec, err == nil, b.fail(err)
 }
 
-// Away reports whether the state as it was at a revision is kept, but still to be
-// backfilled here.
+// Away reports whether the cluster retains revision rev but this node has not backfilled it yet.
 func (b *Batch) Away(rev uint64) bool { return rev >= b.oldest && rev < b.floor }
 
-func (v *View) kept(rev uint64) error {
+func (v *View) checkReadable(rev uint64) error {
 	switch {
-	case rev > v.snapshot.meta.Revision:
-		return command.ErrRevisionNotReached.With("revision %d, this node has %d", rev, v.snapshot.meta.Revision)
-	case rev < v.snapshot.meta.Oldest:
-		return command.ErrCompacted.With("revision %d, the oldest kept is %d", rev, v.snapshot.meta.Oldest)
+	case rev > v.version.meta.Revision:
+		return command.ErrRevisionNotReached.With("revision %d, this node has %d", rev, v.version.meta.Revision)
+	case rev < v.version.meta.Oldest:
+		return command.ErrCompacted.With("revision %d, the oldest kept is %d", rev, v.version.meta.Oldest)
 	}
 	if rev < v.floor {
-		return v.notHere(rev)
+		return v.errNotBackfilled(rev)
 	}
-	return v.snapshot.meta.given(rev)
+	return v.version.meta.CheckRevision(rev)
 }
 
-func (v *View) notHere(rev uint64) error {
+func (v *View) errNotBackfilled(rev uint64) error {
 	return command.ErrHistoryAway.With("revision %d, this node has all from %d on", rev, v.floor)
 }
 
-// ScanAt is Scan in the state as it was at a revision; errors as of GetAt.
+// ScanAt is like Scan, but reads the state at revision rev. Its errors are those of GetAt.
 func (v *View) ScanAt(prefix, after string, rev uint64, fn func(command.Record) bool) error {
 	var values arena
 	return v.scanAt(prefix, after, rev, func(key string, l located) (bool, error) {
@@ -82,19 +80,20 @@ func (v *View) ScanAt(prefix, after string, rev uint64, fn func(command.Record) 
 	})
 }
 
-// ScanKeysAt is ScanAt without reading values, but of keys that have changed since.
+// ScanKeysAt is like ScanAt, but passes only keys. It reads records only for keys that have changed
+// since rev.
 func (v *View) ScanKeysAt(prefix, after string, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
-	return v.scanAt(prefix, after, rev, func(key string, l located) (bool, error) { return fn(key, l.at.rev), nil })
+	return v.scanAt(prefix, after, rev, func(key string, l located) (bool, error) { return fn(key, l.at.Rev), nil })
 }
 
-// ScanChangesAt is ScanAt that gives the change which made each record. Values are valid until
-// the view is closed.
+// ScanChangesAt is like ScanAt, but passes the change that wrote each record. Values are valid
+// until the view is closed.
 func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.Change) bool) error {
 	var (
-		c      change
+		c      schemaChange
 		wall   int64
-		wallOf uint64 // the revision: neighbours were often written together
-		ahead  readAhead
+		wallOf uint64 // revision of wall; neighbors often share one
+		ahead  pagesReadAhead
 	)
 	return v.scanAt(prefix, after, rev, func(key string, l located) (_ bool, err error) {
 		if l.change != nil {
@@ -103,25 +102,25 @@ func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.C
 			if err = v.load(l.at, key, &c); err != nil {
 				return false, err
 			}
-			ahead.passed(c.enc)
+			ahead.Note(c.Enc)
 		}
-		if c.deleted || c.table != tableKV {
+		if c.Deleted || c.Table != schemaTableKV {
 			return false, v.badPointer(key, "it leads to a delete")
 		}
-		if c.at.rev != wallOf || wall == 0 {
-			wallOf = c.at.rev
+		if c.At.Rev != wallOf || wall == 0 {
+			wallOf = c.At.Rev
 			wall, err = v.wallOf(&c)
 		}
-		return err == nil && fn(c.public(wall)), err
+		return err == nil && fn(c.Public(wall)), err
 	})
 }
 
 func (v *View) scanAt(prefix, after string, rev uint64, fn func(key string, l located) (bool, error)) error {
-	if err := v.kept(rev); err != nil {
+	if err := v.checkReadable(rev); err != nil {
 		return err
 	}
-	back := v.hindsight(rev)
-	return v.scan(prefix, behindSystem(prefix, after), true, func(key string, l located) (bool, error) {
+	back := v.lookback(rev)
+	return v.scan(prefix, skipSystem(prefix, after), true, func(key string, l located) (bool, error) {
 		key = strings.Clone(key)
 		l, ok, err := back.find(key, l)
 		if err != nil || !ok || l.deleted {
@@ -131,29 +130,30 @@ func (v *View) scanAt(prefix, after string, rev uint64, fn func(key string, l lo
 	})
 }
 
-// KVRevisionAt is KVRevision as it was at a revision, as far as it is kept: 0
-// when all keys are older than the compaction point and gone. Errors as of
-// GetAt.
+// KVRevisionAt returns the value that KVRevision had at revision rev, as far as the retained
+// history shows. It returns 0 if all key changes are older than the compaction point and have been
+// dropped. Its errors are those of GetAt.
 func (v *View) KVRevisionAt(rev uint64) (uint64, error) {
-	if err := v.kept(rev); err != nil {
+	if err := v.checkReadable(rev); err != nil {
 		return 0, err
 	}
-	if rev >= v.snapshot.meta.KVRevision {
-		return v.snapshot.meta.KVRevision, nil
+	if rev >= v.version.meta.KVRevision {
+		return v.version.meta.KVRevision, nil
 	}
 	var last uint64
-	err := v.walkBack(position{rev + 1, 0}, func(c *change) bool {
+	err := v.walkBack(schemaPosition{rev + 1, 0}, func(c *schemaChange) bool {
 		if c.user() {
-			last = c.at.rev
+			last = c.At.Rev
 		}
 		return last == 0
 	})
-	return max(last, v.snapshot.meta.Buried), err
+	return max(last, v.version.meta.Buried), err
 }
 
-// PrefixRevisionAt is PrefixRevision as it was at a revision. Errors as of GetAt.
+// PrefixRevisionAt returns the value that PrefixRevision had at revision rev. Its errors are those
+// of GetAt.
 func (v *View) PrefixRevisionAt(prefix string, rev uint64) (uint64, error) {
-	if err := v.kept(rev); err != nil {
+	if err := v.checkReadable(rev); err != nil {
 		return 0, err
 	}
 	newest, err := v.KVRevisionAt(rev)
@@ -161,86 +161,85 @@ func (v *View) PrefixRevisionAt(prefix string, rev uint64) (uint64, error) {
 		return newest, err
 	}
 	if last, ok := v.newestUnder(prefix); ok && 0 < last && last <= rev {
-		return max(last, v.snapshot.meta.Buried), nil
+		return max(last, v.version.meta.Buried), nil
 	}
 	var last uint64
-	back := v.hindsight(rev)
+	back := v.lookback(rev)
 	err = v.scan(prefix, "", true, func(key string, l located) (bool, error) {
 		l, ok, err := back.find(key, l)
 		if ok {
-			last = max(last, l.at.rev)
+			last = max(last, l.at.Rev)
 		}
 		return last < newest, err
 	})
 	if last == 0 {
 		return newest, err
 	}
-	return max(last, v.snapshot.meta.Buried), err
+	return max(last, v.version.meta.Buried), err
 }
 
-// ChangesAfter calls fn for each change of a key under the prefix, from behind a
-// position to the last of revision to, in order, until fn returns false. Behind all
-// changes of a revision is the position with the largest K. A to beyond the view's
-// revision ends there. It walks all changes in between, whatever the prefix. Values
-// are valid until the view is closed.
+// ChangesAfter calls fn, in order, for each change of a user key under prefix, until fn returns
+// false. It starts after the position after and ends with revision to, or with the view's revision
+// if that is lower. To start after a whole revision, pass command.EndOf. The cost depends on all
+// changes in the range, regardless of the prefix. Values are valid until the view is closed.
 //
-// Errors: command.ErrCompacted when not all of them are kept, that is when the first
-// is below the compaction point, or an archive took the place of the state there;
-// command.ErrHistoryAway when the first is still to be backfilled.
+// It returns command.ErrCompacted if the first change is below the compaction point or is a restore
+// from a snapshot file. It returns command.ErrHistoryAway if the first change has not been
+// backfilled yet.
 func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
-	from := position{after.Revision, after.K + 1}
+	from := schemaPosition{after.Revision, after.K + 1}
 	if after.IsEnd() || after.Revision == 0 {
-		from = position{rev: after.Revision + 1}
+		from = schemaPosition{Rev: after.Revision + 1}
 	}
-	if to = min(to, v.snapshot.meta.Revision); from.rev > to {
+	if to = min(to, v.version.meta.Revision); from.Rev > to {
 		return nil
 	}
-	if from.rev < v.snapshot.meta.Oldest {
-		return v.kept(from.rev)
+	if from.Rev < v.version.meta.Oldest {
+		return v.checkReadable(from.Rev)
 	}
-	if v.floor > v.snapshot.meta.Oldest && from.rev <= v.floor {
-		return v.notHere(from.rev) // also what preceded the changes at the floor
+	if v.floor > v.version.meta.Oldest && from.Rev <= v.floor {
+		return v.errNotBackfilled(from.Rev) // the predecessors of the changes at the floor are missing too
 	}
-	if err := v.snapshot.meta.given(after.Revision); err != nil {
+	if err := v.version.meta.CheckRevision(after.Revision); err != nil {
 		return err
 	}
-	if from.rev == v.snapshot.meta.Restored.Revision {
-		return command.ErrCompacted.With("an archive was restored at revision %d, and what that changed is not kept", from.rev)
+	if from.Rev == v.version.meta.Restored.Revision {
+		return command.ErrCompacted.With("an archive was restored at revision %d, and what that changed is not kept", from.Rev)
 	}
 	var wall int64
-	if from.k > 0 {
-		h, err := v.header(from.rev)
+	if from.K > 0 {
+		h, err := v.header(from.Rev)
 		if err != nil {
 			return err
 		}
-		wall = h.wall
+		wall = h.Wall
 	}
-	return v.walk(from, to, func(at position, enc []byte) (bool, error) {
-		var c change
-		if err := c.decode(at, enc, ""); err != nil {
+	return v.walk(from, to, func(at schemaPosition, enc []byte) (bool, error) {
+		var c schemaChange
+		if err := c.Decode(at, enc, ""); err != nil {
 			return false, err
 		}
-		if at.k == 0 {
-			wall = c.header().wall
+		if at.K == 0 {
+			wall = c.Header().Wall
 		}
-		if !c.user() || !strings.HasPrefix(c.rec.Key, prefix) {
+		if !c.user() || !strings.HasPrefix(c.Rec.Key, prefix) {
 			return true, nil
 		}
-		return fn(c.public(wall)), nil
+		return fn(c.Public(wall)), nil
 	})
 }
 
-// KeyHistory calls fn for each kept change of a key, newest first, until fn
-// returns false. The last one is that which held at OldestRevision, unless the
-// key did not exist then. Values are valid until the view is closed. With
-// command.ErrHistoryAway there are more than fn was given.
+// KeyHistory calls fn for each retained change of key, newest first, until fn returns false. The
+// last change is the one that was current at OldestRevision, if the key existed then. Values are
+// valid until the view is closed. The error command.ErrHistoryAway means that older changes exist
+// but have not been backfilled.
 func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 	l, ok, err := v.find(key, true)
 	if err != nil || !ok {
 		return err
 	}
 	for at := l.at; ; {
-		var c change
+		var c schemaChange
 		if err := v.load(at, key, &c); err != nil {
 			return err
 		}
@@ -248,41 +247,42 @@ func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 		if err != nil {
 			return err
 		}
-		if c.at.rev <= v.snapshot.meta.Oldest || c.prev.rev < v.snapshot.meta.Oldest && c.created() {
-			c.prev = position{}
+		if c.At.Rev <= v.version.meta.Oldest || c.Prev.Rev < v.version.meta.Oldest && c.Created() {
+			c.Prev = schemaPosition{}
 		}
-		if !fn(c.public(wall)) {
+		if !fn(c.Public(wall)) {
 			return nil
 		}
-		if at.k > 0 && at.rev >= v.snapshot.meta.Oldest && at.rev < v.floor {
-			return v.notHere(at.rev) // the first change of its revision, which has the time
+		if at.K > 0 && at.Rev >= v.version.meta.Oldest && at.Rev < v.floor {
+			return v.errNotBackfilled(at.Rev) // the revision's first change, which has the time, is missing
 		}
-		if c.prev.zero() {
+		if c.Prev.IsZero() {
 			return nil
 		}
-		if !c.prev.less(at) {
-			return command.ErrDamaged.With("revision %d.%d follows a later one", at.rev, at.k)
+		if !c.Prev.Less(at) {
+			return command.ErrDamaged.With("revision %d.%d follows a later one", at.Rev, at.K)
 		}
-		if at.rev <= v.floor && c.prev.rev < v.floor {
-			return v.notHere(c.prev.rev)
+		if at.Rev <= v.floor && c.Prev.Rev < v.floor {
+			return v.errNotBackfilled(c.Prev.Rev)
 		}
-		at = c.prev
+		at = c.Prev
 	}
 }
 
-// ChangeAt returns one change: that of a Change's At or Prev. Its value is valid
-// until the view is closed. Errors: command.ErrCompacted.
+// ChangeAt returns the change at a position that was taken from the At or Prev field of a
+// command.Change. Its value is valid until the view is closed. It returns command.ErrCompacted if
+// the change has been dropped, and command.ErrHistoryAway if it has not been backfilled.
 func (v *View) ChangeAt(at command.Position) (command.Change, error) {
-	var c change
-	p := position{at.Revision, at.K}
-	if p.rev < v.floor {
+	var c schemaChange
+	p := schemaPosition{at.Revision, at.K}
+	if p.Rev < v.floor {
 		switch ok, err := v.lookup(p, "", &c); {
 		case err != nil:
 			return command.Change{}, err
-		case !ok && p.rev >= v.snapshot.meta.Oldest:
-			return command.Change{}, v.notHere(p.rev)
+		case !ok && p.Rev >= v.version.meta.Oldest:
+			return command.Change{}, v.errNotBackfilled(p.Rev)
 		case !ok:
-			return command.Change{}, command.ErrCompacted.With("revision %d, the oldest kept is %d", p.rev, v.snapshot.meta.Oldest)
+			return command.Change{}, command.ErrCompacted.With("revision %d, the oldest kept is %d", p.Rev, v.version.meta.Oldest)
 		}
 	} else if err := v.load(p, "", &c); err != nil {
 		return command.Change{}, err
@@ -291,26 +291,26 @@ func (v *View) ChangeAt(at command.Position) (command.Change, error) {
 	if err != nil {
 		return command.Change{}, err
 	}
-	return c.public(wall), nil
+	return c.Public(wall), nil
 }
 
-// wallOf is the wall time of a change's revision, 0 when the record that holds
-// it has been dropped.
-func (v *View) wallOf(c *change) (int64, error) {
-	if c.at.k == 0 {
-		return c.header().wall, nil
+// wallOf returns the wall time of c's revision, or 0 if the record that holds the time may have
+// been dropped.
+func (v *View) wallOf(c *schemaChange) (int64, error) {
+	if c.At.K == 0 {
+		return c.Header().Wall, nil
 	}
-	if c.at.rev < v.floor {
+	if c.At.Rev < v.floor {
 		return 0, nil
 	}
-	h, err := v.header(c.at.rev)
-	return h.wall, err
+	h, err := v.header(c.At.Rev)
+	return h.Wall, err
 }
 
-func (c *change) public(wall int64) command.Change {
+func (c *schemaChange) Public(wall int64) command.Change {
 	p := command.Change{
-		At: command.Position{Revision: c.at.rev, K: c.at.k}, Prev: command.Position{Revision: c.prev.rev, K: c.prev.k},
-		Deleted: c.deleted, Record: c.rec, Author: c.author(),
+		At: command.Position{Revision: c.At.Rev, K: c.At.K}, Prev: command.Position{Revision: c.Prev.Rev, K: c.Prev.K},
+		Deleted: c.Deleted, Record: c.Rec, Author: c.Author(),
 	}
 	if wall != 0 {
 		p.Wall = time.Unix(0, wall)
@@ -318,24 +318,24 @@ func (c *change) public(wall int64) command.Change {
 	return p
 }
 
-// header is the header of a revision, which must be one that is kept.
-func (o *overlay) header(rev uint64) (header, error) {
-	var c change
-	if err := o.load(position{rev: rev}, "", &c); err != nil {
-		return header{}, err
+// header returns the header of revision rev, which must be retained.
+func (o *overlay) header(rev uint64) (schemaHeader, error) {
+	var c schemaChange
+	if err := o.load(schemaPosition{Rev: rev}, "", &c); err != nil {
+		return schemaHeader{}, err
 	}
-	return c.header(), nil
+	return c.Header(), nil
 }
 
-// walkBack calls fn for each change before a position, newest first, until it
-// returns false.
-func (o *overlay) walkBack(before position, fn func(c *change) bool) error {
+// walkBack calls fn for each change before the given position, newest first, until fn returns
+// false.
+func (o *overlay) walkBack(before schemaPosition, fn func(c *schemaChange) bool) error {
 	for _, l := range [...]*memtable{o.top, o.under} {
 		if l == nil {
 			continue
 		}
 		for i := l.from(before) - 1; i >= 0; i-- {
-			if before = l.history[i].at; !fn(l.history[i]) {
+			if before = l.history[i].At; !fn(l.history[i]) {
 				return nil
 			}
 		}
@@ -344,29 +344,28 @@ func (o *overlay) walkBack(before position, fn func(c *change) bool) error {
 	if err != nil {
 		return err
 	}
-	c, err := t.cursor(bucketHistory)
+	c, err := t.cursor(schemaBucketHistory)
 	if err != nil {
 		return err
 	}
-	key := before.bytes()
-	for err = c.seekBefore(key[:]); err == nil && c.k != nil; err = c.prev() {
-		at, err := positionOf(c.k)
+	key := before.Bytes()
+	for err = c.SeekBefore(key[:]); err == nil && c.Key != nil; err = c.Prev() {
+		at, err := schemaDecodePosition(c.Key)
 		if err != nil {
-			return t.noted(damagedAt(bucketHistory, c.k, err))
+			return t.report(corruptAt(schemaBucketHistory, c.Key, err))
 		}
-		var ch change
-		if err := ch.decode(at, c.v, ""); err != nil {
-			return t.noted(damagedChange(at, err))
+		var ch schemaChange
+		if err := ch.Decode(at, c.Value, ""); err != nil {
+			return t.report(corruptChange(at, err))
 		}
 		if !fn(&ch) {
 			return nil
 		}
 	}
-	return t.noted(damagedFile(err))
+	return t.report(corruptFile(err))
 }
 
-// LineageAt is the lineage at a revision. Errors: command.ErrCompacted,
-// command.ErrRevisionNotReached, command.ErrDamaged.
+// LineageAt returns the lineage at revision rev. Its errors are those of View.GetAt.
 func (s *State) LineageAt(rev uint64) (command.Lineage, error) {
 	v, err := s.view()
 	if err != nil {
@@ -376,7 +375,7 @@ func (s *State) LineageAt(rev uint64) (command.Lineage, error) {
 	return v.LineageAt(rev)
 }
 
-// LineageAt is Lineage as it was at a revision; errors as of GetAt.
+// LineageAt returns the lineage at revision rev. Its errors are those of GetAt.
 func (v *View) LineageAt(rev uint64) (command.Lineage, error) {
 	switch {
 	case rev == v.Revision():
@@ -384,48 +383,47 @@ func (v *View) LineageAt(rev uint64) (command.Lineage, error) {
 	case rev == 0 && v.OldestRevision() == 0:
 		return command.Lineage{}, nil
 	}
-	if err := v.kept(rev); err != nil {
+	if err := v.checkReadable(rev); err != nil {
 		return command.Lineage{}, err
 	}
 	h, err := v.header(rev)
-	return h.lineage, err
+	return h.Lineage, err
 }
 
-// OldestRevision is the compaction point: the oldest revision that can be read.
+// OldestRevision returns the compaction point, which is the oldest revision that can be read.
 func (s *State) OldestRevision() uint64 { return s.current.Load().meta.Oldest }
 
-// floor is the oldest revision that this node can be read at: the compaction point, or
-// above it while history is to be backfilled.
+// floor returns the oldest revision that this node can read. That is the compaction point, or a
+// later revision until the history is backfilled.
 func (s *State) floor() uint64 {
-	snap := s.current.Load()
-	return snap.file.floor(snap.meta.Oldest)
+	ver := s.current.Load()
+	return ver.file.floor(ver.meta.Oldest)
 }
 
-// DataBytes is the size of all keys of users and their values.
+// DataBytes returns the total size of all user keys and their values.
 func (s *State) DataBytes() uint64 {
 	m := &s.current.Load().meta
 	return m.DataBytes - m.SystemBytes
 }
 
-// HistoryStart is where the compaction point would be if no more history were
-// kept than a retention asks for, judged by the cluster time of the last entry.
-// It is never below the present point, and stays there while what it depends on is
-// still to be backfilled.
+// HistoryStart returns the compaction point that retains no more history than keep requires. Ages
+// are measured from the cluster time of the last entry. The result is never below the current
+// compaction point, and equals it if the answer depends on history that has not been backfilled.
 func (s *State) HistoryStart(keep command.Retention) (uint64, error) {
 	v, err := s.view()
 	if err != nil {
 		return 0, err
 	}
 	defer v.Close()
-	m := &v.snapshot.meta
-	// first is the first revision from oldest on whose header fits; every one
-	// after it does, too. The state before it is the oldest that is needed.
-	first := func(fits func(h header) bool) uint64 {
+	m := &v.version.meta
+	// first returns the first available revision whose header satisfies fits, which must also hold
+	// for all later revisions. The revision before it is the oldest one that is needed.
+	first := func(fits func(h schemaHeader) bool) uint64 {
 		low, high := max(v.floor, 1), m.Revision+1
 		for low < high && err == nil {
-			var h header
+			var h schemaHeader
 			mid := low + (high-low)/2
-			if h, err = v.header(m.next(mid - 1)); fits(h) {
+			if h, err = v.header(m.NextRevision(mid - 1)); fits(h) {
 				high = mid
 			} else {
 				low = mid + 1
@@ -434,10 +432,10 @@ func (s *State) HistoryStart(keep command.Retention) (uint64, error) {
 		return low
 	}
 	start := min(
-		first(func(h header) bool { return m.Stamp-h.stamp < command.Stamp(keep.Age) }),
-		first(func(h header) bool { return m.Changes-h.changes <= keep.Changes }),
+		first(func(h schemaHeader) bool { return m.Stamp-h.Stamp < command.Stamp(keep.Age) }),
+		first(func(h schemaHeader) bool { return m.Changes-h.Changes <= keep.Changes }),
 	)
-	start = max(start, first(func(h header) bool { return m.ChangeBytes-h.bytes <= keep.Bytes }))
+	start = max(start, first(func(h schemaHeader) bool { return m.ChangeBytes-h.Bytes <= keep.Bytes }))
 	if start--; start < v.floor {
 		start = m.Oldest
 	}

@@ -9,62 +9,62 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
-// recorded is a life that was lived undisturbed, and the number of disk
-// operations after each step.
+// recorded is a scenario that ran without faults, together with the number of disk operations after
+// each step.
 type recorded struct {
-	disk   *faultfs.FS
-	life   *life
-	worlds []world
-	ops    []int
+	disk     *faultfs.FS
+	scenario *scenario
+	facts    []durableFacts
+	ops      []int
 }
 
-func record(t *testing.T, l *life) *recorded {
+func record(t *testing.T, l *scenario) *recorded {
 	t.Helper()
-	r := &recorded{disk: faultfs.Mount(t), life: l, worlds: l.worlds(), ops: []int{0}}
-	n := &living{t: t, life: l, path: r.disk.Path()}
-	if _, err := n.live(func(int) { r.ops = append(r.ops, r.disk.Ops()) }); err != nil {
+	r := &recorded{disk: faultfs.Mount(t), scenario: l, facts: l.facts(), ops: []int{0}}
+	n := &testNode{t: t, scenario: l, path: r.disk.Path()}
+	if _, err := n.run(func(int) { r.ops = append(r.ops, r.disk.Ops()) }); err != nil {
 		t.Fatal(err)
 	}
 	return r
 }
 
-// during returns what was promised at an operation: before the step it belongs
-// to, and after it.
-func (r *recorded) during(op int) (step int, before, after world) {
+// during returns the step that contains operation op, and the guarantees before and after that
+// step.
+func (r *recorded) during(op int) (step int, before, after durableFacts) {
 	for step+1 < len(r.ops) && r.ops[step+1] <= op {
 		step++
 	}
-	return step, r.worlds[step], r.worlds[min(step+1, len(r.worlds)-1)]
+	return step, r.facts[step], r.facts[min(step+1, len(r.facts)-1)]
 }
 
-// losePower checks what is left after operation op.
+// losePower checks the files that a power loss after operation op leaves.
 func (r *recorded) losePower(t *testing.T, op int, seed uint64) {
 	step, before, after := r.during(op)
 	defer func() {
 		if t.Failed() {
 			trace := r.disk.Trace()
 			name := "the end"
-			if step < len(r.life.steps) {
-				name = r.life.steps[step].name
+			if step < len(r.scenario.steps) {
+				name = r.scenario.steps[step].name
 			}
 			t.Fatalf("power was lost (seed %d) in step %q, after operation %d: %s", seed, name, op, trace[max(op, 1)-1])
 		}
 	}()
 	left := r.disk.Crash(op, seed)
-	r.life.want(t, left.Path(), before, after)
+	r.scenario.want(t, left.Path(), before, after)
 	left.Close()
 }
 
-// Whenever the power fails, the next start finds all that was promised, and
-// nothing that never was: with nothing kept of what was not synced, and with any
-// part of it kept.
-func TestWhatWasPromisedSurvivesALossOfPowerAtAnyOperation(t *testing.T) {
+// After a power loss at any point, the next start must find all acknowledged data and nothing that
+// was never written. The test drops all unsynced writes first, and then keeps random subsets of
+// them.
+func TestPowerLoss_LosesNoDurableData(t *testing.T) {
 	seed := faultSeed(t)
 	for _, c := range []struct {
 		name string
-		life *life
+		life *scenario
 		most int
-	}{{"a whole life", wholeLife(), 70}, {"a new learner", newLearnerLife(), 30}, {"large flushes", largeLife(), 10}} {
+	}{{"a whole life", fullScenario(), 70}, {"a new learner", newLearnerScenario(), 30}, {"large flushes", largeScenario(), 10}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			rec := record(t, c.life)

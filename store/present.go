@@ -6,31 +6,35 @@ import (
 	"time"
 )
 
-// A new copy over a slow line can serve the present long before all of the past
-// has come. So where the past is much more, a learner that has nothing is sent a
-// full copy whose history begins at the anchor: of what was before, it has the last
-// change of each key only, which is what the keys lead to. The receiver knows that by
-// the floor of its file, and backfills the rest behind its back (backfill.go).
+// A new replica on a slow link can serve the current state long before it has all the history. If
+// the history is much larger than the current state, an empty learner therefore gets a full
+// transfer whose complete history starts at the anchor. Of the earlier history, it gets only the
+// last change of each key. The receiver records the anchor as its file's floor, and fetches the
+// rest in the background (see transfer_backfill.go).
 
 const (
-	// presentShare is how many times what exists history must take before it is left out.
-	// The backfill brings what exists once more, so that is what it costs at most.
-	presentShare = 4
-	// presentStep is for how many changes there is memory while they are put in order.
-	presentStep = 1 << 20
+	// The past is omitted if the history is more than pastFactor times as large as the current
+	// data. A backfill transfers the current data a second time, so this bounds the extra cost.
+	pastFactor = 4
+	// positionsPerPass is the number of positions that are sorted in memory in one pass over the
+	// keys.
+	positionsPerPass = 1 << 20
 )
 
-// muchPast reports whether so many bytes of history are much more than so many of what exists.
-func muchPast(past, present uint64) bool { return past > deltaFree && past/presentShare > present }
+// pastDominates reports whether past bytes of history are much more than present bytes of current
+// data.
+func pastDominates(past, present uint64) bool {
+	return past > alwaysDeltaBytes && past/pastFactor > present
+}
 
-// presentFits reports whether a copy without the past is much less than one with it.
-func (s *State) presentFits() (bool, error) {
+// shouldOmitPast reports whether a full transfer is much smaller without the past.
+func (s *State) shouldOmitPast() (bool, error) {
 	v, err := s.view()
 	if err != nil {
 		return false, err
 	}
 	defer v.Close()
-	m := &v.snapshot.meta
+	m := &v.version.meta
 	if m.Revision == 0 {
 		return false, nil
 	}
@@ -38,14 +42,14 @@ func (s *State) presentFits() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return s.leavesPast(m.ChangeBytes-oldest.bytes, m.DataBytes), nil
+	return s.omitsPast(m.ChangeBytes-oldest.Bytes, m.DataBytes), nil
 }
 
-// present hands on, in the order of history, the changes from a position on that
-// still held at the anchor, and all of the anchor's own revision.
-func (c *copySource) present(from position, anchor uint64) error {
+// currentRecords writes, in history order and starting at from, the changes that were current at
+// the anchor, followed by all changes of the anchor revision itself.
+func (c *pageSource) currentRecords(from schemaPosition, anchor uint64) error {
 	for {
-		some, err := c.lasting(from, anchor)
+		some, err := c.livePositions(from, anchor)
 		if err != nil {
 			return err
 		}
@@ -53,21 +57,21 @@ func (c *copySource) present(from position, anchor uint64) error {
 			break
 		}
 		from = some[len(some)-1]
-		from.k++
+		from.K++
 		if err := c.changes(some); err != nil {
 			return err
 		}
 	}
-	if first := (position{rev: anchor}); from.less(first) {
+	if first := (schemaPosition{Rev: anchor}); from.Less(first) {
 		from = first
 	}
 	return c.history(from, anchor)
 }
 
-// lasting finds the first changes from a position on, and below the anchor, that held
-// at the anchor: what keys, members and the cluster then led to.
-func (c *copySource) lasting(from position, anchor uint64) ([]position, error) {
-	some := lowest{from: from, below: position{rev: anchor}}
+// livePositions returns the next sorted positions, starting at from and below the anchor, of
+// changes that were current at the anchor. It covers keys, members and the cluster record.
+func (c *pageSource) livePositions(from schemaPosition, anchor uint64) ([]schemaPosition, error) {
+	some := lowestPositions{from: from, below: schemaPosition{Rev: anchor}}
 	if err := c.rows(&some, anchor); err != nil {
 		return nil, err
 	}
@@ -80,7 +84,7 @@ func (c *copySource) lasting(from position, anchor uint64) ([]position, error) {
 				if ok && err == nil {
 					some.add(l.at)
 				}
-				if n++; c.enough(n, began) {
+				if n++; c.pageFull(n, began) {
 					after, more = strings.Clone(key), true
 				}
 				return !more, err
@@ -92,45 +96,45 @@ func (c *copySource) lasting(from position, anchor uint64) ([]position, error) {
 	return some.sorted(), nil
 }
 
-// rows finds the last changes of members and of the cluster. Those that were followed
-// since the anchor are named by what followed them.
-func (c *copySource) rows(some *lowest, anchor uint64) error {
+// rows adds the changes of the members and the cluster record that were current at the anchor. If
+// such a change has been superseded since, it is found through its successor's Prev field.
+func (c *pageSource) rows(some *lowestPositions, anchor uint64) error {
 	now := anchor
 	if err := c.read(func(v *View) error {
-		m := &v.snapshot.meta
+		m := &v.version.meta
 		now = m.Revision
-		some.add(position{m.ClusterRev, m.ClusterK})
-		for _, row := range v.snapshot.members {
-			some.add(position{row.Rev, row.K})
+		some.add(schemaPosition{m.ClusterRev, m.ClusterK})
+		for _, row := range v.version.members {
+			some.add(schemaPosition{row.Rev, row.K})
 		}
 		return nil
 	}); err != nil {
 		return err
 	}
-	since := copySource{view: c.view, origin: c.origin, out: pagesOf(func(page []byte) error {
-		return eachChange(page, func(at position, enc []byte) error {
-			var ch change
-			err := ch.decode(at, enc, "")
-			if ch.table != tableKV {
-				some.add(ch.prev)
+	since := pageSource{view: c.view, origin: c.origin, out: historyFunc(func(page []byte) error {
+		return schemaEachChange(page, func(at schemaPosition, enc []byte) error {
+			var ch schemaChange
+			err := ch.Decode(at, enc, "")
+			if ch.Table != schemaTableKV {
+				some.add(ch.Prev)
 			}
 			return err
 		})
 	})}
-	return since.history(position{rev: anchor + 1}, now)
+	return since.history(schemaPosition{Rev: anchor + 1}, now)
 }
 
-// changes hands on the changes at these positions.
-func (c *copySource) changes(at []position) error {
+// changes writes the changes at the given positions.
+func (c *pageSource) changes(at []schemaPosition) error {
 	for len(at) > 0 {
 		n := uint64(0)
 		if err := c.read(func(v *View) error {
-			for began := time.Now(); len(at) > 0 && (n == 0 || !c.enough(n, began)); at = at[1:] {
-				var ch change
+			for began := time.Now(); len(at) > 0 && (n == 0 || !c.pageFull(n, began)); at = at[1:] {
+				var ch schemaChange
 				if err := v.load(at[0], "", &ch); err != nil {
 					return err
 				}
-				c.page = appendChange(c.page, at[0], ch.enc)
+				c.page = schemaAppendChange(c.page, at[0], ch.Enc)
 				n++
 			}
 			return nil
@@ -144,23 +148,24 @@ func (c *copySource) changes(at []position) error {
 	return nil
 }
 
-// lowest keeps the lowest presentStep of the positions in a range, or some more.
-type lowest struct {
-	from, below position
-	all         []position
+// lowestPositions collects the lowest positions in the range [from, below). It keeps at least the
+// lowest positionsPerPass, and fewer than twice as many.
+type lowestPositions struct {
+	from, below schemaPosition
+	all         []schemaPosition
 }
 
-func (l *lowest) add(p position) {
-	if p.less(l.from) || !p.less(l.below) || p.zero() {
+func (l *lowestPositions) add(p schemaPosition) {
+	if p.Less(l.from) || !p.Less(l.below) || p.IsZero() {
 		return
 	}
-	if l.all = append(l.all, p); len(l.all) == 2*presentStep {
-		l.below = l.sorted()[presentStep]
-		l.all = l.all[:presentStep]
+	if l.all = append(l.all, p); len(l.all) == 2*positionsPerPass {
+		l.below = l.sorted()[positionsPerPass]
+		l.all = l.all[:positionsPerPass]
 	}
 }
 
-func (l *lowest) sorted() []position {
-	slices.SortFunc(l.all, comparePositions)
+func (l *lowestPositions) sorted() []schemaPosition {
+	slices.SortFunc(l.all, schemaComparePositions)
 	return l.all
 }

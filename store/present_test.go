@@ -19,16 +19,16 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// leavesAllPast has a state leave out the past however short it is.
-func leavesAllPast(s *State) *State {
-	s.leavesPast = func(past, _ uint64) bool { return past > 0 }
+// alwaysOmitPast makes s omit the past from transfers, however short its history is.
+func alwaysOmitPast(s *State) *State {
+	s.omitsPast = func(past, _ uint64) bool { return past > 0 }
 	return s
 }
 
-// eventful is a state with much more past than present.
-func eventful(t testing.TB, cfg StateConfig) *State {
+// stateWithHistory returns a state whose history is much larger than its current data.
+func stateWithHistory(t testing.TB, cfg StateConfig) *State {
 	t.Helper()
-	s := leavesAllPast(openTestState(t, cfg))
+	s := alwaysOmitPast(openTestState(t, cfg))
 	inOneEntry(t, s, func(b *Batch) {
 		b.SetCluster(command.Cluster{ID: "c"})
 		b.SetMember(command.Member{ID: "m"})
@@ -52,19 +52,19 @@ func eventful(t testing.TB, cfg StateConfig) *State {
 	return s
 }
 
-// newLearner has the present of another state.
+// newLearner returns a state that has received the current state of from, without the past.
 func newLearner(t testing.TB, from *State, cfg StateConfig) *State {
 	t.Helper()
 	cfg.PresentFirst = true
 	to := openTestState(t, cfg)
-	if st := sendCopy(t, from, to); st.Kind != command.CopyFull || to.HistoryFrom() == 0 || to.Backfilled() {
+	if st := syncState(t, from, to); st.Kind != command.CopyFull || to.HistoryFrom() == 0 || to.Backfilled() {
 		t.Fatalf("the copy %+v has all of history", st)
 	}
 	return to
 }
 
-// answering opens the answers of a state.
-func answering(s *State) opener {
+// openerFor returns an opener that sends requests to s.
+func openerFor(s *State) opener {
 	return func(ctx context.Context, request []byte) (io.ReadCloser, error) {
 		var b bytes.Buffer
 		if err := s.WriteCopy(ctx, request, &b); err != nil {
@@ -74,7 +74,8 @@ func answering(s *State) opener {
 	}
 }
 
-// cutAfter cuts off the answers after so many bytes, and counts what came.
+// cutAfter truncates each response after the given number of bytes, and adds the bytes received to
+// *came.
 func cutAfter(open opener, bytes int64, came *int64) opener {
 	return func(ctx context.Context, request []byte) (io.ReadCloser, error) {
 		r, err := open(ctx, request)
@@ -100,7 +101,7 @@ func (cutStream) Close() error { return nil }
 
 func backfill(t testing.TB, from, to *State) {
 	t.Helper()
-	if err := to.Backfill(t.Context(), answering(from)); err != nil {
+	if err := to.Backfill(t.Context(), openerFor(from)); err != nil {
 		t.Fatal(err)
 	}
 	if !to.Backfilled() || to.HistoryFrom() != 0 {
@@ -108,8 +109,8 @@ func backfill(t testing.TB, from, to *State) {
 	}
 }
 
-// wantSound has everything that looks for damage look at a state and its file.
-func wantSound(t testing.TB, s *State) {
+// wantNoCorruption runs the scrub, inspect and the offline check on a state.
+func wantNoCorruption(t testing.TB, s *State) {
 	t.Helper()
 	mustFlush(t, s)
 	if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 {
@@ -117,29 +118,29 @@ func wantSound(t testing.TB, s *State) {
 	}
 	dir := copyOfFiles(t, s)
 	inspect(t, dir)
-	c := &checker{dir: dir, names: []string{stateName}, report: func(p Problem) { t.Errorf("the check found %+v", p) }}
+	c := &checker{dir: dir, names: []string{datadirStateFile}, report: func(p Problem) { t.Errorf("the check found %+v", p) }}
 	if c.state(); c.err != nil || !c.stateOK {
 		t.Errorf("checked: %v", c.err)
 	}
 }
 
-// formatOf is the format that a state's file says it has.
+// formatOf returns the format number that is stored in the state file.
 func formatOf(t testing.TB, s *State) int {
 	t.Helper()
 	mustFlush(t, s)
 	var m struct{ Format int }
 	if err := s.current.Load().file.db.View(func(tx *bbolt.Tx) error {
-		return openJSON("state", tx.Bucket(bucketMeta).Get(recordState), &m)
+		return schemaDecodeJSON("state", tx.Bucket(schemaBucketMeta).Get(schemaRecordState), &m)
 	}); err != nil {
 		t.Fatal(err)
 	}
 	return m.Format
 }
 
-func TestANewCopyHasThePresentFirstAndThePastBehindIt(t *testing.T) {
+func TestBackfill_CompletesReplicaThatGotCurrentStateFirst(t *testing.T) {
 	for _, compacted := range []bool{false, true} {
 		t.Run(fmt.Sprint("compacted ", compacted), func(t *testing.T) {
-			from := eventful(t, StateConfig{})
+			from := stateWithHistory(t, StateConfig{})
 			if compacted {
 				inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision() / 3) })
 				compactAll(t, from)
@@ -148,7 +149,7 @@ func TestANewCopyHasThePresentFirstAndThePastBehindIt(t *testing.T) {
 			if few, all := to.Stats().HistoryRecords, from.Stats().HistoryRecords; few*4 > all {
 				t.Errorf("%d of %d changes came first", few, all)
 			}
-			if got := formatOf(t, to); got != extendedFormat || checkFormat(got) == nil {
+			if got := formatOf(t, to); got != schemaExtendedFormat || schemaCheckFormat(got) == nil {
 				t.Errorf("a build that knows nothing of it takes a file of format %d for whole", got)
 			}
 			same := func(to *State) {
@@ -161,10 +162,10 @@ func TestANewCopyHasThePresentFirstAndThePastBehindIt(t *testing.T) {
 						t.Errorf("at revision %d\n%s\n%s", rev, x, y)
 					}
 				}
-				if x, y := archivedRecords(t, from), archivedRecords(t, to); x != y {
+				if x, y := snapshotRecords(t, from), snapshotRecords(t, to); x != y {
 					t.Errorf("archives differ:\n%s\n%s", x, y)
 				}
-				wantSound(t, to)
+				wantNoCorruption(t, to)
 			}
 			same(to)
 			for _, s := range []*State{from, to} {
@@ -178,11 +179,11 @@ func TestANewCopyHasThePresentFirstAndThePastBehindIt(t *testing.T) {
 			same(to)
 
 			backfill(t, from, to)
-			if got := formatOf(t, to); got != stateFormat {
+			if got := formatOf(t, to); got != schemaFormat {
 				t.Errorf("a whole file has format %d", got)
 			}
 			wantSame(t, from, to)
-			wantSound(t, to)
+			wantNoCorruption(t, to)
 			to = reopen(t, to)
 			wantSame(t, from, to)
 			for _, s := range []*State{from, to} {
@@ -191,15 +192,15 @@ func TestANewCopyHasThePresentFirstAndThePastBehindIt(t *testing.T) {
 				putKey(t, s, "goes", "on")
 			}
 			wantSame(t, from, to)
-			wantSound(t, to)
+			wantNoCorruption(t, to)
 		})
 	}
 }
 
-// What a copy lacks of the past is kept all the same: others have it. So it is never
-// said to be gone, or not to have been.
-func TestReadsOfWhatIsStillToComeSaySo(t *testing.T) {
-	from := eventful(t, StateConfig{})
+// History that is not backfilled yet still exists on other nodes. Reads must not report it as
+// compacted or as missing keys.
+func TestView_ReturnsHistoryAwayBeforeBackfill(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	inOneEntry(t, from, func(b *Batch) { b.Compact(100) })
 	to := newLearner(t, from, StateConfig{})
 	floor := to.HistoryFrom()
@@ -226,7 +227,7 @@ func TestReadsOfWhatIsStillToComeSaySo(t *testing.T) {
 	} {
 		for what, err := range of(to, rev) {
 			if rev > to.Revision() && what == "ChangesAfter" || rev == 99 && what == "ChangesAfter" {
-				continue // there are none yet; what follows 99 is kept
+				continue // no changes exist yet, or those after 99 are retained
 			}
 			if !errors.Is(err, want) {
 				t.Errorf("%s at %d, where history begins at %d: %v; want %v", what, rev, floor, err, want)
@@ -234,7 +235,7 @@ func TestReadsOfWhatIsStillToComeSaySo(t *testing.T) {
 		}
 	}
 
-	// Each change of a key is as elsewhere, up to the one behind which there are others.
+	// A key's history must match the source's, up to the point where the backfill is needed.
 	for _, key := range []string{"a/1", "a/3", "new", "together/2", "once/500"} {
 		tell := func(s *State) (all []string, err error) {
 			v := mustView(t, s)
@@ -253,13 +254,13 @@ func TestReadsOfWhatIsStillToComeSaySo(t *testing.T) {
 			t.Errorf("history of %s: %d of %d, %v", key, len(some), len(whole), err)
 		}
 		if key == "together/2" || key == "once/500" {
-			some = some[:len(some)-1] // its time is away, which is why it ends there
+			some = some[:len(some)-1] // the last change lacks its time
 		}
 		if got, want := strings.Join(some, "\n"), strings.Join(whole[:len(some)], "\n"); got != want {
 			t.Errorf("history of %s\n%s\n%s", key, got, want)
 		}
 	}
-	// What preceded a change behind the floor is here.
+	// The predecessor of every change after the floor is available.
 	v, w := mustView(t, from), mustView(t, to)
 	if err := w.ChangesAfter("", command.EndOf(floor), w.Revision(), func(c command.Change) bool {
 		if c.Prev == (command.Position{}) {
@@ -284,9 +285,9 @@ func TestReadsOfWhatIsStillToComeSaySo(t *testing.T) {
 	}
 }
 
-// A leader whose own past is away must not have all others forget theirs.
-func TestWhatIsAwayMovesNoCompactionPoint(t *testing.T) {
-	from := eventful(t, StateConfig{})
+// A leader that lacks the past must not make the other nodes compact theirs.
+func TestHistoryStart_IgnoresMissingHistory(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})
 	keep := command.Retention{Age: time.Hour, Changes: 1 << 40, Bytes: 1 << 40}
 	if start, err := to.HistoryStart(keep); err != nil || start != 0 {
@@ -301,27 +302,27 @@ func TestWhatIsAwayMovesNoCompactionPoint(t *testing.T) {
 	}
 }
 
-func TestABackfillThatBreaksOffIsTakenUpAgain(t *testing.T) {
-	from := eventful(t, StateConfig{})
+func TestBackfill_ResumesAfterInterruption(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	other := openTestState(t, StateConfig{})
-	sendCopy(t, from, other)
+	syncState(t, from, other)
 	to := newLearner(t, from, StateConfig{})
 	whole, came, tries := int64(0), int64(0), 0
-	if err := to.Backfill(t.Context(), cutAfter(answering(from), 1000, &whole)); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if err := to.Backfill(t.Context(), cutAfter(openerFor(from), 1000, &whole)); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatal(err)
 	}
-	whole = int64(len(answer(t, from, nil)))
+	whole = int64(len(transferFor(t, from, nil)))
 	for ; ; tries++ {
 		if tries == 100 {
 			t.Fatal("it comes no further")
 		}
 		source := []*State{from, other}[tries%2]
-		if tries == 3 { // the line is used for other things meanwhile
+		if tries == 3 { // a delta arrives between two attempts
 			putKey(t, from, "a/1", "later")
-			sendCopy(t, from, to)
-			sendCopy(t, from, other)
+			syncState(t, from, to)
+			syncState(t, from, other)
 		}
-		err := to.Backfill(t.Context(), cutAfter(answering(source), 300<<10, &came))
+		err := to.Backfill(t.Context(), cutAfter(openerFor(source), 300<<10, &came))
 		if err == nil {
 			break
 		}
@@ -336,15 +337,15 @@ func TestABackfillThatBreaksOffIsTakenUpAgain(t *testing.T) {
 		t.Errorf("%d bytes came in %d tries, a whole copy has %d", came, tries, whole)
 	}
 	wantSame(t, from, to)
-	wantSound(t, to)
+	wantNoCorruption(t, to)
 }
 
-// Who had dropped something before it was sent cannot go on with what came of another.
-func TestABackfillBeginsAnewWhereItCannotGoOn(t *testing.T) {
-	from := eventful(t, StateConfig{})
+// A peer that has dropped records before sending them cannot continue a backfill.
+func TestBackfill_RestartsIfItCannotResume(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})
 	came := int64(0)
-	if err := to.Backfill(t.Context(), cutAfter(answering(from), 300<<10, &came)); err == nil {
+	if err := to.Backfill(t.Context(), cutAfter(openerFor(from), 300<<10, &came)); err == nil {
 		t.Fatal("all came at once")
 	}
 	for _, s := range []*State{from, to} {
@@ -355,13 +356,14 @@ func TestABackfillBeginsAnewWhereItCannotGoOn(t *testing.T) {
 	backfill(t, from, to)
 	wantSame(t, from, to)
 	compactAll(t, to)
-	wantSound(t, to)
+	wantNoCorruption(t, to)
 }
 
-// asOlderBuild answers as a build does that knows nothing of copies without the past.
+// asOlderBuild returns an opener that responds like a release without support for omitting the
+// past.
 func asOlderBuild(s *State) opener {
 	return func(ctx context.Context, request []byte) (io.ReadCloser, error) {
-		var req copyRequest
+		var req transferRequest
 		if err := json.Unmarshal(request, &req); err != nil {
 			return nil, err
 		}
@@ -369,13 +371,13 @@ func asOlderBuild(s *State) opener {
 		if req.Resume != nil {
 			req.Resume.Present, req.Resume.Past = false, false
 		}
-		return answering(s)(ctx, mustJSON(req))
+		return openerFor(s)(ctx, mustJSON(req))
 	}
 }
 
-func TestOlderBuildsGiveThePastAsWell(t *testing.T) {
+func TestBackfill_WorksWithOlderPeers(t *testing.T) {
 	for _, empty := range []bool{false, true} {
-		from := eventful(t, StateConfig{})
+		from := stateWithHistory(t, StateConfig{})
 		if empty {
 			inOneEntry(t, from, func(b *Batch) {
 				for i := range 20 {
@@ -387,7 +389,7 @@ func TestOlderBuildsGiveThePastAsWell(t *testing.T) {
 		}
 		to := newLearner(t, from, StateConfig{})
 		putKey(t, from, "a/1", "later")
-		sendCopy(t, from, to)
+		syncState(t, from, to)
 		came := int64(0)
 		if err := to.Backfill(t.Context(), cutAfter(asOlderBuild(from), 300<<10, &came)); !empty && !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatal(err)
@@ -396,12 +398,12 @@ func TestOlderBuildsGiveThePastAsWell(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantSame(t, from, to)
-		wantSound(t, to)
+		wantNoCorruption(t, to)
 	}
-	// What came of the present goes on there with all that is left.
-	from := eventful(t, StateConfig{})
+	// An older release resumes a transfer of the current state by sending all remaining history.
+	from := stateWithHistory(t, StateConfig{})
 	to := openTestState(t, StateConfig{PresentFirst: true})
-	stream := answer(t, from, to.CopyRequest(false))
+	stream := transferFor(t, from, to.CopyRequest(false))
 	if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(stream[:frames(stream)[2]])); err == nil {
 		t.Fatal("all came at once")
 	}
@@ -415,14 +417,14 @@ func TestOlderBuildsGiveThePastAsWell(t *testing.T) {
 	if err := to.SwapCopy(false); err != nil {
 		t.Fatal(err)
 	}
-	wantSound(t, to)
+	wantNoCorruption(t, to)
 	backfill(t, from, to)
 	wantSame(t, from, to)
 }
 
-func TestABackfillWhileEverythingGoesOn(t *testing.T) {
+func TestBackfill_RunsAlongsideReadsAndWrites(t *testing.T) {
 	cfg := StateConfig{BufferBytes: 8 << 10, BufferAge: time.Millisecond}
-	from := eventful(t, cfg)
+	from := stateWithHistory(t, cfg)
 	to := newLearner(t, from, cfg)
 	stop, wrote := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -440,7 +442,7 @@ func TestABackfillWhileEverythingGoesOn(t *testing.T) {
 		}
 	}()
 	readers := make(chan error, 1)
-	go func() { // of the present, which never waits for the past
+	go func() { // reads of the current state never wait for the backfill
 		for {
 			select {
 			case <-stop:
@@ -454,34 +456,34 @@ func TestABackfillWhileEverythingGoesOn(t *testing.T) {
 			}
 		}
 	}()
-	eventually(t, "the backfill", func() bool { return to.Backfill(t.Context(), answering(from)) == nil })
+	eventually(t, "the backfill", func() bool { return to.Backfill(t.Context(), openerFor(from)) == nil })
 	close(stop)
 	<-wrote
 	if err := <-readers; err != nil {
 		t.Error(err)
 	}
 	wantSame(t, from, to)
-	wantSound(t, to)
+	wantNoCorruption(t, to)
 	wantSame(t, from, openTestState(t, StateConfig{Dir: copyOfFiles(t, to)}))
 }
 
-func TestARestartInTheMiddleOfABackfillLeavesTheStateBefore(t *testing.T) {
-	from := eventful(t, StateConfig{})
+func TestBackfill_RestartKeepsOldState(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})
 	came := int64(0)
-	if err := to.Backfill(t.Context(), cutAfter(answering(from), 100<<10, &came)); err == nil {
+	if err := to.Backfill(t.Context(), cutAfter(openerFor(from), 100<<10, &came)); err == nil {
 		t.Fatal("all came at once")
 	}
-	path := filepath.Join(to.cfg.Dir, rewriteName)
+	path := filepath.Join(to.cfg.Dir, datadirRewriteFile)
 	if _, err := os.Stat(path); err != nil {
 		t.Fatal(err)
 	}
-	dir := copyOfFiles(t, to) // a crash
-	if err := os.WriteFile(filepath.Join(dir, rewriteName), []byte("half"), 0o600); err != nil {
+	dir := copyOfFiles(t, to) // simulate a crash
+	if err := os.WriteFile(filepath.Join(dir, datadirRewriteFile), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, to := range []*State{reopen(t, to), openTestState(t, StateConfig{Dir: dir})} {
-		if _, err := os.Stat(filepath.Join(to.cfg.Dir, rewriteName)); !os.IsNotExist(err) {
+		if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadirRewriteFile)); !os.IsNotExist(err) {
 			t.Errorf("something is left over: %v", err)
 		}
 		if to.HistoryFrom() == 0 || allPointers(t, from) != allPointers(t, to) {
@@ -489,12 +491,12 @@ func TestARestartInTheMiddleOfABackfillLeavesTheStateBefore(t *testing.T) {
 		}
 		backfill(t, from, to)
 		wantSame(t, from, to)
-		wantSound(t, to)
+		wantNoCorruption(t, to)
 	}
 }
 
-func TestTheCompactionPointMayPassWhatABackfillIsFetching(t *testing.T) {
-	from := eventful(t, StateConfig{})
+func TestBackfill_ToleratesCompactionPastTheFloor(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})
 	floor := to.HistoryFrom()
 	for i := range 10 {
@@ -503,7 +505,7 @@ func TestTheCompactionPointMayPassWhatABackfillIsFetching(t *testing.T) {
 		}
 	}
 	if err := to.Backfill(t.Context(), func(ctx context.Context, request []byte) (io.ReadCloser, error) {
-		r, err := answering(from)(ctx, request)
+		r, err := openerFor(from)(ctx, request)
 		for _, s := range []*State{from, to} {
 			inOneEntry(t, s, func(b *Batch) { b.Compact(floor + 5) })
 			compactAll(t, s)
@@ -517,11 +519,11 @@ func TestTheCompactionPointMayPassWhatABackfillIsFetching(t *testing.T) {
 	}
 	wantSame(t, from, to)
 	compactAll(t, to)
-	wantSound(t, to)
+	wantNoCorruption(t, to)
 }
 
-func TestACopyIsWholeOnceTheCompactionPointHasPassedWhatItLacks(t *testing.T) {
-	from := eventful(t, StateConfig{})
+func TestBackfill_NeedsNoPeerOnceFloorIsCompacted(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})
 	for _, s := range []*State{from, to} {
 		putKey(t, s, "a/1", "later")
@@ -530,73 +532,73 @@ func TestACopyIsWholeOnceTheCompactionPointHasPassedWhatItLacks(t *testing.T) {
 		compactAll(t, s)
 	}
 	wantSame(t, from, to)
-	wantSound(t, to)
-	if err := to.Backfill(t.Context(), nil); err != nil { // asks nobody
+	wantNoCorruption(t, to)
+	if err := to.Backfill(t.Context(), nil); err != nil { // contacts no peer
 		t.Fatal(err)
 	}
-	if got := formatOf(t, to); !to.Backfilled() || got != stateFormat {
+	if got := formatOf(t, to); !to.Backfilled() || got != schemaFormat {
 		t.Errorf("the file has format %d", got)
 	}
 	wantSame(t, from, to)
-	wantSound(t, to)
+	wantNoCorruption(t, to)
 }
 
-// Who reads the file in more than one view has one half of history from before the backfill,
-// and would have the other from behind it.
-func TestNothingIsMadeOfHalfTheHistoryBeforeAndHalfBehindABackfill(t *testing.T) {
-	from := eventful(t, StateConfig{})
+// A reader that uses several views must fail if a backfill completes between them, because it would
+// mix two different histories.
+func TestBackfill_FailsRunningSnapshotWriter(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})
-	a := &archiver{ctx: t.Context(), revision: to.Revision(), source: copySource{view: to.view, origin: to.current.Load().file.origin}}
+	a := &snapshotWriter{ctx: t.Context(), revision: to.Revision(), source: pageSource{view: to.view, origin: to.current.Load().file.origin}}
 	if err := a.findReplaced(); err != nil {
 		t.Fatal(err)
 	}
 	backfill(t, from, to)
-	if err := a.live(func(position, *command.Record) error { return nil }); err == nil {
+	if err := a.live(func(schemaPosition, *command.Record) error { return nil }); err == nil {
 		t.Error("an archive goes on with history of which it does not know what was replaced")
 	}
 }
 
-// What others have in a damaged range is more than belongs into a file without the past.
-func TestADamagedCopyWithoutThePastTakesThePresentAnew(t *testing.T) {
-	from := eventful(t, StateConfig{})
+// Peers have more history in a corrupt range than a file without the past may hold, so a range
+// repair is not possible.
+func TestRepair_BeforeBackfillFetchesCurrentStateAgain(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})
 	flipIn(t, to, strings.Repeat("v", 1000)+"599")
 	if err := to.scrub(noPause); err != nil || len(to.Damaged()) == 0 {
 		t.Fatalf("nothing is found to be damaged: %v", err)
 	}
-	st := receiveCopy(t, to, answer(t, from, to.CopyRequest(false)))
+	st := receiveCopy(t, to, transferFor(t, from, to.CopyRequest(false)))
 	if st.Kind != command.CopyFull || st.Records*4 > from.Stats().HistoryRecords {
 		t.Errorf("it took %+v", st)
 	}
 	if err := to.SwapCopy(true); err != nil {
 		t.Fatal(err)
 	}
-	wantSound(t, to)
+	wantNoCorruption(t, to)
 	backfill(t, from, to)
 	wantSame(t, from, to)
-	wantSound(t, to)
+	wantNoCorruption(t, to)
 }
 
-// Others may ask a copy without the past for what is new, and for nothing else.
-func TestACopyWithoutThePastGivesOnlyDeltas(t *testing.T) {
-	from := eventful(t, StateConfig{})
+func TestWriteCopy_SendsOnlyDeltasBeforeBackfill(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	level := openTestState(t, StateConfig{})
-	sendCopy(t, from, level)
+	syncState(t, from, level)
 	to := newLearner(t, from, StateConfig{})
 	for i := range 50 {
 		for _, s := range []*State{from, to} {
 			putKey(t, s, fmt.Sprint("large/", i), strings.Repeat("x", 50<<10))
 		}
 	}
-	if st := sendCopy(t, to, level); st.Kind != command.CopyDelta {
+	if st := syncState(t, to, level); st.Kind != command.CopyDelta {
 		t.Errorf("it gave %+v", st)
 	}
 	wantSame(t, from, level)
-	var past copyRequest
+	var past transferRequest
 	if err := json.Unmarshal(level.CopyRequest(false), &past); err != nil {
 		t.Fatal(err)
 	}
-	past.Resume = &copyResume{Anchor: past.Revision, Lineage: past.Lineage, Past: true}
+	past.Resume = &transferResume{Anchor: past.Revision, Lineage: past.Lineage, Past: true}
 	for what, request := range map[string][]byte{
 		"everything": nil, "everything again": level.CopyRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false), "the past": mustJSON(past),
 	} {
@@ -607,8 +609,8 @@ func TestACopyWithoutThePastGivesOnlyDeltas(t *testing.T) {
 	}
 }
 
-// compactingWriter has the sender forget a delete, and its key made anew, between the
-// moment that the copy names and the look at what held then.
+// compactingWriter calls run when the sender has chosen the anchor but has not yet read any
+// records. The test uses it to compact a delete and recreate its key at that point.
 type compactingWriter struct {
 	bytes.Buffer
 	run func()
@@ -616,13 +618,13 @@ type compactingWriter struct {
 
 func (w *compactingWriter) CopyKind(string) { w.run() }
 
-func TestADeleteThatTwoSendersKnowDifferentlyIsMissed(t *testing.T) {
-	from := eventful(t, StateConfig{})
+func TestFullTransfer_DetectsDeleteOmittedByFirstSender(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
 	deleteKey(t, from, "together/1")
 	putKey(t, from, "a/1", "later")
 	putKey(t, from, "a/2", "last")
-	behind := leavesAllPast(openTestState(t, StateConfig{}))
-	sendCopy(t, from, behind)
+	behind := alwaysOmitPast(openTestState(t, StateConfig{}))
+	syncState(t, from, behind)
 	to := openTestState(t, StateConfig{PresentFirst: true})
 	w := &compactingWriter{run: func() {
 		inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision()) })
@@ -635,37 +637,37 @@ func TestADeleteThatTwoSendersKnowDifferentlyIsMissed(t *testing.T) {
 	if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(w.Bytes()[:ends[2]])); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatal(err)
 	}
-	if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(answer(t, behind, to.CopyRequest(false)))); !errors.Is(err, command.ErrDamaged) {
+	if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(transferFor(t, behind, to.CopyRequest(false)))); !errors.Is(err, command.ErrDamaged) {
 		t.Errorf("a key leads to a delete that did not come: %v", err)
 	}
-	sendCopy(t, behind, to)
-	wantSound(t, to)
+	syncState(t, behind, to)
+	wantNoCorruption(t, to)
 }
 
-func TestACopyOfThePresentThatBreaksOffIsTakenUpAgain(t *testing.T) {
-	from := eventful(t, StateConfig{})
-	other := leavesAllPast(openTestState(t, StateConfig{}))
-	sendCopy(t, from, other)
-	stream := answer(t, from, openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false))
+func TestFullTransfer_WithoutPastResumesAfterInterruption(t *testing.T) {
+	from := stateWithHistory(t, StateConfig{})
+	other := alwaysOmitPast(openTestState(t, StateConfig{}))
+	syncState(t, from, other)
+	stream := transferFor(t, from, openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false))
 	for _, end := range frames(stream)[1:] {
 		to := openTestState(t, StateConfig{PresentFirst: true})
 		if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(stream[:end])); err == nil {
 			break
 		}
 		inOneEntry(t, other, func(b *Batch) { b.SetMember(command.Member{ID: "m", Version: fmt.Sprint(end)}) })
-		if st := sendCopy(t, other, to); st.Kind != command.CopyFull || to.HistoryFrom() == 0 {
+		if st := syncState(t, other, to); st.Kind != command.CopyFull || to.HistoryFrom() == 0 {
 			t.Errorf("broken at %d: %+v", end, st)
 		}
-		wantSound(t, to)
+		wantNoCorruption(t, to)
 		backfill(t, other, to)
 		wantSame(t, other, to)
-		wantSound(t, to)
+		wantNoCorruption(t, to)
 	}
 }
 
-func TestANewHomeHasAllOfTheHistoryThatItSaysItKeeps(t *testing.T) {
+func TestBeginEpoch_CompactsHistoryThatWasNotBackfilled(t *testing.T) {
 	seed, _ := promotable(t)
-	leavesAllPast(seed)
+	alwaysOmitPast(seed)
 	for i := range 200 {
 		putKey(t, seed, "a", fmt.Sprint(strings.Repeat("x", 100), i))
 	}
@@ -678,20 +680,20 @@ func TestANewHomeHasAllOfTheHistoryThatItSaysItKeeps(t *testing.T) {
 	if err := to.Backfill(t.Context(), nil); err != nil {
 		t.Error(err)
 	}
-	wantSound(t, to)
+	wantNoCorruption(t, to)
 	level := openTestState(t, StateConfig{})
-	sendCopy(t, to, level) // a new voter has it from there
+	syncState(t, to, level) // as a new voter would
 	if x, y := allPointers(t, to), allPointers(t, level); x != y {
 		t.Errorf("keys differ:\n%s\n%s", x, y)
 	}
 }
 
-// A model decides at random what happens to a new copy, and to the state it comes from.
-func TestNewCopiesBecomeEqualToTheirSource(t *testing.T) {
+// The test applies random operations to a new replica and to its source.
+func TestBackfill_RandomOperationsKeepReplicaEqual(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 22))
-			from := leavesAllPast(openTestState(t, StateConfig{BufferBytes: 6 << 10, BufferAge: time.Hour}))
+			from := alwaysOmitPast(openTestState(t, StateConfig{BufferBytes: 6 << 10, BufferAge: time.Hour}))
 			inOneEntry(t, from, func(b *Batch) { b.SetCluster(command.Cluster{ID: "c"}) })
 			to, came, filled, without := openTestState(t, StateConfig{PresentFirst: true}), int64(0), 0, 0
 			for range 80 {
@@ -717,8 +719,8 @@ func TestNewCopiesBecomeEqualToTheirSource(t *testing.T) {
 					if to.Revision() == 0 || to.Backfilled() {
 						continue
 					}
-					sendCopy(t, from, to) // with it the compaction point, which a backfill waits for
-					if err := to.Backfill(t.Context(), cutAfter(answering(from), 1+r.Int64N(600<<10), &came)); err == nil {
+					syncState(t, from, to) // brings the compaction point that the backfill waits for
+					if err := to.Backfill(t.Context(), cutAfter(openerFor(from), 1+r.Int64N(600<<10), &came)); err == nil {
 						filled++
 					} else if !errors.Is(err, io.ErrUnexpectedEOF) {
 						t.Fatal(err)
@@ -727,13 +729,13 @@ func TestNewCopiesBecomeEqualToTheirSource(t *testing.T) {
 				if r.IntN(3) > 0 {
 					continue
 				}
-				sendCopy(t, from, to)
+				syncState(t, from, to)
 				if to.HistoryFrom() == 0 {
 					wantSame(t, from, to)
 				} else if without++; allPointers(t, from) != allPointers(t, to) {
 					t.Error("keys differ")
 				}
-				wantSound(t, to)
+				wantNoCorruption(t, to)
 			}
 			if filled == 0 || without == 0 {
 				t.Errorf("%d backfills, %d looks at a copy without the past", filled, without)
@@ -742,11 +744,11 @@ func TestNewCopiesBecomeEqualToTheirSource(t *testing.T) {
 	}
 }
 
-// archivedRecords lists what a snapshot of a state holds. It leaves out the write times, some of which a copy only learns
-// with its history.
-func archivedRecords(t *testing.T, s *State) string {
+// snapshotRecords lists the records in a snapshot file of s. It omits the write times, some of
+// which a replica only learns from the backfill.
+func snapshotRecords(t *testing.T, s *State) string {
 	var text []byte
-	info, err := ReplayArchive(bytes.NewReader(archiveOf(t, s)), func(c *command.Change) error {
+	info, err := ReplayArchive(bytes.NewReader(snapshotOf(t, s)), func(c *command.Change) error {
 		text = fmt.Appendln(text, c.At, c.Record)
 		return nil
 	})

@@ -2,9 +2,10 @@ package store
 
 import "golang.org/x/sys/unix"
 
-// willNeed has the system begin to read a part of a mapping. It is advice, and harmless where nothing is mapped.
+// willNeed advises the kernel to start reading part of a mapping. It is harmless if nothing is
+// mapped there.
 func willNeed(address, size uintptr) {
-	const piece = 128 << 10 // one call reads no more than the device's read-ahead, which is this by default
+	const piece = 128 << 10 // one call reads at most the device's read-ahead, by default this much
 	for end := address + size; address < end; address += piece {
 		_, _, _ = unix.Syscall(unix.SYS_MADVISE, address, piece, unix.MADV_WILLNEED)
 	}

@@ -9,32 +9,34 @@ import (
 )
 
 const (
-	// cacheAfter is how many reads a transaction of the file serves before any is cached: a node
-	// with few readers gains nothing for the memory.
+	// cacheAfter is the number of reads that a file transaction serves before caching starts. A
+	// node with few readers would gain nothing from the memory.
 	cacheAfter = 1024
-	// cacheBytes bounds a cache. A record counts with cacheOverhead beside its text.
+	// cacheBytes limits the size of a cache. Each record counts with cacheOverhead bytes in
+	// addition to its contents.
 	cacheBytes    = 8 << 20
 	cacheOverhead = 192
-	// cacheLargest bounds a record: for a larger one the way through the file is the least of the cost.
+	// cacheLargest is the size of the largest cached record. For larger records, the lookup in the
+	// file is only a small part of the cost.
 	cacheLargest = 4 << 10
 )
 
-// readCache holds records that were read from one transaction of a state file, and verified. It saves
-// a read two descents of the tree and the checksums of their pages. What a transaction holds never
-// changes, so no record is ever invalidated: a later transaction gets a cache of its own.
+// readCache holds verified records from one transaction of a state file. A hit saves two tree
+// descents and their page checksums. The contents of a transaction never change, so entries are
+// never invalidated. A later transaction gets a new cache instead.
 type readCache struct {
 	tx     int
 	misses atomic.Int64
-	used   atomic.Bool // since trimCache has looked
+	used   atomic.Bool // read since the last trimCache
 	bytes  atomic.Int64
 
 	mu      sync.RWMutex
 	records map[string]command.Record // guarded by mu
 }
 
-// cache returns the cache of the transaction, nil when a later one has been read from.
+// cache returns the transaction's cache, or nil if a later transaction already has one.
 func (t *fileTx) cache() *readCache {
-	for id := int(t.shared.pages.tx); ; {
+	for id := int(t.shared.pages.TxID); ; {
 		switch c := t.file.cache.Load(); {
 		case c == nil || c.tx < id:
 			t.file.cache.CompareAndSwap(c, &readCache{tx: id})
@@ -59,13 +61,13 @@ func (c *readCache) get(key string) (rec command.Record, ok bool) {
 	return rec, ok
 }
 
-// add offers a record that shares no memory with the file.
+// add caches rec if the limits allow it. rec must not share memory with the file.
 func (c *readCache) add(rec command.Record) {
 	size := int64(len(rec.Key) + len(rec.Session) + len(rec.Value))
 	if c == nil || size > cacheLargest || c.misses.Add(1) <= cacheAfter || c.bytes.Add(size+cacheOverhead) > cacheBytes {
 		return
 	}
-	rec.Key = strings.Clone(rec.Key) // the caller's may be part of a large request
+	rec.Key = strings.Clone(rec.Key) // the caller's key may be part of a large request
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.records == nil {
@@ -74,8 +76,8 @@ func (c *readCache) add(rec command.Record) {
 	c.records[rec.Key] = rec
 }
 
-// trimCache drops a cache that nobody has read since the last call, and a full one, so that the keys
-// that are popular now get in.
+// trimCache drops the cache if it has not been read since the last call. It also drops a full
+// cache, so that the keys that are popular now can enter.
 func (f *stateFile) trimCache() {
 	if c := f.cache.Load(); c != nil && (!c.used.Swap(false) || c.bytes.Load() > cacheBytes) {
 		f.cache.CompareAndSwap(c, nil)

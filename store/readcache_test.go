@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// warmCache reads a key of the file until the cache has it.
+// warmCache reads a flushed key until it is cached.
 func warmCache(t *testing.T, s *State, key, want string) {
 	t.Helper()
 	for range cacheAfter + 2 {
@@ -18,7 +18,7 @@ func warmCache(t *testing.T, s *State, key, want string) {
 	}
 }
 
-func TestACachedRecordIsServedOnlyToViewsThatHaveIt(t *testing.T) {
+func TestReadCache_NeverServesRecordFromOtherVersion(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*testing.T, *State)
 		want   string
@@ -26,9 +26,9 @@ func TestACachedRecordIsServedOnlyToViewsThatHaveIt(t *testing.T) {
 		"a put":    {func(t *testing.T, s *State) { putKey(t, s, "k1", "new") }, "new"},
 		"a delete": {func(t *testing.T, s *State) { deleteKey(t, s, "k1") }, "-"},
 		"a delta": {func(t *testing.T, s *State) {
-			ahead := throughACopy(t, s)
+			ahead := viaFullTransfer(t, s)
 			putKey(t, ahead, "k1", "new")
-			sendCopy(t, ahead, s)
+			syncState(t, ahead, s)
 		}, "new"},
 		"a full copy": {func(t *testing.T, s *State) {
 			other := someState(t)
@@ -66,7 +66,7 @@ func TestACachedRecordIsServedOnlyToViewsThatHaveIt(t *testing.T) {
 	}
 }
 
-func TestTheReadCacheIsBoundedAndGivenBack(t *testing.T) {
+func TestReadCache_IsBoundedAndReleased(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	value := strings.Repeat("v", cacheLargest-16)
 	const keys = cacheAfter + cacheBytes/cacheLargest + 100
@@ -83,7 +83,7 @@ func TestTheReadCacheIsBoundedAndGivenBack(t *testing.T) {
 		t.Errorf("the cache holds %d bytes, with a bound of %d", held, cacheBytes)
 	}
 	file.trimCache()
-	warmCache(t, s, "0", value) // which the full cache lacked
+	warmCache(t, s, "0", value) // the full cache did not have this key
 	if file.trimCache(); file.cache.Load() == nil {
 		t.Error("a cache in use was dropped")
 	}

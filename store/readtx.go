@@ -9,20 +9,21 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// fileTx is one reader's use of a read transaction of the state file. One goroutine at a time uses it.
+// fileTx is one reader's handle on a read transaction of the state file. It is not safe for
+// concurrent use.
 type fileTx struct {
 	file   *stateFile
 	shared *readTx
-	tables *tableRoots // from the first read on
+	tables *tableRoots // set by the first read
 }
 
-// readTx is a read transaction of bbolt. Readers take its pages apart by themselves, so any
-// number of them can share it. The last one ends it.
+// readTx is a bbolt read transaction. Readers parse its pages themselves, so any number of them can
+// share it. The last reader rolls it back.
 type readTx struct {
 	tx    *bbolt.Tx
-	pages pageView
+	pages pagesView
 	users atomic.Int64
-	// counts has it under since, which is no later than its transaction.
+	// The transaction is registered in counts under since, which is not greater than its ID.
 	counts *readerCounts
 	since  uint64
 }
@@ -62,7 +63,8 @@ func (c *readerCounts) anyBefore(tx uint64) bool {
 	return false
 }
 
-// awaitNoneBefore reports whether all readers of transactions before tx ended within the limit.
+// awaitNoneBefore waits up to limit for all readers of transactions before tx to finish, and
+// reports whether they did.
 func (c *readerCounts) awaitNoneBefore(tx uint64, limit time.Duration) bool {
 	for began := time.Now(); c.anyBefore(tx); time.Sleep(time.Millisecond) {
 		if time.Since(began) > limit {
@@ -72,17 +74,18 @@ func (c *readerCounts) awaitNoneBefore(tx uint64, limit time.Duration) bool {
 	return true
 }
 
-// txSharing keeps a read transaction open for the readers to come: to begin one costs more than
-// to find a key. It keeps none while the file is written, since an open transaction keeps bbolt from
-// reusing pages and from growing its map.
+// txSharing keeps a read transaction open for future readers, because starting one costs more than
+// looking up a key. It keeps none while the file is being written, since an open transaction stops
+// bbolt from reusing pages and from growing its mapping.
 type txSharing struct {
 	mu        sync.Mutex
 	kept      *readTx // guarded by mu; counts as one of its users
 	suspended int     // guarded by mu
-	epoch     uint64  // guarded by mu; a transaction that began in an earlier one is not kept
+	epoch     uint64  // guarded by mu; transactions from earlier epochs are not kept
 }
 
-// join returns the kept transaction. Without one the caller begins its own, and offers it with the epoch.
+// join returns the shared transaction. If that is nil, the caller starts its own and passes it to
+// offer together with epoch.
 func (s *txSharing) join() (r *readTx, epoch uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +95,7 @@ func (s *txSharing) join() (r *readTx, epoch uint64) {
 	return s.kept, s.epoch
 }
 
-// offer keeps a transaction, unless the file may have changed since join.
+// offer shares r with future readers, unless the file may have changed since join.
 func (s *txSharing) offer(r *readTx, epoch uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,7 +105,7 @@ func (s *txSharing) offer(r *readTx, epoch uint64) {
 	}
 }
 
-// suspend gives up the kept transaction, and keeps no other until resume.
+// suspend releases the shared transaction, and shares no other until resume is called.
 func (s *txSharing) suspend() {
 	s.mu.Lock()
 	kept := s.kept
@@ -121,13 +124,13 @@ func (s *txSharing) resume() {
 	s.epoch++
 }
 
-// renew has the next reader begin a transaction, and so check the header of the file.
+// renew makes the next reader start a new transaction, which checks the file's header again.
 func (s *txSharing) renew() {
 	s.suspend()
 	s.resume()
 }
 
-// begin opens a read transaction. It must be closed, and within ten seconds.
+// begin opens a read transaction. The caller must close it within ten seconds.
 func (f *stateFile) begin() (*fileTx, error) {
 	t := &fileTx{}
 	if err := t.begin(f); err != nil {
@@ -136,20 +139,20 @@ func (f *stateFile) begin() (*fileTx, error) {
 	return t, nil
 }
 
-// begin is stateFile.begin in the caller's memory.
+// begin is like stateFile.begin, but initializes t instead of allocating.
 func (t *fileTx) begin(f *stateFile) (err error) {
 	f.users.Add(1)
 	t.file = f
 	if t.shared, err = f.joinOrBegin(); err != nil {
 		f.users.Done()
-		return fmt.Errorf("open view of the state file: %w", f.damage.note(damagedFile(err)))
+		return fmt.Errorf("open view of the state file: %w", f.corruption.add(corruptFile(err)))
 	}
 	return nil
 }
 
 func (f *stateFile) joinOrBegin() (*readTx, error) {
-	if spoilt := f.corrupt.Load(); spoilt != nil {
-		return nil, *spoilt
+	if fatal := f.fatal.Load(); fatal != nil {
+		return nil, *fatal
 	}
 	r, epoch := f.sharing.join()
 	if r != nil {
@@ -158,7 +161,7 @@ func (f *stateFile) joinOrBegin() (*readTx, error) {
 	r = &readTx{counts: &f.readers, since: f.sums.tx.Load()}
 	r.users.Store(1)
 	r.counts.add(r.since, 1)
-	err := guarded(func() (err error) {
+	err := pagesGuard(func() (err error) {
 		committed := f.committed.Load()
 		if r.tx, err = f.db.Begin(false); err != nil {
 			r.counts.add(r.since, -1)
@@ -166,7 +169,7 @@ func (f *stateFile) joinOrBegin() (*readTx, error) {
 		}
 		if id := int64(r.tx.ID()); committed > id {
 			r.release()
-			return f.current(id)
+			return f.checkTxID(id)
 		}
 		r.pages = f.view(r.tx)
 		return nil

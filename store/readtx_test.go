@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// closeUnsummed closes a file, and leaves its checksums as they are.
-func closeUnsummed(f *stateFile) error {
+// closeWithoutChecksums closes a state file without saving its checksums.
+func closeWithoutChecksums(f *stateFile) error {
 	f.sharing.suspend()
 	return f.db.Close()
 }
 
-func TestViewsShareATransactionUntilTheFileIsWritten(t *testing.T) {
+func TestTxSharing_SharesUntilFileIsWritten(t *testing.T) {
 	s := someState(t)
 	putKey(t, s, "k", "old")
 	mustFlush(t, s)
@@ -31,7 +31,7 @@ func TestViewsShareATransactionUntilTheFileIsWritten(t *testing.T) {
 		return before.file != nil
 	})
 	defer before.Close()
-	for _, value := range []string{"new", "newer", "newest"} { // enough for its pages to be used again
+	for _, value := range []string{"new", "newer", "newest"} { // enough flushes for pages to be reused
 		putKey(t, s, "k", value)
 		mustFlush(t, s)
 		got, err := s.Get("k")
@@ -41,7 +41,7 @@ func TestViewsShareATransactionUntilTheFileIsWritten(t *testing.T) {
 	wantValue(t, got, err, "old")
 }
 
-func TestATransactionThatAWriteHasOvertakenIsNotKept(t *testing.T) {
+func TestTxSharing_DropsTransactionOvertakenByWrite(t *testing.T) {
 	for _, steps := range []string{"join suspend resume offer", "suspend join resume offer", "suspend join offer resume"} {
 		var s txSharing
 		var epoch uint64

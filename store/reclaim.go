@@ -8,14 +8,15 @@ import (
 const (
 	// reclaimPeriod is how often the reclaimer runs.
 	reclaimPeriod = 200 * time.Millisecond
-	// incomingLife is how long a state transfer that was interrupted or never installed stays on disk.
-	// On a full disk an interrupted one stays for incomingLifeFull.
-	incomingLife     = 24 * time.Hour
-	incomingLifeFull = time.Minute
+	// incomingTTL is how long a state transfer that was interrupted or never installed stays on
+	// disk. On a full disk an interrupted transfer stays for incomingTTLWhenFull.
+	incomingTTL         = 24 * time.Hour
+	incomingTTLWhenFull = time.Minute
 )
 
-// runReclaimer bounds the holds on compaction, removes abandoned state transfers, and returns free
-// pages to a disk that is low on space. It runs beside the flusher, which may be waiting for that space.
+// runReclaimer limits the holds on compaction, removes abandoned state transfers, and returns free
+// pages to a disk that is low on space. It runs separately from the flusher, which may be waiting
+// for that space.
 func (s *State) runReclaimer() {
 	tick := time.NewTicker(reclaimPeriod)
 	defer tick.Stop()
@@ -42,17 +43,17 @@ func (s *State) runReclaimer() {
 	}
 }
 
-// expireIncoming removes what is left of a state transfer that nobody resumed or installed.
+// expireIncoming removes the remains of a state transfer that was not resumed or installed in time.
 func (s *State) expireIncoming(now time.Time) {
-	ended := s.copies.ended.Load()
+	ended := s.transfers.ended.Load()
 	switch {
 	case ended == nil:
-	case now.Sub(*ended) > incomingLife && s.copies.receiving.TryLock():
-		defer s.copies.receiving.Unlock()
-		if s.copies.ended.CompareAndSwap(ended, nil) {
+	case now.Sub(*ended) > incomingTTL && s.transfers.receiving.TryLock():
+		defer s.transfers.receiving.Unlock()
+		if s.transfers.ended.CompareAndSwap(ended, nil) {
 			s.dropIncoming()
 		}
-	case now.Sub(*ended) > incomingLifeFull && s.cfg.Disk.IsFull():
-		s.dropBrokenOff()
+	case now.Sub(*ended) > incomingTTLWhenFull && s.cfg.Disk.IsFull():
+		s.dropInterrupted()
 	}
 }

@@ -17,26 +17,26 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A node that was left behind when another site became home comes back as a new
-// member. What it holds and the new home never saw is written to a file first; only
-// once that is durable is its data directory emptied.
+// A node that was left behind when another site became home rejoins as a new member. It first
+// writes the changes that the new home never saw to a file. Its data directory is emptied only
+// after that file is durable.
 
-// AsidePrefix is what the names of such files begin with: a data directory may hold
-// them beside its own parts.
+// AsidePrefix starts the names of the files that store.State.SetAside writes. A data directory may
+// hold such files in addition to its own.
 const AsidePrefix = "set-aside-"
 
-// Aside says what was set aside.
+// Aside summarizes the changes that SetAside wrote.
 type Aside struct {
-	// Changes is how many there are, of so many Keys, from revision First to Last.
+	// The file has Changes changes to Keys distinct keys, from revision First to revision Last.
 	Changes, Keys uint64
 	First, Last   uint64
-	// Compacted is the revision below which history had been dropped, or was still to be
-	// backfilled: of the changes before it the file has the last one of each key, unless
-	// that was its delete. 0 when the file has all of them.
+	// Compacted is 0 if the file has all changes. Otherwise it is the revision below which the
+	// history was compacted or not backfilled. Below it, the file has only the last change of each
+	// key, and none if that change was a delete.
 	Compacted uint64
 }
 
-// asideChange is a line of the file: what kv import takes, and more.
+// asideChange is one line of the file. It is a superset of the format that "kv import" reads.
 type asideChange struct {
 	Revision uint64    `json:"revision"`
 	At       time.Time `json:"at"`
@@ -46,30 +46,29 @@ type asideChange struct {
 	Value    []byte    `json:"value"`
 }
 
-// asidePage is how many changes are read under one view.
+// asidePage is the number of changes that are read under one view.
 const asidePage = 1024
 
-// SetAside writes all changes of users' keys behind a revision to a file, one JSON
-// object per line, in their order. When it returns, the file is complete and durable;
-// there is none when there are no changes, or on an error. A file of that name is not
-// replaced.
+// SetAside writes all changes to user keys after the given revision to a file, in order, as one
+// JSON object per line. The file is complete and durable when SetAside returns. No file is created
+// if there are no changes or if an error occurs, and an existing file is never replaced.
 func (s *State) SetAside(ctx context.Context, after uint64, path string) (a Aside, err error) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return a, fmt.Errorf("set changes aside: %s exists already", path)
 	}
-	// Each attempt has another name, so those that were killed would pile up.
+	// Each attempt uses a new name, so remove the partial files of attempts that were killed.
 	stale, _ := fs.Glob(os.DirFS(s.cfg.Dir), AsidePrefix+"*.part") // the pattern is valid
 	for _, name := range stale {
 		_ = os.Remove(filepath.Join(s.cfg.Dir, name))
 	}
 	part := path + ".part"
-	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, dataFileMode)
+	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadirFileMode)
 	if err != nil {
 		return a, fmt.Errorf("set changes aside: %w", err)
 	}
 	defer func() {
 		_ = f.Close()
-		_ = os.Remove(part) // unless it has its name by now
+		_ = os.Remove(part) // does nothing after the rename
 		if err != nil {
 			err = fmt.Errorf("set changes aside: %w", err)
 		}
@@ -94,7 +93,7 @@ func (s *State) SetAside(ctx context.Context, after uint64, path string) (a Asid
 	return w.Aside, disk.SyncPath(filepath.Dir(path))
 }
 
-// writeAside writes what is kept of the changes behind a revision.
+// writeAside writes the retained changes after the given revision.
 func (s *State) writeAside(ctx context.Context, after uint64, w *asideWriter) error {
 	if oldest := s.floor(); after < oldest {
 		w.Compacted = oldest
@@ -164,9 +163,9 @@ func (w *asideWriter) write(c *command.Change) error {
 	return nil
 }
 
-// Empty makes the directory that of a node that does not exist yet: everything in it
-// goes but what was set aside. It must hold no open state or logs, and is closed then.
-// After a crash on the way nobody can start the node before EmptyRest has done the rest.
+// Empty resets the directory for a new node, and closes it. It removes everything except the
+// certificates and the files that were set aside. The state and the logs must be closed first.
+// After a crash during Empty, the node cannot start until EmptyRest has finished the job.
 func (d *Dir) Empty() error {
 	if err := d.change("that it is emptied", func(id *Identity) { id.Emptied = true }); err != nil {
 		return err
@@ -177,10 +176,10 @@ func (d *Dir) Empty() error {
 	return d.Close()
 }
 
-// EmptyOutdated is EmptyRest for a directory that was emptied since it was outdated, by the
-// node itself.
+// EmptyOutdated is like EmptyRest, but acts only if the node itself began to empty the directory
+// because it was outdated.
 func EmptyOutdated(path string) error {
-	id, err := readIdentity(path)
+	id, err := datadirReadIdentity(path)
 	if err != nil || id.Outdated == nil {
 		return nil
 	}
@@ -188,21 +187,22 @@ func EmptyOutdated(path string) error {
 	return err
 }
 
-// EmptyRest completes an Empty that was cut short. done is false when there was none.
+// EmptyRest finishes an interrupted Empty. done is false if none was in progress.
 func EmptyRest(path string) (done bool, err error) {
-	id, err := readIdentity(path)
+	id, err := datadirReadIdentity(path)
 	if err != nil || !id.Emptied {
-		return false, nil // whatever is wrong, Inspect says it
+		return false, nil // Inspect reports any problem
 	}
 	lock, err := lockDir(path)
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = unlock(lock) }()
+	defer func() { _ = datadirUnlock(lock) }()
 	return true, empty(path)
 }
 
-// empty removes the identity last.
+// empty removes the directory's contents. It removes the identity last, after the other removals
+// are durable.
 func empty(path string) error {
 	entries, err := os.ReadDir(path)
 	if err != nil {
@@ -210,7 +210,7 @@ func empty(path string) error {
 	}
 	for _, e := range entries {
 		switch name := e.Name(); {
-		case name == identityFile, name == lockFile, name == "lost+found", name == CertificatesName, strings.HasPrefix(name, AsidePrefix):
+		case name == datadirIdentityFile, name == lockFile, name == "lost+found", name == CertificatesName, strings.HasPrefix(name, AsidePrefix):
 		default:
 			if err := os.RemoveAll(filepath.Join(path, name)); err != nil {
 				return err
@@ -220,7 +220,7 @@ func empty(path string) error {
 	if err := disk.SyncPath(path); err != nil {
 		return err
 	}
-	if err := os.Remove(filepath.Join(path, identityFile)); err != nil {
+	if err := os.Remove(filepath.Join(path, datadirIdentityFile)); err != nil {
 		return err
 	}
 	return disk.SyncPath(path)

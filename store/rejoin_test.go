@@ -28,13 +28,13 @@ func asideLinesOf(t *testing.T, path string) (lines []string) {
 	return lines
 }
 
-func TestWhatIsSetAsideAreTheChangesBehindARevision(t *testing.T) {
+func TestSetAside_WritesChangesAfterRevision(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	common := putKey(t, s, "a", "1")
 	first := putKey(t, s, "a", "2")
 	putKey(t, s, "b", "")
 	deleteKey(t, s, "a")
-	inOneEntry(t, s, func(b *Batch) { b.SetSession(&command.Session{ID: "x"}) }) // is no key
+	inOneEntry(t, s, func(b *Batch) { b.SetSession(&command.Session{ID: "x"}) }) // not a user key
 	last := putKey(t, s, "c", "3")
 	path := filepath.Join(t.TempDir(), "aside")
 	a, err := s.SetAside(t.Context(), common, path)
@@ -56,8 +56,8 @@ func TestWhatIsSetAsideAreTheChangesBehindARevision(t *testing.T) {
 	}
 }
 
-// Of what history does not have any more, the last value of each key is left.
-func TestWhatIsSetAsideSaysWhatHistoryHasDropped(t *testing.T) {
+// For the compacted part of the history, the file has only the last value of each key.
+func TestSetAside_ReportsCompactedHistory(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	common := putKey(t, s, "old", "1")
 	putKey(t, s, "a", "1")
@@ -76,16 +76,16 @@ func TestWhatIsSetAsideSaysWhatHistoryHasDropped(t *testing.T) {
 	}
 }
 
-// An emptied directory takes a new member; one that is emptied half-way takes nobody
-// before the rest is done.
-func TestADirectoryIsEmptiedToTheEndOrNotUsed(t *testing.T) {
+// An emptied directory can be used for a new member. A partly emptied one is rejected until
+// EmptyRest has run.
+func TestEmpty_MustFinishBeforeDirectoryIsUsed(t *testing.T) {
 	newDir := func() (string, *Dir) {
 		path := filepath.Join(t.TempDir(), "n1")
 		d, err := OpenDir(path, NewIdentity("n1", "home"), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range []string{AsidePrefix + "x.jsonl", stateName, "ballast"} {
+		for _, name := range []string{AsidePrefix + "x.jsonl", datadirStateFile, "ballast"} {
 			if err := os.WriteFile(filepath.Join(path, name), []byte("x"), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -123,7 +123,7 @@ func TestADirectoryIsEmptiedToTheEndOrNotUsed(t *testing.T) {
 		t.Errorf("once more: %v, %v", done, err)
 	}
 
-	// What a node has begun by itself it completes by itself, and nothing else.
+	// EmptyOutdated finishes the job only if the node itself started it.
 	for _, outdated := range []*command.Outdated{nil, {Why: "it went back"}} {
 		path, d = newDir()
 		if err := d.change("that it is emptied", func(id *Identity) { id.Emptied, id.Outdated = true, outdated }); err != nil {

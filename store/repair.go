@@ -9,24 +9,23 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A state of which only some ranges are damaged asks for those alone: what
-// another state of the same history holds there, as of the revision at which the
-// damaged file stands. Records and pointers carry checksums over where they
-// belong, so what comes is what was written once.
+// If only some ranges of a state file are corrupt, the node requests just those ranges. A peer with
+// the same history sends their contents as of the corrupt file's revision. The checksums of records
+// and pointers cover their position or key, so the received data is known to be what was originally
+// written.
 
-// repairAsk is the part of a copy request that names damaged ranges of a file.
-type repairAsk struct {
-	// Revision and Lineage are those at which the file stands.
-	Revision uint64 `json:"revision"`
-	Lineage  digest `json:"lineage"`
-	// Oldest is the asker's compaction point: a delete above it may be forgotten
-	// by who is further, but not by the asker.
+// repairRequest is the part of a transferRequest that lists the corrupt ranges of a file.
+type repairRequest struct {
+	// Revision and Lineage identify the state in the corrupt file.
+	Revision uint64       `json:"revision"`
+	Lineage  schemaDigest `json:"lineage"`
+	// Oldest is the requester's compaction point. A peer with a later point may have dropped
+	// deletes that the requester still needs.
 	Oldest uint64        `json:"oldest"`
 	Ranges []repairRange `json:"ranges"`
 }
 
-// repairRange is from one key of a table to another, which is not part of it; nil
-// is the end.
+// repairRange is the key range [From, To) of a table. A nil To means the end of the table.
 type repairRange struct {
 	Table string `json:"table"`
 	From  []byte `json:"from"`
@@ -37,74 +36,75 @@ func (r *repairRange) has(key []byte) bool {
 	return bytes.Compare(key, r.From) >= 0 && (r.To == nil || bytes.Compare(key, r.To) < 0)
 }
 
-// repairBytes bounds what a repair brings: it is taken in in one transaction.
-const repairBytes = 32 << 20
+// maxRepairBytes limits the size of a repair, which is stored in a single transaction.
+const maxRepairBytes = 32 << 20
 
-// repairRequest names what is damaged, nil when nothing is or when ranges do not
-// help.
-func (s *State) repairRequest() *repairAsk {
-	found := s.current.Load().file.damage.ranges()
+// newRepairRequest lists the corrupt ranges. It returns nil if there are none, or if a range repair
+// cannot fix the file.
+func (s *State) newRepairRequest() *repairRequest {
+	found := s.current.Load().file.corruption.ranges()
 	if len(found) == 0 {
 		return nil
 	}
 	m := &s.durable.Load().meta
 	if s.unwritable.Load() == s.current.Load().file {
-		return nil // nothing more is written to it
+		return nil // the file can no longer be written
 	}
 	if s.floor() > m.Oldest {
-		return nil // others have more in these ranges than belongs here
+		return nil // peers have history in these ranges that this file must not get
 	}
-	ask := &repairAsk{Revision: m.Revision, Lineage: m.Lineage, Oldest: m.Oldest}
+	req := &repairRequest{Revision: m.Revision, Lineage: m.Lineage, Oldest: m.Oldest}
 	for _, d := range found {
-		if d.table == tableFile {
+		if d.Table == pagesWholeFile {
 			return nil
 		}
-		ask.Ranges = append(ask.Ranges, repairRange{d.table, d.from, d.to})
+		req.Ranges = append(req.Ranges, repairRange{d.Table, d.From, d.To})
 	}
-	return ask
+	return req
 }
 
-// repairFits reports whether this state can answer: it keeps the revision of the
-// asker's file, and has forgotten nothing that the asker may not forget yet.
-func (s *State) repairFits(ask *repairAsk) bool {
-	l, err := s.LineageAt(ask.Revision)
-	return err == nil && l == command.Lineage(ask.Lineage) && s.OldestRevision() <= ask.Oldest
+// canRepair reports whether this state can serve the request. It must retain the requester's
+// revision, and must not have compacted anything that the requester still needs.
+func (s *State) canRepair(req *repairRequest) bool {
+	l, err := s.LineageAt(req.Revision)
+	return err == nil && l == command.Lineage(req.Lineage) && s.OldestRevision() <= req.Oldest
 }
 
-// repair sends what the asker's file should hold in the ranges it named.
-func (c *copySender) repair(ask *repairAsk) error {
-	c.out.header(&copyHeader{Kind: command.CopyRange, Format: stateFormat, Revision: ask.Revision, Lineage: ask.Lineage})
-	for _, r := range ask.Ranges {
+// repair sends the correct contents of the requested ranges.
+func (c *transferSender) repair(req *repairRequest) error {
+	c.out.header(&transferHeader{Kind: command.CopyRange, Format: schemaFormat, Revision: req.Revision, Lineage: req.Lineage})
+	for _, r := range req.Ranges {
 		var err error
-		if r.Table == string(bucketHistory) {
-			err = c.source.historyRange(&r, ask.Revision)
+		if r.Table == string(schemaBucketHistory) {
+			err = c.source.historyRange(&r, req.Revision)
 		} else {
-			err = c.source.pointerRange(&r, ask.Revision)
+			err = c.source.pointerRange(&r, req.Revision)
 		}
 		if err != nil {
 			return err
 		}
-		if c.out.bytes > repairBytes {
+		if c.out.bytes > maxRepairBytes {
 			return command.ErrNotReady.With("the damaged ranges hold more than a repair brings")
 		}
 	}
-	snap := c.s.current.Load()
-	c.out.json(frameState, copyState{Meta: snap.meta})
+	ver := c.s.current.Load()
+	c.out.json(frameState, transferState{Meta: ver.meta})
 	return c.out.end()
 }
 
-// historyRange hands on the changes of a range of history, up to a revision.
-func (c *copySource) historyRange(r *repairRange, through uint64) error {
-	from, n := positionFrom(r.From), uint64(0)
+// historyRange writes the changes in a range of the history, ending with revision through at the
+// latest.
+func (c *pageSource) historyRange(r *repairRange, through uint64) error {
+	from, n := schemaPositionFromBound(r.From), uint64(0)
 	err := c.read(func(v *View) error {
-		return v.walk(from, through, func(at position, enc []byte) (bool, error) {
-			key := at.bytes()
+		return v.walk(from, through, func(at schemaPosition, enc []byte) (bool, error) {
+			key := at.Bytes()
 			if !r.has(key[:]) {
 				return false, nil
 			}
-			c.page = appendChange(c.page, at, enc)
+			c.page = schemaAppendChange(c.page, at, enc)
 			n++
-			return len(c.page) <= repairBytes, nil
+			return len(c.page) <= maxRepairBytes, nil
 		})
 	})
 	if err != nil || n == 0 {
@@ -113,23 +113,23 @@ func (c *copySource) historyRange(r *repairRange, through uint64) error {
 	return c.out.writeHistory(c.page, n)
 }
 
-// pointerRange hands on what the keys of a range led to at a revision.
-func (c *copySource) pointerRange(r *repairRange, at uint64) error {
+// pointerRange writes the pointers that the keys in a range had at revision at.
+func (c *pageSource) pointerRange(r *repairRange, at uint64) error {
 	n := uint64(0)
 	err := c.read(func(v *View) error {
-		if err := v.kept(at); err != nil {
+		if err := v.checkReadable(at); err != nil {
 			return err
 		}
 		add := func(key string, l located) (bool, error) {
-			if !r.has(bytesOf(key)) {
+			if !r.has(schemaBytesOf(key)) {
 				return false, nil
 			}
 			l, ok, err := v.asOf(key, l, at)
 			if err == nil && ok {
-				c.page = appendPointer(c.page, key, l.pointer())
+				c.page = schemaAppendPointer(c.page, key, l.pointer())
 				n++
 			}
-			return len(c.page) <= repairBytes, err
+			return len(c.page) <= maxRepairBytes, err
 		}
 		first := string(r.From)
 		if l, ok, err := v.find(first, true); err != nil {
@@ -147,24 +147,23 @@ func (c *copySource) pointerRange(r *repairRange, at uint64) error {
 	return c.out.writePointers(c.page, n)
 }
 
-// positionFrom is the position a bound of history stands for, which a bad page
-// may have cut short.
-func positionFrom(b []byte) position {
-	var full [positionSize]byte
+// PositionFromBound decodes a bound of a history range as a position. Unlike DecodePosition it
+// accepts any length, because a corrupt page may have truncated the bound.
+func schemaPositionFromBound(b []byte) schemaPosition {
+	var full [schemaPositionSize]byte
 	copy(full[:], b)
-	p, _ := positionOf(full[:])
+	p, _ := schemaDecodePosition(full[:])
 	return p
 }
 
-// repairTaker gathers what a repair brings.
-type repairTaker struct {
-	changes map[position][]byte
+// repairSink collects the pages of a repair in memory.
+type repairSink struct {
+	changes map[schemaPosition][]byte
 	keys    map[string]repairPointer
 	size    int
-	// oldest: the peer has all records from this revision on, and of those below
-	// it what is needed.
+	// The peer has all records at or above revision oldest, and only the live records below it.
 	oldest uint64
-	// dropped: this node has all records from this revision on.
+	// This node should have all records at or above revision dropped.
 	dropped uint64
 }
 
@@ -173,88 +172,89 @@ type repairPointer struct {
 	deleted bool
 }
 
-func (t *repairTaker) buffer() []byte { return nil }
+func (t *repairSink) buffer() []byte { return nil }
 
-func (t *repairTaker) grow(page []byte) error {
-	if t.size += len(page); t.size > 2*repairBytes {
-		return command.ErrDamaged.With("copy: a repair of more than %d bytes", 2*repairBytes)
+func (t *repairSink) grow(page []byte) error {
+	if t.size += len(page); t.size > 2*maxRepairBytes {
+		return command.ErrDamaged.With("copy: a repair of more than %d bytes", 2*maxRepairBytes)
 	}
 	return nil
 }
 
-func (t *repairTaker) history(page []byte) error {
+func (t *repairSink) history(page []byte) error {
 	if err := t.grow(page); err != nil {
 		return err
 	}
-	return eachChange(page, func(at position, enc []byte) error {
-		var c change
+	return schemaEachChange(page, func(at schemaPosition, enc []byte) error {
+		var c schemaChange
 		t.changes[at] = enc
-		return c.decode(at, enc, "")
+		return c.Decode(at, enc, "")
 	})
 }
 
-func (t *repairTaker) pointers(page []byte) error {
+func (t *repairSink) pointers(page []byte) error {
 	if err := t.grow(page); err != nil {
 		return err
 	}
-	return eachPointer(page, func(key, pointer []byte, deleted bool) error {
-		_, err := decodePointerIn(deleted, key, pointer)
+	return schemaEachPointer(page, func(key, pointer []byte, deleted bool) error {
+		_, err := schemaDecodePointerIn(deleted, key, pointer)
 		t.keys[string(key)] = repairPointer{pointer, deleted}
 		return err
 	})
 }
 
-// receiveRange takes in a repair and puts it in place.
-func (s *State) receiveRange(in *copyReader, h *copyHeader) (*meta, error) {
-	file, ask := s.current.Load().file, s.repairRequest()
-	if ask == nil {
+// receiveRange receives a repair and applies it.
+func (s *State) receiveRange(in *transferReader, h *transferHeader) (*schemaMeta, error) {
+	file, req := s.current.Load().file, s.newRepairRequest()
+	if req == nil {
 		return nil, command.ErrNotReady.With("there is nothing to repair")
 	}
-	t := &repairTaker{changes: map[position][]byte{}, keys: map[string]repairPointer{}}
+	t := &repairSink{changes: map[schemaPosition][]byte{}, keys: map[string]repairPointer{}}
 	state, err := in.body(t)
 	if err != nil {
 		return nil, err
 	}
-	t.oldest, t.dropped = min(state.Meta.Oldest, ask.Oldest), ask.Oldest
-	var m *meta
-	err = s.onceThereIsSpace(func() (err error) {
-		m, err = s.putRanges(file, h, ask, t)
+	t.oldest, t.dropped = min(state.Meta.Oldest, req.Oldest), req.Oldest
+	var m *schemaMeta
+	err = s.retryWhileFull(func() (err error) {
+		m, err = s.putRanges(file, h, req, t)
 		return err
 	})
 	return m, err
 }
 
-// putRanges mends a file with what came for it, unless it has changed since the request.
-func (s *State) putRanges(file *stateFile, h *copyHeader, ask *repairAsk, t *repairTaker) (*meta, error) {
+// putRanges writes the received ranges to file, unless the file has changed since the request.
+func (s *State) putRanges(file *stateFile, h *transferHeader, req *repairRequest, t *repairSink) (*schemaMeta, error) {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
-	snap, m := s.current.Load(), &s.durable.Load().meta
-	if snap.file != file || m.Revision != h.Revision || m.Lineage != h.Lineage {
+	ver, m := s.current.Load(), &s.durable.Load().meta
+	if ver.file != file || m.Revision != h.Revision || m.Lineage != h.Lineage {
 		return nil, command.ErrNotReady.With("the file has moved on from revision %d to %d; ask again", h.Revision, m.Revision)
 	}
-	if snap.immutable != nil && snap.file != s.unwritable.Load() && s.Err() == nil {
-		return nil, disk.ErrNoSpace // for which a flush waits, half done
+	if ver.immutable != nil && ver.file != s.unwritable.Load() && s.Err() == nil {
+		return nil, disk.ErrNoSpace // a partial flush is waiting for space
 	}
-	// The list may have grown since the request: what did not come is not mended.
-	ask.Ranges = slices.DeleteFunc(ask.Ranges, func(r repairRange) bool { return !t.brings(&r) })
-	if len(ask.Ranges) == 0 {
+	// More corruption may have been found since the request. Repair only the ranges that were
+	// received.
+	req.Ranges = slices.DeleteFunc(req.Ranges, func(r repairRange) bool { return !t.hasDataFor(&r) })
+	if len(req.Ranges) == 0 {
 		return nil, command.ErrNotRepaired
 	}
-	if err := snap.file.repair(ask, t); err != nil {
+	if err := ver.file.repair(req, t); err != nil {
 		return nil, err
 	}
-	for _, r := range ask.Ranges {
-		snap.file.damage.mend(&damageError{table: r.Table, from: r.From, to: r.To})
+	for _, r := range req.Ranges {
+		ver.file.corruption.markRepaired(&pagesCorruptionError{Table: r.Table, From: r.From, To: r.To})
 	}
 	return m, nil
 }
 
-// brings reports whether something came for a range. Of one that was damaged,
-// there always is something: what the damage was found in.
-func (t *repairTaker) brings(r *repairRange) bool {
-	if r.Table == string(bucketHistory) {
+// hasDataFor reports whether anything was received for r. A corrupt range is never empty, because
+// it contains at least the record in which the corruption was found.
+func (t *repairSink) hasDataFor(r *repairRange) bool {
+	if r.Table == string(schemaBucketHistory) {
 		for at := range t.changes {
-			if key := at.bytes(); r.has(key[:]) {
+			if key := at.Bytes(); r.has(key[:]) {
 				return true
 			}
 		}
@@ -268,13 +268,13 @@ func (t *repairTaker) brings(r *repairRange) bool {
 	return false
 }
 
-// repair puts what came in place of what the ranges hold, in one transaction. A
-// damaged record that has not come is one that the peer has dropped, and goes.
-func (f *stateFile) repair(ask *repairAsk, t *repairTaker) error {
-	return f.update(func(tx *writeTx, l *local) error {
-		for _, r := range ask.Ranges {
+// repair replaces the contents of the ranges with the received data, in one transaction. A corrupt
+// record that was not received is deleted, because the peer has compacted it.
+func (f *stateFile) repair(req *repairRequest, t *repairSink) error {
+	return f.update(func(tx *writeTx, l *schemaLocal) error {
+		for _, r := range req.Ranges {
 			var err error
-			if r.Table == string(bucketHistory) {
+			if r.Table == string(schemaBucketHistory) {
 				err = t.repairHistory(f, tx, &r, l)
 			} else {
 				err = t.repairPointers(f, tx, &r)
@@ -287,35 +287,35 @@ func (f *stateFile) repair(ask *repairAsk, t *repairTaker) error {
 	})
 }
 
-func (t *repairTaker) repairHistory(f *stateFile, tx *writeTx, r *repairRange, l *local) error {
-	history := tx.table(bucketHistory)
-	least := position{rev: max(t.oldest, t.dropped)}.bytes() // below nobody knows how many records there were
-	marks, err := history.empty(f, r, least[:])
+func (t *repairSink) repairHistory(f *stateFile, tx *writeTx, r *repairRange, l *schemaLocal) error {
+	history := tx.table(schemaBucketHistory)
+	least := schemaPosition{Rev: max(t.oldest, t.dropped)}.Bytes() // below this, the number of lost records is unknown
+	marks, err := history.ClearCorruptLeaves(f, r, least[:])
 	if err != nil {
 		return err
 	}
 	var bad [][]byte
-	cursor, err := history.cursor()
+	cursor, err := history.Cursor()
 	if err != nil {
 		return err
 	}
-	for err = cursor.seek(r.From); err == nil && cursor.k != nil && r.has(cursor.k); err = cursor.next() {
-		k, v := cursor.k, cursor.v
+	for err = cursor.Seek(r.From); err == nil && cursor.Key != nil && r.has(cursor.Key); err = cursor.Next() {
+		k, v := cursor.Key, cursor.Value
 		if len(v) == 0 && slices.ContainsFunc(marks, func(mark []byte) bool { return bytes.Equal(mark, k) }) {
 			if err := history.Delete(k); err != nil {
 				return err
 			}
 			continue
 		}
-		at, err := positionOf(k)
+		at, err := schemaDecodePosition(k)
 		if err == nil {
 			if _, ok := t.changes[at]; ok {
-				continue // about to be written anew
+				continue // it is overwritten below
 			}
-			if err = checkChange(at, v); err == nil {
-				continue // the peer has dropped it, here it is still sound
+			if err = schemaVerifyChange(at, v); err == nil {
+				continue // the peer has compacted it, but it is intact here
 			}
-			if at.rev >= t.oldest {
+			if at.Rev >= t.oldest {
 				return command.ErrNotRepaired
 			}
 		}
@@ -331,12 +331,12 @@ func (t *repairTaker) repairHistory(f *stateFile, tx *writeTx, r *repairRange, l
 		l.Records--
 	}
 	history.FillPercent = 1
-	for _, at := range slices.SortedFunc(maps.Keys(t.changes), comparePositions) {
-		key := at.bytes()
+	for _, at := range slices.SortedFunc(maps.Keys(t.changes), schemaComparePositions) {
+		key := at.Bytes()
 		if !r.has(key[:]) {
 			continue
 		}
-		if there, err := history.get(key[:]); err != nil {
+		if there, err := history.Get(key[:]); err != nil {
 			return err
 		} else if there == nil {
 			if needed, err := t.needed(tx, at); err != nil {
@@ -345,7 +345,7 @@ func (t *repairTaker) repairHistory(f *stateFile, tx *writeTx, r *repairRange, l
 				continue
 			}
 		}
-		// Also one that was lost is counted in local still.
+		// Local.Records stays unchanged, because it still counts a record that was lost.
 		if err := history.Put(key[:], t.changes[at]); err != nil {
 			return err
 		}
@@ -353,48 +353,48 @@ func (t *repairTaker) repairHistory(f *stateFile, tx *writeTx, r *repairRange, l
 	return nil
 }
 
-// needed reports whether a change that came belongs into the file: the peer may
-// not have dropped yet what this node has.
-func (t *repairTaker) needed(tx *writeTx, at position) (bool, error) {
-	var c change
-	if at.rev >= t.oldest || c.decode(at, t.changes[at], "") != nil || c.table != tableKV {
+// needed reports whether a received change belongs in the file. The peer may still have records
+// that this node has already dropped.
+func (t *repairSink) needed(tx *writeTx, at schemaPosition) (bool, error) {
+	var c schemaChange
+	if at.Rev >= t.oldest || c.Decode(at, t.changes[at], "") != nil || c.Table != schemaTableKV {
 		return true, nil
 	}
-	pointer, err := tx.table(bucketKeys).get(bytesOf(c.rec.Key))
+	pointer, err := tx.table(schemaBucketKeys).Get(schemaBytesOf(c.Rec.Key))
 	if err != nil {
 		return false, err
 	}
-	p, err := decodePointer(bytesOf(c.rec.Key), pointer)
-	return err != nil || p.at == at, nil
+	p, err := schemaDecodePointer(schemaBytesOf(c.Rec.Key), pointer)
+	return err != nil || p.At == at, nil
 }
 
-func comparePositions(a, b position) int {
+func schemaComparePositions(a, b schemaPosition) int {
 	switch {
-	case a.less(b):
+	case a.Less(b):
 		return -1
-	case b.less(a):
+	case b.Less(a):
 		return 1
 	}
 	return 0
 }
 
-// repairPointers makes the keys of a range, in both tables, lead to what came for
-// them.
-func (t *repairTaker) repairPointers(f *stateFile, tx *writeTx, r *repairRange) error {
-	keys, tombs := tx.table(bucketKeys), tx.table(bucketTombs)
-	for _, b := range [...]*writeTable{keys, tombs} {
-		if string(b.name) == r.Table {
-			if _, err := b.empty(f, r, nil); err != nil {
+// repairPointers replaces the pointers in a key range, in both the keys and the tombs table, with
+// the received pointers.
+func (t *repairSink) repairPointers(f *stateFile, tx *writeTx, r *repairRange) error {
+	keys, tombs := tx.table(schemaBucketKeys), tx.table(schemaBucketTombs)
+	for _, b := range [...]*pagesWriteTable{keys, tombs} {
+		if string(b.Name) == r.Table {
+			if _, err := b.ClearCorruptLeaves(f, r, nil); err != nil {
 				return err
 			}
 		}
 		var gone [][]byte
-		cursor, err := b.cursor()
+		cursor, err := b.Cursor()
 		if err != nil {
 			return err
 		}
-		for err = cursor.seek(r.From); err == nil && cursor.k != nil && r.has(cursor.k); err = cursor.next() {
-			gone = append(gone, bytes.Clone(cursor.k))
+		for err = cursor.Seek(r.From); err == nil && cursor.Key != nil && r.has(cursor.Key); err = cursor.Next() {
+			gone = append(gone, bytes.Clone(cursor.Key))
 		}
 		if err != nil {
 			return err

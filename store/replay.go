@@ -15,11 +15,12 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Replay calls fn for changes in the order in which they were made: those that an archive holds, then those of a journal.
-// A change is valid during the call.
+// Replay is a function that calls fn for a sequence of changes in history order, typically those of
+// a snapshot file followed by those of a journal. Each change is valid only during the call.
 type Replay func(fn func(*command.Change) error) error
 
-// Under passes on the changes of users' keys that begin with a prefix; with nil all changes, the cluster's own too.
+// Under returns a filter that passes to fn only the changes of user keys that start with *prefix.
+// If prefix is nil, it passes all changes, including those of system records.
 func Under(prefix *string, fn func(*command.Change) error) func(*command.Change) error {
 	return func(c *command.Change) error {
 		if prefix != nil && (isSystem(c.Record.Key) || !strings.HasPrefix(c.Record.Key, *prefix)) {
@@ -29,21 +30,23 @@ func Under(prefix *string, fn func(*command.Change) error) func(*command.Change)
 	}
 }
 
-// ReplayArchive calls fn for each record of an archive, the cluster's own among them, as the change that made it. Nothing is
-// known to be right before it returns: the checksums come last.
+// ReplayArchive calls fn for each record of a snapshot file, including system records, in the form
+// of the change that wrote it. The checksums are at the end of the file, so the changes must not be
+// trusted until ReplayArchive has returned without an error.
 func ReplayArchive(r io.Reader, fn func(*command.Change) error) (ArchiveInfo, error) {
 	var c command.Change
-	a, err := readArchive(r, archiveTaker{
+	a, err := readSnapshot(r, snapshotVisitor{
 		begin: func(*ArchiveInfo) error { return nil },
-		record: func(at position, rec *command.Record) error {
-			c = command.Change{At: command.Position{Revision: at.rev, K: at.k}, Record: *rec}
+		record: func(at schemaPosition, rec *command.Record) error {
+			c = command.Change{At: command.Position{Revision: at.Rev, K: at.K}, Record: *rec}
 			return fn(&c)
 		},
 	})
 	return a.info, err
 }
 
-// ReadArchive is ReplayArchive for the keys of users, which come in the order of their last changes.
+// ReadArchive is like ReplayArchive, but passes only the records of user keys, in the order of
+// their last changes.
 func ReadArchive(r io.Reader, fn func(command.Record) error) (ArchiveInfo, error) {
 	return ReplayArchive(r, Under(new(""), func(c *command.Change) error { return fn(c.Record) }))
 }
@@ -52,10 +55,10 @@ func ReadArchive(r io.Reader, fn func(command.Record) error) (ArchiveInfo, error
 // is zero if the file does not record it.
 func ReadArchiveWithTimes(r io.Reader, fn func(rec command.Record, written time.Time) error) (ArchiveInfo, error) {
 	var times writeTimesDecoder
-	a, err := readArchive(r, archiveTaker{
+	a, err := readSnapshot(r, snapshotVisitor{
 		begin: func(*ArchiveInfo) error { return nil },
 		times: func(encoded []byte) { times.runs.Left = encoded },
-		record: func(_ position, rec *command.Record) error {
+		record: func(_ schemaPosition, rec *command.Record) error {
 			var written time.Time
 			if unix := times.next(); unix != 0 {
 				written = time.Unix(unix, 0)
@@ -69,10 +72,12 @@ func ReadArchiveWithTimes(r io.Reader, fn func(rec command.Record, written time.
 	return a.info, err
 }
 
-// WriteArchive writes an archive of the state that changes lead to, in bounded memory. Of info, which replay may still fill
-// in, Cluster, Datacenter, Revision and Wall count; the rest is set on return.
+// WriteArchive writes a snapshot file of the state that results from the replayed changes, using
+// bounded memory. It reads the Cluster, Datacenter, Revision and Wall fields of info after replay
+// has returned, so replay may fill them in. It sets the other fields itself.
 //
-// Each change names the one that it replaces. These are sorted, and the others are what holds in the end.
+// Each change names the change that it replaces. WriteArchive sorts these positions and writes all
+// changes that are not among them.
 func WriteArchive(ctx context.Context, w io.Writer, info *ArchiveInfo, tmp Scratch, replay Replay) error {
 	spool, err := newChangeSpool(tmp)
 	if err != nil {
@@ -80,9 +85,9 @@ func WriteArchive(ctx context.Context, w io.Writer, info *ArchiveInfo, tmp Scrat
 	}
 	defer spool.close()
 	if err := replay(func(c *command.Change) (err error) {
-		if prev := (position{c.Prev.Revision, c.Prev.K}); !prev.zero() {
-			b := prev.bytes()
-			err = spool.sorter.add(textOf(b[:]), pointer{deleted: true})
+		if prev := (schemaPosition{c.Prev.Revision, c.Prev.K}); !prev.IsZero() {
+			b := prev.Bytes()
+			err = spool.sorter.add(schemaStringOf(b[:]), schemaPointer{Deleted: true})
 		}
 		if err == nil && !c.Deleted {
 			err = spool.add(c)
@@ -103,19 +108,20 @@ func WriteArchive(ctx context.Context, w io.Writer, info *ArchiveInfo, tmp Scrat
 	if err := sorted.Flush(); err != nil {
 		return err
 	}
-	empty := ArchiveInfo{Format: archiveFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall}
+	empty := ArchiveInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall}
 	meta := raft.SnapshotMeta{Version: 1, ID: fmt.Sprintf("0-0-%d", info.Wall.UnixMilli())}
-	return (&archiver{}).writeAll(empty, meta, func(uint64) io.Writer { return w }, func(fn func(position, *command.Record) error) error {
+	return (&snapshotWriter{}).writeAll(empty, meta, func(uint64) io.Writer { return w }, func(fn func(schemaPosition, *command.Record) error) error {
 		*info = empty
-		return spool.except(ctx, replaced.Reader(), func(c *change) error {
-			info.count(&c.rec)
-			return fn(c.at, &c.rec)
+		return spool.except(ctx, replaced.Reader(), func(c *schemaChange) error {
+			info.count(&c.Rec)
+			return fn(c.At, &c.Rec)
 		})
 	})
 }
 
-// SortChanges calls fn for changes of users' keys in the order of the keys, those of one key the oldest first, in bounded
-// memory. The first call comes when replay has ended well. The changes are fn's to keep.
+// SortChanges calls fn for the replayed changes of user keys, sorted by key and then from oldest to
+// newest, using bounded memory. The first call happens after replay has succeeded. fn may retain
+// the changes.
 func SortChanges(tmp Scratch, replay Replay, fn func(command.Change) error) error {
 	spool, err := newChangeSpool(tmp)
 	if err != nil {
@@ -125,27 +131,27 @@ func SortChanges(tmp Scratch, replay Replay, fn func(command.Change) error) erro
 	var key []byte
 	if err := replay(func(c *command.Change) error {
 		key = binary.BigEndian.AppendUint64(append(append(key[:0], c.Record.Key...), 0), spool.size)
-		if err := spool.sorter.add(textOf(key), pointer{deleted: true}); err != nil {
+		if err := spool.sorter.add(schemaStringOf(key), schemaPointer{Deleted: true}); err != nil {
 			return err
 		}
 		return spool.add(c)
 	}); err != nil {
 		return err
 	}
-	r := bufio.NewReaderSize(nil, 1<<10) // most changes take one call to the system
+	r := bufio.NewReaderSize(nil, 1<<10) // enough to read most changes in one system call
 	return spool.sorted(func(key []byte) error {
 		r.Reset(io.NewSectionReader(spool.file.file, int64(binary.BigEndian.Uint64(key[len(key)-8:])), int64(spool.size)))
-		var c change
+		var c schemaChange
 		wall, err := readSpooled(r, &c)
 		if err != nil {
 			return err
 		}
-		return fn(c.public(wall))
+		return fn(c.Public(wall))
 	})
 }
 
-// changeSpool keeps changes in a temporary file, each as its wall time (8) and what a page of history has of it, and beside
-// them keys that are to be sorted.
+// changeSpool stores changes in a temporary file, each as its wall time (8 bytes) followed by an
+// entry of a history page. It also has a sorter for keys of the caller's choice.
 type changeSpool struct {
 	file   *TempFile
 	out    *bufio.Writer
@@ -154,7 +160,7 @@ type changeSpool struct {
 	sorter keySorter
 }
 
-const spooledHead = 8 + changeHead
+const spooledHead = 8 + schemaChangeHeadSize
 
 func newChangeSpool(tmp Scratch) (*changeSpool, error) {
 	f, err := tmp.Create()
@@ -170,21 +176,21 @@ func (s *changeSpool) close() {
 }
 
 func (s *changeSpool) add(public *command.Change) error {
-	c := change{at: position{public.At.Revision, public.At.K}, deleted: public.Deleted, rec: public.Record}
-	s.enc = c.encode(append(s.enc[:0], make([]byte, spooledHead)...), header{}, public.Author)
-	c.seal(command.Lineage{})
+	c := schemaChange{At: schemaPosition{public.At.Revision, public.At.K}, Deleted: public.Deleted, Rec: public.Record}
+	s.enc = c.Encode(append(s.enc[:0], make([]byte, spooledHead)...), schemaHeader{}, public.Author)
+	c.Seal(command.Lineage{})
 	if !public.Wall.IsZero() {
 		binary.BigEndian.PutUint64(s.enc, uint64(public.Wall.UnixNano()))
 	}
-	at := c.at.bytes()
+	at := c.At.Bytes()
 	copy(s.enc[8:], at[:])
-	binary.BigEndian.PutUint32(s.enc[8+positionSize:], uint32(len(c.enc)))
+	binary.BigEndian.PutUint32(s.enc[8+schemaPositionSize:], uint32(len(c.Enc)))
 	s.size += uint64(len(s.enc))
 	_, err := s.out.Write(s.enc)
 	return err
 }
 
-// sorted ends the writing, and calls fn for the sorter's keys in order.
+// sorted flushes the file, and calls fn for the sorter's keys in order.
 func (s *changeSpool) sorted(fn func(key []byte) error) error {
 	if err := s.out.Flush(); err != nil {
 		return err
@@ -192,13 +198,13 @@ func (s *changeSpool) sorted(fn func(key []byte) error) error {
 	return s.sorter.each(func(pointer []byte) error { return fn((&keyRun{pointer: pointer}).key()) })
 }
 
-// except calls fn for all changes but those at some positions, which come in order.
-func (s *changeSpool) except(ctx context.Context, positions io.Reader, fn func(*change) error) error {
+// except calls fn for each spooled change whose position is not in the sorted stream positions.
+func (s *changeSpool) except(ctx context.Context, positions io.Reader, fn func(*schemaChange) error) error {
 	changes, skipped := bufio.NewReaderSize(contextReader{ctx, s.file.Reader()}, 64<<10), bufio.NewReader(positions)
 	var (
-		c    change
-		skip position
-		b    = make([]byte, positionSize)
+		c    schemaChange
+		skip schemaPosition
+		b    = make([]byte, schemaPositionSize)
 	)
 	for {
 		if _, err := readSpooled(changes, &c); err == io.EOF {
@@ -206,17 +212,17 @@ func (s *changeSpool) except(ctx context.Context, positions io.Reader, fn func(*
 		} else if err != nil {
 			return err
 		}
-		for skip.less(c.at) {
+		for skip.Less(c.At) {
 			switch _, err := io.ReadFull(skipped, b); err {
 			case nil:
-				skip, _ = positionOf(b)
+				skip, _ = schemaDecodePosition(b)
 			case io.EOF:
-				skip.rev = 1 << 63
+				skip.Rev = 1 << 63
 			default:
 				return err
 			}
 		}
-		if skip != c.at {
+		if skip != c.At {
 			if err := fn(&c); err != nil {
 				return err
 			}
@@ -224,18 +230,18 @@ func (s *changeSpool) except(ctx context.Context, positions io.Reader, fn func(*
 	}
 }
 
-// readSpooled reads the next change into c, whose memory it uses again.
-func readSpooled(r *bufio.Reader, c *change) (wall int64, err error) {
+// readSpooled reads the next change into c, reusing c's buffer.
+func readSpooled(r *bufio.Reader, c *schemaChange) (wall int64, err error) {
 	head, err := r.Peek(spooledHead)
 	if err != nil {
 		return 0, err
 	}
-	at, _ := positionOf(head[8:][:positionSize])
-	wall, size := int64(binary.BigEndian.Uint64(head)), int(binary.BigEndian.Uint32(head[8+positionSize:]))
+	at, _ := schemaDecodePosition(head[8:][:schemaPositionSize])
+	wall, size := int64(binary.BigEndian.Uint64(head)), int(binary.BigEndian.Uint32(head[8+schemaPositionSize:]))
 	_, _ = r.Discard(spooledHead)
-	enc := slices.Grow(c.enc[:0], size)[:size]
+	enc := slices.Grow(c.Enc[:0], size)[:size]
 	if _, err := io.ReadFull(r, enc); err != nil {
 		return 0, fmt.Errorf("read a temporary file: %w", err)
 	}
-	return wall, c.decode(at, enc, "")
+	return wall, c.Decode(at, enc, "")
 }

@@ -16,24 +16,24 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A restore makes a new state file of an archive, beside the one in use, and puts
-// it in its place with the entry that asks for it. Of this cluster it keeps what an
-// archive does not have: identity, members, who is barred, Raft's configuration and
-// cluster time. History and lineage begin anew at the restore's revision,
+// A restore builds a new state file from a snapshot file, beside the file in use, and swaps it in
+// when the restore entry is applied. It keeps the parts of this cluster that a snapshot file lacks:
+// the identity, the members, the list of permanently removed members, Raft's configuration and the
+// cluster time. The history and the lineage restart at the restore's revision r:
 //
-//	L(r) = first 16 bytes of SHA-256( first 16 bytes of the archive's SHA-256 | r | bodies of its changes )
+//	L(r) = first 16 bytes of SHA-256( first 16 bytes of the file's SHA-256 | r | bodies of r's changes )
 //
-// whose changes are what was kept, and the locks' holds. The archive's records lie
-// below it, at the revisions they had.
+// The changes of r are the kept records and the SpaceHolds records of the locks. The snapshot
+// file's records lie below r, at their original revisions.
 
-// StagePrefix is what the system's keys of an archive's pieces start with.
+// StagePrefix returns the prefix of the system keys that hold the pieces of a staged snapshot file.
 func StagePrefix(id string) string { return SpaceStage + id + "/" }
 
-// StageKey is the system's key of a piece of an archive.
+// StageKey returns the system key of one piece of a staged snapshot file.
 func StageKey(id string, piece uint64) string { return fmt.Sprintf("%s%08x", StagePrefix(id), piece) }
 
-// StagedRestore returns the id of the archive whose pieces are in the state, and their number.
-// The id is empty if there are none.
+// StagedRestore returns the ID of the snapshot file whose pieces are staged in the state, and the
+// number of pieces. The ID is empty if there are none.
 func (s *State) StagedRestore() (id string, pieces uint64, err error) {
 	v, err := s.view()
 	if err != nil {
@@ -49,36 +49,36 @@ func (s *State) StagedRestore() (id string, pieces uint64, err error) {
 	return id, pieces, err
 }
 
-// restored says of a state that an archive took the place of another one.
-type restored struct {
+// Restored records that a snapshot file replaced the state.
+type schemaRestored struct {
 	ID string `json:"id"`
-	// Revision is that of the restore. There is no record of what it changed.
+	// Revision is the revision of the restore. The history does not record which keys it changed.
 	Revision uint64 `json:"revision"`
-	// Follows is the revision before the restore; 0 if a version that did not record it made the restore.
+	// Follows is the revision before the restore. It is 0 if an older release, which did not record
+	// it, made the restore.
 	Follows uint64 `json:"follows,omitempty"`
 }
 
-// Restored is the id and the revision of the last restore of this state; zero when
-// there was none.
+// Restored returns the ID and the revision of the last restore, or zero values if there was none.
 func (s *State) Restored() (id string, revision uint64) {
 	r := &s.current.Load().meta.Restored
 	return r.ID, r.Revision
 }
 
-// Restore puts the staged archive that c names in the place of the state, in one
-// step: durably, and visible to views. The batch ends with it, as with Publish;
-// what is in it counts, as far as a restore keeps it. Views that are open go on
-// reading the state before. It returns the revision of the restore.
+// Restore atomically and durably replaces the state with the staged snapshot file that c names, and
+// returns the revision of the restore. It ends the batch, as Publish does. The batch's earlier
+// changes take effect to the extent that a restore keeps them. Open views continue to read the old
+// state.
 //
-// With command.ErrArchive, the archive is not all there or not what c says, nothing
-// has changed and the batch goes on. Any other error ends it.
+// If the snapshot file is incomplete or does not match c, Restore returns command.ErrArchive,
+// changes nothing and leaves the batch usable. Any other error ends the batch.
 func (b *Batch) Restore(c *command.Restore) (revision uint64, err error) {
 	switch {
 	case b.err != nil:
 		return 0, b.err
 	case b.done:
 		return 0, command.ErrStopping.With("batch has ended")
-	case len(b.revision()) > 0:
+	case len(b.pending()) > 0:
 		panic("store: Restore with a revision still open")
 	}
 	revision, err = b.restore(c)
@@ -93,8 +93,8 @@ func (b *Batch) Restore(c *command.Restore) (revision uint64, err error) {
 
 func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 	s := b.s
-	b.endView() // it would be open for long
-	ahead := s.builtAhead(b, c)
+	b.endView() // the restore would keep the transaction open too long
+	ahead := s.takePrebuilt(b, c)
 	defer func() {
 		if ahead != nil {
 			ahead.out.discard()
@@ -102,11 +102,11 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 	}()
 	attempt := func() error {
 		if err := s.Err(); err != nil {
-			return fmt.Errorf("%v", err) // which space would not heal
+			return fmt.Errorf("%v", err) // not wrapped, so that it is not retried as a full disk
 		}
 		r := ahead
 		if ahead = nil; r == nil {
-			r = s.newRestorer(c, stateName, b.newView)
+			r = s.newRestorer(c, datadirStateFile, b.newView)
 			if err := r.build(); err != nil {
 				return err
 			}
@@ -121,54 +121,55 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 		}
 		return err
 	}
-	if ahead != nil { // its file has taken the space already, and the swap frees that of the old one
+	if ahead != nil { // try at once: its file exists, and the swap frees the old file
 		if err = attempt(); !disk.Full(err) && !disk.Scarce(err) {
 			return revision, err
 		}
 	}
-	err = s.onceThereIsSpace(attempt)
+	err = s.retryWhileFull(attempt)
 	return revision, err
 }
 
-// endView lets go of the file until the batch reads from it again.
+// endView closes the batch's file transaction. The next read opens a new one.
 func (b *Batch) endView() {
 	b.overlay.close()
 	b.overlay.open = b.s.beginTx
 }
 
-// newView is a view of the batch so far, beside its own.
+// newView returns a separate overlay that sees the batch's changes so far.
 func (b *Batch) newView() (*overlay, error) {
 	return &overlay{top: b.top, under: b.under, oldest: b.oldest, floor: b.floor, open: b.s.beginTx}, nil
 }
 
-// swapRestored puts a complete state file in place of the state. Needs applying.
-func (s *State) swapRestored(path string, m meta) error {
+// swapRestored replaces the state with the complete state file at path. The caller must hold
+// s.applying.
+func (s *State) swapRestored(path string, m schemaMeta) error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
-	s.copies.mu.Lock()
-	defer s.copies.mu.Unlock()
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
 	if err := s.usable(); err != nil {
 		return err
 	}
 	now := s.current.Load()
-	m.raise(m.Applied, m.AppliedTerm, nil, 0)
-	m.raise(now.meta.RaftIndex, now.meta.RaftTerm, now.meta.Conf, now.meta.ConfIndex)
+	m.Raise(m.Applied, m.AppliedTerm, nil, 0)
+	m.Raise(now.meta.RaftIndex, now.meta.RaftTerm, now.meta.Conf, now.meta.ConfIndex)
 	return s.exchange(path, m)
 }
 
-// restorer builds the state file of a restore, in two parts: build makes of the staged
-// archive what is the same whenever it is restored, and takes long; complete adds the
-// restore's own revision.
+// restorer builds the state file of a restore in two phases. The slow phase, build, depends only on
+// the staged snapshot file, so it can run in advance. Then complete adds the restore's own
+// revision.
 type restorer struct {
-	state        *State
-	folder, path string
-	checksum     [sha256.Size]byte
-	pieces       stagedReader
-	pace         pace // of build
+	state     *State
+	dir, path string
+	checksum  [sha256.Size]byte
+	pieces    stagedReader
+	pace      rateLimiter // applies to build only
 
-	archived uint64 // the archive's revision
-	meta     meta   // until complete only its counts
-	members  []member
+	snapshotRevision uint64     // revision of the snapshot file
+	meta             schemaMeta // holds only the counters until complete
+	members          []schemaMember
 
 	out      *builder
 	page     []byte
@@ -178,21 +179,22 @@ type restorer struct {
 	holds    []string
 }
 
-// newRestorer returns one that builds a file of that name, and reads the pieces under
-// the views that look gives.
+// newRestorer returns a restorer that builds a file with the given name. It reads each staged piece
+// through an overlay from look.
 func (s *State) newRestorer(c *command.Restore, name string, look func() (*overlay, error)) *restorer {
-	folder := filepath.Join(s.cfg.Dir, archivesName)
+	subdir := filepath.Join(s.cfg.Dir, datadirScratchDir)
 	return &restorer{
-		state: s, folder: folder, path: filepath.Join(folder, name), checksum: c.SHA256,
-		pieces: stagedReader{look: look, id: c.ID, pieces: c.Pieces, sum: sha256.New()},
-		meta:   meta{Format: stateFormat}, keys: keySorter{dir: folder}, sessions: map[string]bool{},
+		state: s, dir: subdir, path: filepath.Join(subdir, name), checksum: c.SHA256,
+		pieces: stagedReader{openView: look, id: c.ID, pieces: c.Pieces, sum: sha256.New()},
+		meta:   schemaMeta{Format: schemaFormat}, keys: keySorter{dir: subdir}, sessions: map[string]bool{},
 	}
 }
 
-// build makes the file with all that the archive holds. On an error there is none.
+// build writes the contents of the staged snapshot file to the new state file. It removes that file
+// on error.
 func (r *restorer) build() error {
-	return r.buildOf(func() error {
-		if _, err := readArchive(bufio.NewReaderSize(&r.pieces, copyPage), archiveTaker{begin: r.begin, record: r.record}); err != nil {
+	return r.buildFrom(func() error {
+		if _, err := readSnapshot(bufio.NewReaderSize(&r.pieces, transferPage), snapshotVisitor{begin: r.begin, record: r.record}); err != nil {
 			return err
 		}
 		if [sha256.Size]byte(r.pieces.sum.Sum(nil)) != r.checksum {
@@ -202,9 +204,10 @@ func (r *restorer) build() error {
 	})
 }
 
-// buildOf is build with the archive that read hands to begin and record.
-func (r *restorer) buildOf(read func() error) (err error) {
-	if err := makeFolder(r.folder); err != nil {
+// buildFrom is like build, but gets the contents from read, which must pass them to r.begin and
+// r.record.
+func (r *restorer) buildFrom(read func() error) (err error) {
+	if err := makeSubdir(r.dir); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(r.path); err != nil {
@@ -212,7 +215,7 @@ func (r *restorer) buildOf(read func() error) (err error) {
 	}
 	defer func() {
 		r.keys.close()
-		r.keys, r.sessions = keySorter{}, nil // the file may wait for its use
+		r.keys, r.sessions = keySorter{}, nil // free the memory, as the file may not be used for a while
 		if r.out != nil && err != nil {
 			r.out.discard()
 		}
@@ -232,24 +235,24 @@ func (r *restorer) buildOf(read func() error) (err error) {
 	if err := r.out.drain(); err != nil {
 		return err
 	}
-	if err := r.out.check(&meta{Format: stateFormat, Revision: r.out.next.rev, Keys: r.meta.Keys}); err != nil {
+	if err := r.out.check(&schemaMeta{Format: schemaFormat, Revision: r.out.next.Rev, Keys: r.meta.Keys}); err != nil {
 		return err
 	}
 	return r.out.sync()
 }
 
-// complete adds the restore's revision, at the place where the batch is. On return the
-// file is durable, complete and closed; on an error it is gone.
+// complete adds the restore's revision, based on the state of b. On success the file is complete,
+// durable and closed. On error it is removed.
 func (r *restorer) complete(b *Batch) (err error) {
 	defer func() {
 		if err != nil {
 			r.out.discard()
 		}
 	}()
-	r.resume(&b.meta)
-	r.out.pace = pace{}
+	r.deriveMeta(&b.meta)
+	r.out.pace = rateLimiter{}
 	r.out.start()
-	if err := r.begins(b); err != nil {
+	if err := r.addRestoreRevision(b); err != nil {
 		return err
 	}
 	if err := r.out.drain(); err != nil {
@@ -261,10 +264,10 @@ func (r *restorer) complete(b *Batch) (err error) {
 	return r.out.close()
 }
 
-// begin begins the file.
+// begin creates the state file.
 func (r *restorer) begin(info *ArchiveInfo) (err error) {
-	r.archived = info.Revision
-	if r.out, err = newBuilder(r.path, &copyHeader{Revision: info.Revision}, r.state.cfg.MaxData); err != nil {
+	r.snapshotRevision = info.Revision
+	if r.out, err = newBuilder(r.path, &transferHeader{Revision: info.Revision}, r.state.cfg.MaxData); err != nil {
 		return err
 	}
 	if r.pace.rate > 0 {
@@ -275,25 +278,26 @@ func (r *restorer) begin(info *ArchiveInfo) (err error) {
 	return nil
 }
 
-// resume makes of what the state says of itself what the restored one does.
-func (r *restorer) resume(now *meta) {
+// deriveMeta computes the restored state's metadata from the current metadata, now, and from the
+// counters of the snapshot file.
+func (r *restorer) deriveMeta(now *schemaMeta) {
 	held, m := r.meta, &r.meta
 	*m = *now
-	rev := max(m.Revision, r.archived) + 1
+	rev := max(m.Revision, r.snapshotRevision) + 1
 	m.Revision, m.KVRevision, m.MembersRevision, m.SessionsRevision = rev, rev, rev, rev
-	// Who knew any prefix before learns that it may have changed.
+	// Blocking queries on any prefix must see that it may have changed.
 	m.LastDelete, m.Oldest, m.Buried = rev, rev, rev
 	m.Keys, m.DataBytes, m.SystemKeys, m.SystemBytes, m.OnceBytes = held.Keys, held.DataBytes, held.SystemKeys, held.SystemBytes, held.OnceBytes
 	m.Changes, m.ChangeBytes = held.Changes, held.ChangeBytes
-	m.Restored = restored{ID: r.pieces.id, Revision: rev, Follows: now.Revision}
-	m.rollHash(rev)
-	// There is nothing superfluous in the file.
-	r.out.from.Compaction = local{Target: rev, NextRev: rev + 1}
+	m.Restored = schemaRestored{ID: r.pieces.id, Revision: rev, Follows: now.Revision}
+	m.RollHash(rev)
+	// The file has no obsolete records.
+	r.out.from.Compaction = schemaLocal{Target: rev, NextRev: rev + 1}
 }
 
-// record takes a record of the archive. Sessions come before the locks they hold,
-// since they were made before.
-func (r *restorer) record(at position, rec *command.Record) error {
+// record adds one record of the snapshot file. A session always precedes the keys that it holds,
+// because it was created earlier.
+func (r *restorer) record(at schemaPosition, rec *command.Record) error {
 	if id, ok := strings.CutPrefix(rec.Key, SpaceSessions); ok {
 		r.sessions[id] = true
 	}
@@ -301,34 +305,34 @@ func (r *restorer) record(at position, rec *command.Record) error {
 		if r.sessions[rec.Session] {
 			r.holds = append(r.holds, SpaceHolds+rec.Session+"/"+rec.Key)
 		} else {
-			rec.Session = "" // nobody could ever release it
+			rec.Session = "" // without its session, the lock could never be released
 		}
 	}
-	c := change{at: at, table: tableKV, rec: *rec}
-	r.enc = c.encode(r.enc[:0], header{}, nil)
-	c.seal(command.Lineage{})
-	if err := r.keys.add(c.rec.Key, c.pointer()); err != nil {
+	c := schemaChange{At: at, Table: schemaTableKV, Rec: *rec}
+	r.enc = c.Encode(r.enc[:0], schemaHeader{}, nil)
+	c.Seal(command.Lineage{})
+	if err := r.keys.add(c.Rec.Key, c.Pointer()); err != nil {
 		return err
 	}
 	return r.put(&c)
 }
 
-// put puts a change into the file and counts it.
-func (r *restorer) put(c *change) error {
+// put adds a change to the file and to the counters.
+func (r *restorer) put(c *schemaChange) error {
 	m := &r.meta
 	m.Changes++
-	m.ChangeBytes += uint64(len(c.enc))
-	if c.table == tableKV {
-		m.count(c.rec.Key, 1, len(c.rec.Key)+len(c.rec.Value))
+	m.ChangeBytes += uint64(len(c.Enc))
+	if c.Table == schemaTableKV {
+		m.count(c.Rec.Key, 1, len(c.Rec.Key)+len(c.Rec.Value))
 	}
-	r.page = appendChange(r.page, c.at, c.enc)
-	if len(r.page) < copyPage {
+	r.page = schemaAppendChange(r.page, c.At, c.Enc)
+	if len(r.page) < transferPage {
 		return nil
 	}
 	return r.emit(r.out.history)
 }
 
-// emit gives a page to the file.
+// emit passes the current page to the builder method to, and starts a new page.
 func (r *restorer) emit(to func(page []byte) error) error {
 	if err := r.state.usable(); err != nil {
 		return err
@@ -338,28 +342,28 @@ func (r *restorer) emit(to func(page []byte) error) error {
 	return err
 }
 
-// begins makes the revision that history begins with.
-func (r *restorer) begins(b *Batch) error {
+// addRestoreRevision writes the restore's own revision, with which the new history begins.
+func (r *restorer) addRestoreRevision(b *Batch) error {
 	m := &r.meta
-	h := header{stamp: m.Stamp, wall: m.Wall, changes: m.Changes, bytes: m.ChangeBytes}
-	var changes []*change
-	add := func(of table, rec command.Record) position {
+	h := schemaHeader{Stamp: m.Stamp, Wall: m.Wall, Changes: m.Changes, Bytes: m.ChangeBytes}
+	var changes []*schemaChange
+	add := func(of schemaTable, rec command.Record) schemaPosition {
 		rec.ModifyRevision = m.Revision
-		c := &change{at: position{m.Revision, uint32(len(changes))}, table: of, rec: rec}
-		c.encode(nil, h, nil)
+		c := &schemaChange{At: schemaPosition{m.Revision, uint32(len(changes))}, Table: of, Rec: rec}
+		c.Encode(nil, h, nil)
 		changes = append(changes, c)
-		return c.at
+		return c.At
 	}
-	at := add(tableCluster, command.Record{Value: mustJSON(m.Cluster)})
-	m.ClusterRev, m.ClusterK = at.rev, at.k
+	at := add(schemaTableCluster, command.Record{Value: mustJSON(m.Cluster)})
+	m.ClusterRev, m.ClusterK = at.Rev, at.K
 	for _, row := range b.members {
-		at := add(tableMember, command.Record{Key: row.ID, Value: mustJSON(row.Member)})
-		r.members = append(r.members, member{Member: row.Member, Rev: at.rev, K: at.k})
+		at := add(schemaTableMember, command.Record{Key: row.ID, Value: mustJSON(row.Member)})
+		r.members = append(r.members, schemaMember{Member: row.Member, Rev: at.Rev, K: at.K})
 	}
 	err := b.scan(SpaceBarred, "", false, func(key string, l located) (bool, error) {
 		rec, err := b.record(strings.Clone(key), l, nil)
 		rec.CreateRevision = m.Revision
-		add(tableKV, rec)
+		add(schemaTableKV, rec)
 		return err == nil, err
 	})
 	b.endView()
@@ -368,13 +372,13 @@ func (r *restorer) begins(b *Batch) error {
 	}
 	slices.Sort(r.holds)
 	for _, key := range r.holds {
-		add(tableKV, command.Record{Key: key, CreateRevision: m.Revision})
+		add(schemaTableKV, command.Record{Key: key, CreateRevision: m.Revision})
 	}
-	var archive digest
-	copy(archive[:], r.checksum[:])
-	m.Lineage = extendLineage(archive, m.Revision, changes)
+	var snapshot schemaDigest
+	copy(snapshot[:], r.checksum[:])
+	m.Lineage = schemaExtendLineage(snapshot, m.Revision, changes)
 	for _, c := range changes {
-		c.seal(command.Lineage(m.Lineage))
+		c.Seal(command.Lineage(m.Lineage))
 		if err := r.put(c); err != nil {
 			return err
 		}
@@ -382,24 +386,23 @@ func (r *restorer) begins(b *Batch) error {
 	return r.emit(r.out.history)
 }
 
-// pointer puts what a key leads to into the file.
+// pointer adds one entry of a pointer page to the file.
 func (r *restorer) pointer(pointer []byte) error {
 	r.page = append(r.page, pointer...)
-	if len(r.page) < copyPage {
+	if len(r.page) < transferPage {
 		return nil
 	}
 	return r.emit(r.out.pointers)
 }
 
-// stagedReader reads a staged archive, piece by piece, each under a view of its
-// own.
+// stagedReader reads a staged snapshot file. It opens a new view for each piece.
 type stagedReader struct {
-	look   func() (*overlay, error)
-	id     string
-	pieces uint64
-	read   []position // where the pieces read so far were
-	rest   []byte
-	sum    hash.Hash
+	openView func() (*overlay, error)
+	id       string
+	pieces   uint64
+	read     []schemaPosition // positions of the pieces read so far
+	rest     []byte
+	sum      hash.Hash
 }
 
 func (r *stagedReader) Read(p []byte) (int, error) {
@@ -417,7 +420,7 @@ func (r *stagedReader) Read(p []byte) (int, error) {
 }
 
 func (r *stagedReader) fetch() error {
-	o, err := r.look()
+	o, err := r.openView()
 	if err != nil {
 		return err
 	}
@@ -427,7 +430,7 @@ func (r *stagedReader) fetch() error {
 	switch {
 	case err != nil:
 		return err
-	case (!ok || l.deleted) && len(r.read) == 0: // a restore drops the pieces of others
+	case (!ok || l.deleted) && len(r.read) == 0: // a restore drops the pieces of other restores
 		return command.ErrArchive.With("another restore took its place")
 	case !ok || l.deleted:
 		return command.ErrArchive.With("piece %d of %d is missing", len(r.read), r.pieces)
@@ -442,7 +445,7 @@ func (r *stagedReader) fetch() error {
 	return err
 }
 
-// unchanged reports whether the pieces in the batch are those that were read.
+// unchanged reports whether the staged pieces that b sees are the ones that were read.
 func (r *stagedReader) unchanged(b *Batch) bool {
 	n := 0
 	err := b.scan(StagePrefix(r.id), "", false, func(key string, l located) (bool, error) {

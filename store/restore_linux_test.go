@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
-// Whenever the power fails during a restore, the next start finds the state before
-// or the one restored; and from the one before, the log leads to the same again.
-func TestARestoreThatALossOfPowerCutsShortIsAllOrNothing(t *testing.T) {
+// After a power loss at any point of a restore, the next start must find either the old or the
+// restored state. From the old state, replaying the restore must give the same result.
+func TestRestore_IsAtomicAcrossPowerLoss(t *testing.T) {
 	for _, ahead := range []bool{false, true} {
 		t.Run(fmt.Sprintf("ahead=%v", ahead), func(t *testing.T) { cutRestoreShort(t, ahead) })
 	}
@@ -26,7 +26,7 @@ func TestARestoreThatALossOfPowerCutsShortIsAllOrNothing(t *testing.T) {
 
 func cutRestoreShort(t *testing.T, ahead bool) {
 	seed := faultSeed(t)
-	_, archive := archivedCluster(t)
+	_, snapshot := clusterWithSnapshot(t)
 	disk := faultfs.Mount(t)
 	open := func(dir string) *State {
 		t.Helper()
@@ -38,7 +38,7 @@ func cutRestoreShort(t *testing.T, ahead bool) {
 	}
 	s := open(disk.Path())
 	putKey(t, s, "a", "1")
-	c := stageArchive(t, s, archive)
+	c := stageSnapshot(t, s, snapshot)
 	mustFlush(t, s)
 	before, began := s.Head(), disk.Ops()
 	if ahead {
@@ -58,7 +58,7 @@ func cutRestoreShort(t *testing.T, ahead bool) {
 	for _, op := range someOf(r, began, ended, 60) {
 		left := disk.Crash(op, r.Uint64N(3)*seed)
 		s := open(left.Path())
-		if _, err := os.Stat(filepath.Join(left.Path(), archivesName)); !os.IsNotExist(err) {
+		if _, err := os.Stat(filepath.Join(left.Path(), datadirScratchDir)); !os.IsNotExist(err) {
 			t.Errorf("after operation %d files of the restore are left: %v", op, err)
 		}
 		switch s.Head() {
@@ -86,9 +86,9 @@ func cutRestoreShort(t *testing.T, ahead bool) {
 	}
 }
 
-// A disk that fills up delays a restore and does not spoil it, whenever that is.
-func TestARestoreWaitsForSpace(t *testing.T) {
-	_, archive := archivedCluster(t)
+// A disk that fills up at any stage delays a restore but does not fail it.
+func TestRestore_WaitsForSpace(t *testing.T) {
+	_, snapshot := clusterWithSnapshot(t)
 	build := func(t *testing.T, s *State, c *command.Restore) {
 		if err := s.BuildRestore(t.Context(), c); err != nil {
 			t.Fatal(err)
@@ -111,7 +111,7 @@ func TestARestoreWaitsForSpace(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := stageArchive(t, s, archive)
+			c := stageSnapshot(t, s, snapshot)
 			mustFlush(t, s)
 			if when.before != nil {
 				when.before(t, s, c)

@@ -18,18 +18,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// stageArchive puts an archive aside in pieces and returns the command that restores it.
-func stageArchive(t testing.TB, s *State, archive []byte) *command.Restore {
+// stageSnapshot stages a snapshot file in pieces and returns the command that restores it.
+func stageSnapshot(t testing.TB, s *State, snapshot []byte) *command.Restore {
 	t.Helper()
-	c := &command.Restore{ID: "x", SHA256: sha256.Sum256(archive)}
-	for piece := range slices.Chunk(archive, 200) {
+	c := &command.Restore{ID: "x", SHA256: sha256.Sum256(snapshot)}
+	for piece := range slices.Chunk(snapshot, 200) {
 		putKey(t, s, StageKey(c.ID, c.Pieces), string(piece))
 		c.Pieces++
 	}
 	return c
 }
 
-// restoreNow carries out a restore in an entry of its own.
+// restoreNow applies a restore in its own entry.
 func restoreNow(t testing.TB, s *State, c *command.Restore) (uint64, error) {
 	t.Helper()
 	b := s.Begin()
@@ -45,9 +45,9 @@ func restoreNow(t testing.TB, s *State, c *command.Restore) (uint64, error) {
 	return rev, err
 }
 
-func restoreInto(t testing.TB, s *State, archive []byte) uint64 {
+func restoreInto(t testing.TB, s *State, snapshot []byte) uint64 {
 	t.Helper()
-	rev, err := restoreNow(t, s, stageArchive(t, s, archive))
+	rev, err := restoreNow(t, s, stageSnapshot(t, s, snapshot))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,8 +66,8 @@ func liveRecords(t testing.TB, s *State) []command.Record {
 	return all
 }
 
-// archivedCluster is a state with all there is, and an archive of it.
-func archivedCluster(t testing.TB) (*State, []byte) {
+// clusterWithSnapshot returns a state with every kind of record, and a snapshot file of it.
+func clusterWithSnapshot(t testing.TB) (*State, []byte) {
 	s := openTestState(t, StateConfig{})
 	inOneEntry(t, s, func(b *Batch) {
 		b.SetCluster(command.Cluster{ID: "old", Datacenter: "dc1"})
@@ -83,11 +83,11 @@ func archivedCluster(t testing.TB) (*State, []byte) {
 		b.Put(command.Record{Key: SpaceDelays + "lock/c", Value: []byte("x"), CreateRevision: b.NextRevision()})
 		b.Put(command.Record{Key: SpaceOnce + "k/1", Value: []byte("x"), CreateRevision: b.NextRevision()})
 	})
-	return s, archiveOf(t, s)
+	return s, snapshotOf(t, s)
 }
 
-func TestARestoreBringsAllThatWasArchivedAndKeepsTheCluster(t *testing.T) {
-	from, archive := archivedCluster(t)
+func TestRestore_ReplacesDataAndKeepsCluster(t *testing.T) {
+	from, snapshot := clusterWithSnapshot(t)
 	s := openTestState(t, StateConfig{})
 	inOneEntry(t, s, func(b *Batch) {
 		b.SetCluster(command.Cluster{ID: "new", Datacenter: "dc1"})
@@ -101,7 +101,7 @@ func TestARestoreBringsAllThatWasArchivedAndKeepsTheCluster(t *testing.T) {
 	changed, stop := s.Watch(command.Target{Kind: command.TargetKey, Key: "nowhere"})
 	defer stop()
 	old := s.Head()
-	rev := restoreInto(t, s, archive)
+	rev := restoreInto(t, s, snapshot)
 	if now := s.Head(); rev != from.Revision()+1 || now.Revision != rev || now.Cluster != old.Cluster || len(s.Members()) != 2 || now.Lineage == old.Lineage {
 		t.Fatalf("revision %d after %d, %+v", rev, from.Revision(), now)
 	}
@@ -146,7 +146,7 @@ func TestARestoreBringsAllThatWasArchivedAndKeepsTheCluster(t *testing.T) {
 	v.Close()
 	before.Close()
 
-	// It goes on as any state does, and so it does after a restart.
+	// The restored state accepts writes, both before and after a restart.
 	for range 2 {
 		if next := putKey(t, s, "key/001", fmt.Sprint("after ", s.Revision())); next != rev+1 {
 			t.Errorf("revision %d after %d", next, rev)
@@ -159,12 +159,12 @@ func TestARestoreBringsAllThatWasArchivedAndKeepsTheCluster(t *testing.T) {
 	}
 }
 
-func TestAfterARestoreHistoryBeginsAnew(t *testing.T) {
+func TestRestore_RestartsHistory(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "1")
-	archive := archiveOf(t, s)
+	snapshot := snapshotOf(t, s)
 	last := putKey(t, s, "b", "2")
-	rev := restoreInto(t, s, archive)
+	rev := restoreInto(t, s, snapshot)
 	if rev <= last || s.OldestRevision() != rev {
 		t.Fatalf("revision %d after %d, history from %d", rev, last, s.OldestRevision())
 	}
@@ -175,7 +175,7 @@ func TestAfterARestoreHistoryBeginsAnew(t *testing.T) {
 	if rec, err := v.GetAt("a", rev); err != nil || string(rec.Value) != "1" {
 		t.Errorf("%q, %v", rec.Value, err)
 	}
-	// Who follows the changes must learn that this is not simply the next one.
+	// A change feed must learn that the restore is not an ordinary revision.
 	if err := v.ChangesAfter("", command.EndOf(rev-1), rev, func(command.Change) bool { return true }); !errors.Is(err, command.ErrCompacted) {
 		t.Errorf("changes from the restore on: %v", err)
 	}
@@ -191,16 +191,16 @@ func TestAfterARestoreHistoryBeginsAnew(t *testing.T) {
 	}
 }
 
-func TestNodesThatRestoreAreEqualWhateverTheyHaveInMemory(t *testing.T) {
-	_, archive := archivedCluster(t)
+func TestRestore_IsIndependentOfFlushTiming(t *testing.T) {
+	_, snapshot := clusterWithSnapshot(t)
 	a, b := openTestState(t, StateConfig{}), openTestState(t, StateConfig{BufferBytes: 1 << 10})
 	for _, s := range []*State{a, b} {
 		inOneEntry(t, s, func(b *Batch) { b.SetCluster(command.Cluster{ID: "c"}); b.SetMember(command.Member{ID: "n1"}) })
 	}
 	behind := openTestState(t, StateConfig{})
-	sendCopy(t, a, behind)
-	c := stageArchive(t, a, archive)
-	stageArchive(t, b, archive)
+	syncState(t, a, behind)
+	c := stageSnapshot(t, a, snapshot)
+	stageSnapshot(t, b, snapshot)
 	compactAll(t, b)
 	b = reopen(t, b)
 	for _, s := range []*State{a, b} {
@@ -212,18 +212,18 @@ func TestNodesThatRestoreAreEqualWhateverTheyHaveInMemory(t *testing.T) {
 	if a.Head() != b.Head() {
 		t.Errorf("%+v and %+v", a.Head(), b.Head())
 	}
-	// One that was away gets level by a full copy, and then by deltas.
-	if st := sendCopy(t, b, behind); st.Kind != command.CopyFull {
+	// A node that missed the restore catches up with a full transfer, and with deltas afterwards.
+	if st := syncState(t, b, behind); st.Kind != command.CopyFull {
 		t.Errorf("a node from before the restore got a copy of kind %s", st.Kind)
 	}
 	putKey(t, b, "after", "2")
-	if st := sendCopy(t, b, behind); st.Kind != command.CopyDelta {
+	if st := syncState(t, b, behind); st.Kind != command.CopyDelta {
 		t.Errorf("a node from after it got a copy of kind %s", st.Kind)
 	}
 }
 
-func TestAnArchiveThatIsNotAllThereLeavesTheStateAsItWas(t *testing.T) {
-	_, archive := archivedCluster(t)
+func TestRestore_IncompleteSnapshotChangesNothing(t *testing.T) {
+	_, snapshot := clusterWithSnapshot(t)
 	const dropped = "another restore has begun"
 	for what, spoil := range map[string]func(s *State, c *command.Restore){
 		"a piece is missing":        func(s *State, c *command.Restore) { deleteKey(t, s, StageKey("x", 2)) },
@@ -235,7 +235,7 @@ func TestAnArchiveThatIsNotAllThereLeavesTheStateAsItWas(t *testing.T) {
 	} {
 		s := openTestState(t, StateConfig{})
 		putKey(t, s, "a", "1")
-		c := stageArchive(t, s, archive)
+		c := stageSnapshot(t, s, snapshot)
 		spoil(s, c)
 		before := s.Head()
 		_, err := restoreNow(t, s, c)
@@ -246,13 +246,13 @@ func TestAnArchiveThatIsNotAllThereLeavesTheStateAsItWas(t *testing.T) {
 			t.Errorf("%s: from %+v to %+v", what, before, now)
 		}
 		putKey(t, s, "a", "2")
-		if left, err := os.ReadDir(filepath.Join(s.cfg.Dir, archivesName)); err != nil || len(left) > 0 {
+		if left, err := os.ReadDir(filepath.Join(s.cfg.Dir, datadirScratchDir)); err != nil || len(left) > 0 {
 			t.Errorf("%s: files are left: %v, %v", what, left, err)
 		}
 	}
 }
 
-func TestALargeArchiveIsRestoredWhole(t *testing.T) {
+func TestRestore_HandlesLargeSnapshot(t *testing.T) {
 	from := openTestState(t, StateConfig{})
 	r := rand.New(rand.NewPCG(1, 2))
 	random := make([]byte, 512<<10)
@@ -270,10 +270,10 @@ func TestALargeArchiveIsRestoredWhole(t *testing.T) {
 	for i := range 20 {
 		putKey(t, from, fmt.Sprint("large/", i), string(random[:len(random)-i]))
 	}
-	archive := archiveOf(t, from)
+	snapshot := snapshotOf(t, from)
 	s := openTestState(t, StateConfig{})
-	c := &command.Restore{ID: "x", SHA256: sha256.Sum256(archive)}
-	for piece := range slices.Chunk(archive, 128<<10) {
+	c := &command.Restore{ID: "x", SHA256: sha256.Sum256(snapshot)}
+	for piece := range slices.Chunk(snapshot, 128<<10) {
 		putKey(t, s, StageKey(c.ID, c.Pieces), string(piece))
 		c.Pieces++
 	}
@@ -285,14 +285,14 @@ func TestALargeArchiveIsRestoredWhole(t *testing.T) {
 	}
 }
 
-func TestAnUploadIsVerifiedBeforeItIsUsedAndGoneAfterwards(t *testing.T) {
-	_, archive := archivedCluster(t)
+func TestSpool_VerifiesUploadAndRemovesIt(t *testing.T) {
+	_, snapshot := clusterWithSnapshot(t)
 	s := openTestState(t, StateConfig{})
 	used := false
-	if err := s.spool(t.Context(), bytes.NewReader(archive), func(a *spooled) error {
+	if err := s.spool(t.Context(), bytes.NewReader(snapshot), func(a *spooledSnapshot) error {
 		used = true
-		if b, err := io.ReadAll(a.file); err != nil || !bytes.Equal(b, archive) || a.sum != sha256.Sum256(archive) {
-			t.Errorf("%d bytes of %d, %v", len(b), len(archive), err)
+		if b, err := io.ReadAll(a.file); err != nil || !bytes.Equal(b, snapshot) || a.sum != sha256.Sum256(snapshot) {
+			t.Errorf("%d bytes of %d, %v", len(b), len(snapshot), err)
 		}
 		return nil
 	}); err != nil || !used {
@@ -300,10 +300,10 @@ func TestAnUploadIsVerifiedBeforeItIsUsedAndGoneAfterwards(t *testing.T) {
 	}
 	broken := errors.New("the line broke")
 	for what, r := range map[string]io.Reader{
-		"damaged": bytes.NewReader(archive[:len(archive)/2]),
-		"broken":  io.MultiReader(bytes.NewReader(archive[:10]), failingReader{broken}),
+		"damaged": bytes.NewReader(snapshot[:len(snapshot)/2]),
+		"broken":  io.MultiReader(bytes.NewReader(snapshot[:10]), failingReader{broken}),
 	} {
-		err := s.spool(t.Context(), r, func(*spooled) error {
+		err := s.spool(t.Context(), r, func(*spooledSnapshot) error {
 			t.Errorf("%s: it was used", what)
 			return nil
 		})
@@ -311,13 +311,13 @@ func TestAnUploadIsVerifiedBeforeItIsUsedAndGoneAfterwards(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if left, err := os.ReadDir(filepath.Join(s.cfg.Dir, archivesName)); err != nil || len(left) > 0 {
+	if left, err := os.ReadDir(filepath.Join(s.cfg.Dir, datadirScratchDir)); err != nil || len(left) > 0 {
 		t.Errorf("files are left: %v, %v", left, err)
 	}
 }
 
-// Most clients read no answer before they have sent all.
-func TestABadUploadIsReadToItsEnd(t *testing.T) {
+// Most clients read the response only after they have sent the whole request.
+func TestSpool_DrainsInvalidUpload(t *testing.T) {
 	upload := bytes.NewReader(make([]byte, 4<<20))
 	if err := openTestState(t, StateConfig{}).spool(t.Context(), upload, nil); !errors.Is(err, command.ErrArchive) || upload.Len() > 0 {
 		t.Errorf("%v, with %d bytes to go", err, upload.Len())
@@ -338,13 +338,13 @@ func BenchmarkRestore(b *testing.B) {
 			}
 		})
 	}
-	archive := archiveOf(b, from)
+	snapshot := snapshotOf(b, from)
 	b.SetBytes(int64(from.DataBytes()))
 	for b.Loop() {
 		b.StopTimer()
 		s := openTestState(b, StateConfig{})
-		c := &command.Restore{ID: "x", SHA256: sha256.Sum256(archive)}
-		for piece := range slices.Chunk(archive, 128<<10) {
+		c := &command.Restore{ID: "x", SHA256: sha256.Sum256(snapshot)}
+		for piece := range slices.Chunk(snapshot, 128<<10) {
 			putKey(b, s, StageKey(c.ID, c.Pieces), string(piece))
 			c.Pieces++
 		}

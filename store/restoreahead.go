@@ -11,41 +11,40 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// What a restore takes long for can be done ahead of its entry, while writes go on:
-// BuildRestore makes the file of the pieces, and the entry then finds it. It is used
-// only for the very pieces it was made of, so that what comes of the entry does not
-// depend on whether there is one.
+// The slow part of a restore can run before its entry is applied, while writes continue.
+// BuildRestore prebuilds the state file from the staged pieces, and the entry then uses that file.
+// A prebuilt file is used only for exactly the pieces that it was built from, so the entry has the
+// same result with or without one.
 
-// aheadLife, and a second for each piece, is for how long a file waits for its restore. It
-// goes before with its pieces, but those stay when the node that was asked for the restore
-// has ended.
-const aheadLife = time.Hour
+// A prebuilt file waits for its restore for prebuildTTL plus one second per piece. Normally it is
+// removed earlier, together with its pieces, but the pieces remain if the node that coordinates the
+// restore has stopped.
+const prebuildTTL = time.Hour
 
-// restoresAhead knows the file that is built ahead, or was.
-type restoresAhead struct {
-	mu  sync.Mutex    // taken before State.mu
-	now *restoreAhead // guarded by mu
-	n   int           // how many there were, which makes their names differ; guarded by mu
+// prebuilds tracks the current prebuilt file.
+type prebuilds struct {
+	mu      sync.Mutex // acquired before State.mu
+	current *prebuild  // guarded by mu
+	n       int        // counts the prebuilds, to make file names unique; guarded by mu
 }
 
-// restoreAhead is a file that is built ahead of the restore that uses it.
-type restoreAhead struct {
+// prebuild is a state file that is built before the restore that uses it.
+type prebuild struct {
 	command command.Restore
-	origin  uint64 // of the state whose pieces it is made of
+	origin  uint64 // origin of the state that holds the pieces
 	built   chan struct{}
-	file    *restorer // whole once built is closed, unless there is an err
+	file    *restorer // complete once built is closed, unless err is set
 	err     error
-	hurry   func() // ends the pace at which it is built
-	// taken is set by whoever uses the file or gives it up.
+	hurry   func() // lifts the rate limit
+	// taken is set by the goroutine that uses or discards the file.
 	taken atomic.Bool
 }
 
-// BuildRestore builds the state file for a restore whose pieces are all there. It
-// returns when that is done, or why it cannot be, for want of space command.ErrDiskFull;
-// or with the error of the context, and then the work goes on. The file is dropped when
-// the pieces are.
+// BuildRestore prebuilds the state file for a restore whose pieces are all staged, and waits for
+// the result. It returns command.ErrDiskFull if there is not enough space. If ctx is done first, it
+// returns the context's error and the build continues. The file is removed when the pieces are.
 func (s *State) BuildRestore(ctx context.Context, c *command.Restore) error {
-	a, err := s.buildAhead(c)
+	a, err := s.startPrebuild(c)
 	if err != nil {
 		return err
 	}
@@ -57,32 +56,32 @@ func (s *State) BuildRestore(ctx context.Context, c *command.Restore) error {
 	}
 }
 
-// buildAhead returns the file that is built for a restore; it begins with it when there
-// is none.
-func (s *State) buildAhead(c *command.Restore) (*restoreAhead, error) {
-	s.ahead.mu.Lock()
-	defer s.ahead.mu.Unlock()
+// startPrebuild returns the prebuild for c, and starts it if necessary.
+func (s *State) startPrebuild(c *command.Restore) (*prebuild, error) {
+	s.prebuilds.mu.Lock()
+	defer s.prebuilds.mu.Unlock()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	origin := s.current.Load().file.origin
-	switch a := s.ahead.now; {
+	switch a := s.prebuilds.current; {
 	case s.closed:
 		return nil, command.ErrStopping
 	case a != nil && a.command == *c && a.origin == origin && !a.taken.Load():
 		return a, nil
 	}
 	due := make(chan struct{})
-	a := &restoreAhead{command: *c, origin: origin, built: make(chan struct{}), hurry: sync.OnceFunc(func() { close(due) })}
-	s.ahead.n++
-	a.file = s.newRestorer(c, fmt.Sprintf("ahead-%d", s.ahead.n), func() (*overlay, error) { return s.lookAhead(origin) })
-	a.file.pace = pace{stop: due, rate: rewriteRate, began: time.Now(), alone: s.unwritten()}
-	s.ahead.now = a
-	s.running.Go(func() { s.runRestoreAhead(a) })
+	a := &prebuild{command: *c, origin: origin, built: make(chan struct{}), hurry: sync.OnceFunc(func() { close(due) })}
+	s.prebuilds.n++
+	a.file = s.newRestorer(c, fmt.Sprintf("ahead-%d", s.prebuilds.n), func() (*overlay, error) { return s.prebuildView(origin) })
+	a.file.pace = rateLimiter{stop: due, rate: rewriteRate, began: time.Now(), unlimited: s.idleDetector()}
+	s.prebuilds.current = a
+	s.running.Go(func() { s.runPrebuild(a) })
 	return a, nil
 }
 
-// unwritten returns a function that reports whether it has seen no write for a second, as in a new cluster.
-func (s *State) unwritten() func() bool {
+// idleDetector returns a function that reports whether it has seen no write for a second, as in a
+// new cluster.
+func (s *State) idleDetector() func() bool {
 	revision, written := s.Revision(), time.Time{}
 	return func() bool {
 		if now := s.Revision(); now != revision {
@@ -92,9 +91,9 @@ func (s *State) unwritten() func() bool {
 	}
 }
 
-// lookAhead is a view to read a piece under. There is none once another state has taken
-// the place of this one, or the disk gets short of space: writes go first.
-func (s *State) lookAhead(origin uint64) (*overlay, error) {
+// prebuildView returns an overlay for reading one piece. It fails if the state has been replaced,
+// or if the disk is short of space, because writes have priority over a prebuild.
+func (s *State) prebuildView(origin uint64) (*overlay, error) {
 	free, err := disk.Free(s.cfg.Dir)
 	if err != nil {
 		return nil, err
@@ -106,37 +105,37 @@ func (s *State) lookAhead(origin uint64) (*overlay, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v.snapshot.file.origin != origin {
+	if v.version.file.origin != origin {
 		v.Close()
 		return nil, command.ErrArchive.With("another state has taken its place")
 	}
 	return &v.overlay, nil
 }
 
-// runRestoreAhead builds a file, and drops it when no restore will use it any more.
-func (s *State) runRestoreAhead(a *restoreAhead) {
+// runPrebuild builds the file, and discards it once no restore can use it any more.
+func (s *State) runPrebuild(a *prebuild) {
 	a.err = a.file.build()
 	if disk.Full(a.err) {
-		a.err = command.ErrDiskFull.With("%v", a.err) // which other nodes know
+		a.err = command.ErrDiskFull.With("%v", a.err) // an error code that peers understand
 	}
 	close(a.built)
-	late := time.NewTimer(aheadLife + time.Duration(a.command.Pieces)*time.Second)
+	late := time.NewTimer(prebuildTTL + time.Duration(a.command.Pieces)*time.Second)
 	defer late.Stop()
 	for s.awaitChange(a, late.C) {
 	}
-	s.ahead.mu.Lock()
-	if s.ahead.now == a {
-		s.ahead.now = nil
+	s.prebuilds.mu.Lock()
+	if s.prebuilds.current == a {
+		s.prebuilds.current = nil
 	}
-	s.ahead.mu.Unlock()
+	s.prebuilds.mu.Unlock()
 	if !a.taken.Swap(true) && a.err == nil {
 		a.file.out.discard()
 	}
 }
 
-// awaitChange waits until something happens to the pieces that a file is made of. It
-// reports false when they are gone, or it is late.
-func (s *State) awaitChange(a *restoreAhead, late <-chan time.Time) bool {
+// awaitChange waits until the staged pieces of a change, and then returns true. It returns false if
+// the pieces are gone or late fires.
+func (s *State) awaitChange(a *prebuild, late <-chan time.Time) bool {
 	changed, stop := s.Watch(command.Target{Kind: command.TargetKey, Key: StageKey(a.command.ID, 0)})
 	defer stop()
 	if !s.staged(a) {
@@ -150,25 +149,24 @@ func (s *State) awaitChange(a *restoreAhead, late <-chan time.Time) bool {
 	}
 }
 
-// staged reports whether the pieces that a file is made of are still there. All go at
-// once.
-func (s *State) staged(a *restoreAhead) bool {
+// staged reports whether the pieces of a are still in the state. It checks only the first piece,
+// because all pieces are deleted together.
+func (s *State) staged(a *prebuild) bool {
 	v, err := s.view()
 	if err != nil {
 		return !s.isClosed()
 	}
 	defer v.Close()
 	l, ok, err := v.find(StageKey(a.command.ID, 0), false)
-	return v.snapshot.file.origin == a.origin && (err != nil || ok && !l.deleted)
+	return v.version.file.origin == a.origin && (err != nil || ok && !l.deleted)
 }
 
-// builtAhead returns the file that was built ahead for a restore, if there is one and
-// the pieces in the batch are those it was made of. It waits for one under way, which
-// takes no longer than a new one.
-func (s *State) builtAhead(b *Batch, c *command.Restore) *restorer {
-	s.ahead.mu.Lock()
-	a := s.ahead.now
-	s.ahead.mu.Unlock()
+// takePrebuilt returns the prebuilt file for c, or nil if there is none or if b sees different
+// pieces. It waits for a running build, which takes no longer than a new one would.
+func (s *State) takePrebuilt(b *Batch, c *command.Restore) *restorer {
+	s.prebuilds.mu.Lock()
+	a := s.prebuilds.current
+	s.prebuilds.mu.Unlock()
 	if a == nil || a.command != *c || a.origin != b.base.file.origin {
 		return nil
 	}

@@ -13,11 +13,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// However a node comes by the file of a restore, the state is what the first release
-// made of the same log: the lineages are written down.
-func TestARestoreComesToTheSameWhereverItWasBuilt(t *testing.T) {
+// With or without a prebuilt file, a restore must give the same state as in the first release. The
+// expected hashes come from that release.
+func TestBuildRestore_DoesNotChangeResult(t *testing.T) {
 	const restored, after = "43d7f9b0122aeb2d373e432798873c53 5e54ef638754d91e09a39ad0c212f3c6", "a2ef2950035d08f4b2f8dd981cff2d54 5ab107481e8d148bf339af1d905058f7"
-	archive, err := os.ReadFile("testdata/small.snap")
+	snapshot, err := os.ReadFile("testdata/small.snap")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func TestARestoreComesToTheSameWhereverItWasBuilt(t *testing.T) {
 	nothing := func(*testing.T, *State, *command.Restore) {}
 	for what, way := range map[string]struct {
 		early, late func(t *testing.T, s *State, c *command.Restore)
-		uses        bool // what was built ahead
+		uses        bool // the prebuilt file is used
 	}{
 		"with its entry":                        {nothing, nothing, false},
 		"ahead":                                 {nothing, build, true},
@@ -49,7 +49,7 @@ func TestARestoreComesToTheSameWhereverItWasBuilt(t *testing.T) {
 				b.SetMember(command.Member{ID: "n1", Name: "one"})
 				b.Put(command.Record{Key: SpaceBarred + "n0", CreateRevision: b.NextRevision()})
 			})
-			c := stageArchive(t, s, archive)
+			c := stageSnapshot(t, s, snapshot)
 			way.early(t, s, c)
 			piece := StageKey(c.ID, 1)
 			rec, err := s.Get(piece)
@@ -59,9 +59,9 @@ func TestARestoreComesToTheSameWhereverItWasBuilt(t *testing.T) {
 			deleteKey(t, s, piece)
 			putKey(t, s, piece, string(rec.Value))
 			way.late(t, s, c)
-			s.ahead.mu.Lock()
-			ahead := s.ahead.now
-			s.ahead.mu.Unlock()
+			s.prebuilds.mu.Lock()
+			ahead := s.prebuilds.current
+			s.prebuilds.mu.Unlock()
 			if _, err := restoreNow(t, s, c); err != nil {
 				t.Fatal(err)
 			}
@@ -80,12 +80,12 @@ func TestARestoreComesToTheSameWhereverItWasBuilt(t *testing.T) {
 	}
 }
 
-func TestAnEmptyArchiveEmptiesTheState(t *testing.T) {
-	archive := archiveOf(t, openTestState(t, StateConfig{}))
+func TestRestore_EmptySnapshotEmptiesState(t *testing.T) {
+	snapshot := snapshotOf(t, openTestState(t, StateConfig{}))
 	for _, ahead := range []bool{false, true} {
 		s := openTestState(t, StateConfig{})
 		putKey(t, s, "a", "1")
-		c := stageArchive(t, s, archive)
+		c := stageSnapshot(t, s, snapshot)
 		if ahead {
 			if err := s.BuildRestore(t.Context(), c); err != nil {
 				t.Fatal(err)
@@ -99,11 +99,11 @@ func TestAnEmptyArchiveEmptiesTheState(t *testing.T) {
 	}
 }
 
-// awaitNoFiles waits until nothing is left of restores.
+// awaitNoFiles waits until the scratch directory is empty.
 func awaitNoFiles(t *testing.T, s *State) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-		left, err := os.ReadDir(filepath.Join(s.cfg.Dir, archivesName))
+		left, err := os.ReadDir(filepath.Join(s.cfg.Dir, datadirScratchDir))
 		if err == nil && len(left) == 0 {
 			return
 		}
@@ -113,8 +113,8 @@ func awaitNoFiles(t *testing.T, s *State) {
 	}
 }
 
-func TestWhatIsBuiltAheadGoesWithItsPieces(t *testing.T) {
-	_, archive := archivedCluster(t)
+func TestBuildRestore_FileIsRemovedWithItsPieces(t *testing.T) {
+	_, snapshot := clusterWithSnapshot(t)
 	for what, end := range map[string]func(s *State){
 		"the restore was given up": func(s *State) { deleteKey(t, s, StageKey("x", 0)) },
 		"another state has come": func(s *State) {
@@ -122,14 +122,14 @@ func TestWhatIsBuiltAheadGoesWithItsPieces(t *testing.T) {
 			for i := range 200 {
 				putKey(t, from, fmt.Sprint("key/", i), "1")
 			}
-			if st := sendCopy(t, from, s); st.Kind != command.CopyFull {
+			if st := syncState(t, from, s); st.Kind != command.CopyFull {
 				t.Fatalf("a copy of kind %s came", st.Kind)
 			}
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			s := openTestState(t, StateConfig{})
-			c := stageArchive(t, s, archive)
+			c := stageSnapshot(t, s, snapshot)
 			if err := s.BuildRestore(t.Context(), c); err != nil {
 				t.Fatal(err)
 			}
@@ -149,10 +149,10 @@ func TestWhatIsBuiltAheadGoesWithItsPieces(t *testing.T) {
 	}
 }
 
-func TestOfTwoRestoresAheadTheLaterOneIsUsed(t *testing.T) {
-	_, archive := archivedCluster(t)
+func TestBuildRestore_LaterBuildReplacesEarlier(t *testing.T) {
+	_, snapshot := clusterWithSnapshot(t)
 	s := openTestState(t, StateConfig{})
-	first := stageArchive(t, s, archive)
+	first := stageSnapshot(t, s, snapshot)
 	if err := s.BuildRestore(t.Context(), first); err != nil {
 		t.Fatal(err)
 	}
@@ -180,22 +180,22 @@ func TestOfTwoRestoresAheadTheLaterOneIsUsed(t *testing.T) {
 	awaitNoFiles(t, s)
 }
 
-// The node that was asked for a restore may end and leave its pieces behind.
-func TestWhatIsBuiltAheadGoesWhenNobodyComesForIt(t *testing.T) {
-	_, archive := archivedCluster(t)
+// The node that coordinates a restore may stop and leave its pieces staged.
+func TestBuildRestore_UnusedFileExpires(t *testing.T) {
+	_, snapshot := clusterWithSnapshot(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := openTestState(t, StateConfig{})
-		c := stageArchive(t, s, archive)
+		c := stageSnapshot(t, s, snapshot)
 		if err := s.BuildRestore(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
-		folder := filepath.Join(s.cfg.Dir, archivesName)
-		time.Sleep(aheadLife)
-		if left, err := os.ReadDir(folder); err != nil || len(left) != 1 {
+		subdir := filepath.Join(s.cfg.Dir, datadirScratchDir)
+		time.Sleep(prebuildTTL)
+		if left, err := os.ReadDir(subdir); err != nil || len(left) != 1 {
 			t.Errorf("before it is late there are %v, %v", left, err)
 		}
 		time.Sleep(time.Duration(c.Pieces+1) * time.Second)
-		if left, err := os.ReadDir(folder); err != nil || len(left) != 0 {
+		if left, err := os.ReadDir(subdir); err != nil || len(left) != 0 {
 			t.Errorf("files are left: %v, %v", left, err)
 		}
 		if _, err := restoreNow(t, s, c); err != nil || len(liveRecords(t, s)) != 51 {
@@ -204,18 +204,18 @@ func TestWhatIsBuiltAheadGoesWhenNobodyComesForIt(t *testing.T) {
 	})
 }
 
-// A stopped state leaves nothing behind, whatever was under way.
-func TestAStateCanBeClosedWhileARestoreIsBuiltAhead(t *testing.T) {
-	_, archive := archivedCluster(t)
+// Close must remove the files of a running prebuild.
+func TestBuildRestore_StopsOnClose(t *testing.T) {
+	_, snapshot := clusterWithSnapshot(t)
 	s := openTestState(t, StateConfig{})
-	c := stageArchive(t, s, archive)
+	c := stageSnapshot(t, s, snapshot)
 	built := make(chan error, 1)
 	go func() { built <- s.BuildRestore(context.Background(), c) }()
 	again := reopen(t, s)
 	if err := <-built; err != nil && !errors.Is(err, command.ErrStopping) {
 		t.Error(err)
 	}
-	if _, err := os.Stat(filepath.Join(s.cfg.Dir, archivesName)); !os.IsNotExist(err) {
+	if _, err := os.Stat(filepath.Join(s.cfg.Dir, datadirScratchDir)); !os.IsNotExist(err) {
 		t.Errorf("files are left: %v", err)
 	}
 	if _, err := restoreNow(t, again, c); err != nil {

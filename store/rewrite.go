@@ -15,27 +15,26 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A file never gets smaller by itself: what is dropped from it leaves free pages,
-// which later changes fill. When more than half of a file is free it is rewritten:
-// a builder makes a new one from it, in the background and without haste, and that
-// takes its place.
+// bbolt never shrinks its file. Dropped records leave free pages, which later changes reuse. When
+// more than half of the file is free, a builder copies the contents to a new file, in the
+// background and at a limited rate, and the new file replaces the old one.
 const (
-	rewriteName = "rewrite.db"
-	// rewriteInterval is how often the file is looked at, and rewriteLowInterval how often
-	// when a rewrite is the only way to free space on a disk that is low on it.
+	datadirRewriteFile = "rewrite.db"
+	// rewriteInterval is how often the free space in the file is checked. rewriteLowInterval
+	// applies instead when the disk is low on space and only a rewrite can free any.
 	rewriteInterval    = time.Minute
 	rewriteLowInterval = 10 * time.Second
-	// rewriteRate is how many bytes of a new file are made per second, and
-	// rewriteUnit how many are pushed to the disk at once, so that the syncs of the
-	// log find the disk mostly idle and never wait long.
+	// rewriteRate is the number of bytes of the new file that are written per second, and
+	// rewriteUnit is the size of each writeback. They keep the disk mostly idle, so that syncs of
+	// the Raft log never wait long.
 	rewriteRate = 32 << 20
 	rewriteUnit = 1 << 20
-	// rewriteRounds bounds how often a rewrite goes after what was flushed
-	// meanwhile before it makes the flusher wait for the rest.
+	// rewriteRounds limits how often a rewrite goes back for changes that were flushed meanwhile.
+	// After that it blocks the flusher to copy the rest.
 	rewriteRounds = 8
 )
 
-// runRewriter rewrites the file when much of it is free, until stop.
+// runRewriter rewrites the file whenever much of it is free, until the state is closed.
 func (s *State) runRewriter() {
 	for {
 		interval := rewriteInterval
@@ -48,7 +47,7 @@ func (s *State) runRewriter() {
 			return
 		}
 		if due, err := s.rewriteDue(); err != nil || !due {
-			continue // whoever reads the file finds out what is wrong with it
+			continue // readers will report any problem with the file
 		}
 		if err := s.rewrite(); err != nil && !errors.Is(err, command.ErrStopping) {
 			s.log.Warn("state file is not made smaller", "error", err)
@@ -56,14 +55,14 @@ func (s *State) runRewriter() {
 	}
 }
 
-// rewriteDue reports whether more than half of the file is free, as much as is
-// worth it, and the disk has room for both files. On a full disk that cannot punch holes,
-// less free space is worth it and the new file may use most of the reserve.
+// rewriteDue reports whether a rewrite is worthwhile and the disk has room for both files. Normally
+// more than half of the file, and more than RewriteFree bytes, must be free. On a full disk that
+// cannot punch holes, a smaller gain is enough and the new file may use most of the reserve.
 func (s *State) rewriteDue() (bool, error) {
 	if !s.Backfilled() {
-		return false, nil // Backfill makes a new file, too
+		return false, nil // Backfill builds a new file anyway
 	}
-	free, size, err := freeBytes(filepath.Join(s.cfg.Dir, stateName))
+	free, size, err := pagesFreeBytes(filepath.Join(s.cfg.Dir, datadirStateFile))
 	reserve := int64(s.cfg.Disk.Reserve())
 	worth, spare := max(s.cfg.RewriteFree, size/2), 2*reserve
 	if s.noHoles.Load() && s.cfg.Disk.IsFull() {
@@ -76,9 +75,9 @@ func (s *State) rewriteDue() (bool, error) {
 	return int64(room) > size-free+spare, err
 }
 
-// freeBytes is how much of a state file is free pages, and how long it is up to
+// FreeBytes returns the size of the free pages in the bbolt file at path, and the file's size up to
 // the last page that was ever used.
-func freeBytes(path string) (free, size int64, err error) {
+func pagesFreeBytes(path string) (free, size int64, err error) {
 	p, err := boltfile.Open(path)
 	if err != nil {
 		return 0, 0, err
@@ -88,45 +87,45 @@ func freeBytes(path string) (free, size int64, err error) {
 	return int64(pages) * p.PageSize, int64(p.Pages) * p.PageSize, err
 }
 
-// rewrite makes a new file with what the state's file holds and puts it in its
-// place, while reads and writes go on. What is in memory is left there.
+// rewrite copies the state file to a new file and swaps it in, while reads and writes continue. The
+// memtables are not affected.
 //
-// On an error the file is as it was. A crash leaves one of the two.
+// An error leaves the old file in place, and a crash leaves one of the two files.
 func (s *State) rewrite() (err error) {
-	if !s.copies.rewriting.TryLock() {
+	if !s.transfers.rewriting.TryLock() {
 		return errors.New("the state file is being rewritten already")
 	}
-	defer s.copies.rewriting.Unlock()
+	defer s.transfers.rewriting.Unlock()
 	compaction, release := s.holdCompaction()
 	defer release()
 	s.dropPast()
-	start, path := time.Now(), filepath.Join(s.cfg.Dir, rewriteName)
-	if err := removeState(path); err != nil {
+	start, path := time.Now(), filepath.Join(s.cfg.Dir, datadirRewriteFile)
+	if err := pagesRemoveFile(path); err != nil {
 		return err
 	}
-	old, m := s.filed()
-	b, err := newBuilder(path, &copyHeader{Revision: m.Revision, Lineage: m.Lineage, Compaction: compaction, Floor: compaction.Floor}, s.cfg.MaxData)
+	old, m := s.durableFile()
+	b, err := newBuilder(path, &transferHeader{Revision: m.Revision, Lineage: m.Lineage, Compaction: compaction, Floor: compaction.Floor}, s.cfg.MaxData)
 	if err != nil {
 		return err
 	}
-	b.unit, b.pace = rewriteUnit, pace{stop: s.stop, rate: rewriteRate, began: start, alone: s.holds.isOverdue}
-	if err := s.rebuild(context.Background(), old, b, position{}); err != nil {
+	b.unit, b.pace = rewriteUnit, rateLimiter{stop: s.stop, rate: rewriteRate, began: start, unlimited: s.holds.isOverdue}
+	if err := s.rebuild(context.Background(), old, b, schemaPosition{}); err != nil {
 		return err
 	}
 	s.log.Info("state file made smaller", "took", time.Since(start))
 	return nil
 }
 
-// filed is the state's file, and the meta that it holds.
-func (s *State) filed() (*stateFile, meta) {
+// durableFile returns the current state file and the metadata that is durable in it.
+func (s *State) durableFile() (*stateFile, schemaMeta) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.current.Load().file, s.durable.Load().meta
 }
 
-// rebuild completes a builder's file with what the state's has from a position on, and
-// puts it in its place. On an error the builder is discarded.
-func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from position) (err error) {
+// rebuild adds the history of old, starting at from, and all its keys to the builder's file. It
+// then replaces old with that file. It discards the builder on error.
+func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from schemaPosition) (err error) {
 	defer func() {
 		if err != nil {
 			b.discard()
@@ -141,8 +140,8 @@ func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from po
 	if err != nil {
 		return err
 	}
-	// What is left to be done under the lock is little, and already on its way to
-	// the disk.
+	// Sync before taking the lock, so that little remains to be written while the flusher is
+	// blocked.
 	if err := b.sync(); err != nil {
 		return err
 	}
@@ -151,55 +150,56 @@ func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from po
 	return s.finishRewrite(old, b, from)
 }
 
-// rewriteFrom hands a file's history from a position on and all keys to a builder, and
-// what is flushed meanwhile until that is little. It returns where history goes on.
-func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, from position) (position, error) {
+// rewriteFrom passes the history of old, starting at from, and all its keys to the builder. It then
+// passes the changes that were flushed meanwhile, until few remain. It returns the position at
+// which the history continues.
+func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, from schemaPosition) (schemaPosition, error) {
 	view := func() (*View, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		return s.fileView()
 	}
-	source, anchor := copySource{view: view, origin: old.origin, out: pagesTo{b}}, b.from.Revision
+	source, anchor := pageSource{view: view, origin: old.origin, out: builderWriter{b}}, b.from.Revision
 	if err := source.history(from, anchor); err != nil {
 		return from, err
 	}
 	if err := source.pointers(""); err != nil {
 		return from, err
 	}
-	from = position{rev: anchor + 1}
+	from = schemaPosition{Rev: anchor + 1}
 	for range rewriteRounds {
 		m := s.durable.Load().meta
-		if m.Revision < from.rev {
+		if m.Revision < from.Rev {
 			break
 		}
-		few := m.Revision-from.rev < flushChanges
+		few := m.Revision-from.Rev < flushChanges
 		if err := source.history(from, m.Revision); err != nil {
 			return from, err
 		}
-		if from = (position{rev: m.Revision + 1}); few {
+		if from = (schemaPosition{Rev: m.Revision + 1}); few {
 			break
 		}
 	}
 	return from, nil
 }
 
-// finishRewrite adds what was flushed last and exchanges the files. Needs
-// flushing: writes go on into memory.
-func (s *State) finishRewrite(old *stateFile, b *builder, from position) error {
+// finishRewrite adds the last flushed changes and swaps the files. The caller must hold s.flushing.
+// Writes continue in the memtable meanwhile.
+func (s *State) finishRewrite(old *stateFile, b *builder, from schemaPosition) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	switch snap := s.current.Load(); {
-	case snap.file != old:
+	switch ver := s.current.Load(); {
+	case ver.file != old:
 		return errReplaced
-	case snap.immutable != nil || snap.ahead:
+	case ver.immutable != nil || ver.ahead:
 		return errors.New("the state file is unfinished")
 	}
 	m := s.durable.Load().meta
-	b.pace = pace{}
+	b.pace = rateLimiter{}
 	b.start()
-	source := copySource{view: s.fileView, origin: old.origin, out: pagesTo{b}}
+	source := pageSource{view: s.fileView, origin: old.origin, out: builderWriter{b}}
 	err := source.history(from, m.Revision)
 	if derr := b.drain(); err == nil {
 		err = derr
@@ -221,7 +221,7 @@ func (s *State) finishRewrite(old *stateFile, b *builder, from position) error {
 		return err
 	}
 	if file.origin = old.origin; old.local().Floor > 0 {
-		file.origin++ // it has more history: nobody is to read half of it here and half there
+		file.origin++ // the new file has more history, so readers must not mix the two
 	}
 	if err := s.install(file); err != nil {
 		return err
@@ -235,23 +235,23 @@ func (s *State) finishRewrite(old *stateFile, b *builder, from position) error {
 	return nil
 }
 
-// copyMeta copies the records of the meta bucket, except local, from another file.
+// copyMeta copies all records of the meta bucket, except the local record, from another file.
 func copyMeta(to *bbolt.Tx, from *stateFile) error {
 	return from.read(func(t *fileTx) error {
-		c, err := t.cursor(bucketMeta)
+		c, err := t.cursor(schemaBucketMeta)
 		if err != nil {
 			return err
 		}
-		for err = c.seek(nil); err == nil && c.k != nil; err = c.next() {
-			switch string(c.k) {
-			case string(recordLocal):
-			case string(recordState):
-				var m meta
-				if m, err = decodeMeta(c.v); err == nil {
-					err = putMeta(to, m, nil, false) // in the format that is the new file's
+		for err = c.Seek(nil); err == nil && c.Key != nil; err = c.Next() {
+			switch string(c.Key) {
+			case string(schemaRecordLocal):
+			case string(schemaRecordState):
+				var m schemaMeta
+				if m, err = schemaDecodeMeta(c.Value); err == nil {
+					err = putMeta(to, m, nil, false) // putMeta picks the new file's format number
 				}
 			default:
-				err = to.Bucket(bucketMeta).Put(c.k, bytes.Clone(c.v))
+				err = to.Bucket(schemaBucketMeta).Put(c.Key, bytes.Clone(c.Value))
 			}
 			if err != nil {
 				return err
@@ -261,52 +261,53 @@ func copyMeta(to *bbolt.Tx, from *stateFile) error {
 	})
 }
 
-// fileView is a view of what the file holds, without what is in memory. While a
-// memtable is being written it may be ahead of its meta.
+// fileView returns a view of the state file alone, without the memtables. During a flush the file
+// may be ahead of the view's metadata.
 func (s *State) fileView() (*View, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.closed {
 		return nil, command.ErrStopping
 	}
-	snap := &snapshot{active: newMemtable(), meta: s.durable.Load().meta, file: s.current.Load().file}
-	v, err := newView(snap)
+	ver := &stateVersion{active: newMemtable(), meta: s.durable.Load().meta, file: s.current.Load().file}
+	v, err := newView(ver)
 	if err != nil {
 		return nil, err
 	}
-	if s.current.Load().ahead { // by a delta, which may be rolled back
-		v.limit = snap.meta.Revision
+	if s.current.Load().ahead { // a delta is being written, and may be rolled back
+		v.limit = ver.meta.Revision
 	}
 	return v, nil
 }
 
-// pagesTo hands pages to a builder in this process.
-type pagesTo struct{ b *builder }
+// builderWriter is a pageWriter that copies pages to a local builder.
+type builderWriter struct{ b *builder }
 
-func (p pagesTo) writeHistory(page []byte, _ uint64) error {
+func (p builderWriter) writeHistory(page []byte, _ uint64) error {
 	return p.b.history(append(p.b.buffer(), page...))
 }
 
-func (p pagesTo) writePointers(page []byte, _ uint64) error {
+func (p builderWriter) writePointers(page []byte, _ uint64) error {
 	return p.b.pointers(append(p.b.buffer(), page...))
 }
 
-// pace holds a writer back to a rate. Its zero value does not.
-type pace struct {
+// rateLimiter limits the rate of a writer. The zero value imposes no limit.
+type rateLimiter struct {
 	stop  <-chan struct{}
 	rate  int64 // bytes per second
 	began time.Time
 	bytes int64
-	// alone, when set, reports that the rate does not apply right now.
-	alone func() bool
+	// unlimited, if set, reports whether the limit is currently lifted.
+	unlimited func() bool
 }
 
-// after waits until bytes more may have been written, or until stop.
-func (p *pace) after(bytes int) {
+// wait accounts for bytes that were written, and sleeps until the rate allows more or stop is
+// closed.
+func (p *rateLimiter) wait(bytes int) {
 	if p.rate == 0 {
 		return
 	}
-	if p.alone != nil && p.alone() {
+	if p.unlimited != nil && p.unlimited() {
 		p.began, p.bytes = time.Now(), 0
 		return
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// wasteful is a state whose file is mostly free pages.
-func wasteful(t testing.TB, cfg StateConfig, keys int) *State {
+// stateWithFreePages returns a state whose file consists mostly of free pages.
+func stateWithFreePages(t testing.TB, cfg StateConfig, keys int) *State {
 	s := openTestState(t, cfg)
 	inOneEntry(t, s, func(b *Batch) { b.SetCluster(command.Cluster{ID: "c"}); b.SetMember(command.Member{ID: "m"}) })
 	for i := 0; i < keys; {
@@ -44,23 +44,23 @@ func wasteful(t testing.TB, cfg StateConfig, keys int) *State {
 
 func fileSize(t testing.TB, s *State) int64 {
 	t.Helper()
-	free, size, err := freeBytes(filepath.Join(s.cfg.Dir, stateName))
+	free, size, err := pagesFreeBytes(filepath.Join(s.cfg.Dir, datadirStateFile))
 	if err != nil || free < 0 || free > size {
 		t.Fatalf("%d of %d bytes are free, %v", free, size, err)
 	}
 	return size
 }
 
-func TestARewriteGivesSpaceBackAndChangesNothing(t *testing.T) {
-	s := wasteful(t, StateConfig{RewriteFree: 1 << 20}, 10_000)
+func TestRewrite_ShrinksFileAndKeepsContents(t *testing.T) {
+	s := stateWithFreePages(t, StateConfig{RewriteFree: 1 << 20}, 10_000)
 	twin := openTestState(t, StateConfig{})
-	sendCopy(t, s, twin)
+	syncState(t, s, twin)
 	big := fileSize(t, s)
 	if due, err := s.rewriteDue(); err != nil || !due {
 		t.Fatalf("a file that is mostly free is not due to be rewritten: %v", err)
 	}
 	open := mustView(t, s)
-	batch := s.Begin() // a batch that is under way meanwhile
+	batch := s.Begin() // stays open during the rewrite
 	done := make(chan error, 1)
 	go func() { done <- s.rewrite() }()
 	if err := <-done; err != nil {
@@ -82,7 +82,7 @@ func TestARewriteGivesSpaceBackAndChangesNothing(t *testing.T) {
 	rec, err := open.Get("key/000010")
 	wantValue(t, rec, err, strings.Repeat("v", 500))
 	open.Close()
-	s.copies.retiring.Wait()
+	s.transfers.retiring.Wait()
 	rec, err = s.Get("key/000010")
 	wantValue(t, rec, err, "changed")
 
@@ -100,14 +100,15 @@ func TestARewriteGivesSpaceBackAndChangesNothing(t *testing.T) {
 	s = reopen(t, s)
 	wantSame(t, twin, s)
 	compactAll(t, s)
-	if _, err := os.Stat(filepath.Join(s.cfg.Dir, rewriteName)); !os.IsNotExist(err) {
+	if _, err := os.Stat(filepath.Join(s.cfg.Dir, datadirRewriteFile)); !os.IsNotExist(err) {
 		t.Errorf("something is left over: %v", err)
 	}
 }
 
-// Writes go on during a rewrite, and what is flushed meanwhile is in the new file.
-func TestNothingIsLostThatIsWrittenDuringARewrite(t *testing.T) {
-	s := wasteful(t, StateConfig{BufferBytes: 64 << 10, BufferAge: 5 * time.Millisecond}, 5000)
+// Writes continue during a rewrite, and the new file must have all changes that were flushed
+// meanwhile.
+func TestRewrite_KeepsConcurrentWrites(t *testing.T) {
+	s := stateWithFreePages(t, StateConfig{BufferBytes: 64 << 10, BufferAge: 5 * time.Millisecond}, 5000)
 	want := map[string]string{}
 	stop, wrote := make(chan struct{}), make(chan struct{})
 	var longest time.Duration
@@ -151,20 +152,20 @@ func TestNothingIsLostThatIsWrittenDuringARewrite(t *testing.T) {
 	}
 	check(s)
 	mustFlush(t, s)
-	wantFine(t, s)
+	wantValidAfterCrash(t, s)
 	check(openTestState(t, StateConfig{Dir: copyOfFiles(t, s)}))
 }
 
-func TestARewriteGivesWayToASwapAndADelta(t *testing.T) {
-	from := wasteful(t, StateConfig{}, 2000)
+func TestRewrite_YieldsToSwapAndDelta(t *testing.T) {
+	from := stateWithFreePages(t, StateConfig{}, 2000)
 	to := openTestState(t, StateConfig{})
-	sendCopy(t, from, to)
+	syncState(t, from, to)
 	for i := range 20 {
 		putKey(t, from, fmt.Sprint("round", i), "x")
 		var copying sync.WaitGroup
 		copying.Go(func() {
 			if i%2 == 0 {
-				sendCopy(t, from, to)
+				syncState(t, from, to)
 				return
 			}
 			receiveCopy(t, to, writeCopy(t, from))
@@ -177,15 +178,15 @@ func TestARewriteGivesWayToASwapAndADelta(t *testing.T) {
 		}
 		copying.Wait()
 		wantSame(t, from, to)
-		wantFine(t, to)
+		wantValidAfterCrash(t, to)
 	}
 }
 
-func TestAnUnfinishedRewriteIsRemovedByTheNextStart(t *testing.T) {
+func TestOpenState_RemovesUnfinishedRewrite(t *testing.T) {
 	s := someState(t)
 	mustFlush(t, s)
 	dir := copyOfFiles(t, s)
-	path := filepath.Join(dir, rewriteName)
+	path := filepath.Join(dir, datadirRewriteFile)
 	if err := os.WriteFile(path, []byte("half of a file"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -195,8 +196,8 @@ func TestAnUnfinishedRewriteIsRemovedByTheNextStart(t *testing.T) {
 	}
 }
 
-func TestCloseEndsARewrite(t *testing.T) {
-	s := wasteful(t, StateConfig{}, 2000)
+func TestRewrite_StopsOnClose(t *testing.T) {
+	s := stateWithFreePages(t, StateConfig{}, 2000)
 	done := make(chan error, 1)
 	go func() { done <- s.rewrite() }()
 	if err := s.Close(); err != nil {
@@ -210,8 +211,7 @@ func TestCloseEndsARewrite(t *testing.T) {
 	}
 }
 
-// The longest time a write took while files were being rewritten, and while they
-// were not.
+// BenchmarkWriteDuringRewrite reports the slowest write with and without concurrent rewrites.
 func BenchmarkWriteDuringRewrite(b *testing.B) {
 	for _, rewriting := range []bool{false, true} {
 		b.Run(fmt.Sprint("rewriting ", rewriting), func(b *testing.B) {
@@ -236,7 +236,7 @@ func BenchmarkWriteDuringRewrite(b *testing.B) {
 				n++
 				putKey(b, s, benchKey(n*7919%200_000), value)
 				longest = max(longest, time.Since(began))
-				time.Sleep(200 * time.Microsecond) // the pace of a busy cluster
+				time.Sleep(200 * time.Microsecond) // the write rate of a busy cluster
 			}
 			cancel()
 			background.Wait()

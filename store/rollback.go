@@ -8,22 +8,21 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// rollBackChanges bounds how much of a partial flush one transaction rolls back.
+// rollBackChanges limits the number of changes that one transaction rolls back.
 const rollBackChanges = flushChanges
 
-// rollBack removes from the file the partial flush that lies beyond m: changes that were
-// written ahead of their meta when the process ended, or that turned out wrong.
-// From the last one back, what a key leads to becomes what it led to before. So
-// the file holds exactly what m describes, whatever was cut short.
+// rollBack removes all changes that are newer than m from the file. They come from a flush that a
+// crash interrupted, or from a delta that failed. Working backward from the last change, it
+// restores each key's previous pointer, so that the file holds exactly the state that m describes.
 //
-// It may be cut short itself: each of its transactions leaves less to roll back.
-func (f *stateFile) rollBack(m meta) error {
+// rollBack may itself be interrupted, because each of its transactions leaves less to roll back.
+func (f *stateFile) rollBack(m schemaMeta) error {
 	for {
 		n := 0
 		behind := false
 		if err := f.read(func(t *fileTx) error {
 			at, err := t.last()
-			behind = at.rev > m.Revision
+			behind = at.Rev > m.Revision
 			return err
 		}); err != nil {
 			return err
@@ -31,24 +30,24 @@ func (f *stateFile) rollBack(m meta) error {
 		if !behind {
 			return f.restoreTombstones(m)
 		}
-		if err := f.update(func(tx *writeTx, local *local) error {
-			history := tx.table(bucketHistory)
-			var drop []position
-			cursor, err := history.cursor()
+		if err := f.update(func(tx *writeTx, local *schemaLocal) error {
+			history := tx.table(schemaBucketHistory)
+			var drop []schemaPosition
+			cursor, err := history.Cursor()
 			if err != nil {
 				return err
 			}
-			for err = cursor.last(); err == nil && cursor.k != nil && len(drop) < rollBackChanges; err = cursor.prev() {
-				k, v := cursor.k, cursor.v
-				at, err := positionOf(k)
+			for err = cursor.Last(); err == nil && cursor.Key != nil && len(drop) < rollBackChanges; err = cursor.Prev() {
+				k, v := cursor.Key, cursor.Value
+				at, err := schemaDecodePosition(k)
 				if err != nil {
 					return err
 				}
-				if at.rev <= m.Revision {
+				if at.Rev <= m.Revision {
 					break
 				}
-				var c change
-				if err := c.decode(at, v, ""); err != nil {
+				var c schemaChange
+				if err := c.Decode(at, v, ""); err != nil {
 					return err
 				}
 				if err := restorePointer(tx, m, &c); err != nil {
@@ -60,7 +59,7 @@ func (f *stateFile) rollBack(m meta) error {
 				return err
 			}
 			for _, at := range drop {
-				key := at.bytes()
+				key := at.Bytes()
 				if err := history.Delete(key[:]); err != nil {
 					return err
 				}
@@ -74,65 +73,66 @@ func (f *stateFile) rollBack(m meta) error {
 	}
 }
 
-// A pointer to a delete is lost when its key is written again after the delete was
-// forgotten: the new change then names none before it. saveTombstone keeps it,
-// and restoreTombstones puts back those that were there at m.
-func saveTombstone(tx *writeTx, tombs *writeTable, key []byte) error {
-	pointer, err := tombs.get(key)
+// saveTombstone copies a key's tombstone to the undo bucket before it is overwritten. If a key is
+// recreated after its delete was compacted, the new change has no link to that delete, so a
+// rollback could not find the tombstone again. restoreTombstones puts back the saved tombstones
+// that existed at the metadata's revision.
+func saveTombstone(tx *writeTx, tombs *pagesWriteTable, key []byte) error {
+	pointer, err := tombs.Get(key)
 	if pointer == nil || err != nil {
 		return err
 	}
-	undo, err := tx.CreateBucketIfNotExists(bucketUndo)
+	undo, err := tx.CreateBucketIfNotExists(schemaBucketUndo)
 	if err != nil || undo.Get(key) != nil {
 		return err
 	}
 	return undo.Put(key, bytes.Clone(pointer))
 }
 
-func (f *stateFile) restoreTombstones(m meta) error {
+func (f *stateFile) restoreTombstones(m schemaMeta) error {
 	kept := false
 	if err := f.db.View(func(tx *bbolt.Tx) error {
-		kept = tx.Bucket(bucketUndo) != nil
+		kept = tx.Bucket(schemaBucketUndo) != nil
 		return nil
 	}); err != nil || !kept {
 		return err
 	}
-	return f.update(func(tx *writeTx, _ *local) error {
-		root, _, err := tx.pages.table(bucketUndo)
-		if err == nil && root != 0 { // else it lies within the table of tables
-			err = tx.pages.checkTable(root, 0)
+	return f.update(func(tx *writeTx, _ *schemaLocal) error {
+		root, _, err := tx.pages.FindTable(schemaBucketUndo)
+		if err == nil && root != 0 { // root 0 means an inline bucket
+			err = tx.pages.VerifyTree(root, 0)
 		}
 		if err != nil {
 			return err
 		}
-		keys, tombs := tx.table(bucketKeys), tx.table(bucketTombs)
-		if err := tx.Bucket(bucketUndo).ForEach(func(key, pointer []byte) error {
-			p, err := decodePointerIn(true, key, pointer)
-			if err != nil || p.at.rev > m.Revision {
+		keys, tombs := tx.table(schemaBucketKeys), tx.table(schemaBucketTombs)
+		if err := tx.Bucket(schemaBucketUndo).ForEach(func(key, pointer []byte) error {
+			p, err := schemaDecodePointerIn(true, key, pointer)
+			if err != nil || p.At.Rev > m.Revision {
 				return err
 			}
 			return putPointer(keys, tombs, key, bytes.Clone(pointer), true, false)
 		}); err != nil {
 			return err
 		}
-		return tx.DeleteBucket(bucketUndo)
+		return tx.DeleteBucket(schemaBucketUndo)
 	})
 }
 
-// restorePointer makes the key of c lead to what it led to before c, unless it leads
-// where it did at m: the write that was cut short points only to the newest
-// change of a key, and may not have come that far.
-func restorePointer(tx *writeTx, m meta, c *change) error {
-	if c.table != tableKV {
-		return nil // members and cluster are part of meta
+// restorePointer resets the pointer of c's key to the change before c. It does nothing if the
+// pointer is still the one from m's revision. An interrupted flush stores only the newest pointer
+// of each key, and may not have reached this key.
+func restorePointer(tx *writeTx, m schemaMeta, c *schemaChange) error {
+	if c.Table != schemaTableKV {
+		return nil // members and the cluster record are stored with the metadata
 	}
-	key := bytesOf(c.rec.Key)
-	keys, tombs := tx.table(bucketKeys), tx.table(bucketTombs)
-	for _, b := range [...]*writeTable{keys, tombs} {
-		if pointer, err := b.get(key); err != nil {
+	key := schemaBytesOf(c.Rec.Key)
+	keys, tombs := tx.table(schemaBucketKeys), tx.table(schemaBucketTombs)
+	for _, b := range [...]*pagesWriteTable{keys, tombs} {
+		if pointer, err := b.Get(key); err != nil {
 			return err
 		} else if pointer != nil {
-			if p, err := decodePointer(key, pointer); err != nil || p.at.rev <= m.Revision {
+			if p, err := schemaDecodePointer(key, pointer); err != nil || p.At.Rev <= m.Revision {
 				return err
 			}
 			if err := b.Delete(key); err != nil {
@@ -140,23 +140,23 @@ func restorePointer(tx *writeTx, m meta, c *change) error {
 			}
 		}
 	}
-	if c.prev.zero() {
+	if c.Prev.IsZero() {
 		return nil
 	}
-	before := c.prev.bytes()
-	enc, err := tx.table(bucketHistory).get(before[:])
+	before := c.Prev.Bytes()
+	enc, err := tx.table(schemaBucketHistory).Get(before[:])
 	if err != nil {
 		return err
 	}
 	if enc == nil {
-		if c.created() {
-			return nil // the delete before it has been forgotten
+		if c.Created() {
+			return nil // the preceding delete has been compacted
 		}
-		return command.ErrDamaged.With("history has no revision %d.%d", c.prev.rev, c.prev.k)
+		return command.ErrDamaged.With("history has no revision %d.%d", c.Prev.Rev, c.Prev.K)
 	}
-	var p change
-	if err := p.decode(c.prev, enc, c.rec.Key); err != nil {
+	var p schemaChange
+	if err := p.Decode(c.Prev, enc, c.Rec.Key); err != nil {
 		return err
 	}
-	return putPointer(keys, tombs, key, encodePointer(nil, &p), p.deleted, false)
+	return putPointer(keys, tombs, key, schemaEncodePointer(nil, &p), p.Deleted, false)
 }

@@ -10,9 +10,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A crash between two transactions of a flush leaves a file with changes its
-// meta knows nothing of.
-func TestAFileAheadOfItsMetaIsTakenBackWhenOpened(t *testing.T) {
+// A crash between two transactions of a flush leaves changes in the file that are newer than its
+// metadata.
+func TestOpenState_RollsBackPartialFlush(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 3))
@@ -32,14 +32,14 @@ func TestAFileAheadOfItsMetaIsTakenBackWhenOpened(t *testing.T) {
 			}
 			mustFlush(t, s)
 			before := index
-			apply(30) // in memory only
+			apply(30) // these stay in memory
 
-			// What a flush of these writes before its last transaction.
-			ahead := filepath.Join(t.TempDir(), stateName)
+			// Write what a flush of these entries would have written before its last transaction.
+			ahead := filepath.Join(t.TempDir(), datadirStateFile)
 			s.flushing.Lock()
-			snap := s.current.Load()
-			some := snap.active.history[:r.IntN(len(snap.active.history)+1)]
-			err := snap.file.db.View(func(tx *bbolt.Tx) error { return tx.CopyFile(ahead, 0o600) })
+			ver := s.current.Load()
+			some := ver.active.history[:r.IntN(len(ver.active.history)+1)]
+			err := ver.file.db.View(func(tx *bbolt.Tx) error { return tx.CopyFile(ahead, 0o600) })
 			s.flushing.Unlock()
 			if err != nil {
 				t.Fatal(err)
@@ -50,10 +50,10 @@ func TestAFileAheadOfItsMetaIsTakenBackWhenOpened(t *testing.T) {
 			}
 			for from := 0; from < len(some); {
 				to := min(from+1+r.IntN(10), len(some))
-				if err := f.update(func(tx *writeTx, l *local) error {
+				if err := f.update(func(tx *writeTx, l *schemaLocal) error {
 					l.Records += uint64(to - from)
-					return putChanges(tx, some[from:to], false, func(c *change) bool {
-						newest, _ := snap.active.keys.Get(c.rec.Key)
+					return putChanges(tx, some[from:to], false, func(c *schemaChange) bool {
+						newest, _ := ver.active.keys.Get(c.Rec.Key)
 						return newest == c
 					})
 				}); err != nil {
@@ -61,7 +61,7 @@ func TestAFileAheadOfItsMetaIsTakenBackWhenOpened(t *testing.T) {
 				}
 				from = to
 			}
-			if err := closeUnsummed(f); err != nil {
+			if err := closeWithoutChecksums(f); err != nil {
 				t.Fatal(err)
 			}
 

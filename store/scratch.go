@@ -9,24 +9,26 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// Scratch is a place for temporary files. The zero value is the system's, without a bound.
+// Scratch is a location for temporary files. The zero value uses the system's temporary directory
+// and has no size limit.
 type Scratch struct {
 	Dir string
-	// Room bounds the size of a file, when positive.
+	// Room, if positive, limits the size of each file in bytes.
 	Room int64
 }
 
-// Scratch is the place in the data directory. A file there leaves the node half of what it can spare.
+// Scratch returns the location for temporary files in the data directory. Each file may use half of
+// the space that the node can spare.
 func (s *State) Scratch() (Scratch, error) {
-	folder := filepath.Join(s.cfg.Dir, archivesName)
-	if err := makeFolder(folder); err != nil {
+	subdir := filepath.Join(s.cfg.Dir, datadirScratchDir)
+	if err := makeSubdir(subdir); err != nil {
 		return Scratch{}, err
 	}
-	free, err := disk.Free(folder)
-	return Scratch{Dir: folder, Room: max((int64(free)-2*int64(s.cfg.Disk.Reserve()))/2, 1)}, err
+	free, err := disk.Free(subdir)
+	return Scratch{Dir: subdir, Room: max((int64(free)-2*int64(s.cfg.Disk.Reserve()))/2, 1)}, err
 }
 
-// TempFile is a file that is gone when it is closed.
+// TempFile is a temporary file that is deleted when it is closed.
 type TempFile struct {
 	file       *os.File
 	size, room int64
@@ -34,7 +36,7 @@ type TempFile struct {
 
 // Create makes a temporary file.
 func (s Scratch) Create() (*TempFile, error) {
-	f, err := nameless(s.Dir)
+	f, err := createUnlinked(s.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +53,7 @@ func (f *TempFile) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Reader reads what was written so far.
+// Reader returns a reader for the data written so far.
 func (f *TempFile) Reader() *io.SectionReader { return io.NewSectionReader(f.file, 0, f.size) }
 
 // Close removes the file.

@@ -9,37 +9,35 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The scrub reads everything in the state file once in a period, so that damage is
-// found while another node still has what was lost, and not when a reader needs
-// it. It looks at
+// The scrub reads the whole state file once per period. It finds corruption while peers still have
+// the lost data, and before a reader needs it. It verifies:
 //
-//   - each page in use: its checksum;
-//   - each record of history: its checksum, its order, and, from the compaction
-//     point on, that none is missing;
-//   - each pointer: its checksum, and that it leads to a record of its key;
-//   - how many keys there are, which shows what a bad page hides.
+//   - the checksum of each page in use;
+//   - the checksum and order of each history record, and that no record is missing at or above the
+//     compaction point;
+//   - the checksum of each pointer, and that it points to a record of its key;
+//   - the number of keys, which reveals keys that a corrupt page hides.
 //
-// What it reads comes through the page cache, as for any reader.
+// Like any other reader, the scrub reads through the page cache.
 
 const (
-	// scrubPage is how much is read under one view, and scrubPageTime how long that
-	// may take.
+	// scrubPage and scrubPageTime limit the bytes read and the time spent under one view.
 	scrubPage     = 256 << 10
 	scrubPageTime = 20 * time.Millisecond
-	// scrubCountTime bounds the view under which all keys are counted. A file that
-	// takes longer goes uncounted.
+	// scrubCountTime limits the single view under which all keys are counted. The count is skipped
+	// if it takes longer.
 	scrubCountTime = 8 * time.Second
-	// scrubSlack is the part of a period that a pass leaves over.
+	// A pass aims to finish 1/scrubSlack of the period early.
 	scrubSlack = 10
 )
 
-// runScrub makes one pass after the other, until stop. The first one does not take its
-// time when there are pages without a checksum: it gives them theirs.
+// runScrub runs one pass after another until the state is closed. If some pages have no checksum,
+// it starts with a fast pass that computes them.
 func (s *State) runScrub() {
-	if file, _ := s.filed(); file.sums.lacking() {
-		pace := pace{stop: s.stop, rate: rewriteRate, began: time.Now()}
-		if err := s.scrub(func(bytes int) error { pace.after(bytes); return s.usable() }); err == nil {
-			s.keepSums(file)
+	if file, _ := s.durableFile(); file.sums.Incomplete() {
+		pace := rateLimiter{stop: s.stop, rate: rewriteRate, began: time.Now()}
+		if err := s.scrub(func(bytes int) error { pace.wait(bytes); return s.usable() }); err == nil {
+			s.saveChecksums(file)
 		}
 	}
 	for s.cfg.ScrubPeriod > 0 {
@@ -62,11 +60,11 @@ func (s *State) runScrub() {
 	}
 }
 
-// scrubPace returns the pause after a page of so many bytes, with which a pass
-// over the file as large as it is now fills the period.
+// scrubPace returns a function that pauses after the given number of bytes, so that a pass over the
+// file at its current size takes about one period.
 func (s *State) scrubPace() func(bytes int) error {
 	size := int64(1)
-	_ = s.scrubView(func(t *fileTx, _ *meta) error {
+	_ = s.scrubView(func(t *fileTx, _ *schemaMeta) error {
 		size = max(size, int64(len(t.shared.pages.data)))
 		return nil
 	})
@@ -81,8 +79,8 @@ func (s *State) scrubPace() func(bytes int) error {
 	}
 }
 
-// scrub makes one pass. What it finds is on the list of damage; an error is why it
-// did not come to the end.
+// scrub runs one pass and adds its findings to the file's corruption list. It returns an error only
+// if it could not finish.
 func (s *State) scrub(pause func(bytes int) error) error {
 	for _, part := range []func(pause func(int) error) error{s.scrubHistory, s.scrubPointers, s.scrubRest} {
 		if err := part(pause); err != nil {
@@ -92,42 +90,41 @@ func (s *State) scrub(pause func(bytes int) error) error {
 	return s.scrubCount()
 }
 
-// scrubView runs fn on the file alone. Damage that fn returns has been noted; the
-// pass goes on after it.
-func (s *State) scrubView(fn func(t *fileTx, m *meta) error) error {
+// scrubView runs fn on a view of the file alone. It ignores corruption errors, which fn must
+// already have reported, so that the pass continues.
+func (s *State) scrubView(fn func(t *fileTx, m *schemaMeta) error) error {
 	v, err := s.fileView()
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	if err := fn(v.file, &v.snapshot.meta); !errors.Is(err, command.ErrDamaged) {
+	if err := fn(v.file, &v.version.meta); !errors.Is(err, command.ErrDamaged) {
 		return err
 	}
 	return nil
 }
 
-// scrubTable reads a table in pages, each under a view of its own, and has look judge
-// what stands in it until look returns false. end judges the table as a whole, if it
-// could be read to its end. Behind a page that cannot be read the pass goes on, unless
-// it gets no further.
+// scrubTable calls look for each record of a table until look returns false, and opens a new view
+// for each scrubPage bytes. It calls end to check the table as a whole if no read error occurred at
+// the end. After a read error it tries again with a new view, as long as it makes progress.
 func (s *State) scrubTable(table []byte, pause func(int) error,
-	look func(t *fileTx, m *meta, k, v []byte) bool, end func(m *meta) error,
+	look func(t *fileTx, m *schemaMeta, k, v []byte) bool, end func(m *schemaMeta) error,
 ) error {
 	for next, more := []byte(nil), true; more; {
 		size, first := 0, bytes.Clone(next)
-		if err := s.scrubView(func(t *fileTx, m *meta) error {
+		if err := s.scrubView(func(t *fileTx, m *schemaMeta) error {
 			more = false
 			c, err := t.cursor(table)
 			if err != nil {
-				return t.noted(damagedFile(err))
+				return t.report(corruptFile(err))
 			}
 			cursor, began := c, time.Now()
-			for err = cursor.seek(next); err == nil && cursor.k != nil; err = cursor.next() {
-				if !look(t, m, cursor.k, cursor.v) {
+			for err = cursor.Seek(next); err == nil && cursor.Key != nil; err = cursor.Next() {
+				if !look(t, m, cursor.Key, cursor.Value) {
 					break
 				}
-				next = append(append(next[:0], cursor.k...), 0)
-				size += len(cursor.k) + len(cursor.v)
+				next = append(append(next[:0], cursor.Key...), 0)
+				size += len(cursor.Key) + len(cursor.Value)
 				if size >= scrubPage || time.Since(began) > scrubPageTime {
 					more = true
 					break
@@ -137,9 +134,9 @@ func (s *State) scrubTable(table []byte, pause func(int) error,
 			case err != nil:
 				more = bytes.Compare(first, next) < 0
 			case !more:
-				err = t.noted(end(m))
+				err = t.report(end(m))
 			}
-			return t.noted(damagedFile(err))
+			return t.report(corruptFile(err))
 		}); err != nil {
 			return err
 		}
@@ -152,134 +149,133 @@ func (s *State) scrubTable(table []byte, pause func(int) error,
 
 func (s *State) scrubHistory(pause func(int) error) error {
 	var last continuity
-	return s.scrubTable(bucketHistory, pause, func(t *fileTx, m *meta, k, v []byte) bool {
-		at, err := positionOf(k)
+	return s.scrubTable(schemaBucketHistory, pause, func(t *fileTx, m *schemaMeta, k, v []byte) bool {
+		at, err := schemaDecodePosition(k)
 		if err != nil {
-			_ = t.noted(damagedAt(bucketHistory, k, err))
+			_ = t.report(corruptAt(schemaBucketHistory, k, err))
 			return true
 		}
-		if at.rev > m.Revision {
-			return false // a flush is at work on it
+		if at.Rev > m.Revision {
+			return false // a running flush wrote this record
 		}
-		var ch change
-		if err := ch.decode(at, v, ""); err != nil {
-			_ = t.noted(damagedChange(at, err))
+		var ch schemaChange
+		if err := ch.Decode(at, v, ""); err != nil {
+			_ = t.report(corruptChange(at, err))
 			last = continuity{}
-		} else if err := last.take(at, t.file.floor(m.Oldest)); err != nil {
-			_ = t.noted(err)
+		} else if err := last.advance(at, t.file.floor(m.Oldest)); err != nil {
+			_ = t.report(err)
 		}
 		return true
-	}, func(m *meta) error { return last.end(m.Revision, s.current.Load().file.floor(m.Oldest)) })
+	}, func(m *schemaMeta) error { return last.end(m.Revision, s.current.Load().file.floor(m.Oldest)) })
 }
 
 func (s *State) scrubPointers(pause func(int) error) error {
-	for _, table := range [][]byte{bucketKeys, bucketTombs} {
-		deleted := string(table) == string(bucketTombs)
-		if err := s.scrubTable(table, pause, func(t *fileTx, m *meta, k, v []byte) bool {
-			_ = t.noted(damagedAt(table, k, t.checkPointer(k, v, deleted, m.Oldest)))
+	for _, table := range [][]byte{schemaBucketKeys, schemaBucketTombs} {
+		deleted := string(table) == string(schemaBucketTombs)
+		if err := s.scrubTable(table, pause, func(t *fileTx, m *schemaMeta, k, v []byte) bool {
+			_ = t.report(corruptAt(table, k, t.checkPointer(k, v, deleted, m.Oldest)))
 			return true
-		}, func(*meta) error { return nil }); err != nil {
+		}, func(*schemaMeta) error { return nil }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkPointer reports what is wrong with a key's pointer: it must lead to a change of
-// that key, which deletes it or not as the table says. A delete below the
-// compaction point may be gone.
+// checkPointer verifies that a key's pointer refers to a change of that key, and that the change is
+// a delete exactly if deleted is set. A delete below the compaction point may have been dropped
+// already.
 func (t *fileTx) checkPointer(key, pointer []byte, deleted bool, oldest uint64) error {
-	p, err := decodePointer(key, pointer)
-	if err != nil || deleted && p.at.rev < oldest {
+	p, err := schemaDecodePointer(key, pointer)
+	if err != nil || deleted && p.At.Rev < oldest {
 		return err
 	}
-	at := p.at
-	var c change
+	at := p.At
+	var c schemaChange
 	switch ok, err := t.change(at, string(key), &c); {
 	case err != nil:
-		return nil // noted there
+		return nil // change has reported it
 	case !ok:
-		return t.noted(damagedChange(at, command.ErrDamaged.With("history has no revision %d.%d, which key %q leads to", at.rev, at.k, key)))
-	case c.deleted != deleted:
+		return t.report(corruptChange(at, command.ErrDamaged.With("history has no revision %d.%d, which key %q leads to", at.Rev, at.K, key)))
+	case c.Deleted != deleted:
 		return command.ErrDamaged.With("pointer of key %q leads to a change of the other kind", key)
-	case c.pointer() != p:
+	case c.Pointer() != p:
 		return command.ErrDamaged.With("pointer of key %q does not say what its change does", key)
 	}
 	return nil
 }
 
-// scrubRest looks at the pages of what is neither history nor keys.
+// scrubRest verifies the pages that hold neither history nor keys.
 func (s *State) scrubRest(func(int) error) error {
-	return s.scrubView(func(t *fileTx, _ *meta) error {
-		return t.noted(damagedFile(guarded(t.checkRest)))
+	return s.scrubView(func(t *fileTx, _ *schemaMeta) error {
+		return t.report(corruptFile(pagesGuard(t.checkRest)))
 	})
 }
 
 func (t *fileTx) checkRest() error {
-	if _, err := t.root(bucketMeta); err != nil { // finds each table
+	if _, err := t.root(schemaBucketMeta); err != nil { // verifies the pages that list the tables
 		return err
 	}
-	for _, name := range [][]byte{bucketMeta, bucketUndo} {
-		root, _, err := t.shared.pages.table(name)
+	for _, name := range [][]byte{schemaBucketMeta, schemaBucketUndo} {
+		root, _, err := t.shared.pages.FindTable(name)
 		if err == nil && root != 0 {
-			err = t.shared.pages.checkTable(root, 0)
+			err = t.shared.pages.VerifyTree(root, 0)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if m, ok := t.shared.pages.header(); ok { // else a later one has taken its place
+	if m, ok := t.shared.pages.header(); ok { // otherwise a later transaction has replaced it
 		_, err := t.shared.pages.page(m.Freelist)
 		return err
 	}
 	return nil
 }
 
-// keepSums writes what has got a checksum to the file of checksums.
-func (s *State) keepSums(file *stateFile) {
+// saveChecksums writes newly computed checksums to the checksum file.
+func (s *State) saveChecksums(file *stateFile) {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	if s.current.Load().file == file && s.usable() == nil {
-		file.sums.saveAll()
+		file.sums.SaveAll()
 	}
 }
 
-// scrubCount compares the number of keys with what the file says of itself, under
-// one view.
+// scrubCount counts the keys under a single view and compares the result with the file's metadata.
 func (s *State) scrubCount() error {
-	return s.scrubView(func(t *fileTx, _ *meta) error {
-		var m meta
-		if err := guarded(func() (err error) { m, err = t.meta(); return err }); err != nil {
-			return t.noted(damagedFile(err))
+	return s.scrubView(func(t *fileTx, _ *schemaMeta) error {
+		var m schemaMeta
+		if err := pagesGuard(func() (err error) { m, err = t.meta(); return err }); err != nil {
+			return t.report(corruptFile(err))
 		}
-		if last, err := t.last(); err != nil || last.rev > m.Revision {
-			return t.noted(damagedFile(err)) // a flush is at work: the tables are ahead
+		if last, err := t.last(); err != nil || last.Rev > m.Revision {
+			return t.report(corruptFile(err)) // during a flush, the tables are ahead of the metadata
 		}
-		c, err := t.cursor(bucketKeys)
+		c, err := t.cursor(schemaBucketKeys)
 		if err != nil {
-			return t.noted(damagedFile(err))
+			return t.report(corruptFile(err))
 		}
 		cursor, began, n := c, time.Now(), uint64(0)
-		for err = cursor.seek(nil); err == nil && cursor.k != nil; err = cursor.next() {
+		for err = cursor.Seek(nil); err == nil && cursor.Key != nil; err = cursor.Next() {
 			if n++; n%4096 == 0 && time.Since(began) > scrubCountTime {
 				return nil
 			}
 		}
 		if err == nil && n != m.Keys {
-			err = &damageError{table: string(bucketKeys), problem: fmt.Sprintf("%d keys are found of %d", n, m.Keys)}
+			err = &pagesCorruptionError{Table: string(schemaBucketKeys), Problem: fmt.Sprintf("%d keys are found of %d", n, m.Keys)}
 		}
-		return t.noted(damagedFile(err))
+		return t.report(corruptFile(err))
 	})
 }
 
-// last is the position at which history ends.
-func (t *fileTx) last() (position, error) {
-	c, err := t.cursor(bucketHistory)
+// last returns the position of the last change in the file.
+func (t *fileTx) last() (schemaPosition, error) {
+	c, err := t.cursor(schemaBucketHistory)
 	if err != nil {
-		return position{}, err
+		return schemaPosition{}, err
 	}
-	if err := c.last(); err != nil || c.k == nil {
-		return position{}, err
+	if err := c.Last(); err != nil || c.Key == nil {
+		return schemaPosition{}, err
 	}
-	return positionOf(c.k)
+	return schemaDecodePosition(c.Key)
 }

@@ -11,42 +11,42 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// snapshotDescriptor is all that Raft sees of a snapshot. The data travels by
-// WriteCopy and ReceiveCopy, before the descriptor does.
-const snapshotDescriptor = "holdfast: the state travels by its own stream\n"
+// raftSnapshotDescriptor is the entire content of a Raft snapshot. The actual data is sent
+// beforehand with WriteCopy and ReceiveCopy.
+const raftSnapshotDescriptor = "holdfast: the state travels by its own stream\n"
 
-// snapshotStore implements raft.SnapshotStore over the state file, which is the
-// one and only snapshot.
-type snapshotStore struct{ s *State }
+// raftSnapshotStore implements raft.SnapshotStore. The state file is its only snapshot.
+type raftSnapshotStore struct{ s *State }
 
-// Snapshots returns Raft's snapshot store.
+// Snapshots returns the snapshot store for Raft.
 //
-// List names at most one snapshot: the state, at the Raft index that is durable in
-// its file or in a kept delta, and nothing while that is 0. Open gives a small descriptor
-// whose size is known. Closing the sink of a local snapshot makes the state
-// durable up to the index Create named, and that index, term and configuration
-// with it. A sink that was written to belongs to a snapshot coming in: it is
-// remembered, and never listed, until SwapCopy.
-func (s *State) Snapshots() raft.SnapshotStore { return snapshotStore{s} }
+// Its List method returns at most one snapshot, at the Raft index that is durable in the state file
+// or in a saved delta. The list is empty while that index is 0. Open returns a small descriptor of
+// fixed size.
+//
+// Closing the sink of a local snapshot makes the state durable up to the index passed to Create,
+// and stores that index, term and configuration with it. A sink that has been written to belongs to
+// an incoming snapshot. That snapshot is remembered for SwapCopy but never listed.
+func (s *State) Snapshots() raft.SnapshotStore { return raftSnapshotStore{s} }
 
 // Create implements raft.SnapshotStore.
-func (st snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+func (st raftSnapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	if version != 1 {
 		return nil, fmt.Errorf("snapshot version %d is not supported", version)
 	}
-	return &snapshotSink{s: st.s, meta: raft.SnapshotMeta{
-		Version: version, ID: snapshotID("incoming", index, term), Index: index, Term: term,
-		Configuration: conf, ConfigurationIndex: confIndex, Size: int64(len(snapshotDescriptor)),
+	return &raftSnapshotSink{s: st.s, meta: raft.SnapshotMeta{
+		Version: version, ID: raftSnapshotID("incoming", index, term), Index: index, Term: term,
+		Configuration: conf, ConfigurationIndex: confIndex, Size: int64(len(raftSnapshotDescriptor)),
 	}}, nil
 }
 
-func snapshotID(kind string, index, term uint64) string {
+func raftSnapshotID(kind string, index, term uint64) string {
 	return fmt.Sprintf("%s-%d-%d", kind, term, index)
 }
 
 // List implements raft.SnapshotStore.
-func (st snapshotStore) List() ([]*raft.SnapshotMeta, error) {
-	kept := st.s.copies.kept.Load() // first: it goes once the file holds it
+func (st raftSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
+	kept := st.s.transfers.savedDelta.Load() // load this first, as it is cleared once the file has the delta
 	m := &st.s.durable.Load().meta
 	if kept != nil && kept.meta.RaftIndex > m.RaftIndex {
 		m = &kept.meta
@@ -55,18 +55,18 @@ func (st snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 		return nil, nil
 	}
 	return []*raft.SnapshotMeta{{
-		Version: 1, ID: snapshotID("state", m.RaftIndex, m.RaftTerm), Index: m.RaftIndex, Term: m.RaftTerm,
-		Configuration: m.configuration(), ConfigurationIndex: m.ConfIndex, Size: int64(len(snapshotDescriptor)),
+		Version: 1, ID: raftSnapshotID("state", m.RaftIndex, m.RaftTerm), Index: m.RaftIndex, Term: m.RaftTerm,
+		Configuration: m.Configuration(), ConfigurationIndex: m.ConfIndex, Size: int64(len(raftSnapshotDescriptor)),
 	}}, nil
 }
 
-// Open implements raft.SnapshotStore. The state may have been flushed since it
-// was listed: it is then opened as it stands now.
-func (st snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	body := io.NopCloser(bytes.NewReader([]byte(snapshotDescriptor)))
-	st.s.copies.mu.Lock()
-	in := st.s.copies.created
-	st.s.copies.mu.Unlock()
+// Open implements raft.SnapshotStore. If the state has been flushed since it was listed, Open
+// returns the newer snapshot.
+func (st raftSnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	body := io.NopCloser(bytes.NewReader([]byte(raftSnapshotDescriptor)))
+	st.s.transfers.mu.Lock()
+	in := st.s.transfers.announced
+	st.s.transfers.mu.Unlock()
 	if in != nil && in.ID == id {
 		m := *in
 		return &m, body, nil
@@ -81,8 +81,8 @@ func (st snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return list[0], body, nil
 }
 
-// snapshotSink is one snapshot being made, used by one goroutine.
-type snapshotSink struct {
+// raftSnapshotSink implements raft.SnapshotSink. It is not safe for concurrent use.
+type raftSnapshotSink struct {
 	s    *State
 	meta raft.SnapshotMeta
 	got  []byte
@@ -91,61 +91,61 @@ type snapshotSink struct {
 }
 
 // ID implements raft.SnapshotSink.
-func (k *snapshotSink) ID() string { return k.meta.ID }
+func (k *raftSnapshotSink) ID() string { return k.meta.ID }
 
 // Write implements raft.SnapshotSink. Only a descriptor is accepted.
-func (k *snapshotSink) Write(p []byte) (int, error) {
+func (k *raftSnapshotSink) Write(p []byte) (int, error) {
 	if k.done {
 		return 0, errors.New("snapshot has been closed")
 	}
-	if len(k.got)+len(p) > len(snapshotDescriptor) {
+	if len(k.got)+len(p) > len(raftSnapshotDescriptor) {
 		return 0, errors.New("snapshot is not of this kind: the peers run incompatible builds")
 	}
 	k.got = append(k.got, p...)
 	return len(p), nil
 }
 
-// Close implements raft.SnapshotSink. After a local snapshot, all that Raft may
-// now drop from its log is durable in the state file.
-func (k *snapshotSink) Close() error {
+// Close implements raft.SnapshotSink. After a local snapshot is closed, all entries that Raft may
+// now drop from its log are durable in the state file.
+func (k *raftSnapshotSink) Close() error {
 	if k.done {
 		return k.err
 	}
 	k.done = true
 	if len(k.got) == 0 {
-		k.err = k.s.flushSnapshot(k.meta)
-	} else if string(k.got) != snapshotDescriptor {
+		k.err = k.s.flushRaftSnapshot(k.meta)
+	} else if string(k.got) != raftSnapshotDescriptor {
 		k.err = errors.New("snapshot is not of this kind: the peers run incompatible builds")
 	} else {
-		k.s.copies.mu.Lock()
-		k.s.copies.created = &k.meta
-		k.s.copies.mu.Unlock()
+		k.s.transfers.mu.Lock()
+		k.s.transfers.announced = &k.meta
+		k.s.transfers.mu.Unlock()
 	}
 	return k.err
 }
 
 // Cancel implements raft.SnapshotSink.
-func (k *snapshotSink) Cancel() error {
+func (k *raftSnapshotSink) Cancel() error {
 	k.done = true
 	return nil
 }
 
-// flushLimit is far above what a flush takes.
-const flushLimit = 10 * time.Second
+// flushTimeout is far longer than a normal flush takes.
+const flushTimeout = 10 * time.Second
 
-// flushSnapshot makes the state durable, and with it what a local snapshot claims: the
-// snapshot's index may be that of a barrier, which the state never saw.
-func (s *State) flushSnapshot(m raft.SnapshotMeta) error {
+// flushRaftSnapshot makes the state durable together with the index, term and configuration of a
+// Raft snapshot. That index may belong to a barrier entry, which the state never sees.
+func (s *State) flushRaftSnapshot(m raft.SnapshotMeta) error {
 	s.mu.Lock()
 	n := *s.current.Load()
-	if n.meta.raise(m.Index, m.Term, raft.EncodeConfiguration(m.Configuration), m.ConfigurationIndex) {
+	if n.meta.Raise(m.Index, m.Term, raft.EncodeConfiguration(m.Configuration), m.ConfigurationIndex) {
 		n.seq++
 		s.current.Store(&n)
 	}
 	s.mu.Unlock()
-	// Not for ever: with a full disk the flush waits for space, and whoever stops
-	// the node must not wait with it. Raft tries again later.
-	ctx, cancel := context.WithTimeout(context.Background(), flushLimit)
+	// On a full disk the flush waits for space, and that must not block the node's shutdown. Raft
+	// retries the snapshot later.
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	if err := s.Flush(ctx); err != nil {
 		return fmt.Errorf("make snapshot durable: %w", err)

@@ -18,7 +18,7 @@ func onlySnapshot(t testing.TB, s *State) *raft.SnapshotMeta {
 	return list[0]
 }
 
-func TestTheStateFileIsTheOnlySnapshot(t *testing.T) {
+func TestSnapshots_ListsOnlyTheStateFile(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	if list, err := s.Snapshots().List(); err != nil || len(list) != 0 {
 		t.Errorf("at index 0: %v, %v", list, err)
@@ -47,7 +47,7 @@ func TestTheStateFileIsTheOnlySnapshot(t *testing.T) {
 	}
 }
 
-func TestALocalSnapshotIsDurableWithTheIndexItClaims(t *testing.T) {
+func TestSnapshots_LocalSnapshotMakesItsIndexDurable(t *testing.T) {
 	conf := raft.Configuration{Servers: []raft.Server{{ID: "n", Address: "n"}}}
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "1")
@@ -78,18 +78,18 @@ func TestALocalSnapshotIsDurableWithTheIndexItClaims(t *testing.T) {
 	}
 	inOneEntry(t, crashed, func(*Batch) {})
 	mustFlush(t, crashed)
-	check(crashed, 9) // a flush never takes it back
+	check(crashed, 9) // a flush never lowers the index
 
 	if err := b.Publish(); err != nil {
 		t.Fatal(err)
 	}
 	mustFlush(t, s)
 	check(s, 12)
-	to := throughACopy(t, s)
+	to := viaFullTransfer(t, s)
 	check(to, 12)
 }
 
-func TestAnIncomingSnapshotIsRememberedAndNeverListed(t *testing.T) {
+func TestSnapshots_IncomingSnapshotIsNotListed(t *testing.T) {
 	conf := raft.Configuration{Servers: []raft.Server{{ID: "n", Address: "n"}}}
 	from := someState(t)
 	index, _ := from.Applied()
@@ -154,7 +154,7 @@ func (f keyFSM) Persist(raft.SnapshotSink) error     { return nil }
 func (f keyFSM) Release()                            {}
 func (f keyFSM) Restore(r io.ReadCloser) error       { return f.s.SwapCopy(false) }
 
-func TestRaftRestartsFromTheStateFile(t *testing.T) {
+func TestSnapshots_RaftRestartsFromStateFile(t *testing.T) {
 	logs := raft.NewInmemStore()
 	conf := raft.DefaultConfig()
 	conf.LocalID = "n"

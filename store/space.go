@@ -8,11 +8,12 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A second state file may be what fills the disk, and its maker needs the flushing lock to swap it in
-// or give it up. So a writer waits for space without that lock, and without files that it can spare.
-// Only a delta keeps both: the state file is ahead until all of it is in place.
+// The disk may be full because of a second state file, whose builder needs State.flushing to swap
+// it in or discard it. A writer therefore releases that lock, and drops any files that it can
+// spare, while it waits for space. Only a delta keeps the lock and its file, because the state file
+// is ahead of its metadata until the whole delta is written.
 
-// spaceRetry is how often a write that found no space is tried again.
+// spaceRetry is the interval at which a write is retried while the disk is full.
 const spaceRetry = time.Second
 
 const (
@@ -20,9 +21,10 @@ const (
 	pageBytes     = 4 << 10
 )
 
-// transactionLimit is about how many bytes a transaction of a flush or of compaction may change, counting
-// pageBytes for each page. A transaction writes a new copy of each page before the old one is
-// free, so on a disk that is low on space it takes only one of lowSpaceShare parts of the reserve.
+// transactionLimit returns the approximate number of bytes that one flush or compaction transaction
+// may modify, counting pageBytes for each page. bbolt writes a new copy of each page before it
+// frees the old one. On a disk that is low on space, a transaction is therefore limited to
+// 1/lowSpaceShare of the reserve.
 func transactionLimit(d *disk.Disk) int {
 	if !d.IsLow() {
 		return math.MaxInt
@@ -30,14 +32,15 @@ func transactionLimit(d *disk.Disk) int {
 	return max(int(d.Reserve()/lowSpaceShare), pageBytes)
 }
 
-// onceThereIsSpace writes to the state file. A full disk is not a broken one: the
-// transaction that found it so has been rolled back, and write is called again
-// until there is space, or with command.ErrStopping until the state is closed.
-func (s *State) onceThereIsSpace(write func() error) error {
+// retryWhileFull calls write, and retries while the disk is full or the process lacks descriptors
+// or memory. These conditions are temporary, and the failed transaction has been rolled back. It
+// returns command.ErrStopping if the state is closed first.
+func (s *State) retryWhileFull(write func() error) error {
 	return s.retryForSpace(s.pauseForSpace, write)
 }
 
-// retryForSpace is onceThereIsSpace with a pause of the caller's, whose error ends it.
+// retryForSpace is like retryWhileFull, but calls pause between attempts. An error from pause ends
+// the retries.
 func (s *State) retryForSpace(pause, write func() error) error {
 	for told := false; ; {
 		err := s.cfg.Disk.CheckSpace()
@@ -45,7 +48,7 @@ func (s *State) retryForSpace(pause, write func() error) error {
 			err = write()
 		}
 		if disk.Full(err) && s.cfg.Disk.GiveUpBallast() {
-			continue // the write needed more than was left above the floor
+			continue // deleting the ballast may have freed enough space
 		}
 		switch {
 		case err == nil:
@@ -69,9 +72,9 @@ func (s *State) retryForSpace(pause, write func() error) error {
 	}
 }
 
-// pauseForSpace frees what it can, and waits until the next attempt is due.
+// pauseForSpace drops interrupted transfers to free space, and waits until the next attempt is due.
 func (s *State) pauseForSpace() error {
-	s.dropBrokenOff()
+	s.dropInterrupted()
 	select {
 	case <-time.After(spaceRetry):
 		return nil
@@ -80,18 +83,18 @@ func (s *State) pauseForSpace() error {
 	}
 }
 
-// dropBrokenOff drops what was kept of a copy whose stream broke off.
-func (s *State) dropBrokenOff() {
+// dropInterrupted drops the data of an interrupted transfer, unless a transfer is running.
+func (s *State) dropInterrupted() {
 	kept := func() bool {
-		s.copies.mu.Lock()
-		defer s.copies.mu.Unlock()
-		return s.copies.partial != nil || s.copies.spool != nil
+		s.transfers.mu.Lock()
+		defer s.transfers.mu.Unlock()
+		return s.transfers.partial != nil || s.transfers.spool != nil
 	}
-	if !kept() || !s.copies.receiving.TryLock() {
+	if !kept() || !s.transfers.receiving.TryLock() {
 		return
 	}
-	defer s.copies.receiving.Unlock()
-	if kept() { // else a receiver has completed it meanwhile
+	defer s.transfers.receiving.Unlock()
+	if kept() { // a receiver may have completed the transfer meanwhile
 		s.dropIncoming()
 	}
 }

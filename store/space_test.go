@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// tightDisk is full while tight is set and a certain file exists.
+// tightDisk is a disk that is full while tight is set and a certain file exists.
 type tightDisk struct {
 	cfg            StateConfig
 	tight, refused atomic.Bool
@@ -28,17 +28,17 @@ func filledBy(t *testing.T, name string) *tightDisk {
 			d.refused.Store(true)
 			return 0, nil
 		}
-		return disk.DefaultReserve, nil // so little that the Disk asks each time
+		return disk.DefaultReserve, nil // so little that Disk measures again each time
 	}
 	return d
 }
 
-func TestARestoreDoesNotWaitForTheSpaceOfItsOwnFile(t *testing.T) {
+func TestRestore_DoesNotWaitForSpaceUsedByPrebuiltFile(t *testing.T) {
 	t.Parallel()
-	d := filledBy(t, filepath.Join(archivesName, "ahead-1"))
+	d := filledBy(t, filepath.Join(datadirScratchDir, "ahead-1"))
 	s := openTestState(t, d.cfg)
-	_, archive := archivedCluster(t)
-	c := stageArchive(t, s, archive)
+	_, snapshot := clusterWithSnapshot(t)
+	c := stageSnapshot(t, s, snapshot)
 	if err := s.BuildRestore(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}
@@ -51,22 +51,22 @@ func TestARestoreDoesNotWaitForTheSpaceOfItsOwnFile(t *testing.T) {
 	}
 }
 
-func TestABackfillGivesUpTheFileThatFillsTheDisk(t *testing.T) {
+func TestBackfill_RemovesItsFileOnFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, compacted := range []bool{false, true} {
-		d, from := filledBy(t, rewriteName), eventful(t, StateConfig{})
+		d, from := filledBy(t, datadirRewriteFile), stateWithHistory(t, StateConfig{})
 		s := newLearner(t, from, d.cfg)
 		putKey(t, s, "x", "1")
 		want := disk.ErrNoSpace
-		if compacted { // then the past is not needed any more
-			if s.Backfill(t.Context(), cutAfter(answering(from), 300<<10, new(int64))) == nil {
+		if compacted { // the past is no longer needed
+			if s.Backfill(t.Context(), cutAfter(openerFor(from), 300<<10, new(int64))) == nil {
 				t.Fatal("the stream was not cut")
 			}
 			inOneEntry(t, s, func(b *Batch) { b.Compact(b.Revision()) })
 			want = nil
 		}
 		d.tight.Store(true)
-		if err := withoutWaiting(t, "the backfill", func() error { return s.Backfill(t.Context(), answering(from)) }); !errors.Is(err, want) {
+		if err := withoutWaiting(t, "the backfill", func() error { return s.Backfill(t.Context(), openerFor(from)) }); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 		if err := d.cfg.Disk.CheckSpace(); err != nil {
@@ -75,9 +75,9 @@ func TestABackfillGivesUpTheFileThatFillsTheDisk(t *testing.T) {
 	}
 }
 
-func TestACopyThatBrokeOffGivesWayToAFlush(t *testing.T) {
+func TestFlush_DropsInterruptedTransferOnFullDisk(t *testing.T) {
 	t.Parallel()
-	d := filledBy(t, incomingName)
+	d := filledBy(t, datadirIncomingDir)
 	s, stream := openTestState(t, d.cfg), writeCopy(t, someState(t))
 	if _, err := s.ReceiveCopy(t.Context(), bytes.NewReader(stream[:len(stream)/2])); err == nil {
 		t.Fatal("half of a copy was taken")
@@ -89,18 +89,18 @@ func TestACopyThatBrokeOffGivesWayToAFlush(t *testing.T) {
 	}
 }
 
-// awaitingRepair returns a state with a damaged range, and a peer's answer to its request.
+// awaitingRepair returns a state with a corrupt range, and a peer's response to its repair request.
 func awaitingRepair(t *testing.T, cfg StateConfig) (*State, []byte) {
 	from, s := someState(t), openTestState(t, cfg)
 	fillFile(t, from)
-	sendCopy(t, from, s)
-	_ = s.current.Load().file.damage.note(damagedAt(bucketKeys, []byte("key/123"), command.ErrDamaged))
-	return s, answer(t, from, s.CopyRequest(false))
+	syncState(t, from, s)
+	_ = s.current.Load().file.corruption.add(corruptAt(schemaBucketKeys, []byte("key/123"), command.ErrDamaged))
+	return s, transferFor(t, from, s.CopyRequest(false))
 }
 
-func TestARepairThatWaitsForSpaceHoldsUpNoRewrite(t *testing.T) {
+func TestRepair_WaitingForSpaceDoesNotBlockRewrite(t *testing.T) {
 	t.Parallel()
-	d := filledBy(t, stateName)
+	d := filledBy(t, datadirStateFile)
 	s, stream := awaitingRepair(t, d.cfg)
 	d.tight.Store(true)
 	repaired := make(chan error, 1)

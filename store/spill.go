@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// spillChunk is the most that a spillWriter hands to its destination at once.
+// spillChunk is the size of the largest write that a spillWriter makes to its destination.
 const spillChunk = 256 << 10
 
 // A spillWriter passes a stream on to a destination that may be slow or stalled. Once overdue is
@@ -22,7 +22,7 @@ type spillWriter struct {
 	overdue <-chan struct{}
 
 	chunk   []byte
-	sending chan error // the outcome of the write in progress; nil if there is none
+	sending chan error // result of the write in progress; nil if there is none
 	file    *TempFile
 }
 
@@ -46,7 +46,7 @@ func (w *spillWriter) Write(b []byte) (done int, err error) {
 	if done == len(b) {
 		return done, nil
 	}
-	if w.s.cfg.Disk.IsLow() { // several streams may have counted on the same room
+	if w.s.cfg.Disk.IsLow() { // several streams may be counting on the same free space
 		return done, errNoRoomToSpill
 	}
 	n, err := w.file.Write(b[done:])
@@ -73,8 +73,8 @@ func (w *spillWriter) send() {
 	}()
 }
 
-// finish sends what is in the temporary file, unless the stream has failed with cause, and removes the file.
-// On return the destination is no longer in use.
+// finish sends the contents of the temporary file, unless the stream has failed with cause, and
+// removes the file. When it returns, the destination is no longer in use.
 func (w *spillWriter) finish(cause error) (err error) {
 	defer func() {
 		if w.file != nil {

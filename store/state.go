@@ -19,34 +19,31 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// StateConfig says where the state lives and how much of it may wait in memory.
+// StateConfig configures a State.
 type StateConfig struct {
 	// Dir is the data directory. It must exist and be used by one process only.
 	Dir string
-	// BufferBytes bounds the changes in memory before they are flushed into the
-	// file; 48 MiB when zero. A larger buffer makes fewer, larger flushes and a
-	// longer replay of the log after a crash. Together with a flush under way twice
-	// as much may be held; then applying waits. A delta takes up to three times as
-	// much until it has been flushed.
+	// BufferBytes is the size at which the changes in memory are flushed to the file. The default
+	// is 48 MiB. A larger buffer means fewer, larger flushes and a longer replay of the log after a
+	// crash. During a flush, memory may hold twice this much before applying blocks. A delta may
+	// take up to three times this much until it is flushed.
 	BufferBytes int64
-	// BufferAge bounds how long a change stays in memory only; 1 s when zero.
-	// It costs one synced transaction per age while there are writes.
+	// BufferAge limits how long a change stays only in memory. The default is one second. While
+	// there are writes, it costs one synced transaction per interval.
 	BufferAge time.Duration
-	// ScrubPeriod is how long one pass over everything in the file may take, which
-	// looks for damage that no reader has met yet; 0 is never.
+	// ScrubPeriod is the duration of one background pass that checks the whole file for corruption.
+	// Zero disables these passes.
 	ScrubPeriod time.Duration
-	// MaxData is how many bytes of address space to reserve for the file; 64 GiB
-	// when zero. A file that grows beyond it still works, but each further step
-	// waits for all open views.
+	// MaxData is the address space to reserve for the file, in bytes. The default is 64 GiB. A
+	// larger file still works, but each further growth of the mapping waits for all open views.
 	MaxData int64
-	// RewriteFree is how many bytes of the file must be free, and more than half
-	// of it, before it is rewritten to a smaller one; 64 MiB when zero.
+	// RewriteFree is the number of bytes of the file that must be free before it is rewritten to a
+	// smaller one. More than half of the file must be free as well. The default is 64 MiB.
 	RewriteFree int64
-	// PresentFirst has a state that is empty ask for the present first: what is needed of
-	// the past is then fetched by Backfill.
+	// PresentFirst makes an empty state request the current state first. The caller then fetches
+	// the older history with Backfill.
 	PresentFirst bool
-	// Disk, when given, is told of what is under way on the disk, and says how much
-	// space there is.
+	// Disk, if set, monitors the state's disk operations and reports the free space.
 	Disk *disk.Disk
 	// Log may be nil.
 	Log hclog.Logger
@@ -69,49 +66,49 @@ func (c StateConfig) validate() (StateConfig, error) {
 	return c, nil
 }
 
-// State is the replicated state of a node: a bbolt file with memtables of newer
-// changes over it in memory. Batches add to the newest memtable; the flusher writes
-// memtables into the file; views read both as one.
+// State is a node's replicated state. It consists of a bbolt file and memtables that hold the newer
+// changes. Batches add to the newest memtable, the flusher writes memtables to the file, and views
+// read both as one.
 //
-// The file is crash-safe at every moment: it holds the state at one Raft index,
-// and that index, together. What was applied since is applied again from the
-// log.
+// The file is crash-safe at all times. It stores the state at one Raft index together with that
+// index. After a crash, later entries are applied again from the log.
 //
-// Goroutines: runFlusher, runMarkerSync, runRewriter, runScrub and runReclaimer live from OpenState to
-// Close; runRestoreAhead as long as the pieces of an archive are there; a short one per
-// swapped-out file closes it after its last view.
+// The goroutines runFlusher, runMarkerSync, runRewriter, runScrub and runReclaimer run from
+// OpenState until Close. runPrebuild runs while the pieces of a snapshot file are staged. Each
+// replaced file has a short-lived goroutine that closes it after its last view.
 //
-// Locks are taken in this order: applying, flushing, copying, mu.
+// Locks are acquired in this order: applying, flushing, transfers.mu, mu.
 type State struct {
 	cfg    StateConfig
 	log    hclog.Logger
-	marker *marker
-	// started is the marker as it was found, fixed at OpenState.
+	marker *markerFile
+	// started and startedClean describe the commit marker that OpenState found. They do not change
+	// afterwards.
 	started      uint64
 	startedClean bool
 
-	// applying is held by the batch, and by a swap.
+	// applying is held by the current batch, and during a swap.
 	applying sync.Mutex
 	arena    arena // guarded by applying
 
-	// flushing is held from the moment a memtable becomes immutable to its drop, unless the flush
-	// waits for space, and by a swap.
+	// flushing is held from the time a memtable becomes immutable until it is dropped, except while
+	// the flush waits for space. It is also held during a swap.
 	flushing sync.Mutex
 
-	// mu makes taking a view one step: it is held shared while the snapshot and
-	// file transaction are taken, and exclusively while current is replaced.
+	// mu makes opening a view atomic. It is read-locked while a view takes its version and its file
+	// transaction, and write-locked while current is replaced.
 	mu      sync.RWMutex
-	current atomic.Pointer[snapshot]
-	// durable is what the file holds; it changes under mu.
+	current atomic.Pointer[stateVersion]
+	// durable describes the contents of the file. It changes only under mu.
 	durable  atomic.Pointer[durableState]
-	progress wake.Signal // of the flusher
+	progress wake.Signal // signaled when a flush makes progress
 	closed   bool        // guarded by mu
 
-	failure     atomic.Pointer[error]
-	unwritable  atomic.Pointer[stateFile] // the file that a flush found damaged
-	damageFound chan struct{}             // holds one
-	scrubbed    atomic.Int64              // Unix ns of the end of the last whole pass
-	// wanted is the highest seq that someone waits for to become durable.
+	failure         atomic.Pointer[error]
+	unwritable      atomic.Pointer[stateFile] // the file in which a flush found corruption
+	corruptionFound chan struct{}             // capacity 1
+	scrubbed        atomic.Int64              // end of the last complete scrub, in Unix nanoseconds
+	// wanted is the highest seq that a caller is waiting to become durable.
 	wanted      atomic.Uint64
 	flushSignal chan struct{}
 	stop        chan struct{}
@@ -122,33 +119,33 @@ type State struct {
 	settingsChanges  atomic.Uint64 // see SettingsChanged
 	mirrors          mirrorCache
 
-	copies  copies
-	holds   holdBudget
-	garbage garbageScan
-	ahead   restoresAhead
-	flushed flushCounters
-	// leavesPast is muchPast, but in tests.
-	leavesPast func(past, present uint64) bool
+	transfers transfers
+	holds     holdBudget
+	garbage   garbageScan
+	prebuilds prebuilds
+	flushed   flushCounters
+	// omitsPast is pastDominates, except in tests.
+	omitsPast func(past, present uint64) bool
 	// noHoles is set once the file system has refused to punch a hole.
 	noHoles atomic.Bool
-	// fileBytes is the length of the state file after the last change: to ask the system
-	// may take as long as the disk hangs.
+	// fileBytes caches the length of the state file after the last write, because a stat call
+	// blocks while the disk hangs.
 	fileBytes atomic.Int64
 }
 
-// durableState is what the state file holds.
+// durableState identifies a version of the state that is durable on disk.
 type durableState struct {
 	seq  uint64
-	meta meta
+	meta schemaMeta
 }
 
 type flushCounters struct {
 	count, records, nanos atomic.Uint64
 }
 
-// OpenState opens or creates the state in cfg.Dir. A copy that was staged but
-// not swapped in is dropped. Errors: command.ErrDamaged when the file is cut
-// short or does not match its checksums.
+// OpenState opens or creates the state in cfg.Dir. It drops a full transfer that was staged but not
+// swapped in. It returns command.ErrDamaged if the file is truncated or does not match its
+// checksums.
 func OpenState(cfg StateConfig) (*State, error) {
 	cfg, err := cfg.validate()
 	if err != nil {
@@ -157,18 +154,18 @@ func OpenState(cfg StateConfig) (*State, error) {
 	s := &State{
 		cfg: cfg, log: cfg.Log,
 		flushSignal: make(chan struct{}, 1), stop: make(chan struct{}),
-		applied: newWaitlist(), revised: newWaitlist(), damageFound: make(chan struct{}, 1), leavesPast: muchPast,
+		applied: newWaitlist(), revised: newWaitlist(), corruptionFound: make(chan struct{}, 1), omitsPast: pastDominates,
 	}
-	if err := os.RemoveAll(filepath.Join(cfg.Dir, incomingName)); err != nil {
+	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadirIncomingDir)); err != nil {
 		return nil, fmt.Errorf("remove unfinished copy: %w", err)
 	}
-	if err := removeState(filepath.Join(cfg.Dir, rewriteName)); err != nil {
+	if err := pagesRemoveFile(filepath.Join(cfg.Dir, datadirRewriteFile)); err != nil {
 		return nil, fmt.Errorf("remove unfinished rewrite: %w", err)
 	}
-	if err := os.RemoveAll(filepath.Join(cfg.Dir, archivesName)); err != nil {
+	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadirScratchDir)); err != nil {
 		return nil, fmt.Errorf("remove unfinished restore: %w", err)
 	}
-	file, m, members, err := openStateFile(filepath.Join(cfg.Dir, stateName), cfg.MaxData)
+	file, m, members, err := openStateFile(filepath.Join(cfg.Dir, datadirStateFile), cfg.MaxData)
 	if err != nil {
 		return nil, err
 	}
@@ -176,18 +173,18 @@ func OpenState(cfg StateConfig) (*State, error) {
 		_ = file.close()
 		return nil, err
 	}
-	// The names of both files last as long as what they hold.
+	// Make the directory entries of both files as durable as their contents.
 	if err := disk.SyncPath(cfg.Dir); err != nil {
 		_ = file.close()
 		_ = s.marker.file.Close()
 		return nil, fmt.Errorf("sync data directory: %w", err)
 	}
-	file.damage.attach(s.damageFound, s.log)
+	file.corruption.attach(s.corruptionFound, s.log)
 	file.disk = cfg.Disk
-	s.measure()
-	s.current.Store(&snapshot{active: newMemtable(), meta: m, members: members, file: file})
+	s.updateFileSize()
+	s.current.Store(&stateVersion{active: newMemtable(), meta: m, members: members, file: file})
 	s.durable.Store(&durableState{meta: m})
-	if err := s.loadKeptDelta(); err != nil {
+	if err := s.loadSavedDelta(); err != nil {
 		_ = file.close()
 		_ = s.marker.file.Close()
 		return nil, err
@@ -203,23 +200,23 @@ func OpenState(cfg StateConfig) (*State, error) {
 	return s, nil
 }
 
-// paths are those of the files that are open for as long as the state is.
+// paths returns the paths of the files that stay open as long as the state does.
 func (s *State) paths() []string {
-	return []string{filepath.Join(s.cfg.Dir, stateName), filepath.Join(s.cfg.Dir, markerName)}
+	return []string{filepath.Join(s.cfg.Dir, datadirStateFile), filepath.Join(s.cfg.Dir, datadirMarkerFile)}
 }
 
-func (s *State) openMarker(m meta) error {
-	boot := thisBoot()
-	mk, last, found, err := openMarker(filepath.Join(s.cfg.Dir, markerName), boot)
+func (s *State) openMarker(m schemaMeta) error {
+	boot := markerBootID()
+	mk, last, found, err := markerOpen(filepath.Join(s.cfg.Dir, datadirMarkerFile), boot)
 	if err != nil {
 		return err
 	}
 	s.marker = mk
-	mk.disk = s.cfg.Disk
-	s.started = max(last.index, m.Applied)
+	mk.Disk = s.cfg.Disk
+	s.started = max(last.Index, m.Applied)
 	switch {
 	case found:
-		s.startedClean = last.clean || last.boot == boot
+		s.startedClean = last.Clean || last.Boot == boot
 	default:
 		s.startedClean = m.Applied == 0
 	}
@@ -230,8 +227,8 @@ func (s *State) openMarker(m meta) error {
 	return nil
 }
 
-// Close flushes what is in memory, waits for open views to be closed and ends
-// the goroutines. Batches and views asked for later get command.ErrStopping.
+// Close stops the background goroutines, flushes the memtables, and waits for open views to be
+// closed. Later batches and views fail with command.ErrStopping.
 func (s *State) Close() error {
 	s.mu.Lock()
 	if s.closed {
@@ -249,26 +246,27 @@ func (s *State) Close() error {
 	s.revised.close()
 	s.watches.wakeAll()
 	s.running.Wait()
-	if s.copies.receiving.TryLock() { // else the receiver does it
+	if s.transfers.receiving.TryLock() { // otherwise ReceiveCopy cleans up
 		s.dropIncoming()
-		s.copies.receiving.Unlock()
+		s.transfers.receiving.Unlock()
 	}
-	if s.copies.rewriting.TryLock() { // else Backfill does it
+	if s.transfers.rewriting.TryLock() { // otherwise Backfill cleans up
 		s.dropPast()
-		s.copies.rewriting.Unlock()
+		s.transfers.rewriting.Unlock()
 	}
-	_ = os.Remove(filepath.Join(s.cfg.Dir, archivesName)) // empty, unless a restore is cut short
+	_ = os.Remove(filepath.Join(s.cfg.Dir, datadirScratchDir)) // empty unless a restore was interrupted
 	err := s.flushOnce()
-	s.flushing.Lock() // a swap that was under way has ended
+	s.flushing.Lock() // wait for a running swap
 	defer s.flushing.Unlock()
 	if rerr := s.retireWithin(s.current.Load().file, 15*time.Second); err == nil {
 		err = rerr
 	}
-	if merr := s.marker.close(err == nil); err == nil {
+	if merr := s.marker.Close(err == nil); err == nil {
 		err = merr
 	}
 	if errors.Is(err, command.ErrDamaged) {
-		// The log still has what the file could not take, and the next start sees to the rest.
+		// The Raft log still has the changes that could not be flushed, and the next start handles
+		// the corruption.
 		s.log.Warn("the state is closed as the file has it", "error", err)
 		return nil
 	}
@@ -278,13 +276,13 @@ func (s *State) Close() error {
 	return nil
 }
 
-// retireWithin closes the file after its last view. A view that outlives the
-// limit keeps the file mapped: to unmap it under a reader would end the process.
+// retireWithin closes the file after its last view is closed. If a view stays open beyond limit,
+// the file stays mapped, because unmapping it under a reader would crash the process.
 func (s *State) retireWithin(f *stateFile, limit time.Duration) error {
 	done := make(chan error, 1)
 	go func() {
 		err := f.retire()
-		s.copies.retiring.Wait()
+		s.transfers.retiring.Wait()
 		done <- err
 	}()
 	select {
@@ -295,9 +293,8 @@ func (s *State) retireWithin(f *stateFile, limit time.Duration) error {
 	}
 }
 
-// Err is the error that made the store fail for good: a flush or a write of the
-// marker did not succeed. Nothing can be applied any more; views still work.
-// It is nil while all is well.
+// Err returns the error that made the store fail permanently, such as a failed flush or marker
+// write, or nil. After such an error nothing can be applied, but views still work.
 func (s *State) Err() error {
 	if p := s.failure.Load(); p != nil {
 		return *p
@@ -305,7 +302,8 @@ func (s *State) Err() error {
 	return nil
 }
 
-// failWith records the first error that ends the store's life and returns it.
+// failWith fails the store permanently with err, unless it has already failed. It returns the first
+// such error.
 func (s *State) failWith(err error) error {
 	if s.failure.CompareAndSwap(nil, &err) {
 		s.log.Error("state cannot be written any more", "error", err)
@@ -317,7 +315,7 @@ func (s *State) failWith(err error) error {
 	return s.Err()
 }
 
-// usable says why the state file is not to be written any more; nil when it is.
+// usable returns nil if the state file may be written, or else the reason why not.
 func (s *State) usable() error {
 	if err := s.Err(); err != nil {
 		return err
@@ -349,20 +347,20 @@ func (s *State) view() (*View, error) {
 	if s.closed {
 		return nil, command.ErrStopping
 	}
-	snap := s.current.Load()
-	v, err := newView(snap)
+	ver := s.current.Load()
+	v, err := newView(ver)
 	if err != nil {
 		return nil, err
 	}
-	if snap.ahead {
-		v.limit = snap.meta.Revision
+	if ver.ahead {
+		v.limit = ver.meta.Revision
 	}
 	return v, nil
 }
 
-// beginTx opens a transaction of the file for a batch. It may be newer than the
-// snapshot the batch began on, by memtables that snapshot has in memory; and
-// another file, with the same in it.
+// beginTx opens a file transaction for a batch. The file may have been flushed or rewritten since
+// the batch began. That is harmless, because any newer changes in the file are also in the batch's
+// memtables.
 func (s *State) beginTx() (*fileTx, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -372,20 +370,20 @@ func (s *State) beginTx() (*fileTx, error) {
 	return s.current.Load().file.begin()
 }
 
-// Get returns the newest record of a key, as View().Get does, and without a
-// view when the key is in memory. Errors: command.ErrKeyNotFound,
-// command.ErrDamaged.
+// Get returns the newest record of key, like View.Get. It does not open a view if the key is in a
+// memtable. It returns command.ErrKeyNotFound if the key does not exist, and command.ErrDamaged if
+// its data is corrupt.
 func (s *State) Get(key string) (command.Record, error) {
-	snap := s.current.Load()
-	c, ok := snap.active.get(key)
+	ver := s.current.Load()
+	c, ok := ver.active.get(key)
 	if !ok {
-		c, ok = snap.immutable.get(key)
+		c, ok = ver.immutable.get(key)
 	}
 	if ok {
-		if c.deleted {
+		if c.Deleted {
 			return command.Record{}, command.ErrKeyNotFound
 		}
-		return c.rec, nil
+		return c.Rec, nil
 	}
 	v, err := s.view()
 	if err != nil {
@@ -395,33 +393,34 @@ func (s *State) Get(key string) (command.Record, error) {
 	return v.Get(key)
 }
 
-// Applied is the Raft index and term of the last entry that is visible in
-// views. Only commands and configurations count.
+// Applied returns the Raft index and term of the last entry that is visible in views. Only command
+// and configuration entries count.
 func (s *State) Applied() (index, term uint64) {
 	m := &s.current.Load().meta
 	return m.Applied, m.AppliedTerm
 }
 
-// Durable is the Raft index up to which the state file holds all entries.
+// Durable returns the Raft index up to which the state file holds all entries.
 func (s *State) Durable() uint64 { return s.durable.Load().meta.RaftIndex }
 
-// Revision is the store's counter now.
+// Revision returns the current revision.
 func (s *State) Revision() uint64 { return s.current.Load().meta.Revision }
 
 func (s *State) appliedIndex() uint64 { return s.current.Load().meta.Applied }
 
-// Head is where the state stands; all of it belongs to one moment.
+// Head is a consistent summary of the state's current position.
 type Head struct {
 	Applied, AppliedTerm uint64
 	Revision             uint64
-	// Lineage covers what steps revisions; compare it at equal Revision.
+	// Lineage is a hash of all changes. It is comparable between states with equal Revision.
 	Lineage command.Lineage
-	// Hash covers what steps none; compare it at equal Applied.
+	// Hash covers the data that creates no revision. It is comparable between states with equal
+	// Applied.
 	Hash    command.Lineage
 	Cluster command.Cluster
 }
 
-// Head returns where the state stands now.
+// Head returns the state's current position.
 func (s *State) Head() Head {
 	m := &s.current.Load().meta
 	return Head{
@@ -433,41 +432,40 @@ func (s *State) Head() Head {
 // Members lists all members, ordered by ID, without opening a view.
 func (s *State) Members() []command.Member { return memberList(s.current.Load().members) }
 
-// WaitApplied waits until the entry at index is visible in views. It returns at
-// once when it is, else the context's error or command.ErrStopping.
+// WaitApplied waits until the entry at index is visible in views. If the wait ends earlier, it
+// returns the context's error or command.ErrStopping.
 func (s *State) WaitApplied(ctx context.Context, index uint64) error {
 	return s.applied.wait(ctx, index, s.appliedIndex)
 }
 
-// WaitRevision waits until rev is visible in views; else as WaitApplied.
+// WaitRevision is like WaitApplied, but waits for revision rev.
 func (s *State) WaitRevision(ctx context.Context, rev uint64) error {
 	return s.revised.wait(ctx, rev, s.Revision)
 }
 
-// Stamp is the cluster time of the last applied command entry, and its wall
-// time.
+// Stamp returns the cluster time and the wall time of the last applied command entry.
 func (s *State) Stamp() (command.Stamp, time.Time) {
 	m := &s.current.Load().meta
 	return m.Stamp, time.Unix(0, m.Wall)
 }
 
-// Configuration is the last Raft configuration the state has seen, and the
-// index of its entry; 0 when there was none.
+// Configuration returns the last Raft configuration that the state has seen, and the index of its
+// entry. The index is 0 if there is none.
 func (s *State) Configuration() (raft.Configuration, uint64) {
 	m := &s.current.Load().meta
-	return m.configuration(), m.ConfIndex
+	return m.Configuration(), m.ConfIndex
 }
 
-func (m *meta) configuration() raft.Configuration {
+func (m *schemaMeta) Configuration() raft.Configuration {
 	if len(m.Conf) == 0 {
 		return raft.Configuration{}
 	}
 	return raft.DecodeConfiguration(m.Conf)
 }
 
-// raise makes the state stand for a Raft index above the last entry it saw, and
-// for a configuration. Neither ever goes back.
-func (m *meta) raise(index, term uint64, conf []byte, confIndex uint64) (raised bool) {
+// Raise advances RaftIndex to index, and the configuration to conf if confIndex is newer and not
+// beyond RaftIndex. Neither ever moves back. Raise reports whether anything changed.
+func (m *schemaMeta) Raise(index, term uint64, conf []byte, confIndex uint64) (raised bool) {
 	if index > m.RaftIndex {
 		m.RaftIndex, m.RaftTerm, raised = index, term, true
 	}
@@ -477,45 +475,45 @@ func (m *meta) raise(index, term uint64, conf []byte, confIndex uint64) (raised 
 	return raised
 }
 
-// Marker is the highest index that was handed to the state before the last
-// stop, as found by OpenState: before it answers reads, a node applies its own
-// log that far. clean is false when the machine lost power (or the marker), so
-// that reads may have gone further than index.
+// Marker returns the highest index that had been applied before the last stop, as found by
+// OpenState. A node must apply its log up to that index before it serves reads. clean is false if
+// the machine lost power or the marker was lost, in which case earlier reads may have seen later
+// entries.
 func (s *State) Marker() (index uint64, clean bool) { return s.started, s.startedClean }
 
-// Certify notes the wall-clock moment at which the present state was known to
-// be fresh. It is stored beside the marker: it survives a crash of the process
-// at once, and a loss of power after the next sync in the background.
+// Certify records the wall time at which the current state was known to be fresh. The time is
+// stored in the commit marker. It survives a process crash immediately, and a power loss after the
+// next background sync.
 func (s *State) Certify(wall time.Time) {
-	_ = s.marked(s.marker.setWall(wall.UnixNano())) // kept as the store's error
+	_ = s.checkMarkerWrite(s.marker.SetWall(wall.UnixNano())) // the error is recorded in the State
 }
 
-// marked passes on the outcome of a write to the marker. Any but that of a
-// closed one ends the store's life.
-func (s *State) marked(err error) error {
+// checkMarkerWrite returns the result of a write to the commit marker. Any error other than
+// command.ErrStopping fails the store permanently.
+func (s *State) checkMarkerWrite(err error) error {
 	if err == nil || errors.Is(err, command.ErrStopping) {
 		return err
 	}
 	return s.failWith(fmt.Errorf("write commit marker: %w", err))
 }
 
-// LastCertified is the newest moment given to Certify, also before a restart;
-// zero when there never was one.
+// LastCertified returns the latest time passed to Certify, including before a restart, or the zero
+// time if there is none.
 func (s *State) LastCertified() time.Time {
-	if wall := s.marker.lastWall(); wall != 0 {
+	if wall := s.marker.LastWall(); wall != 0 {
 		return time.Unix(0, wall)
 	}
 	return time.Time{}
 }
 
-// publish makes a batch the current snapshot.
+// publish makes the batch's result the current version.
 func (s *State) publish(b *Batch) error {
 	active, base := b.top, b.base.active
 	s.mu.Lock()
 	for s.current.Load().active != base {
-		// The memtable the batch began on has become immutable meanwhile. Since batches
-		// come one at a time, the active one is still empty. Readers need not wait
-		// while the changes move there.
+		// The flusher has frozen the memtable on which the batch began. Only one batch runs at a
+		// time, so the new active memtable is still empty. Move the batch's changes there without
+		// blocking readers.
 		base = s.current.Load().active
 		s.mu.Unlock()
 		active = newMemtable()
@@ -528,13 +526,13 @@ func (s *State) publish(b *Batch) error {
 		s.mu.Unlock()
 		return command.ErrStopping
 	}
-	snap := s.current.Load()
+	ver := s.current.Load()
 	if size := b.top.bytes - b.base.active.bytes; size > s.cfg.BufferBytes {
 		active.large = max(active.large, size)
 	}
-	n := &snapshot{seq: snap.seq + 1, active: active, immutable: snap.immutable, meta: b.meta, members: b.members, file: snap.file}
-	n.meta.raise(b.meta.Applied, b.meta.AppliedTerm, nil, 0)
-	n.meta.raise(snap.meta.RaftIndex, snap.meta.RaftTerm, snap.meta.Conf, snap.meta.ConfIndex)
+	n := &stateVersion{seq: ver.seq + 1, active: active, immutable: ver.immutable, meta: b.meta, members: b.members, file: ver.file}
+	n.meta.Raise(b.meta.Applied, b.meta.AppliedTerm, nil, 0)
+	n.meta.Raise(ver.meta.RaftIndex, ver.meta.RaftTerm, ver.meta.Conf, ver.meta.ConfIndex)
 	first := n.active.since.IsZero()
 	if first {
 		n.active.since = time.Now()
@@ -547,24 +545,24 @@ func (s *State) publish(b *Batch) error {
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
 	s.watches.wake(b.top.history[b.own:])
-	if first || s.ripe(n) {
+	if first || s.readyToFlush(n) {
 		s.wakeFlusher()
 	}
 	return nil
 }
 
-// runMarkerSync syncs the marker, and the checksums of the state file, every BufferAge, until
-// stop. It trims the read cache, and renews the shared read transaction, as often.
+// runMarkerSync runs every BufferAge until the state is closed. It syncs the commit marker and the
+// checksum file, trims the read cache, and renews the shared read transaction.
 func (s *State) runMarkerSync() {
 	tick := time.NewTicker(s.cfg.BufferAge)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			if err := s.marker.sync(); err != nil {
+			if err := s.marker.Sync(); err != nil {
 				_ = s.failWith(fmt.Errorf("sync commit marker: %w", err))
 			}
-			file, _ := s.filed()
+			file, _ := s.durableFile()
 			file.sums.file.sync(&s.flushing)
 			file.trimCache()
 			file.sharing.renew()
@@ -574,36 +572,36 @@ func (s *State) runMarkerSync() {
 	}
 }
 
-// StateStats are figures of the state for metrics.
+// StateStats holds the state's figures for metrics.
 type StateStats struct {
-	Keys           uint64 // live keys
-	HistoryRecords uint64 // changes kept, in file and memory
+	Keys           uint64 // live user keys
+	HistoryRecords uint64 // retained changes, in the file and in memory
 	Revision       uint64
 	OldestRevision uint64
-	BufferBytes    int64 // changes in memory that are not durable in the file
+	BufferBytes    int64 // size of the changes that are not yet in the file
 	BufferRecords  int
 	FileBytes      int64 // length of the state file
 	Flushes        uint64
 	FlushedRecords uint64
-	FlushTime      time.Duration // sum over all flushes
-	DurableIndex   uint64        // Raft index the state file stands for
-	Scrubbed       time.Time     // when everything had been read last; zero when never
+	FlushTime      time.Duration // total for all flushes
+	DurableIndex   uint64        // Raft index up to which the file is current
+	Scrubbed       time.Time     // end of the last complete scrub; zero if there was none
 }
 
 // Stats returns figures for metrics. It is cheap, and never waits for the disk.
 func (s *State) Stats() StateStats {
-	snap := s.current.Load()
+	ver := s.current.Load()
 	st := StateStats{
-		Keys: snap.meta.Keys - snap.meta.SystemKeys, HistoryRecords: snap.file.local().Records, Revision: snap.meta.Revision, OldestRevision: snap.meta.Oldest,
-		BufferBytes: snap.active.bytes, BufferRecords: len(snap.active.history),
+		Keys: ver.meta.Keys - ver.meta.SystemKeys, HistoryRecords: ver.file.local().Records, Revision: ver.meta.Revision, OldestRevision: ver.meta.Oldest,
+		BufferBytes: ver.active.bytes, BufferRecords: len(ver.active.history),
 		Flushes: s.flushed.count.Load(), FlushedRecords: s.flushed.records.Load(), FlushTime: time.Duration(s.flushed.nanos.Load()),
 		DurableIndex: s.durable.Load().meta.RaftIndex, FileBytes: s.fileBytes.Load(),
 	}
-	st.HistoryRecords += uint64(len(snap.active.history))
-	if snap.immutable != nil {
-		st.BufferBytes += snap.immutable.bytes
-		st.BufferRecords += len(snap.immutable.history)
-		st.HistoryRecords += uint64(len(snap.immutable.history))
+	st.HistoryRecords += uint64(len(ver.active.history))
+	if ver.immutable != nil {
+		st.BufferBytes += ver.immutable.bytes
+		st.BufferRecords += len(ver.immutable.history)
+		st.HistoryRecords += uint64(len(ver.immutable.history))
 	}
 	if at := s.scrubbed.Load(); at != 0 {
 		st.Scrubbed = time.Unix(0, at)
@@ -611,9 +609,9 @@ func (s *State) Stats() StateStats {
 	return st
 }
 
-// measure notes the length of the state file, after something was written to it.
-func (s *State) measure() {
-	if info, err := os.Stat(filepath.Join(s.cfg.Dir, stateName)); err == nil {
+// updateFileSize refreshes fileBytes after a write to the state file.
+func (s *State) updateFileSize() {
+	if info, err := os.Stat(filepath.Join(s.cfg.Dir, datadirStateFile)); err == nil {
 		s.fileBytes.Store(info.Size())
 	}
 }

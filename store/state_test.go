@@ -23,8 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/allocs"
 )
 
-// openTestState opens a state that flushes only when asked, unless cfg says
-// otherwise, and checks when the test ends that the file is in order.
+// Make even small flushes take several transactions.
 func init() { flushPages = 32 }
 
 func openTestState(t testing.TB, cfg StateConfig) *State {
@@ -49,17 +48,17 @@ func openTestState(t testing.TB, cfg StateConfig) *State {
 	return s
 }
 
-// inspect checks a closed state file: the pages, that each pointer leads to the
-// last change of its key, that every change leads to the one before, the counts,
-// and the lineage of each revision, computed anew.
+// inspect verifies a closed state file. It checks the page structure, that each pointer refers to
+// its key's last change, that each change refers to its predecessor, the counters, and the lineage
+// of each revision.
 func inspect(t testing.TB, dir string) {
 	t.Helper()
-	f, m, _, err := openStateFile(filepath.Join(dir, stateName), 1<<30)
+	f, m, _, err := openStateFile(filepath.Join(dir, datadirStateFile), 1<<30)
 	if err != nil {
 		t.Error(err)
 		return
 	}
-	defer closeUnsummed(f)
+	defer closeWithoutChecksums(f)
 	tx, err := f.begin()
 	if err != nil {
 		t.Error(err)
@@ -71,92 +70,92 @@ func inspect(t testing.TB, dir string) {
 	}
 	l := f.local()
 	whole := max(m.Oldest, l.Floor)
-	last := map[string]*change{}
-	pointers := map[string]position{}
-	var open []*change
-	var lineage digest
+	last := map[string]*schemaChange{}
+	pointers := map[string]schemaPosition{}
+	var open []*schemaChange
+	var lineage schemaDigest
 	closeRevision := func() {
-		if len(open) == 0 || open[0].at.rev < whole {
+		if len(open) == 0 || open[0].At.Rev < whole {
 			open = open[:0]
 			return
 		}
-		if open[0].at.rev == whole { // where the chain begins
-			lineage, open = digest(open[0].lineage()), open[:0]
+		if open[0].At.Rev == whole { // the lineage chain starts here
+			lineage, open = schemaDigest(open[0].Lineage()), open[:0]
 			return
 		}
-		lineage = extendLineage(lineage, open[0].at.rev, open)
-		if digest(open[0].lineage()) != lineage {
-			t.Errorf("lineage of revision %d", open[0].at.rev)
+		lineage = schemaExtendLineage(lineage, open[0].At.Rev, open)
+		if schemaDigest(open[0].Lineage()) != lineage {
+			t.Errorf("lineage of revision %d", open[0].At.Rev)
 		}
 		open = open[:0]
 	}
 	n := uint64(0)
 	compacted := l.Target == m.Oldest && l.NextRev > l.Target
-	err = tx.shared.tx.Bucket(bucketHistory).ForEach(func(k, v []byte) error {
-		if isMark(k, v) {
+	err = tx.shared.tx.Bucket(schemaBucketHistory).ForEach(func(k, v []byte) error {
+		if pagesIsMark(k, v) {
 			return nil
 		}
-		at, err := positionOf(k)
-		c := &change{}
+		at, err := schemaDecodePosition(k)
+		c := &schemaChange{}
 		if err == nil {
-			err = c.decode(at, v, "")
+			err = c.Decode(at, v, "")
 		}
 		if err != nil {
 			return err
 		}
-		if len(open) > 0 && open[0].at.rev != at.rev {
+		if len(open) > 0 && open[0].At.Rev != at.Rev {
 			closeRevision()
 		}
-		if uint32(len(open)) != at.k && at.rev >= whole {
-			t.Errorf("revision %d has a gap before %d", at.rev, at.k)
+		if uint32(len(open)) != at.K && at.Rev >= whole {
+			t.Errorf("revision %d has a gap before %d", at.Rev, at.K)
 		}
 		open = append(open, c)
 		n++
-		if c.table != tableKV {
+		if c.Table != schemaTableKV {
 			return nil
 		}
-		var prev position
-		if p := last[c.rec.Key]; p != nil {
-			prev = p.at
+		var prev schemaPosition
+		if p := last[c.Rec.Key]; p != nil {
+			prev = p.At
 		}
-		if c.prev != prev && at.rev > l.Floor && (c.prev.rev >= m.Oldest || c.prev.zero() || !c.created() && c.at.rev > m.Oldest) {
-			t.Errorf("revision %d.%d of key %q follows %v, it says %v", at.rev, at.k, c.rec.Key, prev, c.prev)
+		if c.Prev != prev && at.Rev > l.Floor && (c.Prev.Rev >= m.Oldest || c.Prev.IsZero() || !c.Created() && c.At.Rev > m.Oldest) {
+			t.Errorf("revision %d.%d of key %q follows %v, it says %v", at.Rev, at.K, c.Rec.Key, prev, c.Prev)
 		}
-		if old := last[c.rec.Key]; old != nil && compacted && c.at.rev <= m.Oldest && old.at.rev < m.Oldest {
-			t.Errorf("revision %d.%d of key %q is superfluous at %d", old.at.rev, old.at.k, c.rec.Key, m.Oldest)
+		if old := last[c.Rec.Key]; old != nil && compacted && c.At.Rev <= m.Oldest && old.At.Rev < m.Oldest {
+			t.Errorf("revision %d.%d of key %q is superfluous at %d", old.At.Rev, old.At.K, c.Rec.Key, m.Oldest)
 		}
-		if c.deleted && compacted && c.at.rev < m.Oldest {
-			t.Errorf("delete %d.%d of key %q is superfluous at %d", at.rev, at.k, c.rec.Key, m.Oldest)
+		if c.Deleted && compacted && c.At.Rev < m.Oldest {
+			t.Errorf("delete %d.%d of key %q is superfluous at %d", at.Rev, at.K, c.Rec.Key, m.Oldest)
 		}
-		last[c.rec.Key] = c
-		if c.deleted && c.at.rev < m.Oldest {
-			delete(last, c.rec.Key)
+		last[c.Rec.Key] = c
+		if c.Deleted && c.At.Rev < m.Oldest {
+			delete(last, c.Rec.Key)
 		}
 		return nil
 	})
 	closeRevision()
 	keys := uint64(0)
-	for _, bucket := range [][]byte{bucketKeys, bucketTombs} {
+	for _, bucket := range [][]byte{schemaBucketKeys, schemaBucketTombs} {
 		err = errors.Join(err, tx.shared.tx.Bucket(bucket).ForEach(func(k, v []byte) error {
-			if isMark(k, v) {
+			if pagesIsMark(k, v) {
 				return nil
 			}
-			p, err := decodePointer(k, v)
-			at := p.at
+			p, err := schemaDecodePointer(k, v)
+			at := p.At
 			if _, dup := pointers[string(k)]; dup {
 				t.Errorf("key %q is both there and deleted", k)
 			}
-			if bytes.Equal(bucket, bucketTombs) && at.rev < m.Oldest {
+			if bytes.Equal(bucket, schemaBucketTombs) && at.Rev < m.Oldest {
 				if compacted {
-					t.Errorf("the delete %d.%d of key %q is remembered at %d", at.rev, at.k, k, m.Oldest)
+					t.Errorf("the delete %d.%d of key %q is remembered at %d", at.Rev, at.K, k, m.Oldest)
 				}
 				return err
 			}
 			pointers[string(k)] = at
-			if c := last[string(k)]; c == nil || c.at != at || c.deleted != bytes.Equal(bucket, bucketTombs) {
+			if c := last[string(k)]; c == nil || c.At != at || c.Deleted != bytes.Equal(bucket, schemaBucketTombs) {
 				t.Errorf("pointer of key %q in %s is %v, its last change %+v", k, bucket, at, c)
 			}
-			if bytes.Equal(bucket, bucketKeys) {
+			if bytes.Equal(bucket, schemaBucketKeys) {
 				keys++
 			}
 			return err
@@ -188,7 +187,7 @@ func putKey(t testing.TB, s *State, key, value string) uint64 {
 	return inOneEntry(t, s, func(b *Batch) { setKey(t, b, key, value) })
 }
 
-// setKey sets a key, also to what it is already.
+// setKey writes a key, even if its value is unchanged.
 func setKey(t testing.TB, b *Batch, key, value string) {
 	rec, ok, err := b.Get(key)
 	if err != nil {
@@ -244,7 +243,7 @@ func eventually(t testing.TB, what string, cond func() bool) {
 	}
 }
 
-// wantValue checks what Get gives; "-" stands for no such key.
+// wantValue checks the result of Get. A want of "-" means that the key must not exist.
 func wantValue(t testing.TB, got command.Record, err error, want string) {
 	t.Helper()
 	switch {
@@ -257,7 +256,7 @@ func wantValue(t testing.TB, got command.Record, err error, want string) {
 	}
 }
 
-func TestNothingOfABatchIsSeenBeforePublishAndAllOfItAfter(t *testing.T) {
+func TestPublish_IsAtomic(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "1")
 	b := s.Begin()
@@ -282,7 +281,7 @@ func TestNothingOfABatchIsSeenBeforePublishAndAllOfItAfter(t *testing.T) {
 	}
 }
 
-func TestADiscardedBatchLeavesNoTrace(t *testing.T) {
+func TestDiscard_LeavesStateUnchanged(t *testing.T) {
 	for _, flushed := range []bool{false, true} {
 		s := openTestState(t, StateConfig{})
 		putKey(t, s, "a", "1")
@@ -311,9 +310,9 @@ func TestADiscardedBatchLeavesNoTrace(t *testing.T) {
 	}
 }
 
-func TestAKeyThatCannotBeStoredFailsItsBatchAndNothingElse(t *testing.T) {
+func TestPut_InvalidKeyFailsOnlyItsBatch(t *testing.T) {
 	s := openTestState(t, StateConfig{})
-	for _, key := range []string{"", strings.Repeat("k", longestKey)} {
+	for _, key := range []string{"", strings.Repeat("k", pagesMaxKeySize)} {
 		b := s.Begin()
 		b.Put(command.Record{Key: key})
 		b.Put(command.Record{Key: "fine"})
@@ -326,7 +325,7 @@ func TestAKeyThatCannotBeStoredFailsItsBatchAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestAnEntryIsNeverAppliedTwice(t *testing.T) {
+func TestBatch_RejectsAppliedEntry(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "1")
 	head := s.Head()
@@ -342,7 +341,7 @@ func TestAnEntryIsNeverAppliedTwice(t *testing.T) {
 	}
 }
 
-func TestStepCountsOnlyWhatChangesSomething(t *testing.T) {
+func TestStep_CreatesRevisionOnlyForChanges(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	b := s.Begin()
 	if r := b.Step(); r != 0 {
@@ -373,7 +372,7 @@ func TestStepCountsOnlyWhatChangesSomething(t *testing.T) {
 	}
 }
 
-func TestMembersClusterConfigurationAndTimeSurviveARestart(t *testing.T) {
+func TestState_MetadataSurvivesRestart(t *testing.T) {
 	for _, crash := range []bool{false, true} {
 		s := openTestState(t, StateConfig{})
 		c := command.Cluster{ID: "c", Datacenter: "dc1", HomeSite: "home", Epoch: 1}
@@ -412,7 +411,7 @@ func TestMembersClusterConfigurationAndTimeSurviveARestart(t *testing.T) {
 	}
 }
 
-func TestFlushMakesDurableAllThatWasApplied(t *testing.T) {
+func TestFlush_MakesAppliedEntriesDurable(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	for i := range 100 {
 		putKey(t, s, fmt.Sprintf("k%02d", i), "v")
@@ -428,7 +427,7 @@ func TestFlushMakesDurableAllThatWasApplied(t *testing.T) {
 	}
 }
 
-func TestLargeValuesAreNotKeptInMemory(t *testing.T) {
+func TestFlush_ReleasesMemoryOfLargeValues(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	before := allocs.HeapBytes()
 	for i := range 12 {
@@ -442,7 +441,7 @@ func TestLargeValuesAreNotKeptInMemory(t *testing.T) {
 	}
 }
 
-func TestFlushesHappenByThemselves(t *testing.T) {
+func TestFlusher_FlushesByAgeAndSize(t *testing.T) {
 	for name, cfg := range map[string]StateConfig{
 		"by age":   {BufferAge: time.Millisecond},
 		"by bytes": {BufferBytes: 10 << 10},
@@ -457,10 +456,10 @@ func TestFlushesHappenByThemselves(t *testing.T) {
 	}
 }
 
-func TestApplyingWaitsWhileTwiceTheBoundIsInMemory(t *testing.T) {
+func TestPublish_BlocksAtTwiceTheBufferLimit(t *testing.T) {
 	const bound = 64 << 10
 	s := openTestState(t, StateConfig{BufferBytes: bound})
-	s.flushing.Lock() // no flush gets on
+	s.flushing.Lock() // block all flushes
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -473,7 +472,7 @@ func TestApplyingWaitsWhileTwiceTheBoundIsInMemory(t *testing.T) {
 		if n := s.Stats().BufferBytes; n > 2*bound+4<<10 {
 			t.Fatalf("buffer grew to %d bytes", n)
 		}
-		time.Sleep(time.Millisecond) // let a faulty writer run on
+		time.Sleep(time.Millisecond) // give a faulty writer time to exceed the limit
 	}
 	s.flushing.Unlock()
 	<-done
@@ -482,11 +481,12 @@ func TestApplyingWaitsWhileTwiceTheBoundIsInMemory(t *testing.T) {
 	}
 }
 
-// What is being flushed counts too, or a slow disk would see the buffer fill twice.
-func TestAFlushUnderWayCountsAgainstTheBound(t *testing.T) {
+// The memtable that is being flushed counts too. Otherwise a slow disk would let memory grow beyond
+// the limit.
+func TestPublish_CountsMemtableBeingFlushed(t *testing.T) {
 	const bound = 64 << 10
 	s := openTestState(t, StateConfig{BufferBytes: bound})
-	tx, err := s.current.Load().file.db.Begin(true) // a flush freezes the buffer and waits
+	tx, err := s.current.Load().file.db.Begin(true) // block the next flush
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -502,7 +502,7 @@ func TestAFlushUnderWayCountsAgainstTheBound(t *testing.T) {
 		if n := s.Stats().BufferBytes; n > 2*bound+4<<10 {
 			t.Fatalf("%d bytes are in memory", n)
 		}
-		time.Sleep(time.Millisecond) // let a faulty writer run on
+		time.Sleep(time.Millisecond) // give a faulty writer time to exceed the limit
 	}
 	if err := tx.Rollback(); err != nil {
 		t.Fatal(err)
@@ -510,7 +510,7 @@ func TestAFlushUnderWayCountsAgainstTheBound(t *testing.T) {
 	<-done
 }
 
-func TestAFailedFlushIsFinalAndReadsGoOn(t *testing.T) {
+func TestFlush_FailureIsPermanentButReadsContinue(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "durable", "v")
 	mustFlush(t, s)
@@ -538,7 +538,7 @@ func TestAFailedFlushIsFinalAndReadsGoOn(t *testing.T) {
 	}
 }
 
-func TestAfterCloseEverythingSaysStopping(t *testing.T) {
+func TestClose_LaterCallsReturnErrStopping(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	b := s.Begin()
 	setKey(t, b, "a", "1")
@@ -579,7 +579,7 @@ func publishLate(s *State) error {
 	return b.Publish()
 }
 
-func TestCloseWaitsForViews(t *testing.T) {
+func TestClose_WaitsForViews(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "1")
 	mustFlush(t, s)
@@ -604,7 +604,7 @@ func TestCloseWaitsForViews(t *testing.T) {
 	}
 }
 
-func TestAWaiterIsWokenByItsOwnIndexOnly(t *testing.T) {
+func TestWaitlist_WakesOnlyReachedTargets(t *testing.T) {
 	w := newWaitlist()
 	var mu sync.Mutex
 	var now uint64
@@ -651,7 +651,7 @@ func TestAWaiterIsWokenByItsOwnIndexOnly(t *testing.T) {
 	}
 }
 
-func TestWaitersNeverMissTheirRevision(t *testing.T) {
+func TestWaitRevision_NeverMissesWakeup(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	const last = 300
 	var readers sync.WaitGroup
@@ -675,9 +675,9 @@ func TestWaitersNeverMissTheirRevision(t *testing.T) {
 	readers.Wait()
 }
 
-// Two keys are always written together, the state is flushed all the time, and
-// readers look at it through every combination of file and memtables.
-func TestViewsAreConsistentAndNeverGoBackWhileFlushing(t *testing.T) {
+// The test always writes two keys together and flushes constantly, so readers see every combination
+// of file and memtables.
+func TestView_IsConsistentAndMonotonicDuringFlushes(t *testing.T) {
 	s := openTestState(t, StateConfig{BufferBytes: 8 << 10, BufferAge: time.Millisecond})
 	const last = 1500
 	stop := make(chan struct{})
@@ -733,7 +733,7 @@ func TestViewsAreConsistentAndNeverGoBackWhileFlushing(t *testing.T) {
 	}
 }
 
-func TestARecordOutlivesItsView(t *testing.T) {
+func TestView_RecordsStayValidAfterClose(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	want := bytes.Repeat([]byte("v"), 100)
 	putKey(t, s, "a", string(want))
@@ -757,7 +757,7 @@ func TestARecordOutlivesItsView(t *testing.T) {
 	}
 }
 
-func TestEqualEntriesGiveEqualLineageHoweverTheyAreGroupedAndFlushed(t *testing.T) {
+func TestLineage_IsIndependentOfBatchingAndFlushing(t *testing.T) {
 	one := openTestState(t, StateConfig{})
 	two := openTestState(t, StateConfig{BufferBytes: 4 << 10})
 	r := rand.New(rand.NewPCG(1, 2))
@@ -789,7 +789,7 @@ func TestEqualEntriesGiveEqualLineageHoweverTheyAreGroupedAndFlushed(t *testing.
 	}
 }
 
-func TestLineageTellsContentsApart(t *testing.T) {
+func TestLineage_DiffersForDifferentContents(t *testing.T) {
 	seen := map[command.Lineage]string{}
 	for name, fn := range map[string]func(b *Batch){
 		"value":   func(b *Batch) { b.Put(command.Record{Key: "a", Value: []byte("1")}) },
@@ -815,39 +815,39 @@ func TestLineageTellsContentsApart(t *testing.T) {
 	}
 }
 
-func TestPointersKeepWhatTheySay(t *testing.T) {
-	for _, c := range []change{
-		{at: position{1, 0}, rec: command.Record{Key: "k", CreateRevision: 1}},
-		{at: position{9, 3}, deleted: true, rec: command.Record{Key: "k"}},
-		{at: position{1 << 60, 1 << 31}, rec: command.Record{Key: "k", CreateRevision: 7, Flags: math.MaxUint64, Value: make([]byte, 70_000)}},
-		{at: position{9, 0}, rec: command.Record{Key: "k", CreateRevision: 9, LockIndex: 1, Value: []byte("v")}},
-		{at: position{9, 0}, rec: command.Record{Key: "k", CreateRevision: 9, Session: "s", Value: []byte("v")}},
+func TestPointer_RoundTripsAndDetectsCorruption(t *testing.T) {
+	for _, c := range []schemaChange{
+		{At: schemaPosition{1, 0}, Rec: command.Record{Key: "k", CreateRevision: 1}},
+		{At: schemaPosition{9, 3}, Deleted: true, Rec: command.Record{Key: "k"}},
+		{At: schemaPosition{1 << 60, 1 << 31}, Rec: command.Record{Key: "k", CreateRevision: 7, Flags: math.MaxUint64, Value: make([]byte, 70_000)}},
+		{At: schemaPosition{9, 0}, Rec: command.Record{Key: "k", CreateRevision: 9, LockIndex: 1, Value: []byte("v")}},
+		{At: schemaPosition{9, 0}, Rec: command.Record{Key: "k", CreateRevision: 9, Session: "s", Value: []byte("v")}},
 	} {
-		b := encodePointer([]byte("before"), &c)[len("before"):]
-		if len(b) > longestPointer {
-			t.Errorf("%+v takes %d bytes", c.pointer(), len(b))
+		b := schemaEncodePointer([]byte("before"), &c)[len("before"):]
+		if len(b) > schemaMaxPointerSize {
+			t.Errorf("%+v takes %d bytes", c.Pointer(), len(b))
 		}
-		if p, err := decodePointer([]byte("k"), b); err != nil || p != c.pointer() {
-			t.Errorf("%+v became %+v, %v", c.pointer(), p, err)
+		if p, err := schemaDecodePointer([]byte("k"), b); err != nil || p != c.Pointer() {
+			t.Errorf("%+v became %+v, %v", c.Pointer(), p, err)
 		}
-		if _, err := decodePointer([]byte("other"), b); !errors.Is(err, command.ErrDamaged) {
+		if _, err := schemaDecodePointer([]byte("other"), b); !errors.Is(err, command.ErrDamaged) {
 			t.Errorf("the pointer of another key: %v", err)
 		}
 		for i := range b {
 			bad := bytes.Clone(b)
 			bad[i] ^= 4
-			if p, err := decodePointer([]byte("k"), bad); !errors.Is(err, command.ErrDamaged) {
+			if p, err := schemaDecodePointer([]byte("k"), bad); !errors.Is(err, command.ErrDamaged) {
 				t.Errorf("byte %d flipped: %+v, %v", i, p, err)
 			}
-			if p, err := decodePointer([]byte("k"), b[:i]); !errors.Is(err, command.ErrDamaged) {
+			if p, err := schemaDecodePointer([]byte("k"), b[:i]); !errors.Is(err, command.ErrDamaged) {
 				t.Errorf("cut to %d bytes: %+v, %v", i, p, err)
 			}
 		}
 	}
 }
 
-// A session or a lock is not in the pointer, so it must come from the record.
-func TestSetKeepsTheLockOfAKey(t *testing.T) {
+// The pointer has neither the session nor the lock index, so Set must read them from the record.
+func TestSet_KeepsLock(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	locked := command.Record{Key: "k", CreateRevision: 1, LockIndex: 5, Session: "s", Value: []byte("v")}
 	inOneEntry(t, s, func(b *Batch) { b.Put(locked) })
@@ -864,7 +864,7 @@ func TestSetKeepsTheLockOfAKey(t *testing.T) {
 	}
 }
 
-func TestSettingWhatAKeyHasMakesNoRevision(t *testing.T) {
+func TestSet_UnchangedValueCreatesNoRevision(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	set := func(value string, flags uint64) uint64 {
 		return inOneEntry(t, s, func(b *Batch) {

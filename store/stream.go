@@ -6,15 +6,18 @@ import (
 	"runtime/debug"
 )
 
-// Archives are compressed, hashed and parsed in turn, and each step takes a processor of its own. A stream runs
-// two steps at the same time.
+// A snapshot file is compressed, hashed and parsed, and each of these steps can use a whole CPU.
+// The function stream runs two steps concurrently, connected by streamChunks buffers of streamChunk
+// bytes.
 const (
 	streamChunk  = 128 << 10
 	streamChunks = 8
 )
 
-// stream runs produce beside consume, which reads what that writes and then its error, or io.EOF. It returns the error
-// of consume once both have ended; writes fail when consume has. A panic of produce reaches the caller.
+// stream runs produce in a new goroutine and consume in the caller's. consume reads the data that
+// produce writes, followed by produce's error or io.EOF. Writes fail once consume has returned.
+// stream waits for both functions and returns the error of consume. A panic in produce is raised
+// again in the caller.
 func stream(produce func(io.Writer) error, consume func(io.Reader) error) error {
 	p := &pipe{full: make(chan []byte, streamChunks), spare: make(chan []byte, streamChunks), closed: make(chan struct{})}
 	for range streamChunks {
@@ -48,19 +51,19 @@ func stream(produce func(io.Writer) error, consume func(io.Reader) error) error 
 	return consume(p)
 }
 
-// copying is a step of a stream that passes on what a reader has.
-func copying(r io.Reader) func(io.Writer) error {
+// copyFrom returns a producer for stream that copies the contents of r.
+func copyFrom(r io.Reader) func(io.Writer) error {
 	return func(w io.Writer) error { _, err := io.Copy(w, r); return err }
 }
 
-// pipe carries chunks from one goroutine to another, and back for reuse.
+// pipe carries chunks from one goroutine to another, and returns them for reuse.
 type pipe struct {
 	full, spare chan []byte // each has room for all chunks
 	closed      chan struct{}
 	err         error // set before full is closed
 
-	filling       []byte // of the writer
-	chunk, unread []byte // of the reader
+	filling       []byte // belongs to the writer
+	chunk, unread []byte // belong to the reader
 }
 
 func (p *pipe) Write(b []byte) (done int, err error) {

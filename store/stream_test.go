@@ -9,14 +9,14 @@ import (
 	"testing/iotest"
 )
 
-func TestStreamGivesAllBytesAndThenTheError(t *testing.T) {
+func TestStream_DeliversAllBytesBeforeError(t *testing.T) {
 	for _, size := range []int{0, 1, streamChunk, streamChunk + 1, 3*streamChunk*streamChunks - 1} {
 		for _, end := range []error{nil, errors.New("broken")} {
 			want := make([]byte, size)
 			_, _ = rand.NewChaCha8([32]byte{}).Read(want)
 			var got []byte
 			err := stream(func(w io.Writer) error {
-				return errors.Join(copying(iotest.HalfReader(bytes.NewReader(want)))(w), end)
+				return errors.Join(copyFrom(iotest.HalfReader(bytes.NewReader(want)))(w), end)
 			}, func(r io.Reader) (err error) {
 				got, err = io.ReadAll(r)
 				return err
@@ -28,11 +28,11 @@ func TestStreamGivesAllBytesAndThenTheError(t *testing.T) {
 	}
 }
 
-func TestStreamEndsItsProducer(t *testing.T) {
+func TestStream_StopsProducerWhenConsumerReturns(t *testing.T) {
 	enough := errors.New("enough")
 	var told error
 	err := stream(func(w io.Writer) error {
-		told = copying(rand.NewChaCha8([32]byte{}))(w)
+		told = copyFrom(rand.NewChaCha8([32]byte{}))(w)
 		return told
 	}, func(io.Reader) error { return enough })
 	if err != enough || told != io.ErrClosedPipe {
@@ -40,7 +40,7 @@ func TestStreamEndsItsProducer(t *testing.T) {
 	}
 }
 
-func TestStreamHidesNoFailureOfItsProducer(t *testing.T) {
+func TestStream_PropagatesProducerEOFAndPanic(t *testing.T) {
 	readAll := func(r io.Reader) error { _, err := io.ReadAll(r); return err }
 	if stream(func(io.Writer) error { return io.EOF }, readAll) == nil {
 		t.Error("an error was taken for the end")

@@ -12,74 +12,76 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// The checksums of a state file's pages are kept in a file beside it, which grows with
-// each transaction by what that has written, after its commit, until it is written anew.
-// A crash in between leaves the checksums one transaction behind, which is made up for.
-// When they are further behind, as after a loss of power or when an older build has
-// written the state, or belong to another file, they are of no use, and the pages get new
-// ones.
+// The checksums of a state file's pages are saved in a file beside it. After each commit, a record
+// with the checksums of the written pages is appended, and from time to time the file is rewritten.
+// A crash between the commit and the append leaves the checksums one transaction behind, which the
+// next start makes up for. The checksums are discarded and recomputed if they belong to another
+// file, or if they are further behind, as after a power loss or after an older build has written
+// the state.
 //
-// The file also knows the headers that the state had before, also of files whose place
-// another one has taken: a state file that has one of those went back, and is damaged.
+// The file also lists the checksums of earlier headers (bbolt's meta pages), including those of
+// replaced state files. A state file with one of these headers has been rolled back and counts as
+// corrupt.
 //
-// A record holds, in big endian,
+// Each record has this layout, in big-endian byte order:
 //
 //	length of what follows the next field (4) | checksum of that (4) | transaction (8) |
 //	checksum of its header (8) | number of earlier headers (4) | the checksum of each (8) |
 //	runs of pages
 //
-// and a run its first page (8), the number of pages (4), and the checksum of each (4).
+// A run is its first page (8), the number of pages (4), and the checksum of each page (4).
 const (
-	sumsSuffix = ".sums" // behind the name of the state file
-	sumsMagic  = "HFSUMS1\n"
-	sumsHead   = 4 + 4
-	sumsFixed  = 8 + 8 + 4
-	sumsRun    = 8 + 4
-	// sumsSlack is how many bytes may be added, beside as many as all checksums take,
-	// before the file is written anew.
+	pagesChecksumSuffix = ".sums"
+	sumsMagic           = "HFSUMS1\n"
+	sumsHead            = 4 + 4
+	sumsFixed           = 8 + 8 + 4
+	sumsRun             = 8 + 4
+	// The file is rewritten once the appended records exceed the size of a full record by sumsSlack
+	// bytes.
 	sumsSlack = 1 << 20
-	// sumsFormer is how many earlier headers are known.
+	// sumsFormer is the number of earlier headers that are remembered.
 	sumsFormer = 256
 )
 
-// sumsFile is where checksums are kept. That something cannot be written there is no
-// error of the state: the next start does without.
+// sumsFile is the file in which checksums are saved. Write errors are ignored, because the next
+// start can recompute the checksums.
 type sumsFile struct {
-	path        string // "" once another one has taken its place
+	path        string // empty once the state file has been replaced
 	f           *os.File
-	size, limit int64 // without a size it is written anew
-	synced      int64 // the size that is durable
+	size, limit int64 // if size is 0, the next save rewrites the file
+	synced      int64 // size at the last sync
 	headers
 	buf []byte
 }
 
-// headers are the checksums of the newest header of the state, and of earlier ones.
+// headers holds the checksums of the state file's newest header and of earlier headers.
 type headers struct {
 	last   uint64
 	former []uint64
 }
 
-// follow makes a header the newest.
-func (h *headers) follow(last uint64) {
+// push makes last the newest header.
+func (h *headers) push(last uint64) {
 	if h.last != 0 && h.last != last {
 		h.former = append(h.former[max(len(h.former)+1-sumsFormer, 0):], h.last)
 	}
 	h.last = last
 }
 
-// left reports whether a file with this header, and that one as the one before, if there is
-// any, is one that the state has left behind.
-func (h *headers) left(now, before uint64) bool {
+// isSuperseded reports whether a file whose newest header is now is an earlier version of the
+// state. before is the file's other header, or 0 if that one is invalid.
+func (h *headers) isSuperseded(now, before uint64) bool {
 	i := slices.Index(h.former, now)
 	return i >= 0 && (i == len(h.former)-1 || before == 0 || slices.Contains(h.former, before))
 }
 
-// save keeps what the last transaction has brought. last is the checksum of its header.
-func (s *pageSums) save(last uint64) {
+// save appends the checksums of the last transaction. last is the checksum of that transaction's
+// header.
+func (s *pagesChecksums) save(last uint64) {
 	f := s.file
-	f.follow(last)
+	f.push(last)
 	if !f.resume() {
-		s.saveAll()
+		s.SaveAll()
 		return
 	}
 	t := s.table.Load()
@@ -92,7 +94,7 @@ func (s *pageSums) save(last uint64) {
 	}
 	f.seal()
 	if f.size+int64(len(f.buf)) > f.limit {
-		s.saveAll()
+		s.SaveAll()
 		return
 	}
 	if _, err := f.f.WriteAt(f.buf, f.size); err != nil {
@@ -102,8 +104,9 @@ func (s *pageSums) save(last uint64) {
 	f.size += int64(len(f.buf))
 }
 
-// saveAll writes the file anew.
-func (s *pageSums) saveAll() {
+// SaveAll rewrites the checksum file without syncing it. Only the goroutine that writes the state
+// file may call it.
+func (s *pagesChecksums) SaveAll() {
 	f := s.file
 	f.close()
 	if f.path == "" {
@@ -115,7 +118,7 @@ func (s *pageSums) saveAll() {
 	f.run(t, 0, len(t.sums))
 	f.seal()
 	unfinished := f.path + ".new"
-	file, err := os.OpenFile(unfinished, os.O_RDWR|os.O_CREATE|os.O_TRUNC, dataFileMode)
+	file, err := os.OpenFile(unfinished, os.O_RDWR|os.O_CREATE|os.O_TRUNC, datadirFileMode)
 	if err != nil {
 		return
 	}
@@ -132,11 +135,11 @@ func (s *pageSums) saveAll() {
 	}
 	f.f, f.size, f.synced = file, int64(len(sumsMagic)+len(f.buf)), 0
 	f.limit = 2*f.size + sumsSlack
-	f.buf = nil // may be large, and is rarely needed
+	f.buf = nil // the buffer may be large and is rarely needed
 }
 
-// sync makes what was kept durable, so that a loss of power takes no checksums, unless
-// something is being written. flushing is the lock of who writes.
+// Sync makes the saved checksums durable, so that they survive a power loss. writer is the lock
+// that the goroutine writing the state file holds. Sync does nothing if that lock is taken.
 func (f *sumsFile) sync(flushing *sync.Mutex) {
 	if !flushing.TryLock() {
 		return
@@ -146,21 +149,22 @@ func (f *sumsFile) sync(flushing *sync.Mutex) {
 	f.synced = size
 	flushing.Unlock()
 	if due {
-		_ = file.Sync() // one that was closed meanwhile has another in its place
+		_ = file.Sync() // if it was closed meanwhile, another file has replaced it
 	}
 }
 
-// succeed has the file take the place of that of another one, whose state it replaces.
-func (s *pageSums) succeed(old *pageSums, path string) {
+// Replace takes over the checksum file at path, and the list of earlier headers, from old. It is
+// called after this state file has replaced the state file of old.
+func (s *pagesChecksums) Replace(old *pagesChecksums, path string) {
 	f, last := s.file, s.file.last
 	f.path, f.headers = path, headers{old.file.last, slices.Clone(old.file.former)}
-	f.follow(last)
-	s.saveAll()
+	f.push(last)
+	s.SaveAll()
 	old.file.close()
 	old.file.path = ""
 }
 
-// close ends the use of the file, which stays.
+// close closes the file without removing it.
 func (f *sumsFile) close() {
 	if f.f != nil {
 		_ = f.f.Close()
@@ -168,7 +172,7 @@ func (f *sumsFile) close() {
 	f.f, f.size = nil, 0
 }
 
-// resume goes on behind what is kept already, and reports whether it can.
+// resume opens the file for appending, if necessary, and reports whether appending is possible.
 func (f *sumsFile) resume() bool {
 	if f.f != nil || f.size == 0 {
 		return f.f != nil
@@ -177,7 +181,7 @@ func (f *sumsFile) resume() bool {
 	if err != nil {
 		return false
 	}
-	if err := file.Truncate(f.size); err != nil { // behind it may be half a record
+	if err := file.Truncate(f.size); err != nil { // drop a partly written record
 		_ = file.Close()
 		return false
 	}
@@ -185,7 +189,7 @@ func (f *sumsFile) resume() bool {
 	return true
 }
 
-// begin, run and seal make a record.
+// begin starts a record in f.buf. run adds pages to it, and seal completes it.
 func (f *sumsFile) begin(tx uint64, former []uint64) {
 	f.buf = append(f.buf[:0], make([]byte, sumsHead)...)
 	f.buf = binary.BigEndian.AppendUint64(f.buf, tx)
@@ -209,17 +213,17 @@ func (f *sumsFile) seal() {
 	binary.BigEndian.PutUint32(f.buf[4:], bytesutil.CRC32C(0, f.buf[sumsHead:]))
 }
 
-// keptSums is what a file of checksums holds.
-type keptSums struct {
-	tx uint64
+// SavedChecksums holds the contents of a checksum file.
+type pagesSavedChecksums struct {
+	TxID uint64
 	headers
 	sums []uint32
-	size int64 // up to where it is whole
+	Size int64 // length of the file's valid prefix
 }
 
-// readSums reads a file of checksums as far as it is whole. Its size is 0 when there is
-// nothing in it.
-func readSums(path string) (k keptSums, err error) {
+// ReadChecksumFile reads a checksum file up to its first invalid record. The result's Size is 0 if
+// the file has no usable record.
+func pagesReadChecksumFile(path string) (k pagesSavedChecksums, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil || !bytes.HasPrefix(b, []byte(sumsMagic)) {
 		return k, err
@@ -231,29 +235,29 @@ func readSums(path string) (k keptSums, err error) {
 		}
 		record := rest[sumsHead : sumsHead+n]
 		tx := binary.BigEndian.Uint64(record)
-		if bytesutil.CRC32C(0, record) != binary.BigEndian.Uint32(rest[4:]) || k.size > 0 && tx != k.tx+1 {
+		if bytesutil.CRC32C(0, record) != binary.BigEndian.Uint32(rest[4:]) || k.Size > 0 && tx != k.TxID+1 {
 			break
 		}
 		former, runs := uint64(binary.BigEndian.Uint32(record[16:])), record[sumsFixed:]
 		if former > uint64(len(runs))/8 {
-			return keptSums{}, nil
+			return pagesSavedChecksums{}, nil
 		}
 		for i := range former {
 			k.former = append(k.former, binary.BigEndian.Uint64(runs[8*i:]))
 		}
-		if !k.take(runs[8*former:]) {
-			return keptSums{}, nil
+		if !k.addRuns(runs[8*former:]) {
+			return pagesSavedChecksums{}, nil
 		}
-		k.tx = tx
-		k.follow(binary.BigEndian.Uint64(record[8:]))
+		k.TxID = tx
+		k.push(binary.BigEndian.Uint64(record[8:]))
 		rest = rest[sumsHead+n:]
-		k.size = int64(len(b) - len(rest))
+		k.Size = int64(len(b) - len(rest))
 	}
 	return k, nil
 }
 
-// take takes in the runs of a record.
-func (k *keptSums) take(runs []byte) bool {
+// addRuns adds the runs of one record, and reports whether they are well formed.
+func (k *pagesSavedChecksums) addRuns(runs []byte) bool {
 	for len(runs) >= sumsRun {
 		first, n := binary.BigEndian.Uint64(runs), uint64(binary.BigEndian.Uint32(runs[8:]))
 		runs = runs[sumsRun:]
@@ -271,25 +275,25 @@ func (k *keptSums) take(runs []byte) bool {
 	return len(runs) == 0
 }
 
-// sumsGap bounds how many pages a transaction leaves out beyond the last one before it.
+// sumsGap limits how far beyond the known pages a run may start.
 const sumsGap = 1 << 28
 
-// renameState gives a state file another name, and its checksums with it. A crash in
-// between leaves it without them.
-func renameState(from, to string) error {
-	if err := os.Remove(to + sumsSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// RenameFile renames a state file together with its checksum file. A crash between the two renames
+// leaves the state file without checksums. RenameFile does not sync the directory.
+func pagesRenameFile(from, to string) error {
+	if err := os.Remove(to + pagesChecksumSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	if err := os.Rename(from+sumsSuffix, to+sumsSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		_ = os.Remove(from + sumsSuffix)
+	if err := os.Rename(from+pagesChecksumSuffix, to+pagesChecksumSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		_ = os.Remove(from + pagesChecksumSuffix)
 	}
 	return nil
 }
 
-// removeState removes a state file and its checksums.
-func removeState(path string) error {
-	return errors.Join(os.RemoveAll(path+sumsSuffix), os.RemoveAll(path))
+// RemoveFile removes a state file and its checksum file.
+func pagesRemoveFile(path string) error {
+	return errors.Join(os.RemoveAll(path+pagesChecksumSuffix), os.RemoveAll(path))
 }

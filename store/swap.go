@@ -11,60 +11,57 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A state file takes the place of another one when a full copy has come, an archive
-// is restored, or a smaller file has been made of it.
+// The state file is replaced after a full transfer, a restore, or a rewrite.
 
-// SwapCopy puts the staged copy in place of the state, durably and in one step.
-// Views that are open go on reading the old state; all later ones see the copy.
-// It waits for the batch in progress.
+// SwapCopy atomically and durably replaces the state with the staged full transfer. It waits for
+// the current batch. Open views continue to read the old state, and later views see the new one.
 //
-// The copy must stand for the index of the snapshot Raft has announced (see
-// Snapshots), whose index, term and configuration are put in place with it;
-// without such a snapshot, for what the state has applied. When the state itself
-// holds that much, by a delta or otherwise, a staged copy that holds no more is
-// dropped and only index, term and configuration are taken over: both are prefixes
-// of one history, and reads never go back.
+// If Raft has announced a snapshot (see Snapshots), the staged state must be at least at that
+// snapshot's index, and the snapshot's index, term and configuration are stored with it. Otherwise
+// the staged state must be at least at the applied index. If the current state has already reached
+// the announced index, for example through a delta, a staged state that is no newer is dropped and
+// only the index, term and configuration are adopted. Both states are prefixes of one history, and
+// reads must never go back.
 //
-// With force the state is known to be wrong, and the copy takes its place even if
-// it holds less; then alone reads go back. Raft does not hand over again what it
-// has applied before: the caller applies what lies between from its log.
+// force means that the current state is known to be wrong. The staged state then replaces it even
+// if it is older, which is the only case in which reads go back. Raft does not deliver applied
+// entries again, so the caller must reapply the missing entries from its log.
 //
-// On an error before the files are exchanged, the old state stays as it was and
-// the copy stays staged.
+// An error before the files are exchanged leaves the old state in place and the transfer staged.
 func (s *State) SwapCopy(force bool) error {
 	if !force {
-		if created := s.takeSuperfluous(); created != nil {
-			return s.flushSnapshot(*created)
+		if created := s.takeRedundantSnapshot(); created != nil {
+			return s.flushRaftSnapshot(*created)
 		}
 	}
 	s.applying.Lock()
 	defer s.applying.Unlock()
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
-	s.copies.mu.Lock()
-	defer s.copies.mu.Unlock()
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
 	if err := s.swapCopy(force); err != nil {
 		return fmt.Errorf("swap in copy: %w", err)
 	}
 	return nil
 }
 
-// StagedCopy returns the Raft index that the staged copy stands for, 0 if there is none.
+// StagedCopy returns the Raft index of the staged full transfer, or 0 if there is none.
 func (s *State) StagedCopy() (index uint64) {
-	s.copies.mu.Lock()
-	defer s.copies.mu.Unlock()
-	if s.copies.staged == nil {
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
+	if s.transfers.staged == nil {
 		return 0
 	}
-	return s.copies.staged.RaftIndex
+	return s.transfers.staged.RaftIndex
 }
 
-// takeSuperfluous returns the snapshot Raft has announced when the state holds
-// all that it stands for, and drops the copy staged for it.
-func (s *State) takeSuperfluous() *raft.SnapshotMeta {
-	s.copies.mu.Lock()
-	defer s.copies.mu.Unlock()
-	staged, created, now := s.copies.staged, s.copies.created, &s.current.Load().meta
+// takeRedundantSnapshot returns the snapshot that Raft has announced if the state already covers
+// it, and drops the transfer that was staged for it. Otherwise it returns nil.
+func (s *State) takeRedundantSnapshot() *raft.SnapshotMeta {
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
+	staged, created, now := s.transfers.staged, s.transfers.announced, &s.current.Load().meta
 	switch {
 	case created == nil || now.Applied == 0:
 		return nil
@@ -75,9 +72,9 @@ func (s *State) takeSuperfluous() *raft.SnapshotMeta {
 	case staged.Applied > now.Applied || staged.RaftIndex < created.Index || staged.Cluster.ID != now.Cluster.ID:
 		return nil
 	default:
-		_ = os.RemoveAll(filepath.Join(s.cfg.Dir, incomingName)) // OpenState removes it too
+		_ = os.RemoveAll(filepath.Join(s.cfg.Dir, datadirIncomingDir)) // OpenState removes it too
 	}
-	s.copies.staged, s.copies.created = nil, nil
+	s.transfers.staged, s.transfers.announced = nil, nil
 	return created
 }
 
@@ -85,7 +82,7 @@ func (s *State) swapCopy(force bool) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	staged, created := s.copies.staged, s.copies.created
+	staged, created := s.transfers.staged, s.transfers.announced
 	if staged == nil {
 		return command.ErrNotReady.With("no copy is staged")
 	}
@@ -99,77 +96,78 @@ func (s *State) swapCopy(force bool) error {
 		need, created = 0, nil
 	case created != nil:
 		need = created.Index
-		m.raise(created.Index, created.Term, raft.EncodeConfiguration(created.Configuration), created.ConfigurationIndex)
+		m.Raise(created.Index, created.Term, raft.EncodeConfiguration(created.Configuration), created.ConfigurationIndex)
 	}
 	if staged.RaftIndex < need {
 		return command.ErrNotReady.With("the staged copy stands for index %d, %d is needed", staged.RaftIndex, need)
 	}
 
-	folder := filepath.Join(s.cfg.Dir, incomingName)
-	if err := s.exchange(filepath.Join(folder, stateName), m); err != nil {
+	subdir := filepath.Join(s.cfg.Dir, datadirIncomingDir)
+	if err := s.exchange(filepath.Join(subdir, datadirStateFile), m); err != nil {
 		return err
 	}
-	_ = os.RemoveAll(folder)
-	s.copies.staged = nil
+	_ = os.RemoveAll(subdir)
+	s.transfers.staged = nil
 	if created != nil {
-		s.copies.created = nil
+		s.transfers.announced = nil
 	}
 	return nil
 }
 
-// exchange makes a complete state file, with m in place of its meta, the state. On
-// an error before that the state is as it was. Needs applying and flushing.
-func (s *State) exchange(from string, m meta) error {
+// exchange stores m in the complete state file at from and makes that file the state. An error
+// before the rename leaves the state unchanged. The caller must hold s.applying and s.flushing.
+func (s *State) exchange(from string, m schemaMeta) error {
 	now := s.current.Load()
 	file, _, members, err := openStateFile(from, s.cfg.MaxData)
 	if err != nil {
 		return err
 	}
 	file.origin = now.file.origin + 1
-	if err := file.update(func(tx *writeTx, _ *local) error { return putMeta(tx.Tx, m, nil, false) }); err != nil {
+	if err := file.update(func(tx *writeTx, _ *schemaLocal) error { return putMeta(tx.Tx, m, nil, false) }); err != nil {
 		_ = file.close()
 		return err
 	}
 	if err := s.install(file); err != nil {
 		return err
 	}
-	// The marker does not go back with force either: after a crash the node applies
-	// its log as far as it had answered from.
-	if err := s.marked(s.marker.setIndex(max(m.Applied, now.meta.Applied))); err != nil {
+	// The marker never moves back, even in a forced swap. After a crash the node must reapply every
+	// entry that it has served reads from.
+	if err := s.checkMarkerWrite(s.marker.SetIndex(max(m.Applied, now.meta.Applied))); err != nil {
 		_ = file.close()
 		return err
 	}
-	s.replace(&snapshot{active: newMemtable(), meta: m, members: members, file: file})
-	if s.copies.rewriting.TryLock() { // else Backfill does it
+	s.replace(&stateVersion{active: newMemtable(), meta: m, members: members, file: file})
+	if s.transfers.rewriting.TryLock() { // otherwise Backfill cleans up
 		s.dropPast()
-		s.copies.rewriting.Unlock()
+		s.transfers.rewriting.Unlock()
 	}
 	return nil
 }
 
-// install gives a complete, durable file the name of the state's. On an error the
-// file is closed; one that comes after the exchange is final, since nobody knows which
-// of the two a loss of power would leave. Needs flushing: until the name is durable,
-// nothing may be written that the old file lacks.
+// install renames a complete, durable file to the state file's name. It closes the file on error.
+// An error after the rename fails the store permanently, because it is unknown which file a power
+// loss would leave. The caller must hold s.flushing, since nothing that the old file lacks may be
+// written until the rename is durable.
 func (s *State) install(file *stateFile) error {
-	s.cfg.Disk.WatchPathAs(filepath.Join(s.cfg.Dir, stateName), file.db.Path())
-	err := renameState(file.db.Path(), filepath.Join(s.cfg.Dir, stateName))
+	s.cfg.Disk.WatchPathAs(filepath.Join(s.cfg.Dir, datadirStateFile), file.db.Path())
+	err := pagesRenameFile(file.db.Path(), filepath.Join(s.cfg.Dir, datadirStateFile))
 	if err == nil {
 		if err = disk.SyncPath(s.cfg.Dir); err != nil {
 			err = s.failWith(err)
-		} else { // until then a loss of power may bring the old file back, which is no damage
-			file.sums.succeed(s.current.Load().file.sums, filepath.Join(s.cfg.Dir, stateName+sumsSuffix))
+		} else { // before the sync, a power loss may legitimately bring the old file back
+			file.sums.Replace(s.current.Load().file.sums, filepath.Join(s.cfg.Dir, datadirStateFile+pagesChecksumSuffix))
 		}
 	}
 	if err != nil {
 		_ = file.close()
 	}
-	s.measure()
+	s.updateFileSize()
 	return err
 }
 
-// replace makes n, which is durable, the state. Needs applying and flushing.
-func (s *State) replace(n *snapshot) {
+// replace publishes n, which must be durable, as the current version. The caller must hold
+// s.applying and s.flushing.
+func (s *State) replace(n *stateVersion) {
 	s.mu.Lock()
 	old := s.current.Load()
 	n.seq = old.seq + 1
@@ -180,18 +178,18 @@ func (s *State) replace(n *snapshot) {
 	s.mu.Unlock()
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
-	s.dropKeptDelta(n.seq)
+	s.dropSavedDelta(n.seq)
 	s.watches.wakeAll()
 	s.retireLater(old.file, n.file)
 }
 
-// retireLater closes a file that no new view opens, since another has taken its
-// place, after its last one.
+// retireLater moves corruption reporting and disk monitoring from the replaced file f to next. It
+// closes f in the background after its last view.
 func (s *State) retireLater(f, next *stateFile) {
-	next.damage.attach(s.damageFound, s.log)
+	next.corruption.attach(s.corruptionFound, s.log)
 	next.disk = s.cfg.Disk
-	f.damage.retire()
-	s.copies.retiring.Go(func() {
+	f.corruption.retire()
+	s.transfers.retiring.Go(func() {
 		if err := f.retire(); err != nil {
 			s.log.Warn("close replaced state file", "error", err)
 		}

@@ -8,51 +8,51 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The cluster's own replicated records lie in the same tree as the users' keys,
-// under names that no user key can have since they begin with a zero byte. So
-// they are part of history and lineage, of every copy and delta, are scrubbed and
-// repaired, and revisions count them, without anything of their own. What users
-// see leaves them out: scans and changes under the empty prefix, the number of
-// keys, the size of the data, and the revision at which any key changed.
+// System records are the cluster's own replicated records. They are stored in the same tree as user
+// keys, under names that start with a zero byte, which no user key can. They therefore need no
+// separate mechanism for history, lineage, revisions, state transfers, scrubbing or repair. They
+// are hidden from users in scans and change feeds with an empty prefix, in the key count and data
+// size, and in KVRevision.
 const (
 	systemSpace = "\x00"
-	// SpaceSessions holds a command.Session as JSON under its ID.
+	// SpaceSessions holds each command.Session, as JSON, under its ID.
 	SpaceSessions = systemSpace + "s/"
-	// SpaceHolds has an empty record under SESSION/KEY for each lock that is held.
+	// SpaceHolds has an empty record named SESSION/KEY for each lock that is held.
 	SpaceHolds = systemSpace + "h/"
-	// SpaceDelays has the keys that cannot be locked until a moment of cluster time.
+	// SpaceDelays holds the keys that cannot be locked until a certain cluster time.
 	SpaceDelays = systemSpace + "d/"
 	// SpaceOnce holds the results of writes with idempotency keys.
 	SpaceOnce = systemSpace + "i/"
-	// SpaceStage holds the pieces of archives that are to be restored.
+	// SpaceStage holds the pieces of snapshot files that are about to be restored.
 	SpaceStage = systemSpace + "r/"
-	// SpaceBarred has an empty record for each member that may not come back.
+	// SpaceBarred has an empty record for each member that was permanently removed.
 	SpaceBarred = systemSpace + "b/"
 	// SpaceSettings holds the cluster's settings under their names.
 	SpaceSettings = systemSpace + "c/"
 
-	// lastSystemKey is behind all of them.
+	// lastSystemKey sorts after all system keys.
 	lastSystemKey = systemSpace + "\xff"
 )
 
-// behindSystem is where a scan of users' keys begins.
-func behindSystem(prefix, after string) string {
+// skipSystem returns the key after which a scan must start, so that a scan with an empty prefix
+// skips the system records.
+func skipSystem(prefix, after string) string {
 	if prefix == "" {
 		return max(after, lastSystemKey)
 	}
 	return after
 }
 
-// KeptName is the record that a space has under a name, for spaces that keep records
-// until a moment of cluster time.
+// KeptName returns the key of the named record in a space whose records expire at a certain cluster
+// time.
 func KeptName(space, name string) string { return space + "k/" + name }
 
 func isSystem(key string) bool { return strings.HasPrefix(key, systemSpace) }
 
-// user reports whether the change is one of a user's key.
-func (c *change) user() bool { return c.table == tableKV && !isSystem(c.rec.Key) }
+// isUserChange reports whether c changes a user key.
+func (c *schemaChange) user() bool { return c.Table == schemaTableKV && !isSystem(c.Rec.Key) }
 
-// Session returns a session, or command.ErrSessionNotFound.
+// Session returns the session with the given ID, or command.ErrSessionNotFound.
 func (v *View) Session(id string) (command.Session, error) {
 	rec, err := v.Get(SpaceSessions + id)
 	if errors.Is(err, command.ErrKeyNotFound) {
@@ -85,7 +85,7 @@ func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
 	})
 }
 
-// Session returns a session as the batch leaves it so far.
+// Session returns the session with the given ID, including the batch's changes so far.
 func (b *Batch) Session(id string) (s command.Session, ok bool, err error) {
 	rec, ok, err := b.Get(SpaceSessions + id)
 	if err == nil && ok {
@@ -99,11 +99,11 @@ func (b *Batch) SetSession(s *command.Session) {
 	b.Put(command.Record{Key: SpaceSessions + s.ID, Value: mustJSON(s), CreateRevision: b.NextRevision()})
 }
 
-// SessionsRevision is the last revision at which a session was created or ended.
-func (v *View) SessionsRevision() uint64 { return v.snapshot.meta.SessionsRevision }
+// SessionsRevision returns the last revision at which a session was created or removed.
+func (v *View) SessionsRevision() uint64 { return v.version.meta.SessionsRevision }
 
-// Setting returns one of the cluster's settings and its revision, 0 when it was
-// never set.
+// Setting returns the value and the revision of a cluster setting. The revision is 0 if the setting
+// does not exist.
 func (v *View) Setting(name string) (value []byte, revision uint64, err error) {
 	rec, err := v.Get(SpaceSettings + name)
 	if errors.Is(err, command.ErrKeyNotFound) {
@@ -123,7 +123,7 @@ func (v *View) Settings(prefix, after string, fn func(command.Setting) bool) err
 	})
 }
 
-// Remembers reports whether the result of a write with an idempotency key is kept.
+// Remembers reports whether the result of the write with the given idempotency key is still stored.
 func (v *View) Remembers(onceKey string) (bool, error) {
 	_, err := v.Get(KeptName(SpaceOnce, onceKey))
 	if errors.Is(err, command.ErrKeyNotFound) {
@@ -132,7 +132,7 @@ func (v *View) Remembers(onceKey string) (bool, error) {
 	return err == nil, err
 }
 
-// Barred reports whether the member of an ID was removed for good.
+// Barred reports whether the member with the given ID was permanently removed.
 func (v *View) Barred(id string) (bool, error) {
 	_, err := v.Get(SpaceBarred + id)
 	if errors.Is(err, command.ErrKeyNotFound) {
@@ -149,7 +149,7 @@ func sessionOf(rec *command.Record) (s command.Session, err error) {
 	return s, nil
 }
 
-// Level is the lowest command level that a member of the cluster knows; 0 before there is one.
+// Level returns the lowest command level that any member supports, or 0 if there are no members.
 func (s *State) Level() uint32 {
 	members := s.current.Load().members
 	if len(members) == 0 {
@@ -162,8 +162,9 @@ func (s *State) Level() uint32 {
 	return level
 }
 
-// LevelUsed is the command level that the state's contents need: that of the first release, until there are tokens,
-// jobs, mirrors, or changes with an author; and the latest once remote sites are restricted.
+// LevelUsed returns the command level that the state's contents require. That is the level of the
+// first release unless the state has tokens, jobs, mirrors or changes with an author. Restrictions
+// on remote sites require the latest level.
 func (s *State) LevelUsed() (uint32, error) {
 	v, err := s.View()
 	if err != nil {

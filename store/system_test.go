@@ -7,8 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The system's records are in the tree, and in nothing that users see.
-func TestTheSystemsOwnRecordsAreHiddenFromUsers(t *testing.T) {
+func TestSystemRecords_AreHiddenFromUsers(t *testing.T) {
 	s := openTestState(t, StateConfig{Dir: t.TempDir()})
 	b := s.Begin()
 	b.Entry(1, 1, 10, time.Unix(1, 0))

@@ -8,85 +8,84 @@ import (
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
-// How many keys a folder has, how large they are and when one was last changed is asked of
-// folders of any size, by each client that waits for one. So what is below a page of the
-// table of keys is counted once, and kept until another page takes its place: a change makes
-// new pages on the way to its key only.
+// Every blocking query on a prefix needs the prefix's key count, size or last revision, however
+// many keys it has. The summary of the subtree below each page is therefore computed once and
+// cached until that page is overwritten. A change replaces only the pages on the path to its key,
+// so most summaries stay valid.
 
-// tally is what the pointers below a page say together.
-type tally struct {
-	newest uint64 // the last revision
-	keys   uint64
-	bytes  uint64 // of keys and values
+// Summary aggregates the pointers of a range of keys.
+type pagesSummary struct {
+	Newest uint64 // highest revision
+	Keys   uint64
+	Bytes  uint64 // total size of the keys and values
 }
 
-func (t *tally) add(o tally) {
-	t.newest = max(t.newest, o.newest)
-	t.keys += o.keys
-	t.bytes += o.bytes
+func (t *pagesSummary) add(o pagesSummary) {
+	t.Newest = max(t.Newest, o.Newest)
+	t.Keys += o.Keys
+	t.Bytes += o.Bytes
 }
 
-// pageTallies are the tallies of pages in use, as far as anybody has asked for them.
-type pageTallies struct {
-	mu sync.Mutex
-	of map[uint64]tally
+// summaryCache holds the summaries that have been computed for pages in use.
+type summaryCache struct {
+	mu     sync.Mutex
+	byPage map[uint64]pagesSummary
 }
 
-func (p *pageTallies) get(id uint64) (t tally, ok bool) {
+func (p *summaryCache) get(id uint64) (t pagesSummary, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t, ok = p.of[id]
+	t, ok = p.byPage[id]
 	return t, ok
 }
 
-func (p *pageTallies) put(id uint64, t tally) {
+func (p *summaryCache) put(id uint64, t pagesSummary) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.of == nil {
-		p.of = map[uint64]tally{}
+	if p.byPage == nil {
+		p.byPage = map[uint64]pagesSummary{}
 	}
-	p.of[id] = t
+	p.byPage[id] = t
 }
 
-// drop forgets a page that something else is written to.
-func (p *pageTallies) drop(id uint64) {
+// drop forgets the summary of a page that has been overwritten.
+func (p *summaryCache) drop(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.of, id)
+	delete(p.byPage, id)
 }
 
-func (p *pageTallies) dropAll() {
+func (p *summaryCache) dropAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.of = nil
+	p.byPage = nil
 }
 
-// tally counts the keys from one on and below another in the table below a page; nil is the
-// end on either side. deleted says which of the two tables of keys it is.
-func (v *pageView) tally(id uint64, deleted bool, from, to []byte, depth int) (sum tally, err error) {
-	// One that is not in use is new and not taken in yet, or gone and open to this
-	// transaction only.
+// summarize aggregates the keys in the range [from, to) below page id. A nil bound is open.
+func (v *pagesView) summarize(id uint64, deleted bool, from, to []byte, depth int) (sum pagesSummary, err error) {
+	// Cache only pages that are marked as used. Any other page is either new and not yet recorded,
+	// or already freed and visible only to this transaction.
 	whole := from == nil && to == nil && v.sums.table.Load().used.has(id)
 	if whole {
-		if t, ok := v.sums.tallies.get(id); ok {
+		if t, ok := v.sums.summaries.get(id); ok {
 			return t, nil
 		}
 	}
-	p, err := v.place(id)
+	p, err := v.node(id)
 	if err != nil {
 		return sum, err
 	}
 	if depth > boltfile.MaxDepth {
-		return sum, v.damaged(id, "leads to itself")
+		return sum, v.corrupt(id, "leads to itself")
 	}
 	if from != nil {
 		p.search(from)
 	}
 	for first := p.at; p.at < p.n; p.at++ {
-		if to != nil && (p.leaf || p.at > first) && textOf(p.key(p.at)) >= textOf(to) {
+		if to != nil && (p.leaf || p.at > first) && schemaStringOf(p.key(p.at)) >= schemaStringOf(to) {
 			break
 		}
-		var t tally
+		var t pagesSummary
 		if p.leaf {
 			t, err = p.tally(deleted)
 		} else {
@@ -94,10 +93,10 @@ func (v *pageView) tally(id uint64, deleted bool, from, to []byte, depth int) (s
 			if p.at > first {
 				least = nil
 			}
-			if limit != nil && p.at+1 < p.n && textOf(p.key(p.at+1)) <= textOf(to) {
+			if limit != nil && p.at+1 < p.n && schemaStringOf(p.key(p.at+1)) <= schemaStringOf(to) {
 				limit = nil
 			}
-			t, err = v.tally(p.child(p.at), deleted, least, limit, depth+1)
+			t, err = v.summarize(p.child(p.at), deleted, least, limit, depth+1)
 		}
 		if err != nil {
 			return sum, err
@@ -105,36 +104,38 @@ func (v *pageView) tally(id uint64, deleted bool, from, to []byte, depth int) (s
 		sum.add(t)
 	}
 	if whole {
-		v.sums.tallies.put(id, sum)
+		v.sums.summaries.put(id, sum)
 	}
 	return sum, nil
 }
 
-// tally is that of the key a leaf stands at.
-func (p *place) tally(deleted bool) (tally, error) {
+// summarizeKey and summarizeTomb return the summary of one record of the keys table and the tombs
+// table.
+func (p *node) tally(deleted bool) (pagesSummary, error) {
 	k, b := p.item()
-	if isMark(k, b) {
-		return tally{}, nil
+	if pagesIsMark(k, b) {
+		return pagesSummary{}, nil
 	}
-	ptr, err := decodePointerIn(deleted, k, b)
-	return tally{newest: ptr.at.rev, keys: 1, bytes: uint64(len(k)) + ptr.size}, err
+	ptr, err := schemaDecodePointerIn(deleted, k, b)
+	return pagesSummary{Newest: ptr.At.Rev, Keys: 1, Bytes: uint64(len(k)) + ptr.Size}, err
 }
 
-// tally counts what a table has under a prefix.
-func (t *fileTx) tally(table []byte, prefix string) (sum tally, err error) {
-	defer caught(debug.SetPanicOnFault(true), &err)
+// summarize aggregates the records of a table whose keys start with prefix.
+func (t *fileTx) summarize(table []byte, prefix string) (sum pagesSummary, err error) {
+	defer pagesRecover(debug.SetPanicOnFault(true), &err)
 	root, err := t.root(table)
 	if err != nil {
 		return sum, err
 	}
-	from, to := bytesOf(prefix), prefixEnd(prefix)
+	from, to := schemaBytesOf(prefix), prefixEnd(prefix)
 	if prefix == "" {
 		from = nil
 	}
-	return t.shared.pages.tally(root, string(table) == string(bucketTombs), from, to, 0)
+	return t.shared.pages.summarize(root, string(table) == string(schemaBucketTombs), from, to, 0)
 }
 
-// prefixEnd is the first key behind all that begin with a prefix; nil when there is none.
+// prefixEnd returns the lowest key that is greater than all keys with the prefix, or nil if there
+// is none.
 func prefixEnd(prefix string) []byte {
 	for n := len(prefix); n > 0; n-- {
 		if prefix[n-1] < 0xff {
@@ -144,29 +145,30 @@ func prefixEnd(prefix string) []byte {
 	return nil
 }
 
-// under calls fn for each key of the memtable under a prefix, until it returns false.
-func (l *memtable) under(prefix string, fn func(key string, c *change) bool) {
+// under calls fn for each key under prefix in the memtable, until fn returns false.
+func (l *memtable) under(prefix string, fn func(key string, c *schemaChange) bool) {
 	if l == nil {
 		return
 	}
-	l.keys.Ascend(prefix, func(key string, c *change) bool {
+	l.keys.Ascend(prefix, func(key string, c *schemaChange) bool {
 		return strings.HasPrefix(key, prefix) && fn(key, c)
 	})
 }
 
-// newest is the last change of a key under a prefix, nil when there is none. Where much changes
-// it is among the last ones; else few keys are there.
-func (l *memtable) newest(prefix string) (last *change) {
+// newest returns the memtable's last change of any key under prefix, or nil. It checks the most
+// recent changes first, which succeeds for a busy prefix. Otherwise it visits the keys under the
+// prefix, of which there are then usually few.
+func (l *memtable) newest(prefix string) (last *schemaChange) {
 	if l == nil {
 		return nil
 	}
 	for i := len(l.history) - 1; i >= max(len(l.history)-walkSteps, 0); i-- {
-		if c := l.history[i]; c.table == tableKV && strings.HasPrefix(c.rec.Key, prefix) {
+		if c := l.history[i]; c.Table == schemaTableKV && strings.HasPrefix(c.Rec.Key, prefix) {
 			return c
 		}
 	}
-	l.under(prefix, func(_ string, c *change) bool {
-		if last == nil || last.at.less(c.at) {
+	l.under(prefix, func(_ string, c *schemaChange) bool {
+		if last == nil || last.At.Less(c.At) {
 			last = c
 		}
 		return true
@@ -174,37 +176,37 @@ func (l *memtable) newest(prefix string) (last *change) {
 	return last
 }
 
-// newestUnder is the last revision at which a key under the prefix was changed or deleted, 0
-// when nothing is known of any. ok is false when only a walk over all of them can tell.
+// newestUnder returns the last revision at which a key under prefix was changed or deleted, or 0 if
+// none is known. ok is false if the caller must scan the keys to find out.
 func (o *overlay) newestUnder(prefix string) (rev uint64, ok bool) {
 	if o.limit > 0 {
 		return 0, false
 	}
 	for _, l := range [...]*memtable{o.top, o.under} {
 		if c := l.newest(prefix); c != nil {
-			return c.at.rev, !o.forgotten(inMemory(c))
+			return c.At.Rev, !o.isCompactedDelete(inMemory(c))
 		}
 	}
 	t, err := o.tx()
 	if err != nil {
 		return 0, false
 	}
-	keys, err := t.tally(bucketKeys, prefix)
+	keys, err := t.summarize(schemaBucketKeys, prefix)
 	if err != nil {
 		return 0, false
 	}
-	tombs, err := t.tally(bucketTombs, prefix)
+	tombs, err := t.summarize(schemaBucketTombs, prefix)
 	if err != nil {
 		return 0, false
 	}
-	if tombs.newest < o.oldest {
-		tombs.newest = 0 // all of them are forgotten
+	if tombs.Newest < o.oldest {
+		tombs.Newest = 0 // all of these deletes are compacted
 	}
-	return max(keys.newest, tombs.newest), true
+	return max(keys.Newest, tombs.Newest), true
 }
 
-// sizeUnder is how many keys there are under the prefix, and their bytes with their values.
-// ok is false when only a walk over all of them can tell, or that is cheaper.
+// sizeUnder returns the number of keys under prefix and their total size, including values. ok is
+// false if the caller must scan the keys, or if a scan is cheaper.
 func (o *overlay) sizeUnder(prefix string) (keys, bytes uint64, ok bool) {
 	if o.limit > 0 {
 		return 0, 0, false
@@ -213,13 +215,13 @@ func (o *overlay) sizeUnder(prefix string) (keys, bytes uint64, ok bool) {
 	if err != nil {
 		return 0, 0, false
 	}
-	sum, err := t.tally(bucketKeys, prefix)
+	sum, err := t.summarize(schemaBucketKeys, prefix)
 	if err != nil {
 		return 0, 0, false
 	}
-	lookups := sum.keys/stepsPerLookup + 1
+	lookups := sum.Keys/stepsPerLookup + 1
 	for _, l := range [...]*memtable{o.top, o.under} {
-		l.under(prefix, func(key string, c *change) bool {
+		l.under(prefix, func(key string, c *schemaChange) bool {
 			if lookups--; lookups == 0 {
 				return false
 			}
@@ -228,18 +230,18 @@ func (o *overlay) sizeUnder(prefix string) (keys, bytes uint64, ok bool) {
 					return true
 				}
 			}
-			var filed pointer
+			var filed schemaPointer
 			var there bool
 			if filed, there, err = t.find(key, false); err != nil {
 				return false
 			}
 			if there {
-				sum.keys--
-				sum.bytes -= uint64(len(key)) + filed.size
+				sum.Keys--
+				sum.Bytes -= uint64(len(key)) + filed.Size
 			}
-			if !c.deleted {
-				sum.keys++
-				sum.bytes += uint64(len(key) + len(c.rec.Value))
+			if !c.Deleted {
+				sum.Keys++
+				sum.Bytes += uint64(len(key) + len(c.Rec.Value))
 			}
 			return true
 		})
@@ -247,8 +249,8 @@ func (o *overlay) sizeUnder(prefix string) (keys, bytes uint64, ok bool) {
 			return 0, 0, false
 		}
 	}
-	return sum.keys, sum.bytes, true
+	return sum.Keys, sum.Bytes, true
 }
 
-// stepsPerLookup is how many steps of a scan take as long as finding one key.
+// stepsPerLookup is the number of scan steps that take as long as one key lookup.
 const stepsPerLookup = 16

@@ -8,15 +8,15 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// After a change only the pages on the way to its key are looked at anew.
-func TestAFolderIsNotCountedAnewForEachChange(t *testing.T) {
+// After a change, only the pages on the path to its key are summarized again.
+func TestPrefixSummary_StaysCachedAcrossChanges(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	inOneEntry(t, s, func(b *Batch) {
 		for i := range 20_000 {
 			b.Put(command.Record{Key: fmt.Sprintf("app/%05d", i), Value: []byte("v")})
 		}
 	})
-	ask := func(wantKeys, wantIndex uint64) {
+	req := func(wantKeys, wantIndex uint64) {
 		t.Helper()
 		mustFlush(t, s)
 		v := mustView(t, s)
@@ -29,19 +29,19 @@ func TestAFolderIsNotCountedAnewForEachChange(t *testing.T) {
 			t.Errorf("%d keys, %v; want %d", keys, err, wantKeys)
 		}
 	}
-	ask(20_000, 1)
-	tallies := &s.current.Load().file.sums.tallies
-	pages := len(tallies.of)
+	req(20_000, 1)
+	tallies := &s.current.Load().file.sums.summaries
+	pages := len(tallies.byPage)
 	inOneEntry(t, s, func(b *Batch) { b.Delete("app/01234") })
 	mustFlush(t, s)
-	if left := len(tallies.of); pages < 100 || left < pages-10 {
+	if left := len(tallies.byPage); pages < 100 || left < pages-10 {
 		t.Errorf("of %d pages %d are known after a change", pages, left)
 	}
-	ask(19_999, 2)
+	req(19_999, 2)
 }
 
-// What is known of a page does not outlive it, however often its place is used again.
-func TestTalliesFollowThePages(t *testing.T) {
+// A cached summary must be dropped when its page is reused.
+func TestPrefixSummary_MatchesScanAfterPageReuse(t *testing.T) {
 	s, r := openTestState(t, StateConfig{}), rand.New(rand.NewPCG(1, 2))
 	for range 60 {
 		inOneEntry(t, s, func(b *Batch) {
@@ -56,13 +56,13 @@ func TestTalliesFollowThePages(t *testing.T) {
 		})
 		mustFlush(t, s)
 		v := mustView(t, s)
-		for folder := range 10 {
-			prefix := fmt.Sprintf("%d/", folder)
+		for subdir := range 10 {
+			prefix := fmt.Sprintf("%d/", subdir)
 			keys, bytes, ok := v.sizeUnder(prefix)
 			newest, known := v.newestUnder(prefix)
 			var wantKeys, wantBytes, wantNewest uint64
 			err := v.scan(prefix, "", true, func(key string, l located) (bool, error) {
-				wantNewest = max(wantNewest, l.at.rev)
+				wantNewest = max(wantNewest, l.at.Rev)
 				if !l.deleted {
 					wantKeys++
 					wantBytes += uint64(len(key)) + l.valueSize()
@@ -78,8 +78,8 @@ func TestTalliesFollowThePages(t *testing.T) {
 	}
 }
 
-// Members stand in the same history as keys, under names that a key may have.
-func TestThePastOfAKeyIsNotThatOfAMember(t *testing.T) {
+// Members share the history with keys, and a member's ID may equal a key.
+func TestLookback_IgnoresMemberWithSameName(t *testing.T) {
 	for _, removed := range []bool{false, true} {
 		s := openTestState(t, StateConfig{})
 		inOneEntry(t, s, func(b *Batch) { b.Put(command.Record{Key: "n1", Value: []byte("old")}) })

@@ -14,43 +14,43 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// After a write or a sync that failed, Linux goes on showing what was written, though it
-// never reached the disk, and the next sync succeeds. Who opens the files then, in this
-// process or another one, would take for durable what only memory holds. So a data
-// directory in which a write failed is mistrusted, and the next OpenDir has the system
-// forget what it holds of the files: what is read from then on is what the disk has, as
-// after a loss of power.
+// After a failed write or sync, Linux keeps serving the data from the page cache although it never
+// reached the disk, and the next sync succeeds. A process that then opened the files would treat
+// that data as durable. A directory in which a write failed is therefore marked as unsynced, and
+// the next Open evicts its files from the page cache. From then on reads return what is on disk, as
+// after a power loss.
 //
-// What was written when a process was killed shows as well, and a loss of power may still
-// take it. OpenDir makes it durable before anybody counts on it.
+// Data that a killed process wrote without syncing is also visible, and a power loss could still
+// destroy it. Open syncs it before the node relies on it.
 
-// unsyncedName is the file that tells another process of it. It lasts as long as what it
-// warns of: if the machine stops, both are gone.
-const unsyncedName = "unsynced"
+// UnsyncedFile is the file that tells later processes about a failed write. It need not be durable,
+// because a reboot also clears the page cache that it warns about.
+const datadirUnsyncedFile = "unsynced"
 
-// mistrusted holds the paths of the data directories in which a write of this process
-// failed, each with a channel that is closed once the file is there or cannot be: to leave it
-// may fail as well.
-var mistrusted sync.Map
+// unsyncedDirs holds the paths of the data directories in which a write of this process has failed.
+// Each value is a channel that is closed once the attempt to create UnsyncedFile, which may fail
+// too, has finished.
+var unsyncedDirs sync.Map
 
-// mistrust notes that a write in a data directory failed. It does not wait for the disk.
-func mistrust(path string) {
+// markUnsynced records that a write in the data directory has failed. It does not wait for the
+// disk.
+func markUnsynced(path string) {
 	noted := make(chan struct{})
-	if _, known := mistrusted.LoadOrStore(path, noted); known {
+	if _, known := unsyncedDirs.LoadOrStore(path, noted); known {
 		return
 	}
-	go func() { // ends with the disk's answer
+	go func() { // runs until the disk responds
 		defer close(noted)
-		if f, err := os.OpenFile(filepath.Join(path, unsyncedName), os.O_WRONLY|os.O_CREATE, dataFileMode); err == nil {
+		if f, err := os.OpenFile(filepath.Join(path, datadirUnsyncedFile), os.O_WRONLY|os.O_CREATE, datadirFileMode); err == nil {
 			_ = f.Close()
 		}
 	}()
 }
 
-// awaitMistrust returns when nothing is written any more for a failed write. One that hangs on
-// the disk is left behind.
-func awaitMistrust(path string) {
-	noted, here := mistrusted.Load(path)
+// awaitUnsyncedMark waits until markUnsynced has finished writing. It gives up after a second if
+// the disk hangs.
+func awaitUnsyncedMark(path string) {
+	noted, here := unsyncedDirs.Load(path)
 	if !here {
 		return
 	}
@@ -60,56 +60,57 @@ func awaitMistrust(path string) {
 	}
 }
 
-// syncOrReload makes the files of a directory read as the disk has them. Nobody else may use them.
+// syncOrReload ensures that reads of the directory's files return only data that is on disk. No
+// other goroutine or process may be using the files.
 func syncOrReload(path string) error {
 	if err := errors.Join(eachFile(path, disk.SyncPath), syncNames(path)); err != nil {
-		mistrust(path)
-		awaitMistrust(path)
+		markUnsynced(path)
+		awaitUnsyncedMark(path)
 	}
-	return forgetUnsynced(path)
+	return evictUnsynced(path)
 }
 
-// syncNames makes the way to a directory and its log durable, on their volume: an operator may just have made or copied them.
-// Folders that this user may not read are left out.
+// syncNames syncs the log directory, the data directory and all their parents on the same volume,
+// because an operator may just have created or copied them. It skips directories that this user may
+// not read.
 func syncNames(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return err
 	}
-	volume := func(folder string) uint64 {
+	volume := func(subdir string) uint64 {
 		var s syscall.Stat_t
-		_ = syscall.Stat(folder, &s) // then it is none
+		_ = syscall.Stat(subdir, &s) // on error the device is 0, which matches no volume
 		return uint64(s.Dev)
 	}
-	for last, folder := "", filepath.Join(path, raftlog.WALDir); folder != last; last, folder = folder, filepath.Dir(folder) {
-		if volume(folder) != volume(path) {
+	for last, subdir := "", filepath.Join(path, raftlog.WALDir); subdir != last; last, subdir = subdir, filepath.Dir(subdir) {
+		if volume(subdir) != volume(path) {
 			continue
 		}
-		if err := disk.SyncPath(folder); err != nil && !errors.Is(err, fs.ErrPermission) {
+		if err := disk.SyncPath(subdir); err != nil && !errors.Is(err, fs.ErrPermission) {
 			return err
 		}
 	}
 	return nil
 }
 
-// forgetUnsynced has the system forget what it holds of the files of a directory, if a write
-// failed there.
-func forgetUnsynced(path string) error {
-	note := filepath.Join(path, unsyncedName)
+// evictUnsynced evicts the directory's files from the page cache if a write has failed there.
+func evictUnsynced(path string) error {
+	note := filepath.Join(path, datadirUnsyncedFile)
 	if _, err := os.Stat(note); errors.Is(err, fs.ErrNotExist) {
-		if _, here := mistrusted.Load(path); !here {
+		if _, here := unsyncedDirs.Load(path); !here {
 			return nil
 		}
 	} else if err != nil {
 		return err
 	}
 	err := eachFile(path, func(name string) error {
-		f, err := os.OpenFile(name, os.O_RDWR, 0) // of others the system does not say what it holds
+		f, err := os.OpenFile(name, os.O_RDWR, 0) // mincore is accurate only for files opened for writing
 		if err != nil {
 			return err
 		}
 		defer f.Close()
-		if err := forgetCached(f); err != nil {
+		if err := evictFromCache(f); err != nil {
 			return fmt.Errorf("read %s anew from the disk: %w", filepath.Base(name), err)
 		}
 		return nil
@@ -120,23 +121,23 @@ func forgetUnsynced(path string) error {
 	if err := os.Remove(note); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	mistrusted.Delete(path)
+	unsyncedDirs.Delete(path)
 	return nil
 }
 
-// eachFile does something with each file of a directory that a start reads. Left out are the
-// marker, since what it says beyond the disk was true, and it is written anew; and what this
-// user may not use, like a copy that somebody else has made: the node does not either.
+// eachFile calls do for each file in the directory that a start reads. It skips the commit marker,
+// whose unsynced contents are still true and which is rewritten anyway. It also ignores files that
+// this user may not access, such as another user's backup copy, because the node does not use them.
 func eachFile(path string, do func(name string) error) error {
-	for _, folder := range []string{path, filepath.Join(path, raftlog.WALDir)} {
-		entries, err := os.ReadDir(folder)
+	for _, subdir := range []string{path, filepath.Join(path, raftlog.WALDir)} {
+		entries, err := os.ReadDir(subdir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		for _, e := range entries {
-			name := filepath.Join(folder, e.Name())
-			fi, err := os.Stat(name) // of what a link leads to
-			if err == nil && fi.Mode().IsRegular() && name != filepath.Join(path, markerName) {
+			name := filepath.Join(subdir, e.Name())
+			fi, err := os.Stat(name) // follow symbolic links
+			if err == nil && fi.Mode().IsRegular() && name != filepath.Join(path, datadirMarkerFile) {
 				err = do(name)
 			}
 			if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, fs.ErrNotExist) {

@@ -9,9 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forgetCached has the system write what it still can of a file, and forget all that it
-// holds of it in memory.
-func forgetCached(f *os.File) error {
+// evictFromCache syncs f and removes all of its pages from the page cache.
+func evictFromCache(f *os.File) error {
 	fi, err := f.Stat()
 	if err != nil || fi.Size() == 0 {
 		return err
@@ -21,7 +20,7 @@ func forgetCached(f *os.File) error {
 		return err
 	}
 	if on.Type == unix.TMPFS_MAGIC || on.Type == unix.RAMFS_MAGIC {
-		return nil // memory is what holds it
+		return nil // the page cache is the only storage
 	}
 	if err := f.Sync(); err != nil {
 		return err
@@ -37,11 +36,11 @@ func forgetCached(f *os.File) error {
 		case tries == 20:
 			return errors.New("the system still holds it in memory")
 		}
-		time.Sleep(5 * time.Millisecond) // a page that is being read, say
+		time.Sleep(5 * time.Millisecond) // a page may be busy, for example being read
 	}
 }
 
-// cached reports whether the system holds any of a file in memory.
+// cached reports whether any page of f is in the page cache.
 func cached(f *os.File, size int64) (bool, error) {
 	const piece = 1 << 30
 	page := int64(os.Getpagesize())
@@ -49,7 +48,7 @@ func cached(f *os.File, size int64) (bool, error) {
 		n := min(piece, size-at)
 		b, err := unix.Mmap(int(f.Fd()), at, int(n), unix.PROT_READ, unix.MAP_SHARED)
 		if errors.Is(err, unix.ENODEV) {
-			return false, nil // it cannot be mapped, since nothing is held
+			return false, nil // a file that cannot be mapped is not cached
 		} else if err != nil {
 			return false, err
 		}

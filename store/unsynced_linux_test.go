@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// What a process had written when it was killed, the next one reads from memory, and Raft
-// counts on it. So it is durable before the start is done, though no sync of it has ended.
-func TestWhatAStartFindsIsDurable(t *testing.T) {
+// The next process reads a killed process's unsynced writes from the page cache, and Raft relies on
+// them. The start must therefore make them durable.
+func TestRestart_MakesUnsyncedWritesDurable(t *testing.T) {
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		for _, unfinished := range []step{appendLog(6, 6, 1), voteFor(7, "n3"), flush()} {
 			t.Run(kind+"/"+unfinished.name, func(t *testing.T) {
@@ -24,8 +24,8 @@ func TestWhatAStartFindsIsDurable(t *testing.T) {
 					t.Error("nothing was synced")
 				}
 				for i, disk := range killed {
-					found, ops := whatIsFound(t, disk, kind)
-					if left, _ := whatIsFound(t, disk.Crash(ops, 0), kind); left != found {
+					found, ops := factsAtStart(t, disk, kind)
+					if left, _ := factsAtStart(t, disk.Crash(ops, 0), kind); left != found {
 						t.Errorf("killed in sync %d, a start finds %+v; a loss of power then leaves %+v", i, found, left)
 					}
 				}
@@ -34,12 +34,12 @@ func TestWhatAStartFindsIsDurable(t *testing.T) {
 	}
 }
 
-// killedInEachSync returns what a process leaves behind that is killed in one of the syncs of a
-// step, for each of them.
+// killedInEachSync returns, for each sync in a step, the disk that a process leaves if it is killed
+// during that sync.
 func killedInEachSync(t *testing.T, kind string, unfinished step) (killed []*faultfs.FS) {
 	for ops := 1; ; ops++ {
 		disk := faultfs.Mount(t)
-		n := &living{t: t, life: wholeLife(), path: disk.Path()}
+		n := &testNode{t: t, scenario: fullScenario(), path: disk.Path()}
 		for _, s := range []step{start(kind), appendLog(1, 5, 1), voteFor(6, "n2"), apply(3), flush(), apply(5)} {
 			if err := s.do(n); err != nil {
 				t.Fatal(err)
@@ -61,7 +61,7 @@ func killedInEachSync(t *testing.T, kind string, unfinished step) (killed []*fau
 		})
 		if !ended {
 			killed = append(killed, disk.Copy())
-			ops = len(disk.Trace()) - began // the next one comes later
+			ops = len(disk.Trace()) - began // skip ahead to the next sync
 		}
 		disk.Heal()
 		if !ended {
@@ -79,17 +79,19 @@ func killedInEachSync(t *testing.T, kind string, unfinished step) (killed []*fau
 	}
 }
 
-// promises are what Raft counts on: the end of its log, its vote, its snapshot.
-type promises struct {
+// raftFacts holds the data that Raft relies on: the end of its log, its vote and its snapshot
+// index.
+type raftFacts struct {
 	last, voteTerm uint64
 	candidate      string
 	snapshot       uint64
 }
 
-// whatIsFound is what Raft is shown at a start from a disk, and how many operations that took.
-func whatIsFound(t *testing.T, disk *faultfs.FS, kind string) (p promises, ops int) {
+// factsAtStart starts a node on disk. It returns the data that Raft sees, and the number of disk
+// operations after the start.
+func factsAtStart(t *testing.T, disk *faultfs.FS, kind string) (p raftFacts, ops int) {
 	t.Helper()
-	n := &living{t: t, life: wholeLife(), path: disk.Path()}
+	n := &testNode{t: t, scenario: fullScenario(), path: disk.Path()}
 	if err := start(kind).do(n); err != nil {
 		t.Fatal(err)
 	}
@@ -111,11 +113,11 @@ func whatIsFound(t *testing.T, disk *faultfs.FS, kind string) (p promises, ops i
 	if err != nil {
 		t.Fatal(err)
 	}
-	return promises{last, term, string(candidate), n.state.Stats().DurableIndex}, ops
+	return raftFacts{last, term, string(candidate), n.state.Stats().DurableIndex}, ops
 }
 
-// A data directory may be the root of a file system, and hold what others have put there.
-func TestWhatANodeMayNotUseDoesNotKeepItFromStarting(t *testing.T) {
+// A data directory may be the root of a file system, and may hold files of other users.
+func TestSyncOrReload_IgnoresInaccessibleFiles(t *testing.T) {
 	const nobody = 65534
 	path := t.TempDir()
 	if err := os.Mkdir(filepath.Join(path, "lost+found"), 0); err != nil {
@@ -129,11 +131,11 @@ func TestWhatANodeMayNotUseDoesNotKeepItFromStarting(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	mistrust(path)
-	awaitMistrust(path)
+	markUnsynced(path)
+	awaitUnsyncedMark(path)
 	settled := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // and the thread ends with this
+		runtime.LockOSThread() // never unlocked, so that the thread exits
 		if os.Geteuid() == 0 {
 			if err := unix.Setfsuid(nobody); err != nil {
 				settled <- err
@@ -147,11 +149,11 @@ func TestWhatANodeMayNotUseDoesNotKeepItFromStarting(t *testing.T) {
 	}
 }
 
-// An operator makes or copies a data directory, and syncs nothing.
-func TestADirectoryThatOthersHaveMadeOutlastsALossOfPower(t *testing.T) {
+// An operator may create or copy a data directory without syncing it.
+func TestOpen_SyncsDirectoryCreatedByOperator(t *testing.T) {
 	volume := faultfs.Mount(t)
 	path := filepath.Join(volume.Path(), "lib", "data")
-	if err := os.MkdirAll(path, dirMode); err != nil {
+	if err := os.MkdirAll(path, datadirDirMode); err != nil {
 		t.Fatal(err)
 	}
 	d, err := OpenDir(path, NewIdentity("n1", "home"), nil)

@@ -4,6 +4,6 @@ package store
 
 import "os"
 
-// forgetCached has the system write what it holds of a file: elsewhere than on Linux that
-// is tried again after it has failed.
-func forgetCached(f *os.File) error { return f.Sync() }
+// evictFromCache only syncs f. Systems other than Linux retry a failed write at the next sync, so
+// nothing has to be evicted.
+func evictFromCache(f *os.File) error { return f.Sync() }

@@ -12,78 +12,78 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// View is one consistent state: a read transaction of the file and the memtables
-// over it, taken together. It implements command.View.
+// View is a consistent, read-only view of the state. It combines a read transaction of the file
+// with the memtables over it, and implements command.View.
 //
-// A view must be closed, and within ten seconds: until then the file cannot
-// reuse the pages it sees. It may not be used by two goroutines at once.
-// Records it returned stay valid after Close.
+// A view must be closed within ten seconds, because the file cannot reuse the pages that it sees.
+// It is not safe for concurrent use. The records that it returned stay valid after Close.
 type View struct {
 	overlay
-	snapshot *snapshot
-	ownTx    fileTx // what overlay.file points to
+	version *stateVersion
+	ownTx   fileTx // storage for overlay.file
 }
 
-// newView lays a snapshot over its file. Needs State.mu.
-func newView(snap *snapshot) (*View, error) {
-	v := &View{snapshot: snap}
-	if err := v.ownTx.begin(snap.file); err != nil {
+// newView opens a view of a version. The caller must hold State.mu.
+func newView(ver *stateVersion) (*View, error) {
+	v := &View{version: ver}
+	if err := v.ownTx.begin(ver.file); err != nil {
 		return nil, err
 	}
-	v.overlay = overlay{top: snap.active, under: snap.immutable, oldest: snap.meta.Oldest, floor: snap.file.floor(snap.meta.Oldest), file: &v.ownTx}
+	v.overlay = overlay{top: ver.active, under: ver.immutable, oldest: ver.meta.Oldest, floor: ver.file.floor(ver.meta.Oldest), file: &v.ownTx}
 	return v, nil
 }
 
 var _ command.View = (*View)(nil)
 
-// Close ends the view. A second Close does nothing.
+// Close releases the view. Further calls do nothing.
 func (v *View) Close() { v.overlay.close() }
 
-// Revision is the store's counter at this view.
-func (v *View) Revision() uint64 { return v.snapshot.meta.Revision }
+// Revision returns the view's revision.
+func (v *View) Revision() uint64 { return v.version.meta.Revision }
 
-// Applied is the Raft index of the last entry in this view.
-func (v *View) Applied() uint64 { return v.snapshot.meta.Applied }
+// Applied returns the Raft index of the last entry in the view.
+func (v *View) Applied() uint64 { return v.version.meta.Applied }
 
-// Lineage is the rolling hash over all changes up to Revision.
-func (v *View) Lineage() command.Lineage { return command.Lineage(v.snapshot.meta.Lineage) }
+// Lineage returns the rolling hash of all changes up to Revision.
+func (v *View) Lineage() command.Lineage { return command.Lineage(v.version.meta.Lineage) }
 
-// KVRevision is the last revision at which any key changed.
-func (v *View) KVRevision() uint64 { return v.snapshot.meta.KVRevision }
+// KVRevision returns the last revision at which a user key changed.
+func (v *View) KVRevision() uint64 { return v.version.meta.KVRevision }
 
-// MembersRevision is the last revision at which a member changed.
-func (v *View) MembersRevision() uint64 { return v.snapshot.meta.MembersRevision }
+// MembersRevision returns the last revision at which a member changed.
+func (v *View) MembersRevision() uint64 { return v.version.meta.MembersRevision }
 
-// OldestRevision is the oldest revision GetAt and ScanAt answer for.
-func (v *View) OldestRevision() uint64 { return v.snapshot.meta.Oldest }
+// OldestRevision returns the compaction point, below which GetAt and ScanAt fail.
+func (v *View) OldestRevision() uint64 { return v.version.meta.Oldest }
 
-// Given returns command.ErrCompacted for a revision that is not of this history: it was
-// given by a home whose place another one has taken, and what it stood for is lost.
-func (v *View) Given(rev uint64) error { return v.snapshot.meta.given(rev) }
+// Given returns command.ErrCompacted if rev is not part of this history. Such a revision was
+// assigned by a home site that has since been replaced, and its changes are lost.
+func (v *View) Given(rev uint64) error { return v.version.meta.CheckRevision(rev) }
 
-// Restored is the revision at which an archive took the place of the contents; 0: never.
-func (v *View) Restored() uint64 { return v.snapshot.meta.Restored.Revision }
+// Restored returns the revision of the last restore from a snapshot file, or 0 if there was none.
+func (v *View) Restored() uint64 { return v.version.meta.Restored.Revision }
 
-// Reach is where a look at up to n revisions behind another one ends, see meta.reach.
-func (v *View) Reach(after, n uint64) uint64 { return v.snapshot.meta.reach(after, n) }
+// Reach returns the last revision of a range of up to n revisions that follows after. The range
+// ends early where the history jumps to a new epoch.
+func (v *View) Reach(after, n uint64) uint64 { return v.version.meta.Reach(after, n) }
 
-// Cluster is the cluster's identity; the zero value before Init.
-func (v *View) Cluster() command.Cluster { return v.snapshot.meta.Cluster }
+// Cluster returns the cluster's identity, which is the zero value before Init has been applied.
+func (v *View) Cluster() command.Cluster { return v.version.meta.Cluster }
 
 // Members lists all members, ordered by ID.
-func (v *View) Members() ([]command.Member, error) { return memberList(v.snapshot.members), nil }
+func (v *View) Members() ([]command.Member, error) { return memberList(v.version.members), nil }
 
-// Stamp is the cluster time of the last applied entry, and its wall time.
+// Stamp returns the cluster time and the wall time of the last applied entry.
 func (v *View) Stamp() (command.Stamp, time.Time) {
-	return v.snapshot.meta.Stamp, time.Unix(0, v.snapshot.meta.Wall)
+	return v.version.meta.Stamp, time.Unix(0, v.version.meta.Wall)
 }
 
-// Get returns the record of key, or command.ErrKeyNotFound, or
-// command.ErrDamaged.
+// Get returns the record of key. It returns command.ErrKeyNotFound if the key does not exist, and
+// command.ErrDamaged if its data is corrupt.
 func (v *View) Get(key string) (command.Record, error) {
 	buffered := v.buffered(key)
 	var cache *readCache
-	if buffered == nil && v.limit == 0 && v.file != nil { // the file alone has the answer
+	if buffered == nil && v.limit == 0 && v.file != nil { // the result depends on the file alone
 		cache = v.file.cache()
 	}
 	if rec, ok := cache.get(key); ok {
@@ -106,21 +106,21 @@ func (v *View) Get(key string) (command.Record, error) {
 // Scan calls fn for each record whose key starts with prefix and is greater
 // than after, in ascending byte order, until fn returns false.
 func (v *View) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return v.scanRecords(prefix, behindSystem(prefix, after), fn)
+	return v.scanRecords(prefix, skipSystem(prefix, after), fn)
 }
 
-// ScanKeys is Scan without reading values.
+// ScanKeys is like Scan, but does not read values.
 func (v *View) ScanKeys(prefix, after string, fn func(key string, modifyRevision uint64) bool) error {
-	return v.scan(prefix, behindSystem(prefix, after), false, func(key string, l located) (bool, error) {
-		return fn(strings.Clone(key), l.at.rev), nil
+	return v.scan(prefix, skipSystem(prefix, after), false, func(key string, l located) (bool, error) {
+		return fn(strings.Clone(key), l.at.Rev), nil
 	})
 }
 
-// TreeSize is how many keys there are under the prefix, and the bytes of keys and values
-// together.
+// TreeSize returns the number of keys under prefix, and the total size of these keys and their
+// values.
 func (v *View) TreeSize(prefix string) (keys, bytes uint64, err error) {
 	if prefix == "" {
-		m := &v.snapshot.meta
+		m := &v.version.meta
 		return m.Keys - m.SystemKeys, m.DataBytes - m.SystemBytes, nil
 	}
 	if keys, bytes, ok := v.sizeUnder(prefix); ok {
@@ -134,12 +134,12 @@ func (v *View) TreeSize(prefix string) (keys, bytes uint64, err error) {
 	return keys, bytes, err
 }
 
-// PrefixRevision is the last revision at which a key under the prefix was
-// changed or deleted; KVRevision when nothing is known of the prefix. Since the
-// deletes below the compaction point are forgotten, it is at least the newest of
-// those, wherever it was: who knows an older one must learn of a delete.
+// PrefixRevision returns the last revision at which a key under prefix was changed or deleted, or
+// KVRevision if nothing is known about the prefix. The keys of compacted deletes are unknown, so
+// the result is at least the revision of the newest compacted delete of any key. A client that
+// waits with an older revision therefore never misses a delete.
 func (v *View) PrefixRevision(prefix string) (uint64, error) {
-	newest := v.snapshot.meta.KVRevision
+	newest := v.version.meta.KVRevision
 	if prefix == "" {
 		return newest, nil
 	}
@@ -147,17 +147,17 @@ func (v *View) PrefixRevision(prefix string) (uint64, error) {
 	var err error
 	if !ok {
 		err = v.scan(prefix, "", true, func(_ string, l located) (bool, error) {
-			last = max(last, l.at.rev)
+			last = max(last, l.at.Rev)
 			return last < newest, nil
 		})
 	}
 	if last == 0 {
 		return newest, err
 	}
-	return max(last, v.snapshot.meta.Buried), err
+	return max(last, v.version.meta.Buried), err
 }
 
-func memberList(rows []member) []command.Member {
+func memberList(rows []schemaMember) []command.Member {
 	list := make([]command.Member, len(rows))
 	for i, m := range rows {
 		list[i] = m.Member
@@ -165,25 +165,25 @@ func memberList(rows []member) []command.Member {
 	return list
 }
 
-func memberRow(rows []member, id string) (i int, ok bool) {
+func memberRow(rows []schemaMember, id string) (i int, ok bool) {
 	i = sort.Search(len(rows), func(i int) bool { return rows[i].ID >= id })
 	return i, i < len(rows) && rows[i].ID == id
 }
 
-// overlay reads a state as memtables over a file. A memtable hides what is below it.
+// overlay reads a stack of memtables over a file as one state. Each memtable hides the layers below
+// it.
 type overlay struct {
 	top, under *memtable // under may be nil
-	// oldest is the compaction point: a delete below it is as if the key had
-	// never been, whether its record is still there or not.
+	// oldest is the compaction point. A key that was deleted below it is treated as if it had never
+	// existed, even if the delete is still in the file.
 	oldest uint64
-	// floor is from where on history is in the file: oldest, or above it while the
-	// file is to be backfilled.
+	// floor is the first revision of the file's complete history. It equals oldest unless the file
+	// still has to be backfilled.
 	floor uint64
-	// limit, when not 0, is the revision to read at: the file may hold later ones.
+	// limit, if not 0, is the revision to read at. The file may hold later revisions.
 	limit uint64
 	file  *fileTx
-	// open gives the file transaction when it is first needed; nil when file
-	// was opened from the start.
+	// open starts the file transaction on first use. It is nil if file was set from the start.
 	open func() (*fileTx, error)
 }
 
@@ -208,46 +208,46 @@ func (o *overlay) tx() (*fileTx, error) {
 	return o.file, nil
 }
 
-// located is where a key's change is found: in memory, or in the file, where the
-// pointer leads to it.
+// located refers to a key's change. It holds either the change itself, if that is in a memtable, or
+// its pointer from the file.
 type located struct {
-	at      position
+	at      schemaPosition
 	deleted bool
-	change  *change // nil: in the file
-	filed   pointer // when in the file
+	change  *schemaChange // nil if the change is in the file
+	stored  schemaPointer // set if the change is in the file
 }
 
-func inMemory(c *change) located { return located{at: c.at, deleted: c.deleted, change: c} }
+func inMemory(c *schemaChange) located { return located{at: c.At, deleted: c.Deleted, change: c} }
 
-func inFile(p pointer) located { return located{at: p.at, deleted: p.deleted, filed: p} }
+func inFile(p schemaPointer) located { return located{at: p.At, deleted: p.Deleted, stored: p} }
 
-// pointer is the pointer to the change.
-func (l *located) pointer() pointer {
+// pointer returns the pointer to the change.
+func (l *located) pointer() schemaPointer {
 	if l.change != nil {
-		return l.change.pointer()
+		return l.change.Pointer()
 	}
-	return l.filed
+	return l.stored
 }
 
-// valueSize is the size of the value of a key that is not deleted.
+// valueSize returns the length of the value. The change must not be a delete.
 func (l *located) valueSize() uint64 {
 	if l.change != nil {
-		return uint64(len(l.change.rec.Value))
+		return uint64(len(l.change.Rec.Value))
 	}
-	return l.filed.size
+	return l.stored.Size
 }
 
-// forgotten reports whether the change is a delete below the compaction point.
-func (o *overlay) forgotten(l located) bool { return l.deleted && l.at.rev < o.oldest }
+// isCompactedDelete reports whether l is a delete below the compaction point.
+func (o *overlay) isCompactedDelete(l located) bool { return l.deleted && l.at.Rev < o.oldest }
 
-// find returns the key's last change. With buried, a deleted key's delete is
-// found unless it is forgotten; without, it may be missing.
-func (o *overlay) find(key string, buried bool) (l located, ok bool, err error) {
-	return o.locate(key, o.buffered(key), buried)
+// find returns the last change of key. If withDeleted is set, it also finds a delete that has not
+// been compacted. Otherwise it may or may not find a delete.
+func (o *overlay) find(key string, withDeleted bool) (l located, ok bool, err error) {
+	return o.locate(key, o.buffered(key), withDeleted)
 }
 
-// buffered is the key's last change in the memtables, nil when they have none.
-func (o *overlay) buffered(key string) *change {
+// buffered returns the last change of key in the memtables, or nil.
+func (o *overlay) buffered(key string) *schemaChange {
 	c, ok := o.top.get(key)
 	if !ok {
 		c, _ = o.under.get(key)
@@ -255,8 +255,8 @@ func (o *overlay) buffered(key string) *change {
 	return c
 }
 
-// locate is find for a caller that has asked the memtables.
-func (o *overlay) locate(key string, buffered *change, buried bool) (l located, ok bool, err error) {
+// locate is like find, for a caller that already has the result of buffered.
+func (o *overlay) locate(key string, buffered *schemaChange, withDeleted bool) (l located, ok bool, err error) {
 	if buffered != nil {
 		l, ok = inMemory(buffered), true
 	} else {
@@ -264,7 +264,7 @@ func (o *overlay) locate(key string, buffered *change, buried bool) (l located, 
 		if err != nil {
 			return located{}, false, err
 		}
-		p, found, err := t.find(key, buried || o.limit > 0)
+		p, found, err := t.find(key, withDeleted || o.limit > 0)
 		if err != nil {
 			return located{}, false, err
 		}
@@ -275,32 +275,32 @@ func (o *overlay) locate(key string, buffered *change, buried bool) (l located, 
 			return located{}, false, err
 		}
 	}
-	if ok && o.forgotten(l) {
+	if ok && o.isCompactedDelete(l) {
 		return located{}, false, nil
 	}
 	return l, ok, nil
 }
 
-// noted makes damage that was found in the file known, and returns err.
-func (o *overlay) noted(err error) error {
+// report adds err to the file's corruption list if it locates corruption, and returns err.
+func (o *overlay) report(err error) error {
 	if o.file == nil {
 		return err
 	}
-	return o.file.noted(err)
+	return o.file.report(err)
 }
 
-// load makes c the change at p, which must be there; c is valid until the overlay
-// is closed.
-func (o *overlay) load(p position, key string, c *change) error {
+// load sets c to the change at p, and reports a missing change as corruption. c is valid until the
+// overlay is closed.
+func (o *overlay) load(p schemaPosition, key string, c *schemaChange) error {
 	ok, err := o.lookup(p, key, c)
 	if err == nil && !ok {
-		err = o.noted(damagedChange(p, command.ErrDamaged.With("history has no revision %d.%d", p.rev, p.k)))
+		err = o.report(corruptChange(p, command.ErrDamaged.With("history has no revision %d.%d", p.Rev, p.K)))
 	}
 	return err
 }
 
-// lookup is load for a change that may not be there.
-func (o *overlay) lookup(p position, key string, c *change) (ok bool, err error) {
+// lookup is like load, but returns ok == false if the change is missing.
+func (o *overlay) lookup(p schemaPosition, key string, c *schemaChange) (ok bool, err error) {
 	for _, l := range [...]*memtable{o.top, o.under} {
 		if m := l.at(p); m != nil {
 			*c = *m
@@ -314,11 +314,11 @@ func (o *overlay) lookup(p position, key string, c *change) (ok bool, err error)
 	return t.change(p, key, c)
 }
 
-// record returns the record of a located key that is not deleted. With values,
-// they are copied into that arena, else into memory of their own.
+// record returns the record at l, which must not be a delete. A value from the file is copied, into
+// values if that is not nil.
 func (o *overlay) record(key string, l located, values *arena) (command.Record, error) {
 	if l.change != nil {
-		return l.change.rec, nil
+		return l.change.Rec, nil
 	}
 	rec, err := o.peek(key, l)
 	if err != nil {
@@ -332,51 +332,52 @@ func (o *overlay) record(key string, l located, values *arena) (command.Record, 
 	return rec, nil
 }
 
-// peek is record with a value that is valid until the overlay is closed.
+// peek is like record, but does not copy the value, which is valid only until the overlay is
+// closed.
 func (o *overlay) peek(key string, l located) (command.Record, error) {
 	if l.change != nil {
-		return l.change.rec, nil
+		return l.change.Rec, nil
 	}
-	var c change
+	var c schemaChange
 	if err := o.load(l.at, key, &c); err != nil {
 		return command.Record{}, err
 	}
-	if c.deleted || c.table != tableKV {
+	if c.Deleted || c.Table != schemaTableKV {
 		return command.Record{}, o.badPointer(key, "it leads to a delete")
 	}
-	return c.rec, nil
+	return c.Rec, nil
 }
 
-// badPointer is damage of a key's pointer.
+// badPointer reports and returns corruption of a key's pointer.
 func (o *overlay) badPointer(key, problem string) error {
-	return o.noted(damagedAt(bucketKeys, bytesOf(key), command.ErrDamaged.With("pointer of key %q: %s", key, problem)))
+	return o.report(corruptAt(schemaBucketKeys, schemaBytesOf(key), command.ErrDamaged.With("pointer of key %q: %s", key, problem)))
 }
 
-// asOf walks back from a key's last change to the one that held at rev.
+// asOf follows a key's chain of changes back from l to the change that was current at rev.
 func (o *overlay) asOf(key string, l located, rev uint64) (located, bool, error) {
 	return o.follow(key, l, rev, math.MaxInt)
 }
 
-// follow is asOf for so many steps at most, after which it may still be at a later change.
+// follow is like asOf, but takes at most steps steps, so the result may still be later than rev.
 func (o *overlay) follow(key string, l located, rev uint64, steps int) (located, bool, error) {
-	for ; l.at.rev > rev && steps > 0; steps-- {
-		var c change
+	for ; l.at.Rev > rev && steps > 0; steps-- {
+		var c schemaChange
 		if l.change != nil {
 			c = *l.change
 		} else if err := o.load(l.at, key, &c); err != nil {
 			return located{}, false, err
 		}
-		if c.prev.zero() || c.prev.rev < o.oldest && c.created() {
-			return located{}, false, nil // what was before is at most a forgotten delete
+		if c.Prev.IsZero() || c.Prev.Rev < o.oldest && c.Created() {
+			return located{}, false, nil // the predecessor is at most a compacted delete
 		}
-		if !c.prev.less(l.at) {
-			return located{}, false, o.noted(damagedChange(l.at, command.ErrDamaged.With("revision %d.%d follows a later one", l.at.rev, l.at.k)))
+		if !c.Prev.Less(l.at) {
+			return located{}, false, o.report(corruptChange(l.at, command.ErrDamaged.With("revision %d.%d follows a later one", l.at.Rev, l.at.K)))
 		}
-		var p change
-		if err := o.load(c.prev, key, &p); err != nil {
+		var p schemaChange
+		if err := o.load(c.Prev, key, &p); err != nil {
 			return located{}, false, err
 		}
-		l = inFile(p.pointer())
+		l = inFile(p.Pointer())
 	}
 	return l, true, nil
 }
@@ -385,19 +386,19 @@ func (o *overlay) scanRecords(prefix, after string, fn func(command.Record) bool
 	var values arena
 	return o.scan(prefix, after, false, func(key string, l located) (bool, error) {
 		if l.change != nil {
-			return fn(l.change.rec), nil
+			return fn(l.change.Rec), nil
 		}
 		rec, err := o.record(strings.Clone(key), l, &values)
 		return err == nil && fn(rec), err
 	})
 }
 
-// source is one ordered run of keys that takes part in a scan.
+// source is one sorted input of a scan, either a memtable or a table of the file.
 type source struct {
-	key  string // of a file, valid until the next step
+	key  string // for a table, valid only until the next step
 	ok   bool
-	tree btree.MapIter[string, *change]
-	file *fileCursor
+	tree btree.MapIter[string, *schemaChange]
+	file *pagesCursor
 	tomb bool
 }
 
@@ -405,7 +406,7 @@ func (s *source) seek(key string) (err error) {
 	if s.file == nil {
 		s.ok = s.tree.Seek(key)
 	} else {
-		err = s.file.seek(bytesOf(key))
+		err = s.file.Seek(schemaBytesOf(key))
 	}
 	s.readKey()
 	return err
@@ -415,7 +416,7 @@ func (s *source) next() (err error) {
 	if s.file == nil {
 		s.ok = s.tree.Next()
 	} else {
-		err = s.file.next()
+		err = s.file.Next()
 	}
 	s.readKey()
 	return err
@@ -424,8 +425,8 @@ func (s *source) next() (err error) {
 func (s *source) readKey() {
 	switch {
 	case s.file != nil:
-		s.ok = s.file.k != nil
-		s.key = textOf(s.file.k)
+		s.ok = s.file.Key != nil
+		s.key = schemaStringOf(s.file.Key)
 	case s.ok:
 		s.key = s.tree.Key()
 	}
@@ -435,36 +436,36 @@ func (s *source) located() (located, error) {
 	if s.file == nil {
 		return inMemory(s.tree.Value()), nil
 	}
-	table := bucketKeys
+	table := schemaBucketKeys
 	if s.tomb {
-		table = bucketTombs
+		table = schemaBucketTombs
 	}
-	p, err := decodePointerIn(s.tomb, s.file.k, s.file.v)
-	return inFile(p), damagedAt(table, s.file.k, err)
+	p, err := schemaDecodePointerIn(s.tomb, s.file.Key, s.file.Value)
+	return inFile(p), corruptAt(table, s.file.Key, err)
 }
 
-// scan calls fn for each key under prefix and after the given one, in order,
-// until fn returns false or an error. A key is valid during the call only.
-// With buried, deleted keys are among them.
-func (o *overlay) scan(prefix, after string, buried bool, fn func(key string, l located) (bool, error)) error {
+// scan calls fn, in order, for each key under prefix that is greater than after, until fn returns
+// false or an error. The key is valid only during the call. Deleted keys are included if
+// withDeleted is set.
+func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key string, l located) (bool, error)) error {
 	t, err := o.tx()
 	if err != nil {
 		return err
 	}
-	// Ordered by precedence: of equal keys, the first source's counts.
+	// The sources are ordered by precedence. If several have the same key, the first one wins.
 	sources := make([]source, 0, 4)
 	for _, l := range [...]*memtable{o.top, o.under} {
 		if l != nil && l.keys.Len() > 0 {
 			sources = append(sources, source{tree: l.keys.Iter()})
 		}
 	}
-	keys, err := t.cursor(bucketKeys)
+	keys, err := t.cursor(schemaBucketKeys)
 	if err != nil {
 		return err
 	}
 	sources = append(sources, source{file: keys})
-	if buried || o.limit > 0 {
-		tombs, err := t.cursor(bucketTombs)
+	if withDeleted || o.limit > 0 {
+		tombs, err := t.cursor(schemaBucketTombs)
 		if err != nil {
 			return err
 		}
@@ -473,7 +474,7 @@ func (o *overlay) scan(prefix, after string, buried bool, fn func(key string, l 
 	from := max(prefix, after)
 	for i := range sources {
 		if err := sources[i].seek(from); err != nil {
-			return o.noted(damagedFile(err))
+			return o.report(corruptFile(err))
 		}
 	}
 	for {
@@ -489,7 +490,7 @@ func (o *overlay) scan(prefix, after string, buried bool, fn func(key string, l 
 		key := sources[first].key
 		l, err := sources[first].located()
 		if err != nil {
-			return o.noted(err)
+			return o.report(err)
 		}
 		ok := key > after || after == ""
 		if ok && o.limit > 0 {
@@ -497,17 +498,17 @@ func (o *overlay) scan(prefix, after string, buried bool, fn func(key string, l 
 				return err
 			}
 		}
-		if ok && (buried || !l.deleted) && !o.forgotten(l) {
+		if ok && (withDeleted || !l.deleted) && !o.isCompactedDelete(l) {
 			if more, err := fn(key, l); err != nil || !more {
 				return err
 			}
 		}
-		// Move the sources that hold the same key, the first of them last:
-		// its key is what the others are compared with.
+		// Advance all sources that are at this key. Advance the first one last, because key shares
+		// its memory and the others are compared with it.
 		for i := len(sources) - 1; i >= first; i-- {
 			if s := &sources[i]; s.ok && s.key == key {
 				if err := s.next(); err != nil {
-					return o.noted(damagedFile(err))
+					return o.report(corruptFile(err))
 				}
 			}
 		}

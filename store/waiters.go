@@ -10,13 +10,12 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// waitlist lets goroutines wait until a counter reaches their target. Advancing
-// the counter costs one atomic load while nobody is concerned, and wakes only
-// those it satisfies.
+// waitlist lets goroutines wait until a counter reaches their target. Advancing the counter wakes
+// only the waiters whose target is reached, and costs one atomic load if there are none.
 type waitlist struct {
-	// lowest is the smallest target waited for, MaxUint64 when there is none.
-	// A waiter stores it before it looks at the counter for the last time, the
-	// advancer loads it after it moved the counter: one of them sees the other.
+	// lowest is the smallest target of any waiter, or MaxUint64 if there is none. A waiter stores
+	// it before its last check of the counter, and advance loads it after the counter has moved. At
+	// least one of them therefore sees the other's write.
 	lowest  atomic.Uint64
 	mu      sync.Mutex
 	waiting targets
@@ -25,7 +24,7 @@ type waitlist struct {
 
 type target struct {
 	value uint64
-	index int // in the heap, -1 once out of it
+	index int // index in the heap; -1 once removed
 	// reached is set before done is closed, unless the list was closed.
 	reached bool
 	done    chan struct{}
@@ -37,8 +36,8 @@ func newWaitlist() *waitlist {
 	return w
 }
 
-// wait returns nil once current() >= value, or the context's error, or
-// command.ErrStopping after close.
+// wait returns nil once current() >= value. If the wait ends earlier, it returns the context's
+// error, or command.ErrStopping after close.
 func (w *waitlist) wait(ctx context.Context, value uint64, current func() uint64) error {
 	if current() >= value {
 		return nil
@@ -78,7 +77,8 @@ func (w *waitlist) leave(t *target) {
 	}
 }
 
-// advance is called after the counter has reached value.
+// advance wakes the waiters whose target is at most value. It must be called after the counter has
+// reached value.
 func (w *waitlist) advance(value uint64) {
 	if w.lowest.Load() > value {
 		return
@@ -93,7 +93,7 @@ func (w *waitlist) advance(value uint64) {
 	w.updateLowest()
 }
 
-// close wakes everyone, and fails whoever comes later.
+// close makes all current and future waiters fail.
 func (w *waitlist) close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

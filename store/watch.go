@@ -10,22 +10,22 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// watches knows who waits for a change of what. Publishing costs one atomic load
-// while nobody waits, and some look-ups per change while anybody does, however
-// many wait for something else.
+// watches tracks the goroutines that wait for changes. Without watches, publishing costs one atomic
+// load. With watches it costs a few map lookups per change, regardless of how many watches are on
+// other keys.
 type watches struct {
-	// waiting counts the watches. One is counted before its owner looks at the
-	// state, and the publisher loads it after the state moved: one of them sees
-	// the other.
+	// waiting counts the watches. A watch is counted before its owner reads the state, and the
+	// publisher loads the count after changing the state. At least one of them therefore sees the
+	// other's write.
 	waiting atomic.Int64
 	mu      sync.Mutex
 	targets map[command.Target]*watched
-	// lengths are those of the prefixes among the targets, ascending: a key is
-	// under one of them if what it is when cut to a length is a target.
+	// lengths holds the distinct lengths of the watched prefixes, in ascending order. To find the
+	// prefixes that match a key, wake truncates the key to each length and looks it up in targets.
 	lengths []prefixLength
 }
 
-// watched is a target and those who wait for it. All share one channel.
+// watched holds the channel that all watches on one target share, and their number.
 type watched struct {
 	changed chan struct{}
 	waiting int
@@ -33,10 +33,10 @@ type watched struct {
 
 type prefixLength struct{ length, targets int }
 
-// Watch returns a channel that is closed at the first change of t that becomes
-// visible after the call, or when the whole state is replaced, or closed. A view
-// taken after the call, and then the channel, miss nothing. stop releases the
-// watch; it must be called once, also after the change.
+// Watch returns a channel that is closed when the first change of t becomes visible after the call,
+// or when the state is replaced or closed. A caller that opens a view after the call and then waits
+// on the channel misses no change. stop releases the watch. It must be called exactly once, even if
+// the channel has been closed.
 func (s *State) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 	return s.watches.add(t)
 }
@@ -62,7 +62,7 @@ func (w *watches) leave(t command.Target, at *watched) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.targets[t] != at {
-		return // woken
+		return // already woken and removed
 	}
 	w.waiting.Add(-1)
 	if at.waiting--; at.waiting == 0 {
@@ -88,21 +88,21 @@ func (w *watches) countLength(t command.Target, by int) {
 	}
 }
 
-// SettingsChanged is a number that goes up whenever one of the cluster's settings may have changed, before anybody is
-// told of the change: what was read since it last went up still holds.
+// SettingsChanged returns a counter that increases whenever a cluster setting may have changed,
+// before any watch is woken. Settings that were read since the last increase are still current.
 func (s *State) SettingsChanged() uint64 { return s.settingsChanges.Load() }
 
-// wake wakes who waits for one of the changes, which are visible.
-func (w *watches) wake(changes []*change) {
+// wake wakes the watches that match any of the changes, which must already be visible.
+func (w *watches) wake(changes []*schemaChange) {
 	if w.waiting.Load() == 0 {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range changes {
-		key := c.rec.Key
+		key := c.Rec.Key
 		switch {
-		case c.table != tableKV:
+		case c.Table != schemaTableKV:
 			w.fire(command.Target{Kind: command.TargetMembers})
 		case strings.HasPrefix(key, SpaceSessions):
 			w.fire(command.Target{Kind: command.TargetSessions})
@@ -112,7 +112,7 @@ func (w *watches) wake(changes []*change) {
 			w.fire(command.Target{Kind: command.TargetKey, Key: key})
 		case !isSystem(key):
 			w.fire(command.Target{Kind: command.TargetKey, Key: key})
-			for i := len(w.lengths) - 1; i >= 0; i-- { // from behind, since fire may delete
+			for i := len(w.lengths) - 1; i >= 0; i-- { // backward, because fire may delete entries
 				if n := w.lengths[i].length; n <= len(key) {
 					w.fire(command.Target{Kind: command.TargetPrefix, Key: key[:n]})
 				}
@@ -121,7 +121,7 @@ func (w *watches) wake(changes []*change) {
 	}
 }
 
-// wakeAll wakes everyone: there is no telling what changed.
+// wakeAll wakes all watches. It is used when it is unknown what has changed.
 func (w *watches) wakeAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

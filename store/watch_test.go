@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// woken reports whether the change of a watch has come. A change is told before
-// Publish returns, so there is nothing to wait for.
+// woken reports whether a watch has fired. Watches fire before Publish returns, so there is no need
+// to wait.
 func woken(changed <-chan struct{}) bool {
 	select {
 	case <-changed:
@@ -22,7 +22,7 @@ func woken(changed <-chan struct{}) bool {
 	}
 }
 
-func TestAWatchIsWokenByWhatConcernsItAndNothingElse(t *testing.T) {
+func TestWatch_FiresOnlyForMatchingChanges(t *testing.T) {
 	target := func(kind command.TargetKind, key string) command.Target { return command.Target{Kind: kind, Key: key} }
 	var (
 		key      = target(command.TargetKey, "app/a")
@@ -81,7 +81,7 @@ func TestAWatchIsWokenByWhatConcernsItAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestALoneWatchIsWokenOnce(t *testing.T) {
+func TestWatch_FiresOnce(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	target := command.Target{Kind: command.TargetKey, Key: "k"}
 	for i := range 3 {
@@ -99,7 +99,7 @@ func TestALoneWatchIsWokenOnce(t *testing.T) {
 	}
 }
 
-func TestReplacingTheStateWakesEveryWatch(t *testing.T) {
+func TestWatch_FiresWhenStateIsReplacedOrClosed(t *testing.T) {
 	for name, replace := range map[string]func(t *testing.T, s *State){
 		"full copy": func(t *testing.T, s *State) {
 			receiveCopy(t, s, writeCopy(t, someState(t)))
@@ -125,12 +125,12 @@ func TestReplacingTheStateWakesEveryWatch(t *testing.T) {
 	}
 }
 
-func TestADeltaWakesWhoWaitsForWhatItBrings(t *testing.T) {
+func TestWatch_FiresForDelta(t *testing.T) {
 	from, to := twins(t)
 	changed, stop := to.Watch(command.Target{Kind: command.TargetKey, Key: "brought"})
 	defer stop()
 	putKey(t, from, "brought", "by a delta")
-	if st := sendCopy(t, from, to); st.Kind != command.CopyDelta {
+	if st := syncState(t, from, to); st.Kind != command.CopyDelta {
 		t.Fatalf("the copy was of kind %q", st.Kind)
 	}
 	if !woken(changed) {
@@ -138,7 +138,7 @@ func TestADeltaWakesWhoWaitsForWhatItBrings(t *testing.T) {
 	}
 }
 
-func TestNothingIsLeftOfWatchesThatEnded(t *testing.T) {
+func TestWatch_StopReleasesEverything(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	var stops []func()
 	for i := range 10 {
@@ -158,8 +158,8 @@ func TestNothingIsLeftOfWatchesThatEnded(t *testing.T) {
 	}
 }
 
-// Whoever watches, looks, and waits when there is nothing new sees the last change.
-func TestNoChangeIsMissedBetweenTheLookAndTheWait(t *testing.T) {
+// A reader that registers a watch, reads, and then waits must always see the last change.
+func TestWatch_MissesNoChangeBetweenReadAndWait(t *testing.T) {
 	const last = 2000
 	s := openTestState(t, StateConfig{})
 	var readers sync.WaitGroup
@@ -194,7 +194,7 @@ func TestNoChangeIsMissedBetweenTheLookAndTheWait(t *testing.T) {
 	readers.Wait()
 }
 
-// BenchmarkPublishBesideWatches is one write while others wait for something else.
+// BenchmarkPublishBesideWatches measures one write while many watches wait for other keys.
 func BenchmarkPublishBesideWatches(b *testing.B) {
 	for _, waiting := range []int{0, 10_000} {
 		b.Run(fmt.Sprint(waiting), func(b *testing.B) {

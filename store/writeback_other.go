@@ -4,5 +4,5 @@ package store
 
 import "os"
 
-// pushToDisk makes the system write what it has of a file.
+// pushToDisk writes the dirty pages of f to disk.
 func pushToDisk(f *os.File) error { return f.Sync() }
