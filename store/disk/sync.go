@@ -1,17 +1,6 @@
 package disk
 
-import "os"
+import "github.com/holdfast-db/holdfast/internal/util/atomicfile"
 
-// SyncPath makes a file, or the names in a directory, durable.
-func SyncPath(path string) error {
-	var f *os.File
-	err := RetryScarce(func() (err error) { f, err = os.Open(path); return err })
-	if err != nil {
-		return err
-	}
-	err = f.Sync()
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	return err
-}
+// SyncPath forwards to atomicfile.Sync, which new code should call directly.
+func SyncPath(path string) error { return atomicfile.Sync(path) }

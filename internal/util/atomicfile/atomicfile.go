@@ -2,46 +2,89 @@
 package atomicfile
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
+	"time"
 )
 
 // Write replaces the file at path with data, which is durable when Write returns. It writes to
 // the file tmp first. tmp must be in the same directory, and may remain after a crash.
 func Write(path, tmp string, data []byte, perm os.FileMode) error {
+	return WriteSteps(path, tmp, data, perm, noStep)
+}
+
+// WriteSteps is like Write, but lets tests simulate a crash. It calls step with "create", "write"
+// and "rename" after each of these changes on disk, and stops if step returns an error.
+func WriteSteps(path, tmp string, data []byte, perm os.FileMode, step func(name string) error) error {
 	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, perm)
 	if err != nil {
 		return err
 	}
-	if _, err := f.Write(data); err != nil {
-		return errors.Join(err, f.Close())
+	if err = step("create"); err == nil {
+		_, err = f.Write(data)
 	}
-	return Commit(f, path)
+	if err != nil {
+		_ = f.Close()
+		return err
+	}
+	return commit(f, path, step)
 }
 
 // Commit syncs and closes the temporary file f, and then renames it to path as Rename does.
-func Commit(f *os.File, path string) error {
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return Rename(f.Name(), path)
-}
+func Commit(f *os.File, path string) error { return commit(f, path, noStep) }
 
 // Rename renames a file and syncs the target's directory, so that the new name survives a power
 // loss.
-func Rename(from, to string) error {
+func Rename(from, to string) error { return rename(from, to, noStep) }
+
+func noStep(string) error { return nil }
+
+func commit(f *os.File, path string, step func(string) error) error {
+	if err := cmp.Or(f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := step("write"); err != nil {
+		return err
+	}
+	return rename(f.Name(), path, step)
+}
+
+func rename(from, to string, step func(string) error) error {
 	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	if err := step("rename"); err != nil {
 		return err
 	}
 	return Sync(filepath.Dir(to))
 }
 
-// Sync flushes the file or directory at path to disk.
+// Sync flushes the file or directory at path to disk. It retries opening path as RetryScarce does,
+// because callers treat a failed sync as a failed disk.
 func Sync(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
+	var f *os.File
+	if err := RetryScarce(func() (err error) { f, err = os.Open(path); return err }); err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+	return cmp.Or(f.Sync(), f.Close())
+}
+
+// Scarce reports whether err was caused by a lack of file descriptors or memory. Such an error is
+// temporary and does not indicate a disk failure.
+func Scarce(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
+}
+
+// RetryScarce calls do, and retries for up to ten seconds while it fails for lack of file
+// descriptors or memory.
+func RetryScarce(do func() error) error {
+	const interval, limit = 20 * time.Millisecond, 10 * time.Second
+	for began := time.Now(); ; time.Sleep(interval) {
+		if err := do(); !Scarce(err) || time.Since(began) > limit {
+			return err
+		}
+	}
 }

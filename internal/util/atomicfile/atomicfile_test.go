@@ -1,6 +1,7 @@
 package atomicfile
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -22,5 +23,24 @@ func TestWrite_ReplacesTheFileOrLeavesItUnchanged(t *testing.T) {
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {
 		t.Errorf("the directory holds %v (%v), want only the file", entries, err)
+	}
+}
+
+func TestWriteSteps_LeavesOldContentsUntilRename(t *testing.T) {
+	crash := errors.New("crash")
+	for stop, want := range map[string]string{"create": "old", "write": "old", "rename": "new"} {
+		path := filepath.Join(t.TempDir(), "file")
+		if err := Write(path, path+".new", []byte("old"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		err := WriteSteps(path, path+".new", []byte("new"), 0o600, func(step string) error {
+			if step == stop {
+				return crash
+			}
+			return nil
+		})
+		if got, _ := os.ReadFile(path); err != crash || string(got) != want {
+			t.Errorf("after a crash at %s the file holds %q (%v), want %q", stop, got, err, want)
+		}
 	}
 }
