@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,11 +10,10 @@ import (
 	"slices"
 	"strings"
 
-	"go.etcd.io/bbolt"
-	"golang.org/x/sys/unix"
-
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/marker"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -60,16 +60,16 @@ const (
 // Corruption is reported, not returned. An error means that the directory cannot be checked,
 // because it is not a data directory, a node is using it, or this user may not read it.
 func Check(dir string, report func(Problem)) (CheckStats, error) {
-	names, err := datadirList(dir)
+	names, err := datadir.List(dir)
 	if err != nil {
 		return CheckStats{}, err
 	}
-	lock, err := datadirLockShared(dir)
+	lock, err := datadir.LockShared(dir)
 	if err != nil {
 		return CheckStats{}, err
 	}
 	if lock != nil {
-		defer func() { _ = datadirUnlock(lock) }()
+		defer func() { _ = datadir.Unlock(lock) }()
 	}
 	c := &checker{dir: dir, names: names, report: report}
 	if err := c.identity(); err != nil {
@@ -85,53 +85,6 @@ func Check(dir string, report func(Problem)) (CheckStats, error) {
 	return c.stats, c.err
 }
 
-// List returns the names of the entries in a data directory. It fails if dir holds no data of a
-// node.
-func datadirList(dir string) ([]string, error) {
-	entries, err := os.ReadDir(dir)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, &DirError{Path: dir, Cause: "does not exist", Remedy: "name the --data-dir of a node"}
-	case err != nil:
-		return nil, &DirError{Path: dir, Cause: "cannot be read", Remedy: "name the --data-dir of a node, as a user who may read it", Err: err}
-	}
-	var names []string
-	ours := false
-	for _, e := range entries {
-		names = append(names, e.Name())
-		switch e.Name() {
-		case datadirIdentityFile, datadirStateFile, datadirMarkerFile, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile:
-			ours = true
-		}
-	}
-	if !ours {
-		return nil, &DirError{Path: dir, Cause: "holds no data of a node", Remedy: "name the --data-dir of a node"}
-	}
-	return names, nil
-}
-
-// LockShared keeps nodes from opening the directory until the returned file is passed to Unlock. It
-// changes nothing on disk. It returns nil if the lock file is missing, as it may be in a copy of
-// the directory, because no node can be using such a directory.
-func datadirLockShared(dir string) (*os.File, error) {
-	f, err := os.Open(filepath.Join(dir, lockFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, &DirError{Path: dir, Cause: "cannot be locked", Remedy: "check it as a user who may read it", Err: err}
-	}
-	err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
-	if err == nil {
-		return f, nil
-	}
-	defer f.Close()
-	if !errors.Is(err, unix.EWOULDBLOCK) {
-		return nil, &DirError{Path: dir, Cause: "cannot be locked", Remedy: "check it where the file system has file locks", Err: err}
-	}
-	return nil, &DirError{Path: dir, Cause: "is in use by " + lockHolder(f), Remedy: "stop the node first"}
-}
-
 // checker holds the state of one call to Check.
 type checker struct {
 	dir    string
@@ -140,8 +93,8 @@ type checker struct {
 	stats  CheckStats
 	err    error // why a file could not be checked
 
-	id     Identity
-	slot   markerSlot
+	id     datadir.Identity
+	slot   marker.Slot
 	slotOK bool
 	term   uint64 // Raft's current term; 0 if unknown
 	// stateOK and logOK report whether the figures in stats for the state and the log can be
@@ -168,7 +121,7 @@ func (c *checker) add(p Problem) {
 func (c *checker) failed(p Problem, err error) {
 	if errors.Is(err, fs.ErrPermission) {
 		if c.err == nil {
-			c.err = &DirError{Path: c.dir, Cause: "has a " + p.File + " that cannot be read", Remedy: "check it as a user who may read it", Err: err}
+			c.err = &datadir.Error{Path: c.dir, Cause: "has a " + p.File + " that cannot be read", Remedy: "check it as a user who may read it", Err: err}
 		}
 		return
 	}
@@ -179,30 +132,30 @@ func (c *checker) failed(p Problem, err error) {
 // describe formats err for Problem.What.
 func describe(err error) string {
 	if errors.Is(err, command.ErrDamaged) {
-		return pagesProblemOf(err)
+		return pages.ProblemOf(err)
 	}
-	return datadirDescribeError(err)
+	return datadir.DescribeError(err)
 }
 
 func (c *checker) identity() error {
 	hint := "put the file back from a copy, or " + hintRejoin
-	id, err := datadirReadIdentity(c.dir)
+	id, err := datadir.ReadIdentity(c.dir)
 	switch {
 	case err != nil:
-		c.failed(Problem{File: datadirIdentityFile, Hint: hint}, err)
+		c.failed(Problem{File: datadir.IdentityFile, Hint: hint}, err)
 		switch { // without an identity, guess which log store is in use
 		case c.has(raftlog.WALDir):
 			c.id.LogStore = raftlog.WAL
 		case c.has(raftlog.BoltFile):
 			c.id.LogStore = raftlog.Bolt
 		}
-	case id.Format > datadirIdentityFormat:
-		return &DirError{Path: c.dir, Cause: fmt.Sprintf("was written by a newer release: its format is %d, this build knows up to %d", id.Format, datadirIdentityFormat),
+	case id.Format > datadir.IdentityFormat:
+		return &datadir.Error{Path: c.dir, Cause: fmt.Sprintf("was written by a newer release: its format is %d, this build knows up to %d", id.Format, datadir.IdentityFormat),
 			Remedy: "check it with that release"}
 	default:
 		c.id = id
 		if id.LogStore != "" && id.LogStore != raftlog.WAL && id.LogStore != raftlog.Bolt {
-			c.add(Problem{File: datadirIdentityFile, What: fmt.Sprintf("its log store %q is not known", id.LogStore), Hint: hint})
+			c.add(Problem{File: datadir.IdentityFile, What: fmt.Sprintf("its log store %q is not known", id.LogStore), Hint: hint})
 		}
 	}
 	c.stats.ID, c.stats.LogStore = c.id.ID, c.id.LogStore
@@ -210,41 +163,24 @@ func (c *checker) identity() error {
 }
 
 func (c *checker) marker() {
-	b, err := os.ReadFile(c.path(datadirMarkerFile))
+	b, err := os.ReadFile(c.path(datadir.MarkerFile))
 	if errors.Is(err, fs.ErrNotExist) && !c.id.HasMarker {
 		return
 	}
-	p := Problem{File: datadirMarkerFile, Hint: hintRejoin}
+	p := Problem{File: datadir.MarkerFile, Hint: hintRejoin}
 	if err != nil {
 		c.failed(p, err)
 		return
 	}
-	bad := 0
-	for i := range 2 {
-		slot := b[min(i*markerSpacing, len(b)):min(i*markerSpacing+markerSize, len(b))]
-		var s markerSlot
-		switch {
-		case s.decode(slot):
-			if !c.slotOK || s.Seq > c.slot.Seq {
-				c.slot, c.slotOK = s, true
-			}
-		case slices.ContainsFunc(slot, func(b byte) bool { return b != 0 }):
-			bad++
-		}
-	}
+	var bad int
+	c.slot, c.slotOK, bad = marker.Read(bytes.NewReader(b))
 	switch {
 	case !c.slotOK:
 		p.What = "has no valid slot"
 		c.add(p)
 	case bad > 0:
-		c.add(Problem{File: datadirMarkerFile, Note: true, What: "one of its two slots is not valid, as a write that was cut short leaves it; the other one counts"})
+		c.add(Problem{File: datadir.MarkerFile, Note: true, What: "one of its two slots is not valid, as a write that was cut short leaves it; the other one counts"})
 	}
-}
-
-// openBoltToCheck verifies the structure of a bbolt file and opens it. It reports any problems, and
-// returns nil if the file cannot be read.
-func (c *checker) openBoltToCheck(name, hint string) (db *bbolt.DB) {
-	return boltfile.OpenVerified(c.path(name), func(err error) { c.failed(Problem{File: name, Hint: hint}, err) })
 }
 
 func (c *checker) stable() {
@@ -282,12 +218,12 @@ func (c *checker) logFinding(f raftlog.Finding) {
 
 // savedDelta checks the saved delta, whose changes may not be in the state file yet.
 func (c *checker) savedDelta() {
-	if !c.has(datadirDeltaFile) {
+	if !c.has(datadir.DeltaFile) {
 		return
 	}
-	m, err := verifySavedDelta(c.path(datadirDeltaFile))
+	m, err := verifySavedDelta(c.path(datadir.DeltaFile))
 	if err != nil {
-		c.failed(Problem{File: datadirDeltaFile, Hint: hintState}, err)
+		c.failed(Problem{File: datadir.DeltaFile, Hint: hintState}, err)
 		return
 	}
 	c.deltaIndex = m.RaftIndex
@@ -309,7 +245,7 @@ func (c *checker) compareParts() {
 			What: fmt.Sprintf("the log ends at %d, the state stands for %d", s.LogLast, s.RaftIndex)})
 	}
 	if end := max(s.LogLast, s.RaftIndex, c.deltaIndex); c.slotOK && c.slot.Index > end {
-		c.add(Problem{File: datadirMarkerFile, At: fmt.Sprintf("log index %d", end+1), Hint: hintRejoin,
+		c.add(Problem{File: datadir.MarkerFile, At: fmt.Sprintf("log index %d", end+1), Hint: hintRejoin,
 			What: fmt.Sprintf("the node has applied entries up to %d, but its log and state end at %d", c.slot.Index, end)})
 	}
 }
@@ -320,17 +256,17 @@ func (c *checker) leftovers() {
 	for _, name := range c.names {
 		what := ""
 		switch {
-		case name == datadirIncomingDir:
+		case name == datadir.IncomingDir:
 			what = "a copy from another node that was not finished; a start removes it"
-		case name == datadirDeltaFile:
+		case name == datadir.DeltaFile:
 			what = "what came from another node and may not be in the state file; a start puts it there"
-		case name == datadirRewriteFile:
+		case name == datadir.RewriteFile:
 			what = "a new state file that was not finished; a start removes it"
-		case name == datadirScratchDir:
+		case name == datadir.ScratchDir:
 			what = "what archives were restored from; a start removes it"
-		case name == datadirIdentityTmpFile, name == raftlog.StableFile+".tmp", name == raftlog.BoltFile+".tmp":
+		case name == datadir.IdentityTmpFile, name == raftlog.StableFile+".tmp", name == raftlog.BoltFile+".tmp":
 			what = "a file that was not finished; a start makes it anew when it needs it"
-		case strings.HasPrefix(name, datadirCorruptStatePrefix):
+		case strings.HasPrefix(name, datadir.CorruptStatePrefix):
 			what = "a damaged state that a start has set aside; remove it when nobody wants to look at it"
 		case c.stats.ID != "" && c.id.LogStore != "" && name == raftlog.PathOf(raftlog.Other(c.id.LogStore)):
 			what = fmt.Sprintf("a log that does not count, as the log store is %s; a start removes it", c.id.LogStore)

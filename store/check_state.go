@@ -11,31 +11,35 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // state checks the state file. It checks the page structure first, then the history from start to
 // end, and then each key's pointer.
 func (c *checker) state() {
-	if !c.has(datadirStateFile) && !c.id.HasState {
+	if !c.has(datadir.StateFile) && !c.id.HasState {
 		return
 	}
 	problems := c.stats.Problems
-	db := c.openBoltToCheck(datadirStateFile, hintState)
+	failed := func(err error) { c.failed(Problem{File: datadir.StateFile, Hint: hintState}, err) }
+	db := boltfile.OpenVerified(c.path(datadir.StateFile), failed)
 	if db == nil {
 		return
 	}
 	defer db.Close()
 	s := &stateCheck{checker: c, seed: maphash.MakeSeed(), sum: sha256.New()}
 	for _, step := range []func(*bbolt.Tx) error{s.meta, s.history, s.pointers, s.compare} {
-		err := boltfile.Guard(datadirStateFile, func() error { return db.View(step) })
+		err := boltfile.Guard(datadir.StateFile, func() error { return db.View(step) })
 		if err != nil {
-			c.failed(Problem{File: datadirStateFile, Hint: hintState}, err)
+			failed(err)
 			return
 		}
 	}
 	if c.stats.Problems == problems { // otherwise the bad page has been reported already
-		if err := pagesVerifyFile(c.path(datadirStateFile)); err != nil {
-			c.failed(Problem{File: datadirStateFile, Hint: hintState}, err)
+		if err := pages.VerifyFile(c.path(datadir.StateFile)); err != nil {
+			failed(err)
 		}
 	}
 	c.stateOK = c.stats.Problems == problems && !s.empty
@@ -45,9 +49,9 @@ func (c *checker) state() {
 // within one step.
 type stateCheck struct {
 	*checker
-	m       schemaMeta
-	local   schemaLocal
-	members []schemaMember
+	m       schema.Meta
+	local   schema.Local
+	members []schema.Member
 	floor   uint64 // first revision of the complete history
 	// empty is set if there is nothing to check, because a crash left the file without tables or
 	// because it has another format.
@@ -67,7 +71,7 @@ type stateCheck struct {
 	keys, dataBytes uint64
 
 	// These fields follow the chain of revisions. next is the position that is expected next.
-	next, last     schemaPosition
+	next, last     schema.Position
 	open           openRevision
 	sum            hash.Hash
 	lineage        command.Lineage
@@ -86,9 +90,9 @@ type openRevision struct {
 // historyLookup fetches single changes from the history bucket.
 type historyLookup struct{ c *bbolt.Cursor }
 
-func (l historyLookup) get(at schemaPosition) []byte {
+func (l historyLookup) get(at schema.Position) []byte {
 	key := at.Bytes()
-	if k, v := l.c.Seek(key[:]); schemaStringOf(k) == schemaStringOf(key[:]) {
+	if k, v := l.c.Seek(key[:]); schema.StringOf(k) == schema.StringOf(key[:]) {
 		return v
 	}
 	return nil
@@ -96,37 +100,37 @@ func (l historyLookup) get(at schemaPosition) []byte {
 
 func (s *stateCheck) bad(table []byte, at, format string, args ...any) {
 	s.incomplete = true
-	s.add(Problem{File: datadirStateFile, Table: string(table), At: at, What: fmt.Sprintf(format, args...), Hint: hintState})
+	s.add(Problem{File: datadir.StateFile, Table: string(table), At: at, What: fmt.Sprintf(format, args...), Hint: hintState})
 }
 
-func revisionText(p schemaPosition) string { return fmt.Sprintf("revision %d.%d", p.Rev, p.K) }
+func revisionText(p schema.Position) string { return fmt.Sprintf("revision %d.%d", p.Rev, p.K) }
 
 func keyText(key []byte) string { return fmt.Sprintf("key %q", key) }
 
 func (s *stateCheck) meta(tx *bbolt.Tx) error {
-	b := tx.Bucket(schemaBucketMeta)
+	b := tx.Bucket(schema.BucketMeta)
 	if b == nil {
 		s.empty = true
-		s.add(Problem{File: datadirStateFile, What: "is empty: it was not finished", Note: true})
+		s.add(Problem{File: datadir.StateFile, What: "is empty: it was not finished", Note: true})
 		return nil
 	}
 	var err error
 	if s.m, err = readMeta(b); err != nil {
 		return err
 	}
-	if err := schemaCheckFormat(s.m.Format); err != nil {
-		s.empty, s.err = true, fmt.Errorf("%s: %w", s.path(datadirStateFile), err)
+	if err := schema.CheckFormat(s.m.Format); err != nil {
+		s.empty, s.err = true, fmt.Errorf("%s: %w", s.path(datadir.StateFile), err)
 		return nil
 	}
-	for _, name := range [][]byte{schemaBucketHistory, schemaBucketKeys, schemaBucketTombs} {
+	for _, name := range [][]byte{schema.BucketHistory, schema.BucketKeys, schema.BucketTombs} {
 		if tx.Bucket(name) == nil {
 			return command.ErrDamaged.With("table %s is missing", name)
 		}
 	}
-	if err := schemaDecodeJSON("members", b.Get(schemaRecordMembers), &s.members); err != nil {
+	if err := schema.DecodeJSON("members", b.Get(schema.RecordMembers), &s.members); err != nil {
 		return err
 	}
-	if err := schemaDecodeJSON("local", b.Get(schemaRecordLocal), &s.local); err != nil {
+	if err := schema.DecodeJSON("local", b.Get(schema.RecordLocal), &s.local); err != nil {
 		return err
 	}
 	s.floor = max(s.m.Oldest, s.local.Floor)
@@ -139,25 +143,25 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 	if s.empty {
 		return nil
 	}
-	b := tx.Bucket(schemaBucketHistory)
+	b := tx.Bucket(schema.BucketHistory)
 	s.records = historyLookup{b.Cursor()}
-	s.next = schemaPosition{Rev: max(s.floor, 1)}
+	s.next = schema.Position{Rev: max(s.floor, 1)}
 	s.linked, s.counted = s.floor == 0, s.floor == 0
 	cursor := b.Cursor()
-	for k, v := pagesFirstRecord(cursor); k != nil; k, v = cursor.Next() {
+	for k, v := pages.FirstRecord(cursor); k != nil; k, v = cursor.Next() {
 		s.stats.Records++
-		at, err := schemaDecodePosition(k)
+		at, err := schema.DecodePosition(k)
 		if err != nil {
-			s.bad(schemaBucketHistory, "", "%s", pagesProblemOf(err))
+			s.bad(schema.BucketHistory, "", "%s", pages.ProblemOf(err))
 			continue
 		}
 		if !s.last.Less(at) {
-			s.bad(schemaBucketHistory, revisionText(at), "it stands behind revision %d.%d", s.last.Rev, s.last.K)
+			s.bad(schema.BucketHistory, revisionText(at), "it stands behind revision %d.%d", s.last.Rev, s.last.K)
 		}
 		s.last = at
-		var c schemaChange
+		var c schema.Change
 		if err = c.Decode(at, v, ""); err != nil {
-			s.bad(schemaBucketHistory, revisionText(at), "%s", pagesProblemOf(err))
+			s.bad(schema.BucketHistory, revisionText(at), "%s", pages.ProblemOf(err))
 		}
 		switch {
 		case at.Rev > s.m.Revision:
@@ -173,11 +177,11 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 	switch end := s.open.rev; {
 	case s.m.Revision == 0:
 	case end != s.m.Revision:
-		s.bad(schemaBucketHistory, fmt.Sprintf("revision %d", s.m.Revision), "history ends at revision %d before it, the state stands at this one", end)
+		s.bad(schema.BucketHistory, fmt.Sprintf("revision %d", s.m.Revision), "history ends at revision %d before it, the state stands at this one", end)
 	case s.linked && s.lineage != command.Lineage(s.m.Lineage):
-		s.bad(schemaBucketMeta, fmt.Sprintf("revision %d", end), "the state has another lineage than its history")
+		s.bad(schema.BucketMeta, fmt.Sprintf("revision %d", end), "the state has another lineage than its history")
 	case s.counted && (s.changes != s.m.Changes || s.bytes != s.m.ChangeBytes):
-		s.bad(schemaBucketMeta, fmt.Sprintf("revision %d", end), "history comes to %d changes of %d bytes, the state counts %d of %d",
+		s.bad(schema.BucketMeta, fmt.Sprintf("revision %d", end), "history comes to %d changes of %d bytes, the state counts %d of %d",
 			s.changes, s.bytes, s.m.Changes, s.m.ChangeBytes)
 	}
 	return nil
@@ -185,16 +189,16 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 
 // link checks that a change continues the gapless part of the history, which runs from the
 // compaction point or the floor to the state's revision.
-func (s *stateCheck) link(at schemaPosition, enc []byte, c *schemaChange, ok bool) {
-	starts := s.next.K > 0 && (at == schemaPosition{Rev: s.next.Rev + 1} || at == schemaPosition{Rev: s.next.Rev + epochGap}) || s.next.K == 0 && at == s.next
+func (s *stateCheck) link(at schema.Position, enc []byte, c *schema.Change, ok bool) {
+	starts := s.next.K > 0 && (at == schema.Position{Rev: s.next.Rev + 1} || at == schema.Position{Rev: s.next.Rev + epochGap}) || s.next.K == 0 && at == s.next
 	if !starts && at != s.next {
-		s.bad(schemaBucketHistory, revisionText(s.next), "history goes on at revision %d.%d", at.Rev, at.K)
+		s.bad(schema.BucketHistory, revisionText(s.next), "history goes on at revision %d.%d", at.Rev, at.K)
 		s.open.bad = true
 		s.closeRevision()
 		s.open, s.linked, s.counted = openRevision{rev: at.Rev, bad: true}, false, false
 		starts = at.K == 0
 	}
-	s.next = schemaPosition{at.Rev, at.K + 1}
+	s.next = schema.Position{Rev: at.Rev, K: at.K + 1}
 	if starts {
 		s.closeRevision()
 		s.begin(at.Rev, c, ok)
@@ -208,7 +212,7 @@ func (s *stateCheck) link(at schemaPosition, enc []byte, c *schemaChange, ok boo
 	_, _ = s.sum.Write(c.Body())
 }
 
-func (s *stateCheck) begin(rev uint64, c *schemaChange, ok bool) {
+func (s *stateCheck) begin(rev uint64, c *schema.Change, ok bool) {
 	s.open = openRevision{rev: rev}
 	if !ok {
 		s.counted = false
@@ -216,7 +220,7 @@ func (s *stateCheck) begin(rev uint64, c *schemaChange, ok bool) {
 	}
 	h := c.Header()
 	if s.counted && (h.Changes != s.changes || h.Bytes != s.bytes) {
-		s.bad(schemaBucketHistory, fmt.Sprintf("revision %d", rev), "it counts %d changes of %d bytes before it, there are %d of %d",
+		s.bad(schema.BucketHistory, fmt.Sprintf("revision %d", rev), "it counts %d changes of %d bytes before it, there are %d of %d",
 			h.Changes, h.Bytes, s.changes, s.bytes)
 	}
 	s.open.lineage, s.changes, s.bytes, s.counted = h.Lineage, h.Changes, h.Bytes, true
@@ -235,20 +239,20 @@ func (s *stateCheck) closeRevision() {
 		var sum [sha256.Size]byte
 		s.sum.Sum(sum[:0])
 		if command.Lineage(sum[:len(s.lineage)]) != s.open.lineage {
-			s.bad(schemaBucketHistory, fmt.Sprintf("revision %d", s.open.rev), "its lineage does not follow from its changes and the revision before")
+			s.bad(schema.BucketHistory, fmt.Sprintf("revision %d", s.open.rev), "its lineage does not follow from its changes and the revision before")
 		}
 	}
 	s.lineage, s.linked = s.open.lineage, !s.open.bad
 }
 
 // follow checks the link from c to the previous change of its key.
-func (s *stateCheck) follow(c *schemaChange) {
+func (s *stateCheck) follow(c *schema.Change) {
 	s.addToBalance(c, 1)
 	if c.Prev.IsZero() {
 		return
 	}
 	if !c.Prev.Less(c.At) {
-		s.bad(schemaBucketHistory, revisionText(c.At), "it follows revision %d.%d, which is not before it", c.Prev.Rev, c.Prev.K)
+		s.bad(schema.BucketHistory, revisionText(c.At), "it follows revision %d.%d, which is not before it", c.Prev.Rev, c.Prev.K)
 		return
 	}
 	enc := s.records.get(c.Prev)
@@ -256,16 +260,16 @@ func (s *stateCheck) follow(c *schemaChange) {
 		dropped := c.Prev.Rev < s.m.Oldest && (c.Created() || c.At.Rev <= s.m.Oldest)
 		away := c.At.Rev <= s.local.Floor
 		if !dropped && !away {
-			s.bad(schemaBucketHistory, revisionText(c.At), "it follows revision %d.%d, which is missing", c.Prev.Rev, c.Prev.K)
+			s.bad(schema.BucketHistory, revisionText(c.At), "it follows revision %d.%d, which is missing", c.Prev.Rev, c.Prev.K)
 		}
 		return
 	}
-	var p schemaChange
+	var p schema.Change
 	if p.Decode(c.Prev, enc, "") != nil {
 		return // already reported by history
 	}
 	if p.Table != c.Table || p.Rec.Key != c.Rec.Key {
-		s.bad(schemaBucketHistory, revisionText(c.At), "it follows revision %d.%d, which is of %q, not %q", c.Prev.Rev, c.Prev.K, p.Rec.Key, c.Rec.Key)
+		s.bad(schema.BucketHistory, revisionText(c.At), "it follows revision %d.%d, which is of %q, not %q", c.Prev.Rev, c.Prev.K, p.Rec.Key, c.Rec.Key)
 	}
 	if c.At.Rev <= s.m.Revision {
 		s.addToBalance(&p, -1)
@@ -274,14 +278,14 @@ func (s *stateCheck) follow(c *schemaChange) {
 
 // addToBalance adds the hash of a key's change, multiplied by sign, to the balance. It skips
 // compacted deletes, and changes that are newer than the metadata, which will be rolled back.
-func (s *stateCheck) addToBalance(c *schemaChange, sign int) {
-	if c.Table != schemaTableKV || c.At.Rev > s.m.Revision || s.isCompactedDelete(c) {
+func (s *stateCheck) addToBalance(c *schema.Change, sign int) {
+	if c.Table != schema.TableKV || c.At.Rev > s.m.Revision || s.isCompactedDelete(c) {
 		return
 	}
 	s.balance += uint64(sign) * maphash.Comparable(s.seed, c.At)
 }
 
-func (s *stateCheck) isCompactedDelete(c *schemaChange) bool {
+func (s *stateCheck) isCompactedDelete(c *schema.Change) bool {
 	return c.Deleted && c.At.Rev < s.m.Oldest
 }
 
@@ -290,11 +294,11 @@ func (s *stateCheck) pointers(tx *bbolt.Tx) error {
 	if s.empty {
 		return nil
 	}
-	s.records = historyLookup{tx.Bucket(schemaBucketHistory).Cursor()}
-	for _, table := range [][]byte{schemaBucketKeys, schemaBucketTombs} {
+	s.records = historyLookup{tx.Bucket(schema.BucketHistory).Cursor()}
+	for _, table := range [][]byte{schema.BucketKeys, schema.BucketTombs} {
 		cursor := tx.Bucket(table).Cursor()
-		for k, v := pagesFirstRecord(cursor); k != nil; k, v = cursor.Next() {
-			c, ok := s.checkPointer(table, k, v, string(table) == string(schemaBucketTombs))
+		for k, v := pages.FirstRecord(cursor); k != nil; k, v = cursor.Next() {
+			c, ok := s.checkPointer(table, k, v, string(table) == string(schema.BucketTombs))
 			if ok && c.At.Rev <= s.m.Revision {
 				s.count(&c)
 			}
@@ -304,7 +308,7 @@ func (s *stateCheck) pointers(tx *bbolt.Tx) error {
 }
 
 // count accounts for the change that a key points to.
-func (s *stateCheck) count(c *schemaChange) {
+func (s *stateCheck) count(c *schema.Change) {
 	s.addToBalance(c, -1)
 	if !c.Deleted {
 		s.keys++
@@ -315,21 +319,21 @@ func (s *stateCheck) count(c *schemaChange) {
 // countRolledBack accounts for the keys that a partial flush has changed. It counts the changes
 // that they will point to after rollBack and restoreTombstones.
 func (s *stateCheck) countRolledBack(tx *bbolt.Tx) error {
-	undo := tx.Bucket(schemaBucketUndo)
-	first := schemaPosition{Rev: s.m.Revision + 1}.Bytes()
-	cursor := tx.Bucket(schemaBucketHistory).Cursor()
+	undo := tx.Bucket(schema.BucketUndo)
+	first := schema.Position{Rev: s.m.Revision + 1}.Bytes()
+	cursor := tx.Bucket(schema.BucketHistory).Cursor()
 	for k, v := cursor.Seek(first[:]); k != nil; k, v = cursor.Next() {
-		at, err := schemaDecodePosition(k)
-		var c, p schemaChange
-		if err != nil || c.Decode(at, v, "") != nil || c.Table != schemaTableKV || c.Prev.IsZero() || c.Prev.Rev > s.m.Revision {
+		at, err := schema.DecodePosition(k)
+		var c, p schema.Change
+		if err != nil || c.Decode(at, v, "") != nil || c.Table != schema.TableKV || c.Prev.IsZero() || c.Prev.Rev > s.m.Revision {
 			continue
 		}
-		key := schemaBytesOf(c.Rec.Key)
+		key := schema.BytesOf(c.Rec.Key)
 		if enc := s.records.get(c.Prev); enc == nil || p.Decode(c.Prev, enc, "") != nil {
 			continue
 		}
 		if undo != nil {
-			if kept, err := schemaDecodePointer(key, undo.Get(key)); err == nil && kept.At == c.Prev {
+			if kept, err := schema.DecodePointer(key, undo.Get(key)); err == nil && kept.At == c.Prev {
 				continue // counted below
 			}
 		}
@@ -341,10 +345,10 @@ func (s *stateCheck) countRolledBack(tx *bbolt.Tx) error {
 		return nil
 	}
 	return undo.ForEach(func(key, pointer []byte) error {
-		if p, err := schemaDecodePointer(key, pointer); err == nil && (p.At.Rev < s.m.Oldest || p.At.Rev > s.m.Revision) {
+		if p, err := schema.DecodePointer(key, pointer); err == nil && (p.At.Rev < s.m.Oldest || p.At.Rev > s.m.Revision) {
 			return nil
 		}
-		if c, ok := s.checkPointer(schemaBucketUndo, key, pointer, true); ok {
+		if c, ok := s.checkPointer(schema.BucketUndo, key, pointer, true); ok {
 			s.count(&c)
 		}
 		return nil
@@ -352,9 +356,9 @@ func (s *stateCheck) countRolledBack(tx *bbolt.Tx) error {
 }
 
 // pointer returns the position that key points to.
-func (s *stateCheck) pointer(tx *bbolt.Tx, key []byte) (at schemaPosition, ok bool) {
-	for _, table := range [][]byte{schemaBucketKeys, schemaBucketTombs} {
-		if p, err := schemaDecodePointer(key, tx.Bucket(table).Get(key)); err == nil {
+func (s *stateCheck) pointer(tx *bbolt.Tx, key []byte) (at schema.Position, ok bool) {
+	for _, table := range [][]byte{schema.BucketKeys, schema.BucketTombs} {
+		if p, err := schema.DecodePointer(key, tx.Bucket(table).Get(key)); err == nil {
 			return p.At, true
 		}
 	}
@@ -362,8 +366,8 @@ func (s *stateCheck) pointer(tx *bbolt.Tx, key []byte) (at schemaPosition, ok bo
 }
 
 // checkPointer checks one pointer and returns the change that it points to.
-func (s *stateCheck) checkPointer(table, key, pointer []byte, deleted bool) (c schemaChange, ok bool) {
-	p, err := schemaDecodePointer(key, pointer)
+func (s *stateCheck) checkPointer(table, key, pointer []byte, deleted bool) (c schema.Change, ok bool) {
+	p, err := schema.DecodePointer(key, pointer)
 	if err != nil {
 		s.bad(table, keyText(key), "the checksum of its pointer")
 		return c, false
@@ -378,7 +382,7 @@ func (s *stateCheck) checkPointer(table, key, pointer []byte, deleted bool) (c s
 		return c, false // reported by history
 	}
 	switch {
-	case c.Table != schemaTableKV || c.Rec.Key != string(key):
+	case c.Table != schema.TableKV || c.Rec.Key != string(key):
 		s.bad(table, keyText(key), "it leads to revision %d.%d, which is of %q", at.Rev, at.K, c.Rec.Key)
 	case c.Deleted != deleted:
 		s.bad(table, keyText(key), "it leads to revision %d.%d, which belongs in the other table of keys", at.Rev, at.K)
@@ -397,18 +401,18 @@ func (s *stateCheck) compare(tx *bbolt.Tx) error {
 	}
 	s.stats.Keys, s.stats.DataBytes = s.keys, s.dataBytes
 	if s.partialFlush > 0 {
-		s.add(Problem{File: datadirStateFile, Table: string(schemaBucketHistory), At: fmt.Sprintf("revision %d", s.m.Revision+1), Note: true,
+		s.add(Problem{File: datadir.StateFile, Table: string(schema.BucketHistory), At: fmt.Sprintf("revision %d", s.m.Revision+1), Note: true,
 			What: fmt.Sprintf("%d changes are from a write that was cut short; a start takes them back", s.partialFlush)})
 	}
-	s.records = historyLookup{tx.Bucket(schemaBucketHistory).Cursor()}
+	s.records = historyLookup{tx.Bucket(schema.BucketHistory).Cursor()}
 	for _, m := range s.members {
-		s.row("members", schemaPosition{m.Rev, m.K}, schemaTableMember, m.ID)
+		s.row("members", schema.Position{Rev: m.Rev, K: m.K}, schema.TableMember, m.ID)
 	}
 	if s.m.ClusterRev > 0 {
-		s.row("cluster", schemaPosition{s.m.ClusterRev, s.m.ClusterK}, schemaTableCluster, "")
+		s.row("cluster", schema.Position{Rev: s.m.ClusterRev, K: s.m.ClusterK}, schema.TableCluster, "")
 	}
 	if s.local.Records != s.stats.Records {
-		s.add(Problem{File: datadirStateFile, Table: string(schemaBucketHistory), Hint: hintState,
+		s.add(Problem{File: datadir.StateFile, Table: string(schema.BucketHistory), Hint: hintState,
 			What: fmt.Sprintf("there are %d records, the file counts %d", s.stats.Records, s.local.Records)})
 	}
 	if s.incomplete {
@@ -418,37 +422,37 @@ func (s *stateCheck) compare(tx *bbolt.Tx) error {
 		s.checkPointers(tx)
 	}
 	if s.keys != s.m.Keys || s.dataBytes != s.m.DataBytes {
-		s.bad(schemaBucketKeys, "", "there are %d keys with %d bytes of data, the state counts %d with %d", s.keys, s.dataBytes, s.m.Keys, s.m.DataBytes)
+		s.bad(schema.BucketKeys, "", "there are %d keys with %d bytes of data, the state counts %d with %d", s.keys, s.dataBytes, s.m.Keys, s.m.DataBytes)
 	}
 	return nil
 }
 
-func (s *stateCheck) row(what string, at schemaPosition, of schemaTable, id string) {
-	var c schemaChange
+func (s *stateCheck) row(what string, at schema.Position, of schema.Table, id string) {
+	var c schema.Change
 	if enc := s.records.get(at); enc == nil || c.Decode(at, enc, "") == nil && (c.Table != of || c.Rec.Key != id) {
-		s.bad(schemaBucketMeta, what+" "+id, "revision %d.%d is not its last change", at.Rev, at.K)
+		s.bad(schema.BucketMeta, what+" "+id, "revision %d.%d is not its last change", at.Rev, at.K)
 	}
 }
 
 // checkPointers reports the keys that do not point to their last change. If the file has a partial
 // flush, it only reports that such keys exist.
 func (s *stateCheck) checkPointers(tx *bbolt.Tx) {
-	cursor := tx.Bucket(schemaBucketHistory).Cursor()
-	for k, v := pagesFirstRecord(cursor); k != nil && s.partialFlush == 0; k, v = cursor.Next() {
-		at, err := schemaDecodePosition(k)
-		var c schemaChange
-		if err != nil || c.Decode(at, v, "") != nil || c.Table != schemaTableKV || s.isCompactedDelete(&c) {
+	cursor := tx.Bucket(schema.BucketHistory).Cursor()
+	for k, v := pages.FirstRecord(cursor); k != nil && s.partialFlush == 0; k, v = cursor.Next() {
+		at, err := schema.DecodePosition(k)
+		var c schema.Change
+		if err != nil || c.Decode(at, v, "") != nil || c.Table != schema.TableKV || s.isCompactedDelete(&c) {
 			continue
 		}
-		now, ok := s.pointer(tx, schemaBytesOf(c.Rec.Key))
+		now, ok := s.pointer(tx, schema.BytesOf(c.Rec.Key))
 		switch {
 		case !ok && s.records.get(c.Prev) == nil: // report each key only once
-			s.bad(schemaBucketKeys, keyText(schemaBytesOf(c.Rec.Key)), "it is missing, though history has changes of it from revision %d.%d on", at.Rev, at.K)
+			s.bad(schema.BucketKeys, keyText(schema.BytesOf(c.Rec.Key)), "it is missing, though history has changes of it from revision %d.%d on", at.Rev, at.K)
 		case ok && now == c.Prev:
-			s.bad(schemaBucketKeys, keyText(schemaBytesOf(c.Rec.Key)), "it leads to revision %d.%d, but was changed at %d.%d", now.Rev, now.K, at.Rev, at.K)
+			s.bad(schema.BucketKeys, keyText(schema.BytesOf(c.Rec.Key)), "it leads to revision %d.%d, but was changed at %d.%d", now.Rev, now.K, at.Rev, at.K)
 		}
 	}
 	if !s.incomplete {
-		s.bad(schemaBucketKeys, "", "some keys do not lead to their last change")
+		s.bad(schema.BucketKeys, "", "some keys do not lead to their last change")
 	}
 }

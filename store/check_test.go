@@ -18,6 +18,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/marker"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
@@ -56,7 +61,8 @@ func stoppedNode(t testing.TB, kind string, seed uint64) string {
 	if err := l.Log.DeleteRange(1, 20); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(s.Close(), d.writeLocked(d.id), l.Close(), d.Close()); err != nil {
+	// Any write of the identity records that the state file and the marker now exist.
+	if err := errors.Join(s.Close(), d.SetForks(nil), l.Close(), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return path
@@ -86,12 +92,12 @@ func TestCheck_AcceptsIntactDirectoryAndChangesNothing(t *testing.T) {
 		for seed := range uint64(8) {
 			t.Run(fmt.Sprint(kind, seed), func(t *testing.T) {
 				dir := stoppedNode(t, kind, seed)
-				before := tree(t, dir)
+				before := storetest.Tree(t, dir)
 				stats, problems, notes := checked(t, dir)
 				if len(problems) > 0 || len(notes) > 0 {
 					t.Errorf("problems %+v, notes %+v", problems, notes)
 				}
-				if after := tree(t, dir); after != before {
+				if after := storetest.Tree(t, dir); after != before {
 					t.Errorf("the check changed\n%s\nto\n%s", before, after)
 				}
 				records := recordsOf(t, dir) // read this first, as an open state may compact records
@@ -108,12 +114,12 @@ func TestCheck_AcceptsIntactDirectoryAndChangesNothing(t *testing.T) {
 
 func recordsOf(t *testing.T, dir string) uint64 {
 	t.Helper()
-	db, err := bbolt.Open(filepath.Join(dir, datadirStateFile), datadirFileMode, &bbolt.Options{ReadOnly: true})
+	db, err := bbolt.Open(filepath.Join(dir, datadir.StateFile), datadir.FileMode, &bbolt.Options{ReadOnly: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer db.Close()
-	var l schemaLocal
+	var l schema.Local
 	if err := db.View(func(tx *bbolt.Tx) (err error) { l, err = loadLocal(tx); return err }); err != nil {
 		t.Fatal(err)
 	}
@@ -124,10 +130,10 @@ func TestCheck_RejectsUnusableDirectories(t *testing.T) {
 	dir := stoppedNode(t, raftlog.WAL, 1)
 	refused := func(dir, cause string) {
 		t.Helper()
-		before := tree(t, dir)
+		before := storetest.Tree(t, dir)
 		_, err := Check(dir, func(p Problem) { t.Errorf("reported %+v", p) })
-		oneLine(t, err, cause)
-		if tree(t, dir) != before {
+		storetest.WantOneLine(t, err, cause)
+		if storetest.Tree(t, dir) != before {
 			t.Error("the refused check changed something")
 		}
 	}
@@ -138,15 +144,15 @@ func TestCheck_RejectsUnusableDirectories(t *testing.T) {
 	}
 	refused(filepath.Join(dir, "none"), "does not exist")
 	refused(t.TempDir(), "holds no data of a node")
-	refused(filepath.Join(dir, datadirMarkerFile), "cannot be read")
+	refused(filepath.Join(dir, datadir.MarkerFile), "cannot be read")
 }
 
 func TestCheck_KeepsNodesFromStarting(t *testing.T) {
 	dir := stoppedNode(t, raftlog.WAL, 1)
-	write(t, filepath.Join(dir, datadirRewriteFile), nil)
-	id, _, _ := Inspect(dir)
+	storetest.Write(t, filepath.Join(dir, datadir.RewriteFile), nil)
+	id, _, _ := datadir.Inspect(dir)
 	if _, err := Check(dir, func(Problem) {
-		if _, err := OpenDir(dir, id, nil); err == nil {
+		if _, err := datadir.Open(dir, id, nil); err == nil {
 			t.Error("the directory could be opened")
 		}
 	}); err != nil {
@@ -175,14 +181,14 @@ func contentsOf(t testing.TB, dir string) (c contents, err error) {
 		t.Fatal(err)
 	}
 	c = contents{records: map[string]string{}, past: map[string][]string{}, entries: map[uint64]raft.Log{}}
-	id, ok, err := Inspect(path)
+	id, ok, err := datadir.Inspect(path)
 	if err != nil {
 		return c, err
 	}
 	if !ok {
 		return c, errors.New("nothing there")
 	}
-	d, err := OpenDir(path, id, nil)
+	d, err := datadir.Open(path, id, nil)
 	if err != nil {
 		return c, err
 	}
@@ -265,7 +271,7 @@ func (c contents) same(want contents) error {
 func dataFiles(t testing.TB, dir string) (files []string) {
 	t.Helper()
 	if err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err == nil && !e.IsDir() && e.Name() != lockFile {
+		if err == nil && !e.IsDir() && e.Name() != datadir.LockFile {
 			files = append(files, path)
 		}
 		return err
@@ -293,7 +299,7 @@ func TestCheck_FlippedBitIsReportedOrHarmless(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer write(t, file, whole)
+				defer storetest.Write(t, file, whole)
 				// Prefer nonzero bytes, because most of a log segment is unused.
 				var at []int
 				for i, b := range whole {
@@ -309,7 +315,7 @@ func TestCheck_FlippedBitIsReportedOrHarmless(t *testing.T) {
 					}
 					bad := bytes.Clone(whole)
 					bad[i] ^= 1 << r.IntN(8)
-					write(t, file, bad)
+					storetest.Write(t, file, bad)
 					_, problems, notes := checked(t, dir)
 					if len(problems)+len(notes) > 0 {
 						reported++
@@ -345,7 +351,7 @@ func TestCheck_ReportsTruncatedFiles(t *testing.T) {
 				if size < 0 || size >= len(whole) {
 					continue
 				}
-				write(t, file, whole[:size])
+				storetest.Write(t, file, whole[:size])
 				if _, problems, _ := checked(t, dir); len(problems) > 0 {
 					continue
 				}
@@ -360,10 +366,10 @@ func TestCheck_ReportsTruncatedFiles(t *testing.T) {
 			if err := os.Remove(file); err != nil {
 				t.Fatal(err)
 			}
-			if _, problems, _ := checked(t, dir); len(problems) == 0 && !strings.HasSuffix(file, pagesChecksumSuffix) { // optional; older builds write none
+			if _, problems, _ := checked(t, dir); len(problems) == 0 && !strings.HasSuffix(file, pages.ChecksumSuffix) { // optional; older builds write none
 				t.Errorf("%s: the loss of %s is not reported", kind, filepath.Base(file))
 			}
-			write(t, file, whole)
+			storetest.Write(t, file, whole)
 		}
 	}
 }
@@ -371,38 +377,38 @@ func TestCheck_ReportsTruncatedFiles(t *testing.T) {
 // In these cases each record has a valid checksum, but the records contradict each other.
 func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 	// last returns a key, the position of its last change, and the position of the change before.
-	last := func(tx *bbolt.Tx) (key []byte, at, prev schemaPosition) {
-		c := tx.Bucket(schemaBucketHistory).Cursor()
+	last := func(tx *bbolt.Tx) (key []byte, at, prev schema.Position) {
+		c := tx.Bucket(schema.BucketHistory).Cursor()
 		for k, v := c.Last(); ; k, v = c.Prev() {
-			p, _ := schemaDecodePosition(k)
-			var ch schemaChange
+			p, _ := schema.DecodePosition(k)
+			var ch schema.Change
 			if err := ch.Decode(p, v, ""); err != nil {
 				t.Fatal(err)
 			}
-			if b := tx.Bucket(schemaBucketKeys).Get([]byte(ch.Rec.Key)); b == nil || ch.Prev.IsZero() || ch.Created() {
+			if b := tx.Bucket(schema.BucketKeys).Get([]byte(ch.Rec.Key)); b == nil || ch.Prev.IsZero() || ch.Created() {
 				continue
-			} else if lead, _ := schemaDecodePointer([]byte(ch.Rec.Key), b); lead.At == p {
+			} else if lead, _ := schema.DecodePointer([]byte(ch.Rec.Key), b); lead.At == p {
 				return []byte(ch.Rec.Key), p, ch.Prev
 			}
 		}
 	}
-	inMeta := func(fn func(*schemaMeta)) func(*bbolt.Tx) error {
+	inMeta := func(fn func(*schema.Meta)) func(*bbolt.Tx) error {
 		return func(tx *bbolt.Tx) error {
-			var m schemaMeta
-			if err := schemaDecodeJSON("state", tx.Bucket(schemaBucketMeta).Get(schemaRecordState), &m); err != nil {
+			var m schema.Meta
+			if err := schema.DecodeJSON("state", tx.Bucket(schema.BucketMeta).Get(schema.RecordState), &m); err != nil {
 				return err
 			}
 			fn(&m)
 			return putMeta(tx, m, nil, false)
 		}
 	}
-	pointerTo := func(tx *bbolt.Tx, at schemaPosition) []byte {
-		var ch schemaChange
+	pointerTo := func(tx *bbolt.Tx, at schema.Position) []byte {
+		var ch schema.Change
 		p := at.Bytes()
-		if err := ch.Decode(at, tx.Bucket(schemaBucketHistory).Get(p[:]), ""); err != nil {
+		if err := ch.Decode(at, tx.Bucket(schema.BucketHistory).Get(p[:]), ""); err != nil {
 			t.Fatal(err)
 		}
-		return schemaEncodePointer(nil, &ch)
+		return schema.EncodePointer(nil, &ch)
 	}
 	for name, c := range map[string]struct {
 		do   func(tx *bbolt.Tx) error
@@ -410,45 +416,45 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 	}{
 		"a key that leads to an older change": {func(tx *bbolt.Tx) error {
 			k, _, prev := last(tx)
-			return tx.Bucket(schemaBucketKeys).Put(k, pointerTo(tx, prev))
+			return tx.Bucket(schema.BucketKeys).Put(k, pointerTo(tx, prev))
 		}, "but was changed at"},
 		"a key whose pointer has another value's checksum": {func(tx *bbolt.Tx) error {
 			k, _, _ := last(tx)
-			p, err := schemaDecodePointer(k, tx.Bucket(schemaBucketKeys).Get(k))
+			p, err := schema.DecodePointer(k, tx.Bucket(schema.BucketKeys).Get(k))
 			p.Sum++
-			return errors.Join(err, tx.Bucket(schemaBucketKeys).Put(k, p.Append(nil, k)))
+			return errors.Join(err, tx.Bucket(schema.BucketKeys).Put(k, p.Append(nil, k)))
 		}, "what its pointer says"},
 		"a key that is missing": {func(tx *bbolt.Tx) error {
 			k, _, _ := last(tx)
-			return tx.Bucket(schemaBucketKeys).Delete(k)
+			return tx.Bucket(schema.BucketKeys).Delete(k)
 		}, "keys"},
 		"a key that is held to be deleted": {func(tx *bbolt.Tx) error {
 			k, at, _ := last(tx)
-			return errors.Join(tx.Bucket(schemaBucketKeys).Delete(k), tx.Bucket(schemaBucketTombs).Put(k, pointerTo(tx, at)))
+			return errors.Join(tx.Bucket(schema.BucketKeys).Delete(k), tx.Bucket(schema.BucketTombs).Put(k, pointerTo(tx, at)))
 		}, "belongs in the other table"},
 		"a change that is missing": {func(tx *bbolt.Tx) error {
 			_, at, _ := last(tx)
 			p := at.Bytes()
-			return tx.Bucket(schemaBucketHistory).Delete(p[:])
+			return tx.Bucket(schema.BucketHistory).Delete(p[:])
 		}, "which is missing"},
 		"a change that was exchanged": {func(tx *bbolt.Tx) error {
 			_, at, _ := last(tx)
 			p := at.Bytes()
-			enc := bytes.Clone(tx.Bucket(schemaBucketHistory).Get(p[:]))
+			enc := bytes.Clone(tx.Bucket(schema.BucketHistory).Get(p[:]))
 			enc[len(enc)-1] ^= 1
-			ch := schemaChange{At: at, Enc: enc}
+			ch := schema.Change{At: at, Enc: enc}
 			ch.Seal(ch.Lineage())
-			return tx.Bucket(schemaBucketHistory).Put(p[:], enc)
+			return tx.Bucket(schema.BucketHistory).Put(p[:], enc)
 		}, "lineage"},
-		"a count of keys":     {inMeta(func(m *schemaMeta) { m.Keys++ }), "the state counts"},
-		"a count of bytes":    {inMeta(func(m *schemaMeta) { m.DataBytes++ }), "the state counts"},
-		"a count of changes":  {inMeta(func(m *schemaMeta) { m.Changes++ }), "the state counts"},
-		"another lineage":     {inMeta(func(m *schemaMeta) { m.Lineage[0]++ }), "lineage"},
-		"another revision":    {inMeta(func(m *schemaMeta) { m.Revision++ }), "history ends"},
-		"a log behind a hole": {inMeta(func(m *schemaMeta) { m.RaftIndex, m.Applied = 10, 10 }), "the log begins at 21"},
+		"a count of keys":     {inMeta(func(m *schema.Meta) { m.Keys++ }), "the state counts"},
+		"a count of bytes":    {inMeta(func(m *schema.Meta) { m.DataBytes++ }), "the state counts"},
+		"a count of changes":  {inMeta(func(m *schema.Meta) { m.Changes++ }), "the state counts"},
+		"another lineage":     {inMeta(func(m *schema.Meta) { m.Lineage[0]++ }), "lineage"},
+		"another revision":    {inMeta(func(m *schema.Meta) { m.Revision++ }), "history ends"},
+		"a log behind a hole": {inMeta(func(m *schema.Meta) { m.RaftIndex, m.Applied = 10, 10 }), "the log begins at 21"},
 		"a count of records": {func(tx *bbolt.Tx) error {
-			var l schemaLocal
-			if err := schemaDecodeJSON("local", tx.Bucket(schemaBucketMeta).Get(schemaRecordLocal), &l); err != nil {
+			var l schema.Local
+			if err := schema.DecodeJSON("local", tx.Bucket(schema.BucketMeta).Get(schema.RecordLocal), &l); err != nil {
 				return err
 			}
 			l.Records++
@@ -457,7 +463,7 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := stoppedNode(t, raftlog.WAL, 4)
-			db, err := bbolt.Open(filepath.Join(dir, datadirStateFile), 0o600, nil)
+			db, err := bbolt.Open(filepath.Join(dir, datadir.StateFile), 0o600, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -469,7 +475,7 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 			if !strings.Contains(text, c.want) {
 				t.Errorf("%q is not in %s", c.want, text)
 			}
-			remove(t, filepath.Join(dir, datadirStateFile)) // keep the cleanup from inspecting it
+			storetest.Remove(t, filepath.Join(dir, datadir.StateFile)) // keep the cleanup from inspecting it
 		})
 	}
 }
@@ -492,22 +498,22 @@ func TestCheck_ReportsCrashLeftoversAsNotes(t *testing.T) {
 			if err := os.CopyFS(path, os.DirFS(dir)); err != nil {
 				t.Fatal(err)
 			}
-			f, _, _, err := openStateFile(filepath.Join(path, datadirStateFile), 1<<30)
+			f, _, _, err := openStateFile(filepath.Join(path, datadir.StateFile), 1<<30)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(f.update(func(tx *writeTx, l *schemaLocal) error {
+			if err := errors.Join(f.update(func(tx *writeTx, l *schema.Local) error {
 				l.Records += uint64(len(some))
-				return putChanges(tx, some, false, func(c *schemaChange) bool {
+				return putChanges(tx, some, false, func(c *schema.Change) bool {
 					newest, _ := ver.active.keys.Get(c.Rec.Key)
 					return newest == c
 				})
 			}), closeWithoutChecksums(f)); err != nil {
 				t.Fatal(err)
 			}
-			write(t, filepath.Join(path, datadirMarkerFile), markerSlot{Seq: 1, Index: 120}.Encode())
-			write(t, filepath.Join(path, datadirRewriteFile), []byte("x"))
-			write(t, filepath.Join(path, datadirCorruptStatePrefix+"3"), []byte("x"))
+			storetest.Write(t, filepath.Join(path, datadir.MarkerFile), marker.Slot{Seq: 1, Index: 120}.Encode())
+			storetest.Write(t, filepath.Join(path, datadir.RewriteFile), []byte("x"))
+			storetest.Write(t, filepath.Join(path, datadir.CorruptStatePrefix+"3"), []byte("x"))
 			_, problems, notes := checked(t, path)
 			if len(problems) > 0 || len(notes) != 3 {
 				t.Errorf("problems %+v, notes %+v", problems, notes)
@@ -534,15 +540,15 @@ func TestCheck_CountsSavedDeltaAsPartOfTheState(t *testing.T) {
 	if err := os.CopyFS(path, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(path, datadirMarkerFile), markerSlot{Seq: 1, Index: from.appliedIndex()}.Encode())
-	write(t, filepath.Join(path, datadirDeltaFile), stream)
+	storetest.Write(t, filepath.Join(path, datadir.MarkerFile), marker.Slot{Seq: 1, Index: from.appliedIndex()}.Encode())
+	storetest.Write(t, filepath.Join(path, datadir.DeltaFile), stream)
 	if _, problems, notes := checked(t, path); len(problems) > 0 || len(notes) == 0 {
 		t.Errorf("problems %+v, notes %+v", problems, notes)
 	}
 	stream[len(stream)/2] ^= 1
-	write(t, filepath.Join(path, datadirDeltaFile), stream)
+	storetest.Write(t, filepath.Join(path, datadir.DeltaFile), stream)
 	_, problems, _ := checked(t, path)
-	if !slices.ContainsFunc(problems, func(p Problem) bool { return p.File == datadirDeltaFile }) {
+	if !slices.ContainsFunc(problems, func(p Problem) bool { return p.File == datadir.DeltaFile }) {
 		t.Errorf("problems %+v", problems)
 	}
 	// Setting the state aside also removes the corrupt delta.
@@ -554,4 +560,42 @@ func TestCheck_CountsSavedDeltaAsPartOfTheState(t *testing.T) {
 		t.Fatal(err)
 	}
 	openTestState(t, StateConfig{Dir: path})
+}
+
+// testSegment keeps segment files small, so that a test can fill several.
+const testSegment = 64 << 10
+
+func openTestDir(t testing.TB, path string) *datadir.Dir {
+	t.Helper()
+	id, ok, err := datadir.Inspect(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !ok {
+		id = datadir.NewIdentity("n1", "home")
+	}
+	d, err := datadir.Open(path, id, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.SegmentBytes = testSegment
+	t.Cleanup(func() { d.Close() })
+	return d
+}
+
+func openTestLogs(t testing.TB, d *datadir.Dir, kind string) *raftlog.Logs {
+	t.Helper()
+	l, err := d.OpenLogs(kind)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	return l
+}
+
+// vote returns the node's last vote, or zero values if it has not voted.
+func vote(l *raftlog.Logs) (term uint64, candidate string) {
+	term, _ = l.Stable.GetUint64([]byte(raftlog.LastVoteTermKey)) // an error means that there is no vote
+	c, _ := l.Stable.Get([]byte(raftlog.LastVoteCandKey))
+	return term, string(c)
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // Compaction has two parts. The compaction point is replicated: once the entry that raises it is
@@ -42,7 +44,7 @@ func (s *State) compactTarget() uint64 { return s.durable.Load().meta.Oldest }
 //
 // The caller must work at the speed of the disk. Callers that write to a peer or a client use
 // holdForStream instead.
-func (s *State) holdCompaction() (done schemaLocal, release func()) {
+func (s *State) holdCompaction() (done schema.Local, release func()) {
 	c := &s.transfers
 	c.holds.Add(1)
 	c.dropping.Lock() // wait for a running step
@@ -103,13 +105,13 @@ func isRetryable(err error) bool {
 // compact runs one step towards target in one transaction. The step ends once it has dropped about
 // limit bytes.
 func (f *stateFile) compact(target uint64, limit int) error {
-	return f.update(func(tx *writeTx, l *schemaLocal) error {
+	return f.update(func(tx *writeTx, l *schema.Local) error {
 		if l.NextRev > l.Target && target > l.Target || l.Target == 0 {
 			// Start at the previous target, because the records of that revision were kept and may
 			// be obsolete now.
 			l.Target, l.NextRev, l.NextK = target, l.Target, 0
 		}
-		history, tombs := tx.table(schemaBucketHistory), tx.table(schemaBucketTombs)
+		history, tombs := tx.table(schema.BucketHistory), tx.table(schema.BucketTombs)
 		// Nothing is inserted here, so the only effect is that bbolt merges pages that are less
 		// than half full.
 		history.FillPercent = 1
@@ -117,7 +119,7 @@ func (f *stateFile) compact(target uint64, limit int) error {
 		if err != nil {
 			return err
 		}
-		drop, next, err := findObsolete(cursor, schemaPosition{l.NextRev, l.NextK}, l.Target)
+		drop, next, err := findObsolete(cursor, schema.Position{Rev: l.NextRev, K: l.NextK}, l.Target)
 		if err != nil {
 			return err
 		}
@@ -142,11 +144,11 @@ func (f *stateFile) compact(target uint64, limit int) error {
 			if d.tomb == "" {
 				continue
 			}
-			key := schemaBytesOf(d.tomb)
+			key := schema.BytesOf(d.tomb)
 			if b, err := tombs.Get(key); err != nil {
 				return err
 			} else if b != nil {
-				if p, err := schemaDecodePointer(key, b); err != nil {
+				if p, err := schema.DecodePointer(key, b); err != nil {
 					return err
 				} else if p.At == d.at {
 					if err := tombs.Delete(key); err != nil {
@@ -163,45 +165,45 @@ func (f *stateFile) compact(target uint64, limit int) error {
 // obsoleteRecord is a record that can be dropped. at is its position, and by is the position of the
 // record that proves it obsolete. tomb is the key if the record is a key's delete.
 type obsoleteRecord struct {
-	at, by schemaPosition
+	at, by schema.Position
 	tomb   string
 }
 
 // findObsolete examines a limited number of records, starting at from and ending at revision target
 // at the latest. It returns the records that they make obsolete, and the position at which to
 // continue.
-func findObsolete(cursor *pagesCursor, from schemaPosition, target uint64) (drop []obsoleteRecord, next schemaPosition, err error) {
+func findObsolete(cursor *pages.Cursor, from schema.Position, target uint64) (drop []obsoleteRecord, next schema.Position, err error) {
 	key := from.Bytes()
 	n, read := 0, 0
 	for err = cursor.Seek(key[:]); ; err = cursor.Next() {
 		k, v := cursor.Key, cursor.Value
 		if err != nil {
-			return nil, schemaPosition{}, err
+			return nil, schema.Position{}, err
 		}
 		if k == nil {
-			return drop, schemaPosition{Rev: target + 1}, nil
+			return drop, schema.Position{Rev: target + 1}, nil
 		}
-		at, err := schemaDecodePosition(k)
+		at, err := schema.DecodePosition(k)
 		if err != nil {
-			return nil, schemaPosition{}, err
+			return nil, schema.Position{}, err
 		}
 		if at.Rev > target {
-			return drop, schemaPosition{Rev: target + 1}, nil
+			return drop, schema.Position{Rev: target + 1}, nil
 		}
 		if n++; n > compactChanges || read >= compactBytes {
 			return drop, at, nil
 		}
 		read += len(v)
-		var c schemaChange
+		var c schema.Change
 		if err := c.Decode(at, v, ""); err != nil {
-			return nil, schemaPosition{}, err
+			return nil, schema.Position{}, err
 		}
 		if !c.Prev.IsZero() && c.Prev.Rev < target {
 			drop = append(drop, obsoleteRecord{at: c.Prev, by: at})
 		}
 		if c.Deleted && at.Rev < target {
 			d := obsoleteRecord{at: at, by: at}
-			if c.Table == schemaTableKV {
+			if c.Table == schema.TableKV {
 				d.tomb = c.Rec.Key
 			}
 			drop = append(drop, d)

@@ -7,14 +7,16 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 const (
 	// recordOverhead is the space that a history record takes in the file in addition to its
 	// encoding.
-	recordOverhead = schemaPositionSize + boltfile.ElementSize
+	recordOverhead = schema.PositionSize + pages.ElementSize
 	// Deleting a key grows the file by about deleteOverhead plus twice the key's length. That is
 	// the size of the delete record and the tombstone, minus the removed pointer.
 	deleteOverhead = 64
@@ -25,7 +27,7 @@ const (
 type garbageScan struct {
 	mu            sync.Mutex
 	origin, floor uint64 // identify the state that was scanned
-	next          schemaPosition
+	next          schema.Position
 	start, bytes  uint64
 }
 
@@ -51,19 +53,19 @@ func (s *State) scanGarbage(g *garbageScan, want uint64) (more bool, err error) 
 	}
 	defer v.Close()
 	if origin := v.version.file.origin; g.origin != origin || g.floor != v.floor || g.next.IsZero() {
-		g.origin, g.floor, g.next, g.start, g.bytes = origin, v.floor, schemaPosition{Rev: max(v.floor, 1)}, 0, 0
+		g.origin, g.floor, g.next, g.start, g.bytes = origin, v.floor, schema.Position{Rev: max(v.floor, 1)}, 0, 0
 	}
 	began := time.Now()
-	err = v.walk(g.next, v.Revision(), func(at schemaPosition, enc []byte) (bool, error) {
+	err = v.walk(g.next, v.Revision(), func(at schema.Position, enc []byte) (bool, error) {
 		if at.K == 0 && g.bytes >= want {
 			return false, nil
 		}
-		var c, prev schemaChange
+		var c, prev schema.Change
 		if err := c.Decode(at, enc, ""); err != nil {
 			return false, err
 		}
 		freed := 0
-		if c.Table == schemaTableKV && !c.Prev.IsZero() && !c.Created() && at.Rev > v.floor {
+		if c.Table == schema.TableKV && !c.Prev.IsZero() && !c.Created() && at.Rev > v.floor {
 			if err := v.load(c.Prev, "", &prev); err != nil {
 				return false, err
 			}
@@ -75,7 +77,7 @@ func (s *State) scanGarbage(g *garbageScan, want uint64) (more bool, err error) 
 		if freed > 0 {
 			g.start, g.bytes = at.Rev+1, g.bytes+uint64(freed)
 		}
-		g.next = schemaPosition{at.Rev, at.K + 1}
+		g.next = schema.Position{Rev: at.Rev, K: at.K + 1}
 		more = time.Since(began) > transferPageTime
 		return !more, nil
 	})
@@ -141,8 +143,8 @@ func (s *State) SpaceToEndSession(id string) (bytes uint64, err error) {
 
 // ReusableBytes returns the size of the free pages that the state file can use without taking disk space.
 func (s *State) ReusableBytes() uint64 {
-	path := filepath.Join(s.cfg.Dir, datadirStateFile)
-	free, size, err := pagesFreeBytes(path)
+	path := filepath.Join(s.cfg.Dir, datadir.StateFile)
+	free, size, err := pages.FreeBytes(path)
 	if err != nil {
 		return 0 // a commit was in progress; count on no free page
 	}

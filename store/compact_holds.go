@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // State transfers and snapshot files are read page by page while compaction is held, so the state
@@ -83,7 +86,7 @@ func (s *State) checkHolds() {
 		return
 	}
 	if b.limit == 0 {
-		free, size, _ := pagesFreeBytes(filepath.Join(s.cfg.Dir, datadirStateFile)) // 0 on an error, which readers will report
+		free, size, _ := pages.FreeBytes(filepath.Join(s.cfg.Dir, datadir.StateFile)) // 0 on an error, which readers will report
 		b.limit = uint64(max(size-free, minHoldBudget))
 	}
 	if full := s.cfg.Disk.IsFull(); full || written-b.since > b.limit {
@@ -99,7 +102,7 @@ type streamHold struct {
 	s          *State
 	ctx        context.Context
 	overdue    context.Context
-	compaction schemaLocal // as returned by holdCompaction
+	compaction schema.Local // as returned by holdCompaction
 	// If produce sets lease, the hold lasts that much longer than the stream, unless it becomes
 	// overdue.
 	lease time.Duration
@@ -130,7 +133,7 @@ func (s *State) holdForStream(ctx context.Context, produce func(*streamHold) err
 		case <-time.After(reclaimPeriod / 4):
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-s.stop:
+		case <-s.ctx.Done():
 			return command.ErrStopping
 		}
 	}

@@ -16,7 +16,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // onFakeDisk returns a configuration whose disk has plenty of space until setFree says otherwise.
@@ -106,7 +108,7 @@ func TestHoldForStream_StalledReceiverHoldsBoundedHistoryAndStillFinishes(t *tes
 					records := 0
 					if _, err := readSnapshot(bytes.NewReader(stream), snapshotVisitor{
 						begin:  func(*ArchiveInfo) error { return nil },
-						record: func(schemaPosition, *command.Record) error { records++; return nil },
+						record: func(schema.Position, *command.Record) error { records++; return nil },
 					}); err != nil || records != churnKeys {
 						t.Errorf("the snapshot has %d records: %v", records, err)
 					}
@@ -182,7 +184,7 @@ func TestState_RemovesAnAbandonedTransfer(t *testing.T) {
 					kept  bool
 				}{{time.Hour, true}, {25 * time.Hour, false}} {
 					to.expireIncoming(time.Now().Add(c.after))
-					if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadirIncomingDir)); (err == nil) != c.kept {
+					if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadir.IncomingDir)); (err == nil) != c.kept {
 						t.Errorf("after %v: %v", c.after, err)
 					}
 				}

@@ -3,6 +3,9 @@ package store
 import (
 	"errors"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
 )
 
 const (
@@ -18,15 +21,8 @@ const (
 // pages to a disk that is low on space. It runs separately from the flusher, which may be waiting
 // for that space.
 func (s *State) runReclaimer() {
-	tick := time.NewTicker(reclaimPeriod)
-	defer tick.Stop()
 	reported := ""
-	for {
-		select {
-		case <-tick.C:
-		case <-s.stop:
-			return
-		}
+	retry.Every(s.ctx, reclaimPeriod, func() {
 		s.checkHolds()
 		s.expireIncoming(time.Now())
 		var err error
@@ -40,7 +36,7 @@ func (s *State) runReclaimer() {
 			reported = err.Error()
 			s.log.Warn("cannot return free pages of the state file to the file system; only a rewrite of the file frees them", "error", err)
 		}
-	}
+	})
 }
 
 // expireIncoming removes the remains of a state transfer that was not resumed or installed in time.
@@ -56,4 +52,28 @@ func (s *State) expireIncoming(now time.Time) {
 	case now.Sub(*ended) > incomingTTLWhenFull && s.cfg.Disk.IsFull():
 		s.dropInterrupted()
 	}
+}
+
+// readersWait limits how long releaseFreePages waits for readers of earlier transactions.
+const readersWait = 100 * time.Millisecond
+
+// releaseFreePages returns some free pages of the state file to the file system, and reports
+// whether there are more.
+func (s *State) releaseFreePages() (more bool, err error) {
+	s.flushing.Lock()
+	defer s.flushing.Unlock()
+	file := s.current.Load().file
+	if s.usable() != nil || file.punched.Done || len(file.corruption.ranges()) > 0 {
+		return false, nil
+	}
+	if !file.readers.awaitNoneBefore(file.sums.TxID(), readersWait) {
+		return false, nil
+	}
+	err = file.read(func(t *fileTx) error {
+		return pages.Guard(func() (err error) {
+			more, err = file.punched.Punch(file.handle, &t.shared.pages)
+			return err
+		})
+	})
+	return more, err
 }

@@ -11,13 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 func allocatedBytes(t *testing.T, s *State) int64 {
 	t.Helper()
 	var st unix.Stat_t
-	if err := unix.Stat(filepath.Join(s.cfg.Dir, datadirStateFile), &st); err != nil {
+	if err := unix.Stat(filepath.Join(s.cfg.Dir, datadir.StateFile), &st); err != nil {
 		t.Fatal(err)
 	}
 	return st.Blocks * 512

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 func compactAll(t testing.TB, s *State) {
@@ -87,12 +88,12 @@ func TestFindObsolete_LimitsBytesPerStep(t *testing.T) {
 	}
 	mustFlush(t, s)
 	if err := s.current.Load().file.read(func(tx *fileTx) error {
-		cursor, err := tx.cursor(schemaBucketHistory)
+		cursor, err := tx.cursor(schema.BucketHistory)
 		if err != nil {
 			return err
 		}
 		dropped := 0
-		for at := (schemaPosition{}); at.Rev <= changes; {
+		for at := (schema.Position{}); at.Rev <= changes; {
 			drop, next, err := findObsolete(cursor, at, changes)
 			if err != nil {
 				return err

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 const crashDirVar = "HOLDFAST_TEST_CRASH_DIR"
@@ -97,7 +98,7 @@ func TestOpenState_RejectsTruncatedFile(t *testing.T) {
 	s := someState(t)
 	mustFlush(t, s)
 	whole := copyOfFiles(t, s)
-	info, err := os.Stat(filepath.Join(whole, datadirStateFile))
+	info, err := os.Stat(filepath.Join(whole, datadir.StateFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +108,7 @@ func TestOpenState_RejectsTruncatedFile(t *testing.T) {
 	v.Close()
 	for _, size := range []int64{1, 100, 4096, 8192, used / 2, used - 1} {
 		dir := copyOfFiles(t, s)
-		if err := os.Truncate(filepath.Join(dir, datadirStateFile), min(size, info.Size())); err != nil {
+		if err := os.Truncate(filepath.Join(dir, datadir.StateFile), min(size, info.Size())); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := OpenState(StateConfig{Dir: dir}); !errors.Is(err, command.ErrDamaged) {
@@ -123,7 +124,7 @@ func TestCorruptRecord_FailsEveryKindOfRead(t *testing.T) {
 	putKey(t, s, "c", "kept")
 	mustFlush(t, s)
 	dir := copyOfFiles(t, s)
-	flip(t, filepath.Join(dir, datadirStateFile), "to be damaged")
+	flip(t, filepath.Join(dir, datadir.StateFile), "to be damaged")
 	s = openTestState(t, StateConfig{Dir: dir})
 	v := mustView(t, s)
 	rec, err := v.Get("a")
@@ -190,7 +191,7 @@ func TestFlippedBit_NeverGivesWrongResultOrCrashes(t *testing.T) {
 	}
 	v.Close()
 	good := copyOfFiles(t, s)
-	whole, err := os.ReadFile(filepath.Join(good, datadirStateFile))
+	whole, err := os.ReadFile(filepath.Join(good, datadir.StateFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,11 +202,11 @@ func TestFlippedBit_NeverGivesWrongResultOrCrashes(t *testing.T) {
 		bad := bytes.Clone(whole[:used])
 		at := r.IntN(used)
 		bad[at] ^= 1 << r.IntN(8)
-		_ = os.Remove(filepath.Join(dir, datadirStateFile))
-		if err := os.WriteFile(filepath.Join(dir, datadirStateFile), bad, 0o600); err != nil {
+		_ = os.Remove(filepath.Join(dir, datadir.StateFile))
+		if err := os.WriteFile(filepath.Join(dir, datadir.StateFile), bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		f, _, _, err := openStateFile(filepath.Join(dir, datadirStateFile), 1<<30)
+		f, _, _, err := openStateFile(filepath.Join(dir, datadir.StateFile), 1<<30)
 		if err != nil {
 			refused++
 			continue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
@@ -92,10 +93,15 @@ func TestFailedSync_DataIsNotTrustedAfterRestart(t *testing.T) {
 			_ = n.close() // reports the failure again
 			if another {
 				eventually(t, "the directory says so", func() bool {
-					_, err := os.Stat(filepath.Join(disk.Path(), datadirUnsyncedFile))
+					_, err := os.Stat(filepath.Join(disk.Path(), datadir.UnsyncedFile))
 					return err == nil
 				})
-				unsyncedDirs.Delete(linked)
+				// The process remembers failed writes by path. Under a new path, only the file
+				// in the directory reveals the failure, as it does for another process.
+				n.path = filepath.Join(t.TempDir(), "other")
+				if err := os.Symlink(disk.Path(), n.path); err != nil {
+					t.Fatal(err)
+				}
 			}
 			for range 2 {
 				if err := start(kind).do(n); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
@@ -26,7 +27,7 @@ func killTerm(index uint64) uint64 { return 1 + index/40 }
 func killVote(term uint64) string  { return fmt.Sprint("candidate ", term) }
 
 // killNode opens the directory, the state and the logs of a node.
-func killNode(t *testing.T, dir, kind string) (*Dir, *State, *raftlog.Logs) {
+func killNode(t *testing.T, dir, kind string) (*datadir.Dir, *State, *raftlog.Logs) {
 	d := openTestDir(t, dir)
 	d.SegmentBytes = 16 << 10
 	s := openTestState(t, StateConfig{Dir: dir, BufferBytes: 32 << 10, BufferAge: 2 * time.Millisecond})
@@ -162,7 +163,7 @@ func runUntilKilled(t *testing.T, dir, kind string, r *rand.Rand, known map[stri
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
-	lines, told := bufio.NewScanner(out), 0
+	lines, logged := bufio.NewScanner(out), 0
 	after := 20 + r.IntN(150)
 	for lines.Scan() {
 		var what string
@@ -172,13 +173,13 @@ func runUntilKilled(t *testing.T, dir, kind string, r *rand.Rand, known map[stri
 			continue
 		}
 		known[what] = max(known[what], n)
-		if told++; told == after {
+		if logged++; logged == after {
 			// Wait a random time, so that each kill interrupts a different operation.
 			time.AfterFunc(time.Duration(r.IntN(5000))*time.Microsecond, func() { _ = child.Process.Kill() })
 		}
 	}
 	_ = child.Wait()
-	if told < after {
+	if logged < after {
 		t.Fatal("the node ended by itself")
 	}
 }

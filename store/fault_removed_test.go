@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
@@ -21,18 +22,18 @@ func TestDataDir_WritesFailAfterFilesAreRemoved(t *testing.T) {
 		"all":        os.RemoveAll,
 		"the log":    func(path string) error { return os.RemoveAll(filepath.Join(path, raftlog.WALDir)) },
 		"the vote":   func(path string) error { return os.Remove(filepath.Join(path, raftlog.StableFile)) },
-		"the state":  func(path string) error { return os.Remove(filepath.Join(path, datadirStateFile)) },
+		"the state":  func(path string) error { return os.Remove(filepath.Join(path, datadir.StateFile)) },
 		"its parent": func(path string) error { return os.Rename(filepath.Dir(path), filepath.Dir(path)+".away") },
 		"for another": func(path string) error {
-			return errors.Join(os.Rename(path, path+".away"), os.Mkdir(path, datadirDirMode))
+			return errors.Join(os.Rename(path, path+".away"), os.Mkdir(path, datadir.DirMode))
 		},
-		"a file's place": func(path string) error { return replaceBy(filepath.Join(path, datadirMarkerFile)) },
+		"a file's place": func(path string) error { return replaceBy(filepath.Join(path, datadir.MarkerFile)) },
 	} {
 		path := filepath.Join(t.TempDir(), "storage", "data")
 		d := openTestDir(t, path)
 		d.SegmentBytes = raftlog.MinSegmentBytes
-		d.disk.WatchPath(d.path)
-		s, err := OpenState(StateConfig{Dir: path, Disk: d.disk})
+		d.Disk().WatchPath(d.Path())
+		s, err := OpenState(StateConfig{Dir: path, Disk: d.Disk()})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,7 +51,7 @@ func TestDataDir_WritesFailAfterFilesAreRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 3 {
-			d.disk.Check()
+			d.Disk().Check()
 		}
 		err = l.Log.StoreLogs([]*raft.Log{logtest.Entry(41, 1, 10)})
 		if gone := errors.Is(err, disk.ErrMoved); gone != (what != "nothing") {
@@ -61,5 +62,5 @@ func TestDataDir_WritesFailAfterFilesAreRemoved(t *testing.T) {
 
 // replaceBy replaces the file at path with a new, empty file.
 func replaceBy(path string) error {
-	return errors.Join(os.Remove(path), os.WriteFile(path, nil, datadirFileMode))
+	return errors.Join(os.Remove(path), os.WriteFile(path, nil, datadir.FileMode))
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
@@ -54,7 +55,7 @@ type testNode struct {
 	t        *testing.T
 	scenario *scenario
 	path     string
-	dir      *Dir
+	dir      *datadir.Dir
 	state    *State
 	logs     *raftlog.Logs
 	// free makes room on a full disk. It is nil if the disk does not fill up.
@@ -136,14 +137,14 @@ const scenarioEntrySize = 400
 
 // open starts the node on its directory, which may be new.
 func (n *testNode) open(kind string) error {
-	id, ok, err := Inspect(n.path)
+	id, ok, err := datadir.Inspect(n.path)
 	if err != nil {
 		return fmt.Errorf("inspect: %w", err)
 	}
 	if !ok {
-		id = Identity{Format: datadirIdentityFormat, ID: "n1-0123456789abcdef", Name: "n1", Site: "home"}
+		id = datadir.Identity{Format: datadir.IdentityFormat, ID: "n1-0123456789abcdef", Name: "n1", Site: "home"}
 	}
-	if n.dir, err = OpenDir(n.path, id, nil); err != nil {
+	if n.dir, err = datadir.Open(n.path, id, nil); err != nil {
 		return fmt.Errorf("open directory: %w", err)
 	}
 	n.dir.SegmentBytes = scenarioSegment
@@ -503,7 +504,7 @@ func (n *testNode) run(after func(steps int)) (steps int, err error) {
 func (l *scenario) want(t *testing.T, path string, before, after durableFacts) {
 	t.Helper()
 	n := &testNode{t: t, scenario: l, path: path}
-	id, found, err := Inspect(path)
+	id, found, err := datadir.Inspect(path)
 	if err != nil {
 		t.Fatal(err)
 	}

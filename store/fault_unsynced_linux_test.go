@@ -1,13 +1,7 @@
 package store
 
 import (
-	"errors"
-	"os"
-	"path/filepath"
-	"runtime"
 	"testing"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 	"github.com/holdfast-db/holdfast/store/raftlog"
@@ -114,54 +108,4 @@ func factsAtStart(t *testing.T, disk *faultfs.FS, kind string) (p raftFacts, ops
 		t.Fatal(err)
 	}
 	return raftFacts{last, term, string(candidate), n.state.Stats().DurableIndex}, ops
-}
-
-// A data directory may be the root of a file system, and may hold files of other users.
-func TestSyncOrReload_IgnoresInaccessibleFiles(t *testing.T) {
-	const nobody = 65534
-	path := t.TempDir()
-	if err := os.Mkdir(filepath.Join(path, "lost+found"), 0); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(path, "copy"), make([]byte, 1<<20), 0o444); err != nil {
-		t.Fatal(err)
-	}
-	if os.Geteuid() == 0 {
-		if err := errors.Join(os.Chown(path, nobody, nobody), os.Chmod(filepath.Dir(path), 0o755)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	markUnsynced(path)
-	awaitUnsyncedMark(path)
-	settled := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so that the thread exits
-		if os.Geteuid() == 0 {
-			if err := unix.Setfsuid(nobody); err != nil {
-				settled <- err
-				return
-			}
-		}
-		settled <- syncOrReload(path)
-	}()
-	if err := <-settled; err != nil {
-		t.Error(err)
-	}
-}
-
-// An operator may create or copy a data directory without syncing it.
-func TestOpen_SyncsDirectoryCreatedByOperator(t *testing.T) {
-	volume := faultfs.Mount(t)
-	path := filepath.Join(volume.Path(), "lib", "data")
-	if err := os.MkdirAll(path, datadirDirMode); err != nil {
-		t.Fatal(err)
-	}
-	d, err := OpenDir(path, NewIdentity("n1", "home"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
-	if _, ok, err := Inspect(filepath.Join(volume.Crash(volume.Ops(), 0).Path(), "lib", "data")); !ok {
-		t.Errorf("it is gone: %v", err)
-	}
 }

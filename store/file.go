@@ -1,7 +1,7 @@
 package store
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -19,19 +19,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
-)
-
-// The buckets of the state file, and the keys of the records in BucketMeta.
-var (
-	schemaBucketHistory = []byte("history") // position -> encoded change, append-only
-	schemaBucketKeys    = []byte("keys")    // key -> pointer to its last change
-	schemaBucketTombs   = []byte("tombs")   // deleted key -> pointer to its delete
-	schemaBucketMeta    = []byte("meta")    // the records below
-	schemaBucketUndo    = []byte("undo")    // during a partial flush: key -> its former pointer in tombs
-
-	schemaRecordState   = []byte("state")
-	schemaRecordMembers = []byte("members")
-	schemaRecordLocal   = []byte("local")
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // stateFile is one open state file. retire closes it once no transaction uses it.
@@ -49,13 +38,13 @@ type stateFile struct {
 	origin uint64
 	// written caches the file's schema.Local record. Only the single goroutine that writes the file
 	// updates it.
-	written atomic.Pointer[schemaLocal]
+	written atomic.Pointer[schema.Local]
 	// committed is the ID of the last transaction that this process has committed.
 	committed atomic.Int64
 	// corruption lists the ranges that were found corrupt.
 	corruption corruptionList
 	// sums are the checksums of the file's pages.
-	sums *pagesChecksums
+	sums *pages.Checksums
 	// tables caches the root pages of the tables for the last transaction that was read.
 	tables atomic.Pointer[tableRoots]
 	// sharing holds the read transaction that views share.
@@ -63,7 +52,7 @@ type stateFile struct {
 	// readers counts the open read transactions.
 	readers readerCounts
 	// punched tracks the free pages that were returned to the file system.
-	punched pagesHolePuncher
+	punched pages.HolePuncher
 	// cache holds records of the newest transaction that was read.
 	cache atomic.Pointer[readCache]
 	// fatal, once set, is the reason why nothing in the file can be trusted.
@@ -84,30 +73,30 @@ func (f *stateFile) floor(oldest uint64) uint64 {
 	return oldest
 }
 
-func (f *stateFile) local() schemaLocal {
+func (f *stateFile) local() schema.Local {
 	if l := f.written.Load(); l != nil {
 		return *l
 	}
-	return schemaLocal{}
+	return schema.Local{}
 }
 
 // openStateFile opens or creates a state file and returns its metadata and members. reserve is the
 // address space to map, in bytes, so that the mapping need not move while readers use it. The error
 // is command.ErrDamaged if the file is truncated or fails a check.
-func openStateFile(path string, reserve int64) (_ *stateFile, m schemaMeta, members []schemaMember, err error) {
+func openStateFile(path string, reserve int64) (_ *stateFile, m schema.Meta, members []schema.Member, err error) {
 	if err := checkStateFile(path); err != nil {
-		return nil, schemaMeta{}, nil, err
+		return nil, schema.Meta{}, nil, err
 	}
 	made := false
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		made = true
 		if err := createStateFile(path); err != nil {
-			return nil, schemaMeta{}, nil, fmt.Errorf("create state file %s: %w", path, err)
+			return nil, schema.Meta{}, nil, fmt.Errorf("create state file %s: %w", path, err)
 		}
 	}
-	f := &stateFile{}
-	if err := f.openSums(path, made); err != nil {
-		return nil, schemaMeta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
+	f := &stateFile{sums: pages.NewChecksums(path)}
+	if err := f.sums.Load(path, made); err != nil {
+		return nil, schema.Meta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
 	}
 	defer func() {
 		switch {
@@ -118,7 +107,7 @@ func openStateFile(path string, reserve int64) (_ *stateFile, m schemaMeta, memb
 			_ = f.handle.Close() // releases the file lock if bbolt panicked
 		}
 	}()
-	err = pagesGuard(func() (err error) {
+	err = pages.Guard(func() (err error) {
 		f.db, err = bbolt.Open(path, 0o600, &bbolt.Options{
 			Timeout:         time.Second,
 			FreelistType:    bbolt.FreelistMapType,
@@ -137,9 +126,9 @@ func openStateFile(path string, reserve int64) (_ *stateFile, m schemaMeta, memb
 		err = fmt.Errorf("it takes %d GiB of address space, though no memory: %w", reserve>>30, err)
 	}
 	if err != nil {
-		return nil, schemaMeta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
+		return nil, schema.Meta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
 	}
-	err = pagesGuard(func() error {
+	err = pages.Guard(func() error {
 		if err := f.catchUp(); err != nil {
 			return err
 		}
@@ -152,25 +141,9 @@ func openStateFile(path string, reserve int64) (_ *stateFile, m schemaMeta, memb
 		return f.read(func(t *fileTx) error { return t.checkHead(m) })
 	})
 	if err != nil {
-		return nil, schemaMeta{}, nil, fmt.Errorf("read state file %s: %w", path, err)
+		return nil, schema.Meta{}, nil, fmt.Errorf("read state file %s: %w", path, err)
 	}
 	return f, m, members, nil
-}
-
-// tableMark is the key of an empty nested bucket at the start of each table. It stops bbolt from
-// storing a small table inline in its parent's page. bbolt reads inline tables from a copy on the
-// heap, where a corrupt offset would reach unrelated memory.
-var tableMark = []byte{0}
-
-// IsMark reports whether a cursor's key and value are a table's mark and not a record.
-func pagesIsMark(k, v []byte) bool { return v == nil && string(k) == string(tableMark) }
-
-// FirstRecord moves c to the first record of its table, skipping the mark.
-func pagesFirstRecord(c *bbolt.Cursor) (k, v []byte) {
-	if k, v = c.First(); pagesIsMark(k, v) {
-		return c.Next()
-	}
-	return k, v
 }
 
 // createStateFile creates an empty state file at path. It uses a temporary name until the file is
@@ -185,11 +158,7 @@ func createStateFile(path string) error {
 	if err != nil {
 		return err
 	}
-	err = createTables(db)
-	if cerr := db.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
+	if err := cmp.Or(createTables(db), db.Close()); err != nil {
 		return err
 	}
 	return os.Rename(unfinished, path)
@@ -197,19 +166,15 @@ func createStateFile(path string) error {
 
 func createTables(db *bbolt.DB) error {
 	return db.Update(func(tx *bbolt.Tx) error {
-		for _, name := range [][]byte{schemaBucketHistory, schemaBucketKeys, schemaBucketTombs, schemaBucketMeta} {
-			table, err := tx.CreateBucket(name)
-			if err != nil {
-				return err
-			}
-			if _, err := table.CreateBucket(tableMark); err != nil {
+		for _, name := range [][]byte{schema.BucketHistory, schema.BucketKeys, schema.BucketTombs, schema.BucketMeta} {
+			if err := pages.CreateTable(tx, name); err != nil {
 				return err
 			}
 		}
-		if err := putLocal(tx, schemaLocal{}); err != nil {
+		if err := putLocal(tx, schema.Local{}); err != nil {
 			return err
 		}
-		return putMeta(tx, schemaMeta{Format: schemaFormat}, nil, true)
+		return putMeta(tx, schema.Meta{Format: schema.Format}, nil, true)
 	})
 }
 
@@ -224,22 +189,22 @@ func (f *stateFile) read(fn func(t *fileTx) error) error {
 }
 
 // load reads the metadata, the members and the schema.Local record.
-func (f *stateFile) load() (m schemaMeta, members []schemaMember, err error) {
+func (f *stateFile) load() (m schema.Meta, members []schema.Member, err error) {
 	return m, members, f.read(func(t *fileTx) error {
 		if m, err = t.meta(); err != nil {
 			return err
 		}
-		if err := schemaCheckFormat(m.Format); err != nil {
+		if err := schema.CheckFormat(m.Format); err != nil {
 			return err
 		}
-		l := &schemaLocal{}
+		l := &schema.Local{}
 		for _, r := range [...]struct {
 			name []byte
 			to   any
-		}{{schemaRecordLocal, l}, {schemaRecordMembers, &members}} {
-			b, err := t.get(schemaBucketMeta, r.name)
+		}{{schema.RecordLocal, l}, {schema.RecordMembers, &members}} {
+			b, err := t.get(schema.BucketMeta, r.name)
 			if err == nil {
-				err = schemaDecodeJSON(string(r.name), b, r.to)
+				err = schema.DecodeJSON(string(r.name), b, r.to)
 			}
 			if err != nil {
 				return err
@@ -251,56 +216,38 @@ func (f *stateFile) load() (m schemaMeta, members []schemaMember, err error) {
 }
 
 // meta reads the metadata that putMeta stored.
-func (t *fileTx) meta() (m schemaMeta, err error) {
-	b, err := t.get(schemaBucketMeta, schemaRecordState)
+func (t *fileTx) meta() (m schema.Meta, err error) {
+	b, err := t.get(schema.BucketMeta, schema.RecordState)
 	if err != nil {
 		return m, err
 	}
-	return schemaDecodeMeta(b)
+	return schema.DecodeMeta(b)
 }
 
 // readMeta reads the metadata from the meta bucket b, without verifying page checksums.
-func readMeta(b *bbolt.Bucket) (m schemaMeta, err error) {
-	return schemaDecodeMeta(b.Get(schemaRecordState))
+func readMeta(b *bbolt.Bucket) (m schema.Meta, err error) {
+	return schema.DecodeMeta(b.Get(schema.RecordState))
 }
 
-func schemaDecodeMeta(b []byte) (m schemaMeta, err error) {
-	err = schemaDecodeJSON("state", b, &m)
-	if m.Format == schemaExtendedFormat {
-		m.Format = schemaFormat
-	}
-	return m, err
-}
-
-func loadLocal(tx *bbolt.Tx) (l schemaLocal, err error) {
-	return l, schemaDecodeJSON("local", tx.Bucket(schemaBucketMeta).Get(schemaRecordLocal), &l)
-}
-
-func schemaCheckFormat(format int) error {
-	switch {
-	case format > schemaFormat:
-		return fmt.Errorf("state format %d is newer than this build, which knows %d; use a newer holdfast", format, schemaFormat)
-	case format < schemaFormat:
-		return fmt.Errorf("state format %d is older than this build reads, which is %d; move the data directory away and let the node join anew", format, schemaFormat)
-	}
-	return nil
+func loadLocal(tx *bbolt.Tx) (l schema.Local, err error) {
+	return l, schema.DecodeJSON("local", tx.Bucket(schema.BucketMeta).Get(schema.RecordLocal), &l)
 }
 
 // checkHead verifies m against the newest revision in the history.
-func (t *fileTx) checkHead(m schemaMeta) error {
+func (t *fileTx) checkHead(m schema.Meta) error {
 	if m.Revision == 0 {
 		return nil
 	}
-	first := schemaPosition{Rev: m.Revision}
+	first := schema.Position{Rev: m.Revision}
 	key := first.Bytes()
-	enc, err := t.get(schemaBucketHistory, key[:])
+	enc, err := t.get(schema.BucketHistory, key[:])
 	if err != nil {
 		return err
 	}
 	if enc == nil {
 		return command.ErrDamaged.With("history lacks revision %d, at which the state stands", m.Revision)
 	}
-	var c schemaChange
+	var c schema.Change
 	if err := c.Decode(first, enc, ""); err != nil {
 		return err
 	}
@@ -343,7 +290,7 @@ var flushPages = 4096
 //
 // After an error the file may have changes of this memtable that are newer than its metadata. done
 // records the progress, and a repeated call continues there.
-func (f *stateFile) flush(l *memtable, m *schemaMeta, members []schemaMember, setMembers bool, done *int) error {
+func (f *stateFile) flush(l *memtable, m *schema.Meta, members []schema.Member, setMembers bool, done *int) error {
 	pointed := l.keys.Values()
 	for first := *done == 0; ; first = false {
 		if err := f.disk.CheckSpace(); err != nil { // earlier transactions may have used up the space
@@ -355,13 +302,13 @@ func (f *stateFile) flush(l *memtable, m *schemaMeta, members []schemaMember, se
 			size += len(history[n].Enc)
 			n++
 		}
-		var pointers []*schemaChange
+		var pointers []*schema.Change
 		if n == len(history) {
 			pointers = pointed[max(*done-len(l.history), 0):]
 		}
 		whole := first && n == len(history) && len(pointers) <= min(flushChanges, limit/pageBytes)
 		put, last := 0, false
-		err := f.update(func(tx *writeTx, local *schemaLocal) error {
+		err := f.update(func(tx *writeTx, local *schema.Local) error {
 			for some := range slices.Chunk(history[:n], flushStep) {
 				if err := putHistory(tx, some); err != nil {
 					return err
@@ -391,6 +338,27 @@ func (f *stateFile) flush(l *memtable, m *schemaMeta, members []schemaMember, se
 	}
 }
 
+// writeTx is a write transaction whose tables verify each page before bbolt reads it.
+type writeTx struct {
+	*bbolt.Tx
+	pages  pages.View // the pages before the transaction
+	tables [4]*pages.WriteTable
+}
+
+// table returns the named table.
+func (tx *writeTx) table(name []byte) *pages.WriteTable {
+	for i, t := range tx.tables {
+		if t == nil {
+			t = tx.pages.WriteTable(tx.Tx, name)
+			tx.tables[i] = t
+		}
+		if string(t.Name) == string(name) {
+			return t
+		}
+	}
+	panic("more tables than there are")
+}
+
 // dirtyPages returns the number of pages that tx has loaded for modification.
 func dirtyPages(tx *writeTx) int {
 	stats := tx.Stats()
@@ -407,17 +375,32 @@ func (f *stateFile) checkTxID(tx int64) error {
 	return nil
 }
 
+// catchUp updates the checksums to the newest transaction. If that fails, it marks the whole file
+// as untrustworthy.
+func (f *stateFile) catchUp() error {
+	tx, err := f.db.Begin(false)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }()
+	if err := f.sums.Update(tx); err != nil {
+		f.fatal.CompareAndSwap(nil, &err)
+		return err
+	}
+	return nil
+}
+
 // update runs fn in a write transaction, and also stores any change that fn makes to local. On
 // success the transaction is durable, unless the file was opened without syncing. On error none of
 // it is.
-func (f *stateFile) update(fn func(tx *writeTx, local *schemaLocal) error) error {
+func (f *stateFile) update(fn func(tx *writeTx, local *schema.Local) error) error {
 	step, end := f.disk.BeginSteps("write the state", disk.Patient)
 	defer end()
 	f.sharing.suspend()
 	defer f.sharing.resume()
 	var tx *bbolt.Tx
-	var was, l schemaLocal
-	err := pagesGuard(func() (err error) {
+	var was, l schema.Local
+	err := pages.Guard(func() (err error) {
 		if tx, err = f.db.Begin(true); err != nil {
 			return err
 		}
@@ -428,8 +411,9 @@ func (f *stateFile) update(fn func(tx *writeTx, local *schemaLocal) error) error
 		if err := f.catchUp(); err != nil { // an earlier commit may have failed at its very end
 			return err
 		}
-		w, err := f.writes(tx)
-		if err != nil {
+		w := &writeTx{Tx: tx, pages: f.sums.View(tx)}
+		// The meta table is small, and every transaction changes it.
+		if err := w.pages.VerifyTable(schema.BucketMeta); err != nil {
 			return err
 		}
 		// Read the record from the file and not from f.written, because a commit that failed at its
@@ -456,26 +440,26 @@ func (f *stateFile) update(fn func(tx *writeTx, local *schemaLocal) error) error
 	})
 	if err != nil && tx != nil {
 		// Release bbolt's write lock. An error only means that Commit has already done so.
-		_ = pagesGuard(tx.Rollback)
+		_ = pages.Guard(tx.Rollback)
 	}
 	if err == nil {
 		f.written.Store(&l)
-		f.punched.written(f.sums.wrote)
+		f.punched.Committed(f.sums)
 	} else {
-		f.punched = pagesHolePuncher{} // the transaction may have written to any free page
+		f.punched = pages.HolePuncher{} // the transaction may have written to any free page
 	}
 	return f.corruption.add(err)
 }
 
 // putChanges appends changes to the history, and stores a pointer for each change that newest
 // selects. whole is as in putPointers.
-func putChanges(tx *writeTx, changes []*schemaChange, whole bool, newest func(*schemaChange) bool) error {
+func putChanges(tx *writeTx, changes []*schema.Change, whole bool, newest func(*schema.Change) bool) error {
 	if err := putHistory(tx, changes); err != nil {
 		return err
 	}
-	pointed := make([]*schemaChange, 0, len(changes))
+	pointed := make([]*schema.Change, 0, len(changes))
 	for _, c := range changes {
-		if c.Table == schemaTableKV && newest(c) {
+		if c.Table == schema.TableKV && newest(c) {
 			pointed = append(pointed, c)
 		}
 	}
@@ -484,8 +468,8 @@ func putChanges(tx *writeTx, changes []*schemaChange, whole bool, newest func(*s
 	return putPointers(tx, pointers, whole)
 }
 
-func putHistory(tx *writeTx, changes []*schemaChange) error {
-	history := tx.table(schemaBucketHistory)
+func putHistory(tx *writeTx, changes []*schema.Change) error {
+	history := tx.table(schema.BucketHistory)
 	history.FillPercent = 1 // the history is append-only
 	for _, c := range changes {
 		at := c.At.Bytes()
@@ -497,7 +481,7 @@ func putHistory(tx *writeTx, changes []*schemaChange) error {
 }
 
 // pointersOf returns the key and the pointer of each change.
-func pointersOf(changes []*schemaChange) []keyPointer {
+func pointersOf(changes []*schema.Change) []keyPointer {
 	pointers := make([]keyPointer, len(changes))
 	for i, c := range changes {
 		pointers[i] = keyPointer{c.Rec.Key, c.Pointer()}
@@ -513,16 +497,16 @@ func sortByKey(pointers []keyPointer) {
 // rolled back, as when the same transaction updates the metadata. Otherwise putPointers saves the
 // tombstones that rollBack needs.
 func putPointers(tx *writeTx, pointers []keyPointer, whole bool) error {
-	keys, tombs := tx.table(schemaBucketKeys), tx.table(schemaBucketTombs)
+	keys, tombs := tx.table(schema.BucketKeys), tx.table(schema.BucketTombs)
 	keys.FillPercent = 0.75
 	withDeleted, err := tombs.HasRecords() // skip tombstone removal if there are none
 	if err != nil {
 		return err
 	}
-	encoded := make([]byte, 0, len(pointers)*schemaMaxPointerSize) // bbolt retains the values until the commit
+	encoded := make([]byte, 0, len(pointers)*schema.MaxPointerSize) // bbolt retains the values until the commit
 	for i := range pointers {
 		l := &pointers[i]
-		key, start := schemaBytesOf(l.key), len(encoded)
+		key, start := schema.BytesOf(l.key), len(encoded)
 		if withDeleted && !whole {
 			if err := saveTombstone(tx, tombs, key); err != nil {
 				return err
@@ -538,7 +522,7 @@ func putPointers(tx *writeTx, pointers []keyPointer, whole bool) error {
 
 // putPointer stores the encoded pointer of a key, which must not be modified before the commit. If
 // withDeleted is false, the key must have no tombstone to remove.
-func putPointer(keys, tombs *pagesWriteTable, key, pointer []byte, deleted, withDeleted bool) (err error) {
+func putPointer(keys, tombs *pages.WriteTable, key, pointer []byte, deleted, withDeleted bool) (err error) {
 	switch {
 	case deleted:
 		if err = keys.Delete(key); err == nil {
@@ -557,34 +541,34 @@ func putPointer(keys, tombs *pagesWriteTable, key, pointer []byte, deleted, with
 
 // putHead completes a flush, so that the file is no longer ahead of its metadata. It drops the undo
 // bucket and stores m, and also the members if setMembers is set.
-func putHead(tx *writeTx, m schemaMeta, members []schemaMember, setMembers bool) error {
-	if tx.Bucket(schemaBucketUndo) != nil {
-		if err := tx.DeleteBucket(schemaBucketUndo); err != nil {
+func putHead(tx *writeTx, m schema.Meta, members []schema.Member, setMembers bool) error {
+	if tx.Bucket(schema.BucketUndo) != nil {
+		if err := tx.DeleteBucket(schema.BucketUndo); err != nil {
 			return err
 		}
 	}
 	return putMeta(tx.Tx, m, members, setMembers)
 }
 
-func putLocal(tx *bbolt.Tx, l schemaLocal) error {
-	return tx.Bucket(schemaBucketMeta).Put(schemaRecordLocal, schemaEncodeJSON(l))
+func putLocal(tx *bbolt.Tx, l schema.Local) error {
+	return tx.Bucket(schema.BucketMeta).Put(schema.RecordLocal, schema.EncodeJSON(l))
 }
 
-func putMeta(tx *bbolt.Tx, m schemaMeta, members []schemaMember, setMembers bool) error {
-	b := tx.Bucket(schemaBucketMeta)
+func putMeta(tx *bbolt.Tx, m schema.Meta, members []schema.Member, setMembers bool) error {
+	b := tx.Bucket(schema.BucketMeta)
 	l, err := loadLocal(tx)
 	if err != nil {
 		return err
 	}
 	if l.Floor > 0 || m.Authored {
-		m.Format = schemaExtendedFormat
+		m.Format = schema.ExtendedFormat
 	}
 	if setMembers {
-		if err := b.Put(schemaRecordMembers, schemaEncodeJSON(members)); err != nil {
+		if err := b.Put(schema.RecordMembers, schema.EncodeJSON(members)); err != nil {
 			return err
 		}
 	}
-	return b.Put(schemaRecordState, schemaEncodeJSON(m))
+	return b.Put(schema.RecordState, schema.EncodeJSON(m))
 }
 
 // tableRoots holds the root pages of the tables in transaction tx.
@@ -597,7 +581,7 @@ type tableRoots struct {
 func (t *fileTx) root(table []byte) (root uint64, err error) {
 	if t.tables == nil {
 		if t.tables = t.file.tables.Load(); t.tables == nil || t.tables.tx != t.shared.pages.TxID {
-			if t.tables, err = t.shared.pages.findTables(); err != nil {
+			if t.tables, err = findTables(&t.shared.pages); err != nil {
 				t.tables = nil
 				return 0, err
 			}
@@ -605,42 +589,33 @@ func (t *fileTx) root(table []byte) (root uint64, err error) {
 		}
 	}
 	switch string(table) {
-	case string(schemaBucketHistory):
+	case string(schema.BucketHistory):
 		return t.tables.history, nil
-	case string(schemaBucketKeys):
+	case string(schema.BucketKeys):
 		return t.tables.keys, nil
-	case string(schemaBucketTombs):
+	case string(schema.BucketTombs):
 		return t.tables.tombs, nil
 	default:
 		return t.tables.meta, nil
 	}
 }
 
-func (v *pagesView) findTables() (*tableRoots, error) {
-	r := &tableRoots{tx: v.TxID}
-	for _, t := range [...]struct {
-		name []byte
-		root *uint64
-	}{{schemaBucketHistory, &r.history}, {schemaBucketKeys, &r.keys}, {schemaBucketTombs, &r.tombs}, {schemaBucketMeta, &r.meta}} {
-		var ok bool
-		var err error
-		if *t.root, ok, err = v.FindTable(t.name); err != nil {
-			return nil, err
-		} else if !ok {
-			return nil, command.ErrDamaged.With("table %s is missing", t.name)
-		}
-	}
-	return r, nil
+func findTables(v *pages.View) (*tableRoots, error) {
+	history, err1 := v.Root(schema.BucketHistory)
+	keys, err2 := v.Root(schema.BucketKeys)
+	tombs, err3 := v.Root(schema.BucketTombs)
+	meta, err4 := v.Root(schema.BucketMeta)
+	return &tableRoots{v.TxID, history, keys, tombs, meta}, cmp.Or(err1, err2, err3, err4)
 }
 
 // cursor returns a new cursor over a table.
-func (t *fileTx) cursor(table []byte) (c *pagesCursor, err error) {
-	defer pagesRecover(debug.SetPanicOnFault(true), &err)
+func (t *fileTx) cursor(table []byte) (c *pages.Cursor, err error) {
+	defer pages.Recover(debug.SetPanicOnFault(true), &err)
 	root, err := t.root(table)
 	if err != nil {
 		return nil, err
 	}
-	return &pagesCursor{c: pageCursor{view: &t.shared.pages, table: table, root: root}}, nil
+	return t.shared.pages.Cursor(table, root), nil
 }
 
 // get returns the value of a key in a table, or nil if the key is missing.
@@ -649,53 +624,46 @@ func (t *fileTx) get(table, key []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := t.shared.pages.get(root, key)
-	if err != nil { // repeat with a cursor, which can locate the corruption
-		c := pageCursor{view: &t.shared.pages, table: table, root: root}
-		if _, _, placed := c.seek(key); placed != nil {
-			err = placed
-		}
-	}
-	return b, err
+	return t.shared.pages.Get(table, root, key)
 }
 
 // report adds err to the file's corruption list if it locates corruption, and returns err.
 func (t *fileTx) report(err error) error { return t.file.corruption.add(err) }
 
 // find returns the pointer of key. It finds deleted keys only if withDeleted is set.
-func (t *fileTx) find(key string, withDeleted bool) (p schemaPointer, ok bool, err error) {
-	table, deleted := schemaBucketKeys, false
-	defer func() { err = t.report(corruptAt(table, schemaBytesOf(key), err)) }()
-	defer pagesRecover(debug.SetPanicOnFault(true), &err)
-	k := schemaBytesOf(key)
-	b, err := t.get(schemaBucketKeys, k)
+func (t *fileTx) find(key string, withDeleted bool) (p schema.Pointer, ok bool, err error) {
+	table, deleted := schema.BucketKeys, false
+	defer func() { err = t.report(corruptAt(table, schema.BytesOf(key), err)) }()
+	defer pages.Recover(debug.SetPanicOnFault(true), &err)
+	k := schema.BytesOf(key)
+	b, err := t.get(schema.BucketKeys, k)
 	if b == nil && err == nil && withDeleted {
-		table, deleted = schemaBucketTombs, true
-		b, err = t.get(schemaBucketTombs, k)
+		table, deleted = schema.BucketTombs, true
+		b, err = t.get(schema.BucketTombs, k)
 	}
 	if b == nil || err != nil {
-		return schemaPointer{}, false, err
+		return schema.Pointer{}, false, err
 	}
-	p, err = schemaDecodePointerIn(deleted, k, b)
+	p, err = schema.DecodePointerIn(deleted, k, b)
 	return p, err == nil, err
 }
 
 // change sets c to the change at p. ok is false if the file has no such change. c shares memory
 // with the file and is valid until the transaction is closed. key is as in schema.Change.Decode.
-func (t *fileTx) change(p schemaPosition, key string, c *schemaChange) (ok bool, err error) {
+func (t *fileTx) change(p schema.Position, key string, c *schema.Change) (ok bool, err error) {
 	if t.changeFast(p, key, c) == nil {
 		return true, nil
 	}
 	defer func() { err = t.report(corruptChange(p, err)) }()
-	defer pagesRecover(debug.SetPanicOnFault(true), &err)
+	defer pages.Recover(debug.SetPanicOnFault(true), &err)
 	at := p.Bytes()
-	enc, err := t.get(schemaBucketHistory, at[:])
+	enc, err := t.get(schema.BucketHistory, at[:])
 	if err != nil || enc == nil {
 		return false, err
 	}
 	if err = c.Decode(p, enc, key); err != nil && c.Decode(p, enc, "") == nil {
 		// The record is intact but belongs to another key, so the key's pointer is corrupt.
-		err = corruptAt(schemaBucketKeys, schemaBytesOf(key), err)
+		err = corruptAt(schema.BucketKeys, schema.BytesOf(key), err)
 	}
 	return true, err
 }
@@ -703,9 +671,9 @@ func (t *fileTx) change(p schemaPosition, key string, c *schemaChange) (ok bool,
 // changeFast is the fast path of change. It skips the page checksums, which is safe because each
 // history record has a checksum that covers its position. An error proves nothing, and the caller
 // must then use the verified path.
-func (t *fileTx) changeFast(p schemaPosition, key string, c *schemaChange) (err error) {
-	defer pagesRecover(debug.SetPanicOnFault(true), &err)
-	root, err := t.root(schemaBucketHistory)
+func (t *fileTx) changeFast(p schema.Position, key string, c *schema.Change) (err error) {
+	defer pages.Recover(debug.SetPanicOnFault(true), &err)
+	root, err := t.root(schema.BucketHistory)
 	if err != nil {
 		return err
 	}
@@ -715,98 +683,6 @@ func (t *fileTx) changeFast(p schemaPosition, key string, c *schemaChange) (err 
 		return err
 	}
 	return c.Decode(p, enc, key)
-}
-
-// Cursor iterates over the records of a table. Key is nil at the end. Key and Value can be read
-// without a memory fault, however corrupt their page is.
-type pagesCursor struct {
-	c          pageCursor
-	Key, Value []byte
-	read       byte // keeps the compiler from removing the reads in touch
-}
-
-// Seek moves to the first key that is at or after to. An empty key selects the first record.
-func (c *pagesCursor) Seek(to []byte) error {
-	if len(to) > 0 {
-		return c.move(func() ([]byte, []byte, error) { return c.c.seek(to) })
-	}
-	return c.move(func() (k, v []byte, err error) {
-		if k, v, err = c.c.first(); err == nil && pagesIsMark(k, v) {
-			return c.c.next()
-		}
-		return k, v, err
-	})
-}
-
-// SeekBefore moves to the last key that is before to.
-func (c *pagesCursor) SeekBefore(to []byte) error {
-	return c.move(func() ([]byte, []byte, error) {
-		if k, _, err := c.c.seek(to); err != nil {
-			return nil, nil, err
-		} else if k == nil {
-			return c.c.last()
-		}
-		return c.c.prev()
-	})
-}
-
-func (c *pagesCursor) Next() error {
-	before := c.Key
-	err := c.move(c.c.next)
-	if err == nil && c.Key != nil && bytes.Compare(before, c.Key) >= 0 {
-		c.Key, c.Value = nil, nil
-		return command.ErrDamaged.With("keys of a page are out of order")
-	}
-	return err
-}
-
-func (c *pagesCursor) Prev() error { return c.move(c.c.prev) }
-func (c *pagesCursor) Last() error { return c.move(c.c.last) }
-
-// maxValueSize is far above the size of any valid record.
-const maxValueSize = 1 << 30
-
-func (c *pagesCursor) move(to func() (k, v []byte, err error)) (err error) {
-	defer pagesRecover(debug.SetPanicOnFault(true), &err)
-	c.Key, c.Value = nil, nil
-	k, v, err := to()
-	if err != nil || pagesIsMark(k, v) { // a backward walk ends at the mark
-		return err
-	}
-	if len(k) > pagesMaxKeySize || len(v) > maxValueSize {
-		return command.ErrDamaged.With("a page holds a key of %d and a value of %d bytes", len(k), len(v))
-	}
-	c.touch(k)
-	c.touch(v)
-	c.Key, c.Value = k, v
-	return nil
-}
-
-// touch reads one byte from each memory page of b, so that a fault happens here, where it is
-// recovered.
-func (c *pagesCursor) touch(b []byte) {
-	for i := 0; i < len(b); i += 4096 {
-		c.read ^= b[i]
-	}
-	if len(b) > 0 {
-		c.read ^= b[len(b)-1]
-	}
-}
-
-// Recover turns a bbolt panic, or a memory fault in the mapped file, into command.ErrDamaged. Both
-// mean that a page is corrupt, and neither should crash the process. Use it as
-//
-//	defer pages.Recover(debug.SetPanicOnFault(true), &err)
-func pagesRecover(panicOnFault bool, err *error) {
-	debug.SetPanicOnFault(panicOnFault)
-	if p := recover(); p != nil {
-		*err = command.ErrDamaged.With("state file: %v", p)
-	}
-}
-
-func pagesGuard(fn func() error) (err error) {
-	defer pagesRecover(debug.SetPanicOnFault(true), &err)
-	return fn()
 }
 
 // checkStateFile rejects a file that is shorter than its header says, because bbolt would map it
@@ -829,4 +705,10 @@ func checkStateFile(path string) error {
 	default:
 		return command.ErrDamaged.With("state file %s %v", path, err)
 	}
+}
+
+// keyPointer pairs a key with its pointer.
+type keyPointer struct {
+	key string
+	schema.Pointer
 }

@@ -1,16 +1,16 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"os"
 	"sync"
-	"sync/atomic"
 
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // builder creates a state file from the history and pointer pages of another state. The pages
@@ -33,7 +33,7 @@ type builder struct {
 
 	// These fields track the accepted pages. They belong to the caller's goroutine.
 	stage   buildStage
-	next    schemaPosition  // where the history continues
+	next    schema.Position // where the history continues
 	lineage command.Lineage // lineage of the last revision
 	key     string          // last key accepted
 	reach   uint64          // highest revision that any accepted data refers to
@@ -42,14 +42,14 @@ type builder struct {
 	pieces chan piece
 	spare  chan []byte
 	writer sync.WaitGroup
-	failed atomic.Pointer[error]
+	failed *disk.FirstError // first error of the writer goroutine
 
 	// These fields belong to the writer goroutine.
 	bulk     bulk
 	unit     int // bytes per writeback
 	unpushed int
 	pushing  chan error // nil unless a writeback is running
-	pace     rateLimiter
+	limiter  rateLimiter
 }
 
 type buildStage uint8
@@ -62,8 +62,8 @@ const (
 
 // bulk holds the file and its tables until bbolt opens the file.
 type bulk struct {
-	file                 *pagesBulkFile
-	history, keys, tombs *pagesBulkTable
+	file                 *pages.BulkFile
+	history, keys, tombs *pages.BulkTable
 }
 
 // piece is a group of pages of one stage that the writer stores together.
@@ -87,16 +87,16 @@ const (
 
 // newBuilder creates the file at path. reserve is the address space to map, in bytes.
 func newBuilder(path string, from *transferHeader, reserve int64) (*builder, error) {
-	disk, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	b := &builder{
-		osFile: disk, path: path, reserve: reserve, from: *from, dropped: from.Compaction.Target,
+		osFile: file, failed: disk.NewFirstError(nil), path: path, reserve: reserve, from: *from, dropped: from.Compaction.Target,
 		unit:  writeBackUnit,
 		spare: make(chan []byte, (pieceQueue+2)*pieceBytes/transferPage),
 	}
-	b.bulk.file = pagesNewBulkFile(disk)
+	b.bulk.file = pages.NewBulkFile(file)
 	b.bulk.history = b.bulk.file.Table(1)
 	b.bulk.keys, b.bulk.tombs = b.bulk.file.Table(keysFill), b.bulk.file.Table(keysFill)
 	return b, nil
@@ -112,18 +112,18 @@ func (b *builder) open() error {
 	for _, r := range []struct {
 		name []byte
 		v    any
-	}{{schemaRecordLocal, schemaLocal{Records: b.bulk.history.Records, Floor: b.from.Floor}}, {schemaRecordMembers, []schemaMember(nil)}, {schemaRecordState, schemaMeta{Format: schemaFormat}}} {
-		if err := head.Put(r.name, schemaEncodeJSON(r.v)); err != nil {
+	}{{schema.RecordLocal, schema.Local{Records: b.bulk.history.Records, Floor: b.from.Floor}}, {schema.RecordMembers, []schema.Member(nil)}, {schema.RecordState, schema.Meta{Format: schema.Format}}} {
+		if err := head.Put(r.name, schema.EncodeJSON(r.v)); err != nil {
 			return err
 		}
 	}
-	if err := b.bulk.file.Seal([]pagesBulkBucket{
-		{schemaBucketHistory, b.bulk.history}, {schemaBucketKeys, b.bulk.keys}, {schemaBucketMeta, head}, {schemaBucketTombs, b.bulk.tombs},
+	if err := b.bulk.file.Seal([]pages.BulkBucket{
+		{schema.BucketHistory, b.bulk.history}, {schema.BucketKeys, b.bulk.keys}, {schema.BucketMeta, head}, {schema.BucketTombs, b.bulk.tombs},
 	}); err != nil {
 		return err
 	}
-	sums := b.bulk.file.sums
-	b.bulk, b.sums = bulk{}, pagesNewChecksums(b.path)
+	sealed := b.bulk.file
+	b.bulk, b.sums = bulk{}, pages.NewChecksums(b.path)
 	db, err := bbolt.Open(b.path, 0o600, &bbolt.Options{
 		FreelistType: bbolt.FreelistMapType, NoSync: true, NoGrowSync: true, NoStatistics: true, InitialMmapSize: int(b.reserve),
 	})
@@ -131,15 +131,7 @@ func (b *builder) open() error {
 		return err
 	}
 	b.db = db
-	return db.View(func(tx *bbolt.Tx) error {
-		v := b.view(tx)
-		m, ok := v.header()
-		if !ok {
-			return boltfile.ErrPage
-		}
-		b.sums.seal(&m, sums)
-		return nil
-	})
+	return db.View(func(tx *bbolt.Tx) error { return b.sums.Adopt(sealed, tx) })
 }
 
 // start starts the writer goroutine. The builder accepts pages until drain is called.
@@ -147,9 +139,9 @@ func (b *builder) start() {
 	b.pieces = make(chan piece, pieceQueue)
 	b.writer.Go(func() {
 		for p := range b.pieces {
-			if b.err() == nil {
+			if b.failed.Err() == nil {
 				if err := b.write(p); err != nil {
-					b.failed.CompareAndSwap(nil, &err)
+					_ = b.failed.Fail(err)
 				}
 			}
 			for _, page := range p.pages {
@@ -165,14 +157,7 @@ func (b *builder) drain() error {
 	close(b.pieces)
 	b.writer.Wait()
 	b.pieces = nil
-	return b.err()
-}
-
-func (b *builder) err() error {
-	if p := b.failed.Load(); p != nil {
-		return *p
-	}
-	return nil
+	return b.failed.Err()
 }
 
 // buffer returns an empty buffer for a page.
@@ -199,7 +184,7 @@ func (b *builder) recycle(page []byte) {
 // and lie entirely on one side of the anchor.
 func (b *builder) history(page []byte) error {
 	stage, next, n := b.stage, b.next, uint64(0)
-	err := schemaEachChange(page, func(at schemaPosition, enc []byte) error {
+	err := schema.EachChange(page, func(at schema.Position, enc []byte) error {
 		side := buildHistory
 		if at.Rev > b.from.Revision {
 			side = buildRounds
@@ -212,9 +197,9 @@ func (b *builder) history(page []byte) error {
 		case at.K == 0:
 			copy(b.lineage[:], enc[4:])
 		}
-		stage, next = side, schemaPosition{at.Rev, at.K + 1}
+		stage, next = side, schema.Position{Rev: at.Rev, K: at.K + 1}
 		n++
-		return schemaVerifyChange(at, enc)
+		return schema.VerifyChange(at, enc)
 	})
 	if err != nil || n == 0 {
 		return err
@@ -230,16 +215,16 @@ func (b *builder) pointers(page []byte) error {
 	}
 	last := b.key
 	var key []byte
-	err := schemaEachPointer(page, func(k, pointer []byte, deleted bool) error {
-		if schemaStringOf(k) <= last {
+	err := schema.EachPointer(page, func(k, pointer []byte, deleted bool) error {
+		if schema.StringOf(k) <= last {
 			return command.ErrDamaged.With("key %q comes after the place it belongs to", k)
 		}
-		p, err := schemaDecodePointerIn(deleted, k, pointer)
+		p, err := schema.DecodePointerIn(deleted, k, pointer)
 		if err != nil {
 			return err
 		}
 		b.reach = max(b.reach, p.At.Rev)
-		key, last = k, schemaStringOf(k)
+		key, last = k, schema.StringOf(k)
 		return nil
 	})
 	if err != nil {
@@ -262,7 +247,7 @@ func (b *builder) put(stage buildStage, page []byte) error {
 	if b.piece.bytes += len(page); b.piece.bytes >= pieceBytes {
 		b.emit()
 	}
-	return b.err()
+	return b.failed.Err()
 }
 
 func (b *builder) emit() {
@@ -278,14 +263,14 @@ func (b *builder) write(p piece) error {
 	switch p.stage {
 	case buildHistory:
 		err = p.each(func(page []byte) error {
-			return schemaEachChange(page, func(at schemaPosition, enc []byte) error {
+			return schema.EachChange(page, func(at schema.Position, enc []byte) error {
 				key := at.Bytes()
 				return b.bulk.history.Put(key[:], enc)
 			})
 		})
 	case buildKeys:
 		err = p.each(func(page []byte) error {
-			return schemaEachPointer(page, func(key, pointer []byte, deleted bool) error {
+			return schema.EachPointer(page, func(key, pointer []byte, deleted bool) error {
 				if deleted {
 					return b.bulk.tombs.Put(key, pointer)
 				}
@@ -296,10 +281,10 @@ func (b *builder) write(p piece) error {
 		if err := b.open(); err != nil {
 			return err
 		}
-		var changes []*schemaChange
+		var changes []*schema.Change
 		err = p.each(func(page []byte) error {
-			return schemaEachChange(page, func(at schemaPosition, enc []byte) error {
-				c := &schemaChange{}
+			return schema.EachChange(page, func(at schema.Position, enc []byte) error {
+				c := &schema.Change{}
 				changes = append(changes, c)
 				return c.Decode(at, enc, "")
 			})
@@ -313,7 +298,7 @@ func (b *builder) write(p piece) error {
 	if err != nil {
 		return err
 	}
-	b.pace.wait(p.bytes)
+	b.limiter.wait(p.bytes)
 	return b.writeBack(p.bytes)
 }
 
@@ -328,20 +313,20 @@ func (p *piece) each(fn func(page []byte) error) error {
 
 // newestOf returns a function that reports whether a change is the last change of its key in
 // changes.
-func newestOf(changes []*schemaChange) func(*schemaChange) bool {
-	newest := make(map[string]*schemaChange, len(changes))
+func newestOf(changes []*schema.Change) func(*schema.Change) bool {
+	newest := make(map[string]*schema.Change, len(changes))
 	for _, c := range changes {
-		if c.Table == schemaTableKV {
+		if c.Table == schema.TableKV {
 			newest[c.Rec.Key] = c
 		}
 	}
-	return func(c *schemaChange) bool { return newest[c.Rec.Key] == c }
+	return func(c *schema.Change) bool { return newest[c.Rec.Key] == c }
 }
 
 // extend appends changes to the file without advancing its metadata. whole and newest are as in
 // putChanges. The caller may set whole only if the changes will never be rolled back.
-func (f *stateFile) extend(changes []*schemaChange, whole bool, newest func(*schemaChange) bool) error {
-	return f.update(func(tx *writeTx, local *schemaLocal) error {
+func (f *stateFile) extend(changes []*schema.Change, whole bool, newest func(*schema.Change) bool) error {
+	return f.update(func(tx *writeTx, local *schema.Local) error {
 		local.Records += uint64(len(changes))
 		return putChanges(tx, changes, whole, newest)
 	})
@@ -385,9 +370,9 @@ func (b *builder) awaitPush() error {
 
 // addSource records the compaction progress of another peer that continues the same transfer. The
 // new file inherits the progress of the source that was least advanced.
-func (b *builder) addSource(c *schemaLocal) {
+func (b *builder) addSource(c *schema.Local) {
 	b.dropped = max(b.dropped, c.Target)
-	if c.next().Less(b.from.Compaction.next()) {
+	if c.Next().Less(b.from.Compaction.Next()) {
 		b.from.Compaction = *c
 	}
 }
@@ -417,8 +402,8 @@ func (b *builder) complete(state *transferState) error {
 }
 
 // check verifies that the accepted pages match the metadata m.
-func (b *builder) check(m *schemaMeta) error {
-	if err := schemaCheckFormat(m.Format); err != nil {
+func (b *builder) check(m *schema.Meta) error {
+	if err := schema.CheckFormat(m.Format); err != nil {
 		return err
 	}
 	last := b.next.Rev
@@ -435,7 +420,7 @@ func (b *builder) check(m *schemaMeta) error {
 	}
 	keys := uint64(0)
 	if err := b.db.View(func(tx *bbolt.Tx) error {
-		keys = uint64(tx.Bucket(schemaBucketKeys).Stats().KeyN) - 1 // do not count the table's mark
+		keys = uint64(tx.Bucket(schema.BucketKeys).Stats().KeyN) - 1 // do not count the table's mark
 		return nil
 	}); err != nil {
 		return err
@@ -451,10 +436,10 @@ func (b *builder) check(m *schemaMeta) error {
 // had already compacted and therefore omitted.
 func (b *builder) checkTombs() error {
 	return b.db.View(func(tx *bbolt.Tx) error {
-		records := historyLookup{tx.Bucket(schemaBucketHistory).Cursor()}
-		tombs := tx.Bucket(schemaBucketTombs).Cursor()
-		for k, v := pagesFirstRecord(tombs); k != nil; k, v = tombs.Next() {
-			p, err := schemaDecodePointer(k, v)
+		records := historyLookup{tx.Bucket(schema.BucketHistory).Cursor()}
+		tombs := tx.Bucket(schema.BucketTombs).Cursor()
+		for k, v := pages.FirstRecord(tombs); k != nil; k, v = tombs.Next() {
+			p, err := schema.DecodePointer(k, v)
 			if err != nil {
 				return err
 			}
@@ -469,7 +454,7 @@ func (b *builder) checkTombs() error {
 // finish calls put to store the metadata, and makes the file durable. The builder must have been
 // drained and checked.
 func (b *builder) finish(put func(tx *writeTx) error) error {
-	if err := b.update(func(tx *writeTx, local *schemaLocal) error {
+	if err := b.update(func(tx *writeTx, local *schema.Local) error {
 		c := &b.from.Compaction
 		local.Target, local.NextRev, local.NextK = c.Target, c.NextRev, c.NextK
 		return put(tx)
@@ -494,52 +479,5 @@ func (b *builder) discard() {
 		_ = b.drain()
 	}
 	_ = b.close()
-	_ = pagesRemoveFile(b.path)
-}
-
-// A pointer page is the unit in which a state transfer carries keys. Each entry is
-//
-//	length of the key, with the top bit set if the key is deleted (2) |
-//	length of the pointer (1) | pointer | key
-const (
-	schemaPointerHeadSize = 2 + 1
-	pointerDeleted        = 1 << 15
-)
-
-func schemaAppendPointer(page []byte, key string, p schemaPointer) []byte {
-	n := uint16(len(key))
-	if p.Deleted {
-		n |= pointerDeleted
-	}
-	page = append(binary.BigEndian.AppendUint16(page, n), 0)
-	start := len(page)
-	page = p.Append(page, schemaBytesOf(key))
-	page[start-1] = byte(len(page) - start)
-	return append(page, key...)
-}
-
-// CountPointers returns the number of entries in a pointer page, up to the first malformed entry.
-func schemaCountPointers(page []byte) (n uint64) {
-	_ = schemaEachPointer(page, func(_, _ []byte, _ bool) error { n++; return nil })
-	return n
-}
-
-// EachPointer calls fn for each entry of a pointer page. The arguments share memory with the page.
-func schemaEachPointer(page []byte, fn func(key, pointer []byte, deleted bool) error) error {
-	for len(page) > 0 {
-		if len(page) < schemaPointerHeadSize {
-			return command.ErrDamaged.With("a page of keys ends within a pointer")
-		}
-		n := binary.BigEndian.Uint16(page)
-		name := schemaPointerHeadSize + int(page[2])
-		size := name + int(n&^pointerDeleted)
-		if size == name || size > len(page) {
-			return command.ErrDamaged.With("a page of keys ends within a key")
-		}
-		if err := fn(page[name:size:size], page[schemaPointerHeadSize:name:name], n&pointerDeleted != 0); err != nil {
-			return err
-		}
-		page = page[size:]
-	}
-	return nil
+	_ = pages.RemoveFile(b.path)
 }

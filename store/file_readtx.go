@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/holdfast-db/holdfast/store/internal/pages"
 )
 
 // fileTx is one reader's handle on a read transaction of the state file. It is not safe for
@@ -21,7 +23,7 @@ type fileTx struct {
 // share it. The last reader rolls it back.
 type readTx struct {
 	tx    *bbolt.Tx
-	pages pagesView
+	pages pages.View
 	users atomic.Int64
 	// The transaction is registered in counts under since, which is not greater than its ID.
 	counts *readerCounts
@@ -158,10 +160,10 @@ func (f *stateFile) joinOrBegin() (*readTx, error) {
 	if r != nil {
 		return r, nil
 	}
-	r = &readTx{counts: &f.readers, since: f.sums.tx.Load()}
+	r = &readTx{counts: &f.readers, since: f.sums.TxID()}
 	r.users.Store(1)
 	r.counts.add(r.since, 1)
-	err := pagesGuard(func() (err error) {
+	err := pages.Guard(func() (err error) {
 		committed := f.committed.Load()
 		if r.tx, err = f.db.Begin(false); err != nil {
 			r.counts.add(r.since, -1)
@@ -171,7 +173,7 @@ func (f *stateFile) joinOrBegin() (*readTx, error) {
 			r.release()
 			return f.checkTxID(id)
 		}
-		r.pages = f.view(r.tx)
+		r.pages = f.sums.View(r.tx)
 		return nil
 	})
 	if err != nil {

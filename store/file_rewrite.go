@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,15 +12,17 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // bbolt never shrinks its file. Dropped records leave free pages, which later changes reuse. When
 // more than half of the file is free, a builder copies the contents to a new file, in the
 // background and at a limited rate, and the new file replaces the old one.
 const (
-	datadirRewriteFile = "rewrite.db"
 	// rewriteInterval is how often the free space in the file is checked. rewriteLowInterval
 	// applies instead when the disk is low on space and only a rewrite can free any.
 	rewriteInterval    = time.Minute
@@ -41,9 +44,7 @@ func (s *State) runRewriter() {
 		if s.noHoles.Load() && s.cfg.Disk.IsLow() {
 			interval = rewriteLowInterval
 		}
-		select {
-		case <-time.After(interval):
-		case <-s.stop:
+		if !retry.Sleep(s.ctx, interval) {
 			return
 		}
 		if due, err := s.rewriteDue(); err != nil || !due {
@@ -62,7 +63,7 @@ func (s *State) rewriteDue() (bool, error) {
 	if !s.Backfilled() {
 		return false, nil // Backfill builds a new file anyway
 	}
-	free, size, err := pagesFreeBytes(filepath.Join(s.cfg.Dir, datadirStateFile))
+	free, size, err := pages.FreeBytes(filepath.Join(s.cfg.Dir, datadir.StateFile))
 	reserve := int64(s.cfg.Disk.Reserve())
 	worth, spare := max(s.cfg.RewriteFree, size/2), 2*reserve
 	if s.noHoles.Load() && s.cfg.Disk.IsFull() {
@@ -73,18 +74,6 @@ func (s *State) rewriteDue() (bool, error) {
 	}
 	room, err := disk.Free(s.cfg.Dir)
 	return int64(room) > size-free+spare, err
-}
-
-// FreeBytes returns the size of the free pages in the bbolt file at path, and the file's size up to
-// the last page that was ever used.
-func pagesFreeBytes(path string) (free, size int64, err error) {
-	p, err := boltfile.Open(path)
-	if err != nil {
-		return 0, 0, err
-	}
-	defer p.Close()
-	pages, err := p.CountFree()
-	return int64(pages) * p.PageSize, int64(p.Pages) * p.PageSize, err
 }
 
 // rewrite copies the state file to a new file and swaps it in, while reads and writes continue. The
@@ -99,8 +88,8 @@ func (s *State) rewrite() (err error) {
 	compaction, release := s.holdCompaction()
 	defer release()
 	s.dropPast()
-	start, path := time.Now(), filepath.Join(s.cfg.Dir, datadirRewriteFile)
-	if err := pagesRemoveFile(path); err != nil {
+	start, path := time.Now(), filepath.Join(s.cfg.Dir, datadir.RewriteFile)
+	if err := pages.RemoveFile(path); err != nil {
 		return err
 	}
 	old, m := s.durableFile()
@@ -108,8 +97,8 @@ func (s *State) rewrite() (err error) {
 	if err != nil {
 		return err
 	}
-	b.unit, b.pace = rewriteUnit, rateLimiter{stop: s.stop, rate: rewriteRate, began: start, unlimited: s.holds.isOverdue}
-	if err := s.rebuild(context.Background(), old, b, schemaPosition{}); err != nil {
+	b.unit, b.limiter = rewriteUnit, rateLimiter{ctx: s.ctx, rate: rewriteRate, began: start, unlimited: s.holds.isOverdue}
+	if err := s.rebuild(context.Background(), old, b, schema.Position{}); err != nil {
 		return err
 	}
 	s.log.Info("state file made smaller", "took", time.Since(start))
@@ -117,7 +106,7 @@ func (s *State) rewrite() (err error) {
 }
 
 // durableFile returns the current state file and the metadata that is durable in it.
-func (s *State) durableFile() (*stateFile, schemaMeta) {
+func (s *State) durableFile() (*stateFile, schema.Meta) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.current.Load().file, s.durable.Load().meta
@@ -125,7 +114,7 @@ func (s *State) durableFile() (*stateFile, schemaMeta) {
 
 // rebuild adds the history of old, starting at from, and all its keys to the builder's file. It
 // then replaces old with that file. It discards the builder on error.
-func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from schemaPosition) (err error) {
+func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from schema.Position) (err error) {
 	defer func() {
 		if err != nil {
 			b.discard()
@@ -134,10 +123,7 @@ func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from sc
 	}()
 	b.start()
 	from, err = s.rewriteFrom(ctx, old, b, from)
-	if derr := b.drain(); err == nil {
-		err = derr
-	}
-	if err != nil {
+	if err = cmp.Or(err, b.drain()); err != nil {
 		return err
 	}
 	// Sync before taking the lock, so that little remains to be written while the flusher is
@@ -153,7 +139,7 @@ func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from sc
 // rewriteFrom passes the history of old, starting at from, and all its keys to the builder. It then
 // passes the changes that were flushed meanwhile, until few remain. It returns the position at
 // which the history continues.
-func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, from schemaPosition) (schemaPosition, error) {
+func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, from schema.Position) (schema.Position, error) {
 	view := func() (*View, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
@@ -167,7 +153,7 @@ func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, fro
 	if err := source.pointers(""); err != nil {
 		return from, err
 	}
-	from = schemaPosition{Rev: anchor + 1}
+	from = schema.Position{Rev: anchor + 1}
 	for range rewriteRounds {
 		m := s.durable.Load().meta
 		if m.Revision < from.Rev {
@@ -177,7 +163,7 @@ func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, fro
 		if err := source.history(from, m.Revision); err != nil {
 			return from, err
 		}
-		if from = (schemaPosition{Rev: m.Revision + 1}); few {
+		if from = (schema.Position{Rev: m.Revision + 1}); few {
 			break
 		}
 	}
@@ -186,7 +172,7 @@ func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, fro
 
 // finishRewrite adds the last flushed changes and swaps the files. The caller must hold s.flushing.
 // Writes continue in the memtable meanwhile.
-func (s *State) finishRewrite(old *stateFile, b *builder, from schemaPosition) error {
+func (s *State) finishRewrite(old *stateFile, b *builder, from schema.Position) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
@@ -197,17 +183,14 @@ func (s *State) finishRewrite(old *stateFile, b *builder, from schemaPosition) e
 		return errors.New("the state file is unfinished")
 	}
 	m := s.durable.Load().meta
-	b.pace = rateLimiter{}
+	b.limiter = rateLimiter{}
 	b.start()
 	source := pageSource{view: s.fileView, origin: old.origin, out: builderWriter{b}}
 	err := source.history(from, m.Revision)
-	if derr := b.drain(); err == nil {
-		err = derr
+	if err := cmp.Or(err, b.drain()); err != nil {
+		return err
 	}
-	if err == nil {
-		err = b.check(&m)
-	}
-	if err != nil {
+	if err := b.check(&m); err != nil {
 		return err
 	}
 	if err := b.finish(func(tx *writeTx) error { return copyMeta(tx.Tx, old) }); err != nil {
@@ -238,20 +221,20 @@ func (s *State) finishRewrite(old *stateFile, b *builder, from schemaPosition) e
 // copyMeta copies all records of the meta bucket, except the local record, from another file.
 func copyMeta(to *bbolt.Tx, from *stateFile) error {
 	return from.read(func(t *fileTx) error {
-		c, err := t.cursor(schemaBucketMeta)
+		c, err := t.cursor(schema.BucketMeta)
 		if err != nil {
 			return err
 		}
 		for err = c.Seek(nil); err == nil && c.Key != nil; err = c.Next() {
 			switch string(c.Key) {
-			case string(schemaRecordLocal):
-			case string(schemaRecordState):
-				var m schemaMeta
-				if m, err = schemaDecodeMeta(c.Value); err == nil {
+			case string(schema.RecordLocal):
+			case string(schema.RecordState):
+				var m schema.Meta
+				if m, err = schema.DecodeMeta(c.Value); err == nil {
 					err = putMeta(to, m, nil, false) // putMeta picks the new file's format number
 				}
 			default:
-				err = to.Bucket(schemaBucketMeta).Put(c.Key, bytes.Clone(c.Value))
+				err = to.Bucket(schema.BucketMeta).Put(c.Key, bytes.Clone(c.Value))
 			}
 			if err != nil {
 				return err
@@ -293,7 +276,7 @@ func (p builderWriter) writePointers(page []byte, _ uint64) error {
 
 // rateLimiter limits the rate of a writer. The zero value imposes no limit.
 type rateLimiter struct {
-	stop  <-chan struct{}
+	ctx   context.Context
 	rate  int64 // bytes per second
 	began time.Time
 	bytes int64
@@ -301,8 +284,8 @@ type rateLimiter struct {
 	unlimited func() bool
 }
 
-// wait accounts for bytes that were written, and sleeps until the rate allows more or stop is
-// closed.
+// wait accounts for bytes that were written, and sleeps until the rate allows more or ctx is
+// done.
 func (p *rateLimiter) wait(bytes int) {
 	if p.rate == 0 {
 		return
@@ -313,11 +296,7 @@ func (p *rateLimiter) wait(bytes int) {
 	}
 	p.bytes += int64(bytes)
 	ahead := time.Duration(float64(p.bytes)/float64(p.rate)*float64(time.Second)) - time.Since(p.began)
-	if ahead <= 0 {
-		return
-	}
-	select {
-	case <-time.After(ahead):
-	case <-p.stop:
+	if ahead > 0 {
+		retry.Sleep(p.ctx, ahead)
 	}
 }

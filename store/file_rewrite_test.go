@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
 )
 
 // stateWithFreePages returns a state whose file consists mostly of free pages.
@@ -44,7 +46,7 @@ func stateWithFreePages(t testing.TB, cfg StateConfig, keys int) *State {
 
 func fileSize(t testing.TB, s *State) int64 {
 	t.Helper()
-	free, size, err := pagesFreeBytes(filepath.Join(s.cfg.Dir, datadirStateFile))
+	free, size, err := pages.FreeBytes(filepath.Join(s.cfg.Dir, datadir.StateFile))
 	if err != nil || free < 0 || free > size {
 		t.Fatalf("%d of %d bytes are free, %v", free, size, err)
 	}
@@ -100,7 +102,7 @@ func TestRewrite_ShrinksFileAndKeepsContents(t *testing.T) {
 	s = reopen(t, s)
 	wantSame(t, twin, s)
 	compactAll(t, s)
-	if _, err := os.Stat(filepath.Join(s.cfg.Dir, datadirRewriteFile)); !os.IsNotExist(err) {
+	if _, err := os.Stat(filepath.Join(s.cfg.Dir, datadir.RewriteFile)); !os.IsNotExist(err) {
 		t.Errorf("something is left over: %v", err)
 	}
 }
@@ -186,7 +188,7 @@ func TestOpenState_RemovesUnfinishedRewrite(t *testing.T) {
 	s := someState(t)
 	mustFlush(t, s)
 	dir := copyOfFiles(t, s)
-	path := filepath.Join(dir, datadirRewriteFile)
+	path := filepath.Join(dir, datadir.RewriteFile)
 	if err := os.WriteFile(path, []byte("half of a file"), 0o600); err != nil {
 		t.Fatal(err)
 	}

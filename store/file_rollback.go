@@ -6,6 +6,8 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // rollBackChanges limits the number of changes that one transaction rolls back.
@@ -16,9 +18,8 @@ const rollBackChanges = flushChanges
 // restores each key's previous pointer, so that the file holds exactly the state that m describes.
 //
 // rollBack may itself be interrupted, because each of its transactions leaves less to roll back.
-func (f *stateFile) rollBack(m schemaMeta) error {
+func (f *stateFile) rollBack(m schema.Meta) error {
 	for {
-		n := 0
 		behind := false
 		if err := f.read(func(t *fileTx) error {
 			at, err := t.last()
@@ -30,23 +31,23 @@ func (f *stateFile) rollBack(m schemaMeta) error {
 		if !behind {
 			return f.restoreTombstones(m)
 		}
-		if err := f.update(func(tx *writeTx, local *schemaLocal) error {
-			history := tx.table(schemaBucketHistory)
-			var drop []schemaPosition
+		if err := f.update(func(tx *writeTx, local *schema.Local) error {
+			history := tx.table(schema.BucketHistory)
+			var drop []schema.Position
 			cursor, err := history.Cursor()
 			if err != nil {
 				return err
 			}
 			for err = cursor.Last(); err == nil && cursor.Key != nil && len(drop) < rollBackChanges; err = cursor.Prev() {
 				k, v := cursor.Key, cursor.Value
-				at, err := schemaDecodePosition(k)
+				at, err := schema.DecodePosition(k)
 				if err != nil {
 					return err
 				}
 				if at.Rev <= m.Revision {
 					break
 				}
-				var c schemaChange
+				var c schema.Change
 				if err := c.Decode(at, v, ""); err != nil {
 					return err
 				}
@@ -64,8 +65,7 @@ func (f *stateFile) rollBack(m schemaMeta) error {
 					return err
 				}
 			}
-			n = len(drop)
-			local.Records -= uint64(n)
+			local.Records -= uint64(len(drop))
 			return nil
 		}); err != nil {
 			return err
@@ -77,37 +77,33 @@ func (f *stateFile) rollBack(m schemaMeta) error {
 // recreated after its delete was compacted, the new change has no link to that delete, so a
 // rollback could not find the tombstone again. restoreTombstones puts back the saved tombstones
 // that existed at the metadata's revision.
-func saveTombstone(tx *writeTx, tombs *pagesWriteTable, key []byte) error {
+func saveTombstone(tx *writeTx, tombs *pages.WriteTable, key []byte) error {
 	pointer, err := tombs.Get(key)
 	if pointer == nil || err != nil {
 		return err
 	}
-	undo, err := tx.CreateBucketIfNotExists(schemaBucketUndo)
+	undo, err := tx.CreateBucketIfNotExists(schema.BucketUndo)
 	if err != nil || undo.Get(key) != nil {
 		return err
 	}
 	return undo.Put(key, bytes.Clone(pointer))
 }
 
-func (f *stateFile) restoreTombstones(m schemaMeta) error {
+func (f *stateFile) restoreTombstones(m schema.Meta) error {
 	kept := false
 	if err := f.db.View(func(tx *bbolt.Tx) error {
-		kept = tx.Bucket(schemaBucketUndo) != nil
+		kept = tx.Bucket(schema.BucketUndo) != nil
 		return nil
 	}); err != nil || !kept {
 		return err
 	}
-	return f.update(func(tx *writeTx, _ *schemaLocal) error {
-		root, _, err := tx.pages.FindTable(schemaBucketUndo)
-		if err == nil && root != 0 { // root 0 means an inline bucket
-			err = tx.pages.VerifyTree(root, 0)
-		}
-		if err != nil {
+	return f.update(func(tx *writeTx, _ *schema.Local) error {
+		if err := tx.pages.VerifyTable(schema.BucketUndo); err != nil {
 			return err
 		}
-		keys, tombs := tx.table(schemaBucketKeys), tx.table(schemaBucketTombs)
-		if err := tx.Bucket(schemaBucketUndo).ForEach(func(key, pointer []byte) error {
-			p, err := schemaDecodePointerIn(true, key, pointer)
+		keys, tombs := tx.table(schema.BucketKeys), tx.table(schema.BucketTombs)
+		if err := tx.Bucket(schema.BucketUndo).ForEach(func(key, pointer []byte) error {
+			p, err := schema.DecodePointerIn(true, key, pointer)
 			if err != nil || p.At.Rev > m.Revision {
 				return err
 			}
@@ -115,24 +111,24 @@ func (f *stateFile) restoreTombstones(m schemaMeta) error {
 		}); err != nil {
 			return err
 		}
-		return tx.DeleteBucket(schemaBucketUndo)
+		return tx.DeleteBucket(schema.BucketUndo)
 	})
 }
 
 // restorePointer resets the pointer of c's key to the change before c. It does nothing if the
 // pointer is still the one from m's revision. An interrupted flush stores only the newest pointer
 // of each key, and may not have reached this key.
-func restorePointer(tx *writeTx, m schemaMeta, c *schemaChange) error {
-	if c.Table != schemaTableKV {
+func restorePointer(tx *writeTx, m schema.Meta, c *schema.Change) error {
+	if c.Table != schema.TableKV {
 		return nil // members and the cluster record are stored with the metadata
 	}
-	key := schemaBytesOf(c.Rec.Key)
-	keys, tombs := tx.table(schemaBucketKeys), tx.table(schemaBucketTombs)
-	for _, b := range [...]*pagesWriteTable{keys, tombs} {
+	key := schema.BytesOf(c.Rec.Key)
+	keys, tombs := tx.table(schema.BucketKeys), tx.table(schema.BucketTombs)
+	for _, b := range [...]*pages.WriteTable{keys, tombs} {
 		if pointer, err := b.Get(key); err != nil {
 			return err
 		} else if pointer != nil {
-			if p, err := schemaDecodePointer(key, pointer); err != nil || p.At.Rev <= m.Revision {
+			if p, err := schema.DecodePointer(key, pointer); err != nil || p.At.Rev <= m.Revision {
 				return err
 			}
 			if err := b.Delete(key); err != nil {
@@ -144,7 +140,7 @@ func restorePointer(tx *writeTx, m schemaMeta, c *schemaChange) error {
 		return nil
 	}
 	before := c.Prev.Bytes()
-	enc, err := tx.table(schemaBucketHistory).Get(before[:])
+	enc, err := tx.table(schema.BucketHistory).Get(before[:])
 	if err != nil {
 		return err
 	}
@@ -154,9 +150,9 @@ func restorePointer(tx *writeTx, m schemaMeta, c *schemaChange) error {
 		}
 		return command.ErrDamaged.With("history has no revision %d.%d", c.Prev.Rev, c.Prev.K)
 	}
-	var p schemaChange
+	var p schema.Change
 	if err := p.Decode(c.Prev, enc, c.Rec.Key); err != nil {
 		return err
 	}
-	return putPointer(keys, tombs, key, schemaEncodePointer(nil, &p), p.Deleted, false)
+	return putPointer(keys, tombs, key, schema.EncodePointer(nil, &p), p.Deleted, false)
 }

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A crash between two transactions of a flush leaves changes in the file that are newer than its
@@ -35,7 +38,7 @@ func TestOpenState_RollsBackPartialFlush(t *testing.T) {
 			apply(30) // these stay in memory
 
 			// Write what a flush of these entries would have written before its last transaction.
-			ahead := filepath.Join(t.TempDir(), datadirStateFile)
+			ahead := filepath.Join(t.TempDir(), datadir.StateFile)
 			s.flushing.Lock()
 			ver := s.current.Load()
 			some := ver.active.history[:r.IntN(len(ver.active.history)+1)]
@@ -50,9 +53,9 @@ func TestOpenState_RollsBackPartialFlush(t *testing.T) {
 			}
 			for from := 0; from < len(some); {
 				to := min(from+1+r.IntN(10), len(some))
-				if err := f.update(func(tx *writeTx, l *schemaLocal) error {
+				if err := f.update(func(tx *writeTx, l *schema.Local) error {
 					l.Records += uint64(to - from)
-					return putChanges(tx, some[from:to], false, func(c *schemaChange) bool {
+					return putChanges(tx, some[from:to], false, func(c *schema.Change) bool {
 						newest, _ := ver.active.keys.Get(c.Rec.Key)
 						return newest == c
 					})

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -20,7 +21,7 @@ type Scratch struct {
 // Scratch returns the location for temporary files in the data directory. Each file may use half of
 // the space that the node can spare.
 func (s *State) Scratch() (Scratch, error) {
-	subdir := filepath.Join(s.cfg.Dir, datadirScratchDir)
+	subdir := filepath.Join(s.cfg.Dir, datadir.ScratchDir)
 	if err := makeSubdir(subdir); err != nil {
 		return Scratch{}, err
 	}

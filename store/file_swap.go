@@ -8,7 +8,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // The state file is replaced after a full transfer, a restore, or a rewrite.
@@ -72,7 +75,7 @@ func (s *State) takeRedundantSnapshot() *raft.SnapshotMeta {
 	case staged.Applied > now.Applied || staged.RaftIndex < created.Index || staged.Cluster.ID != now.Cluster.ID:
 		return nil
 	default:
-		_ = os.RemoveAll(filepath.Join(s.cfg.Dir, datadirIncomingDir)) // OpenState removes it too
+		_ = os.RemoveAll(filepath.Join(s.cfg.Dir, datadir.IncomingDir)) // OpenState removes it too
 	}
 	s.transfers.staged, s.transfers.announced = nil, nil
 	return created
@@ -102,8 +105,8 @@ func (s *State) swapCopy(force bool) error {
 		return command.ErrNotReady.With("the staged copy stands for index %d, %d is needed", staged.RaftIndex, need)
 	}
 
-	subdir := filepath.Join(s.cfg.Dir, datadirIncomingDir)
-	if err := s.exchange(filepath.Join(subdir, datadirStateFile), m); err != nil {
+	subdir := filepath.Join(s.cfg.Dir, datadir.IncomingDir)
+	if err := s.exchange(filepath.Join(subdir, datadir.StateFile), m); err != nil {
 		return err
 	}
 	_ = os.RemoveAll(subdir)
@@ -116,14 +119,14 @@ func (s *State) swapCopy(force bool) error {
 
 // exchange stores m in the complete state file at from and makes that file the state. An error
 // before the rename leaves the state unchanged. The caller must hold s.applying and s.flushing.
-func (s *State) exchange(from string, m schemaMeta) error {
+func (s *State) exchange(from string, m schema.Meta) error {
 	now := s.current.Load()
 	file, _, members, err := openStateFile(from, s.cfg.MaxData)
 	if err != nil {
 		return err
 	}
 	file.origin = now.file.origin + 1
-	if err := file.update(func(tx *writeTx, _ *schemaLocal) error { return putMeta(tx.Tx, m, nil, false) }); err != nil {
+	if err := file.update(func(tx *writeTx, _ *schema.Local) error { return putMeta(tx.Tx, m, nil, false) }); err != nil {
 		_ = file.close()
 		return err
 	}
@@ -149,13 +152,13 @@ func (s *State) exchange(from string, m schemaMeta) error {
 // loss would leave. The caller must hold s.flushing, since nothing that the old file lacks may be
 // written until the rename is durable.
 func (s *State) install(file *stateFile) error {
-	s.cfg.Disk.WatchPathAs(filepath.Join(s.cfg.Dir, datadirStateFile), file.db.Path())
-	err := pagesRenameFile(file.db.Path(), filepath.Join(s.cfg.Dir, datadirStateFile))
+	s.cfg.Disk.WatchPathAs(filepath.Join(s.cfg.Dir, datadir.StateFile), file.db.Path())
+	err := pages.RenameFile(file.db.Path(), filepath.Join(s.cfg.Dir, datadir.StateFile))
 	if err == nil {
-		if err = disk.SyncPath(s.cfg.Dir); err != nil {
+		if err = atomicfile.Sync(s.cfg.Dir); err != nil {
 			err = s.failWith(err)
 		} else { // before the sync, a power loss may legitimately bring the old file back
-			file.sums.Replace(s.current.Load().file.sums, filepath.Join(s.cfg.Dir, datadirStateFile+pagesChecksumSuffix))
+			file.sums.Replace(s.current.Load().file.sums, filepath.Join(s.cfg.Dir, datadir.StateFile+pages.ChecksumSuffix))
 		}
 	}
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // Journals store history pages in the format of state transfers, and each page holds whole
@@ -39,11 +40,11 @@ func (s *State) ChangesAfter(after command.Moment) (page []byte, err error) {
 	case after.Revision == m.Revision:
 		return nil, nil
 	}
-	err = v.walk(schemaPosition{Rev: after.Revision + 1}, min(m.Reach(after.Revision, journalPage), m.Revision), func(at schemaPosition, enc []byte) (bool, error) {
+	err = v.walk(schema.Position{Rev: after.Revision + 1}, min(m.Reach(after.Revision, journalPage), m.Revision), func(at schema.Position, enc []byte) (bool, error) {
 		if at.K == 0 && len(page) >= journalPage {
 			return false, nil
 		}
-		page = schemaAppendChange(page, at, enc)
+		page = schema.AppendChange(page, at, enc)
 		return true, nil
 	})
 	return page, err
@@ -57,10 +58,10 @@ func (s *State) ChangesAfter(after command.Moment) (page []byte, err error) {
 // an error. If revision is not nil, it is called for each verified revision.
 func ReadPage(page []byte, after command.Moment, through uint64, change func(*command.Change) error, revision func(command.Moment)) (command.Moment, error) {
 	r := pageReader{of: after, rev: after.Revision, sum: sha256.New(), change: change, revision: revision}
-	if err := (*schemaDigest)(&r.header.Lineage).UnmarshalText([]byte(after.Lineage)); err != nil {
+	if err := (*schema.Digest)(&r.header.Lineage).UnmarshalText([]byte(after.Lineage)); err != nil {
 		return after, err
 	}
-	err := schemaEachChange(page, func(at schemaPosition, enc []byte) error {
+	err := schema.EachChange(page, func(at schema.Position, enc []byte) error {
 		if at.Rev <= after.Revision || at.Rev > through {
 			return nil
 		}
@@ -82,7 +83,7 @@ type pageReader struct {
 
 	// These fields describe the revision that is being read.
 	rev     uint64
-	header  schemaHeader
+	header  schema.Header
 	changes uint32
 	sum     hash.Hash
 
@@ -90,12 +91,12 @@ type pageReader struct {
 	public  command.Change
 }
 
-func (r *pageReader) take(at schemaPosition, enc []byte) error {
-	var c schemaChange
+func (r *pageReader) take(at schema.Position, enc []byte) error {
+	var c schema.Change
 	if err := c.Decode(at, enc, ""); err != nil {
 		return err
 	}
-	if at == (schemaPosition{Rev: r.rev + 1}) {
+	if at == (schema.Position{Rev: r.rev + 1}) {
 		if err := r.endRevision(); err != nil {
 			return err
 		}
@@ -104,12 +105,12 @@ func (r *pageReader) take(at schemaPosition, enc []byte) error {
 		_, _ = r.sum.Write(r.scratch)
 		r.rev, r.header, r.changes = at.Rev, c.Header(), 0
 	}
-	if at != (schemaPosition{r.rev, r.changes}) {
+	if at != (schema.Position{Rev: r.rev, K: r.changes}) {
 		return command.ErrDamaged.With("change %d.%d follows revision %d", at.Rev, at.K, r.rev)
 	}
 	r.changes++
 	bytesutil.WriteLarge(r.sum, c.Body())
-	if r.change == nil || c.Table != schemaTableKV || !inSnapshot(c.Rec.Key) {
+	if r.change == nil || c.Table != schema.TableKV || !inSnapshot(c.Rec.Key) {
 		return nil
 	}
 	r.public = c.Public(r.header.Wall)
@@ -133,18 +134,18 @@ func (r *pageReader) endRevision() error {
 // are not written by a cluster. Only the Prev, Deleted, Record and Author fields of the changes are
 // used.
 func AppendRevision(page []byte, after command.Moment, wall time.Time, changes []command.Change) ([]byte, command.Moment) {
-	var before schemaDigest
+	var before schema.Digest
 	_ = before.UnmarshalText([]byte(after.Lineage)) // if this is invalid, ReadPage rejects the page
-	rev, h := after.Revision+1, schemaHeader{Wall: wall.UnixNano()}
-	made := make([]*schemaChange, len(changes))
+	rev, h := after.Revision+1, schema.Header{Wall: wall.UnixNano()}
+	made := make([]*schema.Change, len(changes))
 	for k, c := range changes {
-		made[k] = &schemaChange{At: schemaPosition{rev, uint32(k)}, Prev: schemaPosition{c.Prev.Revision, c.Prev.K}, Deleted: c.Deleted, Rec: c.Record}
+		made[k] = &schema.Change{At: schema.Position{Rev: rev, K: uint32(k)}, Prev: schema.Position{Rev: c.Prev.Revision, K: c.Prev.K}, Deleted: c.Deleted, Rec: c.Record}
 		made[k].Encode(nil, h, c.Author)
 	}
-	h.Lineage = command.Lineage(schemaExtendLineage(before, rev, made))
+	h.Lineage = command.Lineage(schema.ExtendLineage(before, rev, made))
 	for _, c := range made {
 		c.Seal(h.Lineage)
-		page = schemaAppendChange(page, c.At, c.Enc)
+		page = schema.AppendChange(page, c.At, c.Enc)
 	}
 	return page, h.Moment(after, rev)
 }

@@ -1,9 +1,11 @@
 package store
 
 import (
-	"encoding/binary"
+	"fmt"
+	"math"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // The history is an append-only log of all changes, ordered by position. The oldest changes are in
@@ -11,38 +13,25 @@ import (
 // flush and the drop of the immutable memtable, the file and that memtable overlap. A walk
 // therefore always continues from the last position that it saw.
 
-// ChangeHeadSize is the size of the fixed part of an entry in a history page. A history page is the
-// unit in which state transfers and journals carry changes. Each entry is
-//
-//	position (12) | length (4) | encoded change
-const schemaChangeHeadSize = schemaPositionSize + 4
-
-func schemaAppendChange(page []byte, at schemaPosition, enc []byte) []byte {
-	b := at.Bytes()
-	page = append(page, b[:]...)
-	page = binary.BigEndian.AppendUint32(page, uint32(len(enc)))
-	return append(page, enc...)
-}
-
 // walk calls fn, in order, for each change that starts at from and ends with revision through. It
 // stops when fn returns false or an error. The encoding passed to fn has a verified checksum and is
 // valid until the overlay is closed. through must not exceed the state's revision, because a
 // missing change is reported as corruption.
-func (o *overlay) walk(from schemaPosition, through uint64, fn func(at schemaPosition, enc []byte) (bool, error)) error {
+func (o *overlay) walk(from schema.Position, through uint64, fn func(at schema.Position, enc []byte) (bool, error)) error {
 	t, err := o.tx()
 	if err != nil {
 		return err
 	}
-	c, err := t.cursor(schemaBucketHistory)
+	c, err := t.cursor(schema.BucketHistory)
 	if err != nil {
 		return err
 	}
 	key := from.Bytes()
 	order := continuityFrom(from, o.floor)
 	for err = c.Seek(key[:]); err == nil && c.Key != nil; err = c.Next() {
-		at, err := schemaDecodePosition(c.Key)
+		at, err := schema.DecodePosition(c.Key)
 		if err != nil {
-			return t.report(corruptAt(schemaBucketHistory, c.Key, err))
+			return t.report(corruptAt(schema.BucketHistory, c.Key, err))
 		}
 		if err := order.advance(at, o.floor); err != nil {
 			return t.report(err)
@@ -50,13 +39,13 @@ func (o *overlay) walk(from schemaPosition, through uint64, fn func(at schemaPos
 		if at.Rev > through {
 			return nil
 		}
-		if err := schemaVerifyChange(at, c.Value); err != nil {
+		if err := schema.VerifyChange(at, c.Value); err != nil {
 			return t.report(corruptChange(at, err))
 		}
 		if more, err := fn(at, c.Value); err != nil || !more {
 			return err
 		}
-		from = schemaPosition{at.Rev, at.K + 1}
+		from = schema.Position{Rev: at.Rev, K: at.K + 1}
 	}
 	if err != nil {
 		return t.report(corruptFile(err))
@@ -75,37 +64,59 @@ func (o *overlay) walk(from schemaPosition, through uint64, fn func(at schemaPos
 			if more, err := fn(c.At, c.Enc); err != nil || !more {
 				return err
 			}
-			from = schemaPosition{c.At.Rev, c.At.K + 1}
+			from = schema.Position{Rev: c.At.Rev, K: c.At.K + 1}
 		}
 	}
 	return t.report(order.end(through, o.floor))
 }
 
-// EachChange calls fn for each entry of a history page. enc shares memory with the page.
-func schemaEachChange(page []byte, fn func(at schemaPosition, enc []byte) error) error {
-	for len(page) > 0 {
-		if len(page) < schemaChangeHeadSize {
-			return command.ErrDamaged.With("copy: page of history ends within a header")
-		}
-		at, err := schemaDecodePosition(page[:schemaPositionSize])
-		if err != nil {
-			return err
-		}
-		n := binary.BigEndian.Uint32(page[schemaPositionSize:])
-		page = page[schemaChangeHeadSize:]
-		if uint64(n) > uint64(len(page)) {
-			return command.ErrDamaged.With("copy: page of history ends within revision %d.%d", at.Rev, at.K)
-		}
-		if err := fn(at, page[:n:n]); err != nil {
-			return err
-		}
-		page = page[n:]
+// continuity detects gaps during a walk over the history, such as the records that a corrupt page
+// hides. At and above the compaction point the history is complete. Revisions are consecutive,
+// except for the jump at the start of an epoch, and so are the changes within each revision.
+type continuity struct {
+	at    schema.Position // position of the last change seen
+	known bool
+}
+
+// continuityFrom returns the continuity for a walk that starts at from.
+func continuityFrom(from schema.Position, oldest uint64) continuity {
+	switch {
+	case from.Rev <= oldest || from.Rev == 0:
+		return continuity{}
+	case from.K == 0:
+		return continuity{schema.Position{Rev: from.Rev - 1, K: math.MaxUint32 - 1}, true}
+	}
+	return continuity{schema.Position{Rev: from.Rev, K: from.K - 1}, true}
+}
+
+// advance records that the walk has reached at, and returns an error if a change was skipped.
+func (c *continuity) advance(at schema.Position, oldest uint64) error {
+	was := *c
+	c.at, c.known = at, at.Rev >= oldest
+	switch {
+	case !was.known || was.at.Rev < oldest && at.Rev <= oldest:
+	case at == schema.Position{Rev: was.at.Rev, K: was.at.K + 1}, at == schema.Position{Rev: was.at.Rev + 1, K: 0}:
+	case at.K == 0 && at.Rev > was.at.Rev && (at.Rev-was.at.Rev)%epochGap == 0:
+	default:
+		return was.gap(at)
 	}
 	return nil
 }
 
-// CountChanges returns the number of entries in a history page, up to the first malformed entry.
-func schemaCountChanges(page []byte) (n uint64) {
-	_ = schemaEachChange(page, func(schemaPosition, []byte) error { n++; return nil })
-	return n
+// end is called when the walk has found no more changes. It returns an error if the walk should
+// have reached rev.
+func (c *continuity) end(rev, oldest uint64) error {
+	if c.known && c.at.Rev < rev && rev > oldest {
+		return c.gap(schema.Position{Rev: rev + 1})
+	}
+	return nil
+}
+
+// gap returns the corruption error for the changes that are missing between c and at.
+func (c *continuity) gap(at schema.Position) error {
+	from, to := schema.Position{Rev: c.at.Rev, K: c.at.K + 1}.Bytes(), at.Bytes()
+	return &pages.CorruptionError{
+		Table: string(schema.BucketHistory), From: from[:], To: to[:],
+		Problem: fmt.Sprintf("history lacks what follows revision %d.%d and comes before %d.%d", c.at.Rev, c.at.K, at.Rev, at.K),
+	}
 }

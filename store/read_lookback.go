@@ -1,6 +1,10 @@
 package store
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+)
 
 // lookback finds the changes that were current at a past revision. It follows a key's chain of
 // changes back from the newest. If that chain is long, it also walks the whole history backward
@@ -10,10 +14,10 @@ type lookback struct {
 	o   *overlay
 	rev uint64
 	// seen maps each key that the backward walk has met to its last change at or before rev.
-	seen map[string]schemaPosition
+	seen map[string]schema.Position
 	// at is the position that the backward walk has reached. ended is set once it has reached the
 	// start of the history.
-	at    schemaPosition
+	at    schema.Position
 	ended bool
 }
 
@@ -28,7 +32,7 @@ const (
 )
 
 func (o *overlay) lookback(rev uint64) *lookback {
-	return &lookback{o: o, rev: rev, at: schemaPosition{Rev: rev + 1}}
+	return &lookback{o: o, rev: rev, at: schema.Position{Rev: rev + 1}}
 }
 
 // find returns the change of key that was current at the revision. l is the key's newest change. ok
@@ -39,7 +43,7 @@ func (h *lookback) find(key string, l located) (_ located, ok bool, err error) {
 			return l, ok, err
 		}
 		if at, met := h.seen[key]; met {
-			var c schemaChange
+			var c schema.Change
 			err := h.o.load(at, key, &c)
 			return inFile(c.Pointer()), err == nil, err
 		}
@@ -59,12 +63,12 @@ func (h *lookback) walk() error {
 		return nil
 	}
 	if h.seen == nil {
-		h.seen = map[string]schemaPosition{}
+		h.seen = map[string]schema.Position{}
 	}
 	left := walkSteps
-	err := h.o.walkBack(h.at, func(c *schemaChange) bool {
+	err := h.o.walkBack(h.at, func(c *schema.Change) bool {
 		h.at = c.At
-		if _, later := h.seen[c.Rec.Key]; !later && c.Table == schemaTableKV { // a member's ID may equal a key
+		if _, later := h.seen[c.Rec.Key]; !later && c.Table == schema.TableKV { // a member's ID may equal a key
 			h.seen[strings.Clone(c.Rec.Key)] = c.At
 		}
 		left--

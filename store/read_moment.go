@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/hex"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -44,13 +43,6 @@ func (v *View) moment(rev uint64) (command.Moment, error) {
 	}
 	h, err := v.header(rev)
 	return h.Moment(of, rev), err
-}
-
-// Moment returns the point in time of revision rev, whose header is h. The cluster and the epoch
-// are taken from of.
-func (h *schemaHeader) Moment(of command.Moment, rev uint64) command.Moment {
-	of.Revision, of.Lineage, of.Time, of.Stamp = rev, hex.EncodeToString(h.Lineage[:]), time.Unix(0, h.Wall).UTC(), h.Stamp
-	return of
 }
 
 // timeSamples is the number of intervals into which MomentAt divides the history of an epoch. Each

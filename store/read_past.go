@@ -1,10 +1,13 @@
 package store
 
 import (
+	"context"
+	"fmt"
 	"strings"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // This file implements reads of the past: the state at an earlier revision, and the changes between
@@ -90,10 +93,10 @@ func (v *View) ScanKeysAt(prefix, after string, rev uint64, fn func(key string, 
 // until the view is closed.
 func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.Change) bool) error {
 	var (
-		c      schemaChange
+		c      schema.Change
 		wall   int64
 		wallOf uint64 // revision of wall; neighbors often share one
-		ahead  pagesReadAhead
+		ahead  pages.ReadAhead
 	)
 	return v.scanAt(prefix, after, rev, func(key string, l located) (_ bool, err error) {
 		if l.change != nil {
@@ -104,7 +107,7 @@ func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.C
 			}
 			ahead.Note(c.Enc)
 		}
-		if c.Deleted || c.Table != schemaTableKV {
+		if c.Deleted || c.Table != schema.TableKV {
 			return false, v.badPointer(key, "it leads to a delete")
 		}
 		if c.At.Rev != wallOf || wall == 0 {
@@ -141,8 +144,8 @@ func (v *View) KVRevisionAt(rev uint64) (uint64, error) {
 		return v.version.meta.KVRevision, nil
 	}
 	var last uint64
-	err := v.walkBack(schemaPosition{rev + 1, 0}, func(c *schemaChange) bool {
-		if c.user() {
+	err := v.walkBack(schema.Position{Rev: rev + 1, K: 0}, func(c *schema.Change) bool {
+		if isUserChange(c) {
 			last = c.At.Rev
 		}
 		return last == 0
@@ -187,9 +190,9 @@ func (v *View) PrefixRevisionAt(prefix string, rev uint64) (uint64, error) {
 // from a snapshot file. It returns command.ErrHistoryAway if the first change has not been
 // backfilled yet.
 func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
-	from := schemaPosition{after.Revision, after.K + 1}
+	from := schema.Position{Rev: after.Revision, K: after.K + 1}
 	if after.IsEnd() || after.Revision == 0 {
-		from = schemaPosition{Rev: after.Revision + 1}
+		from = schema.Position{Rev: after.Revision + 1}
 	}
 	if to = min(to, v.version.meta.Revision); from.Rev > to {
 		return nil
@@ -214,15 +217,15 @@ func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn
 		}
 		wall = h.Wall
 	}
-	return v.walk(from, to, func(at schemaPosition, enc []byte) (bool, error) {
-		var c schemaChange
+	return v.walk(from, to, func(at schema.Position, enc []byte) (bool, error) {
+		var c schema.Change
 		if err := c.Decode(at, enc, ""); err != nil {
 			return false, err
 		}
 		if at.K == 0 {
 			wall = c.Header().Wall
 		}
-		if !c.user() || !strings.HasPrefix(c.Rec.Key, prefix) {
+		if !isUserChange(&c) || !strings.HasPrefix(c.Rec.Key, prefix) {
 			return true, nil
 		}
 		return fn(c.Public(wall)), nil
@@ -239,7 +242,7 @@ func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 		return err
 	}
 	for at := l.at; ; {
-		var c schemaChange
+		var c schema.Change
 		if err := v.load(at, key, &c); err != nil {
 			return err
 		}
@@ -248,7 +251,7 @@ func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 			return err
 		}
 		if c.At.Rev <= v.version.meta.Oldest || c.Prev.Rev < v.version.meta.Oldest && c.Created() {
-			c.Prev = schemaPosition{}
+			c.Prev = schema.Position{}
 		}
 		if !fn(c.Public(wall)) {
 			return nil
@@ -273,8 +276,8 @@ func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 // command.Change. Its value is valid until the view is closed. It returns command.ErrCompacted if
 // the change has been dropped, and command.ErrHistoryAway if it has not been backfilled.
 func (v *View) ChangeAt(at command.Position) (command.Change, error) {
-	var c schemaChange
-	p := schemaPosition{at.Revision, at.K}
+	var c schema.Change
+	p := schema.Position{Rev: at.Revision, K: at.K}
 	if p.Rev < v.floor {
 		switch ok, err := v.lookup(p, "", &c); {
 		case err != nil:
@@ -296,7 +299,7 @@ func (v *View) ChangeAt(at command.Position) (command.Change, error) {
 
 // wallOf returns the wall time of c's revision, or 0 if the record that holds the time may have
 // been dropped.
-func (v *View) wallOf(c *schemaChange) (int64, error) {
+func (v *View) wallOf(c *schema.Change) (int64, error) {
 	if c.At.K == 0 {
 		return c.Header().Wall, nil
 	}
@@ -307,29 +310,18 @@ func (v *View) wallOf(c *schemaChange) (int64, error) {
 	return h.Wall, err
 }
 
-func (c *schemaChange) Public(wall int64) command.Change {
-	p := command.Change{
-		At: command.Position{Revision: c.At.Rev, K: c.At.K}, Prev: command.Position{Revision: c.Prev.Rev, K: c.Prev.K},
-		Deleted: c.Deleted, Record: c.Rec, Author: c.Author(),
-	}
-	if wall != 0 {
-		p.Wall = time.Unix(0, wall)
-	}
-	return p
-}
-
 // header returns the header of revision rev, which must be retained.
-func (o *overlay) header(rev uint64) (schemaHeader, error) {
-	var c schemaChange
-	if err := o.load(schemaPosition{Rev: rev}, "", &c); err != nil {
-		return schemaHeader{}, err
+func (o *overlay) header(rev uint64) (schema.Header, error) {
+	var c schema.Change
+	if err := o.load(schema.Position{Rev: rev}, "", &c); err != nil {
+		return schema.Header{}, err
 	}
 	return c.Header(), nil
 }
 
 // walkBack calls fn for each change before the given position, newest first, until fn returns
 // false.
-func (o *overlay) walkBack(before schemaPosition, fn func(c *schemaChange) bool) error {
+func (o *overlay) walkBack(before schema.Position, fn func(c *schema.Change) bool) error {
 	for _, l := range [...]*memtable{o.top, o.under} {
 		if l == nil {
 			continue
@@ -344,17 +336,17 @@ func (o *overlay) walkBack(before schemaPosition, fn func(c *schemaChange) bool)
 	if err != nil {
 		return err
 	}
-	c, err := t.cursor(schemaBucketHistory)
+	c, err := t.cursor(schema.BucketHistory)
 	if err != nil {
 		return err
 	}
 	key := before.Bytes()
 	for err = c.SeekBefore(key[:]); err == nil && c.Key != nil; err = c.Prev() {
-		at, err := schemaDecodePosition(c.Key)
+		at, err := schema.DecodePosition(c.Key)
 		if err != nil {
-			return t.report(corruptAt(schemaBucketHistory, c.Key, err))
+			return t.report(corruptAt(schema.BucketHistory, c.Key, err))
 		}
-		var ch schemaChange
+		var ch schema.Change
 		if err := ch.Decode(at, c.Value, ""); err != nil {
 			return t.report(corruptChange(at, err))
 		}
@@ -418,10 +410,10 @@ func (s *State) HistoryStart(keep command.Retention) (uint64, error) {
 	m := &v.version.meta
 	// first returns the first available revision whose header satisfies fits, which must also hold
 	// for all later revisions. The revision before it is the oldest one that is needed.
-	first := func(fits func(h schemaHeader) bool) uint64 {
+	first := func(fits func(h schema.Header) bool) uint64 {
 		low, high := max(v.floor, 1), m.Revision+1
 		for low < high && err == nil {
-			var h schemaHeader
+			var h schema.Header
 			mid := low + (high-low)/2
 			if h, err = v.header(m.NextRevision(mid - 1)); fits(h) {
 				high = mid
@@ -432,12 +424,62 @@ func (s *State) HistoryStart(keep command.Retention) (uint64, error) {
 		return low
 	}
 	start := min(
-		first(func(h schemaHeader) bool { return m.Stamp-h.Stamp < command.Stamp(keep.Age) }),
-		first(func(h schemaHeader) bool { return m.Changes-h.Changes <= keep.Changes }),
+		first(func(h schema.Header) bool { return m.Stamp-h.Stamp < command.Stamp(keep.Age) }),
+		first(func(h schema.Header) bool { return m.Changes-h.Changes <= keep.Changes }),
 	)
-	start = max(start, first(func(h schemaHeader) bool { return m.ChangeBytes-h.Bytes <= keep.Bytes }))
+	start = max(start, first(func(h schema.Header) bool { return m.ChangeBytes-h.Bytes <= keep.Bytes }))
 	if start--; start < v.floor {
 		start = m.Oldest
 	}
 	return start, err
+}
+
+// Export collects records in pages and calls its callback between views, so that no view stays open
+// while the consumer is slow. These constants limit a page.
+const (
+	exportRecords = 4096
+	exportBytes   = 1 << 20
+)
+
+// Export calls fn for each record whose key starts with prefix, in ascending byte order, as of
+// revision rev. If rev is 0, it uses the revision that is newest when the call starts. fn may be
+// slow, because no view is open while it runs. An error from fn stops the export and is returned
+// unchanged. Other errors come from View.ScanAt or the context.
+func (s *State) Export(ctx context.Context, prefix string, rev uint64, fn func(command.Record) error) error {
+	if rev == 0 {
+		rev = s.Revision()
+	}
+	page := make([]command.Record, 0, 64)
+	for after, more := "", true; more; {
+		var err error
+		if page, more, err = s.exportPage(page[:0], prefix, after, rev); err != nil {
+			return fmt.Errorf("export %q at revision %d: %w", prefix, rev, err)
+		}
+		for _, rec := range page {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			if err := fn(rec); err != nil {
+				return err
+			}
+			after = rec.Key
+		}
+	}
+	return ctx.Err()
+}
+
+func (s *State) exportPage(page []command.Record, prefix, after string, rev uint64) (_ []command.Record, more bool, err error) {
+	v, err := s.view()
+	if err != nil {
+		return page, false, err
+	}
+	defer v.Close()
+	size := 0
+	err = v.ScanAt(prefix, after, rev, func(rec command.Record) bool {
+		page = append(page, rec)
+		size += len(rec.Key) + len(rec.Value)
+		more = len(page) >= exportRecords || size >= exportBytes
+		return !more
+	})
+	return page, more, err
 }

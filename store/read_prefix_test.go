@@ -30,11 +30,11 @@ func TestPrefixSummary_StaysCachedAcrossChanges(t *testing.T) {
 		}
 	}
 	req(20_000, 1)
-	tallies := &s.current.Load().file.sums.summaries
-	pages := len(tallies.byPage)
+	sums := s.current.Load().file.sums
+	pages := sums.CachedSummaries()
 	inOneEntry(t, s, func(b *Batch) { b.Delete("app/01234") })
 	mustFlush(t, s)
-	if left := len(tallies.byPage); pages < 100 || left < pages-10 {
+	if left := sums.CachedSummaries(); pages < 100 || left < pages-10 {
 		t.Errorf("of %d pages %d are known after a change", pages, left)
 	}
 	req(19_999, 2)
@@ -56,8 +56,8 @@ func TestPrefixSummary_MatchesScanAfterPageReuse(t *testing.T) {
 		})
 		mustFlush(t, s)
 		v := mustView(t, s)
-		for subdir := range 10 {
-			prefix := fmt.Sprintf("%d/", subdir)
+		for n := range 10 {
+			prefix := fmt.Sprintf("%d/", n)
 			keys, bytes, ok := v.sizeUnder(prefix)
 			newest, known := v.newestUnder(prefix)
 			var wantKeys, wantBytes, wantNewest uint64

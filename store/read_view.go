@@ -10,6 +10,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // View is a consistent, read-only view of the state. It combines a read transaction of the file
@@ -157,7 +159,7 @@ func (v *View) PrefixRevision(prefix string) (uint64, error) {
 	return max(last, v.version.meta.Buried), err
 }
 
-func memberList(rows []schemaMember) []command.Member {
+func memberList(rows []schema.Member) []command.Member {
 	list := make([]command.Member, len(rows))
 	for i, m := range rows {
 		list[i] = m.Member
@@ -165,7 +167,7 @@ func memberList(rows []schemaMember) []command.Member {
 	return list
 }
 
-func memberRow(rows []schemaMember, id string) (i int, ok bool) {
+func memberRow(rows []schema.Member, id string) (i int, ok bool) {
 	i = sort.Search(len(rows), func(i int) bool { return rows[i].ID >= id })
 	return i, i < len(rows) && rows[i].ID == id
 }
@@ -211,18 +213,18 @@ func (o *overlay) tx() (*fileTx, error) {
 // located refers to a key's change. It holds either the change itself, if that is in a memtable, or
 // its pointer from the file.
 type located struct {
-	at      schemaPosition
+	at      schema.Position
 	deleted bool
-	change  *schemaChange // nil if the change is in the file
-	stored  schemaPointer // set if the change is in the file
+	change  *schema.Change // nil if the change is in the file
+	stored  schema.Pointer // set if the change is in the file
 }
 
-func inMemory(c *schemaChange) located { return located{at: c.At, deleted: c.Deleted, change: c} }
+func inMemory(c *schema.Change) located { return located{at: c.At, deleted: c.Deleted, change: c} }
 
-func inFile(p schemaPointer) located { return located{at: p.At, deleted: p.Deleted, stored: p} }
+func inFile(p schema.Pointer) located { return located{at: p.At, deleted: p.Deleted, stored: p} }
 
 // pointer returns the pointer to the change.
-func (l *located) pointer() schemaPointer {
+func (l *located) pointer() schema.Pointer {
 	if l.change != nil {
 		return l.change.Pointer()
 	}
@@ -247,7 +249,7 @@ func (o *overlay) find(key string, withDeleted bool) (l located, ok bool, err er
 }
 
 // buffered returns the last change of key in the memtables, or nil.
-func (o *overlay) buffered(key string) *schemaChange {
+func (o *overlay) buffered(key string) *schema.Change {
 	c, ok := o.top.get(key)
 	if !ok {
 		c, _ = o.under.get(key)
@@ -256,7 +258,7 @@ func (o *overlay) buffered(key string) *schemaChange {
 }
 
 // locate is like find, for a caller that already has the result of buffered.
-func (o *overlay) locate(key string, buffered *schemaChange, withDeleted bool) (l located, ok bool, err error) {
+func (o *overlay) locate(key string, buffered *schema.Change, withDeleted bool) (l located, ok bool, err error) {
 	if buffered != nil {
 		l, ok = inMemory(buffered), true
 	} else {
@@ -291,7 +293,7 @@ func (o *overlay) report(err error) error {
 
 // load sets c to the change at p, and reports a missing change as corruption. c is valid until the
 // overlay is closed.
-func (o *overlay) load(p schemaPosition, key string, c *schemaChange) error {
+func (o *overlay) load(p schema.Position, key string, c *schema.Change) error {
 	ok, err := o.lookup(p, key, c)
 	if err == nil && !ok {
 		err = o.report(corruptChange(p, command.ErrDamaged.With("history has no revision %d.%d", p.Rev, p.K)))
@@ -300,7 +302,7 @@ func (o *overlay) load(p schemaPosition, key string, c *schemaChange) error {
 }
 
 // lookup is like load, but returns ok == false if the change is missing.
-func (o *overlay) lookup(p schemaPosition, key string, c *schemaChange) (ok bool, err error) {
+func (o *overlay) lookup(p schema.Position, key string, c *schema.Change) (ok bool, err error) {
 	for _, l := range [...]*memtable{o.top, o.under} {
 		if m := l.at(p); m != nil {
 			*c = *m
@@ -338,11 +340,11 @@ func (o *overlay) peek(key string, l located) (command.Record, error) {
 	if l.change != nil {
 		return l.change.Rec, nil
 	}
-	var c schemaChange
+	var c schema.Change
 	if err := o.load(l.at, key, &c); err != nil {
 		return command.Record{}, err
 	}
-	if c.Deleted || c.Table != schemaTableKV {
+	if c.Deleted || c.Table != schema.TableKV {
 		return command.Record{}, o.badPointer(key, "it leads to a delete")
 	}
 	return c.Rec, nil
@@ -350,7 +352,7 @@ func (o *overlay) peek(key string, l located) (command.Record, error) {
 
 // badPointer reports and returns corruption of a key's pointer.
 func (o *overlay) badPointer(key, problem string) error {
-	return o.report(corruptAt(schemaBucketKeys, schemaBytesOf(key), command.ErrDamaged.With("pointer of key %q: %s", key, problem)))
+	return o.report(corruptAt(schema.BucketKeys, schema.BytesOf(key), command.ErrDamaged.With("pointer of key %q: %s", key, problem)))
 }
 
 // asOf follows a key's chain of changes back from l to the change that was current at rev.
@@ -361,7 +363,7 @@ func (o *overlay) asOf(key string, l located, rev uint64) (located, bool, error)
 // follow is like asOf, but takes at most steps steps, so the result may still be later than rev.
 func (o *overlay) follow(key string, l located, rev uint64, steps int) (located, bool, error) {
 	for ; l.at.Rev > rev && steps > 0; steps-- {
-		var c schemaChange
+		var c schema.Change
 		if l.change != nil {
 			c = *l.change
 		} else if err := o.load(l.at, key, &c); err != nil {
@@ -373,7 +375,7 @@ func (o *overlay) follow(key string, l located, rev uint64, steps int) (located,
 		if !c.Prev.Less(l.at) {
 			return located{}, false, o.report(corruptChange(l.at, command.ErrDamaged.With("revision %d.%d follows a later one", l.at.Rev, l.at.K)))
 		}
-		var p schemaChange
+		var p schema.Change
 		if err := o.load(c.Prev, key, &p); err != nil {
 			return located{}, false, err
 		}
@@ -397,8 +399,8 @@ func (o *overlay) scanRecords(prefix, after string, fn func(command.Record) bool
 type source struct {
 	key  string // for a table, valid only until the next step
 	ok   bool
-	tree btree.MapIter[string, *schemaChange]
-	file *pagesCursor
+	tree btree.MapIter[string, *schema.Change]
+	file *pages.Cursor
 	tomb bool
 }
 
@@ -406,7 +408,7 @@ func (s *source) seek(key string) (err error) {
 	if s.file == nil {
 		s.ok = s.tree.Seek(key)
 	} else {
-		err = s.file.Seek(schemaBytesOf(key))
+		err = s.file.Seek(schema.BytesOf(key))
 	}
 	s.readKey()
 	return err
@@ -426,7 +428,7 @@ func (s *source) readKey() {
 	switch {
 	case s.file != nil:
 		s.ok = s.file.Key != nil
-		s.key = schemaStringOf(s.file.Key)
+		s.key = schema.StringOf(s.file.Key)
 	case s.ok:
 		s.key = s.tree.Key()
 	}
@@ -436,11 +438,11 @@ func (s *source) located() (located, error) {
 	if s.file == nil {
 		return inMemory(s.tree.Value()), nil
 	}
-	table := schemaBucketKeys
+	table := schema.BucketKeys
 	if s.tomb {
-		table = schemaBucketTombs
+		table = schema.BucketTombs
 	}
-	p, err := schemaDecodePointerIn(s.tomb, s.file.Key, s.file.Value)
+	p, err := schema.DecodePointerIn(s.tomb, s.file.Key, s.file.Value)
 	return inFile(p), corruptAt(table, s.file.Key, err)
 }
 
@@ -459,13 +461,13 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 			sources = append(sources, source{tree: l.keys.Iter()})
 		}
 	}
-	keys, err := t.cursor(schemaBucketKeys)
+	keys, err := t.cursor(schema.BucketKeys)
 	if err != nil {
 		return err
 	}
 	sources = append(sources, source{file: keys})
 	if withDeleted || o.limit > 0 {
-		tombs, err := t.cursor(schemaBucketTombs)
+		tombs, err := t.cursor(schema.BucketTombs)
 		if err != nil {
 			return err
 		}

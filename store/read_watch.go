@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // watches tracks the goroutines that wait for changes. Without watches, publishing costs one atomic
@@ -93,7 +94,7 @@ func (w *watches) countLength(t command.Target, by int) {
 func (s *State) SettingsChanged() uint64 { return s.settingsChanges.Load() }
 
 // wake wakes the watches that match any of the changes, which must already be visible.
-func (w *watches) wake(changes []*schemaChange) {
+func (w *watches) wake(changes []*schema.Change) {
 	if w.waiting.Load() == 0 {
 		return
 	}
@@ -102,7 +103,7 @@ func (w *watches) wake(changes []*schemaChange) {
 	for _, c := range changes {
 		key := c.Rec.Key
 		switch {
-		case c.Table != schemaTableKV:
+		case c.Table != schema.TableKV:
 			w.fire(command.Target{Kind: command.TargetMembers})
 		case strings.HasPrefix(key, SpaceSessions):
 			w.fire(command.Target{Kind: command.TargetSessions})

@@ -7,6 +7,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // If only some ranges of a state file are corrupt, the node requests just those ranges. A peer with
@@ -17,8 +19,8 @@ import (
 // repairRequest is the part of a transferRequest that lists the corrupt ranges of a file.
 type repairRequest struct {
 	// Revision and Lineage identify the state in the corrupt file.
-	Revision uint64       `json:"revision"`
-	Lineage  schemaDigest `json:"lineage"`
+	Revision uint64        `json:"revision"`
+	Lineage  schema.Digest `json:"lineage"`
 	// Oldest is the requester's compaction point. A peer with a later point may have dropped
 	// deletes that the requester still needs.
 	Oldest uint64        `json:"oldest"`
@@ -55,7 +57,7 @@ func (s *State) newRepairRequest() *repairRequest {
 	}
 	req := &repairRequest{Revision: m.Revision, Lineage: m.Lineage, Oldest: m.Oldest}
 	for _, d := range found {
-		if d.Table == pagesWholeFile {
+		if d.Table == pages.WholeFile {
 			return nil
 		}
 		req.Ranges = append(req.Ranges, repairRange{d.Table, d.From, d.To})
@@ -72,10 +74,10 @@ func (s *State) canRepair(req *repairRequest) bool {
 
 // repair sends the correct contents of the requested ranges.
 func (c *transferSender) repair(req *repairRequest) error {
-	c.out.header(&transferHeader{Kind: command.CopyRange, Format: schemaFormat, Revision: req.Revision, Lineage: req.Lineage})
+	c.out.header(&transferHeader{Kind: command.CopyRange, Format: schema.Format, Revision: req.Revision, Lineage: req.Lineage})
 	for _, r := range req.Ranges {
 		var err error
-		if r.Table == string(schemaBucketHistory) {
+		if r.Table == string(schema.BucketHistory) {
 			err = c.source.historyRange(&r, req.Revision)
 		} else {
 			err = c.source.pointerRange(&r, req.Revision)
@@ -95,14 +97,14 @@ func (c *transferSender) repair(req *repairRequest) error {
 // historyRange writes the changes in a range of the history, ending with revision through at the
 // latest.
 func (c *pageSource) historyRange(r *repairRange, through uint64) error {
-	from, n := schemaPositionFromBound(r.From), uint64(0)
+	from, n := schema.PositionFromBound(r.From), uint64(0)
 	err := c.read(func(v *View) error {
-		return v.walk(from, through, func(at schemaPosition, enc []byte) (bool, error) {
+		return v.walk(from, through, func(at schema.Position, enc []byte) (bool, error) {
 			key := at.Bytes()
 			if !r.has(key[:]) {
 				return false, nil
 			}
-			c.page = schemaAppendChange(c.page, at, enc)
+			c.page = schema.AppendChange(c.page, at, enc)
 			n++
 			return len(c.page) <= maxRepairBytes, nil
 		})
@@ -121,12 +123,12 @@ func (c *pageSource) pointerRange(r *repairRange, at uint64) error {
 			return err
 		}
 		add := func(key string, l located) (bool, error) {
-			if !r.has(schemaBytesOf(key)) {
+			if !r.has(schema.BytesOf(key)) {
 				return false, nil
 			}
 			l, ok, err := v.asOf(key, l, at)
 			if err == nil && ok {
-				c.page = schemaAppendPointer(c.page, key, l.pointer())
+				c.page = schema.AppendPointer(c.page, key, l.pointer())
 				n++
 			}
 			return len(c.page) <= maxRepairBytes, err
@@ -147,18 +149,9 @@ func (c *pageSource) pointerRange(r *repairRange, at uint64) error {
 	return c.out.writePointers(c.page, n)
 }
 
-// PositionFromBound decodes a bound of a history range as a position. Unlike DecodePosition it
-// accepts any length, because a corrupt page may have truncated the bound.
-func schemaPositionFromBound(b []byte) schemaPosition {
-	var full [schemaPositionSize]byte
-	copy(full[:], b)
-	p, _ := schemaDecodePosition(full[:])
-	return p
-}
-
 // repairSink collects the pages of a repair in memory.
 type repairSink struct {
-	changes map[schemaPosition][]byte
+	changes map[schema.Position][]byte
 	keys    map[string]repairPointer
 	size    int
 	// The peer has all records at or above revision oldest, and only the live records below it.
@@ -185,8 +178,8 @@ func (t *repairSink) history(page []byte) error {
 	if err := t.grow(page); err != nil {
 		return err
 	}
-	return schemaEachChange(page, func(at schemaPosition, enc []byte) error {
-		var c schemaChange
+	return schema.EachChange(page, func(at schema.Position, enc []byte) error {
+		var c schema.Change
 		t.changes[at] = enc
 		return c.Decode(at, enc, "")
 	})
@@ -196,26 +189,26 @@ func (t *repairSink) pointers(page []byte) error {
 	if err := t.grow(page); err != nil {
 		return err
 	}
-	return schemaEachPointer(page, func(key, pointer []byte, deleted bool) error {
-		_, err := schemaDecodePointerIn(deleted, key, pointer)
+	return schema.EachPointer(page, func(key, pointer []byte, deleted bool) error {
+		_, err := schema.DecodePointerIn(deleted, key, pointer)
 		t.keys[string(key)] = repairPointer{pointer, deleted}
 		return err
 	})
 }
 
 // receiveRange receives a repair and applies it.
-func (s *State) receiveRange(in *transferReader, h *transferHeader) (*schemaMeta, error) {
+func (s *State) receiveRange(in *transferReader, h *transferHeader) (*schema.Meta, error) {
 	file, req := s.current.Load().file, s.newRepairRequest()
 	if req == nil {
 		return nil, command.ErrNotReady.With("there is nothing to repair")
 	}
-	t := &repairSink{changes: map[schemaPosition][]byte{}, keys: map[string]repairPointer{}}
+	t := &repairSink{changes: map[schema.Position][]byte{}, keys: map[string]repairPointer{}}
 	state, err := in.body(t)
 	if err != nil {
 		return nil, err
 	}
 	t.oldest, t.dropped = min(state.Meta.Oldest, req.Oldest), req.Oldest
-	var m *schemaMeta
+	var m *schema.Meta
 	err = s.retryWhileFull(func() (err error) {
 		m, err = s.putRanges(file, h, req, t)
 		return err
@@ -224,7 +217,7 @@ func (s *State) receiveRange(in *transferReader, h *transferHeader) (*schemaMeta
 }
 
 // putRanges writes the received ranges to file, unless the file has changed since the request.
-func (s *State) putRanges(file *stateFile, h *transferHeader, req *repairRequest, t *repairSink) (*schemaMeta, error) {
+func (s *State) putRanges(file *stateFile, h *transferHeader, req *repairRequest, t *repairSink) (*schema.Meta, error) {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	ver, m := s.current.Load(), &s.durable.Load().meta
@@ -244,7 +237,7 @@ func (s *State) putRanges(file *stateFile, h *transferHeader, req *repairRequest
 		return nil, err
 	}
 	for _, r := range req.Ranges {
-		ver.file.corruption.markRepaired(&pagesCorruptionError{Table: r.Table, From: r.From, To: r.To})
+		ver.file.corruption.markRepaired(&pages.CorruptionError{Table: r.Table, From: r.From, To: r.To})
 	}
 	return m, nil
 }
@@ -252,7 +245,7 @@ func (s *State) putRanges(file *stateFile, h *transferHeader, req *repairRequest
 // hasDataFor reports whether anything was received for r. A corrupt range is never empty, because
 // it contains at least the record in which the corruption was found.
 func (t *repairSink) hasDataFor(r *repairRange) bool {
-	if r.Table == string(schemaBucketHistory) {
+	if r.Table == string(schema.BucketHistory) {
 		for at := range t.changes {
 			if key := at.Bytes(); r.has(key[:]) {
 				return true
@@ -271,10 +264,10 @@ func (t *repairSink) hasDataFor(r *repairRange) bool {
 // repair replaces the contents of the ranges with the received data, in one transaction. A corrupt
 // record that was not received is deleted, because the peer has compacted it.
 func (f *stateFile) repair(req *repairRequest, t *repairSink) error {
-	return f.update(func(tx *writeTx, l *schemaLocal) error {
+	return f.update(func(tx *writeTx, l *schema.Local) error {
 		for _, r := range req.Ranges {
 			var err error
-			if r.Table == string(schemaBucketHistory) {
+			if r.Table == string(schema.BucketHistory) {
 				err = t.repairHistory(f, tx, &r, l)
 			} else {
 				err = t.repairPointers(f, tx, &r)
@@ -287,10 +280,10 @@ func (f *stateFile) repair(req *repairRequest, t *repairSink) error {
 	})
 }
 
-func (t *repairSink) repairHistory(f *stateFile, tx *writeTx, r *repairRange, l *schemaLocal) error {
-	history := tx.table(schemaBucketHistory)
-	least := schemaPosition{Rev: max(t.oldest, t.dropped)}.Bytes() // below this, the number of lost records is unknown
-	marks, err := history.ClearCorruptLeaves(f, r, least[:])
+func (t *repairSink) repairHistory(f *stateFile, tx *writeTx, r *repairRange, l *schema.Local) error {
+	history := tx.table(schema.BucketHistory)
+	least := schema.Position{Rev: max(t.oldest, t.dropped)}.Bytes() // below this, the number of lost records is unknown
+	marks, err := history.ClearCorruptLeaves(f.handle, r.From, r.To, least[:])
 	if err != nil {
 		return err
 	}
@@ -307,12 +300,12 @@ func (t *repairSink) repairHistory(f *stateFile, tx *writeTx, r *repairRange, l 
 			}
 			continue
 		}
-		at, err := schemaDecodePosition(k)
+		at, err := schema.DecodePosition(k)
 		if err == nil {
 			if _, ok := t.changes[at]; ok {
 				continue // it is overwritten below
 			}
-			if err = schemaVerifyChange(at, v); err == nil {
+			if err = schema.VerifyChange(at, v); err == nil {
 				continue // the peer has compacted it, but it is intact here
 			}
 			if at.Rev >= t.oldest {
@@ -331,7 +324,7 @@ func (t *repairSink) repairHistory(f *stateFile, tx *writeTx, r *repairRange, l 
 		l.Records--
 	}
 	history.FillPercent = 1
-	for _, at := range slices.SortedFunc(maps.Keys(t.changes), schemaComparePositions) {
+	for _, at := range slices.SortedFunc(maps.Keys(t.changes), schema.ComparePositions) {
 		key := at.Bytes()
 		if !r.has(key[:]) {
 			continue
@@ -355,36 +348,26 @@ func (t *repairSink) repairHistory(f *stateFile, tx *writeTx, r *repairRange, l 
 
 // needed reports whether a received change belongs in the file. The peer may still have records
 // that this node has already dropped.
-func (t *repairSink) needed(tx *writeTx, at schemaPosition) (bool, error) {
-	var c schemaChange
-	if at.Rev >= t.oldest || c.Decode(at, t.changes[at], "") != nil || c.Table != schemaTableKV {
+func (t *repairSink) needed(tx *writeTx, at schema.Position) (bool, error) {
+	var c schema.Change
+	if at.Rev >= t.oldest || c.Decode(at, t.changes[at], "") != nil || c.Table != schema.TableKV {
 		return true, nil
 	}
-	pointer, err := tx.table(schemaBucketKeys).Get(schemaBytesOf(c.Rec.Key))
+	pointer, err := tx.table(schema.BucketKeys).Get(schema.BytesOf(c.Rec.Key))
 	if err != nil {
 		return false, err
 	}
-	p, err := schemaDecodePointer(schemaBytesOf(c.Rec.Key), pointer)
+	p, err := schema.DecodePointer(schema.BytesOf(c.Rec.Key), pointer)
 	return err != nil || p.At == at, nil
-}
-
-func schemaComparePositions(a, b schemaPosition) int {
-	switch {
-	case a.Less(b):
-		return -1
-	case b.Less(a):
-		return 1
-	}
-	return 0
 }
 
 // repairPointers replaces the pointers in a key range, in both the keys and the tombs table, with
 // the received pointers.
 func (t *repairSink) repairPointers(f *stateFile, tx *writeTx, r *repairRange) error {
-	keys, tombs := tx.table(schemaBucketKeys), tx.table(schemaBucketTombs)
-	for _, b := range [...]*pagesWriteTable{keys, tombs} {
+	keys, tombs := tx.table(schema.BucketKeys), tx.table(schema.BucketTombs)
+	for _, b := range [...]*pages.WriteTable{keys, tombs} {
 		if string(b.Name) == r.Table {
-			if _, err := b.ClearCorruptLeaves(f, r, nil); err != nil {
+			if _, err := b.ClearCorruptLeaves(f.handle, r.From, r.To, nil); err != nil {
 				return err
 			}
 		}

@@ -12,57 +12,32 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
-
-// CorruptionError is a command.ErrDamaged that locates the corruption. It covers the keys of Table
-// from From up to, but not including, To. A nil To means the end of the table.
-type pagesCorruptionError struct {
-	Table    string
-	From, To []byte
-	Problem  string
-}
-
-func (e *pagesCorruptionError) Error() string { return e.Unwrap().Error() }
-
-// Unwrap returns command.ErrDamaged with the problem as its detail.
-func (e *pagesCorruptionError) Unwrap() error { return command.ErrDamaged.With("%s", e.Problem) }
-
-// WholeFile is the CorruptionError.Table of corruption that cannot be attributed to a key range,
-// such as a bad branch page.
-const pagesWholeFile = "file"
 
 // corruptAt locates a corruption error at one key of a table. It returns other errors, and errors
 // that already have a location, unchanged.
 func corruptAt(table, key []byte, err error) error {
-	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*pagesCorruptionError)) {
+	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*pages.CorruptionError)) {
 		return err
 	}
 	from := bytes.Clone(key)
-	return &pagesCorruptionError{string(table), from, append(from[:len(from):len(from)], 0), pagesProblemOf(err)}
+	return &pages.CorruptionError{Table: string(table), From: from, To: append(from[:len(from):len(from)], 0), Problem: pages.ProblemOf(err)}
 }
 
 // corruptChange is corruptAt for a corrupt or missing change at p.
-func corruptChange(p schemaPosition, err error) error {
+func corruptChange(p schema.Position, err error) error {
 	key := p.Bytes()
-	return corruptAt(schemaBucketHistory, key[:], err)
+	return corruptAt(schema.BucketHistory, key[:], err)
 }
 
 // corruptFile is like corruptAt, for corruption whose location is unknown.
 func corruptFile(err error) error {
-	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*pagesCorruptionError)) {
+	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*pages.CorruptionError)) {
 		return err
 	}
-	return &pagesCorruptionError{Table: pagesWholeFile, Problem: pagesProblemOf(err)}
-}
-
-// ProblemOf returns the detail text of a command.ErrDamaged, or the whole text of an error without
-// a detail.
-func pagesProblemOf(err error) string {
-	var e *command.Error
-	if errors.As(err, &e) && e.Detail != "" {
-		return e.Detail
-	}
-	return err.Error()
+	return &pages.CorruptionError{Table: pages.WholeFile, Problem: pages.ProblemOf(err)}
 }
 
 // corruptionList holds the ranges of one state file that were found corrupt and have not been
@@ -76,7 +51,7 @@ type corruptionList struct {
 }
 
 type corruptRange struct {
-	pagesCorruptionError
+	pages.CorruptionError
 	found time.Time
 }
 
@@ -110,7 +85,7 @@ func (d *corruptionList) announce(r *corruptRange) {
 // add records err if it is a pages.CorruptionError, and returns err. A range that is already
 // covered is not announced again.
 func (d *corruptionList) add(err error) error {
-	e, ok := errors.AsType[*pagesCorruptionError](err)
+	e, ok := errors.AsType[*pages.CorruptionError](err)
 	if !ok {
 		return err
 	}
@@ -175,10 +150,10 @@ func (r *corruptRange) widen(o *corruptRange) {
 }
 
 // markRepaired removes the ranges that r covers, after r has been rewritten.
-func (d *corruptionList) markRepaired(r *pagesCorruptionError) {
+func (d *corruptionList) markRepaired(r *pages.CorruptionError) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	repaired := corruptRange{pagesCorruptionError: *r}
+	repaired := corruptRange{CorruptionError: *r}
 	d.found = slices.DeleteFunc(d.found, func(r corruptRange) bool { return repaired.covers(&r) })
 }
 
@@ -198,13 +173,13 @@ func (d *corruptionList) ranges() []corruptRange {
 // public converts r to the form that the API shows.
 func (r *corruptRange) public() command.Damage {
 	p := command.Damage{Table: r.Table, Problem: r.Problem, Found: r.found}
-	if r.Table == pagesWholeFile {
+	if r.Table == pages.WholeFile {
 		return p
 	}
 	text := func(b []byte) string { return fmt.Sprintf("%q", bytes.TrimSuffix(b, []byte{0})) }
-	if r.Table == string(schemaBucketHistory) {
+	if r.Table == string(schema.BucketHistory) {
 		text = func(b []byte) string {
-			at, _ := schemaDecodePosition(b[:min(len(b), schemaPositionSize)]) // drop the zero byte of an end bound
+			at, _ := schema.DecodePosition(b[:min(len(b), schema.PositionSize)]) // drop the zero byte of an end bound
 			return fmt.Sprintf("%d.%d", at.Rev, at.K)
 		}
 	}

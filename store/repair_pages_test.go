@@ -7,11 +7,15 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // pageFixture is a closed state, together with the contents of its file after each flush.
@@ -28,7 +32,7 @@ func newPageFixture(t *testing.T) *pageFixture {
 	l := &pageFixture{dir: t.TempDir(), truth: map[string]string{}}
 	s := openTestState(t, StateConfig{Dir: l.dir})
 	file := func() []byte {
-		b, err := os.ReadFile(filepath.Join(l.dir, datadirStateFile))
+		b, err := os.ReadFile(filepath.Join(l.dir, datadir.StateFile))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,7 +63,7 @@ func newPageFixture(t *testing.T) *pageFixture {
 		t.Fatal(err)
 	}
 	l.files = append(l.files, file())
-	p, err := boltfile.Open(filepath.Join(l.dir, datadirStateFile))
+	p, err := boltfile.Open(filepath.Join(l.dir, datadir.StateFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,12 +73,16 @@ func newPageFixture(t *testing.T) *pageFixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table := newSumTable(p.Pages)
-	if err := table.markUsed(&p.Meta, list); err != nil {
+	ids, err := boltfile.FreePages(list)
+	if err != nil {
 		t.Fatal(err)
 	}
-	for id := range p.Pages {
-		if table.used.has(id) {
+	free := map[uint64]bool{}
+	for id := range slices.Chunk(ids, 8) {
+		free[boltfile.ByteOrder.Uint64(id)] = true
+	}
+	for id := uint64(2); id < p.Pages; id++ {
+		if !free[id] {
 			l.used = append(l.used, id)
 		}
 	}
@@ -95,7 +103,7 @@ func (l *pageFixture) with(t *testing.T, pages map[uint64][]byte) (*State, error
 	if err := os.CopyFS(dir, os.DirFS(l.dir)); err != nil {
 		t.Fatal(err)
 	}
-	f, err := os.OpenFile(filepath.Join(dir, datadirStateFile), os.O_RDWR, 0)
+	f, err := os.OpenFile(filepath.Join(dir, datadir.StateFile), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -240,18 +248,29 @@ func (l *pageFixture) leaves(t *testing.T, table []byte) map[uint64][]byte {
 	}
 	defer s.Close()
 	leaves := map[uint64][]byte{}
-	if err := s.current.Load().file.read(func(tx *fileTx) error {
-		c, err := tx.cursor(table)
-		if err != nil {
-			return err
-		}
-		for err = c.Seek(nil); err == nil && c.Key != nil; err = c.Next() {
-			leaf := &c.c.path[len(c.c.path)-1]
-			if from, _ := c.c.bounds(); from != nil && len(leaf.page) == l.size {
-				leaves[boltfile.ByteOrder.Uint64(leaf.page)] = bytes.Clone(c.Key)
+	var walk func(id uint64, first bool) error
+	walk = func(id uint64, first bool) error {
+		page := l.files[len(l.files)-1][int(id)*l.size:]
+		leaf, count, err := boltfile.Elements(page)
+		overflows := boltfile.ByteOrder.Uint32(page[12:]) > 0
+		for i := 0; i < count && err == nil; i++ {
+			var e boltfile.Element
+			switch e, err = boltfile.ElementAt(page, leaf, i); {
+			case err != nil:
+			case !leaf:
+				err = walk(e.Child, first && i == 0)
+			case !first && !overflows:
+				leaves[id] = e.Key
 			}
 		}
 		return err
+	}
+	if err := s.current.Load().file.read(func(tx *fileTx) error {
+		root, err := tx.root(table)
+		if err != nil {
+			return err
+		}
+		return walk(root, true)
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -275,7 +294,7 @@ func TestRepair_FetchesOnlyCorruptLeaf(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer peer.Close()
-	for _, table := range [][]byte{schemaBucketHistory, schemaBucketKeys} {
+	for _, table := range [][]byte{schema.BucketHistory, schema.BucketKeys} {
 		for id := range l.leaves(t, table) {
 			s, err := l.with(t, map[uint64][]byte{id: l.bad(id)})
 			if err != nil {
@@ -319,7 +338,7 @@ func TestRepair_FailsForLeafBelowCompactionPoint(t *testing.T) {
 	}
 	compact(peer)
 	asked := 0
-	for id := range l.leaves(t, schemaBucketHistory) {
+	for id := range l.leaves(t, schema.BucketHistory) {
 		s, err := l.with(t, map[uint64][]byte{id: l.bad(id)})
 		if err != nil {
 			continue // the file cannot be opened without this page
@@ -340,7 +359,7 @@ func TestRepair_FailsForLeafBelowCompactionPoint(t *testing.T) {
 // A write copies the other records of the page that it changes.
 func TestFlush_DoesNotCopyCorruptPages(t *testing.T) {
 	l := newPageFixture(t)
-	for id, key := range l.leaves(t, schemaBucketKeys) {
+	for id, key := range l.leaves(t, schema.BucketKeys) {
 		for _, change := range []func(s *State){
 			func(s *State) { putKey(t, s, string(key), "anew") },
 			func(s *State) { deleteKey(t, s, string(key)) },
@@ -350,7 +369,7 @@ func TestFlush_DoesNotCopyCorruptPages(t *testing.T) {
 				t.Fatal(err)
 			}
 			change(s)
-			f, err := os.OpenFile(filepath.Join(s.cfg.Dir, datadirStateFile), os.O_RDWR, 0)
+			f, err := os.OpenFile(filepath.Join(s.cfg.Dir, datadir.StateFile), os.O_RDWR, 0)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -372,11 +391,11 @@ func TestFlush_DoesNotCopyCorruptPages(t *testing.T) {
 // Checksums are saved after the commit, so a crash in between leaves them behind the state file.
 func TestPageChecksums_CatchUpAfterCrash(t *testing.T) {
 	l := newPageFixture(t)
-	kept, err := os.ReadFile(filepath.Join(l.dir, datadirStateFile+pagesChecksumSuffix))
+	kept, err := os.ReadFile(filepath.Join(l.dir, datadir.StateFile+pages.ChecksumSuffix))
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := pagesReadChecksumFile(filepath.Join(l.dir, datadirStateFile+pagesChecksumSuffix))
+	k, err := pages.ReadChecksumFile(filepath.Join(l.dir, datadir.StateFile+pages.ChecksumSuffix))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -386,7 +405,7 @@ func TestPageChecksums_CatchUpAfterCrash(t *testing.T) {
 		if err := os.WriteFile(path, kept[:size], 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if k, err := pagesReadChecksumFile(path); err != nil || k.Size == 0 {
+		if k, err := pages.ReadChecksumFile(path); err != nil || k.Size == 0 {
 			break
 		} else if _, ok := behind[k.TxID]; !ok {
 			behind[k.TxID] = size
@@ -397,7 +416,7 @@ func TestPageChecksums_CatchUpAfterCrash(t *testing.T) {
 		t.Fatalf("there are records of %d transactions", len(behind))
 	}
 	for tx, size := range behind {
-		if err := os.WriteFile(filepath.Join(l.dir, datadirStateFile+pagesChecksumSuffix), kept[:size], 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(l.dir, datadir.StateFile+pages.ChecksumSuffix), kept[:size], 0o600); err != nil {
 			t.Fatal(err)
 		}
 		s, err := l.with(t, nil)
@@ -411,7 +430,7 @@ func TestPageChecksums_CatchUpAfterCrash(t *testing.T) {
 		if k.TxID-tx > 1 {
 			continue
 		}
-		for id := range l.leaves(t, schemaBucketKeys) {
+		for id := range l.leaves(t, schema.BucketKeys) {
 			if back := l.page(0, id); !bytes.Equal(back, l.page(len(l.files)-1, id)) {
 				continue // the page has been rewritten since
 			}
@@ -432,9 +451,9 @@ func TestPageChecksums_FollowReplacedFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, s := range map[string]*State{"rewritten": from, "copied": to} {
-		k, err := pagesReadChecksumFile(filepath.Join(s.cfg.Dir, datadirStateFile+pagesChecksumSuffix))
-		if sums := s.current.Load().file.sums; err != nil || k.TxID != sums.tx.Load() || sums.Incomplete() {
-			t.Errorf("%s: %v, kept for transaction %d of %d", name, err, k.TxID, sums.tx.Load())
+		k, err := pages.ReadChecksumFile(filepath.Join(s.cfg.Dir, datadir.StateFile+pages.ChecksumSuffix))
+		if sums := s.current.Load().file.sums; err != nil || k.TxID != sums.TxID() || sums.Incomplete() {
+			t.Errorf("%s: %v, kept for transaction %d of %d", name, err, k.TxID, sums.TxID())
 		}
 		putKey(t, s, "after", "it")
 		mustFlush(t, s)

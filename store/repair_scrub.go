@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // The scrub reads the whole state file once per period. It finds corruption while peers still have
@@ -35,14 +38,14 @@ const (
 // it starts with a fast pass that computes them.
 func (s *State) runScrub() {
 	if file, _ := s.durableFile(); file.sums.Incomplete() {
-		pace := rateLimiter{stop: s.stop, rate: rewriteRate, began: time.Now()}
-		if err := s.scrub(func(bytes int) error { pace.wait(bytes); return s.usable() }); err == nil {
+		limiter := rateLimiter{ctx: s.ctx, rate: rewriteRate, began: time.Now()}
+		if err := s.scrub(func(bytes int) error { limiter.wait(bytes); return s.usable() }); err == nil {
 			s.saveChecksums(file)
 		}
 	}
 	for s.cfg.ScrubPeriod > 0 {
 		began := time.Now()
-		err := s.scrub(s.scrubPace())
+		err := s.scrub(s.scrubPause())
 		switch {
 		case errors.Is(err, command.ErrStopping):
 			return
@@ -52,30 +55,23 @@ func (s *State) runScrub() {
 			s.scrubbed.Store(time.Now().UnixNano())
 			s.log.Debug("state file scrubbed", "took", time.Since(began))
 		}
-		select {
-		case <-time.After(max(time.Second, s.cfg.ScrubPeriod-time.Since(began))):
-		case <-s.stop:
+		if !retry.Sleep(s.ctx, max(time.Second, s.cfg.ScrubPeriod-time.Since(began))) {
 			return
 		}
 	}
 }
 
-// scrubPace returns a function that pauses after the given number of bytes, so that a pass over the
+// scrubPause returns a function that pauses after the given number of bytes, so that a pass over the
 // file at its current size takes about one period.
-func (s *State) scrubPace() func(bytes int) error {
+func (s *State) scrubPause() func(bytes int) error {
 	size := int64(1)
-	_ = s.scrubView(func(t *fileTx, _ *schemaMeta) error {
-		size = max(size, int64(len(t.shared.pages.data)))
+	_ = s.scrubView(func(t *fileTx, _ *schema.Meta) error {
+		size = max(size, int64(t.shared.pages.Size()))
 		return nil
 	})
 	period := s.cfg.ScrubPeriod - s.cfg.ScrubPeriod/scrubSlack
 	return func(bytes int) error {
-		select {
-		case <-time.After(time.Duration(float64(period) * min(float64(bytes)/float64(size), 1))):
-			return nil
-		case <-s.stop:
-			return command.ErrStopping
-		}
+		return s.sleep(time.Duration(float64(period) * min(float64(bytes)/float64(size), 1)))
 	}
 }
 
@@ -92,7 +88,7 @@ func (s *State) scrub(pause func(bytes int) error) error {
 
 // scrubView runs fn on a view of the file alone. It ignores corruption errors, which fn must
 // already have reported, so that the pass continues.
-func (s *State) scrubView(fn func(t *fileTx, m *schemaMeta) error) error {
+func (s *State) scrubView(fn func(t *fileTx, m *schema.Meta) error) error {
 	v, err := s.fileView()
 	if err != nil {
 		return err
@@ -104,23 +100,23 @@ func (s *State) scrubView(fn func(t *fileTx, m *schemaMeta) error) error {
 	return nil
 }
 
-// scrubTable calls look for each record of a table until look returns false, and opens a new view
+// scrubTable calls visit for each record of a table until visit returns false, and opens a new view
 // for each scrubPage bytes. It calls end to check the table as a whole if no read error occurred at
 // the end. After a read error it tries again with a new view, as long as it makes progress.
 func (s *State) scrubTable(table []byte, pause func(int) error,
-	look func(t *fileTx, m *schemaMeta, k, v []byte) bool, end func(m *schemaMeta) error,
+	visit func(t *fileTx, m *schema.Meta, k, v []byte) bool, end func(m *schema.Meta) error,
 ) error {
 	for next, more := []byte(nil), true; more; {
 		size, first := 0, bytes.Clone(next)
-		if err := s.scrubView(func(t *fileTx, m *schemaMeta) error {
+		if err := s.scrubView(func(t *fileTx, m *schema.Meta) error {
 			more = false
-			c, err := t.cursor(table)
+			cursor, err := t.cursor(table)
 			if err != nil {
 				return t.report(corruptFile(err))
 			}
-			cursor, began := c, time.Now()
+			began := time.Now()
 			for err = cursor.Seek(next); err == nil && cursor.Key != nil; err = cursor.Next() {
-				if !look(t, m, cursor.Key, cursor.Value) {
+				if !visit(t, m, cursor.Key, cursor.Value) {
 					break
 				}
 				next = append(append(next[:0], cursor.Key...), 0)
@@ -149,16 +145,16 @@ func (s *State) scrubTable(table []byte, pause func(int) error,
 
 func (s *State) scrubHistory(pause func(int) error) error {
 	var last continuity
-	return s.scrubTable(schemaBucketHistory, pause, func(t *fileTx, m *schemaMeta, k, v []byte) bool {
-		at, err := schemaDecodePosition(k)
+	return s.scrubTable(schema.BucketHistory, pause, func(t *fileTx, m *schema.Meta, k, v []byte) bool {
+		at, err := schema.DecodePosition(k)
 		if err != nil {
-			_ = t.report(corruptAt(schemaBucketHistory, k, err))
+			_ = t.report(corruptAt(schema.BucketHistory, k, err))
 			return true
 		}
 		if at.Rev > m.Revision {
 			return false // a running flush wrote this record
 		}
-		var ch schemaChange
+		var ch schema.Change
 		if err := ch.Decode(at, v, ""); err != nil {
 			_ = t.report(corruptChange(at, err))
 			last = continuity{}
@@ -166,16 +162,16 @@ func (s *State) scrubHistory(pause func(int) error) error {
 			_ = t.report(err)
 		}
 		return true
-	}, func(m *schemaMeta) error { return last.end(m.Revision, s.current.Load().file.floor(m.Oldest)) })
+	}, func(m *schema.Meta) error { return last.end(m.Revision, s.current.Load().file.floor(m.Oldest)) })
 }
 
 func (s *State) scrubPointers(pause func(int) error) error {
-	for _, table := range [][]byte{schemaBucketKeys, schemaBucketTombs} {
-		deleted := string(table) == string(schemaBucketTombs)
-		if err := s.scrubTable(table, pause, func(t *fileTx, m *schemaMeta, k, v []byte) bool {
+	for _, table := range [][]byte{schema.BucketKeys, schema.BucketTombs} {
+		deleted := string(table) == string(schema.BucketTombs)
+		if err := s.scrubTable(table, pause, func(t *fileTx, m *schema.Meta, k, v []byte) bool {
 			_ = t.report(corruptAt(table, k, t.checkPointer(k, v, deleted, m.Oldest)))
 			return true
-		}, func(*schemaMeta) error { return nil }); err != nil {
+		}, func(*schema.Meta) error { return nil }); err != nil {
 			return err
 		}
 	}
@@ -186,12 +182,12 @@ func (s *State) scrubPointers(pause func(int) error) error {
 // a delete exactly if deleted is set. A delete below the compaction point may have been dropped
 // already.
 func (t *fileTx) checkPointer(key, pointer []byte, deleted bool, oldest uint64) error {
-	p, err := schemaDecodePointer(key, pointer)
+	p, err := schema.DecodePointer(key, pointer)
 	if err != nil || deleted && p.At.Rev < oldest {
 		return err
 	}
 	at := p.At
-	var c schemaChange
+	var c schema.Change
 	switch ok, err := t.change(at, string(key), &c); {
 	case err != nil:
 		return nil // change has reported it
@@ -207,29 +203,21 @@ func (t *fileTx) checkPointer(key, pointer []byte, deleted bool, oldest uint64) 
 
 // scrubRest verifies the pages that hold neither history nor keys.
 func (s *State) scrubRest(func(int) error) error {
-	return s.scrubView(func(t *fileTx, _ *schemaMeta) error {
-		return t.report(corruptFile(pagesGuard(t.checkRest)))
+	return s.scrubView(func(t *fileTx, _ *schema.Meta) error {
+		return t.report(corruptFile(pages.Guard(t.checkRest)))
 	})
 }
 
 func (t *fileTx) checkRest() error {
-	if _, err := t.root(schemaBucketMeta); err != nil { // verifies the pages that list the tables
+	if _, err := t.root(schema.BucketMeta); err != nil { // verifies the pages that list the tables
 		return err
 	}
-	for _, name := range [][]byte{schemaBucketMeta, schemaBucketUndo} {
-		root, _, err := t.shared.pages.FindTable(name)
-		if err == nil && root != 0 {
-			err = t.shared.pages.VerifyTree(root, 0)
-		}
-		if err != nil {
+	for _, name := range [][]byte{schema.BucketMeta, schema.BucketUndo} {
+		if err := t.shared.pages.VerifyTable(name); err != nil {
 			return err
 		}
 	}
-	if m, ok := t.shared.pages.header(); ok { // otherwise a later transaction has replaced it
-		_, err := t.shared.pages.page(m.Freelist)
-		return err
-	}
-	return nil
+	return t.shared.pages.VerifyFreelist()
 }
 
 // saveChecksums writes newly computed checksums to the checksum file.
@@ -243,39 +231,39 @@ func (s *State) saveChecksums(file *stateFile) {
 
 // scrubCount counts the keys under a single view and compares the result with the file's metadata.
 func (s *State) scrubCount() error {
-	return s.scrubView(func(t *fileTx, _ *schemaMeta) error {
-		var m schemaMeta
-		if err := pagesGuard(func() (err error) { m, err = t.meta(); return err }); err != nil {
+	return s.scrubView(func(t *fileTx, _ *schema.Meta) error {
+		var m schema.Meta
+		if err := pages.Guard(func() (err error) { m, err = t.meta(); return err }); err != nil {
 			return t.report(corruptFile(err))
 		}
 		if last, err := t.last(); err != nil || last.Rev > m.Revision {
 			return t.report(corruptFile(err)) // during a flush, the tables are ahead of the metadata
 		}
-		c, err := t.cursor(schemaBucketKeys)
+		cursor, err := t.cursor(schema.BucketKeys)
 		if err != nil {
 			return t.report(corruptFile(err))
 		}
-		cursor, began, n := c, time.Now(), uint64(0)
+		began, n := time.Now(), uint64(0)
 		for err = cursor.Seek(nil); err == nil && cursor.Key != nil; err = cursor.Next() {
 			if n++; n%4096 == 0 && time.Since(began) > scrubCountTime {
 				return nil
 			}
 		}
 		if err == nil && n != m.Keys {
-			err = &pagesCorruptionError{Table: string(schemaBucketKeys), Problem: fmt.Sprintf("%d keys are found of %d", n, m.Keys)}
+			err = &pages.CorruptionError{Table: string(schema.BucketKeys), Problem: fmt.Sprintf("%d keys are found of %d", n, m.Keys)}
 		}
 		return t.report(corruptFile(err))
 	})
 }
 
 // last returns the position of the last change in the file.
-func (t *fileTx) last() (schemaPosition, error) {
-	c, err := t.cursor(schemaBucketHistory)
+func (t *fileTx) last() (schema.Position, error) {
+	c, err := t.cursor(schema.BucketHistory)
 	if err != nil {
-		return schemaPosition{}, err
+		return schema.Position{}, err
 	}
 	if err := c.Last(); err != nil || c.Key == nil {
-		return schemaPosition{}, err
+		return schema.Position{}, err
 	}
-	return schemaDecodePosition(c.Key)
+	return schema.DecodePosition(c.Key)
 }

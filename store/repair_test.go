@@ -15,12 +15,15 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // flipIn flips one bit in each occurrence of text in the open state file.
 func flipIn(t testing.TB, s *State, text string) {
 	t.Helper()
-	path := filepath.Join(s.cfg.Dir, datadirStateFile)
+	path := filepath.Join(s.cfg.Dir, datadir.StateFile)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -123,39 +126,39 @@ var corruptions = []struct {
 	{"a record", "history", func(t testing.TB, s *State) { flipIn(t, s, "value-123-") }},
 	{"a pointer", "keys", func(t testing.TB, s *State) {
 		tamper(t, s, func(tx *bbolt.Tx) error {
-			return tx.Bucket(schemaBucketKeys).Put([]byte("key/123"), (&schemaPointer{At: schemaPosition{Rev: 124}}).Append(nil, []byte("key/124")))
+			return tx.Bucket(schema.BucketKeys).Put([]byte("key/123"), (&schema.Pointer{At: schema.Position{Rev: 124}}).Append(nil, []byte("key/124")))
 		})
 	}},
 	{"a pointer that leads elsewhere", "keys", func(t testing.TB, s *State) {
 		tamper(t, s, func(tx *bbolt.Tx) error {
-			return tx.Bucket(schemaBucketKeys).Put([]byte("key/123"), (&schemaPointer{At: schemaPosition{Rev: 125}}).Append(nil, []byte("key/123")))
+			return tx.Bucket(schema.BucketKeys).Put([]byte("key/123"), (&schema.Pointer{At: schema.Position{Rev: 125}}).Append(nil, []byte("key/123")))
 		})
 	}},
 	{"a pointer that lies about its record", "keys", func(t testing.TB, s *State) {
 		tamper(t, s, func(tx *bbolt.Tx) error {
 			key := []byte("key/123")
-			p, err := schemaDecodePointer(key, tx.Bucket(schemaBucketKeys).Get(key))
+			p, err := schema.DecodePointer(key, tx.Bucket(schema.BucketKeys).Get(key))
 			p.Size++
-			return errors.Join(err, tx.Bucket(schemaBucketKeys).Put(key, p.Append(nil, key)))
+			return errors.Join(err, tx.Bucket(schema.BucketKeys).Put(key, p.Append(nil, key)))
 		})
 	}},
 	{"a missing record", "history", func(t testing.TB, s *State) {
 		tamper(t, s, func(tx *bbolt.Tx) error {
-			at := schemaPosition{Rev: 124}.Bytes()
-			return tx.Bucket(schemaBucketHistory).Delete(at[:])
+			at := schema.Position{Rev: 124}.Bytes()
+			return tx.Bucket(schema.BucketHistory).Delete(at[:])
 		})
 	}},
 	{"a missing delete", "history", func(t testing.TB, s *State) {
 		tamper(t, s, func(tx *bbolt.Tx) error {
-			at := schemaPosition{Rev: 510}.Bytes()
-			return tx.Bucket(schemaBucketHistory).Delete(at[:])
+			at := schema.Position{Rev: 510}.Bytes()
+			return tx.Bucket(schema.BucketHistory).Delete(at[:])
 		})
 	}},
 	{"a hidden key", "keys", func(t testing.TB, s *State) {
-		tamper(t, s, func(tx *bbolt.Tx) error { return tx.Bucket(schemaBucketKeys).Delete([]byte("key/123")) })
+		tamper(t, s, func(tx *bbolt.Tx) error { return tx.Bucket(schema.BucketKeys).Delete([]byte("key/123")) })
 	}},
 	{"a tombstone's pointer", "tombs", func(t testing.TB, s *State) {
-		tamper(t, s, func(tx *bbolt.Tx) error { return tx.Bucket(schemaBucketTombs).Put([]byte("key/120"), []byte("bad")) })
+		tamper(t, s, func(tx *bbolt.Tx) error { return tx.Bucket(schema.BucketTombs).Put([]byte("key/120"), []byte("bad")) })
 	}},
 }
 
@@ -227,7 +230,7 @@ func TestScrub_SpreadsPassOverPeriod(t *testing.T) {
 	fillFile(t, s)
 	s.cfg.ScrubPeriod = 400 * time.Millisecond
 	began := time.Now()
-	if err := s.scrub(s.scrubPace()); err != nil {
+	if err := s.scrub(s.scrubPause()); err != nil {
 		t.Fatal(err)
 	}
 	// The records fill only part of the file, so a pass may take less than the period.
@@ -341,12 +344,12 @@ func TestRepair_FailsIfPeerIsCorruptToo(t *testing.T) {
 
 func TestCorruptionList_MergesAdjacentRanges(t *testing.T) {
 	var d corruptionList
-	at := func(rev uint64) error { return corruptChange(schemaPosition{Rev: rev}, command.ErrDamaged.With("x")) }
+	at := func(rev uint64) error { return corruptChange(schema.Position{Rev: rev}, command.ErrDamaged.With("x")) }
 	for _, rev := range []uint64{5, 9, 7} {
 		_ = d.add(at(rev))
 	}
-	wide := &pagesCorruptionError{Table: "history", Problem: "y"}
-	from, to := schemaPosition{Rev: 6}.Bytes(), schemaPosition{Rev: 9, K: 1}.Bytes()
+	wide := &pages.CorruptionError{Table: "history", Problem: "y"}
+	from, to := schema.Position{Rev: 6}.Bytes(), schema.Position{Rev: 9, K: 1}.Bytes()
 	wide.From, wide.To = from[:], to[:]
 	_ = d.add(wide)
 	if got := d.ranges(); len(got) != 2 {

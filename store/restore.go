@@ -13,7 +13,9 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A restore builds a new state file from a snapshot file, beside the file in use, and swaps it in
@@ -47,16 +49,6 @@ func (s *State) StagedRestore() (id string, pieces uint64, err error) {
 		return true, nil
 	})
 	return id, pieces, err
-}
-
-// Restored records that a snapshot file replaced the state.
-type schemaRestored struct {
-	ID string `json:"id"`
-	// Revision is the revision of the restore. The history does not record which keys it changed.
-	Revision uint64 `json:"revision"`
-	// Follows is the revision before the restore. It is 0 if an older release, which did not record
-	// it, made the restore.
-	Follows uint64 `json:"follows,omitempty"`
 }
 
 // Restored returns the ID and the revision of the last restore, or zero values if there was none.
@@ -106,7 +98,7 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 		}
 		r := ahead
 		if ahead = nil; r == nil {
-			r = s.newRestorer(c, datadirStateFile, b.newView)
+			r = s.newRestorer(c, datadir.StateFile, b.newView)
 			if err := r.build(); err != nil {
 				return err
 			}
@@ -143,7 +135,7 @@ func (b *Batch) newView() (*overlay, error) {
 
 // swapRestored replaces the state with the complete state file at path. The caller must hold
 // s.applying.
-func (s *State) swapRestored(path string, m schemaMeta) error {
+func (s *State) swapRestored(path string, m schema.Meta) error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	s.transfers.mu.Lock()
@@ -164,12 +156,12 @@ type restorer struct {
 	state     *State
 	dir, path string
 	checksum  [sha256.Size]byte
-	pieces    stagedReader
-	pace      rateLimiter // applies to build only
+	staged    stagedReader
+	limiter   rateLimiter // applies to build only
 
-	snapshotRevision uint64     // revision of the snapshot file
-	meta             schemaMeta // holds only the counters until complete
-	members          []schemaMember
+	snapshotRevision uint64      // revision of the snapshot file
+	meta             schema.Meta // holds only the counters until complete
+	members          []schema.Member
 
 	out      *builder
 	page     []byte
@@ -180,13 +172,13 @@ type restorer struct {
 }
 
 // newRestorer returns a restorer that builds a file with the given name. It reads each staged piece
-// through an overlay from look.
-func (s *State) newRestorer(c *command.Restore, name string, look func() (*overlay, error)) *restorer {
-	subdir := filepath.Join(s.cfg.Dir, datadirScratchDir)
+// through an overlay from openView.
+func (s *State) newRestorer(c *command.Restore, name string, openView func() (*overlay, error)) *restorer {
+	subdir := filepath.Join(s.cfg.Dir, datadir.ScratchDir)
 	return &restorer{
 		state: s, dir: subdir, path: filepath.Join(subdir, name), checksum: c.SHA256,
-		pieces: stagedReader{openView: look, id: c.ID, pieces: c.Pieces, sum: sha256.New()},
-		meta:   schemaMeta{Format: schemaFormat}, keys: keySorter{dir: subdir}, sessions: map[string]bool{},
+		staged: stagedReader{openView: openView, id: c.ID, pieces: c.Pieces, sum: sha256.New()},
+		meta:   schema.Meta{Format: schema.Format}, keys: keySorter{dir: subdir}, sessions: map[string]bool{},
 	}
 }
 
@@ -194,10 +186,10 @@ func (s *State) newRestorer(c *command.Restore, name string, look func() (*overl
 // on error.
 func (r *restorer) build() error {
 	return r.buildFrom(func() error {
-		if _, err := readSnapshot(bufio.NewReaderSize(&r.pieces, transferPage), snapshotVisitor{begin: r.begin, record: r.record}); err != nil {
+		if _, err := readSnapshot(bufio.NewReaderSize(&r.staged, transferPage), snapshotVisitor{begin: r.begin, record: r.record}); err != nil {
 			return err
 		}
-		if [sha256.Size]byte(r.pieces.sum.Sum(nil)) != r.checksum {
+		if [sha256.Size]byte(r.staged.sum.Sum(nil)) != r.checksum {
 			return command.ErrArchive.With("its pieces do not have the checksum of the whole")
 		}
 		return nil
@@ -235,7 +227,7 @@ func (r *restorer) buildFrom(read func() error) (err error) {
 	if err := r.out.drain(); err != nil {
 		return err
 	}
-	if err := r.out.check(&schemaMeta{Format: schemaFormat, Revision: r.out.next.Rev, Keys: r.meta.Keys}); err != nil {
+	if err := r.out.check(&schema.Meta{Format: schema.Format, Revision: r.out.next.Rev, Keys: r.meta.Keys}); err != nil {
 		return err
 	}
 	return r.out.sync()
@@ -250,7 +242,7 @@ func (r *restorer) complete(b *Batch) (err error) {
 		}
 	}()
 	r.deriveMeta(&b.meta)
-	r.out.pace = rateLimiter{}
+	r.out.limiter = rateLimiter{}
 	r.out.start()
 	if err := r.addRestoreRevision(b); err != nil {
 		return err
@@ -270,8 +262,8 @@ func (r *restorer) begin(info *ArchiveInfo) (err error) {
 	if r.out, err = newBuilder(r.path, &transferHeader{Revision: info.Revision}, r.state.cfg.MaxData); err != nil {
 		return err
 	}
-	if r.pace.rate > 0 {
-		r.out.unit, r.out.pace = rewriteUnit, r.pace
+	if r.limiter.rate > 0 {
+		r.out.unit, r.out.limiter = rewriteUnit, r.limiter
 	}
 	r.out.start()
 	r.page = r.out.buffer()
@@ -280,7 +272,7 @@ func (r *restorer) begin(info *ArchiveInfo) (err error) {
 
 // deriveMeta computes the restored state's metadata from the current metadata, now, and from the
 // counters of the snapshot file.
-func (r *restorer) deriveMeta(now *schemaMeta) {
+func (r *restorer) deriveMeta(now *schema.Meta) {
 	held, m := r.meta, &r.meta
 	*m = *now
 	rev := max(m.Revision, r.snapshotRevision) + 1
@@ -289,15 +281,15 @@ func (r *restorer) deriveMeta(now *schemaMeta) {
 	m.LastDelete, m.Oldest, m.Buried = rev, rev, rev
 	m.Keys, m.DataBytes, m.SystemKeys, m.SystemBytes, m.OnceBytes = held.Keys, held.DataBytes, held.SystemKeys, held.SystemBytes, held.OnceBytes
 	m.Changes, m.ChangeBytes = held.Changes, held.ChangeBytes
-	m.Restored = schemaRestored{ID: r.pieces.id, Revision: rev, Follows: now.Revision}
+	m.Restored = schema.Restored{ID: r.staged.id, Revision: rev, Follows: now.Revision}
 	m.RollHash(rev)
 	// The file has no obsolete records.
-	r.out.from.Compaction = schemaLocal{Target: rev, NextRev: rev + 1}
+	r.out.from.Compaction = schema.Local{Target: rev, NextRev: rev + 1}
 }
 
 // record adds one record of the snapshot file. A session always precedes the keys that it holds,
 // because it was created earlier.
-func (r *restorer) record(at schemaPosition, rec *command.Record) error {
+func (r *restorer) record(at schema.Position, rec *command.Record) error {
 	if id, ok := strings.CutPrefix(rec.Key, SpaceSessions); ok {
 		r.sessions[id] = true
 	}
@@ -308,8 +300,8 @@ func (r *restorer) record(at schemaPosition, rec *command.Record) error {
 			rec.Session = "" // without its session, the lock could never be released
 		}
 	}
-	c := schemaChange{At: at, Table: schemaTableKV, Rec: *rec}
-	r.enc = c.Encode(r.enc[:0], schemaHeader{}, nil)
+	c := schema.Change{At: at, Table: schema.TableKV, Rec: *rec}
+	r.enc = c.Encode(r.enc[:0], schema.Header{}, nil)
 	c.Seal(command.Lineage{})
 	if err := r.keys.add(c.Rec.Key, c.Pointer()); err != nil {
 		return err
@@ -318,14 +310,14 @@ func (r *restorer) record(at schemaPosition, rec *command.Record) error {
 }
 
 // put adds a change to the file and to the counters.
-func (r *restorer) put(c *schemaChange) error {
+func (r *restorer) put(c *schema.Change) error {
 	m := &r.meta
 	m.Changes++
 	m.ChangeBytes += uint64(len(c.Enc))
-	if c.Table == schemaTableKV {
-		m.count(c.Rec.Key, 1, len(c.Rec.Key)+len(c.Rec.Value))
+	if c.Table == schema.TableKV {
+		countData(m, c.Rec.Key, 1, len(c.Rec.Key)+len(c.Rec.Value))
 	}
-	r.page = schemaAppendChange(r.page, c.At, c.Enc)
+	r.page = schema.AppendChange(r.page, c.At, c.Enc)
 	if len(r.page) < transferPage {
 		return nil
 	}
@@ -345,25 +337,25 @@ func (r *restorer) emit(to func(page []byte) error) error {
 // addRestoreRevision writes the restore's own revision, with which the new history begins.
 func (r *restorer) addRestoreRevision(b *Batch) error {
 	m := &r.meta
-	h := schemaHeader{Stamp: m.Stamp, Wall: m.Wall, Changes: m.Changes, Bytes: m.ChangeBytes}
-	var changes []*schemaChange
-	add := func(of schemaTable, rec command.Record) schemaPosition {
+	h := schema.Header{Stamp: m.Stamp, Wall: m.Wall, Changes: m.Changes, Bytes: m.ChangeBytes}
+	var changes []*schema.Change
+	add := func(of schema.Table, rec command.Record) schema.Position {
 		rec.ModifyRevision = m.Revision
-		c := &schemaChange{At: schemaPosition{m.Revision, uint32(len(changes))}, Table: of, Rec: rec}
+		c := &schema.Change{At: schema.Position{Rev: m.Revision, K: uint32(len(changes))}, Table: of, Rec: rec}
 		c.Encode(nil, h, nil)
 		changes = append(changes, c)
 		return c.At
 	}
-	at := add(schemaTableCluster, command.Record{Value: mustJSON(m.Cluster)})
+	at := add(schema.TableCluster, command.Record{Value: schema.MustJSON(m.Cluster)})
 	m.ClusterRev, m.ClusterK = at.Rev, at.K
 	for _, row := range b.members {
-		at := add(schemaTableMember, command.Record{Key: row.ID, Value: mustJSON(row.Member)})
-		r.members = append(r.members, schemaMember{Member: row.Member, Rev: at.Rev, K: at.K})
+		at := add(schema.TableMember, command.Record{Key: row.ID, Value: schema.MustJSON(row.Member)})
+		r.members = append(r.members, schema.Member{Member: row.Member, Rev: at.Rev, K: at.K})
 	}
 	err := b.scan(SpaceBarred, "", false, func(key string, l located) (bool, error) {
 		rec, err := b.record(strings.Clone(key), l, nil)
 		rec.CreateRevision = m.Revision
-		add(schemaTableKV, rec)
+		add(schema.TableKV, rec)
 		return err == nil, err
 	})
 	b.endView()
@@ -372,11 +364,11 @@ func (r *restorer) addRestoreRevision(b *Batch) error {
 	}
 	slices.Sort(r.holds)
 	for _, key := range r.holds {
-		add(schemaTableKV, command.Record{Key: key, CreateRevision: m.Revision})
+		add(schema.TableKV, command.Record{Key: key, CreateRevision: m.Revision})
 	}
-	var snapshot schemaDigest
+	var snapshot schema.Digest
 	copy(snapshot[:], r.checksum[:])
-	m.Lineage = schemaExtendLineage(snapshot, m.Revision, changes)
+	m.Lineage = schema.ExtendLineage(snapshot, m.Revision, changes)
 	for _, c := range changes {
 		c.Seal(command.Lineage(m.Lineage))
 		if err := r.put(c); err != nil {
@@ -400,7 +392,7 @@ type stagedReader struct {
 	openView func() (*overlay, error)
 	id       string
 	pieces   uint64
-	read     []schemaPosition // positions of the pieces read so far
+	read     []schema.Position // positions of the pieces read so far
 	rest     []byte
 	sum      hash.Hash
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // After a power loss at any point of a restore, the next start must find either the old or the
@@ -58,7 +59,7 @@ func cutRestoreShort(t *testing.T, ahead bool) {
 	for _, op := range someOf(r, began, ended, 60) {
 		left := disk.Crash(op, r.Uint64N(3)*seed)
 		s := open(left.Path())
-		if _, err := os.Stat(filepath.Join(left.Path(), datadirScratchDir)); !os.IsNotExist(err) {
+		if _, err := os.Stat(filepath.Join(left.Path(), datadir.ScratchDir)); !os.IsNotExist(err) {
 			t.Errorf("after operation %d files of the restore are left: %v", op, err)
 		}
 		switch s.Head() {

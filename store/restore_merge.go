@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // Some records describe the running cluster and not its data, so a restore must not take them from
@@ -146,7 +147,7 @@ type restoredTotals struct {
 	sites []command.Record
 }
 
-func (k *restoredTotals) add(at schemaPosition, rec *command.Record) error {
+func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 	switch {
 	case mergedByRestore(rec.Key):
 		k.changed, k.sites = true, append(k.sites, cloneRecord(*rec))
@@ -275,21 +276,21 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 	if len(p.records) > 0 {
 		info.Revision = max(info.Revision, p.revision) + 1
 	}
-	present := func(fn func(schemaPosition, *command.Record) error) error {
+	present := func(fn func(schema.Position, *command.Record) error) error {
 		for k := range p.records {
-			if err := fn(schemaPosition{info.Revision, uint32(k)}, &p.records[k]); err != nil {
+			if err := fn(schema.Position{Rev: info.Revision, K: uint32(k)}, &p.records[k]); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	all := func(fn func(schemaPosition, *command.Record) error) error {
+	all := func(fn func(schema.Position, *command.Record) error) error {
 		if _, err := a.file.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
 		if _, err := readSnapshot(contextReader{ctx, a.file}, snapshotVisitor{
 			begin: func(*ArchiveInfo) error { return nil },
-			record: func(at schemaPosition, rec *command.Record) error {
+			record: func(at schema.Position, rec *command.Record) error {
 				if _, held := p.held.Keys[rec.Key]; held || !replacedByRestore(rec.Key) {
 					return nil
 				}

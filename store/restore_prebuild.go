@@ -69,11 +69,11 @@ func (s *State) startPrebuild(c *command.Restore) (*prebuild, error) {
 	case a != nil && a.command == *c && a.origin == origin && !a.taken.Load():
 		return a, nil
 	}
-	due := make(chan struct{})
-	a := &prebuild{command: *c, origin: origin, built: make(chan struct{}), hurry: sync.OnceFunc(func() { close(due) })}
+	limited, hurry := context.WithCancel(context.Background())
+	a := &prebuild{command: *c, origin: origin, built: make(chan struct{}), hurry: hurry}
 	s.prebuilds.n++
 	a.file = s.newRestorer(c, fmt.Sprintf("ahead-%d", s.prebuilds.n), func() (*overlay, error) { return s.prebuildView(origin) })
-	a.file.pace = rateLimiter{stop: due, rate: rewriteRate, began: time.Now(), unlimited: s.idleDetector()}
+	a.file.limiter = rateLimiter{ctx: limited, rate: rewriteRate, began: time.Now(), unlimited: s.idleDetector()}
 	s.prebuilds.current = a
 	s.running.Go(func() { s.runPrebuild(a) })
 	return a, nil
@@ -175,7 +175,7 @@ func (s *State) takePrebuilt(b *Batch, c *command.Restore) *restorer {
 	if a.err != nil || a.taken.Swap(true) {
 		return nil
 	}
-	if !a.file.pieces.unchanged(b) {
+	if !a.file.staged.unchanged(b) {
 		a.file.out.discard()
 		return nil
 	}

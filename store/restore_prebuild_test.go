@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // With or without a prebuilt file, a restore must give the same state as in the first release. The
@@ -103,7 +104,7 @@ func TestRestore_EmptySnapshotEmptiesState(t *testing.T) {
 func awaitNoFiles(t *testing.T, s *State) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-		left, err := os.ReadDir(filepath.Join(s.cfg.Dir, datadirScratchDir))
+		left, err := os.ReadDir(filepath.Join(s.cfg.Dir, datadir.ScratchDir))
 		if err == nil && len(left) == 0 {
 			return
 		}
@@ -189,7 +190,7 @@ func TestBuildRestore_UnusedFileExpires(t *testing.T) {
 		if err := s.BuildRestore(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
-		subdir := filepath.Join(s.cfg.Dir, datadirScratchDir)
+		subdir := filepath.Join(s.cfg.Dir, datadir.ScratchDir)
 		time.Sleep(prebuildTTL)
 		if left, err := os.ReadDir(subdir); err != nil || len(left) != 1 {
 			t.Errorf("before it is late there are %v, %v", left, err)
@@ -215,7 +216,7 @@ func TestBuildRestore_StopsOnClose(t *testing.T) {
 	if err := <-built; err != nil && !errors.Is(err, command.ErrStopping) {
 		t.Error(err)
 	}
-	if _, err := os.Stat(filepath.Join(s.cfg.Dir, datadirScratchDir)); !os.IsNotExist(err) {
+	if _, err := os.Stat(filepath.Join(s.cfg.Dir, datadir.ScratchDir)); !os.IsNotExist(err) {
 		t.Errorf("files are left: %v", err)
 	}
 	if _, err := restoreNow(t, again, c); err != nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // stageSnapshot stages a snapshot file in pieces and returns the command that restores it.
@@ -246,7 +247,7 @@ func TestRestore_IncompleteSnapshotChangesNothing(t *testing.T) {
 			t.Errorf("%s: from %+v to %+v", what, before, now)
 		}
 		putKey(t, s, "a", "2")
-		if left, err := os.ReadDir(filepath.Join(s.cfg.Dir, datadirScratchDir)); err != nil || len(left) > 0 {
+		if left, err := os.ReadDir(filepath.Join(s.cfg.Dir, datadir.ScratchDir)); err != nil || len(left) > 0 {
 			t.Errorf("%s: files are left: %v, %v", what, left, err)
 		}
 	}
@@ -311,7 +312,7 @@ func TestSpool_VerifiesUploadAndRemovesIt(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if left, err := os.ReadDir(filepath.Join(s.cfg.Dir, datadirScratchDir)); err != nil || len(left) > 0 {
+	if left, err := os.ReadDir(filepath.Join(s.cfg.Dir, datadir.ScratchDir)); err != nil || len(left) > 0 {
 		t.Errorf("files are left: %v, %v", left, err)
 	}
 }

@@ -9,13 +9,14 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // Base is like Archive, but writes the base snapshot of a journal. The snapshot can be of any
 // retained revision, and begin receives a description of that revision.
 func (s *State) Base(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
 	return s.holdForStream(ctx, func(hold *streamHold) error {
-		return s.withSnapshotWriter(ctx, want, func(a *snapshotWriter, m schemaMeta, base command.Base) error {
+		return s.withSnapshotWriter(ctx, want, func(a *snapshotWriter, m schema.Meta, base command.Base) error {
 			m.Revision, m.Wall = base.Revision, base.Time.UnixNano()
 			return a.write(&m, func(uint64) io.Writer { return hold.writer(begin(base)) })
 		})
@@ -24,7 +25,7 @@ func (s *State) Base(ctx context.Context, want command.BaseRequest, begin func(c
 
 // withSnapshotWriter calls use with a writer for the requested revision. Compaction is held until
 // use returns.
-func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest, use func(*snapshotWriter, schemaMeta, command.Base) error) error {
+func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest, use func(*snapshotWriter, schema.Meta, command.Base) error) error {
 	_, release := s.holdCompaction()
 	defer release()
 	v, err := s.view()
@@ -64,14 +65,14 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 	want, got := sha256.New(), sha256.New()
 	// Hash the local state first, because the revision may be compacted by the time the snapshot
 	// file has been read.
-	if err := s.withSnapshotWriter(ctx, command.BaseRequest{Revision: at.Revision}, func(a *snapshotWriter, _ schemaMeta, own command.Base) error {
+	if err := s.withSnapshotWriter(ctx, command.BaseRequest{Revision: at.Revision}, func(a *snapshotWriter, _ schema.Meta, own command.Base) error {
 		if own.Lineage != at.Lineage {
 			return command.ErrJournal.With("its lineage at revision %d is not the cluster's", at.Revision)
 		}
 		if err := a.findReplaced(); err != nil {
 			return err
 		}
-		return a.live(func(at schemaPosition, rec *command.Record) error {
+		return a.live(func(at schema.Position, rec *command.Record) error {
 			bytesutil.WriteLarge(want, a.record(at, rec))
 			return nil
 		})
@@ -95,7 +96,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 				}
 				return r.begin(info)
 			},
-			record: func(at schemaPosition, rec *command.Record) error {
+			record: func(at schema.Position, rec *command.Record) error {
 				bytesutil.WriteLarge(got, items.record(at, rec))
 				return r.record(at, rec)
 			},

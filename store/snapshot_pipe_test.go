@@ -30,13 +30,13 @@ func TestStream_DeliversAllBytesBeforeError(t *testing.T) {
 
 func TestStream_StopsProducerWhenConsumerReturns(t *testing.T) {
 	enough := errors.New("enough")
-	var told error
+	var logged error
 	err := stream(func(w io.Writer) error {
-		told = copyFrom(rand.NewChaCha8([32]byte{}))(w)
-		return told
+		logged = copyFrom(rand.NewChaCha8([32]byte{}))(w)
+		return logged
 	}, func(io.Reader) error { return enough })
-	if err != enough || told != io.ErrClosedPipe {
-		t.Errorf("%v; the producer has %v", err, told)
+	if err != enough || logged != io.ErrClosedPipe {
+		t.Errorf("%v; the producer has %v", err, logged)
 	}
 }
 

@@ -22,15 +22,12 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-const (
-	// ScratchDir holds snapshot files that are being restored and the state files that are built
-	// from them.
-	datadirScratchDir = "archives"
-	// maxSmallFileSize limits the entries of a snapshot file other than state.bin.
-	maxSmallFileSize = 1 << 20
-)
+// maxSmallFileSize limits the entries of a snapshot file other than state.bin.
+const maxSmallFileSize = 1 << 20
 
 // CheckArchive reads and verifies a whole snapshot file. It returns a description of the contents
 // and the decoded meta.json. The keys of a large file are sorted in temporary files in the
@@ -38,17 +35,17 @@ const (
 //
 // It returns command.ErrArchive if the file could not be restored, and passes on errors from r.
 func CheckArchive(r io.Reader, tmp string) (ArchiveInfo, raft.SnapshotMeta, error) {
-	return checkSnapshot(r, tmp, func(schemaPosition, *command.Record) error { return nil })
+	return checkSnapshot(r, tmp, func(schema.Position, *command.Record) error { return nil })
 }
 
 // checkSnapshot is like CheckArchive, but also passes each record to visit.
-func checkSnapshot(r io.Reader, tmp string, visit func(schemaPosition, *command.Record) error) (ArchiveInfo, raft.SnapshotMeta, error) {
+func checkSnapshot(r io.Reader, tmp string, visit func(schema.Position, *command.Record) error) (ArchiveInfo, raft.SnapshotMeta, error) {
 	keys := keySorter{dir: tmp}
 	defer keys.close()
 	a, err := readSnapshot(r, snapshotVisitor{
 		begin: func(*ArchiveInfo) error { return nil },
-		record: func(at schemaPosition, rec *command.Record) error {
-			return cmp.Or(keys.add(rec.Key, schemaPointer{Deleted: true}), visit(at, rec))
+		record: func(at schema.Position, rec *command.Record) error {
+			return cmp.Or(keys.add(rec.Key, schema.Pointer{Deleted: true}), visit(at, rec))
 		},
 	})
 	if err == nil {
@@ -61,7 +58,7 @@ func checkSnapshot(r io.Reader, tmp string, visit func(schemaPosition, *command.
 // parents. If the data directory's volume is unmounted, the mount point must stay free for its
 // return.
 func makeSubdir(path string) error {
-	if err := os.Mkdir(path, datadirDirMode); !errors.Is(err, fs.ErrExist) {
+	if err := os.Mkdir(path, datadir.DirMode); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return nil
@@ -141,7 +138,7 @@ func (r contextReader) Read(b []byte) (int, error) {
 type snapshotVisitor struct {
 	begin func(*ArchiveInfo) error
 	// record receives the next record, which is valid only during the call.
-	record func(at schemaPosition, rec *command.Record) error
+	record func(at schema.Position, rec *command.Record) error
 	// times, if set, receives snapshotHeader.WriteTimes before the first record.
 	times func(encoded []byte)
 }
@@ -179,7 +176,7 @@ func readSnapshot(r io.Reader, to snapshotVisitor) (*snapshotReader, error) {
 	a.to = snapshotVisitor{
 		times: to.times,
 		begin: func(i *ArchiveInfo) error { visitErr = to.begin(i); return visitErr },
-		record: func(at schemaPosition, rec *command.Record) error {
+		record: func(at schema.Position, rec *command.Record) error {
 			visitErr = to.record(at, rec)
 			return visitErr
 		},
@@ -326,7 +323,7 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 		return err
 	}
 	var found ArchiveInfo
-	var last, at schemaPosition
+	var last, at schema.Position
 	var rec command.Record
 	for {
 		kind, body, err := a.item(r)
@@ -389,7 +386,7 @@ func (a *snapshotReader) item(r *bufio.Reader) (kind byte, body []byte, err erro
 
 // decodeSnapshotRecord decodes the body of a record item, and rejects records that no state could
 // hold. The record's value shares memory with body.
-func decodeSnapshotRecord(body []byte) (at schemaPosition, rec command.Record, err error) {
+func decodeSnapshotRecord(body []byte) (at schema.Position, rec command.Record, err error) {
 	f := bytesutil.Fields{Left: body}
 	at.Rev = f.Uvarint()
 	k := f.Uvarint()

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // Replay is a function that calls fn for a sequence of changes in history order, typically those of
@@ -37,7 +38,7 @@ func ReplayArchive(r io.Reader, fn func(*command.Change) error) (ArchiveInfo, er
 	var c command.Change
 	a, err := readSnapshot(r, snapshotVisitor{
 		begin: func(*ArchiveInfo) error { return nil },
-		record: func(at schemaPosition, rec *command.Record) error {
+		record: func(at schema.Position, rec *command.Record) error {
 			c = command.Change{At: command.Position{Revision: at.Rev, K: at.K}, Record: *rec}
 			return fn(&c)
 		},
@@ -58,7 +59,7 @@ func ReadArchiveWithTimes(r io.Reader, fn func(rec command.Record, written time.
 	a, err := readSnapshot(r, snapshotVisitor{
 		begin: func(*ArchiveInfo) error { return nil },
 		times: func(encoded []byte) { times.runs.Left = encoded },
-		record: func(_ schemaPosition, rec *command.Record) error {
+		record: func(_ schema.Position, rec *command.Record) error {
 			var written time.Time
 			if unix := times.next(); unix != 0 {
 				written = time.Unix(unix, 0)
@@ -85,9 +86,9 @@ func WriteArchive(ctx context.Context, w io.Writer, info *ArchiveInfo, tmp Scrat
 	}
 	defer spool.close()
 	if err := replay(func(c *command.Change) (err error) {
-		if prev := (schemaPosition{c.Prev.Revision, c.Prev.K}); !prev.IsZero() {
+		if prev := (schema.Position{Rev: c.Prev.Revision, K: c.Prev.K}); !prev.IsZero() {
 			b := prev.Bytes()
-			err = spool.sorter.add(schemaStringOf(b[:]), schemaPointer{Deleted: true})
+			err = spool.sorter.add(schema.StringOf(b[:]), schema.Pointer{Deleted: true})
 		}
 		if err == nil && !c.Deleted {
 			err = spool.add(c)
@@ -110,13 +111,18 @@ func WriteArchive(ctx context.Context, w io.Writer, info *ArchiveInfo, tmp Scrat
 	}
 	empty := ArchiveInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall}
 	meta := raft.SnapshotMeta{Version: 1, ID: fmt.Sprintf("0-0-%d", info.Wall.UnixMilli())}
-	return (&snapshotWriter{}).writeAll(empty, meta, func(uint64) io.Writer { return w }, func(fn func(schemaPosition, *command.Record) error) error {
+	live := func(fn func(schema.Position, *command.Record) error) error {
 		*info = empty
-		return spool.except(ctx, replaced.Reader(), func(c *schemaChange) error {
+		return spool.except(ctx, replaced.Reader(), func(c *schema.Change) error {
 			info.count(&c.Rec)
 			return fn(c.At, &c.Rec)
 		})
-	})
+	}
+	totals := snapshotTotals{info: empty}
+	if err := live(totals.add); err != nil {
+		return err
+	}
+	return (&snapshotWriter{}).writeCounted(totals, meta, w, live)
 }
 
 // SortChanges calls fn for the replayed changes of user keys, sorted by key and then from oldest to
@@ -131,7 +137,7 @@ func SortChanges(tmp Scratch, replay Replay, fn func(command.Change) error) erro
 	var key []byte
 	if err := replay(func(c *command.Change) error {
 		key = binary.BigEndian.AppendUint64(append(append(key[:0], c.Record.Key...), 0), spool.size)
-		if err := spool.sorter.add(schemaStringOf(key), schemaPointer{Deleted: true}); err != nil {
+		if err := spool.sorter.add(schema.StringOf(key), schema.Pointer{Deleted: true}); err != nil {
 			return err
 		}
 		return spool.add(c)
@@ -141,7 +147,7 @@ func SortChanges(tmp Scratch, replay Replay, fn func(command.Change) error) erro
 	r := bufio.NewReaderSize(nil, 1<<10) // enough to read most changes in one system call
 	return spool.sorted(func(key []byte) error {
 		r.Reset(io.NewSectionReader(spool.file.file, int64(binary.BigEndian.Uint64(key[len(key)-8:])), int64(spool.size)))
-		var c schemaChange
+		var c schema.Change
 		wall, err := readSpooled(r, &c)
 		if err != nil {
 			return err
@@ -160,7 +166,7 @@ type changeSpool struct {
 	sorter keySorter
 }
 
-const spooledHead = 8 + schemaChangeHeadSize
+const spooledHead = 8 + schema.ChangeHeadSize
 
 func newChangeSpool(tmp Scratch) (*changeSpool, error) {
 	f, err := tmp.Create()
@@ -176,15 +182,15 @@ func (s *changeSpool) close() {
 }
 
 func (s *changeSpool) add(public *command.Change) error {
-	c := schemaChange{At: schemaPosition{public.At.Revision, public.At.K}, Deleted: public.Deleted, Rec: public.Record}
-	s.enc = c.Encode(append(s.enc[:0], make([]byte, spooledHead)...), schemaHeader{}, public.Author)
+	c := schema.Change{At: schema.Position{Rev: public.At.Revision, K: public.At.K}, Deleted: public.Deleted, Rec: public.Record}
+	s.enc = c.Encode(append(s.enc[:0], make([]byte, spooledHead)...), schema.Header{}, public.Author)
 	c.Seal(command.Lineage{})
 	if !public.Wall.IsZero() {
 		binary.BigEndian.PutUint64(s.enc, uint64(public.Wall.UnixNano()))
 	}
 	at := c.At.Bytes()
 	copy(s.enc[8:], at[:])
-	binary.BigEndian.PutUint32(s.enc[8+schemaPositionSize:], uint32(len(c.Enc)))
+	binary.BigEndian.PutUint32(s.enc[8+schema.PositionSize:], uint32(len(c.Enc)))
 	s.size += uint64(len(s.enc))
 	_, err := s.out.Write(s.enc)
 	return err
@@ -199,12 +205,12 @@ func (s *changeSpool) sorted(fn func(key []byte) error) error {
 }
 
 // except calls fn for each spooled change whose position is not in the sorted stream positions.
-func (s *changeSpool) except(ctx context.Context, positions io.Reader, fn func(*schemaChange) error) error {
+func (s *changeSpool) except(ctx context.Context, positions io.Reader, fn func(*schema.Change) error) error {
 	changes, skipped := bufio.NewReaderSize(contextReader{ctx, s.file.Reader()}, 64<<10), bufio.NewReader(positions)
 	var (
-		c    schemaChange
-		skip schemaPosition
-		b    = make([]byte, schemaPositionSize)
+		c    schema.Change
+		skip schema.Position
+		b    = make([]byte, schema.PositionSize)
 	)
 	for {
 		if _, err := readSpooled(changes, &c); err == io.EOF {
@@ -215,7 +221,7 @@ func (s *changeSpool) except(ctx context.Context, positions io.Reader, fn func(*
 		for skip.Less(c.At) {
 			switch _, err := io.ReadFull(skipped, b); err {
 			case nil:
-				skip, _ = schemaDecodePosition(b)
+				skip, _ = schema.DecodePosition(b)
 			case io.EOF:
 				skip.Rev = 1 << 63
 			default:
@@ -231,13 +237,13 @@ func (s *changeSpool) except(ctx context.Context, positions io.Reader, fn func(*
 }
 
 // readSpooled reads the next change into c, reusing c's buffer.
-func readSpooled(r *bufio.Reader, c *schemaChange) (wall int64, err error) {
+func readSpooled(r *bufio.Reader, c *schema.Change) (wall int64, err error) {
 	head, err := r.Peek(spooledHead)
 	if err != nil {
 		return 0, err
 	}
-	at, _ := schemaDecodePosition(head[8:][:schemaPositionSize])
-	wall, size := int64(binary.BigEndian.Uint64(head)), int(binary.BigEndian.Uint32(head[8+schemaPositionSize:]))
+	at, _ := schema.DecodePosition(head[8:][:schema.PositionSize])
+	wall, size := int64(binary.BigEndian.Uint64(head)), int(binary.BigEndian.Uint32(head[8+schema.PositionSize:]))
 	_, _ = r.Discard(spooledHead)
 	enc := slices.Grow(c.Enc[:0], size)[:size]
 	if _, err := io.ReadFull(r, enc); err != nil {

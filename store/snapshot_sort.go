@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // keySorter is an external merge sort for keys and their pointers. It spills sorted runs to
@@ -33,15 +34,15 @@ var sorterBytes = 64 << 20
 func (s *keySorter) key(k heldKey) []byte { return s.page[k.name:k.end] }
 
 // add adds a key and its pointer.
-func (s *keySorter) add(key string, p schemaPointer) error {
+func (s *keySorter) add(key string, p schema.Pointer) error {
 	from := len(s.page)
-	if cap(s.page)-from < schemaPointerHeadSize+schemaMaxPointerSize+len(key) { // double; append alone copies each key five times
+	if cap(s.page)-from < schema.PointerHeadSize+schema.MaxPointerSize+len(key) { // double; append alone copies each key five times
 		s.page = slices.Grow(s.page, max(min(from, sorterBytes-from), 0))
 	}
 	if len(s.held) == cap(s.held) {
 		s.held = slices.Grow(s.held, len(s.held))
 	}
-	s.page = schemaAppendPointer(s.page, key, p)
+	s.page = schema.AppendPointer(s.page, key, p)
 	s.held = append(s.held, heldKey{uint32(from), uint32(len(s.page) - len(key)), uint32(len(s.page))})
 	if len(s.page)+12*len(s.held) < sorterBytes {
 		return nil
@@ -128,7 +129,7 @@ type keyRun struct {
 	buf     []byte
 }
 
-func (r *keyRun) key() []byte { return r.pointer[schemaPointerHeadSize+int(r.pointer[2]):] }
+func (r *keyRun) key() []byte { return r.pointer[schema.PointerHeadSize+int(r.pointer[2]):] }
 
 func (r *keyRun) next() error {
 	r.pointer = nil
@@ -140,14 +141,14 @@ func (r *keyRun) next() error {
 		}
 		return nil
 	}
-	head, err := r.file.Peek(schemaPointerHeadSize)
+	head, err := r.file.Peek(schema.PointerHeadSize)
 	if errors.Is(err, io.EOF) && len(head) == 0 {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	size := schemaPointerHeadSize + int(head[2]) + int(binary.BigEndian.Uint16(head))
+	size := schema.PointerHeadSize + int(head[2]) + int(binary.BigEndian.Uint16(head))
 	r.buf = slices.Grow(r.buf[:0], size)[:size]
 	if _, err := io.ReadFull(r.file, r.buf); err != nil {
 		return err

@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // snapshotOf returns a snapshot file of the current state.
@@ -38,7 +39,7 @@ func snapshotKeys(t testing.TB, snapshot []byte) (ArchiveInfo, map[string]comman
 	keys := map[string]command.Record{}
 	a, err := readSnapshot(bytes.NewReader(snapshot), snapshotVisitor{
 		begin: func(*ArchiveInfo) error { return nil },
-		record: func(_ schemaPosition, rec *command.Record) error {
+		record: func(_ schema.Position, rec *command.Record) error {
 			if !isSystem(rec.Key) {
 				own := *rec
 				own.Value = bytes.Clone(rec.Value)
@@ -216,12 +217,12 @@ func TestCheckArchive_RejectsMalformedFiles(t *testing.T) {
 	files := unpack(t, good)
 	state := files[1][1]
 	a := &snapshotWriter{}
-	record := func(at schemaPosition, key string) string {
+	record := func(at schema.Position, key string) string {
 		return string(a.record(at, &command.Record{Key: key, CreateRevision: 1}))
 	}
 	header := func(i ArchiveInfo) string {
 		i.Format, i.Revision = 1, 9
-		return snapshotMagic + item(itemHeader, string(mustJSON(&i)))
+		return snapshotMagic + item(itemHeader, string(schema.MustJSON(&i)))
 	}
 	two := ArchiveInfo{Keys: 2, Bytes: 2}
 	for what, bad := range map[string][]byte{
@@ -239,14 +240,14 @@ func TestCheckArchive_RejectsMalformedFiles(t *testing.T) {
 		"an empty state":             withState(t, good, ""),
 		"a state that is cut short":  withState(t, good, state[:len(state)-10]),
 		"a state with more behind":   withState(t, good, state+"x"),
-		"records out of order":       withState(t, good, header(two)+record(schemaPosition{2, 0}, "a")+record(schemaPosition{1, 0}, "b")+item(itemEnd, "\x02")),
-		"a record beyond it":         withState(t, good, header(two)+record(schemaPosition{2, 0}, "a")+record(schemaPosition{10, 0}, "b")+item(itemEnd, "\x02")),
-		"a key twice":                withState(t, good, header(two)+record(schemaPosition{1, 0}, "a")+record(schemaPosition{2, 0}, "a")+item(itemEnd, "\x02")),
-		"a record too few":           withState(t, good, header(two)+record(schemaPosition{1, 0}, "a")+item(itemEnd, "\x02")),
-		"an empty key":               withState(t, good, header(ArchiveInfo{Keys: 1})+record(schemaPosition{1, 0}, "")+item(itemEnd, "\x01")),
-		"a record of the system":     withState(t, good, header(ArchiveInfo{Keys: 1, Bytes: 4})+record(schemaPosition{1, 0}, SpaceOnce+"x")+item(itemEnd, "\x01")),
-		"a session that is none":     withState(t, good, header(ArchiveInfo{Sessions: 1})+record(schemaPosition{1, 0}, SpaceSessions+"x")+item(itemEnd, "\x01")),
-		"a session of an odd name":   withState(t, good, header(ArchiveInfo{Sessions: 1})+string(a.record(schemaPosition{1, 0}, &command.Record{Key: SpaceSessions + "a/b", Value: []byte(`{"id":"a/b"}`), CreateRevision: 1}))+item(itemEnd, "\x01")),
+		"records out of order":       withState(t, good, header(two)+record(schema.Position{Rev: 2, K: 0}, "a")+record(schema.Position{Rev: 1, K: 0}, "b")+item(itemEnd, "\x02")),
+		"a record beyond it":         withState(t, good, header(two)+record(schema.Position{Rev: 2, K: 0}, "a")+record(schema.Position{Rev: 10, K: 0}, "b")+item(itemEnd, "\x02")),
+		"a key twice":                withState(t, good, header(two)+record(schema.Position{Rev: 1, K: 0}, "a")+record(schema.Position{Rev: 2, K: 0}, "a")+item(itemEnd, "\x02")),
+		"a record too few":           withState(t, good, header(two)+record(schema.Position{Rev: 1, K: 0}, "a")+item(itemEnd, "\x02")),
+		"an empty key":               withState(t, good, header(ArchiveInfo{Keys: 1})+record(schema.Position{Rev: 1, K: 0}, "")+item(itemEnd, "\x01")),
+		"a record of the system":     withState(t, good, header(ArchiveInfo{Keys: 1, Bytes: 4})+record(schema.Position{Rev: 1, K: 0}, SpaceOnce+"x")+item(itemEnd, "\x01")),
+		"a session that is none":     withState(t, good, header(ArchiveInfo{Sessions: 1})+record(schema.Position{Rev: 1, K: 0}, SpaceSessions+"x")+item(itemEnd, "\x01")),
+		"a session of an odd name":   withState(t, good, header(ArchiveInfo{Sessions: 1})+string(a.record(schema.Position{Rev: 1, K: 0}, &command.Record{Key: SpaceSessions + "a/b", Value: []byte(`{"id":"a/b"}`), CreateRevision: 1}))+item(itemEnd, "\x01")),
 		"an item of an unknown kind": withState(t, good, header(ArchiveInfo{})+item('X', "")+item(itemEnd, "\x00")),
 		"a length without end":       withState(t, good, header(ArchiveInfo{})+"R\xff\xff\xff\xff\xff\xff\xff\xff\x7f"),
 		"another format":             withState(t, good, snapshotMagic+item(itemHeader, `{"Format":2}`)+item(itemEnd, "\x00")),
@@ -290,7 +291,7 @@ func TestKeySorter_SortsInBoundedMemory(t *testing.T) {
 	var want []string
 	for i := range 1000 {
 		want = append(want, fmt.Sprintf("%x", i*7919%10007))
-		if err := s.add(want[i], schemaPointer{At: schemaPosition{uint64(i + 1), 3}}); err != nil {
+		if err := s.add(want[i], schema.Pointer{At: schema.Position{Rev: uint64(i + 1), K: 3}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -300,9 +301,9 @@ func TestKeySorter_SortsInBoundedMemory(t *testing.T) {
 	slices.Sort(want)
 	var got []string
 	if err := s.each(func(page []byte) error {
-		return schemaEachPointer(page, func(key, encoded []byte, _ bool) error {
+		return schema.EachPointer(page, func(key, encoded []byte, _ bool) error {
 			got = append(got, string(key))
-			_, err := schemaDecodePointer(key, encoded)
+			_, err := schema.DecodePointer(key, encoded)
 			return err
 		})
 	}); err != nil || !slices.Equal(got, want) {

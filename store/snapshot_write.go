@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A snapshot file is the backup format for operators. It holds all keys, sessions and settings at
@@ -120,7 +121,7 @@ type snapshotWriter struct {
 	revision uint64
 	// replaced holds the sorted positions of the changes that a later change, at or before
 	// revision, has superseded.
-	replaced []schemaPosition
+	replaced []schema.Position
 	item     []byte
 
 	// withTimes adds the records' write times to the header.
@@ -131,7 +132,7 @@ type snapshotWriter struct {
 	wallOf uint64
 }
 
-func (a *snapshotWriter) write(m *schemaMeta, begin func(revision uint64) io.Writer) error {
+func (a *snapshotWriter) write(m *schema.Meta, begin func(revision uint64) io.Writer) error {
 	if err := a.findReplaced(); err != nil {
 		return err
 	}
@@ -139,7 +140,7 @@ func (a *snapshotWriter) write(m *schemaMeta, begin func(revision uint64) io.Wri
 	t := snapshotTotals{info: ArchiveInfo{
 		Format: snapshotFormat, Cluster: m.Cluster.ID, Datacenter: m.Cluster.Datacenter, Revision: m.Revision, Wall: wall,
 	}}
-	if err := a.liveChanges(func(c *schemaChange) error {
+	if err := a.liveChanges(func(c *schema.Change) error {
 		if a.withTimes {
 			t.times.add(a.firstWritten(c))
 		}
@@ -155,7 +156,7 @@ func (a *snapshotWriter) write(m *schemaMeta, begin func(revision uint64) io.Wri
 
 // firstWritten returns the Unix time at which the change that walk is visiting was first made, in this cluster or in
 // the one that sent it. It returns 0 if history no longer has the time.
-func (a *snapshotWriter) firstWritten(c *schemaChange) int64 {
+func (a *snapshotWriter) firstWritten(c *schema.Change) int64 {
 	if author := command.DecodeAuthor(c.Author()); author != nil && !author.Written.IsZero() {
 		return author.Written.Unix()
 	}
@@ -165,16 +166,6 @@ func (a *snapshotWriter) firstWritten(c *schemaChange) int64 {
 	return time.Unix(0, a.wall).Unix()
 }
 
-// writeAll writes a snapshot file of the records that live yields in history order. It calls live
-// twice, and computes the record counts and sizes of info and meta itself.
-func (a *snapshotWriter) writeAll(info ArchiveInfo, meta raft.SnapshotMeta, begin func(revision uint64) io.Writer, live func(fn func(schemaPosition, *command.Record) error) error) error {
-	t := snapshotTotals{info: info}
-	if err := live(t.add); err != nil {
-		return err
-	}
-	return a.writeCounted(t, meta, begin(info.Revision), live)
-}
-
 // snapshotTotals holds the counts and sizes that a snapshot file declares ahead of its records.
 type snapshotTotals struct {
 	info  ArchiveInfo
@@ -182,15 +173,16 @@ type snapshotTotals struct {
 	times writeTimesEncoder
 }
 
-func (t *snapshotTotals) add(at schemaPosition, rec *command.Record) error {
+func (t *snapshotTotals) add(at schema.Position, rec *command.Record) error {
 	t.info.count(rec)
 	body := itemSize(at, rec)
 	t.size += 1 + uvarintSize(uint64(body)) + body
 	return nil
 }
 
-// writeCounted is like writeAll, for records whose totals are already known.
-func (a *snapshotWriter) writeCounted(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schemaPosition, *command.Record) error) error) error {
+// writeCounted writes a snapshot file of the records that live yields in history order. t must hold
+// their totals.
+func (a *snapshotWriter) writeCounted(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schema.Position, *command.Record) error) error) error {
 	return stream(func(files io.Writer) error { return a.writeFiles(t, meta, files, live) }, func(files io.Reader) error {
 		zip, err := gzip.NewWriterLevel(w, gzip.BestSpeed)
 		if err != nil {
@@ -204,19 +196,19 @@ func (a *snapshotWriter) writeCounted(t snapshotTotals, meta raft.SnapshotMeta, 
 }
 
 // writeFiles writes the uncompressed tar stream of a snapshot file.
-func (a *snapshotWriter) writeFiles(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schemaPosition, *command.Record) error) error) error {
+func (a *snapshotWriter) writeFiles(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schema.Position, *command.Record) error) error) error {
 	info := t.info
-	header := appendItem(nil, itemHeader, mustJSON(&snapshotHeader{info, t.times.flush()}))
+	header := appendItem(nil, itemHeader, schema.MustJSON(&snapshotHeader{info, t.times.flush()}))
 	end := appendItem(nil, itemEnd, binary.AppendUvarint(nil, info.records()))
 	size := len(snapshotMagic) + len(header) + t.size + len(end)
 	meta.Size = int64(size)
 
 	out := tarWriter{tar: tar.NewWriter(w), modTime: info.Wall}
-	out.file(snapshotMetaFile, mustJSON(meta))
+	out.file(snapshotMetaFile, schema.MustJSON(meta))
 	state := bufio.NewWriterSize(out.begin(snapshotStateFile, size), 64<<10)
 	_, _ = state.WriteString(snapshotMagic) // the bufio.Writer keeps its first error for Flush
 	_, _ = state.Write(header)
-	if err := live(func(at schemaPosition, rec *command.Record) error {
+	if err := live(func(at schema.Position, rec *command.Record) error {
 		_, err := state.Write(a.record(at, rec))
 		return err
 	}); err != nil {
@@ -236,26 +228,26 @@ func (a *snapshotWriter) writeFiles(t snapshotTotals, meta raft.SnapshotMeta, w 
 
 // walk calls fn for each change, up to the revision, of a key that belongs in a snapshot file. The
 // change is valid only during the call.
-func (a *snapshotWriter) walk(fn func(c *schemaChange) error) error {
+func (a *snapshotWriter) walk(fn func(c *schema.Change) error) error {
 	a.source.out = historyFunc(func(page []byte) error {
 		if err := a.ctx.Err(); err != nil {
 			return err
 		}
-		return schemaEachChange(page, func(at schemaPosition, enc []byte) error {
-			var c schemaChange
+		return schema.EachChange(page, func(at schema.Position, enc []byte) error {
+			var c schema.Change
 			if err := c.Decode(at, enc, ""); err != nil {
 				return err
 			}
 			if at.K == 0 {
 				a.wall, a.wallOf = c.Header().Wall, at.Rev
 			}
-			if c.Table != schemaTableKV || !inSnapshot(c.Rec.Key) {
+			if c.Table != schema.TableKV || !inSnapshot(c.Rec.Key) {
 				return nil
 			}
 			return fn(&c)
 		})
 	})
-	return a.source.history(schemaPosition{}, a.revision)
+	return a.source.history(schema.Position{}, a.revision)
 }
 
 // findReplaced walks the history to find the changes that were superseded at the revision.
@@ -263,25 +255,25 @@ func (a *snapshotWriter) walk(fn func(c *schemaChange) error) error {
 // after the revision and recreated once that delete was compacted, its chain no longer reaches the
 // revision.
 func (a *snapshotWriter) findReplaced() error {
-	err := a.walk(func(c *schemaChange) error {
+	err := a.walk(func(c *schema.Change) error {
 		if !c.Prev.IsZero() {
 			a.replaced = append(a.replaced, c.Prev)
 		}
 		return nil
 	})
-	slices.SortFunc(a.replaced, schemaComparePositions)
+	slices.SortFunc(a.replaced, schema.ComparePositions)
 	return err
 }
 
 // live calls fn, in history order, for each record that is current at the revision.
-func (a *snapshotWriter) live(fn func(at schemaPosition, rec *command.Record) error) error {
-	return a.liveChanges(func(c *schemaChange) error { return fn(c.At, &c.Rec) })
+func (a *snapshotWriter) live(fn func(at schema.Position, rec *command.Record) error) error {
+	return a.liveChanges(func(c *schema.Change) error { return fn(c.At, &c.Rec) })
 }
 
 // liveChanges is like live, but passes the change that made each record.
-func (a *snapshotWriter) liveChanges(fn func(*schemaChange) error) error {
+func (a *snapshotWriter) liveChanges(fn func(*schema.Change) error) error {
 	replaced := a.replaced
-	return a.walk(func(c *schemaChange) error {
+	return a.walk(func(c *schema.Change) error {
 		for len(replaced) > 0 && replaced[0].Less(c.At) {
 			replaced = replaced[1:]
 		}
@@ -293,23 +285,23 @@ func (a *snapshotWriter) liveChanges(fn func(*schemaChange) error) error {
 }
 
 // record encodes rec as an item. The result is valid until the next call.
-func (a *snapshotWriter) record(at schemaPosition, rec *command.Record) []byte {
+func (a *snapshotWriter) record(at schema.Position, rec *command.Record) []byte {
 	a.item = binary.AppendUvarint(append(a.item[:0], itemRecord), uint64(itemSize(at, rec)))
 	for _, n := range itemNumbers(at, rec) {
 		a.item = binary.AppendUvarint(a.item, n)
 	}
-	a.item = schemaAppendText(a.item, rec.Session)
-	a.item = schemaAppendText(a.item, rec.Key)
-	a.item = schemaAppendText(a.item, rec.Value)
+	a.item = schema.AppendText(a.item, rec.Session)
+	a.item = schema.AppendText(a.item, rec.Key)
+	a.item = schema.AppendText(a.item, rec.Value)
 	return a.item
 }
 
-func itemNumbers(at schemaPosition, rec *command.Record) [5]uint64 {
+func itemNumbers(at schema.Position, rec *command.Record) [5]uint64 {
 	return [...]uint64{at.Rev, uint64(at.K), rec.CreateRevision, rec.Flags, rec.LockIndex}
 }
 
 // itemSize returns the size of the body of rec's item.
-func itemSize(at schemaPosition, rec *command.Record) (size int) {
+func itemSize(at schema.Position, rec *command.Record) (size int) {
 	for _, n := range itemNumbers(at, rec) {
 		size += uvarintSize(n)
 	}

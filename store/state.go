@@ -15,8 +15,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/marker"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // StateConfig configures a State.
@@ -81,7 +87,7 @@ func (c StateConfig) validate() (StateConfig, error) {
 type State struct {
 	cfg    StateConfig
 	log    hclog.Logger
-	marker *markerFile
+	marker *marker.File
 	// started and startedClean describe the commit marker that OpenState found. They do not change
 	// afterwards.
 	started      uint64
@@ -111,7 +117,8 @@ type State struct {
 	// wanted is the highest seq that a caller is waiting to become durable.
 	wanted      atomic.Uint64
 	flushSignal chan struct{}
-	stop        chan struct{}
+	ctx         context.Context // cancelled by Close
+	stop        context.CancelFunc
 	running     sync.WaitGroup
 
 	applied, revised *waitlist
@@ -136,7 +143,7 @@ type State struct {
 // durableState identifies a version of the state that is durable on disk.
 type durableState struct {
 	seq  uint64
-	meta schemaMeta
+	meta schema.Meta
 }
 
 type flushCounters struct {
@@ -153,19 +160,20 @@ func OpenState(cfg StateConfig) (*State, error) {
 	}
 	s := &State{
 		cfg: cfg, log: cfg.Log,
-		flushSignal: make(chan struct{}, 1), stop: make(chan struct{}),
-		applied: newWaitlist(), revised: newWaitlist(), corruptionFound: make(chan struct{}, 1), omitsPast: pastDominates,
+		flushSignal: make(chan struct{}, 1),
+		applied:     newWaitlist(), revised: newWaitlist(), corruptionFound: make(chan struct{}, 1), omitsPast: pastDominates,
 	}
-	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadirIncomingDir)); err != nil {
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadir.IncomingDir)); err != nil {
 		return nil, fmt.Errorf("remove unfinished copy: %w", err)
 	}
-	if err := pagesRemoveFile(filepath.Join(cfg.Dir, datadirRewriteFile)); err != nil {
+	if err := pages.RemoveFile(filepath.Join(cfg.Dir, datadir.RewriteFile)); err != nil {
 		return nil, fmt.Errorf("remove unfinished rewrite: %w", err)
 	}
-	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadirScratchDir)); err != nil {
+	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadir.ScratchDir)); err != nil {
 		return nil, fmt.Errorf("remove unfinished restore: %w", err)
 	}
-	file, m, members, err := openStateFile(filepath.Join(cfg.Dir, datadirStateFile), cfg.MaxData)
+	file, m, members, err := openStateFile(filepath.Join(cfg.Dir, datadir.StateFile), cfg.MaxData)
 	if err != nil {
 		return nil, err
 	}
@@ -174,9 +182,9 @@ func OpenState(cfg StateConfig) (*State, error) {
 		return nil, err
 	}
 	// Make the directory entries of both files as durable as their contents.
-	if err := disk.SyncPath(cfg.Dir); err != nil {
+	if err := atomicfile.Sync(cfg.Dir); err != nil {
 		_ = file.close()
-		_ = s.marker.file.Close()
+		s.marker.Abandon()
 		return nil, fmt.Errorf("sync data directory: %w", err)
 	}
 	file.corruption.attach(s.corruptionFound, s.log)
@@ -186,7 +194,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 	s.durable.Store(&durableState{meta: m})
 	if err := s.loadSavedDelta(); err != nil {
 		_ = file.close()
-		_ = s.marker.file.Close()
+		s.marker.Abandon()
 		return nil, err
 	}
 	for _, path := range s.paths() {
@@ -202,23 +210,21 @@ func OpenState(cfg StateConfig) (*State, error) {
 
 // paths returns the paths of the files that stay open as long as the state does.
 func (s *State) paths() []string {
-	return []string{filepath.Join(s.cfg.Dir, datadirStateFile), filepath.Join(s.cfg.Dir, datadirMarkerFile)}
+	return []string{filepath.Join(s.cfg.Dir, datadir.StateFile), filepath.Join(s.cfg.Dir, datadir.MarkerFile)}
 }
 
-func (s *State) openMarker(m schemaMeta) error {
-	boot := markerBootID()
-	mk, last, found, err := markerOpen(filepath.Join(s.cfg.Dir, datadirMarkerFile), boot)
+func (s *State) openMarker(m schema.Meta) error {
+	boot := marker.BootID()
+	mk, last, found, err := marker.Open(filepath.Join(s.cfg.Dir, datadir.MarkerFile), boot)
 	if err != nil {
 		return err
 	}
 	s.marker = mk
 	mk.Disk = s.cfg.Disk
 	s.started = max(last.Index, m.Applied)
-	switch {
-	case found:
+	s.startedClean = m.Applied == 0
+	if found {
 		s.startedClean = last.Clean || last.Boot == boot
-	default:
-		s.startedClean = m.Applied == 0
 	}
 	if !s.startedClean {
 		s.log.Warn("the machine stopped without warning: reads of this node may be older than ones it answered before",
@@ -238,7 +244,7 @@ func (s *State) Close() error {
 	s.closed = true
 	s.progress.Notify()
 	s.mu.Unlock()
-	close(s.stop)
+	s.stop()
 	for _, path := range s.paths() {
 		s.cfg.Disk.UnwatchPath(path)
 	}
@@ -254,16 +260,12 @@ func (s *State) Close() error {
 		s.dropPast()
 		s.transfers.rewriting.Unlock()
 	}
-	_ = os.Remove(filepath.Join(s.cfg.Dir, datadirScratchDir)) // empty unless a restore was interrupted
+	_ = os.Remove(filepath.Join(s.cfg.Dir, datadir.ScratchDir)) // empty unless a restore was interrupted
 	err := s.flushOnce()
 	s.flushing.Lock() // wait for a running swap
 	defer s.flushing.Unlock()
-	if rerr := s.retireWithin(s.current.Load().file, 15*time.Second); err == nil {
-		err = rerr
-	}
-	if merr := s.marker.Close(err == nil); err == nil {
-		err = merr
-	}
+	err = cmp.Or(err, s.retireWithin(s.current.Load().file, 15*time.Second))
+	err = cmp.Or(err, s.marker.Close(err == nil))
 	if errors.Is(err, command.ErrDamaged) {
 		// The Raft log still has the changes that could not be flushed, and the next start handles
 		// the corruption.
@@ -321,6 +323,14 @@ func (s *State) usable() error {
 		return err
 	}
 	if s.isClosed() {
+		return command.ErrStopping
+	}
+	return nil
+}
+
+// sleep waits for d. It returns command.ErrStopping if the state is closed first.
+func (s *State) sleep(d time.Duration) error {
+	if !retry.Sleep(s.ctx, d) {
 		return command.ErrStopping
 	}
 	return nil
@@ -456,25 +466,6 @@ func (s *State) Configuration() (raft.Configuration, uint64) {
 	return m.Configuration(), m.ConfIndex
 }
 
-func (m *schemaMeta) Configuration() raft.Configuration {
-	if len(m.Conf) == 0 {
-		return raft.Configuration{}
-	}
-	return raft.DecodeConfiguration(m.Conf)
-}
-
-// Raise advances RaftIndex to index, and the configuration to conf if confIndex is newer and not
-// beyond RaftIndex. Neither ever moves back. Raise reports whether anything changed.
-func (m *schemaMeta) Raise(index, term uint64, conf []byte, confIndex uint64) (raised bool) {
-	if index > m.RaftIndex {
-		m.RaftIndex, m.RaftTerm, raised = index, term, true
-	}
-	if confIndex > m.ConfIndex && confIndex <= m.RaftIndex {
-		m.ConfIndex, m.Conf, raised = confIndex, conf, true
-	}
-	return raised
-}
-
 // Marker returns the highest index that had been applied before the last stop, as found by
 // OpenState. A node must apply its log up to that index before it serves reads. clean is false if
 // the machine lost power or the marker was lost, in which case earlier reads may have seen later
@@ -554,22 +545,15 @@ func (s *State) publish(b *Batch) error {
 // runMarkerSync runs every BufferAge until the state is closed. It syncs the commit marker and the
 // checksum file, trims the read cache, and renews the shared read transaction.
 func (s *State) runMarkerSync() {
-	tick := time.NewTicker(s.cfg.BufferAge)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			if err := s.marker.Sync(); err != nil {
-				_ = s.failWith(fmt.Errorf("sync commit marker: %w", err))
-			}
-			file, _ := s.durableFile()
-			file.sums.file.sync(&s.flushing)
-			file.trimCache()
-			file.sharing.renew()
-		case <-s.stop:
-			return
+	retry.Every(s.ctx, s.cfg.BufferAge, func() {
+		if err := s.marker.Sync(); err != nil {
+			_ = s.failWith(fmt.Errorf("sync commit marker: %w", err))
 		}
-	}
+		file, _ := s.durableFile()
+		file.sums.Sync(&s.flushing)
+		file.trimCache()
+		file.sharing.renew()
+	})
 }
 
 // StateStats holds the state's figures for metrics.
@@ -611,7 +595,7 @@ func (s *State) Stats() StateStats {
 
 // updateFileSize refreshes fileBytes after a write to the state file.
 func (s *State) updateFileSize() {
-	if info, err := os.Stat(filepath.Join(s.cfg.Dir, datadirStateFile)); err == nil {
+	if info, err := os.Stat(filepath.Join(s.cfg.Dir, datadir.StateFile)); err == nil {
 		s.fileBytes.Store(info.Size())
 	}
 }

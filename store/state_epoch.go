@@ -78,37 +78,3 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 
 // Forks returns, in order, where each epoch after the first began.
 func (s *State) Forks() []command.Fork { return s.current.Load().meta.Forks }
-
-// NextRevision returns the revision that follows rev, taking the jumps between epochs into account.
-func (m *schemaMeta) NextRevision(rev uint64) uint64 {
-	for i := range m.Forks {
-		if f := &m.Forks[i]; rev >= f.Revision && rev < f.Begins {
-			return f.Begins
-		}
-	}
-	return rev + 1
-}
-
-// Reach returns the last revision of a range of up to n revisions that follows after. The range
-// ends early where the history jumps to a new epoch.
-func (m *schemaMeta) Reach(after, n uint64) uint64 {
-	to := m.NextRevision(after) + n - 1
-	for i := range m.Forks {
-		if at := m.Forks[i].Revision; after < at && at < to {
-			return at
-		}
-	}
-	return to
-}
-
-// CheckRevision returns command.ErrCompacted if rev lies in the gap between two epochs. This
-// history never assigned such a revision, so the caller must have seen it at a home site that has
-// been replaced.
-func (m *schemaMeta) CheckRevision(rev uint64) error {
-	for i := range m.Forks {
-		if f := &m.Forks[i]; rev > f.Revision && rev < f.Begins {
-			return command.ErrCompacted.With("revision %d was given by a home that %s took the place of; history went on from %d to %d", rev, f.Site, f.Revision, f.Begins)
-		}
-	}
-	return nil
-}

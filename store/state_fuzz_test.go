@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 // fuzzSteps limits the number of operations in one run.
@@ -131,7 +134,7 @@ func FuzzReceiveCopy(f *testing.F) {
 	}
 	head, contents := to.Head(), everything(f, to)
 	files := map[string][]byte{}
-	for _, name := range []string{datadirStateFile, datadirMarkerFile} {
+	for _, name := range []string{datadir.StateFile, datadir.MarkerFile} {
 		b, err := os.ReadFile(filepath.Join(to.cfg.Dir, name))
 		if err != nil {
 			f.Fatal(err)
@@ -144,7 +147,7 @@ func FuzzReceiveCopy(f *testing.F) {
 		}
 		dir := t.TempDir()
 		for name, b := range files {
-			write(t, filepath.Join(dir, name), b)
+			storetest.Write(t, filepath.Join(dir, name), b)
 		}
 		s, err := OpenState(StateConfig{Dir: dir, BufferAge: time.Hour, MaxData: 1 << 28})
 		if err != nil {
@@ -182,7 +185,7 @@ func everything(t testing.TB, s *State) []byte {
 	t.Helper()
 	var all []byte
 	if err := s.Export(context.Background(), "", 0, func(r command.Record) error {
-		all = schemaAppendText(schemaAppendText(all, r.Key), r.Value)
+		all = schema.AppendText(schema.AppendText(all, r.Key), r.Value)
 		return nil
 	}); err != nil {
 		t.Fatal(err)

@@ -14,16 +14,13 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // A node that was left behind when another site became home rejoins as a new member. It first
 // writes the changes that the new home never saw to a file. Its data directory is emptied only
 // after that file is durable.
-
-// AsidePrefix starts the names of the files that store.State.SetAside writes. A data directory may
-// hold such files in addition to its own.
-const AsidePrefix = "set-aside-"
 
 // Aside summarizes the changes that SetAside wrote.
 type Aside struct {
@@ -57,12 +54,12 @@ func (s *State) SetAside(ctx context.Context, after uint64, path string) (a Asid
 		return a, fmt.Errorf("set changes aside: %s exists already", path)
 	}
 	// Each attempt uses a new name, so remove the partial files of attempts that were killed.
-	stale, _ := fs.Glob(os.DirFS(s.cfg.Dir), AsidePrefix+"*.part") // the pattern is valid
+	stale, _ := fs.Glob(os.DirFS(s.cfg.Dir), datadir.AsidePrefix+"*.part") // the pattern is valid
 	for _, name := range stale {
 		_ = os.Remove(filepath.Join(s.cfg.Dir, name))
 	}
 	part := path + ".part"
-	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadirFileMode)
+	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadir.FileMode)
 	if err != nil {
 		return a, fmt.Errorf("set changes aside: %w", err)
 	}
@@ -84,13 +81,10 @@ func (s *State) SetAside(ctx context.Context, after uint64, path string) (a Asid
 	if err := w.out.Flush(); err != nil {
 		return a, err
 	}
-	if err := f.Sync(); err != nil {
+	if err := atomicfile.Commit(f, path); err != nil {
 		return a, err
 	}
-	if err := os.Rename(part, path); err != nil {
-		return a, err
-	}
-	return w.Aside, disk.SyncPath(filepath.Dir(path))
+	return w.Aside, nil
 }
 
 // writeAside writes the retained changes after the given revision.
@@ -157,71 +151,6 @@ func (w *asideWriter) write(c *command.Change) error {
 	w.Changes++
 	w.First, w.Last = min(w.First, line.Revision), max(w.Last, line.Revision)
 	w.keys[strings.Clone(line.Key)] = struct{}{}
-	if _, err := w.out.Write(append(b, '\n')); err != nil {
-		return err
-	}
-	return nil
-}
-
-// Empty resets the directory for a new node, and closes it. It removes everything except the
-// certificates and the files that were set aside. The state and the logs must be closed first.
-// After a crash during Empty, the node cannot start until EmptyRest has finished the job.
-func (d *Dir) Empty() error {
-	if err := d.change("that it is emptied", func(id *Identity) { id.Emptied = true }); err != nil {
-		return err
-	}
-	if err := empty(d.path); err != nil {
-		return err
-	}
-	return d.Close()
-}
-
-// EmptyOutdated is like EmptyRest, but acts only if the node itself began to empty the directory
-// because it was outdated.
-func EmptyOutdated(path string) error {
-	id, err := datadirReadIdentity(path)
-	if err != nil || id.Outdated == nil {
-		return nil
-	}
-	_, err = EmptyRest(path)
+	_, err = w.out.Write(append(b, '\n'))
 	return err
-}
-
-// EmptyRest finishes an interrupted Empty. done is false if none was in progress.
-func EmptyRest(path string) (done bool, err error) {
-	id, err := datadirReadIdentity(path)
-	if err != nil || !id.Emptied {
-		return false, nil // Inspect reports any problem
-	}
-	lock, err := lockDir(path)
-	if err != nil {
-		return false, err
-	}
-	defer func() { _ = datadirUnlock(lock) }()
-	return true, empty(path)
-}
-
-// empty removes the directory's contents. It removes the identity last, after the other removals
-// are durable.
-func empty(path string) error {
-	entries, err := os.ReadDir(path)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		switch name := e.Name(); {
-		case name == datadirIdentityFile, name == lockFile, name == "lost+found", name == CertificatesName, strings.HasPrefix(name, AsidePrefix):
-		default:
-			if err := os.RemoveAll(filepath.Join(path, name)); err != nil {
-				return err
-			}
-		}
-	}
-	if err := disk.SyncPath(path); err != nil {
-		return err
-	}
-	if err := os.Remove(filepath.Join(path, datadirIdentityFile)); err != nil {
-		return err
-	}
-	return disk.SyncPath(path)
 }

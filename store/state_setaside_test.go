@@ -2,7 +2,6 @@ package store
 
 import (
 	"encoding/json"
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func asideLinesOf(t *testing.T, path string) (lines []string) {
@@ -76,76 +76,14 @@ func TestSetAside_ReportsCompactedHistory(t *testing.T) {
 	}
 }
 
-// An emptied directory can be used for a new member. A partly emptied one is rejected until
-// EmptyRest has run.
-func TestEmpty_MustFinishBeforeDirectoryIsUsed(t *testing.T) {
-	newDir := func() (string, *Dir) {
-		path := filepath.Join(t.TempDir(), "n1")
-		d, err := OpenDir(path, NewIdentity("n1", "home"), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range []string{AsidePrefix + "x.jsonl", datadirStateFile, "ballast"} {
-			if err := os.WriteFile(filepath.Join(path, name), []byte("x"), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		return path, d
-	}
-	path, d := newDir()
-	if err := d.Empty(); err != nil {
-		t.Fatal(err)
-	}
-	if _, ok, err := Inspect(path); ok || err != nil {
-		t.Errorf("an emptied directory: %v, %v", ok, err)
-	}
-	if _, err := os.Stat(filepath.Join(path, AsidePrefix+"x.jsonl")); err != nil {
-		t.Errorf("what was set aside: %v", err)
-	}
-
-	path, d = newDir()
-	if err := d.change("that it is emptied", func(id *Identity) { id.Emptied = true }); err != nil {
-		t.Fatal(err)
-	}
-	if err := d.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if _, _, err := Inspect(path); err == nil || !strings.Contains(err.Error(), "holdfast rejoin") {
-		t.Errorf("one that is being emptied: %v", err)
-	}
-	if done, err := EmptyRest(path); !done || err != nil {
-		t.Errorf("the rest: %v, %v", done, err)
-	}
-	if _, ok, err := Inspect(path); ok || err != nil {
-		t.Errorf("after the rest: %v, %v", ok, err)
-	}
-	if done, err := EmptyRest(path); done || err != nil {
-		t.Errorf("once more: %v, %v", done, err)
-	}
-
-	// EmptyOutdated finishes the job only if the node itself started it.
-	for _, outdated := range []*command.Outdated{nil, {Why: "it went back"}} {
-		path, d = newDir()
-		if err := d.change("that it is emptied", func(id *Identity) { id.Emptied, id.Outdated = true, outdated }); err != nil {
-			t.Fatal(err)
-		}
-		if err := errors.Join(d.Close(), EmptyOutdated(path)); err != nil {
-			t.Fatal(err)
-		}
-		if _, _, err := Inspect(path); (err == nil) != (outdated != nil) {
-			t.Errorf("outdated %v: %v", outdated, err)
-		}
-	}
-}
-
 func TestSetAside_RemovesTheFileOfAKilledAttempt(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "1")
-	stale := filepath.Join(s.cfg.Dir, AsidePrefix+"earlier.jsonl.part")
+	stale := filepath.Join(s.cfg.Dir, datadir.AsidePrefix+"earlier.jsonl.part")
 	if err := os.WriteFile(stale, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.SetAside(t.Context(), 0, filepath.Join(s.cfg.Dir, AsidePrefix+"now.jsonl")); err != nil {
+	if _, err := s.SetAside(t.Context(), 0, filepath.Join(s.cfg.Dir, datadir.AsidePrefix+"now.jsonl")); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(stale); err == nil {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // System records are the cluster's own replicated records. They are stored in the same tree as user
@@ -50,7 +51,7 @@ func KeptName(space, name string) string { return space + "k/" + name }
 func isSystem(key string) bool { return strings.HasPrefix(key, systemSpace) }
 
 // isUserChange reports whether c changes a user key.
-func (c *schemaChange) user() bool { return c.Table == schemaTableKV && !isSystem(c.Rec.Key) }
+func isUserChange(c *schema.Change) bool { return c.Table == schema.TableKV && !isSystem(c.Rec.Key) }
 
 // Session returns the session with the given ID, or command.ErrSessionNotFound.
 func (v *View) Session(id string) (command.Session, error) {
@@ -96,7 +97,7 @@ func (b *Batch) Session(id string) (s command.Session, ok bool, err error) {
 
 // SetSession adds a session.
 func (b *Batch) SetSession(s *command.Session) {
-	b.Put(command.Record{Key: SpaceSessions + s.ID, Value: mustJSON(s), CreateRevision: b.NextRevision()})
+	b.Put(command.Record{Key: SpaceSessions + s.ID, Value: schema.MustJSON(s), CreateRevision: b.NextRevision()})
 }
 
 // SessionsRevision returns the last revision at which a session was created or removed.
@@ -124,17 +125,13 @@ func (v *View) Settings(prefix, after string, fn func(command.Setting) bool) err
 }
 
 // Remembers reports whether the result of the write with the given idempotency key is still stored.
-func (v *View) Remembers(onceKey string) (bool, error) {
-	_, err := v.Get(KeptName(SpaceOnce, onceKey))
-	if errors.Is(err, command.ErrKeyNotFound) {
-		return false, nil
-	}
-	return err == nil, err
-}
+func (v *View) Remembers(onceKey string) (bool, error) { return v.exists(KeptName(SpaceOnce, onceKey)) }
 
 // Barred reports whether the member with the given ID was permanently removed.
-func (v *View) Barred(id string) (bool, error) {
-	_, err := v.Get(SpaceBarred + id)
+func (v *View) Barred(id string) (bool, error) { return v.exists(SpaceBarred + id) }
+
+func (v *View) exists(key string) (bool, error) {
+	_, err := v.Get(key)
 	if errors.Is(err, command.ErrKeyNotFound) {
 		return false, nil
 	}
@@ -183,4 +180,54 @@ func (s *State) LevelUsed() (uint32, error) {
 		return command.LevelMirrors, err
 	}
 	return command.LevelTokens - 1, nil
+}
+
+// SpaceCursors holds each mirror's cursor under the mirror's ID. Cursors are not settings, because
+// they change with every write of their mirror, and because a restore replaces the keys and must
+// drop them.
+const SpaceCursors = systemSpace + "m/"
+
+const mirrorsKey = SpaceSettings + command.SettingMirrors
+
+// mirrorCache saves each write from reading the list of mirrors. State.applying guards it.
+type mirrorCache struct {
+	mirrors []command.Mirror
+	filled  bool
+	at      uint64 // value of State.SettingsChanged when the cache was filled
+}
+
+// Mirrors lists the mirrors that write to this cluster, including the batch's changes so far. The
+// caller must not modify the list.
+func (b *Batch) Mirrors() ([]command.Mirror, error) {
+	cache, now := &b.s.mirrors, b.s.SettingsChanged()
+	if cache.filled && cache.at == now && !b.settings {
+		return cache.mirrors, nil
+	}
+	rec, _, err := b.Get(mirrorsKey)
+	if err != nil {
+		return nil, err
+	}
+	mirrors, err := command.DecodeMirrors(rec.Value)
+	if err == nil && !b.settings { // the batch's changes may still be discarded
+		*cache = mirrorCache{mirrors, true, now}
+	}
+	return mirrors, b.fail(err)
+}
+
+// SetMirrors replaces the list of mirrors.
+func (b *Batch) SetMirrors(mirrors []command.Mirror) error {
+	if len(mirrors) == 0 {
+		b.Delete(mirrorsKey)
+		return b.err
+	}
+	return b.Set(mirrorsKey, schema.MustJSON(mirrors), 0)
+}
+
+// MirrorCursor returns the cursor of a mirror, or nil if it has none.
+func (v *View) MirrorCursor(id string) ([]byte, error) {
+	rec, err := v.Get(SpaceCursors + id)
+	if errors.Is(err, command.ErrKeyNotFound) {
+		return nil, nil
+	}
+	return rec.Value, err
 }

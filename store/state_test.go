@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"math/rand/v2"
 	"path/filepath"
 	"reflect"
@@ -21,6 +20,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/allocs"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // Make even small flushes take several transactions.
@@ -53,7 +55,7 @@ func openTestState(t testing.TB, cfg StateConfig) *State {
 // of each revision.
 func inspect(t testing.TB, dir string) {
 	t.Helper()
-	f, m, _, err := openStateFile(filepath.Join(dir, datadirStateFile), 1<<30)
+	f, m, _, err := openStateFile(filepath.Join(dir, datadir.StateFile), 1<<30)
 	if err != nil {
 		t.Error(err)
 		return
@@ -70,33 +72,33 @@ func inspect(t testing.TB, dir string) {
 	}
 	l := f.local()
 	whole := max(m.Oldest, l.Floor)
-	last := map[string]*schemaChange{}
-	pointers := map[string]schemaPosition{}
-	var open []*schemaChange
-	var lineage schemaDigest
+	last := map[string]*schema.Change{}
+	pointers := map[string]schema.Position{}
+	var open []*schema.Change
+	var lineage schema.Digest
 	closeRevision := func() {
 		if len(open) == 0 || open[0].At.Rev < whole {
 			open = open[:0]
 			return
 		}
 		if open[0].At.Rev == whole { // the lineage chain starts here
-			lineage, open = schemaDigest(open[0].Lineage()), open[:0]
+			lineage, open = schema.Digest(open[0].Lineage()), open[:0]
 			return
 		}
-		lineage = schemaExtendLineage(lineage, open[0].At.Rev, open)
-		if schemaDigest(open[0].Lineage()) != lineage {
+		lineage = schema.ExtendLineage(lineage, open[0].At.Rev, open)
+		if schema.Digest(open[0].Lineage()) != lineage {
 			t.Errorf("lineage of revision %d", open[0].At.Rev)
 		}
 		open = open[:0]
 	}
 	n := uint64(0)
 	compacted := l.Target == m.Oldest && l.NextRev > l.Target
-	err = tx.shared.tx.Bucket(schemaBucketHistory).ForEach(func(k, v []byte) error {
-		if pagesIsMark(k, v) {
+	err = tx.shared.tx.Bucket(schema.BucketHistory).ForEach(func(k, v []byte) error {
+		if pages.IsMark(k, v) {
 			return nil
 		}
-		at, err := schemaDecodePosition(k)
-		c := &schemaChange{}
+		at, err := schema.DecodePosition(k)
+		c := &schema.Change{}
 		if err == nil {
 			err = c.Decode(at, v, "")
 		}
@@ -111,10 +113,10 @@ func inspect(t testing.TB, dir string) {
 		}
 		open = append(open, c)
 		n++
-		if c.Table != schemaTableKV {
+		if c.Table != schema.TableKV {
 			return nil
 		}
-		var prev schemaPosition
+		var prev schema.Position
 		if p := last[c.Rec.Key]; p != nil {
 			prev = p.At
 		}
@@ -135,27 +137,27 @@ func inspect(t testing.TB, dir string) {
 	})
 	closeRevision()
 	keys := uint64(0)
-	for _, bucket := range [][]byte{schemaBucketKeys, schemaBucketTombs} {
+	for _, bucket := range [][]byte{schema.BucketKeys, schema.BucketTombs} {
 		err = errors.Join(err, tx.shared.tx.Bucket(bucket).ForEach(func(k, v []byte) error {
-			if pagesIsMark(k, v) {
+			if pages.IsMark(k, v) {
 				return nil
 			}
-			p, err := schemaDecodePointer(k, v)
+			p, err := schema.DecodePointer(k, v)
 			at := p.At
 			if _, dup := pointers[string(k)]; dup {
 				t.Errorf("key %q is both there and deleted", k)
 			}
-			if bytes.Equal(bucket, schemaBucketTombs) && at.Rev < m.Oldest {
+			if bytes.Equal(bucket, schema.BucketTombs) && at.Rev < m.Oldest {
 				if compacted {
 					t.Errorf("the delete %d.%d of key %q is remembered at %d", at.Rev, at.K, k, m.Oldest)
 				}
 				return err
 			}
 			pointers[string(k)] = at
-			if c := last[string(k)]; c == nil || c.At != at || c.Deleted != bytes.Equal(bucket, schemaBucketTombs) {
+			if c := last[string(k)]; c == nil || c.At != at || c.Deleted != bytes.Equal(bucket, schema.BucketTombs) {
 				t.Errorf("pointer of key %q in %s is %v, its last change %+v", k, bucket, at, c)
 			}
-			if bytes.Equal(bucket, schemaBucketKeys) {
+			if bytes.Equal(bucket, schema.BucketKeys) {
 				keys++
 			}
 			return err
@@ -312,7 +314,7 @@ func TestDiscard_LeavesStateUnchanged(t *testing.T) {
 
 func TestPut_InvalidKeyFailsOnlyItsBatch(t *testing.T) {
 	s := openTestState(t, StateConfig{})
-	for _, key := range []string{"", strings.Repeat("k", pagesMaxKeySize)} {
+	for _, key := range []string{"", strings.Repeat("k", pages.MaxKeySize)} {
 		b := s.Begin()
 		b.Put(command.Record{Key: key})
 		b.Put(command.Record{Key: "fine"})
@@ -812,37 +814,6 @@ func TestLineage_DiffersForDifferentContents(t *testing.T) {
 			t.Errorf("%q and %q have the same lineage", name, other)
 		}
 		seen[l] = name
-	}
-}
-
-func TestPointer_RoundTripsAndDetectsCorruption(t *testing.T) {
-	for _, c := range []schemaChange{
-		{At: schemaPosition{1, 0}, Rec: command.Record{Key: "k", CreateRevision: 1}},
-		{At: schemaPosition{9, 3}, Deleted: true, Rec: command.Record{Key: "k"}},
-		{At: schemaPosition{1 << 60, 1 << 31}, Rec: command.Record{Key: "k", CreateRevision: 7, Flags: math.MaxUint64, Value: make([]byte, 70_000)}},
-		{At: schemaPosition{9, 0}, Rec: command.Record{Key: "k", CreateRevision: 9, LockIndex: 1, Value: []byte("v")}},
-		{At: schemaPosition{9, 0}, Rec: command.Record{Key: "k", CreateRevision: 9, Session: "s", Value: []byte("v")}},
-	} {
-		b := schemaEncodePointer([]byte("before"), &c)[len("before"):]
-		if len(b) > schemaMaxPointerSize {
-			t.Errorf("%+v takes %d bytes", c.Pointer(), len(b))
-		}
-		if p, err := schemaDecodePointer([]byte("k"), b); err != nil || p != c.Pointer() {
-			t.Errorf("%+v became %+v, %v", c.Pointer(), p, err)
-		}
-		if _, err := schemaDecodePointer([]byte("other"), b); !errors.Is(err, command.ErrDamaged) {
-			t.Errorf("the pointer of another key: %v", err)
-		}
-		for i := range b {
-			bad := bytes.Clone(b)
-			bad[i] ^= 4
-			if p, err := schemaDecodePointer([]byte("k"), bad); !errors.Is(err, command.ErrDamaged) {
-				t.Errorf("byte %d flipped: %+v, %v", i, p, err)
-			}
-			if p, err := schemaDecodePointer([]byte("k"), b[:i]); !errors.Is(err, command.ErrDamaged) {
-				t.Errorf("cut to %d bytes: %+v, %v", i, p, err)
-			}
-		}
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A state transfer is a stream with the layout
@@ -55,11 +56,11 @@ const (
 type transferRequest struct {
 	Format int `json:"format"`
 	// Full requests a full transfer regardless of the receiver's state.
-	Full     bool         `json:"full,omitempty"`
-	Cluster  string       `json:"cluster"`
-	Revision uint64       `json:"revision"`
-	Lineage  schemaDigest `json:"lineage"` // at Revision
-	Applied  uint64       `json:"applied"`
+	Full     bool          `json:"full,omitempty"`
+	Cluster  string        `json:"cluster"`
+	Revision uint64        `json:"revision"`
+	Lineage  schema.Digest `json:"lineage"` // at Revision
+	Applied  uint64        `json:"applied"`
 	// If Most is not 0, the sender must send a delta that takes between Least and Most bytes of the
 	// receiver's memory, or nothing.
 	Least int64 `json:"least,omitempty"`
@@ -77,18 +78,18 @@ type transferRequest struct {
 
 // transferResume is the position at which an interrupted full transfer continues.
 type transferResume struct {
-	Anchor  uint64       `json:"anchor"`
-	Lineage schemaDigest `json:"lineage"` // at Anchor
-	Stage   buildStage   `json:"stage"`
-	NextRev uint64       `json:"next_rev"` // with NextK, where the history continues
-	NextK   uint32       `json:"next_k"`
-	Key     []byte       `json:"key"` // last key received
+	Anchor  uint64        `json:"anchor"`
+	Lineage schema.Digest `json:"lineage"` // at Anchor
+	Stage   buildStage    `json:"stage"`
+	NextRev uint64        `json:"next_rev"` // with NextK, where the history continues
+	NextK   uint32        `json:"next_k"`
+	Key     []byte        `json:"key"` // last key received
 	// Reach is the highest revision that any data received so far refers to.
 	Reach uint64 `json:"reach"`
 	// Compaction is the compaction progress of the least advanced sender so far. Dropped is the
 	// highest compaction point for which any sender had dropped records.
-	Compaction schemaLocal `json:"compaction"`
-	Dropped    uint64      `json:"dropped"`
+	Compaction schema.Local `json:"compaction"`
+	Dropped    uint64       `json:"dropped"`
 	// Present is set if the transfer omits the past. Past requests only the history up to the
 	// anchor. Releases that do not know Past send the remaining stages as well.
 	Present bool `json:"present,omitempty"`
@@ -101,19 +102,19 @@ type transferHeader struct {
 	Format int    `json:"format"`
 	// Revision is the revision that a delta follows, or the anchor of a full transfer. Lineage is
 	// the lineage at that revision.
-	Revision uint64       `json:"revision"`
-	Lineage  schemaDigest `json:"lineage"`
+	Revision uint64        `json:"revision"`
+	Lineage  schema.Digest `json:"lineage"`
 	// Resumed is set if a full transfer continues at the requested position.
-	Resumed    bool        `json:"resumed,omitempty"`
-	Compaction schemaLocal `json:"compaction"`
+	Resumed    bool         `json:"resumed,omitempty"`
+	Compaction schema.Local `json:"compaction"`
 	// Floor, if not 0, is the first revision of the complete history in a full transfer.
 	Floor uint64 `json:"floor,omitempty"`
 }
 
 // transferState holds the parts of a state other than its keys and history.
 type transferState struct {
-	Meta    schemaMeta     `json:"meta"`
-	Members []schemaMember `json:"members"`
+	Meta    schema.Meta     `json:"meta"`
+	Members []schema.Member `json:"members"`
 }
 
 // CopyStats describes a received state transfer.
@@ -134,7 +135,7 @@ type transfers struct {
 	ended     atomic.Pointer[time.Time]    // when ReceiveCopy last returned; nil once its leftovers are gone
 
 	mu        sync.Mutex
-	staged    *schemaMeta        // complete in incoming/, but not yet swapped in
+	staged    *schema.Meta       // complete in incoming/, but not yet swapped in
 	partial   *builder           // interrupted full transfer; nil while it is resumed
 	spool     *spool             // interrupted delta; nil while it is resumed
 	announced *raft.SnapshotMeta // the Raft snapshot that Raft is about to restore
@@ -158,7 +159,7 @@ func (s *State) CopyRequest(full bool) []byte {
 	ver := s.current.Load()
 	m := &ver.meta
 	req := transferRequest{
-		Format: schemaFormat, Full: full, Cluster: m.Cluster.ID,
+		Format: schema.Format, Full: full, Cluster: m.Cluster.ID,
 		Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
 		NoLease: s.transfers.noSpace.Load() != nil,
 		Present: s.cfg.PresentFirst && !full && (m.Revision == 0 || ver.file.floor(m.Oldest) > m.Oldest),
@@ -174,7 +175,7 @@ func (s *State) CopyRequest(full bool) []byte {
 	} else if sp := s.transfers.spool; sp != nil && !full && sp.through.rev > m.Revision {
 		req.Revision, req.Lineage = sp.through.rev, sp.through.lineage
 	}
-	return mustJSON(req)
+	return schema.MustJSON(req)
 }
 
 // minStartupDelta is the size in memory below which the Raft log catches a node up as fast as a
@@ -189,8 +190,8 @@ func (s *State) LeapRequest() []byte {
 	if m.Revision == 0 || len(ver.file.corruption.ranges()) > 0 {
 		return nil
 	}
-	return mustJSON(transferRequest{
-		Format: schemaFormat, Cluster: m.Cluster.ID, Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
+	return schema.MustJSON(transferRequest{
+		Format: schema.Format, Cluster: m.Cluster.ID, Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
 		Least: minStartupDelta, Most: s.maxDeltaMemory() / 8 * 7, // allow for changes made during the transfer
 	})
 }
@@ -234,7 +235,7 @@ func frameSum(head, payload []byte) uint32 {
 	return bytesutil.CRC32C(bytesutil.CRC32C(0, head), payload)
 }
 
-func (c *transferWriter) json(kind byte, v any) { _ = c.frame(kind, mustJSON(v)) }
+func (c *transferWriter) json(kind byte, v any) { _ = c.frame(kind, schema.MustJSON(v)) }
 
 func (c *transferWriter) header(h *transferHeader) {
 	if c.observer != nil {
@@ -275,7 +276,7 @@ type transferReader struct {
 }
 
 func (s *State) newTransferReader(ctx context.Context, r io.Reader) *transferReader {
-	return newTransferReader(ctx, s.stop, r)
+	return newTransferReader(ctx, s.ctx.Done(), r)
 }
 
 func newTransferReader(ctx context.Context, stop <-chan struct{}, r io.Reader) *transferReader {
@@ -348,7 +349,7 @@ func (c *transferReader) header() (h transferHeader, err error) {
 	if err := json.Unmarshal(payload, &h); err != nil {
 		return h, command.ErrDamaged.With("copy: header: %v", err)
 	}
-	return h, schemaCheckFormat(h.Format)
+	return h, schema.CheckFormat(h.Format)
 }
 
 // pageSink verifies and stores the pages of a stream.
@@ -369,10 +370,10 @@ func (c *transferReader) body(to pageSink) (state *transferState, err error) {
 		}
 		switch {
 		case kind == frameHistory && state == nil:
-			c.records += schemaCountChanges(payload)
+			c.records += schema.CountChanges(payload)
 			err = to.history(payload)
 		case kind == framePointers && state == nil:
-			c.keys += schemaCountPointers(payload)
+			c.keys += schema.CountPointers(payload)
 			err = to.pointers(payload)
 		case kind == frameState && state == nil:
 			state = &transferState{}

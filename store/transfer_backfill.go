@@ -11,7 +11,10 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A replica that received the current state first (see transfer_current.go) serves requests while
@@ -76,7 +79,7 @@ func (s *State) backfill(ctx context.Context, open opener) error {
 	if err != nil {
 		return err
 	}
-	b, err := s.fetchPast(ctx, revisionMark{floor, schemaDigest(lineage)}, open)
+	b, err := s.fetchPast(ctx, revisionMark{floor, schema.Digest(lineage)}, open)
 	if err != nil {
 		return err
 	}
@@ -98,8 +101,8 @@ func (s *State) backfill(ctx context.Context, open opener) error {
 	}
 	s.transfers.past = nil
 	b.from.Revision, b.from.Lineage = m.Revision, m.Lineage
-	b.pace = rateLimiter{stop: ctx.Done(), rate: rewriteRate, began: time.Now(), unlimited: s.holds.isOverdue}
-	if err := s.rebuild(ctx, old, b, schemaPosition{Rev: floor + 1}); err != nil {
+	b.limiter = rateLimiter{ctx: ctx, rate: rewriteRate, began: time.Now(), unlimited: s.holds.isOverdue}
+	if err := s.rebuild(ctx, old, b, schema.Position{Rev: floor + 1}); err != nil {
 		return err
 	}
 	s.log.Info("all of history is here", "up-to", floor, "took", time.Since(began))
@@ -131,12 +134,10 @@ func (s *State) fetchPast(ctx context.Context, floor revisionMark, open opener) 
 	s.transfers.past = nil
 	b.start()
 	_, err = in.body(pastSink{b, s})
-	if derr := b.drain(); derr != nil {
-		err = derr
-	}
+	err = cmp.Or(b.drain(), err)
 	switch {
 	case err == nil, errors.Is(err, errPastComplete):
-		if (revisionMark{b.next.Rev, schemaDigest(b.lineage)}) == floor {
+		if (revisionMark{b.next.Rev, schema.Digest(b.lineage)}) == floor {
 			return b, nil
 		}
 		err = command.ErrDiverged.With("the history that came does not lead to revision %d as it is here", floor.rev)
@@ -154,20 +155,20 @@ type pastReader struct {
 	stream io.Closer
 }
 
-// requestPast requests the history up to the floor, or the part that the builder come still lacks.
+// requestPast requests the history up to the floor, or the part that the builder partial still lacks.
 // The request looks like the resumption of an interrupted full transfer. Releases without backfill
 // therefore serve it too, although they continue with data that this state already has. requestPast
 // returns command.ErrNotReady if the peer cannot start at the requested position.
-func (s *State) requestPast(ctx context.Context, floor revisionMark, come *builder, open opener) (*pastReader, *transferHeader, error) {
+func (s *State) requestPast(ctx context.Context, floor revisionMark, partial *builder, open opener) (*pastReader, *transferHeader, error) {
 	// Nothing has been received yet, so the peer's compaction progress cannot conflict with earlier
 	// data.
-	rest := &transferResume{Anchor: floor.rev, Lineage: floor.lineage, Reach: floor.rev, Compaction: schemaLocal{NextRev: math.MaxUint64}}
-	if come != nil {
-		rest = come.resume()
+	rest := &transferResume{Anchor: floor.rev, Lineage: floor.lineage, Reach: floor.rev, Compaction: schema.Local{NextRev: math.MaxUint64}}
+	if partial != nil {
+		rest = partial.resume()
 	}
 	rest.Past = true
-	r, err := open(ctx, mustJSON(transferRequest{
-		Format: schemaFormat, Cluster: s.current.Load().meta.Cluster.ID, Revision: floor.rev, Lineage: floor.lineage, Resume: rest,
+	r, err := open(ctx, schema.MustJSON(transferRequest{
+		Format: schema.Format, Cluster: s.current.Load().meta.Cluster.ID, Revision: floor.rev, Lineage: floor.lineage, Resume: rest,
 	}))
 	if err != nil {
 		return nil, nil, err
@@ -185,8 +186,8 @@ func (s *State) requestPast(ctx context.Context, floor revisionMark, come *build
 }
 
 func (s *State) newPastBuilder(h *transferHeader) (*builder, error) {
-	path := filepath.Join(s.cfg.Dir, datadirRewriteFile)
-	if err := pagesRemoveFile(path); err != nil {
+	path := filepath.Join(s.cfg.Dir, datadir.RewriteFile)
+	if err := pages.RemoveFile(path); err != nil {
 		return nil, err
 	}
 	b, err := newBuilder(path, h, s.cfg.MaxData)
@@ -217,7 +218,7 @@ var errPastComplete = errors.New("the past is complete")
 func (p pastSink) pointers([]byte) error { return errPastComplete }
 
 func (p pastSink) history(page []byte) error {
-	if first := schemaPositionFromBound(page[:min(len(page), schemaPositionSize)]); first.Rev > p.from.Revision {
+	if first := schema.PositionFromBound(page[:min(len(page), schema.PositionSize)]); first.Rev > p.from.Revision {
 		return errPastComplete
 	}
 	if err := p.s.checkRoom(0); err != nil {
@@ -275,12 +276,12 @@ func (s *State) clearFloor() error {
 	if err := s.cfg.Disk.CheckSpace(); err != nil {
 		return err // the caller retries Backfill
 	}
-	return file.update(func(tx *writeTx, l *schemaLocal) error {
+	return file.update(func(tx *writeTx, l *schema.Local) error {
 		l.Floor = 0
 		if err := putLocal(tx.Tx, *l); err != nil {
 			return err
 		}
-		m, err := readMeta(tx.Bucket(schemaBucketMeta))
+		m, err := readMeta(tx.Bucket(schema.BucketMeta))
 		if err != nil {
 			return err
 		}

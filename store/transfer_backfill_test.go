@@ -17,6 +17,8 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // alwaysOmitPast makes s omit the past from transfers, however short its history is.
@@ -118,7 +120,7 @@ func wantNoCorruption(t testing.TB, s *State) {
 	}
 	dir := copyOfFiles(t, s)
 	inspect(t, dir)
-	c := &checker{dir: dir, names: []string{datadirStateFile}, report: func(p Problem) { t.Errorf("the check found %+v", p) }}
+	c := &checker{dir: dir, names: []string{datadir.StateFile}, report: func(p Problem) { t.Errorf("the check found %+v", p) }}
 	if c.state(); c.err != nil || !c.stateOK {
 		t.Errorf("checked: %v", c.err)
 	}
@@ -130,7 +132,7 @@ func formatOf(t testing.TB, s *State) int {
 	mustFlush(t, s)
 	var m struct{ Format int }
 	if err := s.current.Load().file.db.View(func(tx *bbolt.Tx) error {
-		return schemaDecodeJSON("state", tx.Bucket(schemaBucketMeta).Get(schemaRecordState), &m)
+		return schema.DecodeJSON("state", tx.Bucket(schema.BucketMeta).Get(schema.RecordState), &m)
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +151,7 @@ func TestBackfill_CompletesReplicaThatGotCurrentStateFirst(t *testing.T) {
 			if few, all := to.Stats().HistoryRecords, from.Stats().HistoryRecords; few*4 > all {
 				t.Errorf("%d of %d changes came first", few, all)
 			}
-			if got := formatOf(t, to); got != schemaExtendedFormat || schemaCheckFormat(got) == nil {
+			if got := formatOf(t, to); got != schema.ExtendedFormat || schema.CheckFormat(got) == nil {
 				t.Errorf("a build that knows nothing of it takes a file of format %d for whole", got)
 			}
 			same := func(to *State) {
@@ -179,7 +181,7 @@ func TestBackfill_CompletesReplicaThatGotCurrentStateFirst(t *testing.T) {
 			same(to)
 
 			backfill(t, from, to)
-			if got := formatOf(t, to); got != schemaFormat {
+			if got := formatOf(t, to); got != schema.Format {
 				t.Errorf("a whole file has format %d", got)
 			}
 			wantSame(t, from, to)
@@ -371,7 +373,7 @@ func asOlderBuild(s *State) opener {
 		if req.Resume != nil {
 			req.Resume.Present, req.Resume.Past = false, false
 		}
-		return openerFor(s)(ctx, mustJSON(req))
+		return openerFor(s)(ctx, schema.MustJSON(req))
 	}
 }
 
@@ -474,16 +476,16 @@ func TestBackfill_RestartKeepsOldState(t *testing.T) {
 	if err := to.Backfill(t.Context(), cutAfter(openerFor(from), 100<<10, &came)); err == nil {
 		t.Fatal("all came at once")
 	}
-	path := filepath.Join(to.cfg.Dir, datadirRewriteFile)
+	path := filepath.Join(to.cfg.Dir, datadir.RewriteFile)
 	if _, err := os.Stat(path); err != nil {
 		t.Fatal(err)
 	}
 	dir := copyOfFiles(t, to) // simulate a crash
-	if err := os.WriteFile(filepath.Join(dir, datadirRewriteFile), []byte("half"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, datadir.RewriteFile), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, to := range []*State{reopen(t, to), openTestState(t, StateConfig{Dir: dir})} {
-		if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadirRewriteFile)); !os.IsNotExist(err) {
+		if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadir.RewriteFile)); !os.IsNotExist(err) {
 			t.Errorf("something is left over: %v", err)
 		}
 		if to.HistoryFrom() == 0 || allPointers(t, from) != allPointers(t, to) {
@@ -536,7 +538,7 @@ func TestBackfill_NeedsNoPeerOnceFloorIsCompacted(t *testing.T) {
 	if err := to.Backfill(t.Context(), nil); err != nil { // contacts no peer
 		t.Fatal(err)
 	}
-	if got := formatOf(t, to); !to.Backfilled() || got != schemaFormat {
+	if got := formatOf(t, to); !to.Backfilled() || got != schema.Format {
 		t.Errorf("the file has format %d", got)
 	}
 	wantSame(t, from, to)
@@ -553,7 +555,7 @@ func TestBackfill_FailsRunningSnapshotWriter(t *testing.T) {
 		t.Fatal(err)
 	}
 	backfill(t, from, to)
-	if err := a.live(func(schemaPosition, *command.Record) error { return nil }); err == nil {
+	if err := a.live(func(schema.Position, *command.Record) error { return nil }); err == nil {
 		t.Error("an archive goes on with history of which it does not know what was replaced")
 	}
 }
@@ -600,7 +602,7 @@ func TestWriteCopy_SendsOnlyDeltasBeforeBackfill(t *testing.T) {
 	}
 	past.Resume = &transferResume{Anchor: past.Revision, Lineage: past.Lineage, Past: true}
 	for what, request := range map[string][]byte{
-		"everything": nil, "everything again": level.CopyRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false), "the past": mustJSON(past),
+		"everything": nil, "everything again": level.CopyRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false), "the past": schema.MustJSON(past),
 	} {
 		var b bytes.Buffer
 		if err := to.WriteCopy(t.Context(), request, &b); !errors.Is(err, command.ErrHistoryAway) || b.Len() > 0 {

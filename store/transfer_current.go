@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A new replica on a slow link can serve the current state long before it has all the history. If
@@ -47,7 +49,7 @@ func (s *State) shouldOmitPast() (bool, error) {
 
 // currentRecords writes, in history order and starting at from, the changes that were current at
 // the anchor, followed by all changes of the anchor revision itself.
-func (c *pageSource) currentRecords(from schemaPosition, anchor uint64) error {
+func (c *pageSource) currentRecords(from schema.Position, anchor uint64) error {
 	for {
 		some, err := c.livePositions(from, anchor)
 		if err != nil {
@@ -62,7 +64,7 @@ func (c *pageSource) currentRecords(from schemaPosition, anchor uint64) error {
 			return err
 		}
 	}
-	if first := (schemaPosition{Rev: anchor}); from.Less(first) {
+	if first := (schema.Position{Rev: anchor}); from.Less(first) {
 		from = first
 	}
 	return c.history(from, anchor)
@@ -70,8 +72,8 @@ func (c *pageSource) currentRecords(from schemaPosition, anchor uint64) error {
 
 // livePositions returns the next sorted positions, starting at from and below the anchor, of
 // changes that were current at the anchor. It covers keys, members and the cluster record.
-func (c *pageSource) livePositions(from schemaPosition, anchor uint64) ([]schemaPosition, error) {
-	some := lowestPositions{from: from, below: schemaPosition{Rev: anchor}}
+func (c *pageSource) livePositions(from schema.Position, anchor uint64) ([]schema.Position, error) {
+	some := lowestPositions{from: from, below: schema.Position{Rev: anchor}}
 	if err := c.rows(&some, anchor); err != nil {
 		return nil, err
 	}
@@ -103,38 +105,38 @@ func (c *pageSource) rows(some *lowestPositions, anchor uint64) error {
 	if err := c.read(func(v *View) error {
 		m := &v.version.meta
 		now = m.Revision
-		some.add(schemaPosition{m.ClusterRev, m.ClusterK})
+		some.add(schema.Position{Rev: m.ClusterRev, K: m.ClusterK})
 		for _, row := range v.version.members {
-			some.add(schemaPosition{row.Rev, row.K})
+			some.add(schema.Position{Rev: row.Rev, K: row.K})
 		}
 		return nil
 	}); err != nil {
 		return err
 	}
 	since := pageSource{view: c.view, origin: c.origin, out: historyFunc(func(page []byte) error {
-		return schemaEachChange(page, func(at schemaPosition, enc []byte) error {
-			var ch schemaChange
+		return schema.EachChange(page, func(at schema.Position, enc []byte) error {
+			var ch schema.Change
 			err := ch.Decode(at, enc, "")
-			if ch.Table != schemaTableKV {
+			if ch.Table != schema.TableKV {
 				some.add(ch.Prev)
 			}
 			return err
 		})
 	})}
-	return since.history(schemaPosition{Rev: anchor + 1}, now)
+	return since.history(schema.Position{Rev: anchor + 1}, now)
 }
 
 // changes writes the changes at the given positions.
-func (c *pageSource) changes(at []schemaPosition) error {
+func (c *pageSource) changes(at []schema.Position) error {
 	for len(at) > 0 {
 		n := uint64(0)
 		if err := c.read(func(v *View) error {
 			for began := time.Now(); len(at) > 0 && (n == 0 || !c.pageFull(n, began)); at = at[1:] {
-				var ch schemaChange
+				var ch schema.Change
 				if err := v.load(at[0], "", &ch); err != nil {
 					return err
 				}
-				c.page = schemaAppendChange(c.page, at[0], ch.Enc)
+				c.page = schema.AppendChange(c.page, at[0], ch.Enc)
 				n++
 			}
 			return nil
@@ -151,11 +153,11 @@ func (c *pageSource) changes(at []schemaPosition) error {
 // lowestPositions collects the lowest positions in the range [from, below). It keeps at least the
 // lowest positionsPerPass, and fewer than twice as many.
 type lowestPositions struct {
-	from, below schemaPosition
-	all         []schemaPosition
+	from, below schema.Position
+	all         []schema.Position
 }
 
-func (l *lowestPositions) add(p schemaPosition) {
+func (l *lowestPositions) add(p schema.Position) {
 	if p.Less(l.from) || !p.Less(l.below) || p.IsZero() {
 		return
 	}
@@ -165,7 +167,7 @@ func (l *lowestPositions) add(p schemaPosition) {
 	}
 }
 
-func (l *lowestPositions) sorted() []schemaPosition {
-	slices.SortFunc(l.all, schemaComparePositions)
+func (l *lowestPositions) sorted() []schema.Position {
+	slices.SortFunc(l.all, schema.ComparePositions)
 	return l.all
 }

@@ -15,6 +15,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A delta is received in two steps. First it is spooled, to memory or to a file beside the state,
@@ -47,21 +50,21 @@ type spool struct {
 
 	// open is the revision that is being received, with the lineage that its first record claims.
 	open revisionMark
-	next schemaPosition
+	next schema.Position
 	sum  hash.Hash
 }
 
 // revisionMark is a revision and its lineage.
 type revisionMark struct {
 	rev     uint64
-	lineage schemaDigest
+	lineage schema.Digest
 }
 
 // memtableBuilder builds a memtable from the changes of a delta in its own goroutine, while the
 // receiver verifies the next page.
 type memtableBuilder struct {
 	table *memtable
-	in    chan []schemaChange
+	in    chan []schema.Change
 	done  chan struct{}
 }
 
@@ -69,7 +72,7 @@ type memtableBuilder struct {
 const builderPages = 8
 
 func newMemtableBuilder() *memtableBuilder {
-	h := &memtableBuilder{table: newMemtable(), in: make(chan []schemaChange, builderPages), done: make(chan struct{})}
+	h := &memtableBuilder{table: newMemtable(), in: make(chan []schema.Change, builderPages), done: make(chan struct{})}
 	go func() {
 		defer close(h.done)
 		for page := range h.in {
@@ -106,7 +109,7 @@ func newSpool(path string, from revisionMark, room int64) (*spool, error) {
 func spoolTo(w io.Writer, from revisionMark) *spool {
 	return &spool{
 		w: bufio.NewWriterSize(w, transferPage), from: from, through: from, open: from,
-		next: schemaPosition{Rev: from.rev + 1}, sum: sha256.New(),
+		next: schema.Position{Rev: from.rev + 1}, sum: sha256.New(),
 	}
 }
 
@@ -130,7 +133,7 @@ func (sp *spool) spill() error {
 	sp.building = nil
 	var head []byte
 	for _, c := range l.history {
-		head = schemaAppendChange(head[:0], c.At, c.Enc)
+		head = schema.AppendChange(head[:0], c.At, c.Enc)
 		if _, err := sp.w.Write(head); err != nil {
 			return err
 		}
@@ -142,12 +145,12 @@ func (sp *spool) spill() error {
 // lineage must match its changes.
 func (sp *spool) history(page []byte) error {
 	at := sp.size
-	var held []schemaChange
+	var held []schema.Change
 	if sp.building != nil {
-		held = make([]schemaChange, 0, schemaCountChanges(page))
+		held = make([]schema.Change, 0, schema.CountChanges(page))
 	}
-	err := schemaEachChange(page, func(p schemaPosition, enc []byte) error {
-		var c schemaChange
+	err := schema.EachChange(page, func(p schema.Position, enc []byte) error {
+		var c schema.Change
 		if err := c.Decode(p, enc, ""); err != nil {
 			return err
 		}
@@ -156,7 +159,7 @@ func (sp *spool) history(page []byte) error {
 			if err := sp.closeRevision(at); err != nil {
 				return err
 			}
-			sp.open = revisionMark{p.Rev, schemaDigest(c.Lineage())}
+			sp.open = revisionMark{p.Rev, schema.Digest(c.Lineage())}
 			sp.sum.Reset()
 			_, _ = sp.sum.Write(sp.through.lineage[:])
 			_, _ = sp.sum.Write(binary.BigEndian.AppendUint64(nil, p.Rev))
@@ -164,8 +167,8 @@ func (sp *spool) history(page []byte) error {
 			return command.ErrDamaged.With("copy: revision %d.%d where %d.%d belongs", p.Rev, p.K, sp.next.Rev, sp.next.K)
 		}
 		bytesutil.WriteLarge(sp.sum, c.Body())
-		sp.next = schemaPosition{p.Rev, p.K + 1}
-		at += int64(schemaChangeHeadSize + len(enc))
+		sp.next = schema.Position{Rev: p.Rev, K: p.K + 1}
+		at += int64(schema.ChangeHeadSize + len(enc))
 		sp.memoryBytes += int64(len(enc)+len(c.Rec.Key)) + changeOverhead
 		if held != nil {
 			held = append(held, c)
@@ -197,7 +200,7 @@ func (sp *spool) closeRevision(size int64) error {
 	}
 	var sum [sha256.Size]byte
 	sp.sum.Sum(sum[:0])
-	if sp.open.lineage != schemaDigest(sum[:len(schemaDigest{})]) {
+	if sp.open.lineage != schema.Digest(sum[:len(schema.Digest{})]) {
 		return command.ErrDiverged.With("revision %d does not follow from what this node has", sp.open.rev)
 	}
 	sp.through, sp.throughSize = sp.open, size
@@ -220,13 +223,13 @@ func (sp *spool) rewind() error {
 	if _, err := sp.file.Seek(sp.throughSize, io.SeekStart); err != nil {
 		return err
 	}
-	sp.size, sp.open, sp.next = sp.throughSize, sp.through, schemaPosition{Rev: sp.through.rev + 1}
+	sp.size, sp.open, sp.next = sp.throughSize, sp.through, schema.Position{Rev: sp.through.rev + 1}
 	return nil
 }
 
 // complete verifies that the delta leads to the state that m describes.
-func (sp *spool) complete(m *schemaMeta) error {
-	if err := schemaCheckFormat(m.Format); err != nil {
+func (sp *spool) complete(m *schema.Meta) error {
+	if err := schema.CheckFormat(m.Format); err != nil {
 		return err
 	}
 	if err := sp.closeRevision(sp.size); err != nil {
@@ -239,7 +242,7 @@ func (sp *spool) complete(m *schemaMeta) error {
 }
 
 // each calls fn for each change of a complete spool, in order. fn may retain the changes.
-func (sp *spool) each(fn func(c *schemaChange) error) error {
+func (sp *spool) each(fn func(c *schema.Change) error) error {
 	if err := sp.spill(); err != nil {
 		return err
 	}
@@ -251,24 +254,24 @@ func (sp *spool) each(fn func(c *schemaChange) error) error {
 	}
 	r := bufio.NewReaderSize(sp.file, transferPage)
 	var memory arena
-	var head [schemaChangeHeadSize]byte
+	var head [schema.ChangeHeadSize]byte
 	for {
 		if _, err := io.ReadFull(r, head[:]); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
 			return err
 		}
-		at, err := schemaDecodePosition(head[:schemaPositionSize])
+		at, err := schema.DecodePosition(head[:schema.PositionSize])
 		if err != nil {
 			return err
 		}
-		n := int(binary.BigEndian.Uint32(head[schemaPositionSize:]))
+		n := int(binary.BigEndian.Uint32(head[schema.PositionSize:]))
 		enc := memory.reserve(n)[:n]
 		if _, err := io.ReadFull(r, enc); err != nil {
 			return err
 		}
 		memory.keep(enc)
-		c := &schemaChange{}
+		c := &schema.Change{}
 		if err := c.Decode(at, enc, ""); err != nil {
 			return err
 		}
@@ -280,16 +283,16 @@ func (sp *spool) each(fn func(c *schemaChange) error) error {
 
 // after calls fn for each change after the revision own. It fails unless the delta starts at or
 // passes through own, with the same lineage.
-func (sp *spool) after(own revisionMark, fn func(c *schemaChange) error) error {
+func (sp *spool) after(own revisionMark, fn func(c *schema.Change) error) error {
 	known := own == sp.from
-	err := sp.each(func(c *schemaChange) error {
+	err := sp.each(func(c *schema.Change) error {
 		switch {
 		case c.At.Rev > own.rev && !known:
 			return errUnknownRevision(own)
 		case c.At.Rev > own.rev:
 			return fn(c)
-		case c.At == schemaPosition{Rev: own.rev}: // the state reached this revision through the log
-			known = schemaDigest(c.Lineage()) == own.lineage
+		case c.At == schema.Position{Rev: own.rev}: // the state reached this revision through the log
+			known = schema.Digest(c.Lineage()) == own.lineage
 		}
 		return nil
 	})
@@ -307,14 +310,14 @@ func (sp *spool) memtable(own revisionMark) (*memtable, error) {
 		return l, nil
 	}
 	l := newMemtable()
-	return l, sp.after(own, func(c *schemaChange) error { l.add(c); return nil })
+	return l, sp.after(own, func(c *schema.Change) error { l.add(c); return nil })
 }
 
 // maxDeltaMemory returns the size in memory of the largest delta that may become a memtable.
 func (s *State) maxDeltaMemory() int64 { return 3 * s.cfg.BufferBytes }
 
 // receiveDelta spools a delta and applies it.
-func (s *State) receiveDelta(in *transferReader, h *transferHeader) (*schemaMeta, error) {
+func (s *State) receiveDelta(in *transferReader, h *transferHeader) (*schema.Meta, error) {
 	sp, err := s.takeSpool(revisionMark{h.Revision, h.Lineage})
 	if err != nil {
 		return nil, err
@@ -353,7 +356,7 @@ func (s *State) takeSpool(from revisionMark) (*spool, error) {
 		sp.close()
 	}
 	s.dropIncoming()
-	subdir := filepath.Join(s.cfg.Dir, datadirIncomingDir)
+	subdir := filepath.Join(s.cfg.Dir, datadir.IncomingDir)
 	if err := os.Mkdir(subdir, 0o700); err != nil {
 		return nil, err
 	}
@@ -421,14 +424,14 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *transferState)
 }
 
 // putDelta writes a delta into the state file. If that fails, the partial write is rolled back.
-func (s *State) putDelta(ver *stateVersion, sp *spool, own revisionMark, state *transferState, m *schemaMeta) error {
+func (s *State) putDelta(ver *stateVersion, sp *spool, own revisionMark, state *transferState, m *schema.Meta) error {
 	// If a key was deleted and then recreated after the delete was compacted, its chain of changes
 	// skips the delete. Raising Buried compensates for that while readers follow the chains.
 	now := &ver.meta
 	s.setAhead(true, max(now.Buried, min(m.Buried, now.Revision)))
 	err := s.writeDelta(ver.file, sp, own, state, m)
 	if err != nil && s.Err() == nil && !s.isClosed() { // otherwise the next start rolls it back
-		if terr := pagesGuard(func() error { return ver.file.rollBack(*now) }); terr != nil {
+		if terr := pages.Guard(func() error { return ver.file.rollBack(*now) }); terr != nil {
 			return s.failWith(fmt.Errorf("take back a delta: %w", terr))
 		}
 		s.setAhead(false, now.Buried)
@@ -467,7 +470,7 @@ func (s *State) setAhead(ahead bool, withDeleted uint64) {
 
 // writeDelta writes the changes after own to the file, and then the metadata m. After an error the
 // file may be ahead of its metadata.
-func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *transferState, m *schemaMeta) error {
+func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *transferState, m *schema.Meta) error {
 	write := func(fn func() error) error {
 		if s.isClosed() {
 			return command.ErrStopping
@@ -480,13 +483,13 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 	}
 	// Collect as many pointers as memory allows and store them in key order, because neighboring
 	// keys share a page.
-	var piece []*schemaChange
-	newest := make(map[string]schemaPointer)
+	var piece []*schema.Change
+	newest := make(map[string]schema.Pointer)
 	size := 0
 	putHistory := func() error {
-		err := write(func() error { return file.extend(piece, false, func(*schemaChange) bool { return false }) })
+		err := write(func() error { return file.extend(piece, false, func(*schema.Change) bool { return false }) })
 		for _, c := range piece {
-			if c.Table == schemaTableKV {
+			if c.Table == schema.TableKV {
 				newest[c.Rec.Key] = c.Pointer()
 			}
 		}
@@ -502,14 +505,14 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 		sortByKey(all)
 		for some := range slices.Chunk(all, flushChanges) {
 			if err := write(func() error {
-				return file.update(func(tx *writeTx, _ *schemaLocal) error { return putPointers(tx, some, false) })
+				return file.update(func(tx *writeTx, _ *schema.Local) error { return putPointers(tx, some, false) })
 			}); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	if err := sp.after(own, func(c *schemaChange) error {
+	if err := sp.after(own, func(c *schema.Change) error {
 		piece = append(piece, c)
 		if size += len(c.Enc); size < flushBytes && len(piece) < flushChanges {
 			return nil
@@ -528,7 +531,7 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 		return err
 	}
 	return write(func() error {
-		return file.update(func(tx *writeTx, _ *schemaLocal) error { return putHead(tx, *m, state.Members, true) })
+		return file.update(func(tx *writeTx, _ *schema.Local) error { return putHead(tx, *m, state.Members, true) })
 	})
 }
 

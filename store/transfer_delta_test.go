@@ -21,6 +21,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // twins returns two states with the same contents.
@@ -40,10 +42,10 @@ func twinsWith(t testing.TB, cfg StateConfig) (from, to *State) {
 func wantSame(t testing.TB, from, to *State) {
 	t.Helper()
 	a, b := from.current.Load().meta, to.current.Load().meta
-	if x, y := string(mustJSON(a)), string(mustJSON(b)); x != y {
+	if x, y := string(schema.MustJSON(a)), string(schema.MustJSON(b)); x != y {
 		t.Errorf("states differ:\n%s\n%s", x, y)
 	}
-	if x, y := string(mustJSON(from.Members())), string(mustJSON(to.Members())); x != y {
+	if x, y := string(schema.MustJSON(from.Members())), string(schema.MustJSON(to.Members())); x != y {
 		t.Errorf("members differ:\n%s\n%s", x, y)
 	}
 	for rev := max(a.Oldest, 1); rev <= a.Revision; rev += 1 + (a.Revision-a.Oldest)/8 {
@@ -154,13 +156,13 @@ func bringsWhatHappenedSince(t *testing.T, cfg StateConfig) {
 		}
 	}
 	wantSame(t, from, to)
-	if i, _ := to.marker.decodeNow(t); i != index {
+	if i := markerOnDisk(t, to); i != index {
 		t.Errorf("marker at %d", i)
 	}
 	wantSame(t, from, openTestState(t, StateConfig{Dir: copyOfFiles(t, to)})) // the delta is durable
 	mustFlush(t, to)
 	eventually(t, "what was kept goes", func() bool {
-		_, err := os.Stat(filepath.Join(to.cfg.Dir, datadirDeltaFile))
+		_, err := os.Stat(filepath.Join(to.cfg.Dir, datadir.DeltaFile))
 		return errors.Is(err, fs.ErrNotExist)
 	})
 	to = reopen(t, to)
@@ -244,7 +246,7 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 			t.Fatal(err)
 		}
 		fn(&req)
-		return mustJSON(req)
+		return schema.MustJSON(req)
 	}
 	for _, c := range []struct {
 		name string
@@ -303,7 +305,7 @@ func TestLeapRequest_GetsLargeDeltaOrNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		fn(&req)
-		return mustJSON(req)
+		return schema.MustJSON(req)
 	}
 	refused := func(what string, req []byte) {
 		t.Helper()
@@ -396,15 +398,15 @@ func TestDelta_RejectedIfDivergedAndLeavesNothing(t *testing.T) {
 		if to.Head() != head || allPointers(t, to) != pointers || to.current.Load().ahead {
 			t.Errorf("%s: it left something", what)
 		}
-		if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadirIncomingDir)); !os.IsNotExist(err) {
+		if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadir.IncomingDir)); !os.IsNotExist(err) {
 			t.Errorf("%s: it left files: %v", what, err)
 		}
 	}
-	req.Lineage = schemaDigest(h.Lineage)
-	refused("of another state at that revision", transferFor(t, other, mustJSON(req)))
+	req.Lineage = schema.Digest(h.Lineage)
+	refused("of another state at that revision", transferFor(t, other, schema.MustJSON(req)))
 	// Send the same delta with a header that claims to follow this state.
-	stream := transferFor(t, other, mustJSON(req))
-	own := mustJSON(transferHeader{Kind: command.CopyDelta, Format: schemaFormat, Revision: head.Revision, Lineage: schemaDigest(head.Lineage)})
+	stream := transferFor(t, other, schema.MustJSON(req))
+	own := schema.MustJSON(transferHeader{Kind: command.CopyDelta, Format: schema.Format, Revision: head.Revision, Lineage: schema.Digest(head.Lineage)})
 	var b bytes.Buffer
 	w := newTransferWriter(t.Context(), &b)
 	w.raw([]byte(transferMagic))
@@ -585,7 +587,7 @@ func TestOpenState_AppliesSavedDelta(t *testing.T) {
 			mustFlush(t, other)
 			start := func(s *State, stream []byte) (*State, error) {
 				dir := copyOfFiles(t, s)
-				if err := os.WriteFile(filepath.Join(dir, datadirDeltaFile), stream, 0o600); err != nil {
+				if err := os.WriteFile(filepath.Join(dir, datadir.DeltaFile), stream, 0o600); err != nil {
 					t.Fatal(err)
 				}
 				return OpenState(StateConfig{Dir: dir, MaxData: 1 << 28, BufferAge: time.Hour, BufferBytes: cfg.BufferBytes})
@@ -606,7 +608,7 @@ func TestOpenState_AppliesSavedDelta(t *testing.T) {
 				if err := left.Close(); err != nil {
 					t.Fatal(err)
 				}
-				if _, err := os.Stat(filepath.Join(left.cfg.Dir, datadirDeltaFile)); !errors.Is(err, fs.ErrNotExist) {
+				if _, err := os.Stat(filepath.Join(left.cfg.Dir, datadir.DeltaFile)); !errors.Is(err, fs.ErrNotExist) {
 					t.Errorf("it is still there: %v", err)
 				}
 				inspect(t, left.cfg.Dir)
@@ -683,8 +685,8 @@ func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
 	}
 	file := scratch.current.Load().file
 	crashed(old)
-	var all []*schemaChange
-	if err := sp.each(func(c *schemaChange) error {
+	var all []*schema.Change
+	if err := sp.each(func(c *schema.Change) error {
 		all = append(all, c)
 		return nil
 	}); err != nil {
@@ -695,17 +697,17 @@ func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
 		some := all[:min(7, len(all))]
 		all = all[len(some):]
 		for _, c := range some {
-			if err := file.extend([]*schemaChange{c}, false, func(*schemaChange) bool { return false }); err != nil {
+			if err := file.extend([]*schema.Change{c}, false, func(*schema.Change) bool { return false }); err != nil {
 				t.Fatal(err)
 			}
 			crashed(old)
 		}
 		newest := newestOf(some)
 		for _, c := range some {
-			if c.Table != schemaTableKV || !newest(c) {
+			if c.Table != schema.TableKV || !newest(c) {
 				continue
 			}
-			if err := file.update(func(tx *writeTx, _ *schemaLocal) error {
+			if err := file.update(func(tx *writeTx, _ *schema.Local) error {
 				return putPointers(tx, []keyPointer{{c.Rec.Key, c.Pointer()}}, false)
 			}); err != nil {
 				t.Fatal(err)
@@ -713,7 +715,7 @@ func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
 			crashed(old)
 		}
 	}
-	if err := file.update(func(tx *writeTx, _ *schemaLocal) error { return putHead(tx, state.Meta, state.Members, true) }); err != nil {
+	if err := file.update(func(tx *writeTx, _ *schema.Local) error { return putHead(tx, state.Meta, state.Members, true) }); err != nil {
 		t.Fatal(err)
 	}
 	crashed(from)
@@ -943,7 +945,7 @@ func TestSwapCopy_ForceAcceptsOlderState(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantSame(t, from, to)
-	if i, _ := to.marker.decodeNow(t); i != had {
+	if i := markerOnDisk(t, to); i != had {
 		t.Errorf("marker at %d: after a crash the node must apply its log up to %d", i, had)
 	}
 }

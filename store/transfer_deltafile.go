@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,9 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // Writing a delta into the state file is the slowest part of receiving it, because its keys are
@@ -22,16 +25,16 @@ import (
 
 // saveDelta durably saves a delta that leads from own to state. The memtable l holds its changes.
 func (s *State) saveDelta(ctx context.Context, own revisionMark, l *memtable, state transferState) (err error) {
-	path := filepath.Join(s.cfg.Dir, datadirIncomingDir, datadirDeltaFile)
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadirFileMode)
+	path := filepath.Join(s.cfg.Dir, datadir.IncomingDir, datadir.DeltaFile)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadir.FileMode)
 	if err != nil {
 		return err
 	}
 	out := newTransferWriter(ctx, f)
-	out.header(&transferHeader{Kind: command.CopyDelta, Format: schemaFormat, Revision: own.rev, Lineage: own.lineage})
+	out.header(&transferHeader{Kind: command.CopyDelta, Format: schema.Format, Revision: own.rev, Lineage: own.lineage})
 	var page []byte
 	for n, i := uint64(0), 0; i < len(l.history); i++ {
-		page = schemaAppendChange(page, l.history[i].At, l.history[i].Enc)
+		page = schema.AppendChange(page, l.history[i].At, l.history[i].Enc)
 		if n++; len(page) >= transferPage || i+1 == len(l.history) {
 			_ = out.writeHistory(page, n) // out keeps the error for end
 			page, n = page[:0], 0
@@ -42,16 +45,14 @@ func (s *State) saveDelta(ctx context.Context, own revisionMark, l *memtable, st
 	if err == nil {
 		err = f.Sync()
 	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
+	if err := cmp.Or(err, f.Close()); err != nil {
 		return fmt.Errorf("keep a delta: %w", err)
 	}
-	if err := os.Rename(path, filepath.Join(s.cfg.Dir, datadirDeltaFile)); err != nil {
+	// Do not use atomicfile.Commit, because only a failure of the directory sync fails the store.
+	if err := os.Rename(path, filepath.Join(s.cfg.Dir, datadir.DeltaFile)); err != nil {
 		return err
 	}
-	if err := disk.SyncPath(s.cfg.Dir); err != nil { // the next start may or may not find the file
+	if err := atomicfile.Sync(s.cfg.Dir); err != nil { // the next start may or may not find the file
 		return s.failWith(fmt.Errorf("keep a delta: %w", err))
 	}
 	return nil
@@ -61,7 +62,7 @@ func (s *State) saveDelta(ctx context.Context, own revisionMark, l *memtable, st
 // the state file. It drops a delta that belongs to a state that has since been replaced. A corrupt
 // delta is reported as command.ErrDamaged, because reads would go back without it.
 func (s *State) loadSavedDelta() error {
-	f, err := os.Open(filepath.Join(s.cfg.Dir, datadirDeltaFile))
+	f, err := os.Open(filepath.Join(s.cfg.Dir, datadir.DeltaFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -86,7 +87,7 @@ func (s *State) loadSavedDelta() error {
 	}
 	if err != nil {
 		s.dropIncoming()
-		return fmt.Errorf("take in the delta kept in %s: %w", datadirDeltaFile, err)
+		return fmt.Errorf("take in the delta kept in %s: %w", datadir.DeltaFile, err)
 	}
 	s.started = max(s.started, s.appliedIndex())
 	return nil
@@ -99,13 +100,13 @@ func (s *State) dropSavedDelta(seq uint64) {
 		return
 	}
 	s.transfers.savedDelta.Store(nil)
-	if err := os.Remove(filepath.Join(s.cfg.Dir, datadirDeltaFile)); err != nil {
+	if err := os.Remove(filepath.Join(s.cfg.Dir, datadir.DeltaFile)); err != nil {
 		s.log.Warn("remove a delta that the state file holds", "error", err) // the next start removes it
 	}
 }
 
 // verifySavedDelta verifies a saved delta and returns the metadata of the state that it leads to.
-func verifySavedDelta(path string) (m schemaMeta, err error) {
+func verifySavedDelta(path string) (m schema.Meta, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return m, err

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,11 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // ReceiveCopy receives and verifies a stream from WriteCopy. When it returns, a delta has been
@@ -58,7 +63,7 @@ func (s *State) receiveCopy(ctx context.Context, r io.Reader) (stats CopyStats, 
 	if err != nil {
 		return stats, err
 	}
-	var m *schemaMeta
+	var m *schema.Meta
 	switch h.Kind {
 	case command.CopyFull:
 		m, err = s.receiveFull(in, &h)
@@ -78,16 +83,14 @@ func (s *State) receiveCopy(ctx context.Context, r io.Reader) (stats CopyStats, 
 }
 
 // receiveFull starts or resumes building a state file from a full transfer.
-func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schemaMeta, error) {
+func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta, error) {
 	b, err := s.takePartial(h)
 	if err != nil {
 		return nil, err
 	}
 	b.start()
 	state, err := in.body(b)
-	if derr := b.drain(); derr != nil {
-		err = derr
-	}
+	err = cmp.Or(b.drain(), err)
 	if err == nil {
 		err = b.complete(state)
 	}
@@ -129,25 +132,25 @@ func (s *State) takePartial(h *transferHeader) (*builder, error) {
 		return b, nil
 	}
 	s.dropIncoming()
-	subdir := filepath.Join(s.cfg.Dir, datadirIncomingDir)
+	subdir := filepath.Join(s.cfg.Dir, datadir.IncomingDir)
 	if err := os.Mkdir(subdir, 0o700); err != nil {
 		return nil, err
 	}
-	return newBuilder(filepath.Join(subdir, datadirStateFile+".part"), h, s.cfg.MaxData)
+	return newBuilder(filepath.Join(subdir, datadir.StateFile+".part"), h, s.cfg.MaxData)
 }
 
 // stage closes a complete file and durably makes it the staged state file.
-func (s *State) stage(b *builder, m *schemaMeta) error {
+func (s *State) stage(b *builder, m *schema.Meta) error {
 	if err := b.close(); err != nil {
 		return err
 	}
-	subdir := filepath.Join(s.cfg.Dir, datadirIncomingDir)
+	subdir := filepath.Join(s.cfg.Dir, datadir.IncomingDir)
 	s.transfers.mu.Lock()
 	defer s.transfers.mu.Unlock()
-	if err := pagesRenameFile(b.path, filepath.Join(subdir, datadirStateFile)); err != nil {
+	if err := pages.RenameFile(b.path, filepath.Join(subdir, datadir.StateFile)); err != nil {
 		return err
 	}
-	if err := disk.SyncPath(subdir); err != nil {
+	if err := atomicfile.Sync(subdir); err != nil {
 		return err
 	}
 	s.transfers.staged = m
@@ -166,7 +169,46 @@ func (s *State) dropIncoming() {
 		sp.close()
 	}
 	s.transfers.partial, s.transfers.spool, s.transfers.staged = nil, nil, nil
-	if err := os.RemoveAll(filepath.Join(s.cfg.Dir, datadirIncomingDir)); err != nil {
+	if err := os.RemoveAll(filepath.Join(s.cfg.Dir, datadir.IncomingDir)); err != nil {
 		s.log.Warn("remove unfinished copy", "error", err) // OpenState removes it too
 	}
+}
+
+// A sender holds compaction during a transfer and for transferLease after an interruption. A node
+// that kept requesting a transfer that does not fit on its disk would therefore fill the disks of
+// its peers. Such a node pauses for noSpacePauseFactor times the duration of the failed attempt,
+// and then asks the sender not to keep a lease.
+const (
+	noSpacePauseFactor = 10
+	maxNoSpacePause    = time.Hour
+	// The pause ends early once free space has grown by an eighth plus minSpaceGain bytes.
+	minSpaceGain = 1 << 20
+)
+
+// spaceFailure records a transfer that did not fit on the disk.
+type spaceFailure struct {
+	err   error
+	free  uint64 // free bytes after the transfer was removed
+	until time.Time
+}
+
+// recordSpaceFailure starts the pause after a transfer that ran out of space, and returns the error
+// to report.
+func (s *State) recordSpaceFailure(cause error, took time.Duration) error {
+	u := &spaceFailure{free: s.cfg.Disk.Free(), until: time.Now().Add(min(max(noSpacePauseFactor*took, spaceRetry), maxNoSpacePause))}
+	u.err = command.ErrDiskFull.With("a copy does not fit into %d MiB; free some space, or enlarge the disk: %v", u.free>>20, cause)
+	if s.transfers.noSpace.Swap(u) == nil {
+		s.log.Error("this node cannot catch up", "error", u.err)
+	}
+	return u.err
+}
+
+// RoomForCopy returns command.ErrDiskFull while the caller should not request a state transfer,
+// because the last one did not fit and the disk has not gained space since.
+func (s *State) RoomForCopy() error {
+	u := s.transfers.noSpace.Load()
+	if u == nil || time.Now().After(u.until) || s.cfg.Disk.Free() > u.free+u.free/8+minSpaceGain {
+		return nil
+	}
+	return u.err
 }

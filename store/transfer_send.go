@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 const (
@@ -73,13 +74,13 @@ func (s *State) WriteCopy(ctx context.Context, request []byte, w io.Writer) erro
 	return nil
 }
 
-func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction schemaLocal) (err error) {
+func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction schema.Local) (err error) {
 	send := &transferSender{s: s, out: out, compaction: compaction}
 	ver := s.current.Load()
 	send.source = pageSource{out: out, view: s.view, origin: ver.file.origin}
 	m := &ver.meta
 	switch {
-	case req.Format > schemaFormat:
+	case req.Format > schema.Format:
 		return fmt.Errorf("the asker's state format %d is newer than this build knows; use a newer holdfast", req.Format)
 	case req.Cluster != "" && m.Cluster.ID != "" && req.Cluster != m.Cluster.ID:
 		return command.ErrWrongCluster.With("the request is of %q, this state of %q", req.Cluster, m.Cluster.ID)
@@ -175,7 +176,7 @@ func (s *State) DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint
 	}
 	defer v.Close()
 	m := &v.version.meta
-	ok, err = s.canSendDelta(&transferRequest{Cluster: m.Cluster.ID, Revision: revision, Lineage: schemaDigest(lineage)})
+	ok, err = s.canSendDelta(&transferRequest{Cluster: m.Cluster.ID, Revision: revision, Lineage: schema.Digest(lineage)})
 	if err != nil || !ok || revision >= m.Revision {
 		return 0, ok, err
 	}
@@ -185,13 +186,13 @@ func (s *State) DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint
 
 // canResume reports whether this state can continue an interrupted full transfer, which another
 // node may have started.
-func (s *State) canResume(r *transferResume, m *schemaMeta, compaction schemaLocal) (bool, error) {
+func (s *State) canResume(r *transferResume, m *schema.Meta, compaction schema.Local) (bool, error) {
 	switch {
 	case r.Anchor < m.Oldest, r.Anchor > m.Revision, r.Reach > m.Revision:
 		return false, nil // the anchor is compacted here, or this state is too old
 	case m.Oldest < r.Dropped:
 		return false, nil // the received part lacks records that this state retains
-	case !r.Present && r.Stage == buildHistory && r.next().Less(compaction.next()) && r.Compaction.next().Less(compaction.next()):
+	case !r.Present && r.Stage == buildHistory && r.next().Less(compaction.Next()) && r.Compaction.Next().Less(compaction.Next()):
 		// A delete may have been dropped here before it was sent. The receiver would then keep the
 		// deleted record forever.
 		return false, nil
@@ -202,29 +203,26 @@ func (s *State) canResume(r *transferResume, m *schemaMeta, compaction schemaLoc
 	return err == nil && l == command.Lineage(r.Lineage), err
 }
 
-// Next returns the position at which the dropping of obsolete records continues.
-func (l *schemaLocal) next() schemaPosition { return schemaPosition{l.NextRev, l.NextK} }
-
-func (r *transferResume) next() schemaPosition { return schemaPosition{r.NextRev, r.NextK} }
+func (r *transferResume) next() schema.Position { return schema.Position{Rev: r.NextRev, K: r.NextK} }
 
 // transferSender sends one state transfer.
 type transferSender struct {
 	s           *State
 	out         *transferWriter
 	source      pageSource
-	compaction  schemaLocal
+	compaction  schema.Local
 	currentOnly bool // a full transfer omits the past
 }
 
 func (c *transferSender) delta(req *transferRequest) error {
-	c.out.header(&transferHeader{Kind: command.CopyDelta, Format: schemaFormat, Revision: req.Revision, Lineage: req.Lineage})
-	return c.rounds(schemaPosition{Rev: req.Revision + 1})
+	c.out.header(&transferHeader{Kind: command.CopyDelta, Format: schema.Format, Revision: req.Revision, Lineage: req.Lineage})
+	return c.rounds(schema.Position{Rev: req.Revision + 1})
 }
 
 // full sends a full transfer, or the rest of an interrupted one if r is not nil.
 func (c *transferSender) full(r *transferResume) error {
-	h := &transferHeader{Kind: command.CopyFull, Format: schemaFormat, Compaction: c.compaction}
-	from, key, stage := schemaPosition{}, "", buildHistory
+	h := &transferHeader{Kind: command.CopyFull, Format: schema.Format, Compaction: c.compaction}
+	from, key, stage := schema.Position{}, "", buildHistory
 	if r != nil {
 		h.Revision, h.Lineage, h.Resumed = r.Anchor, r.Lineage, true
 		from, key, stage, c.currentOnly = r.next(), string(r.Key), r.Stage, r.Present
@@ -246,7 +244,7 @@ func (c *transferSender) full(r *transferResume) error {
 			}
 			return v, err
 		}
-		h.Floor, h.Compaction = h.Revision, schemaLocal{Target: oldest}
+		h.Floor, h.Compaction = h.Revision, schema.Local{Target: oldest}
 	}
 	c.out.header(h)
 	if stage == buildHistory {
@@ -262,14 +260,14 @@ func (c *transferSender) full(r *transferResume) error {
 		if err := c.source.pointers(key); err != nil {
 			return err
 		}
-		from = schemaPosition{Rev: h.Revision + 1}
+		from = schema.Position{Rev: h.Revision + 1}
 	}
 	return c.rounds(from)
 }
 
 // rounds sends the history starting at from, then the changes that were made meanwhile, and finally
 // the state and end frames.
-func (c *transferSender) rounds(from schemaPosition) error {
+func (c *transferSender) rounds(from schema.Position) error {
 	for round, before := 1, uint64(0); ; round++ {
 		ver := c.s.current.Load()
 		sent, start := c.out.records, time.Now()
@@ -281,7 +279,7 @@ func (c *transferSender) rounds(from schemaPosition) error {
 			c.out.json(frameState, transferState{Meta: ver.meta, Members: ver.members})
 			return c.out.end()
 		}
-		from, before = schemaPosition{Rev: ver.meta.Revision + 1}, sent
+		from, before = schema.Position{Rev: ver.meta.Revision + 1}, sent
 	}
 }
 
@@ -322,14 +320,14 @@ func (c *pageSource) pageFull(n uint64, began time.Time) bool {
 }
 
 // history writes the history that starts at from and ends with revision through.
-func (c *pageSource) history(from schemaPosition, through uint64) error {
+func (c *pageSource) history(from schema.Position, through uint64) error {
 	for {
 		n := uint64(0)
 		if err := c.read(func(v *View) error {
 			began := time.Now()
-			return v.walk(from, through, func(at schemaPosition, enc []byte) (bool, error) {
-				c.page = schemaAppendChange(c.page, at, enc)
-				from = schemaPosition{at.Rev, at.K + 1}
+			return v.walk(from, through, func(at schema.Position, enc []byte) (bool, error) {
+				c.page = schema.AppendChange(c.page, at, enc)
+				from = schema.Position{Rev: at.Rev, K: at.K + 1}
 				n++
 				return !c.pageFull(n, began), nil
 			})
@@ -349,7 +347,7 @@ func (c *pageSource) pointers(after string) error {
 		if err := c.read(func(v *View) error {
 			began, last := time.Now(), 0
 			err := v.scan("", after, true, func(key string, l located) (bool, error) {
-				c.page = schemaAppendPointer(c.page, key, l.pointer())
+				c.page = schema.AppendPointer(c.page, key, l.pointer())
 				last = len(c.page) - len(key)
 				n++
 				return !c.pageFull(n, began), nil

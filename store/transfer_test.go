@@ -18,6 +18,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/marker"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // copyOfFiles copies the data directory as a process crash would leave it. The memtables are lost,
@@ -27,9 +30,9 @@ func copyOfFiles(t testing.TB, s *State) string {
 	s.flushing.Lock() // a copy made during a commit would not match any crash
 	defer s.flushing.Unlock()
 	to := t.TempDir()
-	for _, name := range []string{datadirStateFile, datadirMarkerFile, datadirDeltaFile} {
+	for _, name := range []string{datadir.StateFile, datadir.MarkerFile, datadir.DeltaFile} {
 		b, err := os.ReadFile(filepath.Join(s.cfg.Dir, name))
-		if name == datadirDeltaFile && errors.Is(err, fs.ErrNotExist) {
+		if name == datadir.DeltaFile && errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
@@ -103,8 +106,8 @@ func history(t testing.TB, s *State) []byte {
 	var all []byte
 	v := mustView(t, s)
 	defer v.Close()
-	if err := v.walk(schemaPosition{}, s.Revision(), func(at schemaPosition, enc []byte) (bool, error) {
-		all = schemaAppendChange(all, at, enc)
+	if err := v.walk(schema.Position{}, s.Revision(), func(at schema.Position, enc []byte) (bool, error) {
+		all = schema.AppendChange(all, at, enc)
 		return true, nil
 	}); err != nil {
 		t.Fatal(err)
@@ -159,7 +162,7 @@ func TestFullTransfer_CopiesWholeState(t *testing.T) {
 	}
 	same(to)
 	same(openTestState(t, StateConfig{Dir: copyOfFiles(t, to)}))
-	if i, _ := to.marker.decodeNow(t); i != want {
+	if i := markerOnDisk(t, to); i != want {
 		t.Errorf("marker at %d", i)
 	}
 	putKey(t, to, "goes", "on")
@@ -168,20 +171,14 @@ func TestFullTransfer_CopiesWholeState(t *testing.T) {
 }
 
 // markerOnDisk reads the marker file of s as the next process would.
-func (m *markerFile) decodeNow(t *testing.T) (index uint64, wall int64) {
+func markerOnDisk(t *testing.T, s *State) (index uint64) {
 	t.Helper()
-	var newest markerSlot
-	for i := range int64(2) {
-		b := make([]byte, markerSize)
-		if _, err := m.file.ReadAt(b, i*markerSpacing); err != nil {
-			continue
-		}
-		var s markerSlot
-		if s.decode(b) && s.Seq > newest.Seq {
-			newest = s
-		}
+	b, err := os.ReadFile(filepath.Join(s.cfg.Dir, datadir.MarkerFile))
+	if err != nil {
+		t.Fatal(err)
 	}
-	return newest.Index, newest.Wall
+	slot, _, _ := marker.Read(bytes.NewReader(b))
+	return slot.Index
 }
 
 func TestReceiveCopy_RejectsTruncatedOrCorruptStream(t *testing.T) {
@@ -201,7 +198,7 @@ func TestReceiveCopy_RejectsTruncatedOrCorruptStream(t *testing.T) {
 			t.Fatalf("swapped in a bad copy: %v", err)
 		}
 	}
-	if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadirIncomingDir)); !os.IsNotExist(err) {
+	if _, err := os.Stat(filepath.Join(to.cfg.Dir, datadir.IncomingDir)); !os.IsNotExist(err) {
 		t.Errorf("a refused copy left files: %v", err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // authorsOf lists the authors of a key's changes, newest first.
@@ -83,16 +84,16 @@ func TestKeyHistory_KeepsAuthors(t *testing.T) {
 func TestFormat_IsExtendedOnlyOnceChangesHaveAuthors(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "a", "1")
-	if got := formatOf(t, s); got != schemaFormat {
+	if got := formatOf(t, s); got != schema.Format {
 		t.Errorf("a state without authors is of format %d", got)
 	}
 	putBy(t, s, "ann", "a", "2")
-	if got := formatOf(t, s); got != schemaExtendedFormat {
+	if got := formatOf(t, s); got != schema.ExtendedFormat {
 		t.Errorf("a state with an author is of format %d", got)
 	}
 	s = reopen(t, s)
 	putKey(t, s, "a", "3")
-	if got := formatOf(t, s); got != schemaExtendedFormat {
+	if got := formatOf(t, s); got != schema.ExtendedFormat {
 		t.Errorf("later it is of format %d", got)
 	}
 }

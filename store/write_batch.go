@@ -2,9 +2,6 @@ package store
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/binary"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // Batch collects the changes of committed entries. Publish makes them all visible to views at once.
@@ -24,8 +23,8 @@ type Batch struct {
 	s *State
 	overlay
 	base     *stateVersion
-	meta     schemaMeta
-	members  []schemaMember
+	meta     schema.Meta
+	members  []schema.Member
 	own      int  // index in top.history where this batch starts
 	closed   int  // index in top.history where the pending revision starts
 	kv       bool // the pending revision changes a user key
@@ -201,12 +200,12 @@ func (b *Batch) Put(rec command.Record) {
 		return
 	}
 	if !ok || l.deleted {
-		b.meta.count(rec.Key, 1, len(rec.Key)+len(rec.Value))
+		countData(&b.meta, rec.Key, 1, len(rec.Key)+len(rec.Value))
 	} else {
-		b.meta.count(rec.Key, 0, len(rec.Value)-int(l.valueSize()))
+		countData(&b.meta, rec.Key, 0, len(rec.Value)-int(l.valueSize()))
 	}
 	rec.ModifyRevision = b.NextRevision()
-	b.change(schemaChange{Prev: l.at, Table: schemaTableKV, Rec: rec})
+	b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Rec: rec})
 }
 
 // Delete removes key. It does nothing if the key does not exist.
@@ -280,16 +279,16 @@ func (b *Batch) holderAt(key string, l located) (session string, err error) {
 }
 
 // deleteAt deletes an existing key. The returned change has its own copy of the key.
-func (b *Batch) deleteAt(key string, l located) *schemaChange {
-	b.meta.count(key, -1, -len(key)-int(l.valueSize()))
+func (b *Batch) deleteAt(key string, l located) *schema.Change {
+	countData(&b.meta, key, -1, -len(key)-int(l.valueSize()))
 	if !isSystem(key) {
 		b.meta.LastDelete = b.NextRevision()
 	}
-	return b.change(schemaChange{Prev: l.at, Table: schemaTableKV, Deleted: true, Rec: command.Record{Key: key, ModifyRevision: b.NextRevision()}})
+	return b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Deleted: true, Rec: command.Record{Key: key, ModifyRevision: b.NextRevision()}})
 }
 
 // countData adds keys and bytes, which may be negative, to the counters in m that cover key.
-func (m *schemaMeta) count(key string, keys, bytes int) {
+func countData(m *schema.Meta, key string, keys, bytes int) {
 	m.Keys += uint64(keys)
 	m.DataBytes += uint64(bytes)
 	if isSystem(key) {
@@ -309,11 +308,8 @@ func (b *Batch) Stamp() (command.Stamp, time.Time) {
 	return b.meta.Stamp, time.Unix(0, b.meta.Wall)
 }
 
-// MaxKeySize is bbolt's limit on the length of a key. command.MaxKey is far below it.
-const pagesMaxKeySize = 32 << 10
-
 func (b *Batch) rejectKey(key string) bool {
-	if b.err == nil && (key == "" || len(key) >= pagesMaxKeySize) {
+	if b.err == nil && (key == "" || len(key) >= pages.MaxKeySize) {
 		_ = b.fail(command.ErrInvalidCommand.With("key of %d bytes cannot be stored", len(key)))
 	}
 	return b.err != nil
@@ -325,17 +321,17 @@ func (b *Batch) SetMember(m command.Member) {
 		return
 	}
 	i, ok := memberRow(b.members, m.ID)
-	var prev schemaPosition
+	var prev schema.Position
 	rows := slices.Clone(b.members)
 	if ok {
-		prev = schemaPosition{rows[i].Rev, rows[i].K}
+		prev = schema.Position{Rev: rows[i].Rev, K: rows[i].K}
 	} else {
-		rows = slices.Insert(rows, i, schemaMember{})
+		rows = slices.Insert(rows, i, schema.Member{})
 	}
-	c := b.change(schemaChange{Prev: prev, Table: schemaTableMember, Rec: command.Record{
-		Key: m.ID, Value: mustJSON(m), ModifyRevision: b.NextRevision(),
+	c := b.change(schema.Change{Prev: prev, Table: schema.TableMember, Rec: command.Record{
+		Key: m.ID, Value: schema.MustJSON(m), ModifyRevision: b.NextRevision(),
 	}})
-	rows[i] = schemaMember{Member: m, Rev: c.At.Rev, K: c.At.K}
+	rows[i] = schema.Member{Member: m, Rev: c.At.Rev, K: c.At.K}
 	b.members = rows
 }
 
@@ -345,8 +341,8 @@ func (b *Batch) RemoveMember(id string) {
 	if !ok || b.err != nil {
 		return
 	}
-	prev := schemaPosition{b.members[i].Rev, b.members[i].K}
-	b.change(schemaChange{Prev: prev, Table: schemaTableMember, Deleted: true, Rec: command.Record{Key: id, ModifyRevision: b.NextRevision()}})
+	prev := schema.Position{Rev: b.members[i].Rev, K: b.members[i].K}
+	b.change(schema.Change{Prev: prev, Table: schema.TableMember, Deleted: true, Rec: command.Record{Key: id, ModifyRevision: b.NextRevision()}})
 	b.members = slices.Delete(slices.Clone(b.members), i, i+1)
 }
 
@@ -355,18 +351,10 @@ func (b *Batch) SetCluster(c command.Cluster) {
 	if b.err != nil {
 		return
 	}
-	ch := b.change(schemaChange{Prev: schemaPosition{b.meta.ClusterRev, b.meta.ClusterK}, Table: schemaTableCluster, Rec: command.Record{
-		Value: mustJSON(c), ModifyRevision: b.NextRevision(),
+	ch := b.change(schema.Change{Prev: schema.Position{Rev: b.meta.ClusterRev, K: b.meta.ClusterK}, Table: schema.TableCluster, Rec: command.Record{
+		Value: schema.MustJSON(c), ModifyRevision: b.NextRevision(),
 	}})
 	b.meta.Cluster, b.meta.ClusterRev, b.meta.ClusterK = c, ch.At.Rev, ch.At.K
-}
-
-func mustJSON(v any) []byte {
-	j, err := json.Marshal(v)
-	if err != nil {
-		panic(err) // plain structs always marshal
-	}
-	return j
 }
 
 // Member returns the member with the given ID.
@@ -384,21 +372,21 @@ func (b *Batch) Members() []command.Member { return memberList(b.members) }
 func (b *Batch) Cluster() command.Cluster { return b.meta.Cluster }
 
 // pending returns the changes made since the last Step.
-func (b *Batch) pending() []*schemaChange { return b.top.history[b.closed:] }
+func (b *Batch) pending() []*schema.Change { return b.top.history[b.closed:] }
 
 // change appends c to the pending revision and returns the stored change.
-func (b *Batch) change(c schemaChange) *schemaChange {
-	c.At = schemaPosition{b.NextRevision(), uint32(len(b.pending()))}
+func (b *Batch) change(c schema.Change) *schema.Change {
+	c.At = schema.Position{Rev: b.NextRevision(), K: uint32(len(b.pending()))}
 	a := &b.s.arena
 	size := c.MaxSize(b.author)
 	p := a.change(size)
 	*p = c
-	a.keep(p.Encode(a.reserve(size), schemaHeader{
+	a.keep(p.Encode(a.reserve(size), schema.Header{
 		Stamp: b.meta.Stamp, Wall: b.meta.Wall, Changes: b.meta.Changes, Bytes: b.meta.ChangeBytes,
 	}, b.author))
 	b.meta.Authored = b.meta.Authored || len(b.author) > 0
 	b.top.add(p)
-	if c.Table == schemaTableKV {
+	if c.Table == schema.TableKV {
 		b.kv = b.kv || !isSystem(c.Rec.Key)
 		b.sessions = b.sessions || strings.HasPrefix(c.Rec.Key, SpaceSessions)
 		b.settings = b.settings || strings.HasPrefix(c.Rec.Key, SpaceSettings)
@@ -435,22 +423,12 @@ func (b *Batch) Step() uint64 {
 	if b.sessions {
 		m.SessionsRevision = m.Revision
 	}
-	m.Lineage = schemaExtendLineage(m.Lineage, m.Revision, b.pending())
+	m.Lineage = schema.ExtendLineage(m.Lineage, m.Revision, b.pending())
 	for _, c := range b.pending() {
 		c.Seal(command.Lineage(m.Lineage))
 	}
 	b.closed, b.kv, b.other, b.sessions = len(b.top.history), false, false, false
 	return m.Revision
-}
-
-func schemaExtendLineage(l schemaDigest, rev uint64, changes []*schemaChange) schemaDigest {
-	h := sha256.New() // stays on the stack unless it is passed to a function
-	var sum [sha256.Size]byte
-	_, _ = h.Write(binary.BigEndian.AppendUint64(append(sum[:0], l[:]...), rev))
-	for _, c := range changes {
-		_, _ = h.Write(c.Body()) // hashes in chunks, so the garbage collector can preempt it
-	}
-	return schemaDigest(h.Sum(sum[:0]))
 }
 
 // Entry starts a command entry. It advances the applied index to index and the cluster time to
@@ -467,16 +445,6 @@ func (b *Batch) Entry(index, term uint64, stamp command.Stamp, wall time.Time) {
 	}
 	m.Stamp, m.Wall = stamp, wall.UnixNano()
 	m.RollHash(index, uint64(stamp), uint64(m.Wall))
-}
-
-func (m *schemaMeta) RollHash(numbers ...uint64) {
-	in := make([]byte, 0, len(m.Hash)+3*8)
-	in = append(in, m.Hash[:]...)
-	for _, n := range numbers {
-		in = binary.BigEndian.AppendUint64(in, n)
-	}
-	sum := sha256.Sum256(in)
-	copy(m.Hash[:], sum[:])
 }
 
 // Compact raises the compaction point to rev, or to the newest revision if rev is greater. It never

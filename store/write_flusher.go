@@ -46,7 +46,7 @@ func (s *State) waitForBuffer() error {
 		s.wakeFlusher()
 		select {
 		case <-progress:
-		case <-s.stop:
+		case <-s.ctx.Done():
 			return nil
 		}
 	}
@@ -67,7 +67,7 @@ func (s *State) Flush(ctx context.Context) error {
 		s.wantDurable(seq)
 		select {
 		case <-progress:
-		case <-s.stop:
+		case <-s.ctx.Done():
 			return command.ErrStopping
 		case <-ctx.Done():
 			return ctx.Err()
@@ -109,7 +109,7 @@ func (s *State) runFlusher() {
 		select {
 		case <-s.flushSignal:
 		case <-timer.C:
-		case <-s.stop:
+		case <-s.ctx.Done():
 			return
 		}
 	}

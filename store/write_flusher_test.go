@@ -12,7 +12,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // withFlushWaiting returns a state whose flush of the key "own" waits for space until free is called.
@@ -46,7 +48,7 @@ func TestRewrite_YieldsToFlushWaitingForSpace(t *testing.T) {
 	if withoutWaiting(t, "the rewrite", s.rewrite) == nil {
 		t.Error("a file was rewritten in the middle of a flush")
 	}
-	if _, err := os.Stat(filepath.Join(s.cfg.Dir, datadirRewriteFile)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(s.cfg.Dir, datadir.RewriteFile)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the second file is left: %v", err)
 	}
 	free()
@@ -105,7 +107,7 @@ func TestFlush_StopsAtMinimumFreeSpace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	volume := disk.New(dir, hclog.NewNullLogger(), nil)
-	f, m, _, err := openStateFile(filepath.Join(dir, datadirStateFile), 1<<30)
+	f, m, _, err := openStateFile(filepath.Join(dir, datadir.StateFile), 1<<30)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +115,7 @@ func TestFlush_StopsAtMinimumFreeSpace(t *testing.T) {
 	f.disk = volume
 	changes := newMemtable()
 	for rev := range uint64(3) {
-		changes.add(&schemaChange{At: schemaPosition{Rev: rev + 1}, Table: schemaTableCluster, Enc: make([]byte, flushBytes)})
+		changes.add(&schema.Change{At: schema.Position{Rev: rev + 1}, Table: schema.TableCluster, Enc: make([]byte, flushBytes)})
 	}
 	done := 0
 	volume.Space = func(string) (uint64, error) { return disk.DefaultLimits.Floor() - uint64(done), nil }

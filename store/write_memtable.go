@@ -7,30 +7,33 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // keyTree is an ordered map from a key to its last change. It is copy-on-write, so a copy takes
 // constant time.
-type keyTree = btree.Map[string, *schemaChange]
+type keyTree = btree.Map[string, *schema.Change]
 
 // memtable holds a run of changes that are newer than the state file. A published memtable is
 // immutable. A batch builds the next memtable by copying the tree and appending to history beyond
 // the published length.
 type memtable struct {
 	keys    *keyTree
-	history []*schemaChange // ascending by position
-	bytes   int64           // approximate memory in use
-	delta   int64           // part of bytes that came from a delta
-	large   int64           // part of bytes from the largest batch, if it exceeds the buffer
-	members bool            // a member changed in this memtable
-	since   time.Time       // when the first batch was published into it
+	history []*schema.Change // ascending by position
+	bytes   int64            // approximate memory in use
+	delta   int64            // part of bytes that came from a delta
+	large   int64            // part of bytes from the largest batch, if it exceeds the buffer
+	members bool             // a member changed in this memtable
+	since   time.Time        // when the first batch was published into it
 }
 
 // treeDegree trades the cost of copying nodes in each batch against the depth of the tree. Small
 // nodes are better, because most batches touch many nodes once.
 const treeDegree = 16
 
-func newMemtable() *memtable { return &memtable{keys: btree.NewMap[string, *schemaChange](treeDegree)} }
+func newMemtable() *memtable {
+	return &memtable{keys: btree.NewMap[string, *schema.Change](treeDegree)}
+}
 
 // fork returns a copy that may be changed while l is being read. Only one fork of a memtable may be
 // published.
@@ -43,19 +46,19 @@ func (l *memtable) fork() *memtable {
 // changeOverhead is the memory in bytes that a change needs in addition to its encoding.
 const changeOverhead = 240
 
-func (l *memtable) add(c *schemaChange) {
+func (l *memtable) add(c *schema.Change) {
 	l.history = append(l.history, c)
 	l.bytes += int64(len(c.Enc)+len(c.Rec.Key)) + changeOverhead
 	switch c.Table {
-	case schemaTableKV:
+	case schema.TableKV:
 		l.keys.Set(c.Rec.Key, c)
-	case schemaTableMember:
+	case schema.TableMember:
 		l.members = true
 	}
 }
 
 // get returns the key's last change within the memtable.
-func (l *memtable) get(key string) (*schemaChange, bool) {
+func (l *memtable) get(key string) (*schema.Change, bool) {
 	if l == nil {
 		return nil, false
 	}
@@ -63,7 +66,7 @@ func (l *memtable) get(key string) (*schemaChange, bool) {
 }
 
 // at returns the change at p, or nil if the memtable does not hold it.
-func (l *memtable) at(p schemaPosition) *schemaChange {
+func (l *memtable) at(p schema.Position) *schema.Change {
 	if l == nil {
 		return nil
 	}
@@ -74,7 +77,7 @@ func (l *memtable) at(p schemaPosition) *schemaChange {
 }
 
 // from returns the index of the first change at or after p.
-func (l *memtable) from(p schemaPosition) int {
+func (l *memtable) from(p schema.Position) int {
 	return sort.Search(len(l.history), func(i int) bool { return !l.history[i].At.Less(p) })
 }
 
@@ -87,8 +90,8 @@ type stateVersion struct {
 	// The next batch builds on active. If immutable is not nil, it holds older changes that are
 	// being flushed, and it stays until the flush has committed.
 	active, immutable *memtable
-	meta              schemaMeta
-	members           []schemaMember // ascending by ID
+	meta              schema.Meta
+	members           []schema.Member // ascending by ID
 	file              *stateFile
 	// ahead is set while a delta is being written into the file. The file then has changes that are
 	// newer than meta and that no memtable hides, so views must skip them.
@@ -99,7 +102,7 @@ type stateVersion struct {
 // referenced. An arena is not safe for concurrent use.
 type arena struct {
 	free    []byte
-	changes []schemaChange
+	changes []schema.Change
 }
 
 const (
@@ -109,12 +112,12 @@ const (
 
 // change allocates a change whose encoding takes up to size bytes. A large change gets its own
 // allocation, because a longer-lived neighbor in the same block would keep its encoding in memory.
-func (a *arena) change(size int) *schemaChange {
+func (a *arena) change(size int) *schema.Change {
 	if size > arenaBlock/4 {
-		return new(schemaChange)
+		return new(schema.Change)
 	}
 	if len(a.changes) == 0 {
-		a.changes = make([]schemaChange, arenaChanges)
+		a.changes = make([]schema.Change, arenaChanges)
 	}
 	c := &a.changes[0]
 	a.changes = a.changes[1:]

@@ -2,8 +2,6 @@ package store
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -50,16 +48,5 @@ func TestFlush_ReportsProgressToDiskMonitor(t *testing.T) {
 	close(stop)
 	if n := <-most; n < 4 {
 		t.Errorf("a transaction of %d changes was seen to take %d steps", flushChanges, n)
-	}
-}
-
-func TestInspect_AcceptsBallastFile(t *testing.T) {
-	d := openTestDir(t, filepath.Join(t.TempDir(), "data"))
-	d.Guard(disk.Limits{Reserve: 16 << 20})
-	if _, err := os.Stat(filepath.Join(d.path, disk.BallastName)); err != nil {
-		t.Fatal(err)
-	}
-	if id, ok, err := Inspect(d.path); err != nil || !ok || id.ID != d.Identity().ID {
-		t.Errorf("a directory with a ballast: %v %v %v", id, ok, err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -42,7 +41,7 @@ func (s *State) retryWhileFull(write func() error) error {
 // retryForSpace is like retryWhileFull, but calls pause between attempts. An error from pause ends
 // the retries.
 func (s *State) retryForSpace(pause, write func() error) error {
-	for told := false; ; {
+	for logged := false; ; {
 		err := s.cfg.Disk.CheckSpace()
 		if err == nil {
 			err = write()
@@ -52,19 +51,19 @@ func (s *State) retryForSpace(pause, write func() error) error {
 		}
 		switch {
 		case err == nil:
-			if told {
+			if logged {
 				s.log.Info("there is space again: the state is written")
 			}
 			return nil
 		case !disk.Full(err) && !disk.Scarce(err):
 			return err
-		case !told:
+		case !logged:
 			why := "the disk is full: the state waits for space"
 			if disk.Scarce(err) {
 				why = "the process lacks descriptors or memory: the state waits"
 			}
 			s.log.Error(why, "error", err)
-			told = true
+			logged = true
 		}
 		if err := pause(); err != nil {
 			return err
@@ -75,12 +74,7 @@ func (s *State) retryForSpace(pause, write func() error) error {
 // pauseForSpace drops interrupted transfers to free space, and waits until the next attempt is due.
 func (s *State) pauseForSpace() error {
 	s.dropInterrupted()
-	select {
-	case <-time.After(spaceRetry):
-		return nil
-	case <-s.stop:
-		return command.ErrStopping
-	}
+	return s.sleep(spaceRetry)
 }
 
 // dropInterrupted drops the data of an interrupted transfer, unless a transfer is running.

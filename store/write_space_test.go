@@ -11,7 +11,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // tightDisk is a disk that is full while tight is set and a certain file exists.
@@ -35,7 +37,7 @@ func filledBy(t *testing.T, name string) *tightDisk {
 
 func TestRestore_DoesNotWaitForSpaceUsedByPrebuiltFile(t *testing.T) {
 	t.Parallel()
-	d := filledBy(t, filepath.Join(datadirScratchDir, "ahead-1"))
+	d := filledBy(t, filepath.Join(datadir.ScratchDir, "ahead-1"))
 	s := openTestState(t, d.cfg)
 	_, snapshot := clusterWithSnapshot(t)
 	c := stageSnapshot(t, s, snapshot)
@@ -54,7 +56,7 @@ func TestRestore_DoesNotWaitForSpaceUsedByPrebuiltFile(t *testing.T) {
 func TestBackfill_RemovesItsFileOnFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, compacted := range []bool{false, true} {
-		d, from := filledBy(t, datadirRewriteFile), stateWithHistory(t, StateConfig{})
+		d, from := filledBy(t, datadir.RewriteFile), stateWithHistory(t, StateConfig{})
 		s := newLearner(t, from, d.cfg)
 		putKey(t, s, "x", "1")
 		want := disk.ErrNoSpace
@@ -77,7 +79,7 @@ func TestBackfill_RemovesItsFileOnFullDisk(t *testing.T) {
 
 func TestFlush_DropsInterruptedTransferOnFullDisk(t *testing.T) {
 	t.Parallel()
-	d := filledBy(t, datadirIncomingDir)
+	d := filledBy(t, datadir.IncomingDir)
 	s, stream := openTestState(t, d.cfg), writeCopy(t, someState(t))
 	if _, err := s.ReceiveCopy(t.Context(), bytes.NewReader(stream[:len(stream)/2])); err == nil {
 		t.Fatal("half of a copy was taken")
@@ -94,13 +96,13 @@ func awaitingRepair(t *testing.T, cfg StateConfig) (*State, []byte) {
 	from, s := someState(t), openTestState(t, cfg)
 	fillFile(t, from)
 	syncState(t, from, s)
-	_ = s.current.Load().file.corruption.add(corruptAt(schemaBucketKeys, []byte("key/123"), command.ErrDamaged))
+	_ = s.current.Load().file.corruption.add(corruptAt(schema.BucketKeys, []byte("key/123"), command.ErrDamaged))
 	return s, transferFor(t, from, s.CopyRequest(false))
 }
 
 func TestRepair_WaitingForSpaceDoesNotBlockRewrite(t *testing.T) {
 	t.Parallel()
-	d := filledBy(t, datadirStateFile)
+	d := filledBy(t, datadir.StateFile)
 	s, stream := awaitingRepair(t, d.cfg)
 	d.tight.Store(true)
 	repaired := make(chan error, 1)

@@ -1,0 +1,477 @@
+// Package datadir manages a node's data directory. It identifies the node, locks the directory
+// against other processes, and detects missing or truncated files before the node starts.
+//
+// A data directory contains:
+//
+//	identity.json   the node's identity, and which files the directory must have
+//	lock            locked while a process uses the directory
+//	state.db        the replicated state (package store)
+//	state.db.sums   the checksum of each page of state.db
+//	marker          the highest Raft index that was applied
+//	stable.db       Raft's term and vote, and what the node has seen of its peers
+//	log/ | log.db   Raft's log, in raft-wal or raft-boltdb (package raftlog)
+//	incoming/       a state transfer that is being received
+//	delta.copy      a received delta that may not be in state.db yet
+//	rewrite.db      a new state file that is smaller, or has the backfilled history
+//	archives/       snapshot files that are being verified, and state files built from them
+//	unsynced        a write has failed, so the next start must not trust the page cache
+//
+// The package guarantees the following:
+//
+//   - Open rejects a directory, before it writes anything, if a file is missing or truncated or if
+//     the votes belong to another node. A voter that has lost acknowledged data must not vote
+//     again. Inspect makes the same checks without changing anything.
+//   - identity.json is replaced atomically. It alone determines which of two Raft logs is in use,
+//     so a conversion between log stores may be interrupted at any point.
+//   - Each start is counted durably before anything else happens. Peers compare the count with the
+//     last one that they saw, and so detect a directory that was restored from an older backup.
+package datadir
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/raftlog"
+)
+
+// The names of the entries in a data directory. The package documentation describes them.
+const (
+	IdentityFile    = "identity.json"
+	IdentityTmpFile = "identity.json.tmp"
+	StateFile       = "state.db"
+	MarkerFile      = "marker"
+	IncomingDir     = "incoming"
+	DeltaFile       = "delta.copy"
+	RewriteFile     = "rewrite.db"
+	ScratchDir      = "archives"
+	LockFile        = "lock"
+)
+
+// The permissions of new subdirectories and files.
+const (
+	DirMode  = 0o700
+	FileMode = 0o600
+)
+
+// CertificatesName is the subdirectory that holds the node's certificates. This package never
+// touches it, even in Empty, because the node needs the certificates to join again.
+const CertificatesName = ".tls"
+
+// Error explains why a data directory cannot be used and what to do about it. Its text is one line
+// of the form "cause; remedy".
+type Error struct {
+	Path   string
+	Cause  string
+	Remedy string // used unless disk.Remedy has one for Err
+	Err    error  // the underlying system error, if any
+}
+
+func (e *Error) Error() string {
+	s := fmt.Sprintf("data directory %s %s", e.Path, e.Cause)
+	if e.Err != nil {
+		s += ": " + disk.PlainCause(e.Err)
+	}
+	return s + "; " + cmp.Or(disk.Remedy(e.Err), e.Remedy)
+}
+
+// Unwrap returns the underlying system error.
+func (e *Error) Unwrap() error { return e.Err }
+
+// Dir is a data directory that this process has locked. It is safe for concurrent use.
+type Dir struct {
+	path string
+	log  hclog.Logger
+	lock *os.File
+	// hook lets tests simulate crashes. If set, it is called with the name of the step after each
+	// change on disk during a write of the identity or a conversion of the log. An error from it
+	// stops the operation at that step.
+	hook func(step string) error
+	// SegmentBytes is the size of a raft-wal segment. Guard may lower it. It must not be changed
+	// after OpenLogs.
+	SegmentBytes int
+	disk         *disk.Disk
+
+	// published is a copy of id for readers, which must not wait for mu because a hanging write may
+	// hold it.
+	published atomic.Pointer[Identity]
+
+	// mu guards the fields below.
+	mu sync.Mutex
+	// id is the identity as stored in identity.json.
+	id     Identity
+	logs   *raftlog.Logs // nil unless open
+	closed bool
+}
+
+// Open locks the directory at path against other processes and durably increments Identity.Starts.
+// A missing or empty directory is initialized with id. For any other directory, id must be the
+// identity that Inspect returned. If Open rejects the directory, it leaves it unchanged and returns
+// a one-line error with a cause and a remedy, as Inspect does.
+func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
+	if log == nil {
+		log = hclog.NewNullLogger()
+	}
+	found, ok, err := Inspect(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := sameNode(path, found, ok, id); err != nil {
+		return nil, err
+	}
+	if err := makeDir(path); err != nil {
+		return nil, &Error{Path: path, Cause: "cannot be created", Remedy: "choose another --data-dir", Err: err}
+	}
+	lock, err := lockDir(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := syncOrReload(path); err != nil {
+		_ = Unlock(lock)
+		return nil, &Error{Path: path, Cause: "cannot be read as the disk has it", Remedy: "check the disk", Err: err}
+	}
+	// Inspect again, because another process could have changed the directory before we locked it.
+	found, ok, err = Inspect(path)
+	if err == nil {
+		err = sameNode(path, found, ok, id)
+	}
+	if err != nil {
+		_ = Unlock(lock)
+		return nil, err
+	}
+	if ok {
+		id = found
+	}
+	d := &Dir{path: path, log: log.Named("store"), lock: lock, id: id, SegmentBytes: raftlog.SegmentBytes}
+	d.disk = disk.New(path, d.log, func() { markUnsynced(path) })
+	id.Starts++
+	err = d.writeLocked(id)
+	if disk.Full(err) && os.Remove(filepath.Join(path, disk.BallastName)) == nil {
+		err = d.writeLocked(id)
+	}
+	if err != nil {
+		_ = Unlock(lock)
+		return nil, &Error{Path: path, Cause: "cannot record this start", Remedy: "check the disk and its free space", Err: err}
+	}
+	return d, nil
+}
+
+// sameNode returns an error unless id matches the identity that was found in the directory.
+func sameNode(path string, found Identity, ok bool, id Identity) error {
+	if id.ID == "" {
+		return &Error{Path: path, Cause: "was opened without an identity", Remedy: "make one with NewIdentity"}
+	}
+	if ok && found.ID != id.ID {
+		return &Error{Path: path, Cause: fmt.Sprintf("belongs to node %s, not to %s", found.ID, id.ID),
+			Remedy: "choose another --data-dir, or start it as the node it belongs to"}
+	}
+	if !ok && id.Starts > 0 { // the directory existed when id was read from it
+		return &Error{Path: path, Cause: "is away: it held the data of node " + id.ID, Remedy: "check the storage it lies on"}
+	}
+	return nil
+}
+
+// makeDir creates path and its missing parents, and makes their names durable.
+func makeDir(path string) error {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	var parents []string // parents of the missing directories
+	for p := path; ; p = filepath.Dir(p) {
+		if _, err := os.Stat(p); err == nil {
+			break
+		} else if !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+		parents = append(parents, filepath.Dir(p))
+	}
+	if len(parents) == 0 {
+		return nil
+	}
+	if err := os.MkdirAll(path, DirMode); err != nil {
+		return err
+	}
+	for _, p := range parents {
+		if err := atomicfile.Sync(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lockDir takes the directory's exclusive lock, which the operating system releases however the
+// process exits. It writes the process ID into the lock file for use in error messages.
+func lockDir(path string) (*os.File, error) {
+	f, err := os.OpenFile(filepath.Join(path, LockFile), os.O_RDWR|os.O_CREATE, FileMode)
+	if err != nil {
+		return nil, &Error{Path: path, Cause: "cannot be locked", Remedy: "give this user the right to write it", Err: err}
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		defer f.Close()
+		if !errors.Is(err, unix.EWOULDBLOCK) {
+			return nil, &Error{Path: path, Cause: "cannot be locked", Remedy: "choose a file system with file locks", Err: err}
+		}
+		return nil, &Error{Path: path, Cause: "is in use by " + lockHolder(f), Remedy: "stop it, or choose another --data-dir"}
+	}
+	if err := f.Truncate(0); err == nil {
+		fmt.Fprintln(f, os.Getpid()) // informational only, so errors are ignored
+	}
+	return f, nil
+}
+
+// LockShared keeps nodes from opening the directory until the returned file is passed to Unlock. It
+// changes nothing on disk. It returns nil if the lock file is missing, as it may be in a copy of
+// the directory, because no node can be using such a directory.
+func LockShared(dir string) (*os.File, error) {
+	f, err := os.Open(filepath.Join(dir, LockFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, &Error{Path: dir, Cause: "cannot be locked", Remedy: "check it as a user who may read it", Err: err}
+	}
+	err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
+	if err == nil {
+		return f, nil
+	}
+	defer f.Close()
+	if !errors.Is(err, unix.EWOULDBLOCK) {
+		return nil, &Error{Path: dir, Cause: "cannot be locked", Remedy: "check it where the file system has file locks", Err: err}
+	}
+	return nil, &Error{Path: dir, Cause: "is in use by " + lockHolder(f), Remedy: "stop the node first"}
+}
+
+// Unlock releases the lock on f immediately and closes f. Closing alone is not enough, because a
+// child process that is being started briefly holds a copy of the descriptor.
+func Unlock(f *os.File) error {
+	return errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_UN), f.Close())
+}
+
+// lockHolder describes the process whose ID is in the open lock file.
+func lockHolder(f *os.File) string {
+	if pid, err := io.ReadAll(io.LimitReader(f, 20)); err == nil && len(pid) > 0 {
+		return "process " + strings.TrimSpace(string(pid))
+	}
+	return "another process"
+}
+
+// Guard sets the limits of the directory's disk and monitors its free space until Close. As soon as
+// there is room, it creates the ballast, a file that is deleted when space runs out. Guard may be
+// called at most once, before OpenLogs.
+func (d *Dir) Guard(limits disk.Limits) {
+	// Two segments must fit into the reserve that stays free when the disk counts as full.
+	d.SegmentBytes = int(min(uint64(d.SegmentBytes), max(limits.Reserve/2, raftlog.MinSegmentBytes)))
+	d.disk.WatchPath(d.path)
+	d.disk.WatchPath(filepath.Join(d.path, LockFile))
+	d.disk.Watch(limits)
+}
+
+// OpenLogs opens or creates Raft's log and stable store. kind names the log store to use. An
+// existing log in the other store is converted.
+func (d *Dir) OpenLogs(kind string) (*raftlog.Logs, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case d.closed:
+		return nil, os.ErrClosed
+	case d.logs != nil:
+		return nil, fmt.Errorf("the logs of %s are open already", d.path)
+	}
+	l, err := raftlog.Open(raftlog.Config{
+		Dir: d.path, Node: d.id.ID, Kind: kind, Recorded: d.id.LogStore, SegmentBytes: d.SegmentBytes, Disk: d.disk, Log: d.log, Step: d.step,
+		Record: func(kind string) error {
+			id := d.id
+			id.LogStore = kind
+			return d.writeLocked(id)
+		},
+		Closed: func() {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			d.logs = nil
+		},
+	})
+	var part *raftlog.PartError
+	if errors.As(err, &part) {
+		remedy := "check the disk; if the file is damaged, move the directory away and let the node join anew"
+		if errors.Is(err, fs.ErrPermission) {
+			remedy = chownRemedy(d.path)
+		}
+		return nil, &Error{Path: d.path, Cause: part.Part + " cannot be opened", Remedy: remedy, Err: part.Err}
+	}
+	d.logs = l
+	return l, err
+}
+
+// Disk returns the monitor of the directory's disk.
+func (d *Dir) Disk() *disk.Disk { return d.disk }
+
+// Well reports whether a restart from this directory may succeed after a write has failed. It
+// returns nil if the path still leads to a complete, writable directory of this node. It blocks on
+// disk I/O.
+func (d *Dir) Well() error {
+	found, ok, err := Inspect(d.path)
+	if err != nil {
+		return err
+	}
+	if !ok || found.ID != d.Identity().ID {
+		return &Error{Path: d.path, Cause: "does not hold the data of this node", Remedy: "put it back"}
+	}
+	return d.disk.TryWrite()
+}
+
+// Identity returns the identity as it is on disk. It never waits for the disk.
+func (d *Dir) Identity() Identity { return *d.published.Load() }
+
+// setLocked sets the identity in memory after it has been written. The caller must hold mu or be
+// Open.
+func (d *Dir) setLocked(id Identity) {
+	d.id = id
+	d.published.Store(&id)
+}
+
+// Path returns the path of the directory.
+func (d *Dir) Path() string { return d.path }
+
+// SetCluster durably records the cluster that the node belongs to. It returns
+// command.ErrWrongCluster if the directory belongs to another cluster, and command.ErrStaleEpoch if
+// epoch is lower than the recorded epoch. It writes nothing if both are unchanged.
+func (d *Dir) SetCluster(clusterID string, epoch uint64) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	id := d.id
+	switch {
+	case clusterID == "":
+		return errors.New("set cluster: the cluster has no id")
+	case id.ClusterID != "" && id.ClusterID != clusterID:
+		return command.ErrWrongCluster.With("data directory %s belongs to cluster %s, not to %s", d.path, id.ClusterID, clusterID)
+	case epoch < id.Epoch:
+		return command.ErrStaleEpoch.With("data directory %s has met epoch %d, not %d", d.path, id.Epoch, epoch)
+	case id.ClusterID == clusterID && id.Epoch == epoch:
+		return nil
+	}
+	id.ClusterID, id.Epoch = clusterID, epoch
+	if err := d.writeLocked(id); err != nil {
+		err = fmt.Errorf("record cluster in %s: %w", d.path, err)
+		if !disk.Full(err) && !errors.Is(err, os.ErrClosed) {
+			d.disk.Fail(err)
+		}
+		return err
+	}
+	return nil
+}
+
+// SetPaused durably records whether replication to this node is paused.
+func (d *Dir) SetPaused(paused bool) error {
+	if d.Identity().Paused == paused {
+		return nil
+	}
+	return d.change("whether it is paused", func(id *Identity) { id.Paused = paused })
+}
+
+// SetOutdated durably records that the directory no longer belongs to a member of the cluster.
+func (d *Dir) SetOutdated(o command.Outdated) error {
+	return d.change("that it is outdated", func(id *Identity) { id.Outdated = &o })
+}
+
+// SetPromotion durably records an operator's request that this node become the first voter of a new
+// home site. A nil request clears it.
+func (d *Dir) SetPromotion(p *command.Promotion) error {
+	return d.change("promotion", func(id *Identity) { id.Promotion = p })
+}
+
+// SetForks durably records what the node has learned about later epochs.
+func (d *Dir) SetForks(forks []command.Fork) error {
+	return d.change("forks", func(id *Identity) { id.Forks = forks })
+}
+
+// EnterEpoch atomically and durably records the node's epoch, and whether the node was promoted to
+// the first voter of that epoch's home site. It clears the promotion request. It keeps the forks,
+// so that peers can learn of them before this node's state has them.
+func (d *Dir) EnterEpoch(epoch uint64, promoted bool) error {
+	return d.change("epoch", func(id *Identity) {
+		id.Epoch, id.Promotion, id.Promoted = epoch, nil, promoted
+	})
+}
+
+// ForgetPromoted durably clears Identity.Promoted. It is called when the node is started as a
+// voter. From then on the node has the role that it is started with.
+func (d *Dir) ForgetPromoted() error {
+	if !d.Identity().Promoted {
+		return nil
+	}
+	return d.change("role", func(id *Identity) { id.Promoted = false })
+}
+
+// change applies fn to the identity and writes the result durably. what describes the change in
+// errors.
+func (d *Dir) change(what string, fn func(id *Identity)) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	id := d.id
+	fn(&id)
+	if err := d.writeLocked(id); err != nil {
+		return fmt.Errorf("record %s in %s: %w", what, d.path, err)
+	}
+	return nil
+}
+
+// writeLocked durably replaces the identity with id, after recording in it which files now exist.
+// After an error the file holds either the old or the new identity. The caller must hold mu or be
+// Open.
+func (d *Dir) writeLocked(id Identity) error {
+	if d.closed {
+		return os.ErrClosed
+	}
+	defer d.disk.Begin("write "+IdentityFile, disk.Patient)()
+	d.notePartsLocked(&id)
+	if err := writeIdentity(d.path, id, d.step); err != nil {
+		return err
+	}
+	d.setLocked(id)
+	return nil
+}
+
+func (d *Dir) notePartsLocked(id *Identity) {
+	if !id.HasState {
+		id.HasState = boltfile.Check(filepath.Join(d.path, StateFile)) == nil
+	}
+	if !id.HasMarker {
+		fi, err := os.Stat(filepath.Join(d.path, MarkerFile))
+		id.HasMarker = err == nil && fi.Size() > 0
+	}
+}
+
+func (d *Dir) step(name string) error {
+	if d.hook == nil {
+		return nil
+	}
+	return d.hook(name)
+}
+
+// Close unlocks the directory. The logs and the state must be closed first.
+func (d *Dir) Close() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		return nil
+	}
+	d.closed = true
+	awaitUnsyncedMark(d.path)
+	d.disk.StopWatching()
+	return Unlock(d.lock)
+}

@@ -1,0 +1,141 @@
+package datadir
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// IdentityFormat is the newest layout of a data directory that this build supports. It is
+// incremented when older builds can no longer use the directory.
+const IdentityFormat = 1
+
+// Identity identifies a node and records what its data directory holds. It is created with the
+// directory, and its ID never changes.
+type Identity struct {
+	// Format is the version of the directory's layout.
+	Format int `json:"format"`
+	// ID is the Raft server ID, which consists of the name and 16 random hex digits.
+	ID   string `json:"id"`
+	Name string `json:"name"`
+	Site string `json:"site"`
+	// ClusterID and Epoch identify the cluster that the node belongs to. They are zero until the
+	// node has joined one.
+	ClusterID string `json:"cluster_id,omitempty"`
+	Epoch     uint64 `json:"epoch,omitempty"`
+	// LogStore names the store that holds the Raft log. It is empty until OpenLogs has created one.
+	// A log of the other kind in the directory is a leftover.
+	LogStore string `json:"log_store,omitempty"`
+	// Paused is set if an operator has paused replication to this node.
+	Paused bool `json:"paused,omitempty"`
+	// Starts counts how often the directory has been opened.
+	Starts uint64 `json:"starts"`
+	// HasState and HasMarker are set once the state file and the commit marker have existed. From
+	// then on, a missing file means that data was lost.
+	HasState  bool `json:"has_state,omitempty"`
+	HasMarker bool `json:"has_marker,omitempty"`
+	// Promotion is an operator's request that this node become the first voter of a new home site,
+	// or nil.
+	Promotion *command.Promotion `json:"promotion,omitempty"`
+	// Promoted is set if the node became a voter by such a promotion. It overrides the configured
+	// role until the node has once been started as a voter.
+	Promoted bool `json:"promoted,omitempty"`
+	// Forks holds what the node has learned about epochs that were later than its own at the time.
+	Forks []command.Fork `json:"forks,omitempty"`
+	// Outdated is the reason why the directory no longer belongs to a member, or nil if it still
+	// does.
+	Outdated *command.Outdated `json:"outdated,omitempty"`
+	// Emptied is set while Empty removes the directory's contents. Any changes that the cluster
+	// never saw have been set aside by then.
+	Emptied bool `json:"emptied,omitempty"`
+}
+
+// NewIdentity returns the identity for a new node. Nothing is written until Open.
+func NewIdentity(name, site string) Identity {
+	var random [8]byte
+	rand.Read(random[:]) // never fails; see crypto/rand
+	return Identity{
+		Format: IdentityFormat,
+		ID:     name + "-" + hex.EncodeToString(random[:]),
+		Name:   name,
+		Site:   site,
+	}
+}
+
+// identityEnvelope is the content of identity.json. The checksum covers the compact JSON of the
+// identity, so the file can be indented for readability.
+type identityEnvelope struct {
+	CRC32C   string          `json:"crc32c"`
+	Identity json.RawMessage `json:"identity"`
+}
+
+func identityChecksum(compact []byte) string {
+	return fmt.Sprintf("%08x", bytesutil.CRC32C(0, compact))
+}
+
+func encodeIdentity(id Identity) ([]byte, error) {
+	compact, err := json.Marshal(id)
+	if err != nil {
+		return nil, err
+	}
+	b, err := json.MarshalIndent(identityEnvelope{CRC32C: identityChecksum(compact), Identity: compact}, "", "  ")
+	if err != nil {
+		return nil, err
+	}
+	return append(b, '\n'), nil
+}
+
+var errIdentityChecksum = errors.New("does not match its checksum")
+
+// decodeIdentity is the inverse of encodeIdentity. It does not check the format number, because a
+// newer format is not corruption.
+func decodeIdentity(b []byte) (Identity, error) {
+	var env identityEnvelope
+	if err := json.Unmarshal(b, &env); err != nil {
+		return Identity{}, err
+	}
+	var compact bytes.Buffer
+	if err := json.Compact(&compact, env.Identity); err != nil {
+		return Identity{}, err
+	}
+	if env.CRC32C != identityChecksum(compact.Bytes()) {
+		return Identity{}, errIdentityChecksum
+	}
+	var id Identity
+	if err := json.Unmarshal(compact.Bytes(), &id); err != nil {
+		return Identity{}, err
+	}
+	if id.ID == "" {
+		return Identity{}, errors.New("names no node")
+	}
+	return id, nil
+}
+
+// ReadIdentity reads and verifies the identity file in dir.
+func ReadIdentity(dir string) (Identity, error) {
+	b, err := os.ReadFile(filepath.Join(dir, IdentityFile))
+	if err != nil {
+		return Identity{}, err
+	}
+	return decodeIdentity(b)
+}
+
+// writeIdentity atomically and durably replaces identity.json, so that a crash leaves either the
+// old or the new file. It calls step after each change on disk.
+func writeIdentity(dir string, id Identity, step func(string) error) error {
+	b, err := encodeIdentity(id)
+	if err != nil {
+		return err
+	}
+	return atomicfile.WriteSteps(filepath.Join(dir, IdentityFile), filepath.Join(dir, IdentityTmpFile), b, FileMode,
+		func(name string) error { return step(name + " " + IdentityTmpFile) })
+}

@@ -1,0 +1,233 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/raftlog"
+)
+
+const copyRemedy = "copy it again as a whole from a stopped node, or start with an empty --data-dir and let the node join anew"
+
+// Inspect examines a data directory without creating, changing or locking anything. ok is false if
+// the directory is missing or empty and can be created.
+//
+// Inspect returns an *Error if:
+//
+//   - the path is not a writable directory, or the directory holds unrelated files;
+//   - a newer release wrote the directory;
+//   - the identity is corrupt; or
+//   - the directory is incomplete, because the identity or another required file is missing, a file
+//     belongs to another node, or a file is shorter than its header says.
+//
+// An empty path gives a plain error. The caller must check that the name and the site are the
+// expected ones.
+func Inspect(path string) (id Identity, ok bool, err error) {
+	// Retry, because another process may be using the directory and a file can look invalid while
+	// it is being written. A real problem shows up every time.
+	for range 3 {
+		if id, ok, err = inspectOnce(path); err == nil {
+			break
+		}
+	}
+	return id, ok, err
+}
+
+func inspectOnce(path string) (Identity, bool, error) {
+	fail := func(err error, remedy, cause string, args ...any) (Identity, bool, error) {
+		return Identity{}, false, &Error{Path: path, Cause: fmt.Sprintf(cause, args...), Remedy: remedy, Err: err}
+	}
+	if path == "" {
+		return Identity{}, false, errors.New("no data directory is given; name one with --data-dir")
+	}
+	fi, err := os.Stat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return Identity{}, false, creatable(path)
+	case errors.Is(err, unix.ENOTDIR):
+		return fail(nil, "choose another --data-dir", "lies under a file")
+	case err != nil:
+		return fail(err, "check its permissions", "cannot be looked at")
+	case !fi.IsDir():
+		return fail(nil, "choose another --data-dir", "is not a directory")
+	}
+	if err := mayWrite(path); err != nil {
+		return fail(err, addOtherDirRemedy(path, "give this user the right to write it"), "cannot be written")
+	}
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return fail(err, addOtherDirRemedy(path, "give this user the right to read it"), "cannot be read")
+	}
+
+	if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == IdentityFile }) {
+		var ours, others []string
+		for _, e := range entries {
+			switch name := e.Name(); name {
+			case StateFile, MarkerFile, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile, IncomingDir, DeltaFile, ScratchDir:
+				ours = append(ours, name)
+			case LockFile, IdentityTmpFile, disk.BallastName, disk.BallastName + ".new", disk.ProbeName, UnsyncedFile, StateFile + pages.ChecksumSuffix, "lost+found":
+				// These are left by an interrupted first start, or by the file system.
+			default:
+				if !strings.HasPrefix(name, ".") && !strings.HasPrefix(name, AsidePrefix) {
+					others = append(others, name)
+				}
+			}
+		}
+		switch {
+		case len(ours) > 0:
+			return fail(nil, copyRemedy, "holds %s but no %s: it was copied only in part", strings.Join(ours, ", "), IdentityFile)
+		case len(others) > 0:
+			return fail(nil, "choose an empty or new --data-dir", "is not empty and not Holdfast's: it holds %s", shortList(others))
+		}
+		return Identity{}, false, nil
+	}
+
+	id, err := ReadIdentity(path)
+	switch {
+	case errors.Is(err, fs.ErrPermission), disk.Remedy(err) != "":
+		return fail(err, "give this user the right to read it", "has an %s that cannot be read", IdentityFile)
+	case err != nil:
+		return fail(err, "put the file back from a copy, or start with an empty --data-dir and let the node join anew", "has a damaged %s", IdentityFile)
+	case id.Format > IdentityFormat:
+		return fail(nil, "start the newer release again", "was written by a newer release: its format is %d, this build knows up to %d", id.Format, IdentityFormat)
+	}
+	if id.Emptied {
+		return fail(nil, "run holdfast rejoin again, which completes it", "is being made that of a new member")
+	}
+	if part, err := missingPart(path, id); errors.Is(err, fs.ErrPermission) {
+		return fail(err, chownRemedy(path), "has a %s that this user may not use", part)
+	} else if remedy := disk.Remedy(err); remedy != "" {
+		return fail(err, remedy, "has a %s that cannot be read", part)
+	} else if err != nil {
+		return fail(nil, copyRemedy, "is not complete: %s %s", part, DescribeError(err))
+	}
+	return id, true, nil
+}
+
+// addOtherDirRemedy extends remedy with the advice to choose another directory, unless path may
+// hold a node's data. In another directory that node would start as a new node, and might even
+// start a new cluster.
+func addOtherDirRemedy(path, remedy string) string {
+	if _, err := os.Lstat(filepath.Join(path, IdentityFile)); !errors.Is(err, fs.ErrNotExist) {
+		return remedy
+	}
+	return remedy + ", or choose another --data-dir"
+}
+
+// chownRemedy returns the remedy for files that belong to another user, as happens after a start as
+// root.
+func chownRemedy(path string) string {
+	return fmt.Sprintf("give them to this user: chown -R %d:%d %s", os.Getuid(), os.Getgid(), path)
+}
+
+// missingPart returns the name of the first required file that is missing, truncated or
+// inaccessible, and an error that describes the problem. The error is nil if the directory is
+// complete.
+func missingPart(path string, id Identity) (part string, err error) {
+	if id.HasState {
+		if err := boltfile.Check(filepath.Join(path, StateFile)); err != nil {
+			return StateFile, err
+		}
+	}
+	if id.HasMarker {
+		fi, err := os.Stat(filepath.Join(path, MarkerFile))
+		if err == nil && fi.Size() == 0 {
+			err = errors.New("is empty")
+		}
+		if err != nil {
+			return MarkerFile, err
+		}
+	}
+	if id.LogStore == "" {
+		return "", nil
+	}
+	if err := raftlog.InspectStable(path, id.ID); err != nil {
+		return raftlog.StableFile, err
+	}
+	switch id.LogStore {
+	case raftlog.WAL, raftlog.Bolt:
+		return raftlog.PathOf(id.LogStore), raftlog.Inspect(path, id.LogStore)
+	}
+	return "its log store", fmt.Errorf("%q is not known", id.LogStore)
+}
+
+// DescribeError returns a short phrase for err that can follow a file name in a message.
+func DescribeError(err error) string {
+	if errors.Is(err, fs.ErrNotExist) {
+		return "is missing"
+	}
+	return disk.PlainCause(err)
+}
+
+// creatable returns nil if the missing directory at path can be created, which requires that its
+// nearest existing parent is a writable directory.
+func creatable(path string) error {
+	abs, err := filepath.Abs(path)
+	if err != nil {
+		return &Error{Path: path, Cause: "cannot be located", Remedy: "give --data-dir as an absolute path", Err: err}
+	}
+	for p := filepath.Dir(abs); ; p = filepath.Dir(p) {
+		fi, err := os.Stat(p)
+		switch {
+		case errors.Is(err, fs.ErrNotExist) && p != filepath.Dir(p):
+			continue
+		case errors.Is(err, unix.ENOTDIR), err == nil && !fi.IsDir():
+			return &Error{Path: path, Cause: "lies under a file", Remedy: "choose another --data-dir"}
+		case err == nil:
+			err = mayWrite(p)
+		}
+		if err != nil {
+			return &Error{Path: path, Cause: fmt.Sprintf("cannot be created in %s", p),
+				Remedy: "create it for this user, or choose another --data-dir", Err: err}
+		}
+		return nil
+	}
+}
+
+// mayWrite returns nil if this process may create files in the directory. It does not create one.
+func mayWrite(path string) error {
+	return unix.Faccessat(unix.AT_FDCWD, path, unix.R_OK|unix.W_OK|unix.X_OK, unix.AT_EACCESS)
+}
+
+func shortList(names []string) string {
+	const most = 3
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
+
+// List returns the names of the entries in a data directory. It fails if dir holds no data of a
+// node.
+func List(dir string) ([]string, error) {
+	entries, err := os.ReadDir(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, &Error{Path: dir, Cause: "does not exist", Remedy: "name the --data-dir of a node"}
+	case err != nil:
+		return nil, &Error{Path: dir, Cause: "cannot be read", Remedy: "name the --data-dir of a node, as a user who may read it", Err: err}
+	}
+	var names []string
+	ours := false
+	for _, e := range entries {
+		names = append(names, e.Name())
+		switch e.Name() {
+		case IdentityFile, StateFile, MarkerFile, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile:
+			ours = true
+		}
+	}
+	if !ours {
+		return nil, &Error{Path: dir, Cause: "holds no data of a node", Remedy: "name the --data-dir of a node"}
+	}
+	return names, nil
+}

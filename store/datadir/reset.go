@@ -1,0 +1,125 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+)
+
+// CorruptStatePrefix starts the name of a corrupt state file that was set aside. The rest of the
+// name is the number of the start that renamed it.
+const CorruptStatePrefix = StateFile + ".damaged-"
+
+// SetStateAside renames the state file, so that store.OpenState creates a new one, and returns the
+// new path. It deletes any state file that was set aside earlier. The state must not be open. The
+// change is durable when SetStateAside returns.
+func (d *Dir) SetStateAside() (path string, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		return "", os.ErrClosed
+	}
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("set the state in %s aside: %w", d.path, err)
+		}
+	}()
+	old, err := filepath.Glob(filepath.Join(d.path, CorruptStatePrefix+"*"))
+	if err != nil {
+		return "", err
+	}
+	for _, name := range old {
+		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return "", err
+		}
+	}
+	// Record first that the directory need not have a state file, so that Inspect accepts it after
+	// a crash at any later step.
+	id := d.id
+	id.HasState = false
+	if err := writeIdentity(d.path, id, d.step); err != nil {
+		return "", err
+	}
+	d.setLocked(id)
+	path = filepath.Join(d.path, fmt.Sprint(CorruptStatePrefix, d.id.Starts))
+	if err := os.Rename(filepath.Join(d.path, StateFile), path); err != nil {
+		return "", err
+	}
+	// A saved delta is useless without the state file that it applies to.
+	if err := os.Remove(filepath.Join(d.path, DeltaFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", err
+	}
+	return path, atomicfile.Sync(d.path)
+}
+
+// AsidePrefix starts the names of the files that store.State.SetAside writes. A data directory may
+// hold such files in addition to its own.
+const AsidePrefix = "set-aside-"
+
+// Empty resets the directory for a new node, and closes it. It removes everything except the
+// certificates and the files that were set aside. The state and the logs must be closed first.
+// After a crash during Empty, the node cannot start until EmptyRest has finished the job.
+func (d *Dir) Empty() error {
+	if err := d.change("that it is emptied", func(id *Identity) { id.Emptied = true }); err != nil {
+		return err
+	}
+	if err := empty(d.path); err != nil {
+		return err
+	}
+	return d.Close()
+}
+
+// EmptyOutdated is like EmptyRest, but acts only if the node itself began to empty the directory
+// because it was outdated.
+func EmptyOutdated(path string) error {
+	id, err := ReadIdentity(path)
+	if err != nil || id.Outdated == nil {
+		return nil
+	}
+	_, err = EmptyRest(path)
+	return err
+}
+
+// EmptyRest finishes an interrupted Empty. done is false if none was in progress.
+func EmptyRest(path string) (done bool, err error) {
+	id, err := ReadIdentity(path)
+	if err != nil || !id.Emptied {
+		return false, nil // Inspect reports any problem
+	}
+	lock, err := lockDir(path)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = Unlock(lock) }()
+	return true, empty(path)
+}
+
+// empty removes the directory's contents. It removes the identity last, after the other removals
+// are durable.
+func empty(path string) error {
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		switch name := e.Name(); {
+		case name == IdentityFile, name == LockFile, name == "lost+found", name == CertificatesName, strings.HasPrefix(name, AsidePrefix):
+		default:
+			if err := os.RemoveAll(filepath.Join(path, name)); err != nil {
+				return err
+			}
+		}
+	}
+	if err := atomicfile.Sync(path); err != nil {
+		return err
+	}
+	if err := os.Remove(filepath.Join(path, IdentityFile)); err != nil {
+		return err
+	}
+	return atomicfile.Sync(path)
+}

@@ -1,0 +1,54 @@
+package marker
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestOpen_FindsLastValidSlot(t *testing.T) {
+	const boot = "this"
+	for name, c := range map[string]struct {
+		end   func(t *testing.T, path string, m *File) // simulates how the process ends
+		index uint64
+		found bool
+	}{
+		"orderly stop": {func(t *testing.T, _ string, m *File) {
+			if err := m.Close(true); err != nil {
+				t.Fatal(err)
+			}
+		}, 7, true},
+		"crash": {func(t *testing.T, _ string, m *File) { m.file.Close() }, 7, true},
+		"last slot torn": {func(t *testing.T, _ string, m *File) {
+			if _, err := m.file.WriteAt([]byte("torn"), int64(m.slot.Seq%2)*slotSpacing+20); err != nil {
+				t.Fatal(err)
+			}
+		}, 6, true},
+		"file cut": {func(t *testing.T, path string, m *File) {
+			if err := os.Truncate(path, 10); err != nil {
+				t.Fatal(err)
+			}
+		}, 0, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join(t.TempDir(), "marker")
+			m, _, found, err := Open(path, boot)
+			if err != nil || found {
+				t.Fatalf("new marker: %v, %v", found, err)
+			}
+			for i := range uint64(7) {
+				if err := m.SetIndex(i + 1); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.end(t, path, m)
+			_, last, found, err := Open(path, boot)
+			if err != nil || found != c.found || last.Index != c.index {
+				t.Errorf("found %v at %d, %v; want %v at %d", found, last.Index, err, c.found, c.index)
+			}
+			if found && (last.Boot != boot || last.Clean != (name == "orderly stop")) {
+				t.Errorf("slot %+v", last)
+			}
+		})
+	}
+}

@@ -1,0 +1,125 @@
+package pages
+
+import (
+	"bytes"
+	"sync"
+
+	"github.com/holdfast-db/holdfast/store/boltfile"
+)
+
+// Every blocking query on a prefix needs the prefix's key count, size or last revision, however
+// many keys it has. The summary of the subtree below each page is therefore computed once and
+// cached until that page is overwritten. A change replaces only the pages on the path to its key,
+// so most summaries stay valid.
+
+// Summary aggregates the pointers of a range of keys.
+type Summary struct {
+	Newest uint64 // highest revision
+	Keys   uint64
+	Bytes  uint64 // total size of the keys and values
+}
+
+func (t *Summary) add(o Summary) {
+	t.Newest = max(t.Newest, o.Newest)
+	t.Keys += o.Keys
+	t.Bytes += o.Bytes
+}
+
+// summaryCache holds the summaries that have been computed for pages in use.
+type summaryCache struct {
+	mu     sync.Mutex
+	byPage map[uint64]Summary
+}
+
+func (p *summaryCache) get(id uint64) (t Summary, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t, ok = p.byPage[id]
+	return t, ok
+}
+
+func (p *summaryCache) put(id uint64, t Summary) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.byPage == nil {
+		p.byPage = map[uint64]Summary{}
+	}
+	p.byPage[id] = t
+}
+
+// drop forgets the summary of a page that has been overwritten.
+func (p *summaryCache) drop(id uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.byPage, id)
+}
+
+func (p *summaryCache) dropAll() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.byPage = nil
+}
+
+// CachedSummaries returns the number of pages whose summary is cached.
+func (s *Checksums) CachedSummaries() int {
+	s.summaries.mu.Lock()
+	defer s.summaries.mu.Unlock()
+	return len(s.summaries.byPage)
+}
+
+// Summarize aggregates the records in the key range [from, to) of the table whose root page is
+// root. A nil bound is open. of returns the summary of one record. Its results are cached, so it
+// must be the same function in all calls for a table.
+func (v *View) Summarize(root uint64, from, to []byte, of func(k, v []byte) (Summary, error)) (Summary, error) {
+	return v.summarize(root, of, from, to, 0)
+}
+
+// summarize aggregates the keys in the range [from, to) below page id. A nil bound is open.
+func (v *View) summarize(id uint64, of func(k, v []byte) (Summary, error), from, to []byte, depth int) (sum Summary, err error) {
+	// Cache only pages that are marked as used. Any other page is either new and not yet recorded,
+	// or already freed and visible only to this transaction.
+	whole := from == nil && to == nil && v.sums.table.Load().used.has(id)
+	if whole {
+		if t, ok := v.sums.summaries.get(id); ok {
+			return t, nil
+		}
+	}
+	p, err := v.node(id)
+	if err != nil {
+		return sum, err
+	}
+	if depth > boltfile.MaxDepth {
+		return sum, v.corrupt(id, "leads to itself")
+	}
+	if from != nil {
+		p.search(from)
+	}
+	for first := p.at; p.at < p.n; p.at++ {
+		if to != nil && (p.leaf || p.at > first) && bytes.Compare(p.key(p.at), to) >= 0 {
+			break
+		}
+		var t Summary
+		if p.leaf {
+			if k, value := p.item(); !IsMark(k, value) {
+				t, err = of(k, value)
+			}
+		} else {
+			least, limit := from, to
+			if p.at > first {
+				least = nil
+			}
+			if limit != nil && p.at+1 < p.n && bytes.Compare(p.key(p.at+1), to) <= 0 {
+				limit = nil
+			}
+			t, err = v.summarize(p.child(p.at), of, least, limit, depth+1)
+		}
+		if err != nil {
+			return sum, err
+		}
+		sum.add(t)
+	}
+	if whole {
+		v.sums.summaries.put(id, sum)
+	}
+	return sum, nil
+}

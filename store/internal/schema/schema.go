@@ -1,0 +1,91 @@
+// Package schema defines the records of the state file and their encodings. State transfers and
+// journals carry the same encodings, so they are part of the wire format too.
+//
+// The history is a sequence of Change records, ordered by Position. Each key has a Pointer to its
+// last change. Meta and Local hold the remaining state. Every record has a checksum, and decoding
+// reports invalid data as command.ErrDamaged.
+package schema
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"unsafe"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// Format is the version of the state file's format. A build rejects files with a newer format.
+// Formats 1 and 2 predate the first release. Their records had no times, and their pointers held
+// only a position.
+const Format = 3
+
+// ExtendedFormat is Format with features that the first release does not know: changes with an
+// author (Meta.Authored) or history that still has to be backfilled (Local.Floor). The higher
+// number makes older builds reject the file, instead of treating it as corrupt or as complete.
+const ExtendedFormat = 4
+
+// CheckFormat returns an error unless this build can read the given format.
+func CheckFormat(format int) error {
+	switch {
+	case format > Format:
+		return fmt.Errorf("state format %d is newer than this build, which knows %d; use a newer holdfast", format, Format)
+	case format < Format:
+		return fmt.Errorf("state format %d is older than this build reads, which is %d; move the data directory away and let the node join anew", format, Format)
+	}
+	return nil
+}
+
+// The buckets of the state file, and the keys of the records in BucketMeta.
+var (
+	BucketHistory = []byte("history") // position -> encoded change, append-only
+	BucketKeys    = []byte("keys")    // key -> pointer to its last change
+	BucketTombs   = []byte("tombs")   // deleted key -> pointer to its delete
+	BucketMeta    = []byte("meta")    // the records below
+	BucketUndo    = []byte("undo")    // during a partial flush: key -> its former pointer in tombs
+
+	RecordState   = []byte("state")
+	RecordMembers = []byte("members")
+	RecordLocal   = []byte("local")
+)
+
+// EncodeJSON encodes v as JSON, preceded by a checksum.
+func EncodeJSON(v any) []byte {
+	j := MustJSON(v)
+	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(j)), bytesutil.CRC32C(0, j))
+	return append(b, j...)
+}
+
+// MustJSON returns the JSON encoding of v, which must be of a type that always marshals.
+func MustJSON(v any) []byte {
+	j, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return j
+}
+
+// DecodeJSON verifies and decodes the output of EncodeJSON. what is the record's name in errors.
+func DecodeJSON(what string, b []byte, v any) error {
+	if len(b) < 4 || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) {
+		return command.ErrDamaged.With("checksum of the %s record", what)
+	}
+	if err := json.Unmarshal(b[4:], v); err != nil {
+		return command.ErrDamaged.With("%s record: %v", what, err)
+	}
+	return nil
+}
+
+// AppendText appends the length of v as a uvarint, followed by v.
+func AppendText[T string | []byte](b []byte, v T) []byte {
+	b = binary.AppendUvarint(b, uint64(len(v)))
+	return bytesutil.AppendLarge(b, v)
+}
+
+// BytesOf returns the bytes of key without copying them. The result must not be modified.
+func BytesOf(key string) []byte { return unsafe.Slice(unsafe.StringData(key), len(key)) }
+
+// StringOf returns b as a string without copying it. The result is valid only while b is valid and
+// unchanged.
+func StringOf(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
