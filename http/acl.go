@@ -23,15 +23,17 @@ const (
 	selfPath        = "/v1/acl/token/self"
 )
 
-// errACLDisabled has the words by which clients know that there is no access control.
+// errACLDisabled has the text that Consul's clients match to detect that ACLs are off.
 var errACLDisabled = &problem{
 	status: nethttp.StatusUnauthorized, code: codeACLDisabled, text: "ACL support disabled", hint: "start the nodes with --acl",
 }
 
-// maxACLBody is the largest body of a token, a policy or a role: rules escaped in JSON, and some more.
+// maxACLBody is the maximum request body for a token, policy or role. It leaves room for the
+// largest rules after JSON escaping, plus the other fields.
 const maxACLBody = 2*acl.Largest + 64<<10
 
-// aclRoutes are those of tokens, policies and roles. What they want is judged in them, since a token may see itself.
+// aclRoutes returns the routes for tokens, policies and roles. The routes with ruleData check
+// permissions in their handlers, because every token may read itself.
 func aclRoutes(everywhere, reads, writes params) []route {
 	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
 	writes |= set(paramCAS)
@@ -72,7 +74,7 @@ func aclRoutes(everywhere, reads, writes params) []route {
 	return all
 }
 
-// link names a policy or a role, by either.
+// link refers to a policy or a role by ID or by name.
 type link struct {
 	ID   string `json:",omitempty"`
 	Name string `json:",omitempty"`
@@ -86,7 +88,8 @@ func newUUID() string {
 	return uuidOf(id, 4)
 }
 
-// useUUID takes an id or a secret that a client may choose, or makes one.
+// uuidOrNew returns the ID or secret that the client has given, or a new UUID if given is empty.
+// what names the field in the error for a value that is not a UUID.
 func useUUID(what, given string) (string, error) {
 	switch {
 	case given == "":
@@ -97,13 +100,14 @@ func useUUID(what, given string) (string, error) {
 	return given, nil
 }
 
-// readACL reads the body of a request about what.
+// decodeACLBody decodes the JSON body of an ACL request. what names the object in errors.
 func (x *exchange) readACL(what string, into any) error {
 	body, err := x.readBody(maxACLBody, what+" is too large", "split it")
 	if err != nil {
 		return err
 	}
-	if len(body) == 0 { // as of a file that is not there: nothing is to be taken for the wish to have nothing
+	// An empty body usually comes from a missing file. It must not be treated as an empty object.
+	if len(body) == 0 {
 		return badRequest(what + " decoding failed: EOF")
 	}
 	// An unknown field is usually a misspelled restriction, such as Site or TTL. Ignoring it would grant too much.
@@ -117,10 +121,12 @@ func (x *exchange) readACL(what string, into any) error {
 	return nil
 }
 
-// maxDescription is how long people may be about a token, policy or role: lists have all of it.
+// maxDescription is the maximum size in bytes of the description of a token, policy or role. List
+// responses include every description in full.
 const maxDescription = 4 << 10
 
-// notFound says that something is not there, in words that clients look for.
+// notFound converts acl.ErrNotFound to the status and text that Consul's clients match. It returns
+// other errors unchanged.
 func notFound(what string, err error) error {
 	if !errors.Is(err, acl.ErrNotFound) {
 		return err
@@ -128,10 +134,12 @@ func notFound(what string, err error) error {
 	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: "Requested " + what + " does not exist: " + acl.ErrNotFound.Error(), hint: "GET /v1/acl/tokens, policies and roles list what there is"}
 }
 
-// changeTries is how often a change is made anew when somebody else was faster.
+// maxACLAttempts limits how often an ACL change is tried when it conflicts with concurrent changes.
 const changeTries = 5
 
-// changeACL carries out the change that make finds on the newest state, and returns the revision at which it happened.
+// changeACL calls change with the current state, proposes the resulting command, and returns the
+// revision of the write. It starts over if a concurrent write has invalidated the command. If
+// change returns a nil command, changeACL writes nothing and returns 0.
 func (x *exchange) changeACL(store Store, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	for range changeTries {
 		var c *command.SettingsChange
@@ -155,7 +163,7 @@ func (x *exchange) changeACL(store Store, change func(v command.View) (*command.
 	return 0, command.ErrBusy.With("others change tokens and policies all the time")
 }
 
-// deleteACL is changeACL for a request that deletes something, and answers it.
+// deleteACL runs a deletion with changeACL and responds with true.
 func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChange, error)) error {
 	if _, err := x.changeACL(x.store, change); err != nil {
 		return err
@@ -163,7 +171,8 @@ func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChang
 	return x.replyValue(true)
 }
 
-// asKnown refuses a change of what is not as the client has seen it, when it says how that was.
+// checkCAS returns a conflict if the request has a cas parameter that differs from at, the object's
+// current modify index.
 func (x *exchange) asKnown(at uint64) error {
 	index, err := x.q.number(paramCAS)
 	if err == nil && x.q.has(paramCAS) && index != at {
@@ -172,7 +181,7 @@ func (x *exchange) asKnown(at uint64) error {
 	return err
 }
 
-// everyoneKnows refuses a change that a member could not apply.
+// checkTokenSupport returns an error if any member runs a version that cannot apply ACL changes.
 func everyoneKnows(v command.View) error {
 	members, err := v.Members()
 	for i := range members {
@@ -183,7 +192,8 @@ func everyoneKnows(v command.View) error {
 	return err
 }
 
-// replyACL reads from the state what find gives, and sends it.
+// replyACL calls find with a view of the state and responds with the result. It supports the read
+// options and blocking queries.
 func (x *exchange) replyACL(find func(v command.View) (any, error)) error {
 	opts, err := x.readOptions()
 	if err == nil {
@@ -206,14 +216,15 @@ func (x *exchange) replyACL(find func(v command.View) (any, error)) error {
 	return x.replyValue(reply)
 }
 
-// hashOf is what clients see change with a record.
+// hashOf returns the Hash field of an ACL object, which clients compare to detect changes.
 func hashOf(v any) []byte {
-	b, _ := json.Marshal(v) // as it is stored
+	// This cannot fail, because v is stored as JSON.
+	b, _ := json.Marshal(v)
 	sum := sha256.Sum256(b)
 	return sum[:]
 }
 
-// bootstrapACL is PUT /v1/acl/bootstrap: it makes the first token, which may do everything.
+// bootstrapACL serves PUT /v1/acl/bootstrap. It creates the first token, which has all permissions.
 func (s *Server) bootstrapACL(x *exchange) error {
 	var r struct{ BootstrapSecret string }
 	var err error
@@ -259,7 +270,8 @@ func (s *Server) bootstrapACL(x *exchange) error {
 	return x.replyValue(&reply)
 }
 
-// getACLReplication tells tools that there is none to wait for: tokens are data as any other.
+// getACLReplication reports that ACL replication is disabled, so that Consul's tools do not wait
+// for it. Tokens are replicated like all other data.
 func (s *Server) getACLReplication(x *exchange) error {
 	return x.replyValue(struct {
 		Enabled, Running bool
@@ -267,17 +279,19 @@ func (s *Server) getACLReplication(x *exchange) error {
 	}{})
 }
 
-// authorization is a question of POST /v1/internal/acl/authorize, and its answer.
+// authorization is one permission check in POST /v1/internal/acl/authorize. The client sets
+// Resource, Access and Segment, and the server fills in the result.
 type authorization struct {
 	Resource, Access, Segment string
 	Allow                     bool
-	// Why is the rule that decided.
+	// Why is the ACL rule that decided the result.
 	Why string `json:",omitempty"`
-	// Mirror is the one that stands in the way of a write which the token may make.
+	// Mirror is the ID of a mirror that blocks the write although the token allows it.
 	Mirror string `json:",omitempty"`
 }
 
-// authorizeAll is POST /v1/internal/acl/authorize: what the token of the request may do.
+// authorizeAll serves POST /v1/internal/acl/authorize. It checks a list of permissions against the
+// request's token, or against the token named by the accessor parameter.
 func (s *Server) authorizeAll(x *exchange) error {
 	var asked []authorization
 	if err := x.readACL("Authorization request", &asked); err != nil {
@@ -296,7 +310,8 @@ func (s *Server) authorizeAll(x *exchange) error {
 			return err
 		}
 	}
-	mirrors, _ := x.mirrors(command.ReadOptions{Mode: command.ReadStale}) // an extra: rights are told without it, too
+	// The mirrors are optional information, so a failure to read them is ignored.
+	mirrors, _ := x.mirrors(command.ReadOptions{Mode: command.ReadStale})
 	for i := range asked {
 		a := &asked[i]
 		r, prefix, known := acl.ResourceNamed(a.Resource)
@@ -308,15 +323,18 @@ func (s *Server) authorizeAll(x *exchange) error {
 			return badRequest(fmt.Sprintf("Invalid resource %q: it is key, key_prefix, session, agent, operator or acl", a.Resource))
 		}
 		if !known {
-			continue // what there is not, nobody may use
+			// The resource exists only in Consul, so access is denied.
+			continue
 		}
 		if r == acl.Key {
-			a.Segment = strings.TrimLeft(a.Segment, "/") // as in all requests
+			// Leading slashes are ignored, as in all other requests.
+			a.Segment = strings.TrimLeft(a.Segment, "/")
 		}
 		if root := who.Root; root != "" {
 			switch {
 			case r == acl.Key && who == x.guard.who():
-				a.Segment = root + a.Segment // as in all its requests
+				// The token's keys are relative to its root, as in its other requests.
+				a.Segment = root + a.Segment
 			case r == acl.Key && !strings.HasPrefix(a.Segment, root), !underRoot(access, r):
 				a.Why = "the token sees only " + root
 				continue
@@ -336,7 +354,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 	return x.replyValue(orNone(asked))
 }
 
-// resolveLinks finds the ids of policies or roles that a client names.
+// resolveLinks returns the IDs of the policies or roles that links refer to, without duplicates.
 func resolveLinks[T any](v command.View, what string, links []link, byID, byName func(acl.Records, string) (T, error), id func(T) string) ([]string, error) {
 	var ids []string
 	seen := map[string]bool{}
@@ -368,7 +386,7 @@ func roleIDs(v command.View, links []link) ([]string, error) {
 	return resolveLinks(v, "role", links, acl.RoleByID, acl.RoleByName, func(r *acl.Role) string { return r.ID })
 }
 
-// linksOf are the ids with their names. What was deleted since is left out.
+// linksOf pairs each ID with its name. It omits the IDs of objects that have been deleted.
 func linksOf(ids []string, names map[string]string) []link {
 	var links []link
 	for _, id := range ids {
@@ -397,7 +415,8 @@ func namesOfRoles(v command.View) (map[string]string, error) {
 	return names, err
 }
 
-// identitiesOf keeps the fields of a token or role that are about services and nodes.
+// identitiesOf removes the empty values from the service identities, node identities and templated
+// policies of a token or role. It returns nil if none remain.
 func identitiesOf(fields map[string]json.RawMessage) map[string]json.RawMessage {
 	for name, value := range fields {
 		if len(value) == 0 || string(value) == "null" || string(value) == "[]" {

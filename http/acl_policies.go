@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// aclName is what policies and roles may be called.
+// aclName matches a valid name of a policy or role.
 var aclName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
 
 func checkACLName(what, name string) error {
@@ -23,7 +23,8 @@ func checkACLName(what, name string) error {
 	return nil
 }
 
-// checkPlace refuses a policy or role that is to be where there is none: id is that of the path, given that of the body.
+// checkIDAndScope rejects a policy or role that names an unknown namespace or partition, or whose
+// ID in the body (given) differs from the ID in the path (id).
 func checkPlace(what, id, given, namespace, partition string) error {
 	switch {
 	case !defaultScope(namespace):
@@ -38,13 +39,13 @@ func checkPlace(what, id, given, namespace, partition string) error {
 	return nil
 }
 
-// policyReply is a policy as clients read and write it.
+// policyReply is the JSON form of a policy in requests and responses.
 type policyReply struct {
 	ID, Name, Description, Rules string
 	Datacenters                  []string `json:",omitempty"`
 	Hash                         []byte
 	CreateIndex, ModifyIndex     uint64
-	// Warnings name the rules that do nothing here.
+	// Warnings lists the rules that have no effect in Holdfast.
 	Warnings             []string `json:",omitempty"`
 	Namespace, Partition string   `json:",omitempty"`
 }
@@ -56,7 +57,7 @@ func policyReplyOf(p *acl.Policy) *policyReply {
 	}
 }
 
-// namedOrID finds what a path names: by id, or behind name/ by name.
+// namedOrID looks up an object by name if path has the form name/NAME, and otherwise by ID.
 func namedOrID[T any](v command.View, path string, byID, byName func(acl.Records, string) (T, error)) (T, error) {
 	if name, ok := strings.CutPrefix(path, "name/"); ok {
 		return byName(v, name)
@@ -64,7 +65,8 @@ func namedOrID[T any](v command.View, path string, byID, byName func(acl.Records
 	return byID(v, strings.ToLower(path))
 }
 
-// absent is notFound with status 404, for the reads by which clients ask whether something is there.
+// notFound404 is like notFound but uses status 404. It is for the reads that clients use to test
+// whether an object exists.
 func absent(what string, err error) error {
 	err = notFound(what, err)
 	if p, ok := errors.AsType[*problem](err); ok {
@@ -75,7 +77,7 @@ func absent(what string, err error) error {
 	return err
 }
 
-// getPolicy is GET /v1/acl/policy/ID and GET /v1/acl/policy/name/NAME.
+// getPolicy serves GET /v1/acl/policy/ID and GET /v1/acl/policy/name/NAME.
 func (s *Server) getPolicy(x *exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
 		p, err := namedOrID(v, x.named(), acl.PolicyByID, acl.PolicyByName)
@@ -89,7 +91,7 @@ func (s *Server) getPolicy(x *exchange) error {
 	})
 }
 
-// getPolicies is GET /v1/acl/policies, which leaves the rules out.
+// getPolicies serves GET /v1/acl/policies. The list does not include the rules.
 func (s *Server) getPolicies(x *exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
 		all, err := acl.Policies(v)
@@ -107,7 +109,8 @@ func (s *Server) getPolicies(x *exchange) error {
 	})
 }
 
-// putPolicy is PUT /v1/acl/policy, which makes one, and PUT /v1/acl/policy/ID, which changes it.
+// putPolicy serves PUT /v1/acl/policy, which creates a policy, and PUT /v1/acl/policy/ID, which
+// updates it.
 func (s *Server) putPolicy(x *exchange) error {
 	id := strings.ToLower(x.named())
 	var r policyReply
@@ -170,7 +173,7 @@ func (s *Server) putPolicy(x *exchange) error {
 	return x.replyValue(reply)
 }
 
-// deletePolicy is DELETE /v1/acl/policy/ID.
+// deletePolicy serves DELETE /v1/acl/policy/ID.
 func (s *Server) deletePolicy(x *exchange) error {
 	id := strings.ToLower(x.named())
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
@@ -185,7 +188,7 @@ func (s *Server) deletePolicy(x *exchange) error {
 	})
 }
 
-// roleReply is a role as clients read and write it.
+// roleReply is the JSON form of a role in requests and responses.
 type roleReply struct {
 	ID, Name, Description    string
 	Policies                 []link          `json:",omitempty"`
@@ -205,7 +208,8 @@ func roleReplyOf(r *acl.Role, policies map[string]string) *roleReply {
 	}
 }
 
-// getRole is GET /v1/acl/role/ID and GET /v1/acl/role/name/NAME. Clients take 404 for one that is not there.
+// getRole serves GET /v1/acl/role/ID and GET /v1/acl/role/name/NAME. Consul's clients expect status
+// 404 for a missing role.
 func (s *Server) getRole(x *exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
 		r, err := namedOrID(v, x.named(), acl.RoleByID, acl.RoleByName)
@@ -217,7 +221,7 @@ func (s *Server) getRole(x *exchange) error {
 	})
 }
 
-// getRoles is GET /v1/acl/roles.
+// getRoles serves GET /v1/acl/roles.
 func (s *Server) getRoles(x *exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
 		policies, err := namesOfPolicies(v)
@@ -235,7 +239,7 @@ func (s *Server) getRoles(x *exchange) error {
 	})
 }
 
-// putRole is PUT /v1/acl/role, which makes one, and PUT /v1/acl/role/ID, which changes it.
+// putRole serves PUT /v1/acl/role, which creates a role, and PUT /v1/acl/role/ID, which updates it.
 func (s *Server) putRole(x *exchange) error {
 	id := strings.ToLower(x.named())
 	var r roleReply
@@ -291,7 +295,7 @@ func (s *Server) putRole(x *exchange) error {
 	return x.replyValue(roleReplyOf(role, policies))
 }
 
-// deleteRole is DELETE /v1/acl/role/ID.
+// deleteRole serves DELETE /v1/acl/role/ID.
 func (s *Server) deleteRole(x *exchange) error {
 	id := strings.ToLower(x.named())
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {

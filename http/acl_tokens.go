@@ -15,13 +15,15 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// maxCertificateName is the longest name of a certificate that can stand for a token.
+// maxCertificateName is the maximum length of a client certificate name that can be mapped to a
+// token.
 const maxCertificateName = 100
 
-// hidden stands where a secret was: only its hash is kept.
+// hidden is the placeholder for a redacted value. It also replaces token secrets, of which only the
+// hash is stored.
 const hidden = "<hidden>"
 
-// tokenReply is a token as clients read it.
+// tokenReply is the JSON form of a token in responses.
 type tokenReply struct {
 	AccessorID, SecretID, Description string
 	Policies                          []link          `json:",omitempty"`
@@ -53,7 +55,7 @@ func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
 	return r
 }
 
-// readUse adds when the token was used last.
+// addLastUse fills in the time and the client address of the token's last use.
 func (r *tokenReply) readUse(v command.View) error {
 	use, err := acl.UseOf(v, r.AccessorID)
 	if !use.At.IsZero() {
@@ -69,7 +71,7 @@ func rangesOf(list []netip.Prefix) (text []string) {
 	return text
 }
 
-// parseRanges reads the ranges that a client gives.
+// parseRanges parses the CIDR ranges in the Addresses field of a token.
 func parseRanges(text []string) (list []netip.Prefix, err error) {
 	for _, s := range text {
 		p, err := ParseRange(s)
@@ -81,17 +83,18 @@ func parseRanges(text []string) (list []netip.Prefix, err error) {
 	return list, nil
 }
 
-// tokenRequest is a token as clients write it.
+// tokenRequest is the JSON form of a token in requests.
 type tokenRequest struct {
 	AccessorID, SecretID, Description                    string
 	Policies, Roles                                      []link
 	ServiceIdentities, NodeIdentities, TemplatedPolicies json.RawMessage
 	Local                                                bool
-	Sites, Addresses, Certificates                       []string // nil leaves what there is: clients of Consul do not know them
-	Root                                                 string
-	ExpirationTTL                                        ttl
-	ExpirationTime                                       *time.Time
-	Namespace, Partition                                 string
+	// A nil list keeps the current value, because Consul's clients do not know these fields.
+	Sites, Addresses, Certificates []string
+	Root                           string
+	ExpirationTTL                  ttl
+	ExpirationTime                 *time.Time
+	Namespace, Partition           string
 	// Rules belongs to Consul's legacy tokens, and must be empty.
 	Rules string
 	// The remaining fields are ignored. Clients send them back when they update a token that they have read.
@@ -99,7 +102,7 @@ type tokenRequest struct {
 	Name, Legacy, AuthMethod, AuthMethodNamespace                     json.RawMessage
 }
 
-// ttl is a duration as clients write it: text, or a number of nanoseconds.
+// ttl is a duration that is decoded from either a string in Go's syntax or a number of nanoseconds.
 type ttl time.Duration
 
 func (d *ttl) UnmarshalJSON(b []byte) error {
@@ -118,7 +121,7 @@ func (d *ttl) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// apply puts into t what the request says of it.
+// apply validates the request and copies its fields into t.
 func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err error) {
 	if !defaultScope(r.Namespace) {
 		return foreignScope("Namespace", r.Namespace)
@@ -170,7 +173,7 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	return nil
 }
 
-// applyRoot gives a new token its root, which stays.
+// applyRoot sets the root prefix of a new token. The root of an existing token cannot be changed.
 func (r *tokenRequest) applyRoot(t *acl.Token) error {
 	switch {
 	case r.Root == "" || r.Root == t.Root:
@@ -184,7 +187,8 @@ func (r *tokenRequest) applyRoot(t *acl.Token) error {
 	return nil
 }
 
-// applyCertificates refuses names that stand for another token.
+// applyCertificates sets the token's client certificate names. It rejects a name that is already
+// mapped to another token.
 func (r *tokenRequest) applyCertificates(v command.View, t *acl.Token) error {
 	if r.Certificates == nil {
 		return nil
@@ -203,10 +207,10 @@ func (r *tokenRequest) applyCertificates(v command.View, t *acl.Token) error {
 	return nil
 }
 
-// usesPeriod is how often a node tells the cluster which tokens were used there.
+// useReportInterval is how often a node records in the cluster which tokens its clients have used.
 const usesPeriod = time.Minute
 
-// followUses periodically tells the cluster when tokens were used, until the server stops.
+// reportUsesLoop calls reportUses periodically until the server stops.
 func (s *Server) followUses() {
 	for retry.Sleep(s.stopping, usesPeriod) {
 		if err := s.tellUses(s.stopping); err != nil {
@@ -228,13 +232,15 @@ func (s *Server) tellUses(ctx context.Context) error {
 		return err
 	}
 	if _, err := s.unguarded.Propose(ctx, c); err != nil {
-		return err // the next time, then
+		// The same uses are reported again in the next round.
+		return err
 	}
 	done()
 	return nil
 }
 
-// replyToken sends a token with the names of what it has.
+// replyToken builds the response for t, including the names of its policies and roles. The response
+// contains secret only if it is the secret of t.
 func (x *exchange) replyToken(v command.View, t *acl.Token, secret string) (any, error) {
 	policies, err := namesOfPolicies(v)
 	if err != nil {
@@ -264,7 +270,7 @@ func unexpiredToken(v command.View, find func(acl.Records, string) (*acl.Token, 
 	return t, nil
 }
 
-// getToken is GET /v1/acl/token/ID. Every token may read itself.
+// getToken serves GET /v1/acl/token/ID. Every token may read itself.
 func (s *Server) getToken(x *exchange) error {
 	accessor := strings.ToLower(x.named())
 	own := accessor == "self" || accessor == x.guard.who().Accessor
@@ -287,7 +293,7 @@ func (s *Server) getToken(x *exchange) error {
 	})
 }
 
-// getTokens is GET /v1/acl/tokens.
+// getTokens serves GET /v1/acl/tokens.
 func (s *Server) getTokens(x *exchange) error {
 	filters := 0
 	for _, p := range []param{paramPolicy, paramRole, paramServiceName, paramAuthMethod} {
@@ -321,7 +327,7 @@ func (s *Server) getTokens(x *exchange) error {
 	})
 }
 
-// matches reports whether a token is one of those asked for.
+// matches reports whether the token passes the filters in q.
 func (r *tokenReply) matches(q *query) bool {
 	has := func(links []link, id string) bool {
 		return id == "" || slices.ContainsFunc(links, func(l link) bool { return l.ID == id })
@@ -335,8 +341,8 @@ func (r *tokenReply) matches(q *query) bool {
 	return has(r.Policies, q.get(paramPolicy)) && has(r.Roles, q.get(paramRole)) && q.get(paramAuthMethod) == ""
 }
 
-// putToken is PUT /v1/acl/token, which makes one, PUT /v1/acl/token/ID, which changes it, and PUT
-// /v1/acl/token/ID/clone.
+// putToken serves PUT /v1/acl/token, which creates a token, PUT /v1/acl/token/ID, which updates it,
+// and PUT /v1/acl/token/ID/clone, which copies it.
 func (s *Server) putToken(x *exchange) error {
 	accessor, clone := strings.CutSuffix(strings.ToLower(x.named()), "/clone")
 	var r tokenRequest
@@ -350,7 +356,7 @@ func (s *Server) putToken(x *exchange) error {
 	}
 	var (
 		now    = x.start.UTC()
-		secret string // shown once
+		secret string // only this response reveals it
 		t      *acl.Token
 		reply  any
 	)
@@ -396,7 +402,7 @@ func (s *Server) putToken(x *exchange) error {
 			} else {
 				like.Description = "Clone of " + old.Description
 			}
-			like.Certificates = nil // which stand for one token
+			like.Certificates = nil // a certificate maps to only one token
 			r.AccessorID, r.SecretID = "", ""
 			c, err = create(v, like)
 		case old == nil:
@@ -431,7 +437,7 @@ func (s *Server) putToken(x *exchange) error {
 	return x.replyValue(shown)
 }
 
-// deleteToken is DELETE /v1/acl/token/ID.
+// deleteToken serves DELETE /v1/acl/token/ID.
 func (s *Server) deleteToken(x *exchange) error {
 	accessor := strings.ToLower(x.named())
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {

@@ -12,34 +12,38 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
-// auditEntry is a line of the audit log: who asked for what, and what came of it. It has no query, which may have a
-// secret, and no value.
+// auditEntry is one line of the audit log. It records the client, the request and the outcome. It
+// omits values and the query string, which may contain a secret.
 type auditEntry struct {
 	Time   time.Time `json:"time"`
 	Node   string    `json:"node"`
-	Client string    `json:"client"` // its address
-	// Accessor and Token name the token; empty for one that does not exist.
+	Client string    `json:"client"` // IP address
+	// Accessor and Token are the ID and description of the token. They are empty if the token does
+	// not exist.
 	Accessor  string `json:"accessor,omitempty"`
 	Token     string `json:"token,omitempty"`
 	Method    string `json:"method"`
 	Path      string `json:"path"`
 	Status    int    `json:"status"`
 	RequestID string `json:"request_id"`
-	// Login: the token was used for the first time since the node started, or asked who it is.
+	// Login is set if the token is used for the first time since the node started, or if the
+	// request reads /v1/acl/token/self.
 	Login  bool         `json:"login,omitempty"`
 	Object *auditObject `json:"object,omitempty"`
 	// Changes has the old and new values of what a successful request changed.
 	Changes []auditChange `json:"changes,omitempty"`
 }
 
-// auditObject is the token, policy or role that a request has made or changed.
+// auditObject identifies the object, such as a token, policy or role, that a request created or
+// changed.
 type auditObject struct {
-	ID   string `json:"id"` // of a token, its accessor
+	ID   string `json:"id"` // for a token, the accessor ID
 	Name string `json:"name,omitempty"`
 }
 
-// audited reports whether a request is one for the audit log: each that was refused, and each that changes how the
-// cluster works or who may do what.
+// audited reports whether a request that ended with status belongs in the audit log. The log
+// records requests that were denied, and requests that change the cluster's configuration or its
+// ACLs.
 func (rt *route) audited(status int) bool {
 	if status == nethttp.StatusForbidden || status == nethttp.StatusUnauthorized {
 		return true
@@ -51,7 +55,7 @@ func (rt *route) audited(status int) bool {
 	return rt.path == bootstrapPath
 }
 
-// audit notes a request that was answered.
+// audit writes the audit log entry for a completed request, if it needs one.
 func (x *exchange) audit(rt *route) {
 	status := cmp.Or(x.lateStatus, x.w.Status())
 	if !x.login && !rt.audited(status) {
@@ -84,8 +88,9 @@ func (x *exchange) audit(rt *route) {
 	}
 }
 
-// failedPath is the path of a request that failed, for logs. Secrets look like accessors, and people mix them up: what
-// names no token is left out.
+// loggablePath returns the request path in a form that is safe to log. Secrets look like accessor
+// IDs and users confuse the two, so an ID in a token path is hidden unless it is the accessor of an
+// existing token.
 func (x *exchange) failedPath() string {
 	const tokens = "/v1/acl/token/"
 	named, ok := strings.CutPrefix(x.r.URL.Path, tokens)

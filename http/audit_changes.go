@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// auditChange is one thing that a request changed. From is null if it was created, and To is null if it was deleted.
+// auditChange describes one object that a request changed. From is null if the object was created,
+// and To is null if it was deleted.
 type auditChange struct {
 	What string `json:"what"`
 	From any    `json:"from"`
@@ -76,7 +77,8 @@ type auditedMember struct {
 	Address        string
 }
 
-// memberForAudit looks a member up by ID, name or address. If this node does not know it, the result has only those.
+// memberForAudit looks up a member by ID, name or address. If this node does not know the member,
+// the result contains only id and address.
 func (x *exchange) memberForAudit(id, address string) auditedMember {
 	found := auditedMember{ID: id, Address: address}
 	if !x.auditing() {

@@ -14,7 +14,7 @@ func (x *exchange) logDelete(rt *route) {
 	}
 }
 
-// logOrder logs an operator's action together with who has asked for it.
+// logAction logs an operator's action with the client's address, token and reason.
 func (x *exchange) logOrder(message string, fields ...any) {
 	var who *acl.Identity
 	if x.guard != nil {

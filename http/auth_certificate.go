@@ -11,13 +11,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// secured is what a connection with TLS knows of its client, once it has read something.
+// tlsConn is a connection that uses TLS. Its state is complete after the first read.
 type secured interface{ ConnectionState() tls.ConnectionState }
 
-// securedKey is the key under which the context of a request has its connection, if that is secured.
+// tlsConnKey is the context key for the tlsConn of a request.
 type securedKey struct{}
 
-// withConn has the requests of a connection know of its TLS.
+// withConn adds the TLS connection that c wraps, if there is one, to ctx.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	for {
 		if s, ok := c.(secured); ok {
@@ -31,8 +31,8 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	}
 }
 
-// certifiedNames are the names in the client's certificate, if an authority that this node trusts has signed it: that of
-// its subject, and those of hosts, people and URIs.
+// certifiedNames returns the common name, DNS names, email addresses and URIs in the client's
+// certificate. It returns nil unless the certificate was signed by a CA that this node trusts.
 func certifiedNames(ctx context.Context) []string {
 	s, ok := ctx.Value(securedKey{}).(secured)
 	if !ok {
@@ -54,12 +54,13 @@ func certifiedNames(ctx context.Context) []string {
 	return names
 }
 
-// seekPatience is how long a request waits to hear from the leader whether its certificate has a token. At a
-// remote site it waits two round trips more.
+// certLookupTimeout is how long a request waits for the leader to say whether a client certificate
+// is mapped to a token. Two round trips to the leader are added to it.
 const seekPatience = 2 * time.Second
 
-// seekCertificate asks the leader about a certificate that has no token here, before anything is refused or hidden from
-// its client. Without an answer the client stays anonymous.
+// lookUpCertificate asks the leader about a client certificate that the local state does not map to
+// a token, because the mapping may be new. It runs before the request is denied or its results are
+// filtered. If the leader does not respond, the client remains anonymous.
 func (g *guard) seekCertificate(rt *route) error {
 	if g.who().Accessor != acl.Anonymous || g.x.secret() != "" {
 		return nil
@@ -76,7 +77,8 @@ func (g *guard) seekCertificate(rt *route) error {
 	return g.identify()
 }
 
-// surelyAllowed reports whether the token may do all that the request can ask for, whatever its body says.
+// surelyAllowed reports whether the token allows the request regardless of the contents of its
+// body.
 func (g *guard) surelyAllowed(rt *route) bool {
 	x, who, access := g.x, g.who(), acl.Write
 	if rt.method == nethttp.MethodGet {

@@ -13,13 +13,15 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// carryProof lets the leader authorize whatever this request forwards to it. A node without ACLs passes tokens on too.
+// attachProof adds the client's secret to the request context, so that the leader can authorize any
+// write that is forwarded to it. A node without ACLs also passes the secret on.
 func (x *exchange) carryProof(rt *route) {
 	if x.r.Method == nethttp.MethodGet || rt.rule == ruleOpen {
 		return
 	}
 	secret := x.secret()
-	if secret == "" && rt.rule == ruleData { // the leader treats a change of data without a proof as anonymous
+	// The leader treats a data write without a proof as anonymous.
+	if secret == "" && rt.rule == ruleData {
 		return
 	}
 	x.r = x.r.WithContext(command.WithProof(x.r.Context(), command.Proof{
@@ -27,8 +29,9 @@ func (x *exchange) carryProof(rt *route) {
 	}))
 }
 
-// Authorize is called on the leader for each request that another node forwards. It returns command.ErrForbidden unless the
-// client's token allows the request, and otherwise the author as this node knows it.
+// Authorize is called on the leader for each request that another node forwards. It returns
+// command.ErrForbidden unless the client's token allows the request. Otherwise it returns the
+// author to record, with the token fields taken from the leader's own state.
 func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
 	if s.tokens == nil || isVotersOwn(f) || s.isFirstBootstrap(ctx, f) {
 		return f.Author, nil
@@ -58,8 +61,9 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 	return &author, nil
 }
 
-// isVotersOwn reports whether a request needs no token: a voter makes it by itself, or has authorized a restore. A restore
-// is not checked again, because it replaces the token that has started it.
+// needsNoToken reports whether a forwarded request is exempt from the token check. This is the case
+// if a voter makes the request on its own behalf, or if it is part of a restore that a voter has
+// authorized. A restore is not checked again, because it replaces the token that started it.
 func isVotersOwn(f *command.Forwarded) bool {
 	switch {
 	case f.Proof != nil:
@@ -67,14 +71,16 @@ func isVotersOwn(f *command.Forwarded) bool {
 	case f.Author != nil:
 		return false
 	case f.Action == command.ActionRenew, f.Action == command.ActionJournal:
-		return f.Lenient // released versions say nothing about who has asked
+		// Older versions send no client identity with these actions.
+		return f.Lenient
 	case command.IsData(f.Command):
 		return false
 	}
 	return f.Voter || f.Lenient
 }
 
-// isFirstBootstrap reports whether a request creates the first token, which anybody may do.
+// isFirstBootstrap reports whether a request creates the cluster's first token. That request needs
+// no token.
 func (s *Server) isFirstBootstrap(ctx context.Context, f *command.Forwarded) bool {
 	change, ok := f.Command.(*command.SettingsChange)
 	if !ok || f.Proof != nil || slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool { return !strings.HasPrefix(c.Name, command.SettingsOfTokens) }) {
@@ -88,8 +94,9 @@ func (s *Server) isFirstBootstrap(ctx context.Context, f *command.Forwarded) boo
 	return err == nil && first == 0
 }
 
-// identifyForwarded finds the token of a forwarded request. Every member has the accessors and hashes of all tokens, so only
-// the secret shows that a client was there.
+// identifyForwarded resolves the token of a forwarded request. Every member stores the accessors
+// and hashes of all tokens, so only the secret proves that the request came from the token's
+// holder.
 func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*acl.Identity, error) {
 	var secret string
 	if f.Proof != nil {
@@ -99,7 +106,8 @@ func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*
 		return s.tokens.Resolve(ctx, secret, nil)
 	}
 	who, err := s.tokens.ResolveAccessor(ctx, f.Author.Accessor)
-	// A client certificate cannot be passed on. Binding its token to a site says that the site's word for it counts.
+	// A client certificate cannot be forwarded. By binding the certificate's token to a site, the
+	// operator trusts the nodes of that site to have verified the certificate.
 	if err != nil || f.Voter || f.Lenient || len(who.Certificates) > 0 && slices.Contains(who.Sites, f.Site) {
 		return who, err
 	}
@@ -107,7 +115,8 @@ func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*
 		f.Node, who.Accessor, f.Site)
 }
 
-// mayForward checks a forwarded request against a token, as the node that has received it should have.
+// mayForward checks a forwarded request against the token who. It repeats the checks that the
+// forwarding node should have made.
 func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.Forwarded) error {
 	if len(who.Sites) > 0 && !slices.Contains(who.Sites, f.Site) {
 		return command.ErrForbidden.With("token with AccessorID '%s' does not hold at site %s", who.Accessor, f.Site)
@@ -149,7 +158,8 @@ func changesOnlyJobs(c command.Command) bool {
 	})
 }
 
-// auditForwarded records at the leader that it has rejected a forwarded request. who is nil if the token is not known.
+// auditForwarded logs that the leader has rejected a forwarded request. who is nil if the token is
+// unknown.
 func (s *Server) auditForwarded(f *command.Forwarded, who *acl.Identity) {
 	s.log.Warn("rejected a request that another node has let through", "via", f.Node, "site", f.Site)
 	if s.cfg.Audit == nil {
@@ -170,7 +180,7 @@ func (s *Server) auditForwarded(f *command.Forwarded, who *acl.Identity) {
 	if f.Author != nil && f.Author.Address.IsValid() {
 		e.Client = f.Author.Address.String()
 	}
-	line, _ := json.Marshal(&e) // it has only plain fields
+	line, _ := json.Marshal(&e) // plain fields cannot fail to encode
 	if _, err := s.cfg.Audit.Write(append(line, '\n')); err != nil {
 		s.log.Error("the audit log cannot be written", "error", err)
 	}

@@ -18,42 +18,45 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// guard is the Store as one client may use it. It rejects operations that the client's token does not
-// allow, and omits unreadable keys and sessions from lists. Handlers get it in place of the node, so
-// no handler can forget a check. It must not embed Store, or a new method would be unchecked.
+// guard is a Store that enforces the permissions of one client. It rejects operations that the
+// client's token does not allow, and omits unreadable keys and sessions from lists. Handlers get it
+// in place of the node, so no handler can forget a check. It must not embed Store, or a new method
+// would be unchecked.
 //
 // The goroutines of a bulk upload use one guard concurrently.
 type guard struct {
 	store Store
 	x     *exchange
 	found atomic.Pointer[acl.Identity]
-	// admitted is found once that is known to hold at this site and from the client's address.
+	// admitted is set to found after the token has passed the checks of its site and address
+	// bindings.
 	admitted atomic.Pointer[acl.Identity]
 	// route is the rule of the request's route, once the token has passed it. It is checked again when tokens change.
 	route rule
 }
 
-// who is the client, as it was found last.
+// identity returns the client's most recently resolved identity.
 func (g *guard) who() *acl.Identity { return g.found.Load() }
 
-// ACL has requests judged by their tokens.
+// ACL configures token-based authorization.
 type ACL struct {
-	// Default is the access to what no rule is about.
+	// Default is the access to resources that no rule matches.
 	Default acl.Access
-	// Reset reports whether an operator of this host wants a new first token though there was one, or why that cannot be
-	// had here. Done forgets the wish.
+	// Reset reports whether an operator on this host has requested a second bootstrap. It returns
+	// an error if this node cannot allow one. Done clears the request after the bootstrap.
 	Reset func() (wanted bool, err error)
 	Done  func()
 }
 
-// rule is what a route wants of a token. What a route reads and writes by its node is judged there.
+// rule is the permission that a route requires of a token. The guard separately checks every read
+// and write that the handler makes.
 type rule uint8
 
 const (
-	ruleNone  rule = iota // which nobody has: each route must say what it wants
-	ruleOpen              // nothing: it tells neither of data nor of who is there
-	ruleToken             // any token but the anonymous one
-	ruleData              // the guard judges each key and session
+	ruleNone  rule = iota // always denied, so every route must declare a rule
+	ruleOpen              // no token; the route reveals no data and no membership details
+	ruleToken             // any token except the anonymous one
+	ruleData              // the guard checks each key and session
 	ruleAgentRead
 	ruleAgentWrite
 	ruleOperatorRead
@@ -62,7 +65,7 @@ const (
 	ruleACLWrite
 )
 
-// needs are the rules that one answer decides.
+// ruleRights maps the rules that require a single permission to that permission.
 var needs = map[rule]struct {
 	resource acl.Resource
 	access   acl.Access
@@ -75,14 +78,16 @@ var needs = map[rule]struct {
 	ruleACLWrite:      {acl.ACL, acl.Write},
 }
 
-// authorize finds who asks, and refuses what the route's rule does not allow.
+// authorize identifies the client, puts the store behind a guard, and rejects the request if the
+// token does not satisfy the route's rule.
 func (x *exchange) authorize(rt *route) error {
 	if rt.rule == ruleOpen {
 		return nil
 	}
 	g := &x.ownGuard
 	g.store, g.x = x.s.unguarded, x
-	x.store, x.guard = g, g // the audit log names a token that is refused, too
+	// The guard is set before the checks, so that the audit log can name a rejected token.
+	x.store, x.guard = g, g
 	if err := g.identify(); err != nil {
 		return err
 	}
@@ -119,7 +124,7 @@ func (g *guard) satisfies(r rule) error {
 	return g.need(need.access, need.resource, name)
 }
 
-// secret is the one that the request shows.
+// secret returns the token secret from the request's headers or query, or "" if there is none.
 func (x *exchange) secret() string {
 	if token := headerValue(x.r.Header, "X-Consul-Token"); token != "" {
 		return token
@@ -130,13 +135,15 @@ func (x *exchange) secret() string {
 	return x.q.get(paramToken)
 }
 
-// current reports whether the client was admitted, and its token has neither ended nor can have changed since.
+// current reports whether the admitted identity is still valid, which means that its token has not
+// expired and no setting has changed since it was resolved.
 func (g *guard) current() bool {
 	who := g.admitted.Load()
 	return who != nil && who == g.who() && who.Changed == g.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Ended(time.Now()))
 }
 
-// identify finds who asks, anew when tokens may have changed since.
+// identify resolves the client's token, and checks its bindings and the route's rule. It does
+// nothing if the previous result is still current.
 func (g *guard) identify() error {
 	if g.current() {
 		return nil
@@ -181,12 +188,14 @@ func (g *guard) identify() error {
 	return nil
 }
 
-// stillWelcome reports whether a request that lasts may go on, and brings its rights up to date.
+// stillAllowed reports whether a long-running request may continue. It also refreshes the client's
+// permissions.
 func (x *exchange) stillWelcome() bool {
 	return x.checkAddress(x.s.cfg.Access()) == nil && (x.guard == nil || x.guard.identify() == nil)
 }
 
-// whileTokenLasts is a deadline, or the end of the request's token if that comes first.
+// limitToTokenExpiry returns deadline or the expiry time of the request's token, whichever is
+// earlier.
 func (x *exchange) whileTokenLasts(deadline time.Time) time.Time {
 	if x.guard != nil && x.guard.who().Ended(deadline) {
 		return x.guard.who().Expires
@@ -194,7 +203,8 @@ func (x *exchange) whileTokenLasts(deadline time.Time) time.Time {
 	return deadline
 }
 
-// holdsHere refuses a token that is bound to other sites, or to other addresses than the client's.
+// checkBindings rejects a token that is bound to other sites, or to address ranges that do not
+// contain the client.
 func (g *guard) holdsHere(t *acl.Token) error {
 	refuse := func(what string, where any) error {
 		return &problem{
@@ -215,13 +225,14 @@ func (g *guard) holdsHere(t *acl.Token) error {
 	return nil
 }
 
-// tokenWatch tells a request that waits when its token may have ended; it must be stopped.
+// tokenWatch notifies a waiting request that its token may have expired or changed. The caller must
+// call stop.
 type tokenWatch struct {
-	changed <-chan struct{} // nil without access control
+	changed <-chan struct{} // nil if ACLs are off
 	stop    func()
 }
 
-// watchToken fails when the request's token is no more.
+// watchToken starts a tokenWatch. It returns an error if the request's token is no longer valid.
 func (x *exchange) watchToken() (tokenWatch, error) {
 	g := x.guard
 	if g == nil {
@@ -237,7 +248,7 @@ func (x *exchange) watchToken() (tokenWatch, error) {
 	}
 	either := make(chan struct{})
 	ctx, cancel := context.WithDeadline(x.r.Context(), g.who().Expires)
-	go func() { // until the watch is stopped
+	go func() { // exits at the latest when the watch is stopped
 		defer close(either)
 		select {
 		case <-changed:
@@ -268,18 +279,21 @@ func (g *guard) judge(d acl.Decision, access acl.Access, r acl.Resource, name, k
 		on = fmt.Sprintf(" on %q", name)
 	}
 	if d.Rule != nil && kind != "" && d.Rule.Name != name && strings.HasPrefix(d.Rule.Name, name) {
-		return g.refuse(fmt.Sprintf("%v:%v", r, access)+"'"+on, "", d.Rule, "") // more of what there is would not help
+		// A more specific rule denies access, so suggesting a rule for the whole prefix would not
+		// help.
+		return g.refuse(fmt.Sprintf("%v:%v", r, access)+"'"+on, "", d.Rule, "")
 	}
 	return g.refuse(fmt.Sprintf("%v:%v", r, access)+"'"+on, missing.String(), d.Rule, "")
 }
 
-// underRoot reports whether a token that sees a folder as the whole store may have rights to a resource: tokens, members
-// and all that concerns the cluster lie outside of any folder.
+// allowedWithRoot reports whether a token with a root prefix can have the given access to a
+// resource. Tokens, members and cluster-wide operations are outside of every root.
 func underRoot(access acl.Access, r acl.Resource) bool {
 	return r != acl.ACL && r != acl.Operator && (r != acl.Agent || access != acl.Write)
 }
 
-// refuse says what the token lacks, in words that clients know, and which rule would give it.
+// deny returns a permission error in the wording that Consul's clients match. The hint names the
+// rule that decided, and the missing rule that would grant access.
 func (g *guard) refuse(permission, missing string, decided *acl.Rule, why string) error {
 	text, implicit := "token with AccessorID '"+g.who().Accessor+"'", ""
 	if g.who().Accessor == acl.Anonymous {
@@ -298,7 +312,8 @@ func (g *guard) refuse(permission, missing string, decided *acl.Rule, why string
 	}
 }
 
-// readTokens reads the state to find a token in.
+// readTokens calls fn with a view in which to look up tokens. The read is consistent if newest is
+// set, and otherwise stale.
 func (s *Server) readTokens(ctx context.Context, newest bool, fn func(command.View) error) error {
 	o := command.ReadOptions{Mode: command.ReadStale}
 	if newest {
@@ -356,8 +371,9 @@ func (g *guard) mayPropose(ctx context.Context, c command.Command) error {
 	}
 }
 
-// mayOperate judges an operation of a transaction. What one gives is not filtered: a transaction that was told half of
-// the truth would decide by it.
+// mayOperate checks the token's access to one operation. A tree read needs access to the whole
+// prefix instead of being filtered, because the client would otherwise act on an incomplete
+// transaction result.
 func (g *guard) mayOperate(op *command.TxnOp) error {
 	access := acl.Read
 	if op.Verb.Writes() {
@@ -369,7 +385,8 @@ func (g *guard) mayOperate(op *command.TxnOp) error {
 	return g.need(access, acl.Key, op.Key)
 }
 
-// mayUseSession checks write access to the node of a session. A session that does not exist needs none.
+// mayUseSession checks that the token has write access to the session's node. A session that does
+// not exist needs no permission.
 func (g *guard) mayUseSession(ctx context.Context, id string) error {
 	node, foreign, err := g.findSession(ctx, id)
 	switch {
@@ -395,8 +412,8 @@ func (g *guard) mayLockWith(ctx context.Context, id string) error {
 	return err
 }
 
-// findSession returns the node of a session, or "" if there is no such session. foreign reports whether the session
-// belongs to another root than the token's.
+// findSession returns the node of a session, or "" if there is no such session. foreign reports
+// whether the session was created under a different root prefix than the token's.
 func (g *guard) findSession(ctx context.Context, id string) (node string, foreign bool, err error) {
 	look := func(mode command.ReadMode) error {
 		_, err := g.store.Read(ctx, command.ReadOptions{Mode: mode}, func(v command.View) error {
@@ -409,7 +426,8 @@ func (g *guard) findSession(ctx context.Context, id string) (node string, foreig
 		return err
 	}
 	err = look(command.ReadStale)
-	if errors.Is(err, command.ErrSessionNotFound) { // it may be too new for this copy
+	// The session may not have reached this replica yet.
+	if errors.Is(err, command.ErrSessionNotFound) {
 		err = look(command.ReadConsistent)
 	}
 	if errors.Is(err, command.ErrSessionNotFound) {
@@ -418,7 +436,8 @@ func (g *guard) findSession(ctx context.Context, id string) (node string, foreig
 	return node, foreign, err
 }
 
-// knowsSession reports whether a session is of the store that the token sees.
+// knowsSession reports whether a session is visible under the token's root prefix. A token without
+// a root sees all sessions.
 func (g *guard) knowsSession(s *command.Session) bool {
 	root := g.who().Root
 	return root == "" || s.Root == root
@@ -432,7 +451,8 @@ func (g *guard) RenewSession(ctx context.Context, id string) (command.Session, e
 	return g.store.RenewSession(ctx, id)
 }
 
-// Read implements Store. A read may wait for minutes, so it is made again if the token may have changed meanwhile.
+// Read implements Store. A read may wait for minutes, so it is repeated if the token may have
+// changed in the meantime.
 func (g *guard) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	if err := g.identify(); err != nil {
 		return command.ReadInfo{}, err
@@ -451,7 +471,8 @@ func (g *guard) Read(ctx context.Context, o command.ReadOptions, fn func(command
 	return info, err
 }
 
-// readFuture is read for a revision that this node has not applied yet. The wait ends if the token is revoked.
+// readFuture is like read, for a revision that this node has not applied yet. It stops waiting if
+// the token is revoked.
 func (g *guard) readFuture(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (info command.ReadInfo, err error) {
 	err = g.x.whileAuthorized(ctx, func(ctx context.Context) (err error) {
 		info, err = g.read(ctx, o, fn)
@@ -472,10 +493,10 @@ func (g *guard) read(ctx context.Context, o command.ReadOptions, fn func(command
 	return info, err
 }
 
-// guardedRead spares each read the allocation of a view and a closure.
+// guardedRead is pooled, so that a read does not allocate a view and a closure.
 type guardedRead struct {
 	view    guardedView
-	fn, run func(command.View) error // run calls fn with the view guarded
+	fn, run func(command.View) error // run calls fn with the guarded view
 }
 
 var guardedReads = sync.Pool{New: func() any {
@@ -487,8 +508,8 @@ var guardedReads = sync.Pool{New: func() any {
 	return r
 }}
 
-// Export implements Store. It fails when the token ends or loses a key that it could read at first: an export that left
-// out the rest would pass for a whole one.
+// Export implements Store. It fails if the token expires or loses access to a key that it could
+// read at the start. Skipping such keys would make an incomplete export look complete.
 func (g *guard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
 	first := g.who()
 	allowed, uniform := first.Uniform(acl.Read, acl.Key, prefix)
@@ -510,7 +531,8 @@ func (g *guard) Export(ctx context.Context, prefix string, revision uint64, fn f
 	})
 }
 
-// Archive implements Store: an archive has all there is, tokens included.
+// Archive implements Store. It requires acl:write, because a snapshot file contains all data,
+// including the tokens.
 func (g *guard) Archive(ctx context.Context, begin func(uint64) io.Writer) error {
 	if err := g.need(acl.Write, acl.ACL, ""); err != nil {
 		return err
@@ -518,7 +540,7 @@ func (g *guard) Archive(ctx context.Context, begin func(uint64) io.Writer) error
 	return g.store.Archive(ctx, func(revision uint64) io.Writer { return guardedArchive{begin(revision), g} })
 }
 
-// guardedArchive passes an archive on for as long as the token may have it.
+// guardedWriter passes on a snapshot file or journal data for as long as the token has acl:write.
 type guardedArchive struct {
 	to io.Writer
 	g  *guard
@@ -567,7 +589,7 @@ func (g *guard) Waiters(ctx context.Context) command.Waiters {
 
 func (g *guard) mayRead(key string) bool { return g.who().May(acl.Read, acl.Key, key) }
 
-// root is the prefix that the client's token sees as the whole store; empty without one.
+// root returns the prefix that the client's token sees as the whole store, or "" if it has none.
 func (x *exchange) root() string {
 	if x.guard == nil {
 		return ""

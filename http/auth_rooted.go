@@ -13,9 +13,10 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
-// rooted is the node as a token uses it that sees the keys under a prefix, its root, as the whole store: names are
-// without the root on the way out, and get it back on the way in. A key with the very name of the root, as some tools make
-// for a folder, would have no name there, and is left out.
+// rooted is the Store for a token that sees the keys under a prefix, its root, as the whole store.
+// It adds the root to the keys in requests and removes it from the keys in results. Some tools
+// create a key that equals the root, as a folder marker. That key would have an empty name, so it
+// is omitted.
 type rooted struct {
 	store Store
 	root  string
@@ -35,7 +36,8 @@ func (n rooted) Propose(ctx context.Context, c command.Command) (command.Result,
 			n.strip(&stripped.Records[i])
 		}
 		quoted := strconv.Quote(n.root)
-		for i := range stripped.Errors { // which name keys in quotes
+		// The error texts contain quoted keys.
+		for i := range stripped.Errors {
 			e := &stripped.Errors[i]
 			e.What = strings.ReplaceAll(e.What, quoted[:len(quoted)-1], `"`)
 		}
@@ -114,7 +116,8 @@ type rootedView struct {
 	n    rooted
 }
 
-// after is where a list goes on behind a key; it begins at the root's first.
+// after adds the root to the key after which a scan resumes. The empty key, which starts the scan
+// at the beginning, is unchanged.
 func (v rootedView) after(key string) string {
 	if key == "" {
 		return ""
@@ -220,11 +223,11 @@ func (v rootedView) ChangeAt(at command.Position) (command.Change, error) {
 func (v rootedView) Session(id string) (command.Session, error)   { return v.view.Session(id) }
 func (v rootedView) Sessions(fn func(command.Session) bool) error { return v.view.Sessions(fn) }
 
-// appendUnderRoot appends an event with its keys as a token with a root sees them. What stands before a key stands
-// nowhere else in an event: within text, JSON escapes its quotes.
+// appendUnderRoot appends an encoded event with root removed from its keys. A plain replacement is
+// safe, because the pattern cannot occur inside a JSON string, where quotes are escaped.
 func appendUnderRoot(b, event []byte, root string) []byte {
 	const name = `"Key":`
 	full := jsonenc.AppendString([]byte(name), root)
-	full = full[:len(full)-1] // the name goes on
+	full = full[:len(full)-1] // drop the closing quote to match a prefix
 	return append(b, bytes.ReplaceAll(event, full, []byte(name+`"`))...)
 }

@@ -34,7 +34,8 @@ type viewMetadata interface {
 	Close()
 }
 
-// guardedView is a view of what a token may read. Lists leave out the rest; who asks for one thing is refused.
+// guardedView is a view that enforces a token's read permissions. Scans omit unreadable items, and
+// a read of a single unreadable key is rejected.
 type guardedView struct {
 	viewMetadata
 	view command.View
@@ -73,8 +74,9 @@ func (v guardedView) ChangeAt(at command.Position) (command.Change, error) {
 	return ch, nil
 }
 
-// each lists what may be read under a prefix: scan lists all behind a key. Where a key may not be read, it goes on
-// behind all that are judged by the same rule.
+// scanReadable calls fn for each readable item under prefix that sorts after the key after. scan
+// performs the unfiltered scan. At an unreadable key, scanReadable restarts the scan after all keys
+// that the same ACL rule denies.
 func each[T any](g *guard, prefix, after string, key func(T) string, scan func(after string, fn func(T) bool) error, fn func(T) bool) error {
 	allowed, uniform := g.who().Uniform(acl.Read, acl.Key, prefix)
 	if uniform && allowed {
@@ -112,7 +114,7 @@ func (v guardedView) ScanChangesAt(prefix, after string, revision uint64, fn fun
 	return v.view.ScanChangesAt(prefix, after, revision, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
 }
 
-// modifiedKey is what a scan of keys gives.
+// modifiedKey is one result of a key scan.
 type modifiedKey struct {
 	key      string
 	revision uint64
@@ -146,7 +148,8 @@ func (v guardedView) ChangesAfter(prefix string, after command.Position, to uint
 	return v.view.ChangesAfter(prefix, after, to, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
 }
 
-// PrefixRevision tells nothing of a folder of which the token may see nothing: not even whether there is one.
+// PrefixRevision returns 0 for a prefix under which the token may read nothing, so that it does not
+// reveal whether any keys exist there.
 func (v guardedView) PrefixRevision(prefix string) (uint64, error) {
 	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
 		return 0, nil

@@ -41,7 +41,8 @@ func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 		if v.Revision() != revision {
 			v = past{View: v, revision: revision}
 		}
-		// One key decides for all that follow it under the same rule, so this takes one seek per rule.
+		// One key decides the result for all following keys under the same rule, so this loop needs
+		// one seek per rule.
 		hidden = false
 		for after, more := "", true; more; {
 			more = false
@@ -133,7 +134,8 @@ func (x *exchange) visibleLineage(lineage string) string {
 	return hidden
 }
 
-// The following functions return copies, because the node may share its values between requests.
+// visibleSites returns sites without the lineages that the client may not see. Like the functions
+// below, it modifies a copy, because the node may share its values between requests.
 
 func (x *exchange) visibleSites(sites []command.Site) []command.Site {
 	if x.seesEverything() {

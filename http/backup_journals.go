@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/undo"
 )
 
-// Backups is what the API needs for journals, the backup and the past; package backup documents the methods. Its answers do
-// not pass the guard.
+// Backups provides journals, the built-in backup and access to past states. Package backup
+// documents the methods. Their results are not filtered by the ACL guard.
 type Backups interface {
 	JournalChanges(ctx context.Context, after command.Moment) ([]byte, error)
 	JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error
@@ -31,7 +31,8 @@ type Backups interface {
 	PastOfArchive(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past
 }
 
-// backupRoutes are those that need Config.Backups. A journal holds all there is, tokens included, as an archive does.
+// backupRoutes returns the routes that need Config.Backups. Reading a journal requires acl:write
+// because, like a snapshot file, it contains all data, including the tokens.
 func backupRoutes() []route {
 	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
 	everywhere := paramsEverywhere
@@ -66,14 +67,15 @@ func backupRoutes() []route {
 	return all
 }
 
-// getJournalChanges is GET /v1/journal/changes?after=CLUSTER-EPOCH-REVISION-LINEAGE.
+// getJournalChanges serves GET /v1/journal/changes?after=CLUSTER-EPOCH-REVISION-LINEAGE.
 func (s *Server) getJournalChanges(x *exchange) error {
 	var after command.Moment
 	if _, err := fmt.Sscan(strings.ReplaceAll(x.q.get(paramAfter), "-", " "), &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
 		return badRequest("Invalid after: it is not CLUSTER-EPOCH-REVISION-LINEAGE").advise("holdfast journal is the client of this path")
 	}
 	page, err := s.cfg.Backups.JournalChanges(x.r.Context(), after)
-	if err == nil && x.guard != nil { // it has waited
+	// The call may have blocked, so check the token again.
+	if err == nil && x.guard != nil {
 		_, err = guardedArchive{io.Discard, x.guard}.Write(nil)
 	}
 	if err != nil {
@@ -84,7 +86,8 @@ func (s *Server) getJournalChanges(x *exchange) error {
 	return x.reply(nethttp.StatusOK, []string{"application/octet-stream"})
 }
 
-// getJournalBase is GET /v1/journal/base: an archive, and in a header the moment that it is of.
+// getJournalBase serves GET /v1/journal/base. The body is a snapshot file, and the X-Holdfast-Base
+// header describes its point in time.
 func (s *Server) getJournalBase(x *exchange) error {
 	var err error
 	want := command.BaseRequest{Earliest: x.q.get(paramRev) == "earliest"}
@@ -104,7 +107,8 @@ func (s *Server) getJournalBase(x *exchange) error {
 		})
 	}
 	if err != nil && x.w.Written() {
-		panic(nethttp.ErrAbortHandler) // only a cut connection tells the client that this is not all
+		// Closing the connection is the only way to signal that the body is incomplete.
+		panic(nethttp.ErrAbortHandler)
 	}
 	return err
 }
@@ -114,7 +118,8 @@ func (s *Server) getJournals(x *exchange) error {
 	return x.replyOrFail(x.visibleJournals(journals), err)
 }
 
-// namedJournal is the journal that the path names, which is not the cluster's own.
+// namedJournal returns the journal name in the path. It rejects the name that is reserved for the
+// built-in backup.
 func (x *exchange) namedJournal() (string, error) {
 	name := x.named()
 	if name == command.BackupJournal {
@@ -149,7 +154,8 @@ func (s *Server) forgetJournal(x *exchange) error {
 	return s.removeJournal(x, name, command.SettingsOfJournals+name)
 }
 
-// removeJournal clears a journal's setting. If a journal of the name starts again, the pause is not a loss.
+// removeJournal clears a journal's setting. It first forgets the journal's coverage, so that a
+// later journal with the same name does not report the gap as a loss.
 func (s *Server) removeJournal(x *exchange, name, setting string) error {
 	if err := s.cfg.Backups.ForgetCoverage(x.r.Context(), name); err != nil {
 		return err
@@ -161,7 +167,8 @@ func (s *Server) removeJournal(x *exchange, name, setting string) error {
 func (x *exchange) knowsJournals(names []string) error {
 	knows := func(v command.View) error { return command.KnowsJournals(v, names) }
 	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, knows)
-	if err != nil { // one may be too new for this copy
+	// A new journal may not have reached this replica yet.
+	if err != nil {
 		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, knows)
 	}
 	return err
@@ -189,7 +196,8 @@ func (s *Server) deleteBackup(x *exchange) error {
 	return s.removeJournal(x, command.BackupJournal, command.SettingBackup)
 }
 
-// acknowledgeLosses is DELETE /v1/backup/losses/NAME. Without a name it acknowledges those of all sources.
+// acknowledgeLosses serves DELETE /v1/backup/losses/NAME. Without a name, it acknowledges the
+// coverage losses of all sources.
 func (s *Server) acknowledgeLosses(x *exchange) error {
 	losses, err := s.cfg.Backups.AcknowledgeLosses(x.r.Context(), x.named())
 	losses = x.visibleLosses(losses)

@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// ofJournals is a metric that the leader has for each journal, while its value is not below zero.
+// ofJournals returns a gauge that the leader exports for each journal. Negative values are omitted.
 func ofJournals(name, help string, value func(*command.Journal) float64) nodeMetric {
 	return nodeMetric{name, help, []string{"journal"}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
 		for i := range s.journals {
@@ -17,7 +17,7 @@ func ofJournals(name, help string, value func(*command.Journal) float64) nodeMet
 	}}
 }
 
-// ofCoverage is a metric that the leader has for history, the backup and each journal.
+// ofCoverage returns a gauge that the leader exports for the history, the backup and each journal.
 func ofCoverage(name, help string, value func(command.Coverage) float64) nodeMetric {
 	return nodeMetric{name, help, []string{"source", "journal"}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
 		for _, c := range s.backup.Coverage.BySource() {
@@ -26,7 +26,8 @@ func ofCoverage(name, help string, value func(command.Coverage) float64) nodeMet
 	}}
 }
 
-// ofBackupCheck is a metric that the leader has while there is a backup; 0 before its first check.
+// ofBackupCheck returns a gauge that the leader exports while a backup is configured. Its value is
+// 0 before the first check.
 func ofBackupCheck(name, help string, value func(*command.BackupCheck) float64) nodeMetric {
 	return optional(name, help, func(s *scrape) float64 {
 		switch {

@@ -9,9 +9,9 @@ import (
 
 var kindGzip = []string{"application/x-gzip"}
 
-// getSnapshot is GET /v1/snapshot: an archive of the state at one revision, made on
-// this node, after the leader has confirmed how far that must have come; with stale,
-// of whatever is here.
+// getSnapshot serves GET /v1/snapshot. It sends a snapshot file of this node's state at one
+// revision. The read is consistent by default. With the stale parameter, the node does not contact
+// the leader.
 func (s *Server) getSnapshot(x *exchange) error {
 	o, err := x.readOptions()
 	if err != nil {
@@ -37,14 +37,14 @@ func (s *Server) getSnapshot(x *exchange) error {
 		return nil
 	case x.w.Written():
 		x.log().Debug("archive broke off", "revision", info.Revision, "error", err)
-		// Only a cut connection tells the client that this is not all.
+		// Closing the connection is the only way to signal that the body is incomplete.
 		panic(nethttp.ErrAbortHandler)
 	default:
 		return x.failRead(&info, err)
 	}
 }
 
-// streamed writes a reply as it comes, each piece under a deadline of its own.
+// streamWriter writes a response without buffering, and renews the write deadline for each write.
 type streamed struct{ x *exchange }
 
 func (w streamed) Write(b []byte) (int, error) {
@@ -52,8 +52,8 @@ func (w streamed) Write(b []byte) (int, error) {
 	return w.x.w.Write(b)
 }
 
-// putSnapshot is PUT /v1/snapshot: the archive in the body takes the place of the
-// whole state, on all nodes.
+// putSnapshot serves PUT /v1/snapshot. The snapshot file in the body replaces the whole state on
+// all nodes.
 func (s *Server) putSnapshot(x *exchange) error {
 	body := &archiveBody{x: x}
 	before := s.status.Status().Revision
@@ -68,7 +68,8 @@ func (s *Server) putSnapshot(x *exchange) error {
 	return err
 }
 
-// archiveBody reads a body whose sender may pause for BodyTimeout.
+// snapshotBody reads a large request body. The client may pause for up to BodyTimeout between
+// reads.
 type archiveBody struct {
 	x                      *exchange
 	started, ended, broken bool
@@ -82,8 +83,8 @@ func (r *archiveBody) Read(b []byte) (int, error) {
 	n, err := r.x.uploadBody().Read(b)
 	switch {
 	case err == io.EOF:
-		// From here on net/http listens for the client's going away, and must not
-		// take a deadline for that.
+		// After the end of the body, net/http reads from the connection to detect a disconnect.
+		// Clear the deadline so that a timeout is not mistaken for one.
 		r.ended = true
 		r.x.extendReadDeadline(0)
 	case err != nil:

@@ -26,7 +26,8 @@ type ChangeSource interface {
 	SortChanges(ctx context.Context, log undo.Log) undo.Past
 }
 
-// parseTime reads a parameter that is a time. A plus that was not escaped has become a space.
+// parseTime parses an RFC 3339 parameter. It treats a space as a plus sign that the client did not
+// escape.
 func (x *exchange) parseTime(p param) (time.Time, error) {
 	at, err := time.Parse(time.RFC3339, strings.ReplaceAll(x.q.get(p), " ", "+"))
 	if err != nil {
@@ -35,7 +36,8 @@ func (x *exchange) parseTime(p param) (time.Time, error) {
 	return at, nil
 }
 
-// getRevision is GET /v1/revision?at=TIME: where in history the cluster stood then.
+// getRevision serves GET /v1/revision?at=TIME. It responds with the revision that was current at
+// that time.
 func (s *Server) getRevision(x *exchange) error {
 	at, wrong := x.parseTime(paramAt)
 	o, err := x.readOptions()
@@ -54,13 +56,15 @@ func (s *Server) getRevision(x *exchange) error {
 	return x.replyValue(publicMoment(found))
 }
 
-// publicMoment leaves out the lineage, against which a guess of values that the token may not read could be tried.
+// withoutLineage keeps only the revision and time of a point in history. A client could use the
+// lineage hash to confirm guesses of values that it may not read.
 func publicMoment(f command.Found) command.Found {
 	f.Moment = command.Moment{Revision: f.Revision, Time: f.Time}
 	return f
 }
 
-// undoing is an undo and its answer: a line with the plan, one for each key, and a last one with the summary.
+// undoRun is the state of one undo request. The response has one line with the plan, one line for
+// each key, and a final line with the summary.
 type undoing struct {
 	x     *exchange
 	req   undo.Request
@@ -71,7 +75,8 @@ type undoing struct {
 	oldest uint64
 }
 
-// begin reads what all kinds of undo have, and settles the present.
+// begin parses the parameters that all kinds of undo share, checks the token, and fixes the
+// revision that the undo treats as the current state.
 func (u *undoing) begin() (err error) {
 	x := u.x
 	u.req = undo.Request{Prefix: x.named(), Apply: x.r.Method == nethttp.MethodPut}
@@ -95,7 +100,8 @@ func (u *undoing) begin() (err error) {
 		o.MinRevision, o.Wait = max(index, asked.MinRevision), asked.Wait
 	}
 	if g := x.guard; g != nil {
-		// All of the folder or nothing: a part would pass for the whole.
+		// The token needs access to the whole prefix, because a partial undo would look like a
+		// complete one.
 		access := acl.Read
 		if u.req.Apply {
 			access = acl.Write
@@ -110,7 +116,8 @@ func (u *undoing) begin() (err error) {
 	if u.waits, err = x.parseWaits(); err != nil {
 		return err
 	}
-	if index > 0 { // which is the same at every node, also one that is cut off
+	// The state at a fixed index is the same on every node, even on a node that is cut off.
+	if index > 0 {
 		o.Mode = command.ReadStale
 	}
 	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
@@ -118,13 +125,14 @@ func (u *undoing) begin() (err error) {
 	return err
 }
 
-// undo is GET /v1/undo/PREFIX, which shows the plan, and PUT, which also carries it out.
+// undo serves GET /v1/undo/PREFIX, which shows the plan, and PUT, which also executes it.
 func (s *Server) undo(x *exchange) error {
 	u := &undoing{x: x}
 	return u.end(u.fromCluster(x.r.Context()))
 }
 
-// fromCluster runs an undo whose past is in history, or else in the backup.
+// fromCluster runs an undo that reads the earlier state from history or, if that is compacted, from
+// the backup.
 func (u *undoing) fromCluster(ctx context.Context) error {
 	x := u.x
 	if err := u.begin(); err != nil {
@@ -165,7 +173,8 @@ func (u *undoing) fromHistory(ctx context.Context, found command.Found) (err err
 			return err
 		}
 	}
-	// History can be trimmed at any time, not least because of the undo's own writes, so the past is copied first.
+	// History can be trimmed at any time, even by the undo's own writes, so copy the earlier state
+	// first.
 	log := undo.HistoryLog(ctx, x.store, r.Prefix, r.To, r.Index, undo.BaseOnly)
 	if r.Last > 0 {
 		log = undo.HistoryLog(ctx, x.store, r.Prefix, r.To, r.Last, undo.ChangesAndBase)
@@ -178,7 +187,8 @@ func (u *undoing) fromHistory(ctx context.Context, found command.Found) (err err
 	if full := errors.Is(err, command.ErrDiskFull) || errors.Is(err, syscall.ENOSPC); !full || copied || u.selects() {
 		return err
 	}
-	// There is no room for the copy, but without a selection history can also be read in the order of keys.
+	// The disk has no room for the copy. An undo without a selection can instead read history
+	// directly, in key order.
 	r.Sparse, r.Past = false, undo.History(ctx, x.store, r.Prefix, r.To, r.Last > 0)
 	return u.run(ctx)
 }
@@ -191,7 +201,7 @@ func (u *undoing) fromBackup(ctx context.Context, revision uint64, at time.Time)
 		r.Past = func(fn func(command.Change) error) error {
 			return past(func(ch command.Change) error {
 				if ch.Record.Key = ch.Record.Key[len(root):]; ch.Record.Key == "" {
-					return nil // the root itself, which its token cannot see
+					return nil // the root itself, which the token cannot see
 				}
 				return fn(ch)
 			})
@@ -251,13 +261,15 @@ func (u *undoing) parseSelection() (revision uint64, since time.Time, err error)
 			break
 		}
 		if birth, gone := u.x.s.cfg.Backups.FindInHistory(1, time.Time{}); gone == nil && since.Before(birth.Time) {
-			revision = 1 // the cluster is younger than that, and history is complete
+			// The time is before the cluster was created, and history is complete.
+			revision = 1
 		}
 	case first > 0:
 		revision = max(first-1, 1) // revision 1 creates the cluster, and changes no key
 	case !q.has(paramAuthor):
 		err = badRequest("Missing start of the range: give first_rev or since")
-	case q.get(paramIndex) != "": // another node may have a longer history, and would undo more than the plan showed
+	// Another node may have a longer history, and would undo more than the plan showed.
+	case q.get(paramIndex) != "":
 		err = badRequest("Missing start of the range: with index, give the plan's Selection.First as first_rev")
 	default:
 		revision = max(u.oldest, 1)
@@ -279,8 +291,9 @@ func (u *undoing) findUntil(ctx context.Context) error {
 	return err
 }
 
-// restoreFolder is undo with a past that the client sends: POST shows the plan, and PUT carries it out. The body is a
-// snapshot file or, with a selection, a list of changes. A node that predates selections rejects that list.
+// restorePrefix is like undo, but the client uploads the earlier state. POST shows the plan, and
+// PUT executes it. The body is a snapshot file or, with a selection, a list of changes. A node that
+// predates selections rejects that list.
 func (s *Server) restoreFolder(x *exchange) error {
 	u, body := &undoing{x: x, plan: command.UndoPlan{Source: "archive"}}, &archiveBody{x: x}
 	err := u.begin()
@@ -313,7 +326,8 @@ func (u *undoing) fromUpload(ctx context.Context, body io.Reader) error {
 	return u.run(ctx)
 }
 
-// uploadedChanges reads one command.UndoChange per line, and skips those that are not under the prefix.
+// uploadedChanges reads one command.UndoChange per line, and skips the changes that are not under
+// prefix.
 func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 	return func(fn func(*command.Change) error) error {
 		lines := bufio.NewScanner(body)
@@ -365,8 +379,9 @@ func (u *undoing) run(ctx context.Context) (err error) {
 	return err
 }
 
-// awaitCopies waits for the sites and journals that the request names. It waits for the current revision rather than for
-// this run's last write, because an earlier run may have made all the writes.
+// awaitReplication waits for the sites and journals that the request names. It waits for the
+// current revision rather than for this run's last write, because an earlier run may have made all
+// the writes.
 func (u *undoing) awaitCopies() error {
 	info, err := u.x.store.Read(u.x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
 	if err == nil {
@@ -402,7 +417,8 @@ func (u *undoing) log(failure error) {
 	x.log().Info("undo completed", fields...)
 }
 
-// open begins the answer, once. Until then a failure has its own status.
+// open starts the response and writes the plan, unless the response has already started. Before
+// that, a failure can still be reported with an HTTP status.
 func (u *undoing) open() {
 	if x := u.x; !x.w.Written() {
 		x.w.Header()["Content-Type"] = kindNDJSON
@@ -414,7 +430,7 @@ func (u *undoing) open() {
 }
 
 func (u *undoing) line(v any) {
-	b, _ := json.Marshal(v) // plain structs
+	b, _ := json.Marshal(v) // plain structs cannot fail to encode
 	u.x.out = append(append(u.x.out, b...), '\n')
 }
 
@@ -445,6 +461,6 @@ func (u *undoing) end(err error) error {
 		Summary command.UndoSummary
 		Errors  []json.RawMessage
 	}{u.sum, problems})
-	_ = u.send() // the client is gone; there is nobody to tell
+	_ = u.send() // fails only if the client is gone
 	return nil
 }

@@ -11,39 +11,39 @@ import (
 )
 
 const (
-	// viewLimit is how long a listing may hold its view; the store wants views
-	// back within ten seconds.
+	// viewLimit is how long a listing may hold its view. The store requires views to be closed
+	// within ten seconds.
 	viewLimit = 9 * time.Second
-	// checkEvery is after how many records a listing looks at the clock.
+	// checkEvery is the number of records that a listing processes between checks of the clock.
 	checkEvery = 256
 )
 
-// keyRead is the state of a read of package command's View, kept in the
-// exchange so that the hot path makes no closure.
+// keyRead is the state of a read of keys. It is part of the exchange, so that the hot path
+// allocates no closure.
 type keyRead struct {
 	key string
-	// past is the revision at which to read; 0 reads the state as it is.
+	// past is the revision at which to read, or 0 for the current state.
 	past  uint64
 	found bool
-	// locked: a session holds the key.
+	// locked reports whether a session holds the key.
 	locked bool
-	// index is the X-Consul-Index of the answer.
+	// index is the X-Consul-Index of the response.
 	index uint64
 	listing
-	// one and list are the exchange's methods, bound once.
+	// one and list are the method values readOne and readList, bound once per pooled exchange.
 	one, list func(command.View) error
 }
 
 func (r *keyRead) clear() { *r = keyRead{one: r.one, list: r.list} }
 
-// past is a view of the state as it was at a revision, for what a read of keys
-// asks of a view.
+// pastView presents the state at an earlier revision. It overrides only the methods that reads of
+// keys use.
 type past struct {
 	command.View
 	revision, kv uint64
 }
 
-// asOf returns the state to read: v, or what it was at the revision asked for.
+// asOf returns v, or a view of the earlier revision that the request asks for.
 func (r *keyRead) asOf(v command.View) (command.View, error) {
 	if r.past == 0 {
 		return v, nil
@@ -68,7 +68,7 @@ func (p past) ScanKeys(prefix, after string, fn func(string, uint64) bool) error
 	return p.View.ScanKeysAt(prefix, after, p.revision, fn)
 }
 
-// getKey is GET /v1/kv/KEY.
+// getKey serves GET /v1/kv/KEY.
 func (s *Server) getKey(x *exchange) error {
 	counting := x.q.has(paramCount)
 	listing := counting || x.q.has(paramKeys) || x.q.has(paramRecurse)
@@ -103,7 +103,8 @@ func (s *Server) getKey(x *exchange) error {
 		x.start, opts.Confirmed = barrier.began, barrier.passed
 	}
 	var info command.ReadInfo
-	if x.read.past > 0 { // which does not change: there is nothing to wait for
+	// A past revision never changes, so the read does not block.
+	if x.read.past > 0 {
 		info, err = x.store.Read(x.r.Context(), opts, evaluate)
 	} else {
 		info, err = x.block(target, opts, evaluate, &x.read.index)
@@ -184,7 +185,8 @@ func (x *exchange) readOne(v command.View) error {
 	return nil
 }
 
-// mayGoOn bounds a listing: in bytes, in time, and to clients that still wait.
+// checkListingLimits returns an error if a listing has grown too large or taken too long, or if its
+// request is canceled. n is the number of items processed so far.
 func (x *exchange) mayGoOn(n int, began time.Time) error {
 	x.extendBuffer()
 	if x.gathered > x.s.cfg.MaxReply {
@@ -211,7 +213,7 @@ func (x *exchange) replyTooLarge() error {
 	}
 }
 
-// putKey is PUT /v1/kv/KEY.
+// putKey serves PUT /v1/kv/KEY.
 func (s *Server) putKey(x *exchange) error {
 	put := &command.Put{Key: x.namedKeys(false)}
 	err := checkKey(put.Key)
@@ -230,7 +232,7 @@ func (s *Server) putKey(x *exchange) error {
 	return x.proposeAndReply(put, put.Session)
 }
 
-// putParams reads the condition and the flags of a put.
+// putParams parses the condition and the flags of a put.
 func (x *exchange) putParams(put *command.Put) (err error) {
 	if put.Flags, err = x.q.number(paramFlags); err != nil {
 		return err
@@ -266,7 +268,7 @@ func (x *exchange) putParams(put *command.Put) (err error) {
 	return nil
 }
 
-// deleteKey is DELETE /v1/kv/KEY.
+// deleteKey serves DELETE /v1/kv/KEY.
 func (s *Server) deleteKey(x *exchange) error {
 	recurse := x.q.has(paramRecurse)
 	key := x.namedKeys(recurse)
@@ -288,7 +290,7 @@ func (s *Server) deleteKey(x *exchange) error {
 	}
 }
 
-// deleteParams reads the condition of a delete.
+// deleteParams parses the condition of a delete.
 func (x *exchange) deleteParams() (cas bool, index uint64, err error) {
 	cas = x.q.has(paramCAS)
 	if index, err = x.q.number(paramCAS); err != nil {

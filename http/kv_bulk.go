@@ -17,21 +17,24 @@ import (
 )
 
 const (
-	// chunkBytes and chunkPairs bound what one write of an upload carries.
+	// chunkBytes and chunkPairs limit the size of each write of an upload.
 	chunkBytes = 256 << 10
 	chunkPairs = 1000
-	// chunksInFlight is how many writes of one upload may be under way.
+	// chunksInFlight is the maximum number of concurrent writes of one upload.
 	chunksInFlight = 4
-	// progressEvery bounds how often an upload's client is told.
+	// progressEvery is the minimum interval between progress lines.
 	progressEvery = 200 * time.Millisecond
-	// streamPiece is how much of an export is gathered before it is sent.
+	// streamPiece is the number of bytes that a streamed response buffers before it sends them.
 	streamPiece = 64 << 10
 )
 
-// putBulk is PUT /v1/bulk/PREFIX. The reply is lines of progress, the last of
-// which has Errors; or an ordinary error when nothing was acknowledged. Two goroutines work on an upload: one, owned
-// by this call, takes records off the body; this one makes chunks of them,
-// keeps the writes going and tells the client.
+// putBulk serves PUT /v1/bulk/PREFIX. The response is a series of progress lines, and the last line
+// has an Errors field. If the upload fails before any record is committed, the response is an
+// ordinary error.
+//
+// An upload uses two goroutines. The reader, which putBulk starts and waits for, parses records
+// from the body. The handler's goroutine groups them into chunks, proposes the chunks and reports
+// progress.
 func (s *Server) putBulk(x *exchange) error {
 	prefix := x.named()
 	waits, err := x.parseWaits()
@@ -43,22 +46,23 @@ func (s *Server) putBulk(x *exchange) error {
 		return err
 	}
 	defer s.admission.uploads.Release(1)
-	// Progress is told while records are still coming in.
+	// Progress is sent while the body is still arriving.
 	_ = nethttp.NewResponseController(x.w).EnableFullDuplex()
-	// net/http ends a request's context when its body breaks off, and would so
-	// hide the cause, and cut off writes that have what they need.
+	// net/http cancels the request's context when the body is interrupted. That would hide the
+	// cause and cancel writes whose records have already arrived, so the writes get their own
+	// context.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(x.r.Context()))
 	release := context.AfterFunc(s.requests, cancel)
 	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, groups: make(chan []command.KV), ended: make(chan struct{})}
-	var unread error // the reading side's failure, valid once groups is closed
-	whole := false   // the body was read to its end, valid once read is closed
+	var unread error // the reader's error; valid once groups is closed
+	whole := false   // the body was read to its end; valid once read is closed
 	read := make(chan struct{})
 	go func() {
 		defer close(read)
 		unread = up.read(prefix)
 		close(up.groups)
 		if whole = unread == nil; !whole {
-			<-up.ended // first the client gets to know
+			<-up.ended // send the error response before draining
 			whole = !up.broken && x.drain()
 		}
 	}()
@@ -68,8 +72,8 @@ func (s *Server) putBulk(x *exchange) error {
 		close(up.ended)
 		<-read
 		if !whole {
-			// What the client still sends must not be taken for its next request,
-			// and is not waited for.
+			// Close the connection without waiting for the rest of the body, which must not be
+			// parsed as the next request.
 			x.extendReadDeadline(time.Nanosecond)
 			panic(nethttp.ErrAbortHandler)
 		}
@@ -77,42 +81,44 @@ func (s *Server) putBulk(x *exchange) error {
 	err = up.run(&unread)
 	up.finish(err)
 	if err != nil {
-		x.extendReadDeadline(drainPause) // what is left of the body need not arrive at leisure
+		// Shorten the timeout for the rest of the body, which is only discarded.
+		x.extendReadDeadline(drainPause)
 	}
 	return nil
 }
 
-// upload is one PUT /v1/bulk under way.
+// upload is the state of one PUT /v1/bulk request.
 type upload struct {
 	x      *exchange
 	waits  waits
-	ctx    context.Context // of the writes
+	ctx    context.Context // for the writes
 	cancel context.CancelFunc
 
-	// groups carries what was read to the writing side, in order.
+	// groups carries records from the reader to the writer, in order.
 	groups chan []command.KV
-	// ended is closed when nothing more is wanted.
+	// ended is closed when the writer needs no more records.
 	ended chan struct{}
-	// broken: the body cannot be read any further. Of the reading side.
+	// broken is set when the body cannot be read any further. It belongs to the reader.
 	broken bool
 
-	// All below belongs to the writing side.
+	// The remaining fields belong to the writer.
 
-	rest   []command.KV   // of the last group, not in a chunk yet
+	rest   []command.KV   // records of the last group that are not yet in a chunk
 	next   *chunk         // being filled
 	flight []*chunk       // proposed, oldest first
-	done   uint64         // records acknowledged, without gaps from the first on
-	newest command.Result // of those with the highest revision
+	done   uint64         // number of leading records that are all committed
+	newest command.Result // the result with the highest revision
 	told   time.Time
 }
 
-// chunk is some records that are written together.
+// chunk is a batch of records that one command writes.
 type chunk struct {
 	put   command.PutMany
-	at    map[string]int // key -> its place in put
+	at    map[string]int // index of each key in put.KVs
 	bytes int
 	count uint64 // records, repeated keys included
-	// clash: a chunk in flight has one of the keys, and must come first.
+	// overlaps is set if a chunk in flight writes one of the same keys, and must therefore finish
+	// first.
 	clash bool
 
 	result  command.Result
@@ -126,8 +132,8 @@ func newChunk() *chunk {
 
 func (c *chunk) full() bool { return c.count >= chunkPairs || c.bytes >= chunkBytes }
 
-// add appends a record. A key that repeats replaces its earlier pair: the last
-// one would win anyway.
+// add appends a record. A repeated key replaces the earlier record, because the last write would
+// win anyway.
 func (c *chunk) add(kv command.KV) {
 	c.count++
 	c.bytes += len(kv.Key) + len(kv.Value)
@@ -139,9 +145,8 @@ func (c *chunk) add(kv command.KV) {
 	c.put.KVs = append(c.put.KVs, kv)
 }
 
-// read takes records off the body until it ends, fails, or is no longer
-// wanted. Records are handed over in the groups in which they arrived, so that
-// none waits for one that is still under way.
+// read parses records until the body ends or fails, or the writer stops. It passes on its buffered
+// records before each read that may block, so that no record waits for later records to arrive.
 func (up *upload) read(prefix string) error {
 	var (
 		group []command.KV
@@ -171,7 +176,8 @@ func (up *upload) read(prefix string) error {
 			} else {
 				p.Key = up.x.keyOf(prefix + p.Key)
 				if err = checkPair(&p, cfg.MaxValue); err == nil && up.x.guard != nil {
-					err = up.x.guard.need(acl.Write, acl.Key, up.x.root()+p.Key) // here, so that the record is named
+					// The guard checks this again, but an error here can name the record.
+					err = up.x.guard.need(acl.Write, acl.Key, up.x.root()+p.Key)
 				}
 			}
 		}
@@ -196,8 +202,8 @@ func (up *upload) read(prefix string) error {
 	}
 }
 
-// explain says which record could not be taken, unless it is the connection
-// that failed.
+// explain adds the record's number and key to err. If the connection has failed, it returns the
+// error for a broken body instead.
 func (up *upload) explain(err error, number int, key string) error {
 	p, ok := errors.AsType[*problem](err)
 	if !ok {
@@ -213,7 +219,7 @@ func (up *upload) explain(err error, number int, key string) error {
 	return &q
 }
 
-// checkPair says why a record cannot be written.
+// checkPair returns an error if a record is invalid or too large.
 func checkPair(p *pair, maxValue int64) error {
 	if err := checkKey(p.Key); err != nil {
 		return err
@@ -230,9 +236,8 @@ func checkPair(p *pair, maxValue int64) error {
 	return nil
 }
 
-// run writes what is read until all of it is acknowledged or something fails,
-// and returns the failure. *unread is the reading side's. No write is under
-// way when it returns.
+// run proposes the reader's records until all of them are committed or an error occurs. unread
+// points to the reader's error. No write is in flight when run returns.
 func (up *upload) run(unread *error) error {
 	up.next = newChunk()
 	defer func() {
@@ -255,10 +260,10 @@ func (up *upload) run(unread *error) error {
 		}
 		in := groups
 		if up.next.full() {
-			in = nil // let the sender wait
+			in = nil // apply backpressure to the client
 		}
-		// A request ends with its body when that breaks off. Only a client whose body
-		// is complete goes away by itself.
+		// An interrupted body also cancels the request's context. A cancellation therefore means a
+		// disconnect only after the body has been read in full.
 		var gone <-chan struct{}
 		if groups == nil && *unread == nil {
 			gone = up.x.r.Context().Done()
@@ -288,8 +293,9 @@ func (up *upload) run(unread *error) error {
 	}
 }
 
-// ready reports whether the next chunk should be proposed now: when it is full
-// or nothing else is under way, and no more than allowed are.
+// ready reports whether to propose the next chunk now. A non-empty chunk is proposed at once if
+// nothing is in flight. Otherwise it must be full or the last chunk, overlap no chunk in flight,
+// and fit within chunksInFlight.
 func (up *upload) ready(last bool) bool {
 	switch n := len(up.flight); {
 	case up.next.count == 0:
@@ -312,8 +318,7 @@ func (up *upload) add(kv command.KV) {
 	up.next.add(kv)
 }
 
-// propose sends the next chunk on its way. A goroutine of its own waits for
-// the result and ends with it.
+// propose proposes the next chunk in a new goroutine, which exits when the result is known.
 func (up *upload) propose() {
 	c := up.next
 	up.flight, up.next = append(up.flight, c), newChunk()
@@ -326,7 +331,8 @@ func (up *upload) propose() {
 	}()
 }
 
-// acknowledge counts the oldest chunk in flight, which is decided.
+// acknowledge processes the result of the oldest chunk in flight, which must have finished, and
+// reports progress if that is due.
 func (up *upload) acknowledge() error {
 	c := up.flight[0]
 	up.flight = up.flight[1:]
@@ -344,7 +350,7 @@ func (up *upload) acknowledge() error {
 	return nil
 }
 
-// line begins a line of progress.
+// line returns the start of a progress line, without the closing brace.
 func (up *upload) line() []byte {
 	b := append(up.x.out[:0], `{"Done":`...)
 	b = jsonenc.AppendUint(b, up.done)
@@ -352,7 +358,7 @@ func (up *upload) line() []byte {
 	return jsonenc.AppendUint(b, up.newest.Revision)
 }
 
-// tell sends a line at once.
+// sendLine writes and flushes one line of the response.
 func (up *upload) tell(line []byte) error {
 	x := up.x
 	x.out = line
@@ -368,22 +374,23 @@ func (up *upload) tell(line []byte) error {
 	return nil
 }
 
-// finish tells the outcome. An upload that failed before anything was
-// acknowledged gets an ordinary error; once the client was told of progress,
-// or has some to be told of, the error is in the last line.
+// finish reports the outcome. If the upload failed before any record was committed, it sends an
+// ordinary error response. Otherwise any error is included in the last progress line.
 func (up *upload) finish(failure error) {
 	if failure != nil && up.done == 0 {
-		up.x.closeConnAfter() // the body may not come to its end
+		up.x.closeConnAfter() // the body may not be read to its end
 		up.x.fail(failure)
 		_ = nethttp.NewResponseController(up.x.w).Flush()
 		return
 	}
 	if !up.waits.sites.none {
-		_ = up.x.store.AwaitWrite(up.ctx, up.newest) // so that who reads here next sees it
+		// The client's next read on this node should see the upload.
+		_ = up.x.store.AwaitWrite(up.ctx, up.newest)
 	}
 	b := up.line()
 	if failure == nil && up.waits.wanted() {
-		fields, _ := json.Marshal(up.x.await(up.waits, up.newest.Revision)) // a plain struct
+		// A plain struct cannot fail to encode.
+		fields, _ := json.Marshal(up.x.await(up.waits, up.newest.Revision))
 		b = append(append(b, ','), fields[1:len(fields)-1]...)
 	}
 	b = append(b, `,"Errors":[`...)
@@ -395,10 +402,10 @@ func (up *upload) finish(failure error) {
 		up.x.lateStatus = p.status
 		b = appendProblem(b, p, true)
 	}
-	_ = up.tell(append(b, "]}\n"...)) // the client is gone; there is nobody to tell
+	_ = up.tell(append(b, "]}\n"...)) // fails only if the client is gone
 }
 
-// getBulk is GET /v1/bulk/PREFIX: all records under the prefix at one revision.
+// getBulk serves GET /v1/bulk/PREFIX. It exports all records under the prefix at one revision.
 func (s *Server) getBulk(x *exchange) error {
 	prefix := x.named()
 	err := checkKey(prefix)
@@ -432,7 +439,7 @@ func (s *Server) getBulk(x *exchange) error {
 	}
 	x.readHeaders(&info, max(revision, 1))
 	out := export{x: x, lines: strings.Contains(headerValue(x.r.Header, "Accept"), "application/x-ndjson")}
-	if revision > 0 { // else there is nothing yet
+	if revision > 0 { // the store is empty at revision 0
 		err = x.store.Export(x.r.Context(), prefix, revision, out.record)
 	}
 	if err == nil {
@@ -443,14 +450,14 @@ func (s *Server) getBulk(x *exchange) error {
 	}
 	if x.w.Written() {
 		x.log().Debug("export broke off", "prefix", prefix, "revision", revision, "error", err)
-		// Only a cut connection tells the client that this is not all.
+		// Closing the connection is the only way to signal that the body is incomplete.
 		panic(nethttp.ErrAbortHandler)
 	}
 	delete(x.w.Header(), "X-Consul-Index")
 	return x.failRead(&info, err)
 }
 
-// export writes records as they come, in pieces.
+// export encodes records and streams them to the client in pieces of about streamPiece bytes.
 type export struct {
 	x     *exchange
 	lines bool // NDJSON instead of one array

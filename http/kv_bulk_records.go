@@ -8,8 +8,8 @@ import (
 	"strconv"
 )
 
-// pair is one record of a bulk upload. encoding/json matches the names of its
-// fields whatever their case, reads flags exactly, and takes null for an empty value.
+// pair is one record of a bulk upload. encoding/json matches its field names case-insensitively,
+// decodes Flags without loss of precision, and treats a null Value as empty.
 type pair struct {
 	Key       string
 	Flags     uint64
@@ -18,17 +18,18 @@ type pair struct {
 	Partition string
 }
 
-// pairFields are those that a record may have: what pair has, and what records have besides where the
-// API shows them, which says nothing of what is to be written.
+// pairFields lists the known fields of a record. Besides the fields of pair, it has the read-only
+// fields that GET /v1/kv returns, which an upload ignores.
 var pairFields = bytes.Fields([]byte("key flags value namespace partition LockIndex CreateIndex ModifyIndex Session"))
 
-// noValue is the value of a pair as long as none was read, not even null. It is told by where it lies.
+// noValue is a sentinel for a record that has no value field at all, as opposed to a null value. It
+// is recognized by its address.
 var noValue = []byte{0}
 
 func (p *pair) hasValue() bool { return len(p.Value) != 1 || &p.Value[0] != &noValue[0] }
 
-// unknownField returns the name of the first field of an object, which is valid JSON, that is not
-// among those known. A decoder that refuses such fields takes three times as long as one that does not.
+// unknownField returns the first top-level field of object that is not in known. object must be
+// valid JSON. This scan exists because a decoder with DisallowUnknownFields is three times slower.
 func unknownField(object []byte, known [][]byte) (name string, found bool) {
 	for i, depth := 0, 0; i < len(object); i++ {
 		switch object[i] {
@@ -42,14 +43,14 @@ func unknownField(object []byte, known [][]byte) (name string, found bool) {
 				if i += plain(object[i:]); object[i] == '"' {
 					break
 				}
-				i++ // over what is escaped
+				i++ // skip the escaped character
 			}
 			if depth != 1 || !isName(object[i+1:]) {
 				continue
 			}
 			field := object[begin+1 : i]
 			if bytes.IndexByte(field, '\\') >= 0 {
-				_ = json.Unmarshal(object[begin:i+1], &name) // valid, as above
+				_ = json.Unmarshal(object[begin:i+1], &name) // cannot fail for valid JSON
 				field = []byte(name)
 			}
 			if !slices.ContainsFunc(known, func(k []byte) bool { return bytes.EqualFold(k, field) }) {
@@ -60,7 +61,7 @@ func unknownField(object []byte, known [][]byte) (name string, found bool) {
 	return "", false
 }
 
-// isName reports whether a string that this follows is the name of a field.
+// isName reports whether a JSON string is a field name, given the bytes that follow it.
 func isName(after []byte) bool {
 	for _, c := range after {
 		if c > ' ' {
@@ -70,23 +71,22 @@ func isName(after []byte) bool {
 	return false
 }
 
-// recordReader takes the records of a bulk upload off a stream: the elements
-// of one JSON array, or JSON objects one after the other. It finds where each
-// object ends before anything is decoded, so that none can take more memory
-// than allowed.
+// recordReader reads the records of a bulk upload from either one JSON array or a sequence of JSON
+// objects. It finds the end of each object before decoding it, so that no record can exceed the
+// memory limit.
 type recordReader struct {
 	r   io.Reader
-	max int // bytes of one record
+	max int // maximum size of a record in bytes
 
-	// starved is called before a read that may block.
+	// beforeRead is called before each read from r, which may block.
 	starved func()
 
 	buf        []byte
-	start, end int // what of buf is still to be looked at
+	start, end int // buf[start:end] has not been parsed yet
 	marked     int // bytes of a byte-order mark that were skipped
 	begun      bool
 	array      bool // the input is one JSON array
-	closed     bool // and it has ended
+	closed     bool // the array has ended
 	separated  bool // a comma came after the last element
 	elements   int
 }
@@ -95,7 +95,7 @@ func newRecordReader(r io.Reader, limit int64, starved func()) *recordReader {
 	return &recordReader{r: r, max: int(limit), starved: starved, buf: make([]byte, 64<<10)}
 }
 
-// next returns the next record. io.EOF says that the input was complete.
+// next returns the next record, or io.EOF at the end of well-formed input.
 func (rr *recordReader) next() (p pair, err error) {
 	object, err := rr.object()
 	if err != nil {
@@ -106,7 +106,8 @@ func (rr *recordReader) next() (p pair, err error) {
 		return pair{}, badRequest("it is not a record: " + err.Error())
 	}
 	if !p.hasValue() {
-		// A record may say nothing of an empty value. One that calls its value something else would empty the key.
+		// A record may omit an empty value. But if it has an unknown field, the value may be
+		// misspelled, and accepting the record would erase the key's value.
 		if name, found := unknownField(object, pairFields); found {
 			return p, badRequest("it has no value, and the unknown field " + strconv.Quote(name)).advise("a record has key, flags and value")
 		}
@@ -157,8 +158,7 @@ func (rr *recordReader) object() ([]byte, error) {
 	}
 }
 
-// visible skips white space and returns the byte that follows, without taking
-// it.
+// peek skips white space and returns the next byte without consuming it.
 func (rr *recordReader) visible() (byte, error) {
 	for {
 		for ; rr.start < rr.end; rr.start++ {
@@ -174,7 +174,8 @@ func (rr *recordReader) visible() (byte, error) {
 	}
 }
 
-// balanced takes one object, from the brace at start to the one that closes it.
+// readObject consumes and returns one object, from the opening brace at rr.start to the matching
+// closing brace.
 func (rr *recordReader) balanced() ([]byte, error) {
 	var (
 		depth   int
@@ -218,7 +219,7 @@ func (rr *recordReader) balanced() ([]byte, error) {
 	}
 }
 
-// plain counts the bytes before the first quote or backslash.
+// plainLen returns the number of bytes before the first quote or backslash in b.
 func plain(b []byte) int {
 	if i := bytes.IndexByte(b, '"'); i >= 0 {
 		b = b[:i]
@@ -229,7 +230,7 @@ func plain(b []byte) int {
 	return len(b)
 }
 
-// fill reads more, keeping what is still to be looked at.
+// fill reads more input into the buffer, and keeps the bytes that have not been parsed yet.
 func (rr *recordReader) fill() error {
 	if rr.start > 0 {
 		rr.end = copy(rr.buf, rr.buf[rr.start:rr.end])

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// The headers by which HTTP itself makes a write conditional. Single-key reads send
-// the entity tag they compare.
+// The standard HTTP headers for conditional requests. They are compared with the ETag that a read
+// of a single key returns.
 const (
 	ifMatch     = "If-Match"
 	ifNoneMatch = "If-None-Match"
@@ -17,8 +17,8 @@ func (x *exchange) preconditioned() bool {
 	return len(x.r.Header[ifMatch])+len(x.r.Header[ifNoneMatch]) > 0
 }
 
-// precondition is what a header asks of the key's index, as check-and-set puts it: 0
-// is a key that does not exist.
+// precondition converts an If-Match or If-None-Match header of a write to a check-and-set index.
+// Index 0 requires that the key does not exist.
 func (x *exchange) precondition() (index uint64, given bool, err error) {
 	match, none := x.r.Header[ifMatch], x.r.Header[ifNoneMatch]
 	switch {
@@ -40,8 +40,8 @@ func (x *exchange) precondition() (index uint64, given bool, err error) {
 	return index, true, nil
 }
 
-// has reports whether the client has what it asks for already: an answer of this
-// entity tag.
+// clientHasTag reports whether the If-None-Match header lists tag, which means that the client
+// already has this response.
 func (x *exchange) has(tag string) bool { return listsTag(x.r.Header[ifNoneMatch], tag) }
 
 // satisfiesIfMatch reports whether a read of one key has no If-Match header, or found a key that the header lists.

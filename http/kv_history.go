@@ -11,37 +11,38 @@ import (
 )
 
 const (
-	// changesBytes is how large a reply of changes may grow before it ends.
+	// changesBytes is the response size at which a list of changes is cut short.
 	changesBytes = 4 << 20
-	// changesLimit is the largest limit of changes in a reply, and what the
-	// change list has without one; historyLimit is what a history has.
+	// changesLimit is both the maximum limit and the default limit of GET /v1/changes. historyLimit
+	// is the default limit of GET /v1/history.
 	changesLimit = 10_000
 	historyLimit = 100
-	// changesTime is how long changes are gathered before the reply ends. The
-	// rest of viewLimit is for the index that was begun.
+	// changesTime is how long a response may collect changes. The rest of viewLimit is left for
+	// finishing the current revision.
 	changesTime = viewLimit / 2
-	// changesStep is after how many revisions a search for changes under a
-	// prefix, which may be rare, looks at the clock.
+	// changesStep is the number of revisions that are searched between checks of the clock. The
+	// check cannot depend on matches, because changes under a prefix may be rare.
 	changesStep = 64
 )
 
-// changes is a read of changes: what is wanted, and what one evaluation found.
-// A reply ends early rather than grow too large or take too long, but never
-// inside an index.
+// changes holds the parameters and the progress of a read of changes. The response is cut short if
+// it grows too large or takes too long, but never in the middle of a revision.
 type changes struct {
 	x               *exchange
 	from, to, limit uint64
 
 	began time.Time
 	seen  int
-	count uint64 // gathered
-	at    uint64 // index of the change gathered last
-	// next is the index at which to go on; 0 in a history that is whole.
+	count uint64 // changes collected
+	at    uint64 // revision of the last change collected
+	// next is the revision at which the client should continue, or 0 if a key's history is
+	// complete.
 	next uint64
-	err  error // of a callback
+	err  error // set by a scan callback
 }
 
-// readChanges reads which changes are wanted, all of them when nothing is said.
+// readChanges parses the from, to and limit parameters. The default range is all revisions, and the
+// default limit is limit.
 func (x *exchange) readChanges(limit uint64) (c changes, err error) {
 	c = changes{x: x, to: math.MaxUint64, limit: limit}
 	if c.from, err = x.q.number(paramFrom); err != nil {
@@ -61,7 +62,7 @@ func (x *exchange) readChanges(limit uint64) (c changes, err error) {
 	return c, nil
 }
 
-// begin starts an evaluation.
+// begin resets the response and the progress. A read may be evaluated more than once.
 func (c *changes) begin() {
 	c.x.resetReply()
 	c.x.out = append(c.x.out, '[')
@@ -69,7 +70,7 @@ func (c *changes) begin() {
 	c.seen, c.count, c.at, c.next, c.err = 0, 0, 0, 0, nil
 }
 
-// full reports whether the reply ends here, before a change of this index.
+// full reports whether the response should end before a change with the given revision.
 func (c *changes) full(index uint64) bool {
 	if c.count == 0 || index == c.at {
 		return false
@@ -77,7 +78,7 @@ func (c *changes) full(index uint64) bool {
 	return c.count >= c.limit || c.x.gathered+int64(len(c.x.out)) >= changesBytes || time.Since(c.began) > changesTime
 }
 
-// add gathers a change, and reports whether there may be another.
+// add appends a change to the response, and reports whether the scan may continue.
 func (c *changes) add(ch *command.Change, op string, before *command.Record) bool {
 	x := c.x
 	if c.count > 0 {
@@ -89,19 +90,19 @@ func (c *changes) add(ch *command.Change, op string, before *command.Record) boo
 	return c.pass()
 }
 
-// pass leaves a change behind, and reports whether there may be another.
+// pass counts a scanned change, and reports whether the scan may continue.
 func (c *changes) pass() bool {
 	c.seen++
 	c.err = c.x.mayGoOn(c.seen, c.began)
 	return c.err == nil
 }
 
-// nextHeader says where to go on.
+// nextHeader sets the header that tells the client at which revision to continue.
 func (c *changes) nextHeader() {
 	c.x.setHeader("X-Holdfast-Next", strconv.FormatUint(c.next, 10))
 }
 
-// getHistory is GET /v1/history/KEY: the kept changes of a key, newest first.
+// getHistory serves GET /v1/history/KEY. It lists the retained changes of a key, newest first.
 func (s *Server) getHistory(x *exchange) error {
 	key := x.namedKeys(false)
 	err := checkKey(key)
@@ -121,7 +122,7 @@ func (s *Server) getHistory(x *exchange) error {
 	}
 	var (
 		known bool   // the key has a history
-		index uint64 // of its newest change
+		index uint64 // revision of the key's newest change
 	)
 	info, err := x.block(command.Target{Kind: command.TargetKey, Key: key}, opts, func(v command.View) error {
 		c.begin()
@@ -165,8 +166,8 @@ func (s *Server) getHistory(x *exchange) error {
 	return x.replyJSON(nethttp.StatusOK)
 }
 
-// getChanges is GET /v1/changes/PREFIX: the changes of all keys under a prefix,
-// in order, index by index.
+// getChanges serves GET /v1/changes/PREFIX. It lists the changes of all keys under a prefix, oldest
+// first, in whole revisions.
 func (s *Server) getChanges(x *exchange) error {
 	prefix := x.named()
 	if !x.mayReadTree(prefix) { // a hidden key may have been deleted, or may be written later
@@ -196,7 +197,7 @@ func (s *Server) getChanges(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	var index uint64 // up to which the reply is whole
+	var index uint64 // the response is complete up to this revision
 	deadline := x.start.Add(opts.Wait)
 	for waiting := opts.Wait > 0; ; {
 		info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
@@ -214,8 +215,8 @@ func (s *Server) getChanges(x *exchange) error {
 			return x.failRead(&info, err)
 		}
 		if waiting && c.count == 0 && c.next <= c.to {
-			// Up to next there is nothing, and that stays so. When the wait is
-			// over it is read once more, so that the headers speak of now.
+			// There are no matching changes before c.next, so they need not be searched again. Read
+			// once more even if the wait times out, so that the response headers are current.
 			c.from = c.next
 			waiting = s.awaitRevision(x.r.Context(), c.next, x.whileTokenLasts(deadline))
 			continue
@@ -227,8 +228,7 @@ func (s *Server) getChanges(x *exchange) error {
 	}
 }
 
-// gather adds changes under the prefix until the reply is full or there are no
-// more.
+// gather appends the changes under prefix until the response is full or no changes remain.
 func (c *changes) gather(v command.View, prefix string) error {
 	full := false
 	reached, err := changesAfter(v, prefix, command.EndOf(c.from-1), c.to, c.began, func(ch *command.Change) (bool, error) {
@@ -248,10 +248,10 @@ func (c *changes) gather(v command.View, prefix string) error {
 	return err
 }
 
-// changesAfter calls fn for each change under the prefix after a position and up
-// to a revision, in order, until fn returns false for one it did not take in. It
-// returns up to where fn has seen all there is. It ends early, between two
-// revisions, when the view was begun too long ago.
+// changesAfter calls fn, in order, for each change under prefix from the position after up to
+// revision to. It stops when fn returns false, which means that fn has not consumed that change. It
+// also stops between two revisions once changesTime has passed since began. It returns the position
+// up to which fn has consumed all changes.
 func changesAfter(v command.View, prefix string, after command.Position, to uint64, began time.Time,
 	fn func(*command.Change) (bool, error),
 ) (reached command.Position, err error) {
@@ -278,16 +278,17 @@ func changesAfter(v command.View, prefix string, after command.Position, to uint
 	return reached, nil
 }
 
-// compare says what a change did, and what the key was before; nil when it did
-// not exist, or when that is no longer kept.
+// classifyChange returns the operation name of a change and the key's previous record. before is
+// nil if the key did not exist or the record is no longer retained.
 func compare(v command.View, ch *command.Change) (op string, before *command.Record, err error) {
 	var old command.Change
 	hasPrev := ch.Prev != command.Position{}
 	if !ch.Deleted && ch.Record.CreateRevision > ch.Prev.Revision {
-		hasPrev = false // the key is new: what preceded is a delete, which need not be kept
+		// The key is new. Its previous change is a delete, which may no longer be retained.
+		hasPrev = false
 	}
-	// What preceded the changes of the oldest revision may be gone on some nodes
-	// and still lie about on others; all are to answer alike.
+	// The predecessors of the changes in the oldest revision may already be removed on some nodes
+	// but not on others. Ignore them, so that all nodes respond identically.
 	known := !hasPrev || ch.At.Revision > v.OldestRevision()
 	if hasPrev && known {
 		if old, err = v.ChangeAt(ch.Prev); err != nil {

@@ -11,13 +11,13 @@ import (
 
 var errMissingKey = badRequest("Missing key name").advise("name a key, as in /v1/kv/app/colour; GET lists all keys with ?keys, all entries with ?recurse")
 
-// named is the key, or whatever else the path names: all that follows the route's
-// own part of it, decoded, without leading slashes.
+// pathArg returns the decoded part of the path after the route's fixed prefix, without leading
+// slashes. It is a key, a name or an ID, depending on the route.
 func (x *exchange) named() string {
 	return strings.TrimLeft(x.r.URL.Path[len(x.base):], "/")
 }
 
-// namedKeys is the key that the path names, or the prefix of many.
+// pathKey returns the key in the path or, if many is set, the key prefix.
 func (x *exchange) namedKeys(many bool) string {
 	if many {
 		return x.named()
@@ -25,9 +25,9 @@ func (x *exchange) namedKeys(many bool) string {
 	return x.keyOf(strings.TrimPrefix(x.r.URL.Path[len(x.base):], "/"))
 }
 
-// keyOf is the key that a name means, whichever way it arrives: the name without leading
-// slashes. The first release let keys that begin with one in by transactions and imports; the name of
-// such a key means it for as long as it is there.
+// keyOf returns the key that name refers to, which is normally name without leading slashes. The
+// first release allowed transactions and imports to create keys with a leading slash. While such a
+// key exists, its exact name still refers to it.
 func (x *exchange) keyOf(name string) string {
 	key := strings.TrimLeft(name, "/")
 	if key == name {
@@ -45,8 +45,8 @@ func (x *exchange) keyOf(name string) string {
 	return key
 }
 
-// checkKey says why a key, or the prefix of keys, cannot exist. Emptiness is
-// for the caller to judge.
+// checkKey returns an error if key is not a valid key or key prefix. It accepts the empty string,
+// which the caller must check separately.
 func checkKey(key string) error {
 	if len(key) > command.MaxKey {
 		return badRequest("Key is too long (" + strconv.Itoa(len(key)) + " > " + strconv.Itoa(command.MaxKey) + " bytes)").advise("shorten the key, or put part of it into the value")

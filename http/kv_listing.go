@@ -10,26 +10,28 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
-// skipAfter is how many keys of one folder a listing of folders passes by before it
-// jumps behind the folder.
+// skipAfter is the number of keys in one folder that a listing with a separator scans before it
+// seeks to the end of the folder. A folder is a key prefix that ends with the separator.
 const skipAfter = 16
 
-// listing is the state of a read of all keys under a prefix. The answer is made in pages
-// of about streamPiece, all of one revision. The first one says what the headers need; a
-// longer answer is streamed.
+// listing is the state of a read of all keys under a prefix. The response is built in pages of
+// about streamPiece bytes, all at the same revision. The first page determines the headers, and any
+// further pages are streamed.
 type listing struct {
-	// limit is how many items the client wants, 0 for any number. more says that there
-	// are others behind these.
+	// limit is the maximum number of items, or 0 for no limit. more reports whether the limit has
+	// excluded any items.
 	limit uint64
 	more  bool
-	// from is where the page begins, and to where it ends, unless nothing follows it.
+	// from is the start of the current page. If hasNextPage is set, to is the start of the next
+	// page.
 	from, to place
 	goesOn   bool
 	revision uint64
 }
 
-// place is a place in a long answer: behind an item, and behind a number of them. In that
-// of a transaction, the item belongs to the operation op.
+// cursor is a position in a paged response. after is the last item written, and count is the number
+// of items written. In a transaction's response, op is the index of the operation at which to
+// continue.
 type place struct {
 	op    int
 	after string
@@ -46,7 +48,8 @@ func (x *exchange) readList(v command.View) (err error) {
 	if r.revision = r.past; r.past == 0 {
 		r.revision = v.Revision()
 	}
-	// That of a folder in the past may take a walk over all of it, which a page must not cost.
+	// Finding the index of a prefix at a past revision may scan the whole prefix. That is too
+	// expensive for a read with a limit, which uses the index of the whole store instead.
 	if r.past > 0 && r.limit > 0 {
 		r.index = v.KVRevision()
 	} else if r.index, err = v.PrefixRevision(r.key); err != nil {
@@ -59,7 +62,8 @@ func (x *exchange) readList(v command.View) (err error) {
 	if err = x.page(v); err == nil && r.goesOn && r.limit > 0 {
 		err = x.countRest(v)
 	}
-	// Of no keys at all there is a list, of none under a prefix there is none.
+	// Listing the key names of an empty store returns an empty list. Any other empty listing is a
+	// 404.
 	r.found = r.to.count > 0 || r.key == "" && x.q.has(paramKeys)
 	return err
 }
@@ -99,7 +103,8 @@ func (x *exchange) page(v command.View) error {
 	return err
 }
 
-// countRest finds out whether there are more items behind a page than the client wants.
+// countRest scans the items after the current page to find out whether the listing exceeds the
+// limit.
 func (x *exchange) countRest(v command.View) error {
 	r := &x.read
 	count := r.to.count
@@ -114,8 +119,9 @@ func (x *exchange) countRest(v command.View) error {
 	return v.ScanKeys(r.key, r.to.after, func(key string, _ uint64) bool { return item(key) })
 }
 
-// eachName calls fn for each key under the prefix, or for each folder of them when the
-// client has named a separator, behind the one that came last, until fn returns false.
+// eachName calls fn for each key name under the prefix that sorts after last, until fn returns
+// false. If the request has a separator, keys are cut after the separator and each resulting folder
+// is reported once.
 func (x *exchange) eachName(v command.View, last string, fn func(name string) bool) error {
 	prefix, separator := x.read.key, x.q.get(paramSeparator)
 	after, same := last, 0
@@ -135,8 +141,8 @@ func (x *exchange) eachName(v command.View, last string, fn func(name string) bo
 			if same++; same < skipAfter {
 				return true
 			}
-			// Keys are UTF-8, in which the byte 0xff does not occur: this sorts behind
-			// all of the folder.
+			// The byte 0xff does not occur in UTF-8, so this position sorts after all keys in the
+			// folder.
 			after, jumped = name+"\xff", true
 			return false
 		})
@@ -147,7 +153,7 @@ func (x *exchange) eachName(v command.View, last string, fn func(name string) bo
 	return nil
 }
 
-// countKeys evaluates a read of how many keys there are under a prefix.
+// countKeys evaluates a read of the number and total size of the keys under a prefix.
 func (x *exchange) countKeys(v command.View) error {
 	x.resetReply()
 	r := &x.read
@@ -161,7 +167,8 @@ func (x *exchange) countKeys(v command.View) error {
 	var keys, bytes uint64
 	if r.past == 0 {
 		keys, bytes, err = v.TreeSize(r.key)
-	} else { // which is not kept
+		// Sizes are not stored for past revisions, so count by scanning.
+	} else {
 		began := time.Now()
 		serr := v.Scan(r.key, "", func(rec command.Record) bool {
 			keys++

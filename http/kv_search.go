@@ -15,56 +15,59 @@ import (
 )
 
 const (
-	// searchLimit is how many matches a search gives unless the client names a number.
+	// searchLimit is the default maximum number of matches.
 	searchLimit = 1000
-	// A page of a search ends after so many keys or so much time. Then the client learns how far
-	// it has come, and other long answers have their turn.
+	// A page of a search ends after searchPageKeys keys or searchPageTime. The client then gets a
+	// progress line, and other paged responses get a turn.
 	searchPageKeys = 20_000
 	searchPageTime = 50 * time.Millisecond
-	// maxPattern bounds what is searched for, in bytes, and maxProgram what that compiles to, in
-	// instructions: each byte of a value may cost as many steps.
+	// maxPattern limits the search pattern in bytes, and maxProgram limits the compiled expression
+	// in instructions. Matching may execute every instruction for each byte of a value.
 	maxPattern = 256
 	maxProgram = maxPattern + 64
-	// excerptBefore and excerptSize are the bytes of a value that are shown before a match, and
-	// at most of the match and behind it.
+	// excerptBefore is the number of bytes that an excerpt shows before a match. excerptSize limits
+	// both the match and the text after it.
 	excerptBefore, excerptSize = 32, 96
 )
 
-// search is what a client looks for.
+// search holds the parameters of a search request.
 type search struct {
 	prefix, separator string
 	pattern           *regexp.Regexp // nil matches every key
 	inKeys, inValues  bool
 	limit             uint64
-	// past: the client has named the revision, and only the present knows the size of a folder.
+	// past is set if the request names a revision. Folder sizes are then omitted, because they are
+	// stored only for the current state.
 	past bool
 }
 
-// searchMatch is a line of the answer: a key, or with a separator a folder.
+// searchMatch is one result line. It describes a key or, if the request has a separator, a folder
+// of keys.
 type searchMatch struct {
 	Key         string
 	Folder      bool            `json:",omitempty"`
 	Keys        uint64          `json:",omitempty"`
-	Bytes       uint64          // of the value; of a folder as with ?count
+	Bytes       uint64          // size of the value, or of the folder as with ?count
 	ModifyIndex uint64          `json:",omitempty"`
 	Locked      bool            `json:",omitempty"`
 	Time        time.Time       `json:",omitzero"`
 	Author      json.RawMessage `json:",omitempty"`
-	// Excerpt is the text before the value's first match, the match, and what follows.
+	// Excerpt holds the text before the first match in the value, the match, and the text after it.
 	Excerpt []string `json:",omitempty"`
 }
 
 // searchProgress is the line that ends each page.
 type searchProgress struct {
 	Scanned, Matched uint64
-	// Done marks the last line. More says that the limit has left a match out.
+	// Done marks the last line. More reports whether the limit has excluded a match.
 	Done bool `json:",omitempty"`
 	More bool `json:",omitempty"`
 
 	after string // where the next page begins
 }
 
-// getSearch is GET /v1/search/PREFIX. It works for as long as the client takes the answer.
+// getSearch serves GET /v1/search/PREFIX. The search has no time limit, and continues for as long
+// as the client reads the response.
 func (s *Server) getSearch(x *exchange) error {
 	opts, err := x.readOptions()
 	revision, badRevision := x.pastRevision(&opts)
@@ -82,7 +85,9 @@ func (s *Server) getSearch(x *exchange) error {
 		from := reached // a read may be evaluated twice
 		return x.pageAt(revision, func(v command.View) (err error) {
 			if then := v.(past); then.Revision() == revision {
-				v = then.View // a scan of the past would walk over all deleted keys, too
+				// Use the current view, because a scan of a past revision also visits all deleted
+				// keys.
+				v = then.View
 			}
 			out := bytes.NewBuffer(x.out)
 			reached, err = wanted.page(v, from, out)
@@ -105,14 +110,15 @@ func (s *Server) getSearch(x *exchange) error {
 		if x.write(x.out) != nil || reached.Done || x.r.Context().Value(headKey{}) != nil {
 			return nil
 		}
-		_ = nethttp.NewResponseController(x.w).Flush() // the next write tells of a client that is gone
+		// If the client is gone, the next write fails.
+		_ = nethttp.NewResponseController(x.w).Flush()
 		if cmp.Or(x.r.Context().Err(), s.stopping.Err()) != nil || nextPage() != nil {
 			panic(nethttp.ErrAbortHandler)
 		}
 	}
 }
 
-// readSearch reads what the request looks for.
+// readSearch parses the parameters of a search request.
 func (x *exchange) readSearch() (s search, err error) {
 	in := x.q.get(paramIn)
 	s = search{
@@ -130,7 +136,8 @@ func (x *exchange) readSearch() (s search, err error) {
 	return s, cmp.Or(err, checkKey(s.prefix))
 }
 
-// compilePattern makes the expression that finds a text in one of the ways of matching.
+// compilePattern compiles text for the given match mode: text (case-insensitive, the default), case
+// or regexp. It returns nil for an empty text.
 func compilePattern(text, match string) (*regexp.Regexp, error) {
 	expression, known := map[string]string{
 		"text": "(?i)" + regexp.QuoteMeta(text), "case": regexp.QuoteMeta(text), "regexp": text,
@@ -153,7 +160,7 @@ func compilePattern(text, match string) (*regexp.Regexp, error) {
 	return regexp.Compile(expression)
 }
 
-// folderOf is the folder that stands for a key in the answer; empty when the key stands for itself.
+// folderOf returns the folder under which key is reported, or "" if the key is reported by itself.
 func (s *search) folderOf(key string) string {
 	rest, under := strings.CutPrefix(key, s.prefix)
 	if i := strings.Index(rest, s.separator); under && s.separator != "" && i >= 0 {
@@ -162,7 +169,8 @@ func (s *search) folderOf(key string) string {
 	return ""
 }
 
-// behind is where the search goes on after a match. The byte 0xff occurs in no key.
+// resumeAfter returns the position at which the search continues after a match. That skips the rest
+// of the key's folder, because the byte 0xff occurs in no key.
 func (s *search) behind(key string) string {
 	if folder := s.folderOf(key); folder != "" {
 		return folder + "\xff"
@@ -170,10 +178,12 @@ func (s *search) behind(key string) string {
 	return key
 }
 
-// page writes the matches behind a place and a line of progress, and returns the next place.
+// page writes one page of matches, starting at the position at, followed by a progress line. It
+// returns the position for the next page.
 func (s *search) page(v command.View, at searchProgress, out *bytes.Buffer) (searchProgress, error) {
 	lines, began, last := json.NewEncoder(out), time.Now(), at.Scanned+searchPageKeys
-	for full := false; !full && !at.Done; { // a scan ends at each folder, and the next begins behind it
+	// The scan stops at each matching folder, and restarts after it.
+	for full := false; !full && !at.Done; {
 		var failed error
 		at.Done = true
 		err := v.Scan(s.prefix, at.after, func(rec command.Record) bool {
@@ -191,7 +201,7 @@ func (s *search) page(v command.View, at searchProgress, out *bytes.Buffer) (sea
 			}
 			full = at.Scanned == last || out.Len() >= streamPiece || time.Since(began) > searchPageTime
 			goesOn := !full && failed == nil && at.after == rec.Key
-			at.Done = goesOn // if this was the last key
+			at.Done = goesOn // stays true if this was the last key
 			return goesOn
 		})
 		if err = cmp.Or(err, failed); err != nil {
@@ -201,7 +211,8 @@ func (s *search) page(v command.View, at searchProgress, out *bytes.Buffer) (sea
 	return at, lines.Encode(at)
 }
 
-// find reports whether a record matches, and where its value does: at 0 to 0 if only its name.
+// find reports whether a record matches. inValue is the byte range of the match in the value, or
+// zero if only the key matches.
 func (s *search) find(rec *command.Record) (inValue [2]int, matches bool) {
 	if s.pattern == nil {
 		return inValue, true
@@ -214,7 +225,7 @@ func (s *search) find(rec *command.Record) (inValue [2]int, matches bool) {
 	return inValue, s.inKeys && s.pattern.MatchString(rec.Key[len(s.prefix):])
 }
 
-// describe makes the line of a record that matches.
+// describe builds the result line for a matching record.
 func (s *search) describe(v command.View, rec *command.Record, inValue [2]int) (m searchMatch, err error) {
 	if folder := s.folderOf(rec.Key); folder != "" {
 		m = searchMatch{Key: folder, Folder: true}
@@ -227,7 +238,8 @@ func (s *search) describe(v command.View, rec *command.Record, inValue [2]int) (
 		Key: rec.Key, Bytes: uint64(len(rec.Value)), ModifyIndex: rec.ModifyRevision, Locked: rec.Session != "",
 		Excerpt: excerpt(rec.Value, inValue[0], inValue[1]),
 	}
-	// Time and author are extras: a new copy that lacks its history is searched all the same.
+	// The time and author are optional, so that a new replica can be searched before it has
+	// received its history.
 	_ = v.KeyHistory(rec.Key, func(ch command.Change) bool {
 		if ch.At.Revision == rec.ModifyRevision {
 			m.Time = ch.Wall.UTC()
@@ -240,7 +252,8 @@ func (s *search) describe(v command.View, rec *command.Record, inValue [2]int) (
 	return m, nil
 }
 
-// excerpt cuts a match and its surroundings out of a value, between characters; nil if they are no text.
+// excerpt returns the match value[from:to] and the text around it, cut at character boundaries. It
+// returns nil if those bytes are not text.
 func excerpt(value []byte, from, to int) []string {
 	boundary := func(i int) int {
 		i = min(max(i, 0), len(value))

@@ -12,14 +12,13 @@ import (
 )
 
 const (
-	// maxTxnOps is how many operations a transaction may have; Vault probes for it.
+	// maxTxnOps is the maximum number of operations in a transaction. Vault probes for this limit.
 	maxTxnOps = 128
 	// maxTxnBody is the largest body of a transaction in bytes.
 	maxTxnBody = 512 << 10
 )
 
-// txnElement is one element of a transaction as clients send it. Field names are
-// matched whatever their case.
+// txnElement is one element of a transaction request. Field names are matched case-insensitively.
 type txnElement struct {
 	KV *struct {
 		Verb, Key string
@@ -33,7 +32,7 @@ type txnElement struct {
 	Node, Service, Check given
 }
 
-// given is whether a member of an object was there and not null.
+// given records whether a JSON field was present and not null.
 type given bool
 
 func (g *given) UnmarshalJSON(b []byte) error {
@@ -41,19 +40,19 @@ func (g *given) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// txn is a transaction while it is answered.
+// txn is the state of one transaction request.
 type txn struct {
 	x   *exchange
 	ops []command.TxnOp
-	// places are those of the operations in the request, which may have empty
-	// elements between them.
+	// indexes holds the position of each operation in the request, which may also contain empty
+	// elements.
 	places []int
 	writes bool
-	// errors are why it fails.
+	// errors lists the failed operations.
 	errors []command.TxnError
 }
 
-// putTxn is PUT /v1/txn.
+// putTxn serves PUT /v1/txn.
 func (s *Server) putTxn(x *exchange) error {
 	body, err := x.readBody(maxTxnBody, "Transaction is too large", "split it, or write large values one by one")
 	t := txn{x: x}
@@ -72,8 +71,8 @@ func (s *Server) putTxn(x *exchange) error {
 	}
 }
 
-// decode reads the operations. What is wrong with the request is an error; what is
-// wrong with a single operation goes to the transaction's own.
+// decode parses the operations. It returns an error for a malformed request, and adds the failures
+// of individual operations to t.errors.
 func (t *txn) decode(body []byte) error {
 	var elements []txnElement
 	if err := decodeStrictly(body, &elements); err != nil {
@@ -90,7 +89,7 @@ func (t *txn) decode(body []byte) error {
 	return nil
 }
 
-// add takes the operation at a place of the request.
+// add validates and appends the operation at the given index of the request.
 func (t *txn) add(place int, e *txnElement) error {
 	reject := func(what string) { t.errors = append(t.errors, command.TxnError{Op: place, What: what}) }
 	if e.Node || e.Service || e.Check {
@@ -135,7 +134,7 @@ func (t *txn) add(place int, e *txnElement) error {
 	return nil
 }
 
-// write has a transaction with writes decided.
+// write proposes a transaction that contains writes, and sends its result.
 func (t *txn) write() error {
 	x := t.x
 	release, err := t.reserve()
@@ -171,34 +170,36 @@ func (t *txn) write() error {
 		t.closeReply()
 		return nil
 	}
-	_ = next() // which does not fail
+	_ = next() // cannot fail
 	return t.answer(next)
 }
 
 const (
-	// largeAnswer is the cost of an answer from which on there must be room for it, and
-	// answersRoom how much there is for all of them.
+	// largeResponse is the size from which a transaction must reserve memory for its result.
+	// maxResponseMemory limits the total of these reservations.
 	largeAnswer = 1 << 20
 	answersRoom = 2 * command.MaxAnswer
-	// entryOverhead is about what an entry is in JSON beside its key and value.
+	// entryOverhead is the approximate size of an entry in JSON, without its key and value.
 	entryOverhead = 128
 )
 
 var errNoAnswerMemory = command.ErrBusy.With("this node has no memory left for the results of transactions, and nothing was written")
 
-// reserve waits until what the transaction gives may be held in memory, as it must be from
-// when it is decided until the client has taken it. release is called then.
+// reserve waits until there is memory for the transaction's result, which is held from the commit
+// until the client has read it. The caller must then call release.
 func (t *txn) reserve() (release func(), err error) {
 	x, size := t.x, int64(0)
 	if slices.ContainsFunc(t.ops, func(op command.TxnOp) bool { return op.Verb.Gets() }) {
-		// The leader will judge. What is known here is enough to take turns by.
+		// The leader enforces the limit on the result. An estimate from the local state is good
+		// enough for the reservation.
 		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 			size, err = (&command.Txn{Ops: t.ops}).Cost(v)
 			return err
 		})
 	}
 	if err != nil || size < largeAnswer {
-		return func() {}, nil // what is wrong here need not be where it is decided
+		// A local read error is ignored, because the transaction may still succeed on the leader.
+		return func() {}, nil
 	}
 	size = min(size, command.MaxAnswer)
 	ctx, cancel := context.WithTimeoutCause(x.r.Context(), x.s.cfg.WriteTimeout, errNoAnswerMemory)
@@ -209,7 +210,7 @@ func (t *txn) reserve() (release func(), err error) {
 	return func() { x.s.answers.Release(size) }, nil
 }
 
-// read evaluates a transaction without writes, which needs no log.
+// read evaluates a read-only transaction on this node, without a log entry.
 func (t *txn) read() error {
 	x := t.x
 	opts, err := x.readOptions()
@@ -233,18 +234,20 @@ func (t *txn) read() error {
 		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, 0)
-	x.awaitInHeaders(w, revision) // for the state that it has read
+	// Wait until the sites and journals have the state that was read.
+	x.awaitInHeaders(w, revision)
 	if len(t.errors) > 0 {
 		return t.appendErrors()
 	}
 	return t.answer(func() error { return x.pageAt(revision, t.evaluate) })
 }
 
-// precheck finds out whether a transaction that only reads succeeds, and may be answered.
+// precheck determines whether a read-only transaction succeeds and its result fits within MaxReply.
+// It records failed operations in t.errors.
 func (t *txn) precheck(v command.View) error {
 	t.errors = nil
 	large := func(records, bytes uint64) bool {
-		return int64(records*entryOverhead+bytes*4/3) > t.x.s.cfg.MaxReply // in base64
+		return int64(records*entryOverhead+bytes*4/3) > t.x.s.cfg.MaxReply // values are base64-encoded
 	}
 	if records, bytes, err := (&command.Txn{Ops: t.ops}).Gives(v, large); err != nil {
 		return err
@@ -253,7 +256,7 @@ func (t *txn) precheck(v command.View) error {
 	}
 	for i := range t.ops {
 		if t.ops[i].Verb == command.VerbGetTree {
-			continue // which never fails
+			continue // a tree read never fails
 		}
 		res, err := (&command.Txn{Ops: t.ops[i : i+1]}).Read(v)
 		if err != nil {
@@ -266,7 +269,7 @@ func (t *txn) precheck(v command.View) error {
 	return nil
 }
 
-// evaluate makes a page of the answer of a transaction that only reads.
+// evaluate builds one page of the response to a read-only transaction.
 func (t *txn) evaluate(v command.View) error {
 	t.openReply()
 	r := &t.x.read
@@ -280,7 +283,7 @@ func (t *txn) evaluate(v command.View) error {
 	return nil
 }
 
-// evaluateOp gives what an operation reads, from where the page before has ended.
+// evaluateOp appends the results of operation i, starting where the previous page ended.
 func (t *txn) evaluateOp(i int, v command.View) error {
 	r := &t.x.read
 	if t.ops[i].Verb == command.VerbGetTree {
@@ -306,7 +309,7 @@ func (t *txn) evaluateOp(i int, v command.View) error {
 	return nil
 }
 
-// openReply begins a page of the reply of a transaction that succeeds.
+// openReply starts a page of the response to a successful transaction.
 func (t *txn) openReply() {
 	x := t.x
 	x.resetReply()
@@ -315,7 +318,7 @@ func (t *txn) openReply() {
 	}
 }
 
-// appendRecord adds a record that an operation gives, and reports whether there was room for it.
+// appendRecord appends one result of operation op, and reports whether it fit in the current page.
 func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	x := t.x
 	if x.read.goesOn = len(x.out) >= streamPiece; x.read.goesOn {
@@ -338,7 +341,7 @@ func (t *txn) closeReply() {
 	}
 }
 
-// answer sends the reply, of which the first page is made.
+// respond sends the page that is already built, and calls next to build each further page.
 func (t *txn) answer(next func() error) error {
 	if t.x.read.goesOn {
 		return t.x.stream(next)
@@ -346,7 +349,7 @@ func (t *txn) answer(next func() error) error {
 	return t.x.replyJSON(nethttp.StatusOK)
 }
 
-// appendErrors tells why the transaction failed.
+// appendErrors responds with status 409 and the list of failed operations.
 func (t *txn) appendErrors() error {
 	x := t.x
 	x.resetReply()

@@ -7,11 +7,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// protocolVersion is what servers say of Raft's protocol.
+// protocolVersion is the Raft protocol version that is reported for every server.
 const protocolVersion = "3"
 
-// health is how the leader sees the members, or, with ?stale and no leader to be
-// asked, what this node has of them.
+// health returns the leader's view of the members. With ?stale it returns this node's own view,
+// which needs no leader.
 func (x *exchange) health() (command.Health, error) {
 	if x.q.has(paramStale) {
 		return x.s.status.LocalHealth()

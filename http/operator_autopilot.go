@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// autopilot is the setting as the dialect writes it, and below UpgradeVersionTag what
-// only Holdfast has.
+// autopilot is the autopilot configuration in Consul's JSON form. DeadServerTime, VoterCleanupTime
+// and LearnerCleanupTime are Holdfast extensions.
 type autopilot struct {
 	CleanupDeadServers      bool
 	LastContactThreshold    duration
@@ -28,7 +28,8 @@ type autopilot struct {
 	ModifyIndex             uint64
 }
 
-// autopilotOf is a setting that was made at a revision, 0 when it never was.
+// autopilotOf converts a stored configuration to its JSON form. revision is the revision at which
+// it was set, or 0 for the default.
 func autopilotOf(a *command.Autopilot, revision uint64) autopilot {
 	return autopilot{
 		CleanupDeadServers: a.CleanupDeadServers, LastContactThreshold: duration(a.LastContactThreshold),
@@ -39,7 +40,7 @@ func autopilotOf(a *command.Autopilot, revision uint64) autopilot {
 	}
 }
 
-// setting is what is stored of it.
+// setting converts the configuration to its stored form.
 func (a *autopilot) setting() command.Autopilot {
 	return command.Autopilot{
 		CleanupDeadServers: a.CleanupDeadServers, LastContactThreshold: time.Duration(a.LastContactThreshold),
@@ -49,8 +50,8 @@ func (a *autopilot) setting() command.Autopilot {
 	}
 }
 
-// check says what is wrong with the setting. Members report twice a second, so one
-// that was not heard for less than shortestDead may be well.
+// check validates the configuration. Members report twice a second, so a member that has been
+// silent for less than shortestDead may still be healthy.
 func (a *autopilot) check() error {
 	const shortestDead = duration(time.Second)
 	switch {
@@ -62,7 +63,8 @@ func (a *autopilot) check() error {
 	return nil
 }
 
-// duration is written as a Go duration, and read as one or as nanoseconds.
+// duration is encoded as a string in Go's syntax, and decoded from such a string or from a number
+// of nanoseconds.
 type duration time.Duration
 
 // MarshalJSON implements json.Marshaler.
@@ -97,7 +99,7 @@ func readAutopilot(v command.View) (*autopilot, error) {
 	return &a, err
 }
 
-// largestSetting is the largest body of a setting in bytes.
+// maxSettingBody is the maximum request body for a setting, in bytes.
 const largestSetting = 64 << 10
 
 func (s *Server) putAutopilot(x *exchange) error {
@@ -109,8 +111,8 @@ func (s *Server) putAutopilot(x *exchange) error {
 	if err != nil {
 		return x.failRead(&info, err)
 	}
-	// What is left out is as by default, as with the dialect's own server; but what its
-	// tools do not know, and so always leave out, stays as it is.
+	// Omitted fields are reset to their defaults, as in Consul. Holdfast's extensions keep their
+	// values instead, because Consul's tools do not know them and always omit them.
 	a := autopilotOf(&command.DefaultAutopilot, 0)
 	a.DeadServerTime, a.VoterCleanupTime, a.LearnerCleanupTime = now.DeadServerTime, now.VoterCleanupTime, now.LearnerCleanupTime
 	if err := decodeStrictly(body, &a); err != nil {
@@ -130,7 +132,7 @@ func (s *Server) putAutopilot(x *exchange) error {
 	return x.proposeAndReply(&command.SettingPut{Name: command.SettingAutopilot, Value: value, CAS: x.q.has(paramCAS), Index: index}, "")
 }
 
-// lastContact is the time since a member was heard, as the dialect writes it.
+// lastContact returns the time since the leader heard from a member, in Consul's format.
 func lastContact(m *command.MemberHealth) string {
 	if m.LastContact < 0 {
 		return "never"
@@ -138,14 +140,14 @@ func lastContact(m *command.MemberHealth) string {
 	return m.LastContact.Round(time.Millisecond).String()
 }
 
-// serverFacts is what health and state both say of a server.
+// serverFacts holds the fields of a server that the autopilot health and state responses share.
 type serverFacts struct {
 	ID, Name, Address, Version string
 	LastContact                string
 	LastTerm, LastIndex        uint64
 	Healthy                    bool
 	StableSince                time.Time
-	// Role and UnhealthyBecause are Holdfast's own.
+	// Role and UnhealthyBecause are Holdfast extensions.
 	Role             command.Role
 	UnhealthyBecause string `json:",omitempty"`
 }
@@ -166,7 +168,7 @@ type serverHealth struct {
 	Leader, Voter bool
 }
 
-// What members are called that the leader hears of, and that it does not.
+// The status of a member that the leader has heard from recently, and of a silent member.
 const (
 	statusAlive  = "alive"
 	statusFailed = "failed"
@@ -241,7 +243,7 @@ func (s *Server) getAutopilotState(x *exchange) error {
 	return x.replyValue(&v)
 }
 
-// nodeType is what a member of a role is meant for, as the dialect calls it.
+// nodeType returns Consul's name for a member's role.
 func nodeType(r command.Role) string {
 	if r == command.RoleLearner {
 		return "read-replica"

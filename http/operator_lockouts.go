@@ -40,7 +40,7 @@ func lockoutHandler(change func(Lockouts, *exchange) (any, error)) handlerFunc {
 
 func listLockouts(v command.View) ([]command.Lockout, error) { return command.Lockouts(v) }
 
-// listJoinTokens also marks the tokens that a lockout has revoked.
+// listJoinTokens returns all join tokens. A token that a lockout covers is marked as revoked.
 func listJoinTokens(v command.View) ([]command.JoinTokenRecord, error) {
 	lockouts, err := command.Lockouts(v)
 	if err != nil {

@@ -33,7 +33,7 @@ func (x *exchange) addSitePolicies(sites []command.Site) {
 	}
 }
 
-// getSitePolicies is GET /v1/site-policies.
+// getSitePolicies serves GET /v1/site-policies.
 func (s *Server) getSitePolicies(x *exchange) error {
 	o, err := x.readOptions()
 	if err != nil {
@@ -42,7 +42,8 @@ func (s *Server) getSitePolicies(x *exchange) error {
 	return x.replyOrFail(x.readSitePolicies(o))
 }
 
-// putSitePolicy is PUT /v1/site-policies/NAME, which replaces the policy of a site or a pattern.
+// putSitePolicy serves PUT /v1/site-policies/NAME, which replaces the policy of a site or a
+// pattern.
 func (s *Server) putSitePolicy(x *exchange) error {
 	p := command.SitePolicy{Site: x.named()}
 	err := x.decodeSetting("Site policy", decodeStrictly, &p)
@@ -52,7 +53,7 @@ func (s *Server) putSitePolicy(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	value, _ := json.Marshal(p) // it has only plain fields
+	value, _ := json.Marshal(p) // plain fields cannot fail to encode
 	return x.storeSitePolicy(p.Site, value, p.Describe(""))
 }
 
@@ -78,7 +79,7 @@ func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
 	return err
 }
 
-// deleteSitePolicy is DELETE /v1/site-policies/NAME.
+// deleteSitePolicy serves DELETE /v1/site-policies/NAME.
 func (s *Server) deleteSitePolicy(x *exchange) error {
 	name := x.named()
 	all, err := x.readSitePolicies(command.ReadOptions{Mode: command.ReadConsistent})

@@ -4,8 +4,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// tlsSetting says whether the nodes of the cluster need TLS. Nodes is "required", "optional", or "undecided": then
-// TLS is required once all members have it.
+// tlsSetting says whether connections between nodes must use TLS. Nodes is "required", "optional"
+// or "undecided". An undecided cluster starts to require TLS once all members support it.
 type tlsSetting struct{ Nodes string }
 
 const tlsUndecided = "undecided"

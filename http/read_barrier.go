@@ -14,36 +14,40 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
-// readBarrier is one consistent read, made for the consistent reads of keys that had arrived before it began.
-// Reads on one node never go back, so once it is passed those need not ask the leader again.
+// readBarrier is one consistent read that is made on behalf of all consistent key reads that
+// arrived before it began. Reads on one node never go back in time, so after the barrier succeeds,
+// those reads need not contact the leader.
 //
-// A barrier comes before all checks of a request, and no client can cancel it. So it is only a shortcut for when
-// the leader answers at once: if it is not passed soon, each read goes on as if there had been none. A connection
-// whose last request was refused gets none, so that strangers cause no messages to the leader. Nor is there any
-// while requests are traced: each is to show its own wait.
+// A barrier runs before a request is checked, and no client can cancel it. It is therefore only a
+// shortcut for a leader that responds quickly. If it does not succeed soon, each read proceeds on
+// its own. A connection whose previous request was rejected gets no barrier, so that unauthorized
+// clients cause no messages to the leader. Barriers are also off while tracing is on, so that each
+// trace shows its own wait.
 type readBarrier struct {
 	began  time.Time
 	passed bool
-	done   chan struct{} // closed behind pass; nil on a shared connection
+	done   chan struct{} // closed after runBarrier; nil on a multiplexed connection
 }
 
-// barrierPatience is how long a barrier may take. It is far above a round trip within a site.
+// barrierTimeout is how long a barrier may take. It is far above a round trip within a site.
 const barrierPatience = 200 * time.Millisecond
 
-// barriers is what the barriers of a server have in common.
+// barriers is the state that all read barriers of a server share.
 type barriers struct {
 	patience time.Duration
-	// slow is set by a barrier that fails, and cleared by a read that is quick by itself. Meanwhile there are
-	// none, or each read at a far site would wait for one in vain.
+	// slow is set when a barrier fails, and cleared when a consistent read succeeds quickly without
+	// one. No barriers are used while it is set, because at a distant site every read would first
+	// wait for a barrier to time out.
 	slow atomic.Bool
 
-	// For reads that have a connection each:
+	// The remaining fields are for reads on connections that are not multiplexed.
 	mu       sync.Mutex
-	next     *readBarrier // guarded by mu; they join it, for it has not begun
-	underWay atomic.Int32 // barriers
+	next     *readBarrier // guarded by mu; has not begun, so reads may still join it
+	underWay atomic.Int32 // number of active barriers
 }
 
-// noteRead notes that a consistent read which arrived at start has succeeded.
+// noteRead records the success of a consistent read that arrived at start. A fast read turns
+// barriers back on.
 func (o *barriers) noteRead(start time.Time) {
 	if o.slow.Load() && time.Since(start) < o.patience/4 {
 		o.slow.Store(false)
@@ -52,7 +56,8 @@ func (o *barriers) noteRead(start time.Time) {
 
 func (s *Server) wantsBarriers() bool { return s.cfg.Tracer == nil && !s.barriers.slow.Load() }
 
-// pass makes the read of a barrier. Why it fails, or panics, the reads find out by themselves.
+// runBarrier performs the consistent read of b. It discards errors and panics, because each waiting
+// read then tries again by itself and reports its own failure.
 func (s *Server) pass(ctx context.Context, b *readBarrier) {
 	b.began = time.Now()
 	ctx, cancel := context.WithTimeout(ctx, s.barriers.patience)
@@ -66,7 +71,7 @@ func (s *Server) pass(ctx context.Context, b *readBarrier) {
 	b.passed = err == nil
 }
 
-// barrierOf is the barrier that the request of a reply has waited for; nil when there was none.
+// barrierOf returns the barrier that the request of w has waited for, or nil if there was none.
 func barrierOf(w replier) (b *readBarrier) {
 	if w, ok := w.(interface{ Prepared() any }); ok {
 		b, _ = w.Prepared().(*readBarrier)
@@ -74,23 +79,25 @@ func barrierOf(w replier) (b *readBarrier) {
 	return b
 }
 
-// onlyConsistent reports whether a query asks for a consistent read, and for nothing that a barrier does not cover.
+// onlyConsistent reports whether a query string consists of just the consistent parameter. A
+// barrier covers only such reads.
 func onlyConsistent[T string | []byte](query T) bool {
 	return string(query) == "consistent" || string(query) == "consistent="
 }
 
-// refused reports whether a status blames the client.
+// isRejection reports whether status is a client error other than 404.
 func refused(status int) bool {
 	return status >= nethttp.StatusBadRequest && status < nethttp.StatusInternalServerError && status != nethttp.StatusNotFound
 }
 
-// joinBarrier is fastconn.Config.Prepare. The first read of a barrier passes it for all.
+// joinBarrier implements fastconn.Config.Prepare. It makes a consistent read wait for the next
+// barrier. The first read to join a barrier runs it for all the others.
 func (s *Server) joinBarrier(r *nethttp.Request, lastStatus int) any {
 	if r.Method != nethttp.MethodGet || !onlyConsistent(r.URL.RawQuery) || lastStatus == 0 || refused(lastStatus) || !s.wantsBarriers() {
 		return nil
 	}
 	if s.metrics.inFlight.Load() == 0 {
-		return nil // nobody to share it with
+		return nil // no other request could share the barrier
 	}
 	s.metrics.inFlight.Add(1)
 	defer s.metrics.inFlight.Add(-1)
@@ -107,7 +114,7 @@ func (s *Server) joinBarrier(r *nethttp.Request, lastStatus int) any {
 	defer close(b.done)
 	defer o.underWay.Add(-1)
 	if o.underWay.Add(1) > 1 {
-		runtime.Gosched() // the reads that arrived with this one join
+		runtime.Gosched() // let reads that arrived at the same time join
 	}
 	o.mu.Lock()
 	o.next = nil
@@ -116,13 +123,14 @@ func (s *Server) joinBarrier(r *nethttp.Request, lastStatus int) any {
 	return b
 }
 
-// consistentReads answers the requests of one shared connection, and is their multiplex.Batcher.
+// consistentReads serves the requests of one multiplexed connection. It implements
+// multiplex.Batcher, so that consistent reads that arrive together share a barrier.
 type consistentReads struct {
 	s       *Server
-	welcome atomic.Bool // the last such read was not refused
+	welcome atomic.Bool // the last consistent read was not rejected
 }
 
-// answer is Server.answerFrame, and notes what came of a consistent read.
+// serve calls Server.serveFrame, and records whether a consistent read was rejected.
 func (c *consistentReads) answer(w *multiplex.Response, r *nethttp.Request) (whole bool) {
 	whole = c.s.answerFrame(w, r)
 	if onlyConsistent(r.URL.RawQuery) && strings.HasPrefix(r.URL.Path, keyPath) {

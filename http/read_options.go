@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// readOptions reads how a read wants to be answered.
+// readOptions parses the consistency and wait options of a read.
 func (x *exchange) readOptions() (o command.ReadOptions, err error) {
 	if o.Wait, err = x.q.waiting(); err != nil {
 		return o, err
@@ -15,7 +15,7 @@ func (x *exchange) readOptions() (o command.ReadOptions, err error) {
 	stale, consistent := x.q.has(paramStale), x.q.has(paramConsistent)
 	if x.q.has(paramMaxStale) {
 		v := x.q.get(paramMaxStale)
-		// No answer keeps a bound of zero, and to drop the bound would be worse.
+		// No read can satisfy a bound of zero. Reject it rather than treat it as no bound.
 		if o.MaxStale, err = time.ParseDuration(v); err != nil || o.MaxStale <= 0 {
 			return o, badRequest("Invalid max_stale: " + strconv.Quote(v) + " is not a duration above zero, like 5s")
 		}
@@ -42,17 +42,17 @@ func (x *exchange) readOptions() (o command.ReadOptions, err error) {
 	return o, nil
 }
 
-// pastRevision reads rev, the revision at which a read is to be evaluated, and
-// settles o for it; 0 when it was not given.
+// pastRevision parses the rev parameter, and adjusts o for a read at that revision. It returns 0 if
+// the parameter is absent.
 func (x *exchange) pastRevision(o *command.ReadOptions) (uint64, error) {
 	revision, err := x.q.countedNumber(paramRev)
 	if err != nil || revision == 0 {
 		return 0, err
 	}
-	// The state at a revision is the same on every node that has applied it, and
-	// does not age. So there is no leader to ask and no staleness to bound,
-	// whatever mode was asked for: this node answers once it has the revision. One
-	// that never held a complete state refuses, as it does any stale read.
+	// The state at a revision is the same on every node that has applied it, and never becomes
+	// stale. So the requested mode does not matter, and this node responds as soon as it has the
+	// revision. A node that has never held a complete state rejects the read, as it does any stale
+	// read.
 	o.Mode, o.MaxStale = command.ReadStale, 0
 	o.MinRevision = max(o.MinRevision, revision)
 	return revision, nil

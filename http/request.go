@@ -13,18 +13,17 @@ import (
 )
 
 const (
-	// pieceSize is how much of a long reply is written under one deadline, and
-	// how much of it is gathered before the next buffer is begun.
+	// pieceSize is the number of bytes of a large response that are written under one deadline. It
+	// is also the size at which the response starts a new buffer.
 	pieceSize = 256 << 10
-	// keptBuffer is the largest buffer that goes back to the pool.
+	// maxPooledBuffer is the largest buffer that is returned to a pool.
 	keptBuffer = 1 << 20
-	// bufferedByServer is the size up to which net/http computes the length of
-	// a reply by itself, when the handler ends with it.
+	// bufferedByServer is the largest response for which net/http sets Content-Length by itself.
 	bufferedByServer = 2 << 10
 )
 
-// exchange is one request and its reply. Exchanges are pooled with their
-// buffers: nothing may hold on to one after its handler returned.
+// exchange holds one request and its response. Exchanges are pooled with their buffers, so no code
+// may keep a reference to one after its handler returns.
 type exchange struct {
 	s     *Server
 	store Store  // checks the token of this client
@@ -33,25 +32,25 @@ type exchange struct {
 	r     *nethttp.Request
 	start time.Time
 	q     query
-	base  string // of the route: the path before what the request names
+	base  string // the fixed prefix of the route's path
 
-	setter       headerSetter // is w, if that is one
+	setter       headerSetter // w, if it implements headerSetter
 	headerValues []string     // unused memory for setHeader
 
 	id   string     // see requestID
 	span trace.Span // nil unless the request is traced
 
-	// out is the reply, or its last part when it has grown long; more has the
-	// parts before it.
+	// out is the response body, or its last part if it is large. more holds the earlier parts.
 	out  []byte
 	more [][]byte
 	// gathered counts the bytes in more.
 	gathered int64
 
-	// indenter lays the reply out while it is written; nil when it is sent as it is.
+	// indenter indents the response as it is written. It is nil if no indentation is needed.
 	indenter *jsonenc.Indenter
 
-	// lateStatus is that of a failure that came after the reply had begun with 200.
+	// lateStatus is the status of a failure that occurred after the response had started with
+	// status 200.
 	lateStatus int
 	// login, object and changes are for the audit log: see auditEntry.
 	login   bool
@@ -64,19 +63,19 @@ type exchange struct {
 	memory bodyMemory
 
 	read keyRead
-	// known is the index that a blocking read waits to see passed; 0 when the reply
-	// waits for nothing.
+	// known is the index that the client of a blocking query has already seen. The query waits for
+	// a higher one. It is 0 if the request does not block.
 	known   uint64
 	pending pending
 }
 
-// replier is what a reply goes to. The status of one that was not written yet can be
-// changed.
+// replier is the response writer of gin, fastconn or multiplex. Its status can be changed until the
+// response has started.
 type replier interface {
 	nethttp.ResponseWriter
-	// Status is the one set last, 200 when none was.
+	// Status returns the status that was set last, or 200 if none was set.
 	Status() int
-	// Written reports whether the reply has begun; WriteHeaderNow begins it.
+	// Written reports whether the response has started. WriteHeaderNow starts it.
 	Written() bool
 	WriteHeaderNow()
 }
@@ -88,11 +87,12 @@ var exchanges = sync.Pool{New: func() any {
 	return x
 }}
 
-// answerer answers a request, and reports whether the reply is whole: the connection
-// of one that is not must be closed, silently.
+// responder serves a request, and reports whether the response is complete. If it is not, the
+// caller must close the connection without sending anything more.
 type answerer func(w replier, r *nethttp.Request) (whole bool)
 
-// answerer makes the answerer of a route.
+// responder returns the responder for a route. It wraps the handler with panic recovery, logging,
+// tracing and metrics.
 func (s *Server) answerer(rt route) answerer {
 	observe := s.metrics.route(rt.method, rt.path)
 	base, _ := rt.base()
@@ -133,7 +133,7 @@ func (s *Server) answerer(rt route) answerer {
 	}
 }
 
-// handler makes gin's handler of what answers the requests of a route.
+// handler adapts a responder to gin.
 func handler(answer answerer) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		if !answer(c.Writer, c.Request) {
@@ -144,11 +144,12 @@ func handler(answer answerer) gin.HandlerFunc {
 
 func (x *exchange) serve(rt route) error {
 	x.store = x.s.unguarded
-	if x.s.stopping.Err() != nil { // for the streams and metrics, whose replies do not pass begin
+	// begin does this too, but streams and metrics do not call it.
+	if x.s.stopping.Err() != nil {
 		x.closeConnAfter()
 	}
 	if x.r.ContentLength != 0 {
-		// Nobody may keep us waiting for a body, whether it is read or not.
+		// Limit the time for sending the body, even if the handler never reads it.
 		x.extendReadDeadline(x.s.cfg.BodyTimeout)
 	}
 	if p := x.checkAccess(); p != nil {
@@ -182,12 +183,12 @@ func (x *exchange) serve(rt route) error {
 	return rt.handle(x.s, x)
 }
 
-// closeConnAfter has the connection closed behind this reply, and the client told.
+// closeConnAfter sets "Connection: close", so that the connection is closed after this response.
 func (x *exchange) closeConnAfter() { x.setHeader("Connection", "close") }
 
-// recoverPanic answers a request whose handler panicked, and reports whether it
-// could. A reply that was begun can only be cut off, so that nobody takes it
-// for a whole one.
+// recoverPanic sends an error response for a handler that has panicked, and reports whether that
+// was possible. A response that has already started must be aborted instead, so that the client
+// does not take it as complete.
 func (x *exchange) recoverPanic(p any) bool {
 	if p == nethttp.ErrAbortHandler {
 		return false
@@ -204,7 +205,7 @@ func (x *exchange) recoverPanic(p any) bool {
 	return true
 }
 
-// release gives the exchange back to the pool.
+// release resets the exchange and returns it to the pool.
 func (x *exchange) release() {
 	x.releaseBody()
 	x.resetReply()

@@ -21,7 +21,8 @@ const (
 	minReservedBodyBytes = 16 << 20
 	// shortBodyBytes is the size of admission.short.
 	shortBodyBytes = 4 << 20
-	// waitingBodyBytes limits what the requests that wait for memory have already received.
+	// waitingBodyBytes limits the total bytes already received by requests that are waiting for
+	// memory.
 	waitingBodyBytes = 32 << 20
 	// maxUploads limits the bulk uploads that run at the same time.
 	maxUploads = 16
@@ -57,15 +58,16 @@ func newAdmission(maxValue int64) admission {
 	}
 }
 
-// bodyMemory is what one request holds of admission. At most one of shared and reserved is positive.
+// bodyMemory records the memory that admission has granted to one request. At most one of shared
+// and reserved is positive.
 type bodyMemory struct {
 	shared, reserved int64
-	pool             *semaphore.Weighted // that reserved is from
+	pool             *semaphore.Weighted // the semaphore that reserved was taken from
 	waited           bool
 }
 
-// admitBody accounts for a body buffer of size bytes, or returns command.ErrBusy. The request has
-// received some bytes so far, and its body has at most whole bytes.
+// admitBody accounts for a body buffer of size bytes, or returns command.ErrBusy. received is the
+// number of bytes that have arrived so far, and whole is an upper bound on the size of the body.
 func (x *exchange) admitBody(received, size, whole int64) error {
 	a, m := &x.s.admission, &x.memory
 	if whole <= smallBody || m.reserved > 0 || size <= m.shared {
@@ -105,8 +107,8 @@ func (x *exchange) releaseBody() {
 	x.memory = bodyMemory{}
 }
 
-// waitFor acquires n units of sem. It returns busy after admissionTimeout, and command.ErrStopping
-// when the server stops first.
+// waitFor acquires n units of sem. It returns the error busy after admissionTimeout, or
+// command.ErrStopping if the server stops first.
 func (x *exchange) waitFor(sem *semaphore.Weighted, n int64, busy error) error {
 	if sem.TryAcquire(n) {
 		return nil

@@ -12,25 +12,24 @@ import (
 )
 
 const (
-	// firstBuffer is what a body is read into at first. What it grows to, its sender
-	// must have sent: to declare a length costs nothing.
+	// firstBuffer is the initial size of a body buffer. The buffer grows only as data arrives,
+	// because a client can declare a large length at no cost.
 	firstBuffer = 32 << 10
 	// unadmittedBuffer is the size up to which a body is received before admission counts it.
 	unadmittedBuffer = 2 * firstBuffer
-	// renewEvery is how many bytes of a value must arrive to earn its sender
-	// another BodyTimeout.
+	// renewEvery is the number of body bytes after which the client gets another BodyTimeout.
 	renewEvery = 64 << 10
-	// drainBytes is how much of an unwanted body is read, so that the sender
-	// gets to see why it is not wanted instead of a reset connection.
+	// drainBytes is the maximum number of bytes that are read from a rejected body. Draining lets
+	// the client see the error response instead of a connection reset.
 	drainBytes = 32 << 20
-	// drainPause is how long the sender of an unwanted body may pause.
+	// drainPause is how long the client may pause while its body is drained.
 	drainPause = 5 * time.Second
-	// drainTotal is how long all of it may take.
+	// drainTotal limits the total time for draining a body.
 	drainTotal = 30 * time.Second
 )
 
-// extendReadDeadline lets reads of the body block for at most d from now. Zero takes
-// the limit away.
+// extendReadDeadline sets the deadline for reading the body to d from now. A zero d removes the
+// deadline.
 func (x *exchange) extendReadDeadline(d time.Duration) {
 	var t time.Time
 	if d > 0 {
@@ -50,9 +49,9 @@ func (x *exchange) readBody(limit int64, text, hint string) ([]byte, error) {
 	return x.readLimitedBody(limit, func(sizes string) error { return tooLarge(text+" ("+sizes+")", hint) })
 }
 
-// readLimitedBody reads the whole body, of at most limit bytes, or gives what refuse makes of
-// the sizes in question. The caller owns the result. It returns command.ErrBusy when the node has no
-// memory for the body (see admission).
+// readLimitedBody reads the whole body. If the body exceeds limit bytes, it returns the result of
+// calling reject with a description of the sizes. It returns command.ErrBusy if the node has no
+// memory for the body (see admission). The caller owns the result.
 func (x *exchange) readLimitedBody(limit int64, refuse func(sizes string) error) ([]byte, error) {
 	declared := x.r.ContentLength
 	if declared > limit {
@@ -62,7 +61,8 @@ func (x *exchange) readLimitedBody(limit int64, refuse func(sizes string) error)
 	if declared == 0 {
 		return nil, nil
 	}
-	if arrived, ok := x.r.Body.(interface{ Take() []byte }); ok { // in a frame
+	// The body is already in memory, in a frame of a multiplexed connection.
+	if arrived, ok := x.r.Body.(interface{ Take() []byte }); ok {
 		if err := x.admitBody(declared, declared, declared); err != nil {
 			return nil, err
 		}
@@ -70,7 +70,7 @@ func (x *exchange) readLimitedBody(limit int64, refuse func(sizes string) error)
 	}
 	first, most := min(declared, firstBuffer), declared
 	if declared < 0 {
-		first, most = 512, limit+1 // one more tells too large from just fitting
+		first, most = 512, limit+1 // the extra byte detects a body over the limit
 	}
 	buf := make([]byte, 0, first)
 	renewed := 0
@@ -105,8 +105,8 @@ func (x *exchange) readLimitedBody(limit int64, refuse func(sizes string) error)
 			x.extendReadDeadline(x.s.cfg.BodyTimeout)
 		}
 	}
-	// From here on net/http listens for the client's going away, and must not
-	// take a deadline for that.
+	// After the end of the body, net/http reads from the connection to detect a disconnect. Clear
+	// the deadline so that a timeout is not mistaken for one.
 	x.extendReadDeadline(0)
 	if x.memory.waited {
 		return buf, x.checkClientWaits()
@@ -138,20 +138,20 @@ func (x *exchange) discardBody(started bool) {
 	}
 }
 
-// sizesOf says that a size is above a limit.
+// sizesOf formats a size and the limit that it exceeds, for an error message.
 func sizesOf(size, limit int64) string {
 	return strconv.FormatInt(size, 10) + " > " + strconv.FormatInt(limit, 10) + " bytes"
 }
 
-// hintMaxValue is what to do about a value that is too large.
+// hintMaxValue is the hint for a value that is too large.
 const hintMaxValue = "split the value, or raise --max-value on every node"
 
-// valueTooLarge has the words that clients look for before they split a value.
+// valueTooLarge returns the error text that Consul's clients match to decide to split a value.
 func valueTooLarge(key, sizes string) error {
 	return tooLarge("Value for key "+strconv.Quote(key)+" is too large ("+sizes+")", hintMaxValue)
 }
 
-// brokenBody says why a body could not be read to its end.
+// brokenBody converts an error from reading the body to an error for the client.
 func (x *exchange) brokenBody(err error) error {
 	if p, ok := errors.AsType[*problem](err); ok { // the token was revoked
 		return p
@@ -165,8 +165,8 @@ func (x *exchange) brokenBody(err error) error {
 	return badRequest("Request body ended early: " + err.Error()).advise("send it again, whole")
 }
 
-// drain reads what is left of the body and forgets it, within bounds, and
-// reports whether that was all of it.
+// drain discards the rest of the body, within the limits drainBytes, drainPause and drainTotal. It
+// reports whether it reached the end.
 func (x *exchange) drain() bool {
 	scrap := make([]byte, 8<<10)
 	ends := time.Now().Add(drainTotal)

@@ -12,19 +12,20 @@ import (
 	"unicode/utf8"
 )
 
-// byteOrderMark is what programs on Windows put before UTF-8.
+// byteOrderMark is the UTF-8 byte order mark, which some Windows programs write at the start of a
+// file.
 var byteOrderMark = []byte("\uFEFF")
 
 var errUTF16 = errors.New("it seems to be UTF-16: send it as UTF-8")
 
-// seemsUTF16 reports whether JSON begins with that encoding's byte-order mark, or with half a character of it.
+// seemsUTF16 reports whether b starts with a UTF-16 byte order mark, or with an ASCII character in
+// UTF-16.
 func seemsUTF16(b []byte) bool {
 	return len(b) >= 2 && (string(b[:2]) == "\xff\xfe" || string(b[:2]) == "\xfe\xff" || (b[0] == 0) != (b[1] == 0))
 }
 
-// decode decodes a body, or a part of one, that holds one JSON value and nothing
-// else. Field names are matched whatever their case, unknown ones are left alone. The
-// error is in words for the client.
+// decode decodes exactly one JSON value. It matches field names case-insensitively and ignores
+// unknown fields. Its errors are suitable for the client.
 func decode(body []byte, into any) error {
 	body = bytes.TrimPrefix(body, byteOrderMark)
 	if err := checkText(body); err != nil {
@@ -33,7 +34,7 @@ func decode(body []byte, into any) error {
 	return clientsWords(json.Unmarshal(body, into))
 }
 
-// decodeStrictly is decode that refuses unknown fields.
+// decodeStrictly is like decode but rejects unknown fields.
 func decodeStrictly(body []byte, into any) error {
 	body = bytes.TrimPrefix(body, byteOrderMark)
 	if err := checkText(body); err != nil {
@@ -50,8 +51,8 @@ func decodeStrictly(body []byte, into any) error {
 	return nil
 }
 
-// checkText refuses JSON with text that is not Unicode: the decoder would replace it,
-// and write another key than the client meant.
+// checkText rejects JSON that is not valid Unicode. encoding/json would substitute U+FFFD, and the
+// request would then write a different key than the client intended.
 func checkText(body []byte) error {
 	switch {
 	case seemsUTF16(body):
@@ -64,8 +65,8 @@ func checkText(body []byte) error {
 	return nil
 }
 
-// halfEscaped reports whether a JSON text has one half of a surrogate pair, by which
-// JSON escapes what is beyond 16 bits, without the other.
+// hasLoneSurrogate reports whether JSON text has a \u escape for one half of a UTF-16 surrogate
+// pair without the other half.
 func halfEscaped(body []byte) bool {
 	for {
 		i := bytes.IndexByte(body, '\\')
@@ -89,7 +90,7 @@ func halfEscaped(body []byte) bool {
 	}
 }
 
-// escaped16 reads the escape of the form \u12ab that b begins with.
+// escaped16 parses an escape of the form \u12ab at the start of b.
 func escaped16(b []byte) (r rune, ok bool) {
 	if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
 		return 0, false
@@ -98,7 +99,7 @@ func escaped16(b []byte) (r rune, ok bool) {
 	return rune(n), err == nil
 }
 
-// clientsWords says what the decoder found without naming the types it decodes into.
+// clientError rewrites an error from encoding/json so that it does not mention Go types.
 func clientsWords(err error) error {
 	var kind *json.UnmarshalTypeError
 	var syntax *json.SyntaxError
@@ -121,7 +122,7 @@ func clientsWords(err error) error {
 	return errors.New(strings.TrimPrefix(err.Error(), "json: "))
 }
 
-// wanted is what JSON has for a type.
+// jsonTypeName describes the JSON value that decodes into type t.
 func wanted(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Uint64:
@@ -133,7 +134,7 @@ func wanted(t reflect.Type) string {
 	case reflect.Struct:
 		return "an object"
 	case reflect.Slice:
-		if t.Elem().Kind() != reflect.Uint8 { // bytes are a string
+		if t.Elem().Kind() != reflect.Uint8 { // a byte slice is a string in JSON
 			return "an array"
 		}
 	}

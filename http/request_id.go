@@ -8,19 +8,21 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// headerRequestID names a request in its answer, the log, the audit log and its trace.
+// headerRequestID carries the ID that identifies a request in its response, the log, the audit log
+// and its trace.
 const headerRequestID = "X-Request-Id"
 
-// maxRequestID is the length up to which a client's own id is taken.
+// maxRequestID is the maximum length of a request ID that a client supplies.
 const maxRequestID = 128
 
-// wantsID reports whether a request gets its id at once. The others, short ones for one key that nobody will look up,
-// get it only if they fail.
+// wantsID reports whether a request gets an ID before it is served. Key requests that are not
+// logged and bring no ID of their own get one only if they fail, which keeps the hot path cheap.
 func (x *exchange) wantsID(rt *route) bool {
 	return !rt.fast || x.s.cfg.Audit != nil || x.r.Header[headerRequestID] != nil || x.s.log.IsDebug()
 }
 
-// requestID is the client's id for the request, or a new one. A reply that has not begun will carry it.
+// requestID returns the ID that the client has sent or, if that is missing or invalid, a new one.
+// It also sets the response header, unless the response has started.
 func (x *exchange) requestID() string {
 	if x.id == "" {
 		x.id = strings.Clone(headerValue(x.r.Header, headerRequestID))
@@ -34,7 +36,7 @@ func (x *exchange) requestID() string {
 	return x.id
 }
 
-// log is for lines about this request.
+// log returns a logger that adds the request ID and trace ID to each line.
 func (x *exchange) log() hclog.Logger {
 	log := x.s.log.With("request_id", x.requestID())
 	if x.span != nil {

@@ -8,11 +8,12 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// An option that promises something, such as waiting, a condition or a point in time, either works or is rejected. A route
-// declares the options that it implements, and checkOptions rejects the others before the handler runs. Each parameter
-// belongs to one of the following four sets, which say what happens on a route that does not declare it.
+// An option that promises something, such as waiting, a condition or a point in time, either works
+// or is rejected. A route declares the options that it implements, and checkOptions rejects the
+// others before the handler runs. Each parameter belongs to one of the following four sets, which
+// determine how it is treated on a route that does not declare it.
 var (
-	// paramsAlwaysChecked are rejected.
+	// paramsAlwaysChecked are rejected on every route that does not declare them.
 	paramsAlwaysChecked = set(
 		paramCAS, paramAcquire, paramRelease, paramAwait, paramJournaled, paramRev, paramAt, paramChange, paramFrom, paramTo,
 		paramLimit, paramAfter, paramStream, paramInit,
@@ -20,7 +21,8 @@ var (
 	// paramsCheckedOnReads are rejected on GET. Writes are linearizable and do not block, and Consul's clients send these
 	// parameters with them.
 	paramsCheckedOnReads = set(paramConsistent, paramMaxStale, paramMinIndex, paramIndex)
-	// paramsCheckedOnWrites are rejected on all methods but GET, because the write would do something else than they say.
+	// paramsCheckedOnWrites are rejected on all methods except GET, because ignoring them would
+	// change the meaning of the write.
 	paramsCheckedOnWrites = set(paramFlags, paramSeparator)
 	// paramsHarmless are ignored. They promise nothing (stale, wait), or only affect the form of a response, or only have a
 	// meaning on their own routes.
@@ -55,7 +57,8 @@ type options struct {
 	implemented params
 	// tolerated are parameters that the route accepts without reading them.
 	tolerated params
-	// readBarrier says that the handler takes no read options. They are enforced before it runs.
+	// readBarrier is set if the handler ignores the read options. The server then enforces them
+	// before it calls the handler.
 	readBarrier bool
 	// idempotent says that a request can safely be repeated if it has an Idempotency-Key.
 	idempotent bool
@@ -81,7 +84,7 @@ func routeOptions() map[string]options {
 		"PUT /v1/txn":        idempotent,
 
 		"PUT /v1/session/create":      idempotent,
-		"PUT /v1/session/destroy/*id": idempotent, // by nature, as is a renewal
+		"PUT /v1/session/destroy/*id": idempotent, // naturally idempotent, as is renew
 		"PUT /v1/session/renew/*id":   idempotent,
 
 		"GET /v1/undo/*prefix":     plan,
@@ -93,7 +96,7 @@ func routeOptions() map[string]options {
 		"PUT /v1/operator/tls":                     idempotent,
 		"PUT /v1/backup":                           idempotent,
 		"DELETE /v1/backup":                        idempotent,
-		"PUT /v1/replica/pause":                    idempotent, // by nature, as is resume
+		"PUT /v1/replica/pause":                    idempotent, // naturally idempotent, as is resume
 		"PUT /v1/replica/resume":                   idempotent,
 
 		"GET /v1/status/leader":               consulStatus,
@@ -118,7 +121,7 @@ func routeOptions() map[string]options {
 	}
 }
 
-// withOptions completes the routes with their options.
+// withOptions sets the options and the rejected parameters of each route.
 func withOptions(all []route) []route {
 	options := routeOptions()
 	for i := range all {
@@ -126,7 +129,8 @@ func withOptions(all []route) []route {
 		rt.options = options[rt.method+" "+rt.path]
 		rt.params |= rt.implemented
 		switch {
-		case !rt.scoped(): // the web UI and the probes, to whose URLs browsers and monitors add what they like
+		// Browsers and monitors add arbitrary parameters to the URLs of the web UI and the probes.
+		case !rt.scoped():
 			continue
 		case rt.method == nethttp.MethodGet:
 			rt.rejected = paramsAlwaysChecked | paramsCheckedOnReads
@@ -168,7 +172,8 @@ func (x *exchange) checkOptions(rt *route) error {
 	return unsupportedOption(rt, "header", name)
 }
 
-// onlyAwaitsNone reports whether a request says await=none, which is true of any route that cannot wait.
+// onlyAwaitsNone reports whether the only await parameter is await=none. Every route that cannot
+// wait satisfies that option.
 func onlyAwaitsNone(u *url.URL) bool {
 	values := u.Query()[paramNames[paramAwait]]
 	return len(values) == 1 && values[0] == "none"
@@ -212,7 +217,7 @@ func (x *exchange) awaitIndex(t command.Target, o command.ReadOptions) error {
 	return err
 }
 
-// boolean reads a parameter that is true if it has no value.
+// boolean parses a boolean parameter. A parameter that is present without a value is true.
 func (q *query) boolean(p param) (bool, error) {
 	if q.get(p) == "" {
 		return q.has(p), nil

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// param is one query parameter some route reads.
+// param identifies a query parameter.
 type param uint8
 
-// The parameters. A route sees only those that it declares; request_options.go says which of the others it rejects. Names that
-// are not listed here are ignored.
+// The known query parameters. A route sees only the parameters that it declares, and
+// request_options.go determines which of the others it rejects. Unknown names are ignored.
 const (
 	paramDatacenter param = iota
 	paramDC
@@ -73,7 +73,7 @@ const (
 	howManyParams
 )
 
-// paramNames are the names as the description of the API spells them.
+// paramNames holds the name of each parameter, as spelled in the OpenAPI description.
 var paramNames = [howManyParams]string{
 	paramDatacenter: "datacenter",
 	paramDC:         "dc",
@@ -139,7 +139,7 @@ var paramNames = [howManyParams]string{
 
 // paramsByName finds a parameter by its name.
 var paramsByName = func() map[string]param {
-	m := map[string]param{"seperator": paramSeparator, "dry-run": paramDryRun} // as some clients write them
+	m := map[string]param{"seperator": paramSeparator, "dry-run": paramDryRun} // spellings that some clients use
 	for p, name := range paramNames {
 		m[name] = param(p)
 	}
@@ -165,8 +165,8 @@ var (
 	paramsOfReads    = set(paramStale, paramConsistent, paramMaxStale, paramMinIndex, paramIndex, paramWait)
 )
 
-// query is the parsed query string: the parameters the route declares, each
-// with the first value it was given.
+// query is a parsed query string. It holds the first value of each parameter that the route
+// declares.
 type query struct {
 	given  params
 	values [howManyParams]string
@@ -176,7 +176,7 @@ type query struct {
 
 func (q *query) has(p param) bool { return q.given.has(p) }
 
-// get gives a parameter's value, empty when it was not given.
+// get returns the value of a parameter, or "" if it is absent.
 func (q *query) get(p param) string {
 	if !q.given.has(p) {
 		return ""
@@ -184,9 +184,9 @@ func (q *query) get(p param) string {
 	return q.values[p]
 }
 
-// parse reads raw, keeping what allowed names. A broken escape in one of those
-// is refused rather than dropped: a write must not lose its condition. For the
-// same reason, a condition or selection may not be repeated with another value.
+// parse parses the query string raw and keeps the parameters in allowed. An invalid escape in one
+// of them is an error, because dropping the parameter could remove the condition of a write. For
+// the same reason, a condition or selection may not be repeated with a different value.
 func (q *query) parse(raw string, allowed params) error {
 	q.given, q.undeclared = 0, 0
 	for raw != "" {
@@ -195,7 +195,7 @@ func (q *query) parse(raw string, allowed params) error {
 		name, value, _ := strings.Cut(pair, "=")
 		name, err := unescape(name)
 		if err != nil {
-			continue // whatever it names, we do not know it
+			continue // not a known parameter
 		}
 		p, known := paramsByName[name]
 		if !known {
@@ -227,7 +227,7 @@ func unescape(s string) (string, error) {
 	return url.QueryUnescape(s)
 }
 
-// number reads an unsigned integer; zero when the parameter was not given.
+// number parses an unsigned integer parameter. It returns 0 if the parameter is absent.
 func (q *query) number(p param) (uint64, error) {
 	if !q.has(p) {
 		return 0, nil
@@ -239,7 +239,7 @@ func (q *query) number(p param) (uint64, error) {
 	return n, nil
 }
 
-// countedNumber is number for what is counted from 1: revisions and limits.
+// positiveNumber is like number but rejects an explicit 0. It is for revisions and limits.
 func (q *query) countedNumber(p param) (uint64, error) {
 	n, err := q.number(p)
 	if err == nil && n == 0 && q.has(p) {
@@ -248,10 +248,11 @@ func (q *query) countedNumber(p param) (uint64, error) {
 	return n, err
 }
 
-// longestWait bounds the time a client may ask to be kept waiting.
+// maxWait is the upper limit of the wait parameter.
 const longestWait = 10 * time.Minute
 
-// index reads the index that the client knows; 0 when it names none.
+// index parses the index parameter, which is the last index that the client has seen. It returns 0
+// if the parameter is absent.
 func (q *query) index() (index uint64, err error) {
 	if v := q.get(paramIndex); v != "" {
 		if index, err = strconv.ParseUint(v, 10, 64); err != nil {
@@ -261,8 +262,8 @@ func (q *query) index() (index uint64, err error) {
 	return index, nil
 }
 
-// waiting reads wait, 0 when it is not given or negative. It is judged on every
-// read, and so is index.
+// waiting parses the wait parameter and limits it to maxWait. It returns 0 if the parameter is
+// absent or negative. It also validates the index parameter, so that every read checks both.
 func (q *query) waiting() (wait time.Duration, err error) {
 	if _, err := q.index(); err != nil {
 		return 0, err
@@ -275,8 +276,8 @@ func (q *query) waiting() (wait time.Duration, err error) {
 	return min(max(wait, 0), longestWait), nil
 }
 
-// scope refuses what this cluster does not have: other datacenters, and
-// namespaces and partitions of any name but the default one.
+// scope rejects a request that names another datacenter, or a namespace or partition other than the
+// default.
 func (q *query) scope(datacenter string, h nethttp.Header) error {
 	dc := q.get(paramDatacenter)
 	if dc == "" {
@@ -300,7 +301,7 @@ func (q *query) scope(datacenter string, h nethttp.Header) error {
 	return nil
 }
 
-// defaultScope reports whether a namespace or partition is the one there is.
+// defaultScope reports whether name is the default namespace or partition. Holdfast has no others.
 func defaultScope(name string) bool { return name == "" || name == "default" }
 
 func foreignScope(parameter, value string) error {

@@ -11,8 +11,9 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// startSpan begins the span of a request to the API, below the client's if it sent a traceparent. Probes, scrapes and
-// the page's files have none. A span names the route, never a key.
+// startSpan starts the trace span of an API request, as a child of the client's span if the request
+// has a traceparent header. Probes, metric scrapes and files of the web UI are not traced. A span
+// names the route, never a key.
 func (x *exchange) startSpan(rt *route) {
 	if !strings.HasPrefix(rt.path, "/v1/") {
 		return

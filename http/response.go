@@ -12,13 +12,13 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
-// resetReply forgets what was gathered for the reply.
+// resetReply discards the buffered response body.
 func (x *exchange) resetReply() {
 	x.out, x.more, x.gathered = x.out[:0], nil, 0
 }
 
-// extendBuffer begins a new buffer when the current one is full, so that a long reply
-// is never copied to grow.
+// extendBuffer starts a new buffer if the current one is full, so that a large response grows
+// without being copied.
 func (x *exchange) extendBuffer() {
 	if len(x.out) < pieceSize {
 		return
@@ -35,8 +35,9 @@ var (
 	kindNDJSON = []string{"application/x-ndjson"}
 )
 
-// reply sends the buffered body. Like the other reply methods, it is meant to be the result of a handler.
-// It returns nil even if the write fails, because the client is gone then and cannot be told.
+// reply sends the buffered body. Like the other reply methods, it is meant to be the result of a
+// handler. It returns nil even if the write fails, because the client is then gone and cannot
+// receive an error.
 func (x *exchange) reply(status int, kind []string) error {
 	x.setHeader("Content-Type", kind[0])
 	size := x.gathered + int64(len(x.out))
@@ -49,12 +50,12 @@ func (x *exchange) reply(status int, kind []string) error {
 			return nil
 		}
 	}
-	_ = x.write(x.out) // the client is gone; there is nobody to tell
+	_ = x.write(x.out) // fails only if the client is gone
 	x.endIndented()
 	return nil
 }
 
-// replyJSON sends what out and more hold, indented when the client asked.
+// replyJSON sends the buffered body as JSON, indented if the request has the pretty parameter.
 func (x *exchange) replyJSON(status int) error {
 	if x.indentReply(); x.indenter != nil && x.gathered == 0 && len(x.out) <= pieceSize {
 		x.out = append(append(x.out[:0:0], x.indenter.Indent(x.out)...), '\n')
@@ -63,18 +64,18 @@ func (x *exchange) replyJSON(status int) error {
 	return x.reply(status, kindJSON)
 }
 
-// indentReply has what is written from now on indented if the client asked.
+// indentReply turns on indentation for later writes if the request has the pretty parameter.
 func (x *exchange) indentReply() {
 	if x.q.has(paramPretty) {
 		x.indenter = &jsonenc.Indenter{}
 	}
 }
 
-// endIndented ends a reply that was indented as it was written.
+// endIndented writes the final newline of a response that was indented during writing.
 func (x *exchange) endIndented() {
 	if x.indenter != nil {
 		x.indenter = nil
-		_ = x.write([]byte{'\n'}) // as above
+		_ = x.write([]byte{'\n'}) // fails only if the client is gone
 	}
 }
 
@@ -101,21 +102,21 @@ func (x *exchange) replyEmpty(status int) error {
 // beginStream sends the status 200 and the headers of a response whose body follows in pieces.
 func (x *exchange) beginStream() { _ = x.replyEmpty(nethttp.StatusOK) }
 
-// begin sets the status of a reply. The server's own write deadline, set when
-// the request arrived, serves for what is small and soon; a reply that took
-// its time needs a new one.
+// begin sets the response status. The write deadline that was set when the request arrived is
+// enough for a quick response, so begin renews it only if the request has taken a while.
 func (x *exchange) begin(status int) {
 	if time.Since(x.start) > x.s.cfg.WriteTimeout/4 {
 		x.extendWriteDeadline()
 	}
-	if x.s.stopping.Err() != nil { // also since the request came
+	// Shutdown may have started since the request arrived.
+	if x.s.stopping.Err() != nil {
 		x.closeConnAfter()
 	}
 	x.w.WriteHeader(status)
 }
 
-// write sends b in pieces, each of a long reply under its own deadline: one
-// that moves is not cut off, one that the client does not take is.
+// write sends b in pieces. Each piece of a large response gets its own deadline, so a slow client
+// can finish while a stalled client times out.
 func (x *exchange) write(b []byte) error {
 	long := x.gathered > 0 || len(b) > pieceSize
 	for len(b) > 0 {
@@ -141,7 +142,7 @@ func (x *exchange) extendWriteDeadline() {
 	_ = nethttp.NewResponseController(x.w).SetWriteDeadline(time.Now().Add(x.s.cfg.WriteTimeout))
 }
 
-// fail answers with the status and text of err.
+// fail sends the error response for err.
 func (x *exchange) fail(err error) {
 	x.requestID()
 	if x.r.Method == nethttp.MethodGet {
@@ -179,8 +180,8 @@ func (x *exchange) failRead(info *command.ReadInfo, err error) error {
 	return x.s.explainAbandoned(err)
 }
 
-// explainAbandoned gives command.ErrStopping for a read that Shutdown has cancelled. It is not for
-// writes, which may have happened.
+// explainAbandoned returns command.ErrStopping in place of the error of a read that Shutdown has
+// canceled. It must not be used for writes, which may have been committed.
 func (s *Server) explainAbandoned(err error) error {
 	if s.requests.Err() != nil && errors.Is(err, context.Canceled) {
 		return command.ErrStopping

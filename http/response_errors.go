@@ -10,20 +10,19 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
-// problem is a failure as a client sees it.
+// problem is an error with the status, code and texts of an HTTP error response.
 type problem struct {
 	status int
 	code   string // stable, for programs
-	text   string // what was wrong: the body of a plain text reply
-	hint   string // what to do about it
-	// hintInText: a plain text reply has the hint too, behind the words that clients look for.
+	text   string // the cause; the body of a plain-text response
+	hint   string // the suggested remedy
+	// hintInText appends the hint to a plain-text response, after the text that clients match.
 	hintInText bool
 }
 
 func (p *problem) Error() string { return p.text }
 
-// Codes of problems that arise in this package, beside those of package
-// command.
+// Error codes that this package adds to the codes of package command.
 const (
 	codeBadRequest       = "bad_request"
 	codeTooLarge         = "too_large"
@@ -35,7 +34,7 @@ const (
 	codeMethodNotAllowed = "method_not_allowed"
 	codeNoDatacenter     = "no_datacenter"
 	codeInternal         = "internal"
-	codeForbidden        = "forbidden" // as command.ErrForbidden has it
+	codeForbidden        = "forbidden" // same as command.ErrForbidden
 	codeTooMany          = "too_many_requests"
 	codeTooManyConns     = "too_many_connections"
 )
@@ -44,18 +43,18 @@ const (
 // that a node, and not a proxy, has rejected the request.
 const headerError = "X-Holdfast-Error"
 
-// row is what the table says about one error code of package command.
+// errorRow describes the response for one error code of package command.
 type row struct {
 	status int
-	// bare: clients compare the text, so an occurrence's detail stays out.
+	// bare omits the error's detail from the text, because clients compare the text exactly.
 	bare bool
-	// detail: clients know the text, which is all of the occurrence's detail.
+	// detail uses only the error's detail as the text, because that is the wording that clients
+	// match.
 	detail bool
 }
 
-// table gives each error of package command its status. Clients that watch
-// locks retry on network errors and on the exact status 500, so that is what
-// every trouble with leadership gets.
+// errorTable maps each error code of package command to its response. Consul's lock clients retry
+// only on network errors and on status 500, so all leadership errors use that status.
 var table = map[string]row{
 	command.ErrNoLeader.Code:       {status: nethttp.StatusInternalServerError, bare: true},
 	command.ErrNotLeader.Code:      {status: nethttp.StatusInternalServerError},
@@ -124,31 +123,33 @@ var errNoDatacenter = &problem{
 	text: "No path to datacenter", hint: "a cluster has one datacenter: leave dc out",
 }
 
-// badRequest is the client's fault. The text says what was wrong, and by that often
-// what to do; a hint that says more is put in by advise.
+// badRequest returns a problem with status 400 and a generic hint. Use advise to set a more
+// specific hint.
 func badRequest(text string) *problem {
 	return &problem{status: nethttp.StatusBadRequest, code: codeBadRequest, text: text, hint: "GET /v1/openapi.json describes all requests"}
 }
 
-// tooLarge refuses a request, or a part of one, for its size.
+// tooLarge returns a problem with status 413, for a request or a part of one that exceeds a size
+// limit.
 func tooLarge(text, hint string) *problem {
 	return &problem{status: nethttp.StatusRequestEntityTooLarge, code: codeTooLarge, text: text, hint: hint}
 }
 
-// reworded is the problem that e is, in words that clients of the dialect know.
+// reworded returns the problem for e with a different text, such as the wording that Consul's
+// clients match.
 func reworded(e *command.Error, text string) *problem {
 	return &problem{status: table[e.Code].status, code: e.Code, text: text, hint: e.Hint}
 }
 
-// advise returns p with a hint of its own.
+// advise returns a copy of p with the given hint.
 func (p *problem) advise(hint string) *problem {
 	q := *p
 	q.hint = hint
 	return &q
 }
 
-// explain finds the problem in err. known is false when nothing but a status
-// 500 can be told of it, so that the cause belongs in the log.
+// explain converts err to a problem. known is false for an unexpected error, which the client sees
+// only as an internal error, so the caller should log the cause.
 func explain(err error) (p *problem, known bool) {
 	if p, ok := errors.AsType[*problem](err); ok {
 		return p, true
@@ -183,8 +184,8 @@ func explain(err error) (p *problem, known bool) {
 	}, false
 }
 
-// wantsJSON reports whether the client named application/json as something it
-// accepts; it then gets errors in that form.
+// wantsJSON reports whether the Accept header names application/json. Such a client gets errors as
+// JSON.
 func wantsJSON(h nethttp.Header) bool {
 	for _, v := range h["Accept"] {
 		if strings.Contains(v, "application/json") {
@@ -194,8 +195,8 @@ func wantsJSON(h nethttp.Header) bool {
 	return false
 }
 
-// appendProblem writes the JSON form of p. status goes along where there is no
-// status line to carry it.
+// appendProblem appends the JSON form of p. withStatus adds the status, for an error inside a
+// response whose status line has already been sent.
 func appendProblem(b []byte, p *problem, withStatus bool) []byte {
 	b = append(b, `{"error":`...)
 	b = jsonenc.AppendString(b, p.code)

@@ -8,39 +8,41 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
-// headerSetter is a replier that takes fields without a map.
+// headerSetter is implemented by response writers that can set a header without using a map.
 type headerSetter interface{ SetHeader(name, value string) }
 
-// setHeader sets a field of the reply. Its name is in canonical form.
+// setHeader sets a response header. name must be in canonical form.
 func (x *exchange) setHeader(name, value string) {
 	if x.setter != nil {
 		x.setter.SetHeader(name, value)
 		return
 	}
 	if len(x.headerValues) == 0 {
-		x.headerValues = make([]string, 64) // for many replies, each of which takes its own part
+		// One allocation serves many responses. Each header uses its own element.
+		x.headerValues = make([]string, 64)
 	}
 	x.headerValues[0] = value
 	x.w.Header()[name], x.headerValues = x.headerValues[:1:1], x.headerValues[1:]
 }
 
-// oldestHeader says since which revision history is kept.
+// oldestHeader sets the header with the oldest revision in history.
 func (x *exchange) oldestHeader(info *command.ReadInfo) {
 	if info.Oldest > 0 {
 		x.setHeader("X-Holdfast-Oldest", strconv.FormatUint(info.Oldest, 10))
 	}
 }
 
-// clusterHeader names the cluster whose history is read: places in that of another one
-// mean nothing in it.
+// clusterHeader sets the header with the cluster ID. Clients need it because a position in one
+// cluster's history is meaningless in another cluster.
 func (x *exchange) clusterHeader(v command.View) {
 	if id := v.Cluster().ID; id != "" {
 		x.setHeader("X-Holdfast-Cluster", id)
 	}
 }
 
-// readHeaders says what the answer of a read is worth. All numbers share one string, since this is
-// the hot path. Index 0 sends no index: the read failed. tag is the index as an entity tag.
+// readHeaders sets the headers that describe the index, source and staleness of a read, and returns
+// the index as an entity tag. An index of 0, as for a failed read, omits X-Consul-Index. This is
+// the hot path, so all numbers share one string allocation.
 func (x *exchange) readHeaders(info *command.ReadInfo, index uint64) (tag string) {
 	var scratch [80]byte
 	b := append(scratch[:0], '"')
@@ -52,7 +54,8 @@ func (x *exchange) readHeaders(info *command.ReadInfo, index uint64) (tag string
 	b = jsonenc.AppendUint(b, info.Revision)
 	endApplied := len(b)
 	if info.StalenessKnown {
-		b = jsonenc.AppendUint(b, milliseconds(info.Staleness+time.Millisecond-1)) // an upper bound: round up
+		// Staleness is an upper bound, so round it up.
+		b = jsonenc.AppendUint(b, milliseconds(info.Staleness+time.Millisecond-1))
 	}
 	all := string(b)
 
@@ -77,8 +80,8 @@ func (x *exchange) readHeaders(info *command.ReadInfo, index uint64) (tag string
 
 func milliseconds(d time.Duration) uint64 { return uint64(max(d, 0) / time.Millisecond) }
 
-// statusHeaders are the read headers of an answer made of the node's own
-// knowledge rather than of a view.
+// statusHeaders sets the read headers for a response that is based on the node's status rather than
+// on a view.
 func (x *exchange) statusHeaders(st *command.NodeStatus) {
 	x.setHeader("X-Consul-Knownleader", strconv.FormatBool(st.Leader != "" || st.LeaderID != ""))
 	x.setHeader("X-Consul-Lastcontact", strconv.FormatUint(milliseconds(st.LastContact), 10))

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
-// appendEntry writes a record as the entry of a KV reply.
+// appendEntry appends a record as an entry of a KV response.
 func appendEntry(b []byte, r *command.Record) []byte {
 	b = append(b, `{"LockIndex":`...)
 	b = jsonenc.AppendUint(b, r.LockIndex)
@@ -33,7 +33,7 @@ func appendEntry(b []byte, r *command.Record) []byte {
 	return append(b, '}')
 }
 
-// appendPair writes a record in the form of `consul kv export`.
+// appendPair appends a record in the format of `consul kv export`.
 func appendPair(b []byte, r *command.Record) []byte {
 	b = append(b, `{"key":`...)
 	b = jsonenc.AppendString(b, r.Key)
@@ -44,7 +44,7 @@ func appendPair(b []byte, r *command.Record) []byte {
 	return append(b, '}')
 }
 
-// What a change did, as replies name it.
+// The values of the Op field of a change.
 const (
 	opPut    = "put"
 	opDelete = "delete"
@@ -52,7 +52,7 @@ const (
 	opUnlock = "unlock"
 )
 
-// appendChange writes one change of a key; before may be nil.
+// appendChange appends one change of a key. before is the previous record, and may be nil.
 func appendChange(b []byte, c *command.Change, op string, before *command.Record) []byte {
 	b = append(b, `{"Index":`...)
 	b = jsonenc.AppendUint(b, c.At.Revision)
@@ -76,7 +76,7 @@ func appendChange(b []byte, c *command.Change, op string, before *command.Record
 	return append(b, '}')
 }
 
-// appendAuthor writes what is known of who asked for a change.
+// appendAuthor appends the non-empty fields of a change's author as a JSON object.
 func appendAuthor(b []byte, a *command.Author) []byte {
 	start := len(b)
 	for _, field := range [...]struct{ name, value string }{
@@ -107,7 +107,7 @@ func addressText(a netip.Addr) string {
 	return a.String()
 }
 
-// orNone makes of no list an empty one, so that it is [] in JSON and not null.
+// orNone replaces a nil slice with an empty one, so that it is encoded as [] instead of null.
 func orNone[T any](list []T) []T {
 	if list == nil {
 		return []T{}

@@ -7,15 +7,15 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// newPageSlots limits how many pages of long answers are made at once. Beside them processors are
-// left for what keeps the leader in office.
+// newPageSlots returns the semaphore that limits how many pages of large responses are built at
+// once. It leaves half of the CPUs free for other work, such as the heartbeats that keep the leader
+// elected.
 func newPageSlots() chan struct{} { return make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)) }
 
-// stream sends a long JSON answer of which x.out has the first page: as the client takes
-// it, and without holding more than a page. next makes the following one in x.out, and
-// x.read.goesOn says whether another comes. However slow clients are, and however many
-// there are, that costs the node little but connections. When a page cannot be made any
-// more, the connection is cut off: only that tells the client that this is not all.
+// stream sends a large JSON response whose first page is in x.out. While x.read.hasNextPage is set,
+// it calls next to build the following page in x.out. It holds only one page at a time and proceeds
+// at the client's pace, so slow clients cost little more than their connections. If next fails,
+// stream aborts the connection, which is the only way to signal that the body is incomplete.
 func (x *exchange) stream(next func() error) error {
 	x.w.Header()["Content-Type"] = kindJSON
 	x.begin(nethttp.StatusOK)
@@ -26,7 +26,7 @@ func (x *exchange) stream(next func() error) error {
 	x.indentReply()
 	for {
 		if x.extendWriteDeadline(); x.write(x.out) != nil {
-			return nil // the client is gone; there is nobody to tell
+			return nil // the client is gone
 		}
 		if !x.read.goesOn {
 			x.endIndented()
@@ -40,7 +40,7 @@ func (x *exchange) stream(next func() error) error {
 	}
 }
 
-// pageAt makes the next page of an answer that began at a revision, when it is its turn.
+// pageAt waits for a page slot, and then calls page with a view of the state at revision.
 func (x *exchange) pageAt(revision uint64, page func(command.View) error) error {
 	select {
 	case x.s.pageSlots <- struct{}{}:

@@ -25,35 +25,34 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// What Config has by default.
+// Default values for the fields of Config.
 const (
 	DefaultSessionTTLMin = 10 * time.Second
 	DefaultOnceRetention = 15 * time.Minute
 	DefaultOnceBytes     = 64 << 20
 )
 
-// Config is how the API behaves. The zero value of each field is a sensible
-// choice.
+// Config configures a Server. The zero value of each field selects a sensible default.
 type Config struct {
-	// Datacenter is the one name a client may give as dc; "dc1" when empty.
-	// All nodes of a cluster must have the same.
+	// Datacenter is the only name that clients may pass in the dc parameter. The default is "dc1".
+	// It must be the same on all nodes of a cluster.
 	Datacenter string
-	// Version is Holdfast's own version, shown to people.
+	// Version is the Holdfast version that is shown to users.
 	Version string
 
-	// MaxValue is the largest value of a key in bytes. Terraform needs at least
-	// the default, command.DefaultMaxValue. Larger values make larger log
-	// entries, and so longer pauses for everyone else.
+	// MaxValue is the maximum size of a value in bytes. Terraform needs at least the default,
+	// command.DefaultMaxValue. Larger values make larger log entries, which delay all other writes
+	// for longer.
 	MaxValue int64
-	// MaxRecord bounds the JSON of one record of a bulk upload in bytes, which
-	// is what an upload may make this node hold in memory several times over.
-	// By default twice MaxValue and 64 KiB, room for base64 and the key.
+	// MaxRecord limits the JSON size of one record of a bulk upload, in bytes. An upload may hold
+	// several records of this size in memory. The default is twice MaxValue plus 64 KiB, which
+	// leaves room for base64 and the key.
 	MaxRecord int64
-	// MaxReply bounds the answer of a transaction that only reads, in bytes, and the
-	// changes of one index; 256 MiB by default. Listings have no such bound.
+	// MaxReply limits the response to a read-only transaction, and the changes of a single
+	// revision, in bytes. The default is 256 MiB. Key listings are streamed and have no limit.
 	MaxReply int64
-	// MaxHeaderBytes bounds request line and headers, and with them the length
-	// of a key as it is escaped; 64 KiB by default.
+	// MaxHeaderBytes limits the request line and headers, and therefore also the escaped length of
+	// a key. The default is 64 KiB.
 	MaxHeaderBytes int
 
 	// ReadHeaderTimeout is how long a client may take to send its headers;
@@ -62,45 +61,49 @@ type Config struct {
 	// BodyTimeout is how long the sender of a body may pause; 30 s by default.
 	// A single value must also arrive at 64 KiB per BodyTimeout at least.
 	BodyTimeout time.Duration
-	// WriteTimeout is how long a client may take to accept a piece of a reply
-	// (up to 256 KiB); 30 s by default.
+	// WriteTimeout is how long a client may take to accept each piece of a response, of up to 256
+	// KiB. The default is 30 s.
 	WriteTimeout time.Duration
 	// IdleTimeout is how long a connection may be kept without a request;
 	// 2 min by default.
 	IdleTimeout time.Duration
 
-	// Linger is how long a node that stops still takes requests on the connections there
-	// are, each answered with "Connection: close"; 100 ms by default. A request that the
-	// client had sent when the stop began would find its connection closed without.
+	// Linger is how long a stopping node still accepts requests on existing connections, responding
+	// with "Connection: close". Without it, a request that was already in transit would find its
+	// connection closed. The default is 100 ms.
 	Linger time.Duration
 
-	// SessionTTLMin is the shortest TTL of a session other than none; 10 s by default.
-	// A session is ended after twice its TTL without a renewal, so a short one must
-	// survive what a client may have to wait for a new leader.
+	// SessionTTLMin is the shortest nonzero TTL of a session. The default is 10 s. A session
+	// expires after twice its TTL without a renewal, and that time must be longer than a client may
+	// have to wait for a new leader.
 	SessionTTLMin time.Duration
-	// OnceRetention is how long the result of a write with an idempotency key is
-	// remembered; 15 min by default. OnceBytes bounds all that is remembered, on every
-	// node; 64 MiB by default. Beyond it writes with keys are refused.
+	// OnceRetention is how long the result of a write with an idempotency key is stored. The
+	// default is 15 min. OnceBytes limits the total size of the stored results on each node, and
+	// defaults to 64 MiB. When that limit is reached, writes with an idempotency key are rejected.
 	OnceRetention time.Duration
 	OnceBytes     int64
 
-	// Access says who may talk to the API. It is asked again and again, and what it gives is not changed. By default
-	// everybody may, within bounds that nobody meets.
+	// Access returns the current restrictions on clients. It is called for every connection and
+	// request, and the value that it returns must not be modified afterwards. The default allows
+	// all addresses, with generous connection limits.
 	Access func() *Access
 
-	// ACL has each request judged by its token; nil lets everybody do everything.
+	// ACL turns on token-based authorization. If it is nil, every request is allowed.
 	ACL *ACL
 
-	// Backups serves journals, the backup and undo; with nil their paths do not exist.
+	// Backups serves the routes for journals, the backup and undo. If it is nil, those routes
+	// return 404.
 	Backups Backups
 	// Changes provides the changes that an undo selects from. It must be set if Backups is.
 	Changes ChangeSource
 
-	// Audit gets a line of JSON for each request that is refused, or changes how the cluster works or who may do what.
-	// Each is one call of Write.
+	// Audit, if set, receives one line of JSON for each request that is denied or that changes the
+	// cluster's configuration or ACLs. Each line is a single call of Write.
 	Audit io.Writer
 
-	// Jobs are the cluster's sends and mirrors. Dial reaches the owners of mirrors; nil is TCP.
+	// Jobs serves the routes for transfers between clusters, such as sends and mirrors. Dial,
+	// below, connects to the cluster that owns a mirror in order to forward writes. If Dial is nil,
+	// TCP is used.
 	Jobs Jobs
 	// Lockouts serves the routes that change lockouts and join tokens. If it is nil, they fail.
 	Lockouts Lockouts
@@ -108,20 +111,19 @@ type Config struct {
 
 	// OpenAPI is the description served at /v1/openapi.json.
 	OpenAPI []byte
-	// Metrics are shown at /metrics beside the API's own and the node's.
+	// Metrics are exported at /metrics in addition to the metrics of the API and the node.
 	Metrics []Metric
-	// Log, already named for this part, receives what goes wrong inside;
-	// each request only at the level trace.
+	// Log receives internal errors and, at trace level, every request. The caller sets its name.
 	Log hclog.Logger
-	// Tracer, when set, records requests.
+	// Tracer, if set, records a span for each API request.
 	Tracer trace.Tracer
 }
 
-// Metric is one figure of another part of the process.
+// Metric is a value that another part of the process exports through /metrics.
 type Metric struct {
 	// Name is the full Prometheus name, such as holdfast_store_keys.
 	Name, Help string
-	// Counter tells a figure that only grows from one that goes both ways.
+	// Counter is true for a value that only increases, and false for a gauge.
 	Counter bool
 	// Value is called at each scrape; it must be quick and safe to call at
 	// any time.
@@ -171,48 +173,47 @@ type Server struct {
 	engine    *gin.Engine
 	server    *nethttp.Server
 	fast      *fastconn.Server // serves each connection until it needs net/http
-	// ofKeys answers requests for keys, by method, and multiplexed has the connections that many
-	// requests share.
+	// keyResponders holds the responders for /v1/kv by method. multiplexed counts the open
+	// multiplexed connections.
 	ofKeys      map[string]answerer
 	multiplexed sync.WaitGroup
 
 	barriers  barriers
 	feeds     *feedHub
-	pageSlots chan struct{}       // holds those who make a page of a long answer
-	answers   *semaphore.Weighted // room for large answers that are kept in memory until they are sent
+	pageSlots chan struct{}       // see newPageSlots
+	answers   *semaphore.Weighted // bytes of large transaction results not yet sent
 	admission admission
 	limiter   *connlimit.Limiter
 	clients   clients
-	tokens    *acl.Resolver // nil without access control
+	tokens    *acl.Resolver // nil if ACLs are off
 	// scopesByToken is set once all members keep idempotency keys per token.
 	scopesByToken atomic.Bool
 	owners        ownerLinks
 
-	// stopping is closed when Shutdown begins: uploads end then, and readyz
-	// says no.
+	// stopping is canceled when Shutdown begins. Uploads then stop, and /readyz fails.
 	stopping context.Context
 	stop     context.CancelFunc
-	// leaderless wakes sleepers while there is no leader. To sleep on would be to say that
-	// nothing has changed, which a node that is cut off cannot know.
+	// leaderless wakes blocking queries while there is no leader. A query that kept waiting would
+	// imply that nothing has changed, which a node that is cut off cannot know.
 	leaderless wake.Signal
-	// toNetHTTP has the connections that fast hands off.
+	// toNetHTTP passes to net/http the connections that fast hands off.
 	toNetHTTP handoff
-	// handoffEnded is closed when net/http takes no more of them.
+	// handoffEnded is closed when net/http has stopped accepting from toNetHTTP.
 	handoffEnded chan struct{}
-	listener     atomic.Pointer[net.Listener] // that of Serve, nil before
+	listener     atomic.Pointer[net.Listener] // set by Serve
 	closing      atomic.Bool                  // Shutdown has begun
-	// requests ends, with the contexts of all requests, when Shutdown's time
-	// is up.
+	// requests is the parent of all request contexts. It is canceled when the context of Shutdown
+	// is done.
 	requests context.Context
 	abandon  context.CancelFunc
-	// connections ends lastAnswers later, in which the requests say that they were abandoned.
+	// connections is canceled cancelGrace after requests, which gives the canceled requests time to
+	// respond.
 	connections context.Context
 	disconnect  context.CancelFunc
 	lastAnswers time.Duration
 }
 
-// New makes the API of n. It panics when two Metrics have one name, which is
-// an error of the program.
+// New returns a Server for the node n. It panics if two of cfg.Metrics have the same name.
 func New(cfg Config, n Node) *Server {
 	cfg.fill()
 	s := &Server{cfg: cfg, unguarded: n, status: n, operator: n, log: cfg.Log, limiter: connlimit.New(headerError + ": " + codeTooManyConns), clients: clients{of: map[netip.Addr]*client{}}}
@@ -243,10 +244,10 @@ func New(cfg Config, n Node) *Server {
 	return s
 }
 
-// headKey is there in the context of a request that was HEAD.
+// headKey is the context key that marks a HEAD request.
 type headKey struct{}
 
-// ServeHTTP answers one request. HEAD is answered like GET, without the body.
+// ServeHTTP implements http.Handler. A HEAD request is served like GET, without the body.
 func (s *Server) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	if r.Method == nethttp.MethodHead {
 		r = r.WithContext(context.WithValue(r.Context(), headKey{}, true))
@@ -255,8 +256,8 @@ func (s *Server) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	s.engine.ServeHTTP(w, r)
 }
 
-// Serve answers requests that arrive at l until Shutdown, and returns nil
-// then. It closes l.
+// Serve accepts and serves connections on l until Shutdown is called, and then returns nil. It
+// closes l.
 func (s *Server) Serve(l net.Listener) error {
 	go s.watchLeader()
 	go s.followAccess()
@@ -274,8 +275,8 @@ func (s *Server) Serve(l net.Listener) error {
 	return nil
 }
 
-// fastConfig says which requests need no net/http: those that read or write one key and do not
-// wait for others.
+// fastConfig configures fastconn to serve the requests that read or write a single key and do not
+// block.
 func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Config {
 	cfg := fastconn.Config{
 		Handlers: handlers,
@@ -307,15 +308,17 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 	return cfg
 }
 
-// otherProtocol reports whether who has connected speaks TLS, or is another node. Neither would send a line that ends,
-// and wait for an answer.
+// otherProtocol reports whether the first bytes of a connection are a TLS handshake or the
+// handshake between nodes. Such a peer would wait for a response without ever completing an HTTP
+// request line.
 func otherProtocol(read []byte) bool {
 	const handshake = 0x16
 	return len(read) > 0 && read[0] == handshake || bytes.HasPrefix(read, []byte("HFDT"))
 }
 
-// fastListener accepts connections for Server.fast. It returns none to net/http, which gets
-// those that are for it from Server.toNetHTTP, but the errors, for it to deal with.
+// fastListener accepts connections, applies the connection limits, and passes the connections to
+// Server.fast. Its Accept method returns only errors, so that net/http handles retries and
+// shutdown. net/http gets its connections from Server.toNetHTTP instead.
 type fastListener struct {
 	net.Listener
 	s *Server
@@ -346,12 +349,16 @@ func (l fastListener) Accept() (net.Conn, error) {
 	}
 }
 
-// Shutdown refuses new connections, tells clients to go elsewhere with their next request, stops accepting requests
-// after Config.Linger and waits for those under way. Blocking queries are answered as
-// things are, uploads end with what was acknowledged so far. When ctx ends first, the remaining
-// requests are cancelled, their connections closed a moment later, and ctx's error returned.
+// Shutdown stops the server gracefully. It closes the listener, adds "Connection: close" to
+// responses, stops accepting requests after Config.Linger, and waits for the active requests.
+// Blocking queries return the current state, and uploads stop and report the records committed so
+// far.
+//
+// If ctx is done first, Shutdown cancels the remaining requests, closes their connections shortly
+// afterwards, and returns the context's error.
 func (s *Server) Shutdown(ctx context.Context) error {
-	// First of all: those who are sent away would come back, and be cut off behind their next request.
+	// Close the listener first. Otherwise a client that is told to disconnect could reconnect, and
+	// then lose its next request.
 	s.closing.Store(true)
 	if l := s.listener.Load(); l != nil {
 		_ = (*l).Close() // net/http closes it again
@@ -363,7 +370,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.abandon()
 		time.AfterFunc(s.lastAnswers, s.disconnect)
 	})
-	retry.Sleep(ctx, s.cfg.Linger)     // what has sent no request by now is dropped
+	// After this wait, idle connections are closed.
+	retry.Sleep(ctx, s.cfg.Linger)
 	_ = s.fast.Shutdown(s.connections) // fails only after ctx has ended
 	multiplexed := make(chan struct{})
 	go func() { s.multiplexed.Wait(); close(multiplexed) }()
@@ -380,10 +388,10 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		err = ctx.Err()
 	}
 	if err != nil {
-		_ = s.server.Close() // the first error tells more
+		_ = s.server.Close() // the first error is more informative
 	}
 	return err
 }
 
-// lastAnswers is how long requests have to answer that Shutdown has cancelled.
+// cancelGrace is the time that requests get to respond after Shutdown has canceled them.
 const lastAnswers = 250 * time.Millisecond

@@ -17,31 +17,34 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Access says who may talk to the API, and how much of it one client may take. Clients on the node's own host, and
-// at a socket, are bound by none of it: they are how an operator gets in when all else is full.
+// Access restricts which clients may use the API, and limits their connections and request rates.
+// Clients on the node's own host or on a Unix socket are exempt, so that an operator can still
+// connect when the limits are reached.
 type Access struct {
-	// Allow has the ranges of addresses that clients may come from; empty is all.
+	// Allow lists the address ranges that clients may connect from. An empty list allows all
+	// addresses.
 	Allow []netip.Prefix
-	// Proxies have the ranges of those who are believed when they say for whom they ask, in X-Forwarded-For.
+	// Proxies lists the address ranges of proxies whose X-Forwarded-For header is trusted.
 	Proxies []netip.Prefix
-	// Host has the addresses of the node's own host, beside loopback.
+	// Host lists the addresses of the node's own host, in addition to loopback.
 	Host []netip.Addr
-	// Names are those of the node's host in the addresses of web pages that may write here.
+	// Names lists the host names of this node that are accepted in the Origin header of a write.
 	Names []string
-	// Connections bounds how many are open, and PerAddress how many of them are of one address; 0 is no bound. Each
-	// stream and each blocking query takes one.
+	// Connections limits the total number of open connections, and PerAddress the number from one
+	// address. Zero means no limit. Each stream and each blocking query uses one connection.
 	Connections, PerAddress int
-	// Rate bounds the requests per second of one address; 0 is no bound.
+	// Rate limits the requests per second from one address. Zero means no limit.
 	Rate float64
 }
 
-// Defaults of Access, far above what clients bring.
+// Default connection limits, which are far above normal use.
 const (
 	DefaultConnections = 100_000
 	DefaultPerAddress  = 20_000
 )
 
-// ParseRange reads a range of addresses. An address alone is a range of one.
+// ParseRange parses a CIDR range. A plain address is parsed as a range that contains only that
+// address.
 func ParseRange(text string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(text); err == nil {
 		return netip.PrefixFrom(a, a.BitLen()), nil
@@ -50,22 +53,23 @@ func ParseRange(text string) (netip.Prefix, error) {
 	return p.Masked(), err
 }
 
-// within reports whether an address is in one of some ranges.
+// within reports whether any of the ranges contains a.
 func within(ranges []netip.Prefix, a netip.Addr) bool {
 	return slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// addressOf is where a connection comes from; local: from this host.
+// addressOf parses the remote address of a connection, and reports whether the client is on this
+// host.
 func (access *Access) addressOf(remote string) (a netip.Addr, local bool) {
 	at, err := netip.ParseAddrPort(remote)
 	if err != nil {
-		return netip.Addr{}, true // a socket
+		return netip.Addr{}, true // a Unix socket
 	}
 	a = at.Addr().Unmap().WithZone("")
 	return a, a.IsLoopback() || slices.Contains(access.Host, a)
 }
 
-// clients counts what each address has open, and asks for.
+// clients tracks the open connections and the request rate of each client address.
 type clients struct {
 	mu    sync.Mutex
 	open  int                    // guarded by mu
@@ -75,13 +79,14 @@ type clients struct {
 
 type client struct {
 	open int
-	// tokens are the requests that it may make at once, at the moment of last.
+	// tokens is the content of the rate limiter's token bucket at the time last.
 	tokens float64
 	last   time.Time
-	conns  map[*counted]struct{} // the open ones
+	conns  map[*counted]struct{} // open connections
 }
 
-// admit takes charge of a connection, or says why not. The one that it gives tells when it is closed.
+// admit applies the address and connection limits to a new connection. It returns either a
+// rejection or the connection to use, which releases its count when it is closed.
 func (s *Server) admit(conn net.Conn) (net.Conn, *connlimit.Rejection) {
 	access := s.cfg.Access()
 	address, local := access.addressOf(conn.RemoteAddr().String())
@@ -128,11 +133,11 @@ func (c *clients) closed(address netip.Addr, conn *counted) {
 	}
 }
 
-// accessPeriod is how often a server looks whether its clients still may talk to it.
+// accessPeriod is how often the server checks whether Config.Access has changed.
 const accessPeriod = time.Second
 
-// followAccess ends the connections, streams among them, of clients that are not allowed any more, until the server
-// stops.
+// watchAccess closes the connections, including streams, of clients whose address is no longer
+// allowed. It runs until the server stops.
 func (s *Server) followAccess() {
 	last := s.cfg.Access()
 	for retry.Sleep(s.stopping, accessPeriod) {
@@ -157,12 +162,12 @@ func (c *clients) drop(access *Access) {
 	}
 }
 
-// admits reports whether who connects from an address may.
+// admits reports whether connections from address are allowed.
 func (access *Access) admits(address netip.Addr) bool {
 	return len(access.Allow) == 0 || within(access.Allow, address) || within(access.Proxies, address)
 }
 
-// counted is a connection that tells when it is closed.
+// countedConn is a connection that calls closed once when it is closed.
 type counted struct {
 	net.Conn
 	once   sync.Once
@@ -175,13 +180,13 @@ func (c *counted) Close() error {
 	return c.Conn.Close()
 }
 
-// NetConn is the connection beneath.
+// NetConn returns the underlying connection.
 func (c *counted) NetConn() net.Conn { return c.Conn }
 
 // Transparent implements lockstep.Transparent.
 func (c *counted) Transparent() net.Conn { return c.Conn }
 
-// CloseWrite ends what is written, and leaves the rest open.
+// CloseWrite shuts down the writing side of the connection.
 func (c *counted) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -189,10 +194,12 @@ func (c *counted) CloseWrite() error {
 	return net.ErrClosed
 }
 
-// burst is for how long a client may save up requests.
+// burst sets the size of the token bucket. A client may make this much time's worth of requests at
+// once.
 const burst = time.Second
 
-// take reports whether a request of an address is within the rate, and in how many seconds one will be.
+// take charges one request to the token bucket of address. It returns 0 if the request is allowed,
+// and otherwise the number of seconds until it would be.
 func (c *clients) take(address netip.Addr, rate float64, now time.Time) (wait int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -233,7 +240,8 @@ func (c *clients) evict() {
 	}
 }
 
-// sweep forgets addresses that have asked for nothing lately. Called with mu held.
+// sweep removes, at most once a minute, the addresses that have no connections and no recent
+// requests. Called with mu held.
 func (c *clients) sweep(now time.Time) {
 	if now.Sub(c.swept) < time.Minute {
 		return
@@ -246,14 +254,16 @@ func (c *clients) sweep(now time.Time) {
 	}
 }
 
-// clientAddress is whom a request is for: who has connected, or whom a proxy names that is believed.
+// clientAddress returns the address of the client, and reports whether it is on this host. For a
+// request from a trusted proxy, the address comes from X-Forwarded-For.
 func (access *Access) clientAddress(r *nethttp.Request) (a netip.Addr, local bool) {
 	proxies := access.Proxies
 	a, local = access.addressOf(r.RemoteAddr)
 	if len(proxies) == 0 || !within(proxies, a) {
 		return a, local
 	}
-	// Each proxy adds who has asked it at the end. The last one that is no proxy of ours is the client.
+	// Each proxy appends the address of its own client. The last address that is not a trusted
+	// proxy is the real client.
 	named := strings.Split(strings.Join(r.Header["X-Forwarded-For"], ","), ",")
 	for i := len(named) - 1; i >= 0; i-- {
 		next := strings.TrimSpace(named[i])
@@ -268,8 +278,8 @@ func (access *Access) clientAddress(r *nethttp.Request) (a netip.Addr, local boo
 	return a, local
 }
 
-// forwardedAddress reads an address as proxies write it, some with a port. Anything else gives the zero address, which
-// is in no range.
+// forwardedAddress parses an address in X-Forwarded-For, with or without a port. For invalid text
+// it returns the zero address, which no range contains.
 func forwardedAddress(text string) netip.Addr {
 	if host, _, err := net.SplitHostPort(text); err == nil {
 		text = host
@@ -278,7 +288,8 @@ func forwardedAddress(text string) netip.Addr {
 	return a.Unmap().WithZone("")
 }
 
-// checkAccess refuses a request that its client may not make.
+// checkAccess rejects a request because of its client's address, its request rate or its Origin
+// header.
 func (x *exchange) checkAccess() *problem {
 	access := x.s.cfg.Access()
 	if p := x.checkAddress(access); p != nil {
@@ -295,7 +306,7 @@ func (x *exchange) checkAccess() *problem {
 	return x.checkOrigin(access)
 }
 
-// checkAddress refuses a client that is in no allowed range.
+// checkAddress rejects a client whose address is not in an allowed range.
 func (x *exchange) checkAddress(access *Access) *problem {
 	if len(access.Allow) == 0 {
 		return nil
@@ -307,9 +318,10 @@ func (x *exchange) checkAddress(access *Access) *problem {
 	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("%s may not use this node", address), hint: "--allow-clients has the ranges that may"}
 }
 
-// checkOrigin refuses writes of web pages that are not this node's own. A browser runs pages of anybody, and reaches
-// what its user does. It says of which page a write is; a page at a name that was made to lead here says a name that
-// is not this host's.
+// checkOrigin rejects writes from web pages other than this node's web UI. Any page can make a
+// browser send requests to the hosts that its user can reach, but the browser names the page in the
+// Origin header. The origin must match the Host header. To prevent DNS rebinding, it must also be
+// an IP address or a known name of this node.
 func (x *exchange) checkOrigin(access *Access) *problem {
 	origin := x.r.Header["Origin"]
 	if len(origin) == 0 || x.r.Method == nethttp.MethodGet || x.r.Method == nethttp.MethodOptions {

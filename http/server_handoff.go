@@ -5,10 +5,10 @@ import (
 	"net"
 )
 
-// unreadConn is a connection of which something was read that is to be read again.
+// unreadConn is a connection that first returns bytes that have already been read from it.
 type unreadConn struct {
 	net.Conn
-	// unread is to be read before what the connection brings.
+	// unread holds the bytes to return before reading from Conn.
 	unread []byte
 }
 
@@ -23,11 +23,11 @@ func (c *unreadConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// NetConn is the connection beneath.
+// NetConn returns the underlying connection.
 func (c *unreadConn) NetConn() net.Conn { return c.Conn }
 
-// CloseWrite ends what is sent, where the connection can: net/http does so before it
-// closes one whose client is still sending.
+// CloseWrite shuts down the writing side, if the connection supports that. net/http calls it before
+// it closes a connection whose client is still sending.
 func (c *unreadConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -35,7 +35,8 @@ func (c *unreadConn) CloseWrite() error {
 	return nil
 }
 
-// handoff is a listener for connections that were accepted elsewhere, until it is over.
+// handoff is a net.Listener that returns connections which were accepted elsewhere and sent to
+// conns. Accept fails after end is called.
 type handoff struct {
 	conns chan net.Conn
 	over  context.Context
@@ -49,7 +50,8 @@ func newHandoff() handoff {
 }
 
 func (h handoff) Accept() (net.Conn, error) {
-	if h.over.Err() != nil { // what has come by now is for who accepts next
+	// Check this first, so that a pending connection is left for the next receiver.
+	if h.over.Err() != nil {
 		return nil, net.ErrClosed
 	}
 	select {

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
-// getMultiplex is GET /v1/multiplex: it takes the connection for many requests at the same time.
+// getMultiplex serves GET /v1/multiplex. It upgrades the connection to a protocol that carries many
+// concurrent requests.
 func (s *Server) getMultiplex(x *exchange) error {
 	h := x.w.Header()
 	if headerValue(x.r.Header, "Upgrade") != multiplex.Protocol || proxied(x.r.Header) || s.stopping.Err() != nil {
@@ -48,16 +49,19 @@ func (s *Server) getMultiplex(x *exchange) error {
 	return nil
 }
 
-// proxied reports whether a request came through a proxy, which is to see each request.
+// proxied reports whether a request came through a proxy. Such a connection is not upgraded,
+// because the proxy must see each request.
 func proxied(h nethttp.Header) bool {
 	return h["X-Forwarded-For"] != nil || h["Forwarded"] != nil || h["Via"] != nil
 }
 
-// mostInFlight is with how many requests under way, of all clients, further ones need a connection each,
-// so that the limits on connections bound them.
+// maxInFlight is the number of active requests, from all clients, at which multiplexed requests are
+// declined. Each further request then needs its own connection, so the connection limits apply to
+// it.
 const mostInFlight = 1 << 15
 
-// answerFrame answers a request that shares its connection.
+// serveFrame serves one request of a multiplexed connection, and reports whether the response is
+// complete.
 func (s *Server) answerFrame(w *multiplex.Response, r *nethttp.Request) (whole bool) {
 	if !multiplex.Suits(r.RequestURI) || s.metrics.inFlight.Load() >= mostInFlight {
 		w.Decline()
@@ -73,7 +77,8 @@ func (s *Server) answerFrame(w *multiplex.Response, r *nethttp.Request) (whole b
 			whole = false
 		}
 	}()
-	ctx, end := context.WithCancel(r.Context()) // which others use after this one
+	// Later requests reuse the context of r, so this request gets its own.
+	ctx, end := context.WithCancel(r.Context())
 	defer end()
 	s.ServeHTTP(w, r.WithContext(ctx))
 	return true

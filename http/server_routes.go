@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
-// keyPath is before the key in the path of a request for one.
+// keyPath is the path prefix of requests for keys.
 const keyPath = "/v1/kv/"
 
 // handlerFunc serves one request. It either sends a response and returns nil, or returns an error before
@@ -23,31 +23,33 @@ type route struct {
 	method, path string
 	// params are the query parameters the handler may see.
 	params params
-	// rejected are the parameters that it would ignore although they promise something. withOptions sets it and options.
+	// rejected are the parameters that promise a behavior which the route does not implement.
+	// withOptions sets rejected and options.
 	rejected params
 	options
 	handle handlerFunc
-	// rule is what the route wants of a token.
+	// rule is the permission that the route requires.
 	rule rule
-	// fast: its requests may be served without net/http.
+	// fast is set if fastconn may serve the route's requests.
 	fast bool
-	// routine: a program asks for it every second, so the audit log has only its refusals.
+	// routine is set for routes that a program calls every second. The audit log records only their
+	// denied requests.
 	routine bool
 }
 
-// base is the path before what the request names, with open; the whole path of a
-// route whose requests name nothing.
+// base returns the part of the route's path before its trailing wildcard, and reports whether there
+// is such a wildcard.
 func (rt *route) base() (path string, open bool) {
 	path, _, open = strings.Cut(rt.path, "/*")
 	return path, open
 }
 
-// scoped reports whether the request is about a datacenter's data, so that one
-// that names another datacenter or namespace must be refused.
+// scoped reports whether the route belongs to a datacenter, so that requests which name another
+// datacenter or namespace must be rejected.
 func (rt *route) scoped() bool { return rt.params.has(paramDC) }
 
-// routes are all there is. A key is whatever follows its path, slashes included;
-// newEngine adds the path alone, which names the empty one.
+// routes returns all routes. A wildcard matches the rest of the path, including slashes. newEngine
+// also registers each such path without the wildcard, for the empty key or name.
 func routes() []route {
 	const (
 		get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
@@ -59,7 +61,7 @@ func routes() []route {
 	writes := everywhere | paramsOfWaits
 	putKey := writes | set(paramCAS, paramFlags, paramAcquire, paramRelease, paramStrict)
 	deleteKey := writes | set(paramCAS, paramRecurse, paramStrict)
-	txn := reads&^set(paramIndex) | set(paramAwait, paramJournaled) // it does not block
+	txn := reads&^set(paramIndex) | set(paramAwait, paramJournaled) // a transaction does not block
 	exports := reads | set(paramRev, paramPartial)
 	changes := reads | set(paramFrom, paramTo, paramLimit)
 	feed := changes | set(paramStream, paramInit)
@@ -130,8 +132,8 @@ func routes() []route {
 	}))
 }
 
-// newEngine puts the routes into gin, and those that need no net/http into fast, by method.
-// Redirects are off: a client that follows one turns its PUT into a GET.
+// newEngine registers all routes with gin, and adds the handlers of the fast routes to fast, by
+// method. Redirects are off, because a client that follows one may turn its PUT into a GET.
 func (s *Server) newEngine(fast map[string]fastconn.Handler) *gin.Engine {
 	gin.SetMode(gin.ReleaseMode)
 	e := gin.New()
@@ -167,8 +169,8 @@ func (s *Server) noRoute(x *exchange) error {
 	}
 }
 
-// noMethod answers OPTIONS, and refuses other methods a path does not have.
-// gin has listed those it has.
+// noMethod responds to OPTIONS, and rejects other methods that a path does not support. gin has
+// already put the supported methods in the Allow header.
 func (s *Server) noMethod(x *exchange) error {
 	h := x.w.Header()
 	methods := strings.Split(strings.ReplaceAll(h.Get("Allow"), " ", ""), ",")

@@ -13,21 +13,21 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// StandIn answers clients for a node that cannot start, and says why. Until there is something
-// to say, clients wait for the node.
+// StandIn responds to clients on behalf of a node that cannot start yet, and gives them the reason.
+// Until the first reason is set, it accepts no connections, so clients wait for the node.
 type StandIn struct {
-	net.Listener // takes the connections
+	net.Listener // the node's listener
 
 	mu     sync.Mutex
 	disk   command.Disk // guarded by mu
-	why    string       // guarded by mu; "" until there is something to say
+	why    string       // guarded by mu; "" until a reason is set
 	server *nethttp.Server
-	conns  handoff // brings connections to the stand-in, then to the node
+	conns  handoff // delivers connections to the stand-in, and later to the node
 	closed context.Context
 	close  context.CancelFunc
 }
 
-// NewStandIn stands before a node that will serve at l.
+// NewStandIn returns a StandIn for a node that will serve on l.
 func NewStandIn(l net.Listener) *StandIn {
 	s := &StandIn{Listener: l, conns: newHandoff()}
 	s.closed, s.close = context.WithCancel(context.Background())
@@ -41,7 +41,8 @@ func (s *StandIn) Close() error {
 	return s.Listener.Close()
 }
 
-// Say has clients told why the node does not answer, and how its disk does, from now on.
+// Say sets the reason and the disk status that are reported to clients. The first call starts
+// serving.
 func (s *StandIn) Say(disk command.Disk, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -55,7 +56,8 @@ func (s *StandIn) Say(disk command.Disk, why string) {
 	go func() { _ = s.server.Serve(s.conns) }() // until Leave
 }
 
-// accept hands on what comes to whoever answers, until the listener is closed.
+// accept passes new connections to the stand-in's server, or later to the node, until the listener
+// is closed.
 func (s *StandIn) accept() {
 	defer s.close()
 	for {
@@ -76,7 +78,8 @@ func (s *StandIn) accept() {
 	}
 }
 
-// Leave ends the answers of the stand-in. The node is to accept what comes at the listener.
+// Leave stops the stand-in from serving new connections, and returns the listener that the node
+// must use.
 func (s *StandIn) Leave() net.Listener {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,7 +90,7 @@ func (s *StandIn) Leave() net.Listener {
 	return relieved{s}
 }
 
-// relieved is a listener at which a stand-in accepts.
+// nodeListener gives the node the connections that the stand-in's accept loop still receives.
 type relieved struct{ *StandIn }
 
 func (l relieved) Accept() (net.Conn, error) {

@@ -17,18 +17,18 @@ const (
 	defaultLockDelay = 15 * time.Second
 	longestLockDelay = time.Minute
 	longestTTL       = 24 * time.Hour
-	// nodeCheck is the check that clients expect a session to have unless they ask
-	// for none. There is nothing behind it.
+	// nodeCheck is the default health check that Consul's clients expect a session to have.
+	// Holdfast reports it but runs no checks.
 	nodeCheck = "serfHealth"
-	// maxSessionBody is the largest body of a session's creation in bytes. Sessions
-	// are few and all of it is kept.
+	// maxSessionBody is the maximum body of a request to create a session, in bytes. It is small
+	// because all of the body is stored with the session.
 	maxSessionBody = 64 << 10
-	// maxSessionID is the longest id that is looked for.
+	// maxSessionID is the maximum length of a session ID in a request.
 	maxSessionID = command.MaxOnceKey
 )
 
-// sessionRequest is the body of a session's creation. Field names are matched
-// whatever their case, unknown ones are left alone.
+// sessionRequest is the body of a request to create a session. Field names are matched
+// case-insensitively, and unknown fields are ignored.
 type sessionRequest struct {
 	Name, Node           string
 	LockDelay            *lockDelay
@@ -39,12 +39,12 @@ type sessionRequest struct {
 	Namespace, Partition string
 }
 
-// lockDelay is a duration as clients write it: text in Go's syntax, or a number of
-// nanoseconds. Anything below 1000 is meant in seconds.
+// lockDelay is a duration that is decoded from a string in Go's syntax or from a number of
+// nanoseconds. As in Consul, a value below 1000 means seconds.
 type lockDelay time.Duration
 
 func (d *lockDelay) UnmarshalJSON(b []byte) error {
-	var v float64 // exact far beyond what is allowed
+	var v float64 // exact for all allowed values
 	if b[0] == '"' {
 		var s string
 		if err := json.Unmarshal(b, &s); err != nil {
@@ -68,7 +68,7 @@ func (d *lockDelay) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// createSession is PUT /v1/session/create.
+// createSession serves PUT /v1/session/create.
 func (s *Server) createSession(x *exchange) error {
 	session, err := x.readSession()
 	create := &command.SessionCreate{Session: session}
@@ -88,18 +88,17 @@ func (s *Server) createSession(x *exchange) error {
 	return x.replyValue(struct{ ID string }{create.Session.ID})
 }
 
-// sessionID makes the id of a session to be created: at random, or, when it is to be
-// created once for an idempotency key, from the key and the request, so that every
-// node gives the same id to a repeat. A repeat after the retention finds the session
-// if it still lives, and else makes one of the same id: to the client it is the
-// session that it asked for with that key.
+// sessionID returns the ID for a new session. The ID is random, unless the request has an
+// idempotency key. In that case it is derived from the key and the request, so that every node
+// assigns the same ID to a retry. A retry after the retention period finds the session if it still
+// exists, and otherwise creates a new session with the same ID.
 func sessionID(create command.Command, cluster string) string {
 	var id [16]byte
 	version := byte(4)
 	if once, ok := create.(*command.Once); ok {
 		sum := sha256.Sum256(fmt.Appendf(nil, "session %s %q %x", cluster, once.Key, once.Request))
 		copy(id[:], sum[:])
-		version = 8 // of the maker's own
+		version = 8 // the UUID version for custom formats
 	} else {
 		_, _ = rand.Read(id[:]) // never fails
 	}
@@ -113,7 +112,7 @@ func uuidOf(id command.UUID, version byte) string {
 	return id.String()
 }
 
-// readSession reads the body of a session's creation, which may be missing.
+// readSession parses the optional body of a request to create a session.
 func (x *exchange) readSession() (command.Session, error) {
 	body, err := x.readBody(maxSessionBody, "Session is too large", "shorten its name or its checks")
 	if err != nil {
@@ -128,8 +127,8 @@ func (x *exchange) readSession() (command.Session, error) {
 	return r.session(x.s.cfg.SessionTTLMin)
 }
 
-// session is what the request asks for, but for the id, and for the node when it
-// names none.
+// session validates the request and converts it to a session. The caller fills in the ID, and the
+// node if the request names none.
 func (r *sessionRequest) session(ttlMin time.Duration) (command.Session, error) {
 	v := command.Session{Name: r.Name, Node: r.Node, LockDelay: defaultLockDelay, Behavior: r.Behavior, TTL: r.TTL}
 	if r.LockDelay != nil {
@@ -173,13 +172,13 @@ func (r *sessionRequest) session(ttlMin time.Duration) (command.Session, error) 
 	return v, nil
 }
 
-// badSession refuses what a session may not be. Clients know the texts and the
-// status.
+// badSession returns the error for an invalid session. It uses status 500 because Consul does, and
+// clients match both the status and the text.
 func badSession(text, hint string) *problem {
 	return &problem{status: nethttp.StatusInternalServerError, code: codeBadRequest, text: text, hint: hint}
 }
 
-// sessionOf takes the id of a session off the path.
+// sessionOf returns the session ID in the request path.
 func (x *exchange) sessionOf() (string, error) {
 	id := x.named()
 	switch {
@@ -191,7 +190,7 @@ func (x *exchange) sessionOf() (string, error) {
 	return id, nil
 }
 
-// destroySession is PUT /v1/session/destroy/ID.
+// destroySession serves PUT /v1/session/destroy/ID.
 func (s *Server) destroySession(x *exchange) error {
 	id, err := x.sessionOf()
 	if err != nil {
@@ -203,7 +202,7 @@ func (s *Server) destroySession(x *exchange) error {
 	return x.replyValue(true)
 }
 
-// renewSession is PUT /v1/session/renew/ID.
+// renewSession serves PUT /v1/session/renew/ID.
 func (s *Server) renewSession(x *exchange) error {
 	id, err := x.sessionOf()
 	if err != nil {
@@ -222,7 +221,7 @@ func (s *Server) renewSession(x *exchange) error {
 	return x.replyJSON(nethttp.StatusOK)
 }
 
-// getSession is GET /v1/session/info/ID.
+// getSession serves GET /v1/session/info/ID.
 func (s *Server) getSession(x *exchange) error {
 	id, err := x.sessionOf()
 	if err != nil {
@@ -240,12 +239,12 @@ func (s *Server) getSession(x *exchange) error {
 	})
 }
 
-// getSessions is GET /v1/session/list.
+// getSessions serves GET /v1/session/list.
 func (s *Server) getSessions(x *exchange) error {
 	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error { return v.Sessions(give) })
 }
 
-// getNodeSessions is GET /v1/session/node/NAME.
+// getNodeSessions serves GET /v1/session/node/NAME.
 func (s *Server) getNodeSessions(x *exchange) error {
 	name := x.named()
 	if name == "" {
@@ -256,9 +255,8 @@ func (s *Server) getNodeSessions(x *exchange) error {
 	})
 }
 
-// readSessions answers with the sessions that find gives, an empty list when there
-// are none. All of these reads share one index: that of the last session created or
-// ended.
+// readSessions responds with the list of sessions that find yields, which may be empty. All session
+// reads use the same index, which is the last revision that created or removed a session.
 func (s *Server) readSessions(x *exchange, find func(v command.View, give func(command.Session) bool) error) error {
 	opts, err := x.readOptions()
 	if err != nil {
@@ -294,7 +292,7 @@ func (s *Server) readSessions(x *exchange, find func(v command.View, give func(c
 	return x.replyJSON(nethttp.StatusOK)
 }
 
-// appendSession writes a session as clients decode it.
+// appendSession appends a session in Consul's JSON form.
 func appendSession(b []byte, s *command.Session) []byte {
 	b = append(b, `{"ID":`...)
 	b = jsonenc.AppendString(b, s.ID)

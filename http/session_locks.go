@@ -8,9 +8,10 @@ import (
 )
 
 const (
-	// refusedWaits is for how long a session that was refused a lock counts as waiting for it.
+	// waiterLinger is how long a session is listed as waiting for a lock after it has failed to
+	// acquire it.
 	refusedWaits = 15 * time.Second
-	// locksLimit is the most locks in one answer.
+	// locksLimit is the maximum number of locks in a response.
 	locksLimit = 1000
 )
 
@@ -20,7 +21,7 @@ type heldLock struct {
 	Waiters      []command.Waiter
 }
 
-// getLocks is GET /v1/locks/PREFIX: who holds each lock, and who waits for it.
+// getLocks serves GET /v1/locks/PREFIX. It lists the holder and the waiters of each lock.
 func (s *Server) getLocks(x *exchange) error {
 	prefix := x.named()
 	opts, err := x.readOptions()
@@ -32,7 +33,8 @@ func (s *Server) getLocks(x *exchange) error {
 	}
 	var answer struct {
 		Locks []heldLock
-		// More: there are locks beyond the limit. Partial: some node has not said who waits there.
+		// More is set if the limit has excluded locks. Partial is set if a node has not reported
+		// its waiters.
 		More, Partial bool
 	}
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
@@ -62,8 +64,8 @@ func (s *Server) getLocks(x *exchange) error {
 	return x.replyValue(&answer)
 }
 
-// contenders are the waiters without the holder, and without sessions that have ended or that the
-// view hides; each session once.
+// contenders filters the waiters of a lock. It removes the holder, duplicate sessions, and sessions
+// that no longer exist or that v hides.
 func contenders(v command.View, holder string, all []command.Waiter) []command.Waiter {
 	shown, seen := []command.Waiter{}, map[string]bool{holder: true}
 	for _, w := range all {
@@ -78,7 +80,8 @@ func contenders(v command.View, holder string, all []command.Waiter) []command.W
 	return shown
 }
 
-// noteWaiter tells the node that the client waits for the lock of a key, until it calls done.
+// noteWaiter records that the client is waiting for the lock on key. The caller must call done when
+// the wait ends.
 func (x *exchange) noteWaiter(key, session string) (done func(linger time.Duration)) {
 	address, _ := x.s.cfg.Access().clientAddress(x.r)
 	return x.store.NoteWaiter(key, command.Waiter{Session: session[:min(len(session), maxSessionID)], Address: addressText(address)})

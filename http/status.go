@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// dialect is the version of Consul whose behaviour clients may count on; they
-// parse it.
+// consulVersion is the Consul version that the API reports. Clients parse it to decide which
+// features they can use.
 const dialect = "1.22.0"
 
 func (s *Server) getLeader(x *exchange) error { return x.replyValue(s.status.Status().LeaderRaftAddr) }
@@ -23,8 +23,8 @@ func (s *Server) getPeers(x *exchange) error {
 	return x.replyValue(orNone(s.status.Status().VoterRaftAddrs))
 }
 
-// agentSelf is what clients look into to know where they are: `consul lock`
-// needs Config.NodeName, Vault Member.Addr, Patroni Config.SessionTTLMin.
+// agentSelf is the response to GET /v1/agent/self. `consul lock` needs Config.NodeName, Vault needs
+// Member.Addr, and Patroni needs Config.SessionTTLMin.
 type agentSelf struct {
 	Config struct {
 		Datacenter        string
@@ -44,7 +44,7 @@ type agentSelf struct {
 	Meta        map[string]string
 }
 
-// agentMember is a server as agents see it.
+// agentMember describes a server in the format of Consul's agent API.
 type agentMember struct {
 	Name   string
 	Addr   string
@@ -53,7 +53,7 @@ type agentMember struct {
 	Status int
 }
 
-// The status of a member that is up, and of one that is not heard.
+// Consul's status codes for a live member and an unreachable member.
 const (
 	memberAlive  = 1
 	memberFailed = 4
@@ -97,7 +97,7 @@ func (s *Server) getSelf(x *exchange) error {
 	return x.replyValue(&v)
 }
 
-// getMembers is GET /v1/agent/members.
+// getMembers serves GET /v1/agent/members.
 func (s *Server) getMembers(x *exchange) error {
 	sites, _, err := s.status.Sites(x.r.Context())
 	if err != nil {
@@ -116,8 +116,8 @@ func (s *Server) getMembers(x *exchange) error {
 	return x.replyValue(members)
 }
 
-// member describes a server that is up. By its tags tools tell servers from clients,
-// and show their version.
+// member describes a live server. Consul's tools use the tags to tell servers from clients and to
+// show the version.
 func (s *Server) member(name, id, site, address string, learner bool) agentMember {
 	tags := map[string]string{"role": "consul", "build": dialect, "vsn": "2", "dc": s.cfg.Datacenter, "id": id, "site": site}
 	if learner {
@@ -128,10 +128,11 @@ func (s *Server) member(name, id, site, address string, learner bool) agentMembe
 	return m
 }
 
-// getDatacenters is GET /v1/catalog/datacenters: there is one.
+// getDatacenters serves GET /v1/catalog/datacenters. The list always has one entry.
 func (s *Server) getDatacenters(x *exchange) error { return x.replyValue([]string{s.cfg.Datacenter}) }
 
-// splitAddress parts host and port; a port that is no number is 0.
+// splitAddress splits an address into host and port. The port is 0 if it is missing or not a
+// number.
 func splitAddress(address string) (host string, port int) {
 	host, name, err := net.SplitHostPort(address)
 	if err != nil {
@@ -183,7 +184,8 @@ func (s *Server) getReplicaStatus(x *exchange) error {
 func (s *Server) pauseReplica(x *exchange) error  { return s.orderReplica(x, s.operator.Pause) }
 func (s *Server) resumeReplica(x *exchange) error { return s.orderReplica(x, s.operator.Resume) }
 
-// orderReplica carries an order out and answers with how the copy is then.
+// controlReplica runs action, which pauses or resumes replication, and responds with the resulting
+// replica status.
 func (s *Server) orderReplica(x *exchange, order func(context.Context) error) error {
 	wasRunning := s.status.ReplicaStatus().Running
 	if err := order(x.r.Context()); err != nil {
@@ -193,7 +195,7 @@ func (s *Server) orderReplica(x *exchange, order func(context.Context) error) er
 	return s.getReplicaStatus(x)
 }
 
-// getReplicas is GET /v1/replicas.
+// getReplicas serves GET /v1/replicas.
 func (s *Server) getReplicas(x *exchange) error {
 	all, err := s.status.Replicas(x.r.Context())
 	if err != nil {
@@ -210,14 +212,15 @@ func (s *Server) getOpenAPI(x *exchange) error {
 	return x.reply(nethttp.StatusOK, kindJSON)
 }
 
-// getHealth says that the process is up.
+// getHealth serves GET /healthz, which succeeds whenever the process is running.
 func (s *Server) getHealth(x *exchange) error {
 	x.out = append(x.out, "ok\n"...)
 	return x.reply(nethttp.StatusOK, kindText)
 }
 
-// getReady says whether the node may serve, and if not, why. A learner that cannot reach the leader
-// still serves stale reads, so it only says so in a header, unless the request is strict.
+// getReady serves GET /readyz. It fails with the reason if the node is not ready. A learner that
+// cannot reach the leader still serves stale reads, so it reports that problem only in a header,
+// unless the request has the strict parameter.
 func (s *Server) getReady(x *exchange) error {
 	if s.stopping.Err() != nil {
 		return &problem{

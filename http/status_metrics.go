@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// metrics is all that /metrics shows.
+// metrics holds the Prometheus registry behind /metrics and the API's own counters.
 type metrics struct {
 	registry *prometheus.Registry
 	requests *prometheus.HistogramVec
@@ -56,14 +56,14 @@ func newMetrics(others []Metric, n StatusSource, b Backups) *metrics {
 	return m
 }
 
-// firstStatus and statuses bound the codes a reply can have.
+// firstStatus is the lowest HTTP status code, and statuses is the number of possible codes.
 const (
 	firstStatus = 100
 	statuses    = 500
 )
 
-// route returns the function that counts a route's replies. The histograms of
-// its status codes are looked up once each.
+// route returns a function that records the status and duration of a route's responses. The
+// function caches the histogram for each status code.
 func (m *metrics) route(method, path string) func(status int, took time.Duration) {
 	if method == "" {
 		method = "any"
@@ -87,40 +87,40 @@ func (s *Server) getMetrics(x *exchange) error {
 	return nil
 }
 
-// scrape is what the node says of itself for one scrape.
+// scrape holds the node's status, which is read once for each scrape.
 type scrape struct {
 	node     command.NodeStatus
 	replica  command.ReplicaStatus
-	learners []command.Replica // as the leader sees them; none elsewhere
-	journals []command.Journal // the same
+	learners []command.Replica // set only on the leader
+	journals []command.Journal // set only on the leader
 	backup   command.Backup
 }
 
 // nodeMetric is a metric of the node.
 type nodeMetric struct {
-	name, help string // without the holdfast_ before the name
+	name, help string // name omits the holdfast_ prefix
 	labels     []string
 	kind       prometheus.ValueType
-	// collect calls put for each value there is, with those of the labels.
+	// collect calls put for each sample, with its label values.
 	collect func(s *scrape, put func(value float64, labels ...string))
 }
 
-// gauge is a metric that always has one value.
+// gauge returns a gauge that always has one value.
 func gauge(name, help string, value func(*scrape) float64) nodeMetric {
 	return nodeMetric{name, help, nil, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) { put(value(s)) }}
 }
 
-// counter is a metric that only grows.
+// counter returns a metric that only increases.
 func counter(name, help string, value func(*scrape) uint64) nodeMetric {
 	return nodeMetric{name, help, nil, prometheus.CounterValue, func(s *scrape, put func(float64, ...string)) { put(float64(value(s))) }}
 }
 
-// flag is a metric that is 1 or 0.
+// flag returns a gauge whose value is 1 or 0.
 func flag(name, help string, value func(*scrape) bool) nodeMetric {
 	return gauge(name, help, func(s *scrape) float64 { return oneIf(value(s)) })
 }
 
-// optional is a metric that is absent while its value is below zero.
+// optional returns a gauge that is omitted while its value is negative.
 func optional(name, help string, value func(*scrape) float64) nodeMetric {
 	return nodeMetric{name, help, nil, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
 		if v := value(s); v >= 0 {
@@ -129,7 +129,7 @@ func optional(name, help string, value func(*scrape) float64) nodeMetric {
 	}}
 }
 
-// lastCatchUp is a metric of a copy's last catch-up, labelled with its kind.
+// lastCatchUp returns a gauge about the replica's last catch-up, labeled with the kind of catch-up.
 func lastCatchUp(name, help string, value func(command.CatchUp) float64) nodeMetric {
 	return nodeMetric{name, help, []string{"kind"}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
 		if c := s.replica.LastCatchUp; c.Kind != "" {
@@ -138,7 +138,7 @@ func lastCatchUp(name, help string, value func(command.CatchUp) float64) nodeMet
 	}}
 }
 
-// perLearner is a metric that the leader has of each learner, absent while it is below zero.
+// perLearner returns a gauge that the leader exports for each learner. Negative values are omitted.
 func perLearner(name, help string, value func(command.Replica) float64) nodeMetric {
 	return nodeMetric{name, help, []string{"learner", "site"}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
 		for _, r := range s.learners {
@@ -207,12 +207,12 @@ var nodeMetrics = []nodeMetric{
 		}},
 }
 
-// nodeCollector collects nodeMetrics. The node is asked once per scrape.
+// nodeCollector collects the node and journal metrics. It queries the node once per scrape.
 type nodeCollector struct {
 	metrics []nodeMetric
 	backups Backups // may be nil
 	node    StatusSource
-	descs   []*prometheus.Desc // of nodeMetrics, in their order
+	descs   []*prometheus.Desc // parallel to metrics
 }
 
 func newNodeCollector(n StatusSource, b Backups) *nodeCollector {
@@ -234,7 +234,8 @@ func (c *nodeCollector) Describe(out chan<- *prometheus.Desc) {
 func (c *nodeCollector) Collect(out chan<- prometheus.Metric) {
 	s := &scrape{node: c.node.Status(), replica: c.node.ReplicaStatus()}
 	if s.node.State == "Leader" {
-		s.learners, _ = c.node.Replicas(context.Background()) // asks nobody else; an error: it leads no longer
+		// On the leader this call is local. It fails only if leadership was just lost.
+		s.learners, _ = c.node.Replicas(context.Background())
 		if c.backups != nil {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()

@@ -12,7 +12,8 @@ import (
 
 var kindTransfer = []string{transfer.ContentType}
 
-// Transfers returns what serves a job of this node, with the rights that its author's token has at each moment.
+// Transfers returns a transfer.Server for a job that runs on this node. Each call to that server is
+// authorized with the current permissions of the token of the author a.
 func (s *Server) Transfers(a command.Author) *transfer.Server {
 	t := &transfer.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots, Log: s.log}
 	if s.tokens != nil {
@@ -27,7 +28,7 @@ func (s *Server) Transfers(a command.Author) *transfer.Server {
 	return t
 }
 
-// asker is the author of the request's writes.
+// requestAuthor returns the author to record for the request's writes.
 func (x *exchange) asker() (command.Author, error) {
 	if x.guard == nil {
 		return x.author(nil)
@@ -35,8 +36,8 @@ func (x *exchange) asker() (command.Author, error) {
 	return x.author(x.guard.who())
 }
 
-// transfer serves a request with the rights of the client. transfer.Server judges these instead of the guard, which would
-// leave out in silence what may not be read.
+// transfer serves a transfer request with the client's permissions. transfer.Server checks the
+// permissions itself, because the guard would silently omit unreadable keys.
 func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
 	a, err := x.asker()
 	if err != nil {
@@ -52,7 +53,8 @@ func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
 	return t.Serve(x.r.Context(), r)
 }
 
-// postTransfer is POST /v1/transfer: one call of another cluster's job, or of holdfast compare.
+// postTransfer serves POST /v1/transfer, which is called by the jobs of other clusters and by
+// holdfast compare.
 func (s *Server) postTransfer(x *exchange) error {
 	body, err := x.readBody(transfer.MaxRequest+s.cfg.MaxValue, "Transfer is too large", "send less at once")
 	if err != nil {

@@ -11,12 +11,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// Jobs is what the API needs of the cluster's sends, mirrors and comparisons. by is who asks: a job reads and writes this
-// cluster with the rights of that token.
+// Jobs manages the cluster's sends, mirrors and comparisons. The by argument identifies the caller.
+// A job reads and writes this cluster with the permissions of that caller's token.
 type Jobs interface {
 	List(ctx context.Context) ([]command.Job, error)
 	Get(ctx context.Context, id string) (command.Job, error)
-	// Results returns a command.JobResults.
+	// Results returns a command.JobResults encoded as JSON.
 	Results(ctx context.Context, by command.Author, id, after string) (json.RawMessage, error)
 	Create(ctx context.Context, by command.Author, spec command.JobSpec) (command.Job, error)
 	Pause(ctx context.Context, id string) (command.Job, error)
@@ -27,11 +27,12 @@ type Jobs interface {
 
 const (
 	jobsPath = "/v1/jobs"
-	// maxJob bounds the description of a job in bytes, its list of keys included.
+	// maxJob is the maximum size of a job's description in bytes, including its list of keys.
 	maxJob = 1 << 20
 )
 
-// jobRoutes are those between clusters. A job has nodes connect to wherever it says, so it takes an operator.
+// jobRoutes returns the routes for transfers between clusters. Creating a job requires
+// operator:write, because a job makes nodes connect to any address that it names.
 func jobRoutes(everywhere params) []route {
 	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
 	return []route{
@@ -49,7 +50,7 @@ func jobRoutes(everywhere params) []route {
 	}
 }
 
-// jobRequest is a request about jobs.
+// jobRequest is the state of one request to /v1/jobs.
 type jobRequest struct {
 	x    *exchange
 	ctx  context.Context
@@ -111,8 +112,9 @@ func (r *jobRequest) results() (any, error) {
 	return r.jobs.Results(r.ctx, r.by, r.id, r.x.q.get(paramAfter))
 }
 
-// checkReadable rejects a request for a job whose keys the token may not read, if the request uses those keys. The job would
-// fail on that too, but later, and with an error that names its prefix.
+// checkReadable rejects a request for a job whose keys the token may not read, if usesKeys reports
+// that the request uses those keys. Without this check the job would fail later, with an error that
+// reveals its prefix.
 func (r *jobRequest) checkReadable(usesKeys func(*command.Job) bool) error {
 	if r.x.mayReadTree("") {
 		return nil

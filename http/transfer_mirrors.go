@@ -15,7 +15,8 @@ func (x *exchange) mirrors(o command.ReadOptions) (all []transfer.Owned, err err
 	return all, err
 }
 
-// getMirrors is GET /v1/mirrors: the prefixes that other stores own here.
+// getMirrors serves GET /v1/mirrors. It lists the prefixes in this cluster that mirror another
+// store.
 func (s *Server) getMirrors(x *exchange) error {
 	o, err := x.readOptions()
 	var all []transfer.Owned
@@ -29,7 +30,8 @@ func (s *Server) getMirrors(x *exchange) error {
 	return x.replyOrFail(list, err)
 }
 
-// deleteMirror is DELETE /v1/mirrors/ID: its keys become this cluster's own.
+// deleteMirror serves DELETE /v1/mirrors/ID. The mirror's keys remain, and become ordinary writable
+// keys.
 func (s *Server) deleteMirror(x *exchange) error {
 	all, err := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
 	if i := slices.IndexFunc(all, func(m transfer.Owned) bool { return m.ID == x.named() }); i >= 0 {
@@ -44,7 +46,8 @@ func (s *Server) deleteMirror(x *exchange) error {
 	return x.replyOrFail(true, err)
 }
 
-// mirrorOver is the ID of a mirror that owns a key, or any key under a prefix; empty when there is none.
+// mirrorOver returns the ID of a mirror that owns the key name or, if prefix is set, any key under
+// name. It returns "" if there is none.
 func mirrorOver(all []transfer.Owned, name string, prefix bool) string {
 	for _, m := range all {
 		if m.Contains(name) || prefix && m.Overlaps(command.Scope{Prefix: name}) {

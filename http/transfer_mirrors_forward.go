@@ -21,17 +21,19 @@ import (
 )
 
 const (
-	// forwardMark begins the idempotency key of a forwarded write, once for each cluster that has passed it on. So an
-	// owner's address that leads back here makes no loop.
+	// forwardMark is prepended to the idempotency key of a write by each cluster that forwards it.
+	// Forwarding stops after forwardHops marks, so an owner address that leads back to this cluster
+	// cannot cause an endless loop.
 	forwardMark = "forwarded:"
 	forwardHops = 3
-	// forwardTimeout is how long the owner may take, and forwardEcho how long the answer then waits for the mirror to
-	// bring the write back.
+	// forwardTimeout is how long the owning cluster may take to respond. forwardEcho is how long
+	// the response then waits for the mirror to replicate the write back to this node.
 	forwardTimeout = 10 * time.Second
 	forwardEcho    = 2 * time.Second
 )
 
-// forwardedWrite is a write that means the same in every cluster. One with an index or a session does not.
+// forwardedWrite is an unconditional put or delete. Only such writes can be forwarded, because
+// indexes and sessions have no meaning in another cluster.
 type forwardedWrite struct {
 	method string
 	command.KV
@@ -49,8 +51,9 @@ func forwardable(c command.Command) (w forwardedWrite, ok bool) {
 	return w, false
 }
 
-// forward sends a write that a mirror has refused to the mirror's owner, if it is set so; else it returns the refusal.
-// The client's token, which has allowed the write here, must allow it there, too.
+// forward sends a write that a mirror has rejected to the cluster that owns the mirror's keys. It
+// returns rejection if the mirror does not forward writes or the write cannot be forwarded. The
+// client's token must allow the write in both clusters.
 func (x *exchange) forward(c command.Command, refusal error) error {
 	w, ok := forwardable(c)
 	once := headerValue(x.r.Header, "Idempotency-Key")
@@ -126,7 +129,8 @@ func (s *Server) ownerLink(owner command.Endpoint) (*transfer.Link, error) {
 	return link, nil
 }
 
-// awaitEcho reports whether this node comes to show a forwarded write soon, and then sends the revision at which it does.
+// awaitEcho waits up to forwardEcho for a forwarded write to become visible on this node, and
+// reports whether it did. If so, it sets the index header to the local revision.
 func (x *exchange) awaitEcho(w *forwardedWrite) (shown bool) {
 	ctx, cancel := context.WithTimeout(x.r.Context(), forwardEcho)
 	defer cancel()

@@ -15,18 +15,19 @@ import (
 	"github.com/holdfast-db/holdfast/ui"
 )
 
-// pagePolicy lets the page load its own parts and nothing else, and has the browser refuse to make
-// markup of a string. Pictures among the values are shown from data: addresses.
+// uiPolicy is the Content-Security-Policy of the web UI. It allows only the UI's own files, and
+// forbids turning strings into markup. Images stored as values are displayed with data: URLs.
 const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// pagePart is a file of the page as it is sent.
+// uiFile is a file of the web UI, with its compressed form and entity tag.
 type pagePart struct {
 	plain, gzipped []byte
 	tag            string
 }
 
-// pageParts has them by name, from the first request on. Neither embedded files nor a buffer can fail.
+// uiFiles returns the files of the web UI by name, and compresses them on first use. Errors are
+// ignored, because reading an embedded file and writing to a buffer cannot fail.
 var pageParts = sync.OnceValue(func() map[string]pagePart {
 	parts, packer := map[string]pagePart{}, gzip.NewWriter(nil)
 	_ = fs.WalkDir(ui.Files, ".", func(name string, entry fs.DirEntry, _ error) error {
@@ -43,8 +44,7 @@ var pageParts = sync.OnceValue(func() map[string]pagePart {
 	return parts
 })
 
-// getRoot leads people with a browser to the page. Programs get the 404 they
-// expect.
+// getRoot redirects browsers to the web UI. Other clients get the 404 that they expect.
 func (s *Server) getRoot(x *exchange) error {
 	x.setHeader("Vary", "Accept")
 	if strings.Contains(headerValue(x.r.Header, "Accept"), "text/html") {
@@ -58,7 +58,7 @@ func (s *Server) redirectUI(x *exchange) error {
 	return x.replyEmpty(nethttp.StatusFound)
 }
 
-// getUI serves the page and its parts.
+// getUI serves the files of the web UI.
 func (s *Server) getUI(x *exchange) error {
 	if x.r.URL.Path == "/ui" {
 		return s.redirectUI(x)

@@ -12,15 +12,16 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// postYAML is POST /v1/syntax/yaml: it says what is wrong with a text, and stores nothing. Browsers
-// have no parser of YAML, and the web page checks a value before it is saved.
+// postYAML serves POST /v1/syntax/yaml. It reports the first syntax error in the body, and stores
+// nothing. The web UI uses it to check a value before saving, because browsers have no YAML parser.
 func (s *Server) postYAML(x *exchange) error {
 	text, err := x.readBody(command.DefaultMaxValue, "Text is too large to be checked", "check it with a tool of your own")
 	if err != nil {
 		return err
 	}
 	select {
-	case s.pageSlots <- struct{}{}: // a tree takes many times the memory of its text
+	// Limit concurrent parses, because a syntax tree is many times larger than its text.
+	case s.pageSlots <- struct{}{}:
 	case <-x.r.Context().Done():
 		return x.r.Context().Err()
 	}
@@ -31,8 +32,8 @@ func (s *Server) postYAML(x *exchange) error {
 	return x.replyValue(struct{ Problem string }{problem})
 }
 
-// yamlProblem is the first mistake in a stream of documents; empty without one. Aliases are not
-// expanded, so the work grows with the text only.
+// yamlProblem returns the first error in a stream of YAML documents, or "" if there is none.
+// Aliases are not expanded, so the work is proportional to the size of the text.
 func yamlProblem(text []byte) string {
 	for documents := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var document yaml.Node
@@ -47,7 +48,7 @@ func yamlProblem(text []byte) string {
 	}
 }
 
-// repeatedKey finds a key that its mapping has already.
+// repeatedKey returns the first key that occurs twice in one mapping under n, or nil.
 func repeatedKey(n *yaml.Node) *yaml.Node {
 	seen := map[[2]string]bool{}
 	for i, child := range n.Content {

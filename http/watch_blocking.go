@@ -9,29 +9,28 @@ import (
 )
 
 const (
-	// usualBlock is how long a read with an index blocks unless it says for how
-	// long; at most it is longestWait.
+	// defaultWait is how long a blocking query waits if it has no wait parameter.
 	usualBlock = 5 * time.Minute
-	// jitterParts of a wait, at random, are added to it, so that clients that began
-	// together do not come back together. Clients give up soon after that.
+	// A random time of up to 1/jitterParts of the wait is added to it, so that clients that started
+	// together do not return together. Consul's clients time out soon after that.
 	jitterParts = 16
-	// usualBuffer is what a reply is made in at first.
+	// initialBuffer is the initial capacity of a response buffer.
 	usualBuffer = 1 << 10
 )
 
-// pending is what a blocking query keeps from one look to the next.
+// pending is the state that a blocking query keeps between its reads.
 type pending struct {
-	over time.Time // when it has waited for as long as it may
-	// revision is that of the first look.
+	over time.Time // when the wait ends
+	// revision is the store's revision at the first read.
 	revision uint64
 }
 
-// block is Read for a read that blocks: when the client names the index it knows,
-// the reply waits until the one that evaluate sets is above it, but at most as long
-// as the client wishes; then it says how things are. t is what evaluate looks at.
+// block is like Store.Read but implements blocking queries. evaluate reads the target t and sets
+// *index. If the request has an index parameter, block repeats the read until *index is above that
+// parameter or the wait ends. In both cases the last read supplies the response.
 //
-// evaluate may return early when the client knows the index it has set. Each look is
-// a Read of its own under o, so an answer that was waited for is as good as any.
+// evaluate may return early if x.knows(*index). Each attempt is a separate Read with the options o,
+// so a response after a wait has the same consistency as any other.
 func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
 	if x.known, err = x.q.index(); err != nil {
 		return info, err
@@ -42,7 +41,8 @@ func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(
 	return x.blockRead(t, o, evaluate, index)
 }
 
-// blockRead is a function of its own so that reads that do not block allocate nothing for it.
+// blockRead is the blocking part of block. It is a separate function so that non-blocking reads do
+// not allocate its closures.
 func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
 	err = x.untilNews(t, o.Mode != command.ReadStale, func() (uint64, error) {
 		lost := false
@@ -52,9 +52,10 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 		})
 		fill(&x.pending.revision, info.Revision)
 		if err == nil && x.knows(*index) && (lost || info.Oldest > x.pending.revision || info.Revision < x.known && x.neverGiven(x.known)) {
-			// The client knows an index of another past, which would hide from it what
-			// there is now. Or history begins behind what it has seen: an archive was
-			// restored, and what was changed by that need not show in the index.
+			// Respond at once in two cases. The client's index may come from a different history,
+			// and waiting for it would hide the current data. Or history now starts after the first
+			// read, as it does when a snapshot file is restored, and the restore's changes may not
+			// show in the index.
 			x.known = 0
 			info, err = x.store.Read(x.r.Context(), o, evaluate)
 		}
@@ -63,9 +64,10 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 	return info, err
 }
 
-// neverGiven reports whether an index that a client knows is above all that this cluster
-// has given: it was built anew from an archive, or its disks were put back to a backup.
-// A node that is only behind catches up here. Without a leader nobody can tell.
+// neverIssued reports whether index is above every revision that this cluster has issued. That
+// happens after the cluster was rebuilt from a snapshot file or its disks were rolled back. It uses
+// a consistent read, so a node that is merely lagging catches up first. Without a leader it returns
+// false.
 func (x *exchange) neverGiven(index uint64) (never bool) {
 	ctx, cancel := context.WithCancel(x.r.Context())
 	if over := x.pending.over; !over.IsZero() {
@@ -80,13 +82,14 @@ func (x *exchange) neverGiven(index uint64) (never bool) {
 	return err == nil && never
 }
 
-// knows reports whether an answer of this index is not news to the client, and the
-// reply still waits for some.
+// knows reports whether the request is a blocking query whose client has already seen index, so
+// that the query must keep waiting.
 func (x *exchange) knows(index uint64) bool { return x.known > 0 && max(index, 1) <= x.known }
 
-// untilNews calls look, which returns an index, until the client does not know it.
-// It looks again at each change of t, and a last time when the wait is over or the
-// server stops. led: there is no news without a leader, and look fails then.
+// untilNewIndex calls read until it returns an index that the client has not seen. It calls read
+// again after each change of t, and one last time when the wait ends or the server stops. If
+// needsLeader is set, it also calls read when the leader is lost, so that the query fails instead
+// of waiting.
 func (x *exchange) untilNews(t command.Target, led bool, look func() (index uint64, err error)) error {
 	wait, err := x.q.waiting()
 	if err != nil {
@@ -100,15 +103,15 @@ func (x *exchange) untilNews(t command.Target, led bool, look func() (index uint
 	return err
 }
 
-// lookAndSleep looks once, sleeps when there is nothing new, and reports whether to
-// look again.
+// readAndSleep calls read once and, if the index is not new, sleeps until something may have
+// changed. It reports whether to read again.
 func (x *exchange) lookAndSleep(t command.Target, led bool, look func() (uint64, error)) (again bool, err error) {
 	stopping := x.s.stopping.Err() != nil
 	if stopping || time.Until(x.pending.over) <= 0 {
-		x.known = 0 // anything is news
+		x.known = 0 // respond with any index
 	}
 	if stopping && led && !x.s.knowsLeader() {
-		return false, command.ErrStopping // nobody to be asked for an answer
+		return false, command.ErrStopping // a read would wait for a leader in vain
 	}
 	changed, stop := x.store.Watch(t)
 	defer stop()
@@ -124,13 +127,14 @@ func (x *exchange) lookAndSleep(t command.Target, led bool, look func() (uint64,
 		defer x.noteWaiter(x.read.key, x.q.get(paramSession))(0)
 	}
 	x.resetReply()
-	x.out = nil // thousands of queries may sleep
+	x.out = nil // free the buffer, because thousands of queries may be asleep
 	err = x.sleep(changed, leaderless)
 	x.out = make([]byte, 0, usualBuffer)
 	return true, err
 }
 
-// sleep waits for a reason to look again.
+// sleep blocks until the target changes, the leader is lost, the wait ends or the server stops. It
+// returns an error if the token is revoked or the request is canceled.
 func (x *exchange) sleep(changed, leaderless <-chan struct{}) error {
 	over := time.NewTimer(time.Until(x.pending.over))
 	defer over.Stop()

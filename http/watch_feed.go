@@ -15,48 +15,48 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
-// A feed is GET /v1/changes/PREFIX as a stream of server-sent events. It has a
-// position in the history, and its pace is the client's: what the client has not
-// taken yet stays where it is, in history. A feed near the newest change is served
-// by the hub, which has each event ready; one further behind reads the store.
+// A feed serves GET /v1/changes/PREFIX as a stream of server-sent events. It is a position in
+// history that advances at the client's pace, so nothing is buffered for a slow client. A feed near
+// the newest change gets encoded events from the feedHub. A feed that is further behind reads from
+// the store.
 //
-// The ids of events, by which a client resumes at any node:
+// A client can resume at any node with the ID of its last event. The IDs have these forms:
 //
-//	N.k      change k of index N
-//	N        all of index N; sent alone at the start and in silence, and with sync
-//	N@KEY    the entry of KEY in the list that precedes the changes after N
+//	N.k      change k of revision N
+//	N        all of revision N; sent with heartbeats and the sync event
+//	N@KEY    the entry for KEY in the initial listing at revision N
 
 const (
-	// feedPiece is how much of a feed is gathered before it is sent.
+	// feedPiece is the number of bytes that a feed buffers before it sends them.
 	feedPiece = 64 << 10
-	// feedSilence is after how long without an event a client gets a sign of life.
+	// heartbeatInterval is the time without events after which a feed sends a heartbeat.
 	feedSilence = 15 * time.Second
 )
 
-// feed is one stream.
+// feed is the state of one event stream.
 type feed struct {
 	x      *exchange
 	prefix string
-	full   string // prefix with the root of the client's token
-	// listing: the entries as of pos are being sent, and have been up to the key
-	// listed.
+	full   string // prefix, preceded by the token's root
+	// listing is set while the initial entries, as of pos, are being sent. listed is the last key
+	// sent.
 	listing bool
 	listed  string
 
-	// pos is up to where all was sent. While waiting is set, the hub moves it on;
-	// this and what follows is guarded by its lock then.
+	// pos is the position up to which all changes have been sent. While waiting is set, the hub
+	// advances pos, and the hub's lock guards these fields.
 	pos     command.Position
 	waiting bool
-	wake    chan struct{} // one token: there may be something to send
+	wake    chan struct{} // capacity 1; signals that there may be something to send
 
-	// Of the hub, under its lock.
+	// The remaining fields belong to the hub and are guarded by its lock.
 
-	joined uint64           // how many had joined before
-	since  command.Position // from where on the hub has what this feed wants
-	broken error            // the hub cannot go on
+	joined uint64           // number of feeds that joined before this one
+	since  command.Position // the hub has this feed's events after this position
+	broken error            // set when the hub has failed
 }
 
-// feedBuffers are for what a feed sends; an idle feed has none.
+// feedBuffers pools the send buffers of feeds, so that an idle feed holds none.
 var feedBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 4<<10); return &b }}
 
 // wantsFeed reports whether the client asked for a stream.
@@ -70,8 +70,8 @@ var (
 	headNo      = []string{"no"}
 )
 
-// getFeed streams the changes under the prefix until the client goes away, the
-// server stops, or what is next is no longer kept.
+// getFeed streams the changes under prefix until the client disconnects, the server stops, or the
+// next change has been compacted.
 func (s *Server) getFeed(x *exchange, prefix string) error {
 	f := &feed{x: x, prefix: prefix, full: x.root() + prefix, wake: make(chan struct{}, 1)}
 	err := checkKey(prefix)
@@ -105,9 +105,9 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	x.oldestHeader(&info)
 	h := x.w.Header()
 	h["Content-Type"], h["Cache-Control"] = kindEvents, headNoStore
-	h["X-Accel-Buffering"] = headNo // a proxy would keep events to itself
+	h["X-Accel-Buffering"] = headNo // tells proxies not to buffer events
 	x.w.WriteHeader(nethttp.StatusOK)
-	x.out = nil // the pool's may be large
+	x.out = nil // the pooled buffer may be large
 	s.feeds.join(f, applied)
 	defer s.feeds.leave(f)
 	if err := f.run(); err != nil {
@@ -117,8 +117,8 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	return nil
 }
 
-// checkHistoryIsHere returns command.ErrHistoryAway when this node has not received yet what is
-// next for the feed: the client does better elsewhere.
+// checkHistoryIsHere returns command.ErrHistoryAway if this node has not yet received the history
+// that the feed needs next, so that the client tries another node.
 func (f *feed) checkHistoryIsHere(v command.View) (err error) {
 	if f.listing {
 		err = v.ScanKeysAt(f.prefix, f.listed, f.pos.Revision, func(string, uint64) bool { return false })
@@ -128,11 +128,11 @@ func (f *feed) checkHistoryIsHere(v command.View) (err error) {
 	if errors.Is(err, command.ErrHistoryAway) {
 		return err
 	}
-	return nil // what else may be wrong is an event, or ends the stream
+	return nil // other errors become an event or end the stream later
 }
 
-// parseStart finds where the feed begins: behind the last event the client has, or
-// where it says. placed is false when that is the present.
+// parseStart sets the feed's start from the Last-Event-ID header or the from parameter. placed is
+// false if the request has neither, and the feed then starts at the current revision.
 func (f *feed) parseStart() (placed bool, err error) {
 	q := &f.x.q
 	if q.has(paramTo) || q.has(paramLimit) {
@@ -156,7 +156,7 @@ func (f *feed) parseStart() (placed bool, err error) {
 	return false, nil
 }
 
-// resume places the feed behind the event with this id.
+// resume positions the feed after the event with the given ID.
 func (f *feed) resume(id string) (err error) {
 	wrong := badRequest("Invalid Last-Event-ID: " + strconv.Quote(id) + " is not the id of an event")
 	revision, key, listing := strings.Cut(id, "@")
@@ -180,10 +180,12 @@ func (f *feed) resume(id string) (err error) {
 	return nil
 }
 
-// run sends until the feed ends. An error means that it had to break off.
+// run sends events until the feed ends. If it returns an error, the caller must abort the
+// connection.
 func (f *feed) run() error {
 	s, ctx := f.x.s, f.x.r.Context()
-	// A client that is cut off before the first event must know where to resume.
+	// Send the position first, so that a client that is disconnected before the first event knows
+	// where to resume.
 	if f.send(f.heartbeat(nil)) != nil {
 		return nil
 	}
@@ -221,7 +223,7 @@ func (f *feed) run() error {
 		}
 		token, err := f.x.watchToken()
 		if err != nil {
-			return nil // the client hears it when it comes again
+			return nil // the client gets the error when it reconnects
 		}
 		silence.Reset(feedSilence - time.Since(sent))
 		select {
@@ -236,8 +238,9 @@ func (f *feed) run() error {
 	return nil
 }
 
-// isOfAnotherPast reports whether the feed's position was given by another cluster, or before this
-// one was restored: it is above all that this cluster has given. The client is told.
+// rejectUnknownPosition checks whether the feed's position is above every revision that this
+// cluster has issued. Such a position comes from another cluster or from before a rebuild. If so,
+// it sends a compacted event and returns true.
 func (f *feed) isOfAnotherPast() bool {
 	at := f.x.s.feeds.position(f).Revision
 	var now command.ReadInfo
@@ -247,21 +250,24 @@ func (f *feed) isOfAnotherPast() bool {
 	}); err != nil || at <= now.Revision || !f.x.neverGiven(at) {
 		return false
 	}
-	_ = f.send(appendFeedCompacted(nil, &now, true)) // who is gone hears it when it comes again
+	// If the send fails, the client gets the event when it reconnects.
+	_ = f.send(appendFeedCompacted(nil, &now, true))
 	return true
 }
 
-// send gives the client b at once. It has WriteTimeout to take it.
+// send writes and flushes b. The client has WriteTimeout to accept it.
 func (f *feed) send(b []byte) error {
 	f.x.extendWriteDeadline()
 	if err := f.x.write(b); err != nil {
 		return err
 	}
-	_ = nethttp.NewResponseController(f.x.w).Flush() // what fails ends the request's context
+	// A failed flush cancels the request's context.
+	_ = nethttp.NewResponseController(f.x.w).Flush()
 	return nil
 }
 
-// heartbeat appends a sign of life, with the place to resume at: an id without an event.
+// heartbeat appends a comment line and, unless the listing is still in progress, the ID at which to
+// resume.
 func (f *feed) heartbeat(b []byte) []byte {
 	b = append(b, ":\n"...)
 	if !f.listing {
@@ -270,8 +276,8 @@ func (f *feed) heartbeat(b []byte) []byte {
 	return append(b, '\n')
 }
 
-// gather appends what is to be sent next, about a piece of it. level says that
-// there is no more for now. With command.ErrCompacted, the last event is in out.
+// gather appends about feedPiece bytes of the next events to b. caughtUp reports that there is
+// nothing more to send for now. If err is command.ErrCompacted, out holds the final event.
 func (f *feed) gather(b []byte) (out []byte, level bool, err error) {
 	if f.listing {
 		return f.gatherList(b)
@@ -284,7 +290,7 @@ func (f *feed) gather(b []byte) (out []byte, level bool, err error) {
 	return out, false, err
 }
 
-// catchUp gathers what the hub does not have, or no longer, from the store.
+// catchUp reads from the store the changes that the hub does not have.
 func (f *feed) catchUp(b []byte) ([]byte, error) {
 	var reached command.Position
 	b, err := f.read(b, command.ReadOptions{}, func(b []byte, v command.View) ([]byte, error) {
@@ -304,8 +310,9 @@ func (f *feed) catchUp(b []byte) ([]byte, error) {
 	return b, err
 }
 
-// gatherList gathers entries as of the feed's position, and ends with sync. A node that
-// has not applied it yet is waited for.
+// gatherList appends the next entries of the initial listing, and the sync event after the last
+// entry. If this node has not applied the feed's revision, it waits up to heartbeatInterval and
+// then reports late.
 func (f *feed) gatherList(b []byte) (out []byte, late bool, err error) {
 	at, listed, whole := f.pos.Revision, f.listed, false
 	o := command.ReadOptions{MinRevision: at, Wait: feedSilence}
@@ -334,8 +341,8 @@ func (f *feed) gatherList(b []byte) (out []byte, late bool, err error) {
 	return b, false, nil
 }
 
-// read has fn append to b from this node's own state. When what it wants is
-// compacted, that is what is appended.
+// read calls fn to append events to b from a stale read of the local state. If the data has been
+// compacted, read returns a compacted event and command.ErrCompacted instead.
 func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.View) ([]byte, error)) ([]byte, error) {
 	s := f.x.s
 	ctx, cancel := context.WithCancel(f.x.r.Context())
@@ -359,7 +366,7 @@ func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.Vie
 	}
 }
 
-// appendFeedID begins an event.
+// appendFeedID appends the ID line of an event.
 func appendFeedID(b []byte, at command.Position) []byte {
 	b = append(b, "id: "...)
 	b = jsonenc.AppendUint(b, at.Revision)
@@ -383,7 +390,7 @@ func appendFeedChange(b []byte, v command.View, ch *command.Change) ([]byte, err
 	return append(b, "\n\n"...), nil
 }
 
-// appendFeedEntry shows an entry of the list as the change that made it.
+// appendFeedEntry appends an entry of the initial listing as a put event.
 func appendFeedEntry(b []byte, revision uint64, r *command.Record) []byte {
 	b = append(b, "id: "...)
 	b = jsonenc.AppendUint(b, revision)
@@ -402,9 +409,10 @@ func appendFeedSync(b []byte, revision uint64) []byte {
 	return append(b, "}\n\n"...)
 }
 
-// appendFeedCompacted takes the id back: a client that resumes by itself would
-// only hear the same again. lost: what the client knows is of another past, and the
-// index that there is now is told, which may be below that.
+// appendFeedCompacted appends a compacted event. The event has an empty ID, because a client that
+// reconnects with its last ID would only get the same event again. lost means that the client's
+// position comes from a different history. The event then includes the current revision, which may
+// be below that position.
 func appendFeedCompacted(b []byte, info *command.ReadInfo, lost bool) []byte {
 	b = append(b, "id:\nevent: compacted\ndata: {\"Oldest\":"...)
 	b = jsonenc.AppendUint(b, info.Oldest)

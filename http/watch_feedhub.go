@@ -17,43 +17,43 @@ import (
 )
 
 const (
-	// hubBytes bounds the events the hub keeps for feeds that are near the end.
+	// hubBytes limits the total size of the recent events that the hub keeps.
 	hubBytes = 8 << 20
-	// hubStep is about how much the hub takes in at once.
+	// hubStep is the approximate number of event bytes that the hub encodes in one read.
 	hubStep = 1 << 20
 	// hubWait bounds one wait for a change.
 	hubWait = time.Minute
-	// A wake-up costs hubPause of a processor, so that is what the hub waits for
-	// each feed that it woke before it looks for more: what comes meanwhile goes
-	// out together. hubRest bounds this, and is the delay it may add.
+	// hubPause is the approximate CPU cost of waking one feed. After each round, the hub pauses
+	// this long for every feed that it woke, so that the changes arriving in the meantime are sent
+	// together. hubMaxPause limits the pause, and thus the added latency.
 	hubPause = 40 * time.Microsecond
 	hubRest  = 4 * time.Millisecond
 	// hubRetry is how long the hub waits after a failure.
 	hubRetry = 200 * time.Millisecond
 )
 
-// feedHub follows the newest changes once for all feeds of a server, as long as
-// there is a feed. It encodes each change that a feed wants once and keeps the
-// last of these events. One goroutine works for it; it ends with the last feed.
+// feedHub reads new changes once on behalf of all feeds of a server. It encodes each change that
+// any feed needs, and keeps the most recent events. Its goroutine starts with the first feed and
+// stops when the last feed leaves.
 type feedHub struct {
 	s *Server
 
 	mu    sync.Mutex
-	stop  context.CancelFunc // of the goroutine; nil while there is none
+	stop  context.CancelFunc // stops the goroutine; nil while it is not running
 	feeds map[*feed]struct{}
-	// prefixes counts the feeds of each; wanted are all of them, nil when that must be
-	// found anew.
+	// prefixes counts the feeds for each prefix. wanted caches the set of these prefixes, and is
+	// nil when it must be rebuilt.
 	prefixes map[string]int
 	wanted   *prefixSet
 	joins    uint64
-	// ring has, of all changes after start and up to end, those that feeds want,
-	// oldest first.
+	// ring holds, oldest first, the events that feeds need from the changes after start and up to
+	// end.
 	ring       []feedEvent
 	bytes      int
 	start, end command.Position
 }
 
-// feedEvent is a change as feeds send it.
+// feedEvent is a change that is already encoded as a server-sent event.
 type feedEvent struct {
 	at   command.Position
 	key  string
@@ -64,7 +64,8 @@ func newFeedHub(s *Server) *feedHub {
 	return &feedHub{s: s, feeds: map[*feed]struct{}{}, prefixes: map[string]int{}}
 }
 
-// join takes in a feed. applied is a revision this node has.
+// join registers a feed. applied is a revision that this node has applied, and is where the hub
+// starts if it is not running.
 func (h *feedHub) join(f *feed, applied uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -97,7 +98,7 @@ func (h *feedHub) leave(f *feed) {
 	}
 }
 
-// reset empties the ring and goes on behind a position.
+// reset empties the ring, and makes the hub continue after the position end.
 func (h *feedHub) reset(end command.Position) {
 	h.ring, h.bytes, h.start, h.end = nil, 0, end, end
 }
@@ -109,8 +110,8 @@ func (h *feedHub) position(f *feed) command.Position {
 	return f.pos
 }
 
-// collect appends what the feed is to send next, about a piece of it; nothing
-// means that it is to wait. covered is false when the hub does not have it.
+// collect appends about feedPiece bytes of the feed's next events to b. If there are none, it marks
+// the feed as waiting. covered is false if the ring does not cover the feed's position.
 func (h *feedHub) collect(f *feed, b []byte) (out []byte, covered bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -135,7 +136,7 @@ func (h *feedHub) collect(f *feed, b []byte) (out []byte, covered bool, err erro
 	return b, true, nil
 }
 
-// after are the events of the ring behind a position.
+// after returns the events in the ring that come after p.
 func (h *feedHub) after(p command.Position) []feedEvent {
 	return h.ring[sort.Search(len(h.ring), func(i int) bool { return p.Before(h.ring[i].at) }):]
 }
@@ -160,7 +161,8 @@ func (h *feedHub) follow(ctx context.Context) {
 	}
 }
 
-// fail ends all feeds. Their clients resume, where they get to know why not.
+// fail ends all feeds with err. Their clients reconnect, and get an error response if the problem
+// persists.
 func (h *feedHub) fail(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -175,11 +177,12 @@ func (f *feed) wakeUp() {
 	f.waiting = false
 	select {
 	case f.wake <- struct{}{}:
-	default: // it is about to look
+	default: // a wake-up is already pending
 	}
 }
 
-// takeChanges waits for changes, takes them in, and says how many feeds it woke.
+// takeChanges waits for new changes, adds their events to the ring, and returns the number of feeds
+// that it woke.
 func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 	h.mu.Lock()
 	end := h.end
@@ -193,12 +196,12 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 		reached command.Position
 		wanted  *prefixSet
 		joins   uint64
-		lost    bool // what follows end is no longer kept, or not here yet
+		lost    bool // the changes after end are compacted or not yet received
 	)
 	_, err = h.s.unguarded.Read(ctx, o, func(v command.View) (err error) {
 		wanted, joins = h.wantedPrefixes()
 		events, lost = nil, false
-		var wire []byte // of all events
+		var wire []byte // all encoded events
 		var ends []int
 		reached, err = changesAfter(v, "", end, math.MaxUint64, time.Now(), func(ch *command.Change) (more bool, err error) {
 			if len(wire) >= hubStep {
@@ -228,14 +231,14 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if ctx.Err() != nil {
-		return 0, nil // another may follow by now
+		return 0, nil // a new hub goroutine may already be running
 	}
 	if lost {
 		h.reset(reached)
 	} else {
 		h.appendToRing(events, reached)
 	}
-	told := map[string]struct{}{} // prefixes of which there is an event
+	told := map[string]struct{}{} // prefixes that have a new event
 	for _, e := range events {
 		for prefix := range wanted.of(e.key) {
 			told[prefix] = struct{}{}
@@ -245,7 +248,7 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 		_, tell := told[f.full]
 		switch {
 		case f.joined >= joins:
-			// Its prefix was not looked for.
+			// The feed joined after this read began, so its prefix was not included.
 			f.since = reached
 		case !f.waiting:
 			continue
@@ -263,7 +266,7 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 	return woken, nil
 }
 
-// wantedPrefixes gives the prefixes of all feeds that have joined so far.
+// wantedPrefixes returns the prefixes of the current feeds, and the number of joins so far.
 func (h *feedHub) wantedPrefixes() (wanted *prefixSet, joins uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -273,11 +276,12 @@ func (h *feedHub) wantedPrefixes() (wanted *prefixSet, joins uint64) {
 	return h.wanted, h.joins
 }
 
-// prefixSet finds which of many prefixes a key begins with, in a time that grows with
-// how many lengths they have: ten thousand feeds of a key each have a few. It is never changed.
+// prefixSet is an immutable set that finds the prefixes with which a key starts. A lookup takes one
+// map access per distinct prefix length. Even ten thousand feeds usually have only a few distinct
+// lengths.
 type prefixSet struct {
 	all     map[string]struct{}
-	lengths []int // that they have, ascending
+	lengths []int // distinct prefix lengths, ascending
 }
 
 func newPrefixSet(prefixes iter.Seq[string]) *prefixSet {
@@ -304,7 +308,7 @@ func (s *prefixSet) of(key string) iter.Seq[string] {
 	}
 }
 
-// has reports whether a key begins with any of them.
+// has reports whether key starts with any prefix in the set.
 func (s *prefixSet) has(key string) bool {
 	for range s.of(key) {
 		return true

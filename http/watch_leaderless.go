@@ -7,16 +7,17 @@ import (
 )
 
 const (
-	// leaderlessAfter is how long a node knows no leader until queries that wait for
-	// what the leader says are read anew. An election is over sooner.
+	// leaderlessAfter is how long a node must be without a leader before it wakes the blocking
+	// queries that need one. A normal election finishes sooner.
 	leaderlessAfter = 3 * time.Second
-	// leaderlessEvery is how often it is looked for.
+	// leaderlessEvery is how often the node checks whether it has a leader.
 	leaderlessEvery = time.Second
 )
 
 func (s *Server) knowsLeader() bool { return s.status.Status().Leader != "" }
 
-// watchLeader runs until the server stops. A learner answers without a leader.
+// watchLeader signals s.leaderless while the node has been without a leader for leaderlessAfter. It
+// never signals on a learner, which serves reads without a leader. It runs until the server stops.
 func (s *Server) watchLeader() {
 	seen := time.Now()
 	retry.Every(s.stopping, leaderlessEvery, func() {

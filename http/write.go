@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// proposeAndReply proposes a write of keys and answers whether it happened. session is the
-// one that the write names, if any.
+// proposeAndReply proposes a write, and responds with true or false depending on whether its
+// condition held. session is the ID of the session that the write uses, if any.
 func (x *exchange) proposeAndReply(c command.Command, session string) error {
 	c, err := x.idempotent(c)
 	var forOwner command.Command // nil lets the value be collected during a long wait
@@ -39,14 +39,16 @@ func (x *exchange) proposeAndReply(c command.Command, session string) error {
 	return x.replyJSON(x.statusOf(res.OK))
 }
 
-// awaitsCopies reports whether the write is to wait for sites or journals. Such a write is not
-// forwarded to the owner of a mirror, whose response would not cover those of this cluster.
+// awaitsReplication reports whether the write must wait for sites or journals. Such a write is not
+// forwarded to the owner of a mirror, because the owner cannot wait for this cluster's sites and
+// journals.
 func (x *exchange) awaitsCopies() bool {
 	return x.q.has(paramJournaled) || x.q.has(paramAwait) && x.q.get(paramAwait) != "none"
 }
 
-// statusOf is the status of a write that happened or, its condition not holding,
-// did not. Clients of the dialect look into the body; tools look at the status.
+// statusOf returns the status for a write, where happened is false if its condition failed.
+// Consul's clients expect 200 in both cases and read the body. Requests with a conditional header
+// or the strict parameter get an error status instead.
 func (x *exchange) statusOf(happened bool) int {
 	switch {
 	case happened:
@@ -100,7 +102,8 @@ type waits struct {
 
 func (w waits) wanted() bool { return w.sites.wanted || w.journals.need > 0 }
 
-// parseWaits reads await and journaled. It fails for an unknown site or journal, so call it before writing anything.
+// parseWaits parses the await and journaled parameters. It fails for an unknown site or journal, so
+// call it before writing anything.
 func (x *exchange) parseWaits() (w waits, err error) {
 	if w.sites, err = x.parseAwait(); err == nil {
 		w.journals, err = x.parseJournaled()

@@ -8,10 +8,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// headerReason has why a client writes. History keeps it with what the write changes.
+// headerReason carries the client's reason for a write, which is stored in history with the
+// changes.
 const headerReason = "X-Holdfast-Reason"
 
-// author says who asks for the request's writes, and why. who is nil without access control.
+// author returns the client address, token and reason to record for the request's writes. who is
+// nil if ACLs are off.
 func (x *exchange) author(who *acl.Identity) (command.Author, error) {
 	a := command.Author{Reason: strings.TrimSpace(headerValue(x.r.Header, headerReason))}
 	if err := command.CheckReason(a.Reason); err != nil {
@@ -24,7 +26,8 @@ func (x *exchange) author(who *acl.Identity) (command.Author, error) {
 	return a, nil
 }
 
-// reasoned is the node as a client uses it who gives a reason for what he writes.
+// storeWithReason is a Store that records the author of each write. It is used when ACLs are off
+// and the request has a reason header. With ACLs, the guard records the author.
 type reasoned struct {
 	Store
 	x *exchange

@@ -11,23 +11,23 @@ import (
 )
 
 const (
-	// awaitFor is how long a request waits for sites when it does not say.
+	// defaultAwait is how long a request waits for sites if it has no wait parameter.
 	awaitFor = 5 * time.Second
-	// lookEvery is how often the servers' positions are looked at meanwhile. They
-	// report themselves twice a second.
+	// sitePollInterval is how often a waiting request checks the applied revisions of the servers.
+	// The servers report them twice a second.
 	lookEvery = 100 * time.Millisecond
 )
 
-// awaitedSites is which sites are to have a write before it is answered.
+// awaitedSites describes the sites that must have applied a write before the node responds.
 type awaitedSites struct {
-	none   bool // not even the node that is asked
+	none   bool // do not wait even for this node
 	wanted bool
-	site   string // all of them when empty
+	site   string // empty means all sites
 	wait   time.Duration
 }
 
-// parseAwait reads the parameter await. A site that does not exist is told of before
-// anything is written.
+// parseAwait parses the await parameter. It fails for an unknown site, so that the error is
+// reported before anything is written.
 func (x *exchange) parseAwait() (a awaitedSites, err error) {
 	a.none = x.q.get(paramAwait) == "none"
 	if a.wanted = x.q.has(paramAwait) && !a.none; !a.wanted {
@@ -49,29 +49,29 @@ func (x *exchange) parseAwait() (a awaitedSites, err error) {
 	return a, err
 }
 
-// siteWait is how long the client wants to wait for sites.
+// siteWait returns how long the request may wait for sites or journals.
 func (x *exchange) siteWait() (time.Duration, error) {
 	wait, err := x.q.waiting()
 	fill(&wait, awaitFor)
 	return wait, err
 }
 
-// awaitSites waits until the sites have applied a revision, and reports whether they
-// have. The write was decided, so nothing that goes wrong here is an error of it.
+// awaitSites waits until the sites have applied a revision, and reports whether they have. It
+// returns no error, because the write is already committed.
 func (s *Server) awaitSites(ctx context.Context, a awaitedSites, revision uint64) bool {
 	_, err := s.awaitSite(ctx, a.site, revision, a.wait)
 	return err == nil
 }
 
-// siteApplied is how far the servers of a site are.
+// siteApplied holds the applied revisions of the servers of a site.
 type siteApplied struct {
 	Site    string
-	Applied uint64            // by all of them
-	Servers map[string]uint64 // by id
+	Applied uint64            // minimum over Servers
+	Servers map[string]uint64 // by server ID
 }
 
-// getApplied is GET /v1/sites/NAME/applied: it waits until all servers of the site
-// have applied a revision.
+// getApplied serves GET /v1/sites/NAME/applied. It waits until all servers of the site have applied
+// a revision.
 func (s *Server) getApplied(x *exchange) error {
 	site := strings.TrimSuffix(strings.TrimPrefix(x.r.URL.Path, "/v1/sites/"), "/applied")
 	index, err := x.q.index()
@@ -95,8 +95,8 @@ func (s *Server) getApplied(x *exchange) error {
 	return x.replyValue(a)
 }
 
-// awaitSite waits until all servers of a site, or of all sites when it is empty, have
-// applied a revision; ErrRevisionNotReached when that takes longer than wait.
+// awaitSite waits until all servers of site have applied revision. An empty site means all sites.
+// It returns command.ErrRevisionNotReached if that takes longer than wait.
 func (s *Server) awaitSite(ctx context.Context, site string, revision uint64, wait time.Duration) (siteApplied, error) {
 	late := time.NewTimer(wait)
 	defer late.Stop()
@@ -126,7 +126,8 @@ func (a *siteApplied) name() string {
 	return "site " + a.Site
 }
 
-// appliedAt looks at how far the servers of a site, or of all when it is empty, are.
+// appliedAt returns the applied revisions of the servers of site, or of all servers if site is
+// empty.
 func (s *Server) appliedAt(ctx context.Context, site string) (siteApplied, error) {
 	sites, _, err := s.status.Sites(ctx)
 	if err != nil {

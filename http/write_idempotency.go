@@ -10,10 +10,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// idempotent returns c, or, when the request has an idempotency key, the command
-// that carries c out once for that key. c must be as the client asked for it, without
-// anything that differs from node to node or from try to try: its encoding is what
-// tells a repeat from another request. It may be completed afterwards.
+// idempotent wraps c in a command that is applied at most once for the request's idempotency key.
+// It returns c itself if the request has no key.
+//
+// A retry is recognized by a hash of c, so c must not yet contain anything that differs between
+// nodes or attempts. The caller may fill in such fields afterwards.
 func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 	keys := x.r.Header[headerIdempotencyKey]
 	if len(keys) == 0 {
@@ -33,11 +34,13 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 	return once, nil
 }
 
-// storedIdempotencyKey returns the name under which the result of a request is kept. In a cluster with tokens, each token has
-// its own keys. They are told apart by the secret, so that a node without ACLs arrives at the same name.
+// storedIdempotencyKey returns the name under which the result of a request is stored. In a cluster
+// with tokens, each token has its own idempotency keys. The name depends on the token's secret, so
+// that a node without ACLs computes the same name.
 //
-// Older versions only separate roots. Their name is used until all members are upgraded, and for as long as a result is
-// kept under it, so that a retry is recognized throughout an upgrade.
+// Older versions separate the keys only by root prefix. The old name is used until all members are
+// upgraded, and for as long as a result is stored under it, so that a retry is recognized
+// throughout an upgrade.
 func (x *exchange) storedIdempotencyKey(key string) string {
 	scoped := func(scope string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(scope+"\x00"+key))) }
 	stored, token := key, ""

@@ -10,15 +10,16 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// awaitedJournals is which journals are to have a write on disk before it is answered.
+// awaitedJournals describes the journals that must have a write on disk before the node responds.
 type awaitedJournals struct {
 	names []string
-	need  int // 0: the write waits for none
+	need  int // how many of names must have it; 0 for no wait
 	wait  time.Duration
 }
 
-// parseJournaled reads journaled=A,B for all of these, and journaled=2:A,B,C for any two. A journal that does not exist is
-// told of before anything is written.
+// parseJournaled parses the journaled parameter. A,B means both journals, and 2:A,B,C means any two
+// of the three. It fails for an unknown journal, so that the error is reported before anything is
+// written.
 func (x *exchange) parseJournaled() (a awaitedJournals, err error) {
 	if !x.q.has(paramJournaled) {
 		return a, nil

@@ -13,40 +13,40 @@ import (
 	"time"
 )
 
-// conn is one connection. All of it but busy belongs to the goroutine that serves it, and
-// while that waits for a handler, to the one that checks for a hangup.
+// conn is one client connection. Except for busy, its fields belong to the goroutine that serves
+// it. While that goroutine runs a handler, the hangup check may use them.
 type conn struct {
 	s    *Server
 	conn net.Conn
-	// in[from:to] was read and not used yet.
+	// in[from:to] holds the bytes that have been read but not yet consumed.
 	in       [maxHead]byte
 	from, to int
-	// busy: a request has come, or Shutdown is closing the connection. Whoever sets it owns
-	// the connection.
+	// busy is set when a request has arrived or Shutdown is closing the connection. The goroutine
+	// that sets it owns the connection.
 	busy atomic.Bool
-	// first: there was no request yet.
+	// first is true until the connection starts to read its first request.
 	first bool
-	// lastStatus is that of the last response.
+	// lastStatus is the status of the previous response.
 	lastStatus int
 
 	head head
-	// r is each request in its turn. It has what handlers of keys look at: method, URL,
-	// the header fields that they read, length and body, context.
+	// r is reused for every request. Only the parts that the key handlers need are set: the method,
+	// URL, selected header fields, content length, body and context.
 	r      *nethttp.Request
 	cancel context.CancelFunc
-	// unread is how much of the body the handler has not read.
+	// unread is the number of body bytes that the handler has not read.
 	unread int64
 
-	// readBy is the deadline of reads that the connection has, writeBy that of writes,
-	// and bodyBy the one that reads of the body are to have. To set a deadline costs
-	// about as much as to parse a head, so it is put off until it matters.
+	// readBy and writeBy are the deadlines that are set on the connection. bodyBy is the deadline
+	// requested for reads of the body. Setting a deadline costs about as much as parsing a request
+	// head, so bodyBy is applied only when a read needs it.
 	readBy, bodyBy, writeBy time.Time
 
 	hangup hangupCheck
 	turns  turns
 }
 
-// serve answers requests until one is unsupported, or the connection ends.
+// serve handles requests until it meets an unsupported request or the connection is closed.
 func (c *conn) serve() {
 	for {
 		switch c.readHead() {
@@ -66,10 +66,11 @@ func (c *conn) serve() {
 	}
 }
 
-// readHead reads the head of the next request. It is incomplete if the connection is to be
-// closed: it broke, its time is up, or the server shuts down.
+// readHead reads the request line and headers of the next request. It returns incomplete if the
+// connection should be closed because it has failed or timed out, or because the server is shutting
+// down.
 func (c *conn) readHead() verdict {
-	// By so many bytes net/http tells a request from an idle connection.
+	// Like net/http, treat the connection as idle until four bytes have arrived.
 	least, limit := 4, c.s.cfg.IdleTimeout
 	first := c.first
 	if first {
@@ -87,7 +88,8 @@ func (c *conn) readHead() verdict {
 		if !c.busy.CompareAndSwap(false, true) {
 			return incomplete
 		}
-		if !first { // the time for a head begins; that of the first one has begun
+		// Start the header timeout now. For the first request it is already running.
+		if !first {
 			by = time.Time{}
 		}
 	}
@@ -111,13 +113,14 @@ func (c *conn) readHead() verdict {
 		if err := c.fill(by); errors.Is(err, os.ErrDeadlineExceeded) {
 			return incomplete
 		} else if err != nil {
-			return unsupported // net/http meets the same, and knows what to say
+			return unsupported // net/http gets the same error and handles it
 		}
 	}
 }
 
-// fill reads more into in until a moment. A deadline that the connection has, and that
-// is earlier, stays until it is met: so a busy connection has none set for each request.
+// fill reads more bytes into c.in, with the deadline by. If the connection already has an earlier
+// deadline, fill keeps it until it expires, so that a busy connection does not set a deadline for
+// every request.
 func (c *conn) fill(by time.Time) error {
 	if c.from > 0 {
 		c.to = copy(c.in[:], c.in[c.from:c.to])
@@ -131,7 +134,7 @@ func (c *conn) fill(by time.Time) error {
 		c.to += n
 		switch {
 		case n > 0:
-			return nil // an error comes again
+			return nil // the next read repeats any error
 		case errors.Is(err, os.ErrDeadlineExceeded) && time.Now().Before(by):
 			c.readBy = time.Time{}
 		case err != nil:
@@ -147,8 +150,8 @@ func (c *conn) setReadBy(t time.Time) {
 	}
 }
 
-// answer answers the request whose head was parsed, and reports whether there may be
-// another.
+// respond runs the handler for the parsed request, and reports whether the connection can be used
+// for another request.
 func (c *conn) answer() (goOn bool) {
 	r := c.r
 	r.Method, r.ContentLength, r.Body = c.head.method, c.head.length, nethttp.NoBody
@@ -185,7 +188,7 @@ func (c *conn) answer() (goOn bool) {
 	return w.close() && goOn
 }
 
-// Read implements io.Reader for the body of the request under way.
+// Read implements io.Reader for the body of the current request.
 func (c *conn) Read(p []byte) (n int, err error) {
 	if c.unread == 0 {
 		return 0, io.EOF

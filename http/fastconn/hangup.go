@@ -7,25 +7,27 @@ import (
 	"time"
 )
 
-// HangupCheck is how long a request is under way, at most, before the server looks whether its client
-// has hung up, which ends the request's context. To look costs more than most requests.
+// HangupCheck is the longest time that a request runs before the server checks whether the client
+// has disconnected. A disconnect cancels the request's context. The check is delayed because it
+// costs more than most requests.
 const HangupCheck = 100 * time.Millisecond
 
-// hangupCheck finds the requests that take long. Its timer runs on while the connection has requests, and
-// looks when it meets the same one twice: so no request sets or stops a timer.
+// hangupCheck detects slow requests, and then watches for a disconnect. Its timer keeps firing
+// while the connection has requests, and starts a probe when it sees the same request twice. This
+// avoids starting and stopping a timer for every request.
 type hangupCheck struct {
-	timer *time.Timer   // made for the first request
-	ended chan struct{} // gets one when a look has ended
-	found bool          // the client is gone
+	timer *time.Timer   // created by the first request
+	ended chan struct{} // receives a value when a probe ends
+	found bool          // the client has disconnected
 
 	mu       sync.Mutex
-	armed    bool // guarded by mu; the timer runs
-	underWay bool // guarded by mu; a request has come whole, and is not answered
-	met      bool // guarded by mu; the timer has met that request
-	looking  bool // guarded by mu; checkHangup reads from the connection
+	armed    bool // guarded by mu; the timer is running
+	underWay bool // guarded by mu; a fully received request is being handled
+	met      bool // guarded by mu; the timer has already seen that request
+	looking  bool // guarded by mu; checkHangup is reading from the connection
 }
 
-// beginHangupCheck notes that a request has come whole.
+// beginHangupCheck records that a request has been received in full.
 func (c *conn) beginHangupCheck() {
 	h := &c.hangup
 	h.mu.Lock()
@@ -41,7 +43,8 @@ func (c *conn) beginHangupCheck() {
 	h.armed = true
 }
 
-// beginLook reports whether the request under way has taken long. Else it sets the timer again, if needed.
+// beginProbe reports whether the current request has run long enough to need a probe. If not, it
+// restarts the timer as long as a request is active.
 func (c *conn) beginLook() bool {
 	h := &c.hangup
 	h.mu.Lock()
@@ -57,8 +60,8 @@ func (c *conn) beginLook() bool {
 	return h.looking
 }
 
-// checkHangup reads what the client of a long request sends next: the end of the connection if it has
-// hung up, which cancels the request.
+// checkHangup reads from the connection during a slow request. If the read shows that the client
+// has disconnected, it cancels the request.
 func (c *conn) checkHangup() {
 	if !c.beginLook() {
 		return
@@ -75,7 +78,8 @@ func (c *conn) checkHangup() {
 	}
 }
 
-// endHangupCheck returns when no look runs any more, nor will for this request.
+// endHangupCheck stops any running probe and waits for it. No further probe starts for this
+// request.
 func (c *conn) endHangupCheck() {
 	h := &c.hangup
 	h.mu.Lock()
@@ -83,7 +87,7 @@ func (c *conn) endHangupCheck() {
 	h.underWay, h.looking = false, false
 	h.mu.Unlock()
 	if looking {
-		c.setReadBy(time.Unix(1, 0)) // ends the read of checkHangup
+		c.setReadBy(time.Unix(1, 0)) // interrupts the read in checkHangup
 		<-h.ended
 	}
 }

@@ -6,43 +6,44 @@ import (
 )
 
 const (
-	// maxHead bounds the head of a supported request, maxBody its body, in bytes. A body of
-	// this size is less than net/http reads of one that no handler wanted.
+	// maxHead and maxBody limit the head and the body of a supported request, in bytes. maxBody is
+	// below the amount of unread body that net/http discards to keep a connection open.
 	maxHead = 4 << 10
 	maxBody = 64 << 10
 )
 
-// verdict is what parsing says of some bytes.
+// parseResult is the outcome of parsing a request head.
 type verdict uint8
 
 const (
 	supported verdict = iota
-	// unsupported: net/http is to serve the request, or to refuse it.
+	// unsupported means that net/http must serve or reject the request.
 	unsupported
-	// incomplete: so far the head is one of a supported request, but it goes on.
+	// incomplete means that the head is supported so far, but more bytes are needed.
 	incomplete
 )
 
-// fieldUse is what is made of a header field.
+// fieldUse says how the parser treats a header field.
 type fieldUse uint8
 
 const (
-	fieldUnsupported fieldUse = iota // and so is its request
+	fieldUnsupported fieldUse = iota // makes the whole request unsupported
 	fieldHost
 	fieldLength
 	fieldConnection
-	fieldKept    // handlers read it
-	fieldIgnored // nothing here depends on it
+	fieldKept    // passed to the handler
+	fieldIgnored // accepted but not used
 )
 
-// field is a header field with its name as handlers know it, if they read it.
+// field describes a header field. For a kept field, name is the spelling that handlers use.
 type field struct {
 	use  fieldUse
 	name string
 }
 
-// knownFields are the fields, in lower case, that are supported beside those that handlers
-// read. Any other is left to net/http: so one that gets a meaning one day is not overlooked.
+// knownFields lists, in lower case, the supported header fields other than those in Config.Fields.
+// A request with any other field goes to net/http, so that a field which gains a meaning later is
+// not silently ignored.
 var knownFields = func() map[string]fieldUse {
 	uses := map[string]fieldUse{"host": fieldHost, "content-length": fieldLength, "connection": fieldConnection}
 	for _, name := range []string{
@@ -54,28 +55,29 @@ var knownFields = func() map[string]fieldUse {
 	return uses
 }()
 
-// maxFieldName is the length of the longest supported name, or more.
+// maxFieldName is an upper bound on the length of a supported field name.
 const maxFieldName = 24
 
-// head is the head of a supported request. Its slices are parts of what was parsed.
+// head holds the request line and headers of a supported request. Its byte slices point into the
+// parsed buffer.
 type head struct {
 	method string
 	target []byte // path and query
 	length int64  // of the body
 	kept   []keptField
 
-	hosts, lengths, connections int // how many there are
+	hosts, lengths, connections int // occurrences of each field
 }
 
 // keptField is a header field that handlers read.
 type keptField struct {
-	name  string // as they know it
+	name  string // as spelled in Config.Fields
 	value []byte
 }
 
-// parse reads a head from the beginning of b, and returns its size. Whatever is rare, doubtful
-// or wrong is unsupported, which shows in the very line that has it. So while a head is
-// incomplete, net/http, too, would wait for more.
+// parse parses a request head at the start of b and returns its size. An unusual, ambiguous or
+// invalid line makes the request unsupported as soon as that line is complete. So whenever parse
+// returns incomplete, net/http would also wait for more input.
 func (h *head) parse(s *Server, b []byte) (size int, v verdict) {
 	*h = head{kept: h.kept[:0]}
 	line, rest, v := cutLine(b)
@@ -98,7 +100,7 @@ func (h *head) parse(s *Server, b []byte) (size int, v verdict) {
 	return len(b) - len(rest), v
 }
 
-// cutLine cuts the first line from b, without its end.
+// cutLine splits b after its first line, and returns that line without the CRLF.
 func cutLine(b []byte) (line, rest []byte, v verdict) {
 	i := bytes.IndexByte(b, '\n')
 	switch {
@@ -128,7 +130,7 @@ func (h *head) parseRequest(s *Server, line []byte) bool {
 		return false
 	}
 	for _, c := range target {
-		// Escapes are for net/http to decode, or to refuse.
+		// Leave escapes for net/http to decode or reject.
 		if c <= ' ' || c > '~' || c == '%' || c == '#' || c == '+' {
 			return false
 		}
@@ -145,7 +147,7 @@ func (h *head) parseRequest(s *Server, line []byte) bool {
 	return true
 }
 
-// parseField parses a line of the header, and reports whether it is supported.
+// parseField parses one header line, and reports whether it is supported.
 func (h *head) parseField(s *Server, line []byte) bool {
 	name, value, ok := bytes.Cut(line, []byte(":"))
 	if !ok || len(name) > maxFieldName {
@@ -198,8 +200,8 @@ func plainHost(host []byte) bool {
 	return len(host) > 0
 }
 
-// plainLength reads the length of a body, and reports whether it is written as usual
-// and in bounds.
+// plainLength parses a Content-Length value, and reports whether it is a decimal number without
+// leading zeros that is at most maxBody.
 func plainLength(digits []byte) (n int64, ok bool) {
 	if len(digits) == 0 || digits[0] == '0' && len(digits) > 1 {
 		return 0, false

@@ -15,25 +15,26 @@ import (
 )
 
 const (
-	// maxGathered is up to which size a response is gathered, to be sent at once; the body
-	// of a longer one is sent behind its head.
+	// maxGathered is the largest response that is buffered and sent in one write. For a larger
+	// response, the head and the body are sent separately.
 	maxGathered = 16 << 10
-	// usualBuffer is what a response is gathered in at first.
+	// initialBuffer is the initial capacity of a response buffer.
 	usualBuffer = 1 << 10
 )
 
-// Response is a response as net/http would make it. The body of one whose header declares no
-// length must be written by one call of Write. Responses are pooled with their buffers.
+// Response writes the same bytes as the ResponseWriter of net/http. Unless the handler sets
+// Content-Length, it must write the body with a single call of Write. Responses are pooled with
+// their buffers.
 type Response struct {
 	header.Head
 	c        *conn
 	prepared any
-	begun    bool // the head is in out, or was sent
-	last     bool // the connection is to be closed behind it
+	begun    bool // the head is in out or has been sent
+	last     bool // close the connection after this response
 	length   int64
-	sent     int64 // bytes of the body in out, or behind it
+	sent     int64 // body bytes buffered or sent
 	out      []byte
-	err      error // of the connection
+	err      error // first write error
 }
 
 var responses = sync.Pool{New: func() any {
@@ -46,7 +47,7 @@ func (w *Response) release() {
 	responses.Put(w)
 }
 
-// Prepared is what Config.Prepare has returned for the request.
+// Prepared returns the result of Config.Prepare for this request.
 func (w *Response) Prepared() any { return w.prepared }
 
 // SetReadDeadline sets the deadline of reads from the request's body.
@@ -78,7 +79,8 @@ func (w *Response) Write(b []byte) (int, error) {
 
 func (w *Response) hasBody() bool { return w.Status() != nethttp.StatusNotModified }
 
-// begin makes the head, of a body of length bytes unless a header says otherwise.
+// begin appends the response head to the buffer, once. length is the body size to declare if the
+// handler has not set Content-Length.
 func (w *Response) begin(length int64) {
 	if w.begun {
 		return
@@ -103,14 +105,15 @@ func (w *Response) begin(length int64) {
 		b = append(b, "\r\nContent-Length: "...)
 		b = strconv.AppendInt(b, length, 10)
 	}
-	if broken { // what comes next is no request
+	// The rest of the body could not be read, so the next bytes would not start a request.
+	if broken {
 		w.last = true
 		b = append(b, "\r\nConnection: close"...)
 	}
 	w.out = append(b, "\r\n\r\n"...)
 }
 
-// first is the first value of a field, empty when it has none.
+// first returns the first value of the named field, or "" if there is none.
 func first(fields []header.Field, name string) string {
 	for _, f := range fields {
 		if f.Name == name {
@@ -143,7 +146,7 @@ func (w *Response) finish() bool {
 	return w.err == nil && !w.last && w.sent == w.length
 }
 
-// close sends what was not sent yet, releases the response, and reports whether all has left.
+// close sends the buffered bytes, releases the response, and reports whether all writes succeeded.
 func (w *Response) close() bool {
 	defer w.release()
 	w.flush()
@@ -155,7 +158,8 @@ func (w *Response) flush() {
 	w.out = w.out[:0]
 }
 
-// send sends b. The client has at least three quarters of Config.WriteTimeout to take it.
+// send writes b to the connection. The client has at least three quarters of Config.WriteTimeout to
+// accept it.
 func (w *Response) send(b []byte) {
 	if limit := w.c.s.cfg.WriteTimeout; time.Until(w.c.writeBy) < limit-limit/4 {
 		_ = w.SetWriteDeadline(time.Now().Add(limit))
@@ -165,8 +169,8 @@ func (w *Response) send(b []byte) {
 	}
 }
 
-// discard reads what the handler has left of the body. There are clients that read
-// no reply before all of their request is sent.
+// discard reads the part of the body that the handler has not read. Some clients do not read the
+// response until they have sent the whole request.
 func (c *conn) discard() error {
 	for c.unread > 0 {
 		var scrap [512]byte
@@ -177,7 +181,7 @@ func (c *conn) discard() error {
 	return nil
 }
 
-// dated is the text of a second.
+// cachedDate is the formatted Date header for one second.
 type dated struct {
 	second int64
 	text   string
@@ -185,7 +189,7 @@ type dated struct {
 
 var lastDate atomic.Pointer[dated]
 
-// httpDate is the value of a Date header. It is made once a second.
+// httpDate returns the value of the Date header. It formats the time at most once per second.
 func httpDate(now time.Time) string {
 	d := lastDate.Load()
 	if d == nil || d.second != now.Unix() {

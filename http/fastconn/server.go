@@ -16,55 +16,56 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/lockstep"
 )
 
-// Handler answers a request, and reports whether the response is whole: the connection of
-// one that is not is closed, silently. Of the request it sees the method, the URL, the body
-// and its length, the context, and the header fields that Config names.
+// Handler serves a request, and reports whether the response is complete. If it is not, the server
+// closes the connection without sending anything more. In r, only the method, URL, body, content
+// length, context and the header fields in Config.Fields are set.
 type Handler func(w *Response, r *nethttp.Request) (whole bool)
 
-// Config says which requests are served here, and how.
+// Config selects the requests that a Server handles, and says how to handle them.
 type Config struct {
-	// Handlers answer the requests, by method. All of GET, PUT and DELETE must be there;
-	// other methods are unsupported.
+	// Handlers maps each method to its handler. GET, PUT and DELETE must all be present. Other
+	// methods are unsupported.
 	Handlers map[string]Handler
-	// Prepare, when set, is called before the handler, with the status of the connection's last response, 0 before the
-	// first. A request that waits here holds no buffers and little stack. Response.Prepared has the result.
+	// Prepare, if set, is called before the handler with the status of the connection's previous
+	// response, or 0 for the first request. It is a cheap place to wait, because the request holds
+	// no buffers and little stack yet. Response.Prepared returns its result.
 	Prepare func(r *nethttp.Request, lastStatus int) any
-	// Prefix begins the path of each supported request.
+	// Prefix is the path prefix of all supported requests.
 	Prefix string
-	// UnsupportedParams are the query parameters that make a request wait for long, or its
-	// response long.
+	// UnsupportedParams lists the query parameters that send a request to net/http, because they
+	// cause a long wait or a large response.
 	UnsupportedParams []string
-	// Fields are the header fields that handlers read, as they spell them.
+	// Fields lists the header fields that the handlers read, in the spelling that they use.
 	Fields []string
 
-	// The limits are as those of net/http's Server.
+	// The timeouts have the same meaning as in http.Server.
 	ReadHeaderTimeout, WriteTimeout, IdleTimeout time.Duration
-	// BaseContext is what the contexts of all requests are made of.
+	// BaseContext is the parent of all request contexts.
 	BaseContext context.Context
-	// ConnContext, when set, changes the context of the requests of a connection.
+	// ConnContext, if set, derives the context for the requests of a connection.
 	ConnContext func(ctx context.Context, c net.Conn) context.Context
-	// Foreign reports whether what a connection begins with is no HTTP at all, so that no line of a request is to be
-	// waited for.
+	// Foreign reports whether the bytes read so far belong to a protocol other than HTTP. The
+	// server then hands the connection off without waiting for a complete line.
 	Foreign func(read []byte) bool
-	// HandOff has net/http serve a connection from here on. read is what was read from it
-	// for a request that net/http is to serve.
+	// HandOff passes a connection to net/http. read holds the bytes of the next request that have
+	// already been read from it.
 	HandOff func(c net.Conn, read []byte)
 	Log     hclog.Logger
 }
 
-// Server serves connections.
+// Server serves the supported requests on the connections passed to Serve.
 type Server struct {
 	cfg         Config
 	unsupported map[string]bool  // Config.UnsupportedParams
-	fields      map[string]field // by name in lower case
+	fields      map[string]field // by lower-case name
 
 	mu      sync.Mutex
 	conns   map[*conn]struct{} // guarded by mu
-	closing atomic.Bool        // set with mu held; no connection is taken from then on
+	closing atomic.Bool        // set with mu held; new connections are then closed
 	serving sync.WaitGroup
 }
 
-// New makes a server.
+// New returns a Server with the given configuration.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, unsupported: map[string]bool{}, fields: map[string]field{}, conns: map[*conn]struct{}{}}
 	for _, name := range cfg.UnsupportedParams {
@@ -79,7 +80,7 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// Serve serves a connection on a goroutine of its own.
+// Serve starts a goroutine that serves netConn, and returns immediately.
 func (s *Server) Serve(netConn net.Conn) {
 	c := &conn{s: s, conn: netConn, first: true}
 	c.turns.socket = lockstep.Of(netConn, c.sent)
@@ -114,8 +115,8 @@ func (s *Server) Serve(netConn net.Conn) {
 	})
 }
 
-// Shutdown closes each connection as soon as there is no request on it, and all of them
-// when ctx ends, whose error it then returns.
+// Shutdown closes each connection as soon as it is idle, and waits until all are closed. If ctx is
+// done first, Shutdown closes the remaining connections and returns the context's error.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing.Store(true)

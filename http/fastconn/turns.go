@@ -8,22 +8,25 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/lockstep"
 )
 
-// Most clients send their next request when they have the response, which saves a system call (package
-// lockstep). One that sends ahead after all is delayed by up to turnPatience, and not waited for again.
+// Most clients take turns with the server: they wait for a response before they send the next
+// request. For such a client, package lockstep saves one system call per request. If the client
+// then pipelines a request after all, that request is delayed by up to turnTimeout, and the
+// optimization is turned off for the connection.
 const (
-	turnsAfter   = 32 // requests since the beginning, or since a pause
+	turnsAfter   = 32 // consecutive requests before the optimization starts
 	turnPatience = 50 * time.Millisecond
 )
 
-// turns is what a connection knows of whether its client takes turns.
+// turns tracks whether the client waits for each response before it sends the next request.
 type turns struct {
-	socket *lockstep.Socket // nil: there is none, or the client sends ahead
+	socket *lockstep.Socket // nil if unavailable, or if the client pipelines
 	streak int
-	unsure bool // a read has taken the body to the byte, so that more may have arrived
+	unsure bool // a read stopped at the end of the body, so more bytes may be waiting
 	unsent *Response
 }
 
-// takesTurns reports, behind a request, whether the client is expected to wait for the response.
+// takesTurns is called after each request, and reports whether the client is expected to wait for
+// the response.
 func (c *conn) takesTurns() bool {
 	t := &c.turns
 	if c.from < c.to {
@@ -34,8 +37,8 @@ func (c *conn) takesTurns() bool {
 	return t.socket != nil && t.streak == turnsAfter && !unsure
 }
 
-// sendAndAwait sends a response, releases it, and reads what the client sends next if that comes soon.
-// It reports whether the connection is still to be served.
+// sendAndAwait sends and releases a response, and then reads the client's next request if it
+// arrives within turnTimeout. It reports whether to keep serving the connection.
 func (c *conn) sendAndAwait(w *Response) bool {
 	t := &c.turns
 	if left := time.Until(c.readBy); left < turnPatience/2 || left > turnPatience {
@@ -57,7 +60,8 @@ func (c *conn) sendAndAwait(w *Response) bool {
 	return c.busy.CompareAndSwap(false, true)
 }
 
-// sent makes the connection idle behind the response of sendAndAwait, and reports whether to wait for more.
+// sent is called when sendAndAwait has written the response. It marks the connection idle, and
+// reports whether to wait for another request.
 func (c *conn) sent() bool {
 	c.turns.unsent.release()
 	c.turns.unsent = nil
