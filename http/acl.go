@@ -90,7 +90,7 @@ func newUUID() string {
 
 // uuidOrNew returns the ID or secret that the client has given, or a new UUID if given is empty.
 // what names the field in the error for a value that is not a UUID.
-func useUUID(what, given string) (string, error) {
+func uuidOrNew(what, given string) (string, error) {
 	switch {
 	case given == "":
 		return newUUID(), nil
@@ -101,7 +101,7 @@ func useUUID(what, given string) (string, error) {
 }
 
 // decodeACLBody decodes the JSON body of an ACL request. what names the object in errors.
-func (x *exchange) readACL(what string, into any) error {
+func (x *exchange) decodeACLBody(what string, into any) error {
 	body, err := x.readBody(maxACLBody, what+" is too large", "split it")
 	if err != nil {
 		return err
@@ -135,16 +135,16 @@ func notFound(what string, err error) error {
 }
 
 // maxACLAttempts limits how often an ACL change is tried when it conflicts with concurrent changes.
-const changeTries = 5
+const maxACLAttempts = 5
 
 // changeACL calls change with the current state, proposes the resulting command, and returns the
 // revision of the write. It starts over if a concurrent write has invalidated the command. If
 // change returns a nil command, changeACL writes nothing and returns 0.
 func (x *exchange) changeACL(store Store, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
-	for range changeTries {
+	for range maxACLAttempts {
 		var c *command.SettingsChange
 		_, err := store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-			if err = everyoneKnows(v); err == nil {
+			if err = checkTokenSupport(v); err == nil {
 				c, err = change(v)
 			}
 			return err
@@ -173,7 +173,7 @@ func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChang
 
 // checkCAS returns a conflict if the request has a cas parameter that differs from at, the object's
 // current modify index.
-func (x *exchange) asKnown(at uint64) error {
+func (x *exchange) checkCAS(at uint64) error {
 	index, err := x.q.number(paramCAS)
 	if err == nil && x.q.has(paramCAS) && index != at {
 		err = &problem{status: nethttp.StatusConflict, code: codeChanged, text: "It was changed since", hint: "read it again, and repeat the change"}
@@ -182,7 +182,7 @@ func (x *exchange) asKnown(at uint64) error {
 }
 
 // checkTokenSupport returns an error if any member runs a version that cannot apply ACL changes.
-func everyoneKnows(v command.View) error {
+func checkTokenSupport(v command.View) error {
 	members, err := v.Members()
 	for i := range members {
 		if m := &members[i]; m.Level < command.LevelTokens {
@@ -229,12 +229,12 @@ func (s *Server) bootstrapACL(x *exchange) error {
 	var r struct{ BootstrapSecret string }
 	var err error
 	if x.r.ContentLength != 0 {
-		err = x.readACL("Bootstrap request", &r)
+		err = x.decodeACLBody("Bootstrap request", &r)
 	}
 	var accessor, secret string
 	if err == nil {
 		accessor = newUUID()
-		secret, err = useUUID("BootstrapSecret", r.BootstrapSecret)
+		secret, err = uuidOrNew("BootstrapSecret", r.BootstrapSecret)
 	}
 	if err != nil {
 		return err
@@ -294,10 +294,10 @@ type authorization struct {
 // request's token, or against the token named by the accessor parameter.
 func (s *Server) authorizeAll(x *exchange) error {
 	var asked []authorization
-	if err := x.readACL("Authorization request", &asked); err != nil {
+	if err := x.decodeACLBody("Authorization request", &asked); err != nil {
 		return err
 	}
-	who := x.guard.who()
+	who := x.guard.identity()
 	if accessor := strings.ToLower(x.q.get(paramAccessor)); accessor != "" && accessor != who.Accessor {
 		err := x.guard.need(acl.Read, acl.ACL, "")
 		if err == nil {
@@ -332,10 +332,10 @@ func (s *Server) authorizeAll(x *exchange) error {
 		}
 		if root := who.Root; root != "" {
 			switch {
-			case r == acl.Key && who == x.guard.who():
+			case r == acl.Key && who == x.guard.identity():
 				// The token's keys are relative to its root, as in its other requests.
 				a.Segment = root + a.Segment
-			case r == acl.Key && !strings.HasPrefix(a.Segment, root), !underRoot(access, r):
+			case r == acl.Key && !strings.HasPrefix(a.Segment, root), !allowedWithRoot(access, r):
 				a.Why = "the token sees only " + root
 				continue
 			}

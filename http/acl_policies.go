@@ -25,7 +25,7 @@ func checkACLName(what, name string) error {
 
 // checkIDAndScope rejects a policy or role that names an unknown namespace or partition, or whose
 // ID in the body (given) differs from the ID in the path (id).
-func checkPlace(what, id, given, namespace, partition string) error {
+func checkIDAndScope(what, id, given, namespace, partition string) error {
 	switch {
 	case !defaultScope(namespace):
 		return foreignScope("Namespace", namespace)
@@ -67,7 +67,7 @@ func namedOrID[T any](v command.View, path string, byID, byName func(acl.Records
 
 // notFound404 is like notFound but uses status 404. It is for the reads that clients use to test
 // whether an object exists.
-func absent(what string, err error) error {
+func notFound404(what string, err error) error {
 	err = notFound(what, err)
 	if p, ok := errors.AsType[*problem](err); ok {
 		gone := *p
@@ -80,9 +80,9 @@ func absent(what string, err error) error {
 // getPolicy serves GET /v1/acl/policy/ID and GET /v1/acl/policy/name/NAME.
 func (s *Server) getPolicy(x *exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
-		p, err := namedOrID(v, x.named(), acl.PolicyByID, acl.PolicyByName)
-		if err != nil && strings.HasPrefix(x.named(), "name/") {
-			return nil, absent("policy", err)
+		p, err := namedOrID(v, x.pathArg(), acl.PolicyByID, acl.PolicyByName)
+		if err != nil && strings.HasPrefix(x.pathArg(), "name/") {
+			return nil, notFound404("policy", err)
 		}
 		if err != nil {
 			return nil, notFound("policy", err)
@@ -112,9 +112,9 @@ func (s *Server) getPolicies(x *exchange) error {
 // putPolicy serves PUT /v1/acl/policy, which creates a policy, and PUT /v1/acl/policy/ID, which
 // updates it.
 func (s *Server) putPolicy(x *exchange) error {
-	id := strings.ToLower(x.named())
+	id := strings.ToLower(x.pathArg())
 	var r policyReply
-	err := x.readACL("Policy", &r)
+	err := x.decodeACLBody("Policy", &r)
 	if err == nil {
 		err = checkACLName("Policy", r.Name)
 	}
@@ -125,7 +125,7 @@ func (s *Server) putPolicy(x *exchange) error {
 		}
 	}
 	if err == nil {
-		err = checkPlace("Policy", id, r.ID, r.Namespace, r.Partition)
+		err = checkIDAndScope("Policy", id, r.ID, r.Namespace, r.Partition)
 	}
 	if err == nil && acl.IsBuiltin(id) {
 		err = &problem{status: nethttp.StatusBadRequest, code: codeBadRequest, text: "Changing the builtin policies is not permitted", hint: "make one of your own"}
@@ -145,11 +145,11 @@ func (s *Server) putPolicy(x *exchange) error {
 			if old, err = acl.PolicyByID(v, id); err != nil {
 				return nil, notFound("policy", err)
 			}
-			if err := x.asKnown(old.Modify); err != nil {
+			if err := x.checkCAS(old.Modify); err != nil {
 				return nil, err
 			}
 			p.Revisions = old.Revisions
-		} else if err := x.asKnown(0); err != nil {
+		} else if err := x.checkCAS(0); err != nil {
 			return nil, err
 		}
 		if other, err := acl.PolicyByName(v, p.Name); err == nil && other.ID != p.ID {
@@ -175,7 +175,7 @@ func (s *Server) putPolicy(x *exchange) error {
 
 // deletePolicy serves DELETE /v1/acl/policy/ID.
 func (s *Server) deletePolicy(x *exchange) error {
-	id := strings.ToLower(x.named())
+	id := strings.ToLower(x.pathArg())
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
 		if acl.IsBuiltin(id) {
 			return nil, badRequest("Delete operation not permitted on the builtin policies")
@@ -184,7 +184,7 @@ func (s *Server) deletePolicy(x *exchange) error {
 		if err != nil {
 			return nil, notFound("policy", err)
 		}
-		return acl.DeletePolicy(p), x.asKnown(p.Modify)
+		return acl.DeletePolicy(p), x.checkCAS(p.Modify)
 	})
 }
 
@@ -212,9 +212,9 @@ func roleReplyOf(r *acl.Role, policies map[string]string) *roleReply {
 // 404 for a missing role.
 func (s *Server) getRole(x *exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
-		r, err := namedOrID(v, x.named(), acl.RoleByID, acl.RoleByName)
+		r, err := namedOrID(v, x.pathArg(), acl.RoleByID, acl.RoleByName)
 		if err != nil {
-			return nil, absent("role", err)
+			return nil, notFound404("role", err)
 		}
 		policies, err := namesOfPolicies(v)
 		return roleReplyOf(r, policies), err
@@ -241,14 +241,14 @@ func (s *Server) getRoles(x *exchange) error {
 
 // putRole serves PUT /v1/acl/role, which creates a role, and PUT /v1/acl/role/ID, which updates it.
 func (s *Server) putRole(x *exchange) error {
-	id := strings.ToLower(x.named())
+	id := strings.ToLower(x.pathArg())
 	var r roleReply
-	err := x.readACL("Role", &r)
+	err := x.decodeACLBody("Role", &r)
 	if err == nil {
 		err = checkACLName("Role", r.Name)
 	}
 	if err == nil {
-		err = checkPlace("Role", id, r.ID, r.Namespace, r.Partition)
+		err = checkIDAndScope("Role", id, r.ID, r.Namespace, r.Partition)
 	}
 	if err != nil {
 		return err
@@ -268,11 +268,11 @@ func (s *Server) putRole(x *exchange) error {
 			if old, err = acl.RoleByID(v, id); err != nil {
 				return nil, notFound("role", err)
 			}
-			if err := x.asKnown(old.Modify); err != nil {
+			if err := x.checkCAS(old.Modify); err != nil {
 				return nil, err
 			}
 			role.Revisions = old.Revisions
-		} else if err := x.asKnown(0); err != nil {
+		} else if err := x.checkCAS(0); err != nil {
 			return nil, err
 		}
 		if other, err := acl.RoleByName(v, role.Name); err == nil && other.ID != role.ID {
@@ -297,12 +297,12 @@ func (s *Server) putRole(x *exchange) error {
 
 // deleteRole serves DELETE /v1/acl/role/ID.
 func (s *Server) deleteRole(x *exchange) error {
-	id := strings.ToLower(x.named())
+	id := strings.ToLower(x.pathArg())
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
 		r, err := acl.RoleByID(v, id)
 		if err != nil {
 			return nil, notFound("role", err)
 		}
-		return acl.DeleteRole(r), x.asKnown(r.Modify)
+		return acl.DeleteRole(r), x.checkCAS(r.Modify)
 	})
 }

@@ -177,7 +177,7 @@ func TestATokenHoldsWhereItIsBound(t *testing.T) {
 		s.ServeHTTP(w, r)
 		return w.Body.String()
 	}
-	for body, refusal := range map[string]string{
+	for body, rejection := range map[string]string{
 		`"Sites": ["home", "east"], "Addresses": ["10.1.0.0/16", "127.0.0.1"]`: "",
 		`"Sites": ["east"]`:            "does not hold at site home",
 		`"Addresses": ["10.2.0.0/16"]`: "does not hold from 10.1.2.3",
@@ -185,7 +185,7 @@ func TestATokenHoldsWhereItIsBound(t *testing.T) {
 		var token tokenReply
 		s.json(&token, s.root, "PUT", "/v1/acl/token", `{"Policies": [{"Name": "global-management"}], `+body+`}`)
 		for range 2 { // the second time it is known
-			if got := asked(token, "10.1.2.3:1"); refusal == "" && got != "[]" || !strings.Contains(got, refusal) {
+			if got := asked(token, "10.1.2.3:1"); rejection == "" && got != "[]" || !strings.Contains(got, rejection) {
 				t.Errorf("%s: %s", body, got)
 			}
 		}

@@ -56,7 +56,7 @@ func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
 }
 
 // addLastUse fills in the time and the client address of the token's last use.
-func (r *tokenReply) readUse(v command.View) error {
+func (r *tokenReply) addLastUse(v command.View) error {
 	use, err := acl.UseOf(v, r.AccessorID)
 	if !use.At.IsZero() {
 		r.LastUsed, r.LastAddress = &use.At, addressText(use.Address)
@@ -208,22 +208,22 @@ func (r *tokenRequest) applyCertificates(v command.View, t *acl.Token) error {
 }
 
 // useReportInterval is how often a node records in the cluster which tokens its clients have used.
-const usesPeriod = time.Minute
+const useReportInterval = time.Minute
 
 // reportUsesLoop calls reportUses periodically until the server stops.
-func (s *Server) followUses() {
-	for retry.Sleep(s.stopping, usesPeriod) {
-		if err := s.tellUses(s.stopping); err != nil {
+func (s *Server) reportUsesLoop() {
+	for retry.Sleep(s.stopping, useReportInterval) {
+		if err := s.reportUses(s.stopping); err != nil {
 			s.log.Debug("the cluster was not told of the use of tokens", "error", err)
 		}
 	}
 }
 
-func (s *Server) tellUses(ctx context.Context) error {
+func (s *Server) reportUses(ctx context.Context) error {
 	var c *command.SettingsChange
 	var done func()
 	_, err := s.unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
-		if err = everyoneKnows(v); err == nil {
+		if err = checkTokenSupport(v); err == nil {
 			c, done, err = s.tokens.TellUses(v)
 		}
 		return err
@@ -251,7 +251,7 @@ func (x *exchange) replyToken(v command.View, t *acl.Token, secret string) (any,
 	if secret != "" && acl.Hash(secret) == t.Secret {
 		r.SecretID = secret
 	}
-	return &r, errors.Join(err, r.readUse(v))
+	return &r, errors.Join(err, r.addLastUse(v))
 }
 
 // bySecretHash precedes the SHA-256 hash of a secret where GET /v1/acl/token expects an accessor. It lets an operator
@@ -272,10 +272,10 @@ func unexpiredToken(v command.View, find func(acl.Records, string) (*acl.Token, 
 
 // getToken serves GET /v1/acl/token/ID. Every token may read itself.
 func (s *Server) getToken(x *exchange) error {
-	accessor := strings.ToLower(x.named())
-	own := accessor == "self" || accessor == x.guard.who().Accessor
+	accessor := strings.ToLower(x.pathArg())
+	own := accessor == "self" || accessor == x.guard.identity().Accessor
 	if own {
-		accessor = x.guard.who().Accessor
+		accessor = x.guard.identity().Accessor
 	} else if err := x.guard.need(acl.Read, acl.ACL, ""); err != nil {
 		return err
 	}
@@ -318,7 +318,7 @@ func (s *Server) getTokens(x *exchange) error {
 		for _, t := range all {
 			if t.Expires.IsZero() || t.Expires.After(x.start) {
 				if r := tokenReplyOf(t, policies, roles); r.matches(&x.q) {
-					err = errors.Join(err, r.readUse(v))
+					err = errors.Join(err, r.addLastUse(v))
 					replies = append(replies, r)
 				}
 			}
@@ -344,10 +344,10 @@ func (r *tokenReply) matches(q *query) bool {
 // putToken serves PUT /v1/acl/token, which creates a token, PUT /v1/acl/token/ID, which updates it,
 // and PUT /v1/acl/token/ID/clone, which copies it.
 func (s *Server) putToken(x *exchange) error {
-	accessor, clone := strings.CutSuffix(strings.ToLower(x.named()), "/clone")
+	accessor, clone := strings.CutSuffix(strings.ToLower(x.pathArg()), "/clone")
 	var r tokenRequest
 	if !clone || x.r.ContentLength != 0 {
-		if err := x.readACL("Token", &r); err != nil {
+		if err := x.decodeACLBody("Token", &r); err != nil {
 			return err
 		}
 	}
@@ -363,10 +363,10 @@ func (s *Server) putToken(x *exchange) error {
 	create := func(v command.View, like acl.Token) (*command.SettingsChange, error) {
 		t = &like
 		var err error
-		if t.Accessor, err = useUUID("AccessorID", strings.ToLower(r.AccessorID)); err != nil {
+		if t.Accessor, err = uuidOrNew("AccessorID", strings.ToLower(r.AccessorID)); err != nil {
 			return nil, err
 		}
-		if secret, err = useUUID("SecretID", r.SecretID); err != nil {
+		if secret, err = uuidOrNew("SecretID", r.SecretID); err != nil {
 			return nil, err
 		}
 		if strings.EqualFold(secret, t.Accessor) || command.ParseUUID(t.Accessor) == (command.UUID{}) {
@@ -388,10 +388,10 @@ func (s *Server) putToken(x *exchange) error {
 			if old, err = unexpiredToken(v, acl.TokenByAccessor, accessor); err != nil {
 				return nil, err
 			}
-			if err = x.asKnown(old.Modify); err != nil {
+			if err = x.checkCAS(old.Modify); err != nil {
 				return nil, err
 			}
-		} else if err = x.asKnown(0); err != nil {
+		} else if err = x.checkCAS(0); err != nil {
 			return nil, err
 		}
 		switch {
@@ -439,7 +439,7 @@ func (s *Server) putToken(x *exchange) error {
 
 // deleteToken serves DELETE /v1/acl/token/ID.
 func (s *Server) deleteToken(x *exchange) error {
-	accessor := strings.ToLower(x.named())
+	accessor := strings.ToLower(x.pathArg())
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
 		if accessor == acl.Anonymous {
 			return nil, badRequest("Delete operation not permitted on the anonymous token")
@@ -448,6 +448,6 @@ func (s *Server) deleteToken(x *exchange) error {
 		if err != nil {
 			return nil, notFound("token", err)
 		}
-		return acl.DeleteToken(t), x.asKnown(t.Modify)
+		return acl.DeleteToken(t), x.checkCAS(t.Modify)
 	})
 }

@@ -64,10 +64,10 @@ func (x *exchange) audit(rt *route) {
 	client, _ := x.s.cfg.Access().clientAddress(x.r)
 	e := auditEntry{Time: x.start.UTC(), Node: x.s.status.Status().Name, Method: x.r.Method, Path: x.r.URL.Path, Status: status, RequestID: x.id, Login: x.login}
 	if status != nethttp.StatusOK {
-		e.Path = x.failedPath()
+		e.Path = x.loggablePath()
 	} else {
 		if strings.Contains(strings.ToLower(e.Path), "/"+bySecretHash) {
-			e.Path = x.failedPath()
+			e.Path = x.loggablePath()
 		}
 		e.Object, e.Changes = x.object, x.changes
 	}
@@ -75,7 +75,7 @@ func (x *exchange) audit(rt *route) {
 		e.Client = client.String()
 	}
 	if x.guard != nil {
-		if who := x.guard.who(); who != nil {
+		if who := x.guard.identity(); who != nil {
 			e.Accessor, e.Token = who.Accessor, who.Description
 		}
 	}
@@ -91,7 +91,7 @@ func (x *exchange) audit(rt *route) {
 // loggablePath returns the request path in a form that is safe to log. Secrets look like accessor
 // IDs and users confuse the two, so an ID in a token path is hidden unless it is the accessor of an
 // existing token.
-func (x *exchange) failedPath() string {
+func (x *exchange) loggablePath() string {
 	const tokens = "/v1/acl/token/"
 	named, ok := strings.CutPrefix(x.r.URL.Path, tokens)
 	if !ok || named == "" || named == "self" {

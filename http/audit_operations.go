@@ -10,15 +10,15 @@ import (
 // logDelete logs a successful request that has deleted a key prefix, a token, a policy or a role.
 func (x *exchange) logDelete(rt *route) {
 	if x.w.Status() == nethttp.StatusOK && (rt.fast && x.q.has(paramRecurse) || strings.HasPrefix(rt.path, "/v1/acl/")) {
-		x.logOrder("deleted", "path", x.r.URL.Path)
+		x.logAction("deleted", "path", x.r.URL.Path)
 	}
 }
 
 // logAction logs an operator's action with the client's address, token and reason.
-func (x *exchange) logOrder(message string, fields ...any) {
+func (x *exchange) logAction(message string, fields ...any) {
 	var who *acl.Identity
 	if x.guard != nil {
-		who = x.guard.who()
+		who = x.guard.identity()
 	}
 	author, _ := x.author(who) // an invalid reason is rejected by the write itself
 	fields = append(fields, "client", author.Address.String())

@@ -12,16 +12,16 @@ import (
 )
 
 // tlsConn is a connection that uses TLS. Its state is complete after the first read.
-type secured interface{ ConnectionState() tls.ConnectionState }
+type tlsConn interface{ ConnectionState() tls.ConnectionState }
 
 // tlsConnKey is the context key for the tlsConn of a request.
-type securedKey struct{}
+type tlsConnKey struct{}
 
 // withConn adds the TLS connection that c wraps, if there is one, to ctx.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	for {
-		if s, ok := c.(secured); ok {
-			return context.WithValue(ctx, securedKey{}, s)
+		if s, ok := c.(tlsConn); ok {
+			return context.WithValue(ctx, tlsConnKey{}, s)
 		}
 		outer, ok := c.(interface{ NetConn() net.Conn })
 		if !ok {
@@ -34,7 +34,7 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 // certifiedNames returns the common name, DNS names, email addresses and URIs in the client's
 // certificate. It returns nil unless the certificate was signed by a CA that this node trusts.
 func certifiedNames(ctx context.Context) []string {
-	s, ok := ctx.Value(securedKey{}).(secured)
+	s, ok := ctx.Value(tlsConnKey{}).(tlsConn)
 	if !ok {
 		return nil
 	}
@@ -56,20 +56,20 @@ func certifiedNames(ctx context.Context) []string {
 
 // certLookupTimeout is how long a request waits for the leader to say whether a client certificate
 // is mapped to a token. Two round trips to the leader are added to it.
-const seekPatience = 2 * time.Second
+const certLookupTimeout = 2 * time.Second
 
 // lookUpCertificate asks the leader about a client certificate that the local state does not map to
 // a token, because the mapping may be new. It runs before the request is denied or its results are
 // filtered. If the leader does not respond, the client remains anonymous.
-func (g *guard) seekCertificate(rt *route) error {
-	if g.who().Accessor != acl.Anonymous || g.x.secret() != "" {
+func (g *guard) lookUpCertificate(rt *route) error {
+	if g.identity().Accessor != acl.Anonymous || g.x.secret() != "" {
 		return nil
 	}
 	names := certifiedNames(g.x.r.Context())
 	if len(names) == 0 || g.surelyAllowed(rt) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(g.x.r.Context(), seekPatience+2*g.x.s.status.Status().RoundTrip)
+	ctx, cancel := context.WithTimeout(g.x.r.Context(), certLookupTimeout+2*g.x.s.status.Status().RoundTrip)
 	defer cancel()
 	if g.x.s.tokens.SeekCertificate(ctx, names) {
 		g.admitted.Store(nil)
@@ -80,18 +80,18 @@ func (g *guard) seekCertificate(rt *route) error {
 // surelyAllowed reports whether the token allows the request regardless of the contents of its
 // body.
 func (g *guard) surelyAllowed(rt *route) bool {
-	x, who, access := g.x, g.who(), acl.Write
+	x, who, access := g.x, g.identity(), acl.Write
 	if rt.method == nethttp.MethodGet {
 		access = acl.Read
 	}
 	switch x.base {
 	case "/v1/kv", "/v1/history":
 		if !x.q.has(paramRecurse) && !x.q.has(paramKeys) && !x.q.has(paramCount) {
-			return who.May(access, acl.Key, x.named())
+			return who.May(access, acl.Key, x.pathArg())
 		}
 		fallthrough
 	case "/v1/bulk", "/v1/changes":
-		return who.DecideTree(access, acl.Key, x.named()).Allowed
+		return who.DecideTree(access, acl.Key, x.pathArg()).Allowed
 	case "/v1/txn":
 		return who.DecideTree(access, acl.Key, "").Allowed
 	}

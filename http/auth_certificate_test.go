@@ -33,7 +33,7 @@ func TestTheLeaderIsAskedBeforeACertificateIsRefused(t *testing.T) {
 			return s.readTokens(ctx, newest, fn)
 		}
 		w := httptest.NewRecorder()
-		s.ServeHTTP(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), securedKey{}, certifiedAs("deploy")), "GET", keyPath+key, nil))
+		s.ServeHTTP(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), tlsConnKey{}, certifiedAs("deploy")), "GET", keyPath+key, nil))
 		if w.Code != status || asked != questions {
 			t.Errorf("%s: %d after %d questions, want %d after %d", key, w.Code, asked, status, questions)
 		}

@@ -15,7 +15,7 @@ import (
 
 // attachProof adds the client's secret to the request context, so that the leader can authorize any
 // write that is forwarded to it. A node without ACLs also passes the secret on.
-func (x *exchange) carryProof(rt *route) {
+func (x *exchange) attachProof(rt *route) {
 	if x.r.Method == nethttp.MethodGet || rt.rule == ruleOpen {
 		return
 	}
@@ -33,7 +33,7 @@ func (x *exchange) carryProof(rt *route) {
 // command.ErrForbidden unless the client's token allows the request. Otherwise it returns the
 // author to record, with the token fields taken from the leader's own state.
 func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
-	if s.tokens == nil || isVotersOwn(f) || s.isFirstBootstrap(ctx, f) {
+	if s.tokens == nil || needsNoToken(f) || s.isFirstBootstrap(ctx, f) {
 		return f.Author, nil
 	}
 	who, err := s.identifyForwarded(ctx, f)
@@ -64,7 +64,7 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 // needsNoToken reports whether a forwarded request is exempt from the token check. This is the case
 // if a voter makes the request on its own behalf, or if it is part of a restore that a voter has
 // authorized. A restore is not checked again, because it replaces the token that started it.
-func isVotersOwn(f *command.Forwarded) bool {
+func needsNoToken(f *command.Forwarded) bool {
 	switch {
 	case f.Proof != nil:
 		return f.Voter && f.Proof.Restore && f.Proof.Checked

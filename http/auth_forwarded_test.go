@@ -20,8 +20,8 @@ func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
 	shown := &command.Proof{Secret: secret}
 	type forwarded = command.Forwarded
 	for name, test := range map[string]struct {
-		f       forwarded
-		refusal string
+		f         forwarded
+		rejection string
 	}{
 		"the secret":                     {forwarded{Command: own, Proof: shown}, ""},
 		"the secret, for another key":    {forwarded{Command: other, Proof: shown}, `'key:write' on "prod/db"`},
@@ -42,8 +42,8 @@ func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
 		"a journal's report":             {forwarded{Action: command.ActionJournal}, "acl:write"},
 	} {
 		author, err := s.Authorize(t.Context(), &test.f)
-		if test.refusal == "" && err != nil || test.refusal != "" && (!errors.Is(err, command.ErrForbidden) || !strings.Contains(err.Error(), test.refusal)) {
-			t.Errorf("%s: %v, want %q", name, err, test.refusal)
+		if test.rejection == "" && err != nil || test.rejection != "" && (!errors.Is(err, command.ErrForbidden) || !strings.Contains(err.Error(), test.rejection)) {
+			t.Errorf("%s: %v, want %q", name, err, test.rejection)
 		}
 		if err == nil && test.f.Command == own && (author.Accessor.String() != accessor || author.Token == "made up") {
 			t.Errorf("%s: the author is %+v", name, author)

@@ -36,7 +36,7 @@ type guard struct {
 }
 
 // identity returns the client's most recently resolved identity.
-func (g *guard) who() *acl.Identity { return g.found.Load() }
+func (g *guard) identity() *acl.Identity { return g.found.Load() }
 
 // ACL configures token-based authorization.
 type ACL struct {
@@ -66,7 +66,7 @@ const (
 )
 
 // ruleRights maps the rules that require a single permission to that permission.
-var needs = map[rule]struct {
+var ruleRights = map[rule]struct {
 	resource acl.Resource
 	access   acl.Access
 }{
@@ -91,12 +91,12 @@ func (x *exchange) authorize(rt *route) error {
 	if err := g.identify(); err != nil {
 		return err
 	}
-	if err := g.seekCertificate(rt); err != nil {
+	if err := g.lookUpCertificate(rt); err != nil {
 		return err
 	}
-	first := g.who().Used(x.start, func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
-	x.login = (first || x.r.URL.Path == selfPath) && g.who().Accessor != acl.Anonymous
-	if root := g.who().Root; root != "" {
+	first := g.identity().Used(x.start, func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
+	x.login = (first || x.r.URL.Path == selfPath) && g.identity().Accessor != acl.Anonymous
+	if root := g.identity().Root; root != "" {
 		x.store = rooted{g, root}
 	}
 	g.route = rt.rule
@@ -108,14 +108,14 @@ func (g *guard) satisfies(r rule) error {
 	case ruleData:
 		return nil
 	case ruleToken:
-		if g.who().Accessor != acl.Anonymous {
+		if g.identity().Accessor != acl.Anonymous {
 			return nil
 		}
 		return g.need(acl.Read, acl.Agent, g.x.s.status.Status().Name)
 	}
-	need, ok := needs[r]
+	need, ok := ruleRights[r]
 	if !ok {
-		return g.refuse("", "", nil, "")
+		return g.deny("", "", nil, "")
 	}
 	name := ""
 	if need.resource == acl.Agent {
@@ -139,7 +139,7 @@ func (x *exchange) secret() string {
 // expired and no setting has changed since it was resolved.
 func (g *guard) current() bool {
 	who := g.admitted.Load()
-	return who != nil && who == g.who() && who.Changed == g.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Ended(time.Now()))
+	return who != nil && who == g.identity() && who.Changed == g.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Ended(time.Now()))
 }
 
 // identify resolves the client's token, and checks its bindings and the route's rule. It does
@@ -176,7 +176,7 @@ func (g *guard) identify() error {
 		return err
 	}
 	g.found.Store(who)
-	if err := g.holdsHere(who.Token); err != nil {
+	if err := g.checkBindings(who.Token); err != nil {
 		return err
 	}
 	if g.route != ruleNone {
@@ -190,23 +190,23 @@ func (g *guard) identify() error {
 
 // stillAllowed reports whether a long-running request may continue. It also refreshes the client's
 // permissions.
-func (x *exchange) stillWelcome() bool {
+func (x *exchange) stillAllowed() bool {
 	return x.checkAddress(x.s.cfg.Access()) == nil && (x.guard == nil || x.guard.identify() == nil)
 }
 
 // limitToTokenExpiry returns deadline or the expiry time of the request's token, whichever is
 // earlier.
-func (x *exchange) whileTokenLasts(deadline time.Time) time.Time {
-	if x.guard != nil && x.guard.who().Ended(deadline) {
-		return x.guard.who().Expires
+func (x *exchange) limitToTokenExpiry(deadline time.Time) time.Time {
+	if x.guard != nil && x.guard.identity().Ended(deadline) {
+		return x.guard.identity().Expires
 	}
 	return deadline
 }
 
 // checkBindings rejects a token that is bound to other sites, or to address ranges that do not
 // contain the client.
-func (g *guard) holdsHere(t *acl.Token) error {
-	refuse := func(what string, where any) error {
+func (g *guard) checkBindings(t *acl.Token) error {
+	reject := func(what string, where any) error {
 		return &problem{
 			status: nethttp.StatusForbidden, code: codeForbidden,
 			text: fmt.Sprintf("Permission denied: token with AccessorID '%s' does not hold %s", t.Accessor, what), hint: fmt.Sprintf("it is bound to %v", where),
@@ -214,12 +214,12 @@ func (g *guard) holdsHere(t *acl.Token) error {
 	}
 	if len(t.Sites) > 0 {
 		if site := g.x.s.status.Status().Site; !slices.Contains(t.Sites, site) {
-			return refuse("at site "+site, t.Sites)
+			return reject("at site "+site, t.Sites)
 		}
 	}
 	if len(t.Addresses) > 0 {
 		if address, _ := g.x.s.cfg.Access().clientAddress(g.x.r); !within(t.Addresses, address) {
-			return refuse("from "+address.String(), t.Addresses)
+			return reject("from "+address.String(), t.Addresses)
 		}
 	}
 	return nil
@@ -243,11 +243,11 @@ func (x *exchange) watchToken() (tokenWatch, error) {
 		stop()
 		return tokenWatch{}, err
 	}
-	if g.who().Expires.IsZero() {
+	if g.identity().Expires.IsZero() {
 		return tokenWatch{changed, stop}, nil
 	}
 	either := make(chan struct{})
-	ctx, cancel := context.WithDeadline(x.r.Context(), g.who().Expires)
+	ctx, cancel := context.WithDeadline(x.r.Context(), g.identity().Expires)
 	go func() { // exits at the latest when the watch is stopped
 		defer close(either)
 		select {
@@ -259,17 +259,17 @@ func (x *exchange) watchToken() (tokenWatch, error) {
 }
 
 func (g *guard) need(access acl.Access, r acl.Resource, name string) error {
-	if root := g.who().Root; root != "" && !underRoot(access, r) {
-		return g.refuse(fmt.Sprintf("%v:%v'", r, access), "", nil, "it sees only "+root)
+	if root := g.identity().Root; root != "" && !allowedWithRoot(access, r) {
+		return g.deny(fmt.Sprintf("%v:%v'", r, access), "", nil, "it sees only "+root)
 	}
-	return g.judge(g.who().Decide(access, r, name), access, r, name, "")
+	return g.enforce(g.identity().Decide(access, r, name), access, r, name, "")
 }
 
 func (g *guard) needTree(access acl.Access, r acl.Resource, prefix string) error {
-	return g.judge(g.who().DecideTree(access, r, prefix), access, r, prefix, "_prefix")
+	return g.enforce(g.identity().DecideTree(access, r, prefix), access, r, prefix, "_prefix")
 }
 
-func (g *guard) judge(d acl.Decision, access acl.Access, r acl.Resource, name, kind string) error {
+func (g *guard) enforce(d acl.Decision, access acl.Access, r acl.Resource, name, kind string) error {
 	if d.Allowed {
 		return nil
 	}
@@ -281,22 +281,22 @@ func (g *guard) judge(d acl.Decision, access acl.Access, r acl.Resource, name, k
 	if d.Rule != nil && kind != "" && d.Rule.Name != name && strings.HasPrefix(d.Rule.Name, name) {
 		// A more specific rule denies access, so suggesting a rule for the whole prefix would not
 		// help.
-		return g.refuse(fmt.Sprintf("%v:%v", r, access)+"'"+on, "", d.Rule, "")
+		return g.deny(fmt.Sprintf("%v:%v", r, access)+"'"+on, "", d.Rule, "")
 	}
-	return g.refuse(fmt.Sprintf("%v:%v", r, access)+"'"+on, missing.String(), d.Rule, "")
+	return g.deny(fmt.Sprintf("%v:%v", r, access)+"'"+on, missing.String(), d.Rule, "")
 }
 
 // allowedWithRoot reports whether a token with a root prefix can have the given access to a
 // resource. Tokens, members and cluster-wide operations are outside of every root.
-func underRoot(access acl.Access, r acl.Resource) bool {
+func allowedWithRoot(access acl.Access, r acl.Resource) bool {
 	return r != acl.ACL && r != acl.Operator && (r != acl.Agent || access != acl.Write)
 }
 
 // deny returns a permission error in the wording that Consul's clients match. The hint names the
 // rule that decided, and the missing rule that would grant access.
-func (g *guard) refuse(permission, missing string, decided *acl.Rule, why string) error {
-	text, implicit := "token with AccessorID '"+g.who().Accessor+"'", ""
-	if g.who().Accessor == acl.Anonymous {
+func (g *guard) deny(permission, missing string, decided *acl.Rule, why string) error {
+	text, implicit := "token with AccessorID '"+g.identity().Accessor+"'", ""
+	if g.identity().Accessor == acl.Anonymous {
 		text, implicit = "anonymous token", ". The anonymous token is used implicitly when a request does not specify a token."
 	}
 	if decided != nil {
@@ -331,7 +331,7 @@ func (g *guard) Propose(ctx context.Context, c command.Command) (command.Result,
 	if err := g.mayPropose(ctx, c); err != nil {
 		return command.Result{}, err
 	}
-	a, err := g.x.author(g.who())
+	a, err := g.x.author(g.identity())
 	if err != nil {
 		return command.Result{}, err
 	}
@@ -359,7 +359,7 @@ func (g *guard) mayPropose(ctx context.Context, c command.Command) error {
 		return g.mayUseSession(ctx, t.EndsSession)
 	case command.RightMirror:
 		if m := &t.SetsMirror.Mirror; !m.Forward {
-			return g.judge(g.who().DecideScope(acl.Write, m.Scope), acl.Write, acl.Key, m.Prefix, "_prefix")
+			return g.enforce(g.identity().DecideScope(acl.Write, m.Scope), acl.Write, acl.Key, m.Prefix, "_prefix")
 		}
 		return g.need(acl.Write, acl.Operator, "")
 	case command.RightACL:
@@ -402,7 +402,7 @@ func (g *guard) mayUseSession(ctx context.Context, id string) error {
 
 // mayLockWith rejects a lock with a session from outside of the token's root, as if the session did not exist.
 func (g *guard) mayLockWith(ctx context.Context, id string) error {
-	if g.who().Root == "" {
+	if g.identity().Root == "" {
 		return nil
 	}
 	_, foreign, err := g.findSession(ctx, id)
@@ -439,7 +439,7 @@ func (g *guard) findSession(ctx context.Context, id string) (node string, foreig
 // knowsSession reports whether a session is visible under the token's root prefix. A token without
 // a root sees all sessions.
 func (g *guard) knowsSession(s *command.Session) bool {
-	root := g.who().Root
+	root := g.identity().Root
 	return root == "" || s.Root == root
 }
 
@@ -457,12 +457,12 @@ func (g *guard) Read(ctx context.Context, o command.ReadOptions, fn func(command
 	if err := g.identify(); err != nil {
 		return command.ReadInfo{}, err
 	}
-	before, read := g.who(), (*guard).read
+	before, read := g.identity(), (*guard).read
 	if o.Wait > 0 && o.MinRevision > 0 && o.MinRevision > g.x.s.status.Status().Revision {
 		read = (*guard).readFuture
 	}
 	info, err := read(g, ctx, o, fn)
-	if err == nil && (!g.current() || g.who() != before) { // another goroutine may have refreshed the identity
+	if err == nil && (!g.current() || g.identity() != before) { // another goroutine may have refreshed the identity
 		info, err = g.read(ctx, o, fn)
 	}
 	if errors.Is(err, command.ErrDamaged) && !g.x.seesEverything() {
@@ -511,7 +511,7 @@ var guardedReads = sync.Pool{New: func() any {
 // Export implements Store. It fails if the token expires or loses access to a key that it could
 // read at the start. Skipping such keys would make an incomplete export look complete.
 func (g *guard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	first := g.who()
+	first := g.identity()
 	allowed, uniform := first.Uniform(acl.Read, acl.Key, prefix)
 	if uniform && !allowed {
 		return nil
@@ -521,7 +521,7 @@ func (g *guard) Export(ctx context.Context, prefix string, revision uint64, fn f
 			return nil
 		}
 		err := g.identify()
-		if err == nil && g.who() != first {
+		if err == nil && g.identity() != first {
 			err = g.need(acl.Read, acl.Key, rec.Key)
 		}
 		if err != nil {
@@ -537,16 +537,16 @@ func (g *guard) Archive(ctx context.Context, begin func(uint64) io.Writer) error
 	if err := g.need(acl.Write, acl.ACL, ""); err != nil {
 		return err
 	}
-	return g.store.Archive(ctx, func(revision uint64) io.Writer { return guardedArchive{begin(revision), g} })
+	return g.store.Archive(ctx, func(revision uint64) io.Writer { return guardedWriter{begin(revision), g} })
 }
 
 // guardedWriter passes on a snapshot file or journal data for as long as the token has acl:write.
-type guardedArchive struct {
+type guardedWriter struct {
 	to io.Writer
 	g  *guard
 }
 
-func (w guardedArchive) Write(b []byte) (int, error) {
+func (w guardedWriter) Write(b []byte) (int, error) {
 	if err := w.g.identify(); err != nil {
 		return 0, err
 	}
@@ -587,14 +587,14 @@ func (g *guard) Waiters(ctx context.Context) command.Waiters {
 	return all
 }
 
-func (g *guard) mayRead(key string) bool { return g.who().May(acl.Read, acl.Key, key) }
+func (g *guard) mayRead(key string) bool { return g.identity().May(acl.Read, acl.Key, key) }
 
 // root returns the prefix that the client's token sees as the whole store, or "" if it has none.
 func (x *exchange) root() string {
 	if x.guard == nil {
 		return ""
 	}
-	return x.guard.who().Root
+	return x.guard.identity().Root
 }
 
 // mayRead reports whether the client may see a key.

@@ -77,8 +77,8 @@ func (v guardedView) ChangeAt(at command.Position) (command.Change, error) {
 // scanReadable calls fn for each readable item under prefix that sorts after the key after. scan
 // performs the unfiltered scan. At an unreadable key, scanReadable restarts the scan after all keys
 // that the same ACL rule denies.
-func each[T any](g *guard, prefix, after string, key func(T) string, scan func(after string, fn func(T) bool) error, fn func(T) bool) error {
-	allowed, uniform := g.who().Uniform(acl.Read, acl.Key, prefix)
+func scanReadable[T any](g *guard, prefix, after string, key func(T) string, scan func(after string, fn func(T) bool) error, fn func(T) bool) error {
+	allowed, uniform := g.identity().Uniform(acl.Read, acl.Key, prefix)
 	if uniform && allowed {
 		return scan(after, fn)
 	}
@@ -88,7 +88,7 @@ func each[T any](g *guard, prefix, after string, key func(T) string, scan func(a
 			if g.mayRead(key(item)) {
 				return fn(item)
 			}
-			after, more = g.who().Skip(acl.Key, key(item))
+			after, more = g.identity().Skip(acl.Key, key(item))
 			return false
 		})
 		if err != nil {
@@ -101,11 +101,11 @@ func each[T any](g *guard, prefix, after string, key func(T) string, scan func(a
 func keyOfRecord(rec command.Record) string { return rec.Key }
 
 func (v guardedView) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return each(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error { return v.view.Scan(prefix, after, fn) }, fn)
+	return scanReadable(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error { return v.view.Scan(prefix, after, fn) }, fn)
 }
 
 func (v guardedView) ScanAt(prefix, after string, revision uint64, fn func(command.Record) bool) error {
-	return each(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error {
+	return scanReadable(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error {
 		return v.view.ScanAt(prefix, after, revision, fn)
 	}, fn)
 }
@@ -121,19 +121,19 @@ type modifiedKey struct {
 }
 
 func (v guardedView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
-	return each(v.g, prefix, after, func(k modifiedKey) string { return k.key }, func(after string, fn func(modifiedKey) bool) error {
+	return scanReadable(v.g, prefix, after, func(k modifiedKey) string { return k.key }, func(after string, fn func(modifiedKey) bool) error {
 		return v.view.ScanKeys(prefix, after, func(key string, at uint64) bool { return fn(modifiedKey{key, at}) })
 	}, func(k modifiedKey) bool { return fn(k.key, k.revision) })
 }
 
 func (v guardedView) ScanKeysAt(prefix, after string, revision uint64, fn func(string, uint64) bool) error {
-	return each(v.g, prefix, after, func(k modifiedKey) string { return k.key }, func(after string, fn func(modifiedKey) bool) error {
+	return scanReadable(v.g, prefix, after, func(k modifiedKey) string { return k.key }, func(after string, fn func(modifiedKey) bool) error {
 		return v.view.ScanKeysAt(prefix, after, revision, func(key string, at uint64) bool { return fn(modifiedKey{key, at}) })
 	}, func(k modifiedKey) bool { return fn(k.key, k.revision) })
 }
 
 func (v guardedView) TreeSize(prefix string) (keys, bytes uint64, err error) {
-	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && allowed {
+	if allowed, uniform := v.g.identity().Uniform(acl.Read, acl.Key, prefix); uniform && allowed {
 		return v.view.TreeSize(prefix)
 	}
 	err = v.Scan(prefix, "", func(rec command.Record) bool {
@@ -151,14 +151,14 @@ func (v guardedView) ChangesAfter(prefix string, after command.Position, to uint
 // PrefixRevision returns 0 for a prefix under which the token may read nothing, so that it does not
 // reveal whether any keys exist there.
 func (v guardedView) PrefixRevision(prefix string) (uint64, error) {
-	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
+	if allowed, uniform := v.g.identity().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
 		return 0, nil
 	}
 	return v.view.PrefixRevision(prefix)
 }
 
 func (v guardedView) PrefixRevisionAt(prefix string, revision uint64) (uint64, error) {
-	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
+	if allowed, uniform := v.g.identity().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
 		return 0, nil
 	}
 	return v.view.PrefixRevisionAt(prefix, revision)
@@ -166,7 +166,7 @@ func (v guardedView) PrefixRevisionAt(prefix string, revision uint64) (uint64, e
 
 func (v guardedView) Session(id string) (command.Session, error) {
 	s, err := v.view.Session(id)
-	if err == nil && !(v.g.knowsSession(&s) && v.g.who().May(acl.Read, acl.Session, s.Node)) {
+	if err == nil && !(v.g.knowsSession(&s) && v.g.identity().May(acl.Read, acl.Session, s.Node)) {
 		return command.Session{}, command.ErrSessionNotFound
 	}
 	return s, err
@@ -178,6 +178,6 @@ func (v guardedView) Locks(prefix string, fn func(key, session string) bool) err
 
 func (v guardedView) Sessions(fn func(command.Session) bool) error {
 	return v.view.Sessions(func(s command.Session) bool {
-		return !v.g.knowsSession(&s) || !v.g.who().May(acl.Read, acl.Session, s.Node) || fn(s)
+		return !v.g.knowsSession(&s) || !v.g.identity().May(acl.Read, acl.Session, s.Node) || fn(s)
 	})
 }

@@ -15,14 +15,14 @@ const headerFiltered = "X-Consul-Results-Filtered-By-Acls"
 // markFiltered tells the client that results were left out. As in Consul, the anonymous token is not told, so that a
 // client without credentials cannot probe for names.
 func (x *exchange) markFiltered() {
-	if x.guard.who().Accessor != acl.Anonymous {
+	if x.guard.identity().Accessor != acl.Anonymous {
 		x.setHeader(headerFiltered, "true")
 	}
 }
 
 // mayReadTree reports whether the client may read every possible key under prefix.
 func (x *exchange) mayReadTree(prefix string) bool {
-	return x.guard == nil || x.guard.who().DecideTree(acl.Read, acl.Key, x.root()+prefix).Allowed
+	return x.guard == nil || x.guard.identity().DecideTree(acl.Read, acl.Key, x.root()+prefix).Allowed
 }
 
 // hidesKeys reports whether, at revision, there is a key under prefix that the client may not read. For the anonymous
@@ -31,7 +31,7 @@ func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 	if x.mayReadTree(prefix) {
 		return false, nil
 	}
-	who := x.guard.who()
+	who := x.guard.identity()
 	if who.Accessor == acl.Anonymous {
 		return true, nil
 	}
@@ -39,7 +39,7 @@ func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
 	_, err = x.s.unguarded.Read(x.r.Context(), o, func(v command.View) error {
 		if v.Revision() != revision {
-			v = past{View: v, revision: revision}
+			v = pastView{View: v, revision: revision}
 		}
 		// One key decides the result for all following keys under the same rule, so this loop needs
 		// one seek per rule.
@@ -71,13 +71,13 @@ func (x *exchange) markHiddenKeys(prefix string, revision uint64) {
 // markHiddenSessions marks the response as filtered if find yields a session that the client may not read.
 func (x *exchange) markHiddenSessions(find func(command.View, func(command.Session) bool) error) {
 	g := x.guard
-	if g == nil || g.who().DecideTree(acl.Read, acl.Session, "").Allowed {
+	if g == nil || g.identity().DecideTree(acl.Read, acl.Session, "").Allowed {
 		return
 	}
 	hidden := false
 	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		return find(v, func(s command.Session) bool {
-			hidden = g.knowsSession(&s) && !g.who().May(acl.Read, acl.Session, s.Node)
+			hidden = g.knowsSession(&s) && !g.identity().May(acl.Read, acl.Session, s.Node)
 			return !hidden
 		})
 	})
@@ -101,7 +101,7 @@ func (x *exchange) checkExport(prefix string, revision uint64) error {
 		return nil
 	}
 	who := "the token"
-	if x.guard.who().Accessor == acl.Anonymous {
+	if x.guard.identity().Accessor == acl.Anonymous {
 		who = "the request has no token, and the anonymous token"
 	}
 	return &problem{
@@ -114,7 +114,7 @@ func (x *exchange) checkExport(prefix string, revision uint64) error {
 // seesEverything reports whether the client may read every key, directly or from a snapshot. Other clients get no
 // lineages, because a lineage is a hash that confirms a guessed value, and no diagnostics that can name a key.
 func (x *exchange) seesEverything() bool {
-	return x.guard == nil || x.root() == "" && (x.mayReadTree("") || x.guard.who().May(acl.Write, acl.ACL, ""))
+	return x.guard == nil || x.root() == "" && (x.mayReadTree("") || x.guard.identity().May(acl.Write, acl.ACL, ""))
 }
 
 // redactedProblem replaces a diagnostic message that may name keys.
@@ -215,7 +215,7 @@ func withoutLineages(c command.Coverage) command.Coverage {
 
 // mayReadScope reports whether the client may read all keys of scope.
 func (x *exchange) mayReadScope(scope command.Scope) bool {
-	return x.guard == nil || x.guard.who().DecideScope(acl.Read, scope).Allowed
+	return x.guard == nil || x.guard.identity().DecideScope(acl.Read, scope).Allowed
 }
 
 // mayReadJob reports whether the client may read all keys that a job reads or writes in this cluster.

@@ -53,8 +53,8 @@ func backupRoutes() []route {
 		{method: get, path: "/v1/revision", params: everywhere | paramsOfReads&^set(paramIndex) | set(paramAt), handle: (*Server).getRevision, rule: ruleToken},
 		{method: get, path: "/v1/undo/*prefix", params: undoes, handle: (*Server).undo, rule: ruleData},
 		{method: put, path: "/v1/undo/*prefix", params: undoes, handle: (*Server).undo, rule: ruleData},
-		{method: post, path: "/v1/restore/*prefix", params: ofArchive, handle: (*Server).restoreFolder, rule: ruleACLWrite},
-		{method: put, path: "/v1/restore/*prefix", params: ofArchive, handle: (*Server).restoreFolder, rule: ruleACLWrite},
+		{method: post, path: "/v1/restore/*prefix", params: ofArchive, handle: (*Server).restorePrefix, rule: ruleACLWrite},
+		{method: put, path: "/v1/restore/*prefix", params: ofArchive, handle: (*Server).restorePrefix, rule: ruleACLWrite},
 	}
 	for i, rt := range all {
 		all[i].handle = func(s *Server, x *exchange) error {
@@ -76,7 +76,7 @@ func (s *Server) getJournalChanges(x *exchange) error {
 	page, err := s.cfg.Backups.JournalChanges(x.r.Context(), after)
 	// The call may have blocked, so check the token again.
 	if err == nil && x.guard != nil {
-		_, err = guardedArchive{io.Discard, x.guard}.Write(nil)
+		_, err = guardedWriter{io.Discard, x.guard}.Write(nil)
 	}
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func (s *Server) getJournalBase(x *exchange) error {
 	var err error
 	want := command.BaseRequest{Earliest: x.q.get(paramRev) == "earliest"}
 	if !want.Earliest {
-		want.Revision, err = x.q.countedNumber(paramRev)
+		want.Revision, err = x.q.positiveNumber(paramRev)
 	}
 	if err == nil {
 		err = s.cfg.Backups.JournalBase(x.r.Context(), want, func(base command.Base) io.Writer {
@@ -101,9 +101,9 @@ func (s *Server) getJournalBase(x *exchange) error {
 			h["Content-Type"], h["X-Holdfast-Base"] = kindGzip, []string{string(text)}
 			x.beginStream()
 			if x.guard != nil {
-				return guardedArchive{streamed{x}, x.guard}
+				return guardedWriter{streamWriter{x}, x.guard}
 			}
-			return streamed{x}
+			return streamWriter{x}
 		})
 	}
 	if err != nil && x.w.Written() {
@@ -121,7 +121,7 @@ func (s *Server) getJournals(x *exchange) error {
 // namedJournal returns the journal name in the path. It rejects the name that is reserved for the
 // built-in backup.
 func (x *exchange) namedJournal() (string, error) {
-	name := x.named()
+	name := x.pathArg()
 	if name == command.BackupJournal {
 		return "", badRequest(`The journal "backup" is the cluster's own`).advise("/v1/backup sets it up and ends it")
 	}
@@ -130,17 +130,17 @@ func (x *exchange) namedJournal() (string, error) {
 
 func (s *Server) ackJournal(x *exchange) error {
 	var (
-		ack    command.JournalAck
-		answer struct{ Wanted uint64 }
+		ack      command.JournalAck
+		response struct{ Wanted uint64 }
 	)
 	name, err := x.namedJournal()
 	if err == nil {
 		err = x.decodeSetting("Acknowledgement", decode, &ack)
 	}
 	if err == nil {
-		answer.Wanted, err = s.cfg.Backups.AckJournal(x.r.Context(), name, ack)
+		response.Wanted, err = s.cfg.Backups.AckJournal(x.r.Context(), name, ack)
 	}
-	return x.replyOrFail(answer, err)
+	return x.replyOrFail(response, err)
 }
 
 func (s *Server) forgetJournal(x *exchange) error {
@@ -160,7 +160,7 @@ func (s *Server) removeJournal(x *exchange, name, setting string) error {
 	if err := s.cfg.Backups.ForgetCoverage(x.r.Context(), name); err != nil {
 		return err
 	}
-	x.logOrder("removing a journal; its files stay", "journal", name)
+	x.logAction("removing a journal; its files stay", "journal", name)
 	return x.proposeAndReply(&command.SettingPut{Name: setting}, "")
 }
 
@@ -188,7 +188,7 @@ func (s *Server) putBackup(x *exchange) error {
 		return badRequest("Invalid backup: " + err.Error()).advise("holdfast backup set --help explains the settings")
 	}
 	value, _ := json.Marshal(settings)
-	x.logOrder("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)
+	x.logAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)
 	return x.proposeAndReply(&command.SettingPut{Name: command.SettingBackup, Value: value}, "")
 }
 
@@ -199,17 +199,17 @@ func (s *Server) deleteBackup(x *exchange) error {
 // acknowledgeLosses serves DELETE /v1/backup/losses/NAME. Without a name, it acknowledges the
 // coverage losses of all sources.
 func (s *Server) acknowledgeLosses(x *exchange) error {
-	losses, err := s.cfg.Backups.AcknowledgeLosses(x.r.Context(), x.named())
+	losses, err := s.cfg.Backups.AcknowledgeLosses(x.r.Context(), x.pathArg())
 	losses = x.visibleLosses(losses)
 	for i := range losses {
 		x.noteChange("unacknowledged loss of coverage", losses[i].Describe(), nil)
-		x.logOrder("acknowledged a loss of coverage", "lost", losses[i].Describe())
+		x.logAction("acknowledged a loss of coverage", "lost", losses[i].Describe())
 	}
 	return x.replyOrFail(losses, err)
 }
 
 func (x *exchange) decodeSetting(what string, decode func([]byte, any) error, into any) error {
-	body, err := x.readBody(largestSetting, what+" is too large", "shorten it")
+	body, err := x.readBody(maxSettingBody, what+" is too large", "shorten it")
 	if err != nil {
 		return err
 	}

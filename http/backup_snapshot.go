@@ -30,7 +30,7 @@ func (s *Server) getSnapshot(x *exchange) error {
 		x.w.Header()["Content-Type"] = kindGzip
 		x.w.WriteHeader(nethttp.StatusOK)
 		x.w.WriteHeaderNow()
-		return streamed{x}
+		return streamWriter{x}
 	})
 	switch {
 	case err == nil:
@@ -45,9 +45,9 @@ func (s *Server) getSnapshot(x *exchange) error {
 }
 
 // streamWriter writes a response without buffering, and renews the write deadline for each write.
-type streamed struct{ x *exchange }
+type streamWriter struct{ x *exchange }
 
-func (w streamed) Write(b []byte) (int, error) {
+func (w streamWriter) Write(b []byte) (int, error) {
 	w.x.extendWriteDeadline()
 	return w.x.w.Write(b)
 }
@@ -55,12 +55,12 @@ func (w streamed) Write(b []byte) (int, error) {
 // putSnapshot serves PUT /v1/snapshot. The snapshot file in the body replaces the whole state on
 // all nodes.
 func (s *Server) putSnapshot(x *exchange) error {
-	body := &archiveBody{x: x}
+	body := &snapshotBody{x: x}
 	before := s.status.Status().Revision
 	revision, err := x.store.Restore(x.r.Context(), body)
 	if err == nil {
 		x.noteChange("revision of the whole store", before, revision)
-		x.logOrder("restore completed", "revision", revision)
+		x.logAction("restore completed", "revision", revision)
 		x.indexHeader(revision)
 		return x.replyEmpty(nethttp.StatusOK)
 	}
@@ -70,12 +70,12 @@ func (s *Server) putSnapshot(x *exchange) error {
 
 // snapshotBody reads a large request body. The client may pause for up to BodyTimeout between
 // reads.
-type archiveBody struct {
+type snapshotBody struct {
 	x                      *exchange
 	started, ended, broken bool
 }
 
-func (r *archiveBody) Read(b []byte) (int, error) {
+func (r *snapshotBody) Read(b []byte) (int, error) {
 	r.started = true
 	if !r.ended {
 		r.x.extendReadDeadline(r.x.s.cfg.BodyTimeout)
@@ -95,7 +95,7 @@ func (r *archiveBody) Read(b []byte) (int, error) {
 }
 
 // discardRest applies discardBody to the part of the body that has not been read.
-func (r *archiveBody) discardRest() {
+func (r *snapshotBody) discardRest() {
 	switch {
 	case r.ended:
 	case r.broken:

@@ -53,19 +53,19 @@ func (s *Server) getRevision(x *exchange) error {
 		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, found.Revision)
-	return x.replyValue(publicMoment(found))
+	return x.replyValue(withoutLineage(found))
 }
 
 // withoutLineage keeps only the revision and time of a point in history. A client could use the
 // lineage hash to confirm guesses of values that it may not read.
-func publicMoment(f command.Found) command.Found {
+func withoutLineage(f command.Found) command.Found {
 	f.Moment = command.Moment{Revision: f.Revision, Time: f.Time}
 	return f
 }
 
 // undoRun is the state of one undo request. The response has one line with the plan, one line for
 // each key, and a final line with the summary.
-type undoing struct {
+type undoRun struct {
 	x     *exchange
 	req   undo.Request
 	plan  command.UndoPlan
@@ -77,9 +77,9 @@ type undoing struct {
 
 // begin parses the parameters that all kinds of undo share, checks the token, and fixes the
 // revision that the undo treats as the current state.
-func (u *undoing) begin() (err error) {
+func (u *undoRun) begin() (err error) {
 	x := u.x
-	u.req = undo.Request{Prefix: x.named(), Apply: x.r.Method == nethttp.MethodPut}
+	u.req = undo.Request{Prefix: x.pathArg(), Apply: x.r.Method == nethttp.MethodPut}
 	if u.req.Force, err = x.q.boolean(paramForce); err != nil {
 		return err
 	}
@@ -109,8 +109,8 @@ func (u *undoing) begin() (err error) {
 		if err := g.needTree(access, acl.Key, x.root()+u.req.Prefix); err != nil {
 			return err
 		}
-		if g.who().Accessor != acl.Anonymous {
-			u.req.Who = g.who().ID
+		if g.identity().Accessor != acl.Anonymous {
+			u.req.Who = g.identity().ID
 		}
 	}
 	if u.waits, err = x.parseWaits(); err != nil {
@@ -127,13 +127,13 @@ func (u *undoing) begin() (err error) {
 
 // undo serves GET /v1/undo/PREFIX, which shows the plan, and PUT, which also executes it.
 func (s *Server) undo(x *exchange) error {
-	u := &undoing{x: x}
+	u := &undoRun{x: x}
 	return u.end(u.fromCluster(x.r.Context()))
 }
 
 // fromCluster runs an undo that reads the earlier state from history or, if that is compacted, from
 // the backup.
-func (u *undoing) fromCluster(ctx context.Context) error {
+func (u *undoRun) fromCluster(ctx context.Context) error {
 	x := u.x
 	if err := u.begin(); err != nil {
 		return err
@@ -160,9 +160,9 @@ func (u *undoing) fromCluster(ctx context.Context) error {
 }
 
 // selects reports whether the request selects changes by author or range.
-func (u *undoing) selects() bool { return u.x.q.given&paramsOfSelection != 0 }
+func (u *undoRun) selects() bool { return u.x.q.given&paramsOfSelection != 0 }
 
-func (u *undoing) fromHistory(ctx context.Context, found command.Found) (err error) {
+func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err error) {
 	x, r := u.x, &u.req
 	if found.Revision > r.Index && x.q.get(paramIndex) != "" {
 		return command.ErrNoMoment.With("that time is at revision %d, after the plan's index %d", found.Revision, r.Index)
@@ -193,7 +193,7 @@ func (u *undoing) fromHistory(ctx context.Context, found command.Found) (err err
 	return u.run(ctx)
 }
 
-func (u *undoing) fromBackup(ctx context.Context, revision uint64, at time.Time) error {
+func (u *undoRun) fromBackup(ctx context.Context, revision uint64, at time.Time) error {
 	r, root := &u.req, u.x.root()
 	r.Sparse = false // an attempt from history may have set it
 	return u.x.s.cfg.Changes.ChangesOfBackup(ctx, revision, at, root+r.Prefix, r.Last, func(found command.Found, past undo.Past) error {
@@ -211,7 +211,7 @@ func (u *undoing) fromBackup(ctx context.Context, revision uint64, at time.Time)
 }
 
 // parsePoint reads at, rev or change, and returns the revision, or else the time, to go back to.
-func (u *undoing) parsePoint() (revision uint64, at time.Time, err error) {
+func (u *undoRun) parsePoint() (revision uint64, at time.Time, err error) {
 	switch q := &u.x.q; q.given & set(paramAt, paramRev, paramChange) {
 	case set(paramAt):
 		at, err = u.x.parseTime(paramAt)
@@ -230,8 +230,8 @@ func (u *undoing) parsePoint() (revision uint64, at time.Time, err error) {
 }
 
 // parseRevision reads a revision that the cluster has reached. It returns 0 if the parameter is absent.
-func (u *undoing) parseRevision(p param) (uint64, error) {
-	revision, err := u.x.q.countedNumber(p)
+func (u *undoRun) parseRevision(p param) (uint64, error) {
+	revision, err := u.x.q.positiveNumber(p)
 	if err == nil && revision > u.req.Index {
 		return 0, command.ErrNoMoment.With("revision %d is still to come: the cluster is at %d", revision, u.req.Index)
 	}
@@ -242,7 +242,7 @@ func (u *undoing) parseRevision(p param) (uint64, error) {
 //
 // A selection is never combined with at, rev or change. A node that predates selections ignores their parameters, and
 // would undo everybody's changes. Without those three it rejects the request.
-func (u *undoing) parseSelection() (revision uint64, since time.Time, err error) {
+func (u *undoRun) parseSelection() (revision uint64, since time.Time, err error) {
 	q := &u.x.q
 	first, badFirst := u.parseRevision(paramFirstRev)
 	last, badLast := u.parseRevision(paramLastRev)
@@ -278,7 +278,7 @@ func (u *undoing) parseSelection() (revision uint64, since time.Time, err error)
 }
 
 // findUntil ends the selection at the last revision that was made at or before the time in until.
-func (u *undoing) findUntil(ctx context.Context) error {
+func (u *undoRun) findUntil(ctx context.Context) error {
 	until, err := u.x.parseTime(paramUntil)
 	if err != nil {
 		return err
@@ -294,8 +294,8 @@ func (u *undoing) findUntil(ctx context.Context) error {
 // restorePrefix is like undo, but the client uploads the earlier state. POST shows the plan, and
 // PUT executes it. The body is a snapshot file or, with a selection, a list of changes. A node that
 // predates selections rejects that list.
-func (s *Server) restoreFolder(x *exchange) error {
-	u, body := &undoing{x: x, plan: command.UndoPlan{Source: "archive"}}, &archiveBody{x: x}
+func (s *Server) restorePrefix(x *exchange) error {
+	u, body := &undoRun{x: x, plan: command.UndoPlan{Source: "archive"}}, &snapshotBody{x: x}
 	err := u.begin()
 	switch {
 	case err != nil:
@@ -310,10 +310,10 @@ func (s *Server) restoreFolder(x *exchange) error {
 }
 
 // fromUpload runs an undo that selects from the changes in the request's body.
-func (u *undoing) fromUpload(ctx context.Context, body io.Reader) error {
+func (u *undoRun) fromUpload(ctx context.Context, body io.Reader) error {
 	x, r := u.x, &u.req
-	first, badFirst := x.q.countedNumber(paramFirstRev)
-	last, badLast := x.q.countedNumber(paramLastRev)
+	first, badFirst := x.q.positiveNumber(paramFirstRev)
+	last, badLast := x.q.positiveNumber(paramLastRev)
 	if err := cmp.Or(badFirst, badLast); err != nil {
 		return err
 	}
@@ -356,7 +356,7 @@ func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 	}
 }
 
-func (u *undoing) run(ctx context.Context) (err error) {
+func (u *undoRun) run(ctx context.Context) (err error) {
 	if u.selects() {
 		u.plan.Selection = &command.UndoSelection{First: u.req.To + 1, Last: u.req.Last, Author: u.req.Author}
 	}
@@ -382,7 +382,7 @@ func (u *undoing) run(ctx context.Context) (err error) {
 // awaitReplication waits for the sites and journals that the request names. It waits for the
 // current revision rather than for this run's last write, because an earlier run may have made all
 // the writes.
-func (u *undoing) awaitCopies() error {
+func (u *undoRun) awaitReplication() error {
 	info, err := u.x.store.Read(u.x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
 	if err == nil {
 		u.sum.Awaited = u.x.await(u.waits, max(info.Revision, u.sum.Index))
@@ -391,7 +391,7 @@ func (u *undoing) awaitCopies() error {
 }
 
 // log records an undo that was carried out, in full or in part.
-func (u *undoing) log(failure error) {
+func (u *undoRun) log(failure error) {
 	x, r := u.x, &u.req
 	selection := fmt.Sprintf("back to revision %d", u.plan.To.Revision)
 	if r.Last > 0 {
@@ -402,7 +402,7 @@ func (u *undoing) log(failure error) {
 	}
 	var who *acl.Identity
 	if x.guard != nil {
-		who = x.guard.who()
+		who = x.guard.identity()
 	}
 	author, _ := x.author(who) // an invalid reason has already failed the writes
 	fields := []any{
@@ -419,33 +419,33 @@ func (u *undoing) log(failure error) {
 
 // open starts the response and writes the plan, unless the response has already started. Before
 // that, a failure can still be reported with an HTTP status.
-func (u *undoing) open() {
+func (u *undoRun) open() {
 	if x := u.x; !x.w.Written() {
 		x.w.Header()["Content-Type"] = kindNDJSON
 		x.indexHeader(u.req.Index)
 		x.beginStream()
-		u.plan.To, u.plan.Index = publicMoment(u.plan.To), u.req.Index
+		u.plan.To, u.plan.Index = withoutLineage(u.plan.To), u.req.Index
 		u.line(struct{ Plan command.UndoPlan }{u.plan})
 	}
 }
 
-func (u *undoing) line(v any) {
+func (u *undoRun) line(v any) {
 	b, _ := json.Marshal(v) // plain structs cannot fail to encode
 	u.x.out = append(append(u.x.out, b...), '\n')
 }
 
-func (u *undoing) send() error {
+func (u *undoRun) send() error {
 	defer u.x.resetReply()
 	u.x.extendWriteDeadline()
 	return cmp.Or(u.x.write(u.x.out), nethttp.NewResponseController(u.x.w).Flush())
 }
 
 // end waits for sites and journals, logs the undo, and completes the response.
-func (u *undoing) end(err error) error {
+func (u *undoRun) end(err error) error {
 	if u.req.Apply && (err == nil || u.x.w.Written() || errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, context.Canceled)) {
 		u.log(err)
 	}
-	if u.req.Apply && err == nil && u.waits.wanted() && u.awaitCopies() != nil {
+	if u.req.Apply && err == nil && u.waits.wanted() && u.awaitReplication() != nil {
 		u.sum.Await = command.AwaitTimeout
 	}
 	if err != nil && !u.x.w.Written() {

@@ -38,7 +38,7 @@ func (r *keyRead) clear() { *r = keyRead{one: r.one, list: r.list} }
 
 // pastView presents the state at an earlier revision. It overrides only the methods that reads of
 // keys use.
-type past struct {
+type pastView struct {
 	command.View
 	revision, kv uint64
 }
@@ -49,22 +49,22 @@ func (r *keyRead) asOf(v command.View) (command.View, error) {
 		return v, nil
 	}
 	kv, err := v.KVRevisionAt(r.past)
-	return past{View: v, revision: r.past, kv: kv}, err
+	return pastView{View: v, revision: r.past, kv: kv}, err
 }
 
-func (p past) KVRevision() uint64 { return p.kv }
+func (p pastView) KVRevision() uint64 { return p.kv }
 
-func (p past) PrefixRevision(prefix string) (uint64, error) {
+func (p pastView) PrefixRevision(prefix string) (uint64, error) {
 	return p.View.PrefixRevisionAt(prefix, p.revision)
 }
 
-func (p past) Get(key string) (command.Record, error) { return p.View.GetAt(key, p.revision) }
+func (p pastView) Get(key string) (command.Record, error) { return p.View.GetAt(key, p.revision) }
 
-func (p past) Scan(prefix, after string, fn func(command.Record) bool) error {
+func (p pastView) Scan(prefix, after string, fn func(command.Record) bool) error {
 	return p.View.ScanAt(prefix, after, p.revision, fn)
 }
 
-func (p past) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
+func (p pastView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
 	return p.View.ScanKeysAt(prefix, after, p.revision, fn)
 }
 
@@ -72,7 +72,7 @@ func (p past) ScanKeys(prefix, after string, fn func(string, uint64) bool) error
 func (s *Server) getKey(x *exchange) error {
 	counting := x.q.has(paramCount)
 	listing := counting || x.q.has(paramKeys) || x.q.has(paramRecurse)
-	key := x.namedKeys(listing)
+	key := x.pathKey(listing)
 	if err := checkKey(key); err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (s *Server) getKey(x *exchange) error {
 	if err == nil && listing {
 		target.Kind, evaluate = command.TargetPrefix, x.read.list
 		x.read.from.after = x.q.get(paramAfter)
-		x.read.limit, err = x.q.countedNumber(paramLimit)
+		x.read.limit, err = x.q.positiveNumber(paramLimit)
 	}
 	if counting {
 		evaluate = x.countKeys
@@ -125,7 +125,7 @@ func (s *Server) getKey(x *exchange) error {
 	if x.read.more {
 		x.setHeader("X-Holdfast-More", "true")
 	}
-	if x.read.goesOn {
+	if x.read.hasNextPage {
 		return x.stream(func() error { return x.pageAt(x.read.revision, x.page) })
 	}
 	switch {
@@ -133,7 +133,7 @@ func (s *Server) getKey(x *exchange) error {
 		return x.replyEmpty(nethttp.StatusPreconditionFailed)
 	case !x.read.found:
 		return x.replyEmpty(nethttp.StatusNotFound)
-	case !listing && x.has(tag):
+	case !listing && x.clientHasTag(tag):
 		return x.replyEmpty(nethttp.StatusNotModified)
 	case !listing && x.q.has(paramRaw):
 		x.setHeader("X-Content-Type-Options", "nosniff")
@@ -187,7 +187,7 @@ func (x *exchange) readOne(v command.View) error {
 
 // checkListingLimits returns an error if a listing has grown too large or taken too long, or if its
 // request is canceled. n is the number of items processed so far.
-func (x *exchange) mayGoOn(n int, began time.Time) error {
+func (x *exchange) checkListingLimits(n int, began time.Time) error {
 	x.extendBuffer()
 	if x.gathered > x.s.cfg.MaxReply {
 		return x.replyTooLarge()
@@ -215,7 +215,7 @@ func (x *exchange) replyTooLarge() error {
 
 // putKey serves PUT /v1/kv/KEY.
 func (s *Server) putKey(x *exchange) error {
-	put := &command.Put{Key: x.namedKeys(false)}
+	put := &command.Put{Key: x.pathKey(false)}
 	err := checkKey(put.Key)
 	if err == nil && put.Key == "" {
 		err = errMissingKey
@@ -271,7 +271,7 @@ func (x *exchange) putParams(put *command.Put) (err error) {
 // deleteKey serves DELETE /v1/kv/KEY.
 func (s *Server) deleteKey(x *exchange) error {
 	recurse := x.q.has(paramRecurse)
-	key := x.namedKeys(recurse)
+	key := x.pathKey(recurse)
 	cas, index, err := x.deleteParams()
 	if err == nil {
 		err = checkKey(key)

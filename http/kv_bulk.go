@@ -36,7 +36,7 @@ const (
 // from the body. The handler's goroutine groups them into chunks, proposes the chunks and reports
 // progress.
 func (s *Server) putBulk(x *exchange) error {
-	prefix := x.named()
+	prefix := x.pathArg()
 	waits, err := x.parseWaits()
 	if err = cmp.Or(checkKey(prefix), err); err == nil {
 		err = x.waitFor(s.admission.uploads, 1, errNoUploadSlot)
@@ -103,12 +103,12 @@ type upload struct {
 
 	// The remaining fields belong to the writer.
 
-	rest   []command.KV   // records of the last group that are not yet in a chunk
-	next   *chunk         // being filled
-	flight []*chunk       // proposed, oldest first
-	done   uint64         // number of leading records that are all committed
-	newest command.Result // the result with the highest revision
-	told   time.Time
+	rest         []command.KV   // records of the last group that are not yet in a chunk
+	next         *chunk         // being filled
+	inFlight     []*chunk       // proposed, oldest first
+	done         uint64         // number of leading records that are all committed
+	newest       command.Result // the result with the highest revision
+	lastProgress time.Time
 }
 
 // chunk is a batch of records that one command writes.
@@ -119,7 +119,7 @@ type chunk struct {
 	count uint64 // records, repeated keys included
 	// overlaps is set if a chunk in flight writes one of the same keys, and must therefore finish
 	// first.
-	clash bool
+	overlaps bool
 
 	result  command.Result
 	err     error
@@ -241,7 +241,7 @@ func checkPair(p *pair, maxValue int64) error {
 func (up *upload) run(unread *error) error {
 	up.next = newChunk()
 	defer func() {
-		for _, c := range up.flight {
+		for _, c := range up.inFlight {
 			<-c.decided
 		}
 	}()
@@ -255,7 +255,7 @@ func (up *upload) run(unread *error) error {
 			up.propose()
 			continue
 		}
-		if groups == nil && len(up.flight) == 0 {
+		if groups == nil && len(up.inFlight) == 0 {
 			return *unread
 		}
 		in := groups
@@ -269,8 +269,8 @@ func (up *upload) run(unread *error) error {
 			gone = up.x.r.Context().Done()
 		}
 		var oldest chan struct{}
-		if len(up.flight) > 0 {
-			oldest = up.flight[0].decided
+		if len(up.inFlight) > 0 {
+			oldest = up.inFlight[0].decided
 		}
 		select {
 		case group, ok := <-in:
@@ -282,7 +282,7 @@ func (up *upload) run(unread *error) error {
 				return err
 			}
 		case <-up.x.s.stopping.Done():
-			if len(up.flight) > 0 {
+			if len(up.inFlight) > 0 {
 				return command.ErrOutcomeUnknown.With("node is stopping")
 			}
 			return command.ErrStopping
@@ -297,12 +297,12 @@ func (up *upload) run(unread *error) error {
 // nothing is in flight. Otherwise it must be full or the last chunk, overlap no chunk in flight,
 // and fit within chunksInFlight.
 func (up *upload) ready(last bool) bool {
-	switch n := len(up.flight); {
+	switch n := len(up.inFlight); {
 	case up.next.count == 0:
 		return false
 	case n == 0:
 		return true
-	case up.next.clash || n == chunksInFlight:
+	case up.next.overlaps || n == chunksInFlight:
 		return false
 	default:
 		return last || up.next.full()
@@ -310,9 +310,9 @@ func (up *upload) ready(last bool) bool {
 }
 
 func (up *upload) add(kv command.KV) {
-	for _, c := range up.flight {
+	for _, c := range up.inFlight {
 		if _, ok := c.at[kv.Key]; ok {
-			up.next.clash = true
+			up.next.overlaps = true
 		}
 	}
 	up.next.add(kv)
@@ -321,7 +321,7 @@ func (up *upload) add(kv command.KV) {
 // propose proposes the next chunk in a new goroutine, which exits when the result is known.
 func (up *upload) propose() {
 	c := up.next
-	up.flight, up.next = append(up.flight, c), newChunk()
+	up.inFlight, up.next = append(up.inFlight, c), newChunk()
 	go func() {
 		defer close(c.decided)
 		c.result, c.err = up.x.store.Propose(up.ctx, &c.put)
@@ -334,8 +334,8 @@ func (up *upload) propose() {
 // acknowledge processes the result of the oldest chunk in flight, which must have finished, and
 // reports progress if that is due.
 func (up *upload) acknowledge() error {
-	c := up.flight[0]
-	up.flight = up.flight[1:]
+	c := up.inFlight[0]
+	up.inFlight = up.inFlight[1:]
 	if c.err != nil {
 		return c.err
 	}
@@ -343,9 +343,9 @@ func (up *upload) acknowledge() error {
 	if c.result.Revision > up.newest.Revision {
 		up.newest = c.result
 	}
-	if now := time.Now(); now.Sub(up.told) >= progressEvery {
-		up.told = now
-		return up.tell(append(up.line(), '}', '\n'))
+	if now := time.Now(); now.Sub(up.lastProgress) >= progressEvery {
+		up.lastProgress = now
+		return up.sendLine(append(up.line(), '}', '\n'))
 	}
 	return nil
 }
@@ -359,7 +359,7 @@ func (up *upload) line() []byte {
 }
 
 // sendLine writes and flushes one line of the response.
-func (up *upload) tell(line []byte) error {
+func (up *upload) sendLine(line []byte) error {
 	x := up.x
 	x.out = line
 	if !x.w.Written() {
@@ -402,12 +402,12 @@ func (up *upload) finish(failure error) {
 		up.x.lateStatus = p.status
 		b = appendProblem(b, p, true)
 	}
-	_ = up.tell(append(b, "]}\n"...)) // fails only if the client is gone
+	_ = up.sendLine(append(b, "]}\n"...)) // fails only if the client is gone
 }
 
 // getBulk serves GET /v1/bulk/PREFIX. It exports all records under the prefix at one revision.
 func (s *Server) getBulk(x *exchange) error {
-	prefix := x.named()
+	prefix := x.pathArg()
 	err := checkKey(prefix)
 	var opts command.ReadOptions
 	if err == nil {

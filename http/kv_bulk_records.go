@@ -40,7 +40,7 @@ func unknownField(object []byte, known [][]byte) (name string, found bool) {
 		case '"':
 			begin := i
 			for i++; object[i] != '"'; i++ {
-				if i += plain(object[i:]); object[i] == '"' {
+				if i += plainLen(object[i:]); object[i] == '"' {
 					break
 				}
 				i++ // skip the escaped character
@@ -79,7 +79,7 @@ type recordReader struct {
 	max int // maximum size of a record in bytes
 
 	// beforeRead is called before each read from r, which may block.
-	starved func()
+	beforeRead func()
 
 	buf        []byte
 	start, end int // buf[start:end] has not been parsed yet
@@ -91,8 +91,8 @@ type recordReader struct {
 	elements   int
 }
 
-func newRecordReader(r io.Reader, limit int64, starved func()) *recordReader {
-	return &recordReader{r: r, max: int(limit), starved: starved, buf: make([]byte, 64<<10)}
+func newRecordReader(r io.Reader, limit int64, beforeRead func()) *recordReader {
+	return &recordReader{r: r, max: int(limit), beforeRead: beforeRead, buf: make([]byte, 64<<10)}
 }
 
 // next returns the next record, or io.EOF at the end of well-formed input.
@@ -119,7 +119,7 @@ func (rr *recordReader) next() (p pair, err error) {
 // object returns the bytes of the next JSON object, valid until the next call.
 func (rr *recordReader) object() ([]byte, error) {
 	for {
-		c, err := rr.visible()
+		c, err := rr.peek()
 		switch {
 		case err == io.EOF:
 			if rr.array && !rr.closed {
@@ -151,7 +151,7 @@ func (rr *recordReader) object() ([]byte, error) {
 		case c == '{' && (!rr.array || rr.elements == 0 || rr.separated):
 			rr.begun, rr.separated = true, false
 			rr.elements++
-			return rr.balanced()
+			return rr.readObject()
 		default:
 			return nil, badRequest("expected a JSON object, found " + strconv.QuoteRune(rune(c)))
 		}
@@ -159,7 +159,7 @@ func (rr *recordReader) object() ([]byte, error) {
 }
 
 // peek skips white space and returns the next byte without consuming it.
-func (rr *recordReader) visible() (byte, error) {
+func (rr *recordReader) peek() (byte, error) {
 	for {
 		for ; rr.start < rr.end; rr.start++ {
 			switch c := rr.buf[rr.start]; c {
@@ -176,7 +176,7 @@ func (rr *recordReader) visible() (byte, error) {
 
 // readObject consumes and returns one object, from the opening brace at rr.start to the matching
 // closing brace.
-func (rr *recordReader) balanced() ([]byte, error) {
+func (rr *recordReader) readObject() ([]byte, error) {
 	var (
 		depth   int
 		quoted  bool
@@ -194,7 +194,7 @@ func (rr *recordReader) balanced() ([]byte, error) {
 				} else if c == '"' {
 					quoted = false
 				} else {
-					i += plain(rr.buf[rr.start+i:rr.end]) - 1
+					i += plainLen(rr.buf[rr.start+i:rr.end]) - 1
 				}
 			case c == '"':
 				quoted = true
@@ -220,7 +220,7 @@ func (rr *recordReader) balanced() ([]byte, error) {
 }
 
 // plainLen returns the number of bytes before the first quote or backslash in b.
-func plain(b []byte) int {
+func plainLen(b []byte) int {
 	if i := bytes.IndexByte(b, '"'); i >= 0 {
 		b = b[:i]
 	}
@@ -239,7 +239,7 @@ func (rr *recordReader) fill() error {
 	if rr.end == len(rr.buf) {
 		rr.buf = append(rr.buf, make([]byte, len(rr.buf))...)
 	}
-	rr.starved()
+	rr.beforeRead()
 	n, err := rr.r.Read(rr.buf[rr.end:])
 	rr.end += n
 	if n > 0 {

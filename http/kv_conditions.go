@@ -42,7 +42,7 @@ func (x *exchange) precondition() (index uint64, given bool, err error) {
 
 // clientHasTag reports whether the If-None-Match header lists tag, which means that the client
 // already has this response.
-func (x *exchange) has(tag string) bool { return listsTag(x.r.Header[ifNoneMatch], tag) }
+func (x *exchange) clientHasTag(tag string) bool { return listsTag(x.r.Header[ifNoneMatch], tag) }
 
 // satisfiesIfMatch reports whether a read of one key has no If-Match header, or found a key that the header lists.
 func (x *exchange) satisfiesIfMatch(tag string, found bool) bool {

@@ -54,7 +54,7 @@ func (x *exchange) readChanges(limit uint64) (c changes, err error) {
 		}
 	}
 	if x.q.has(paramLimit) {
-		if c.limit, err = x.q.countedNumber(paramLimit); err != nil {
+		if c.limit, err = x.q.positiveNumber(paramLimit); err != nil {
 			return c, err
 		}
 	}
@@ -93,7 +93,7 @@ func (c *changes) add(ch *command.Change, op string, before *command.Record) boo
 // pass counts a scanned change, and reports whether the scan may continue.
 func (c *changes) pass() bool {
 	c.seen++
-	c.err = c.x.mayGoOn(c.seen, c.began)
+	c.err = c.x.checkListingLimits(c.seen, c.began)
 	return c.err == nil
 }
 
@@ -104,7 +104,7 @@ func (c *changes) nextHeader() {
 
 // getHistory serves GET /v1/history/KEY. It lists the retained changes of a key, newest first.
 func (s *Server) getHistory(x *exchange) error {
-	key := x.namedKeys(false)
+	key := x.pathKey(false)
 	err := checkKey(key)
 	if err == nil && key == "" {
 		err = errMissingKey
@@ -169,7 +169,7 @@ func (s *Server) getHistory(x *exchange) error {
 // getChanges serves GET /v1/changes/PREFIX. It lists the changes of all keys under a prefix, oldest
 // first, in whole revisions.
 func (s *Server) getChanges(x *exchange) error {
-	prefix := x.named()
+	prefix := x.pathArg()
 	if !x.mayReadTree(prefix) { // a hidden key may have been deleted, or may be written later
 		x.markFiltered()
 	}
@@ -208,7 +208,7 @@ func (s *Server) getChanges(x *exchange) error {
 			x.out = append(x.out, ']')
 			return err
 		})
-		if err == nil && c.from-1 > info.Revision && x.neverGiven(c.from-1) {
+		if err == nil && c.from-1 > info.Revision && x.neverIssued(c.from-1) {
 			err = command.ErrCompacted.With("revision %d was never given by this cluster, which is at %d: it was built anew, or put back to a backup", c.from-1, info.Revision)
 		}
 		if err != nil {
@@ -218,7 +218,7 @@ func (s *Server) getChanges(x *exchange) error {
 			// There are no matching changes before c.next, so they need not be searched again. Read
 			// once more even if the wait times out, so that the response headers are current.
 			c.from = c.next
-			waiting = s.awaitRevision(x.r.Context(), c.next, x.whileTokenLasts(deadline))
+			waiting = s.awaitRevision(x.r.Context(), c.next, x.limitToTokenExpiry(deadline))
 			continue
 		}
 		x.readHeaders(&info, max(index, 1))
@@ -236,7 +236,7 @@ func (c *changes) gather(v command.View, prefix string) error {
 			c.next = ch.At.Revision
 			return false, nil
 		}
-		op, before, err := compare(v, ch)
+		op, before, err := classifyChange(v, ch)
 		if err != nil {
 			return false, err
 		}
@@ -280,7 +280,7 @@ func changesAfter(v command.View, prefix string, after command.Position, to uint
 
 // classifyChange returns the operation name of a change and the key's previous record. before is
 // nil if the key did not exist or the record is no longer retained.
-func compare(v command.View, ch *command.Change) (op string, before *command.Record, err error) {
+func classifyChange(v command.View, ch *command.Change) (op string, before *command.Record, err error) {
 	var old command.Change
 	hasPrev := ch.Prev != command.Position{}
 	if !ch.Deleted && ch.Record.CreateRevision > ch.Prev.Revision {

@@ -13,14 +13,14 @@ var errMissingKey = badRequest("Missing key name").advise("name a key, as in /v1
 
 // pathArg returns the decoded part of the path after the route's fixed prefix, without leading
 // slashes. It is a key, a name or an ID, depending on the route.
-func (x *exchange) named() string {
+func (x *exchange) pathArg() string {
 	return strings.TrimLeft(x.r.URL.Path[len(x.base):], "/")
 }
 
 // pathKey returns the key in the path or, if many is set, the key prefix.
-func (x *exchange) namedKeys(many bool) string {
+func (x *exchange) pathKey(many bool) string {
 	if many {
-		return x.named()
+		return x.pathArg()
 	}
 	return x.keyOf(strings.TrimPrefix(x.r.URL.Path[len(x.base):], "/"))
 }

@@ -24,15 +24,15 @@ type listing struct {
 	more  bool
 	// from is the start of the current page. If hasNextPage is set, to is the start of the next
 	// page.
-	from, to place
-	goesOn   bool
-	revision uint64
+	from, to    cursor
+	hasNextPage bool
+	revision    uint64
 }
 
 // cursor is a position in a paged response. after is the last item written, and count is the number
 // of items written. In a transaction's response, op is the index of the operation at which to
 // continue.
-type place struct {
+type cursor struct {
 	op    int
 	after string
 	count uint64
@@ -55,11 +55,11 @@ func (x *exchange) readList(v command.View) (err error) {
 	} else if r.index, err = v.PrefixRevision(r.key); err != nil {
 		return err
 	}
-	if r.more, r.goesOn = false, false; x.knows(r.index) {
+	if r.more, r.hasNextPage = false, false; x.knows(r.index) {
 		return nil
 	}
 	x.out = append(x.out, '[')
-	if err = x.page(v); err == nil && r.goesOn && r.limit > 0 {
+	if err = x.page(v); err == nil && r.hasNextPage && r.limit > 0 {
 		err = x.countRest(v)
 	}
 	// Listing the key names of an empty store returns an empty list. Any other empty listing is a
@@ -71,13 +71,13 @@ func (x *exchange) readList(v command.View) (err error) {
 // page appends the items from x.read.from on until the page is full or the listing ends.
 func (x *exchange) page(v command.View) error {
 	r := &x.read
-	r.to, r.goesOn = r.from, false
+	r.to, r.hasNextPage = r.from, false
 	add := func(name string, rec *command.Record) bool {
 		if r.limit > 0 && r.to.count == r.limit {
 			r.more = true
 			return false
 		}
-		if r.goesOn = len(x.out) >= streamPiece; r.goesOn {
+		if r.hasNextPage = len(x.out) >= streamPiece; r.hasNextPage {
 			return false
 		}
 		if r.to.count > 0 {
@@ -88,7 +88,7 @@ func (x *exchange) page(v command.View) error {
 		} else {
 			x.out = jsonenc.AppendString(x.out, name)
 		}
-		r.to = place{after: name, count: r.to.count + 1}
+		r.to = cursor{after: name, count: r.to.count + 1}
 		return true
 	}
 	var err error
@@ -97,7 +97,7 @@ func (x *exchange) page(v command.View) error {
 	} else {
 		err = v.Scan(r.key, r.from.after, func(rec command.Record) bool { return add(rec.Key, &rec) })
 	}
-	if !r.goesOn {
+	if !r.hasNextPage {
 		x.out = append(x.out, ']')
 	}
 	return err
@@ -173,7 +173,7 @@ func (x *exchange) countKeys(v command.View) error {
 		serr := v.Scan(r.key, "", func(rec command.Record) bool {
 			keys++
 			bytes += uint64(len(rec.Key) + len(rec.Value))
-			err = x.mayGoOn(int(keys), began)
+			err = x.checkListingLimits(int(keys), began)
 			return err == nil
 		})
 		err = cmp.Or(err, serr)

@@ -73,18 +73,18 @@ func (s *Server) getSearch(x *exchange) error {
 	revision, badRevision := x.pastRevision(&opts)
 	wanted, badSearch := x.readSearch()
 	if err = cmp.Or(err, badRevision, badSearch); err == nil {
-		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: x.named()}, opts)
+		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: x.pathArg()}, opts)
 	}
 	if err != nil {
 		return err
 	}
 	info, err := x.store.Read(x.r.Context(), opts, func(command.View) error { return nil })
 	fill(&revision, info.Revision)
-	reached := searchProgress{after: wanted.behind(x.q.get(paramAfter))}
+	reached := searchProgress{after: wanted.resumeAfter(x.q.get(paramAfter))}
 	nextPage := func() error {
 		from := reached // a read may be evaluated twice
 		return x.pageAt(revision, func(v command.View) (err error) {
-			if then := v.(past); then.Revision() == revision {
+			if then := v.(pastView); then.Revision() == revision {
 				// Use the current view, because a scan of a past revision also visits all deleted
 				// keys.
 				v = then.View
@@ -122,13 +122,13 @@ func (s *Server) getSearch(x *exchange) error {
 func (x *exchange) readSearch() (s search, err error) {
 	in := x.q.get(paramIn)
 	s = search{
-		prefix: x.named(), separator: x.q.get(paramSeparator), past: x.q.has(paramRev),
+		prefix: x.pathArg(), separator: x.q.get(paramSeparator), past: x.q.has(paramRev),
 		inKeys: in == "" || in == "keys", inValues: in == "" || in == "values",
 	}
 	if !s.inKeys && !s.inValues {
 		return s, badRequest("Invalid in: it is keys or values").advise("leave it out to search both")
 	}
-	if s.limit, err = x.q.countedNumber(paramLimit); err != nil {
+	if s.limit, err = x.q.positiveNumber(paramLimit); err != nil {
 		return s, err
 	}
 	fill(&s.limit, searchLimit)
@@ -171,7 +171,7 @@ func (s *search) folderOf(key string) string {
 
 // resumeAfter returns the position at which the search continues after a match. That skips the rest
 // of the key's folder, because the byte 0xff occurs in no key.
-func (s *search) behind(key string) string {
+func (s *search) resumeAfter(key string) string {
 	if folder := s.folderOf(key); folder != "" {
 		return folder + "\xff"
 	}
@@ -195,7 +195,7 @@ func (s *search) page(v command.View, at searchProgress, out *bytes.Buffer) (sea
 			at.after = rec.Key
 			if matches {
 				at.Matched++
-				at.after = s.behind(rec.Key)
+				at.after = s.resumeAfter(rec.Key)
 				m, err := s.describe(v, &rec, inValue)
 				failed = cmp.Or(err, lines.Encode(m))
 			}

@@ -46,8 +46,8 @@ type txn struct {
 	ops []command.TxnOp
 	// indexes holds the position of each operation in the request, which may also contain empty
 	// elements.
-	places []int
-	writes bool
+	indexes []int
+	writes  bool
 	// errors lists the failed operations.
 	errors []command.TxnError
 }
@@ -90,8 +90,8 @@ func (t *txn) decode(body []byte) error {
 }
 
 // add validates and appends the operation at the given index of the request.
-func (t *txn) add(place int, e *txnElement) error {
-	reject := func(what string) { t.errors = append(t.errors, command.TxnError{Op: place, What: what}) }
+func (t *txn) add(index int, e *txnElement) error {
+	reject := func(what string) { t.errors = append(t.errors, command.TxnError{Op: index, What: what}) }
 	if e.Node || e.Service || e.Check {
 		reject("unknown operation type")
 		return nil
@@ -116,7 +116,7 @@ func (t *txn) add(place int, e *txnElement) error {
 	if kv.Value != nil {
 		var err error
 		if op.Value, err = base64.StdEncoding.DecodeString(*kv.Value); err != nil {
-			return badRequest("Failed to parse body: value of operation " + strconv.Itoa(place) + ": " + err.Error())
+			return badRequest("Failed to parse body: value of operation " + strconv.Itoa(index) + ": " + err.Error())
 		}
 		if limit := t.x.s.cfg.MaxValue; int64(len(op.Value)) > limit {
 			return valueTooLarge(kv.Key, sizesOf(int64(len(op.Value)), limit))
@@ -129,7 +129,7 @@ func (t *txn) add(place int, e *txnElement) error {
 	case kv.Key == "" && op.Verb != command.VerbDeleteTree:
 		reject("Must provide key")
 	}
-	t.ops, t.places = append(t.ops, op), append(t.places, place)
+	t.ops, t.indexes = append(t.ops, op), append(t.indexes, index)
 	t.writes = t.writes || op.Verb.Writes()
 	return nil
 }
@@ -156,7 +156,7 @@ func (t *txn) write() error {
 		return command.ErrInvalidCommand.With("transaction without a result")
 	case len(res.Txn.Errors) > 0:
 		for _, e := range res.Txn.Errors {
-			t.errors = append(t.errors, command.TxnError{Op: t.places[e.Op], What: e.What})
+			t.errors = append(t.errors, command.TxnError{Op: t.indexes[e.Op], What: e.What})
 		}
 		return t.appendErrors()
 	}
@@ -171,19 +171,19 @@ func (t *txn) write() error {
 		return nil
 	}
 	_ = next() // cannot fail
-	return t.answer(next)
+	return t.respond(next)
 }
 
 const (
 	// largeResponse is the size from which a transaction must reserve memory for its result.
 	// maxResponseMemory limits the total of these reservations.
-	largeAnswer = 1 << 20
-	answersRoom = 2 * command.MaxAnswer
+	largeResponse     = 1 << 20
+	maxResponseMemory = 2 * command.MaxAnswer
 	// entryOverhead is the approximate size of an entry in JSON, without its key and value.
 	entryOverhead = 128
 )
 
-var errNoAnswerMemory = command.ErrBusy.With("this node has no memory left for the results of transactions, and nothing was written")
+var errNoResponseMemory = command.ErrBusy.With("this node has no memory left for the results of transactions, and nothing was written")
 
 // reserve waits until there is memory for the transaction's result, which is held from the commit
 // until the client has read it. The caller must then call release.
@@ -197,17 +197,17 @@ func (t *txn) reserve() (release func(), err error) {
 			return err
 		})
 	}
-	if err != nil || size < largeAnswer {
+	if err != nil || size < largeResponse {
 		// A local read error is ignored, because the transaction may still succeed on the leader.
 		return func() {}, nil
 	}
 	size = min(size, command.MaxAnswer)
-	ctx, cancel := context.WithTimeoutCause(x.r.Context(), x.s.cfg.WriteTimeout, errNoAnswerMemory)
+	ctx, cancel := context.WithTimeoutCause(x.r.Context(), x.s.cfg.WriteTimeout, errNoResponseMemory)
 	defer cancel()
-	if x.s.answers.Acquire(ctx, size) != nil {
+	if x.s.responseMemory.Acquire(ctx, size) != nil {
 		return nil, context.Cause(ctx)
 	}
-	return func() { x.s.answers.Release(size) }, nil
+	return func() { x.s.responseMemory.Release(size) }, nil
 }
 
 // read evaluates a read-only transaction on this node, without a log entry.
@@ -239,7 +239,7 @@ func (t *txn) read() error {
 	if len(t.errors) > 0 {
 		return t.appendErrors()
 	}
-	return t.answer(func() error { return x.pageAt(revision, t.evaluate) })
+	return t.respond(func() error { return x.pageAt(revision, t.evaluate) })
 }
 
 // precheck determines whether a read-only transaction succeeds and its result fits within MaxReply.
@@ -263,7 +263,7 @@ func (t *txn) precheck(v command.View) error {
 			return err
 		}
 		for _, e := range res.Errors {
-			t.errors = append(t.errors, command.TxnError{Op: t.places[i], What: e.What})
+			t.errors = append(t.errors, command.TxnError{Op: t.indexes[i], What: e.What})
 		}
 	}
 	return nil
@@ -273,7 +273,7 @@ func (t *txn) precheck(v command.View) error {
 func (t *txn) evaluate(v command.View) error {
 	t.openReply()
 	r := &t.x.read
-	for i := r.from.op; i < len(t.ops) && !r.goesOn; i++ {
+	for i := r.from.op; i < len(t.ops) && !r.hasNextPage; i++ {
 		do := func(v command.View) error { return t.evaluateOp(i, v) }
 		if err := do(v); err != nil {
 			return err
@@ -303,7 +303,7 @@ func (t *txn) evaluateOp(i int, v command.View) error {
 			t.appendRecord(i, &res.Records[k])
 		}
 	}
-	if !r.goesOn {
+	if !r.hasNextPage {
 		r.to.op, r.to.after = i+1, ""
 	}
 	return nil
@@ -313,7 +313,7 @@ func (t *txn) evaluateOp(i int, v command.View) error {
 func (t *txn) openReply() {
 	x := t.x
 	x.resetReply()
-	if x.read.to, x.read.goesOn = x.read.from, false; x.read.from.count == 0 {
+	if x.read.to, x.read.hasNextPage = x.read.from, false; x.read.from.count == 0 {
 		x.out = append(x.out, `{"Results":[`...)
 	}
 }
@@ -321,7 +321,7 @@ func (t *txn) openReply() {
 // appendRecord appends one result of operation op, and reports whether it fit in the current page.
 func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	x := t.x
-	if x.read.goesOn = len(x.out) >= streamPiece; x.read.goesOn {
+	if x.read.hasNextPage = len(x.out) >= streamPiece; x.read.hasNextPage {
 		return false
 	}
 	if x.read.to.count > 0 {
@@ -330,20 +330,20 @@ func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	x.out = append(x.out, `{"KV":`...)
 	x.out = appendEntry(x.out, rec)
 	x.out = append(x.out, '}')
-	x.read.to = place{op: op, after: rec.Key, count: x.read.to.count + 1}
+	x.read.to = cursor{op: op, after: rec.Key, count: x.read.to.count + 1}
 	return true
 }
 
 // closeReply ends the reply if no page follows.
 func (t *txn) closeReply() {
-	if !t.x.read.goesOn {
+	if !t.x.read.hasNextPage {
 		t.x.out = append(t.x.out, `],"Errors":null}`...)
 	}
 }
 
 // respond sends the page that is already built, and calls next to build each further page.
-func (t *txn) answer(next func() error) error {
-	if t.x.read.goesOn {
+func (t *txn) respond(next func() error) error {
+	if t.x.read.hasNextPage {
 		return t.x.stream(next)
 	}
 	return t.x.replyJSON(nethttp.StatusOK)

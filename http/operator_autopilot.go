@@ -100,10 +100,10 @@ func readAutopilot(v command.View) (*autopilot, error) {
 }
 
 // maxSettingBody is the maximum request body for a setting, in bytes.
-const largestSetting = 64 << 10
+const maxSettingBody = 64 << 10
 
 func (s *Server) putAutopilot(x *exchange) error {
-	body, err := x.readBody(largestSetting, "Autopilot configuration is too large", "send only the fields that GET lists")
+	body, err := x.readBody(maxSettingBody, "Autopilot configuration is too large", "send only the fields that GET lists")
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ type serverFacts struct {
 
 func factsOf(m *command.MemberHealth) serverFacts {
 	return serverFacts{
-		ID: m.ID, Name: m.Name, Address: m.Address, Version: dialect,
+		ID: m.ID, Name: m.Name, Address: m.Address, Version: consulVersion,
 		LastContact: lastContact(m), LastTerm: m.LastTerm, LastIndex: m.LastIndex,
 		Healthy: m.Healthy, StableSince: m.StableSince.UTC().Truncate(time.Second),
 		Role: m.Role, UnhealthyBecause: m.UnhealthyBecause,

@@ -55,7 +55,7 @@ func listJoinTokens(v command.View) ([]command.JoinTokenRecord, error) {
 }
 
 func (x *exchange) decodeAdmission(into any) error {
-	body, err := x.readBody(largestSetting, "request is too large", "send only the documented fields")
+	body, err := x.readBody(maxSettingBody, "request is too large", "send only the documented fields")
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (s *Server) getSitePolicies(x *exchange) error {
 // putSitePolicy serves PUT /v1/site-policies/NAME, which replaces the policy of a site or a
 // pattern.
 func (s *Server) putSitePolicy(x *exchange) error {
-	p := command.SitePolicy{Site: x.named()}
+	p := command.SitePolicy{Site: x.pathArg()}
 	err := x.decodeSetting("Site policy", decodeStrictly, &p)
 	if err == nil {
 		err = x.checkSitePolicy(&p)
@@ -58,7 +58,7 @@ func (s *Server) putSitePolicy(x *exchange) error {
 }
 
 func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
-	if p.Site != x.named() {
+	if p.Site != x.pathArg() {
 		return badRequest("Invalid site policy: its Site differs from the name in the path")
 	}
 	if err := p.Validate(); err != nil {
@@ -81,7 +81,7 @@ func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
 
 // deleteSitePolicy serves DELETE /v1/site-policies/NAME.
 func (s *Server) deleteSitePolicy(x *exchange) error {
-	name := x.named()
+	name := x.pathArg()
 	all, err := x.readSitePolicies(command.ReadOptions{Mode: command.ReadConsistent})
 	if err == nil && !slices.ContainsFunc(all, func(p command.SitePolicy) bool { return p.Site == name }) {
 		missing := &problem{status: nethttp.StatusNotFound, code: "unknown_site", text: "No site policy has that name", hint: "holdfast sites policies lists them"}
@@ -100,7 +100,7 @@ func (x *exchange) storeSitePolicy(name string, value []byte, described string) 
 	x.object = &auditObject{ID: name, Name: described}
 	err := x.proposeAndReply(&command.SettingPut{Name: command.SettingsOfSitePolicies + name, Value: value}, "")
 	if err == nil && x.w.Status() == nethttp.StatusOK {
-		x.logOrder("changed a site policy", "policy", name, "now", described)
+		x.logAction("changed a site policy", "policy", name, "now", described)
 	}
 	return err
 }

@@ -19,7 +19,7 @@ func readTLS(v command.View) (tlsSetting, error) {
 }
 
 func (s *Server) putTLS(x *exchange) error {
-	body, err := x.readBody(largestSetting, "TLS setting is too large", `send {"Nodes": "required"}`)
+	body, err := x.readBody(maxSettingBody, "TLS setting is too large", `send {"Nodes": "required"}`)
 	if err != nil {
 		return err
 	}

@@ -30,26 +30,26 @@ type readBarrier struct {
 }
 
 // barrierTimeout is how long a barrier may take. It is far above a round trip within a site.
-const barrierPatience = 200 * time.Millisecond
+const barrierTimeout = 200 * time.Millisecond
 
 // barriers is the state that all read barriers of a server share.
 type barriers struct {
-	patience time.Duration
+	timeout time.Duration
 	// slow is set when a barrier fails, and cleared when a consistent read succeeds quickly without
 	// one. No barriers are used while it is set, because at a distant site every read would first
 	// wait for a barrier to time out.
 	slow atomic.Bool
 
 	// The remaining fields are for reads on connections that are not multiplexed.
-	mu       sync.Mutex
-	next     *readBarrier // guarded by mu; has not begun, so reads may still join it
-	underWay atomic.Int32 // number of active barriers
+	mu      sync.Mutex
+	next    *readBarrier // guarded by mu; has not begun, so reads may still join it
+	running atomic.Int32 // number of active barriers
 }
 
 // noteRead records the success of a consistent read that arrived at start. A fast read turns
 // barriers back on.
 func (o *barriers) noteRead(start time.Time) {
-	if o.slow.Load() && time.Since(start) < o.patience/4 {
+	if o.slow.Load() && time.Since(start) < o.timeout/4 {
 		o.slow.Store(false)
 	}
 }
@@ -58,9 +58,9 @@ func (s *Server) wantsBarriers() bool { return s.cfg.Tracer == nil && !s.barrier
 
 // runBarrier performs the consistent read of b. It discards errors and panics, because each waiting
 // read then tries again by itself and reports its own failure.
-func (s *Server) pass(ctx context.Context, b *readBarrier) {
+func (s *Server) runBarrier(ctx context.Context, b *readBarrier) {
 	b.began = time.Now()
-	ctx, cancel := context.WithTimeout(ctx, s.barriers.patience)
+	ctx, cancel := context.WithTimeout(ctx, s.barriers.timeout)
 	defer cancel()
 	defer func() {
 		if _ = recover(); !b.passed {
@@ -86,14 +86,14 @@ func onlyConsistent[T string | []byte](query T) bool {
 }
 
 // isRejection reports whether status is a client error other than 404.
-func refused(status int) bool {
+func isRejection(status int) bool {
 	return status >= nethttp.StatusBadRequest && status < nethttp.StatusInternalServerError && status != nethttp.StatusNotFound
 }
 
 // joinBarrier implements fastconn.Config.Prepare. It makes a consistent read wait for the next
 // barrier. The first read to join a barrier runs it for all the others.
 func (s *Server) joinBarrier(r *nethttp.Request, lastStatus int) any {
-	if r.Method != nethttp.MethodGet || !onlyConsistent(r.URL.RawQuery) || lastStatus == 0 || refused(lastStatus) || !s.wantsBarriers() {
+	if r.Method != nethttp.MethodGet || !onlyConsistent(r.URL.RawQuery) || lastStatus == 0 || isRejection(lastStatus) || !s.wantsBarriers() {
 		return nil
 	}
 	if s.metrics.inFlight.Load() == 0 {
@@ -112,30 +112,30 @@ func (s *Server) joinBarrier(r *nethttp.Request, lastStatus int) any {
 	o.next = b
 	o.mu.Unlock()
 	defer close(b.done)
-	defer o.underWay.Add(-1)
-	if o.underWay.Add(1) > 1 {
+	defer o.running.Add(-1)
+	if o.running.Add(1) > 1 {
 		runtime.Gosched() // let reads that arrived at the same time join
 	}
 	o.mu.Lock()
 	o.next = nil
 	o.mu.Unlock()
-	s.pass(s.requests, b)
+	s.runBarrier(s.requests, b)
 	return b
 }
 
 // consistentReads serves the requests of one multiplexed connection. It implements
 // multiplex.Batcher, so that consistent reads that arrive together share a barrier.
 type consistentReads struct {
-	s       *Server
-	welcome atomic.Bool // the last consistent read was not rejected
+	s        *Server
+	accepted atomic.Bool // the last consistent read was not rejected
 }
 
 // serve calls Server.serveFrame, and records whether a consistent read was rejected.
-func (c *consistentReads) answer(w *multiplex.Response, r *nethttp.Request) (whole bool) {
-	whole = c.s.answerFrame(w, r)
+func (c *consistentReads) serve(w *multiplex.Response, r *nethttp.Request) (whole bool) {
+	whole = c.s.serveFrame(w, r)
 	if onlyConsistent(r.URL.RawQuery) && strings.HasPrefix(r.URL.Path, keyPath) {
-		if welcome := !refused(w.Status()); welcome != c.welcome.Load() {
-			c.welcome.Store(welcome)
+		if accepted := !isRejection(w.Status()); accepted != c.accepted.Load() {
+			c.accepted.Store(accepted)
 		}
 	}
 	return whole
@@ -144,7 +144,7 @@ func (c *consistentReads) answer(w *multiplex.Response, r *nethttp.Request) (who
 // Batches implements multiplex.Batcher.
 func (c *consistentReads) Batches(target []byte) bool {
 	path, query, _ := bytes.Cut(target, []byte("?"))
-	return onlyConsistent(query) && bytes.HasPrefix(path, []byte(keyPath)) && c.welcome.Load() && c.s.wantsBarriers()
+	return onlyConsistent(query) && bytes.HasPrefix(path, []byte(keyPath)) && c.accepted.Load() && c.s.wantsBarriers()
 }
 
 // Prepare implements multiplex.Batcher.
@@ -152,6 +152,6 @@ func (c *consistentReads) Prepare(ctx context.Context, requests int) any {
 	c.s.metrics.inFlight.Add(int64(requests))
 	defer c.s.metrics.inFlight.Add(-int64(requests))
 	b := &readBarrier{}
-	c.s.pass(ctx, b)
+	c.s.runBarrier(ctx, b)
 	return b
 }

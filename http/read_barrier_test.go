@@ -106,7 +106,7 @@ func TestAReadJoinsNoBarrierThatBeganBeforeItCame(t *testing.T) {
 		return nil
 	}
 	s := newTestServer(t, n)
-	s.barriers.patience = time.Hour
+	s.barriers.timeout = time.Hour
 	address := listening(t, s)
 	clients := []*turnTaker{takeTurns(t, address), takeTurns(t, address), takeTurns(t, address)}
 	for i, c := range clients {
@@ -156,7 +156,7 @@ func TestReadsAtABarrierAreInFlight(t *testing.T) {
 	n := newFakeNode()
 	waiting, elect := withoutLeader(t, n)
 	s := busy(t, n)
-	s.barriers.patience = time.Hour
+	s.barriers.timeout = time.Hour
 	c := takeTurns(t, listening(t, s))
 	c.send(getConsistent)
 	var batch sync.WaitGroup
@@ -245,11 +245,11 @@ func TestBarriersPauseWhileTheLeaderIsSlowToAnswer(t *testing.T) {
 		for i, step := range []struct {
 			roundTrip, takes time.Duration
 			barrier          bool
-		}{{near, near, true}, {far, barrierPatience + far, true}, {far, far, false}, {far, far, false}, {near, near, false}, {near, near, true}} {
+		}{{near, near, true}, {far, barrierTimeout + far, true}, {far, far, false}, {far, far, false}, {near, near, false}, {near, near, true}} {
 			roundTrip = step.roundTrip
 			began, r := time.Now(), httptest.NewRequest("GET", "/v1/kv/none?consistent", nil)
 			w := &behindBarrier{ResponseRecorder: httptest.NewRecorder(), barrier: s.joinBarrier(r, nethttp.StatusOK)}
-			s.ofKeys[r.Method](w, r)
+			s.keyResponders[r.Method](w, r)
 			if took := time.Since(began); took != step.takes || (w.barrier != nil) != step.barrier || w.Code != nethttp.StatusNotFound {
 				t.Errorf("read %d: status %d after %v, barrier %+v; want %+v", i, w.Code, took, w.barrier, step)
 			}

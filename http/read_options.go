@@ -45,7 +45,7 @@ func (x *exchange) readOptions() (o command.ReadOptions, err error) {
 // pastRevision parses the rev parameter, and adjusts o for a read at that revision. It returns 0 if
 // the parameter is absent.
 func (x *exchange) pastRevision(o *command.ReadOptions) (uint64, error) {
-	revision, err := x.q.countedNumber(paramRev)
+	revision, err := x.q.positiveNumber(paramRev)
 	if err != nil || revision == 0 {
 		return 0, err
 	}

@@ -17,7 +17,7 @@ const (
 	// is also the size at which the response starts a new buffer.
 	pieceSize = 256 << 10
 	// maxPooledBuffer is the largest buffer that is returned to a pool.
-	keptBuffer = 1 << 20
+	maxPooledBuffer = 1 << 20
 	// bufferedByServer is the largest response for which net/http sets Content-Length by itself.
 	bufferedByServer = 2 << 10
 )
@@ -81,7 +81,7 @@ type replier interface {
 }
 
 var exchanges = sync.Pool{New: func() any {
-	x := &exchange{out: make([]byte, 0, usualBuffer)}
+	x := &exchange{out: make([]byte, 0, initialBuffer)}
 	x.read.one = x.readOne
 	x.read.list = x.readList
 	return x
@@ -89,11 +89,11 @@ var exchanges = sync.Pool{New: func() any {
 
 // responder serves a request, and reports whether the response is complete. If it is not, the
 // caller must close the connection without sending anything more.
-type answerer func(w replier, r *nethttp.Request) (whole bool)
+type responder func(w replier, r *nethttp.Request) (whole bool)
 
 // responder returns the responder for a route. It wraps the handler with panic recovery, logging,
 // tracing and metrics.
-func (s *Server) answerer(rt route) answerer {
+func (s *Server) responder(rt route) responder {
 	observe := s.metrics.route(rt.method, rt.path)
 	base, _ := rt.base()
 	return func(w replier, r *nethttp.Request) (whole bool) {
@@ -112,7 +112,7 @@ func (s *Server) answerer(rt route) answerer {
 				x.audit(&rt)
 			}
 			if s.log.IsTrace() {
-				x.logAnswer()
+				x.logResponse()
 			}
 			if x.span != nil {
 				x.endSpan()
@@ -134,9 +134,9 @@ func (s *Server) answerer(rt route) answerer {
 }
 
 // handler adapts a responder to gin.
-func handler(answer answerer) gin.HandlerFunc {
+func handler(respond responder) gin.HandlerFunc {
 	return func(c *gin.Context) {
-		if !answer(c.Writer, c.Request) {
+		if !respond(c.Writer, c.Request) {
 			panic(nethttp.ErrAbortHandler)
 		}
 	}
@@ -168,9 +168,9 @@ func (x *exchange) serve(rt route) error {
 			return err
 		}
 	} else if headerValue(x.r.Header, headerReason) != "" {
-		x.store = &reasoned{x.s.unguarded, x}
+		x.store = &storeWithReason{x.s.unguarded, x}
 	}
-	x.carryProof(&rt)
+	x.attachProof(&rt)
 	if rt.scoped() {
 		err := x.checkOptions(&rt)
 		if err == nil && rt.readBarrier {
@@ -209,8 +209,8 @@ func (x *exchange) recoverPanic(p any) bool {
 func (x *exchange) release() {
 	x.releaseBody()
 	x.resetReply()
-	if cap(x.out) > keptBuffer {
-		x.out = make([]byte, 0, usualBuffer)
+	if cap(x.out) > maxPooledBuffer {
+		x.out = make([]byte, 0, initialBuffer)
 	}
 	x.s, x.store, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
 	x.login, x.object, x.id, x.span = false, nil, "", nil

@@ -52,11 +52,11 @@ func (x *exchange) readBody(limit int64, text, hint string) ([]byte, error) {
 // readLimitedBody reads the whole body. If the body exceeds limit bytes, it returns the result of
 // calling reject with a description of the sizes. It returns command.ErrBusy if the node has no
 // memory for the body (see admission). The caller owns the result.
-func (x *exchange) readLimitedBody(limit int64, refuse func(sizes string) error) ([]byte, error) {
+func (x *exchange) readLimitedBody(limit int64, reject func(sizes string) error) ([]byte, error) {
 	declared := x.r.ContentLength
 	if declared > limit {
 		x.discardBody(false)
-		return nil, refuse(sizesOf(declared, limit))
+		return nil, reject(sizesOf(declared, limit))
 	}
 	if declared == 0 {
 		return nil, nil
@@ -91,7 +91,7 @@ func (x *exchange) readLimitedBody(limit int64, refuse func(sizes string) error)
 		buf = buf[:len(buf)+n]
 		if int64(len(buf)) > limit {
 			x.discardBody(true)
-			return nil, refuse("more than " + strconv.FormatInt(limit, 10) + " bytes")
+			return nil, reject("more than " + strconv.FormatInt(limit, 10) + " bytes")
 		}
 		if err == io.EOF {
 			break

@@ -31,7 +31,7 @@ func decode(body []byte, into any) error {
 	if err := checkText(body); err != nil {
 		return err
 	}
-	return clientsWords(json.Unmarshal(body, into))
+	return clientError(json.Unmarshal(body, into))
 }
 
 // decodeStrictly is like decode but rejects unknown fields.
@@ -43,7 +43,7 @@ func decodeStrictly(body []byte, into any) error {
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(into); err != nil {
-		return clientsWords(err)
+		return clientError(err)
 	}
 	if _, err := dec.Token(); err != io.EOF {
 		return errors.New("it goes on after its end")
@@ -59,7 +59,7 @@ func checkText(body []byte) error {
 		return errUTF16
 	case !utf8.Valid(body):
 		return errors.New("it is not valid UTF-8")
-	case halfEscaped(body):
+	case hasLoneSurrogate(body):
 		return errors.New(`it has one half of a pair of \u escapes without the other`)
 	}
 	return nil
@@ -67,7 +67,7 @@ func checkText(body []byte) error {
 
 // hasLoneSurrogate reports whether JSON text has a \u escape for one half of a UTF-16 surrogate
 // pair without the other half.
-func halfEscaped(body []byte) bool {
+func hasLoneSurrogate(body []byte) bool {
 	for {
 		i := bytes.IndexByte(body, '\\')
 		if i < 0 || i+1 == len(body) {
@@ -100,7 +100,7 @@ func escaped16(b []byte) (r rune, ok bool) {
 }
 
 // clientError rewrites an error from encoding/json so that it does not mention Go types.
-func clientsWords(err error) error {
+func clientError(err error) error {
 	var kind *json.UnmarshalTypeError
 	var syntax *json.SyntaxError
 	switch {
@@ -113,7 +113,7 @@ func clientsWords(err error) error {
 		if where != "" {
 			where += ": "
 		}
-		return errors.New(where + kind.Value + " where " + wanted(kind.Type) + " is needed")
+		return errors.New(where + kind.Value + " where " + jsonTypeName(kind.Type) + " is needed")
 	case err == io.ErrUnexpectedEOF || errors.As(err, &syntax) && strings.HasPrefix(syntax.Error(), "unexpected end"):
 		return errors.New("it ends too early")
 	case syntax != nil:
@@ -123,7 +123,7 @@ func clientsWords(err error) error {
 }
 
 // jsonTypeName describes the JSON value that decodes into type t.
-func wanted(t reflect.Type) string {
+func jsonTypeName(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Uint64:
 		return "a whole number from 0 to 2^64-1"

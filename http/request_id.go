@@ -45,6 +45,6 @@ func (x *exchange) log() hclog.Logger {
 	return log
 }
 
-func (x *exchange) logAnswer() {
-	x.log().Trace("request answered", "method", x.r.Method, "path", x.failedPath(), "status", x.w.Status(), "took", time.Since(x.start))
+func (x *exchange) logResponse() {
+	x.log().Trace("request answered", "method", x.r.Method, "path", x.loggablePath(), "status", x.w.Status(), "took", time.Since(x.start))
 }

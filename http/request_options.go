@@ -145,7 +145,7 @@ func withOptions(all []route) []route {
 // checkOptions rejects a request that has an option which its route would ignore.
 func (x *exchange) checkOptions(rt *route) error {
 	if unsupported := x.q.undeclared & rt.rejected; unsupported != 0 {
-		for p := range howManyParams {
+		for p := range numParams {
 			if unsupported.has(p) && (p != paramAwait || !onlyAwaitsNone(x.r.URL)) {
 				return unsupportedParam(rt, p)
 			}

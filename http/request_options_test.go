@@ -149,10 +149,10 @@ func (b stubBackups) AwaitJournals(_ context.Context, names []string, _ int, rev
 }
 
 func TestParams_EachHasOneRuleForOtherRoutes(t *testing.T) {
-	if howManyParams > 64 {
+	if numParams > 64 {
 		t.Fatal("the parameters no longer fit into a set")
 	}
-	for p := range howManyParams {
+	for p := range numParams {
 		rules := slices.DeleteFunc([]params{paramsAlwaysChecked, paramsCheckedOnReads, paramsCheckedOnWrites, paramsHarmless}, func(s params) bool { return !s.has(p) })
 		if len(rules) != 1 {
 			t.Errorf("%s is in %d of the sets in request_options.go, want 1", paramNames[p], len(rules))

@@ -70,11 +70,11 @@ const (
 	paramRate
 	paramDryRun
 	paramPartial
-	howManyParams
+	numParams
 )
 
 // paramNames holds the name of each parameter, as spelled in the OpenAPI description.
-var paramNames = [howManyParams]string{
+var paramNames = [numParams]string{
 	paramDatacenter: "datacenter",
 	paramDC:         "dc",
 	paramNamespace:  "ns",
@@ -169,7 +169,7 @@ var (
 // declares.
 type query struct {
 	given  params
-	values [howManyParams]string
+	values [numParams]string
 	// undeclared are the parameters that the request has and the route does not declare.
 	undeclared params
 }
@@ -240,7 +240,7 @@ func (q *query) number(p param) (uint64, error) {
 }
 
 // positiveNumber is like number but rejects an explicit 0. It is for revisions and limits.
-func (q *query) countedNumber(p param) (uint64, error) {
+func (q *query) positiveNumber(p param) (uint64, error) {
 	n, err := q.number(p)
 	if err == nil && n == 0 && q.has(p) {
 		err = badRequest("Invalid " + paramNames[p] + ": it must be 1 or more")
@@ -249,7 +249,7 @@ func (q *query) countedNumber(p param) (uint64, error) {
 }
 
 // maxWait is the upper limit of the wait parameter.
-const longestWait = 10 * time.Minute
+const maxWait = 10 * time.Minute
 
 // index parses the index parameter, which is the last index that the client has seen. It returns 0
 // if the parameter is absent.
@@ -273,7 +273,7 @@ func (q *query) waiting() (wait time.Duration, err error) {
 			return 0, badRequest("Invalid wait time").advise("give a duration with its unit, like 30s or 5m")
 		}
 	}
-	return min(max(wait, 0), longestWait), nil
+	return min(max(wait, 0), maxWait), nil
 }
 
 // scope rejects a request that names another datacenter, or a namespace or partition other than the

@@ -150,9 +150,9 @@ func (x *exchange) fail(err error) {
 	}
 	p, known := explain(err)
 	if !known {
-		x.log().Error("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)
+		x.log().Error("request failed", "method", x.r.Method, "path", x.loggablePath(), "error", err)
 	} else if p.status >= 500 && x.s.log.IsDebug() {
-		x.log().Debug("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)
+		x.log().Debug("request failed", "method", x.r.Method, "path", x.loggablePath(), "error", err)
 	}
 	x.resetReply()
 	x.indenter = nil

@@ -44,7 +44,7 @@ const (
 const headerError = "X-Holdfast-Error"
 
 // errorRow describes the response for one error code of package command.
-type row struct {
+type errorRow struct {
 	status int
 	// bare omits the error's detail from the text, because clients compare the text exactly.
 	bare bool
@@ -55,7 +55,7 @@ type row struct {
 
 // errorTable maps each error code of package command to its response. Consul's lock clients retry
 // only on network errors and on status 500, so all leadership errors use that status.
-var table = map[string]row{
+var errorTable = map[string]errorRow{
 	command.ErrNoLeader.Code:       {status: nethttp.StatusInternalServerError, bare: true},
 	command.ErrNotLeader.Code:      {status: nethttp.StatusInternalServerError},
 	command.ErrOutcomeUnknown.Code: {status: nethttp.StatusInternalServerError},
@@ -138,7 +138,7 @@ func tooLarge(text, hint string) *problem {
 // reworded returns the problem for e with a different text, such as the wording that Consul's
 // clients match.
 func reworded(e *command.Error, text string) *problem {
-	return &problem{status: table[e.Code].status, code: e.Code, text: text, hint: e.Hint}
+	return &problem{status: errorTable[e.Code].status, code: e.Code, text: text, hint: e.Hint}
 }
 
 // advise returns a copy of p with the given hint.
@@ -155,7 +155,7 @@ func explain(err error) (p *problem, known bool) {
 		return p, true
 	}
 	if e, ok := errors.AsType[*command.Error](err); ok {
-		if r, ok := table[e.Code]; ok {
+		if r, ok := errorTable[e.Code]; ok {
 			p = &problem{status: r.status, code: e.Code, text: e.Error(), hint: e.Hint}
 			if e.Code == command.ErrWrongCertificate.Code { // the error's own hint is for a node that tries to join
 				p.hint = "use a node that has a voter's certificate"

@@ -29,12 +29,12 @@ func TestEveryErrorHasARow(t *testing.T) {
 			t.Fatal(err)
 		}
 		codes++
-		if _, ok := table[code]; !ok {
+		if _, ok := errorTable[code]; !ok {
 			t.Errorf("%s has no row", code)
 		}
 		return true
 	})
-	if codes == 0 || codes != len(table) {
-		t.Errorf("%d errors are declared, %d have rows", codes, len(table))
+	if codes == 0 || codes != len(errorTable) {
+		t.Errorf("%d errors are declared, %d have rows", codes, len(errorTable))
 	}
 }

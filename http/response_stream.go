@@ -28,7 +28,7 @@ func (x *exchange) stream(next func() error) error {
 		if x.extendWriteDeadline(); x.write(x.out) != nil {
 			return nil // the client is gone
 		}
-		if !x.read.goesOn {
+		if !x.read.hasNextPage {
 			x.endIndented()
 			return nil
 		}
@@ -51,7 +51,7 @@ func (x *exchange) pageAt(revision uint64, page func(command.View) error) error 
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
 	_, err := x.store.Read(x.r.Context(), o, func(v command.View) error {
 		x.resetReply()
-		return page(past{View: v, revision: revision})
+		return page(pastView{View: v, revision: revision})
 	})
 	return err
 }

@@ -175,17 +175,17 @@ type Server struct {
 	fast      *fastconn.Server // serves each connection until it needs net/http
 	// keyResponders holds the responders for /v1/kv by method. multiplexed counts the open
 	// multiplexed connections.
-	ofKeys      map[string]answerer
-	multiplexed sync.WaitGroup
+	keyResponders map[string]responder
+	multiplexed   sync.WaitGroup
 
-	barriers  barriers
-	feeds     *feedHub
-	pageSlots chan struct{}       // see newPageSlots
-	answers   *semaphore.Weighted // bytes of large transaction results not yet sent
-	admission admission
-	limiter   *connlimit.Limiter
-	clients   clients
-	tokens    *acl.Resolver // nil if ACLs are off
+	barriers       barriers
+	feeds          *feedHub
+	pageSlots      chan struct{}       // see newPageSlots
+	responseMemory *semaphore.Weighted // bytes of large transaction results not yet sent
+	admission      admission
+	limiter        *connlimit.Limiter
+	clients        clients
+	tokens         *acl.Resolver // nil if ACLs are off
 	// scopesByToken is set once all members keep idempotency keys per token.
 	scopesByToken atomic.Bool
 	owners        ownerLinks
@@ -210,7 +210,7 @@ type Server struct {
 	// respond.
 	connections context.Context
 	disconnect  context.CancelFunc
-	lastAnswers time.Duration
+	cancelGrace time.Duration
 }
 
 // New returns a Server for the node n. It panics if two of cfg.Metrics have the same name.
@@ -220,9 +220,9 @@ func New(cfg Config, n Node) *Server {
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.requests, s.abandon = context.WithCancel(context.Background())
 	s.connections, s.disconnect = context.WithCancel(context.Background())
-	s.barriers.patience, s.lastAnswers = barrierPatience, lastAnswers
+	s.barriers.timeout, s.cancelGrace = barrierTimeout, cancelGrace
 	s.toNetHTTP, s.handoffEnded = newHandoff(), make(chan struct{})
-	s.feeds, s.pageSlots, s.answers = newFeedHub(s), newPageSlots(), semaphore.NewWeighted(answersRoom)
+	s.feeds, s.pageSlots, s.responseMemory = newFeedHub(s), newPageSlots(), semaphore.NewWeighted(maxResponseMemory)
 	s.admission = newAdmission(cfg.MaxValue)
 	if cfg.ACL != nil {
 		s.tokens = &acl.Resolver{Read: s.readTokens, Changed: n.SettingsChanged, Default: cfg.ACL.Default}
@@ -260,9 +260,9 @@ func (s *Server) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 // closes l.
 func (s *Server) Serve(l net.Listener) error {
 	go s.watchLeader()
-	go s.followAccess()
+	go s.watchAccess()
 	if s.tokens != nil {
-		go s.followUses()
+		go s.reportUsesLoop()
 	}
 	s.listener.Store(&l)
 	go func() {
@@ -368,7 +368,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	defer s.abandon()
 	inTime := context.AfterFunc(ctx, func() {
 		s.abandon()
-		time.AfterFunc(s.lastAnswers, s.disconnect)
+		time.AfterFunc(s.cancelGrace, s.disconnect)
 	})
 	// After this wait, idle connections are closed.
 	retry.Sleep(ctx, s.cfg.Linger)
@@ -394,4 +394,4 @@ func (s *Server) Shutdown(ctx context.Context) error {
 }
 
 // cancelGrace is the time that requests get to respond after Shutdown has canceled them.
-const lastAnswers = 250 * time.Millisecond
+const cancelGrace = 250 * time.Millisecond

@@ -82,7 +82,7 @@ type client struct {
 	// tokens is the content of the rate limiter's token bucket at the time last.
 	tokens float64
 	last   time.Time
-	conns  map[*counted]struct{} // open connections
+	conns  map[*countedConn]struct{} // open connections
 }
 
 // admit applies the address and connection limits to a new connection. It returns either a
@@ -113,15 +113,15 @@ func (s *Server) admit(conn net.Conn) (net.Conn, *connlimit.Rejection) {
 	c.open++
 	one.open++
 	if one.conns == nil {
-		one.conns = map[*counted]struct{}{}
+		one.conns = map[*countedConn]struct{}{}
 	}
-	counted := &counted{Conn: conn}
+	counted := &countedConn{Conn: conn}
 	counted.closed = func() { c.closed(address, counted) }
 	one.conns[counted] = struct{}{}
 	return counted, nil
 }
 
-func (c *clients) closed(address netip.Addr, conn *counted) {
+func (c *clients) closed(address netip.Addr, conn *countedConn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.open--
@@ -138,7 +138,7 @@ const accessPeriod = time.Second
 
 // watchAccess closes the connections, including streams, of clients whose address is no longer
 // allowed. It runs until the server stops.
-func (s *Server) followAccess() {
+func (s *Server) watchAccess() {
 	last := s.cfg.Access()
 	for retry.Sleep(s.stopping, accessPeriod) {
 		if now := s.cfg.Access(); now != last {
@@ -149,15 +149,15 @@ func (s *Server) followAccess() {
 }
 
 func (c *clients) drop(access *Access) {
-	var unwelcome []*counted
+	var disallowed []*countedConn
 	c.mu.Lock()
 	for address, one := range c.of {
 		if !access.admits(address) {
-			unwelcome = slices.AppendSeq(unwelcome, maps.Keys(one.conns))
+			disallowed = slices.AppendSeq(disallowed, maps.Keys(one.conns))
 		}
 	}
 	c.mu.Unlock()
-	for _, conn := range unwelcome {
+	for _, conn := range disallowed {
 		_ = conn.Close()
 	}
 }
@@ -168,26 +168,26 @@ func (access *Access) admits(address netip.Addr) bool {
 }
 
 // countedConn is a connection that calls closed once when it is closed.
-type counted struct {
+type countedConn struct {
 	net.Conn
 	once   sync.Once
 	closed func()
 }
 
 // Close implements net.Conn.
-func (c *counted) Close() error {
+func (c *countedConn) Close() error {
 	c.once.Do(c.closed)
 	return c.Conn.Close()
 }
 
 // NetConn returns the underlying connection.
-func (c *counted) NetConn() net.Conn { return c.Conn }
+func (c *countedConn) NetConn() net.Conn { return c.Conn }
 
 // Transparent implements lockstep.Transparent.
-func (c *counted) Transparent() net.Conn { return c.Conn }
+func (c *countedConn) Transparent() net.Conn { return c.Conn }
 
 // CloseWrite shuts down the writing side of the connection.
-func (c *counted) CloseWrite() error {
+func (c *countedConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}

@@ -33,12 +33,12 @@ func TestConnectionsAreBoundInAllAndPerAddress(t *testing.T) {
 	access := &Access{Allow: prefixes("10.0.0.0/8", "fd00::/8"), Connections: 5, PerAddress: 3}
 	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Access = func() *Access { return access } })
 	var open []net.Conn
-	admit := func(address, refusal string) {
+	admit := func(address, rejection string) {
 		t.Helper()
 		c, why := s.admit(from{nil, address})
 		switch {
-		case refusal == "" && why != nil, refusal != "" && (why == nil || !strings.Contains(why.Text, refusal)):
-			t.Errorf("%s: %+v, want %q", address, why, refusal)
+		case rejection == "" && why != nil, rejection != "" && (why == nil || !strings.Contains(why.Text, rejection)):
+			t.Errorf("%s: %+v, want %q", address, why, rejection)
 		case why == nil:
 			open = append(open, c)
 		}

@@ -24,7 +24,7 @@ func (s *Server) getMultiplex(x *exchange) error {
 	if !ok {
 		return badRequest("This connection cannot be upgraded")
 	}
-	base := x.r.Clone(context.WithValue(s.requests, securedKey{}, x.r.Context().Value(securedKey{})))
+	base := x.r.Clone(context.WithValue(s.requests, tlsConnKey{}, x.r.Context().Value(tlsConnKey{})))
 	for _, name := range []string{"Connection", "Upgrade"} {
 		base.Header.Del(name)
 	}
@@ -39,7 +39,7 @@ func (s *Server) getMultiplex(x *exchange) error {
 	}
 	reads := &consistentReads{s: s}
 	line := &multiplex.Server{
-		Base: base, Answer: reads.answer, Batcher: reads,
+		Base: base, Answer: reads.serve, Batcher: reads,
 		WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout, Stopping: s.stopping.Done(),
 	}
 	s.multiplexed.Go(func() {
@@ -58,17 +58,17 @@ func proxied(h nethttp.Header) bool {
 // maxInFlight is the number of active requests, from all clients, at which multiplexed requests are
 // declined. Each further request then needs its own connection, so the connection limits apply to
 // it.
-const mostInFlight = 1 << 15
+const maxInFlight = 1 << 15
 
 // serveFrame serves one request of a multiplexed connection, and reports whether the response is
 // complete.
-func (s *Server) answerFrame(w *multiplex.Response, r *nethttp.Request) (whole bool) {
-	if !multiplex.Suits(r.RequestURI) || s.metrics.inFlight.Load() >= mostInFlight {
+func (s *Server) serveFrame(w *multiplex.Response, r *nethttp.Request) (whole bool) {
+	if !multiplex.Suits(r.RequestURI) || s.metrics.inFlight.Load() >= maxInFlight {
 		w.Decline()
 		return true
 	}
-	if answer := s.ofKeys[r.Method]; answer != nil && strings.HasPrefix(r.URL.Path, keyPath) {
-		return answer(w, r)
+	if respond := s.keyResponders[r.Method]; respond != nil && strings.HasPrefix(r.URL.Path, keyPath) {
+		return respond(w, r)
 	}
 	defer func() {
 		if p := recover(); p != nil && p != nethttp.ErrAbortHandler {

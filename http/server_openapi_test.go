@@ -90,7 +90,7 @@ func TestRoutesAndDescriptionAgree(t *testing.T) {
 					}
 				}
 			}
-			for p := range howManyParams {
+			for p := range numParams {
 				if p != paramToken && rt.params.has(p) { // that is described once, as the security of all
 					exp = append(exp, paramNames[p])
 				}

@@ -140,21 +140,21 @@ func (s *Server) newEngine(fast map[string]fastconn.Handler) *gin.Engine {
 	e.RedirectTrailingSlash = false
 	e.RedirectFixedPath = false
 	e.HandleMethodNotAllowed = true
-	s.ofKeys = map[string]answerer{}
+	s.keyResponders = map[string]responder{}
 	for _, rt := range routes() {
-		answer := s.answerer(rt)
-		e.Handle(rt.method, rt.path, handler(answer))
+		respond := s.responder(rt)
+		e.Handle(rt.method, rt.path, handler(respond))
 		if rt.fast {
-			s.ofKeys[rt.method] = answer
-			fast[rt.method] = func(w *fastconn.Response, r *nethttp.Request) bool { return answer(w, r) }
+			s.keyResponders[rt.method] = respond
+			fast[rt.method] = func(w *fastconn.Response, r *nethttp.Request) bool { return respond(w, r) }
 		}
 		if base, open := rt.base(); open {
 			rt.path = base
-			e.Handle(rt.method, base, handler(s.answerer(rt)))
+			e.Handle(rt.method, base, handler(s.responder(rt)))
 		}
 	}
-	e.NoRoute(handler(s.answerer(route{path: "none", handle: (*Server).noRoute, rule: ruleOpen})))
-	e.NoMethod(handler(s.answerer(route{path: "none", handle: (*Server).noMethod, rule: ruleOpen})))
+	e.NoRoute(handler(s.responder(route{path: "none", handle: (*Server).noRoute, rule: ruleOpen})))
+	e.NoMethod(handler(s.responder(route{path: "none", handle: (*Server).noMethod, rule: ruleOpen})))
 	return e
 }
 

@@ -87,13 +87,13 @@ func (s *StandIn) Leave() net.Listener {
 		return s.Listener
 	}
 	s.conns.end()
-	return relieved{s}
+	return nodeListener{s}
 }
 
 // nodeListener gives the node the connections that the stand-in's accept loop still receives.
-type relieved struct{ *StandIn }
+type nodeListener struct{ *StandIn }
 
-func (l relieved) Accept() (net.Conn, error) {
+func (l nodeListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.conns.conns:
 		return conn, nil

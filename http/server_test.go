@@ -211,7 +211,7 @@ func TestRequestsThatOutlastAShutdownAreToldSo(t *testing.T) {
 	until(t, "the reads wait", func() bool { return waiting.Load() == 5 })
 	over, end := context.WithCancel(t.Context())
 	end()
-	s.lastAnswers = 10 * time.Second // however busy the host is
+	s.cancelGrace = 10 * time.Second // however busy the host is
 	if err := s.Shutdown(over); !errors.Is(err, context.Canceled) {
 		t.Errorf("shutdown: %v", err)
 	}

@@ -15,8 +15,8 @@ import (
 
 const (
 	defaultLockDelay = 15 * time.Second
-	longestLockDelay = time.Minute
-	longestTTL       = 24 * time.Hour
+	maxLockDelay     = time.Minute
+	maxSessionTTL    = 24 * time.Hour
 	// nodeCheck is the default health check that Consul's clients expect a session to have.
 	// Holdfast reports it but runs no checks.
 	nodeCheck = "serfHealth"
@@ -64,7 +64,7 @@ func (d *lockDelay) UnmarshalJSON(b []byte) error {
 	if v < 1000 {
 		v *= float64(time.Second)
 	}
-	*d = lockDelay(min(v, float64(longestLockDelay)))
+	*d = lockDelay(min(v, float64(maxLockDelay)))
 	return nil
 }
 
@@ -149,8 +149,8 @@ func (r *sessionRequest) session(ttlMin time.Duration) (command.Session, error) 
 		if err != nil {
 			return v, badSession("Invalid Session TTL '"+v.TTL+"': "+err.Error(), "give a duration like 30s")
 		}
-		if ttl != 0 && (ttl < ttlMin || ttl > longestTTL) {
-			return v, badSession(fmt.Sprintf("Invalid Session TTL '%s', must be between %v and %v", v.TTL, ttlMin, longestTTL),
+		if ttl != 0 && (ttl < ttlMin || ttl > maxSessionTTL) {
+			return v, badSession(fmt.Sprintf("Invalid Session TTL '%s', must be between %v and %v", v.TTL, ttlMin, maxSessionTTL),
 				"the lower bound is --session-ttl-min")
 		}
 	}
@@ -180,7 +180,7 @@ func badSession(text, hint string) *problem {
 
 // sessionOf returns the session ID in the request path.
 func (x *exchange) sessionOf() (string, error) {
-	id := x.named()
+	id := x.pathArg()
 	switch {
 	case id == "":
 		return "", badRequest("Missing session").advise("put the id of a session behind the path; GET /v1/session/list lists them")
@@ -246,7 +246,7 @@ func (s *Server) getSessions(x *exchange) error {
 
 // getNodeSessions serves GET /v1/session/node/NAME.
 func (s *Server) getNodeSessions(x *exchange) error {
-	name := x.named()
+	name := x.pathArg()
 	if name == "" {
 		return badRequest("Missing node name")
 	}
@@ -277,7 +277,7 @@ func (s *Server) readSessions(x *exchange, find func(v command.View, give func(c
 			}
 			x.out = appendSession(x.out, &session)
 			n++
-			stop = x.mayGoOn(n, began)
+			stop = x.checkListingLimits(n, began)
 			return stop == nil
 		})
 		x.out = append(x.out, ']')

@@ -10,7 +10,7 @@ import (
 const (
 	// waiterLinger is how long a session is listed as waiting for a lock after it has failed to
 	// acquire it.
-	refusedWaits = 15 * time.Second
+	waiterLinger = 15 * time.Second
 	// locksLimit is the maximum number of locks in a response.
 	locksLimit = 1000
 )
@@ -23,7 +23,7 @@ type heldLock struct {
 
 // getLocks serves GET /v1/locks/PREFIX. It lists the holder and the waiters of each lock.
 func (s *Server) getLocks(x *exchange) error {
-	prefix := x.named()
+	prefix := x.pathArg()
 	opts, err := x.readOptions()
 	if err = cmp.Or(err, checkKey(prefix)); err == nil {
 		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
@@ -31,27 +31,27 @@ func (s *Server) getLocks(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	var answer struct {
+	var response struct {
 		Locks []heldLock
 		// More is set if the limit has excluded locks. Partial is set if a node has not reported
 		// its waiters.
 		More, Partial bool
 	}
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
-		answer.Locks, answer.More = []heldLock{}, false
+		response.Locks, response.More = []heldLock{}, false
 		return v.Locks(prefix, func(key, session string) bool {
-			if answer.More = len(answer.Locks) == locksLimit; !answer.More {
-				answer.Locks = append(answer.Locks, heldLock{Key: key, Session: session})
+			if response.More = len(response.Locks) == locksLimit; !response.More {
+				response.Locks = append(response.Locks, heldLock{Key: key, Session: session})
 			}
-			return !answer.More
+			return !response.More
 		})
 	})
-	if err == nil && len(answer.Locks) > 0 {
+	if err == nil && len(response.Locks) > 0 {
 		waiting := x.store.Waiters(x.r.Context())
-		answer.Partial = waiting.Partial
+		response.Partial = waiting.Partial
 		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
-			for i, lock := range answer.Locks {
-				answer.Locks[i].Waiters = contenders(v, lock.Session, waiting.ByKey[lock.Key])
+			for i, lock := range response.Locks {
+				response.Locks[i].Waiters = contenders(v, lock.Session, waiting.ByKey[lock.Key])
 			}
 			return nil
 		})
@@ -61,7 +61,7 @@ func (s *Server) getLocks(x *exchange) error {
 	}
 	x.readHeaders(&info, max(info.Revision, 1))
 	x.markHiddenKeys(prefix, info.Revision)
-	return x.replyValue(&answer)
+	return x.replyValue(&response)
 }
 
 // contenders filters the waiters of a lock. It removes the holder, duplicate sessions, and sessions

@@ -15,7 +15,7 @@ import (
 
 // consulVersion is the Consul version that the API reports. Clients parse it to decide which
 // features they can use.
-const dialect = "1.22.0"
+const consulVersion = "1.22.0"
 
 func (s *Server) getLeader(x *exchange) error { return x.replyValue(s.status.Status().LeaderRaftAddr) }
 
@@ -67,7 +67,7 @@ func (s *Server) getSelf(x *exchange) error {
 	v.Config.NodeName = st.Name
 	v.Config.NodeID = st.ID
 	v.Config.Server = true
-	v.Config.Version = dialect
+	v.Config.Version = consulVersion
 	v.Config.SessionTTLMin = s.cfg.SessionTTLMin
 	v.Member = s.member(st.Name, st.ID, st.Site, st.RaftAddr, st.State == "Learner")
 	n := func(n uint64) string { return strconv.FormatUint(n, 10) }
@@ -119,7 +119,7 @@ func (s *Server) getMembers(x *exchange) error {
 // member describes a live server. Consul's tools use the tags to tell servers from clients and to
 // show the version.
 func (s *Server) member(name, id, site, address string, learner bool) agentMember {
-	tags := map[string]string{"role": "consul", "build": dialect, "vsn": "2", "dc": s.cfg.Datacenter, "id": id, "site": site}
+	tags := map[string]string{"role": "consul", "build": consulVersion, "vsn": "2", "dc": s.cfg.Datacenter, "id": id, "site": site}
 	if learner {
 		tags["read_replica"] = "1"
 	}
@@ -149,14 +149,14 @@ func (s *Server) getSites(x *exchange) error {
 	var revision uint64
 	look := func() (_ uint64, err error) {
 		sites, revision, err = s.status.Sites(x.r.Context())
-		if err == nil && x.knows(revision) && x.known > s.status.Status().Revision && x.neverGiven(x.known) {
+		if err == nil && x.knows(revision) && x.known > s.status.Status().Revision && x.neverIssued(x.known) {
 			x.known = 0
 		}
 		return revision, err
 	}
 	var err error
 	if x.known, err = x.q.index(); err == nil {
-		err = x.untilNews(command.Target{Kind: command.TargetMembers}, false, look)
+		err = x.untilNewIndex(command.Target{Kind: command.TargetMembers}, false, look)
 	}
 	if err != nil {
 		return err
@@ -181,14 +181,14 @@ func (s *Server) getReplicaStatus(x *exchange) error {
 	return x.replyValue(x.visibleReplicaStatus(rs))
 }
 
-func (s *Server) pauseReplica(x *exchange) error  { return s.orderReplica(x, s.operator.Pause) }
-func (s *Server) resumeReplica(x *exchange) error { return s.orderReplica(x, s.operator.Resume) }
+func (s *Server) pauseReplica(x *exchange) error  { return s.controlReplica(x, s.operator.Pause) }
+func (s *Server) resumeReplica(x *exchange) error { return s.controlReplica(x, s.operator.Resume) }
 
 // controlReplica runs action, which pauses or resumes replication, and responds with the resulting
 // replica status.
-func (s *Server) orderReplica(x *exchange, order func(context.Context) error) error {
+func (s *Server) controlReplica(x *exchange, action func(context.Context) error) error {
 	wasRunning := s.status.ReplicaStatus().Running
-	if err := order(x.r.Context()); err != nil {
+	if err := action(x.r.Context()); err != nil {
 		return err
 	}
 	x.noteChange("replication running", wasRunning, s.status.ReplicaStatus().Running)

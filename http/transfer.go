@@ -29,17 +29,17 @@ func (s *Server) Transfers(a command.Author) *transfer.Server {
 }
 
 // requestAuthor returns the author to record for the request's writes.
-func (x *exchange) asker() (command.Author, error) {
+func (x *exchange) requestAuthor() (command.Author, error) {
 	if x.guard == nil {
 		return x.author(nil)
 	}
-	return x.author(x.guard.who())
+	return x.author(x.guard.identity())
 }
 
 // transfer serves a transfer request with the client's permissions. transfer.Server checks the
 // permissions itself, because the guard would silently omit unreadable keys.
 func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
-	a, err := x.asker()
+	a, err := x.requestAuthor()
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
 	if g := x.guard; g != nil {
 		t.Who = func(context.Context) (*acl.Identity, error) {
 			err := g.identify()
-			return g.who(), err
+			return g.identity(), err
 		}
 	}
 	return t.Serve(x.r.Context(), r)
@@ -62,7 +62,7 @@ func (s *Server) postTransfer(x *exchange) error {
 	}
 	var r transfer.Request
 	if r.Items, err = transfer.Decode(body, &r); err != nil {
-		return badRequest("Invalid transfer: " + clientsWords(err).Error())
+		return badRequest("Invalid transfer: " + clientError(err).Error())
 	}
 	reply, err := x.transfer(&r)
 	if err != nil {

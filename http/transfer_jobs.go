@@ -59,16 +59,16 @@ type jobRequest struct {
 	id   string
 }
 
-func jobHandler(answer func(*jobRequest) (any, error)) handlerFunc {
+func jobHandler(respond func(*jobRequest) (any, error)) handlerFunc {
 	return func(s *Server, x *exchange) error {
 		id, _, _ := strings.Cut(strings.TrimPrefix(x.r.URL.Path, jobsPath+"/"), "/")
-		switch by, err := x.asker(); {
+		switch by, err := x.requestAuthor(); {
 		case err != nil:
 			return err
 		case s.cfg.Jobs == nil:
 			return s.noRoute(x)
 		default:
-			return x.replyOrFail(answer(&jobRequest{x, x.r.Context(), s.cfg.Jobs, by, id}))
+			return x.replyOrFail(respond(&jobRequest{x, x.r.Context(), s.cfg.Jobs, by, id}))
 		}
 	}
 }

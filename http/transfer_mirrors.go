@@ -34,14 +34,14 @@ func (s *Server) getMirrors(x *exchange) error {
 // keys.
 func (s *Server) deleteMirror(x *exchange) error {
 	all, err := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
-	if i := slices.IndexFunc(all, func(m transfer.Owned) bool { return m.ID == x.named() }); i >= 0 {
+	if i := slices.IndexFunc(all, func(m transfer.Owned) bool { return m.ID == x.pathArg() }); i >= 0 {
 		if !x.mayReadScope(all[i].Scope) {
 			return transfer.Forbidden("the token may not read all keys of mirror %s", all[i].ID)
 		}
 		_, err = x.transfer(&transfer.Request{Scope: all[i].Scope, Release: all[i].ID})
 		x.noteChange("mirror", all[i].Mirror, nil)
 	} else if err == nil {
-		err = command.ErrJobNotFound.With("%q", x.named())
+		err = command.ErrJobNotFound.With("%q", x.pathArg())
 	}
 	return x.replyOrFail(true, err)
 }

@@ -54,16 +54,16 @@ func forwardable(c command.Command) (w forwardedWrite, ok bool) {
 // forward sends a write that a mirror has rejected to the cluster that owns the mirror's keys. It
 // returns rejection if the mirror does not forward writes or the write cannot be forwarded. The
 // client's token must allow the write in both clusters.
-func (x *exchange) forward(c command.Command, refusal error) error {
+func (x *exchange) forward(c command.Command, rejection error) error {
 	w, ok := forwardable(c)
 	once := headerValue(x.r.Header, "Idempotency-Key")
 	if !ok || x.root() != "" || strings.Count(once, forwardMark) >= forwardHops {
-		return refusal
+		return rejection
 	}
 	all, _ := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
 	i := slices.IndexFunc(all, func(m transfer.Owned) bool { return m.Forward && m.Contains(w.Key) })
 	if i < 0 {
-		return refusal
+		return rejection
 	}
 	if !strings.HasPrefix(once, forwardMark) {
 		once = fmt.Sprintf("%x", sha256.Sum256([]byte(cmp.Or(once, rand.Text()))))

@@ -17,19 +17,19 @@ import (
 
 // uiPolicy is the Content-Security-Policy of the web UI. It allows only the UI's own files, and
 // forbids turning strings into markup. Images stored as values are displayed with data: URLs.
-const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
+const uiPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // uiFile is a file of the web UI, with its compressed form and entity tag.
-type pagePart struct {
+type uiFile struct {
 	plain, gzipped []byte
 	tag            string
 }
 
 // uiFiles returns the files of the web UI by name, and compresses them on first use. Errors are
 // ignored, because reading an embedded file and writing to a buffer cannot fail.
-var pageParts = sync.OnceValue(func() map[string]pagePart {
-	parts, packer := map[string]pagePart{}, gzip.NewWriter(nil)
+var uiFiles = sync.OnceValue(func() map[string]uiFile {
+	parts, packer := map[string]uiFile{}, gzip.NewWriter(nil)
 	_ = fs.WalkDir(ui.Files, ".", func(name string, entry fs.DirEntry, _ error) error {
 		if !entry.IsDir() {
 			plain, _ := ui.Files.ReadFile(name)
@@ -37,7 +37,7 @@ var pageParts = sync.OnceValue(func() map[string]pagePart {
 			packer.Reset(&packed)
 			_, _ = packer.Write(plain)
 			_ = packer.Close()
-			parts[name] = pagePart{plain, packed.Bytes(), fmt.Sprintf(`W/"%.8x"`, sha256.Sum256(plain))}
+			parts[name] = uiFile{plain, packed.Bytes(), fmt.Sprintf(`W/"%.8x"`, sha256.Sum256(plain))}
 		}
 		return nil
 	})
@@ -67,12 +67,12 @@ func (s *Server) getUI(x *exchange) error {
 	if name == "" {
 		name = "index.html"
 	}
-	part, found := pageParts()[name]
+	part, found := uiFiles()[name]
 	if !found {
 		return s.noRoute(x)
 	}
 	h := x.w.Header()
-	h["Content-Security-Policy"] = []string{pagePolicy}
+	h["Content-Security-Policy"] = []string{uiPolicy}
 	h["X-Content-Type-Options"] = []string{"nosniff"}
 	h["Referrer-Policy"] = []string{"no-referrer"}
 	h["Cache-Control"] = []string{"no-cache"}

@@ -4,13 +4,13 @@ import "testing"
 
 func TestThePageIsSmallAndSentOnce(t *testing.T) {
 	s, sent := newTestServer(t, newFakeNode()), 0
-	for name := range pageParts() {
+	for name := range uiFiles() {
 		w := ask(t, s, "GET", "/ui/"+name, nil, "Accept-Encoding", "gzip, br")
 		wantHeaders(t, w, "Content-Encoding", "gzip")
 		sent += w.Body.Len()
 		want(t, ask(t, s, "GET", "/ui/"+name, nil, ifNoneMatch, w.Header().Get("Etag")), 304, "")
 	}
-	if t.Logf("%d bytes in %d files", sent, len(pageParts())); sent == 0 || sent > 150_000 {
+	if t.Logf("%d bytes in %d files", sent, len(uiFiles())); sent == 0 || sent > 150_000 {
 		t.Error("want some, and 150 KB at most")
 	}
 }

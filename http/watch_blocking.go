@@ -10,17 +10,17 @@ import (
 
 const (
 	// defaultWait is how long a blocking query waits if it has no wait parameter.
-	usualBlock = 5 * time.Minute
+	defaultWait = 5 * time.Minute
 	// A random time of up to 1/jitterParts of the wait is added to it, so that clients that started
 	// together do not return together. Consul's clients time out soon after that.
 	jitterParts = 16
 	// initialBuffer is the initial capacity of a response buffer.
-	usualBuffer = 1 << 10
+	initialBuffer = 1 << 10
 )
 
 // pending is the state that a blocking query keeps between its reads.
 type pending struct {
-	over time.Time // when the wait ends
+	deadline time.Time // when the wait ends
 	// revision is the store's revision at the first read.
 	revision uint64
 }
@@ -44,14 +44,14 @@ func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(
 // blockRead is the blocking part of block. It is a separate function so that non-blocking reads do
 // not allocate its closures.
 func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
-	err = x.untilNews(t, o.Mode != command.ReadStale, func() (uint64, error) {
+	err = x.untilNewIndex(t, o.Mode != command.ReadStale, func() (uint64, error) {
 		lost := false
 		info, err = x.store.Read(x.r.Context(), o, func(v command.View) error {
 			lost = v.Given(x.known) != nil
 			return evaluate(v)
 		})
 		fill(&x.pending.revision, info.Revision)
-		if err == nil && x.knows(*index) && (lost || info.Oldest > x.pending.revision || info.Revision < x.known && x.neverGiven(x.known)) {
+		if err == nil && x.knows(*index) && (lost || info.Oldest > x.pending.revision || info.Revision < x.known && x.neverIssued(x.known)) {
 			// Respond at once in two cases. The client's index may come from a different history,
 			// and waiting for it would hide the current data. Or history now starts after the first
 			// read, as it does when a snapshot file is restored, and the restore's changes may not
@@ -68,9 +68,9 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 // happens after the cluster was rebuilt from a snapshot file or its disks were rolled back. It uses
 // a consistent read, so a node that is merely lagging catches up first. Without a leader it returns
 // false.
-func (x *exchange) neverGiven(index uint64) (never bool) {
+func (x *exchange) neverIssued(index uint64) (never bool) {
 	ctx, cancel := context.WithCancel(x.r.Context())
-	if over := x.pending.over; !over.IsZero() {
+	if over := x.pending.deadline; !over.IsZero() {
 		ctx, cancel = context.WithDeadline(x.r.Context(), over)
 	}
 	defer cancel()
@@ -90,36 +90,36 @@ func (x *exchange) knows(index uint64) bool { return x.known > 0 && max(index, 1
 // again after each change of t, and one last time when the wait ends or the server stops. If
 // needsLeader is set, it also calls read when the leader is lost, so that the query fails instead
 // of waiting.
-func (x *exchange) untilNews(t command.Target, led bool, look func() (index uint64, err error)) error {
+func (x *exchange) untilNewIndex(t command.Target, needsLeader bool, read func() (index uint64, err error)) error {
 	wait, err := x.q.waiting()
 	if err != nil {
 		return err
 	}
-	fill(&wait, usualBlock)
-	x.pending = pending{over: x.start.Add(wait + rand.N(wait/jitterParts+1))}
+	fill(&wait, defaultWait)
+	x.pending = pending{deadline: x.start.Add(wait + rand.N(wait/jitterParts+1))}
 	for again := true; again && err == nil; {
-		again, err = x.lookAndSleep(t, led, look)
+		again, err = x.readAndSleep(t, needsLeader, read)
 	}
 	return err
 }
 
 // readAndSleep calls read once and, if the index is not new, sleeps until something may have
 // changed. It reports whether to read again.
-func (x *exchange) lookAndSleep(t command.Target, led bool, look func() (uint64, error)) (again bool, err error) {
+func (x *exchange) readAndSleep(t command.Target, needsLeader bool, read func() (uint64, error)) (again bool, err error) {
 	stopping := x.s.stopping.Err() != nil
-	if stopping || time.Until(x.pending.over) <= 0 {
+	if stopping || time.Until(x.pending.deadline) <= 0 {
 		x.known = 0 // respond with any index
 	}
-	if stopping && led && !x.s.knowsLeader() {
+	if stopping && needsLeader && !x.s.knowsLeader() {
 		return false, command.ErrStopping // a read would wait for a leader in vain
 	}
 	changed, stop := x.store.Watch(t)
 	defer stop()
 	var leaderless <-chan struct{}
-	if led {
+	if needsLeader {
 		leaderless = x.s.leaderless.Wait()
 	}
-	index, err := look()
+	index, err := read()
 	if err != nil || !x.knows(index) {
 		return false, err
 	}
@@ -129,14 +129,14 @@ func (x *exchange) lookAndSleep(t command.Target, led bool, look func() (uint64,
 	x.resetReply()
 	x.out = nil // free the buffer, because thousands of queries may be asleep
 	err = x.sleep(changed, leaderless)
-	x.out = make([]byte, 0, usualBuffer)
+	x.out = make([]byte, 0, initialBuffer)
 	return true, err
 }
 
 // sleep blocks until the target changes, the leader is lost, the wait ends or the server stops. It
 // returns an error if the token is revoked or the request is canceled.
 func (x *exchange) sleep(changed, leaderless <-chan struct{}) error {
-	over := time.NewTimer(time.Until(x.pending.over))
+	over := time.NewTimer(time.Until(x.pending.deadline))
 	defer over.Stop()
 	for {
 		token, err := x.watchToken()

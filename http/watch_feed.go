@@ -30,7 +30,7 @@ const (
 	// feedPiece is the number of bytes that a feed buffers before it sends them.
 	feedPiece = 64 << 10
 	// heartbeatInterval is the time without events after which a feed sends a heartbeat.
-	feedSilence = 15 * time.Second
+	heartbeatInterval = 15 * time.Second
 )
 
 // feed is the state of one event stream.
@@ -138,7 +138,7 @@ func (f *feed) parseStart() (placed bool, err error) {
 	if q.has(paramTo) || q.has(paramLimit) {
 		return false, badRequest("Invalid to or limit: a stream has no end")
 	}
-	from, err := q.countedNumber(paramFrom)
+	from, err := q.positiveNumber(paramFrom)
 	if err != nil {
 		return false, err
 	}
@@ -189,17 +189,17 @@ func (f *feed) run() error {
 	if f.send(f.heartbeat(nil)) != nil {
 		return nil
 	}
-	if f.isOfAnotherPast() {
+	if f.rejectUnknownPosition() {
 		return nil
 	}
 	sent := time.Now()
-	silence := time.NewTimer(feedSilence)
+	silence := time.NewTimer(heartbeatInterval)
 	defer silence.Stop()
-	for s.stopping.Err() == nil && ctx.Err() == nil && f.x.stillWelcome() {
+	for s.stopping.Err() == nil && ctx.Err() == nil && f.x.stillAllowed() {
 		buffer := feedBuffers.Get().(*[]byte)
-		b, level, err := f.gather((*buffer)[:0])
-		if err == nil && len(b) == 0 && time.Since(sent) >= feedSilence {
-			if f.isOfAnotherPast() {
+		b, caughtUp, err := f.gather((*buffer)[:0])
+		if err == nil && len(b) == 0 && time.Since(sent) >= heartbeatInterval {
+			if f.rejectUnknownPosition() {
 				return nil
 			}
 			b = f.heartbeat(b)
@@ -209,7 +209,7 @@ func (f *feed) run() error {
 			gone = f.send(b) != nil
 			sent = time.Now()
 		}
-		if cap(b) <= keptBuffer {
+		if cap(b) <= maxPooledBuffer {
 			*buffer = b
 			feedBuffers.Put(buffer)
 		}
@@ -218,14 +218,14 @@ func (f *feed) run() error {
 			return nil
 		case err != nil:
 			return err
-		case some, !level:
+		case some, !caughtUp:
 			continue
 		}
 		token, err := f.x.watchToken()
 		if err != nil {
 			return nil // the client gets the error when it reconnects
 		}
-		silence.Reset(feedSilence - time.Since(sent))
+		silence.Reset(heartbeatInterval - time.Since(sent))
 		select {
 		case <-f.wake:
 		case <-silence.C:
@@ -241,13 +241,13 @@ func (f *feed) run() error {
 // rejectUnknownPosition checks whether the feed's position is above every revision that this
 // cluster has issued. Such a position comes from another cluster or from before a rebuild. If so,
 // it sends a compacted event and returns true.
-func (f *feed) isOfAnotherPast() bool {
+func (f *feed) rejectUnknownPosition() bool {
 	at := f.x.s.feeds.position(f).Revision
 	var now command.ReadInfo
 	if _, err := f.read(nil, command.ReadOptions{}, func(_ []byte, v command.View) ([]byte, error) {
 		now.Revision, now.Oldest = v.Revision(), v.OldestRevision()
 		return nil, nil
-	}); err != nil || at <= now.Revision || !f.x.neverGiven(at) {
+	}); err != nil || at <= now.Revision || !f.x.neverIssued(at) {
 		return false
 	}
 	// If the send fails, the client gets the event when it reconnects.
@@ -278,7 +278,7 @@ func (f *feed) heartbeat(b []byte) []byte {
 
 // gather appends about feedPiece bytes of the next events to b. caughtUp reports that there is
 // nothing more to send for now. If err is command.ErrCompacted, out holds the final event.
-func (f *feed) gather(b []byte) (out []byte, level bool, err error) {
+func (f *feed) gather(b []byte) (out []byte, caughtUp bool, err error) {
 	if f.listing {
 		return f.gatherList(b)
 	}
@@ -315,7 +315,7 @@ func (f *feed) catchUp(b []byte) ([]byte, error) {
 // then reports late.
 func (f *feed) gatherList(b []byte) (out []byte, late bool, err error) {
 	at, listed, whole := f.pos.Revision, f.listed, false
-	o := command.ReadOptions{MinRevision: at, Wait: feedSilence}
+	o := command.ReadOptions{MinRevision: at, Wait: heartbeatInterval}
 	b, err = f.read(b, o, func(b []byte, v command.View) ([]byte, error) {
 		listed, whole = f.listed, true
 		err := v.ScanAt(f.prefix, listed, at, func(r command.Record) bool {
@@ -378,7 +378,7 @@ func appendFeedID(b []byte, at command.Position) []byte {
 }
 
 func appendFeedChange(b []byte, v command.View, ch *command.Change) ([]byte, error) {
-	op, before, err := compare(v, ch)
+	op, before, err := classifyChange(v, ch)
 	if err != nil {
 		return b, err
 	}

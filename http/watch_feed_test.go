@@ -486,7 +486,7 @@ func TestSilenceIsBrokenAndMovesThePlace(t *testing.T) {
 		n, s := liveNode(t)
 		p := follow(t, s, "a/")
 		p.take()
-		time.Sleep(feedSilence - time.Millisecond)
+		time.Sleep(heartbeatInterval - time.Millisecond)
 		if got := p.got.String(); got != "" {
 			t.Errorf("too early: %q", got)
 		}
@@ -498,13 +498,13 @@ func TestSilenceIsBrokenAndMovesThePlace(t *testing.T) {
 				t.Errorf("%q, want %q", got, want)
 			}
 			p.take()
-			time.Sleep(feedSilence - time.Millisecond)
+			time.Sleep(heartbeatInterval - time.Millisecond)
 			// So a client that heard nothing for long does not fall out of history.
 			n.compact(n.revision)
 		}
 		put(n, "a/1", "x") // an event is a sign of life, too
 		p.take()
-		time.Sleep(feedSilence - time.Millisecond)
+		time.Sleep(heartbeatInterval - time.Millisecond)
 		if events := p.take(); len(events) != 0 {
 			t.Errorf("%+v", events)
 		}

@@ -26,8 +26,8 @@ const (
 	// hubPause is the approximate CPU cost of waking one feed. After each round, the hub pauses
 	// this long for every feed that it woke, so that the changes arriving in the meantime are sent
 	// together. hubMaxPause limits the pause, and thus the added latency.
-	hubPause = 40 * time.Microsecond
-	hubRest  = 4 * time.Millisecond
+	hubPause    = 40 * time.Microsecond
+	hubMaxPause = 4 * time.Millisecond
 	// hubRetry is how long the hub waits after a failure.
 	hubRetry = 200 * time.Millisecond
 )
@@ -152,7 +152,7 @@ func (h *feedHub) follow(ctx context.Context) {
 			h.fail(err)
 			pause = hubRetry
 		default:
-			pause = min(time.Duration(woken)*hubPause, hubRest)
+			pause = min(time.Duration(woken)*hubPause, hubMaxPause)
 		}
 		// The system's timers are no finer than a millisecond.
 		if pause >= time.Millisecond {

@@ -15,7 +15,7 @@ import (
 func (x *exchange) proposeAndReply(c command.Command, session string) error {
 	c, err := x.idempotent(c)
 	var forOwner command.Command // nil lets the value be collected during a long wait
-	if !x.awaitsCopies() {
+	if !x.awaitsReplication() {
 		forOwner = c
 	}
 	var res command.Result
@@ -33,7 +33,7 @@ func (x *exchange) proposeAndReply(c command.Command, session string) error {
 		return err
 	}
 	if !res.OK && x.q.has(paramAcquire) {
-		x.noteWaiter(x.namedKeys(false), session)(refusedWaits)
+		x.noteWaiter(x.pathKey(false), session)(waiterLinger)
 	}
 	x.out = strconv.AppendBool(x.out[:0], res.OK)
 	return x.replyJSON(x.statusOf(res.OK))
@@ -42,7 +42,7 @@ func (x *exchange) proposeAndReply(c command.Command, session string) error {
 // awaitsReplication reports whether the write must wait for sites or journals. Such a write is not
 // forwarded to the owner of a mirror, because the owner cannot wait for this cluster's sites and
 // journals.
-func (x *exchange) awaitsCopies() bool {
+func (x *exchange) awaitsReplication() bool {
 	return x.q.has(paramJournaled) || x.q.has(paramAwait) && x.q.get(paramAwait) != "none"
 }
 

@@ -28,13 +28,13 @@ func (x *exchange) author(who *acl.Identity) (command.Author, error) {
 
 // storeWithReason is a Store that records the author of each write. It is used when ACLs are off
 // and the request has a reason header. With ACLs, the guard records the author.
-type reasoned struct {
+type storeWithReason struct {
 	Store
 	x *exchange
 }
 
 // Propose implements Store.
-func (n *reasoned) Propose(ctx context.Context, c command.Command) (command.Result, error) {
+func (n *storeWithReason) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	a, err := n.x.author(nil)
 	if err != nil {
 		return command.Result{}, err

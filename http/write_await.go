@@ -12,10 +12,10 @@ import (
 
 const (
 	// defaultAwait is how long a request waits for sites if it has no wait parameter.
-	awaitFor = 5 * time.Second
+	defaultAwait = 5 * time.Second
 	// sitePollInterval is how often a waiting request checks the applied revisions of the servers.
 	// The servers report them twice a second.
-	lookEvery = 100 * time.Millisecond
+	sitePollInterval = 100 * time.Millisecond
 )
 
 // awaitedSites describes the sites that must have applied a write before the node responds.
@@ -52,7 +52,7 @@ func (x *exchange) parseAwait() (a awaitedSites, err error) {
 // siteWait returns how long the request may wait for sites or journals.
 func (x *exchange) siteWait() (time.Duration, error) {
 	wait, err := x.q.waiting()
-	fill(&wait, awaitFor)
+	fill(&wait, defaultAwait)
 	return wait, err
 }
 
@@ -100,7 +100,7 @@ func (s *Server) getApplied(x *exchange) error {
 func (s *Server) awaitSite(ctx context.Context, site string, revision uint64, wait time.Duration) (siteApplied, error) {
 	late := time.NewTimer(wait)
 	defer late.Stop()
-	look := time.NewTicker(lookEvery)
+	look := time.NewTicker(sitePollInterval)
 	defer look.Stop()
 	for {
 		a, err := s.appliedAt(ctx, site)

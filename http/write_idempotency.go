@@ -49,8 +49,8 @@ func (x *exchange) storedIdempotencyKey(key string) string {
 	}
 	if secret := x.secret(); secret != "" {
 		token = acl.Hash(secret)
-	} else if x.guard != nil && x.guard.who().Accessor != acl.Anonymous { // a client certificate
-		token = x.guard.who().Accessor
+	} else if x.guard != nil && x.guard.identity().Accessor != acl.Anonymous { // a client certificate
+		token = x.guard.identity().Accessor
 	} else {
 		return stored
 	}

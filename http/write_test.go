@@ -226,7 +226,7 @@ func TestAWriteWaitsForTheSitesItNames(t *testing.T) {
 				w := ask(t, newTestServer(t, n), "PUT", "/v1/kv/a?await="+row.await, "v")
 				want(t, w, 200, "true")
 				wantHeaders(t, w, "X-Consul-Index", "1", "X-Holdfast-Await", row.outcome)
-				if took := time.Since(began); took < row.took || took > row.took+lookEvery {
+				if took := time.Since(began); took < row.took || took > row.took+sitePollInterval {
 					t.Errorf("answered after %v", took)
 				}
 			})

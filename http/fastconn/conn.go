@@ -58,7 +58,7 @@ func (c *conn) serve() {
 			c.s.cfg.HandOff(c.conn, slices.Clone(c.in[c.from:c.to]))
 			return
 		case supported:
-			if !c.answer() {
+			if !c.respond() {
 				_ = c.conn.Close()
 				return
 			}
@@ -69,7 +69,7 @@ func (c *conn) serve() {
 // readHead reads the request line and headers of the next request. It returns incomplete if the
 // connection should be closed because it has failed or timed out, or because the server is shutting
 // down.
-func (c *conn) readHead() verdict {
+func (c *conn) readHead() parseResult {
 	// Like net/http, treat the connection as idle until four bytes have arrived.
 	least, limit := 4, c.s.cfg.IdleTimeout
 	first := c.first
@@ -152,7 +152,7 @@ func (c *conn) setReadBy(t time.Time) {
 
 // respond runs the handler for the parsed request, and reports whether the connection can be used
 // for another request.
-func (c *conn) answer() (goOn bool) {
+func (c *conn) respond() (keepOpen bool) {
 	r := c.r
 	r.Method, r.ContentLength, r.Body = c.head.method, c.head.length, nethttp.NoBody
 	r.URL.Path, r.URL.RawQuery, _ = strings.Cut(string(c.head.target), "?")
@@ -175,17 +175,17 @@ func (c *conn) answer() (goOn bool) {
 	w.c, w.prepared = c, prepared
 	whole := c.s.cfg.Handlers[r.Method](w, r)
 	c.lastStatus = w.Status()
-	goOn = whole && w.finish()
+	keepOpen = whole && w.finish()
 	c.endHangupCheck()
 	clear(r.Header)
-	switch goOn = goOn && !c.hangup.found; {
+	switch keepOpen = keepOpen && !c.hangup.found; {
 	case !whole:
 		w.release()
 		return false
-	case goOn && len(w.out) > 0 && c.takesTurns():
+	case keepOpen && len(w.out) > 0 && c.takesTurns():
 		return c.sendAndAwait(w)
 	}
-	return w.close() && goOn
+	return w.close() && keepOpen
 }
 
 // Read implements io.Reader for the body of the current request.

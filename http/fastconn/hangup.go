@@ -20,11 +20,11 @@ type hangupCheck struct {
 	ended chan struct{} // receives a value when a probe ends
 	found bool          // the client has disconnected
 
-	mu       sync.Mutex
-	armed    bool // guarded by mu; the timer is running
-	underWay bool // guarded by mu; a fully received request is being handled
-	met      bool // guarded by mu; the timer has already seen that request
-	looking  bool // guarded by mu; checkHangup is reading from the connection
+	mu      sync.Mutex
+	armed   bool // guarded by mu; the timer is running
+	active  bool // guarded by mu; a fully received request is being handled
+	seen    bool // guarded by mu; the timer has already seen that request
+	probing bool // guarded by mu; checkHangup is reading from the connection
 }
 
 // beginHangupCheck records that a request has been received in full.
@@ -32,7 +32,7 @@ func (c *conn) beginHangupCheck() {
 	h := &c.hangup
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.underWay, h.met = true, false
+	h.active, h.seen = true, false
 	switch {
 	case h.timer == nil:
 		h.ended = make(chan struct{}, 1)
@@ -45,25 +45,25 @@ func (c *conn) beginHangupCheck() {
 
 // beginProbe reports whether the current request has run long enough to need a probe. If not, it
 // restarts the timer as long as a request is active.
-func (c *conn) beginLook() bool {
+func (c *conn) beginProbe() bool {
 	h := &c.hangup
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.armed, h.looking = h.underWay && !h.met, h.underWay && h.met
+	h.armed, h.probing = h.active && !h.seen, h.active && h.seen
 	if h.armed {
-		h.met = true
+		h.seen = true
 		h.timer.Reset(HangupCheck / 2)
 	}
-	if h.looking {
+	if h.probing {
 		c.setReadBy(time.Time{})
 	}
-	return h.looking
+	return h.probing
 }
 
 // checkHangup reads from the connection during a slow request. If the read shows that the client
 // has disconnected, it cancels the request.
 func (c *conn) checkHangup() {
-	if !c.beginLook() {
+	if !c.beginProbe() {
 		return
 	}
 	defer func() { c.hangup.ended <- struct{}{} }()
@@ -83,10 +83,10 @@ func (c *conn) checkHangup() {
 func (c *conn) endHangupCheck() {
 	h := &c.hangup
 	h.mu.Lock()
-	looking := h.looking
-	h.underWay, h.looking = false, false
+	probing := h.probing
+	h.active, h.probing = false, false
 	h.mu.Unlock()
-	if looking {
+	if probing {
 		c.setReadBy(time.Unix(1, 0)) // interrupts the read in checkHangup
 		<-h.ended
 	}

@@ -13,10 +13,10 @@ const (
 )
 
 // parseResult is the outcome of parsing a request head.
-type verdict uint8
+type parseResult uint8
 
 const (
-	supported verdict = iota
+	supported parseResult = iota
 	// unsupported means that net/http must serve or reject the request.
 	unsupported
 	// incomplete means that the head is supported so far, but more bytes are needed.
@@ -78,7 +78,7 @@ type keptField struct {
 // parse parses a request head at the start of b and returns its size. An unusual, ambiguous or
 // invalid line makes the request unsupported as soon as that line is complete. So whenever parse
 // returns incomplete, net/http would also wait for more input.
-func (h *head) parse(s *Server, b []byte) (size int, v verdict) {
+func (h *head) parse(s *Server, b []byte) (size int, v parseResult) {
 	*h = head{kept: h.kept[:0]}
 	line, rest, v := cutLine(b)
 	if v == supported && !h.parseRequest(s, line) {
@@ -101,7 +101,7 @@ func (h *head) parse(s *Server, b []byte) (size int, v verdict) {
 }
 
 // cutLine splits b after its first line, and returns that line without the CRLF.
-func cutLine(b []byte) (line, rest []byte, v verdict) {
+func cutLine(b []byte) (line, rest []byte, v parseResult) {
 	i := bytes.IndexByte(b, '\n')
 	switch {
 	case i < 0:

@@ -19,7 +19,7 @@ const (
 	// response, the head and the body are sent separately.
 	maxGathered = 16 << 10
 	// initialBuffer is the initial capacity of a response buffer.
-	usualBuffer = 1 << 10
+	initialBuffer = 1 << 10
 )
 
 // Response writes the same bytes as the ResponseWriter of net/http. Unless the handler sets
@@ -38,7 +38,7 @@ type Response struct {
 }
 
 var responses = sync.Pool{New: func() any {
-	return &Response{out: make([]byte, 0, usualBuffer)}
+	return &Response{out: make([]byte, 0, initialBuffer)}
 }}
 
 func (w *Response) release() {
@@ -182,18 +182,18 @@ func (c *conn) discard() error {
 }
 
 // cachedDate is the formatted Date header for one second.
-type dated struct {
+type cachedDate struct {
 	second int64
 	text   string
 }
 
-var lastDate atomic.Pointer[dated]
+var lastDate atomic.Pointer[cachedDate]
 
 // httpDate returns the value of the Date header. It formats the time at most once per second.
 func httpDate(now time.Time) string {
 	d := lastDate.Load()
 	if d == nil || d.second != now.Unix() {
-		d = &dated{now.Unix(), now.UTC().Format(nethttp.TimeFormat)}
+		d = &cachedDate{now.Unix(), now.UTC().Format(nethttp.TimeFormat)}
 		lastDate.Store(d)
 	}
 	return d.text

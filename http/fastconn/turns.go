@@ -13,8 +13,8 @@ import (
 // then pipelines a request after all, that request is delayed by up to turnTimeout, and the
 // optimization is turned off for the connection.
 const (
-	turnsAfter   = 32 // consecutive requests before the optimization starts
-	turnPatience = 50 * time.Millisecond
+	turnsAfter  = 32 // consecutive requests before the optimization starts
+	turnTimeout = 50 * time.Millisecond
 )
 
 // turns tracks whether the client waits for each response before it sends the next request.
@@ -41,8 +41,8 @@ func (c *conn) takesTurns() bool {
 // arrives within turnTimeout. It reports whether to keep serving the connection.
 func (c *conn) sendAndAwait(w *Response) bool {
 	t := &c.turns
-	if left := time.Until(c.readBy); left < turnPatience/2 || left > turnPatience {
-		c.setReadBy(time.Now().Add(turnPatience))
+	if left := time.Until(c.readBy); left < turnTimeout/2 || left > turnTimeout {
+		c.setReadBy(time.Now().Add(turnTimeout))
 	}
 	t.unsent = w
 	written, read, err := t.socket.Exchange(w.out, c.in[:])
