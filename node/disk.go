@@ -14,17 +14,41 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// A disk that fails says so. One that hangs does not: Raft's main loop then waits in
-// an append and can neither hand over nor hear of an election, while the heartbeats,
-// which touch no disk, go on and keep the followers from holding one. So the disk is
-// watched from outside. A leader whose disk hangs refuses writes, falls silent as a
-// leader and tells the voter that is best off to stand for election, around its own
-// Raft. The voter's election is like any other: what makes it safe is in the votes.
+// A disk that fails returns errors, but a disk that hangs does not. Raft's main loop then blocks in
+// an append, and can neither transfer leadership nor learn of an election. Heartbeats do not touch
+// the disk, so they continue and keep the followers from starting an election.
 //
-// Nothing of this is for good. When the call ends Raft finds that it is deposed and
-// goes on as a follower.
+// The disk is therefore monitored from outside Raft. A leader whose disk hangs rejects writes,
+// stops sending heartbeats, and tells the best candidate to start an election, bypassing its own
+// Raft instance. That election is an ordinary one, and Raft's voting rules keep it safe.
+//
+// None of this is permanent. When the blocked call returns, Raft finds that it has been deposed,
+// and continues as a follower.
 
-// diskMonitor watches this node's disk, and moves leadership away when it hangs, fails or fills up.
+const (
+	// diskPeriod is how often the disk is checked.
+	diskPeriod = 20 * time.Millisecond
+	// After a disk has hung, it must respond for a probation period before it counts as healthy
+	// again. The period starts at shortestProbation. It doubles, up to longestProbation, each time
+	// the disk hangs again within stallMemory.
+	shortestProbation = 2 * time.Second
+	longestProbation  = time.Minute
+	stallMemory       = 5 * time.Minute
+	// ledMemory is how long a node still tells another voter to take over, after Raft has stepped
+	// down because of a failed append.
+	ledMemory = time.Second
+	// diskTransferInterval is the minimum time between two attempts to transfer leadership to a
+	// voter with a better disk. Without it, the voters would pass leadership around while all their
+	// disks are busy.
+	diskTransferInterval = 10 * time.Second
+	// fullDiskTransferInterval replaces diskTransferInterval when the disk is full. It is shorter
+	// because no client can add data until another voter leads, and because leadership is never
+	// transferred back to a full disk.
+	fullDiskTransferInterval = time.Second
+)
+
+// diskMonitor monitors this node's disk, and moves leadership away when the disk hangs, fails,
+// slows down or fills up.
 type diskMonitor struct {
 	*env
 	state     StateReader
@@ -42,22 +66,24 @@ type diskMonitor struct {
 		transferLeadership(ctx context.Context, to string) error
 	}
 
-	diskFailure atomic.Bool // the disk is what failed
+	diskFailure atomic.Bool // whether a disk error caused the node's failure
 
 	now atomic.Pointer[command.Disk]
-	// ineligible is why this node must not lead because of its disk, nil while it may.
+	// ineligible is the reason why the disk keeps this node from leading, or nil if it does not.
 	ineligible atomic.Pointer[error]
-	// unsteady: the disk has hung a short while ago.
+	// unsteady is set during the probation period after the disk has hung.
 	unsteady atomic.Bool
-	// mute: this node must not be heard as a leader.
+	// mute is set while this node must not send Raft messages as the leader; see Node.Muted.
 	mute atomic.Bool
-	// lastQuorumFull is what quorumIsFull said last while this node leads.
+	// lastQuorumFull is the latest result of quorumIsFull. It is false while this node does not
+	// lead.
 	lastQuorumFull atomic.Bool
-	// lastQuorumFree is the same for Node.quorumFree.
+	// lastQuorumFree is the latest result of quorumFree. While this node does not lead, it is the
+	// free space on its own disk.
 	lastQuorumFree atomic.Uint64
-	// transferring: leadership is being handed over for the sake of a better disk.
+	// transferring is set while leadership is being transferred to a voter with a better disk.
 	transferring atomic.Bool
-	// led is the term in which this node was last seen to lead, and when.
+	// led records the last term and time at which this node was seen to be the leader.
 	led atomic.Pointer[leading]
 }
 
@@ -65,29 +91,6 @@ type leading struct {
 	term uint64
 	at   time.Time
 }
-
-const (
-	// diskPeriod is how often the disk is looked at.
-	diskPeriod = 20 * time.Millisecond
-	// shortestProbation is how long a disk that hung must have answered before it counts
-	// as well again. Each time that it hangs within stallMemory it is doubled.
-	shortestProbation = 2 * time.Second
-	longestProbation  = time.Minute
-	stallMemory       = 5 * time.Minute
-	// ledMemory is how long after it gave up leadership, for a write that failed, a node
-	// still has another one take over.
-	ledMemory = time.Second
-	// electionWait is how long a voter that was told to stand is given to win.
-	electionWait = 300 * time.Millisecond
-	// transferPause is the least time between two tries to hand over for the sake of a
-	// better disk, or the voters would hand leadership round while their disks are busy.
-	transferPause = 10 * time.Second
-	// fullPause is the same where the disk is full: nobody can add data until another
-	// voter leads, and one with a full disk is not handed leadership back.
-	fullPause = time.Second
-	// briefTransferTimeout is how long such a try holds writes.
-	briefTransferTimeout = 2 * time.Second
-)
 
 // Disk implements [Node.Disk].
 func (dm *diskMonitor) Disk() command.Disk {
@@ -107,7 +110,7 @@ func (dm *diskMonitor) Disk() command.Disk {
 // Muted implements [Node.Muted].
 func (dm *diskMonitor) Muted() bool { return dm.mute.Load() }
 
-// run looks at the disk until the node stops.
+// run checks the disk every diskPeriod, until the node stops.
 func (dm *diskMonitor) run() {
 	var w diskHistory
 	retry.Every(dm.ctx, diskPeriod, func() { dm.checkDisk(&w, dm.Disk(), time.Now()) })
@@ -125,18 +128,19 @@ func (dm *diskMonitor) awaitDiskFailure() {
 	}
 }
 
-// diskHistory is what judging the disk remembers.
+// diskHistory is the state that checkDisk keeps between calls.
 type diskHistory struct {
 	stalled   bool
-	passed    uint64        // the last term of leadership that was passed on
-	stalledAt time.Time     // when it hung last
-	probation time.Duration // after that
-	until     time.Time     // of the probation
-	tried     time.Time     // when handing over for the sake of a better disk was tried last
-	sought    time.Time     // when others were last asked who leads
+	passed    uint64        // the last term in which forceTransfer was called
+	stalledAt time.Time     // when the disk last began to hang
+	probation time.Duration // length of the probation period after that hang
+	until     time.Time     // end of the probation period
+	tried     time.Time     // last attempt to transfer leadership to a better disk
+	sought    time.Time     // last call of findLeader
 }
 
-// checkDisk draws the consequences of how the disk does.
+// checkDisk reacts to the current state d of the disk. It updates this node's eligibility to lead,
+// and gives up leadership if necessary.
 func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) {
 	if dm.cluster.isLeader() {
 		dm.led.Store(&leading{dm.cluster.CurrentTerm(), now})
@@ -160,8 +164,8 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 	w.stalled = stalled
 	if d.State.Down() {
 		dm.muteLeader()
-		// Whoever hears that this node is unfit holds an election, so the voter chosen here
-		// is told before.
+		// Voters start an election as soon as they hear that this node must not lead. Notify the
+		// chosen successor before that is published.
 		if term := dm.cluster.CurrentTerm(); dm.cluster.isLeader() && w.passed != term {
 			w.passed = term
 			dm.forceTransfer()
@@ -170,7 +174,7 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 			why := error(command.ErrNotLeader.With("its disk is %s: to %s takes %v by now", d.State, d.Call, d.Stalled.Round(time.Millisecond)))
 			dm.ineligible.Store(&why)
 		}
-		if now.Sub(w.sought) > seekPeriod {
+		if now.Sub(w.sought) > findLeaderPeriod {
 			w.sought = now
 			dm.spawn(dm.findLeader)
 		}
@@ -180,9 +184,9 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 	dm.cluster.setLeaderHint(nil)
 	dm.ineligible.Store(nil)
 	dm.unsteady.Store(now.Before(w.until))
-	rest := transferPause
+	rest := diskTransferInterval
 	if d.State == command.DiskFull {
-		rest = fullPause
+		rest = fullDiskTransferInterval
 	}
 	if dm.cluster.isLeader() && now.Sub(w.tried) > rest && !d.State.Well() {
 		if to := dm.betterDiskVoter(d); to != "" {
@@ -192,15 +196,16 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 	}
 }
 
-// diskHangs is what follows when a call hangs.
+// diskHangs handles the start of a hang. It sets the probation period, and rejects the writes that
+// are waiting to be proposed.
 func (dm *diskMonitor) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
 	w.setProbation(now)
 	dm.log.Error("the disk hangs", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
 	dm.group.RefusePending()
 }
 
-// setProbation sets how long the disk must have answered, after it hung at a moment, before
-// it counts as well again.
+// setProbation records that the disk began to hang at the given time, and computes how long it must
+// respond afterwards before it counts as healthy again.
 func (w *diskHistory) setProbation(now time.Time) {
 	w.probation = min(2*w.probation, longestProbation)
 	if now.Sub(w.stalledAt) > stallMemory || w.probation == 0 {
@@ -209,7 +214,7 @@ func (w *diskHistory) setProbation(now time.Time) {
 	w.stalledAt = now
 }
 
-// diskRecovered is what follows when the call that hung has ended.
+// diskRecovered starts the probation period after the blocked call has returned.
 func (dm *diskMonitor) diskRecovered(w *diskHistory, now time.Time) {
 	dm.unsteady.Store(true)
 	w.until = now.Add(w.probation)
@@ -217,14 +222,13 @@ func (dm *diskMonitor) diskRecovered(w *diskHistory, now time.Time) {
 	dm.cluster.notify()
 }
 
-// muteLeader keeps this node from being heard as a leader while its disk is down,
-// unless no other voter is better off: then it is no worse a leader than they are.
+// muteLeader mutes this node if it leads while its disk is down. It does not if the disks of all
+// other voters are down too, because none of them would be a better leader.
 func (dm *diskMonitor) muteLeader() {
 	dm.mute.Store(dm.cluster.isLeader() && dm.replaceable())
 }
 
-// replaceable reports whether there is another voter that is not known to be unable
-// to lead.
+// replaceable reports whether there is another voter whose disk is not known to be down.
 func (dm *diskMonitor) replaceable() bool {
 	others, _ := dm.cluster.voters()
 	return slices.ContainsFunc(others, func(id string) bool {
@@ -233,11 +237,13 @@ func (dm *diskMonitor) replaceable() bool {
 	})
 }
 
-// forceTransfer makes another voter stand for election at once, without this node's Raft,
-// which cannot do it any more, if this node leads. It returns when a voter was told.
+// forceTransfer tells another voter to start an election at once, if this node leads or did so a
+// moment ago. It bypasses this node's Raft instance, which can no longer transfer leadership. It
+// returns after the attempt to notify the first candidate, and tries further candidates in the
+// background until a new leader is known.
 func (dm *diskMonitor) forceTransfer() {
 	led := dm.led.Load()
-	// Raft gives leadership up by itself when an append fails.
+	// Raft steps down on its own when an append fails, so recent leadership counts too.
 	if led == nil || time.Since(led.at) > ledMemory || dm.cluster.CurrentTerm() != led.term || !dm.replaceable() {
 		return
 	}
@@ -270,14 +276,15 @@ func (dm *diskMonitor) forceTransfer() {
 	}
 }
 
-// seekPeriod is how often others are asked who leads, while this node's own Raft
-// cannot tell.
-const seekPeriod = 250 * time.Millisecond
+// findLeaderPeriod is how often this node asks the other voters for the leader, while its own Raft
+// instance is blocked by the disk.
+const findLeaderPeriod = 250 * time.Millisecond
 
-// findLeader asks the other voters who leads.
+// findLeader asks the other voters which node leads, and stores the response with the highest term
+// as the leader hint.
 func (dm *diskMonitor) findLeader() {
 	others, _ := dm.cluster.voters()
-	ctx, cancel := context.WithTimeout(dm.ctx, seekPeriod)
+	ctx, cancel := context.WithTimeout(dm.ctx, findLeaderPeriod)
 	defer cancel()
 	answers := fanOut(others, func(id string) (p pong) {
 		if b, err := dm.transport.Call(ctx, id, methodPing, nil); err == nil {
@@ -292,24 +299,25 @@ func (dm *diskMonitor) findLeader() {
 		}
 	}
 	if dm.cluster.CurrentTerm() > found.term || !dm.Disk().State.Down() {
-		return // what this node's own Raft knows is newer, or it can be asked again
+		return // this node's Raft instance knows a later term, or works again
 	}
 	dm.cluster.setLeaderHint(&found)
 }
 
-// betterDiskVoter is a voter that should lead in place of this node, whose disk is d: one that
-// is level and said so just now, with a disk that is clearly better. It is empty when
-// there is none.
+// betterDiskVoter returns a voter that should lead instead of this node, whose disk is d, or "" if
+// there is none. The voter must have recently reported that it is caught up, and must have a
+// clearly better disk.
 func (dm *diskMonitor) betterDiskVoter(d command.Disk) string {
 	for _, id := range dm.handover.transferCandidates() {
 		r, ok := dm.reports.get(id)
-		// Writes are held while the target catches up. Only a full disk is worth that.
+		// Writes are blocked while the target catches up, which is acceptable only if this disk is
+		// full.
 		if !ok || !dm.reports.caughtUp(id) || r.trails && d.State != command.DiskFull {
 			continue
 		}
 		latency := time.Duration(r.DiskLatencyMS) * time.Millisecond
 		switch d.State {
-		case command.DiskFull: // then one that is only slow will do
+		case command.DiskFull: // even a slow disk is better than a full one
 			if r.Disk != command.DiskFull {
 				return id
 			}
@@ -326,8 +334,9 @@ func (dm *diskMonitor) betterDiskVoter(d command.Disk) string {
 	return ""
 }
 
-// anyBetterDisk reports whether another voter is to lead since it has the space that this leader
-// lacks, whose disk is d. A new leader has not heard from everyone yet, and waits for that.
+// anyBetterDisk reports whether another voter may have the space that this leader's disk d lacks,
+// so that a write should wait for a leadership transfer. A new leader assumes so until all voters
+// have had time to report.
 func (dm *diskMonitor) anyBetterDisk(d command.Disk) bool {
 	if dm.betterDiskVoter(d) != "" {
 		return true
@@ -343,7 +352,8 @@ func (dm *diskMonitor) anyBetterDisk(d command.Disk) bool {
 	})
 }
 
-// transferForDisk hands leadership to a voter whose disk is better.
+// transferForDisk starts a leadership transfer to a voter with a better disk, unless one is already
+// running.
 func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
 	if !dm.transferring.CompareAndSwap(false, true) {
 		return
@@ -359,8 +369,8 @@ func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
 	})
 }
 
-// diskRefuses says why this leader's disk keeps it from proposing a write, nil when
-// it does not.
+// diskRefuses returns an error if the state of this leader's disk, or a lack of space on a majority
+// of the voters, keeps it from proposing w.
 func (dm *diskMonitor) diskRefuses(w groupcommit.Write) error {
 	if dm.device == nil {
 		return nil
@@ -380,7 +390,8 @@ func (dm *diskMonitor) diskRefuses(w groupcommit.Write) error {
 	}
 }
 
-// diskFailed ends this node's part in Raft because its disk failed. Stale reads go on.
+// diskFailed shuts down this node's Raft instance after a disk error, and has another voter take
+// over if this node leads. The node continues to serve stale reads.
 func (dm *diskMonitor) diskFailed(err error) {
 	dm.diskFailure.Store(true)
 	dm.Fail(err, false)
@@ -391,7 +402,8 @@ func (dm *diskMonitor) diskFailed(err error) {
 	}
 }
 
-// raftStuck reports why Raft cannot be waited for: its disk hangs.
+// raftStuck returns an error if the disk has been hanging for more than a second, in which case
+// callers should not wait for Raft.
 func (dm *diskMonitor) raftStuck() error {
 	if d := dm.Disk(); d.State.Down() && d.Stalled > time.Second {
 		return fmt.Errorf("its disk hangs: to %s takes %v by now", d.Call, d.Stalled.Round(time.Millisecond))
@@ -399,7 +411,7 @@ func (dm *diskMonitor) raftStuck() error {
 	return nil
 }
 
-// diskProblem returns why this node must not lead because of its disk, or nil.
+// diskProblem returns the reason why the disk keeps this node from leading, or nil.
 func (dm *diskMonitor) diskProblem() error {
 	if why := dm.ineligible.Load(); why != nil {
 		return *why
@@ -407,21 +419,17 @@ func (dm *diskMonitor) diskProblem() error {
 	return nil
 }
 
-// diskProbeTimeout is how long a disk may take to show that it takes writes, and keptLimit how
-// long all of the voters may.
-const (
-	diskProbeTimeout = time.Second
-	dataKeptTimeout  = 3 * time.Second
-)
+// diskProbeTimeout is how long probeDisk waits for its test write.
+const diskProbeTimeout = time.Second
 
-// probeDisk says how the disk does, after a write to it: one that nobody has written to since
-// it failed still seems well.
+// probeDisk makes a test write, and returns the state of the disk. The write is needed because a
+// failed disk appears healthy until something is written to it.
 func (dm *diskMonitor) probeDisk() command.DiskState {
 	if dm.device == nil || dm.Disk().State.Down() {
 		return dm.Disk().State
 	}
 	done := make(chan error, 1)
-	go func() { done <- dm.device.Probe() }() // ends with the disk's answer
+	go func() { done <- dm.device.Probe() }() // exits when the disk responds
 	select {
 	case err := <-done:
 		switch {

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A write needs space on a majority of the voters, so the leader judges by their reports as well as by its
-// own disk. It assumes that they have the same reserve as itself.
+// A write needs space on a majority of the voters, so the leader considers their reports as well as
+// its own disk. It assumes that all voters have the same disk reserve as it does.
 
 // quorumIsFull reports whether this leader cannot commit without a voter whose disk is full. Accepting more
 // data would use up that voter's reserve, and then not even a delete could be committed.
@@ -19,14 +19,15 @@ func (dm *diskMonitor) quorumIsFull() bool {
 		switch r, ok := dm.reports.recentReport(id); {
 		case ok && r.Disk == command.DiskFull:
 			full++
-		case ok && !r.Disk.Down(), !ok && (leads == nil || dm.cfg.Clock.Steady()-leads.since < reportLife):
+		case ok && !r.Disk.Down(), !ok && (leads == nil || dm.cfg.Clock.Steady()-leads.since < reportTTL):
 			roomy++ // a new leader has not heard from every voter yet
 		}
 	}
 	return full > 0 && roomy <= (len(others)+self)/2
 }
 
-// quorumFree is the number of bytes that are free on this leader's disk d and on a majority of the voters.
+// quorumFree returns the number of bytes that are free both on this leader's disk d and on a
+// majority of the voters.
 func (dm *diskMonitor) quorumFree(d command.Disk) uint64 {
 	others, self := dm.cluster.voters()
 	needed := (len(others)+self)/2 + 1 - self
@@ -50,8 +51,9 @@ func isOutOfSpace(r Report, reserve uint64) bool {
 	return r.Disk == command.DiskFull && r.FreeMiB<<20 < reserve/8
 }
 
-// transferRescues reports whether a member is out of space, and a full state transfer without history fits into
-// what it has left. The transfer replaces its state file and its log, and so frees their space.
+// transferRescues reports whether a member is out of space, but has enough left for a full state
+// transfer without history. Such a transfer replaces the member's state file and log, and so frees
+// their space.
 func (dm *diskMonitor) transferRescues(r Report) bool {
 	return isOutOfSpace(r, dm.Disk().Reserve) && r.Revision < dm.state.Revision() && 2*dm.state.DataBytes() < r.FreeMiB<<20
 }

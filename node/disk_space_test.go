@@ -11,12 +11,12 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// fullDisk lacks 3 MiB to count as having space again.
+// fullDisk needs 3 MiB more free space to stop counting as full.
 var fullDisk = command.Disk{State: command.DiskFull, Free: 15 << 20, Reserve: 16 << 20}
 
 var roomyDisk = command.Disk{State: command.DiskOK, Free: 1 << 30, Reserve: 16 << 20}
 
-// withDeletedValues starts three voters that have written and deleted so many MiB.
+// withDeletedValues starts three voters, and writes and then deletes mib MiB of values.
 func withDeletedValues(t *testing.T, mib int) (*cluster, map[*memberProgress]*fakeDisk) {
 	c, disks := onFakeDisks(t)
 	for _, d := range disks {
@@ -29,7 +29,8 @@ func withDeletedValues(t *testing.T, mib int) (*cluster, map[*memberProgress]*fa
 	return c, disks
 }
 
-// fillDisks fills the leader's disk last, so that it stays the leader.
+// fillDisks marks all disks as full. It marks the leader's disk last, so that leadership does not
+// move.
 func (c *cluster) fillDisks(disks map[*memberProgress]*fakeDisk, full command.Disk) {
 	leader := c.leader()
 	for _, m := range c.followersOf(leader) {
@@ -39,7 +40,7 @@ func (c *cluster) fillDisks(disks map[*memberProgress]*fakeDisk, full command.Di
 	disks[leader].is(full)
 }
 
-// pass lets virtual time pass.
+// pass advances virtual time by d.
 func pass(d time.Duration) { <-time.After(d) }
 
 func TestReclaim_FullDisksDropDeletedValuesAndTheLog(t *testing.T) {
@@ -80,7 +81,7 @@ func TestReclaim_OneFullFollowerCostsHistoryOnlyIfThatHelps(t *testing.T) {
 	}
 }
 
-func TestReclaim_WaitsForARunningJournalButNotForEver(t *testing.T) {
+func TestReclaim_WaitsForARunningJournalButNotForever(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := withDeletedValues(t, 1)
 		leader := c.leader()
@@ -104,7 +105,7 @@ func TestReclaim_WaitsForARunningJournalButNotForEver(t *testing.T) {
 	})
 }
 
-func TestReclaim_DropsThePiecesOfAnAbandonedRestore(t *testing.T) {
+func TestReclaim_DropsTheChunksOfAnAbandonedRestore(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -122,7 +123,7 @@ func TestReclaim_DropsThePiecesOfAnAbandonedRestore(t *testing.T) {
 	})
 }
 
-func TestDiskRefuses_PutsWhileAMajorityIsFull(t *testing.T) {
+func TestDiskMonitor_RejectsPutsWhileAMajorityIsFull(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -142,7 +143,7 @@ func TestDiskRefuses_PutsWhileAMajorityIsFull(t *testing.T) {
 	})
 }
 
-func TestSubmit_RefusesADeleteThatCannotBeRecorded(t *testing.T) {
+func TestPropose_RejectsADeleteThatNeedsMoreSpaceThanIsFree(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -167,7 +168,7 @@ func TestTrimLog_BoundsFewLargeEntriesInBytes(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
 		leader := c.leader()
 		for range 90 {
-			// The entry is large, and the state machine refuses it, which keeps the test cheap.
+			// The entry is large, but the state machine rejects it, which keeps the test cheap.
 			if _, err := leader.n.Load().Propose(t.Context(), &command.Stage{ID: "none", Piece: 1, Data: make([]byte, size)}); err != nil {
 				t.Fatal(err)
 			}

@@ -15,12 +15,12 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// fakeDisk does as the test says.
+// fakeDisk is a node.Disk whose state the test controls.
 type fakeDisk struct {
 	mu   sync.Mutex
 	look command.Disk
-	gate chan struct{} // while set, appends wait for it
-	held atomic.Int32  // how many do
+	gate chan struct{} // if not nil, appends block until it is closed
+	held atomic.Int32  // number of blocked appends
 }
 
 func (d *fakeDisk) Look() command.Disk {
@@ -42,13 +42,14 @@ func (d *fakeDisk) is(look command.Disk) {
 	d.look = look
 }
 
-// hang makes appends wait, until answer.
+// hang marks the disk as stalled, and blocks appends until answer is called.
 func (d *fakeDisk) hang() {
 	d.is(command.Disk{State: command.DiskStalled, Call: "append", Stalled: time.Second})
 	d.work()
 }
 
-// work is hang for a disk that is as well as before, and has much to do.
+// work blocks appends like hang, but does not change the reported state. It simulates a healthy
+// disk that is busy.
 func (d *fakeDisk) work() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -65,7 +66,7 @@ func (d *fakeDisk) answer() {
 	}
 }
 
-// hangingLog is a log on a fakeDisk.
+// hangingLog is a Raft log whose appends block while its fakeDisk hangs.
 type hangingLog struct {
 	raft.LogStore
 	disk *fakeDisk
@@ -90,7 +91,7 @@ func (l hangingLog) StoreLogs(logs []*raft.Log) error {
 	return l.LogStore.StoreLogs(logs)
 }
 
-// onFakeDisks starts three voters, each on a disk that does as the test says.
+// onFakeDisks starts three voters, each with its own fakeDisk.
 func onFakeDisks(t *testing.T) (*cluster, map[*memberProgress]*fakeDisk) {
 	disks := map[*memberProgress]*fakeDisk{}
 	c := newClusterOf(t, nil, func(m *memberProgress) { disks[m] = m.onFakeDisk() })
@@ -101,11 +102,11 @@ func (m *memberProgress) onFakeDisk() *fakeDisk {
 	d := &fakeDisk{look: command.Disk{State: command.DiskOK}}
 	m.watched = d
 	m.wrapLog = func(s raft.LogStore) raft.LogStore { return hangingLog{s, d} }
-	m.t.Cleanup(d.answer) // before the member stops
+	m.t.Cleanup(d.answer) // unblock the disk before the member stops
 	return d
 }
 
-// reported waits until the leader has heard from both others.
+// reported waits until both followers have reported the given disk state to the leader.
 func (c *cluster) reported(leader *memberProgress, state command.DiskState) {
 	c.t.Helper()
 	eventually(c.t, "the leader has heard that the disks of the others are "+string(state), func() bool {
@@ -120,9 +121,9 @@ func (c *cluster) reported(leader *memberProgress, state command.DiskState) {
 	})
 }
 
-// Raft itself cannot commit anything without the leader's disk. Whoever waits for the entry
-// that hangs learns what the next leader made of it.
-func TestALeaderWhoseDiskHangsPassesLeadershipOn(t *testing.T) {
+// Raft cannot commit anything without the leader's disk. A client that waits for the blocked entry
+// gets its outcome through the next leader.
+func TestDiskMonitor_ReplacesLeaderWhoseDiskHangs(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -153,8 +154,8 @@ func TestALeaderWhoseDiskHangsPassesLeadershipOn(t *testing.T) {
 	})
 }
 
-// A follower whose disk hangs is not handed leadership to, and not called healthy.
-func TestAVoterWhoseDiskHangsIsNotChosen(t *testing.T) {
+// A follower whose disk hangs is not given leadership, and is not reported as healthy.
+func TestStepDown_SkipsVoterWhoseDiskHangs(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -177,8 +178,8 @@ func TestAVoterWhoseDiskHangsIsNotChosen(t *testing.T) {
 	})
 }
 
-// Where no disk is better, nothing is gained by another leader.
-func TestALeaderStaysWhenTheOtherDisksAreNoBetter(t *testing.T) {
+// If no voter has a better disk, changing the leader gains nothing.
+func TestDiskMonitor_KeepsLeaderIfNoDiskIsBetter(t *testing.T) {
 	for _, state := range []command.DiskState{command.DiskSlow, command.DiskFull, command.DiskStalled} {
 		t.Run(string(state), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -201,8 +202,8 @@ func TestALeaderStaysWhenTheOtherDisksAreNoBetter(t *testing.T) {
 	}
 }
 
-// It hands over where one is, and that settles it.
-func TestALeaderHandsOverToAVoterWithABetterDisk(t *testing.T) {
+// Leadership moves to the voter with the better disk, and stays there.
+func TestDiskMonitor_TransfersLeadershipToBetterDisk(t *testing.T) {
 	for _, state := range []command.DiskState{command.DiskSlow, command.DiskFull} {
 		t.Run(string(state), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -234,8 +235,9 @@ func TestALeaderHandsOverToAVoterWithABetterDisk(t *testing.T) {
 	}
 }
 
-// Writes are held while the target of a hand-over catches up, and few entries may be many bytes.
-func TestOnlyAFullDiskIsWorthHandingOverToAVoterThatTrails(t *testing.T) {
+// Writes are blocked while the target of a transfer catches up, and even a few entries may be
+// large.
+func TestBetterDiskVoter_AcceptsLaggingVoterOnlyIfDiskIsFull(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, _ := onFakeDisks(t)
 		leader := c.leader()
@@ -252,9 +254,8 @@ func TestOnlyAFullDiskIsWorthHandingOverToAVoterThatTrails(t *testing.T) {
 	})
 }
 
-// A disk that is full again soon is no reason to refuse a write either, while another voter
-// has space.
-func TestNoWriteIsRefusedForAFullDiskWhileAnotherVoterHasSpace(t *testing.T) {
+// This holds even if the disk fills up again soon after it has recovered.
+func TestDiskMonitor_WritesSucceedWhileOtherVotersHaveSpace(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -271,9 +272,9 @@ func TestNoWriteIsRefusedForAFullDiskWhileAnotherVoterHasSpace(t *testing.T) {
 	})
 }
 
-// A voter whose disk is full is not made leader by an operator either, unless the leader's is
-// full as well.
-func TestLeadershipIsNotTransferredToAFullDisk(t *testing.T) {
+// Not even an operator can transfer leadership to a voter whose disk is full, unless the leader's
+// disk is full too.
+func TestTransferLeader_RejectsTargetWithFullDisk(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -292,8 +293,7 @@ func TestLeadershipIsNotTransferredToAFullDisk(t *testing.T) {
 	})
 }
 
-// On full disks what adds data is refused, and nothing else.
-func TestOnFullDisksOnlyWhatAddsDataIsRefused(t *testing.T) {
+func TestDiskMonitor_FullDisksRejectOnlyWritesThatAddData(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -320,9 +320,9 @@ func TestOnFullDisksOnlyWhatAddsDataIsRefused(t *testing.T) {
 	})
 }
 
-// A disk that hangs again and again must answer for longer each time; one that hung
-// long ago starts anew.
-func TestProbationGrowsWithEachTimeADiskHangs(t *testing.T) {
+// The probation period doubles when a disk hangs repeatedly, and is reset if the previous hang was
+// long ago.
+func TestDiskProbation_DoublesWithEachHang(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		now := time.Now()
 		at := make([]time.Time, 0, 9)
@@ -338,12 +338,12 @@ func TestProbationGrowsWithEachTimeADiskHangs(t *testing.T) {
 	})
 }
 
-// hangingPeers waits for a fakeDisk with what it records of peers.
+// hangingPeers is a node.Logs whose SetPeer blocks while its fakeDisk hangs.
 type hangingPeers struct {
 	node.Logs
 	disk  *fakeDisk
-	whose string          // record that waits; the cluster's own members come when they like
-	waits chan<- struct{} // told that it does
+	whose string          // only this peer's record blocks, since real members may connect at any time
+	waits chan<- struct{} // closed when SetPeer blocks
 }
 
 func (l hangingPeers) SetPeer(id string, seen peerproto.PeerSeen) error {
@@ -357,14 +357,14 @@ func (l hangingPeers) SetPeer(id string, seen peerproto.PeerSeen) error {
 	return l.Logs.SetPeer(id, seen)
 }
 
-func TestADiskThatHangsKeepsNoPeerWaitingThatConnects(t *testing.T) {
+func TestCheck_DoesNotBlockOtherPeersWhileDiskHangs(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.followers()[0]
 		m.stop()
 		disk := &fakeDisk{}
 		disk.is(command.Disk{State: command.DiskOK})
-		t.Cleanup(disk.answer) // or nothing on it could be stopped
+		t.Cleanup(disk.answer) // otherwise the member could not stop
 		m.watched = disk
 		waits := make(chan struct{})
 		m.wrapLogs = func(l node.Logs) node.Logs { return hangingPeers{l, disk, "new", waits} }
@@ -374,7 +374,7 @@ func TestADiskThatHangsKeepsNoPeerWaitingThatConnects(t *testing.T) {
 			t.Fatal(err)
 		}
 		disk.hang()
-		disk.is(command.Disk{State: command.DiskOK}) // it is not found out yet
+		disk.is(command.Disk{State: command.DiskOK}) // the hang has not been detected yet
 		check := func(id, run string) <-chan error {
 			done := make(chan error, 1)
 			go func() { done <- m.n.Load().Check(command.Hello{ID: id, Name: id, Starts: 1, Incarnation: run}) }()

@@ -14,28 +14,34 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
-// The voters find a dead leader themselves, far sooner than Raft's timers would:
-// each watches the leader it follows. One that finds it dead asks the other voters.
-// When a majority of all voters, the dead one included in the count, finds in one
-// term that nobody leads, the one of them with the most complete log has the others
-// promise to leave it to that one, and tells its own Raft to stand for election.
+// The voters detect a failed leader themselves, much sooner than Raft's timers would. Each voter
+// monitors the leader that it follows, and polls the other voters when it considers that leader
+// failed. If a majority of all voters (the failed leader counts toward the total) agrees that a
+// term has no leader, the voter with the most complete log becomes the candidate. Priority breaks
+// ties. The candidate asks the others to reserve the term for it, and then tells its own Raft
+// instance to start an election (leader_election.go).
 //
-// A voter finds the leader dead when the connection is lost and a new one refused, when
-// another process answers, after silentBeats missed pings, when the leader says that it
-// does not lead, or must not, or when its links do not carry full-size messages
-// (link_watch.go). One voter's view proves nothing: just its line may be cut.
-// Among equally complete logs the highest priority decides.
+// A voter considers the leader failed in any of these cases:
 //
-// None of this bears on what Raft guarantees: an election more is all that a
-// mistake here can cause, and where nothing is found Raft's timers do it.
+//   - The connection is lost, and the leader's port refuses new connections.
+//   - A different process responds at the leader's address.
+//   - The leader misses silentBeats pings.
+//   - The leader reports that it has stepped down, or that it must not lead.
+//   - The leader's links do not carry full-size messages (leader_links.go).
+//
+// The view of one voter proves nothing, because only its own link may be down.
+//
+// Raft's safety does not depend on any of this. A false alarm causes at most one unnecessary
+// election, and Raft's timers handle any failure that the detector misses.
 
 const (
-	// beatsPerHeartbeat is how often a voter pings the leader in Config.Heartbeat.
+	// beatsPerHeartbeat is the number of times that a voter pings the leader per Config.Heartbeat.
+	// The interval between two pings is called a beat.
 	beatsPerHeartbeat = 20
-	// silentBeats is after how many beats of silence a leader is found dead. A process
-	// that just started gives as many to a leader to show itself.
+	// silentBeats is the number of beats without a response after which the leader counts as
+	// failed. A process that has just started waits equally long to hear from its first leader.
 	silentBeats = 6
-	// graceBeats is how long the outcome of an election is waited for.
+	// graceBeats is the number of beats that a voter waits for the outcome of an election.
 	graceBeats = 2
 )
 
@@ -54,28 +60,28 @@ type failureDetector struct {
 		Unfit() error
 	}
 
-	wake chan struct{} // holds one: there is something to look at
+	wake chan struct{} // capacity 1; wakes the run loop
 
-	mu              sync.Mutex // guards what follows
+	mu              sync.Mutex // guards the fields below
 	term            uint64
 	pace            electionPace
-	leader          string // who was seen to lead the term, "" for nobody
+	leader          string // the leader seen in term, or "" if there was none
 	leaderSince     time.Time
 	liveness        peerproto.Pulse
-	linkFault       string                // the fault of the leader's links that speaks against it
-	leaderlessBeats int                   // beats for which Raft has known no leader
-	metLeader       bool                  // a leader was known since the process started
-	findings        map[string]leaderView // what other voters said of this term, by id
-	hasNews         bool                  // one of them has come to find it leaderless since this node asked last
-	askedAt         time.Time             // when this node asked last, having found this term leaderless; zero for not
-	asks            int                   // how often it has, without news
-	lastStood       uint64                // the last term in which this node had itself elected
+	linkFault       string                // describes the link fault that disqualifies the leader, if any
+	leaderlessBeats int                   // number of beats for which Raft has known no leader
+	sawLeader       bool                  // whether any leader has been known since the process started
+	views           map[string]leaderView // the views that other voters have sent in this term, by ID
+	hasNews         bool                  // whether another voter has reported a lost leader since the last poll
+	polledAt        time.Time             // time of the last poll in this term, or zero
+	polls           int                   // number of polls that were not prompted by news
+	lastStood       uint64                // the last term in which this node forced an election
 	reservation     termReservation
 
-	forced, changes uint64 // elections forced by this node, and leaders seen
+	forced, changes uint64 // numbers of elections forced and of leaders seen
 }
 
-// run watches the leader, and acts when there is none.
+// run monitors the leader until the node stops, and forces an election when there is no leader.
 func (fd *failureDetector) run() {
 	type subject struct {
 		term   uint64
@@ -89,7 +95,7 @@ func (fd *failureDetector) run() {
 		changed := fd.cluster.changes()
 		var now subject
 		if now.term, now.leader = fd.observeTerm(); !fd.cluster.isVoter() {
-			now.leader = "" // and nobody to watch
+			now.leader = "" // only voters monitor the leader
 		}
 		if now != watched {
 			unwatch()
@@ -97,7 +103,7 @@ func (fd *failureDetector) run() {
 		}
 		pause := fd.beat()
 		if settled := fd.cluster.KnowsLeader() && (fd.cluster.isVoter() || fd.cluster.Learner()); fd.checkLeader() && settled {
-			pause = fd.cfg.Heartbeat // a notice may have been missed
+			pause = fd.cfg.Heartbeat // check again in case a notification was missed
 		}
 		select {
 		case <-changed:
@@ -113,19 +119,19 @@ func (fd *failureDetector) run() {
 	}
 }
 
-// observeTerm takes in Raft's term and leader, and returns the term and who was seen to
-// lead it, "" if that is nobody or this node itself.
+// observeTerm records Raft's current term and leader. It returns the term and the leader that was
+// seen in it. The leader is "" if none was seen, or if it is this node.
 func (fd *failureDetector) observeTerm() (term uint64, leader string) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
-	term, known := fd.cluster.raftTerm() // with mu held, so that no older one is noted after it
+	term, known := fd.cluster.raftTerm() // read under mu, so that an older term cannot be recorded later
 	if term != fd.term {
 		fd.pace.next(time.Now(), fd.beat())
 		fd.term, fd.leader, fd.liveness, fd.leaderlessBeats = term, "", peerproto.Pulse{}, 0
-		fd.findings, fd.askedAt, fd.asks = nil, time.Time{}, 0
+		fd.views, fd.polledAt, fd.polls = nil, time.Time{}, 0
 	}
 	if known != "" {
-		fd.leaderlessBeats, fd.metLeader = 0, true
+		fd.leaderlessBeats, fd.sawLeader = 0, true
 		if fd.leader != known {
 			fd.leader, fd.leaderSince, fd.liveness, fd.linkFault = known, time.Now(), peerproto.Pulse{}, ""
 			fd.changes++
@@ -137,7 +143,7 @@ func (fd *failureDetector) observeTerm() (term uint64, leader string) {
 	return fd.term, fd.leader
 }
 
-// countLeaderlessBeat counts a beat without a leader.
+// countLeaderlessBeat increments leaderlessBeats if Raft knows no leader.
 func (fd *failureDetector) countLeaderlessBeat() {
 	_, known := fd.cluster.raftTerm()
 	fd.mu.Lock()
@@ -147,8 +153,8 @@ func (fd *failureDetector) countLeaderlessBeat() {
 	}
 }
 
-// watchLeader watches the leader of a term, if there is one to watch, until the
-// function it returns is called.
+// watchLeader pings the leader of a term and records its liveness reports until stop is called. It
+// does nothing if leader is "".
 func (fd *failureDetector) watchLeader(term uint64, leader string) (stop func()) {
 	if leader == "" {
 		return func() {}
@@ -170,7 +176,7 @@ func (fd *failureDetector) watchLeader(term uint64, leader string) (stop func())
 	return cancel
 }
 
-// wakeDetector makes the detector look soon.
+// wakeDetector makes the run loop check the leader without waiting for its timer.
 func (fd *failureDetector) wakeDetector() {
 	select {
 	case fd.wake <- struct{}{}:
@@ -178,8 +184,9 @@ func (fd *failureDetector) wakeDetector() {
 	}
 }
 
-// assessLeader says what this node finds of its present term, and why it finds that nobody
-// leads it, if so. A node without a vote, or with a Raft that ended, finds nothing.
+// assessLeader returns this node's view of its current term. If the node considers the term
+// leaderless, why gives the reason. A node never considers a term leaderless if it is not a voter,
+// if it leads, or if its Raft instance has shut down.
 func (fd *failureDetector) assessLeader() (f leaderView, why string) {
 	f.Term, _ = fd.observeTerm()
 	if state := fd.cluster.State(); !fd.cluster.isVoter() || state != raft.Follower && state != raft.Candidate {
@@ -200,11 +207,11 @@ func (fd *failureDetector) assessLeader() (f leaderView, why string) {
 	return f, why
 }
 
-// whyLeaderless says why nobody leads the present term; empty when somebody may.
-// Called with detector.mu held.
+// whyLeaderless returns the reason why the current term has no working leader, or "" if it may have
+// one. The caller must hold fd.mu.
 func (fd *failureDetector) whyLeaderless() string {
 	timeout := graceBeats
-	if !fd.metLeader {
+	if !fd.sawLeader {
 		timeout = silentBeats
 	}
 	switch p := fd.liveness; {
@@ -227,8 +234,10 @@ func (fd *failureDetector) whyLeaderless() string {
 	return ""
 }
 
-// checkLeader acts if the present term is found leaderless. calm: it is not.
-func (fd *failureDetector) checkLeader() (calm bool) {
+// checkLeader reports whether the current term appears to have a working leader. If it does not,
+// checkLeader polls the other voters, and forces an election if a majority agrees and this node is
+// the best candidate.
+func (fd *failureDetector) checkLeader() (hasLeader bool) {
 	mine, why := fd.assessLeader()
 	if why == "" {
 		fd.stopPolling()
@@ -250,9 +259,9 @@ func (fd *failureDetector) checkLeader() (calm bool) {
 	return false
 }
 
-// enterTerm has this voter follow another one, which finds a later term leaderless, into
-// that: only voters of one term can agree on who is to lead next.
-func (fd *failureDetector) enterTerm(mine leaderView, later pollAnswer) {
+// enterTerm advances this node's Raft instance to a later term that another voter has reported as
+// leaderless. Voters can agree on a candidate only if they are in the same term.
+func (fd *failureDetector) enterTerm(mine leaderView, later pollResponse) {
 	if later.Term <= mine.Term {
 		return
 	}
@@ -265,16 +274,16 @@ func (fd *failureDetector) enterTerm(mine leaderView, later pollAnswer) {
 	fd.resetPolling()
 }
 
-// resetPolling notes that a majority finds the term leaderless: somebody is to stand, and if
-// that fails it is tried again soon.
+// resetPolling resets the backoff between polls. It is called when an election is imminent, so that
+// the voters poll again soon if that election fails.
 func (fd *failureDetector) resetPolling() {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
-	fd.asks = 0
+	fd.polls = 0
 }
 
-// otherVoters lists the voters to ask, and how many voters, with this one, are a
-// majority of all. The leader that is found dead is not asked, but counts.
+// otherVoters returns the voters to poll, and the size of a majority of all voters, including this
+// node. The failed leader is not polled, but it counts toward the total.
 func (fd *failureDetector) otherVoters() (others []string, need int) {
 	others, self := fd.cluster.voters()
 	need = (len(others)+self)/2 + 1
@@ -283,47 +292,47 @@ func (fd *failureDetector) otherVoters() (others []string, need int) {
 	return slices.DeleteFunc(others, func(id string) bool { return id == fd.leader }), need
 }
 
-// stopPolling notes that there is nothing to ask, so that the next time there is it is
-// asked at once.
+// stopPolling clears the polling state, so that the next suspected failure causes a poll at once.
 func (fd *failureDetector) stopPolling() {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
-	fd.findings, fd.hasNews, fd.askedAt, fd.asks = nil, false, time.Time{}, 0
+	fd.views, fd.hasNews, fd.polledAt, fd.polls = nil, false, time.Time{}, 0
 }
 
-// mayPoll reports whether the other voters are to be asked now, and notes it: at once
-// when there is something new, and else less and less often.
+// mayPoll reports whether it is time to poll the other voters, and if so records the poll. A poll
+// is due at once after news from another voter. Otherwise the interval between polls doubles, up to
+// Config.Heartbeat.
 func (fd *failureDetector) mayPoll() bool {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
-	pause := min(graceBeats*fd.beat()<<min(fd.asks, 10), fd.cfg.Heartbeat)
-	if !fd.hasNews && !fd.askedAt.IsZero() && time.Since(fd.askedAt) < pause {
+	pause := min(graceBeats*fd.beat()<<min(fd.polls, 10), fd.cfg.Heartbeat)
+	if !fd.hasNews && !fd.polledAt.IsZero() && time.Since(fd.polledAt) < pause {
 		return false
 	}
 	if !fd.hasNews {
-		fd.asks++
+		fd.polls++
 	}
-	fd.askedAt, fd.hasNews = time.Now(), false
+	fd.polledAt, fd.hasNews = time.Now(), false
 	return true
 }
 
-// pollAnswer is what another voter finds.
-type pollAnswer struct {
+// pollResponse is one voter's response to a poll.
+type pollResponse struct {
 	id string
 	leaderView
 	err error
 }
 
-// pollVoters tells the other voters what this one finds, and returns what each of them
-// and this one find of the same term, and the latest finding of a later term without a
-// leader. It waits for all, but once a majority finds the term leaderless no longer than
-// half a beat.
-func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int) (found map[string]leaderView, later pollAnswer) {
+// pollVoters sends this node's view to the other voters. It returns the views of all voters that
+// are in the same term, including this node, and the response with the highest later term that is
+// leaderless, if there is one. It waits for all responses, but for at most half a beat more once a
+// majority considers the term leaderless.
+func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int) (found map[string]leaderView, later pollResponse) {
 	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
 	defer cancel()
-	answers := fanOut(others, func(id string) pollAnswer {
+	answers := fanOut(others, func(id string) pollResponse {
 		view, err := askMember[leaderView](ctx, fd.transport, id, methodAssessLeader, mine)
-		return pollAnswer{id, view, err}
+		return pollResponse{id, view, err}
 	})
 	found = map[string]leaderView{fd.id: mine}
 	var enough <-chan time.Time
@@ -349,8 +358,9 @@ func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int
 	return found, later
 }
 
-// answerAssessLeader serves methodAssessLeader: it takes in what another voter finds, and says what
-// this one does. What it hears makes it ask, if it finds the same.
+// answerAssessLeader serves methodAssessLeader. It records the sender's view and returns this
+// node's view. If the sender has newly lost its leader, the run loop is woken, and polls at once if
+// it has lost the leader too.
 func (fd *failureDetector) answerAssessLeader(from string, theirs leaderView) (leaderView, error) {
 	if err := fd.checkVoter(from); err != nil {
 		return leaderView{}, err
@@ -358,19 +368,20 @@ func (fd *failureDetector) answerAssessLeader(from string, theirs leaderView) (l
 	mine, _ := fd.assessLeader()
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
-	// Also that of a later term, which this one may enter then.
-	if known := fd.findings[from]; theirs.Leaderless && theirs.Term >= fd.term && (!known.Leaderless || known.Term < theirs.Term) {
+	// A report about a later term also counts as news, because this node may have to enter that
+	// term.
+	if known := fd.views[from]; theirs.Leaderless && theirs.Term >= fd.term && (!known.Leaderless || known.Term < theirs.Term) {
 		fd.hasNews = true
 		fd.wakeDetector()
 	}
-	if fd.findings == nil {
-		fd.findings = map[string]leaderView{}
+	if fd.views == nil {
+		fd.views = map[string]leaderView{}
 	}
-	fd.findings[from] = theirs
+	fd.views[from] = theirs
 	return mine, nil
 }
 
-// checkVoter reports as an error that a node is no voter.
+// checkVoter returns an error if the node with the given ID is not a voter.
 func (fd *failureDetector) checkVoter(id string) error {
 	if !fd.cluster.IsVoter(id) {
 		return errors.New("only voters may ask that, and " + id + " is none")
@@ -381,14 +392,15 @@ func (fd *failureDetector) checkVoter(id string) error {
 // Condition implements [Node.Condition].
 func (fd *failureDetector) Condition() peerproto.Condition {
 	c := peerproto.Condition{Term: fd.cluster.CurrentTerm()}
-	c.Leads = fd.cluster.isLeader() // after the term: who leads it says so
+	c.Leads = fd.cluster.isLeader() // read after the term, so that the leader of that term never denies leading it
 	if err := fd.handover.Unfit(); err != nil {
 		c.Unfit = cmp.Or(err.Error(), "no reason given")
 	}
 	return c
 }
 
-// checkLeaderLinks tells the failure detector whether the leader's links speak against it.
+// checkLeaderLinks records whether a link fault disqualifies the current leader, and wakes the run
+// loop when that changes.
 func (fd *failureDetector) checkLeaderLinks(links linkmap.Map) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()

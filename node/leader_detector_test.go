@@ -16,34 +16,34 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// watchPlan is a transport whose watches say what a test has them say, so that voters
-// find dead whom the test wants, while everybody lives.
-type watchPlan struct {
+// fakeWatch is a transport whose Watch method delivers only the liveness reports that the test
+// injects. The test chooses which voters suspect the leader, while all nodes keep running.
+type fakeWatch struct {
 	node.Transport
-	deaf  bool          // Raft is never told to stand
-	stood *atomic.Int32 // how often it was to be
+	dropTimeoutNow bool          // if set, InjectTimeoutNow does not reach Raft
+	stood          *atomic.Int32 // number of InjectTimeoutNow calls
 
 	mu   sync.Mutex
-	tell func(peerproto.Pulse) // guarded by mu; of the watch that runs
+	tell func(peerproto.Pulse) // callback of the running Watch; guarded by mu
 }
 
-func (p *watchPlan) Watch(ctx context.Context, _ string, _ time.Duration, tell func(peerproto.Pulse)) {
+func (p *fakeWatch) Watch(ctx context.Context, _ string, _ time.Duration, tell func(peerproto.Pulse)) {
 	p.mu.Lock()
 	p.tell = tell
 	p.mu.Unlock()
 	<-ctx.Done()
 }
 
-func (p *watchPlan) InjectTimeoutNow(ctx context.Context) error {
+func (p *fakeWatch) InjectTimeoutNow(ctx context.Context) error {
 	p.stood.Add(1)
-	if p.deaf {
+	if p.dropTimeoutNow {
 		return nil
 	}
 	return p.Transport.InjectTimeoutNow(ctx)
 }
 
-// say has the watch say something, once there is one.
-func (p *watchPlan) say(t *testing.T, pulse peerproto.Pulse) {
+// say waits until Watch has been called, and then delivers a liveness report to it.
+func (p *fakeWatch) say(t *testing.T, pulse peerproto.Pulse) {
 	t.Helper()
 	eventually(t, "the leader is watched", func() bool {
 		p.mu.Lock()
@@ -55,13 +55,13 @@ func (p *watchPlan) say(t *testing.T, pulse peerproto.Pulse) {
 	})
 }
 
-// plannedCluster is three voters with planted watches and heartbeats so long that
-// nothing happens by Raft's own timers.
-func plannedCluster(t *testing.T, edit func(*node.Config), spoil func(*watchPlan)) (*cluster, map[*memberProgress]*watchPlan) {
+// fakeWatchCluster starts three voters that use fakeWatch. Their heartbeat timeout is so long that
+// Raft's own timers start no election during the test.
+func fakeWatchCluster(t *testing.T, edit func(*node.Config), spoil func(*fakeWatch)) (*cluster, map[*memberProgress]*fakeWatch) {
 	c := &cluster{t: t, members: map[string]*memberProgress{}}
-	watches := map[*memberProgress]*watchPlan{}
+	watches := map[*memberProgress]*fakeWatch{}
 	for _, m := range c.firstVoters() {
-		p := &watchPlan{stood: new(atomic.Int32)}
+		p := &fakeWatch{stood: new(atomic.Int32)}
 		watches[m] = p
 		m.edit = func(cfg *node.Config) {
 			cfg.Heartbeat = 2 * time.Second
@@ -79,7 +79,7 @@ func plannedCluster(t *testing.T, edit func(*node.Config), spoil func(*watchPlan
 	}
 	c.leader()
 	for _, p := range watches {
-		p.stood.Store(0) // forming the cluster is one
+		p.stood.Store(0) // do not count the election that formed the cluster
 		if spoil != nil {
 			spoil(p)
 		}
@@ -90,8 +90,8 @@ func plannedCluster(t *testing.T, edit func(*node.Config), spoil func(*watchPlan
 
 func (m *memberProgress) term() uint64 { return m.n.Load().Raft().CurrentTerm() }
 
-// stays fails the test when a term does not outlast the time given.
-func stays(t *testing.T, m *memberProgress, term uint64, length time.Duration) {
+// keepsTerm fails the test if m leaves the given term within the given time.
+func keepsTerm(t *testing.T, m *memberProgress, term uint64, length time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		if now := m.term(); now != term {
@@ -100,26 +100,26 @@ func stays(t *testing.T, m *memberProgress, term uint64, length time.Duration) {
 	}
 }
 
-// What a watch says when the leader is gone for it.
-var gone = map[string]peerproto.Pulse{
+// failureReports holds one liveness report for each way in which a leader can fail.
+var failureReports = map[string]peerproto.Pulse{
 	"refused":  {Refused: true},
 	"replaced": {Replaced: true},
 	"silent":   {Missed: 6},
 	"unfit":    {Said: peerproto.Condition{Unfit: "its disk hangs"}},
 }
 
-func TestALeaderIsReplacedOnlyWhenAMajorityOfTheVotersFindsItGone(t *testing.T) {
-	for name, pulse := range gone {
+func TestFailureDetector_ReplacesLeaderOnlyWhenAMajoritySuspectsIt(t *testing.T) {
+	for name, pulse := range failureReports {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c, watches := plannedCluster(t, nil, nil)
+				c, watches := fakeWatchCluster(t, nil, nil)
 				leader, followers := c.leader(), c.followers()
 				term := leader.term()
 				watches[followers[0]].say(t, pulse)
-				stays(t, leader, term, time.Second)
+				keepsTerm(t, leader, term, time.Second)
 				watches[followers[1]].say(t, pulse)
 				eventually(t, "another leads", func() bool { return c.leader() != leader })
-				if now := c.leader().term(); now != term+1 { // the former one may not have heard of it
+				if now := c.leader().term(); now != term+1 { // the old leader may not know the new term yet
 					t.Errorf("it took %d terms", now-term)
 				}
 				forced := watches[followers[0]].stood.Load() + watches[followers[1]].stood.Load()
@@ -131,18 +131,17 @@ func TestALeaderIsReplacedOnlyWhenAMajorityOfTheVotersFindsItGone(t *testing.T) 
 	}
 }
 
-// Silence shorter than that, and a leader that speaks of an earlier term, are no
-// signs of death.
-func TestALeaderThatIsOnlySlowIsNotReplaced(t *testing.T) {
+// Neither five missed pings nor a response from an earlier term means that the leader has failed.
+func TestFailureDetector_KeepsSlowLeader(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, watches := plannedCluster(t, nil, nil)
+		c, watches := fakeWatchCluster(t, nil, nil)
 		leader := c.leader()
 		term := leader.term()
 		for _, pulse := range []peerproto.Pulse{{Missed: 5}, {Said: peerproto.Condition{Term: term - 1}}, {Said: peerproto.Condition{Term: term, Leads: true}}} {
 			for _, m := range c.followers() {
 				watches[m].say(t, pulse)
 			}
-			stays(t, leader, term, 500*time.Millisecond)
+			keepsTerm(t, leader, term, 500*time.Millisecond)
 		}
 		for _, m := range c.followers() {
 			watches[m].say(t, peerproto.Pulse{Said: peerproto.Condition{Term: term}})
@@ -151,11 +150,10 @@ func TestALeaderThatIsOnlySlowIsNotReplaced(t *testing.T) {
 	})
 }
 
-// Who was told to stand and did not, for whatever reason, is passed over; and nobody
-// is told twice in one term.
-func TestEachVoterStandsAtMostOnceInATerm(t *testing.T) {
+// If the chosen candidate does not start an election, the next voter is chosen.
+func TestFailureDetector_ForcesAtMostOneElectionPerVoterAndTerm(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, watches := plannedCluster(t, nil, func(p *watchPlan) { p.deaf = true })
+		c, watches := fakeWatchCluster(t, nil, func(p *fakeWatch) { p.dropTimeoutNow = true })
 		leader, followers := c.leader(), c.followers()
 		term := leader.term()
 		for _, m := range followers {
@@ -168,14 +166,14 @@ func TestEachVoterStandsAtMostOnceInATerm(t *testing.T) {
 			return total
 		}
 		eventually(t, "both were told to stand, one after the other", func() bool { return stood() == 2 })
-		stays(t, leader, term, 2*time.Second)
+		keepsTerm(t, leader, term, 2*time.Second)
 		if watches[followers[0]].stood.Load() != 1 || watches[followers[1]].stood.Load() != 1 {
 			t.Errorf("told to stand in one term: %d and %d times", watches[followers[0]].stood.Load(), watches[followers[1]].stood.Load())
 		}
 	})
 }
 
-// ask puts a finding to a voter as if another one had sent it.
+// ask sends a leaderView to m as if the member from had sent it.
 func (m *memberProgress) ask(t *testing.T, method uint8, from *memberProgress, f node.LeaderView) ([]byte, error) {
 	t.Helper()
 	req, err := json.Marshal(f)
@@ -185,9 +183,9 @@ func (m *memberProgress) ask(t *testing.T, method uint8, from *memberProgress, f
 	return m.n.Load().Call(t.Context(), command.Hello{ID: from.id.ID}, method, req)
 }
 
-func TestAVoterLeavesATermToOneOtherThatItWouldVoteFor(t *testing.T) {
+func TestReserveTerm_GrantsOnlyOneCandidateWithAnUpToDateLog(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, watches := plannedCluster(t, nil, func(p *watchPlan) { p.deaf = true })
+		c, watches := fakeWatchCluster(t, nil, func(p *fakeWatch) { p.dropTimeoutNow = true })
 		leader, followers := c.leader(), c.followers()
 		voter, other := followers[0], followers[1]
 		learner := c.add("e1", "east", command.RoleLearner)
@@ -234,10 +232,11 @@ func TestAVoterLeavesATermToOneOtherThatItWouldVoteFor(t *testing.T) {
 	})
 }
 
-// A leader that gives up tells one voter to stand, while another one finds it gone.
-func TestAVoterThatStandsLeavesTheTermToNobody(t *testing.T) {
+// This race occurs when a leader that is stepping down sends TimeoutNow to one voter, while another
+// voter detects that the leader is gone.
+func TestMayStand_ExcludesReservingTheTermForAnotherVoter(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, watches := plannedCluster(t, nil, func(p *watchPlan) { p.deaf = true })
+		c, watches := fakeWatchCluster(t, nil, func(p *fakeWatch) { p.dropTimeoutNow = true })
 		logged, left := c.followers()[0], c.followers()[1]
 		term := logged.term()
 		yields := func(voter, to *memberProgress) bool {
@@ -261,12 +260,12 @@ func TestAVoterThatStandsLeavesTheTermToNobody(t *testing.T) {
 	})
 }
 
-func TestALearnerTakesNoPartInFindingALeaderGone(t *testing.T) {
+func TestFailureDetector_ExcludesLearners(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, watches := plannedCluster(t, nil, nil)
+		c, watches := fakeWatchCluster(t, nil, nil)
 		leader, followers := c.leader(), c.followers()
 		learner := c.prepare("s1", "home", command.RoleLearner, nil)
-		p := &watchPlan{stood: new(atomic.Int32)}
+		p := &fakeWatch{stood: new(atomic.Int32)}
 		learner.wrapTransport = func(tr node.Transport) node.Transport { p.Transport = tr; return p }
 		learner.start()
 		learner.waitJoined()
@@ -282,7 +281,7 @@ func TestALearnerTakesNoPartInFindingALeaderGone(t *testing.T) {
 		if err := errors.Join(err, json.Unmarshal(answer, &theirs)); err != nil || theirs.Leaderless || theirs.Eligible {
 			t.Errorf("asked, a learner finds %+v, %v", theirs, err)
 		}
-		stays(t, leader, term, time.Second)
+		keepsTerm(t, leader, term, time.Second)
 		if p.mu.Lock(); p.tell != nil || p.stood.Load() > 0 {
 			t.Error("a learner watches the leader, or stood")
 		}
@@ -290,11 +289,11 @@ func TestALearnerTakesNoPartInFindingALeaderGone(t *testing.T) {
 	})
 }
 
-func TestOfEquallyCompleteVotersTheOneWithPriorityFollowsTheLeader(t *testing.T) {
+func TestFailureDetector_BreaksTiesByPriority(t *testing.T) {
 	for _, wanted := range []string{"n1", "n2", "n3"} {
 		t.Run(wanted, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c, watches := plannedCluster(t, func(cfg *node.Config) {
+				c, watches := fakeWatchCluster(t, func(cfg *node.Config) {
 					if cfg.Self.Name == wanted {
 						cfg.LeaderPriority = 1
 					}
@@ -318,12 +317,13 @@ func TestOfEquallyCompleteVotersTheOneWithPriorityFollowsTheLeader(t *testing.T)
 	}
 }
 
-// From here on the watches are real. Raft by itself would take this long at least.
-const raftsTime = 10 * time.Second
+// raftTimeout is the shortest time in which Raft's own timers would replace a leader in the tests
+// below, which use the transport's real Watch.
+const raftTimeout = 10 * time.Second
 
-func slowRaft(cfg *node.Config) { cfg.Heartbeat = raftsTime }
+func slowRaft(cfg *node.Config) { cfg.Heartbeat = raftTimeout }
 
-func TestALeaderThatDiedIsReplacedBeforeRaftWould(t *testing.T) {
+func TestFailureDetector_ReplacesStoppedLeaderBeforeRaftTimeout(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, slowRaft)
 		for range 3 {
@@ -332,7 +332,7 @@ func TestALeaderThatDiedIsReplacedBeforeRaftWould(t *testing.T) {
 			began := time.Now()
 			leader.stop()
 			eventually(t, "another leads", func() bool { return c.leader() != leader })
-			if took := time.Since(began); took > raftsTime/2 {
+			if took := time.Since(began); took > raftTimeout/2 {
 				t.Errorf("only after %v", took)
 			}
 			leader.start()
@@ -344,8 +344,8 @@ func TestALeaderThatDiedIsReplacedBeforeRaftWould(t *testing.T) {
 	})
 }
 
-// A voter may have come into a later term before the leader died, without being elected.
-func TestALeaderIsReplacedBeforeRaftWouldByVotersOfDifferentTerms(t *testing.T) {
+// A voter may have entered a later term without winning an election, just before the leader died.
+func TestFailureDetector_ReplacesLeaderWhenVotersAreInDifferentTerms(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, slowRaft)
 		leader := c.leader()
@@ -355,15 +355,15 @@ func TestALeaderIsReplacedBeforeRaftWouldByVotersOfDifferentTerms(t *testing.T) 
 			t.Fatal(err)
 		}
 		began := time.Now()
-		leader.stop() // before it hears of that
+		leader.stop() // before it learns of the later term
 		eventually(t, "another leads", func() bool { return c.leader() != leader })
-		if took := time.Since(began); took > raftsTime/2 {
+		if took := time.Since(began); took > raftTimeout/2 {
 			t.Errorf("only after %v", took)
 		}
 	})
 }
 
-func TestALeaderThatBecomesUnfitIsReplacedThoughItsRaftGoesOn(t *testing.T) {
+func TestFailureDetector_ReplacesFailedLeaderWhoseRaftStillRuns(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, slowRaft)
 		leader, term := c.leader(), c.leader().term()
@@ -376,7 +376,7 @@ func TestALeaderThatBecomesUnfitIsReplacedThoughItsRaftGoesOn(t *testing.T) {
 	})
 }
 
-func TestASilentLeaderIsReplacedBeforeRaftWould(t *testing.T) {
+func TestFailureDetector_ReplacesPartitionedLeaderBeforeRaftTimeout(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, slowRaft)
 		leader := c.leader()
@@ -387,15 +387,15 @@ func TestASilentLeaderIsReplacedBeforeRaftWould(t *testing.T) {
 		eventually(t, "another leads", func() bool {
 			return followers[0].n.Load().Raft().State() == raft.Leader || followers[1].n.Load().Raft().State() == raft.Leader
 		})
-		if took := time.Since(began); took >= raftsTime {
+		if took := time.Since(began); took >= raftTimeout {
 			t.Errorf("only after %v", took)
 		}
 		leader.heal()
 	})
 }
 
-// Voters that start together know of no leader to find gone.
-func TestVotersThatStartTogetherElectOneBeforeRaftWould(t *testing.T) {
+// Voters that start together have no previous leader whose failure they could detect.
+func TestFailureDetector_ElectsLeaderAfterFullRestartBeforeRaftTimeout(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, slowRaft)
 		c.level()
@@ -407,7 +407,7 @@ func TestVotersThatStartTogetherElectOneBeforeRaftWould(t *testing.T) {
 			m.start()
 		}
 		c.leader()
-		if took := time.Since(began); took >= raftsTime {
+		if took := time.Since(began); took >= raftTimeout {
 			t.Errorf("only after %v", took)
 		}
 	})

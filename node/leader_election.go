@@ -9,66 +9,71 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// electionPace slows down elections that follow one another too soon.
+// electionPace applies exponential backoff to forced elections while terms follow each other
+// quickly.
 type electionPace struct {
-	began      time.Time // when the present term was first seen
-	hastyTerms int       // how many terms up to this one each followed another too soon
+	began      time.Time // when the current term was first seen
+	shortTerms int       // number of consecutive short terms before the current one
 }
 
-// next notes a new term. It came too soon when the one before lasted less than two
-// of its graces.
+// next records the start of a new term. The previous term counts as short if it lasted less than
+// twice its grace period.
 func (p *electionPace) next(now time.Time, beat time.Duration) {
 	if !p.began.IsZero() && now.Sub(p.began) < 2*p.grace(beat) {
-		p.hastyTerms++
+		p.shortTerms++
 	} else {
-		p.hastyTerms = 0
+		p.shortTerms = 0
 	}
 	p.began = now
 }
 
-// grace is how long this term's election is given, doubled for each that came too
-// soon, up to twice the heartbeat.
+// grace returns how long the current term's election may take before another one is forced. The
+// period doubles with each consecutive short term, up to twice Config.Heartbeat.
 func (p *electionPace) grace(beat time.Duration) time.Duration {
-	return min(graceBeats*beat<<min(p.hastyTerms, 10), 2*beatsPerHeartbeat*beat)
+	return min(graceBeats*beat<<min(p.shortTerms, 10), 2*beatsPerHeartbeat*beat)
 }
 
-// allows reports whether an election may be forced now: after calm at once.
+// allows reports whether an election may be forced now. There is no delay unless the previous term
+// was short.
 func (p *electionPace) allows(now time.Time, beat time.Duration) bool {
-	return p.hastyTerms == 0 || now.Sub(p.began) >= p.grace(beat)
+	return p.shortTerms == 0 || now.Sub(p.began) >= p.grace(beat)
 }
 
-// termReservation is the voter to which this one leaves a term, for a while.
+// termReservation is a voter's promise, until a deadline, to let only one candidate force an
+// election from a term.
 type termReservation struct {
 	term  uint64
 	to    string
 	until time.Time
 }
 
-// leaderView is what a voter says of a term.
+// leaderView is a voter's view of whether a term has a leader, together with its own qualifications
+// as a candidate. Voters exchange it in polls.
 type leaderView struct {
 	Term uint64 `json:"term"`
-	// Leaderless: as far as it can tell nobody leads that term.
+	// Leaderless is true if the voter believes that Term has no working leader.
 	Leaderless bool `json:"leaderless"`
-	// Eligible: it could stand for election now, and has not in this term.
+	// Eligible is true if the voter could start an election now, and has not forced one in Term.
 	Eligible bool `json:"eligible"`
-	// LastTerm and LastIndex are those of the last entry of its log.
+	// LastTerm and LastIndex identify the last entry in the voter's log.
 	LastTerm  uint64 `json:"last_term"`
 	LastIndex uint64 `json:"last_index"`
-	// Priority is its Config.LeaderPriority.
+	// Priority is the voter's Config.LeaderPriority.
 	Priority int `json:"priority"`
-	// Isolated: faulty links keep it from leading a majority.
+	// Isolated is true if faulty links would keep the voter from replicating to a majority.
 	Isolated bool `json:"isolated,omitempty"`
 }
 
-// compareLogs compares how complete the logs of two voters are, as Raft does when
-// it grants a vote.
+// compareLogs returns -1, 0 or +1 if a's log is less, equally or more up to date than b's. It uses
+// the rule by which Raft grants votes.
 func compareLogs(a, b leaderView) int {
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
 }
 
-// chooseCandidate says which of the voters that find a term leaderless is to stand: of those
-// that can, one that is not isolated, then the one with the most complete log, then the highest
-// priority, then the first by id. All that know the same choose the same.
+// chooseCandidate returns the ID of the voter that should start the election, or "" if there is
+// none. It considers the eligible voters that see no leader. It prefers a voter that is not
+// isolated, then the most complete log, then the highest priority, and then the lowest ID. The
+// choice is deterministic, so voters that have the same views agree on it.
 func chooseCandidate(voters map[string]leaderView) string {
 	best := ""
 	for id, f := range voters {
@@ -82,7 +87,7 @@ func chooseCandidate(voters map[string]leaderView) string {
 	return best
 }
 
-// countLeaderless counts the voters that find their term leaderless.
+// countLeaderless returns the number of voters that consider their term leaderless.
 func countLeaderless(voters map[string]leaderView) (count int) {
 	for _, f := range voters {
 		if f.Leaderless {
@@ -92,19 +97,19 @@ func countLeaderless(voters map[string]leaderView) (count int) {
 	return count
 }
 
-// electionAllowed reports whether an election may be forced, so far as those before it matter.
+// electionAllowed reports whether the backoff after earlier elections has expired.
 func (fd *failureDetector) electionAllowed() bool {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	return fd.pace.allows(time.Now(), fd.beat())
 }
 
-// forceElection has the other voters leave the term to this one, and if a majority does
-// tells Raft to stand for election: once in a term, and only while all that was
-// found still holds. It is false when Raft was not told.
+// forceElection asks the other voters to reserve the term for this node. If a majority agrees, and
+// the term is still leaderless and this node still eligible, it tells Raft to start an election.
+// That happens at most once per term. forceElection reports whether it told Raft.
 func (fd *failureDetector) forceElection(mine leaderView, why string, others []string, need int) bool {
 	if !fd.reserveTerm(fd.id, mine) {
-		return false // this one has left it to another
+		return false // this node has reserved the term for another voter
 	}
 	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
 	defer cancel()
@@ -136,8 +141,9 @@ func (fd *failureDetector) forceElection(mine leaderView, why string, others []s
 	return true
 }
 
-// answerReserveTerm serves methodReserveTerm: whether this voter leaves the term to another one.
-// It does if it finds the term leaderless too, and its Raft would vote for the other.
+// answerReserveTerm serves methodReserveTerm. It reserves the term for the sender if this node also
+// considers the term leaderless, and if the sender's log is complete enough to get this node's
+// vote. The response is one byte: 1 if the term was reserved, and 0 if not.
 func (fd *failureDetector) answerReserveTerm(from string, theirs leaderView) ([]byte, error) {
 	if err := fd.checkVoter(from); err != nil {
 		return nil, err
@@ -149,9 +155,10 @@ func (fd *failureDetector) answerReserveTerm(from string, theirs leaderView) ([]
 	return []byte{0}, nil
 }
 
-// reserveTerm promises a term to a voter, for as long as an answer is waited for. It is
-// false when the term is another's. So no two voters are told to stand in one term,
-// of which neither might win.
+// reserveTerm reserves the term of f for the voter id, for as long as a candidate waits for
+// responses. It returns false if that term is not the current one, or is reserved for another
+// voter. Reservations keep two voters from starting an election in the same term, which could split
+// the vote.
 func (fd *failureDetector) reserveTerm(id string, f leaderView) bool {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
@@ -172,8 +179,8 @@ func (fd *failureDetector) MayStand() bool {
 	return fd.reserveTerm(fd.id, leaderView{Term: term})
 }
 
-// releaseTerm takes back that this node wanted a term for itself: another one may have a
-// log that has grown longer meanwhile, and needs its word.
+// releaseTerm cancels the reservation that this node made for itself. Another voter's log may have
+// grown longer in the meantime, and that voter then needs this node's reservation.
 func (fd *failureDetector) releaseTerm(term uint64) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
@@ -182,7 +189,8 @@ func (fd *failureDetector) releaseTerm(term uint64) {
 	}
 }
 
-// elections counts the leaders seen, and the elections this node has forced.
+// elections returns the number of leaders that this node has seen, and the number of elections that
+// it has forced.
 func (fd *failureDetector) elections() (changes, forced uint64) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestTheVoterWithTheMostCompleteLogIsChosen(t *testing.T) {
+func TestChooseCandidate_PrefersMostCompleteLog(t *testing.T) {
 	f := func(term, index uint64, priority int) leaderView {
 		return leaderView{Term: 7, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: index, Priority: priority}
 	}
@@ -29,7 +29,7 @@ func TestTheVoterWithTheMostCompleteLogIsChosen(t *testing.T) {
 	}
 }
 
-func TestElectionsThatFollowOneAnotherAreSlowedDownUntilItIsCalm(t *testing.T) {
+func TestElectionPace_BacksOffUntilATermLasts(t *testing.T) {
 	const beat = 50 * time.Millisecond
 	var p electionPace
 	now := time.Now()

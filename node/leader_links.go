@@ -10,42 +10,25 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
-// Heartbeats are small and travel on connections that the leader makes, so Raft sees nothing wrong
-// with a leader whose entries are lost, or to which no follower can connect. The voters therefore
-// probe their links with full-size messages and act on the results:
+// Heartbeats are small and travel on connections that the leader opens. Raft therefore does not
+// notice when the leader's entries are lost, or when no follower can connect to the leader. To find
+// such faults, the voters probe their links with full-size messages and act on the results:
 //
 //   - If the leader cannot serve a majority, the others elect a new one (leader_detector.go).
-//   - If it serves a majority, but another voter would serve more, it transfers leadership.
+//   - If it serves a majority, but another voter would serve more voters, it transfers leadership.
 //
-// A node without a vote probes only while it has trouble, to name the cause. That spares the WAN.
+// To save WAN bandwidth, a non-voter sends probes only while its requests fail or it lags. It uses
+// the results only to report the cause.
 
 const (
-	// linkChecks is how often the links are looked at within Config.Heartbeat.
+	// linkChecks is the number of times that the probe results are evaluated per Config.Heartbeat.
 	linkChecks = 10
-	// linkLogDelay is for how many heartbeats a fault must last before it is logged.
+	// linkLogDelay is the number of heartbeats that a fault must last before it is logged.
 	linkLogDelay = 2
-	// linkTransferMemory is for how long a transfer for the sake of a voter delays the next one.
+	// linkTransferMemory is how long a leadership transfer that was made to reach a voter delays
+	// the next transfer for the same voter.
 	linkTransferMemory = 5 * time.Minute
 )
-
-// linkWatch is the state of the loop that acts on link probes. It belongs to that loop.
-type linkWatch struct {
-	probeUntil   time.Time               // a node without a vote probes until then
-	nextConnect  time.Time               // the earliest time for another connectToVoters
-	nextTransfer time.Time               // the earliest time for another transfer
-	transfers    map[string]linkTransfer // by the voter for whose sake they were made
-	// failedLeaders says when a leader last lost large messages on its link to a voter. Small probes
-	// of an idle link prove too little to make it the leader again when its successor loses them too.
-	failedLeaders map[[2]string]time.Time
-	logged        map[[2]string]bool // faulty links that are in the log, by their ends
-	lastLeader    string
-}
-
-// linkTransfer counts the recent transfers of leadership for the sake of one voter.
-type linkTransfer struct {
-	count int
-	last  time.Time
-}
 
 // linkWatcher probes the links to other nodes, and moves leadership away from faulty ones.
 type linkWatcher struct {
@@ -68,7 +51,27 @@ type linkWatcher struct {
 	}
 }
 
-// run keeps the probes and this node's availability up to date until the node stops.
+// linkWatch is the state of linkWatcher.run. Only that goroutine uses it.
+type linkWatch struct {
+	probeUntil   time.Time               // a non-voter sends probes until this time
+	nextConnect  time.Time               // the earliest time for another connectToVoters
+	nextTransfer time.Time               // the earliest time for another transfer
+	transfers    map[string]linkTransfer // by the ID of the voter that was unreachable
+	// failedLeaders records, for each pair of a leader and a voter, when the leader last lost large
+	// messages to that voter. If the next leader loses them too, the earlier one does not get
+	// leadership back: small probes of an idle link do not prove that the link works under load.
+	failedLeaders map[[2]string]time.Time
+	logged        map[[2]string]bool // faulty links that have been logged, by their two ends
+	lastLeader    string
+}
+
+// linkTransfer counts the recent leadership transfers that were made to reach one voter.
+type linkTransfer struct {
+	count int
+	last  time.Time
+}
+
+// run evaluates the link probes and updates this node's availability, until the node stops.
 func (lw *linkWatcher) run() {
 	tick := time.NewTicker(lw.cfg.Heartbeat / linkChecks)
 	defer tick.Stop()
@@ -112,7 +115,7 @@ func (lw *linkWatcher) chooseLinks(w *linkWatch, links linkmap.Map, now time.Tim
 		voters, _ = lw.cluster.voters()
 	default:
 		if lw.availability.inTrouble(now) || len(links.Faulty(lw.id)) > 0 {
-			w.probeUntil = now.Add(lw.cluster.remoteTimeout(2*lw.cfg.Wait, 12)) // long enough for two failures
+			w.probeUntil = now.Add(lw.cluster.remoteTimeout(2*lw.cfg.Wait, 12)) // long enough for two probes to fail
 		}
 		if lw.availability.inTrouble(now) && lw.cluster.RoundTrip() > lw.cfg.Heartbeat/linkChecks && now.After(w.nextConnect) {
 			w.nextConnect = now.Add(lw.cluster.remoteTimeout(lw.cfg.Wait, 4))
@@ -184,14 +187,15 @@ func (lw *linkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) 
 			continue
 		}
 		delete(w.logged, ends)
-		if len(links.Between(ends[0], ends[1])) > 0 { // otherwise it is just not probed any more
+		if len(links.Between(ends[0], ends[1])) > 0 { // otherwise the link is merely no longer probed
 			lw.log.Info("a link works again", "between", lw.cluster.nameOf(ends[0]), "and", lw.cluster.nameOf(ends[1]))
 		}
 	}
 }
 
-// updateRoundTrip takes the round trip to the last known leader, or the longest if there is none. The
-// others may have been measured only once, and while they were starting.
+// updateRoundTrip records the round-trip time to the last known leader, on a node outside the home
+// site. It uses the longest round trip to any node only if that one is unknown, because the other
+// nodes may have been measured only once, while they were starting.
 func (lw *linkWatcher) updateRoundTrip(w *linkWatch) {
 	w.lastLeader = cmp.Or(lw.cluster.leaderID(), w.lastLeader)
 	if !lw.cfg.Home {
@@ -199,14 +203,14 @@ func (lw *linkWatcher) updateRoundTrip(w *linkWatch) {
 	}
 }
 
-// connectToVoters connects to all voters in the background. Any of them may be about to lead, and
-// connecting only then would cost several round trips more.
+// connectToVoters connects to all voters in the background. Any of them may be about to become the
+// leader, and connecting only then would cost several more round trips.
 func (lw *linkWatcher) connectToVoters(voters []string) {
 	for _, id := range voters {
 		lw.spawn(func() {
 			ctx, cancel := context.WithTimeout(lw.ctx, lw.cluster.remoteTimeout(lw.cfg.RoundTimeout, 4))
 			defer cancel()
-			_, _ = lw.transport.Call(ctx, id, methodTerm, nil) // only the connection is wanted
+			_, _ = lw.transport.Call(ctx, id, methodTerm, nil) // called only to open the connection
 		})
 	}
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// recoveryLimit is how soon after a grey failure writes must succeed again.
+// recoveryLimit is how soon writes must succeed again after a gray failure, in which a link loses
+// or delays only some of its traffic.
 const recoveryLimit = 5 * time.Second
 
 func (c *cluster) network() *simnet.Network {
@@ -28,7 +29,8 @@ func (m *memberProgress) hostName() string {
 	return name
 }
 
-// impair gives the links from each of from to each of to a grey fault, and heals all others.
+// impair injects the fault g on the links from each member in from to each member in to, and heals
+// all other links.
 func (c *cluster) impair(g simnet.Grey, from, to []*memberProgress) {
 	faults := map[simnet.Direction]simnet.Grey{}
 	for _, a := range from {
@@ -41,7 +43,8 @@ func (c *cluster) impair(g simnet.Grey, from, to []*memberProgress) {
 	c.network().SetGrey(faults)
 }
 
-// settled returns the leader once all members are ready and their links have been probed.
+// settled waits until all members are ready and the links between the voters have passed their
+// probes. It returns the leader.
 func (c *cluster) settled() *memberProgress {
 	c.t.Helper()
 	eventually(c.t, "all members are ready", func() bool {
@@ -85,8 +88,8 @@ func writesResume(t *testing.T, members ...*memberProgress) {
 	all.Wait()
 }
 
-// keepsLeader writes at m for a minute, and checks that no election takes place after the first
-// recoveryLimit.
+// keepsLeader waits for recoveryLimit, and then checks that no election takes place while it writes
+// through m for a minute.
 func (c *cluster) keepsLeader(m *memberProgress) {
 	c.t.Helper()
 	tick := time.NewTicker(recoveryLimit)
@@ -102,8 +105,8 @@ func (c *cluster) keepsLeader(m *memberProgress) {
 	}
 }
 
-// says waits until a member's status gives a reason that contains all the parts.
-func (m *memberProgress) says(field func(command.NodeStatus) string, parts ...string) {
+// waitForReason waits until the given field of m's status contains all the parts.
+func (m *memberProgress) waitForReason(field func(command.NodeStatus) string, parts ...string) {
 	m.t.Helper()
 	var said string
 	defer func() {
@@ -152,8 +155,8 @@ func TestLinks_LeaderWithFaultyLinksIsReplaced(t *testing.T) {
 	}
 }
 
-// Both ends of the faulty link belong to a majority that works, and only the third voter can serve
-// them both.
+// Each end of the faulty link is part of a working majority, but only the third voter can serve
+// both ends.
 func TestLinks_LeadershipMovesToTheVoterThatReachesAll(t *testing.T) {
 	for name, fault := range greyFaults {
 		for _, direction := range []string{"outbound", "inbound"} {
@@ -212,7 +215,7 @@ func TestLinks_PreferredVoterWithAFaultyLinkDoesNotTakeLeadershipBack(t *testing
 	})
 }
 
-// Probes have at most 128 KiB, so they pass over these links, and the large write does not.
+// Probes are at most 128 KiB, so they pass over these links while the large write does not.
 func TestLinks_LeaderWhoseReplicationFailsIsReplaced(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -223,11 +226,11 @@ func TestLinks_LeaderWhoseReplicationFailsIsReplaced(t *testing.T) {
 		writesResume(t, c.others(old)...)
 		c.keepsLeader(c.others(old)[0])
 
-		// As a follower it cannot forward such a write either.
+		// As a follower, the old leader cannot forward such a write either.
 		if _, err := old.put("poison", strings.Repeat("x", 500_000)); err == nil {
 			t.Fatal("the write got through")
 		}
-		old.says(notReady, "the connection from "+old.name+" to ")
+		old.waitForReason(notReady, "the connection from "+old.name+" to ")
 		c.network().SetGrey(nil)
 		c.settled()
 	})
@@ -241,7 +244,7 @@ func TestLinks_LeadershipDoesNotReturnToALinkThatFailedUnderLoad(t *testing.T) {
 		term := first.n.Load().Raft().CurrentTerm()
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
-		for range 8 { // the follower's link to whichever voter leads fails for some seconds
+		for range 8 { // each round breaks the link from the current leader to lossy for five seconds
 			c.impair(simnet.Grey{MaxPacket: 1400}, []*memberProgress{c.leader()}, []*memberProgress{lossy})
 			for range 5 {
 				<-tick.C
@@ -296,7 +299,7 @@ func TestAvailability_VoterNamesItsFaultyLink(t *testing.T) {
 		follower := c.followersOf(leader)[0]
 		c.impair(simnet.Grey{MaxPacket: 1400}, []*memberProgress{follower}, c.others(follower))
 		link := fmt.Sprintf("large messages from %s to %s", follower.name, leader.name)
-		follower.says(notReady, link)
+		follower.waitForReason(notReady, link)
 		eventually(t, "autopilot names the link", func() bool {
 			h, err := leader.n.Load().Health(t.Context())
 			return err == nil && !h.Healthy && slices.ContainsFunc(h.Members, func(m command.MemberHealth) bool {
@@ -330,8 +333,8 @@ func TestAvailability_LearnerNamesItsFaultyLinkAndStaysReady(t *testing.T) {
 					from, to = to, from
 				}
 				c.impair(tc.fault, from, to)
-				_, _ = e.put("large", strings.Repeat("x", 4<<10)) // it runs into the fault, or its entry does
-				e.says(degraded, tc.want)
+				_, _ = e.put("large", strings.Repeat("x", 4<<10)) // either the request or its log entry hits the fault
+				e.waitForReason(degraded, tc.want)
 				if s := e.n.Load().Status(); !s.Ready {
 					t.Errorf("the learner is not ready: %s", s.NotReadyBecause)
 				}
@@ -349,13 +352,13 @@ func TestAvailability_WritesAreRejectedEarlyWhileNothingCommits(t *testing.T) {
 		leader := c.settled()
 		term := leader.n.Load().Raft().CurrentTerm()
 		c.impair(simnet.Grey{MaxPacket: 1400}, c.others(nil), c.others(nil))
-		leader.says(notReady, "large writes cannot be committed")
+		leader.waitForReason(notReady, "large writes cannot be committed")
 		if _, err := leader.put("large", strings.Repeat("x", 4<<10)); !errors.Is(err, command.ErrOutcomeUnknown) {
 			t.Fatalf("the large write: %v", err)
 		}
 		for range 10 {
 			for _, m := range c.others(nil) {
-				m.says(notReady, "has committed nothing", "large messages from "+leader.name)
+				m.waitForReason(notReady, "has committed nothing", "large messages from "+leader.name)
 				began := time.Now()
 				_, err := m.put("rejected", "x")
 				if took := time.Since(began); !errors.Is(err, command.ErrNoLeader) || !strings.Contains(err.Error(), "large messages") || took > 2*time.Second {
@@ -403,7 +406,7 @@ func TestAvailability_VoterThatIsBehindIsNotReady(t *testing.T) {
 		follower := c.followersOf(c.settled())[0]
 		gates[follower.name].close()
 		c.write("k", "v")
-		follower.says(notReady, "behind the leader")
+		follower.waitForReason(notReady, "behind the leader")
 		gates[follower.name].open()
 		c.settled()
 	})
@@ -446,7 +449,7 @@ func TestRoundTrip_LearnerWorksOverALongLink(t *testing.T) {
 	}
 }
 
-func TestRoundTrip_DistantLearnerLeavesDutiesToOthers(t *testing.T) {
+func TestRoundTrip_DistantLearnerGivesUpTaskLease(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
@@ -481,7 +484,7 @@ func TestRoundTrip_LearnerKeepsUpOverALongLink(t *testing.T) {
 	})
 }
 
-// Raft sends 64 entries per round trip to a member that is behind.
+// Raft sends only 64 entries per round trip to a member that is behind.
 func TestRoundTrip_LearnerCatchesUpOverALongLink(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)

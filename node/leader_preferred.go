@@ -5,42 +5,44 @@ import (
 	"time"
 )
 
-// preference is what a leader knows of voters that are to lead rather than itself.
-// It belongs to the leadership loop.
+// preference decides when the leader transfers leadership to a voter with a higher priority. Only
+// the goroutine of leaderLoop.run uses it.
 type preference struct {
-	// eligibleSince is since when each voter of a higher priority has been found fit to lead
-	// at every look, by id, on the steady clock.
+	// eligibleSince holds, for each voter with a higher priority, the monotonic time since which
+	// the voter has been eligible to lead at every check. The key is the voter's ID.
 	eligibleSince map[string]time.Duration
-	// hold is how long it must have been so. It starts as Config.LeaderHoldOff and
-	// doubles with each hand-over that failed, or that led back here soon.
+	// hold is how long a voter must stay eligible before it gets leadership. It starts at
+	// Config.LeaderHoldOff, and doubles each time a transfer fails or leadership soon returns to
+	// this node.
 	hold time.Duration
-	// handedAt is when the last hand-over was begun, if handed.
+	// If handed is set, handedAt is the monotonic time at which the last transfer started.
 	handed   bool
 	handedAt time.Duration
-	done     chan error // the end of the one under way; nil when there is none
+	done     chan error // receives the result of the running transfer; nil if there is none
 }
 
-// maxHoldOffs bounds how far the hold-off grows, in multiples of it.
+// maxHoldOffs is the upper limit of preference.hold, as a multiple of Config.LeaderHoldOff.
 const maxHoldOffs = 32
 
-// begin is called when this node has begun to lead.
+// begin resets the state when this node becomes the leader.
 func (p *preference) begin(now, holdOff time.Duration) {
 	p.eligibleSince = map[string]time.Duration{}
 	if p.handed && now-p.handedAt <= 2*p.hold {
-		p.failed(holdOff) // who was preferred did not lead for long
+		p.failed(holdOff) // the preferred voter did not keep leadership for long
 	} else {
 		p.hold, p.handed = holdOff, false
 	}
 }
 
-// failed notes that a hand-over came to nothing.
+// failed records a failed transfer, and doubles the hold-off.
 func (p *preference) failed(holdOff time.Duration) {
 	p.handed, p.eligibleSince = false, map[string]time.Duration{}
 	p.hold = min(2*p.hold, maxHoldOffs*holdOff)
 }
 
-// pick is told which voters, with which priorities, are to lead rather and fit now. It
-// returns the one that leadership goes to, "" for none yet.
+// pick returns the voter that should get leadership now, or "" if none has been eligible for long
+// enough. better maps the IDs of the eligible voters with a higher priority than this node's to
+// their priorities.
 func (p *preference) pick(now time.Duration, better map[string]int) (id string) {
 	for known := range p.eligibleSince {
 		if _, still := better[known]; !still {
@@ -63,8 +65,8 @@ func (p *preference) pick(now time.Duration, better map[string]int) (id string) 
 	return id
 }
 
-// prefer hands leadership to a voter of a higher priority that has been fit to lead
-// for long enough. It never waits.
+// prefer starts a leadership transfer to a voter with a higher priority, if one has been eligible
+// for long enough. It does not block.
 func (ld *leaderLoop) prefer() {
 	p := &ld.preference
 	now := ld.cfg.Clock.Steady()

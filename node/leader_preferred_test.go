@@ -7,8 +7,8 @@ import (
 
 const holdOff = 30 * time.Second
 
-// choose looks every second, from one moment to another, and says who is picked
-// first and when.
+// choose calls pick once per simulated second between from and to. It returns the first voter that
+// is picked, and the time of that call.
 func (p *preference) choose(from, to time.Duration, better map[string]int) (id string, at time.Duration) {
 	for at = from; at <= to; at += time.Second {
 		if id = p.pick(at, better); id != "" {
@@ -18,7 +18,7 @@ func (p *preference) choose(from, to time.Duration, better map[string]int) (id s
 	return "", 0
 }
 
-func TestAPreferredVoterIsChosenAfterItHasBeenFitForTheHoldOff(t *testing.T) {
+func TestPreference_PicksVoterAfterHoldOff(t *testing.T) {
 	var p preference
 	p.begin(0, holdOff)
 	if id, at := p.choose(0, time.Hour, map[string]int{"a": 1, "b": 2, "c": 2}); id != "b" || at != holdOff {
@@ -26,7 +26,7 @@ func TestAPreferredVoterIsChosenAfterItHasBeenFitForTheHoldOff(t *testing.T) {
 	}
 }
 
-func TestAPreferredVoterThatComesAndGoesIsNotChosen(t *testing.T) {
+func TestPreference_IgnoresFlappingVoter(t *testing.T) {
 	var p preference
 	p.begin(0, holdOff)
 	for round := range 100 {
@@ -34,11 +34,11 @@ func TestAPreferredVoterThatComesAndGoesIsNotChosen(t *testing.T) {
 		if id, at := p.choose(began, began+holdOff-2*time.Second, map[string]int{"a": 1}); id != "" {
 			t.Fatalf("%s after %v", id, at)
 		}
-		p.pick(began+holdOff-time.Second, nil) // it is not well for a moment
+		p.pick(began+holdOff-time.Second, nil) // the voter is briefly ineligible
 	}
 }
 
-func TestEachHandOverThatFailsIsFollowedByALongerHoldOff(t *testing.T) {
+func TestPreference_DoublesHoldOffAfterFailedTransfer(t *testing.T) {
 	var p preference
 	p.begin(0, holdOff)
 	now, want := time.Duration(0), holdOff
@@ -52,7 +52,7 @@ func TestEachHandOverThatFailsIsFollowedByALongerHoldOff(t *testing.T) {
 	}
 }
 
-func TestAPreferredVoterThatDoesNotKeepLeadershipGetsItLaterEachTime(t *testing.T) {
+func TestPreference_DoublesHoldOffWhenLeadershipSoonReturns(t *testing.T) {
 	var p preference
 	now, want := time.Duration(0), holdOff
 	for round := range 5 {
@@ -62,9 +62,9 @@ func TestAPreferredVoterThatDoesNotKeepLeadershipGetsItLaterEachTime(t *testing.
 			t.Fatalf("round %d: %q after %v, want %v", round, id, at-now, want)
 		}
 		p.handed, p.handedAt = true, at
-		now, want = at+5*time.Second, 2*want // and leads again
+		now, want = at+5*time.Second, 2*want // this node leads again five seconds later
 	}
-	// One that did keep it is trusted again.
+	// The hold-off is reset once the preferred voter has kept leadership for a long time.
 	p.begin(now, holdOff)
 	_, at := p.choose(now, now+time.Hour, map[string]int{"a": 1})
 	p.handed, p.handedAt = true, at

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// Who finds the new leader before it has applied its term's first command waits
-// there: to be sent back would cost it the interval at which it looks again.
-func TestARequestThatReachesALeaderWhichHasJustWonWaitsThere(t *testing.T) {
+// A request that reaches a new leader before it has applied the first command of its term waits on
+// that leader. Rejecting the request would cost the sender a retry interval.
+func TestNewLeader_HoldsRequestsUntilFirstCommandIsApplied(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, gates := gatedCluster(t, 0)
 		c.healthy(c.leader())
@@ -49,14 +49,15 @@ func TestARequestThatReachesALeaderWhichHasJustWonWaitsThere(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		// The first has asked at once, and the others share the next question, or few.
+		// The first read sends a request at once, and the others share one or a few further
+		// requests.
 		if asked := third.n.Load().Counts().IndexRequests - before; asked > reads/10 {
 			t.Errorf("the leader was asked %d times for %d reads", asked, reads)
 		}
 	})
 }
 
-// diverted is a transport of which TimeoutNow may be lost, or led to another voter.
+// diverted is a transport that lets the test drop a TimeoutNow request or send it to another voter.
 type diverted struct {
 	node.Transport
 	divert func(to raft.ServerID) (raft.ServerID, error)
@@ -70,8 +71,8 @@ func (d diverted) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raft.
 	return d.Transport.TimeoutNow(id, raft.ServerAddress(id), args, resp)
 }
 
-// divertedCluster is three voters whose requests to take over go through divert. Their
-// priorities differ, but nothing follows from that by itself.
+// divertedCluster starts three voters whose TimeoutNow requests pass through divert. The voters
+// have different priorities, but the hold-off is too long for that to cause a transfer.
 func divertedCluster(t *testing.T, divert func(c *cluster, to raft.ServerID) (raft.ServerID, error)) *cluster {
 	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	for i, m := range c.firstVoters() {
@@ -89,7 +90,7 @@ func divertedCluster(t *testing.T, divert func(c *cluster, to raft.ServerID) (ra
 	return c
 }
 
-// whileWriting demands that no write through any member fails while do runs.
+// whileWriting writes through every member while do runs, and fails the test if a write fails.
 func (c *cluster) whileWriting(do func()) {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(c.t.Context())
@@ -110,7 +111,7 @@ func (c *cluster) whileWriting(do func()) {
 	wg.Wait()
 }
 
-func TestATransferThatWasNotTakenIsRepeatedAndNoWriteFails(t *testing.T) {
+func TestTransferLeader_RetriesWithoutFailingWrites(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var lost atomic.Int32
 		c := divertedCluster(t, func(_ *cluster, to raft.ServerID) (raft.ServerID, error) {
@@ -133,8 +134,8 @@ func TestATransferThatWasNotTakenIsRepeatedAndNoWriteFails(t *testing.T) {
 	})
 }
 
-// Another voter may win the election that a transfer began.
-func TestATransferEndsWithTheVoterThatWasNamedThoughAnotherWonFirst(t *testing.T) {
+// A voter other than the target may win the election that a transfer starts.
+func TestTransferLeader_ReachesTargetAfterAnotherVoterWins(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var diverting atomic.Pointer[memberProgress]
 		c := divertedCluster(t, func(_ *cluster, to raft.ServerID) (raft.ServerID, error) {
@@ -160,7 +161,7 @@ func TestATransferEndsWithTheVoterThatWasNamedThoughAnotherWonFirst(t *testing.T
 	})
 }
 
-func TestATransferToAVoterThatNeverTakesOverFailsAndTheLeaderGoesOn(t *testing.T) {
+func TestTransferLeader_FailsAndKeepsLeaderIfTargetNeverTakesOver(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var refused atomic.Pointer[memberProgress]
 		c := divertedCluster(t, func(_ *cluster, to raft.ServerID) (raft.ServerID, error) {
@@ -181,7 +182,7 @@ func TestATransferToAVoterThatNeverTakesOverFailsAndTheLeaderGoesOn(t *testing.T
 		if now := c.leader(); now != leader {
 			t.Errorf("%s leads", now.name)
 		}
-		// Who is free to choose passes it over.
+		// StepDown may choose any voter, and skips the one that did not take over.
 		c.healthy(leader)
 		if err := leader.n.Load().StepDown(c.bounded()); err != nil {
 			t.Error(err)
@@ -192,7 +193,7 @@ func TestATransferToAVoterThatNeverTakesOverFailsAndTheLeaderGoesOn(t *testing.T
 	})
 }
 
-func TestTransfersAskedForAtOnceAllEndWell(t *testing.T) {
+func TestTransferLeader_ConcurrentRequestsAllSucceed(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.healthy(c.leader())
@@ -211,17 +212,17 @@ func TestTransfersAskedForAtOnceAllEndWell(t *testing.T) {
 	})
 }
 
-// holdOff is that of the clusters below.
+// holdOff is the Config.LeaderHoldOff of the clusters in the tests below.
 const holdOff = 400 * time.Millisecond
 
-// ranked is a cluster whose voters have those priorities.
+// ranked starts a cluster whose voters have the given leader priorities, by name.
 func ranked(t *testing.T, priorities map[string]int) *cluster {
 	return newCluster(t, func(cfg *node.Config) {
 		cfg.LeaderPriority, cfg.LeaderHoldOff = priorities[cfg.Self.Name], holdOff
 	})
 }
 
-func TestTheVoterOfTheHighestPriorityLeadsWheneverItHasBeenWellForLongEnough(t *testing.T) {
+func TestLeaderPriority_HighestPriorityLeadsAfterHoldOff(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := ranked(t, map[string]int{"n2": 5, "n3": 50})
 		n3 := c.members["n3"]
@@ -235,7 +236,7 @@ func TestTheVoterOfTheHighestPriorityLeadsWheneverItHasBeenWellForLongEnough(t *
 		if waited := time.Since(back); waited < holdOff {
 			t.Errorf("n3 was given leadership after %v", waited)
 		}
-		// It stays there.
+		// Leadership stays with n3.
 		term := n3.n.Load().Status().Term
 		time.Sleep(3 * holdOff)
 		if now := c.leader(); now != n3 || n3.n.Load().Status().Term != term {
@@ -244,8 +245,8 @@ func TestTheVoterOfTheHighestPriorityLeadsWheneverItHasBeenWellForLongEnough(t *
 	})
 }
 
-// A node that stops may still have requests to finish for longer than the hold-off.
-func TestAPreferredVoterThatIsAboutToStopIsNotMadeLeaderAgain(t *testing.T) {
+// A node that is stopping may need longer than the hold-off to finish its requests.
+func TestLeaderPriority_LeavingVoterDoesNotRegainLeadership(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := ranked(t, map[string]int{"n3": 50})
 		n3 := c.members["n3"]
@@ -263,7 +264,7 @@ func TestAPreferredVoterThatIsAboutToStopIsNotMadeLeaderAgain(t *testing.T) {
 	})
 }
 
-func TestVotersOfEqualPriorityLeaveLeadershipWhereItIs(t *testing.T) {
+func TestLeaderPriority_EqualPrioritiesCauseNoTransfer(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := ranked(t, map[string]int{"n1": 7, "n2": 7, "n3": 7})
 		leader := c.leader()

@@ -40,12 +40,13 @@ type leaderLoop struct {
 	preference preference
 }
 
-// run follows Raft's state. Raft's notifications can be missed or come
-// late, so each one only makes it look at the truth, and so does a ticker.
+// run calls beginLeading and endLeading as this node gains and loses leadership, until the node
+// stops. Raft's notifications can be dropped or arrive late, so run uses them only as a signal to
+// read Raft's actual state. It also reads that state on a ticker.
 func (ld *leaderLoop) run() {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	var term uint64 // in which this node leads; 0: it does not
+	var term uint64 // the term in which this node leads, or 0
 	for {
 		now := uint64(0)
 		if ld.cluster.isLeader() {
@@ -56,7 +57,7 @@ func (ld *leaderLoop) run() {
 				ld.endLeading()
 			}
 			if now != 0 && !ld.beginLeading(now) {
-				now = 0 // lost it again; look once more
+				now = 0 // leadership was lost again; check again in the next iteration
 			}
 			term = now
 			ld.cluster.notify()
@@ -76,11 +77,12 @@ func (ld *leaderLoop) run() {
 	}
 }
 
-// beginLeading lets writes in behind the term's first command and waits until
-// that is applied. It returns false when leadership was lost meanwhile.
+// beginLeading proposes the first command of the term, admits writes after it, and waits until the
+// command is applied. It then starts the work that only the leader does. It returns false if
+// leadership was lost in the meantime.
 func (ld *leaderLoop) beginLeading(term uint64) bool {
 	ld.transport.SetLeading(true)
-	ld.reports.clear() // one that came in as a former term ended would show who is there as dead
+	ld.reports.clear() // a late report from an earlier term would make a live member look dead
 	ld.verifier.trustOwnState()
 	entry := command.Append(command.NewEntry(0), &command.Term{})
 	stamp, wall := ld.cluster.stamp()
@@ -103,6 +105,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 	return true
 }
 
+// endLeading stops the work that beginLeading started.
 func (ld *leaderLoop) endLeading() {
 	ld.group.End()
 	ld.timers.End()

@@ -16,9 +16,18 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// transferTimeout bounds a transfer that was asked for: a voter that does not take over
-// in this time is not asked again.
+// transferTimeout is how long a leadership transfer is retried, if an operator or the leader
+// priority asked for it.
 const transferTimeout = 3 * time.Second
+
+// electionWait is how long a voter is given to respond to TimeoutNow, and then to win the
+// election.
+const electionWait = 300 * time.Millisecond
+
+// briefTransferTimeout is the timeout of a leadership transfer that is caused by a disk
+// problem, a faulty link or a stalled state machine. It limits how long the transfer blocks
+// writes.
+const briefTransferTimeout = 2 * time.Second
 
 // handover transfers leadership, and decides which voters are eligible to lead.
 type handover struct {
@@ -45,7 +54,7 @@ type handover struct {
 		raftStuck() error
 	}
 
-	// transferring holds one: who hands leadership over.
+	// transferring is a semaphore of capacity 1 that is held during a leadership transfer.
 	transferring  chan struct{}
 	leaving       atomic.Bool // set by Leave
 	transferCount atomic.Uint64
@@ -66,7 +75,7 @@ func (ho *handover) answerTransfer(ctx context.Context, to []byte) ([]byte, erro
 		return nil, err
 	}
 	if target == ho.id {
-		return nil, nil // it leads already
+		return nil, nil // the target is already the leader
 	}
 	if others, _ := ho.cluster.voters(); len(others) == 0 {
 		return nil, command.ErrNoTarget.With("there is no other voter")
@@ -76,14 +85,14 @@ func (ho *handover) answerTransfer(ctx context.Context, to []byte) ([]byte, erro
 	return nil, ho.transferLeadership(ctx, target)
 }
 
-// transferTarget finds the voter meant by an id or a name; empty means any. What
-// could not take over at once is refused here: Raft itself would depose the leader
-// for a learner, or for a member that lacks entries.
+// transferTarget resolves a member's ID or name to the ID of a voter. An empty string means any
+// voter, and is returned unchanged. It rejects a member that could not take over at once, because
+// Raft would otherwise depose the leader in favor of a learner or of a member that lacks entries.
 func (ho *handover) transferTarget(ctx context.Context, to string) (id string, err error) {
 	if to == "" {
 		return "", nil
 	}
-	// A new leader has heard from nobody yet.
+	// Retry for a while, because a new leader has not received any reports yet.
 	for deadline := time.Now().Add(2 * reportGrace); ; {
 		h, err := ho.health.leaderHealth()
 		if err != nil {
@@ -97,7 +106,7 @@ func (ho *handover) transferTarget(ctx context.Context, to string) (id string, e
 		case !m.Voter:
 			return "", command.ErrNoTarget.With("%s is not a voter", m.Name)
 		case m.Disk == command.DiskFull && ho.disk.Disk().State != command.DiskFull:
-			// It would refuse writes, and hand back.
+			// The target would reject writes and transfer leadership back.
 			return "", command.ErrNoTarget.With("the disk of %s is full", m.Name)
 		case m.Healthy:
 			return m.ID, nil
@@ -116,7 +125,7 @@ func (ho *handover) StepDown(ctx context.Context) error {
 		return nil
 	}
 	if others, _ := ho.cluster.voters(); len(others) == 0 {
-		return nil // nobody to hand over to
+		return nil // there is no other voter to take over
 	}
 	if err := ho.disk.raftStuck(); err != nil {
 		return err
@@ -126,20 +135,22 @@ func (ho *handover) StepDown(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil // somebody else leads
+	return nil // another node has become the leader
 }
 
-// transferLeadership gives leadership to a voter, "" for the one that suits best, and returns
-// when it leads. Writes under way are finished first; those that arrive meanwhile
-// wait and go to the new leader: none fails. A voter has one election timeout to
-// take over, and a busy one misses it: so it is tried until ctx ends, with the writes
-// let in in between.
+// transferLeadership transfers leadership to the voter to, or to the best candidate if to is "",
+// and returns once that voter leads. No write fails because of the transfer: writes in flight
+// finish first, and new writes wait and then go to the new leader.
 //
-// Errors: command.ErrNotLeader, this node leads no longer, and not by what it did
-// here; command.ErrNoTarget, nobody took over.
+// The target has one election timeout to take over, which a busy voter can miss. The transfer is
+// therefore retried until ctx is done, and writes are admitted between the attempts.
+//
+// It returns command.ErrNotLeader if this node lost leadership for another reason or a different
+// voter won, and command.ErrNoTarget if no voter took over.
 func (ho *handover) transferLeadership(ctx context.Context, to string) error {
 	select {
-	case ho.transferring <- struct{}{}: // one at a time: the next would let writes in again
+	// Only one transfer runs at a time, because a second one would admit writes again.
+	case ho.transferring <- struct{}{}:
 		defer func() { <-ho.transferring }()
 	case <-ctx.Done():
 		return command.ErrNoTarget.With("another transfer is under way")
@@ -168,10 +179,10 @@ func (ho *handover) transferLeadership(ctx context.Context, to string) error {
 	return command.ErrNotLeader
 }
 
-// transferTo tries once to give leadership to a voter. Unless it returns nil this node goes on
-// as it was.
+// transferTo makes one attempt to transfer leadership to target. If it returns an error, this node
+// is still the leader and accepts writes again.
 func (ho *handover) transferTo(ctx context.Context, target string) error {
-	err := ho.awaitLog(ctx, target) // before writes are held for it
+	err := ho.awaitLog(ctx, target) // let the target catch up before blocking writes
 	if err == nil {
 		err = ho.finishWrites(ctx)
 	}
@@ -186,9 +197,9 @@ func (ho *handover) transferTo(ctx context.Context, target string) error {
 	return err
 }
 
-// finishWrites keeps writes out and returns when none is under way, or when the applier
-// is stalled or waits for damage to be mended: then they are as good as their entries, which the next
-// leader applies.
+// finishWrites blocks new writes, and waits until no write is in flight. It stops waiting if the
+// state machine is stalled or is waiting for a repair. The writes in flight cannot finish on this
+// node then, but their entries are in the log, and the next leader applies them.
 func (ho *handover) finishWrites(ctx context.Context) error {
 	idle := ho.group.Lock()
 	for {
@@ -206,14 +217,13 @@ func (ho *handover) finishWrites(ctx context.Context) error {
 	}
 }
 
-// electInstead has a voter elected in the place of this node, and returns when this node leads
-// no longer: once the voter has answered that it holds the whole log, it is told to stand for
-// election (Ongaro, Consensus: Bridging Theory and Practice, 3.10). A voter has one election
-// timeout for it.
+// electInstead has target elected, and returns once this node is no longer the leader. It waits
+// until target has acknowledged the whole log, and then sends it TimeoutNow (Ongaro, Consensus:
+// Bridging Theory and Practice, 3.10). The target has one election timeout to take over.
 //
-// The library's own transfer is of no use here. To a voter that does not answer, a second
-// one never ends, and until it does every write is refused, also in later terms
-// (hashicorp/raft issue 696).
+// The leadership transfer of hashicorp/raft cannot be used here. If the target does not respond, a
+// second transfer to it never finishes. Until it does, Raft rejects every write, even in later
+// terms (hashicorp/raft issue 696).
 func (ho *handover) electInstead(ctx context.Context, target string) error {
 	if err := ho.awaitLog(ctx, target); err != nil {
 		return err
@@ -237,7 +247,8 @@ func (ho *handover) electInstead(ctx context.Context, target string) error {
 	}
 }
 
-// awaitLog returns when a voter has answered that it holds the log as it is now.
+// awaitLog waits, for at most Config.Heartbeat, until the voter has acknowledged all entries that
+// are in the log now.
 func (ho *handover) awaitLog(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, ho.cfg.Heartbeat)
 	defer cancel()
@@ -247,14 +258,14 @@ func (ho *handover) awaitLog(ctx context.Context, id string) error {
 	return nil
 }
 
-// awaitLeader returns when it is known who leads after a transfer, and whether it is
-// the voter that was meant; "" means any but this one. Errors: command.ErrNotLeader,
-// it is not; command.ErrNoLeader.
+// awaitLeader waits until the leader after a transfer is known. It returns nil if that leader is
+// want, where "" means any node but this one. It returns command.ErrNotLeader if another voter won,
+// and command.ErrNoLeader if ctx is done first.
 func (ho *handover) awaitLeader(ctx context.Context, want string) error {
 	for {
 		changed := ho.cluster.changes()
 		switch id := ho.cluster.leaderID(); {
-		case id == "", id == ho.id && !ho.cluster.isLeader(): // not yet, or still the old news
+		case id == "", id == ho.id && !ho.cluster.isLeader(): // no leader yet, or stale information
 		case id == want, want == "" && id != ho.id:
 			return nil
 		default:
@@ -269,26 +280,27 @@ func (ho *handover) awaitLeader(ctx context.Context, want string) error {
 	}
 }
 
-// bestCandidate is the voter that suits best to lead next: of those that are fit one whose
-// disk is well, if there is one, with the highest priority, then the most complete
-// one. When none is known to be fit it is the one that is best off. Those that have declined
-// come last. "" when there is no other voter.
+// bestCandidate returns the voter that is best suited to lead next, or "" if there is no other
+// voter. Voters that have declined an earlier attempt come last. Among the eligible voters it
+// prefers a healthy disk, then the highest priority, and then the longest log. If no voter is known
+// to be eligible, it uses the order of transferCandidates.
 func (ho *handover) bestCandidate(declined map[string]bool) string {
-	fit := ho.eligibleVoters()
-	if len(fit) == 0 {
-		// Where this node's contents are wrong, all others differ: then any of them.
+	eligible := ho.eligibleVoters()
+	if len(eligible) == 0 {
+		// If this node's own state is wrong, every other voter appears to have diverged, and
+		// transferCandidates is empty. Any voter will do then.
 		others, _ := ho.cluster.voters()
 		others = append(ho.transferCandidates(), others...)
 		slices.SortStableFunc(others, func(a, b string) int { return lastIf(declined[a], declined[b]) })
 		return append(others, "")[0]
 	}
-	return slices.MinFunc(fit, func(a, b transferCandidate) int {
+	return slices.MinFunc(eligible, func(a, b transferCandidate) int {
 		return cmp.Or(lastIf(declined[a.id], declined[b.id]), lastIf(!a.diskHealthy, !b.diskHealthy),
 			cmp.Compare(b.priority, a.priority), cmp.Compare(b.lastIndex, a.lastIndex), strings.Compare(a.id, b.id))
 	}).id
 }
 
-// lastIf orders two by whether something speaks against them.
+// lastIf is a comparison function that sorts false before true.
 func lastIf(a, b bool) int {
 	switch {
 	case a == b:
@@ -304,28 +316,28 @@ type transferCandidate struct {
 	id          string
 	priority    int
 	lastIndex   uint64
-	diskHealthy bool // its disk is
+	diskHealthy bool // whether the voter's disk is healthy
 }
 
-// eligibleVoters are the other voters that could take over at once, as this leader knows
-// them: they reported just now, hold nearly all of the log, and can write to it. Their
-// contents are not known to be wrong, and their links are no worse than this node's.
+// eligibleVoters returns the other voters that could take over at once, according to this leader.
+// Such a voter has reported recently, has nearly the whole log, and can append to it. Its state is
+// not known to have diverged, and its links reach at least as many voters as this node's do.
 func (ho *handover) eligibleVoters() []transferCandidate {
 	h, err := ho.health.leaderHealth()
 	if err != nil {
 		return nil
 	}
-	var fit []transferCandidate
+	var eligible []transferCandidate
 	links := ho.cluster.links()
 	for _, m := range h.Members {
 		if links.Reach(m.ID) < links.Reach(ho.id) {
 			continue
 		}
 		if r, reported := ho.reports.get(m.ID); reported && m.Voter && m.Healthy && r.differs == 0 && !r.Disk.Down() && m.ID != ho.id {
-			fit = append(fit, transferCandidate{id: m.ID, priority: r.Priority, lastIndex: m.LastIndex, diskHealthy: r.Disk.Well()})
+			eligible = append(eligible, transferCandidate{id: m.ID, priority: r.Priority, lastIndex: m.LastIndex, diskHealthy: r.Disk.Well()})
 		}
 	}
-	return fit
+	return eligible
 }
 
 // inTransfer reports whether a leadership transfer is in progress.
@@ -350,8 +362,8 @@ func (ho *handover) MayLead() bool {
 	return ho.cluster.isVoter()
 }
 
-// transferCandidates lists the other voters, those first that are best off to lead. Those whose
-// disk is down are left out.
+// transferCandidates returns the other voters, sorted by candidateRank with the best first. It
+// omits voters whose disk is down or whose state differs from this node's.
 func (ho *handover) transferCandidates() []string {
 	others, _ := ho.cluster.voters()
 	others = slices.DeleteFunc(others, func(id string) bool {
@@ -362,7 +374,9 @@ func (ho *handover) transferCandidates() []string {
 	return others
 }
 
-// candidateRank ranks a voter: 0 is as well off as can be known.
+// candidateRank ranks a voter as the next leader. Lower is better, and 0 is the best rank. The
+// penalties are, from largest to smallest: an unhealthy disk, a shorter log than this node's, not
+// being caught up, and not having reported.
 func (ho *handover) candidateRank(id string) int {
 	r, ok := ho.reports.get(id)
 	rank := 0
@@ -375,13 +389,13 @@ func (ho *handover) candidateRank(id string) int {
 	return rank
 }
 
-// sendTimeoutNow has a voter stand for election.
+// sendTimeoutNow tells a voter to start an election, and waits up to electionWait for its response.
 func (ho *handover) sendTimeoutNow(id string) error {
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ho.id), Addr: []byte(ho.id),
 	}}
 	done := make(chan error, 1)
-	go func() { // ends with the transport's own limit
+	go func() { // exits when the transport's own timeout expires, at the latest
 		var resp raft.TimeoutNowResponse
 		done <- ho.transport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), req, &resp)
 	}()
@@ -393,7 +407,8 @@ func (ho *handover) sendTimeoutNow(id string) error {
 	}
 }
 
-// yieldLeadership hands leadership over, if this node leads and another voter can.
+// yieldLeadership steps down if this node leads and there is another voter. It gives up after
+// yieldTimeout.
 func (ho *handover) yieldLeadership(ctx context.Context) error {
 	if !ho.cluster.isLeader() {
 		return nil

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// silence is a transport on which replication to one member gets no answer, as to one that
-// is away, while everything else goes on.
+// silence is a transport that blocks replication to one member, as if that member did not respond.
+// Heartbeats and all other traffic still pass.
 type silence struct {
 	node.Transport
 	to    atomic.Pointer[memberProgress]
@@ -40,9 +40,9 @@ func (s *silence) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args 
 	return s.Transport.AppendEntries(id, addr, args, resp)
 }
 
-// A voter may fall silent at the moment at which it is to take over, and be tried again. The
-// others go on, and who leads then, or again later, takes writes.
-func TestWritesGoOnAfterTransfersToAVoterThatFellSilent(t *testing.T) {
+// A voter may stop responding just when it should take over, so that the transfer is attempted
+// repeatedly. Writes must still succeed afterwards, whichever voter leads.
+func TestTransferLeader_WritesContinueAfterTargetStopsResponding(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		silences := map[*memberProgress]*silence{}
 		c := newClusterOf(t, func(cfg *node.Config) { cfg.Heartbeat = 300 * time.Millisecond }, func(m *memberProgress) {
@@ -61,11 +61,11 @@ func TestWritesGoOnAfterTransfersToAVoterThatFellSilent(t *testing.T) {
 			}
 		})
 		defer end()
-		for m, s := range silences { // whoever leads
+		for m, s := range silences { // block replication from any voter that may lead
 			s.to.Store(target)
 			m.tr.CloseStreamsTo(target.id.ID)
 		}
-		leader.mustPut("while", "it is silent") // which it lacks now
+		leader.mustPut("while", "it is silent") // the target does not get this entry
 		if err := leader.n.Load().TransferLeader(c.bounded(), target.name); !errors.Is(err, command.ErrNoTarget) {
 			t.Errorf("a silent voter took over: %v", err)
 		}

@@ -18,32 +18,36 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
-// The watchdog looks at what the leader's Raft achieves, not at what it believes. A member
-// that answers must come further with the log, and a leader whom a majority answers must
-// commit what it is given. Where that stands still nothing else would notice: heartbeats go
-// on, so nobody holds an election. What it does about it goes one step further each time:
+// The watchdog checks that the leader's Raft instance actually makes progress. The log of a member
+// that responds must advance, and a leader to which a majority responds must commit its entries.
+// Nothing else would notice such a stall: heartbeats continue, so no election takes place. The
+// watchdog escalates in steps for as long as the stall lasts:
 //
-//  1. the connections are closed, and Raft begins anew on others;
-//  2. the Raft instance is replaced: a member takes what it lacks as a copy and starts
-//     again, and so does a leader, once another voter was told to lead;
-//  3. where a member still comes no further, another voter leads. For one member no voter
-//     gives leadership up twice within an hour.
+//  1. It closes the connections, so that Raft opens new ones.
+//  2. It has the Raft instance replaced. A stalled member fetches the missing data by state
+//     transfer and restarts. A stalled leader tells another voter to start an election and
+//     restarts.
+//  3. If a member still makes no progress, it transfers leadership. A voter gives up leadership at
+//     most once an hour for the same member.
 
-// A leader whose requests are lost, on links that pass their probes, has another voter elected. The
-// entries that did not get through are dropped then, so they hold up no later write.
+// If the leader's requests are lost on links that pass their probes, the watchdog has another voter
+// elected. The entries that did not get through are then discarded, so they do not block later
+// writes.
 //
-// A leader may also commit entries and fail to apply them, so that no write gets its result. If
-// another voter has applied more, leadership is transferred to that voter.
+// A leader may also commit entries but fail to apply them, so that no write gets its result. If
+// another voter has applied more, the watchdog transfers leadership to that voter.
 
-// memberStallHeartbeats is how many election timeouts a member may make no progress before each step.
-// The leader itself gets leaderPatience, since all writes wait for it.
+// memberStallHeartbeats is the number of heartbeat timeouts for which a member may make no progress
+// before each step of the watchdog. leaderStallHeartbeats is the same limit for the leader. It is
+// lower because all writes wait for the leader.
 const memberStallHeartbeats, leaderStallHeartbeats = 3, 2
 
-// watchdogMaxPause bounds the pause between two steps that change nothing, which doubles
-// behind the last one.
-const watchdogMaxPause = 5 * time.Minute
+// maxStepDelay is the longest delay between two steps for the same stall. After the third step, the
+// delay doubles each time.
+const maxStepDelay = 5 * time.Minute
 
-const yieldAgain = time.Hour
+// minYieldInterval is the minimum time between two leadership transfers for the same member.
+const minYieldInterval = time.Hour
 
 // watchdog runs on the leader, and acts when replication, commits or the state machine stall
 // although the members respond.
@@ -72,28 +76,31 @@ type watchdog struct {
 		transferLeadership(ctx context.Context, to string) error
 	}
 
-	steps atomic.Uint64 // that were taken
-	// applyStalled is set while leadership is transferred because this node applies nothing.
+	steps atomic.Uint64 // number of steps taken
+	// applyStalled is set while leadership is being transferred because this node's state machine
+	// is stalled.
 	applyStalled atomic.Bool
-	// lostAt is when leadership was last given up because requests were lost.
+	// lostAt is when this node last gave up leadership because its requests were lost.
 	lostAt atomic.Pointer[time.Time]
 
-	mu      sync.Mutex
-	stalls  map[string]*stall    // guarded by mu; by member, and this node's own id where nothing is committed
-	yielded map[string]time.Time // guarded by mu; when leadership was last given up for a member
+	mu sync.Mutex
+	// stalls is keyed by member ID. A leader that commits nothing is recorded under its own ID; see
+	// also applyStall and lossStall. Guarded by mu.
+	stalls map[string]*stall
+	// yielded holds when leadership was last given up because of each member. Guarded by mu.
+	yielded map[string]time.Time
 }
 
-// stall is a time in which something has come no further.
+// stall describes a period in which a member or the leader has made no progress.
 type stall struct {
-	term, index uint64    // where it stands
-	since       time.Time // it stands there
-	steps       int       // taken since then
-	next        time.Time // not before this the next one
-	busy        bool      // a step is under way
+	term, index uint64    // the position that does not advance
+	since       time.Time // when the stall began
+	steps       int       // number of steps taken so far
+	next        time.Time // the earliest time for the next step
+	busy        bool      // whether a step is running
 }
 
-// run looks after the members' progress, and the leader's own, until the node
-// stops.
+// run checks the progress of the members and of this node while it leads, until the node stops.
 func (wd *watchdog) run() {
 	retry.Every(wd.ctx, wd.cfg.Heartbeat/4, func() {
 		if term := wd.cluster.CurrentTerm(); wd.cluster.isLeader() && !wd.disk.Disk().State.Down() {
@@ -110,26 +117,28 @@ func (wd *watchdog) forget() {
 	wd.stalls = nil
 }
 
-// checkProgress looks at all members once, as the leader of a term. While the leader itself
-// commits nothing that comes first: what is done for members moves what it is judged by.
+// checkProgress checks this node, which leads in term, and all members once. While the leader
+// itself commits nothing, no step is taken for a member, because such a step would disturb the
+// signals by which the leader's stall is detected.
 func (wd *watchdog) checkProgress(term uint64) {
 	now, commit, last := time.Now(), wd.cluster.CommitIndex(), wd.cluster.LastIndex()
 	answering, voters, moving, losing := 1, 1, false, false
-	var behind []memberProgress
+	var behind []memberPosition
 	links := wd.cluster.links()
 	for _, s := range wd.cluster.servers() {
 		id := string(s.ID)
 		if id == wd.id {
 			continue
 		}
-		_, faulty := links.Fault(wd.id, id) // no restart would repair that
+		_, faulty := links.Fault(wd.id, id) // a restart would not repair a faulty link
 		answers := wd.isResponsive(id, now) && !faulty
 		r := wd.transport.Replication(id)
 		if r.Term != term {
 			r.Index = 0
 		}
-		// A request on its way may take its time, unless earlier ones were rejected again and again.
-		// While requests are lost, no restart would help.
+		// A request in flight may take a long time, so it counts as progress unless earlier
+		// requests were rejected repeatedly. A failing request counts too, because a restart does
+		// not help while requests are lost.
 		moves := r.Busy && r.Refusals < 3 || r.Failure != ""
 		if answers && s.Suffrage == raft.Voter && r.Failure != "" && r.Index <= commit {
 			losing = true
@@ -141,13 +150,13 @@ func (wd *watchdog) checkProgress(term uint64) {
 				answering++
 			}
 		}
-		behind = append(behind, memberProgress{id, r.Index, answers && r.Index < last && !moves})
+		behind = append(behind, memberPosition{id, r.Index, answers && r.Index < last && !moves})
 	}
 	losing = losing && wd.availability.results(now).stalled > leaderStallHeartbeats*wd.cfg.Heartbeat && !wd.raftLog.IsWriting(commit+1)
 	wd.observe(lossStall, term, commit, losing && wd.lostMajority(term, commit), now, 0, wd.yieldForLoss)
-	moving = moving || wd.raftLog.IsWriting(commit+1) // who watches the disk knows what is too long
+	moving = moving || wd.raftLog.IsWriting(commit+1) // diskMonitor handles a slow append
 	stalled := answering > voters/2 && !moving && (commit < last || wd.group.FailedWithin(wd.cfg.Heartbeat))
-	wd.observe(wd.id, term, commit, stalled, now, leaderStallHeartbeats*wd.cfg.Heartbeat, wd.renewLeader)
+	wd.observe(wd.id, term, commit, stalled, now, leaderStallHeartbeats*wd.cfg.Heartbeat, wd.unblockLeader)
 	applied, _ := wd.state.Applied()
 	overtaken := applied < commit && wd.voterAhead(applied) != ""
 	wd.observe(applyStall, term, applied, overtaken, now, leaderStallHeartbeats*wd.cfg.Heartbeat, wd.transferForApply)
@@ -159,15 +168,16 @@ func (wd *watchdog) checkProgress(term uint64) {
 	}
 }
 
-// These are the keys in watchdog.stalls for a leader that applies nothing, and for one whose
-// requests are lost. No member has such an id.
+// applyStall and lossStall are the keys in watchdog.stalls for a leader that applies nothing, and
+// for a leader whose requests are lost. Neither can be a member's ID.
 const applyStall, lossStall = "", " "
 
-// lossMemory is for how long a node whose requests were lost stands back in elections.
+// lossMemory is how long a node whose requests were lost is the last choice as a candidate in
+// forced elections.
 const lossMemory = time.Minute
 
-// lostMajority reports whether requests are lost on their way to so many voters that the others
-// are no majority.
+// lostMajority reports whether requests to so many voters are lost that the remaining voters are
+// not a majority.
 func (wd *watchdog) lostMajority(term, commit uint64) bool {
 	links := wd.cluster.links()
 	lost := 0
@@ -180,7 +190,8 @@ func (wd *watchdog) lostMajority(term, commit uint64) bool {
 	return len(links.Voters)-lost < links.Majority()
 }
 
-// yieldForLoss tells the voter with the longest log to stand for election.
+// yieldForLoss tells the voter with the longest log to start an election. It skips voters that are
+// isolated by faulty links.
 func (wd *watchdog) yieldForLoss(string, int) {
 	candidates := wd.handover.transferCandidates()
 	slices.SortStableFunc(candidates, func(a, b string) int {
@@ -198,16 +209,18 @@ func (wd *watchdog) yieldForLoss(string, int) {
 			break
 		}
 	}
-	retry.Sleep(wd.ctx, wd.cfg.Heartbeat) // the election takes a moment
+	retry.Sleep(wd.ctx, wd.cfg.Heartbeat) // give the election time to finish
 }
 
-// losesRequests reports whether this node has lately given up leadership for lost requests.
+// losesRequests reports whether this node has given up leadership within lossMemory because its
+// requests were lost.
 func (wd *watchdog) losesRequests() bool {
 	at := wd.lostAt.Load()
 	return at != nil && time.Since(*at) < lossMemory
 }
 
-// voterAhead returns a voter that could lead and has applied more than the given index, if any.
+// voterAhead returns a voter that is eligible to lead and has applied more than the given index, or
+// "" if there is none.
 func (wd *watchdog) voterAhead(applied uint64) string {
 	for _, v := range wd.handover.eligibleVoters() {
 		if r, ok := wd.reports.get(v.id); ok && r.Applied > applied {
@@ -234,8 +247,9 @@ func (wd *watchdog) transferForApply(string, int) {
 	}
 }
 
-// memberProgress is where the log of one ends, and whether that is to be further.
-type memberProgress struct {
+// memberPosition holds the last index that a member has acknowledged, and whether the member is
+// stalled there.
+type memberPosition struct {
 	id      string
 	index   uint64
 	stalled bool
@@ -243,15 +257,16 @@ type memberProgress struct {
 
 func (wd *watchdog) stallTimeout() time.Duration { return memberStallHeartbeats * wd.cfg.Heartbeat }
 
-// isResponsive reports whether a member was heard just now, and could take entries.
+// isResponsive reports whether a member has been heard from recently and is able to accept entries.
 func (wd *watchdog) isResponsive(id string, now time.Time) bool {
 	link := wd.transport.Link(id)
 	r, ok := wd.reports.get(id)
 	return now.Sub(link.LastContact) < wd.cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
 }
 
-// observe takes in where somebody stands, and whether that is to be further. When it has been
-// nowhere else for patience, the next step is taken.
+// observe records the position of the subject id, and whether it is stalled there. Once the subject
+// has been stalled at the same term and index for the length of the timeout, observe calls step in
+// a new goroutine, with the number of the step counted from 1.
 func (wd *watchdog) observe(id string, term, index uint64, stalled bool, now time.Time, timeout time.Duration, step func(id string, step int)) {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
@@ -274,12 +289,13 @@ func (wd *watchdog) observe(id string, term, index uint64, stalled bool, now tim
 			wd.mu.Lock()
 			defer wd.mu.Unlock()
 			s.busy = false
-			s.next = time.Now().Add(min(timeout<<max(s.steps-3, 0), watchdogMaxPause))
+			s.next = time.Now().Add(min(timeout<<max(s.steps-3, 0), maxStepDelay))
 		}()
 	}
 }
 
-// withoutProgress is for how long a member has come no further though it answers.
+// withoutProgress returns how long a responsive member has made no progress, or 0 if it is not
+// stalled.
 func (wd *watchdog) withoutProgress(id string) time.Duration {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
@@ -289,7 +305,8 @@ func (wd *watchdog) withoutProgress(id string) time.Duration {
 	return 0
 }
 
-// stalled is that time, 0 when it is not long.
+// stalled is like withoutProgress, but returns 0 until the stall has lasted longer than the timeout
+// for members.
 func (wd *watchdog) stalled(id string) time.Duration {
 	if t := wd.withoutProgress(id); t > wd.stallTimeout()+4*wd.transport.RoundTrip(id) {
 		return t
@@ -297,7 +314,7 @@ func (wd *watchdog) stalled(id string) time.Duration {
 	return 0
 }
 
-// unblockMember takes a step for a member that answers and comes no further.
+// unblockMember takes the given step for a member that responds but makes no progress.
 func (wd *watchdog) unblockMember(id string, step int) {
 	log := wd.log.With("member", id, "for", wd.stalled(id).Round(time.Millisecond))
 	var err error
@@ -323,11 +340,12 @@ func (wd *watchdog) unblockMember(id string, step int) {
 	}
 }
 
-// mayYield reports whether leadership may be given up for a member, and notes that it is.
+// mayYield reports whether this node may give up leadership because of the given member, and if so
+// records that it does.
 func (wd *watchdog) mayYield(id string) bool {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
-	if at, before := wd.yielded[id]; before && time.Since(at) < yieldAgain {
+	if at, before := wd.yielded[id]; before && time.Since(at) < minYieldInterval {
 		return false
 	}
 	if wd.yielded == nil {
@@ -337,8 +355,8 @@ func (wd *watchdog) mayYield(id string) bool {
 	return true
 }
 
-// renewLeader takes a step for this node, which leads and commits nothing.
-func (wd *watchdog) renewLeader(_ string, step int) {
+// unblockLeader takes the given step for this node, which leads but commits nothing.
+func (wd *watchdog) unblockLeader(_ string, step int) {
 	others, _ := wd.cluster.voters()
 	if step == 1 {
 		wd.log.Error("nothing is committed though a majority answers: connections are made anew")
@@ -356,8 +374,8 @@ func (wd *watchdog) renewLeader(_ string, step int) {
 	wd.Restart("it led and committed nothing")
 }
 
-// answerRestart serves methodStartAnew: the leader's log does not reach this member. It
-// takes a copy of what it lacks, and is started again with that.
+// answerRestart serves methodRestart, which the leader sends when replication to this member is
+// stalled. The member fetches the missing data by state transfer, and then restarts.
 func (wd *watchdog) answerRestart(ctx context.Context, from string) error {
 	if from != wd.cluster.leaderID() {
 		return errors.New("only the leader may ask that")
@@ -372,7 +390,8 @@ func (wd *watchdog) answerRestart(ctx context.Context, from string) error {
 	return nil
 }
 
-// isApplyStalled reports whether leadership is being transferred because this node applies nothing.
+// isApplyStalled reports whether leadership is being transferred because this node's state machine
+// is stalled.
 func (wd *watchdog) isApplyStalled() bool { return wd.applyStalled.Load() }
 
 // prune forgets the nodes for which gone returns true.

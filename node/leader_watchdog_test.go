@@ -13,24 +13,24 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// These tests bring back what hashicorp/raft gets stuck in, with what Holdfast does against
-// each left out: the watchdog has to see that something stands still, and set it going.
+// These tests reproduce situations in which hashicorp/raft gets stuck, bypassing Holdfast's
+// specific workaround for each. The watchdog must detect the stall and resolve it.
 
-// impatient lets the watchdog act soon.
-func impatient(cfg *node.Config) { cfg.Heartbeat = 300 * time.Millisecond }
+// shortHeartbeat shortens the heartbeat timeout, so that the watchdog acts sooner.
+func shortHeartbeat(cfg *node.Config) { cfg.Heartbeat = 300 * time.Millisecond }
 
-// unblocked is how many steps the watchdogs of a cluster took.
-func (c *cluster) unblocked() (steps uint64) {
+// watchdogSteps returns the total number of steps that the cluster's watchdogs have taken.
+func (c *cluster) watchdogSteps() (steps uint64) {
 	for _, m := range c.members {
 		steps += m.n.Load().Counts().Unblocked
 	}
 	return steps
 }
 
-func TestALeaderThatRefusesAllWritesIsReplaced(t *testing.T) {
+func TestWatchdog_RestartsLeaderThatRejectsAllWrites(t *testing.T) {
 	t.Parallel()
 	silences := map[*memberProgress]*silence{}
-	c := newClusterOf(t, impatient, func(m *memberProgress) {
+	c := newClusterOf(t, shortHeartbeat, func(m *memberProgress) {
 		m.wrapTransport = func(tr node.Transport) node.Transport {
 			silences[m] = &silence{Transport: tr, ended: make(chan struct{})}
 			return silences[m]
@@ -39,7 +39,7 @@ func TestALeaderThatRefusesAllWritesIsReplaced(t *testing.T) {
 	leader := c.leader()
 	target := c.followersOf(leader)[0]
 	speak := sync.OnceFunc(func() { close(silences[leader].ended) })
-	t.Cleanup(speak) // or the leader's Raft never ends
+	t.Cleanup(speak) // otherwise the leader's Raft instance cannot shut down
 	silences[leader].to.Store(target)
 	leader.tr.CloseStreamsTo(target.id.ID)
 	leader.mustPut("while", "it is silent")
@@ -51,8 +51,8 @@ func TestALeaderThatRefusesAllWritesIsReplaced(t *testing.T) {
 		}
 		return time.Since(last) > 100*time.Millisecond
 	})
-	// Raft's flag of the transfer outlives the term. On a busy machine another voter may lead
-	// before anybody has noticed.
+	// Raft's transfer-in-progress flag outlives the term. On a busy machine, another voter may
+	// become the leader before the watchdog has noticed the stall.
 	other := c.followersOf(leader)[1]
 	if err := other.n.Load().TransferLeader(c.bounded(), other.name); err != nil {
 		t.Fatal(err)
@@ -72,17 +72,17 @@ func TestALeaderThatRefusesAllWritesIsReplaced(t *testing.T) {
 	})
 	speak()
 	leader.stop()
-	leader.startTurning()
+	leader.startWithRestarts()
 	c.level()
 }
 
-// stuckPipelines is a transport whose pipelines to one member take nothing more, until the
+// stuckPipelines is a transport whose replication pipelines to one member block until the
 // connections are closed.
 type stuckPipelines struct {
 	node.Transport
 
-	mu     sync.Mutex      // guards what follows
-	to     *memberProgress // nil: none
+	mu     sync.Mutex      // guards the fields below
+	to     *memberProgress // the blocked member, or nil
 	closed chan struct{}
 }
 
@@ -127,39 +127,39 @@ func (p stuckPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft
 	return p.AppendPipeline.AppendEntries(args, resp)
 }
 
-func TestAFollowerThatGetsNothingMoreIsReachedAnew(t *testing.T) {
+func TestWatchdog_ReconnectsToStalledFollower(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		wires := map[*memberProgress]*stuckPipelines{}
-		c := newClusterOf(t, impatient, func(m *memberProgress) {
+		c := newClusterOf(t, shortHeartbeat, func(m *memberProgress) {
 			m.wrapTransport = func(tr node.Transport) node.Transport {
 				wires[m] = &stuckPipelines{Transport: tr}
 				return wires[m]
 			}
 		})
-		for try := 1; c.unblocked() == 0; try++ {
+		for try := 1; c.watchdogSteps() == 0; try++ {
 			leader := c.leader()
 			c.level()
 			wires[leader].stick(c.followersOf(leader)[0])
 			c.write("k", fmt.Sprint(try))
 			c.level()
 			wires[leader].release()
-			if c.unblocked() == 0 && c.leader() == leader { // else another one has sent it
+			if c.watchdogSteps() == 0 && c.leader() == leader { // a new leader may have sent the entry
 				t.Fatal("nobody saw that it stood still")
 			}
 		}
 	})
 }
 
-func TestAMemberThatRefusesTheLogTakesACopy(t *testing.T) {
+func TestWatchdog_MemberThatRejectsEntriesGetsStateTransfer(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := newCluster(t, impatient)
-		e := c.prepare("e1", "east", command.RoleLearner, impatient)
+		c := newCluster(t, shortHeartbeat)
+		e := c.prepare("e1", "east", command.RoleLearner, shortHeartbeat)
 		e.noHoldsEntry = true
 		e.start()
 		e.waitJoined()
 		c.abandoned(e, 3)
 		e.start()
-		e.startAgain()
+		e.awaitRestart()
 		c.level()
 	})
 }
@@ -171,32 +171,32 @@ func TestWatchdog_LeaderThatAppliesNothingTransfersLeadership(t *testing.T) {
 		gates[old.name].close()
 		defer gates[old.name].open()
 		writesResume(t, c.others(old)...)
-		old.says(notReady, "behind the leader")
+		old.waitForReason(notReady, "behind the leader")
 	})
 }
 
-// A disk may take seconds for large values, longer than those of others. Whether it takes too
-// long says who watches the disk.
-func TestALeaderWhoseDiskIsAtWorkIsLeftAlone(t *testing.T) {
+// The leader's disk may need seconds for large values, and be slower than the other disks. It is
+// diskMonitor, not the watchdog, that decides whether that is too long.
+func TestWatchdog_IgnoresLeaderWithBusyDisk(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		disks := map[*memberProgress]*fakeDisk{}
-		c := newClusterOf(t, impatient, func(m *memberProgress) { disks[m] = m.onFakeDisk() })
+		c := newClusterOf(t, shortHeartbeat, func(m *memberProgress) { disks[m] = m.onFakeDisk() })
 		c.level()
 		leader := c.leader()
-		steps := c.unblocked()
+		steps := c.watchdogSteps()
 		disks[leader].work()
 		written := make(chan error, 1)
 		go func() {
 			_, err := leader.put("large", "1")
 			written <- err
 		}()
-		for end := time.Now().Add(1500 * time.Millisecond); time.Now().Before(end) && c.unblocked() == steps; time.Sleep(5 * time.Millisecond) {
+		for end := time.Now().Add(1500 * time.Millisecond); time.Now().Before(end) && c.watchdogSteps() == steps; time.Sleep(5 * time.Millisecond) {
 		}
 		disks[leader].answer()
 		if err := <-written; err != nil {
 			t.Error(err)
 		}
-		if took := c.unblocked() - steps; took > 0 {
+		if took := c.watchdogSteps() - steps; took > 0 {
 			t.Errorf("the watchdog took %d steps", took)
 		}
 	})

@@ -12,13 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-type joined struct {
-	ClusterID string `json:"cluster_id"`
-	Epoch     uint64 `json:"epoch"`
-	// RefusedBy is the leader, when it has seen that the disk of who asks went back.
-	RefusedBy *command.Member `json:"refused_by,omitempty"`
-}
-
 // roster runs on the leader, and adds and removes members, one at a time.
 type roster struct {
 	*env
@@ -46,11 +39,20 @@ type roster struct {
 	}
 	router *router
 
-	turn chan struct{} // holds one: who may change the members
+	turn chan struct{} // semaphore of capacity 1; see lockMembers
 }
 
-// handleJoin lets a member in, or updates its entry. Served by the leader; any
-// other node passes the request on to it.
+// joined is the response to a join request.
+type joined struct {
+	ClusterID string `json:"cluster_id"`
+	Epoch     uint64 `json:"epoch"`
+	// RefusedBy is set to the leader if the leader has detected that the requesting node's disk was
+	// rolled back.
+	RefusedBy *command.Member `json:"refused_by,omitempty"`
+}
+
+// handleJoin adds a member to the cluster, or updates its entry in the members table. A node that
+// is not the leader forwards the request to the leader.
 func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
 	if !ro.cluster.isLeader() {
 		leader := ro.cluster.leaderID()
@@ -60,7 +62,8 @@ func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		j.Hops++
 		answer, err := askMember[joined](ctx, ro.transport, leader, methodJoin, j)
 		if errors.As(err, new(interface{ OfPeer() bool })) {
-			// That is between this node and the leader. Who asks would take it for its own refusal, and end.
+			// The handshake between this node and the leader was rejected. Hide that error, or the
+			// joining node would conclude that it was rejected itself, and exit.
 			return joined{}, command.ErrNoLeader.With("%v", err)
 		}
 		return answer, err
@@ -92,8 +95,8 @@ func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
 	return answer, ro.add(ctx, j.Member, former)
 }
 
-// lockMembers waits for its turn to change the members: one at a time, since each
-// looks at them before. unlock gives the turn back.
+// lockMembers acquires the membership lock, and returns the function that releases it. Membership
+// changes run one at a time, because each one is decided from the current members.
 func (ro *roster) lockMembers(ctx context.Context) (unlock func(), err error) {
 	select {
 	case ro.turn <- struct{}{}:
@@ -105,14 +108,14 @@ func (ro *roster) lockMembers(ctx context.Context) (unlock func(), err error) {
 	}
 }
 
-// admit decides whether m may be a member. former is the dead member of the
-// same name that m replaces, empty if there is none.
+// admit returns an error if the node that sent j may not be a member. If the node replaces a dead
+// member of the same name, former is the ID of that member.
 func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, members []command.Member) (former string, err error) {
 	m := j.Member
-	switch barred, err := ro.cluster.isRemoved(m.ID); {
+	switch removed, err := ro.cluster.isRemoved(m.ID); {
 	case err != nil:
 		return "", err
-	case barred:
+	case removed:
 		return "", command.ErrRemoved.With("%s", m.Name)
 	}
 	if j.Datacenter != cluster.Datacenter {
@@ -125,9 +128,9 @@ func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 		return "", err
 	}
 	for _, old := range members {
-		// The same identity at the same address is the member itself. At another
-		// address it has moved, or its data directory was copied: two processes
-		// with one identity could vote twice, so the old one must be gone.
+		// The same ID at the same address is the member itself. The same ID at another address
+		// means that the member has moved, or that its data directory was copied. Two processes
+		// with one ID could vote twice, so the old process must be gone.
 		if old.Name != m.Name || old.ID == m.ID && old.RaftAddr == m.RaftAddr {
 			continue
 		}
@@ -145,8 +148,9 @@ func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	return former, nil
 }
 
-// checkLevel refuses a node that knows fewer commands than the members do. A member may go back to
-// an earlier version for as long as the cluster has written nothing that needs a later one.
+// checkLevel rejects a node whose command level is lower than the cluster's. As an exception, an
+// existing member may be downgraded as long as the cluster has not written anything that needs the
+// higher level.
 func (ro *roster) checkLevel(m command.Member, members []command.Member) error {
 	needed := ro.state.Level()
 	if m.Level < needed && slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID }) {
@@ -162,12 +166,14 @@ func (ro *roster) checkLevel(m command.Member, members []command.Member) error {
 	return nil
 }
 
-// add puts m into the members table and the Raft configuration, in place of
-// former, whose identity never votes again. A new member never votes at once, and who
-// asks to vote no longer may for a moment: autopilot gives and takes votes.
+// add puts m into the members table and the Raft configuration. If former is set, add first removes
+// that member permanently, so that its ID can never vote again.
+//
+// add never changes who votes; autopilot does that later. A new member therefore starts as a
+// non-voter, and a voter that has asked to become a learner keeps its vote for a moment.
 func (ro *roster) add(ctx context.Context, m command.Member, former string) error {
 	if former != "" {
-		if err := ro.canSpare(ctx, former); err != nil {
+		if err := ro.checkQuorumWithout(ctx, former); err != nil {
 			return err
 		}
 		ro.log.Info("replacing a member that is gone", "name", m.Name, "former", former, "now", m.ID)
@@ -193,7 +199,8 @@ func (ro *roster) add(ctx context.Context, m command.Member, former string) erro
 	return raftError(ro.raft.wait(ro.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, ro.cfg.Wait)))
 }
 
-// answerJoin serves methodJoin. A node with a learner's certificate may only ask for itself.
+// answerJoin serves methodJoin. A node with a learner's certificate may send the request only for
+// itself, and only to join as a learner.
 func (ro *roster) answerJoin(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	return answerWith(ctx, req, func(ctx context.Context, j join) (joined, error) {
 		if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Name != from.Name || m.Site != from.Site || m.Role != command.RoleLearner) {
@@ -206,8 +213,8 @@ func (ro *roster) answerJoin(ctx context.Context, from command.Hello, req []byte
 	})
 }
 
-// setMember puts a member into the members table. Errors: those of Propose;
-// command.ErrRemoved.
+// setMember adds or updates an entry in the members table. It returns the errors of Propose, or
+// command.ErrRemoved if the member was permanently removed.
 func (ro *roster) setMember(ctx context.Context, m command.Member) error {
 	res, err := ro.writes.Propose(ctx, &command.MemberSet{Member: m})
 	return cmp.Or(err, res.Err)

@@ -17,33 +17,34 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
-// Autopilot looks after the members while this node leads: it judges their health,
-// gives and takes votes as member_promoter.go decides, and has those removed that have
-// been dead for long. It runs anew in each term of leadership, so nothing of what
-// a former one saw is left, and what it asks for in a term that is over is refused.
+// Autopilot manages the members while this node leads. It assesses their health, promotes and
+// demotes them as package promoter decides, and removes members that have been dead for a long
+// time. Each term of leadership gets a new instance, so no observations carry over from an earlier
+// term. Changes that an instance requests after its term has ended are rejected.
 
-// pilotInterval is how often autopilot looks at the members, and how often it acts. Looking
-// costs no request: members report by themselves.
+// pilotInterval is how often autopilot assesses the members and reconciles the configuration. An
+// assessment sends no requests, because the members report to the leader on their own.
 const pilotInterval = 100 * time.Millisecond
 
-// pilot is autopilot in one term, and what it knows of the members.
+// pilot is the autopilot instance of one term. It implements autopilot.ApplicationIntegration.
 type pilot struct {
 	hm    *healthMonitor
 	term  uint64
-	began time.Duration // steady clock
+	began time.Duration // monotonic time
 	auto  *autopilot.Autopilot
 	ctx   context.Context
 	end   context.CancelFunc
 	// removing is set while a dead member is being removed.
 	removing atomic.Bool
-	// was is each member's health at the look before, kept by NotifyState.
-	was map[raft.ServerID]bool
+	// wasHealthy holds each member's health at the previous assessment. NotifyState maintains it.
+	wasHealthy map[raft.ServerID]bool
 }
 
+// beginPilot starts autopilot for a term in which this node leads.
 func (hm *healthMonitor) beginPilot(term uint64) {
 	p := &pilot{hm: hm, term: term, began: hm.cfg.Clock.Steady()}
 	p.ctx, p.end = context.WithCancel(hm.ctx)
-	// What it does is logged where it is done.
+	// The library's logger is discarded, because this package logs each change where it makes it.
 	p.auto = autopilot.New(&pilotRaft{Raft: hm.raft, p: p}, p, autopilot.WithPromoter(promoter.Promoter{}),
 		autopilot.WithLogger(hclog.NewNullLogger()), autopilot.WithUpdateInterval(pilotInterval), autopilot.WithReconcileInterval(pilotInterval))
 	p.auto.Start(p.ctx)
@@ -54,7 +55,8 @@ func (hm *healthMonitor) beginPilot(term uint64) {
 	})
 }
 
-// endPilot does not wait: a change of the members that is under way ends by itself.
+// endPilot stops autopilot without waiting for it. A membership change that is in progress finishes
+// or fails on its own.
 func (hm *healthMonitor) endPilot() {
 	if p := hm.pilot.Swap(nil); p != nil {
 		p.end()
@@ -71,14 +73,15 @@ func (p *pilot) AutopilotConfig() *autopilot.Config {
 	return &autopilot.Config{
 		CleanupDeadServers:      pilot.CleanupDeadServers,
 		LastContactThreshold:    pilot.LastContactThreshold,
-		MaxTrailingLogs:         min(pilot.MaxTrailingLogs, math.MaxInt64), // it is added to an index
+		MaxTrailingLogs:         min(pilot.MaxTrailingLogs, math.MaxInt64), // avoids an overflow when added to an index
 		MinQuorum:               uint(min(pilot.MinQuorum, math.MaxInt32)),
 		ServerStabilizationTime: pilot.ServerStabilizationTime,
 		Ext:                     pilot,
 	}
 }
 
-// KnownServers implements autopilot.ApplicationIntegration: the members table.
+// KnownServers implements autopilot.ApplicationIntegration. It returns the members in the members
+// table.
 func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 	cluster, members, err := p.hm.cluster.clusterTable()
 	pilot, err2 := p.hm.autopilot()
@@ -111,15 +114,15 @@ func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Auto
 	switch {
 	case srv.IsLeader && p.hm.handover.Unfit() != nil, st.IsDead(pilot):
 		srv.NodeStatus = autopilot.NodeFailed
-	case st.Degraded, !srv.IsLeader && (!heard || r.Disk.Down()): // it is there, and not healthy
+	case st.Degraded, !srv.IsLeader && (!heard || r.Disk.Down()): // not dead, but not healthy either
 		srv.NodeStatus = autopilot.NodeUnknown
 	}
 	return srv
 }
 
-// memberHealth judges a member by its last report. What the leader wrote since then
-// the member cannot have reported, so it is compared with what the leader had then.
-// term is that of the leader's last entry.
+// memberHealth assesses a member from its last report. The report cannot include entries that the
+// leader has written since, so it is compared with the leader's position at the time of the report.
+// term is the term of the leader's last log entry.
 func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autopilot, links linkmap.Map) promoter.Health {
 	st := promoter.Health{Role: m.Role, CaughtUp: true}
 	if m.ID == p.hm.id {
@@ -131,7 +134,7 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 		return st
 	}
 	if p.hm.transport.Link(m.ID).Paused {
-		st.CaughtUp, st.Reason = false, "it is paused" // and meant to be silent
+		st.CaughtUp, st.Reason = false, "it is paused" // its silence is intended
 		return st
 	}
 	r, heard := p.hm.reports.get(m.ID)
@@ -153,19 +156,20 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 		st.Reason = fmt.Sprintf("its log ends in term %d, the leader's in %d", r.LastTerm, term)
 	case r.Disk.Down():
 		st.Reason = fmt.Sprintf("its disk is %s", r.Disk)
-	case r.lacks() > pilot.MaxTrailingLogs:
-		st.Reason = fmt.Sprintf("it lacks %d entries of the log", r.lacks())
+	case r.missing() > pilot.MaxTrailingLogs:
+		st.Reason = fmt.Sprintf("it lacks %d entries of the log", r.missing())
 	}
 	return st
 }
 
-// overdue returns the age of a member's report, less the round trip by which its reports are
-// further apart.
+// overdue returns the age of a member's report minus the round-trip time to the member. A distant
+// member's reports are further apart by that time.
 func (hm *healthMonitor) overdue(id string, r reported) time.Duration {
 	return max(hm.cfg.Clock.Steady()-r.at-hm.transport.RoundTrip(id), 0)
 }
 
-// FetchServerStats implements autopilot.ApplicationIntegration: the members' reports.
+// FetchServerStats implements autopilot.ApplicationIntegration. It derives the statistics from the
+// members' reports, and sends no requests.
 func (p *pilot) FetchServerStats(_ context.Context, servers map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
 	last := p.hm.cluster.LastIndex()
 	stats := make(map[raft.ServerID]*autopilot.ServerStats, len(servers))
@@ -175,30 +179,32 @@ func (p *pilot) FetchServerStats(_ context.Context, servers map[raft.ServerID]*a
 		} else if r, ok := p.hm.reports.get(string(id)); ok {
 			silent := p.hm.overdue(string(id), r)
 			stats[id] = &autopilot.ServerStats{
-				LastContact: max(silent-reportGrace, 0), LastTerm: r.LastTerm, LastIndex: last - min(r.lacks(), last),
+				LastContact: max(silent-reportGrace, 0), LastTerm: r.LastTerm, LastIndex: last - min(r.missing(), last),
 			}
 		}
 	}
 	return stats
 }
 
-// NotifyState implements autopilot.ApplicationIntegration. It sets since when each member
-// is healthy or not: the library compares a member's health with itself, so it keeps the
-// moment at which it first saw the member. The library calls it before anyone can read
-// the state, never twice at once, and carries the moment on into the next state.
+// NotifyState implements autopilot.ApplicationIntegration. It resets StableSince for each member
+// whose health has changed. This works around a bug in raft-autopilot, which compares a member's
+// health with itself, and so leaves StableSince at the time when it first saw the member.
+//
+// Changing s is safe: raft-autopilot calls NotifyState before the state is visible to readers, and
+// never concurrently. It carries StableSince over into the next state.
 func (p *pilot) NotifyState(s *autopilot.State) {
 	is := make(map[raft.ServerID]bool, len(s.Servers))
 	for id, srv := range s.Servers {
 		is[id] = srv.Health.Healthy
-		if was, known := p.was[id]; known && was != is[id] {
+		if was, known := p.wasHealthy[id]; known && was != is[id] {
 			srv.Health.StableSince = time.Now()
 		}
 	}
-	p.was = is
+	p.wasHealthy = is
 }
 
-// RemoveFailedServer implements autopilot.ApplicationIntegration. One at a time: what it
-// comes to counts for the next.
+// RemoveFailedServer implements autopilot.ApplicationIntegration. It removes only one member at a
+// time, because each removal affects whether the next one is allowed.
 func (p *pilot) RemoveFailedServer(srv *autopilot.Server) {
 	if !p.removing.CompareAndSwap(false, true) {
 		return
@@ -213,12 +219,12 @@ func (p *pilot) RemoveFailedServer(srv *autopilot.Server) {
 	})
 }
 
-// pilotRaft is Raft as autopilot may use it: it changes the members only through
-// reconfigure, and hands leadership over as an operator does.
+// pilotRaft is the Raft interface that autopilot gets. It changes the configuration only through
+// pilot.reconfigure, and transfers leadership in the same way as an operator's request does.
 type pilotRaft struct {
 	autopilot.Raft
-	p    *pilot
-	told string // the last failure that was logged
+	p      *pilot
+	logged string // the last error that was logged
 }
 
 // AddVoter implements autopilot.Raft.
@@ -236,12 +242,14 @@ func (r *pilotRaft) LeadershipTransferToServer(id raft.ServerID, _ raft.ServerAd
 	return r.do("hand leadership to", id, func(ctx context.Context) error { return r.p.hm.handover.transferLeadership(ctx, string(id)) })
 }
 
-// AddNonvoter implements autopilot.Raft. Members enter by asking: see handleJoin.
+// AddNonvoter implements autopilot.Raft. It always fails, because members are added only on their
+// own request (see roster.handleJoin).
 func (r *pilotRaft) AddNonvoter(raft.ServerID, raft.ServerAddress, uint64, time.Duration) raft.IndexFuture {
 	return done{errNotAutopilots}
 }
 
-// RemoveServer implements autopilot.Raft. Members leave by removeDead and expel.
+// RemoveServer implements autopilot.Raft. It always fails, because only roster.removeFormerMembers
+// removes servers from the configuration.
 func (r *pilotRaft) RemoveServer(raft.ServerID, uint64, time.Duration) raft.IndexFuture {
 	return done{errNotAutopilots}
 }
@@ -254,16 +262,16 @@ func (r *pilotRaft) do(what string, id raft.ServerID, fn func(context.Context) e
 	err := fn(ctx)
 	switch {
 	case err == nil:
-		r.told = ""
+		r.logged = ""
 	case r.p.ctx.Err() != nil, errors.Is(err, errOutdated), errors.Is(err, command.ErrNotLeader):
-	case r.told != err.Error(): // it is tried again in no time
-		r.told = err.Error()
+	case r.logged != err.Error(): // autopilot retries often, so log each error only once
+		r.logged = err.Error()
 		r.p.hm.log.Warn("autopilot could not "+what+" a member", "id", id, "error", err)
 	}
 	return done{err}
 }
 
-// done is a raft.IndexFuture of something that has ended.
+// done is a raft.IndexFuture that has already completed.
 type done struct{ err error }
 
 func (d done) Error() error { return d.err }

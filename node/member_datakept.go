@@ -5,25 +5,31 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A node that has lost its disk may go on from an empty directory, as another member, only
-// while a majority of the voters has the cluster's data. Storage that is away for all of them
-// comes back; data that each of them has left behind does not.
+// A node that has lost its disk may start over with an empty data directory, as a new member, only
+// while a majority of the voters still has the cluster's data. If the storage of all voters is
+// temporarily unavailable, it will come back with the data. If each voter abandoned its data
+// instead, the data would be lost.
 
-// inquiry is what a ping may ask beside who answers. An older build does not read it.
+// dataKeptTimeout is how long majorityHasData waits for the voters to respond.
+const dataKeptTimeout = 3 * time.Second
+
+// inquiry holds the optional questions in a ping request. Older versions ignore it.
 type inquiry struct {
-	// Disk asks whether the answering node has its data and can write.
+	// Disk asks whether the responding node has its data and can write to its disk.
 	Disk bool `json:"disk,omitempty"`
-	// Without asks whether a majority of the voters has and can, the one of this name not
-	// counted among those that do.
+	// Without is the name of a member. It asks whether a majority of all voters has its data and
+	// can write, if that member is assumed not to.
 	Without string `json:"without,omitempty"`
 }
 
-// DataKept asks the members at the addresses of cfg.Join whether a majority of the voters has
-// the cluster's data without this node, and can write. Nil: so one of them says.
+// DataKept asks the members at the addresses in cfg.Join whether a majority of the voters, not
+// counting this node, has the cluster's data and can write. It returns nil if at least one member
+// confirms that.
 func DataKept(ctx context.Context, cfg Config, t Caller) error {
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, dataKeptTimeout+diskProbeTimeout))
 	defer cancel()
@@ -34,7 +40,7 @@ func DataKept(ctx context.Context, cfg Config, t Caller) error {
 		p, err := ask[pong](ctx, t, addr, methodPing, inquiry{Without: cfg.Self.Name})
 		switch {
 		case err != nil:
-		case p.Kept == nil && p.Leader == "", p.Kept != nil && !*p.Kept: // nil: by an older build
+		case p.Kept == nil && p.Leader == "", p.Kept != nil && !*p.Kept: // older versions do not set Kept
 			err = fmt.Errorf("%s knows of no majority of voters that has the data", addr)
 		}
 		return err
@@ -50,7 +56,7 @@ func DataKept(ctx context.Context, cfg Config, t Caller) error {
 	return problem
 }
 
-// answerPing says who this node is, and what the inquiry asks.
+// answerPing returns this node's identity and leader, and the answers to the questions in q.
 func (pe *peers) answerPing(ctx context.Context, q inquiry) pong {
 	term, leader := pe.cluster.raftTerm()
 	p := pong{ID: pe.id, Incarnation: pe.cfg.Incarnation, Leader: leader, Term: term}
@@ -58,15 +64,15 @@ func (pe *peers) answerPing(ctx context.Context, q inquiry) pong {
 		p.Disk = pe.disk.probeDisk()
 	}
 	if q.Without != "" {
-		kept := pe.keptWithout(ctx, q.Without)
+		kept := pe.majorityHasData(ctx, q.Without)
 		p.Kept = &kept
 	}
 	return p
 }
 
-// keptWithout reports whether a majority of the voters has its data and can write, without
-// one of a name.
-func (pe *peers) keptWithout(ctx context.Context, name string) bool {
+// majorityHasData reports whether a majority of all voters has its data and can write, if the voter
+// with the given name is assumed not to.
+func (pe *peers) majorityHasData(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, dataKeptTimeout)
 	defer cancel()
 	_, members, err := pe.cluster.clusterTable()
@@ -78,7 +84,7 @@ func (pe *peers) keptWithout(ctx context.Context, name string) bool {
 	asked = slices.DeleteFunc(asked, func(id string) bool {
 		return slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id && m.Name == name })
 	})
-	answers := fanOut(asked, func(id string) bool { return pe.keeps(ctx, id) })
+	answers := fanOut(asked, func(id string) bool { return pe.hasData(ctx, id) })
 	kept := 0
 	for range asked {
 		select {
@@ -93,11 +99,11 @@ func (pe *peers) keptWithout(ctx context.Context, name string) bool {
 	return kept > voters/2
 }
 
-// keeps reports whether a voter has its data and can write.
-func (pe *peers) keeps(ctx context.Context, id string) bool {
+// hasData reports whether a voter has its data and can write to its disk.
+func (pe *peers) hasData(ctx context.Context, id string) bool {
 	if id == pe.id {
 		return !pe.disk.probeDisk().Down()
 	}
 	p, err := askMember[pong](ctx, pe.transport, id, methodPing, inquiry{Disk: true})
-	return err == nil && !p.Disk.Down() && (p.Disk != "" || p.Leader != "") // empty: by an older build
+	return err == nil && !p.Disk.Down() && (p.Disk != "" || p.Leader != "") // older versions do not set Disk
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// A voter may leave its data only while the others have theirs, whichever of them is asked;
-// a full disk holds data, a failed one is not to be counted on.
-func TestAMajorityIsAskedWhetherItHasTheData(t *testing.T) {
+// A voter may abandon its data only while the other voters have theirs, regardless of which voter
+// is asked. A full disk still holds its data, but a failed or stalled disk does not count.
+func TestDataKept_RequiresAMajorityWithWorkingDisks(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()

@@ -17,34 +17,35 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// candidate is what nodes tell each other before one of them belongs to a
-// cluster.
+// candidate describes a node in the greetings that nodes exchange while one of them is looking for
+// a cluster.
 type candidate struct {
 	Member command.Member `json:"member"`
-	// ClusterID is the cluster the node belongs to, or has promised to; empty
-	// for none.
+	// ClusterID is the cluster that the node belongs to or has promised to join. It is empty if
+	// there is none.
 	ClusterID string `json:"cluster_id"`
-	// Expect is the number of first voters the node waits for; 0 when it forms
-	// no cluster, or no longer.
+	// Expect is the number of initial voters that the node is waiting for. It is 0 if the node is
+	// not trying to form a cluster.
 	Expect int `json:"expect"`
-	// Met are the node ports of first voters that it has heard of: --join of another may lack them.
+	// Met holds the addresses of the initial voters that the node has heard of. They may be missing
+	// from another node's --join list.
 	Met []string `json:"met,omitempty"`
 }
 
 // formed reports whether the node belongs to a cluster that exists.
 func (c candidate) formed() bool { return c.ClusterID != "" && c.Expect == 0 }
 
-// promisedEpoch is the epoch of a node that has promised to belong to a cluster
-// that is not known to exist yet.
+// promisedEpoch is the epoch stored by a node that has promised to join a cluster, until the node
+// knows that the cluster exists.
 const promisedEpoch = 0
 
-// promise asks a candidate to be one of the first voters of a cluster.
+// promise is the request that asks a candidate to become one of the initial voters of a cluster.
 type promise struct {
 	ClusterID string           `json:"cluster_id"`
 	Members   []command.Member `json:"members"`
 }
 
-// self is this node as a candidate.
+// self describes this node as a candidate.
 func (jn *joiner) self() candidate {
 	id, epoch := jn.identity.Cluster()
 	c := candidate{Member: jn.cfg.Self, ClusterID: id}
@@ -55,14 +56,15 @@ func (jn *joiner) self() candidate {
 	return c
 }
 
-// addressBook keeps where first voters are that others speak of.
+// addressBook holds the addresses of initial voters that this node has learned from other nodes.
 type addressBook struct {
 	mu sync.Mutex
 	at map[string]bool // guarded by mu
 }
 
-// mostAddresses bounds an addressBook: who says that it is a first voter may be anybody.
-const mostAddresses = 16
+// maxAddresses limits the size of an addressBook, because any node can claim to be an initial
+// voter.
+const maxAddresses = 16
 
 func (b *addressBook) add(addresses ...string) {
 	b.mu.Lock()
@@ -71,7 +73,7 @@ func (b *addressBook) add(addresses ...string) {
 		b.at = map[string]bool{}
 	}
 	for _, a := range addresses {
-		if len(b.at) < mostAddresses {
+		if len(b.at) < maxAddresses {
 			b.at[a] = true
 		}
 	}
@@ -89,7 +91,7 @@ func (b *addressBook) list() []string {
 	return slices.Sorted(maps.Keys(b.at))
 }
 
-// hello answers a candidate with this node's own standing.
+// hello records a candidate's greeting, and returns this node's own description.
 func (jn *joiner) hello(c candidate) candidate {
 	jn.transport.Learn(c.Member.ID, c.Member.RaftAddr)
 	if c.Expect > 0 {
@@ -98,7 +100,8 @@ func (jn *joiner) hello(c candidate) candidate {
 	return jn.self()
 }
 
-// initCluster gives a newly formed cluster its identity, or this leader its entry.
+// initCluster runs on the leader. It writes the identity of a newly formed cluster to the log, and
+// adds or updates the leader's own entry in the members table.
 func (jn *joiner) initCluster(ctx context.Context) error {
 	jn.forming.Lock()
 	c := jn.forming.init
@@ -107,18 +110,19 @@ func (jn *joiner) initCluster(ctx context.Context) error {
 		id, epoch := jn.identity.Cluster()
 		c = &command.Init{Cluster: command.Cluster{ID: id, Datacenter: jn.cfg.Datacenter, HomeSite: jn.cfg.Self.Site, Epoch: max(epoch, 1)}}
 	}
-	// Changes nothing if the cluster has its identity already.
+	// Init has no effect if the cluster already has an identity.
 	if _, err := jn.writes.Propose(ctx, c); err != nil {
 		return err
 	}
 	return jn.roster.setMember(ctx, jn.cfg.Self)
 }
 
-// greetTimeout is how long one address of Config.Join may keep the others waiting. The attempt to
-// connect goes on after it, so a distant node responds to a later greeting.
+// greetTimeout is how long one address in Config.Join may delay the greetings to the others. The
+// connection attempt continues after the timeout, so a distant node can respond to a later
+// greeting.
 const greetTimeout = 2 * time.Second
 
-// greet introduces this node to the node at addr, and returns that node's standing.
+// greet sends this node's description to the node at addr, and returns that node's description.
 func greet(ctx context.Context, t Caller, addr string, me candidate) (candidate, error) {
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, greetTimeout))
 	defer cancel()
@@ -128,59 +132,59 @@ func greet(ctx context.Context, t Caller, addr string, me candidate) (candidate,
 // discover finds a cluster to join, or forms one with the other candidates.
 func (jn *joiner) discover(ctx context.Context) error {
 	candidates := map[string]command.Member{jn.id: jn.cfg.Self}
-	promised, _ := jn.identity.Cluster() // what this node or a candidate has promised to belong to
-	var problems []string                // why who is at the addresses given is no help
+	promised, _ := jn.identity.Cluster() // the cluster that this node or a candidate has promised to join
+	var problems []string                // why the nodes at the configured addresses cannot be used
 	me := jn.self()
 	for i, addr := range slices.Concat(jn.cfg.Join, me.Met) {
 		given := i < len(jn.cfg.Join)
 		if addr == jn.cfg.Self.RaftAddr || !given && slices.Contains(jn.cfg.Join, addr) {
 			continue
 		}
-		they, err := greet(ctx, jn.transport, addr, me)
+		peer, err := greet(ctx, jn.transport, addr, me)
 		if err != nil {
 			if permanent(err) {
 				return err
 			}
 			if !given {
-				jn.firstVoters.remove(addr) // it introduces itself again when it is back
+				jn.firstVoters.remove(addr) // the node greets this one again when it is back
 				continue
 			}
 			problems = append(problems, err.Error())
 			continue
 		}
-		if they.Member.ID == jn.id {
+		if peer.Member.ID == jn.id {
 			continue
 		}
-		jn.transport.Learn(they.Member.ID, they.Member.RaftAddr)
+		jn.transport.Learn(peer.Member.ID, peer.Member.RaftAddr)
 		switch {
-		case they.formed():
+		case peer.formed():
 			if err := jn.joinAt(ctx, addr); err == nil || permanent(err) {
 				return err
 			} else {
 				problems = append(problems, err.Error())
 			}
-		case they.Member.Name == jn.cfg.Self.Name:
-			return command.ErrNameInUse.With("%s runs at %s", they.Member.Name, addr)
-		case they.ClusterID != "" && promised != "" && they.ClusterID != promised:
-			problems = append(problems, fmt.Sprintf("%s has promised to belong to cluster %s, another of the first voters to %s; empty the data directory of one of them", they.Member.Name, they.ClusterID, promised))
+		case peer.Member.Name == jn.cfg.Self.Name:
+			return command.ErrNameInUse.With("%s runs at %s", peer.Member.Name, addr)
+		case peer.ClusterID != "" && promised != "" && peer.ClusterID != promised:
+			problems = append(problems, fmt.Sprintf("%s has promised to belong to cluster %s, another of the first voters to %s; empty the data directory of one of them", peer.Member.Name, peer.ClusterID, promised))
 		case jn.cfg.BootstrapExpect == 0:
-			problems = append(problems, fmt.Sprintf("%s is in no cluster yet", they.Member.Name))
-		case they.Expect == 0:
-			problems = append(problems, fmt.Sprintf("%s was started without --bootstrap-expect", they.Member.Name))
-		case they.Expect != jn.cfg.BootstrapExpect:
-			problems = append(problems, fmt.Sprintf("%s was started with --bootstrap-expect %d, this node with %d", they.Member.Name, they.Expect, jn.cfg.BootstrapExpect))
-		case they.Member.Site != jn.cfg.Self.Site:
-			problems = append(problems, fmt.Sprintf("%s is at site %s, this node at %s", they.Member.Name, they.Member.Site, jn.cfg.Self.Site))
+			problems = append(problems, fmt.Sprintf("%s is in no cluster yet", peer.Member.Name))
+		case peer.Expect == 0:
+			problems = append(problems, fmt.Sprintf("%s was started without --bootstrap-expect", peer.Member.Name))
+		case peer.Expect != jn.cfg.BootstrapExpect:
+			problems = append(problems, fmt.Sprintf("%s was started with --bootstrap-expect %d, this node with %d", peer.Member.Name, peer.Expect, jn.cfg.BootstrapExpect))
+		case peer.Member.Site != jn.cfg.Self.Site:
+			problems = append(problems, fmt.Sprintf("%s is at site %s, this node at %s", peer.Member.Name, peer.Member.Site, jn.cfg.Self.Site))
 		default:
-			jn.firstVoters.add(they.Met...)
-			if other, ok := sameName(candidates, they.Member); ok {
-				problems = append(problems, fmt.Sprintf("two first voters are called %s, at %s and %s; give one another --node", other.Name, other.RaftAddr, they.Member.RaftAddr))
+			jn.firstVoters.add(peer.Met...)
+			if other, ok := sameName(candidates, peer.Member); ok {
+				problems = append(problems, fmt.Sprintf("two first voters are called %s, at %s and %s; give one another --node", other.Name, other.RaftAddr, peer.Member.RaftAddr))
 				delete(candidates, other.ID)
 				continue
 			}
-			candidates[they.Member.ID] = they.Member
-			if they.ClusterID != "" {
-				promised = they.ClusterID
+			candidates[peer.Member.ID] = peer.Member
+			if peer.ClusterID != "" {
+				promised = peer.ClusterID
 			}
 		}
 	}
@@ -199,7 +203,7 @@ func (jn *joiner) discover(ctx context.Context) error {
 	return errors.New(strings.Join(append([]string{about}, problems...), "; "))
 }
 
-// sameName finds another member of the same name.
+// sameName returns a member that has the same name as m but a different ID.
 func sameName(among map[string]command.Member, m command.Member) (command.Member, bool) {
 	for _, o := range among {
 		if o.Name == m.Name && o.ID != m.ID {
@@ -209,12 +213,13 @@ func sameName(among map[string]command.Member, m command.Member) (command.Member
 	return command.Member{}, false
 }
 
-// formCluster makes a cluster of exactly these first voters. Only the candidate with
-// the lowest id does so, and only after each of them, itself first, has promised,
-// durably, to belong to it. A candidate promises itself to one cluster at most,
-// so two groups of candidates cannot both form one with the same member; and what
-// a former that failed half-way has begun is gone on with: id is the cluster that
-// any of them has promised to, empty when none has.
+// formCluster forms a cluster whose voters are exactly the given candidates. Only the candidate
+// with the lowest ID does so, and only after every candidate, starting with itself, has durably
+// promised to join. A candidate makes that promise to at most one cluster, so two groups of
+// candidates cannot both form a cluster that includes the same member.
+//
+// id is the cluster that any of the candidates has already promised to join, or "" if none has.
+// Reusing it completes an earlier attempt that failed halfway.
 func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[string]command.Member) error {
 	members := slices.SortedFunc(maps.Values(candidates), func(a, b command.Member) int { return strings.Compare(a.ID, b.ID) })
 	if members[0].ID != jn.id {
@@ -237,7 +242,7 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 			continue
 		}
 		if _, err := jn.transport.Call(ctx, m.ID, methodPromise, req); err != nil {
-			return fmt.Errorf("%s did not promise to belong to the cluster: %v", m.Name, err) // not %w: it is never permanent
+			return fmt.Errorf("%s did not promise to belong to the cluster: %v", m.Name, err) // not %w, so that the error never counts as permanent
 		}
 	}
 	jn.forming.init = &command.Init{
@@ -252,8 +257,8 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 	return nil
 }
 
-// accept makes this node a first voter of the cluster, durably. It may be asked
-// for the same promise again, and never gives another one.
+// accept durably records this node's promise to be an initial voter of the cluster. It accepts the
+// same promise again, but never a promise to a different cluster.
 func (jn *joiner) accept(p promise) error {
 	jn.forming.Lock()
 	defer jn.forming.Unlock()
@@ -276,8 +281,8 @@ func newClusterID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// electFirstLeader makes the node that has formed a cluster its first leader: nobody
-// else has the configuration yet, and there is nothing to wait for.
+// electFirstLeader starts an election on the node that has just formed a cluster. No other node has
+// the configuration yet, so there is no reason to wait for Raft's election timeout.
 func (jn *joiner) electFirstLeader(ctx context.Context) {
 	if err := jn.transport.InjectTimeoutNow(ctx); err != nil {
 		jn.log.Debug("the first election is left to Raft's timers", "error", err)

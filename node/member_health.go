@@ -41,9 +41,9 @@ type healthMonitor struct {
 		transferLeadership(ctx context.Context, to string) error
 	}
 	roster interface {
-		canSpare(ctx context.Context, id string) error
+		checkQuorumWithout(ctx context.Context, id string) error
 		lockMembers(ctx context.Context) (unlock func(), err error)
-		majorityAnswers(ctx context.Context, with, without string) error
+		majorityResponds(ctx context.Context, with, without string) error
 		removeFormerMembers(ctx context.Context) error
 	}
 
@@ -67,7 +67,7 @@ func (hm *healthMonitor) LocalHealth() (command.Health, error) {
 		return command.Health{}, err
 	}
 	h := command.Health{Leader: hm.cluster.leaderID()}
-	_, h.Configuration = hm.state.Configuration() // Raft's own future has no index
+	_, h.Configuration = hm.state.Configuration() // Raft's configuration future does not report the index
 	for _, s := range hm.cluster.servers() {
 		m := command.MemberHealth{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == h.Leader, LastContact: -1}
 		if i := slices.IndexFunc(members, func(x command.Member) bool { return x.ID == m.ID }); i >= 0 {
@@ -92,8 +92,8 @@ func (hm *healthMonitor) answerHealth(context.Context, []byte) ([]byte, error) {
 	return encode(h)
 }
 
-// leaderHealth is what autopilot has come to, with what the members reported last. On
-// the leader.
+// leaderHealth returns the cluster's health according to autopilot, together with the members'
+// latest reports. It returns command.ErrNotLeader on any node but the leader.
 func (hm *healthMonitor) leaderHealth() (command.Health, error) {
 	p := hm.pilot.Load()
 	if p == nil || !hm.cluster.isLeader() {
@@ -119,7 +119,7 @@ func (hm *healthMonitor) leaderHealth() (command.Health, error) {
 		}
 		s, ok := state.Servers[raft.ServerID(m.ID)]
 		if !ok {
-			// It is newer than what autopilot looked at last.
+			// The member joined after autopilot's last assessment.
 			h.Healthy, m.StableSince, m.UnhealthyBecause = false, hm.cfg.Clock.Wall(), "it has only just become a member"
 			continue
 		}
@@ -132,7 +132,7 @@ func (hm *healthMonitor) leaderHealth() (command.Health, error) {
 	return h, nil
 }
 
-// autopilot is the cluster's setting.
+// autopilot returns the cluster's autopilot setting, or the default if none is stored.
 func (hm *healthMonitor) autopilot() (command.Autopilot, error) {
 	view, err := hm.state.View()
 	if err != nil {

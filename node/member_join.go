@@ -14,19 +14,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// join asks the leader to add a member, or to update what the members table
-// says of it.
-type join struct {
-	Member     command.Member `json:"member"`
-	Datacenter string         `json:"datacenter"`
-	// Incarnation is that of the member's process.
-	Incarnation string `json:"incarnation"`
-	// Check only asks whether the member would be let in.
-	Check bool `json:"check"`
-	// Hops counts the nodes the request passed; a non-leader passes it on once.
-	Hops int `json:"hops"`
-}
-
 // joiner forms a new cluster or joins an existing one, and keeps this node's entry in the members
 // table up to date.
 type joiner struct {
@@ -52,17 +39,30 @@ type joiner struct {
 		setMember(ctx context.Context, m command.Member) error
 	}
 
-	outside atomic.Pointer[string] // why this node is no member yet; nil when it is one
-	forming struct {               // guards the forming of a cluster by this node
+	outside atomic.Pointer[string] // why this node is not a member yet; nil if it is one
+	forming struct {               // locked while this node forms a cluster or makes a promise
 		sync.Mutex
-		init *command.Init // set once all have promised
+		init *command.Init // set once all candidates have promised to join
 	}
 	firstVoters addressBook
 }
 
-// run makes this node a member and keeps what the members table says of
-// it true. It tries for ever, unless the cluster refuses for good: then the
-// node ends.
+// join is the request that asks the leader to add a member, or to update the member's entry in the
+// members table.
+type join struct {
+	Member     command.Member `json:"member"`
+	Datacenter string         `json:"datacenter"`
+	// Incarnation identifies the current run of the member's process.
+	Incarnation string `json:"incarnation"`
+	// Check makes the request a dry run, which only asks whether the member would be admitted.
+	Check bool `json:"check"`
+	// Hops is the number of times that the request has been forwarded. It is forwarded at most
+	// once.
+	Hops int `json:"hops"`
+}
+
+// run makes this node a member, and keeps its entry in the members table up to date. It retries
+// until the node stops. If the cluster rejects the node permanently, run reports a fatal error.
 func (jn *joiner) run() {
 	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: time.Second}
 	pause, logged := 50*time.Millisecond, ""
@@ -82,7 +82,7 @@ func (jn *joiner) run() {
 			pause = backoff.Next()
 		case done:
 			jn.outside.Store(nil)
-			pause, backoff.Min = 2*time.Second, backoff.Max // a member retries no faster than that
+			pause, backoff.Min = 2*time.Second, backoff.Max // once a member, always retry at the longest delay
 			jn.roster.resumeRemovals()
 		}
 		if !retry.Sleep(jn.ctx, pause) {
@@ -91,10 +91,12 @@ func (jn *joiner) run() {
 	}
 }
 
-// permanent reports whether err means that this node can never enter. An error
-// that speaks of the peer (one that is rolled back, or of an older epoch) says
-// nothing about this node. That this node is of an older epoch, or its disk went back, it has
-// learned with the refusal (Newer, Refused), and what follows is no matter of joining.
+// permanent reports whether err means that this node can never join the cluster.
+//
+// An error about the peer, such as that its disk was rolled back or that it is in an older epoch,
+// says nothing about this node. The same errors about this node are not permanent either: the
+// handshake has already reported them to Node.Newer or Node.Refused, which decide what happens
+// next.
 func permanent(err error) bool {
 	var refusal interface{ OfPeer() bool }
 	if errors.As(err, &refusal) && refusal.OfPeer() || errors.Is(err, command.ErrStaleEpoch) || errors.Is(err, command.ErrWentBack) {
@@ -103,8 +105,8 @@ func permanent(err error) bool {
 	return command.Permanent(err)
 }
 
-// joinStep takes the next step towards membership. done: the node is a member and
-// the members table is right about it.
+// joinStep takes the next step toward membership. done is true if the node is a member and its
+// entry in the members table needs no update now.
 func (jn *joiner) joinStep() (done bool, err error) {
 	ctx, cancel := context.WithTimeout(jn.ctx, jn.cluster.remoteTimeout(jn.cfg.Wait, 8))
 	defer cancel()
@@ -116,10 +118,10 @@ func (jn *joiner) joinStep() (done bool, err error) {
 	}
 	if cluster, _ := jn.identity.Cluster(); cluster != "" && jn.cluster.LastIndex() > 0 {
 		if jn.pauser.Paused() {
-			return true, nil // what others know of it is put right when it is resumed
+			return true, nil // the entry is updated after the node is resumed
 		}
-		// A member whose entry is missing or out of date: the leader will put
-		// it right.
+		// This node is a member, but its entry is missing or out of date. The leader must correct
+		// it.
 		if jn.cluster.leaderID() == jn.id {
 			return false, jn.initCluster(ctx)
 		}
@@ -128,9 +130,10 @@ func (jn *joiner) joinStep() (done bool, err error) {
 	return false, jn.discover(ctx)
 }
 
-// identityLoop keeps the identity's epoch that of the cluster. It is a loop of its own:
-// until a voter has the epoch of a cluster that has come to be, no leadership round
-// counts it, and the way into the cluster may take long.
+// identityLoop copies the cluster's epoch into this node's stored identity whenever the members
+// table changes. It runs separately from joiner.run, which can block for a long time, because a
+// voter does not count in the leader's quorum checks until it has stored the epoch of the formed
+// cluster.
 func (jn *joiner) identityLoop() {
 	for {
 		changed, unwatch := jn.state.Watch(command.Target{Kind: command.TargetMembers})
@@ -150,8 +153,8 @@ func (jn *joiner) identityLoop() {
 	}
 }
 
-// recordIdentity makes a promise final once the cluster exists, and follows its
-// epoch.
+// recordIdentity stores the cluster's epoch in this node's identity, if it is higher than the
+// stored one. For an initial voter, this makes its promise to join final.
 func (jn *joiner) recordIdentity() error {
 	cluster, _, err := jn.cluster.clusterTable()
 	if err != nil {
@@ -164,8 +167,8 @@ func (jn *joiner) recordIdentity() error {
 	return jn.identity.SetCluster(id, cluster.Epoch)
 }
 
-// isKnownMember reports whether the members table has this node as it is, and the Raft
-// configuration has it at all. A table of an earlier epoch says nothing.
+// isKnownMember reports whether this node is in the Raft configuration and has an up-to-date entry
+// in the members table. A table from an earlier epoch does not count.
 func (jn *joiner) isKnownMember() bool {
 	cluster, members, err := jn.cluster.clusterTable()
 	if err != nil || !slices.Contains(members, jn.cfg.Self) {
@@ -178,13 +181,13 @@ func (jn *joiner) isKnownMember() bool {
 	return ok
 }
 
-// entry is the member's entry in the members table, as it asks for it.
+// entry returns the join request for this node.
 func (c *Config) entry() join {
 	return join{Member: c.Self, Datacenter: c.Datacenter, Incarnation: c.Incarnation}
 }
 
-// announce sends the member's entry to the leader, by the way the node knows
-// it or by the addresses of Config.Join.
+// announce sends this node's join request to the leader. If no leader is known, it tries each of
+// knownAddresses.
 func (jn *joiner) announce(ctx context.Context) error {
 	if leader := jn.cluster.leaderID(); leader != "" {
 		_, err := jn.transport.Call(ctx, leader, methodJoin, mustEncode(jn.cfg.entry()))
@@ -192,7 +195,7 @@ func (jn *joiner) announce(ctx context.Context) error {
 	}
 	var err error = command.ErrNoLeader
 	for _, addr := range jn.knownAddresses() {
-		short, cancel := context.WithTimeout(ctx, anySiteTimeout(jn.transport, time.Second)) // it may be at a home that is no more
+		short, cancel := context.WithTimeout(ctx, anySiteTimeout(jn.transport, time.Second)) // the address may be at a home site that is lost
 		_, err = jn.askToJoin(short, addr)
 		cancel()
 		if err == nil || permanent(err) {
@@ -202,11 +205,12 @@ func (jn *joiner) announce(ctx context.Context) error {
 	return err
 }
 
-// recheckMembership asks to be let in again when no leader has been heard for long: a member
-// that was away may have been removed meanwhile, and nobody sends it the log that
-// says so. Who still is a member changes nothing by asking. Errors: command.ErrRemoved.
+// recheckMembership repeats the join request if this node has not heard from a leader for a long
+// time. The node may have been removed while it was away, and then no leader would send it the log
+// entry that says so. For a node that is still a member, the request changes nothing. The only
+// error returned is command.ErrRemoved.
 func (jn *joiner) recheckMembership(ctx context.Context) error {
-	// After a start whoever is a member is heard at once, unless it is paused.
+	// After a start, a member hears from the leader almost at once, unless it is paused.
 	if since, heard := jn.cluster.LastContact(); jn.pauser.Paused() || since < time.Second || heard && since < jn.cluster.remoteTimeout(command.SilentAfter, 2) {
 		return nil
 	}
@@ -214,7 +218,7 @@ func (jn *joiner) recheckMembership(ctx context.Context) error {
 		short, cancel := context.WithTimeout(ctx, anySiteTimeout(jn.transport, time.Second))
 		_, err := jn.askToJoin(short, addr)
 		cancel()
-		// What else is said may be by a stranger that has the address now.
+		// Ignore other errors: an unrelated node may have taken over the address.
 		if err == nil || errors.Is(err, command.ErrRemoved) {
 			return err
 		}
@@ -222,9 +226,9 @@ func (jn *joiner) recheckMembership(ctx context.Context) error {
 	return nil
 }
 
-// knownAddresses are the addresses at which to look for the cluster: those the node was
-// given, and those of the members it knows, since all of the first may be at a home
-// that is no more.
+// knownAddresses returns the addresses at which to look for the cluster: Config.Join, and the
+// addresses of the known members. The latter are needed because all addresses in Config.Join may be
+// at a home site that is lost.
 func (jn *joiner) knownAddresses() []string {
 	addrs := slices.Clone(jn.cfg.Join)
 	if _, members, err := jn.cluster.clusterTable(); err == nil {
@@ -237,15 +241,18 @@ func (jn *joiner) knownAddresses() []string {
 	return slices.DeleteFunc(addrs, func(addr string) bool { return addr == jn.cfg.Self.RaftAddr })
 }
 
-// askToJoin sends the member's entry to the leader by way of the node at addr.
+// askToJoin sends this node's join request to the leader through the node at addr.
 //
-// A node hears that its disk went back only when it connects to who knows that (Refused). The node at addr may not know
-// it, and the connection may be that of Preflight, which nobody has judged. Nor does pingVoters get as far with a
-// learner's certificate, or reach voters that the disk does not know. So the leader says when it is to be called.
+// A node learns that its disk was rolled back only from a handshake with a node that has detected
+// it (see Node.Refused). That handshake may never happen on its own: the node at addr may not know,
+// or the connection may be left over from Preflight, whose handshakes are not checked.
+// peers.pingVoters does not help either if this node has a learner's certificate, or if the old
+// disk does not list the current voters. The leader therefore names itself in joined.RefusedBy, and
+// askToJoin then connects to it.
 func (jn *joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
 	answer, err := ask[joined](ctx, jn.transport, addr, methodJoin, jn.cfg.entry())
 	if by := answer.RefusedBy; err == nil && by != nil {
-		// By its address first, which an old disk may not have.
+		// Call by address first, because an old disk may not know the leader's address.
 		if _, err = jn.transport.CallAddr(ctx, by.RaftAddr, methodTerm, nil); err == nil {
 			_, err = jn.transport.Call(ctx, by.ID, methodTerm, nil)
 		}
@@ -253,7 +260,7 @@ func (jn *joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
 	return answer, err
 }
 
-// joinAt enters the cluster that the node at addr belongs to.
+// joinAt joins the cluster that the node at addr belongs to.
 func (jn *joiner) joinAt(ctx context.Context, addr string) error {
 	answer, err := jn.askToJoin(ctx, addr)
 	if err != nil {

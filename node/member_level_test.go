@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestAMemberGoesBackAVersionOnlyWhileNothingNewIsWritten(t *testing.T) {
+func TestCommandLevel_AllowsDowngradeOnlyUntilNewCommandsAreWritten(t *testing.T) {
 	for name, write := range map[string]struct {
 		command.Command
 		author *command.Author

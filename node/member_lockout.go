@@ -38,7 +38,7 @@ type lockouts struct {
 		certificateOf(id string) (onlyLearns any, seen bool)
 	}
 	roster interface {
-		canSpare(ctx context.Context, id string) error
+		checkQuorumWithout(ctx context.Context, id string) error
 		lockMembers(ctx context.Context) (unlock func(), err error)
 		removeFormerMembers(ctx context.Context) error
 	}
@@ -67,11 +67,11 @@ func (lo *lockouts) RevokeJoinToken(ctx context.Context, id string) error {
 	return err
 }
 
-// askAdmission sends a change to the leader.
+// askAdmission sends a change of lockouts or join tokens to the leader.
 func (lo *lockouts) askAdmission(ctx context.Context, c admissionChange) (command.LockoutResult, error) {
 	leader := lo.cluster.leaderID()
 	for _, m := range lo.state.Members() {
-		if m.ID == leader && m.Level < command.LevelSites { // it would report an unknown method
+		if m.ID == leader && m.Level < command.LevelSites { // the leader would report an unknown method
 			return command.LockoutResult{}, errIgnoresLockouts(m)
 		}
 	}
@@ -91,8 +91,9 @@ func (lo *lockouts) answerAdmission(ctx context.Context, from command.Hello, req
 	return answerWith(ctx, req, lo.changeAdmission)
 }
 
-// changeAdmission runs on the leader. It holds the membership lock, so no node joins between a lockout and its removals,
-// and each change sees the one before.
+// changeAdmission applies a change of lockouts or join tokens on the leader. It holds the
+// membership lock, so that no node can join between a lockout and the removal of its members, and
+// so that each change sees the previous one.
 func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (result command.LockoutResult, err error) {
 	unlock, err := lo.roster.lockMembers(ctx)
 	if err != nil {
@@ -134,7 +135,8 @@ func (lo *lockouts) changeSettings(ctx context.Context, changes ...command.Setti
 	return cmp.Or(err, res.Err)
 }
 
-// requireLevelSites fails if a member, other than those with the excepted IDs, would ignore lockouts and revocations.
+// requireLevelSites returns an error if a member's version is so old that it would ignore lockouts
+// and revocations. It skips the members whose IDs are in except.
 func (lo *lockouts) requireLevelSites(except []string) error {
 	for _, m := range lo.state.Members() {
 		if m.Level < command.LevelSites && !slices.Contains(except, m.ID) {
@@ -158,11 +160,11 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 		return result, err
 	}
 	for _, m := range targets {
-		if err := lo.roster.canSpare(ctx, m.ID); err != nil {
+		if err := lo.roster.checkQuorumWithout(ctx, m.ID); err != nil {
 			return result, err
 		}
 		if m.ID == lo.id {
-			return result, cmp.Or(lo.handover.transferLeadership(ctx, ""), error(command.ErrNotLeader)) // the next leader continues
+			return result, cmp.Or(lo.handover.transferLeadership(ctx, ""), error(command.ErrNotLeader)) // the request is retried on the next leader
 		}
 	}
 	result.Lockout = l
@@ -192,7 +194,7 @@ func planLockout(r command.LockoutRequest, home string, members []command.Member
 		}
 	}
 	for _, e := range earlier {
-		if l.Site == "" && (e.Node == r.Node || slices.Contains(e.Removed, r.Node)) { // the request is repeated
+		if l.Site == "" && (e.Node == r.Node || slices.Contains(e.Removed, r.Node)) { // the request repeats an earlier lockout
 			l.Site, l.Node = e.Site, e.Node
 		}
 		if !l.Time.After(e.Time) {
@@ -224,7 +226,9 @@ func planLockout(r command.LockoutRequest, home string, members []command.Member
 	return l, targets, err
 }
 
-// lockoutLimits explains what a lockout cannot achieve.
+// lockoutLimits returns messages for the operator about how the host could regain access despite
+// the lockout. gaps lists the ways that are known or likely to be open, and warnings lists those
+// that may be.
 func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, cluster command.Cluster, tlsSetting string) (gaps, warnings []string) {
 	tlsRequired := tlsSetting == command.TLSRequired
 	switch {
@@ -274,8 +278,8 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 // the nodes that accept tokens.
 const expiredTokenRetention = 24 * time.Hour
 
-// revokedTokenRetention is the same for a revoked token. It outlasts the certificates issued for the token, which are
-// valid for 30 days.
+// revokedTokenRetention is how long the record of a revoked join token is kept after the token has
+// expired. It outlasts the certificates issued for the token, which are valid for 30 days.
 const revokedTokenRetention = 30*24*time.Hour + expiredTokenRetention
 
 // storeJoinToken merges t into the token's record, and deletes the records of tokens that have long expired.

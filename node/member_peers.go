@@ -39,19 +39,20 @@ type peers struct {
 		probeDisk() command.DiskState
 	}
 
-	refusal atomic.Pointer[refusal] // the last one
-	// learnerCertificates maps the ID of each member that has connected with TLS to whether it has only ever presented
-	// a learner's certificate, or to oldSecret.
+	refusal atomic.Pointer[refusal] // the most recent rejection of this node by a peer
+	// learnerCertificates has an entry for the ID of each member that has connected with TLS. The
+	// value is true if the member has only ever presented a learner's certificate, false if it has
+	// presented a voter's, or oldSecret.
 	learnerCertificates sync.Map
-	recordMu            sync.Mutex // held while what was seen of peers is looked at and recorded
+	recordMu            sync.Mutex // held while a peer's stored record is read and updated
 	seen                struct {
 		sync.Mutex
-		incarnation map[string]string // by id: the run judged last
+		incarnation map[string]string // the last run of each peer that passed Check, by ID
 	}
 }
 
-// rememberPeers notes what each member has been seen to hold, so that a disk
-// that is rolled back later is noticed (Check).
+// rememberPeers stores the index that each member has reported as applied, so that Check can later
+// detect a disk that was rolled back.
 func (pe *peers) rememberPeers() {
 	seen := pe.reports.all()
 	pe.recordMu.Lock()
@@ -68,11 +69,12 @@ func (pe *peers) rememberPeers() {
 	}
 }
 
-// prunePeriod is how often a node forgets what it keeps in memory about nodes that are not members.
+// prunePeriod is how often a node drops its in-memory data about nodes that are not members.
 const prunePeriod = 10 * time.Minute
 
-// pruneNonMembers forgets former members, and nodes that have tried to join and gone away. A host
-// that starts with an empty disk over and over has a new identity each time.
+// pruneNonMembers drops the in-memory data about former members, and about nodes that tried to join
+// and went away. That data could otherwise grow without limit, because a host that keeps restarting
+// with an empty disk has a new ID each time.
 func (pe *peers) pruneNonMembers() {
 	members := map[string]bool{}
 	for _, m := range pe.state.Members() {
@@ -95,7 +97,7 @@ func (pe *peers) pruneNonMembers() {
 	pe.watchdog.prune(gone)
 }
 
-// pruneMap deletes the entries of nodes that are gone from a map that mu guards.
+// pruneMap locks mu, and deletes the entries of *m for which gone returns true.
 func pruneMap[V any](mu sync.Locker, m *map[string]V, gone func(id string) bool) {
 	mu.Lock()
 	defer mu.Unlock()
@@ -104,10 +106,10 @@ func pruneMap[V any](mu sync.Locker, m *map[string]V, gone func(id string) bool)
 
 // Check implements [Node.Check].
 func (pe *peers) Check(peer command.Hello) error {
-	if barred, err := pe.cluster.isRemoved(peer.ID); err == nil && barred {
+	if removed, err := pe.cluster.isRemoved(peer.ID); err == nil && removed {
 		return command.ErrRemoved.With("%s", peer.Name)
 	}
-	if peer.MayOnlyLearn { // its certificate vouches for its site
+	if peer.MayOnlyLearn { // a learner's certificate proves the peer's site
 		for _, m := range pe.state.Members() {
 			if (m.ID == peer.ID || m.Name == peer.Name) && m.Site != peer.Site {
 				return command.ErrOfAnotherSite(m)
@@ -115,7 +117,7 @@ func (pe *peers) Check(peer command.Hello) error {
 		}
 	}
 	if peer.Starts == 0 {
-		return nil // it only asks, and has not opened its data directory yet
+		return nil // the peer has not opened its data directory yet, and only asks questions
 	}
 	if peer.MayOnlyLearn {
 		pe.learnerCertificates.LoadOrStore(peer.ID, true)
@@ -125,8 +127,8 @@ func (pe *peers) Check(peer command.Hello) error {
 	if pe.checkedBefore(peer) {
 		return nil
 	}
-	// Else each try to connect would leave a goroutine and a connection behind, for as
-	// long as the disk hangs.
+	// The check writes to the disk. While the disk hangs, each connection attempt would leave a
+	// goroutine and a connection blocked.
 	if d := pe.disk.Disk(); d.State.Down() {
 		return fmt.Errorf("%s cannot be judged: the disk of %s is %s", peer.Name, pe.cfg.Self.Name, d.State)
 	}
@@ -134,7 +136,8 @@ func (pe *peers) Check(peer command.Hello) error {
 	if !doubt {
 		return err
 	}
-	// What a process has said just before its end may be read after its successor's word.
+	// The last handshake of a process that has exited can be read after the first handshake of its
+	// successor, and would then look like a rollback. Ask the peer which run is current.
 	switch now, err := pe.transport.Identify(pe.ctx, peer.RaftAddr); {
 	case err != nil:
 		return fmt.Errorf("%s cannot be judged: %w", peer.Name, err)
@@ -145,8 +148,10 @@ func (pe *peers) Check(peer command.Hello) error {
 	return err
 }
 
-// checkPeer judges a peer and remembers it. doubt: it seems to have gone back, and it is not sure
-// that this is what it says now.
+// checkPeer checks a peer for a rolled-back disk, and stores its start count and index. If the peer
+// seems rolled back but its handshake may come from a process that has since exited, checkPeer
+// stores nothing and returns doubt as true. The caller sets sure once it has confirmed that the
+// handshake comes from the running process.
 func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error) {
 	pe.recordMu.Lock()
 	defer pe.recordMu.Unlock()
@@ -156,8 +161,8 @@ func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 	seen := pe.logs.Peers()[peer.ID]
 	now := peerproto.PeerSeen{Starts: peer.Starts, Incarnation: peer.Incarnation, LastIndex: max(peer.Applied, seen.LastIndex)}
 	if why := rollbackReason(peer, seen); why != "" {
-		// Only a process that started earlier can have ended since. Two starts with one number
-		// are never those of one disk.
+		// Only a handshake with a lower start count can come from a process that has since exited.
+		// Two different runs with the same start count never come from the same disk.
 		if seen.WentBack == "" && peer.Starts < seen.Starts && peer.RaftAddr != "" && !sure {
 			return true, nil
 		}
@@ -183,16 +188,17 @@ func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 	return false, nil
 }
 
-// checkedBefore reports whether this run of a peer has been judged. It does not wait for
-// the disk: whoever connects again must not be kept out while that hangs.
+// checkedBefore reports whether this run of the peer has already passed Check. It does not touch
+// the disk, so a known peer can reconnect while the disk hangs.
 func (pe *peers) checkedBefore(peer command.Hello) bool {
 	pe.seen.Lock()
 	defer pe.seen.Unlock()
 	return pe.seen.incarnation[peer.ID] == peer.Incarnation
 }
 
-// rollbackReason says how a peer shows that its disk went back, "" when it does not. A disk that was
-// found out once stays so: with each start it counts further, and looks better.
+// rollbackReason describes the evidence that a peer's disk was rolled back, or returns "" if there
+// is none. A detected rollback is permanent, because the disk's start count grows with each start
+// and would eventually look valid again.
 func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 	switch {
 	case seen.WentBack != "":
@@ -207,9 +213,10 @@ func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 	return ""
 }
 
-// mayReject reports whether it is for this node to refuse a peer whose disk went back. Voters
-// are judged by voters: when all of them were put back to one backup, they are the cluster,
-// and a copy elsewhere that remembers more is what is wrong (ahead).
+// mayReject reports whether this node may reject the given peer because the peer's disk was rolled
+// back. Only a voter may reject a voter. If all voters were restored from the same backup, they
+// define the cluster's state, and a non-voter that remembers more is the outdated one (see
+// fence.checkAhead).
 func (pe *peers) mayReject(id string) bool { return pe.cluster.isVoter() || !pe.cluster.IsVoter(id) }
 
 // Refused implements [Node.Refused].
@@ -225,24 +232,26 @@ func (pe *peers) Refused(by command.Hello, reason error) {
 	pe.fence.markOutdated(outdatedBy(reason))
 }
 
-// refusal is what the last peer said that would not talk to this node.
+// refusal records why and when a peer rejected this node's handshake.
 type refusal struct {
 	why string
 	at  time.Time
 }
 
-// refusedFor is how long a refusal is told: nodes that hear nothing else try again within that time.
-const refusedFor = 10 * time.Second
+// refusalTTL is how long a rejection is reported. A node that stays rejected tries again within
+// that time, which renews the report.
+const refusalTTL = 10 * time.Second
 
 // RefusedBecause implements [Node.RefusedBecause].
 func (pe *peers) RefusedBecause() string {
-	if r := pe.refusal.Load(); r != nil && time.Since(r.at) < refusedFor {
+	if r := pe.refusal.Load(); r != nil && time.Since(r.at) < refusalTTL {
 		return r.why
 	}
 	return ""
 }
 
-// refused is why no leader may be known.
+// refused returns RefusedBecause as a suffix for a message that says that no leader is known. It
+// returns "" if no peer has rejected this node recently.
 func (pe *peers) refused() string {
 	if why := pe.RefusedBecause(); why != "" {
 		return ": " + why
@@ -255,20 +264,21 @@ func (pe *peers) certificateOf(id string) (onlyLearns any, seen bool) {
 	return pe.learnerCertificates.Load(id)
 }
 
-// pong says who answers at an address, and whom it follows.
+// pong is the response to a ping. It identifies the responding node and its leader.
 type pong struct {
 	ID          string `json:"id"`
 	Incarnation string `json:"incarnation"`
-	// Leader is the id of the leader that it follows, or is, in Term.
+	// Leader is the ID of the leader that the node knows in Term, which may be the node itself.
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
-	// Disk and Kept answer an inquiry; empty and nil where none was made.
+	// Disk and Kept answer inquiry.Disk and inquiry.Without. They are unset if the question was not
+	// asked.
 	Disk command.DiskState `json:"disk,omitempty"`
 	Kept *bool             `json:"kept,omitempty"`
 }
 
-// run records the progress of the peers, until the node stops. While no leader is known it
-// also contacts the voters, because a node learns that it is rejected only by connecting.
+// run records the progress of the peers, until the node stops. While no leader is known it also
+// contacts the voters, because a node learns that it is rejected only by connecting.
 func (pe *peers) run() {
 	retry.Every(pe.ctx, housekeepingPeriod, func() {
 		pe.rememberPeers()
@@ -281,14 +291,14 @@ func (pe *peers) run() {
 // pruneLoop forgets nodes that are not members, until the node stops.
 func (pe *peers) pruneLoop() { retry.Every(pe.ctx, prunePeriod, pe.pruneNonMembers) }
 
-// pingVotersLimit bounds how long the voters are waited for. The leader asks once a second by
-// itself.
-const pingVotersLimit = time.Second
+// pingVotersTimeout is how long pingVoters waits for the voters. It can be short, because the
+// leader also tries to reach this node once a second.
+const pingVotersTimeout = time.Second
 
-// pingVoters shows the voters that this node is there: one of them leads, or says why it is
-// refused.
+// pingVoters announces this node to all voters. The leader then resumes replication to it, or a
+// voter tells it why it is rejected.
 func (pe *peers) pingVoters(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, pe.cluster.remoteTimeout(pingVotersLimit, 3))
+	ctx, cancel := context.WithTimeout(ctx, pe.cluster.remoteTimeout(pingVotersTimeout, 3))
 	defer cancel()
 	others, _ := pe.cluster.voters()
 	var all sync.WaitGroup
@@ -302,7 +312,8 @@ func (pe *peers) pingVoters(ctx context.Context) {
 	all.Wait()
 }
 
-// oldSecret is the value in Node.learnerCertificates for a member that has not connected since the secret was replaced.
+// oldSecret is the value in peers.learnerCertificates for a member that has not connected since the
+// cluster secret was replaced.
 type oldSecret struct{}
 
 // NoteSecretReplaced implements [Node.NoteSecretReplaced].

@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Preflight asks the addresses of cfg.Join, briefly, whether they would have
-// this node, before anything of it is on disk. It returns only errors that no
-// waiting will cure (command.Permanent); a cluster that cannot be reached is
-// none of them.
+// Preflight asks the nodes at the addresses in cfg.Join whether the cluster would admit this node.
+// It is meant to run before the node writes anything to disk, and takes at most two seconds. It
+// returns an error only if cfg is invalid or if retrying cannot help (see command.Permanent). An
+// unreachable cluster is not an error.
 func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) error {
 	if err := cfg.validate(); err != nil {
 		return err
@@ -23,18 +23,18 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 	me := candidate{Member: cfg.Self, ClusterID: clusterID}
 	check := cfg.entry()
 	check.Check = true
-	type verdict struct {
+	type result struct {
 		welcome bool
 		err     error
 	}
-	verdicts := fanOut(cfg.Join, func(addr string) verdict {
+	responses := fanOut(cfg.Join, func(addr string) result {
 		welcome, err := preflightOne(ctx, t, addr, me, check)
-		return verdict{welcome, err}
+		return result{welcome, err}
 	})
 	for range cfg.Join {
-		switch v := <-verdicts; {
+		switch v := <-responses; {
 		case v.welcome:
-			return nil // says the leader; the others may be slow, or dead
+			return nil // the leader has agreed, so do not wait for slow or dead nodes
 		case v.err != nil && permanent(v.err):
 			return v.err
 		}
@@ -42,48 +42,48 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 	return nil
 }
 
-// preflightOne asks one address. welcome: the leader would have this node.
+// preflightOne asks the node at addr. welcome is true if the leader would admit this node.
 func preflightOne(ctx context.Context, t Caller, addr string, me candidate, check join) (welcome bool, err error) {
 	if addr == me.Member.RaftAddr {
 		return false, nil
 	}
-	they, err := ask[candidate](ctx, t, addr, methodHello, me)
+	peer, err := ask[candidate](ctx, t, addr, methodHello, me)
 	if err != nil {
 		return false, err
 	}
-	if they.Member.ID != me.Member.ID && they.Member.Name == me.Member.Name {
-		return false, command.ErrNameInUse.With("%s runs at %s", me.Member.Name, they.Member.RaftAddr)
+	if peer.Member.ID != me.Member.ID && peer.Member.Name == me.Member.Name {
+		return false, command.ErrNameInUse.With("%s runs at %s", me.Member.Name, peer.Member.RaftAddr)
 	}
-	if !they.formed() {
+	if !peer.formed() {
 		return false, nil
 	}
 	_, err = ask[joined](ctx, t, addr, methodJoin, check)
 	return err == nil, err
 }
 
-// findCopyLimit is how long FindCopy looks: members that were started together
-// with this node get time to come up, and distant ones get time to respond.
-const findCopyLimit = 10 * time.Second
+// findCopyTimeout is how long FindCopy searches. It gives members that were started together with
+// this node time to come up, and distant members time to respond.
+const findCopyTimeout = 10 * time.Second
 
-// FindCopy looks for a member of the cluster at the addresses of cfg.Join, of
-// which a node without a state could take a copy. Nil: there is one.
+// FindCopy searches the addresses in cfg.Join for another member of the cluster, from which a node
+// without local state could get a state transfer. It returns nil if it finds one.
 func FindCopy(ctx context.Context, cfg Config, clusterID string, t Caller) error {
 	began := time.Now()
 	me := candidate{Member: cfg.Self, ClusterID: clusterID}
 	problem := errors.New("no address of another member is given")
 	for {
 		for _, addr := range cfg.otherAddresses() {
-			they, err := greet(ctx, t, addr, me)
+			peer, err := greet(ctx, t, addr, me)
 			switch {
 			case err != nil:
 				problem = err
-			case they.formed() && they.ClusterID == clusterID && they.Member.ID != cfg.Self.ID:
+			case peer.formed() && peer.ClusterID == clusterID && peer.Member.ID != cfg.Self.ID:
 				return nil
 			default:
 				problem = fmt.Errorf("%s is not a member of this cluster", addr)
 			}
 		}
-		if len(cfg.Join) == 0 || time.Since(began) >= anySiteTimeout(t, findCopyLimit) {
+		if len(cfg.Join) == 0 || time.Since(began) >= anySiteTimeout(t, findCopyTimeout) {
 			return problem
 		}
 		if !retry.Sleep(ctx, time.Second) {

@@ -9,20 +9,23 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// canSpare returns command.ErrNoTarget when a member is a voter without which no
-// majority of the voters would answer.
-func (ro *roster) canSpare(ctx context.Context, id string) error {
+// checkQuorumWithout returns an error if the member is a voter, and a majority of the remaining
+// voters would not respond without it. See majorityResponds for the errors.
+func (ro *roster) checkQuorumWithout(ctx context.Context, id string) error {
 	if !ro.cluster.IsVoter(id) {
 		return nil
 	}
-	return ro.majorityAnswers(ctx, "", id)
+	return ro.majorityResponds(ctx, "", id)
 }
 
-// majorityAnswers returns nil when most of the voters, with one more or without one of them,
-// are there now and follow this leader. One whose disk has failed may answer, but acknowledges
-// nothing. Errors: command.ErrNoTarget; command.ErrNotLeader, a voter that would be needed is in
-// a later term, so this node is about to be deposed.
-func (ro *roster) majorityAnswers(ctx context.Context, with, without string) error {
+// majorityResponds returns nil if a majority of the voters responds now and is in this leader's
+// term. It evaluates the configuration that would result from adding the voter with and removing
+// the voter without. Either may be "". A voter whose disk has failed does not count, because it may
+// respond but cannot acknowledge entries.
+//
+// Without a majority it returns command.ErrNotLeader if a voter is in a later term, which means
+// that this node is about to be deposed, and command.ErrNoTarget otherwise.
+func (ro *roster) majorityResponds(ctx context.Context, with, without string) error {
 	ctx, cancel := context.WithTimeout(ctx, ro.cfg.RoundTimeout)
 	defer cancel()
 	others, self := ro.cluster.voters()
@@ -39,7 +42,7 @@ func (ro *roster) majorityAnswers(ctx context.Context, with, without string) err
 		return ok && r.Disk == command.DiskFailed
 	})
 	term := ro.cluster.CurrentTerm()
-	answers := fanOut(others, func(id string) error { return ro.followsInto(ctx, id, term) })
+	answers := fanOut(others, func(id string) error { return ro.awaitVoterTerm(ctx, id, term) })
 	later := false
 	for i := 0; i < len(others) && answer < voters/2+1; i++ {
 		if err := <-answers; err == nil {
@@ -59,12 +62,14 @@ func (ro *roster) majorityAnswers(ctx context.Context, with, without string) err
 	return command.ErrNoTarget.With("without %s, %d of %d voters answer, which is no majority", without, answer, voters)
 }
 
-// followsInto asks a voter for its term until that is this one, or ctx ends. A leader may
-// be asked to take a vote in its first moments, as by an operator who removes the leader
-// before it, or right after a cut has healed: a voter that was not needed to elect it
-// hears of the term a moment later, and one that was cut off answers a moment later.
-// Only a later term is final.
-func (ro *roster) followsInto(ctx context.Context, id string, term uint64) error {
+// awaitVoterTerm asks a voter for its term repeatedly, until the voter is in the given term or ctx
+// is done. It gives up early only if the voter is in a later term.
+//
+// Retrying is necessary because a leader may have to remove a voter right after its election, for
+// example when an operator removes the previous leader, or right after a partition has healed. A
+// voter whose vote was not needed learns the term a moment later, and a voter that was cut off
+// responds a moment later.
+func (ro *roster) awaitVoterTerm(ctx context.Context, id string, term uint64) error {
 	for {
 		err := ro.reads.askTerm(ctx, id, term)
 		if err == nil || errors.Is(err, errNewerTerm) || !retry.Sleep(ctx, ro.beat()) {

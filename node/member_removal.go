@@ -20,11 +20,12 @@ func (ro *roster) RemovePeer(ctx context.Context, id, address string) error {
 	})
 }
 
+// removal is the request to remove the member with the given ID or address.
 type removal struct {
 	ID      string `json:"id"`
 	Address string `json:"address"`
-	// Again: it was asked for before, and the answer was lost. So who is no member has
-	// been removed.
+	// Again is set if the response to an earlier attempt was lost. If the member is not found, that
+	// attempt has removed it, and the request succeeds.
 	Again bool `json:"again,omitempty"`
 }
 
@@ -42,7 +43,8 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 	if err != nil {
 		return err
 	}
-	// First what another leader began: who is to go counts no longer.
+	// First finish any removal that an earlier leader started, so that its member no longer counts
+	// toward the majority.
 	if err := ro.removeFormerMembers(ctx); err != nil {
 		return err
 	}
@@ -60,44 +62,45 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 		return command.ErrNoTarget.With("%s was not found in the Raft configuration", what)
 	}
 	m := h.Members[i]
-	if err := ro.canSpare(ctx, m.ID); err != nil {
+	if err := ro.checkQuorumWithout(ctx, m.ID); err != nil {
 		return err
 	}
 	if m.ID == ro.id {
 		if err := ro.handover.transferLeadership(ctx, ""); err != nil {
 			return err
 		}
-		return command.ErrNotLeader // the new leader will do it
+		return command.ErrNotLeader // the request is retried on the new leader
 	}
 	ro.log.Info("removing a member", "name", m.Name, "id", m.ID)
-	// The members table first: while the member is still sent the log it learns that
-	// it is to go, and does not ask for votes later.
+	// Remove the member from the members table first. It still receives the log then, so it learns
+	// of its removal and does not request votes later.
 	res, err := ro.writes.Propose(ctx, &command.MemberRemove{ID: m.ID, Barred: true})
 	if err != nil {
 		return err
 	}
 	ro.awaitReport(ctx, m.ID, res.Revision)
 	err = ro.removeFormerMembers(ctx)
-	if err != nil && tryElsewhere(err) { // the next leader may have done it before it is asked
+	if err != nil && tryElsewhere(err) { // the next leader may finish the removal before a retry
 		err = command.ErrOutcomeUnknown.With("leadership was lost while %s was removed", m.Name)
 	}
 	return err
 }
 
-// removeFormerMembers takes who is a member no longer out of Raft's configuration. It may be another
-// leader that began it. Needs joining.
+// removeFormerMembers removes the servers that are no longer in the members table from the Raft
+// configuration. An earlier leader may have started their removal. The caller must hold the
+// membership lock (see lockMembers).
 func (ro *roster) removeFormerMembers(ctx context.Context) error {
 	cluster, members, err := ro.cluster.clusterTable()
-	if err != nil || cluster.ID == "" { // the table is not filled yet
+	if err != nil || cluster.ID == "" { // the members table is not initialized yet
 		return err
 	}
 	for _, s := range ro.cluster.servers() {
 		id := string(s.ID)
 		member := slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id })
-		if member || id == ro.id { // which ends by itself
+		if member || id == ro.id { // a leader that was removed stops on its own
 			continue
 		}
-		if err := ro.canSpare(ctx, id); err != nil {
+		if err := ro.checkQuorumWithout(ctx, id); err != nil {
 			return err
 		}
 		if err := raftError(ro.raft.wait(ro.raft.RemoveServer(s.ID, 0, ro.cfg.Wait))); err != nil {
@@ -108,8 +111,8 @@ func (ro *roster) removeFormerMembers(ctx context.Context) error {
 	return nil
 }
 
-// resumeRemovals finishes the removals that a leader which was lost had begun, if this
-// node leads now.
+// resumeRemovals finishes the removals that an earlier leader started. It does nothing unless this
+// node leads.
 func (ro *roster) resumeRemovals() {
 	if !ro.cluster.isLeader() {
 		return
@@ -126,8 +129,8 @@ func (ro *roster) resumeRemovals() {
 	}
 }
 
-// awaitReport waits, for two seconds at most, until a member has a revision or is
-// gone.
+// awaitReport waits up to two seconds until a member reports that it has applied the given
+// revision, or stops reporting.
 func (ro *roster) awaitReport(ctx context.Context, id string, revision uint64) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// pilot changes the setting of autopilot.
+// pilot stores the default autopilot setting, as modified by edit.
 func (c *cluster) pilot(edit func(*command.Autopilot)) {
 	c.t.Helper()
 	pilot := command.DefaultAutopilot
@@ -25,10 +25,10 @@ func (c *cluster) pilot(edit func(*command.Autopilot)) {
 	c.propose(&command.SettingPut{Name: command.SettingAutopilot, Value: value})
 }
 
-// deadSoon makes a second of silence death.
+// deadSoon makes autopilot consider a member dead after one second of silence.
 func deadSoon(a *command.Autopilot) { a.DeadServerTime = time.Second }
 
-// healthOf is what the leader says of one member, if it is one.
+// healthOf returns the leader's health entry for m. The result is empty if m is not a member.
 func (c *cluster) healthOf(m *memberProgress) []command.MemberHealth {
 	h, err := c.leader().n.Load().Health(c.bounded())
 	if err != nil {
@@ -37,7 +37,7 @@ func (c *cluster) healthOf(m *memberProgress) []command.MemberHealth {
 	return slices.DeleteFunc(h.Members, func(o command.MemberHealth) bool { return o.ID != m.id.ID })
 }
 
-// voters are the names of the servers that m has as voters, in order.
+// voters returns the names of the voters in m's configuration, sorted and separated by spaces.
 func (m *memberProgress) voters() string {
 	var names []string
 	for _, s := range m.n.Load().Raft().GetConfiguration().Configuration().Servers {
@@ -50,15 +50,16 @@ func (m *memberProgress) voters() string {
 	return strings.Join(names, " ")
 }
 
-// vote waits until these vote and no others.
-func (c *cluster) vote(names ...string) {
+// waitForVoters waits until exactly the named members are voters.
+func (c *cluster) waitForVoters(names ...string) {
 	c.t.Helper()
 	slices.Sort(names)
 	want := strings.Join(names, " ")
 	eventually(c.t, want+" vote", func() bool { return c.leader().voters() == want })
 }
 
-// trace notes each set of voters the leader m goes through until stop is called.
+// trace records each set of voters in m's configuration until stop is called, which returns the
+// sets.
 func (m *memberProgress) trace() (stop func() []string) {
 	end, seen := make(chan struct{}), make(chan []string)
 	go func() {
@@ -81,7 +82,7 @@ func (m *memberProgress) trace() (stop func() []string) {
 	return func() []string { close(end); return <-seen }
 }
 
-func TestASpareVotesInThePlaceOfADeadVoterUntilThatIsBack(t *testing.T) {
+func TestSpare_ReplacesDeadVoterUntilItReturns(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		s1 := c.add("s1", "home", command.RoleSpare)
@@ -96,7 +97,7 @@ func TestASpareVotesInThePlaceOfADeadVoterUntilThatIsBack(t *testing.T) {
 		}
 		stop := leader.trace()
 		gone.stop()
-		c.vote(leader.name, other.name, "s1")
+		c.waitForVoters(leader.name, other.name, "s1")
 		if got := stop(); len(got) != 3 || got[1] != "n1 n2 n3 s1" {
 			t.Errorf("the voters went through %q", got)
 		}
@@ -110,7 +111,7 @@ func TestASpareVotesInThePlaceOfADeadVoterUntilThatIsBack(t *testing.T) {
 
 		stop = leader.trace()
 		gone.start()
-		c.vote("n1", "n2", "n3")
+		c.waitForVoters("n1", "n2", "n3")
 		if got := stop(); len(got) != 3 || got[1] != "n1 n2 n3 s1" {
 			t.Errorf("the voters went through %q", got)
 		}
@@ -119,7 +120,7 @@ func TestASpareVotesInThePlaceOfADeadVoterUntilThatIsBack(t *testing.T) {
 	})
 }
 
-// member is what m has of another in the members table.
+// member returns the entry for other in m's members table.
 func (m *memberProgress) member(other *memberProgress) (command.Member, bool) {
 	for _, o := range m.state.Members() {
 		if o.ID == other.id.ID {
@@ -129,24 +130,24 @@ func (m *memberProgress) member(other *memberProgress) (command.Member, bool) {
 	return command.Member{}, false
 }
 
-// It still reports, so no silence tells.
-func TestASpareVotesInThePlaceOfAVoterWhoseDiskFailed(t *testing.T) {
+// The voter keeps reporting, so autopilot cannot detect the failure by its silence.
+func TestSpare_ReplacesVoterWithFailedDisk(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		s1 := c.add("s1", "home", command.RoleSpare)
 		c.healthy(s1)
 		leader, broken, other := c.leader(), c.followers()[0], c.followers()[1]
 		disks[broken].is(command.Disk{State: command.DiskFailed})
-		c.vote(leader.name, other.name, "s1")
+		c.waitForVoters(leader.name, other.name, "s1")
 		if err := leader.n.Load().GiveVote(c.bounded(), broken.id.ID); err == nil || leader.voters() == "n1 n2 n3 s1" {
 			t.Errorf("it is given its vote back: %v", err)
 		}
 		disks[broken].is(command.Disk{State: command.DiskOK})
-		c.vote("n1", "n2", "n3")
+		c.waitForVoters("n1", "n2", "n3")
 	})
 }
 
-func TestASpareThatLeadsHandsOverAndOnlyThenLosesItsVote(t *testing.T) {
+func TestSpare_TransfersLeadershipBeforeDemotion(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		s1 := c.add("s1", "home", command.RoleSpare)
@@ -154,12 +155,12 @@ func TestASpareThatLeadsHandsOverAndOnlyThenLosesItsVote(t *testing.T) {
 		c.pilot(deadSoon)
 		leader, gone, other := c.leader(), c.followers()[0], c.followers()[1]
 		gone.stop()
-		c.vote(leader.name, other.name, "s1")
+		c.waitForVoters(leader.name, other.name, "s1")
 		if err := leader.n.Load().TransferLeader(c.bounded(), "s1"); err != nil {
 			t.Fatal(err)
 		}
 		gone.start()
-		c.vote("n1", "n2", "n3")
+		c.waitForVoters("n1", "n2", "n3")
 		if c.leader() == s1 {
 			t.Error("s1 leads and does not vote")
 		}
@@ -167,14 +168,15 @@ func TestASpareThatLeadsHandsOverAndOnlyThenLosesItsVote(t *testing.T) {
 	})
 }
 
-func TestAReplacementIsFinishedByTheNextLeader(t *testing.T) {
+func TestSpare_NextLeaderFinishesReplacement(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		s1 := c.add("s1", "home", command.RoleSpare)
 		c.healthy(s1)
 		leader, gone, other := c.leader(), c.followers()[0], c.followers()[1]
 		gone.stop()
-		// As far as the leader has come: s1 votes, and the dead one does still.
+		// Simulate a half-finished replacement: s1 has been promoted, but the dead voter has not
+		// been demoted.
 		if err := leader.n.Load().Raft().AddVoter(raft.ServerID(s1.id.ID), raft.ServerAddress(s1.id.ID), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -185,11 +187,11 @@ func TestAReplacementIsFinishedByTheNextLeader(t *testing.T) {
 			t.Fatalf("%s vote before the dead time has passed", got)
 		}
 		c.pilot(deadSoon)
-		c.vote(leader.name, other.name, "s1")
+		c.waitForVoters(leader.name, other.name, "s1")
 	})
 }
 
-func TestWithoutASpareADeadVoterStaysOneAndAMajorityIsNeverGivenUp(t *testing.T) {
+func TestAutopilot_KeepsDeadVoterAndQuorumWithoutASpare(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.pilot(deadSoon)
@@ -219,7 +221,7 @@ func TestWithoutASpareADeadVoterStaysOneAndAMajorityIsNeverGivenUp(t *testing.T)
 	})
 }
 
-func TestAVoteIsNotGivenWhereNoMajorityWouldAnswer(t *testing.T) {
+func TestAutopilot_RejectsPromotionThatWouldLoseQuorum(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		s1 := c.add("s1", "home", command.RoleSpare)
@@ -230,7 +232,7 @@ func TestAVoteIsNotGivenWhereNoMajorityWouldAnswer(t *testing.T) {
 			t.Errorf("to a learner of another site: %v", err)
 		}
 		c.followers()[0].stop()
-		s1.stop() // the leader believes it level until it misses a report
+		s1.stop() // the leader considers it caught up until it misses a report
 		if err := leader.n.Load().GiveVote(c.bounded(), s1.id.ID); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "2 of 4 voters answer") {
 			t.Errorf("to a spare that died: %v", err)
 		}
@@ -240,12 +242,12 @@ func TestAVoteIsNotGivenWhereNoMajorityWouldAnswer(t *testing.T) {
 	})
 }
 
-func TestWhoHasBeenDeadForLongIsRemovedAndEntersByItselfWhenItIsBack(t *testing.T) {
+func TestAutopilot_RemovesDeadMembersAndLetsThemRejoin(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		n4 := c.add("n4", "home", command.RoleVoter)
 		e1, w1 := c.add("e1", "east", command.RoleLearner), c.add("w1", "west", command.RoleLearner)
-		c.vote("n1", "n2", "n3", "n4")
+		c.waitForVoters("n1", "n2", "n3", "n4")
 		if err := w1.n.Load().Pause(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -265,7 +267,7 @@ func TestWhoHasBeenDeadForLongIsRemovedAndEntersByItselfWhenItIsBack(t *testing.
 		}
 		c.pilot(clean)
 		eventually(t, "n4 is removed", func() bool { return !isMember(n4) })
-		c.vote("n1", "n2", "n3")
+		c.waitForVoters("n1", "n2", "n3")
 		if !isMember(w1) {
 			t.Error("w1 was removed though it was only paused")
 		}
@@ -273,13 +275,14 @@ func TestWhoHasBeenDeadForLongIsRemovedAndEntersByItselfWhenItIsBack(t *testing.
 			t.Error(err)
 		}
 
-		// The leader that removed them would still send them the entries that say so.
+		// Change the leader, because the current one would still send the removed members the
+		// entries that record their removal.
 		if err := c.leader().n.Load().TransferLeader(c.bounded(), ""); err != nil {
 			t.Fatal(err)
 		}
 		n4.start()
 		e1.heal()
-		c.vote("n1", "n2", "n3", "n4")
+		c.waitForVoters("n1", "n2", "n3", "n4")
 		eventually(t, "e1 is a member", func() bool { return isMember(e1) })
 		c.write("a", "1")
 		c.level()
@@ -287,7 +290,7 @@ func TestWhoHasBeenDeadForLongIsRemovedAndEntersByItselfWhenItIsBack(t *testing.
 	})
 }
 
-func TestAVoterWithAnEmptyDiskIsANewMemberAndTheOldOneNeverVotesAgain(t *testing.T) {
+func TestJoin_VoterWithEmptyDiskPermanentlyReplacesOldMember(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		old := c.followers()[0]
@@ -298,9 +301,9 @@ func TestAVoterWithAnEmptyDiskIsANewMemberAndTheOldOneNeverVotesAgain(t *testing
 		}
 		again.start()
 		eventually(t, "the new one votes", again.n.Load().MayLead)
-		c.vote("n1", "n2", "n3")
+		c.waitForVoters("n1", "n2", "n3")
 		again.stop()
-		// Also with its name free, and whatever it holds.
+		// The old member is rejected even though its name is free now, and regardless of its data.
 		err := old.tryStart(c.bounded())
 		if err == nil {
 			select {

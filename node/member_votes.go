@@ -12,12 +12,15 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
-// errOutdated: what autopilot decided was decided of another configuration.
+// errOutdated means that the configuration has changed since autopilot made its decision.
 var errOutdated = errors.New("the configuration has changed meanwhile")
 
-// reconfigure makes one change of Raft's configuration for autopilot, if this node still
-// leads in its term and the configuration is still the one it decided by. change gets
-// the index of the configuration, so that a change of another leader wins; nil: there is
+// reconfigure makes one change to the Raft configuration for autopilot. It does so only if this
+// node still leads in the pilot's term, and the voters are still those on which autopilot based its
+// decision.
+//
+// change receives the index of the current configuration. It must pass that index to Raft, so that
+// it fails if another leader has changed the configuration. It returns a nil future if there is
 // nothing to change.
 func (p *pilot) reconfigure(ctx context.Context, change func(index uint64) (raft.Future, error)) error {
 	unlock, err := p.hm.roster.lockMembers(ctx)
@@ -31,7 +34,7 @@ func (p *pilot) reconfigure(ctx context.Context, change func(index uint64) (raft
 	if !p.upToDate() {
 		return errOutdated
 	}
-	_, index := p.hm.state.Configuration() // Raft's own future has no index
+	_, index := p.hm.state.Configuration() // Raft's configuration future does not report the index
 	f, err := change(index)
 	if err != nil || f == nil {
 		return err
@@ -39,16 +42,16 @@ func (p *pilot) reconfigure(ctx context.Context, change func(index uint64) (raft
 	return raftError(p.hm.raft.wait(f))
 }
 
-// upToDate reports whether autopilot has seen who votes now.
+// upToDate reports whether autopilot's last assessment saw the current set of voters.
 func (p *pilot) upToDate() bool {
 	voters, self := p.hm.cluster.voters()
 	seen := p.auto.GetState().Voters
 	return len(seen) == len(voters)+self && !slices.ContainsFunc(voters, func(id string) bool { return !slices.Contains(seen, raft.ServerID(id)) })
 }
 
-// promote makes a member a voter. Nothing else in Holdfast does, after the cluster
-// was formed: whoever decides, only members of the home site that asked for it and
-// have caught up are made voters here.
+// promote makes a member a voter. Once the cluster has been formed, this is the only code that does
+// so. Regardless of what autopilot decided, it promotes only members that are at the home site,
+// have a role that may vote, and are caught up.
 func (p *pilot) promote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
 		s, ok := p.hm.cluster.server(id)
@@ -59,7 +62,7 @@ func (p *pilot) promote(ctx context.Context, id string) error {
 		if err != nil || !ok {
 			return nil, err
 		}
-		if err := p.hm.roster.majorityAnswers(ctx, id, ""); err != nil {
+		if err := p.hm.roster.majorityResponds(ctx, id, ""); err != nil {
 			return nil, err
 		}
 		p.hm.log.Info("member has caught up and becomes a voter", "name", name, "id", id)
@@ -67,8 +70,8 @@ func (p *pilot) promote(ctx context.Context, id string) error {
 	})
 }
 
-// eligible returns the name of a member that may be made a voter now, and
-// command.ErrNoTarget when it may not.
+// eligible returns the member's name if it may be promoted now, and command.ErrNoTarget if it may
+// not.
 func (p *pilot) eligible(id string) (name string, err error) {
 	cluster, members, err := p.hm.cluster.clusterTable()
 	if err != nil {
@@ -86,7 +89,7 @@ func (p *pilot) eligible(id string) (name string, err error) {
 	return members[i].Name, nil
 }
 
-// demote makes a voter a non-voter. It stays a member, and can vote again.
+// demote makes a voter a non-voter. The node remains a member, and can be promoted again.
 func (p *pilot) demote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
 		if !p.hm.cluster.IsVoter(id) {
@@ -95,7 +98,7 @@ func (p *pilot) demote(ctx context.Context, id string) error {
 		if id == p.hm.id {
 			return nil, command.ErrNoTarget.With("%s leads", id)
 		}
-		if err := p.hm.roster.canSpare(ctx, id); err != nil {
+		if err := p.hm.roster.checkQuorumWithout(ctx, id); err != nil {
 			return nil, err
 		}
 		p.hm.log.Info("member votes no longer", "id", id)
@@ -103,8 +106,8 @@ func (p *pilot) demote(ctx context.Context, id string) error {
 	})
 }
 
-// removeDead removes a member that has been dead for as long as the setting of autopilot
-// says. It is not barred: should it come back, it enters by itself.
+// removeDead removes a member that has been dead for as long as the autopilot setting requires. The
+// removal is not permanent: if the node comes back, it rejoins on its own.
 func (p *pilot) removeDead(ctx context.Context, id string) error {
 	unlock, err := p.hm.roster.lockMembers(ctx)
 	if err != nil {
@@ -123,9 +126,9 @@ func (p *pilot) removeDead(ctx context.Context, id string) error {
 		}
 	}
 	if !known || !p.hm.cluster.leads(p.term) || !promoter.Removable(&pilot, srv, left) {
-		return nil // it has come back, or something else has changed
+		return nil // the member is back, or the removal is no longer allowed
 	}
-	if err := p.hm.roster.canSpare(ctx, id); err != nil {
+	if err := p.hm.roster.checkQuorumWithout(ctx, id); err != nil {
 		return err
 	}
 	st, _ := promoter.HealthOf(srv)

@@ -9,31 +9,33 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Two sites must not become home at once, each with a plan that was right when it was made.
-// So the seed claims the epoch, before it takes the order, at all members that it reaches,
-// itself first. Each of them gives it to one seed only: of two that reach each other, or a
-// third member, one at most has it everywhere.
+// Two sites must not be promoted at the same time, even if each plan was valid when it was made. So
+// before the seed (see site_promotion.go) accepts a promotion, it claims the new epoch from itself
+// and then from every member that it can reach. Each member grants an epoch to only one seed. If
+// two seeds can reach each other, or can both reach a third member, at most one of them gets all
+// its claims granted.
 
-// claimFor is how long a claim holds without being given back: as long as a seed may take
-// until it leads, after which it is met in its epoch.
-const claimFor = 2 * time.Minute
+// claimTTL is how long a claim lasts unless it is released. It covers the time that a seed may need
+// to become the leader. After that, other nodes learn of the new epoch from the seed's handshake.
+const claimTTL = 2 * time.Minute
 
-// claim asks for an epoch, or gives it back.
+// claim is the request with which a seed claims an epoch, or releases its claim.
 type claim struct {
 	Epoch   uint64 `json:"epoch"`
-	Seed    string `json:"seed"` // id
+	Seed    string `json:"seed"` // the seed's ID
 	Site    string `json:"site"`
 	Release bool   `json:"release,omitempty"`
 }
 
-// claimed is what this node has given away.
+// claimed is the claim that this node granted last.
 type claimed struct {
 	mu    sync.Mutex
-	by    claim         // guarded by mu; of the last one
-	until time.Duration // guarded by mu; steady clock
+	by    claim         // guarded by mu
+	until time.Duration // monotonic time of expiry; guarded by mu
 }
 
-// answerClaim gives an epoch to a seed. Errors: command.ErrPlanChanged, another one has it.
+// answerClaim grants or releases a seed's claim. It returns command.ErrPlanChanged if another seed
+// holds a claim to the same or a later epoch.
 func (pm *promotion) answerClaim(c claim) error {
 	pm.claimed.mu.Lock()
 	defer pm.claimed.mu.Unlock()
@@ -45,13 +47,13 @@ func (pm *promotion) answerClaim(c claim) error {
 	case !mine && now < pm.claimed.until && c.Epoch <= held.Epoch:
 		return command.ErrPlanChanged.With("site %s is being made home by another order", held.Site)
 	default:
-		pm.claimed.by, pm.claimed.until = c, now+claimFor
+		pm.claimed.by, pm.claimed.until = c, now+claimTTL
 	}
 	return nil
 }
 
-// claimEpoch gets the epoch of an order for this node. Who does not answer, or is of an older
-// build, is not waited for.
+// claimEpoch claims the epoch of p for this node. It ignores members that do not respond, or whose
+// version does not support claims.
 func (pm *promotion) claimEpoch(p command.Promotion) error {
 	c := claim{Epoch: p.Epoch, Seed: pm.id, Site: pm.cfg.Self.Site}
 	err := pm.answerClaim(c)
@@ -64,16 +66,17 @@ func (pm *promotion) claimEpoch(p command.Promotion) error {
 	return err
 }
 
-// releaseEpoch gives back what claimEpoch got.
+// releaseEpoch releases the claims that claimEpoch was granted.
 func (pm *promotion) releaseEpoch(p command.Promotion) {
 	c := claim{Epoch: p.Epoch, Seed: pm.id, Release: true}
-	_ = pm.answerClaim(c) // gives back what there is
-	_ = pm.sendClaim(c)   // so do others, or it ends by itself
+	_ = pm.answerClaim(c) // a release cannot fail
+	_ = pm.sendClaim(c)   // a claim that is not released expires
 }
 
-// sendClaim asks all other members at once.
+// sendClaim sends c to all other members concurrently. It returns command.ErrPlanChanged if any of
+// them rejects the claim.
 func (pm *promotion) sendClaim(c claim) error {
-	ctx, cancel := context.WithTimeout(pm.ctx, anySiteTimeout(pm.transport, reachLimit))
+	ctx, cancel := context.WithTimeout(pm.ctx, anySiteTimeout(pm.transport, reachTimeout))
 	defer cancel()
 	_, members, err := pm.cluster.clusterTable()
 	if err != nil {

@@ -10,23 +10,23 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// An epoch of the cluster begins when a site is made the new home, since the old one
-// is lost. Nobody is there to decide it in the log: the seed, one node of that site,
-// begins it in its own state, behind the last entry of its log, drops that log, and is
-// the only voter. All of that happens at a start, before there is a Raft.
+// A new epoch begins when a site is promoted to replace a lost home site. No quorum is left to
+// decide that through the log. Instead the seed, one node at the promoted site, records the new
+// epoch in its own state after the last entry of its log. It then discards the log and becomes the
+// only voter. All of this happens during startup, before Raft runs.
 //
-// Whoever lives in an earlier epoch learns of it at the first contact, since every
-// introduction names the epochs that its sender knows, and stops taking part at once.
-// Has it nothing that the new home lacks, it drops its log, too, and enters the epoch
-// at a start in the same process; what is left of its state is a prefix of the seed's.
-// Else it is fenced: it serves stale reads and waits for its operator.
+// Every handshake lists the epochs that its sender knows. A node in an earlier epoch therefore
+// learns of the new one at first contact, and stops participating at once. If it has no entries
+// that the new home site lacks, it restarts within the same process, discards its log, and enters
+// the new epoch. Its remaining state is a prefix of the seed's. Otherwise the node is fenced: it
+// serves only stale reads until an operator intervenes (site_fence.go).
 
-// catchUpTimeout bounds how long a seed tries to get what the member has whose log goes
-// furthest. After that it is again what it was.
+// catchUpTimeout is how long a seed tries to fetch the entries of the source, the member with the
+// most complete log. After that it abandons the promotion and keeps its previous role.
 const catchUpTimeout = time.Minute
 
-// enterEpoch takes the node into the epoch that it was ordered, or has learned, to enter. It
-// is a step of New: the log has been applied up to the commit marker.
+// enterEpoch continues a stored promotion, or else follows a later epoch that this node has learned
+// of. It runs during New, after the log has been applied up to the commit marker.
 func (pm *promotion) enterEpoch(ctx context.Context) error {
 	switch p := pm.identity.Promotion(); {
 	case p == nil:
@@ -45,15 +45,16 @@ func (pm *promotion) enterEpoch(ctx context.Context) error {
 	}
 }
 
-// sealPromotion makes a promotion one that is completed, whatever happens. The log ends where
-// it says.
+// sealPromotion durably marks a promotion as ready to be completed, even after a crash. The local
+// log must end at the index and term in p.
 func (pm *promotion) sealPromotion(p command.Promotion) error {
 	p.Sealed, p.Committed = true, pm.state.Revision()
 	return pm.identity.SetPromotion(&p)
 }
 
-// becomeHome begins the epoch here. After a crash at any point it does the rest. A seed
-// that was away when it was to begin, and meets a home that began meanwhile, gives up.
+// becomeHome begins the new epoch with this node as its seed. It can be repeated after a crash at
+// any point. If the seed was down for a while, and finds that another site has been promoted in the
+// meantime, it abandons its own promotion.
 func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error {
 	if cluster, members, err := pm.cluster.clusterTable(); err != nil {
 		return err
@@ -76,7 +77,8 @@ func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error 
 	if err != nil {
 		return err
 	}
-	// No vote was given above it, and none will be below.
+	// Raise Raft's stored term to the first term of the epoch. This node has not voted in a higher
+	// term, and must not vote in a lower one.
 	if voted, err := pm.stable.GetUint64(stableTerm); err != nil || voted < term {
 		if err := pm.stable.SetUint64(stableTerm, term); err != nil {
 			return err
@@ -89,9 +91,9 @@ func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error 
 	return nil
 }
 
-// isSuperseded reports whether a member that can be reached lives in a later epoch.
+// isSuperseded reports whether any reachable member is in a later epoch than this node.
 func (pm *promotion) isSuperseded(ctx context.Context, members []command.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(pm.transport, reachLimit))
+	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(pm.transport, reachTimeout))
 	defer cancel()
 	later := fanOut(members, func(m command.Member) bool {
 		if m.ID == pm.id {
@@ -101,7 +103,9 @@ func (pm *promotion) isSuperseded(ctx context.Context, members []command.Member)
 		var refusal interface{ OfPeer() bool }
 		refused := errors.As(err, &refusal) && !refusal.OfPeer()
 		var unconfirmed *command.UnconfirmedError
-		if errors.As(err, &unconfirmed) { // A learner's word is enough to give up, which is safer than a second home.
+		// A learner's unconfirmed claim is enough to give up, which is safer than creating a second
+		// home site.
+		if errors.As(err, &unconfirmed) {
 			err = unconfirmed.Claim
 		}
 		return refused && errors.Is(err, command.ErrStaleEpoch)
@@ -114,11 +118,11 @@ func (pm *promotion) isSuperseded(ctx context.Context, members []command.Member)
 	return false
 }
 
-// stableTerm is Raft's own name for the current term.
+// stableTerm is the key under which hashicorp/raft keeps the current term in its stable store.
 var stableTerm = []byte("CurrentTerm")
 
-// beginEpoch applies all of the log, also what is not known to be committed, since it
-// may have been acknowledged, and begins the epoch behind it.
+// beginEpoch applies the whole log, and begins the epoch after its last entry. It also applies
+// entries that are not known to be committed, because they may have been acknowledged to clients.
 func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error {
 	index, term, err := pm.localLog.lastHeld()
 	if err != nil {
@@ -141,8 +145,9 @@ func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error 
 	})
 }
 
-// catchUpWith makes this node's log end as the one of p's source does. What comes is what
-// its leader would have sent, so a node that goes no further is still what it was.
+// catchUpWith fetches data from the promotion's source until this node's log ends at the same entry
+// as the source's. The old leader would have sent the same data, so this node remains a valid
+// member of the old epoch if the promotion is abandoned.
 func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
@@ -156,7 +161,7 @@ func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error
 			break
 		}
 		if errors.Is(err, command.ErrStaleEpoch) {
-			return err // the source follows another home
+			return err // the source has followed another promotion
 		}
 		pm.log.Warn("what goes furthest is not here yet", "from", p.Source, "error", err)
 		if !retry.Sleep(ctx, time.Second) {
@@ -170,8 +175,8 @@ func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error
 	return err
 }
 
-// takeTail puts the source's log in the place of this node's, behind what the state
-// stands for, with a copy first when the source's log does not reach back that far.
+// takeTail replaces this node's log with the source's entries that follow the local state. If the
+// source's log does not reach back that far, takeTail first fetches a state transfer.
 func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 	holds, err := pm.localLog.lastHeldIndex()
 	if err != nil {
@@ -195,8 +200,8 @@ func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 			return err
 		}
 	}
-	// The state alone, which holds nothing that was not committed, is what both logs
-	// have in common for certain.
+	// Discard the local log. Only the state, which contains nothing but committed entries, is
+	// certain to agree with the source's log.
 	if err := pm.localLog.dropLog(ctx); err != nil {
 		return err
 	}

@@ -12,9 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// startAgain waits until a member asks to be started again and does so, as often as
-// that takes.
-func (m *memberProgress) startAgain() {
+// awaitRestart waits until m asks to be restarted, and then restarts it with startWithRestarts.
+func (m *memberProgress) awaitRestart() {
 	m.t.Helper()
 	var restart *node.Restart
 	select {
@@ -26,11 +25,11 @@ func (m *memberProgress) startAgain() {
 		m.t.Fatalf("%s did not ask to be started again", m.name)
 	}
 	m.stop()
-	m.startTurning()
+	m.startWithRestarts()
 }
 
-// startTurning starts a member, and again when its start asks for it.
-func (m *memberProgress) startTurning() {
+// startWithRestarts starts m, and starts it again for as long as the start returns a node.Restart.
+func (m *memberProgress) startWithRestarts() {
 	m.t.Helper()
 	role, home := m.cfg.Self.Role, m.cfg.Home
 	for {
@@ -50,7 +49,7 @@ func (m *memberProgress) startTurning() {
 	}
 }
 
-// closeParts closes what a start that failed has opened.
+// closeParts closes the parts that a failed start has left open.
 func (m *memberProgress) closeParts() {
 	for _, c := range []interface{ Close() error }{m.tr, m.state, m.logs, m.disk} {
 		if err := c.Close(); err != nil {
@@ -59,7 +58,8 @@ func (m *memberProgress) closeParts() {
 	}
 }
 
-// promotable is a cluster of three voters at home and a learner each at east and west.
+// promotable starts three voters at the home site, and one learner at each of the sites east and
+// west.
 func promotable(t *testing.T) (c *cluster, east, west *memberProgress) {
 	t.Helper()
 	c = newCluster(t, nil)
@@ -70,7 +70,7 @@ func promotable(t *testing.T) (c *cluster, east, west *memberProgress) {
 	return c, east, west
 }
 
-// loseHome stops all voters.
+// loseHome stops all voters, and waits until the other members have lost their leader.
 func (c *cluster) loseHome() {
 	for _, name := range []string{"n1", "n2", "n3"} {
 		c.members[name].stop()
@@ -82,7 +82,7 @@ func (c *cluster) loseHome() {
 	}
 }
 
-// promote asks a member for the plan and confirms it.
+// promote requests the plan for promoting site from the member at, and confirms the plan.
 func promote(t *testing.T, at *memberProgress, site string) command.PromotionPlan {
 	t.Helper()
 	plan, err := at.n.Load().PromoteSite(t.Context(), site, "", false)
@@ -101,29 +101,29 @@ func (m *memberProgress) level(with *memberProgress) bool {
 	return a.Revision == b.Revision && a.Lineage == b.Lineage && a.Cluster == b.Cluster
 }
 
-func TestTheDataOfTheLearnerThatGoesFurthestBecomesTheNewHome(t *testing.T) {
+func TestPromoteSite_UsesDataOfMostCompleteLearner(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		c.leader().mustPut("a", "1")
 		eventually(t, "east holds it", func() bool { return east.state.Revision() >= c.leader().state.Revision() })
 		last := east.state.Revision()
-		east.stop() // and misses this
+		east.stop() // east misses the following writes
 		for i := range 40 {
 			last = c.leader().mustPut("b", strings.Repeat("x", i+1))
 		}
 		eventually(t, "west holds it", func() bool { return west.state.Revision() >= last })
-		c.leader() // settles
+		c.leader() // wait for a stable leader
 		c.loseHome()
 		east.start()
 		plan := promote(t, west, "east")
 		if plan.Seed != "e1" || plan.Source != "w1" || plan.Revision != last || plan.HomeSite != "home" || len(plan.Unreachable) != 3 {
 			t.Errorf("the plan is %+v", plan)
 		}
-		east.startAgain()
+		east.awaitRestart()
 		if rev := east.mustPut("c", "new"); rev <= last+1<<32 {
 			t.Errorf("the first write of the new home has revision %d", rev)
 		}
-		west.startAgain()
+		west.awaitRestart()
 		eventually(t, "west is level", func() bool { return west.level(east) })
 		for _, m := range []*memberProgress{east, west} {
 			v, err := m.read("b", command.ReadOptions{Mode: command.ReadConsistent})
@@ -137,8 +137,8 @@ func TestTheDataOfTheLearnerThatGoesFurthestBecomesTheNewHome(t *testing.T) {
 	})
 }
 
-// Two operators make a site home each, at one moment and with good plans.
-func TestOfTwoSitesThatSeeEachOtherOneAtMostBecomesHome(t *testing.T) {
+// Two operators promote different sites at the same time, and both plans are valid.
+func TestPromoteSite_PromotesAtMostOneOfTwoConnectedSites(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		rev := c.leader().mustPut("a", "1")
@@ -170,7 +170,7 @@ func TestOfTwoSitesThatSeeEachOtherOneAtMostBecomesHome(t *testing.T) {
 			t.Fatal("both became home")
 		case errs[1] == nil:
 			first, second = west, east
-		case errs[0] != nil: // each saw the other, and nobody was made home: so one is asked again
+		case errs[0] != nil: // the two claims blocked each other, so retry one
 			if err := confirm(east, plans[0]); err != nil {
 				t.Fatal(errs, err)
 			}
@@ -180,21 +180,21 @@ func TestOfTwoSitesThatSeeEachOtherOneAtMostBecomesHome(t *testing.T) {
 				t.Errorf("refused with %v", err)
 			}
 		}
-		// While the seed starts again, nobody reaches it.
+		// The seed is unreachable while it restarts.
 		first.stop()
 		if plan, err := second.n.Load().PromoteSite(t.Context(), second.cfg.Self.Site, "", false); err == nil {
 			if err := confirm(second, plan); !errors.Is(err, command.ErrPlanChanged) {
 				t.Errorf("the other site is made home, too: %v", err)
 			}
 		}
-		first.startTurning()
+		first.startWithRestarts()
 		first.mustPut("a", "2")
-		second.startAgain()
+		second.awaitRestart()
 		eventually(t, "the other one follows", func() bool { return second.level(first) })
 	})
 }
 
-func TestAHomeThatIsNotLostIsNotReplaced(t *testing.T) {
+func TestPromoteSite_RejectedWhileHomeSiteIsReachable(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		c.leader().mustPut("a", "1")
@@ -230,7 +230,7 @@ func TestAHomeThatIsNotLostIsNotReplaced(t *testing.T) {
 	})
 }
 
-func TestAnOldHomeIsFencedByOneContactAndItsWritesAreRefused(t *testing.T) {
+func TestFence_OneContactFencesAllOfOldHomeSite(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		east.lines.Cut([]string{"home"})
@@ -244,16 +244,16 @@ func TestAnOldHomeIsFencedByOneContactAndItsWritesAreRefused(t *testing.T) {
 		old := c.leader()
 		old.mustPut("late", "by the old home")
 		promote(t, east, "east")
-		east.startAgain()
-		west.startAgain()
+		east.awaitRestart()
+		west.awaitRestart()
 		east.mustPut("a", "by the new home")
-		rev := old.mustPut("late", "goes on") // there was no contact yet
+		rev := old.mustPut("late", "goes on") // the old home site has not heard of the new epoch yet
 		for _, name := range []string{"n1", "n2", "n3"} {
 			eventually(t, name+" has it", func() bool { return c.members[name].state.Revision() >= rev })
 		}
 
 		n1 := c.members["n1"]
-		n1.lines.Cut(nil) // one node heals, one contact
+		n1.lines.Cut(nil) // reconnect only one node, for a single call
 		var refusal interface{ OfPeer() bool }
 		if _, err := n1.tr.CallAddr(t.Context(), east.addr, 9, nil); !errors.As(err, &refusal) || !errors.Is(err, command.ErrStaleEpoch) {
 			t.Errorf("the new home answers %v", err)
@@ -279,7 +279,7 @@ func TestAnOldHomeIsFencedByOneContactAndItsWritesAreRefused(t *testing.T) {
 				t.Errorf("%s shows itself as %+v", name, s)
 			}
 		}
-		// And it stays so.
+		// The node stays fenced after a restart.
 		n1.stop()
 		n1.start()
 		if err := n1.n.Load().Failure(); !errors.Is(err, command.ErrFenced) {
@@ -288,7 +288,7 @@ func TestAnOldHomeIsFencedByOneContactAndItsWritesAreRefused(t *testing.T) {
 	})
 }
 
-func TestAMemberWithNothingOfItsOwnFollowsTheNewHomeHoweverLate(t *testing.T) {
+func TestFence_LateMemberWithoutExtraEntriesFollowsNewHome(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		rev := c.leader().mustPut("a", "1")
@@ -298,10 +298,10 @@ func TestAMemberWithNothingOfItsOwnFollowsTheNewHomeHoweverLate(t *testing.T) {
 		west.stop()
 		c.loseHome()
 		promote(t, east, "east")
-		east.startAgain()
+		east.awaitRestart()
 		east.mustPut("a", "2")
 		west.start()
-		west.startAgain()
+		west.awaitRestart()
 		eventually(t, "west is level", func() bool { return west.level(east) })
 		if west.disk.Identity().Epoch != 2 {
 			t.Errorf("its identity is %+v", west.disk.Identity())
@@ -309,9 +309,10 @@ func TestAMemberWithNothingOfItsOwnFollowsTheNewHomeHoweverLate(t *testing.T) {
 	})
 }
 
-// A member that has entered the epoch, and has nothing of it yet, still knows whose it
-// is: it fences the old home, and takes nothing of another one of the same epoch.
-func TestAMemberThatFollowsPassesOnWhatItLearnedBeforeItHasACopy(t *testing.T) {
+// A member that has entered a new epoch knows where that epoch began, even before it has received
+// any data from it. It can therefore fence the old home site, and reject data from a different
+// promotion with the same epoch number.
+func TestFence_MemberSpreadsNewEpochBeforeItsStateTransfer(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		rev := c.leader().mustPut("a", "1")
@@ -327,7 +328,7 @@ func TestAMemberThatFollowsPassesOnWhatItLearnedBeforeItHasACopy(t *testing.T) {
 		east.start()
 		eventually(t, "east takes calls", func() bool { _, err := east.n.Load().PromoteSite(t.Context(), "east", "", false); return err == nil })
 		promote(t, east, "east")
-		east.startAgain()
+		east.awaitRestart()
 		west.start()
 		select {
 		case <-west.n.Load().Fatal():
@@ -336,8 +337,8 @@ func TestAMemberThatFollowsPassesOnWhatItLearnedBeforeItHasACopy(t *testing.T) {
 		}
 		west.stop()
 		fork := east.state.Forks()[0]
-		east.stop() // for good
-		west.startTurning()
+		east.stop() // east is not restarted
+		west.startWithRestarts()
 		if id := west.disk.Identity(); id.Epoch != 2 || len(id.Forks) != 1 || !command.SameFork(id.Forks[0], fork) || len(west.state.Forks()) != 0 {
 			t.Fatalf("west's identity is %+v, its state has %v", id, west.state.Forks())
 		}
@@ -347,9 +348,10 @@ func TestAMemberThatFollowsPassesOnWhatItLearnedBeforeItHasACopy(t *testing.T) {
 	})
 }
 
-// ordered is a member that was told to be the seed of its site and stopped, and another
-// one that is told to be so afterwards. The log of the first goes no further.
-func ordered(t *testing.T) (late, first *memberProgress) {
+// withStoppedSeed returns two learners of a cluster that has lost its home site. late has accepted
+// a promotion and was then stopped. first is still running, for the test to promote. The log of
+// late is no longer than that of first.
+func withStoppedSeed(t *testing.T) (late, first *memberProgress) {
 	c, east, west := promotable(t)
 	rev := c.leader().mustPut("a", "1")
 	for _, m := range []*memberProgress{east, west} {
@@ -369,34 +371,34 @@ func ordered(t *testing.T) (late, first *memberProgress) {
 	return late, first
 }
 
-// Who was ordered to be the seed, was down, and was given up for another one must not
-// begin a second home when it comes back.
-func TestASeedThatComesBackAfterAnotherHomeBeganFollowsThat(t *testing.T) {
+// A seed accepts a promotion and goes down, and the operator promotes another site instead. The
+// first seed must not create a second home site when it comes back.
+func TestPromoteSite_ReturningSeedFollowsLaterPromotion(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		late, first := ordered(t)
+		late, first := withStoppedSeed(t)
 		promote(t, first, first.cfg.Self.Site)
-		first.startAgain()
+		first.awaitRestart()
 		first.mustPut("a", "of the new home")
-		late.startTurning()
+		late.startWithRestarts()
 		if id := late.disk.Identity(); id.Promotion != nil || id.Promoted || late.cfg.Self.Role != command.RoleLearner {
 			t.Fatalf("it is a %s, %+v", late.cfg.Self.Role, id)
 		}
-		late.startAgain()
+		late.awaitRestart()
 		eventually(t, "it is level", func() bool { return late.level(first) })
 	})
 }
 
-// failing lets a step of a promotion fail, before it has done anything or after.
-type failing struct{ step string }
+// crashPoint names the step of a promotion before or after which the test simulates a crash.
+type crashPoint struct{ step string }
 
 type failingState struct {
 	node.State
-	failing
+	crashPoint
 }
 
 type failingIdentity struct {
 	node.Identity
-	failing
+	crashPoint
 }
 
 var errCrash = errors.New("the process ended here")
@@ -421,8 +423,7 @@ func (f failingIdentity) EnterEpoch(epoch uint64, seed bool) error {
 	return errCrash
 }
 
-// A seed may end at any point and completes what it began.
-func TestAPromotionThatIsSealedIsCompletedAfterACrashAtAnyStep(t *testing.T) {
+func TestPromoteSite_SealedPromotionCompletesAfterCrashAtAnyStep(t *testing.T) {
 	for _, step := range []string{"before the epoch begins", "after the epoch began", "before the epoch is entered", "after the epoch was entered"} {
 		t.Run(step, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -433,11 +434,11 @@ func TestAPromotionThatIsSealedIsCompletedAfterACrashAtAnyStep(t *testing.T) {
 				promote(t, east, "east")
 				east.stop()
 				east.cfg.Self.Role, east.cfg.Home = command.RoleVoter, true
-				east.wrapState = func(s node.State) node.State { return failingState{s, failing{step}} }
-				east.wrapIdentity = func(i node.Identity) node.Identity { return failingIdentity{i, failing{step}} }
+				east.wrapState = func(s node.State) node.State { return failingState{s, crashPoint{step}} }
+				east.wrapIdentity = func(i node.Identity) node.Identity { return failingIdentity{i, crashPoint{step}} }
 				err := east.tryStart(t.Context())
 				east.closeParts()
-				if _, again := err.(*node.Restart); again { // west went further, by an entry without a revision
+				if _, again := err.(*node.Restart); again { // west had one more entry, which made no revision
 					err = east.tryStart(t.Context())
 					east.closeParts()
 				}
@@ -445,11 +446,11 @@ func TestAPromotionThatIsSealedIsCompletedAfterACrashAtAnyStep(t *testing.T) {
 					t.Fatalf("the start ends with %v", err)
 				}
 				east.wrapState, east.wrapIdentity = nil, nil
-				east.startTurning()
+				east.startWithRestarts()
 				if id := east.disk.Identity(); id.Epoch != 2 || id.Promotion != nil || !id.Promoted {
 					t.Errorf("its identity is %+v", id)
 				}
-				west.startAgain()
+				west.awaitRestart()
 				if got := east.mustPut("a", "2"); got != rev+1<<32+1 {
 					t.Errorf("the first write has revision %d, the last one before %d", got, rev)
 				}
@@ -459,8 +460,8 @@ func TestAPromotionThatIsSealedIsCompletedAfterACrashAtAnyStep(t *testing.T) {
 	}
 }
 
-// A seed that cannot get what goes furthest is again what it was.
-func TestAPromotionIsGivenUpWhenItsSourceIsGone(t *testing.T) {
+// A seed that cannot fetch the source's entries remains a learner in the old epoch.
+func TestPromoteSite_AbandonedWhenSourceIsGone(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		rev := c.leader().mustPut("a", "1")

@@ -12,9 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// fencing is why a node that learned of a later epoch takes part no longer.
-type fencing struct{ err error }
-
 // fence stops this node's participation in Raft when a later epoch has begun or its data directory
 // is outdated.
 type fence struct {
@@ -28,14 +25,18 @@ type fence struct {
 		lastHeld() (index, term uint64, err error)
 	}
 
-	// fencedBecause is why this node takes part in its epoch no longer, nil while it does: see
-	// Newer.
+	// fencedBecause is nil while this node participates in its epoch. It is set when the node
+	// learns of a later epoch, finds its data directory outdated, or accepts a promotion.
 	fencedBecause atomic.Pointer[fencing]
-	mu            sync.Mutex    // held while that is decided
-	left          chan struct{} // holds one: told once it is so
+	mu            sync.Mutex    // held while deciding whether to set fencedBecause
+	left          chan struct{} // capacity 1; tells run that fencedBecause is set
 }
 
-// fencedOff is why this node does not take part in its epoch any more, nil while it does.
+// fencing holds the reason why a node has stopped participating in its epoch.
+type fencing struct{ err error }
+
+// fencedOff returns the reason why this node no longer participates in its epoch, or nil if it
+// still does.
 func (fc *fence) fencedOff() error {
 	if p := fc.fencedBecause.Load(); p != nil {
 		return p.err
@@ -69,11 +70,12 @@ func (fc *fence) Newer(forks []command.Fork) {
 		fc.log.Error("it is not noted that another site has become home", "error", err)
 	}
 	fc.log.Warn("another site has become home", "site", fork.Site, "epoch", fork.Epoch, "own-epoch", epoch)
-	fc.left <- struct{}{} // has room: it is sent once
+	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
 
-// followEpoch enters a later epoch that this node has learned of, if it holds nothing that
-// the home of that epoch lacks; else it is noted to be fenced.
+// followEpoch runs during startup. If this node has learned of a later epoch, it enters that epoch,
+// provided that it has no entries that the new home site lacks. If it has such entries, it is
+// marked as fenced.
 func (fc *fence) followEpoch(ctx context.Context) error {
 	_, epoch := fc.identity.Cluster()
 	forks := fc.identity.Forks()
@@ -90,8 +92,8 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 		fc.left <- struct{}{}
 		return nil
 	}
-	// What was applied was committed, so it is part of what the new home has; the rest
-	// of the log was never acknowledged, or is there as well.
+	// The applied entries were committed, so the new home site has them. The rest of the log was
+	// either never acknowledged, or is at the new home site too.
 	if err := fc.localLog.dropLog(ctx); err != nil {
 		return err
 	}
@@ -117,17 +119,18 @@ func (fc *fence) fenceAfter(why error, decide func() error) error {
 	return err
 }
 
-// checkAhead is told that this node had applied an entry before it asked the leader for its
-// commit index, which is lower. All that was ever committed is in a leader's log and below
-// that index; so what this node holds is of another past.
+// checkAhead marks this node as outdated, and returns the resulting error. The caller has found
+// that the leader's commit index in p is lower than applied, an index that this node had applied
+// before it asked. The leader's commit index covers every entry that was ever committed, so this
+// node's state must come from a different history.
 func (fc *fence) checkAhead(applied uint64, p ReadIndex) error {
 	o := command.Outdated{Ahead: true, Why: fmt.Sprintf("%s has applied entry %d, and the cluster has come to entry %d", fc.cfg.Self.Name, applied, p.Index)}
 	fc.markOutdated(o)
 	return o.Err()
 }
 
-// markOutdated ends this node's part as the member it is, durably on return. It is started again,
-// and enters the cluster as a new one.
+// markOutdated durably records that this node's data directory is outdated, and stops its
+// participation under its current ID. The node then restarts and joins the cluster as a new member.
 func (fc *fence) markOutdated(o command.Outdated) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -138,10 +141,11 @@ func (fc *fence) markOutdated(o command.Outdated) {
 	if err := fc.identity.SetOutdated(o); err != nil {
 		fc.log.Error("it is not noted that the data directory is outdated", "error", err)
 	}
-	fc.left <- struct{}{} // has room: it is sent once
+	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
 
-// outdatedBy is what command.ErrWentBack says of this node's data directory.
+// outdatedBy converts a command.ErrWentBack from a peer into the record that marks this node's data
+// directory as outdated.
 func outdatedBy(err error) command.Outdated {
 	var e *command.Error
 	if errors.As(err, &e) && e.Detail != "" {
@@ -150,8 +154,9 @@ func outdatedBy(err error) command.Outdated {
 	return command.Outdated{Why: err.Error()}
 }
 
-// run waits until this node takes part no longer, since another site has become
-// home. Who follows the new home starts again.
+// run waits until this node stops participating in its epoch, and then shuts down Raft. It restarts
+// the node if its data directory is outdated or if it can follow the new home site. Otherwise the
+// node stays fenced, and run tells the other members about the new epoch.
 func (fc *fence) run() {
 	select {
 	case <-fc.left:
@@ -163,7 +168,7 @@ func (fc *fence) run() {
 		return
 	}
 	if !errors.Is(fc.fencedOff(), command.ErrFenced) {
-		_ = fc.raft.shutdownRaft() // no vote in an epoch that is over, while it stops
+		_ = fc.raft.shutdownRaft() // do not vote in the old epoch while stopping
 		fc.Restart("another site has become home, and this node enters its epoch")
 		return
 	}
@@ -171,29 +176,31 @@ func (fc *fence) run() {
 	fc.announceFork()
 }
 
-// endOutdated ends the run of a node whose data directory is outdated.
+// endOutdated shuts down Raft and requests a restart if this node's data directory is outdated. It
+// reports whether it did.
 func (fc *fence) endOutdated() bool {
 	err := fc.fencedOff()
 	if !errors.Is(err, command.ErrWentBack) && !errors.Is(err, command.ErrAhead) {
 		return false
 	}
-	_ = fc.raft.shutdownRaft() // it must not vote while it stops
+	_ = fc.raft.shutdownRaft() // do not vote while stopping
 	fc.Fail(err, false)
 	fc.restart(&Restart{Reason: "it is to enter the cluster as a new member", Err: err})
 	return true
 }
 
-// fenceOff ends this node's part in Raft for good.
+// fenceOff marks this node as failed, and shuts down its Raft instance permanently.
 func (fc *fence) fenceOff() {
 	fc.Fail(fc.fencedOff(), false)
-	_ = fc.raft.shutdownRaft() // Fail has said why
+	_ = fc.raft.shutdownRaft() // Fail has already logged the reason
 }
 
-// announceRetryDelay is between two tries to reach who has not been told.
+// announceRetryDelay is the delay between the rounds of announceFork, and the timeout of each of
+// its calls.
 const announceRetryDelay = time.Second
 
-// announceFork introduces this node to all members it knows, anew, until each has
-// heard, so that one contact with the new home fences all of the old one.
+// announceFork repeats the handshake with every known member until each has learned of the new
+// epoch. That way, one contact with the new home site fences all nodes of the old one.
 func (fc *fence) announceFork() {
 	_, members, err := fc.cluster.clusterTable()
 	if err != nil {
@@ -206,7 +213,7 @@ func (fc *fence) announceFork() {
 			if notified[m.ID] {
 				continue
 			}
-			fc.transport.Disconnect(m.ID) // an introduction comes first on a connection
+			fc.transport.Disconnect(m.ID) // only a new connection has a handshake
 			ctx, cancel := context.WithTimeout(fc.ctx, announceRetryDelay)
 			_, err := fc.transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
 			cancel()

@@ -14,24 +14,29 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// When another site is made home, no majority is left to decide it in the log. The seed, a learner
-// of that site, claims the next epoch at all members it reaches; each grants it to one seed only.
-// The seed stores its order and restarts. Before its Raft runs, it applies the log of the learner
-// that goes furthest, and begins the epoch as the only voter (site_epoch.go). Of two logs, the one
-// with the higher last term, then the higher last index, has every committed entry of the other.
+// A promotion makes another site the home site, when no quorum is left to decide that through the
+// log. Two learners have a part in it, and they may be the same node. The source is the learner
+// with the most complete log. The seed is a learner at the promoted site, and becomes the first
+// voter there.
 //
-// The fork (command.Fork) is part of the state and of every introduction. So a member of an earlier
-// epoch learns at first contact whether it holds anything beyond it, and follows or is fenced.
+// The seed claims the next epoch from all members that it can reach (site_claim.go), stores the
+// promotion, and restarts. Before its Raft instance runs, it applies the source's log and begins
+// the epoch as the only voter (site_epoch.go). Logs are compared by their last term, and then by
+// their last index. The higher log contains every committed entry of the lower one.
+//
+// The point at which the epoch began (command.Fork) is part of the state and of every handshake. A
+// member in an earlier epoch therefore learns at first contact whether it has entries beyond that
+// point, and either follows the new home site or is fenced (site_fence.go).
 
-// How long this node waits for a member's promotion status, and that member for each voter of the
-// home site.
+// promotionStatusTimeout is how long this node waits for a member's promotion status. reachTimeout
+// is how long a node waits for a member to respond to a ping or a claim.
 const (
-	promotionStatusLimit = 2 * time.Second
-	reachLimit           = time.Second
+	promotionStatusTimeout = 2 * time.Second
+	reachTimeout           = time.Second
 )
 
-// restartGrace is how long a node that was ordered to start again waits, so that the
-// answer to the order is on its way.
+// restartGrace is how long the seed waits before it restarts, so that its response to the promotion
+// request can be sent first.
 const restartGrace = 100 * time.Millisecond
 
 // promotion makes another site the home site.
@@ -70,7 +75,7 @@ type promotion struct {
 
 // PromoteSite implements [Node.PromoteSite].
 func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error) {
-	plan, order, err := pm.planPromotion(ctx, site, force)
+	plan, request, err := pm.planPromotion(ctx, site, force)
 	if err != nil || confirm == "" {
 		return plan, err
 	}
@@ -78,56 +83,58 @@ func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 		return plan, command.ErrPlanChanged.With("it is %s now, %s was given", plan.Confirm, confirm)
 	}
 	pm.log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
-	if err := pm.sendPromotion(ctx, plan, order); err != nil {
+	if err := pm.sendPromotion(ctx, plan, request); err != nil {
 		return plan, err
 	}
 	plan.Started = true
 	return plan, nil
 }
 
-// sendPromotion gives the order to the seed.
-func (pm *promotion) sendPromotion(ctx context.Context, plan command.PromotionPlan, order command.Promotion) error {
+// sendPromotion asks the seed, which may be this node, to carry out the promotion.
+func (pm *promotion) sendPromotion(ctx context.Context, plan command.PromotionPlan, request command.Promotion) error {
 	seed := plan.Members[slices.IndexFunc(plan.Members, func(s command.Standing) bool { return s.Name == plan.Seed })]
 	if seed.ID == pm.id {
-		return pm.acceptPromotion(order)
+		return pm.acceptPromotion(request)
 	}
-	_, err := pm.transport.Call(ctx, seed.ID, methodPromote, mustEncode(order))
+	_, err := pm.transport.Call(ctx, seed.ID, methodPromote, mustEncode(request))
 	return err
 }
 
-// planPromotion asks everybody how they stand, and judges it.
+// planPromotion collects the promotion status of all members, and checks that site can be promoted.
+// It returns the plan to show to the operator, and the request to send to the seed.
 func (pm *promotion) planPromotion(ctx context.Context, site string, force bool) (command.PromotionPlan, command.Promotion, error) {
-	var order command.Promotion
+	var request command.Promotion
 	if err := pm.fence.fencedOff(); err != nil {
-		return command.PromotionPlan{}, order, err
+		return command.PromotionPlan{}, request, err
 	}
 	cluster, members, err := pm.cluster.clusterTable()
 	if err != nil {
-		return command.PromotionPlan{}, order, err
+		return command.PromotionPlan{}, request, err
 	}
-	// A home that was lost again before this node had a copy of it counts as well.
+	// The identity has a later epoch than the state if a promoted site was lost before this node
+	// had received its data. That epoch counts too.
 	_, epoch := pm.identity.Cluster()
 	plan := command.PromotionPlan{Site: site, HomeSite: cluster.HomeSite, Epoch: max(cluster.Epoch, epoch) + 1}
 	switch {
 	case cluster.ID == "":
-		return plan, order, command.ErrNotReady
+		return plan, request, command.ErrNotReady
 	case site == cluster.HomeSite:
-		return plan, order, command.ErrNoTarget.With("site %s is home", site)
+		return plan, request, command.ErrNoTarget.With("site %s is home", site)
 	case !slices.ContainsFunc(members, func(m command.Member) bool { return m.Site == site }):
-		return plan, order, command.ErrNoTarget.With("there is no site %q; there are %s", site, strings.Join(siteNames(members), ", "))
+		return plan, request, command.ErrNoTarget.With("there is no site %q; there are %s", site, strings.Join(siteNames(members), ", "))
 	}
 	plan.Members = pm.promotionStatuses(ctx, members)
 	if err := pm.fence.fencedOff(); err != nil {
-		return plan, order, err // one of them has told of a new home
+		return plan, request, err // a handshake has just revealed a later epoch
 	}
 	if err := checkHomeLost(&plan, force); err != nil {
-		return plan, order, err
+		return plan, request, err
 	}
-	order, err = chooseSeed(&plan)
-	if err == nil && pm.cfg.MayVote != nil && pm.cfg.MayVote() != nil { // the seed would reject this node's order
+	request, err = chooseSeed(&plan)
+	if err == nil && pm.cfg.MayVote != nil && pm.cfg.MayVote() != nil { // the seed would reject a request from this node
 		err = command.ErrWrongCertificate.With("%s has a learner's certificate and cannot start a promotion: send the command to %s", pm.cfg.Self.Name, plan.Seed)
 	}
-	return plan, order, err
+	return plan, request, err
 }
 
 func siteNames(members []command.Member) (names []string) {
@@ -140,9 +147,9 @@ func siteNames(members []command.Member) (names []string) {
 	return names
 }
 
-// promotionStatuses asks all members at once, and returns them in the order of their names.
+// promotionStatuses queries all members concurrently, and returns their statuses sorted by name.
 func (pm *promotion) promotionStatuses(ctx context.Context, members []command.Member) []command.Standing {
-	ctx, cancel := context.WithTimeout(ctx, promotionStatusLimit+8*pm.transport.RoundTrip(""))
+	ctx, cancel := context.WithTimeout(ctx, promotionStatusTimeout+8*pm.transport.RoundTrip(""))
 	defer cancel()
 	all := make([]command.Standing, len(members))
 	var asked sync.WaitGroup
@@ -154,7 +161,8 @@ func (pm *promotion) promotionStatuses(ctx context.Context, members []command.Me
 	return all
 }
 
-// promotionStatusOf asks one member.
+// promotionStatusOf queries one member. If the member does not respond, the result has Reachable
+// set to false.
 func (pm *promotion) promotionStatusOf(ctx context.Context, m command.Member) command.Standing {
 	if m.ID == pm.id {
 		return pm.promotionStatus(ctx)
@@ -172,7 +180,8 @@ func (pm *promotion) promotionStatusOf(ctx context.Context, m command.Member) co
 	return response
 }
 
-// promotionStatus is how this node stands.
+// promotionStatus returns the position of this node's log, the voters that it can reach, and
+// whether it can take part in a promotion.
 func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 	self := pm.cfg.Self
 	s := command.Standing{
@@ -205,10 +214,10 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 	return s
 }
 
-// reaches lists the leader, if this node hears of one, and the voters of the
-// configuration that answer it.
+// reaches returns the sorted names of the voters that respond to a ping from this node. It includes
+// the leader, if this node knows one.
 func (pm *promotion) reaches(ctx context.Context) (reached []string) {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(pm.transport, reachLimit))
+	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(pm.transport, reachTimeout))
 	defer cancel()
 	if _, _, err := pm.cluster.clusterTable(); err != nil {
 		return nil
@@ -234,7 +243,8 @@ func (pm *promotion) reaches(ctx context.Context) (reached []string) {
 	return reached
 }
 
-// checkHomeLost refuses a plan while the home site is not lost.
+// checkHomeLost fills in p.Unreachable and p.HomeReached. It returns command.ErrHomeReachable if
+// the members can reach a majority of the voters or, unless force is set, any voter.
 func checkHomeLost(p *command.PromotionPlan, force bool) error {
 	voters := 0
 	for _, s := range p.Members {
@@ -261,9 +271,11 @@ func checkHomeLost(p *command.PromotionPlan, force bool) error {
 	return nil
 }
 
-// chooseSeed names the source, the learner that goes furthest, and the seed at the site:
-// the source itself, if it is there.
-func chooseSeed(p *command.PromotionPlan) (order command.Promotion, err error) {
+// chooseSeed selects the source and the seed, records them in p, and returns the request for the
+// seed. The source is the learner with the most complete log. The seed is the learner with the most
+// complete log at the promoted site. If no log is more complete than the seed's, the seed is its
+// own source.
+func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error) {
 	further := func(a, b *command.Standing) bool {
 		if a.LastTerm != b.LastTerm {
 			return a.LastTerm > b.LastTerm
@@ -294,23 +306,23 @@ func chooseSeed(p *command.PromotionPlan) (order command.Promotion, err error) {
 	}
 	switch {
 	case seed == nil && unfit != "":
-		return order, command.ErrNoTarget.With("no learner of site %s can be the seed: %s", p.Site, unfit)
+		return request, command.ErrNoTarget.With("no learner of site %s can be the seed: %s", p.Site, unfit)
 	case seed == nil:
-		return order, command.ErrNoTarget.With("no learner of site %s can be reached", p.Site)
+		return request, command.ErrNoTarget.With("no learner of site %s can be reached", p.Site)
 	case !further(source, seed):
 		source = seed
 	}
 	p.Seed, p.Source, p.Revision, p.Certified = seed.Name, source.Name, source.Revision, source.Certified
 	p.Confirm = p.ConfirmText()
-	order = command.Promotion{Epoch: p.Epoch, Index: source.LastIndex, Term: source.LastTerm}
+	request = command.Promotion{Epoch: p.Epoch, Index: source.LastIndex, Term: source.LastTerm}
 	if source != seed {
-		order.Source, order.SourceAddr = source.Name, source.Address
+		request.Source, request.SourceAddr = source.Name, source.Address
 	}
-	return order, nil
+	return request, nil
 }
 
-// acceptPromotion makes this node the seed of a new home: durably on return, and
-// carried out at a start that follows at once.
+// acceptPromotion makes this node the seed of a new home site. When it returns nil, the promotion
+// is durable. The node then restarts at once, and carries out the promotion during startup.
 func (pm *promotion) acceptPromotion(p command.Promotion) error {
 	if pm.cfg.MayVote != nil {
 		if err := pm.cfg.MayVote(); err != nil {
@@ -327,7 +339,8 @@ func (pm *promotion) acceptPromotion(p command.Promotion) error {
 	return err
 }
 
-// beginPromotion stores the promotion, stops this node's part in the current epoch, and restarts it.
+// beginPromotion stores the promotion, stops this node's participation in the current epoch, and
+// schedules a restart.
 func (pm *promotion) beginPromotion(p command.Promotion) error {
 	why := command.ErrStopping.With("%s is becoming the home site", pm.cfg.Self.Site)
 	err := pm.fence.fenceAfter(why, func() error { return pm.storePromotion(p) })
@@ -337,7 +350,7 @@ func (pm *promotion) beginPromotion(p command.Promotion) error {
 	return err
 }
 
-// storePromotion makes the promotion durable if its plan still holds.
+// storePromotion makes the promotion durable if its plan is still valid.
 func (pm *promotion) storePromotion(p command.Promotion) error {
 	_, epoch := pm.identity.Cluster()
 	index, term, err := pm.localLog.lastHeld()

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// origins is where the cluster of the node that answers came from.
+// origins is the response to methodOrigins. It holds the responding node's cluster and epoch, and
+// the point at which each epoch began.
 type origins struct {
 	ClusterID string         `json:"cluster_id"`
 	Epoch     uint64         `json:"epoch"`
@@ -22,9 +23,9 @@ func (pm *promotion) origins() origins {
 	return origins{ClusterID: id, Epoch: epoch, Forks: command.AllForks(pm.state.Forks(), pm.identity.Forks())}
 }
 
-// FindForks asks the member at an address where the epochs of a cluster began, and in
-// which one it lives. The transport must introduce itself as one that is in no cluster
-// yet. Errors: command.ErrWrongCluster.
+// FindForks asks the member at addr for its current epoch, and for the point at which each epoch
+// began. The transport must identify itself as a node that is not in any cluster yet. FindForks
+// returns command.ErrWrongCluster if the member is not in the cluster clusterID.
 func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
 	b, err := t.CallAddr(ctx, addr, methodOrigins, nil)
 	if err != nil {
@@ -40,10 +41,12 @@ func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []c
 	return o.Forks, o.Epoch, nil
 }
 
-// LastCommon is the last revision at which a state that ends at own, with the lineages
-// that at tells, and that of the member at an address are equal, so that all its changes
-// behind it are its own. What neither tells counts as different, but nothing up to
-// fork.Committed is.
+// LastCommon returns the last revision at which the local state equals the state of the member at
+// addr. All later local changes are unknown to that member. own is the last local revision, and at
+// returns the local lineage at a revision.
+//
+// A revision whose lineage is not available on both sides counts as different. Revisions up to
+// fork.Committed always count as equal.
 func LastCommon(ctx context.Context, t Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
 	low, high := min(fork.Committed, own), min(fork.Revision, own)
 	for low < high {

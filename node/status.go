@@ -19,14 +19,6 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
-// knownFree is the space left on a disk; 0 while nobody has measured it.
-func knownFree(d command.Disk) uint64 {
-	if d.Free >= math.MaxInt64 {
-		return 0
-	}
-	return d.Free
-}
-
 // reporter describes this node and the cluster to operators.
 type reporter struct {
 	*env
@@ -62,6 +54,14 @@ type reporter struct {
 	}
 
 	lagLog lagLog
+}
+
+// knownFree returns the number of free bytes on a disk, or 0 if it has not been measured yet.
+func knownFree(d command.Disk) uint64 {
+	if d.Free >= math.MaxInt64 {
+		return 0
+	}
+	return d.Free
 }
 
 // Status implements [Node.Status].
@@ -115,7 +115,7 @@ func (re *reporter) Status() command.NodeStatus {
 		if s.Degraded != "" {
 			s.NotReadyBecause += "; " + s.Degraded
 		}
-	case re.cluster.Learner() && !re.cfg.AskLeader: // its default reads need nobody else
+	case re.cluster.Learner() && !re.cfg.AskLeader: // its default reads need no other node
 		s.Ready = true
 	case s.Degraded != "":
 		s.NotReadyBecause = s.Degraded
@@ -173,22 +173,22 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 	})
 }
 
-// memberView is how the leader sees another member: by its last report, and by what came
-// since then.
+// memberView is the leader's view of another member, based on the member's last report and on the
+// state of the link to it.
 type memberView struct {
 	link    command.Link
 	report  reported
-	heard   bool          // there is a report
-	since   time.Duration // it came
+	heard   bool          // whether the member has reported to this leader
+	since   time.Duration // age of the report
 	silent  bool
-	fresh   bool   // this leader is too new to have heard from everybody
-	applied uint64 // the last entry that it is known to hold
-	target  uint64 // that which it is compared with
+	fresh   bool   // whether this leader is too new to have heard from all members
+	applied uint64 // the last index that the member is known to have applied
+	target  uint64 // the index against which its lag is measured
 	lag     command.Lag
 }
 
-// viewOf looks at a member. held is the last entry that it was known to hold before it reported
-// to this leader.
+// viewOf returns the leader's view of a member. held is the last index that the member was known to
+// have applied before it reported to this leader.
 func (re *reporter) viewOf(id string, held uint64) memberView {
 	v := memberView{link: re.transport.Link(id), applied: held, lag: command.Lag{Seconds: -1, ETA: -1}}
 	now := re.cfg.Clock.Steady()
@@ -202,7 +202,7 @@ func (re *reporter) viewOf(id string, held uint64) memberView {
 	if v.heard {
 		v.applied = max(v.report.Applied, held)
 		if !v.silent && !v.link.Paused {
-			v.target = max(v.report.leader, v.report.Applied) // at the moment of the report
+			v.target = max(v.report.leader, v.report.Applied) // the leader's index at the time of the report
 		}
 		if v.report.StalenessMS >= 0 {
 			v.lag.Seconds = (time.Duration(v.report.StalenessMS)*time.Millisecond + v.since).Seconds()
@@ -217,7 +217,7 @@ func (re *reporter) viewOf(id string, held uint64) memberView {
 	return v
 }
 
-// state is the member's state in a word.
+// state returns the member's state as the API names it. "level" means caught up.
 func (v *memberView) state() string {
 	switch {
 	case v.link.Paused:
@@ -234,8 +234,8 @@ func (v *memberView) state() string {
 	return "level"
 }
 
-// sites composes the topology from replicated membership; others adds what is
-// known of a member other than this node.
+// sites builds the topology from the members table, and returns it with the table's revision. It
+// calls others for each member except this node, to fill in that member's state.
 func (re *reporter) sites(others func(command.Member, *command.Server)) ([]command.Site, uint64, error) {
 	view, err := re.state.View()
 	if err != nil {
@@ -303,7 +303,7 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 		slices.SortFunc(s.Servers, func(a, b command.Server) int { return strings.Compare(a.Name, b.Name) })
 		out = append(out, *s)
 	}
-	// Home first, then by name.
+	// Sort the home site first, and the others by name.
 	slices.SortFunc(out, func(a, b command.Site) int {
 		return cmp.Or(lastIf(!a.Home, !b.Home), strings.Compare(a.Name, b.Name))
 	})

@@ -16,20 +16,20 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
-// A node is available if it can get a write committed and answer a read with the current state. It
-// judges that by results: whether the leader responds to its freshness probes, whether it applies
-// the index that the leader names, whether the leader commits its entries, and whether full-size
-// messages pass between the two.
+// A node is available if it can get a write committed and can serve a read of the current state.
+// Otherwise it is degraded. The node decides that from observed results: whether the leader
+// responds to its freshness probes, whether it applies the index that the leader returns, whether
+// the leader commits its entries, and whether full-size messages pass between it and the leader.
 
-// How many heartbeats each kind of trouble may last before the node counts as degraded. A failover
-// is over sooner.
+// These limits are the numbers of heartbeat timeouts for which each kind of problem may last before
+// the node counts as degraded. A normal failover takes less time.
 const (
 	silentLeaderLimit = 3
-	commitStallLimit  = 3 // if the cause is known; otherwise Config.Wait
+	commitStallLimit  = 3 // if the cause is known; otherwise Config.Wait applies
 	behindLimit       = 5
 )
 
-// maxAwaited bounds the commit indexes that availability keeps while the node is behind.
+// maxAwaited limits the number of commit indexes that availability tracks while the node is behind.
 const maxAwaited = 64
 
 // availability decides from the results of probes and writes whether this node is degraded.
@@ -44,25 +44,26 @@ type availability struct {
 	joiner    interface{ whyOutside() string }
 	peers     interface{ refused() string }
 
-	// rejecting is set while writes are rejected early.
+	// rejecting is set while writes are rejected early; see awaitAvailability.
 	rejecting atomic.Bool
-	// lostWrite is the last large write that failed on its way to the leader, unless one as large
-	// has succeeded since. Some links fail only with more bytes than a probe has.
+	// lostWrite is the last large write that failed on its way to the leader. It is cleared when a
+	// write of at least that size succeeds. Probes cannot replace it, because some links fail only
+	// on messages that are larger than a probe.
 	lostWrite atomic.Pointer[lostWrite]
 
-	// logged is the last problem that was logged. Only updateAvailability uses it.
+	// logged is the kind of the last problem that was logged. Only updateAvailability uses it.
 	logged problemKind
 
-	mu           sync.Mutex // guards what follows
-	failingSince time.Time  // when the first of the failed freshness probes began; zero after a success
-	failure      error      // of the last one
-	silent       bool       // the failures have passed their limit, and no probe has succeeded since
-	leaderSays   string     // why the leader commits nothing, by its last response
+	mu           sync.Mutex // guards the fields below
+	failingSince time.Time  // start of the first of the failed freshness probes; zero after a success
+	failure      error      // the error of the last probe
+	silent       bool       // whether probes have failed past the limit, with no success since
+	leaderSays   string     // why the leader commits nothing, according to its last response
 	awaited      []awaitedIndex
-	caughtUp     bool // an awaited index has been applied since the start
+	caughtUp     bool // whether an awaited index has been applied since the start
 
-	commit       uint64    // on the leader: its commit index
-	stalledSince time.Time // since when that has stayed below the last index; zero if it is not
+	commit       uint64    // the commit index, while this node leads
+	stalledSince time.Time // since when commit has been stuck below the last index, or zero
 }
 
 // lostWrite is a forwarded write that failed after its connection had broken.
@@ -74,13 +75,16 @@ type lostWrite struct {
 }
 
 const (
-	// largeWrite is the size from which a lost write counts. Freshness probes cover smaller ones.
+	// largeWrite is the minimum size in bytes of a lost write that makes the node degraded.
+	// Freshness probes detect the faults that affect smaller writes.
 	largeWrite = 10 << 10
-	// lostWriteMemory is for how many heartbeats a lost write keeps the node degraded.
+	// lostWriteMemory is the number of heartbeat timeouts for which a lost write keeps the node
+	// degraded.
 	lostWriteMemory = 20
 )
 
-// wrote records the end of a write of so many bytes. lost is nil unless its connection broke.
+// wrote records the outcome of a write of the given size. lost is nil unless the write's connection
+// broke.
 func (av *availability) wrote(bytes int, lost *lostWrite, err error) {
 	switch last := av.lostWrite.Load(); {
 	case err == nil && last != nil && bytes >= last.bytes:
@@ -91,14 +95,15 @@ func (av *availability) wrote(bytes int, lost *lostWrite, err error) {
 	}
 }
 
-// awaitedIndex is a commit index that the leader has named and this node has not applied yet.
+// awaitedIndex is a commit index that the leader has returned to a probe, and that this node has
+// not applied yet.
 type awaitedIndex struct {
 	index uint64
 	since time.Time
 }
 
-// probed records the result of a freshness probe.
-func (av *availability) probed(began time.Time, index uint64, leaderSays string, err error) {
+// recordProbe records the result of a freshness probe.
+func (av *availability) recordProbe(began time.Time, index uint64, leaderSays string, err error) {
 	av.mu.Lock()
 	defer av.mu.Unlock()
 	if av.failure, av.leaderSays = err, leaderSays; err != nil {
@@ -107,14 +112,15 @@ func (av *availability) probed(began time.Time, index uint64, leaderSays string,
 	}
 	av.failingSince, av.silent = time.Time{}, false
 	if len(av.awaited) == maxAwaited {
-		av.awaited[maxAwaited-1].index = index // with the older time, so the lag is never understated
+		av.awaited[maxAwaited-1].index = index // keep the older time, so that the lag is never understated
 	} else {
 		av.awaited = append(av.awaited, awaitedIndex{index, time.Now()})
 	}
 }
 
-// silentFor reports whether freshness probes have failed for longer than limit. After that, only a
-// success makes it false again: the limit grows when a long round trip is first measured.
+// silentFor reports whether freshness probes have been failing for longer than limit. Once it has
+// returned true, it keeps doing so until a probe succeeds. Otherwise the node would appear to
+// recover when limit grows, which happens when a long round trip is first measured.
 func (av *availability) silentFor(limit time.Duration, now time.Time) bool {
 	av.mu.Lock()
 	defer av.mu.Unlock()
@@ -122,8 +128,8 @@ func (av *availability) silentFor(limit time.Duration, now time.Time) bool {
 	return av.silent
 }
 
-// committed records the leader's progress.
-func (av *availability) committed(leads bool, commit, last uint64, now time.Time) {
+// recordCommit records the leader's commit index and last index, to detect when commits stall.
+func (av *availability) recordCommit(leads bool, commit, last uint64, now time.Time) {
 	av.mu.Lock()
 	defer av.mu.Unlock()
 	switch {
@@ -134,7 +140,9 @@ func (av *availability) committed(leads bool, commit, last uint64, now time.Time
 	}
 }
 
-// results says for how long each kind of trouble has lasted.
+// results is a snapshot of the observations in availability. failing, behind and stalled are how
+// long probes have been failing, this node has been behind the leader, and commits have been
+// stalled.
 type results struct {
 	failing, behind, stalled time.Duration
 	failure                  error
@@ -161,13 +169,14 @@ func (av *availability) results(now time.Time) results {
 	return av.resultsAt(applied, now)
 }
 
-// inTrouble reports whether results are bad enough to look for a faulty link.
+// inTrouble reports whether probes have failed, or this node has lagged, enough to justify a search
+// for a faulty link.
 func (av *availability) inTrouble(now time.Time) bool {
 	r := av.results(now)
 	return r.failure != nil && (av.cluster.KnowsLeader() || r.failing > av.cfg.Heartbeat) || r.behind > av.cluster.remoteTimeout(2*av.cfg.Heartbeat, 2)
 }
 
-// problemKind tells the reasons apart for which a node is degraded.
+// problemKind classifies the reasons for which a node can be degraded.
 type problemKind uint8
 
 const (
@@ -178,18 +187,20 @@ const (
 	problemBehind
 )
 
-// problem is why a node is degraded.
+// problem describes why a node is degraded.
 type problem struct {
 	kind problemKind
 	text string
-	// hopeless is set if writes have failed for so long that new ones are not to wait.
-	hopeless bool
+	// rejectWrites is set if writes have been failing for so long that new writes should fail early
+	// instead of waiting.
+	rejectWrites bool
 }
 
-// problem returns why this node is degraded. Its kind is noProblem if the node is not.
+// problem returns the reason why this node is degraded. Its kind is noProblem if the node is
+// available.
 func (av *availability) problem(links linkmap.Map, now time.Time) problem {
 	if av.pauser.Paused() || av.Failure() != nil {
-		return problem{} // these are reported as what they are
+		return problem{} // these two states are reported separately
 	}
 	r, leader := av.results(now), av.cluster.leaderID()
 	if stall := av.commitStall(links, r); stall != "" {
@@ -214,7 +225,8 @@ func (av *availability) problem(links linkmap.Map, now time.Time) problem {
 	return problem{}
 }
 
-// largeMessageFaults returns the faults that keep large writes at self from being committed.
+// largeMessageFaults returns the link faults that keep large writes sent to the node self from
+// being committed.
 func largeMessageFaults(links linkmap.Map, self, leader string) []peerproto.LinkProbe {
 	faults := links.Between(self, leader)
 	if self == leader && links.Isolated(self) {
@@ -223,7 +235,8 @@ func largeMessageFaults(links linkmap.Map, self, leader string) []peerproto.Link
 	return slices.DeleteFunc(faults, func(p peerproto.LinkProbe) bool { return !p.State.LosesLargeMessages() })
 }
 
-// commitStall returns why this node, as the leader, commits nothing. It is empty while it does.
+// commitStall returns the reason why this node, as the leader, commits nothing. It returns "" if
+// commits are not stalled.
 func (av *availability) commitStall(links linkmap.Map, r results) string {
 	if r.stalled <= commitStallLimit*av.cfg.Heartbeat {
 		return ""
@@ -244,7 +257,7 @@ func (av *availability) commitStall(links linkmap.Map, r results) string {
 			causes = append(causes, fmt.Sprintf("replication from %s to %s fails (%s)", av.cfg.Self.Name, av.cluster.nameOf(id), held.Failure))
 		}
 	}
-	// A large entry on its way to a sound majority may take its time.
+	// If a majority has no known fault, allow more time: a large entry may still be on its way.
 	if len(links.Voters)-len(causes) >= links.Majority() {
 		if r.stalled <= av.cfg.Wait {
 			return ""
@@ -257,7 +270,7 @@ func (av *availability) commitStall(links linkmap.Map, r results) string {
 	return fmt.Sprintf("the leader %s has committed nothing for %v: %s", av.cfg.Self.Name, r.stalled.Truncate(time.Second), strings.Join(causes, "; "))
 }
 
-// silentLeader says why freshness probes fail.
+// silentLeader returns a message that explains why freshness probes fail.
 func (av *availability) silentLeader(links linkmap.Map, leader string, r results) string {
 	took, faults := r.failing.Truncate(time.Second), links.Faulty(av.id)
 	if leader == "" {
@@ -282,7 +295,8 @@ func (av *availability) silentLeader(links linkmap.Map, leader string, r results
 	return fmt.Sprintf("requests from %s to the leader %s have failed for %v%s", av.cfg.Self.Name, av.cluster.nameOf(leader), took, cmp.Or(av.because(faults), cause))
 }
 
-// outOfSpace says that this voter cannot append to its log, as the end of a sentence. It is empty if it can.
+// outOfSpace returns a message suffix if this voter's disk is too full to append to the log, and ""
+// otherwise.
 func (av *availability) outOfSpace() string {
 	if d := av.disk.Disk(); av.cluster.isVoter() && d.State == command.DiskFull && d.Free < d.Reserve/8 {
 		return fmt.Sprintf(": the disk of %s is too full for its Raft log; free some space there", av.cfg.Self.Name)
@@ -290,7 +304,8 @@ func (av *availability) outOfSpace() string {
 	return ""
 }
 
-// whyBehind returns the known cause of a lag, as the end of a sentence.
+// whyBehind returns a message suffix with the cause of this node's lag, or "" if the cause is not
+// known.
 func (av *availability) whyBehind(links linkmap.Map, leader string) string {
 	if av.disk.Disk().State == command.DiskFull {
 		return ": its disk is full"
@@ -307,7 +322,7 @@ func (av *availability) whyBehind(links linkmap.Map, leader string) string {
 	return fmt.Sprintf(": replication from %s to %s has not caught up", av.cluster.nameOf(leader), av.cfg.Self.Name)
 }
 
-// because names faulty links, as the end of a sentence. It is empty if there are none.
+// because returns a message suffix that describes the faulty links, or "" if there are none.
 func (av *availability) because(faults []peerproto.LinkProbe) string {
 	var text string
 	for i, l := range av.cluster.describeLinks(faults) {
@@ -323,11 +338,11 @@ func (av *availability) because(faults []peerproto.LinkProbe) string {
 // updateAvailability records the leader's progress, and logs when the node becomes degraded and
 // when it recovers.
 func (av *availability) updateAvailability(links linkmap.Map, now time.Time) {
-	av.committed(av.cluster.isLeader(), av.cluster.CommitIndex(), av.cluster.LastIndex(), now)
+	av.recordCommit(av.cluster.isLeader(), av.cluster.CommitIndex(), av.cluster.LastIndex(), now)
 	p := av.problem(links, now)
-	av.rejecting.Store(p.hopeless)
+	av.rejecting.Store(p.rejectWrites)
 	switch {
-	case p.kind == av.logged, av.joiner.whyOutside() != "" && len(links.Voters) == 0: // it has logged that it is no member yet
+	case p.kind == av.logged, av.joiner.whyOutside() != "" && len(links.Voters) == 0: // joiner has already logged that the node is not a member yet
 		return
 	case p.kind != noProblem:
 		av.log.Warn("this node is degraded", "because", p.text)
@@ -337,8 +352,10 @@ func (av *availability) updateAvailability(links linkmap.Map, now time.Time) {
 	av.logged = p.kind
 }
 
-// awaitAvailability rejects a write at a node whose writes have been failing for long, unless that
-// ends within a heartbeat. Such writes would otherwise pile up for all of Config.Wait.
+// awaitAvailability returns nil at once, unless writes at this node have been failing for a long
+// time. In that case it waits up to Config.Heartbeat for the node to recover, and otherwise returns
+// command.ErrNoLeader. Without this, such writes would pile up while each waits for all of
+// Config.Wait.
 func (av *availability) awaitAvailability(ctx context.Context) error {
 	if !av.rejecting.Load() {
 		return nil
@@ -348,7 +365,7 @@ func (av *availability) awaitAvailability(ctx context.Context) error {
 			return err
 		}
 		if now := time.Now(); now.After(until) {
-			if p := av.problem(av.cluster.links(), now); p.hopeless {
+			if p := av.problem(av.cluster.links(), now); p.rejectWrites {
 				return command.ErrNoLeader.With("%s", p.text)
 			}
 			break
@@ -357,7 +374,8 @@ func (av *availability) awaitAvailability(ctx context.Context) error {
 	return nil
 }
 
-// stallReason returns why this leader commits nothing while it rejects writes, and otherwise "".
+// stallReason returns the reason why this leader commits nothing, if it is rejecting writes early.
+// Otherwise it returns "".
 func (av *availability) stallReason() string {
 	if !av.rejecting.Load() {
 		return ""
@@ -365,5 +383,5 @@ func (av *availability) stallReason() string {
 	return av.commitStall(av.cluster.links(), av.results(time.Now()))
 }
 
-// currentProblem returns why this node is degraded right now.
+// currentProblem returns the reason why this node is degraded right now.
 func (av *availability) currentProblem() problem { return av.problem(av.cluster.links(), time.Now()) }

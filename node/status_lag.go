@@ -11,19 +11,19 @@ import (
 )
 
 const (
-	lagEvery   = 10 * time.Second
-	lagSamples = int(time.Hour / lagEvery)
+	lagInterval = 10 * time.Second
+	lagSamples  = int(time.Hour / lagInterval)
 )
 
-// lagLog has the ages of the copies during the last hour, in memory.
+// lagLog keeps the last hour of staleness samples for the replicas in memory.
 type lagLog struct {
 	mu      sync.Mutex
-	samples []lagSample // the oldest first; guarded by mu
+	samples []lagSample // oldest first; guarded by mu
 }
 
 type lagSample struct {
 	at        time.Time
-	staleness map[string]int64 // milliseconds, by member's name
+	staleness map[string]int64 // in milliseconds, by member name
 }
 
 func (l *lagLog) add(s lagSample) {
@@ -50,11 +50,11 @@ func (l *lagLog) history() command.LagHistory {
 
 // RecordLag implements [Node.RecordLag].
 func (re *reporter) RecordLag(ctx context.Context, own func() int64) {
-	retry.Every(ctx, lagEvery, func() {
+	retry.Every(ctx, lagInterval, func() {
 		sample := lagSample{at: time.Now(), staleness: map[string]int64{re.cfg.Self.Name: own()}}
 		var sites []command.Site
 		if re.cluster.isVoter() {
-			sites, _, _ = re.Sites(ctx) // without them the record has a gap
+			sites, _, _ = re.Sites(ctx) // an error leaves a gap in the history
 		}
 		for _, site := range sites {
 			for _, s := range site.Servers {

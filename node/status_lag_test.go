@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestTheRecordOfLagKeepsAnHour(t *testing.T) {
+func TestLagLog_KeepsOneHour(t *testing.T) {
 	var l lagLog
 	l.add(lagSample{staleness: map[string]int64{"removed": 1}})
 	for i := range int64(lagSamples - 1) {

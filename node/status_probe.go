@@ -24,7 +24,7 @@ type prober struct {
 	}
 	availability interface {
 		currentProblem() problem
-		probed(began time.Time, index uint64, leaderSays string, err error)
+		recordProbe(began time.Time, index uint64, leaderSays string, err error)
 		stallReason() string
 	}
 }
@@ -32,7 +32,7 @@ type prober struct {
 // Probe implements [Node.Probe].
 func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
 	began, leaderSays := time.Now(), ""
-	defer func() { pb.availability.probed(began, p.Index, leaderSays, err) }()
+	defer func() { pb.availability.recordProbe(began, p.Index, leaderSays, err) }()
 	if pb.cluster.leaderID() == pb.id {
 		return pb.reads.localIndex(ctx, true)
 	}
@@ -48,7 +48,8 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 func (pb *prober) report(staleness time.Duration, known bool) Report {
 	disk := pb.disk.Disk()
 	r := Report{LastIndex: pb.cluster.LastIndex(), LastTerm: pb.cluster.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: pb.cfg.LeaderPriority, HistoryFrom: pb.state.HistoryFrom()}
-	// The leader knows its own problems, and a report that arrives shows that it can be reached.
+	// Report only the problems that the leader cannot see. It knows when it commits nothing, and
+	// the arrival of the report proves that it is reachable.
 	if p := pb.availability.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
 		r.Degraded = p.text
 	}
@@ -62,10 +63,12 @@ func (pb *prober) report(staleness time.Duration, known bool) Report {
 	return r
 }
 
-// answerProbe serves a member's freshness probe on the leader.
+// answerProbe serves a member's freshness probe on the leader. The response holds the read index,
+// one byte with the result of comparing the two states, and the reason why commits are stalled, if
+// they are.
 func (pb *prober) answerProbe(ctx context.Context, from string, r Report) ([]byte, error) {
 	applied, _ := pb.state.Applied()
-	verdict := pb.verifier.recordReport(from, r, applied)
+	result := pb.verifier.recordReport(from, r, applied)
 	point, err := pb.reads.answerIndex(ctx, from, true)
-	return append(append(point, byte(verdict)), pb.availability.stallReason()...), err
+	return append(append(point, byte(result)), pb.availability.stallReason()...), err
 }

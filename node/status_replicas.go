@@ -33,7 +33,8 @@ func (re *reporter) answerReplicas(context.Context, []byte) ([]byte, error) {
 	return encode(all)
 }
 
-// replicas looks at all learners, on the leader.
+// replicas returns the status of all non-voters. It returns command.ErrNotLeader on any node but
+// the leader.
 func (re *reporter) replicas() ([]command.Replica, error) {
 	if !re.cluster.isLeader() {
 		return nil, command.ErrNotLeader
@@ -64,8 +65,8 @@ func (re *reporter) replicas() ([]command.Replica, error) {
 	return all, nil
 }
 
-// describe fills in how a learner does. first is the first entry of the log, and seen
-// the last entry that the learner was seen to hold before it reported to this leader.
+// describe fills in a learner's status. first is the first index in the leader's log. seen is the
+// last index that the learner was known to have applied before it reported to this leader.
 func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	v := re.viewOf(r.ID, seen)
 	if !v.link.LastContact.IsZero() {
@@ -79,7 +80,7 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	r.TransferredEntries, r.TransferredBytes = v.link.EntriesSent, v.link.BytesSent
 	r.SnapshotsSent, r.DeltasSent = re.traffic.copies(r.ID)
 	r.Applied, r.HistoryFrom, r.AppliedIndex, r.Lag = v.report.Revision, v.report.HistoryFrom, v.applied, v.lag
-	v.report.Disk = "" // that is told by Sites
+	v.report.Disk = "" // only Sites reports the state of the disk
 	if r.Status = v.state(); r.Status == "unknown" {
 		r.Status = "unreachable"
 	}
@@ -90,36 +91,40 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	r.Log = re.logKeeper.logPlace(v.applied, v.target, first, progress)
 }
 
-// catchUpSeconds is in how many seconds a member that has applied place will have reached level; -1 when
-// that is not known. What counts is how many bytes of entries the line to it carries: it applies them in bursts,
-// and some are much larger than others. Where too little is sent to measure that, its pace in entries does.
-func (re *reporter) catchUpSeconds(link command.Link, perSecond float64, place, level uint64) float64 {
+// catchUpSeconds estimates how many seconds a member needs to get from the index applied to the
+// index target. It returns -1 if there is no estimate.
+//
+// The estimate uses the link's throughput in bytes, because a member applies entries in bursts, and
+// entries vary widely in size. If too little has been sent to measure the throughput, it uses
+// perSecond, the member's rate in entries.
+func (re *reporter) catchUpSeconds(link command.Link, perSecond float64, applied, target uint64) float64 {
 	switch {
-	case place >= level:
+	case applied >= target:
 		return 0
 	case link.Pace > 0:
-		return max(float64(re.logs.Bytes(max(place, link.Taken), level))-link.UnderWay, 0) / link.Pace
+		return max(float64(re.logs.Bytes(max(applied, link.Taken), target))-link.UnderWay, 0) / link.Pace
 	case perSecond > 0:
-		return float64(level-place) / perSecond
+		return float64(target-applied) / perSecond
 	}
 	return -1
 }
 
-// warnLoop logs learners that are about to fall behind the log, until the node stops.
+// warnLoop logs a warning for each learner that is about to need entries that the log no longer
+// has, until the node stops.
 func (re *reporter) warnLoop() {
 	var warned warnings
 	retry.Every(re.ctx, housekeepingPeriod, func() { re.warn(&warned) })
 }
 
-// warnings remembers which learners there was a warning for.
+// warnings records the learners for which a warning has been logged.
 type warnings struct{ given map[string]bool }
 
-// warn says of learners, once per episode, that they will soon need more than the
-// log. Used by housekeeping only.
+// warn logs a warning for each learner that needs a state transfer or soon will. It does not warn
+// about the same learner again until the learner has recovered.
 func (re *reporter) warn(w *warnings) {
 	all, err := re.replicas()
 	if err != nil {
-		w.given = nil // another leader looks
+		w.given = nil // usually because another node leads
 		return
 	}
 	if w.given == nil {

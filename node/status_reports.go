@@ -8,26 +8,27 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Report is what a member tells the leader of itself with each freshness probe.
+// Report is the status that a member sends to the leader with each freshness probe.
 type Report struct {
 	Revision  uint64          `json:"revision"`
-	Applied   uint64          `json:"applied"`    // Raft index
-	LastIndex uint64          `json:"last_index"` // of its log
+	Applied   uint64          `json:"applied"`    // the last applied Raft index
+	LastIndex uint64          `json:"last_index"` // the last index in the member's log
 	LastTerm  uint64          `json:"last_term"`
 	Lineage   command.Lineage `json:"lineage"`
-	// StalenessMS is the age of the member's state; -1 unknown.
+	// StalenessMS is the staleness of the member's state in milliseconds, or -1 if it is unknown.
 	StalenessMS int64 `json:"staleness_ms"`
-	// Priority is how much the member is to lead, see Config.LeaderPriority.
+	// Priority is the member's Config.LeaderPriority.
 	Priority int `json:"priority,omitempty"`
-	// Disk is how the member's disk does; empty when it does not say. DiskLatencyMS is
-	// the mean time of an append to its log.
+	// Disk is the state of the member's disk, or empty if the member does not report it.
+	// DiskLatencyMS is the mean duration of an append to its log, in milliseconds.
 	Disk          command.DiskState `json:"disk,omitempty"`
 	DiskLatencyMS int64             `json:"disk_latency_ms,omitempty"`
-	// FreeMiB is the space left on that disk.
+	// FreeMiB is the free space on the member's disk.
 	FreeMiB uint64 `json:"free_mib,omitempty"`
-	// HistoryFrom is as in command.ReplicaStatus.
+	// HistoryFrom has the same meaning as in command.ReplicaStatus.
 	HistoryFrom uint64 `json:"history_from,omitempty"`
-	// Degraded is why the member cannot get writes committed or read the current state.
+	// Degraded is the reason why the member cannot get writes committed or read the current state.
+	// It is empty if the member can do both.
 	Degraded string `json:"degraded,omitempty"`
 }
 
@@ -39,26 +40,28 @@ type reports struct {
 	byID map[string]reported // guarded by mu
 }
 
+// reported is a member's last report, together with what the leader has derived from it.
 type reported struct {
 	Report
-	at time.Duration // steady clock
-	// equal is the highest revision at which the member's contents were the
-	// leader's, and differs the lowest one reported since at which they were not; 0
-	// when there is none.
+	at time.Duration // monotonic time of arrival
+	// equal is the highest revision at which the member's state matched the leader's. differs is
+	// the first revision reported since then at which it did not match. Each is 0 if there is no
+	// such revision.
 	equal, differs uint64
-	// leader is what the leader itself had applied then: lag compares the two
-	// at one moment.
+	// leader is the leader's applied index when the report arrived, so that lag is computed from
+	// two positions at the same point in time.
 	leader uint64
-	// perSecond is how many entries the member came closer to the leader's
-	// applied index per second between its last two reports.
+	// perSecond is the number of entries per second that the member applied between its last two
+	// reports.
 	perSecond float64
-	// trails says that the member still lacked what the leader had applied at its report before. Few
-	// entries may be many bytes.
+	// trails is true if the member's log still lacked entries that the leader had applied at the
+	// time of the previous report. This shows a backlog of a few large entries, which a count of
+	// entries would miss.
 	trails bool
 }
 
-// record keeps a report, and what comparing it has shown. A comparison that could
-// not be made leaves what was known standing.
+// record stores a member's report, and the result v of comparing its state with the leader's. If
+// the states could not be compared, the result of the previous comparison is kept.
 func (rs *reports) record(id string, rep Report, v comparison, at time.Duration, leader uint64) reported {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -104,31 +107,34 @@ func (rs *reports) all() map[string]reported {
 
 func (rs *reports) prune(gone func(id string) bool) { pruneMap(&rs.mu, &rs.byID, gone) }
 
-// reportGrace is how long after its last report a member is not called silent:
-// members report twice a second.
+// reportGrace is how long after its last report a member does not yet count as silent. Members
+// report twice a second.
 const reportGrace = 700 * time.Millisecond
 
-// reportLife is how long a report says something about a member's disk.
-const reportLife = 5 * time.Second
+// reportTTL is how long the disk state in a report is trusted.
+const reportTTL = 5 * time.Second
 
-// recentReport returns a member's report unless it is older than reportLife.
+// recentReport returns a member's last report. The result is false if there is none, or if it is
+// older than reportTTL.
 func (rs *reports) recentReport(id string) (reported, bool) {
 	r, ok := rs.get(id)
-	return r, ok && rs.cfg.Clock.Steady()-r.at < reportLife
+	return r, ok && rs.cfg.Clock.Steady()-r.at < reportTTL
 }
 
-// caughtUpEntries is how many entries a member may lack and still be called level.
+// caughtUpEntries is the number of entries that a member may be missing and still count as caught
+// up.
 const caughtUpEntries = 128
 
-// caughtUp reports whether a member said, recently, that it holds nearly all of the log,
-// on a disk that takes more.
+// caughtUp reports whether a member has recently reported that it has nearly the whole log, and
+// that its disk is not down.
 func (rs *reports) caughtUp(id string) bool {
 	r, ok := rs.get(id)
-	return ok && rs.cfg.Clock.Steady()-r.at < 2*time.Second && r.lacks() <= caughtUpEntries && !r.Disk.Down()
+	return ok && rs.cfg.Clock.Steady()-r.at < 2*time.Second && r.missing() <= caughtUpEntries && !r.Disk.Down()
 }
 
-// lacks is how many entries the member lacked of the leader's log when it reported.
-func (r *reported) lacks() uint64 {
+// missing returns the number of entries that the leader had applied and that were not in the
+// member's log when it reported.
+func (r *reported) missing() uint64 {
 	if r.LastIndex >= r.leader {
 		return 0
 	}

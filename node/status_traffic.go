@@ -7,7 +7,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// traffic is what members ask of this node and were sent by it, beside Raft.
+// traffic records, for each member, its last request to this node and the number of state transfers
+// sent to it. It does not cover Raft's own messages.
 type traffic struct {
 	mu   sync.Mutex
 	byID map[string]*memberTraffic // guarded by mu
@@ -50,20 +51,23 @@ type memberTraffic struct {
 	full, delta uint64
 }
 
-// requestNames are the requests of members that an operator has a word for.
+// requestNames maps request methods to the names that operators see in command.Replica.LastRequest.
+// Other methods are not recorded.
 var requestNames = map[uint8]string{
 	methodPropose: "write", methodProposeTraced: "write", methodDecided: "write", methodReadIndex: "read", methodLeaseIndex: "read", methodProbe: "probe",
 	methodJoin: "join", methodRenew: "renew", methodLineage: "compare",
 }
 
-// transferCounter counts a copy for its receiver when the store says of which kind it is.
+// transferCounter wraps the writer of an outgoing state transfer, and counts the transfer for its
+// receiver.
 type transferCounter struct {
 	io.Writer
 	traffic *traffic
 	to      string
 }
 
-// CopyKind is called by the store when a copy begins.
+// CopyKind counts a full or incremental state transfer. The store calls it when the transfer
+// begins.
 func (w transferCounter) CopyKind(kind string) {
 	w.traffic.of(w.to, func(m *memberTraffic) {
 		switch kind {

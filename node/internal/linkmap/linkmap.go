@@ -1,4 +1,5 @@
-// Package linkmap decides from link probes which voter should lead.
+// Package linkmap uses the results of link probes to decide which voter should lead. A leader
+// serves a voter if no link fault keeps the two from exchanging entries and requests.
 package linkmap
 
 import (
@@ -9,21 +10,21 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// Map is what a node knows about the links between the voters at one point in time. Its methods
-// depend on nothing else.
+// Map holds a node's knowledge of the links between the voters at one point in time. Its methods
+// are pure functions of that data and their arguments.
 //
 // A link that has not been probed is neither faulty nor verified. Only a faulty link counts against
-// a node, and only a verified link counts for it, so nodes of an older version, which do not answer
-// probes, cause no change of leader.
+// a node, and only a verified link counts in its favor. Nodes of an older version, which do not
+// respond to probes, therefore cause no change of leader.
 type Map struct {
 	Voters []string
 	Probes []peerproto.LinkProbe
 }
 
-// Majority is how many voters a leader needs, including itself.
+// Majority returns the number of voters that a leader needs, including itself.
 func (m Map) Majority() int { return len(m.Voters)/2 + 1 }
 
-// Between returns the results for both directions of a link, as far as they are known.
+// Between returns the known probe results for the two directions of the link between a and b.
 func (m Map) Between(a, b string) (found []peerproto.LinkProbe) {
 	for _, p := range m.Probes {
 		if p.From == a && p.To == b || p.From == b && p.To == a {
@@ -33,8 +34,9 @@ func (m Map) Between(a, b string) (found []peerproto.LinkProbe) {
 	return found
 }
 
-// Fault returns a fault that would keep leader from serving member. A member makes no Raft
-// connections to its leader, so it does not matter whether it could.
+// Fault returns a fault that would keep leader from serving member, and reports whether there is
+// one. It ignores a member's inability to open Raft connections to the leader, because only the
+// leader opens those.
 func (m Map) Fault(leader, member string) (peerproto.LinkProbe, bool) {
 	for _, p := range m.Between(leader, member) {
 		if p.State.Faulty() && !(p.To == leader && p.RaftOnly && p.State == peerproto.LinkUnreachable) {
@@ -57,11 +59,12 @@ func (m Map) faults(leader string) (found []peerproto.LinkProbe) {
 // Reach returns how many voters id could serve as the leader, including itself.
 func (m Map) Reach(id string) int { return len(m.Voters) - len(m.faults(id)) }
 
-// Isolated reports whether faulty links keep a voter from leading a majority.
+// Isolated reports whether faulty links would keep a voter from serving a majority as the leader.
 func (m Map) Isolated(id string) bool { return m.Reach(id) < m.Majority() }
 
-// verified reports whether probes have passed in both directions of a link without interruption,
-// from no later than from until no earlier than until. Zero times demand only the latest result.
+// verified reports whether the probes in both directions of a link have succeeded throughout the
+// interval between from and until. If both times are zero, only the latest probes must have
+// succeeded.
 func (m Map) verified(a, b string, from, until time.Time) bool {
 	found := m.Between(a, b)
 	return len(found) == 2 && !slices.ContainsFunc(found, func(p peerproto.LinkProbe) bool {
@@ -69,10 +72,11 @@ func (m Map) verified(a, b string, from, until time.Time) bool {
 	})
 }
 
-// AgainstLeader returns the fault for which the voter self wants to replace leader, which has led
-// since the given time. That needs a fault on its own link to the leader, or a leader without a
-// majority, and a majority of its own. Faults that were last seen before the leader's election may
-// be over, and do not count.
+// AgainstLeader reports whether the voter self should try to replace leader, which has led since
+// the given time, and returns the fault that justifies it. Two conditions must hold. First, self
+// must have verified links to a majority that does not include the leader. Second, either the link
+// between self and the leader is faulty, or the leader cannot serve a majority. Faults that were
+// last seen before the leader's election may be over, and do not count.
 func (m Map) AgainstLeader(self, leader string, since time.Time) (peerproto.LinkProbe, bool) {
 	supporters := 1
 	for _, id := range m.Voters {
@@ -90,15 +94,20 @@ func (m Map) AgainstLeader(self, leader string, since time.Time) (peerproto.Link
 	return m.Fault(leader, self)
 }
 
-// BetterLeader returns the one of candidates that serves more voters than leader does, with the
-// fault that it would avoid. It returns an empty id if there is none.
+// BetterLeader returns the candidate that would serve the most voters, if that is more than leader
+// serves. It also returns a voter that the change would gain, and the fault that keeps leader from
+// serving that voter. best is "" if there is no such candidate.
 //
-// The candidate's link to the voter that the leader cannot serve must have worked while the
-// leader's link failed. Otherwise that voter may have just stopped or started, and one of the two
-// has not noticed yet. margin allows for the time that results take to arrive. The link must also
-// have worked for at least as long as stable says, so that leadership does not chase
-// a voter whose links come and go. Random loss on all links makes some probes fail too, so the fault must
-// have outlasted the two probes that found it, and the candidate's link to the leader must be stable as well.
+// These conditions prevent needless transfers:
+//
+//   - The candidate's link to the gained voter must have worked while the leader's link was
+//     failing. Otherwise the voter may have just stopped or started, and only one of the two has
+//     noticed. margin allows for the time that probe results take to arrive.
+//   - That link must have worked for at least the duration that stable returns, so that leadership
+//     does not follow a flapping link.
+//   - The fault must have lasted beyond the two probes that detected it, and the candidate's link
+//     to the leader must be stable too. Random packet loss on all links also makes some probes
+//     fail.
 func (m Map) BetterLeader(leader string, candidates []string, margin time.Duration, stable func(candidate, voter string) time.Duration, now time.Time) (best, gained string, avoided peerproto.LinkProbe) {
 	most := m.Reach(leader)
 	for _, c := range candidates {
@@ -118,18 +127,19 @@ func (m Map) BetterLeader(leader string, candidates []string, margin time.Durati
 	return best, gained, avoided
 }
 
-// SurvivesWithout reports whether the other voters could elect a leader if this one failed.
+// SurvivesWithout reports whether the other voters could elect a leader if the voter gone failed.
 func (m Map) SurvivesWithout(gone string) bool {
 	return slices.ContainsFunc(m.Voters, func(id string) bool {
 		lost := 1
 		if _, faulty := m.Fault(id, gone); faulty {
-			lost = 0 // reach has left it out already
+			lost = 0 // Reach has already excluded gone
 		}
 		return id != gone && m.Reach(id)-lost >= m.Majority()
 	})
 }
 
-// Faulty returns the faults of the links of one node, those that lose large messages first.
+// Faulty returns the faults on the links to and from one node. Faults that lose large messages come
+// first.
 func (m Map) Faulty(id string) []peerproto.LinkProbe {
 	found := slices.DeleteFunc(slices.Clone(m.Probes), func(p peerproto.LinkProbe) bool {
 		return !p.State.Faulty() || p.From != id && p.To != id

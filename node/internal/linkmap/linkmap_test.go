@@ -12,7 +12,8 @@ func second(s float64) time.Time {
 	return time.Unix(1000, 0).Add(time.Duration(s * float64(time.Second)))
 }
 
-// sound is a link whose probes have passed in both directions during the given seconds.
+// sound returns the results for a link whose probes have succeeded in both directions from second
+// since to second latest.
 func sound(a, b string, since, latest float64) []peerproto.LinkProbe {
 	p := peerproto.LinkProbe{From: a, To: b, State: peerproto.LinkOK, Since: second(since), Latest: second(latest)}
 	q := p
@@ -20,7 +21,8 @@ func sound(a, b string, since, latest float64) []peerproto.LinkProbe {
 	return []peerproto.LinkProbe{p, q}
 }
 
-// failing is one direction of a link whose probes have failed during the given seconds.
+// failing returns the result for one direction of a link whose probes have failed from second since
+// to second latest.
 func failing(from, to string, since, latest float64) []peerproto.LinkProbe {
 	return []peerproto.LinkProbe{{From: from, To: to, State: peerproto.LinkSendFails, Since: second(since), Latest: second(latest)}}
 }

@@ -1,4 +1,5 @@
-// Package promoter decides for autopilot which members vote and which may be removed.
+// Package promoter is Holdfast's policy for raft-autopilot. It decides which members vote, and
+// which dead members may be removed.
 package promoter
 
 import (
@@ -12,66 +13,70 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Promoter decides for autopilot who votes and who may be removed. It looks at
-// nothing but what it is given, and asks for one change at a time: each next one is
-// decided by what the last has come to.
+// Promoter implements autopilot.Promoter. Its decisions depend only on its arguments and the
+// current time. It requests one change at a time, so that each decision sees the outcome of the
+// previous one.
 //
-// The voters wanted are the home site's members of role voter. A spare votes in
-// the place of one that is dead, and gives its vote back once enough voters are
-// there without it. Members of other sites, and learners, never vote.
+// The members that should vote are those at the home site that have the role voter. A spare is
+// promoted to replace a dead voter, and is demoted again once there are enough healthy voters
+// without it. Learners, and members at other sites, never vote.
 type Promoter struct{}
 
-// fewestVoters is how many voters are kept without an operator's word: below three
-// the loss of one ends all writes.
-const fewestVoters = 3
+// minVoters is the number of voters that autopilot keeps unless an operator asks for fewer. With
+// fewer than three, the loss of one voter stops all writes.
+const minVoters = 3
 
-// NodeSpare and nodeLearner are what autopilot calls members of these roles; one
-// of role voter is an autopilot.NodeVoter also while it does not vote yet.
+// NodeSpare and NodeLearner are the autopilot node types of spares and learners. A member with the
+// role voter has the type autopilot.NodeVoter, even before it has been promoted.
 const (
 	NodeSpare   autopilot.NodeType = "spare"
 	NodeLearner autopilot.NodeType = "read-replica"
 )
 
-// Health is what the promoter knows of a member beyond what autopilot does.
+// Health holds the facts about a member that the promoter needs and that autopilot does not track.
+// It is stored in autopilot.Server.Ext.
 type Health struct {
 	Role command.Role
-	Home bool // at the home site
-	// Silent is the time since the member last reported, or since this leader
-	// waits for its first report; 0 for the leader itself.
+	Home bool // whether the member is at the home site
+	// Silent is the time since the member's last report or, if it has not reported yet, since this
+	// leader took office. It is 0 for the leader itself.
 	Silent   time.Duration
-	Disk     command.DiskState // as it reported it
-	CaughtUp bool              // it lacks next to nothing of the log
-	// Degraded: it cannot get writes committed or read the current state.
+	Disk     command.DiskState // as the member last reported it
+	CaughtUp bool              // whether the member has nearly the whole log
+	// Degraded is true if the member cannot get writes committed or cannot read the current state.
 	Degraded bool
-	// Reason is why the member is not healthy, empty when it is.
+	// Reason explains why the member is unhealthy. It is empty for a healthy member.
 	Reason string
 }
 
-// IsDead reports whether the member takes part no longer: it is silent, or its disk has
-// failed, after which a process appends nothing.
+// IsDead reports whether the member has been silent for longer than pilot.DeadServerTime, or its
+// disk has failed. A process appends no more entries after a disk failure.
 func (st *Health) IsDead(pilot *command.Autopilot) bool {
 	return st.Silent > pilot.DeadServerTime || st.Disk == command.DiskFailed
 }
 
+// HealthOf returns the Health stored in s, and reports whether there is one.
 func HealthOf(s *autopilot.Server) (Health, bool) {
 	st, ok := s.Ext.(Health)
 	return st, ok
 }
 
-// voterPlan sorts the members by what may be done with their votes. Those that
-// have been healthy for longest come first, those that have been unhealthy for longest last.
+// voterPlan groups the members by whether they can be promoted or demoted. In each list, the
+// members that have been healthy longest come first, and those that have been unhealthy longest
+// come last.
 type voterPlan struct {
 	leader  raft.ServerID
-	voters  int // how many vote now
-	healthy int // how many of them are healthy
-	wanted  int // how many should vote
-	// ineligible vote and must not: they asked to be learners since.
+	voters  int // current number of voters
+	healthy int // number of healthy voters
+	wanted  int // desired number of voters
+	// ineligible holds the voters that must not vote, for example because their role has changed to
+	// learner.
 	ineligible         []raft.ServerID
-	ready              []raft.ServerID // want to vote, and can
-	spares             []raft.ServerID // can vote in the place of another
-	dead               []raft.ServerID // vote and are dead, spares last
-	acting             []raft.ServerID // spares that vote and live
-	transferCandidates []raft.ServerID // can lead in the place of the leader
+	ready              []raft.ServerID // non-voters with the role voter that can be promoted
+	spares             []raft.ServerID // spares that can be promoted
+	dead               []raft.ServerID // dead voters, with spares last
+	acting             []raft.ServerID // live spares that currently vote
+	transferCandidates []raft.ServerID // voters that could take over leadership
 }
 
 func newVoterPlan(c *autopilot.Config, s *autopilot.State) voterPlan {
@@ -117,34 +122,35 @@ func newVoterPlan(c *autopilot.Config, s *autopilot.State) voterPlan {
 		}
 	}
 	e.dead = append(e.dead, deadSpares...)
-	// An odd number: one more to make it even would survive no more losses.
-	e.wanted = max(fewestVoters, asked|1)
+	// Round up to an odd number, because an even number of voters tolerates no more failures than
+	// the odd number below it.
+	e.wanted = max(minVoters, asked|1)
 	return e
 }
 
-// CalculatePromotionsAndDemotions implements autopilot.Promoter. A new vote comes
-// before the one it replaces is taken: the majority never grows while a vote that
-// could answer is missing.
+// CalculatePromotionsAndDemotions implements autopilot.Promoter. It returns at most one change. A
+// replacement is promoted before the voter that it replaces is demoted, so the quorum never grows
+// without gaining a voter that can respond.
 func (Promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
 	e := newVoterPlan(c, s)
 	switch {
 	case len(e.ineligible) > 0:
-		return e.takeVote(e.ineligible[0])
+		return e.demote(e.ineligible[0])
 	case len(e.ready) > 0:
 		return autopilot.RaftChanges{Promotions: e.ready[:1]}
 	case e.voters > e.wanted && len(e.dead) > 0:
-		return e.takeVote(e.dead[len(e.dead)-1])
+		return e.demote(e.dead[len(e.dead)-1])
 	case len(e.acting) > 0 && e.healthy > e.wanted:
-		return e.takeVote(e.acting[len(e.acting)-1])
+		return e.demote(e.acting[len(e.acting)-1])
 	case len(e.dead) > 0 && len(e.spares) > 0:
 		return autopilot.RaftChanges{Promotions: e.spares[:1]}
 	}
 	return autopilot.RaftChanges{}
 }
 
-// takeVote takes a member's vote. A leader has to hand over first, and the new one
-// goes on.
-func (e *voterPlan) takeVote(id raft.ServerID) autopilot.RaftChanges {
+// demote returns the change that demotes a voter. If that voter is the leader, it returns a
+// leadership transfer instead, and the next leader does the demotion.
+func (e *voterPlan) demote(id raft.ServerID) autopilot.RaftChanges {
 	switch {
 	case id != e.leader:
 		return autopilot.RaftChanges{Demotions: []raft.ServerID{id}}
@@ -154,10 +160,9 @@ func (e *voterPlan) takeVote(id raft.ServerID) autopilot.RaftChanges {
 	return autopilot.RaftChanges{}
 }
 
-// FilterFailedServerRemovals implements autopilot.Promoter. What autopilot calls
-// failed may be removed when it has been dead for as long as the setting says, and
-// a voter only if enough voters are left. Servers of Raft's configuration that are no
-// members are not autopilot's business: see expel.
+// FilterFailedServerRemovals implements autopilot.Promoter. It keeps only the failed servers for
+// which Removable is true. It leaves out servers that are in the Raft configuration but not in the
+// members table, because package node removes those itself.
 func (Promoter) FilterFailedServerRemovals(c *autopilot.Config, s *autopilot.State, failed *autopilot.FailedServers) *autopilot.FailedServers {
 	pilot, _ := c.Ext.(command.Autopilot)
 	return &autopilot.FailedServers{
@@ -170,8 +175,8 @@ func (Promoter) FilterFailedServerRemovals(c *autopilot.Config, s *autopilot.Sta
 	}
 }
 
-// Removable reports whether a member has been dead for long enough to be removed.
-// left is how many voters there are without it.
+// Removable reports whether a member has been dead for long enough to be removed. A voter or spare
+// may be removed only if enough voters remain. left is the number of voters without the member.
 func Removable(pilot *command.Autopilot, srv *autopilot.Server, left int) bool {
 	st, known := HealthOf(srv)
 	if !known {
@@ -180,7 +185,7 @@ func Removable(pilot *command.Autopilot, srv *autopilot.Server, left int) bool {
 	if !st.Role.MayVote() {
 		return st.Silent > pilot.LearnerCleanupTime
 	}
-	fewest := fewestVoters
+	fewest := minVoters
 	if pilot.MinQuorum > 0 {
 		fewest = int(min(pilot.MinQuorum, 1<<16))
 	}
@@ -192,13 +197,15 @@ func (Promoter) IsPotentialVoter(t autopilot.NodeType) bool {
 	return t == autopilot.NodeVoter || t == NodeSpare
 }
 
-// GetServerExt implements autopilot.Promoter: known servers bring their own.
+// GetServerExt implements autopilot.Promoter. It returns nil, because the application's
+// KnownServers already sets Ext.
 func (Promoter) GetServerExt(*autopilot.Config, *autopilot.ServerState) any { return nil }
 
 // GetStateExt implements autopilot.Promoter.
 func (Promoter) GetStateExt(*autopilot.Config, *autopilot.State) any { return nil }
 
-// GetNodeTypes implements autopilot.Promoter: known servers bring their own.
+// GetNodeTypes implements autopilot.Promoter. It returns nil, because the application's
+// KnownServers already sets the node types.
 func (Promoter) GetNodeTypes(*autopilot.Config, *autopilot.State) map[raft.ServerID]autopilot.NodeType {
 	return nil
 }

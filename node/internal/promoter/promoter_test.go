@@ -12,10 +12,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// membersOf makes a state of words: a name and what is true of the member. "votes",
-// "leads", "spare", "learner" (a voter is none of these), "away" (not at home), "dead",
-// "broken" (its disk failed), "ill" (not healthy, not dead yet), "behind" (not level), "fresh" (as it is
-// only since now), "long" (as it is for longer than the others).
+// membersOf builds an autopilot state. Each argument is a member's name, followed by any of these
+// words:
+//
+//   - "votes", "leads": the member is a voter, or the leader.
+//   - "spare", "learner": its role, which is otherwise voter.
+//   - "away": it is not at the home site.
+//   - "dead": it has been silent for an hour.
+//   - "broken": its disk has failed.
+//   - "ill": it is unhealthy, but not dead yet.
+//   - "behind": it is not caught up.
+//   - "fresh": its health has only just changed.
+//   - "long": its health has been unchanged for longer than that of the others.
 func membersOf(words ...string) *autopilot.State {
 	s, now := &autopilot.State{Servers: map[raft.ServerID]*autopilot.ServerState{}}, time.Now()
 	for _, w := range words {
@@ -61,7 +69,7 @@ func setting() *autopilot.Config {
 	return &autopilot.Config{ServerStabilizationTime: time.Minute, Ext: command.DefaultAutopilot}
 }
 
-func TestWhoIsGivenAVoteAndWhoseIsTaken(t *testing.T) {
+func TestPromoter_ChoosesPromotionsAndDemotions(t *testing.T) {
 	for name, tt := range map[string]struct {
 		members []string
 		want    string
@@ -112,9 +120,10 @@ func TestWhoIsGivenAVoteAndWhoseIsTaken(t *testing.T) {
 	}
 }
 
-// From whatever state: each change is made, and the next is asked for. Live voters are a
-// majority all the time, nobody who must not vote does, and it comes to an end.
-func TestEveryChangeOfVotersLeavesALiveMajorityAndItEnds(t *testing.T) {
+// Starting from every combination of members, the test applies each requested change and asks for
+// the next. The live voters must remain a majority, no ineligible member may be promoted, and the
+// sequence of changes must end.
+func TestPromoter_KeepsALiveMajorityAndConverges(t *testing.T) {
 	kinds := []string{"votes", "votes dead", "", "dead", "spare", "spare dead", "spare votes", "spare votes dead", "learner away", "votes learner"}
 	states := 0
 	var try func(members []string, from int)
@@ -145,7 +154,7 @@ func settles(t *testing.T, members []string) {
 		return n
 	}
 	if live() < len(s.Voters)/2+1 {
-		return // nobody leads there
+		return // this cluster could not have a leader
 	}
 	for range 20 {
 		c := Promoter{}.CalculatePromotionsAndDemotions(setting(), s)
@@ -166,7 +175,8 @@ func settles(t *testing.T, members []string) {
 			return
 		}
 		if live() < len(s.Voters)/2+1 {
-			// Whether it was taken in spite of that is for canSpare to say.
+			// A learner's demotion may be requested even so. Package node checks the quorum before
+			// it makes the change.
 			if learner, _ := HealthOf(&s.Servers[last(c)].Server); learner.Role != command.RoleLearner {
 				t.Fatalf("%q: %+v leaves %d of %d voters", members, c, live(), len(s.Voters))
 			}
@@ -180,7 +190,7 @@ func last(c autopilot.RaftChanges) raft.ServerID {
 	return slices.Concat(c.Promotions, c.Demotions)[0]
 }
 
-func TestWhoIsRemovedWhenItHasBeenDeadForLong(t *testing.T) {
+func TestRemovable_RequiresCleanupTimeAndEnoughVoters(t *testing.T) {
 	for name, tt := range map[string]struct {
 		member string
 		silent time.Duration
