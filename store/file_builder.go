@@ -118,7 +118,10 @@ func (b *builder) open() error {
 		}
 	}
 	if err := b.bulk.file.Seal([]pages.BulkBucket{
-		{schema.BucketHistory, b.bulk.history}, {schema.BucketKeys, b.bulk.keys}, {schema.BucketMeta, head}, {schema.BucketTombs, b.bulk.tombs},
+		{Name: schema.BucketHistory, Table: b.bulk.history},
+		{Name: schema.BucketKeys, Table: b.bulk.keys},
+		{Name: schema.BucketMeta, Table: head},
+		{Name: schema.BucketTombs, Table: b.bulk.tombs},
 	}); err != nil {
 		return err
 	}

@@ -155,7 +155,7 @@ type pastReader struct {
 	stream io.Closer
 }
 
-// requestPast requests the history up to the floor, or the part that the builder partial still lacks.
+// requestPast requests the history up to the floor, or the part that partial still lacks.
 // The request looks like the resumption of an interrupted full transfer. Releases without backfill
 // therefore serve it too, although they continue with data that this state already has. requestPast
 // returns command.ErrNotReady if the peer cannot start at the requested position.
