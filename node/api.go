@@ -9,200 +9,231 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// Fail records why this node can no longer take part; fatal asks the process to
-// end. Without fatal the node goes on serving stale reads.
+// Fail records err as the reason why this node can no longer take part in the cluster. Only the
+// first failure is kept. If fatal is set, err is also sent to [Node.Fatal], which asks the process
+// to exit. Otherwise the node keeps serving stale reads.
 func (n *Node) Fail(err error, fatal bool) { n.env.Fail(err, fatal) }
 
-// Restart ends the node for the sake of another start.
+// Restart asks the node's owner to stop the node and start it again, by sending a [*Restart] error
+// to [Node.Fatal].
 func (n *Node) Restart(reason string) { n.env.Restart(reason) }
 
-// Fatal delivers the error that ends this run: for good, or *Restart.
+// Fatal returns a channel that delivers the error because of which the node must be stopped. A
+// [*Restart] error means that the node should then be started again. Any other error is final.
 func (n *Node) Fatal() <-chan error { return n.env.Fatal() }
 
-// Failure is why this node takes part no longer, nil while it does.
+// Failure returns the first error that was passed to [Node.Fail], or nil if the node has not
+// failed.
 func (n *Node) Failure() error { return n.env.Failure() }
 
-// IsVoter reports whether a member is a voter in the latest Raft configuration.
+// IsVoter reports whether the member with the given ID is a voter in the latest Raft configuration.
 func (n *Node) IsVoter(id string) bool { return n.cluster.IsVoter(id) }
 
-// Learner reports whether the node is meant to serve reads on the spot: a spare is
-// while it does not vote.
+// Learner reports whether this node acts as a learner, which serves default reads from its local
+// state. That is true of a node that was started as a learner, and of a spare while it is not a
+// voter.
 func (n *Node) Learner() bool { return n.cluster.Learner() }
 
-// KnowsLeader reports whether a leader is known now.
+// KnowsLeader reports whether this node currently knows which node is the leader.
 func (n *Node) KnowsLeader() bool { return n.cluster.KnowsLeader() }
 
-// LastContact is the time since a leader was heard; 0 on the leader. When there
-// never was one it is the time since the start, and ok is false.
+// LastContact returns the time since this node last heard from a leader, or 0 if it is the leader.
+// If it has never heard from one, LastContact returns the time since the node started, and ok is
+// false.
 func (n *Node) LastContact() (since time.Duration, ok bool) { return n.cluster.LastContact() }
 
-// RoundTrip returns the measured round trip from this node to the home site. It is 0 at home.
+// RoundTrip returns the measured round-trip time from this node to the home site. It is 0 for a
+// node at the home site.
 func (n *Node) RoundTrip() time.Duration { return n.cluster.RoundTrip() }
 
-// HoldsEntry reports whether the state is known to end with an entry, and the log begins
-// behind it. So what follows it leaves no gap. Where the log has another one there, those
-// before it may be others too: it is to be replaced from where it differs.
+// HoldsEntry reports whether the state is known to end with the given entry while the Raft log
+// starts after it. In that case the entries that follow it can be accepted without leaving a gap.
+//
+// HoldsEntry returns false if the log still has an entry at that index. If that entry is of another
+// term, earlier ones may conflict too, so Raft must replace the log from the first conflict.
 func (n *Node) HoldsEntry(index, term uint64) bool { return n.localLog.HoldsEntry(index, term) }
 
-// View opens the state as it is now. While it differs from the leader's it is
-// not to be read: command.ErrDiverged.
+// View opens a view of this node's current state. It returns command.ErrDiverged while the state is
+// known to differ from the leader's, and command.ErrAhead if the state has entries that the cluster
+// has lost.
 func (n *Node) View() (command.View, error) { return n.guard.View() }
 
-// Export calls fn for every record under prefix exactly at revision; 0 is the newest.
+// Export calls fn for every record under prefix, as of the given revision. Revision 0 means the
+// latest one. Export fails in the same cases as [Node.View].
 func (n *Node) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
 	return n.guard.Export(ctx, prefix, revision, fn)
 }
 
-// Archive writes an archive of this node's state, at the revision it tells begin.
-// Errors: command.ErrDiverged; those of the store's Archive.
+// Archive writes a snapshot file of this node's state. It calls begin with the snapshot's revision,
+// and writes to the writer that begin returns. It fails in the same cases as [Node.View], and with
+// the errors of [StateReader.Archive].
 func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	return n.guard.Archive(ctx, begin)
 }
 
-// Diverged is the first revision at which this node's contents are known to
-// differ from the leader's, 0 while they are not. Until a copy has replaced them,
-// View and Export refuse.
+// Diverged returns the first revision at which this node's state is known to differ from the
+// leader's, or 0 if no difference is known. [Node.View], [Node.Export] and [Node.Archive] fail
+// until a state transfer has replaced a diverged state.
 func (n *Node) Diverged() uint64 { return n.verifier.Diverged() }
 
-// Paused reports whether this copy is paused. A voter never is, nor a spare: the cluster
-// needs it, or may at any moment.
+// Paused reports whether replication to this node is paused. A voter or a spare is never paused,
+// because the cluster may need it at any time.
 func (n *Node) Paused() bool { return n.pauser.Paused() }
 
-// Pause stops the syncing of this copy, copies under way included, durably. To pause
-// a copy that is paused changes nothing. Errors: command.ErrNotLearner.
+// Pause stops replication to this node, including any state transfer in progress. The node stays
+// paused across restarts. Pausing a paused node has no effect. Pause returns command.ErrNotLearner
+// if this node is not a learner.
 func (n *Node) Pause(ctx context.Context) error { return n.pauser.Pause(ctx) }
 
-// Resume starts the syncing again; the leader goes on at once. Errors:
-// command.ErrNotLearner.
+// Resume undoes [Node.Pause] and contacts the voters, so that the leader continues replication
+// immediately. It returns command.ErrNotLearner if this node is not a learner.
 func (n *Node) Resume(ctx context.Context) error { return n.pauser.Resume(ctx) }
 
-// Copy streams to a peer what its request asks for.
+// Copy serves a peer's request for a state transfer, by writing the transfer to w.
 func (n *Node) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
 	return n.transfers.Copy(ctx, from, req, w)
 }
 
-// OfferCopy makes the member to take from this node what it lacks and returns
-// when it is complete and verified there. The transport runs it before a
-// snapshot goes out: what Raft then sends is only a descriptor, so that its
-// main loop on the receiver is held for the moment of the swap and no longer.
-// Several members may be offered copies at once.
+// OfferCopy tells a member to fetch the state that it lacks from this node, and returns when the
+// member has received and verified it. The transport calls OfferCopy before it sends a Raft
+// snapshot. The snapshot itself is then only a small descriptor, so it blocks the receiver's Raft
+// main loop only while the files are swapped. OfferCopy may be called for several members
+// concurrently.
 //
-// Until it returns more of the log is kept than otherwise: what follows the copy is to be
-// there still. A copy that takes hours must not fill the disk, though: a member that lacks
-// more than that by then is offered another one, which is a small delta.
+// Until OfferCopy returns, this node keeps more of its log than usual, because the member will need
+// the entries that follow the transfer. The log is still bounded, so that a transfer that takes
+// hours cannot fill the disk. If those entries are gone by the end, the member is offered a second
+// transfer, which is a small delta.
 func (n *Node) OfferCopy(ctx context.Context, to string) error { return n.transfers.OfferCopy(ctx, to) }
 
-// CaughtUp records how this node got level.
+// CaughtUp records how this node caught up with the leader, for [Node.CatchUp] to return.
 func (n *Node) CaughtUp(c command.CatchUp) { n.transfers.CaughtUp(c) }
 
-// CatchUp is how this node last got level.
+// CatchUp returns how this node last caught up with the leader: from the log or by a state
+// transfer. It returns the zero value if nothing has been recorded since the node started.
 func (n *Node) CatchUp() command.CatchUp { return n.transfers.CatchUp() }
 
-// Disk is how the node's disk does.
+// Disk returns the health and the free space of this node's disk. It does not wait for the disk.
 func (n *Node) Disk() command.Disk { return n.disk.Disk() }
 
-// Muted reports whether this node must not be heard as a leader: its Raft believes
-// that it leads, and cannot do anything about it.
+// Muted reports whether the transport must suppress this node's messages as a leader. That is the
+// case when its disk is down, so that Raft still considers itself the leader but can neither make
+// progress nor step down.
 func (n *Node) Muted() bool { return n.disk.Muted() }
 
-// Await returns when this node's state holds p.Index.
+// Await blocks until this node has applied p.Index.
 //
-// A follower that has the entry in its log may not know yet that it is
-// committed; the leader's answer proves it, so the transport delivers to Raft
-// the message the leader would send next (an empty AppendEntries). Raft takes it
-// for a sign of life of that leader, so it is delivered at most once for each
-// state of the log, and only while this node follows that leader in that term:
-// a read that waits must not keep a dead leader in office.
+// A follower may have the entry in its log without knowing yet that it is committed. The leader's
+// response to ReadIndex proves that it is, so Await has the transport deliver to Raft the empty
+// AppendEntries that the leader would send next. Raft treats that message as a sign that the leader
+// is alive. It is therefore delivered at most once for each last index of the log, and only while
+// this node follows that leader in that term. Otherwise a waiting read could prevent the
+// replacement of a dead leader.
 //
-// A copy then makes sure that its contents are the leader's, where they may be of another past.
+// After this node or any voter has started, a non-voter also compares its state with the leader's,
+// because the voters' disks may have been rolled back. Await returns command.ErrDiverged if the
+// states differ.
 func (n *Node) Await(ctx context.Context, p ReadIndex) error { return n.reads.Await(ctx, p) }
 
-// ReadIndex asks the leader for the index that a read must wait for. Without
-// lease the leader confirms its leadership after the request arrived, so the
-// read is linearizable; with lease it may ride on a round that began up to
-// Config.Lease ago. Concurrent callers on one node share one request.
+// ReadIndex asks the leader for the index that a read must wait for with [Node.Await]. If lease is
+// false, the leader confirms its leadership after the request has arrived, so the read is
+// linearizable. If lease is true, the leader may reuse a confirmation that began up to Config.Lease
+// ago. Concurrent callers on one node share one request.
 //
-// It waits for a leader for as long as Config.Wait; command.ErrNoLeader after
-// that.
+// ReadIndex waits up to Config.Wait for a leader, and then returns command.ErrNoLeader.
 func (n *Node) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 	return n.reads.ReadIndex(ctx, lease)
 }
 
-// AwaitWrite returns once this node's state shows what a write of Propose came to, and
-// reports false if it does not soon: the write is decided all the same.
+// AwaitWrite waits until this node's state reflects a result that [Node.Propose] returned. It
+// returns false if that does not happen within about a second, or if this node is paused, has
+// failed, or is still behind an earlier write for which the wait timed out. The result is final in
+// either case.
 func (n *Node) AwaitWrite(ctx context.Context, res command.Result) bool {
 	return n.writes.AwaitWrite(ctx, res)
 }
 
-// Propose carries out a write, on whichever node leads, exactly once, and returns
-// its result. It waits for a leader and for the outcome for as long as Config.Wait.
-// When it returns a result, the write is on a majority's disks.
+// Propose executes a write exactly once, on whichever node is the leader, and returns its result.
+// It waits up to Config.Wait for a leader and for the outcome. When it returns a result, a majority
+// of the voters has the write on disk.
 //
-// A write whose answer was lost with the leader, or on the way to it, is handed
-// over again when it is certain that it has not happened and will not (pendingWrites): a
-// second one could undo what another client wrote in between.
+// If the response is lost because the leader or the connection failed, Propose sends the write
+// again only once it is certain that the first attempt has not been applied and never will be (see
+// package pending). Applying a write twice could undo another client's write in between.
 //
-// Errors: command.ErrNoLeader, no leader was found or it commits nothing, and nothing happened;
-// command.ErrDataFull, the leader takes no puts; command.ErrAnswerTooLarge and
-// command.ErrBusy, it does not take this one, or not now; command.ErrOutcomeUnknown, the
-// leader or the way to it was lost while the write was under way, and what became
-// of it was not learnt in time.
+// After these errors, nothing was written:
+//
+//   - command.ErrNoLeader: no leader was found, or the leader cannot commit.
+//   - command.ErrDataFull, command.ErrDiskFull: the leader has no room for the write.
+//   - command.ErrAnswerTooLarge: the write would return too much data.
+//   - command.ErrBusy: the write timed out in the leader's queue.
+//
+// After command.ErrOutcomeUnknown, the write may or may not take effect. It means that the leader
+// or the connection failed while the write was in flight, and this node did not learn the outcome
+// in time.
 func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	return n.writes.Propose(ctx, c)
 }
 
-// MayRunJobs reports whether the leader would let this node run a job; writes says that the job changes this cluster. A job
-// has no secret to show for its token, so with ACLs only voters can run one that writes.
+// MayRunJobs reports whether the leader would let this node run a job. writes says whether the job
+// changes this cluster. A job cannot present the secret of its token, so with ACLs only voters and
+// spares may run a job that writes.
 func (n *Node) MayRunJobs(writes bool) bool { return n.authorizer.MayRunJobs(writes) }
 
-// Condition is what this node tells those who watch it.
+// Condition returns the status that this node reports to the peers that ping it: its term, whether
+// it is the leader, and the reason why it must not lead, if there is one.
 func (n *Node) Condition() peerproto.Condition { return n.detector.Condition() }
 
-// MayStand reports whether this node may be told to stand for election now; then it leaves
-// the term to nobody else. The transport asks before each TimeoutNow, and drops it if not:
-// Raft itself would make even a learner a candidate, and a leader or candidate begin anew.
+// MayStand reports whether this node may start an election now. If so, it reserves the election for
+// itself, and rejects other voters' requests to reserve it. The transport calls MayStand for each
+// TimeoutNow message and drops the message if the result is false. Without this check,
+// hashicorp/raft would make even a learner a candidate, and would make a leader or a candidate
+// start a new election.
 func (n *Node) MayStand() bool { return n.detector.MayStand() }
 
-// TransferLeader hands leadership to a voter, given by id or name, or, when none
-// is given, to the one that suits best. It returns when that voter leads.
-// Writes that arrive meanwhile wait, and go to the new leader.
+// TransferLeader transfers leadership to the voter with the given ID or name, or to the best
+// candidate if to is empty. It returns when that voter is the leader. Writes that arrive in the
+// meantime wait, and are then sent to the new leader.
 //
-// Errors: command.ErrNoTarget, the member cannot lead, is not level or did not take
-// over; command.ErrNoLeader.
+// It returns command.ErrNoTarget if the member may not lead, is not caught up, or did not take
+// over, and command.ErrNoLeader if no leader was found.
 func (n *Node) TransferLeader(ctx context.Context, to string) error {
 	return n.handover.TransferLeader(ctx, to)
 }
 
-// StepDown hands leadership to another voter, if this node leads, and returns when
-// there is a new leader. Writes that are under way are finished first, and those
-// that arrive meanwhile wait and go to the new leader: none fails.
+// StepDown transfers leadership to another voter, and returns when there is a new leader. It does
+// nothing if this node is not the leader or is the only voter. Writes in flight are finished first.
+// Writes that arrive in the meantime wait and are sent to the new leader, so no write fails because
+// of the transfer.
 func (n *Node) StepDown(ctx context.Context) error { return n.handover.StepDown(ctx) }
 
-// Unfit is why this node must not lead, though Raft might elect it: nil while it may.
-// A leader that becomes unfit is to be replaced at once, also when it cannot hand
-// over by itself any more.
+// Unfit returns the reason why this node must not lead even if Raft elects it: it is fenced, it has
+// failed, or its disk is down. It returns nil if there is none. The other voters replace a leader
+// that reports such a reason immediately, even if it can no longer transfer leadership itself.
 func (n *Node) Unfit() error { return n.handover.Unfit() }
 
-// MayLead reports whether this node is a voter in its latest configuration, fit to
-// lead, with contents that are not known to be wrong, and not about to stop.
+// MayLead reports whether this node may become the leader. It must be a voter in its latest
+// configuration, [Node.Unfit] must return nil, its state must not be known to be wrong, and
+// [Node.Leave] must not have been called.
 func (n *Node) MayLead() bool { return n.handover.MayLead() }
 
-// RemovePeer takes a member out of the cluster for good, given by id or by node
-// address: it learns of it if it runs, and cannot come back under its old
-// identity. A leader that is to be removed hands over first. What is begun and cannot
-// be finished, whichever leader can finishes later.
+// RemovePeer permanently removes the member with the given ID or node address from the cluster. If
+// the member is running, it learns of its removal, and it cannot rejoin under its old identity. A
+// leader that is being removed transfers leadership first. If a removal is interrupted, this leader
+// or a later one completes it.
 //
-// Errors: command.ErrNoTarget, there is no such member, or without it the voters
-// that are left would have no healthy majority; command.ErrNoLeader.
+// RemovePeer returns command.ErrNoTarget if there is no such member, or if the remaining voters
+// would have no healthy majority, and command.ErrNoLeader if no leader was found.
 func (n *Node) RemovePeer(ctx context.Context, id, address string) error {
 	return n.roster.RemovePeer(ctx, id, address)
 }
 
-// Health is how the leader sees the cluster. Errors: command.ErrNoLeader.
+// Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no
+// leader was found.
 func (n *Node) Health(ctx context.Context) (command.Health, error) { return n.health.Health(ctx) }
 
-// LocalHealth is the configuration as this node has it, without what only the
-// leader knows: it answers also when there is no leader.
+// LocalHealth is like [Node.Health], but uses only this node's Raft configuration and omits the
+// fields that only the leader knows. It works without a leader.
 func (n *Node) LocalHealth() (command.Health, error) { return n.health.LocalHealth() }
 
 // LockOut removes a host or all hosts of a site from the cluster, and invalidates their certificates and join tokens.
@@ -219,8 +250,9 @@ func (n *Node) LiftLockout(ctx context.Context, name string) error {
 	return n.lockouts.LiftLockout(ctx, name)
 }
 
-// RecordJoinToken registers a join token, revokes it if t.Revoked is set, or uses it up if t.UsedBy is set. A revocation
-// or a use is never undone. Using a token that is revoked or used up fails with command.ErrWrongCertificate.
+// RecordJoinToken registers a join token, revokes it if t.Revoked is set, or marks it as used if
+// t.UsedBy is set. A revocation or a use is never undone. Using a token that is revoked or already
+// used fails with command.ErrWrongCertificate.
 func (n *Node) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error {
 	return n.lockouts.RecordJoinToken(ctx, t)
 }
@@ -230,182 +262,214 @@ func (n *Node) RevokeJoinToken(ctx context.Context, id string) error {
 	return n.lockouts.RevokeJoinToken(ctx, id)
 }
 
-// Check judges a peer at connect: whether its disk went back. A peer that
-// started less often, or holds less, than was seen of it may have forgotten a
-// vote or a write it acknowledged. A start is counted durably before anybody hears of
-// it, so two starts with one number are those of a disk and of an older copy of it.
+// Check validates the handshake of a peer. It returns an error if the peer was removed, if its
+// certificate is for another site than the member's, or if its disk was rolled back.
 //
-// Only a new process can have gone back, so each incarnation is judged once, at
-// its first connection. Later introductions may overtake one another: one that
-// was written before and arrives after says less, and means nothing.
+// A peer that reports fewer starts or fewer entries than this node has seen from it may have
+// forgotten a vote or a write that it acknowledged. A node counts each start durably before it
+// contacts any peer, so two processes with the same start count must come from a disk and from an
+// older copy of that disk.
+//
+// A disk can only be rolled back between processes, so each incarnation is checked once, at its
+// first connection. Its later handshakes may arrive out of order, so a lower index in one of them
+// proves nothing.
 func (n *Node) Check(peer command.Hello) error { return n.peers.Check(peer) }
 
-// Refused is told which peer would not talk to this node, and why. A peer that knows more
-// of this node than its disk does is right, but for a voter only another voter is.
+// Refused records that a peer has rejected this node's handshake, and why. If the peer remembers
+// more of this node than this node's disk does, the node accepts that its disk was rolled back and
+// marks itself as outdated. A voter does not accept that from a non-voter.
 func (n *Node) Refused(by command.Hello, reason error) { n.peers.Refused(by, reason) }
 
-// RefusedBecause is why a peer would not talk to this node; empty when none did refuse it lately.
+// RefusedBecause returns the reason why a peer recently rejected this node's handshake, or "" if
+// none did.
 func (n *Node) RefusedBecause() string { return n.peers.RefusedBecause() }
 
 // NoteSecretReplaced records that none of the earlier CAs is trusted any more, so a member is not known to hold the
 // cluster secret until it connects again. The caller must then close all encrypted connections.
 func (n *Node) NoteSecretReplaced() { n.peers.NoteSecretReplaced() }
 
-// Newer is told of the epochs that another node knows. If this node lives in an
-// earlier one, that is durable on return, and it votes, leads and writes no more.
+// Newer notifies this node of the epochs that another node knows. If one of them is later than this
+// node's epoch, Newer records that durably before it returns, and the node no longer votes, leads
+// or accepts writes.
 func (n *Node) Newer(forks []command.Fork) { n.fence.Newer(forks) }
 
-// PromoteSite makes the data of the learner that goes furthest the beginning of a new
-// home at a site, since the one that is home is lost for good. Without the text that
-// confirms it, it only says what it would do. With it, the order is durable at the seed
-// on return, which carries it out by itself from then on, also over a crash.
+// PromoteSite makes site the new home site after the current one is permanently lost. One of its
+// learners, the seed, starts a new epoch from the data of the most advanced learner.
 //
-// Force lets it go on though voters of the home site are reached, as long as they are
-// no majority of it: what only they hold is set aside later.
+// If confirm is empty, PromoteSite only returns the plan. Otherwise confirm must equal the plan's
+// confirmation text. The seed has then stored the request durably when PromoteSite returns, and
+// completes the promotion by itself, even after a crash.
 //
-// Errors, after which nothing has changed: command.ErrNoTarget, the site has no
-// learner that could be the seed; command.ErrHomeReachable; command.ErrPlanChanged;
-// that of the seed. With command.ErrOutcomeUnknown the seed may have the order.
+// With force, the promotion proceeds although some voters of the home site are reachable, as long
+// as they are not a majority. Data that only those voters have is set aside later.
+//
+// After these errors, nothing has changed:
+//
+//   - command.ErrNoTarget: the site has no learner that could be the seed.
+//   - command.ErrHomeReachable: voters of the home site still respond.
+//   - command.ErrPlanChanged: confirm does not match the current plan.
+//   - An error with which the seed rejected the request.
+//
+// After command.ErrOutcomeUnknown, the seed may have accepted the request.
 func (n *Node) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error) {
 	return n.promotion.PromoteSite(ctx, site, confirm, force)
 }
 
-// Probe is ReadIndex with lease, which also tells the leader how this node does,
-// and learns whether its contents are the leader's.
+// Probe is like [Node.ReadIndex] with a lease, but makes a single attempt. It also sends this
+// node's status to the leader, and learns whether its state matches the leader's. staleness is the
+// age of this node's state, and is valid only if known is set.
 func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
 	return n.prober.Probe(ctx, staleness, known)
 }
 
-// Status is what the node knows of itself and the cluster right now.
+// Status returns this node's current view of itself and of the cluster.
 func (n *Node) Status() command.NodeStatus { return n.reporter.Status() }
 
-// Sites is the topology, with the members table's revision. Any node answers;
-// what only the leader knows (lag, contact) comes from it when it can be
-// reached within a second and two round trips, and is left unknown when not. A paused copy does not ask.
+// Sites returns the sites with their members, and the revision of the members table. It works on
+// any node. The fields that only the leader knows, such as lag and last contact, are fetched from
+// the leader if it responds within a second plus two round trips, and are otherwise reported as
+// unknown. A paused node does not contact the leader.
 func (n *Node) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 	return n.reporter.Sites(ctx)
 }
 
-// RecordLag samples the ages of copies until ctx ends. own gives that of this node's, in
-// milliseconds. Each voter notes all members, so that the record outlasts a leader; a learner only
-// itself, which costs the WAN nothing.
+// RecordLag periodically samples the staleness of replicas until ctx is done. own returns this
+// node's staleness in milliseconds. Each voter records all members, so that the history survives a
+// change of leader. A learner records only itself, which causes no traffic between sites.
 func (n *Node) RecordLag(ctx context.Context, own func() int64) { n.reporter.RecordLag(ctx, own) }
 
-// LagHistory is the leader's record of the last hour, or this node's own when no leader answers.
+// LagHistory returns the leader's lag samples of the last hour, or this node's own if no leader
+// responds.
 func (n *Node) LagHistory(ctx context.Context) command.LagHistory { return n.reporter.LagHistory(ctx) }
 
-// Replicas is how the leader sees each learner. Errors: command.ErrNoLeader,
-// command.ErrPaused on a node that is itself paused.
+// Replicas returns the leader's view of each learner. It returns command.ErrNoLeader if no leader
+// was found, and command.ErrPaused if this node is paused.
 func (n *Node) Replicas(ctx context.Context) ([]command.Replica, error) {
 	return n.reporter.Replicas(ctx)
 }
 
-// RenewSession starts a session's time anew, on whichever node leads, and returns
-// the session: it will not expire before its TTL is over. Renewing writes nothing.
-// One that never expires is only looked up.
+// RenewSession restarts a session's timer on the leader and returns the session, which will then
+// not expire for at least its TTL. A renewal writes nothing to the log. A session without a TTL is
+// only looked up.
 //
-// Errors: command.ErrSessionNotFound, it has ended; command.ErrNoLeader.
+// RenewSession returns command.ErrSessionNotFound if the session has expired or was destroyed, and
+// command.ErrNoLeader if no leader was found.
 func (n *Node) RenewSession(ctx context.Context, id string) (command.Session, error) {
 	return n.sessions.RenewSession(ctx, id)
 }
 
-// NoteWaiter counts a client as waiting for the lock of a key until done is called, and for linger after that.
+// NoteWaiter registers a client that is waiting for the lock on key. [Node.Waiters] lists the
+// client until done is called, and for the duration linger after that.
 func (n *Node) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
 	return n.sessions.NoteWaiter(key, w)
 }
 
-// Waiters lists who waits for locks at any node. The leader gathers them, since far sites need not
-// reach each other; without it a node knows its own.
+// Waiters returns the clients that are waiting for locks at any node. The leader collects them,
+// because remote sites may be unable to reach each other. If no leader responds, the result has
+// only this node's waiters and is marked as partial.
 func (n *Node) Waiters(ctx context.Context) command.Waiters { return n.sessions.Waiters(ctx) }
 
-// Restore puts what an archive holds in the place of the cluster's keys and settings, on
-// all nodes, and returns the revision at which it did. Sessions, and the keys they hold,
-// stay as they are, and nobody holds any other key. All of the archive is verified here
-// first; then it travels through the log in pieces, of which the members build the new state
-// beside the present one; and a last entry puts it in place everywhere at once. When it
-// returns, the leader has done so, and this node unless its disk is full.
+// Restore replaces the cluster's keys and settings on all nodes with the contents of a snapshot
+// file, and returns the revision of the restore. Current sessions and the keys that they hold are
+// kept. All other keys are restored unlocked.
 //
-// Errors, after which nothing has changed: command.ErrArchive, also when another
-// restore came in between; command.ErrNoLeader; command.ErrDataFull; that of the
-// context, or of archive. With command.ErrOutcomeUnknown it may have happened.
+// This node first verifies the whole file. The file then passes through the log in chunks, from
+// which each member builds the new state next to its current one. A final entry swaps the states on
+// all members. When Restore returns, the leader has applied that entry, and so has this node unless
+// its disk is full.
+//
+// After these errors, nothing has changed:
+//
+//   - command.ErrArchive: the file is invalid, or another restore interfered.
+//   - command.ErrNoLeader: no leader was found.
+//   - command.ErrDataFull, command.ErrDiskFull: the cluster has no room for the file.
+//   - The context's error, or an error from reading the file.
+//
+// After command.ErrOutcomeUnknown, the restore may have taken effect.
 func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
 	return n.restorer.Restore(ctx, archive)
 }
 
-// Claim asks for a duty, or keeps it, and leaves a report with the leader unless that is empty. Every node that could do the
-// work calls it about once a second. Learners are preferred. A lease is no fence: a holder that was cut off or paused may
-// still be at work when the next one begins. A learner that is too far from the leader gets no duty.
+// Claim acquires or renews the lease on a task, and reports whether this node holds it. If report
+// is not empty and the lease is granted, the leader stores it for [Node.Duties]. Every node that
+// could run the task calls Claim about once a second. The leader prefers learners, but a learner
+// whose round trip to the leader is too long never claims a lease.
+//
+// A lease does not guarantee mutual exclusion. A holder that was cut off or suspended may still be
+// working when the next holder starts.
 func (n *Node) Claim(ctx context.Context, duty string, report []byte) (held bool, err error) {
 	return n.tasks.Claim(ctx, duty, report)
 }
 
-// Duties lists the duties that have had a holder under this leader, by name.
+// Duties returns the tasks that the current leader has leased out, sorted by name.
 func (n *Node) Duties(ctx context.Context) ([]command.Duty, error) { return n.tasks.Duties(ctx) }
 
-// AskJobs puts a question to Config.Jobs of a member, which may be this one.
+// AskJobs passes a request to the Config.Jobs function of the member with the given ID, which may
+// be this node, and returns the response.
 func (n *Node) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
 	return n.tasks.AskJobs(ctx, member, question)
 }
 
-// AckJournal tells the leader how far a journal is. It returns the highest revision that a writer waits for: as soon as
-// the journal lacks that, else after a second.
+// AckJournal reports a journal's progress to the leader, and returns the highest revision that a
+// writer has waited for. It is a long poll: it returns as soon as that revision is one that the
+// journal lacks, or else after a second.
 func (n *Node) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
 	return n.journals.AckJournal(ctx, name, ack)
 }
 
-// AwaitJournals returns those of the named journals that have a revision on disk, once they are as many as needed or the
-// time is over.
+// AwaitJournals waits until at least need of the named journals have revision on disk, or until
+// wait has passed. It returns the names of the journals that have the revision.
 func (n *Node) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
 	return n.journals.AwaitJournals(ctx, names, need, revision, wait)
 }
 
-// Journals lists the journals as the leader sees them.
+// Journals returns the leader's view of each journal.
 func (n *Node) Journals(ctx context.Context) ([]command.Journal, error) {
 	return n.journals.Journals(ctx)
 }
 
-// Leave is StepDown for a node that is about to stop: it will not be made leader again
-// while it finishes what it has to.
+// Leave is like [Node.StepDown], for a node that is about to stop. It also keeps the node from
+// being chosen as the leader again while it finishes its remaining work.
 func (n *Node) Leave(ctx context.Context) error {
 	return n.handover.Leave(ctx)
 }
 
-// Counts are what a node has done since its start.
+// Counts holds counters of a node's activity since it started.
 type Counts struct {
-	// IndexRequests are the messages to the leader that asked which index reads need.
-	// Reads that wait at the same time share one.
+	// IndexRequests is the number of read index requests sent to the leader. Concurrent reads share
+	// one request.
 	IndexRequests uint64
-	// Rounds are the leadership rounds of this node: all reads that wait for one
-	// share it.
+	// Rounds is the number of rounds in which this node asked the voters to confirm its leadership.
+	// Concurrent reads share one round.
 	Rounds uint64
-	// HandOvers are the times this node gave leadership away on purpose.
+	// HandOvers is the number of times that this node transferred leadership.
 	HandOvers uint64
-	// Unblocked are the steps that this node, as the leader, took because something stood
-	// still though the members answered.
+	// Unblocked is the number of recovery steps that this node took as the leader because
+	// replication was stalled although the members were responding.
 	Unblocked uint64
 }
 
-// Counts says what this node has done.
+// Counts returns the current values of this node's counters.
 func (n *Node) Counts() Counts {
 	return Counts{IndexRequests: n.reads.indexRequests.Load(), Rounds: n.reads.roundCount.Load(), HandOvers: n.handover.transferCount.Load(), Unblocked: n.watchdog.steps.Load()}
 }
 
-// Watch returns a channel that is closed at the first change of t that views
-// contain after the call, and when the whole state is replaced. stop must be
-// called once.
+// Watch returns a channel that is closed when the next change of t becomes visible to views, or
+// when the whole state is replaced. The caller must call stop once.
 func (n *Node) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 	return n.parts.State.Watch(t)
 }
 
-// SettingsChanged is a number that goes up whenever one of the cluster's settings may have changed, before a write that
-// changed one is answered: what was read since it last went up still holds.
+// SettingsChanged returns a counter that increases whenever a cluster setting may have changed. It
+// increases before the write that changed the setting is acknowledged, so a caller may cache
+// settings for as long as the counter stays the same.
 func (n *Node) SettingsChanged() uint64 { return n.parts.State.SettingsChanged() }
 
-// Clock is the clock the node judges leases by.
+// Clock returns the clock by which the node measures leases and staleness.
 func (n *Node) Clock() Clock { return n.env.cfg.Clock }
 
-// Self is this member.
+// Self returns this node's member record, as given in Config.Self.
 func (n *Node) Self() command.Member { return n.env.cfg.Self }
 
-// State is the node's store.
+// State returns the node's store.
 func (n *Node) State() State { return n.parts.State }

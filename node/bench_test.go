@@ -12,19 +12,20 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// yieldingLog is a log in memory that lets other goroutines run while it appends, as a disk does. On one P
-// the writers fill the next entry meanwhile, however fast or busy the host is.
+// yieldingLog is an in-memory log that yields to other goroutines while it appends, as a disk write
+// would. With GOMAXPROCS=1, the writers then fill the next entry during the append, however fast or
+// busy the host is.
 type yieldingLog struct{ *raft.InmemStore }
 
 func (l yieldingLog) StoreLogs(entries []*raft.Log) error {
-	for range 8 { // the scheduler takes a goroutine that has yielded back early now and then
+	for range 8 { // the scheduler sometimes resumes a yielding goroutine early
 		runtime.Gosched()
 	}
 	return l.InmemStore.StoreLogs(entries)
 }
 
-// loneLeader is a leader without followers, real but for its clients, and its log
-// if that is kept in memory.
+// loneLeader starts a single-voter cluster and returns its leader. All of its parts are real,
+// except for the log if logInMemory is set.
 func loneLeader(b *testing.B, logInMemory bool) *memberProgress {
 	c := &cluster{t: b, members: map[string]*memberProgress{}}
 	m := c.prepare("n1", "home", command.RoleVoter, nil)
@@ -37,7 +38,8 @@ func loneLeader(b *testing.B, logInMemory bool) *memberProgress {
 	return c.leader()
 }
 
-// BenchmarkPropose is writes at a leader without followers. A lone client's write has an entry of its own.
+// BenchmarkPropose measures writes at a leader without followers. With a single client, each write
+// gets its own log entry.
 func BenchmarkPropose(b *testing.B) {
 	for _, row := range []struct {
 		log     string
@@ -67,7 +69,7 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
-// BenchmarkRead is reads of one key by one client at a leader without followers.
+// BenchmarkRead measures reads of one key by one client at a leader without followers.
 func BenchmarkRead(b *testing.B) {
 	for _, row := range []struct {
 		name string

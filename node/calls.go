@@ -11,51 +11,53 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The calls nodes make to each other. Numbers are part of the protocol.
+// These are the methods that nodes call on each other. The numbers are part of the wire protocol.
+// Each comment has the form "request -> response".
 const (
 	methodPropose         uint8 = 1 // term, encoded command -> encoded result; leader only
-	methodTerm            uint8 = 2 // nothing -> term, epoch, cluster, id
-	methodReadIndex       uint8 = 3 // nothing -> point; leader only
-	methodLeaseIndex      uint8 = 4 // the same, with lease
-	methodProbe           uint8 = 5 // Report -> point with lease, verdict, why nothing is committed; leader only
+	methodTerm            uint8 = 2 // nothing -> term, epoch, cluster ID, node ID
+	methodReadIndex       uint8 = 3 // nothing -> read index; leader only
+	methodLeaseIndex      uint8 = 4 // like methodReadIndex, with a lease
+	methodProbe           uint8 = 5 // Report -> read index, comparison, why commits stall; leader only
 	methodHello           uint8 = 6 // candidate -> candidate
 	methodPromise         uint8 = 7 // promise -> nothing
-	methodJoin            uint8 = 8 // join -> joined; sent on to the leader
+	methodJoin            uint8 = 8 // join -> joined; forwarded to the leader
 	methodPing            uint8 = 9 // nothing or inquiry -> pong
 	methodSites           uint8 = 10
-	methodFetch           uint8 = 11  // take a copy from the caller; answers when it is complete
-	methodLineage         uint8 = 12  // revision -> lineage there
-	methodDecided         uint8 = 13  // term, write's ID -> applied index; leader only
-	methodRenew           uint8 = 14  // session's ID -> encoded session; leader only
-	methodProposeTraced   uint8 = 15  // span, and as methodPropose
-	methodTraceEntry      uint8 = 16  // span, index of an entry -> nothing; from the leader
-	methodOnBehalf        uint8 = 17  // a client's proof, and another call; see forward.go
-	methodReplicas        uint8 = 30  // nothing -> learners as the leader sees them; leader only
+	methodFetch           uint8 = 11  // nothing -> nothing, once a state transfer from the caller is complete
+	methodLineage         uint8 = 12  // revision -> lineage at that revision
+	methodDecided         uint8 = 13  // term, write ID -> applied index; leader only
+	methodRenew           uint8 = 14  // session ID -> encoded session; leader only
+	methodProposeTraced   uint8 = 15  // like methodPropose, preceded by a span context
+	methodTraceEntry      uint8 = 16  // span context, entry index -> nothing; sent by the leader
+	methodOnBehalf        uint8 = 17  // a client's credentials and another call; see router_forward.go
+	methodReplicas        uint8 = 30  // nothing -> []command.Replica; leader only
 	methodLag             uint8 = 35  // nothing -> command.LagHistory
-	methodWaiters         uint8 = 36  // nothing -> command.Waiters of the node
-	methodAllWaiters      uint8 = 37  // nothing -> command.Waiters of all members, from the leader
+	methodWaiters         uint8 = 36  // nothing -> command.Waiters of the called node
+	methodAllWaiters      uint8 = 37  // nothing -> command.Waiters of all members; sent to the leader
 	methodHealth          uint8 = 20  // nothing -> command.Health; leader only
-	methodTransfer        uint8 = 21  // id or name of a voter -> nothing; leader only
+	methodTransfer        uint8 = 21  // ID or name of a voter -> nothing; leader only
 	methodRemove          uint8 = 22  // removal -> nothing; leader only
 	methodAssessLeader    uint8 = 40  // leaderView -> leaderView; between voters
-	methodReserveTerm     uint8 = 41  // leaderView -> 1 if the term is left to the caller, else 0; between voters
+	methodReserveTerm     uint8 = 41  // leaderView -> 1 if reserved for the caller, else 0; between voters
 	methodPromotionStatus uint8 = 50  // nothing -> command.Standing
-	methodPromote         uint8 = 51  // command.Promotion -> nothing; the caller's order to be the seed
-	methodTail            uint8 = 52  // tail -> tailPage
+	methodPromote         uint8 = 51  // command.Promotion -> nothing; asks the called node to be the seed
+	methodTail            uint8 = 52  // committedTail -> tailPage
 	methodOrigins         uint8 = 53  // nothing -> origins
-	methodClaim           uint8 = 55  // claim -> nothing; between those who may be the seed of a new home
-	methodBuild           uint8 = 54  // building -> 1 once the state of a restore is built, else 0
-	methodRestart         uint8 = 60  // nothing -> nothing; from the leader, whose log does not reach the member
-	methodClaimTask       uint8 = 70  // dutyClaim -> whether it is held; leader only
-	methodTasks           uint8 = 71  // nothing -> duties; leader only
+	methodClaim           uint8 = 55  // claim -> nothing; between possible seeds of a new home site
+	methodBuild           uint8 = 54  // buildRequest -> 1 once the restored state is built, else 0
+	methodRestart         uint8 = 60  // nothing -> nothing; sent by the leader when replication is stalled
+	methodClaimTask       uint8 = 70  // taskClaim -> whether the lease is granted; leader only
+	methodTasks           uint8 = 71  // nothing -> []command.Duty; leader only
 	methodAckJournal      uint8 = 72  // namedAck -> revision that writers wait for; leader only
-	methodAwaitJournals   uint8 = 73  // journalWait -> names; leader only
-	methodJournals        uint8 = 74  // nothing -> journals; leader only
-	methodJobs            uint8 = 90  // whatever Config.Jobs takes and gives
+	methodAwaitJournals   uint8 = 73  // journalWait -> journal names; leader only
+	methodJournals        uint8 = 74  // nothing -> []command.Journal; leader only
+	methodJobs            uint8 = 90  // the request and response of Config.Jobs
 	methodAdmission       uint8 = 100 // admissionChange -> command.LockoutResult; leader only
 )
 
-// Call serves a request of another node; it implements the transport's handler.
+// Call serves a request from another node. It implements the transport's handler, and blocks until
+// [Node.Start] has been called.
 func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
 	select {
 	case <-n.started:
@@ -72,9 +74,9 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 	return n.retryWhileTakingOffice(ctx, func() ([]byte, error) { return n.answer(ctx, from, method, req) })
 }
 
-// retryWhileTakingOffice runs do again as long as it answers that this node does not lead only
-// because it has just won: a request that comes that soon would be sent back to
-// look for the leader that it has found.
+// retryWhileTakingOffice calls do, and calls it again while it returns command.ErrNotLeader only
+// because this node has just been elected and has not applied its term's first entry yet. Otherwise
+// the caller would search for a leader that it has already found.
 func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, error)) ([]byte, error) {
 	for {
 		changed := n.cluster.changes()
@@ -91,7 +93,7 @@ func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, er
 	}
 }
 
-// voterOnlyMethods are the calls that only those who may vote can make, where certificates say who may.
+// voterOnlyMethods lists the methods that a peer with a learner's certificate may not call.
 var voterOnlyMethods = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodTraceEntry, methodRestart}
 
 func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {

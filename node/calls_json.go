@@ -26,7 +26,7 @@ func mustEncode(v any) []byte {
 	return b
 }
 
-// serve decodes a JSON request for a handler.
+// serve decodes a JSON request and passes it to fn.
 func serve[T any](req []byte, fn func(T) ([]byte, error)) ([]byte, error) {
 	var v T
 	if err := json.Unmarshal(req, &v); err != nil {
@@ -35,7 +35,7 @@ func serve[T any](req []byte, fn func(T) ([]byte, error)) ([]byte, error) {
 	return fn(v)
 }
 
-// answerWith is serve for a handler whose answer is JSON, too.
+// answerWith is like serve, and also encodes the result of do as JSON.
 func answerWith[Q, A any](ctx context.Context, req []byte, do func(context.Context, Q) (A, error)) ([]byte, error) {
 	return serve(req, func(question Q) ([]byte, error) {
 		answer, err := do(ctx, question)
@@ -46,18 +46,19 @@ func answerWith[Q, A any](ctx context.Context, req []byte, do func(context.Conte
 	})
 }
 
-// ask calls an address of Config.Join.
+// ask sends req as JSON to the node at addr, such as an address of Config.Join, and decodes the
+// response.
 func ask[T any](ctx context.Context, t Caller, addr string, method uint8, req any) (T, error) {
 	return asked[T](addr, req, func(b []byte) ([]byte, error) {
 		answer, err := t.CallAddr(ctx, addr, method, b)
-		if errors.Is(err, command.ErrOutcomeUnknown) && ctx.Err() != nil { // its text is about writes
+		if errors.Is(err, command.ErrOutcomeUnknown) && ctx.Err() != nil { // that error's text is about writes
 			err = fmt.Errorf("%s did not respond in time: %w", addr, ctx.Err())
 		}
 		return answer, err
 	})
 }
 
-// askMember is ask for a member by its id.
+// askMember is like ask, but addresses a member by its ID.
 func askMember[T any](ctx context.Context, t Caller, id string, method uint8, req any) (T, error) {
 	return asked[T](id, req, func(b []byte) ([]byte, error) { return t.Call(ctx, id, method, b) })
 }
@@ -76,7 +77,8 @@ func asked[T any](whom string, req any, call func([]byte) ([]byte, error)) (answ
 	return answer, nil
 }
 
-// askLeader runs do on the leader, where method leads to it by way of answerWith.
+// askLeader runs do on the leader. If another node leads, the request is sent with method, which
+// Node.answer must route to the same function through answerWith.
 func askLeader[Q, A any](ctx context.Context, atLeader leaderCall, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
 	return asked[A]("the leader", question, func(req []byte) ([]byte, error) {
 		return atLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return answerWith(ctx, req, do) })

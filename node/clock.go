@@ -4,22 +4,22 @@ import (
 	"time"
 )
 
-// Clock is what a node measures leases and staleness by.
+// Clock is the source of time by which a node measures leases and staleness.
 type Clock interface {
-	// Steady is the time since an arbitrary moment. It never goes back, no
-	// wall clock moves it, and it goes on while the host is suspended.
+	// Steady returns the time since an arbitrary starting point. It is monotonic, is not affected
+	// by changes to the wall clock, and keeps advancing while the host is suspended.
 	Steady() time.Duration
-	// Wall is the wall clock, which may jump.
+	// Wall returns the wall clock time, which may jump.
 	Wall() time.Time
 }
 
-// Instant is one moment on both clocks.
+// Instant is a point in time, as read from both the monotonic clock and the wall clock.
 type Instant struct {
 	Steady time.Duration
 	Wall   time.Time
 }
 
-// Now reads both clocks.
+// Now returns the current time of c.
 func Now(c Clock) Instant { return Instant{Steady: c.Steady(), Wall: c.Wall()} }
 
 // Before returns the instant d earlier.
@@ -30,8 +30,8 @@ func (t Instant) Before(d time.Duration) Instant {
 // IsZero reports whether t was never set.
 func (t Instant) IsZero() bool { return t.Wall.IsZero() }
 
-// Age is how long ago t was, by the clock that advanced further: a clock that
-// stood still, or was set back, must not make an answer look fresher than it is.
+// Age returns the time from t to now, according to whichever clock advanced more. This way a clock
+// that stopped or was set back cannot make data look fresher than it is.
 func (t Instant) Age(now Instant) time.Duration {
 	return max(now.Steady-t.Steady, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)
 }

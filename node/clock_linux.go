@@ -7,12 +7,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Steady implements Clock with the time of CLOCK_BOOTTIME: Go's own monotonic clock stands still
-// while the host is suspended, and a copy that slept would call itself fresh.
+// Steady implements Clock with CLOCK_BOOTTIME. Go's monotonic clock stops while the host is
+// suspended, so a replica that used it would consider itself fresh after the host resumes.
 //
-// To read CLOCK_BOOTTIME takes a system call, which is a sixth of what a read of a key costs. So it
-// is Go's clock, and for how long the host was suspended, which is looked up again each second, and
-// at once when the wall clock has gone another way than Go's: it does not stand still.
+// Reading CLOCK_BOOTTIME takes a system call, which costs a sixth as much as reading a key. Steady
+// therefore adds a cached offset to Go's clock. It refreshes the offset every second, and
+// immediately if the wall clock, which keeps running during a suspension, has moved relative to
+// Go's clock.
 func (SystemClock) Steady() time.Duration {
 	now := time.Now()
 	steady, wall := now.Sub(started), time.Duration(now.UnixNano())
@@ -24,28 +25,31 @@ func (SystemClock) Steady() time.Duration {
 
 const (
 	suspendedPeriod = time.Second
-	// suspendedLeast is far below the time that a host takes to go to sleep.
+	// suspendedThreshold is the drift between the wall clock and Go's clock that triggers a
+	// refresh. It is far less than the time that a host needs to suspend.
 	suspendedLeast = 100 * time.Microsecond
 )
 
-// started is when the process was, on Go's clock.
+// started is the time at which the process started, on Go's clock.
 var started = time.Now()
 
-// suspended is for how long the host was, by a reading.
+// suspended is one measurement of the offset from Go's clock to CLOCK_BOOTTIME. The offset, length,
+// grows by the time for which the host is suspended.
 type suspended struct {
 	length time.Duration
-	read   time.Duration // when, since started
-	apart  time.Duration // the wall clock from started
+	read   time.Duration // time of the measurement, since started
+	apart  time.Duration // wall clock minus Go's clock at that time
 }
 
 var lastSuspended atomic.Pointer[suspended]
 
-// lookUpSuspended reads CLOCK_BOOTTIME. What is between that and Go's clock, which is read after it,
-// is at most for how long the host was suspended. It never becomes less, so that no clock goes back.
+// lookUpSuspended measures, caches and returns the offset from Go's clock to CLOCK_BOOTTIME. It
+// reads Go's clock second, so the result never exceeds the true offset. The offset never decreases,
+// which keeps Steady monotonic.
 func lookUpSuspended(steady, wall time.Duration) time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		panic("node: CLOCK_BOOTTIME: " + err.Error()) // every Linux since 2.6.39 has it
+		panic("node: CLOCK_BOOTTIME: " + err.Error()) // supported since Linux 2.6.39
 	}
 	length := time.Duration(ts.Nano()) - time.Since(started)
 	for {

@@ -17,7 +17,7 @@ func bootTime(t testing.TB) time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-func TestTheSteadyClockIsThatOfTheHostAndNeverGoesBack(t *testing.T) {
+func TestSystemClock_FollowsBootTimeMonotonically(t *testing.T) {
 	var all sync.WaitGroup
 	for range 4 {
 		all.Go(func() {
@@ -38,17 +38,18 @@ func TestTheSteadyClockIsThatOfTheHostAndNeverGoesBack(t *testing.T) {
 	all.Wait()
 }
 
-// A host that was suspended shows by its wall clock, which went on.
-func TestTimeInWhichTheHostWasSuspendedCounts(t *testing.T) {
+// Steady detects a suspension by the wall clock, which keeps running while Go's clock stops.
+func TestSystemClock_CountsSuspendedTime(t *testing.T) {
 	before := SystemClock{}.Steady()
 	s := *lastSuspended.Load()
 	defer lastSuspended.Store(&s)
 	const slept = time.Hour
 	missed := s
-	missed.length -= slept // it was read before the host slept
+	missed.length -= slept // as if measured before the host was suspended
 	missed.apart -= slept
 	lastSuspended.Store(&missed)
-	// A new reading is short by the time between its two clocks, and the test has taken the best one away.
+	// Allow some slack. A new measurement is too low by the time between its two clock reads, and
+	// the test has discarded the best earlier measurement.
 	if after := (SystemClock{}).Steady(); (after - before).Abs() > time.Minute {
 		t.Errorf("%v comes after %v", after, before)
 	}

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Steady implements Clock with CLOCK_MONOTONIC, which on macOS goes on while
-// the host sleeps.
+// Steady implements Clock with CLOCK_MONOTONIC, which on macOS keeps advancing while the host
+// sleeps.
 func (SystemClock) Steady() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {

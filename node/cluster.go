@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// raftState is the part of hashicorp/raft that only reports.
+// raftState is the read-only subset of the methods of raft.Raft.
 type raftState interface {
 	// running reports whether Raft has been started. The other methods may be called only then.
 	running() bool
@@ -37,7 +37,7 @@ type clusterView struct {
 	transport LinkMonitor
 
 	began time.Time
-	// changed wakes those who wait for a leader.
+	// changed wakes the goroutines that wait for a leader.
 	changed       wake.Signal
 	homeRoundTrip atomic.Int64              // nanoseconds, see RoundTrip
 	lastLeader    atomic.Pointer[following] // see rememberedLeader
@@ -50,14 +50,14 @@ type clusterView struct {
 // isLeader reports whether Raft is in the leader state. See leads for a stricter check.
 func (cv *clusterView) isLeader() bool { return cv.State() == raft.Leader }
 
-// leads reports whether this node leads in term and has applied the term's
-// first command, so that its state holds all that earlier leaders committed.
+// leads reports whether this node is the leader in term and has applied the term's first command,
+// which means that its state has everything that earlier leaders committed.
 func (cv *clusterView) leads(term uint64) bool {
 	return term != 0 && cv.isLeader() && cv.CurrentTerm() == term && cv.fsm.Term() == term
 }
 
-// takingOffice reports whether this node was elected and has not applied its term's
-// first command yet.
+// takingOffice reports whether this node has been elected but has not applied its term's first
+// command yet.
 func (cv *clusterView) takingOffice() bool {
 	return cv.isLeader() && cv.fsm.Term() != cv.CurrentTerm()
 }
@@ -84,8 +84,8 @@ func (cv *clusterView) IsVoter(id string) bool {
 // isVoter reports whether this node is a voter in its latest configuration.
 func (cv *clusterView) isVoter() bool { return cv.IsVoter(cv.id) }
 
-// voters lists the other voters of the latest configuration, and 1 when this
-// node is one, else 0.
+// voters returns the IDs of the other voters in the latest configuration. self is 1 if this node is
+// a voter, and 0 if not.
 func (cv *clusterView) voters() (others []string, self int) {
 	for _, s := range cv.servers() {
 		switch {
@@ -116,7 +116,7 @@ func (cv *clusterView) Learner() bool {
 	return !cv.isVoter()
 }
 
-// clusterTable is the cluster and its members as this node has them applied.
+// clusterTable returns the cluster's record and its members from this node's state.
 func (cv *clusterView) clusterTable() (command.Cluster, []command.Member, error) {
 	view, err := cv.state.View()
 	if err != nil {
@@ -146,7 +146,7 @@ func (cv *clusterView) nameOf(id string) string {
 	return id
 }
 
-// isRemoved reports whether a member was removed for good.
+// isRemoved reports whether a member was permanently removed.
 func (cv *clusterView) isRemoved(id string) (bool, error) {
 	view, err := cv.state.View()
 	if err != nil {
@@ -156,8 +156,8 @@ func (cv *clusterView) isRemoved(id string) (bool, error) {
 	return view.Barred(id)
 }
 
-// sources lists the other members in the order in which they are asked for
-// contents: the leader, voters, the others.
+// sources returns the other members in the order in which to ask them for a state transfer: the
+// leader, then the voters, then the rest.
 func (cv *clusterView) sources() []string {
 	leader := cv.leaderID()
 	rank := func(s raft.Server) int {
@@ -180,7 +180,8 @@ func (cv *clusterView) sources() []string {
 	return ids
 }
 
-// nearest lists the other members, those of this site first: the slow line is not between.
+// nearest is like sources, but puts the members of this node's site first, to avoid the slow links
+// between sites.
 func (cv *clusterView) nearest() []string {
 	ids := cv.sources()
 	_, members, err := cv.clusterTable()
@@ -197,7 +198,7 @@ func (cv *clusterView) nearest() []string {
 	return ids
 }
 
-// lastIndex is the last entry of the log, 0 before Raft has started.
+// lastIndex returns the index of Raft's last entry, or 0 before Raft has started.
 func (cv *clusterView) lastIndex() uint64 {
 	if !cv.running() {
 		return 0
@@ -210,9 +211,9 @@ func (cv *clusterView) lastTerm() uint64 {
 	return term
 }
 
-// lastEntry is the term and index of the last entry Raft has, in the log or in the
-// snapshot: what it compares when it grants a vote. Raft tells both in its statistics
-// only.
+// lastEntry returns the term and index of the last entry in Raft's log or snapshot. These are the
+// values that Raft compares before it grants a vote. hashicorp/raft exposes the pair only through
+// Stats.
 func (cv *clusterView) lastEntry() (term, index uint64) {
 	stats := cv.Stats()
 	number := func(key string) uint64 {

@@ -11,8 +11,8 @@ type following struct {
 	term uint64
 }
 
-// leaderID is the Raft id of the leader as this node knows it, "" without one. While
-// its disk is down its Raft cannot tell, and others do.
+// leaderID returns the ID of the leader, or "" if this node knows none. While this node's disk is
+// down, its Raft instance cannot track the leader, so the result comes from other voters.
 func (cv *clusterView) leaderID() string {
 	if f := cv.leaderHint.Load(); f != nil {
 		return f.id
@@ -23,13 +23,13 @@ func (cv *clusterView) leaderID() string {
 	return cv.rememberedLeader()
 }
 
-// raftLeader is the leader as Raft knows it.
+// raftLeader returns the ID of the leader that Raft knows, or "".
 func (cv *clusterView) raftLeader() string {
 	_, id := cv.LeaderWithID()
 	return string(id)
 }
 
-// leaderTerm is the term in which leaderID leads.
+// leaderTerm returns the term of the leader that leaderID returns.
 func (cv *clusterView) leaderTerm() uint64 {
 	if s := cv.leaderHint.Load(); s != nil {
 		return s.term
@@ -37,7 +37,7 @@ func (cv *clusterView) leaderTerm() uint64 {
 	return cv.CurrentTerm()
 }
 
-// raftTerm is Raft's term, and the leader it knows of that very term.
+// raftTerm returns Raft's current term, and the leader of that same term if Raft knows it.
 func (cv *clusterView) raftTerm() (term uint64, leader string) {
 	for {
 		term, leader = cv.CurrentTerm(), cv.raftLeader()
@@ -78,7 +78,7 @@ func (cv *clusterView) rememberedLeader() string {
 		return ""
 	}
 	if last.term != cv.CurrentTerm() || time.Since(cv.raftState.LastContact()) > cv.remoteTimeout(cv.cfg.Heartbeat, 2) {
-		cv.lastLeader.CompareAndSwap(last, nil) // a longer round trip must not bring it back
+		cv.lastLeader.CompareAndSwap(last, nil) // so that a longer round trip cannot revive it
 		return ""
 	}
 	return last.id
@@ -100,11 +100,11 @@ func (cv *clusterView) changes() <-chan struct{} { return cv.changed.Wait() }
 // notify wakes all goroutines that wait for a leader, or for a change in its ability to serve.
 func (cv *clusterView) notify() { cv.changed.Notify() }
 
-// clusterTime is the leader's cluster time: it continues from the last applied
-// stamp by the leader's own steady clock, so no wall clock ever moves it.
+// clusterTime is the clock from which a leader stamps entries. It starts at the last applied stamp
+// and advances with the leader's monotonic clock, so changes to a wall clock never affect it.
 type clusterTime struct {
-	base      command.Stamp // stamp at since
-	since     time.Duration // steady clock
+	base      command.Stamp // cluster time at since
+	since     time.Duration // start of the leadership, on the monotonic clock
 	monotonic func() time.Duration
 }
 
@@ -117,9 +117,9 @@ func (cv *clusterView) tenure() *clusterTime { return cv.leaderClock.Load() }
 
 func (cv *clusterView) setTenure(t *clusterTime) { cv.leaderClock.Store(t) }
 
-// stamp gives the time of a new entry. Before the term's first entry is applied
-// the base is what this node has applied so far; the state machine never lets
-// cluster time go back, whatever an entry says.
+// stamp returns the cluster time and the wall clock time for a new entry. Until the term's first
+// entry is applied, the cluster time is the last stamp that this node has applied. That may be too
+// early, but the state machine never lets cluster time go backward.
 func (cv *clusterView) stamp() (command.Stamp, time.Time) {
 	wall := cv.cfg.Clock.Wall()
 	if t := cv.tenure(); t != nil {

@@ -18,23 +18,24 @@ func (cv *clusterView) remoteTimeout(base time.Duration, trips int) time.Duratio
 	return base + time.Duration(trips)*cv.RoundTrip()
 }
 
-// anySiteTimeout extends a timeout so that a request can reach any other site, also over a new
-// connection. That takes a round trip each for TCP, TLS, the introduction and the request.
+// anySiteTimeout extends a timeout so that a request can reach any other site, even over a new
+// connection. That takes one round trip each for TCP, TLS, the node handshake and the request.
 func anySiteTimeout(t Caller, base time.Duration) time.Duration { return base + 4*t.RoundTrip("") }
 
-// slowStartTrips returns about how many more round trips TCP needs to send so many bytes over a
-// connection that was idle.
+// slowStartTrips estimates the extra round trips that TCP slow start needs to send the given number
+// of bytes over an idle connection.
 func slowStartTrips(bytes int) int { return bits.Len(uint(bytes / (14 << 10))) }
 
 // setRoundTrip records the measured round trip to the home site.
 func (cv *clusterView) setRoundTrip(d time.Duration) { cv.homeRoundTrip.Store(int64(d)) }
 
-// links returns what this node knows about links now.
+// links returns this node's current map of the links between voters.
 func (cv *clusterView) links() linkmap.Map {
 	return linkmap.Map{Voters: cv.allVoters(), Probes: cv.transport.LinkProbes()}
 }
 
-// describeLinks returns the faults in words, one for each direction of a link.
+// describeLinks converts failed probes to descriptions for operators, at most one for each
+// direction of a link.
 func (cv *clusterView) describeLinks(faults []peerproto.LinkProbe) (links []command.FaultyLink) {
 	for _, p := range faults {
 		l := p.Describe(cv.nameOf)

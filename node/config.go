@@ -13,99 +13,102 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Config says what a node is and how it behaves.
+// Config holds a node's identity and settings.
 type Config struct {
-	// Self is this member as it wants to be known. ID is fixed for the life of
-	// the data directory; the other fields are announced when they change.
+	// Self is this node's member record. Its ID is fixed for the life of the data directory. The
+	// node announces changes of the other fields to the cluster.
 	Self command.Member
-	// Home says that Self.Site is the home site. Only a node of the home site
-	// can be a voter.
+	// Home is true if Self.Site is the home site. Only nodes at the home site can be voters.
 	Home bool
-	// BootstrapExpect, when positive, is the number of first voters: a node
-	// that has never met a cluster forms one as soon as that many voters with
-	// the same number see each other. 0 never forms a cluster.
+	// BootstrapExpect is the number of initial voters. A node that has never been part of a cluster
+	// forms one as soon as that many voters, all with the same value, have found each other. A node
+	// with the value 0 never forms a cluster.
 	BootstrapExpect int
-	// Join lists node-port addresses at which to find the cluster or, before
-	// there is one, the other first voters. Tried for ever.
+	// Join lists the node-port addresses of cluster members or, before the cluster is formed, of
+	// the other initial voters. The node retries them indefinitely.
 	Join []string
-	// Datacenter is the cluster's name in the Consul dialect; used when the
+	// Datacenter is the cluster's name in the Consul-compatible API. It is recorded when the
 	// cluster is formed.
 	Datacenter string
 
-	// Heartbeat is Raft's heartbeat and election timeout, and the measure of how
-	// long the voters wait before they find a silent leader dead themselves: three
-	// tenths of it (leader_detector.go). Where they do not, a follower that heard nothing for
-	// one to two of it asks for an election. A leader that reaches no majority for half
-	// of it steps down. Shorter fails over faster and mistakes a
-	// busy host for a dead one sooner.
+	// Heartbeat is Raft's heartbeat timeout and election timeout. The other failover timeouts
+	// derive from it:
+	//
+	//   - The voters declare a silent leader dead after three tenths of it (see
+	//     leader_detector.go).
+	//   - Failing that, a follower starts an election after one to two times this duration.
+	//   - A leader that cannot reach a majority steps down after half of it.
+	//
+	// A shorter value makes failover faster, but is more likely to mistake a busy host for a dead
+	// one.
 	Heartbeat time.Duration
-	// CommitInterval is how often an idle leader tells followers its commit
-	// index. Reads do not wait for it: see Await.
+	// CommitInterval is how often an idle leader sends its commit index to the followers. Reads do
+	// not wait for it; see [Node.Await].
 	CommitInterval time.Duration
-	// Wait bounds how long a request waits for a leader, and is also the
-	// longest a write waits for its outcome. At a remote site it grows with the round trip.
+	// Wait is the maximum time that a request waits for a leader, and that a write waits for its
+	// outcome. At a remote site it is extended by a few round trips.
 	Wait time.Duration
-	// Lease is how long after the beginning of a leadership round default
-	// reads may ride on it. A read by a lease may miss writes that a new
-	// leader acknowledged within this time.
+	// Lease is how long default reads may reuse a leadership confirmation, measured from the start
+	// of its round. Such a read may miss writes that a new leader acknowledged within this time.
 	Lease time.Duration
-	// RoundTimeout bounds a leadership round.
+	// RoundTimeout is the timeout for one round in which the voters confirm the leader.
 	RoundTimeout time.Duration
-	// BuildPatience is how long a restore waits for voters that build the new state; for
-	// each piece of the archive it waits a little longer.
+	// BuildPatience is how long a restore waits for the voters to build the restored state. It is
+	// extended slightly for each chunk of the snapshot file.
 	BuildPatience time.Duration
-	// InFlight is how many entries the group keeps in Raft at once. More
-	// overlaps disk and network; fewer makes larger groups.
+	// InFlight is the maximum number of entries that group commit has in Raft at a time. A higher
+	// value overlaps disk and network work, and a lower value puts more writes into each entry.
 	InFlight int
-	// LogRetention is about how many bytes of log are kept after a snapshot, so
-	// that a member that was away catches up by log.
+	// LogRetention is the approximate number of bytes of Raft log to keep, so that a member that
+	// was offline can catch up from the log.
 	LogRetention uint64
-	// LogOutage is the longest absence that is to be made good from the log: of
-	// LogRetention, what is older is not kept.
+	// LogOutage is the longest outage after which a member should be able to catch up from the log.
+	// Older entries are dropped even if they fit in LogRetention.
 	LogOutage time.Duration
-	// History is how much history the cluster keeps, as long as this node leads
-	// it; its zero value means the defaults.
+	// History is how much history the cluster keeps while this node is the leader. The zero value
+	// means DefaultHistory.
 	History command.Retention
-	// AskLeader says that default reads at a learner need the leader, so that the learner is
-	// not ready without it.
+	// AskLeader is true if default reads at a learner go through the leader. Such a learner is not
+	// ready while it has no leader.
 	AskLeader bool
-	// MaxData is the size of keys and values in bytes from which on this node, as
-	// the leader, refuses puts; 0 is no limit. What is under way when it is
-	// reached still goes, so the data may end up a little above.
+	// MaxData is the total size of keys and values, in bytes, at or above which this node rejects
+	// puts while it is the leader. 0 means no limit. Writes that are already in flight are still
+	// applied, so the data may slightly exceed the limit.
 	MaxData uint64
 
-	// LeaderPriority says how much this voter is to lead rather than others: a
-	// leader with a lower one hands over to it, and of equally complete voters the one
-	// with the highest follows a leader that died.
+	// LeaderPriority is this voter's preference for being the leader. A leader transfers leadership
+	// to a voter with a higher priority. After a leader fails, the priority breaks ties between
+	// voters whose logs are equally complete.
 	LeaderPriority int
-	// LeaderHoldOff is how long a voter of a higher priority must have been fit to
-	// lead before this node, as the leader, hands over to it.
+	// LeaderHoldOff is how long a voter with a higher priority must have been eligible to lead
+	// before this node transfers leadership to it.
 	LeaderHoldOff time.Duration
 
-	// Incarnation names this run of the process, as in its introductions.
+	// Incarnation identifies this run of the process. It must match the value in the node's
+	// handshakes.
 	Incarnation string
 
-	// MayVote, when set, says why this node could not vote though it were asked to: its certificate allows it only to
-	// learn.
+	// MayVote, if set, returns an error if this node cannot become a voter because it has a
+	// learner's certificate.
 	MayVote func() error
-	// OwnCA says that certificates are issued by the holders of the cluster secret.
+	// OwnCA is true if certificates are issued by the nodes that hold the cluster secret.
 	OwnCA bool
 	// JournalAcked, when set, is called on the leader for each acknowledgement of a journal.
 	JournalAcked func(ctx context.Context, name string, ack *command.JournalAck)
 	// Authorize, when set, is called on the leader for each request that another node forwards. It returns the verified
 	// author, or command.ErrForbidden.
 	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)
-	// Jobs, when set, answers AskJobs.
+	// Jobs, if set, serves the requests that are sent to this node with [Node.AskJobs].
 	Jobs func(ctx context.Context, question []byte) ([]byte, error)
-	// Tracer, when set, records the way of writes whose context has a sampled span.
+	// Tracer, if set, records spans for the writes whose context has a sampled span.
 	Tracer trace.Tracer
 	Clock  Clock
 	Log    hclog.Logger
-	// RaftLog takes what the library says; Log named "raft" when nil.
+	// RaftLog is the logger for hashicorp/raft. The default is Log with the name "raft".
 	RaftLog hclog.Logger
 }
 
-// Defaults for Config.
+// These are the defaults for the fields of Config.
 const (
 	DefaultHeartbeat      = time.Second
 	DefaultCommitInterval = 20 * time.Millisecond

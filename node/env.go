@@ -11,17 +11,17 @@ import (
 )
 
 // env is the environment that all components of a node share: the configuration, the logger, the
-// node's lifetime, and the ways to end it.
+// node's lifetime, and the methods that report a failure or request a restart.
 type env struct {
 	cfg     Config
 	id      string
 	log     hclog.Logger
-	ctx     context.Context // ends with the node
+	ctx     context.Context // canceled when the node stops
 	cancel  context.CancelFunc
 	loops   sync.WaitGroup
 	failMu  sync.Mutex
 	failure error      // guarded by failMu
-	fatal   chan error // the failure that ends the process
+	fatal   chan error // see Node.Fatal
 }
 
 func newEnv(cfg Config) *env {
@@ -32,7 +32,8 @@ func newEnv(cfg Config) *env {
 
 func (e *env) spawn(fn func()) { e.loops.Go(fn) }
 
-// beat is how often the leader is pinged, the unit of all patience here.
+// beat returns the interval at which voters ping the leader. The timeouts of failure detection are
+// multiples of it.
 func (e *env) beat() time.Duration { return e.cfg.Heartbeat / beatsPerHeartbeat }
 
 // Fail implements [Node.Fail].
@@ -51,8 +52,8 @@ func (e *env) Fail(err error, fatal bool) {
 	}
 }
 
-// Restart is the error with which a node ends so that it is started anew in the same
-// process: what it is to be from then on is on its disk, and is taken up by a start only.
+// Restart is the error by which a node asks to be stopped and started again in the same process.
+// The node has recorded a change on disk, such as a new epoch, that takes effect only at startup.
 type Restart struct {
 	Reason string
 	Err    error // the cause, if it was an error
@@ -61,7 +62,7 @@ type Restart struct {
 // Error implements error.
 func (r *Restart) Error() string { return r.Reason }
 
-// Unwrap gives the cause.
+// Unwrap returns the cause.
 func (r *Restart) Unwrap() error { return r.Err }
 
 // Restart implements [Node.Restart].
@@ -70,7 +71,7 @@ func (e *env) Restart(reason string) { e.restart(&Restart{Reason: reason}) }
 func (e *env) restart(why *Restart) {
 	select {
 	case e.fatal <- why:
-	default: // it is ending already
+	default: // the node is already stopping
 	}
 }
 
@@ -87,11 +88,10 @@ func (e *env) Failure() error {
 // housekeepingPeriod is the interval of background work that is not urgent.
 const housekeepingPeriod = 5 * time.Second
 
-// retryInterval is how often a waiting request looks for the leader without
-// being told of a change.
+// retryInterval is how often a waiting request retries if it is not notified of a change of leader.
 const retryInterval = 25 * time.Millisecond
 
-// pause waits for retryInterval, or until ctx ends, whose error it returns.
+// pause sleeps for retryInterval or until ctx is done, and returns ctx.Err().
 func pause(ctx context.Context) error {
 	retry.Sleep(ctx, retryInterval)
 	return ctx.Err()

@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Raft lets tests do to Raft what no caller of a node can.
+// Raft gives tests direct access to the node's Raft instance.
 func (n *Node) Raft() *raft.Raft { return n.raft.Raft }
 
-// The calls that tests spoil.
+// These are the methods that tests intercept.
 const (
 	MethodTerm         = methodTerm
 	MethodPropose      = methodPropose
@@ -27,7 +27,7 @@ const (
 	MethodDuties       = methodTasks
 )
 
-// GiveVote and TakeVote do what autopilot would, had it decided so.
+// GiveVote and TakeVote promote and demote a member in the way that autopilot does.
 func (n *Node) GiveVote(ctx context.Context, id string) error {
 	return n.health.pilot.Load().promote(ctx, id)
 }
@@ -35,8 +35,8 @@ func (n *Node) TakeVote(ctx context.Context, id string) error {
 	return n.health.pilot.Load().demote(ctx, id)
 }
 
-// ReportLate records a report of a member as one that came in while this node did not
-// lead; Reported is whether there is one.
+// ReportLate records a member's report as if it had arrived a minute ago, before this node became
+// the leader. Reported reports whether a member's report is stored.
 func (n *Node) ReportLate(id string) {
 	n.reports.record(id, Report{}, equal, n.env.cfg.Clock.Steady()-time.Minute, 0)
 }
@@ -46,14 +46,14 @@ func (n *Node) Reported(id string) bool {
 	return ok
 }
 
-// Pilots reports whether this node leads, and autopilot looks after the members.
+// Pilots reports whether this node is the leader and is running autopilot.
 func (n *Node) Pilots() bool { return n.health.pilot.Load() != nil }
 
-// LeaderView is what voters tell each other of a term.
+// LeaderView is the message in which voters exchange their view of a term.
 type LeaderView = leaderView
 
-// Probations are how long a disk must answer each time before it counts as well again,
-// if it hangs at these moments.
+// Probations simulates a disk that hangs at each of the given times. For each hang, it returns how
+// long the disk must respond before it counts as healthy again.
 func Probations(at ...time.Time) (all []time.Duration) {
 	var w diskHistory
 	for _, t := range at {
@@ -63,11 +63,12 @@ func Probations(at ...time.Time) (all []time.Duration) {
 	return all
 }
 
-// WriteWait bounds how long AwaitWrite waits.
+// WriteWait is the timeout of AwaitWrite.
 const WriteWait = writeWait
 
-// BetterDiskVoter is whom a leader with a disk would hand over to, if all other voters had twice
-// reported a good disk and the lack of so many entries.
+// BetterDiskVoter returns the voter to which this leader would transfer leadership if its disk had
+// status d. It first records two reports from every other voter, with a healthy disk and a lag of
+// lacking entries.
 func (n *Node) BetterDiskVoter(d command.Disk, lacking uint64) string {
 	others, _ := n.cluster.voters()
 	last := n.raft.LastIndex()

@@ -21,11 +21,12 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// gate holds up a state machine, as a slow disk or a large batch does.
+// gate blocks a state machine or a stream while it is closed, as a slow disk or a large batch
+// would.
 type gate struct {
 	mu      sync.Mutex
 	shut    chan struct{} // guarded by mu; nil while open
-	waiting bool          // guarded by mu; entries stand before the shut gate
+	waiting bool          // guarded by mu; a caller is blocked at the closed gate
 }
 
 func (g *gate) close() {
@@ -34,8 +35,7 @@ func (g *gate) close() {
 	g.shut, g.waiting = make(chan struct{}), false
 }
 
-// holds reports whether the state machine is held up: what it has applied stands
-// still.
+// holds reports whether a caller is blocked at the gate.
 func (g *gate) holds() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -78,7 +78,8 @@ func (m *memberProgress) gated() *gate {
 	return g
 }
 
-// heldUpLearner adds a learner that is level, and applies nothing more until its gate is opened.
+// heldUpLearner adds a learner, waits until it has caught up, and then keeps it from applying
+// entries until the returned gate is opened.
 func (c *cluster) heldUpLearner() (*memberProgress, *gate) {
 	e := c.prepare("e1", "east", command.RoleLearner, nil)
 	g := e.gated()
@@ -90,7 +91,7 @@ func (c *cluster) heldUpLearner() (*memberProgress, *gate) {
 	return e, g
 }
 
-// gatedCluster is three voters whose state machines can be held up.
+// gatedCluster starts three voters, each with a gate in front of its state machine.
 func gatedCluster(t *testing.T, probe time.Duration) (*cluster, map[string]*gate) {
 	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	gates := map[string]*gate{}
@@ -107,7 +108,7 @@ func gatedCluster(t *testing.T, probe time.Duration) (*cluster, map[string]*gate
 	return c, gates
 }
 
-// firstVoters prepares n1..n3, which form a cluster once they are started.
+// firstVoters prepares the voters n1, n2 and n3, which form a cluster once they are started.
 func (c *cluster) firstVoters() []*memberProgress {
 	var voters []*memberProgress
 	for i := range 3 {
@@ -122,9 +123,9 @@ func (c *cluster) firstVoters() []*memberProgress {
 	return voters
 }
 
-// A follower may have applied a commit, and answered a read with it, while the
-// leader's own state machine is still at work on it.
-func TestAConsistentReadNeverSeesLessThanOneBefore(t *testing.T) {
+// A follower may have applied an entry, and served a read from it, while the leader's state machine
+// is still working on that entry.
+func TestConsistentRead_NeverReturnsOlderData(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, gates := gatedCluster(t, time.Hour)
 		leader, follower := c.leader(), c.followers()[0]
@@ -151,9 +152,9 @@ func TestAConsistentReadNeverSeesLessThanOneBefore(t *testing.T) {
 	})
 }
 
-// A read or probe that waits is told of a commit by a message in the leader's
-// name. It must not keep a dead leader in office.
-func TestAWaitingProbeDoesNotHoldUpAnElection(t *testing.T) {
+// A waiting read or probe injects a commit message in the leader's name. That message must not
+// prevent the replacement of a dead leader.
+func TestProbe_DoesNotDelayElectionWhileWaiting(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, gates := gatedCluster(t, 50*time.Millisecond)
 		leader, followers := c.leader(), c.followers()
@@ -171,9 +172,9 @@ func TestAWaitingProbeDoesNotHoldUpAnElection(t *testing.T) {
 	})
 }
 
-// A former leader has entries of its own where the new leader's commit stands:
-// what it waits for is not in its log, and the new leader is gone.
-func TestAPointOfADeadLeaderDoesNotHoldUpAnElection(t *testing.T) {
+// The former leader has conflicting entries at the new leader's commit index. So the entry that it
+// waits for is not in its log, and the new leader is dead.
+func TestAwait_DeadLeadersIndexDoesNotDelayElection(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, _ := gatedCluster(t, time.Hour)
 		former, followers := c.leader(), c.followers()
@@ -207,7 +208,7 @@ func TestAPointOfADeadLeaderDoesNotHoldUpAnElection(t *testing.T) {
 	})
 }
 
-// garbled spoils answers to proposals.
+// garbled is a transport that corrupts the responses to a number of proposals.
 type garbled struct {
 	node.Transport
 	left *atomic.Int32
@@ -221,7 +222,7 @@ func (g garbled) Call(ctx context.Context, to string, method uint8, req []byte) 
 	return answer, err
 }
 
-func TestAWriteWhoseAnswerCannotBeReadIsFoundByItsID(t *testing.T) {
+func TestPropose_ResolvesGarbledResponseByID(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.prepare("e1", "east", command.RoleLearner, nil)
@@ -267,7 +268,7 @@ func TestPropose_ResendsALostWriteWhileOtherWritesAreApplied(t *testing.T) {
 	})
 }
 
-// lossy loses promises to one node.
+// lossy is a transport that drops a number of methodPromise calls to one node.
 type lossy struct {
 	node.Transport
 	left *atomic.Int32
@@ -281,8 +282,8 @@ func (l lossy) Call(ctx context.Context, to string, method uint8, req []byte) ([
 	return l.Transport.Call(ctx, to, method, req)
 }
 
-// promise makes the member's directory as it is after it promised to belong to
-// the cluster, and was killed.
+// promise puts the member's data directory into the state of a node that was killed after it
+// promised to join the given cluster.
 func (m *memberProgress) promise(cluster string) {
 	d, err := store.OpenDir(m.dir, m.id, nil)
 	if err != nil {
@@ -296,7 +297,7 @@ func (m *memberProgress) promise(cluster string) {
 	}
 }
 
-func TestAClusterFormsThoughTheFirstTryFailed(t *testing.T) {
+func TestBootstrap_RecoversFromFailedAttempt(t *testing.T) {
 	for name, spoil := range map[string]func(voters []*memberProgress){
 		"a promise is lost on the way": func(voters []*memberProgress) {
 			left := &atomic.Int32{}
@@ -338,8 +339,8 @@ func TestAClusterFormsThoughTheFirstTryFailed(t *testing.T) {
 	}
 }
 
-// The library leaves some futures unanswered when it shuts down.
-func TestStopReturnsThoughTheStateMachineIsBusy(t *testing.T) {
+// hashicorp/raft never completes some futures when it shuts down.
+func TestStop_ReturnsWhileStateMachineIsBusy(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		for range 6 {
 			c := &cluster{t: t, members: map[string]*memberProgress{}}
@@ -366,7 +367,7 @@ func TestStopReturnsThoughTheStateMachineIsBusy(t *testing.T) {
 	})
 }
 
-func TestALearnerThatCatchesUpForLongStaysInContact(t *testing.T) {
+func TestLearner_StaysInContactDuringLongCatchUp(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.prepare("e1", "east", command.RoleLearner, nil)
@@ -377,7 +378,7 @@ func TestALearnerThatCatchesUpForLongStaysInContact(t *testing.T) {
 		c.level()
 		g.close()
 		c.leader().mustPut("a", "1")
-		// In two seconds there are more probes than are waited for.
+		// Within two seconds, the learner sends more probes than it can wait for at a time.
 		for began := time.Now(); time.Since(began) < 5*time.Second; {
 			if s := m.replica.ReplicaStatus(); s.Status == "cut-off" {
 				t.Fatalf("in contact, and calls itself cut off: %+v", s)
@@ -389,10 +390,10 @@ func TestALearnerThatCatchesUpForLongStaysInContact(t *testing.T) {
 	})
 }
 
-// proposal is a forwarded write for term 1.
+// proposal returns a methodPropose request for term 1.
 func proposal(encoded ...byte) []byte { return append([]byte{0, 0, 0, 0, 0, 0, 0, 1}, encoded...) }
 
-func TestAMalformedProposalNeverReachesTheLog(t *testing.T) {
+func TestCall_KeepsMalformedProposalOutOfLog(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		leader := c.leader()
@@ -423,15 +424,15 @@ func (c *skewedClock) Wall() time.Time {
 	return c.bubbleClock.Wall().Add(time.Duration(c.wall.Load()))
 }
 
-// A host that was suspended resumes with its leadership unexamined: the lease
-// must have run out by a clock that went on.
-func TestALeaseRunsOutWhileTheHostIsSuspended(t *testing.T) {
+// A leader that resumes after a suspension still believes that it leads. Its lease must have
+// expired, by a clock that kept running.
+func TestReadLease_ExpiresWhileHostIsSuspended(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		clocks := map[string]*skewedClock{}
 		c := newCluster(t, func(cfg *node.Config) {
 			clock := &skewedClock{bubbleClock: bubbleClock{time.Now()}}
 			clocks[cfg.Self.Name] = clock
-			// The library's own timers stand still for the time of the test.
+			// The long heartbeat keeps the timers of hashicorp/raft from firing during the test.
 			cfg.Clock, cfg.Lease, cfg.Heartbeat, cfg.Wait = clock, time.Hour, 5*time.Second, time.Second
 			cfg.RoundTimeout = 300 * time.Millisecond
 		})
@@ -453,8 +454,8 @@ func TestALeaseRunsOutWhileTheHostIsSuspended(t *testing.T) {
 	})
 }
 
-// No wall clock moves cluster time: a new leader goes on from the last stamp.
-func TestANewLeaderContinuesClusterTime(t *testing.T) {
+// Wall clocks must not affect cluster time. A new leader continues from the last stamp.
+func TestClusterTime_ContinuesUnderNewLeader(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		wrong := map[string]time.Duration{"n1": -24 * time.Hour, "n2": 0, "n3": 24 * time.Hour}
 		began := time.Now()
@@ -482,14 +483,14 @@ func TestANewLeaderContinuesClusterTime(t *testing.T) {
 	})
 }
 
-// A state that is older than the log begins would make the library stop the
-// process; a log that ends below the state would refuse its next entry.
-func TestStateAndLogAreMadeToFitBeforeRaftStarts(t *testing.T) {
+// A gap between the state and the start of the log would make hashicorp/raft panic. A log that ends
+// before the state would reject the next entry.
+func TestNew_ReconcilesStateAndLog(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
 		for _, m := range c.members {
 			m.stop()
-			m.logStore = raftlog.Bolt // it drops entries for good
+			m.logStore = raftlog.Bolt // deleted entries become unreadable immediately
 			m.start()
 		}
 		f := c.followers()[0]
@@ -550,9 +551,9 @@ func TestStateAndLogAreMadeToFitBeforeRaftStarts(t *testing.T) {
 	})
 }
 
-// First voters that do not find each other say who is missing and what does not fit, for as long
-// as that lasts.
-func TestWhatKeepsAClusterFromFormingIsSaid(t *testing.T) {
+// Initial voters that cannot form a cluster keep reporting which peers are missing and which
+// settings conflict.
+func TestBootstrap_ReportsWhyClusterCannotForm(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		away := "away:8300"
@@ -578,12 +579,12 @@ func TestWhatKeepsAClusterFromFormingIsSaid(t *testing.T) {
 	})
 }
 
-// A first voter that only some of the others name in --join is found by all.
-func TestFirstVotersFindEachOtherThroughOthers(t *testing.T) {
+// All initial voters find a voter even if it is in none of their --join lists.
+func TestBootstrap_DiscoversVotersThroughPeers(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		all := []*memberProgress{c.prepare("a", "home", command.RoleVoter, nil), c.prepare("b", "home", command.RoleVoter, nil), c.prepare("c", "home", command.RoleVoter, nil)}
-		joins := [][]string{{all[1].addr}, {all[0].addr}, {all[0].addr}} // nobody names c
+		joins := [][]string{{all[1].addr}, {all[0].addr}, {all[0].addr}} // no node lists c
 		for i, m := range all {
 			m.cfg.BootstrapExpect, m.cfg.Home, m.cfg.Join = 3, true, joins[i]
 			m.start()
@@ -594,8 +595,9 @@ func TestFirstVotersFindEachOtherThroughOthers(t *testing.T) {
 	})
 }
 
-// Two first voters of one name form no cluster with a third: one of them would be a voter that is dead for good.
-func TestNoClusterFormsWithTwoVotersOfOneName(t *testing.T) {
+// Two initial voters with the same name must not form a cluster with a third, because one of the
+// two would remain a permanently dead voter.
+func TestBootstrap_RejectsDuplicateVoterNames(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		all := []*memberProgress{c.prepare("a", "home", command.RoleVoter, nil), c.prepare("b", "home", command.RoleVoter, nil), c.prepare("x", "home", command.RoleVoter, nil)}
@@ -618,7 +620,7 @@ func TestNoClusterFormsWithTwoVotersOfOneName(t *testing.T) {
 	})
 }
 
-// damagedFSM needs what is damaged for as long as it is told so.
+// corruptFSM fails every entry with command.ErrDamaged while bad is set.
 type damagedFSM struct {
 	node.FSM
 	bad *atomic.Bool
@@ -631,9 +633,9 @@ func (f damagedFSM) ApplyBatch(l []*raft.Log) []any {
 	return f.FSM.ApplyBatch(l)
 }
 
-// A leader whose state must be mended before it can apply a write hands over without
-// waiting for that write: the mending may wait for the hand-over.
-func TestALeaderThatCannotApplyHandsOver(t *testing.T) {
+// A leader that needs a repair before it can apply a write must transfer leadership without waiting
+// for that write, because the repair may be waiting for the transfer.
+func TestStepDown_SucceedsWhenLeaderCannotApply(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		bad := map[*memberProgress]*atomic.Bool{}
 		c := newClusterOf(t, nil, func(m *memberProgress) {

@@ -8,13 +8,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
 
-// flight lets many callers share runs of one function, so that each gets the
-// outcome of a run that began after its call. At most one run is under way; the
-// callers that arrive meanwhile share the next.
+// flight lets concurrent callers share runs of one function. Unlike with singleflight, each caller
+// gets the result of a run that started after its call. At most one run is in progress, and the
+// callers that arrive during it share the next one.
 type flight[T any] struct {
 	mu      sync.Mutex
 	working bool    // guarded by mu
-	next    *run[T] // guarded by mu; has not begun
+	next    *run[T] // guarded by mu; the run that has not started yet
 }
 
 type run[T any] struct {
@@ -23,8 +23,9 @@ type run[T any] struct {
 	err   error
 }
 
-// do returns the outcome of a run of fn that began after do was called. fn is
-// not cut short when ctx ends: others may be waiting for it.
+// do returns the result of a run of fn that started after do was called. The run may use another
+// caller's fn, so all callers must pass equivalent functions. If ctx is done, do returns but the
+// run continues, because other callers may be waiting for it.
 func (f *flight[T]) do(ctx context.Context, fn func() (T, error)) (T, error) {
 	f.mu.Lock()
 	if f.next == nil {
@@ -43,10 +44,10 @@ func (f *flight[T]) do(ctx context.Context, fn func() (T, error)) (T, error) {
 	return r.value, r.err
 }
 
-// work makes runs for as long as callers ask for another one.
+// work runs fn repeatedly, until no caller is waiting for another run.
 func (f *flight[T]) work(fn func() (T, error)) {
 	for more := true; more; {
-		runtime.Gosched() // requests that arrived together share this run
+		runtime.Gosched() // let requests that arrived together join this run
 		f.mu.Lock()
 		r := f.next
 		f.next = nil

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// A caller must never get the outcome of a run that began before it called: a
-// leadership round that began earlier proves nothing for its read.
-func TestFlightGivesARunThatBeganAfterTheCall(t *testing.T) {
+// A caller must never get the result of a run that started before its call, because an earlier
+// leadership round proves nothing for its read.
+func TestFlight_ReturnsRunStartedAfterCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f flight[time.Time]
 		run := func() (time.Time, error) {
@@ -35,7 +35,7 @@ func TestFlightGivesARunThatBeganAfterTheCall(t *testing.T) {
 	})
 }
 
-func TestFlightSharesRunsAmongCallersThatWait(t *testing.T) {
+func TestFlight_SharesRunsAmongWaitingCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f flight[int]
 		var runs atomic.Int64
@@ -58,7 +58,7 @@ func TestFlightSharesRunsAmongCallersThatWait(t *testing.T) {
 	})
 }
 
-func TestFlightCallerMayLeaveBeforeTheRunEnds(t *testing.T) {
+func TestFlight_ReturnsWhenContextIsDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f flight[int]
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
@@ -76,7 +76,7 @@ func TestFlightCallerMayLeaveBeforeTheRunEnds(t *testing.T) {
 	})
 }
 
-func TestInstantAgeTakesTheClockThatAdvancedFurther(t *testing.T) {
+func TestInstantAge_UsesClockThatAdvancedMore(t *testing.T) {
 	wall := time.Unix(1_000_000, 0)
 	at := Instant{Steady: 100 * time.Second, Wall: wall}
 	for _, c := range []struct {

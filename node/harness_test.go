@@ -34,13 +34,13 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-// These tests run whole nodes in one process, with real stores and transports, in virtual time;
-// cluster-tests does the same with processes that are killed.
+// The tests of this package run whole nodes in one process, with real stores and transports, mostly
+// in virtual time. The tests in cluster-tests do the same with separate processes that they kill.
 
 const patience = time.Minute
 
-// simulated runs a test in virtual time, on a network of its own: it waits for elections and
-// leases without waiting, and finds the same on a busy machine.
+// simulated runs a test in virtual time on its own simulated network. Elections and leases then
+// take no real time, and a busy machine does not affect the result.
 func simulated(t *testing.T, test func(t *testing.T)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -51,7 +51,7 @@ func simulated(t *testing.T, test func(t *testing.T)) {
 	})
 }
 
-// networks are those of the simulated tests that run.
+// networks holds the network of each running simulated test.
 var networks sync.Map // from testing.TB to *simnet.Network
 
 // bubbleClock is the clock of a node in virtual time.
@@ -60,7 +60,7 @@ type bubbleClock struct{ began time.Time }
 func (c bubbleClock) Steady() time.Duration { return time.Since(c.began) }
 func (bubbleClock) Wall() time.Time         { return time.Now() }
 
-// memberProgress is one node and its parts.
+// memberProgress is one node of a test cluster, with its parts.
 type memberProgress struct {
 	t    testing.TB
 	name string
@@ -68,22 +68,23 @@ type memberProgress struct {
 	addr string
 	edit func(*node.Config)
 	cfg  node.Config
-	// logStore is the log store the next start uses.
+	// logStore is the kind of log store that the next start uses.
 	logStore string
 	id       store.Identity
 	disk     *store.Dir
 	state    *store.State
 	logs     *raftlog.Logs
-	lines    *cutnet.Switch // to the other nodes
+	lines    *cutnet.Switch // cuts the links to the other nodes
 	tr       *transport.Transport
 	n        atomic.Pointer[node.Node]
 	replica  *readreplica.Replica
 	running  bool
 	began    time.Time
-	host     *simnet.Host // nil on loopback, in real time
-	// noHoldsEntry leaves Transport.Config.HoldsEntry out.
+	host     *simnet.Host // nil in tests that use loopback and real time
+	// noHoldsEntry makes peerSide.HoldsEntry always return false.
 	noHoldsEntry bool
-	// What tests put between the node and its parts, and how often it probes.
+	// Tests set these fields before a start, to wrap or replace the node's parts and to change its
+	// timing.
 	wrapFSM       func(node.FSM) node.FSM
 	wrapState     func(node.State) node.State
 	wrapTransport func(node.Transport) node.Transport
@@ -92,8 +93,8 @@ type memberProgress struct {
 	watched       node.Disk
 	wrapIdentity  func(node.Identity) node.Identity
 	probe         time.Duration
-	contactLimit  time.Duration // how long after the last probe the copy calls itself cut off
-	deadAfter     time.Duration // of calls to a peer that is silent
+	contactLimit  time.Duration // time without a probe after which the node reports itself as cut off
+	deadAfter     time.Duration // timeout for calls to a silent peer
 }
 
 type cluster struct {
@@ -102,12 +103,13 @@ type cluster struct {
 	join    []string
 }
 
-// newCluster starts voters n1..n3 at home and waits for a leader.
+// newCluster starts the voters n1, n2 and n3 at the home site, and waits until they have formed a
+// cluster.
 func newCluster(t testing.TB, edit func(*node.Config)) *cluster {
 	return newClusterOf(t, edit, func(*memberProgress) {})
 }
 
-// newClusterOf is newCluster with members that were made ready by a test.
+// newClusterOf is like newCluster, but calls ready for each member before starting it.
 func newClusterOf(t testing.TB, edit func(*node.Config), ready func(*memberProgress)) *cluster {
 	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	// All addresses must be known before the first node starts.
@@ -127,8 +129,8 @@ func newClusterOf(t testing.TB, edit func(*node.Config), ready func(*memberProgr
 	return c
 }
 
-// keepState keeps the state file of a member that is stopped, with its checksums. putBack has the
-// member as it is while it has flushed nothing since.
+// keepState saves the state file of a stopped member, with its checksums. Calling the returned
+// function restores them, as if the member had not flushed its state since.
 func (m *memberProgress) keepState() (putBack func()) {
 	m.t.Helper()
 	files := map[string][]byte{}
@@ -172,7 +174,7 @@ func (c *cluster) prepare(name, site string, role command.Role, edit func(*node.
 	return m
 }
 
-// move gives a member an address that it has not had.
+// move gives a member a new address.
 func (m *memberProgress) move() {
 	network, simulated := networks.Load(m.t)
 	if !simulated {
@@ -194,8 +196,8 @@ func (c *cluster) add(name, site string, role command.Role) *memberProgress {
 	return m
 }
 
-// ports hands out loopback addresses below the range of ephemeral ports, so
-// that no outgoing connection takes one while a node is down.
+// ports allocates loopback ports below the ephemeral range, so that no outgoing connection takes a
+// node's port while the node is down.
 var ports = struct {
 	sync.Mutex
 	next int
@@ -223,7 +225,7 @@ func (m *memberProgress) start() {
 	}
 }
 
-// peerSide is a member as its transport asks it.
+// peerSide connects a member's transport to its node and stores.
 type peerSide struct{ m *memberProgress }
 
 func (p peerSide) Hello() command.Hello {
@@ -289,7 +291,7 @@ func (p peerSide) BeforeInstall(ctx context.Context, to string) error {
 }
 
 func (m *memberProgress) tryStart(ctx context.Context) (err error) {
-	m.n.Store(nil) // the transport asks it
+	m.n.Store(nil) // the transport must not reach the previous node
 	log := hclog.NewNullLogger()
 	if os.Getenv("HOLDFAST_TEST_LOG") != "" {
 		log = hclog.New(&hclog.LoggerOptions{Name: m.name, Level: hclog.Debug})
@@ -411,7 +413,7 @@ func (m *memberProgress) stop() {
 	}
 }
 
-// eventually waits until ok, and fails the test when it never is.
+// eventually polls until ok returns true, and fails the test on timeout.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(patience)
@@ -492,8 +494,7 @@ func (c *cluster) write(key, value string) {
 	c.propose(&command.Put{Key: key, Value: []byte(value)})
 }
 
-// propose carries a write out at the leader, again when it cannot be told whether
-// it was.
+// propose commits a write at the leader, and retries while its outcome is unknown.
 func (c *cluster) propose(w command.Command) {
 	c.t.Helper()
 	eventually(c.t, "a write", func() bool {
@@ -507,7 +508,7 @@ func (c *cluster) propose(w command.Command) {
 	})
 }
 
-// cutFrom silently stops all traffic with the others.
+// cutFrom silently drops all traffic between m and the given members.
 func (m *memberProgress) cutFrom(others ...*memberProgress) {
 	var tokens []string
 	for _, o := range others {
@@ -528,7 +529,7 @@ func (c *cluster) others(m *memberProgress) []*memberProgress {
 	return o
 }
 
-// level waits until all running members hold the same.
+// level waits until all running members have the same revision and lineage.
 func (c *cluster) level() {
 	c.t.Helper()
 	eventually(c.t, "all members level", func() bool {
@@ -549,7 +550,7 @@ func (c *cluster) level() {
 	})
 }
 
-func TestWritesAndReadsThroughEveryNode(t *testing.T) {
+func TestCluster_ServesWritesAndReadsAtEveryNode(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.add("e1", "east", command.RoleLearner)
@@ -570,11 +571,11 @@ func TestWritesAndReadsThroughEveryNode(t *testing.T) {
 	})
 }
 
-// Raft's own VerifyLeader counts answers of non-voters: a leader cut off from
-// the other voters, but not from a learner, is verified by it at once.
-func TestALeaderThatReachesOnlyALearnerConfirmsNothing(t *testing.T) {
+// Raft's VerifyLeader counts responses from non-voters, so it succeeds for a leader that is cut off
+// from the other voters but not from a learner.
+func TestConsistentRead_FailsIfLeaderReachesOnlyALearner(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		// A long heartbeat keeps the cut-off leader in its belief while it is asked.
+		// With a long heartbeat, the cut-off leader does not step down during the test.
 		c := newCluster(t, func(cfg *node.Config) { cfg.Heartbeat = 20 * time.Second; cfg.RoundTimeout = 300 * time.Millisecond })
 		learner := c.add("e1", "east", command.RoleLearner)
 		leader := c.leader()
@@ -599,9 +600,9 @@ func TestALeaderThatReachesOnlyALearnerConfirmsNothing(t *testing.T) {
 	})
 }
 
-// Without the message that proves the commit, a follower would learn of it only
-// with the next entry or the next commit interval.
-func TestAConsistentReadOnAFollowerDoesNotWaitForTheNextEntry(t *testing.T) {
+// Without the injected commit message, a follower would learn of a commit only with the next entry
+// or the next commit interval.
+func TestConsistentRead_DoesNotWaitForNextEntryOnFollower(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.CommitInterval = time.Hour })
 		learner := c.add("e1", "east", command.RoleLearner)
@@ -618,7 +619,7 @@ func TestAConsistentReadOnAFollowerDoesNotWaitForTheNextEntry(t *testing.T) {
 	})
 }
 
-func TestALearnerIsNeverMadeToLead(t *testing.T) {
+func TestLearner_NeverBecomesLeader(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		learner := c.add("e1", "east", command.RoleLearner)
@@ -626,7 +627,7 @@ func TestALearnerIsNeverMadeToLead(t *testing.T) {
 		c.level()
 		leader := c.leader()
 		for _, m := range []*memberProgress{learner, spare} {
-			// Raft itself would depose the leader for it and make it a candidate.
+			// By itself, hashicorp/raft would depose the leader and make the learner a candidate.
 			_ = leader.n.Load().Raft().LeadershipTransferToServer(raft.ServerID(m.id.ID), raft.ServerAddress(m.id.ID)).Error()
 			if s := m.n.Load().Raft().State(); s != raft.Follower {
 				t.Errorf("%s is a %v after a transfer of leadership to it", m.name, s)
@@ -648,7 +649,7 @@ func TestALearnerIsNeverMadeToLead(t *testing.T) {
 	})
 }
 
-func TestAVoterOutsideTheHomeSiteIsRefused(t *testing.T) {
+func TestJoin_RejectsVoterOutsideHomeSite(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.prepare("x1", "east", command.RoleVoter, func(cfg *node.Config) { cfg.Home = true })
@@ -664,7 +665,7 @@ func TestAVoterOutsideTheHomeSiteIsRefused(t *testing.T) {
 	})
 }
 
-func TestANameOfALiveMemberIsRefusedAndOfADeadOneReplaced(t *testing.T) {
+func TestJoin_ReusesNameOnlyOfDeadMember(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		first := c.add("e1", "east", command.RoleLearner)
@@ -694,7 +695,7 @@ func TestANameOfALiveMemberIsRefusedAndOfADeadOneReplaced(t *testing.T) {
 }
 
 // Two processes with one identity could vote twice in one term.
-func TestACopyOfALiveMembersDirectoryIsRefused(t *testing.T) {
+func TestJoin_RejectsCloneOfLiveMember(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		f := c.followers()[0]
@@ -712,8 +713,8 @@ func TestACopyOfALiveMembersDirectoryIsRefused(t *testing.T) {
 		clone.start()
 		select {
 		case err := <-clone.n.Load().Fatal():
-			// As one that runs already, or, by who remembers the original's last report, as
-			// one that went back.
+			// The clone is rejected as a duplicate of a running member or, by a peer that remembers
+			// the original's last report, as a disk that was rolled back.
 			if !errors.Is(err, command.ErrNameInUse) && !errors.Is(err, command.ErrWentBack) {
 				t.Errorf("refused with %v", err)
 			}
@@ -724,7 +725,7 @@ func TestACopyOfALiveMembersDirectoryIsRefused(t *testing.T) {
 	})
 }
 
-func TestAMemberMovesToAnotherAddress(t *testing.T) {
+func TestJoin_UpdatesChangedAddress(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		f := c.followers()[0]
@@ -756,7 +757,7 @@ func TestAMemberMovesToAnotherAddress(t *testing.T) {
 	})
 }
 
-func TestAMemberBelowTheClustersCommandLevelIsRefused(t *testing.T) {
+func TestJoin_RejectsLowerCommandLevel(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.prepare("e1", "east", command.RoleLearner, nil)
@@ -775,8 +776,8 @@ func TestAMemberBelowTheClustersCommandLevelIsRefused(t *testing.T) {
 	})
 }
 
-// Members of before would take a write with an author for one that nobody can read.
-func TestAWriteSaysWhoMadeItOnceAllMembersKnowThat(t *testing.T) {
+// Members at an older command level cannot decode a write that has an author.
+func TestPropose_RecordsAuthorOnceAllMembersSupportIt(t *testing.T) {
 	for level, want := range map[uint32]string{command.LevelTokens - 1: "", command.LevelTokens: "ticket 42"} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -807,7 +808,7 @@ func TestAWriteSaysWhoMadeItOnceAllMembersKnowThat(t *testing.T) {
 	}
 }
 
-func TestTheLeaderMayRefuseWhoWritesThroughAnotherNode(t *testing.T) {
+func TestPropose_LeaderAuthorizesForwardedWrites(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
 			cfg.Authorize = func(_ context.Context, f *command.Forwarded) (*command.Author, error) {
@@ -830,7 +831,7 @@ func TestTheLeaderMayRefuseWhoWritesThroughAnotherNode(t *testing.T) {
 	})
 }
 
-func TestANodeStartedForAnotherDatacenterIsRefused(t *testing.T) {
+func TestJoin_RejectsOtherDatacenter(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.prepare("e1", "east", command.RoleLearner, func(cfg *node.Config) { cfg.Datacenter = "other" })
@@ -848,7 +849,7 @@ func TestANodeStartedForAnotherDatacenterIsRefused(t *testing.T) {
 	})
 }
 
-func TestANewVoterLearnsFirstAndThenVotes(t *testing.T) {
+func TestJoin_PromotesNewVoterAfterCatchUp(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		for i := range 50 {
@@ -860,7 +861,7 @@ func TestANewVoterLearnsFirstAndThenVotes(t *testing.T) {
 	})
 }
 
-func TestNoRequestFailsWhileLeadershipIsHandedOver(t *testing.T) {
+func TestStepDown_FailsNoRequests(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -907,7 +908,7 @@ func TestNoRequestFailsWhileLeadershipIsHandedOver(t *testing.T) {
 	})
 }
 
-func TestACutOffLearnerServesAndSaysHowStaleItIs(t *testing.T) {
+func TestLearner_ServesAndReportsStalenessWhenCutOff(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.add("e1", "east", command.RoleLearner)
@@ -937,8 +938,8 @@ func TestACutOffLearnerServesAndSaysHowStaleItIs(t *testing.T) {
 			t.Error("a cut-off learner answered a consistent read")
 		}
 
-		// A restart while cut off: everything is still served, the age is unknown,
-		// the last certified moment is not.
+		// After a restart while cut off, the learner still serves all data. Its staleness is
+		// unknown, but it remembers when it was last fresh.
 		before := m.n.Load().Status()
 		m.stop()
 		m.start()
@@ -956,7 +957,7 @@ func TestACutOffLearnerServesAndSaysHowStaleItIs(t *testing.T) {
 	})
 }
 
-func TestALearnerThatStartsCutOffKnowsTheMomentItWasLastFresh(t *testing.T) {
+func TestLearner_RemembersLastFreshTimeAcrossRestart(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.add("e1", "east", command.RoleLearner)
@@ -985,13 +986,13 @@ func TestALearnerThatStartsCutOffKnowsTheMomentItWasLastFresh(t *testing.T) {
 	})
 }
 
-// missTheLog stops a member, makes all others write and forget the log, and calls
-// between before it starts the member again.
+// missTheLog stops m, commits the given number of writes, and calls between. It then makes the
+// other members trim their logs, and starts m again.
 func (c *cluster) missTheLog(m *memberProgress, writes int, between func()) {
 	t := c.t
 	t.Helper()
-	// raft-wal goes on reading entries it has dropped until their segment is
-	// full; raft-boltdb does not. The restart also converts the logs.
+	// raft-wal can still read deleted entries until their segment is full, but raft-boltdb cannot.
+	// The restart converts the logs.
 	for _, o := range c.members {
 		o.stop()
 		o.logStore = raftlog.Bolt
@@ -1012,8 +1013,8 @@ func (c *cluster) missTheLog(m *memberProgress, writes int, between func()) {
 	c.level()
 }
 
-// tookCopy waits until the member says that it has taken a copy, which is in place
-// by then, or a moment before.
+// tookCopy waits until the member reports a completed state transfer, and returns the report. A
+// full transfer may be reported shortly before it is installed.
 func (m *memberProgress) tookCopy() (c command.CatchUp) {
 	m.t.Helper()
 	eventually(m.t, m.name+" has taken a copy", func() bool {
@@ -1023,7 +1024,7 @@ func (m *memberProgress) tookCopy() (c command.CatchUp) {
 	return c
 }
 
-func TestALearnerThatMissedTheLogTakesWhatHasChanged(t *testing.T) {
+func TestStateTransfer_SendsDeltaWhenLogIsTrimmed(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
 		m := c.add("e1", "east", command.RoleLearner)
@@ -1033,14 +1034,15 @@ func TestALearnerThatMissedTheLogTakesWhatHasChanged(t *testing.T) {
 		c.level()
 		const writes = 600
 		c.missTheLog(m, writes, func() {})
-		// It may have taken two: the first member it found need not have been level.
+		// The learner may have received two transfers, because the first member that it asked may
+		// have been behind.
 		if got := m.tookCopy(); got.Kind != command.CopyDelta || got.Records == 0 || got.Records >= writes+100 || got.Bytes == 0 {
 			t.Errorf("it caught up by %+v, it missed %d changes and the log no longer has them", got, writes)
 		}
 		if v, err := m.read("before7", command.ReadOptions{Mode: command.ReadStale}); err != nil || v != "1" {
 			t.Errorf("after the copy: %q, %v", v, err)
 		}
-		// And once more after a restart: state and log fit.
+		// After another restart, the state and the log must still be consistent.
 		m.stop()
 		m.start()
 		c.leader().mustPut("after", "1")
@@ -1048,7 +1050,7 @@ func TestALearnerThatMissedTheLogTakesWhatHasChanged(t *testing.T) {
 	})
 }
 
-func TestALearnerThatMissedHistoryTooTakesAFullCopy(t *testing.T) {
+func TestStateTransfer_IsFullWhenHistoryIsCompacted(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
 			cfg.LogRetention = 1
@@ -1077,7 +1079,7 @@ func TestALearnerThatMissedHistoryTooTakesAFullCopy(t *testing.T) {
 	})
 }
 
-// breaking ends every copy stream after some bytes, as long as it is told to.
+// breaking is a transport that breaks every state transfer stream after a number of bytes.
 type breaking struct {
 	node.Transport
 	after int64
@@ -1096,15 +1098,15 @@ func (b breaking) FetchCopy(ctx context.Context, to string, req []byte) (io.Read
 	}{io.MultiReader(io.LimitReader(r, b.after), iotest.ErrReader(io.ErrUnexpectedEOF)), r}, nil
 }
 
-// A copy over a link that never stays up for a whole one must get there, without
-// anything travelling twice that need not.
-func TestACopyOverALinkThatBreaksArrivesPieceByPiece(t *testing.T) {
+// A state transfer must complete even if the link never stays up long enough for all of it, and
+// must not resend much data.
+func TestStateTransfer_ResumesOverBreakingLink(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
 			cfg.LogRetention = 1
 			cfg.History = command.Retention{Age: time.Hour, Changes: 1 << 30, Bytes: 1 << 30}
 		})
-		const piece, pieces = 1 << 20, 12 // more than are tried without getting further
+		const piece, pieces = 1 << 20, 12 // more than transferAttempts
 		value := strings.Repeat("0123456789abcdef", 4<<10)
 		for i := range pieces {
 			many := &command.PutMany{}
@@ -1143,7 +1145,8 @@ func TestACopyOverALinkThatBreaksArrivesPieceByPiece(t *testing.T) {
 	})
 }
 
-// overtaken has something happen as soon as a copy begins, and counts what comes.
+// overtaken is a transport that calls overtake when a state transfer starts, and counts the bytes
+// received.
 type overtaken struct {
 	node.Transport
 	overtake func()
@@ -1173,8 +1176,8 @@ func (c *counted) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Over a slow line a copy takes longer than many a leader leads.
-func TestACopyCountsThoughItsLeaderLeadsNoMore(t *testing.T) {
+// Over a slow link, a state transfer may outlast the leadership of its sender.
+func TestStateTransfer_SurvivesLeaderChange(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		aCopyCounts(t, 8<<20, func(c *cluster) {
 			if err := c.leader().n.Load().TransferLeader(c.bounded(), c.followers()[0].name); err != nil {
@@ -1184,9 +1187,9 @@ func TestACopyCountsThoughItsLeaderLeadsNoMore(t *testing.T) {
 	})
 }
 
-// A copy over a slow line may take hours. The log that is written meanwhile must not fill
-// the leader's disk, and the copy must count all the same.
-func TestTheLogStaysBoundedDuringACopy(t *testing.T) {
+// A state transfer over a slow link may take hours. The log that is written in that time must not
+// fill the leader's disk, and the transfer must still be usable.
+func TestStateTransfer_KeepsLogBounded(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		aCopyCounts(t, 4<<20, func(c *cluster) {
 			leader := c.leader()
@@ -1204,8 +1207,8 @@ func TestTheLogStaysBoundedDuringACopy(t *testing.T) {
 	})
 }
 
-// aCopyCounts has a new learner take a copy of some size, and something happen once it has
-// begun: the learner needs no second one.
+// checkSingleTransfer starts a new learner that needs a state transfer of about size bytes, and
+// calls meanwhile once the transfer has started. It checks that the data is not sent twice.
 func aCopyCounts(t *testing.T, size int64, meanwhile func(c *cluster)) {
 	t.Helper()
 	c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
@@ -1224,7 +1227,7 @@ func aCopyCounts(t *testing.T, size int64, meanwhile func(c *cluster)) {
 	}
 }
 
-// forgetTheLog writes so many bytes, of which the log of no member tells any more.
+// forgetTheLog writes size bytes of values, and then trims those entries from every member's log.
 func (c *cluster) forgetTheLog(size int) {
 	c.t.Helper()
 	value := make([]byte, 64<<10)
@@ -1248,9 +1251,9 @@ func (c *cluster) forgetTheLog(size int) {
 	}
 }
 
-// A voter asks for votes and so hears of it. A learner that nobody calls any more has to
-// ask, too.
-func TestADiskThatWentBackIsRefused(t *testing.T) {
+// A voter learns that it is rejected when it requests votes. A learner that no node contacts any
+// more must also contact the voters to find out.
+func TestCheck_RejectsRolledBackDisk(t *testing.T) {
 	t.Parallel()
 	t.Run("of a voter", func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -1290,8 +1293,8 @@ func testWentBack(t *testing.T, c *cluster, f *memberProgress) {
 	}
 	f.start()
 	f.endsOutdated(command.ErrWentBack)
-	// It knows that itself from now on. Nor is it let in when it has forgotten it, however
-	// often it is started, whatever it counts to, and by whomever.
+	// The member has recorded that it is outdated. Even without that record, its peers must keep
+	// rejecting it, whatever start count it reports, and also after they have restarted.
 	f.stop()
 	id := f.disk.Identity()
 	if id.Outdated == nil || id.Outdated.Ahead {
@@ -1309,7 +1312,7 @@ func testWentBack(t *testing.T, c *cluster, f *memberProgress) {
 	}
 }
 
-// endsOutdated waits until the member asks to be started again as a new one, and knows why.
+// endsOutdated waits until the member asks to be restarted as a new member, and checks the reason.
 func (m *memberProgress) endsOutdated(because error) {
 	m.t.Helper()
 	select {
@@ -1323,8 +1326,9 @@ func (m *memberProgress) endsOutdated(because error) {
 	}
 }
 
-// An old copy of a disk is remembered by its first word, also if it ends before it answers.
-func TestAnOldDiskIsRememberedBeforeItAnswers(t *testing.T) {
+// A rolled-back disk is recorded at its first handshake, even if its process exits before it can be
+// contacted.
+func TestCheck_RecordsRollbackAtFirstHandshake(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m, judge := c.followers()[0], c.leader()
@@ -1343,9 +1347,9 @@ func TestAnOldDiskIsRememberedBeforeItAnswers(t *testing.T) {
 	})
 }
 
-// The introduction of a process that has ended since says less than its successor's, and may
-// be read later.
-func TestALateIntroductionIsNoSignOfAnOldDisk(t *testing.T) {
+// The handshake of a process that has since exited has a lower start count than that of its
+// successor, and may be read later.
+func TestCheck_DoesNotMistakeLateHandshakeForRollback(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m, judge := c.followers()[0], c.leader()
@@ -1363,8 +1367,9 @@ func TestALateIntroductionIsNoSignOfAnOldDisk(t *testing.T) {
 	})
 }
 
-// A copy that remembers more of the voters than they do is not the one to judge them.
-func TestALearnerDoesNotRefuseVotersWhoseDisksWentBack(t *testing.T) {
+// Only voters decide whether a voter's disk was rolled back, even if a learner remembers more than
+// they do.
+func TestCheck_LearnerAcceptsRolledBackVoters(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e1 := c.add("e1", "east", command.RoleLearner)
@@ -1383,7 +1388,7 @@ func TestALearnerDoesNotRefuseVotersWhoseDisksWentBack(t *testing.T) {
 		if err := c.members["n2"].n.Load().Check(old); !errors.Is(err, command.ErrWentBack) {
 			t.Errorf("a voter says %v", err)
 		}
-		// Nor does a voter listen to one of an older version, which does refuse it.
+		// A voter also ignores a rejection from a learner of an older release.
 		n1.n.Load().Refused(command.Hello{ID: e1.id.ID, Name: "e1"}, command.ErrWentBack.With("x"))
 		if o := n1.disk.Identity().Outdated; o != nil {
 			t.Errorf("it is %+v", o)
@@ -1391,11 +1396,11 @@ func TestALearnerDoesNotRefuseVotersWhoseDisksWentBack(t *testing.T) {
 	})
 }
 
-// home are the voters of a cluster of these tests.
+// home lists the names of a test cluster's voters.
 var home = []string{"n1", "n2", "n3"}
 
-// saveHome stops the voters, copies their disks and starts them again. What it returns puts the
-// disks of stopped voters back to that.
+// saveHome stops the voters, backs up their data directories and starts them again. The returned
+// function restores the backups, and must be called while the voters are stopped.
 func (c *cluster) saveHome() (putBack func()) {
 	c.t.Helper()
 	backup := c.t.TempDir()
@@ -1419,9 +1424,9 @@ func (c *cluster) saveHome() (putBack func()) {
 	}
 }
 
-// All voters are put back to one backup, and a learner is not. It is ahead of them then, or
-// they have come further when it meets them.
-func TestACopyOfAnotherPastAnswersNothingOfIt(t *testing.T) {
+// All voters are rolled back to one backup, but a learner is not. When the learner reconnects,
+// either it is ahead of the voters, or they have advanced past it with different writes.
+func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 	t.Parallel()
 	put := func(c *cluster, key string, n int) (last uint64) {
 		for i := range n {
@@ -1439,8 +1444,7 @@ func TestACopyOfAnotherPastAnswersNothingOfIt(t *testing.T) {
 		eventually(t, "e1 has it", func() bool { return e1.state.Revision() >= last })
 		return c, e1, putBack
 	}
-	// firstAnswer is that of the first consistent read that has one, or the error that tells
-	// of the other past.
+	// firstResponse retries a consistent read until it succeeds or fails with command.ErrAhead.
 	firstAnswer := func(e1 *memberProgress) (value string, err error) {
 		for began := time.Now(); time.Since(began) < patience; {
 			value, err = e1.read("a", command.ReadOptions{Mode: command.ReadConsistent})
@@ -1505,9 +1509,9 @@ func TestACopyOfAnotherPastAnswersNothingOfIt(t *testing.T) {
 	}
 }
 
-// Who comes back as of an earlier moment starts again with a number that was used, however
-// little was seen of what it has forgotten.
-func TestAStartThatIsNotTheOneThatWasSeenIsRefused(t *testing.T) {
+// A node that was rolled back reuses a start count. It must be rejected even if its peers have seen
+// none of the entries that it lost.
+func TestCheck_RejectsReusedStartCount(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		n := newCluster(t, nil).leader().n.Load()
 		peer := command.Hello{ID: "x-1", Name: "x", Starts: 2, Incarnation: "second", LastIndex: 5, Applied: 5}
@@ -1528,7 +1532,7 @@ func TestAStartThatIsNotTheOneThatWasSeenIsRefused(t *testing.T) {
 	})
 }
 
-func TestEverythingIsThereAfterAllNodesRestart(t *testing.T) {
+func TestCluster_KeepsDataAfterAllNodesRestart(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.add("e1", "east", command.RoleLearner)
@@ -1556,7 +1560,7 @@ func TestEverythingIsThereAfterAllNodesRestart(t *testing.T) {
 	})
 }
 
-func TestAWriteWithoutAMajorityIsNeverAcknowledged(t *testing.T) {
+func TestPropose_FailsWithoutMajority(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.Wait = 2 * time.Second })
 		leader := c.leader()

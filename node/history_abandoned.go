@@ -6,27 +6,28 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The pieces of a snapshot file stay in the replicated state if the node that restores it dies. Users can
-// neither see nor delete them, so the leader does. That is safe at any time: a restore whose pieces are
-// gone fails and changes nothing.
+// If a node dies during a restore, the chunks of the snapshot file stay in the replicated state.
+// Users can neither see nor delete them, so the leader deletes them. That is safe at any time,
+// because a restore whose chunks are gone fails without changing anything.
 const (
-	// stagedLife, plus buildPiece for each piece, is how long pieces stay after the last one arrived. It
-	// exceeds all the timeouts of a restore together. While writes are refused for a full disk they stay
-	// for stagedLifeFull.
+	// stagedTimeout, plus buildTimePerChunk for each chunk, is how long chunks are kept after the
+	// last one arrived. It exceeds the sum of all timeouts of a restore. While writes are rejected
+	// because of a full disk, stagedTimeoutFull applies instead.
 	stagedLife     = 15 * time.Minute
 	stagedLifeFull = 30 * time.Second
-	// stagedPeriod is how often the leader looks for pieces.
+	// stagedPeriod is how often the leader checks for staged chunks.
 	stagedPeriod = 10 * time.Second
 )
 
-// stagedWatch is what a leader has seen of staged pieces, by the steady clock.
+// stagedWatch tracks the progress of the staged restore on the leader. Its times are on the
+// monotonic clock.
 type stagedWatch struct {
 	id              string
 	pieces          uint64
 	changed, looked time.Duration
 }
 
-// dropAbandonedRestore drops the pieces of a restore that has made no progress for too long.
+// dropAbandonedRestore deletes the chunks of a restore that has made no progress for too long.
 func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) error {
 	if now-w.looked < stagedPeriod {
 		return nil

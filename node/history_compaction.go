@@ -9,13 +9,12 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// How often, and from which distance on, a leader moves the compaction point: an
-// entry in the log must be worth it, and what becomes superfluous at once is
-// dropped in one go on every node.
+// These constants set how often the leader moves the compaction point. Steps must be large enough
+// to be worth a log entry, and small enough for every node to drop the obsolete records at once.
 const (
 	compactionInterval = 2 * time.Second
-	// A step is due when it forgets one of so many parts of the kept revisions, or
-	// when none was made for one of so many parts of the age to be kept.
+	// The leader compacts when that drops at least 1/compactionParts of the retained revisions, or
+	// when it has not compacted for 1/compactionAgeParts of the retention age.
 	compactionParts    = 64
 	compactionAgeParts = 16
 )
@@ -43,13 +42,13 @@ type compactor struct {
 	}
 }
 
-// run moves the compaction point as Config.History asks for, while this
-// node leads.
+// run advances the compaction point according to Config.History whenever this node is the leader.
+// It returns when the node stops.
 func (cp *compactor) run() {
 	moved, logged := cp.cfg.Clock.Steady(), ""
 	retry.Every(cp.ctx, compactionInterval, func() {
 		if cp.cluster.tenure() == nil {
-			moved = cp.cfg.Clock.Steady() // it does not lead
+			moved = cp.cfg.Clock.Steady() // not the leader
 			return
 		}
 		due := cp.cfg.Clock.Steady()-moved >= cp.cfg.History.Age/compactionAgeParts
@@ -68,8 +67,8 @@ func (cp *compactor) run() {
 	})
 }
 
-// compact proposes the compaction point that the retention gives, when that
-// forgets enough of the kept revisions or, with due, anything at all.
+// compact proposes the compaction point that Config.History calls for, and reports whether it was
+// committed. Unless due is set, it skips a step that would drop too few revisions.
 func (cp *compactor) compact(due bool) (did bool, err error) {
 	start, err := cp.state.HistoryStart(cp.cfg.History)
 	if err != nil {

@@ -9,29 +9,31 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Deleted and replaced values stay in the state file for as long as history does, which in a cluster that
-// refuses puts may be for ever. So while a voter's disk is full or nearly so, the leader moves the compaction point
-// ahead of Config.History. The disk of a learner never costs the cluster its history.
+// Deleted and overwritten values stay in the state file until their history is compacted, which may
+// never happen in a cluster that rejects puts. So while a voter's disk is full or nearly full, the
+// leader compacts earlier than Config.History calls for. A learner's full disk never causes history
+// to be dropped.
 
 const (
 	reclaimPeriod = time.Second
-	// reclaimSettle is how long a disk must stay full, with compaction idle, before history is given up:
-	// trimming the log, or the previous step, may be enough.
+	// reclaimSettle is how long a disk must stay full, with compaction idle, before history is
+	// dropped. Trimming the log, or the previous step, may free enough space in that time.
 	reclaimSettle = 3 * time.Second
-	// History is not given up for less than one of reclaimLeastShare parts of the reserve.
+	// History is dropped only if that frees at least 1/reclaimMinShare of the disk reserve.
 	reclaimLeastShare = 128
-	// reclaimJournalWait bounds how long running journals get to copy the history that is about to go.
+	// reclaimJournalWait is how long running journals get to copy history before it is dropped.
 	reclaimJournalWait = 30 * time.Second
 )
 
-// reclaimLoop frees space that only the leader can free, until the node stops.
+// reclaimLoop drops abandoned restores, and history whose space is needed, whenever this node is
+// the leader. It returns when the node stops.
 func (cp *compactor) reclaimLoop() {
 	var staged stagedWatch
 	var dropped uint64 // the compaction point after the last step
 	since, reported := cp.cfg.Clock.Steady(), ""
 	retry.Every(cp.ctx, reclaimPeriod, func() {
 		now := cp.cfg.Clock.Steady()
-		if cp.cluster.tenure() == nil { // it does not lead
+		if cp.cluster.tenure() == nil { // not the leader
 			since, staged = now, stagedWatch{}
 			return
 		}
@@ -60,14 +62,15 @@ func (cp *compactor) reclaimLoop() {
 	})
 }
 
-// spaceWanted returns how many bytes of history to give up for the voters whose disks are full or within
-// half a reserve of it, 0 if there are none, and the least that is worth giving up. While puts are
-// accepted, that is as much as makes a difference to one of those voters.
+// spaceWanted returns how many bytes of history to drop for the voters whose disks are full or
+// within half a reserve of being full, or 0 if there are none. least is the smallest amount that is
+// worth dropping. While puts are still accepted, that is the amount that would make a difference to
+// one of those voters.
 func (cp *compactor) spaceWanted() (want, least uint64) {
 	d := cp.disk.Disk()
 	least = math.MaxUint64
 	consider := func(state command.DiskState, free uint64) {
-		if state == command.DiskFull || free > 0 && free < d.Reserve+d.Reserve/2 { // 0: it does not say
+		if state == command.DiskFull || free > 0 && free < d.Reserve+d.Reserve/2 { // 0 means not reported
 			recovered := d.Reserve + d.Reserve/8
 			want = max(want, 2*d.Reserve-min(free, 2*d.Reserve))
 			least = min(least, max(recovered-min(free, recovered), d.Reserve/8))
@@ -80,7 +83,7 @@ func (cp *compactor) spaceWanted() (want, least uint64) {
 		case !ok:
 		case cp.disk.transferRescues(r.Report):
 			want, least = math.MaxUint64, d.Reserve/reclaimLeastShare
-		case !isOutOfSpace(r.Report, d.Reserve): // or it could not apply the compaction
+		case !isOutOfSpace(r.Report, d.Reserve): // else it could not apply the compaction
 			consider(r.Disk, r.FreeMiB<<20)
 		}
 	}
@@ -90,7 +93,8 @@ func (cp *compactor) spaceWanted() (want, least uint64) {
 	return want, least
 }
 
-// giveUpHistory moves the compaction point to free about want bytes, unless it would free fewer than least.
+// dropHistory moves the compaction point to free about want bytes. It does nothing if that would
+// free fewer than least bytes.
 func (cp *compactor) giveUpHistory(want, least uint64) error {
 	start, bytes, err := cp.state.HistoryStartToFree(want)
 	if err != nil || bytes == 0 || bytes < least {
@@ -124,7 +128,8 @@ func (cp *compactor) giveUpHistory(want, least uint64) error {
 	return cp.recordHistoryLoss(first, start)
 }
 
-// recordHistoryLoss raises the alert for history that was dropped before its retention had ended, and that no journal has.
+// recordHistoryLoss raises the alert for history that was dropped before the end of its retention
+// and that no journal has copied.
 func (cp *compactor) recordHistoryLoss(first command.Moment, start uint64) error {
 	v, err := cp.guard.View()
 	if err != nil {
@@ -144,13 +149,14 @@ func (cp *compactor) recordHistoryLoss(first command.Moment, start uint64) error
 	return cp.gate.submitOwn(record.Put(command.SettingHistoryCoverage, revision))
 }
 
-// stepRevision makes a new revision without changing a key. The newest revision is always kept whole, and the
-// records of a large delete can take as much space as the keys did. Staging and dropping one byte does that
-// with commands that every release knows.
+// stepRevision creates a revision without changing any key, so that the previous revision can be
+// compacted. The latest revision is always kept whole, and the records of a large delete can take
+// as much space as the keys did. stepRevision stages and drops one byte, because every release
+// understands those commands.
 func (cp *compactor) stepRevision() error {
 	const id = "reclaim"
 	if staged, _, err := cp.state.StagedRestore(); err != nil || staged != "" {
-		return err // a first piece would drop those of the restore in progress
+		return err // staging would drop the chunks of the restore in progress
 	}
 	if err := cp.gate.submitOwn(&command.Stage{ID: id, Data: []byte{0}}); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// entry is what names an entry of the log in all copies of it.
+// entry identifies a log entry on all nodes.
 type entry struct{ index, term uint64 }
 
 // localLog keeps the Raft log consistent with the state while Raft is not running, and reports
@@ -28,8 +28,8 @@ type localLog struct {
 	snapshots raft.SnapshotStore
 }
 
-// logEnds are the entries that the state is known to end with: the last one it saw, and that
-// of the snapshot, which may be one it never saw.
+// logEnds returns the entries that the state is known to end with: the last entry that it applied,
+// and the last entry of the Raft snapshot, which may be one that the state machine never saw.
 func (ll *localLog) logEnds() ([]entry, error) {
 	index, term := ll.state.Applied()
 	all := []entry{{index, term}}
@@ -53,7 +53,7 @@ func (ll *localLog) HoldsEntry(index, term uint64) bool {
 	return err == nil && slices.Contains(ends, entry{index, term})
 }
 
-// logEnd is the last entry that the state stands for.
+// logEnd returns the last log entry that the state covers.
 func (ll *localLog) logEnd() (entry, error) {
 	ends, err := ll.logEnds()
 	if err != nil {
@@ -62,14 +62,14 @@ func (ll *localLog) logEnd() (entry, error) {
 	return slices.MaxFunc(ends, func(a, b entry) int { return cmp.Compare(a.index, b.index) }), nil
 }
 
-// lastHeldIndex is the index of that entry.
+// lastHeldIndex returns the index of the last log entry that the state covers.
 func (ll *localLog) lastHeldIndex() (uint64, error) {
 	end, err := ll.logEnd()
 	return end.index, err
 }
 
-// lastHeld is the index and the term of the last entry that this node holds, in its
-// log or in what its state stands for.
+// lastHeld returns the index and term of the last entry that this node has, either in its log or
+// covered by its state.
 func (ll *localLog) lastHeld() (index, term uint64, err error) {
 	end, err := ll.logEnd()
 	if err != nil {
@@ -89,8 +89,8 @@ func (ll *localLog) lastHeld() (index, term uint64, err error) {
 	return last, l.Term, nil
 }
 
-// dropStaleLog drops a log that ends below the state, or has another entry where the
-// state ends.
+// dropStaleLog deletes the log if it ends before the state does, or if it has an entry of another
+// term at the state's last index.
 func (ll *localLog) dropStaleLog() error {
 	end, err := ll.logEnd()
 	if err != nil {
@@ -102,17 +102,20 @@ func (ll *localLog) dropStaleLog() error {
 	}
 	if last >= end.index {
 		if term, there := ll.logs.EntryTerm(end.index); !there || term == end.term {
-			return nil // it fits, begins behind that entry, or is damaged where nobody needs it
+			// The log matches the state, starts after it, or is corrupt at an entry that is not
+			// needed.
+			return nil
 		}
 	}
 	ll.log.Info("dropping a log that the state has left behind", "log-last", last, "state", end.index)
 	return ll.logs.Reset()
 }
 
-// flushLimit bounds a flush of the state.
+// flushLimit is the timeout for flushing the state to disk.
 const flushLimit = time.Minute
 
-// dropLog drops the whole log, once what was applied of it is durable in the state.
+// dropLog flushes the state, so that all applied entries are durable, and then deletes the whole
+// log.
 func (ll *localLog) dropLog(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, flushLimit)
 	defer cancel()
@@ -125,14 +128,14 @@ func (ll *localLog) dropLog(ctx context.Context) error {
 	return nil
 }
 
-// How much of the log is applied in one step.
+// These constants limit the size of the batches that Replay applies.
 const (
 	replayEntries = 1024
 	replayBytes   = 4 << 20
 )
 
-// applyLog applies what the state lacks up to an index from the node's own log,
-// around Raft.
+// applyLog applies the local log's entries up to index to, bypassing Raft. It skips the entries
+// that the state already covers.
 func (ll *localLog) applyLog(to uint64) error {
 	from, err := ll.lastHeldIndex()
 	if err != nil {
@@ -141,8 +144,8 @@ func (ll *localLog) applyLog(to uint64) error {
 	return Replay(ll.logStore, ll.fsm, from, to)
 }
 
-// Replay applies the entries of a log behind one index and up to another. There is no
-// Raft meanwhile, or it applies nothing.
+// Replay applies the log entries with an index in the range (after, to] to machine. The caller must
+// ensure that Raft applies no entries at the same time.
 func Replay(log raft.LogStore, machine raft.BatchingFSM, after, to uint64) error {
 	var logs []*raft.Log
 	size := 0
@@ -167,20 +170,20 @@ func Replay(log raft.LogStore, machine raft.BatchingFSM, after, to uint64) error
 	return nil
 }
 
-// committedTail asks a member for its log from an entry on.
+// committedTail is the request of methodTail. It asks a member for its log, starting at index From.
 type committedTail struct {
 	From uint64 `json:"from"`
 }
 
-// tailPage answers it, with the first entries.
+// tailPage is the response to a committedTail. It holds the first page of the requested entries.
 type tailPage struct {
-	// First and Last bound the member's log.
+	// First and Last are the bounds of the member's log.
 	First   uint64      `json:"first"`
 	Last    uint64      `json:"last"`
 	Entries []*raft.Log `json:"entries"`
 }
 
-const tailBytes = 1 << 20 // of one page
+const tailBytes = 1 << 20 // approximate size of a tailPage
 
 func (ll *localLog) answerTail(t committedTail) (page tailPage, err error) {
 	if page.First, page.Last, err = ll.logs.Bounds(); err != nil || t.From < page.First {

@@ -21,8 +21,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// replaceLog puts entries of a term in the place of a stopped member's log, from an index
-// on. Nobody else has them.
+// replaceLog replaces a stopped member's log with entries of the given term, starting at index
+// from. No other member has those entries.
 func (m *memberProgress) replaceLog(from, term uint64, entries int) {
 	m.t.Helper()
 	disk, err := store.OpenDir(m.dir, m.id, hclog.NewNullLogger())
@@ -49,8 +49,9 @@ func (m *memberProgress) replaceLog(from, term uint64, entries int) {
 	}
 }
 
-// abandoned stops a learner that is level and gives it a log that begins with entries which
-// its leader never got committed, as after a copy. A later leader has others there.
+// abandoned stops a learner that is caught up, and gives it a log that starts with entries that its
+// leader never committed, as can happen after a state transfer. A later leader has different
+// entries at those indexes.
 func (c *cluster) abandoned(m *memberProgress, entries int) {
 	c.t.Helper()
 	c.level()
@@ -65,9 +66,9 @@ func (c *cluster) abandoned(m *memberProgress, entries int) {
 	m.replaceLog(end+1, term, entries)
 }
 
-// Raft looks for the entry before those it is sent in the log and at the end of the snapshot
-// only. A log that begins with an entry that was never committed has it in neither.
-func TestALearnerWhoseLogBeginsWithAnEntryThatWasNeverCommittedFollows(t *testing.T) {
+// Raft looks for the previous entry of an AppendEntries request only in the log and at the end of
+// the snapshot. If the log starts with an uncommitted entry, the previous entry is in neither.
+func TestLearner_CatchesUpWhenLogStartsWithUncommittedEntry(t *testing.T) {
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -84,11 +85,11 @@ func TestALearnerWhoseLogBeginsWithAnEntryThatWasNeverCommittedFollows(t *testin
 	}
 }
 
-// What a state holds is committed. A log with another entry there belongs to no leader's
-// history, and is not to be sent to anybody if this member leads one day.
-func TestALogThatDiffersFromTheStateIsDroppedAtTheStart(t *testing.T) {
+// The state holds only committed entries. A log that conflicts with it is not part of any leader's
+// history, and must not be replicated if this member ever becomes the leader.
+func TestNew_DropsLogThatConflictsWithState(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		const term = 1 // no cluster gets a write in before term 2
+		const term = 1 // no cluster commits a write before term 2
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
 		c.level()
@@ -104,10 +105,10 @@ func TestALogThatDiffersFromTheStateIsDroppedAtTheStart(t *testing.T) {
 	})
 }
 
-// A copy may be put in place while Raft runs, and end among entries that were never
-// committed. To go on behind it would keep those before, for whoever this member sends its
-// log one day.
-func TestALogThatDiffersFromTheStateIsNotGoneOnWith(t *testing.T) {
+// A state transfer that is installed while Raft runs may end in the middle of uncommitted entries.
+// Appending after it would keep the earlier uncommitted entries, which this member could later
+// replicate to others.
+func TestHoldsEntry_IsFalseWhenLogConflictsWithState(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.prepare("e1", "east", command.RoleLearner, nil)
@@ -129,7 +130,8 @@ func TestALogThatDiffersFromTheStateIsNotGoneOnWith(t *testing.T) {
 	})
 }
 
-// older is the transport of a leader that asks no member to start anew.
+// older is a transport that rejects methodRestart, like a leader of an older release that never
+// asks a member to restart.
 type older struct{ node.Transport }
 
 func (o older) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
@@ -140,15 +142,15 @@ func (o older) Call(ctx context.Context, to string, method uint8, req []byte) ([
 	return o.Transport.Call(ctx, to, method, req)
 }
 
-// A leader whose log begins behind what a member has sends it a copy. That may end among
-// entries which were never committed, and Raft would go on taking the last of them for the
-// end of the log.
-func TestAMemberWhoseLogEndsBehindACopyFollows(t *testing.T) {
+// A leader that no longer has the entries that a member needs sends it a snapshot. If the member's
+// log has uncommitted entries beyond the snapshot, Raft keeps treating the last of them as the end
+// of the log.
+func TestStateTransfer_RestartsMemberWhoseLogExtendsPastIt(t *testing.T) {
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
 				c := newClusterOf(t, func(cfg *node.Config) { cfg.LogRetention = 1 }, func(m *memberProgress) {
-					m.logStore = raftlog.Bolt // it drops entries for good
+					m.logStore = raftlog.Bolt // deleted entries become unreadable immediately
 					m.wrapTransport = func(tr node.Transport) node.Transport { return older{tr} }
 				})
 				e := c.prepare("e1", "east", command.RoleLearner, nil)
@@ -170,7 +172,7 @@ func TestAMemberWhoseLogEndsBehindACopyFollows(t *testing.T) {
 						t.Fatalf("%s has entries %d to %d, %v; the learner's state ends with %d", m.name, first, last, err, end)
 					}
 				}
-				if err := c.leader().n.Load().StepDown(c.bounded()); err != nil { // who leads now has sent it nothing yet
+				if err := c.leader().n.Load().StepDown(c.bounded()); err != nil { // the new leader has sent it nothing yet
 					t.Fatal(err)
 				}
 				c.leader()
@@ -195,8 +197,9 @@ func TestAMemberWhoseLogEndsBehindACopyFollows(t *testing.T) {
 	}
 }
 
-// The entry that a state ends with is looked at in the log at each start, and needed by nobody.
-func TestADamagedEntryThatTheStateEndsWithIsNoFailure(t *testing.T) {
+// At each start, the node looks up the state's last entry in the log. It does not need that entry,
+// so corruption there must not be an error.
+func TestNew_ToleratesCorruptLastAppliedEntry(t *testing.T) {
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {

@@ -13,15 +13,16 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
-// The log is kept behind a snapshot for members that were away: what was written
-// within Config.LogOutage, but no more than Config.LogRetention bytes. Raft counts
-// entries, so both become a count, anew every few seconds.
+// Applied log entries are kept so that members can catch up after an outage. The log keeps the
+// entries written within Config.LogOutage, up to Config.LogRetention bytes. hashicorp/raft only
+// takes a number of entries, so both limits are converted to a count every few seconds.
 
 const (
-	// leastTrailing is how many entries are kept whatever the bounds say, up to leastTrailingBytes.
+	// minTrailing is the number of entries that are kept regardless of the limits, as long as they
+	// fit in minTrailingBytes.
 	leastTrailing = 256
-	// nearLimit is how near to either bound a learner's place may come before there
-	// is a warning, and farEnough from where on the next one is another episode.
+	// A warning is logged when a learner's lag reaches the fraction nearLimit of either limit. The
+	// lag must fall to the fraction farEnough before the warning is logged again.
 	nearLimit = 0.8
 	farEnough = 0.6
 )
@@ -39,34 +40,34 @@ type logKeeper struct {
 		ReloadableConfig() raft.ReloadableConfig
 	}
 
-	// retention is when the log was how long.
+	// retention records the growth of the log over time.
 	retention retention
-	logHolds  atomic.Int64 // repairs that need more of the log kept: see holdLog
-	offers    atomic.Int64 // copies that members take by order of this node
-	budgetMu  sync.Mutex   // held while Raft is told the log's budget
-	trimMu    sync.Mutex   // held by trimLog, and by swapState to keep it out
+	logHolds  atomic.Int64 // number of repairs in progress; see holdLog
+	offers    atomic.Int64 // number of calls of OfferCopy in progress; see extendLog
+	budgetMu  sync.Mutex   // held while Raft's configuration is updated
+	trimMu    sync.Mutex   // held by trimLog; see blockTrimming
 }
 
-// logLimit is LogRetention in entries.
+// logLimit converts Config.LogRetention to a number of entries.
 func (lk *logKeeper) logLimit() uint64 {
 	return max(lk.cfg.LogRetention/max(lk.logs.EntryBytes(), 1), leastTrailing)
 }
 
-// retention remembers when the log was how long.
+// retention records the log's last index over time, to estimate the age of entries.
 type retention struct {
 	mu     sync.Mutex
-	outage time.Duration // what is to be survived by log
-	marks  []logMark     // guarded by mu; ascending, about retentionMarks over outage
+	outage time.Duration // Config.LogOutage
+	marks  []logMark     // guarded by mu; oldest first, about retentionMarks per outage
 }
 
 type logMark struct {
-	at   time.Duration // steady clock
-	last uint64        // index the log ended with
+	at   time.Duration // on the monotonic clock
+	last uint64        // last index of the log at that time
 }
 
 const retentionMarks = 256
 
-// note records where the log ends now.
+// note records the log's current last index.
 func (r *retention) note(now time.Duration, last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -79,8 +80,8 @@ func (r *retention) note(now time.Duration, last uint64) {
 	}
 }
 
-// within is how many entries before last were written within the outage; ok is false
-// while this process has not run for that long, so that nobody knows.
+// within returns the number of entries up to last that were written in the last r.outage. ok is
+// false if this process has not been running long enough to know.
 func (r *retention) within(now time.Duration, last uint64) (entries uint64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -90,8 +91,8 @@ func (r *retention) within(now time.Duration, last uint64) (entries uint64, ok b
 	return last - min(r.marks[0].last, last), true
 }
 
-// age is for how long at most an entry has been in the log. Of one that was there
-// when this process started nothing older is known.
+// age returns an upper bound on how long an entry has been in the log. Entries from before this
+// process started count as written at the first mark.
 func (r *retention) age(now time.Duration, index uint64) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -100,12 +101,12 @@ func (r *retention) age(now time.Duration, index uint64) time.Duration {
 	case len(r.marks) == 0:
 		return 0
 	case i > 0:
-		i-- // it came after this mark
+		i-- // the entry was written after this mark
 	}
 	return now - r.marks[i].at
 }
 
-// perSecond is how many entries the log has grown by lately.
+// perSecond returns the recent growth of the log in entries per second.
 func (r *retention) perSecond(now time.Duration, last uint64) float64 {
 	const recent = 10 * time.Second
 	r.mu.Lock()
@@ -118,9 +119,9 @@ func (r *retention) perSecond(now time.Duration, last uint64) float64 {
 	return 0
 }
 
-// place says how a member whose last entry is held stands to a log that begins with
-// first and ends with last. It comes closer by progress entries per second; limit is
-// how many entries the log may keep.
+// place estimates how close a member is to needing entries that the log no longer has. held is the
+// member's last index, and progress is the number of entries that it receives per second. first and
+// last are the bounds of the log, and limit is the number of entries that the log may keep.
 func (r *retention) place(now time.Duration, held, last, first uint64, progress float64, limit uint64) command.LogPlace {
 	p := command.LogPlace{First: first, Distance: int64(held+1) - int64(first), ExpiresIn: -1}
 	lacks := last - min(held, last)
@@ -164,14 +165,16 @@ func (lk *logKeeper) logPlace(held, last, first uint64, progress float64) comman
 	return lk.retention.place(lk.cfg.Clock.Steady(), held, last, first, progress, lk.logLimit())
 }
 
-// logBudget turns the retention into Raft's two counts of entries. trimLog enforces the limit in bytes.
+// logBudget returns the values for Raft's SnapshotThreshold and TrailingLogs, which count entries.
+// trimLog enforces the limit in bytes.
 func (lk *logKeeper) logBudget() (threshold, trailing uint64) {
 	if lk.logHolds.Load() > 0 {
-		return 1 << 20, 1 << 40 // only trimLog trims, which swapState can keep out
+		// Leave all trimming to trimLog, which swapState can block.
+		return 1 << 20, 1 << 40
 	}
 	trailing = lk.logLimit()
 	if lk.offers.Load() > 0 {
-		trailing *= 2 // a member will need what follows its copy
+		trailing *= 2 // a member will need the entries after its state transfer
 	} else if entries, ok := lk.retention.within(lk.cfg.Clock.Steady(), lk.cluster.lastIndex()); ok {
 		trailing = max(min(trailing, entries), leastTrailing)
 	}
@@ -200,9 +203,9 @@ func (lk *logKeeper) budgetLoop() {
 	})
 }
 
-// holdLog keeps more of the log until the returned function is called: see logByteLimit.
+// holdLog keeps Raft from trimming the log, and raises logByteLimit, until release is called.
 func (lk *logKeeper) holdLog() (release func()) {
 	lk.logHolds.Add(1)
 	lk.setLogBudget()
-	return func() { lk.logHolds.Add(-1) } // housekeeping sets the budget back
+	return func() { lk.logHolds.Add(-1) } // budgetLoop then restores the limits
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// grown is a retention that has seen the log grow for a while.
+// grown returns a retention that has watched the log grow at a constant rate for the duration ran.
 func grown(outage, ran time.Duration, perSecond uint64) (r *retention, now time.Duration, last uint64) {
 	r = &retention{outage: outage}
 	for now = 0; now < ran; now += time.Second {
@@ -16,9 +16,9 @@ func grown(outage, ran time.Duration, perSecond uint64) (r *retention, now time.
 	return r, now - time.Second, last
 }
 
-// TestTheLogKeepsWhatWasWrittenWithinTheOutage: a little more, never less, and
-// nothing is dropped by time until this process has seen that much of it.
-func TestTheLogKeepsWhatWasWrittenWithinTheOutage(t *testing.T) {
+// The log may keep slightly more than the entries written within the outage period, but never less.
+// No entry is dropped by age until the process has run for a whole period.
+func TestRetention_KeepsEntriesWithinOutage(t *testing.T) {
 	const perSecond = 10
 	r, now, last := grown(time.Hour, 3*time.Hour, perSecond)
 	entries, ok := r.within(now, last)
@@ -34,9 +34,8 @@ func TestTheLogKeepsWhatWasWrittenWithinTheOutage(t *testing.T) {
 	}
 }
 
-// TestAPlaceInTheLogNearsItsEnd by bytes, which are entries here, or by age,
-// whichever comes first.
-func TestAPlaceInTheLogNearsItsEnd(t *testing.T) {
+// A member's position expires by size (counted in entries here) or by age, whichever comes first.
+func TestRetention_EstimatesWhenMemberFallsBehindLog(t *testing.T) {
 	const perSecond, limit = 10, 36_000 // an hour's worth
 	long, now, last := grown(24*time.Hour, 3*time.Hour, perSecond)
 	short, _, _ := grown(time.Hour, 3*time.Hour, perSecond)

@@ -9,27 +9,31 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// hashicorp/raft trims its log by counts of entries, and only after a snapshot. Entries differ in size
-// by a factor of a million, so counts alone bound nothing. The state file is the snapshot, so any entry
-// that is durable in it may go at any time, and the node enforces the limit in bytes itself.
+// hashicorp/raft trims its log by number of entries, and only after a snapshot. Entries differ in
+// size by a factor of a million, so a count does not bound the log's size. The node therefore
+// enforces the limit in bytes itself. It may delete any entry that is durable in the state file,
+// because that file is the Raft snapshot.
 
 const (
 	trimPeriod     = time.Second
 	trimWarnPeriod = 10 * time.Minute
-	// leastTrailingBytes bounds what the leastTrailing entries may take beyond Config.LogRetention.
+	// minTrailingBytes caps the size of the last minTrailing entries, which are kept even if they
+	// exceed Config.LogRetention.
 	leastTrailingBytes = 64 << 20
-	// The log may exceed its limit by one of trimSlack parts before it is trimmed, since each trim syncs the disk.
+	// The log may exceed its limit by 1/trimSlack before it is trimmed, because each trim syncs the
+	// disk.
 	trimSlack = 4
-	// With less than twice the reserve free, the log keeps one of lowLogShare parts of the reserve,
-	// so that it is not the reason for refusing writes.
+	// With less than twice the reserve free, the log is limited to 1/lowLogShare of the reserve, so
+	// that the log does not cause writes to be rejected.
 	lowLogShare = 4
-	// On a full disk the log keeps one of fullLogShare parts of the reserve, and of that only what
-	// was written in the last fullLogAge: one old entry may keep a whole segment file alive.
+	// On a full disk, the log is limited to 1/fullLogShare of the reserve, and to the entries
+	// written in the last fullLogAge. A single old entry can keep a whole segment file from being
+	// deleted.
 	fullLogShare = 16
 	fullLogAge   = 5 * time.Second
 )
 
-// logTrimmer is what trimLoop remembers.
+// logTrimmer holds the state that trimLoop keeps between ticks.
 type logTrimmer struct {
 	recent   []uint64  // the last index at each tick of the last fullLogAge
 	warned   time.Time // when a trim for lack of space was last logged
@@ -58,7 +62,7 @@ func (lk *logKeeper) trimLoop() {
 // isLow reports whether a disk has less than twice its reserve free.
 func isLow(d command.Disk) bool { return d.State == command.DiskFull || d.Free < 2*d.Reserve }
 
-// logByteLimit is how many bytes of the log to keep on a disk that has space.
+// logByteLimit returns how many bytes of the log to keep if the disk has enough space.
 func (lk *logKeeper) logByteLimit(last uint64) uint64 {
 	least := lk.logs.Bytes(last-min(last, leastTrailing), last)
 	limit := max(lk.cfg.LogRetention, min(least, leastTrailingBytes))
@@ -93,8 +97,8 @@ func (lk *logKeeper) trimLog(t *logTrimmer, d command.Disk) error {
 	if full && len(t.recent) > int(fullLogAge/trimPeriod) {
 		keep = max(keep, t.recent[0])
 	}
-	// Raft still reads the entries that it has not applied, and names the last entry of the state
-	// to a member that took a state transfer.
+	// Keep the entries that Raft has yet to apply, and the snapshot's last entry, which Raft refers
+	// to when it resumes replication to a member after a state transfer.
 	snapshots, err := lk.snapshots.List()
 	if err != nil || len(snapshots) == 0 {
 		return err

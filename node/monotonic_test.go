@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
-// Raft keeps the entries behind a copy in logs that may have gaps, also behind an entry that
-// is another one in the copy.
-func TestACopyTakesThePlaceOfTheWholeLog(t *testing.T) {
+// If a log store allows gaps, Raft keeps the entries after an installed snapshot, even if the log
+// conflicts with the snapshot's last entry.
+func TestAsyncLog_IsClearedByInstalledSnapshot(t *testing.T) {
 	log := asynclog.New(raft.NewInmemStore(), func() error { return nil })
 	stable := raft.NewInmemStore()
 	for i := range uint64(10) {
@@ -34,7 +34,7 @@ func TestACopyTakesThePlaceOfTheWholeLog(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	const empty = "\x90" // what the mock state machine reads as no entries
+	const empty = "\x90" // an empty list, in the mock state machine's encoding
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n1"), Addr: []byte("n1")}
 	var resp raft.InstallSnapshotResponse
 	err = peer.InstallSnapshot("n2", address, &raft.InstallSnapshotRequest{

@@ -69,7 +69,8 @@ type Node struct {
 	traffic      traffic
 }
 
-// Start makes the node serve calls, join its cluster, and lead when it is elected.
+// Start starts the node's background goroutines. The node then serves calls from peers, joins its
+// cluster, and leads if it is elected.
 func (n *Node) Start() {
 	n.raft.observeLeader(n.leaderChanged)
 	n.raft.raftLog.SetHooks(n.raft.mayWriteLater, n.shortcuts.withholdEntry)
@@ -99,9 +100,9 @@ func (n *Node) Start() {
 	}
 }
 
-// Stop ends the node's part in Raft and all its goroutines. What is in flight
-// ends with command.ErrOutcomeUnknown; call Leave first to let it finish.
-// The parts stay open: whoever made them closes them.
+// Stop shuts down Raft and waits for the node's goroutines to exit. Writes in flight fail with
+// command.ErrOutcomeUnknown; call [Node.Leave] first to let them finish. Stop does not close the
+// node's [Parts], which belong to the caller.
 func (n *Node) Stop() error {
 	var err error
 	n.stopOnce.Do(func() {
@@ -125,20 +126,20 @@ func (n *Node) leaderChanged() {
 	n.cluster.notify()
 }
 
-// applied is told of every entry that the state machine applies.
+// applied is called for every entry that the state machine applies.
 func (n *Node) applied(index, term uint64, e *command.Entry, results []command.Result) {
 	n.writes.pendingWrites.Observe(index, term, e, results)
 	n.sessions.timers.Observe(term, e, results)
 	n.restorer.observe(index, e, results)
 }
 
-// stateJumped is told when the state came to hold the entries up to index without having applied
-// each.
+// stateJumped is called when a state transfer has advanced the state to index without applying each
+// entry.
 func (n *Node) stateJumped(index uint64) {
 	n.writes.pendingWrites.Jumped(index)
 	n.restorer.jumped(index)
 }
 
-// awaited reports whether anybody waits for a write on this node: a client of its own, or
-// the node that has handed it to this leader.
+// awaited reports whether a caller on this node is waiting for the result of a write. The caller is
+// either a local client or, on the leader, the node that forwarded the write.
 func (n *Node) awaited(id command.ID) bool { return n.writes.pendingWrites.Has(id) || n.group.Has(id) }

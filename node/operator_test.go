@@ -18,8 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// healthy waits until the leader calls every member healthy, and returns what m
-// is told.
+// healthy waits until Health, called on m, reports all members as healthy, and returns that result.
 func (c *cluster) healthy(m *memberProgress) command.Health {
 	c.t.Helper()
 	var h command.Health
@@ -37,7 +36,7 @@ func (c *cluster) bounded() context.Context {
 	return ctx
 }
 
-func TestEveryNodeTellsHowTheLeaderSeesTheMembers(t *testing.T) {
+func TestHealth_ReturnsLeadersViewAtAnyNode(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
@@ -62,7 +61,7 @@ func TestEveryNodeTellsHowTheLeaderSeesTheMembers(t *testing.T) {
 	})
 }
 
-func TestSinceWhenAMemberIsUnhealthyIsKnownThoughNobodyAsked(t *testing.T) {
+func TestHealth_TracksStableSinceBetweenRequests(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		leader, gone := c.leader(), c.followers()[0]
@@ -90,7 +89,7 @@ func TestSinceWhenAMemberIsUnhealthyIsKnownThoughNobodyAsked(t *testing.T) {
 	})
 }
 
-func TestANewLeaderJudgesNobodyByReportsOfAFormerTerm(t *testing.T) {
+func TestNewLeader_DiscardsReportsFromEarlierTerms(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		next := c.followers()[0]
@@ -106,7 +105,7 @@ func TestANewLeaderJudgesNobodyByReportsOfAFormerTerm(t *testing.T) {
 	})
 }
 
-// shows reports whether m calls another member what state says.
+// shows reports whether m has had contact with another member and lists it with the given state.
 func (m *memberProgress) shows(other *memberProgress, state string) bool {
 	sites, _, err := m.n.Load().Sites(m.t.Context())
 	return err == nil && slices.ContainsFunc(sites[0].Servers, func(s command.Server) bool {
@@ -114,7 +113,7 @@ func (m *memberProgress) shows(other *memberProgress, state string) bool {
 	})
 }
 
-func TestAMemberThatReportsJustNowWasHeard(t *testing.T) {
+func TestHealth_HasLastContactDuringConcurrentProbes(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		leader := c.leader()
@@ -143,8 +142,8 @@ func TestAMemberThatReportsJustNowWasHeard(t *testing.T) {
 	})
 }
 
-// A leader that has only just taken over was not told of anybody yet.
-func TestANewLeaderTakesNobodyForUnreachable(t *testing.T) {
+// A leader that has just taken over has not received any reports yet.
+func TestNewLeader_ReportsNoMemberAsUnreachable(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		for range 3 {
@@ -169,7 +168,7 @@ func TestANewLeaderTakesNobodyForUnreachable(t *testing.T) {
 	})
 }
 
-func TestLeadershipGoesToTheVoterThatIsNamedAndToNoOther(t *testing.T) {
+func TestTransferLeader_TransfersOnlyToNamedVoter(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
@@ -202,12 +201,12 @@ func TestLeadershipGoesToTheVoterThatIsNamedAndToNoOther(t *testing.T) {
 	})
 }
 
-func TestARemovedMemberEndsAndCannotComeBack(t *testing.T) {
+func TestRemovePeer_StopsMemberAndPreventsRejoin(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
 		c.healthy(e)
-		for _, gone := range []*memberProgress{e, c.leader()} { // the leader hands over first
+		for _, gone := range []*memberProgress{e, c.leader()} { // the leader transfers leadership first
 			asked := c.members["n1"]
 			if asked == gone {
 				asked = c.members["n2"]
@@ -229,7 +228,7 @@ func TestARemovedMemberEndsAndCannotComeBack(t *testing.T) {
 					t.Errorf("%s is still there", gone.name)
 				}
 			}
-			// Under its old identity it is refused, whatever it holds.
+			// The member is rejected under its old identity, whatever data it has.
 			if err := gone.tryStart(c.bounded()); err == nil {
 				select {
 				case err := <-gone.n.Load().Fatal():
@@ -249,8 +248,9 @@ func TestARemovedMemberEndsAndCannotComeBack(t *testing.T) {
 	})
 }
 
-// A leader that removes a member may be lost after it has barred it.
-func TestARemovalThatWasBegunIsFinished(t *testing.T) {
+// A leader may fail after it has recorded a member's removal but before it has changed the Raft
+// configuration.
+func TestRemovePeer_CompletesInterruptedRemoval(t *testing.T) {
 	for _, role := range []string{"follower", "leader"} {
 		t.Run(role, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -283,7 +283,7 @@ func TestARemovalThatWasBegunIsFinished(t *testing.T) {
 	}
 }
 
-func TestANewVoterWaitsUntilItHasBeenLevelForLongEnough(t *testing.T) {
+func TestAutopilot_PromotesAfterStabilizationTime(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		set := func(wait time.Duration) {
@@ -309,12 +309,12 @@ func TestANewVoterWaitsUntilItHasBeenLevelForLongEnough(t *testing.T) {
 	})
 }
 
-func TestAMemberIsNotRemovedWhenNoHealthyMajorityWouldBeLeft(t *testing.T) {
+func TestRemovePeer_RequiresHealthyRemainingMajority(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.healthy(c.leader())
 		f := c.followers()
-		// A voter that still has the epoch of its promise answers for no leader.
+		// A voter does not confirm any leader until it has recorded the cluster's first epoch.
 		eventually(t, "the cluster is formed at "+f[1].name, func() bool { return f[1].disk.Identity().Epoch > 0 })
 		f[0].stop()
 		if err := c.leader().n.Load().RemovePeer(c.bounded(), "", f[1].addr); !errors.Is(err, command.ErrNoTarget) {
@@ -330,8 +330,8 @@ func TestAMemberIsNotRemovedWhenNoHealthyMajorityWouldBeLeft(t *testing.T) {
 	})
 }
 
-// The operator asked for it once: a connection that breaks is nothing to them.
-func TestARemovalWhoseConnectionBreaksIsAskedForAgain(t *testing.T) {
+// The operator should not have to repeat a removal because a connection between nodes broke.
+func TestRemovePeer_RetriesAfterBrokenConnection(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.healthy(c.leader())
@@ -354,14 +354,15 @@ func TestARemovalWhoseConnectionBreaksIsAskedForAgain(t *testing.T) {
 				t.Error("it is still a member")
 			}
 		}
-		// One that was never there was not removed when an answer was lost.
+		// Removing an unknown member still fails. It is not mistaken for a removal whose response
+		// was lost.
 		if err := m.n.Load().RemovePeer(c.bounded(), "nobody", ""); !errors.Is(err, command.ErrNoTarget) {
 			t.Error(err)
 		}
 	})
 }
 
-// lateVoter has a voter's first answers to the question for its term be what late makes of them.
+// lateVoter is a transport that passes a voter's first responses to methodTerm through late.
 type lateVoter struct {
 	node.Transport
 	voter *atomic.Pointer[string]
@@ -377,16 +378,17 @@ func (l lateVoter) Ask(ctx context.Context, to string, method uint8, req []byte)
 	return answer, err
 }
 
-// The voters that stay need not all be there at the first question.
-func TestAMemberIsRemovedWhenTheOthersAnswerAMomentLater(t *testing.T) {
+// A removal must not fail just because a remaining voter misses the first request.
+func TestRemovePeer_WaitsForLateVoters(t *testing.T) {
 	for what, late := range map[string]func([]byte) ([]byte, error){
-		// As when the leader is removed: the voter that leads next is asked in the first
-		// moments of its term, which the third one has not heard of.
+		// This happens when the leader is removed. The next leader gets the request at the start of
+		// its term, before the third voter has learned of that term.
 		"in the first moments of a term": func(answer []byte) ([]byte, error) {
 			binary.BigEndian.PutUint64(answer, binary.BigEndian.Uint64(answer)-1)
 			return answer, nil
 		},
-		// This one is about to be deposed, and cannot tell who answers: the next leader is asked.
+		// The leader is about to be deposed and cannot tell which voters respond, so the request
+		// must go to the next leader.
 		"of a later term": func(answer []byte) ([]byte, error) {
 			binary.BigEndian.PutUint64(answer, binary.BigEndian.Uint64(answer)+1)
 			return answer, nil
@@ -422,8 +424,8 @@ func TestAMemberIsRemovedWhenTheOthersAnswerAMomentLater(t *testing.T) {
 	}
 }
 
-// A query changes nothing, so it has no outcome to be unknown.
-func TestAQueryWhoseAnswerIsLostIsAskedAgain(t *testing.T) {
+// A query changes nothing, so it must never fail with an unknown outcome.
+func TestQuery_RetriesAfterLostResponse(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.prepare("e1", "east", command.RoleLearner, nil)
@@ -452,7 +454,7 @@ func TestAQueryWhoseAnswerIsLostIsAskedAgain(t *testing.T) {
 	})
 }
 
-// silentLeader is a transport whose calls get no answer while it is set.
+// silentLeader is a transport whose calls get no response while silent is set.
 type silentLeader struct {
 	node.Transport
 	silent *atomic.Bool
@@ -466,8 +468,8 @@ func (s silentLeader) Call(ctx context.Context, id string, method uint8, req []b
 	return s.Transport.Call(ctx, id, method, req)
 }
 
-// A node that stops waits for its probe.
-func TestAProbeEndsWithItsContext(t *testing.T) {
+// A stopping node waits for its probe, so the probe must return as soon as its context is done.
+func TestProbe_ReturnsWhenContextIsDone(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		var silent atomic.Bool

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// Parts are what a node runs on. The command builds the real ones, tests build
-// memory ones.
+// Parts holds the storage, state machine and transport that a node runs on. Package agent builds
+// the real ones, and tests can substitute their own.
 type Parts struct {
 	State     State
 	FSM       FSM
@@ -23,20 +23,20 @@ type Parts struct {
 	Logs      Logs
 	Identity  Identity
 	Transport Transport
-	// Disk is how the disk does; nil when nobody watches it.
+	// Disk reports the health of the disk. It is nil if the disk is not monitored.
 	Disk Disk
-	// Failed delivers an error that ends this process's part in Raft: of the
-	// log, the stable store or the state. The node stops voting and leading at
-	// once and goes on serving stale reads.
+	// Failed delivers an error from the log, the stable store or the state after which this process
+	// can no longer take part in Raft. The node then stops voting and leading immediately, but
+	// keeps serving stale reads.
 	Failed <-chan error
 }
 
-// Disk is what the node asks about its disk.
+// Disk reports the health of the disk that holds the data directory.
 type Disk interface {
-	// Look never waits for the disk.
+	// Look returns the last known status of the disk. It never waits for the disk.
 	Look() command.Disk
-	// Probe is why the data is not there, or nothing can be written. It waits for the
-	// disk.
+	// Probe returns an error if the data is missing or the disk cannot be written to. It blocks on
+	// the disk.
 	Probe() error
 }
 
@@ -179,54 +179,55 @@ type RestoreState interface {
 // FSM is the state machine.
 type FSM interface {
 	raft.BatchingFSM
-	// Term is the Raft term of the last Term command applied by this process.
+	// Term returns the Raft term of the last Term command that this process applied.
 	Term() uint64
-	// Observe has fn called for each entry of commands that was applied, in order.
-	// e and results are nil for one the state held already.
+	// Observe registers fn to be called, in log order, for each applied entry that holds commands.
+	// e and results are nil for an entry that the state already contained.
 	Observe(fn func(index, term uint64, e *command.Entry, results []command.Result))
-	// Awaited has waits asked whether anybody here waits for a write: what a transaction
-	// reads is gathered for nobody else.
+	// Awaited registers a function that reports whether a caller on this node is waiting for a
+	// write. The state machine collects the records that a transaction reads only for such writes.
 	Awaited(waits func(id command.ID) bool)
 }
 
-// Logs is what the node needs of the log beyond raft.LogStore.
+// Logs holds the operations on the Raft log that the node needs in addition to raft.LogStore.
 type Logs interface {
-	// Bounds are the first and last index, both 0 for an empty log.
+	// Bounds returns the first and last index, which are both 0 if the log is empty.
 	Bounds() (first, last uint64, err error)
-	// Room is why an entry would not be stored now: the disk failed, or is nearly full.
+	// Room returns an error if an entry cannot be stored now because the disk has failed or is
+	// nearly full.
 	Room() error
-	// Reset drops the whole log.
+	// Reset deletes the whole log.
 	Reset() error
 	// ReleaseSpace returns the space of deleted entries to the file system.
 	ReleaseSpace() error
-	// EntryTerm is the term of an entry, if it is there and can be read.
+	// EntryTerm returns the term of an entry. ok is false if the entry is missing or unreadable.
 	EntryTerm(index uint64) (term uint64, ok bool)
-	// EntryBytes is the average size of recent entries.
+	// EntryBytes returns the average size of recent entries.
 	EntryBytes() uint64
-	// Bytes is about how much the entries behind an index take, up to last.
+	// Bytes estimates the size of the entries with an index in the range (after, last].
 	Bytes(after, last uint64) uint64
 	SetPeer(id string, seen peerproto.PeerSeen) error
 	Peers() map[string]peerproto.PeerSeen
 }
 
-// Identity is the node's durable membership of a cluster.
+// Identity stores the node's cluster membership. All of its setters are durable when they return.
 type Identity interface {
 	Cluster() (id string, epoch uint64)
-	// SetCluster is durable on return, as are all below.
+	// SetCluster records the cluster and the epoch that the node belongs to.
 	SetCluster(id string, epoch uint64) error
-	// Paused is whether this copy was paused; SetPaused is durable on return.
+	// Paused reports whether replication to this node is paused.
 	Paused() bool
 	SetPaused(paused bool) error
-	// SetOutdated records that the node may take part again as a new member only.
+	// SetOutdated records that the node may only rejoin the cluster as a new member.
 	SetOutdated(o command.Outdated) error
-	// Promotion is the order to be the seed of a new home, nil when there is none.
+	// Promotion returns the pending request to make this node the seed of a new home site, or nil.
 	Promotion() *command.Promotion
 	SetPromotion(p *command.Promotion) error
-	// Forks are what this node has learned of epochs later than its own at that time.
+	// Forks returns the epochs that were later than this node's own when it learned of them.
 	Forks() []command.Fork
 	SetForks(forks []command.Fork) error
-	// EnterEpoch records that the node lives in an epoch, and whether as the seed of
-	// its home. There is no promotion then.
+	// EnterEpoch records that the node has entered an epoch, and whether it is the seed of that
+	// epoch's home site. It clears any pending promotion.
 	EnterEpoch(epoch uint64, seed bool) error
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestWhatALearnersCertificateMayPropose(t *testing.T) {
+func TestLearnerCertificate_LimitsProposals(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		n := c.leader().n.Load()
@@ -29,7 +29,7 @@ func TestWhatALearnersCertificateMayPropose(t *testing.T) {
 	})
 }
 
-func TestARemovedMemberIsRefusedWhateverItSaysOfItsStarts(t *testing.T) {
+func TestCheck_RejectsRemovedMemberWithoutStartCount(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		n := c.leader().n.Load()
@@ -46,7 +46,7 @@ func TestARemovedMemberIsRefusedWhateverItSaysOfItsStarts(t *testing.T) {
 	})
 }
 
-func TestALearnersCertificateSpeaksForNoMemberOfAnotherSite(t *testing.T) {
+func TestLearnerCertificate_IsInvalidForMemberOfOtherSite(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		w := c.add("w1", "west", command.RoleLearner)

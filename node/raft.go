@@ -22,7 +22,7 @@ type raftRunner struct {
 	cluster    *clusterView
 	disk       interface{ raftStuck() error }
 
-	ended chan struct{} // closed when Raft has ended
+	ended chan struct{} // closed when Raft has shut down
 }
 
 // running reports whether Raft has been started.
@@ -49,7 +49,7 @@ func (rr *raftRunner) observeLeader(fn func()) {
 	})
 }
 
-// apply hands an entry to Raft, with its checksum.
+// apply submits an entry to Raft, together with its checksum.
 func (rr *raftRunner) apply(entry []byte) raft.ApplyFuture {
 	f := rr.ApplyLog(raft.Log{Data: entry, Extensions: command.Seal(entry)}, 0)
 	endWith(f, rr.ended)
@@ -70,15 +70,17 @@ func (rr *raftRunner) wait(f raft.Future) error {
 	}
 }
 
-// mayWriteLater reports whether entries are committed by the answers of others only: this
-// node leads, and is not the only voter. It is asked on Raft's main loop, where neither
-// changes meanwhile.
+// mayWriteLater reports whether the log may write entries in the background. That is safe if this
+// node is the leader and there are other voters, because a commit then needs their
+// acknowledgements, which the transport holds back until the local write is done. It is called on
+// Raft's main loop, so neither condition can change during the append.
 func (rr *raftRunner) mayWriteLater() bool {
 	return rr.cluster.isLeader() && slices.ContainsFunc(rr.cluster.servers(),
 		func(s raft.Server) bool { return s.Suffrage == raft.Voter && string(s.ID) != rr.id })
 }
 
-// raftError turns Raft's words for lost leadership into ours.
+// raftError converts the errors by which hashicorp/raft reports lost leadership to
+// command.ErrNoLeader.
 func raftError(err error) error {
 	switch {
 	case err == nil:
@@ -90,14 +92,15 @@ func raftError(err error) error {
 	}
 }
 
-// abandonAfter is how long the end of Raft is waited for when its disk hangs.
+// abandonAfter is how long shutdownRaft waits for Raft to shut down while the disk hangs.
 const abandonAfter = 2 * time.Second
 
 func (rr *raftRunner) shutdownRaft() error {
 	f := rr.Shutdown()
 	rr.raftLog.Stop()
-	// A replication call held for an absent peer would keep Raft from ending;
-	// the leadership loop may just be about to hold them.
+	// A replication call that the transport holds for an unreachable peer would block the shutdown.
+	// The leadership loop may turn that holding on again at any time, so release the calls
+	// repeatedly.
 	done := make(chan error, 1)
 	go func() {
 		err := f.Error()
@@ -124,9 +127,10 @@ func (rr *raftRunner) stopRaft() error {
 	return rr.shutdownRaft()
 }
 
-// endWith has a future of Raft end with Raft. The library gives its futures a channel for that,
-// but sets it in few of them, and leaves some unanswered when it shuts down: who waits for one
-// would wait for ever, in a process that goes on. The field is exported, its type is not.
+// endWith makes a Raft future complete when ended is closed. hashicorp/raft leaves some futures
+// incomplete when it shuts down, so a goroutine that waits for one would leak. Its futures have a
+// ShutdownCh field for this purpose, but it sets the field in few of them. endWith uses reflection
+// because the field is exported but the types that have it are not.
 func endWith(f raft.Future, ended chan struct{}) {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
@@ -144,5 +148,6 @@ func endWith(f raft.Future, ended chan struct{}) {
 	}
 }
 
-// shutdownFields are the places of that channel: reflect.Type -> []int, empty where there is none.
+// shutdownFields caches the field index of ShutdownCh for each type of future. It maps a
+// reflect.Type to a []int, which is empty if the type has no such field.
 var shutdownFields sync.Map

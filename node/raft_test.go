@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// heldStore is a log store that lets Raft's main loop wait.
+// heldStore is a log store that blocks Raft's main loop in StoreLogs until open is closed.
 type heldStore struct {
 	*raft.InmemStore
 	reached, open chan struct{}
@@ -21,8 +21,8 @@ func (s heldStore) StoreLogs([]*raft.Log) error {
 	return errors.New("it was held")
 }
 
-// A future that Raft has not answered when it ended says so.
-func TestAFutureEndsWithRaft(t *testing.T) {
+// A future that is still incomplete when Raft shuts down returns raft.ErrRaftShutdown.
+func TestEndWith_CompletesFutureAtShutdown(t *testing.T) {
 	cfg := raft.DefaultConfig()
 	cfg.LocalID, cfg.Logger, cfg.BatchApplyCh = "n1", hclog.NewNullLogger(), true
 	log := heldStore{raft.NewInmemStore(), make(chan struct{}), make(chan struct{})}

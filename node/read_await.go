@@ -18,15 +18,16 @@ func (rd *reader) Await(ctx context.Context, p ReadIndex) error {
 	return rd.verifier.checkWithLeader(ctx, p.Leader)
 }
 
-// indexWait is one request's wait for an index. The writes of one entry, and the reads of one round, wait for
-// the same: the others join the first.
+// indexWait represents a request that is waiting for an index on a follower. All writes of one
+// entry, and all reads of one round, wait for the same index, so only the first polls and the
+// others wait for it to finish.
 type indexWait struct {
 	index, term uint64
 	leader      string
 	ended       chan struct{}
 }
 
-// reach is Await without the comparison.
+// awaitIndex is Await without the comparison with the leader's state.
 func (rd *reader) reach(ctx context.Context, p ReadIndex) error {
 	if p.Leader == rd.id {
 		return rd.state.WaitApplied(ctx, p.Index)
@@ -40,7 +41,7 @@ func (rd *reader) reach(ctx context.Context, p ReadIndex) error {
 			if !deadline.Wait(ctx, first.ended) {
 				return ctx.Err()
 			}
-			continue // the first may have given up
+			continue // the first request may have been canceled
 		}
 		if own := (&indexWait{p.Index, p.LeaderTerm, p.Leader, make(chan struct{})}); rd.indexWait.CompareAndSwap(first, own) {
 			defer close(own.ended)
@@ -50,7 +51,8 @@ func (rd *reader) reach(ctx context.Context, p ReadIndex) error {
 	}
 }
 
-// followTo waits for an index at a node that does not lead, and delivers the commit when the log has the entry.
+// awaitAsFollower waits for an index on a node that is not the leader. Once the log has the entry,
+// it tells Raft that the entry is committed. See [Node.Await].
 func (rd *reader) followTo(ctx context.Context, p ReadIndex) error {
 	delivered := uint64(0) // last index of the log at the last delivery
 	began := time.Now()
@@ -63,7 +65,7 @@ func (rd *reader) followTo(ctx context.Context, p ReadIndex) error {
 			delivered = last
 		}
 		if time.Since(began) > time.Second {
-			poll = 100 * time.Millisecond // a long catch-up: the log will bring the commit
+			poll = 100 * time.Millisecond // in a long catch-up, replication brings the commit
 		}
 		err := rd.waitApplied(ctx, p.Index, poll)
 		if err == nil || ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
@@ -75,20 +77,20 @@ func (rd *reader) followTo(ctx context.Context, p ReadIndex) error {
 	}
 }
 
-// waitApplied waits for the state to hold an index, no longer than limit.
+// waitApplied waits at most limit for the state to reach index.
 func (rd *reader) waitApplied(ctx context.Context, index uint64, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return rd.state.WaitApplied(ctx, index)
 }
 
-// catchUpWithLeader has this node apply what its new leader has committed, of which it would
-// otherwise learn with the next entry or commit interval only. Once the first entry of the
-// leader's term is applied here, it is known what became of writes handed to others.
+// catchUpWithLeader applies the entries that a new leader has committed, without waiting for the
+// next entry or commit interval. Applying the first entry of the new term settles the outcome of
+// the writes that were sent to earlier leaders.
 func (rd *reader) catchUpWithLeader() {
 	ctx, cancel := context.WithTimeout(rd.ctx, rd.cluster.remoteTimeout(rd.cfg.RoundTimeout, 3))
 	defer cancel()
 	if p, err := rd.ReadIndex(ctx, false); err == nil {
-		_ = rd.reach(ctx, p) // then the log brings it
+		_ = rd.reach(ctx, p) // on failure, replication brings the commit later
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-func TestWhoSharesAWaitForAnIndexEndsWithItsOwnContextOnly(t *testing.T) {
+func TestAwait_SharedWaitSurvivesOtherCancellations(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e, gate := c.heldUpLearner()
@@ -56,7 +56,7 @@ func TestWhoSharesAWaitForAnIndexEndsWithItsOwnContextOnly(t *testing.T) {
 	})
 }
 
-// notedCommits is a transport that notes in whose name commits are delivered.
+// notedCommits is a transport that records whether a commit is injected without a leader ID.
 type notedCommits struct {
 	node.Transport
 	ofNobody *atomic.Bool
@@ -69,8 +69,8 @@ func (n notedCommits) InjectCommit(leader string, term, index, indexTerm uint64)
 	n.Transport.InjectCommit(leader, term, index, indexTerm)
 }
 
-// Raft would take it for a leader's sign of life, and give up its campaign.
-func TestACandidateIsDeliveredNoCommit(t *testing.T) {
+// Raft would treat an injected commit as a message from a live leader, and abandon its campaign.
+func TestAwait_InjectsNoCommitIntoCandidate(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		var ofNobody atomic.Bool

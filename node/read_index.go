@@ -11,20 +11,21 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A leadership round asks the voters of the latest configuration, after the
-// read that needs it arrived, whether they are still in the leader's term. A
-// majority that is has granted no vote in a later one, so no other leader can
-// have acknowledged a write before the round began.
+// In a leadership round, the leader asks the voters of the latest configuration whether they are
+// still in its term. The round starts after the read that needs it has arrived. A majority that is
+// still in the term has granted no vote in a later one, so no other leader can have acknowledged a
+// write before the round started.
 //
-// Raft's own VerifyLeader is no substitute: it counts answers of non-voters
-// (hashicorp/raft v1.7.3, raft.go), so a leader cut off from the other voters
-// but not from a learner would verify itself.
+// Raft's VerifyLeader is no substitute, because it counts responses from non-voters (hashicorp/raft
+// v1.7.3, raft.go). A leader that is cut off from the other voters but not from a learner would
+// pass it.
 
-// leadershipProof is the outcome of a round.
+// leadershipProof is the result of a successful leadership round.
 type leadershipProof struct {
 	term  uint64
 	began Instant
-	// by are the voters that confirmed first, and allAsked is when a round last asked every voter.
+	// by lists the voters that confirmed first, and allAsked is when a round last asked every
+	// voter.
 	by       []string
 	allAsked Instant
 }
@@ -54,12 +55,12 @@ type reader struct {
 	lastProof     atomic.Pointer[leadershipProof] // nil while not leading
 	readAsks      flight[ReadIndex]
 	leaseAsks     flight[ReadIndex]
-	indexWait     atomic.Pointer[indexWait] // the last that reach has begun, until it ends
+	indexWait     atomic.Pointer[indexWait] // the latest wait in awaitIndex, or nil once it has ended
 }
 
-// proveLeadership returns the outcome of a round that began after it was called,
-// or, with lease, of one that began at most Config.Lease ago. It fails with
-// command.ErrNotLeader when leadership is not or no longer given.
+// proveLeadership returns the result of a leadership round that started after the call or, with
+// lease, at most Config.Lease before it. It returns command.ErrNotLeader if this node's leadership
+// is not confirmed.
 func (rd *reader) proveLeadership(ctx context.Context, lease bool) (leadershipProof, error) {
 	if lease {
 		if c := rd.lastProof.Load(); c != nil && c.term == rd.cluster.CurrentTerm() && c.began.Age(Now(rd.cfg.Clock)) <= rd.cfg.Lease {
@@ -69,7 +70,7 @@ func (rd *reader) proveLeadership(ctx context.Context, lease bool) (leadershipPr
 	return rd.rounds.do(ctx, rd.confirmRound)
 }
 
-// confirmRound runs one round.
+// confirmRound runs one leadership round.
 func (rd *reader) confirmRound() (leadershipProof, error) {
 	c := leadershipProof{began: Now(rd.cfg.Clock), term: rd.fsm.Term()}
 	if !rd.cluster.leads(c.term) {
@@ -95,14 +96,16 @@ var (
 	errOlderTerm = errors.New("voter has not reached this term")
 )
 
-// Rounds that follow each other closely ask only the voters that were quickest, which halves their
-// messages. The others are asked when one of those fails or takes hedgeAfter, and every askAllEvery.
+// Rounds in quick succession ask only the voters that responded first last time, which halves the
+// number of messages. The other voters are asked as well if one of those fails or takes longer than
+// hedgeAfter, and at least every askAllEvery.
 const (
 	hedgeAfter  = 5 * time.Millisecond
 	askAllEvery = 20 * time.Millisecond
 )
 
-// gatherTerms returns once so many of the voters have confirmed the term of c.
+// gatherTerms blocks until need of the voters have confirmed c.term, and records them in c. It
+// returns command.ErrNotLeader if too many fail or if one is in a later term.
 func (rd *reader) gatherTerms(ctx context.Context, c *leadershipProof, voters []string, need int) error {
 	type answer struct {
 		from string
@@ -157,8 +160,8 @@ func (rd *reader) gatherTerms(ctx context.Context, c *leadershipProof, voters []
 	return nil
 }
 
-// askTerm asks one voter for its term. It returns nil when the voter is the one
-// meant, of this cluster and epoch, and in the same term.
+// askTerm asks a voter for its term. It returns nil if the response comes from the intended voter,
+// in this cluster and epoch, and has the given term.
 func (rd *reader) askTerm(ctx context.Context, id string, term uint64) error {
 	answer, err := rd.transport.Ask(ctx, id, methodTerm, nil)
 	if err != nil {
@@ -197,13 +200,13 @@ func decodeTerm(b []byte) (term uint64, tail string, err error) {
 	return binary.BigEndian.Uint64(b), string(b[8:]), nil
 }
 
-// ReadIndex is an index a read has to wait for.
+// ReadIndex is the position in the log that a node must have applied before it serves a read.
 type ReadIndex struct {
 	Index      uint64 // the leader's commit index
-	LeaderTerm uint64 // of the leader, and of the entry at Index
-	Leader     string // id
-	// AsOf is a moment on this node's clock: once Index is applied here, the
-	// state holds every write acknowledged before it.
+	LeaderTerm uint64 // the leader's term, which is also the term of the entry at Index
+	Leader     string // the leader's ID
+	// AsOf is a time on this node's clock. Once Index is applied here, the state has every write
+	// that was acknowledged before that time.
 	AsOf Instant
 }
 
@@ -224,21 +227,21 @@ func (rd *reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) 
 	return p, err
 }
 
-// localIndex is ReadIndex on the leader.
+// localIndex implements ReadIndex on the leader.
 func (rd *reader) localIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 	p := ReadIndex{Leader: rd.id, AsOf: Now(rd.cfg.Clock)}
 	term := rd.fsm.Term()
 	if !rd.cluster.leads(term) {
 		return ReadIndex{}, command.ErrNotLeader.With("the term's first entry is not applied yet")
 	}
-	// The commit index, not what is applied here: a follower may have applied a
-	// commit that this node's state machine is still at work on, and have
-	// answered a read with it; a later read must not see less. No follower
-	// knows of a commit before the leader, so this index covers them all.
+	// Use the commit index, not the applied index. A follower may already have applied an entry
+	// that this node's state machine is still working on, and served a read from it, and a later
+	// read must not see older data. No follower learns of a commit before the leader does, so the
+	// commit index covers all followers.
 	//
-	// It is the index of an entry that the state machine sees, and of this
-	// term: the term's first command has been applied, and behind it come only
-	// commands and configurations. Nothing in Holdfast calls raft.Barrier.
+	// The entry at this index belongs to this term and reaches the state machine, so waiting for it
+	// cannot hang. The term's first command has been applied, and only commands and configurations
+	// follow it, because Holdfast never calls raft.Barrier.
 	p.Index = rd.cluster.CommitIndex()
 	c, err := rd.proveLeadership(ctx, lease)
 	if err != nil {
@@ -254,15 +257,16 @@ func (rd *reader) localIndex(ctx context.Context, lease bool) (ReadIndex, error)
 	return p, nil
 }
 
-// remoteReadIndex asks for all callers who share it, and so is detached from each.
+// remoteReadIndex requests the read index from the leader. Several callers share the request, so it
+// uses the node's context instead of any caller's.
 func (rd *reader) remoteReadIndex(method uint8) (ReadIndex, error) {
 	rd.indexRequests.Add(1)
 	p, _, err := rd.remoteIndex(rd.ctx, method, nil)
 	return p, err
 }
 
-// remoteIndex is one request to the leader; rest is what the answer says beyond
-// the point.
+// remoteIndex sends one read index request to the leader. rest holds any bytes of the response that
+// follow the read index.
 func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error) {
 	ctx, cancel := context.WithTimeout(parent, rd.cluster.remoteTimeout(rd.cfg.RoundTimeout, 2))
 	defer cancel()
@@ -284,19 +288,21 @@ func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) 
 		if method == methodReadIndex {
 			return ReadIndex{}, nil, rd.fence.checkAhead(had, p)
 		}
-		// With lease, one may answer that another has just replaced.
+		// This node is ahead of the index. With a lease, the response may have come from a leader
+		// that was just replaced, so ask again without one.
 		p, _, err = rd.remoteIndex(parent, methodReadIndex, nil)
 		return p, rest, err
 	}
 	p.Leader = leader
-	// The round began `age` before the leader answered, and it answered after
-	// the request was sent: counted from there, AsOf is early, never late.
+	// The round started at most age before the leader responded, and the leader responded after the
+	// request was sent. Subtracting age from the send time can therefore make AsOf too early, but
+	// never too late.
 	p.AsOf = sent.Before(age)
 	return p, rest, nil
 }
 
-// answerIndex serves methodReadIndex and methodLeaseIndex on the leader. Who asks waits
-// for what it lacks up to there.
+// answerIndex serves methodReadIndex and methodLeaseIndex on the leader. The caller is about to
+// wait for the index, so any entries that are being batched for it are sent immediately.
 func (rd *reader) answerIndex(ctx context.Context, from string, lease bool) ([]byte, error) {
 	rd.transport.Hurry(from)
 	arrived := Now(rd.cfg.Clock)

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// askedVoters counts questions for terms, and lets those to some voters go unanswered.
+// askedVoters is a transport that counts methodTerm requests, and never returns a response from the
+// voters in silent.
 type askedVoters struct {
 	node.Transport
 	asked  *atomic.Int64
@@ -28,7 +29,7 @@ func (a askedVoters) Ask(ctx context.Context, to string, method uint8, req []byt
 	return a.Transport.Ask(ctx, to, method, req)
 }
 
-func TestCloseRoundsAskAMajorityAndWaitForNoSilentVoter(t *testing.T) {
+func TestReadIndex_AsksOnlyAMajorityAndHedgesSilentVoters(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		voters := c.firstVoters()

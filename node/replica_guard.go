@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
-// stateMachine is the state machine as Raft drives it: it holds still while the state
-// is exchanged, and waits for what is damaged to be mended.
+// stateMachine wraps the state machine for Raft. It blocks while the state is being replaced, and
+// while a corrupt record that an entry needs is being repaired.
 type stateMachine struct {
 	FSM
 	guard *stateGuard
@@ -28,8 +28,8 @@ type stateMachine struct {
 
 func (m stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies entries. Raft hands each over once, so when a record that a
-// decision needs is damaged they wait here until the node has had it mended.
+// ApplyBatch applies entries once they are on this node's disk. Raft delivers each entry only once,
+// so if an entry needs a corrupt record, ApplyBatch retries until the record has been repaired.
 func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 	if !m.guard.raftLog.WaitDurable(l[len(l)-1].Index, nil) {
 		return slices.Repeat([]any{error(command.ErrStopping)}, len(l))
@@ -55,7 +55,7 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 	}
 }
 
-// How often entries that met damage are tried again.
+// These constants bound the delay between attempts to apply entries that need a corrupt record.
 const (
 	applyRetryDelay    = 5 * time.Millisecond
 	applyMaxRetryDelay = 200 * time.Millisecond
@@ -67,15 +67,15 @@ func (m stateMachine) Restore(r io.ReadCloser) error {
 	err := m.FSM.Restore(r)
 	m.guard.stateReplaced()
 	if err == nil && m.guard.cutsLog.Load() {
-		// Raft drops its log, but goes on taking the last entry of it for its end, and
-		// refuses all that follows the copy.
+		// Raft deletes its log, but still treats the deleted last entry as the end of the log, and
+		// rejects all entries that follow the snapshot. Only a restart resets that.
 		m.guard.Restart("a copy has taken the place of entries that were never committed")
 	}
 	return err
 }
 
-// snapshots is the snapshot store as Raft uses it: a snapshot says what the state
-// holds, and must not say it of a state that is being exchanged.
+// snapshots wraps the snapshot store for Raft. A Raft snapshot describes the contents of the state,
+// so the wrapper keeps it from being completed while the state is being replaced.
 type snapshots struct {
 	raft.SnapshotStore
 	guard *stateGuard
@@ -95,10 +95,11 @@ type snapshotSink struct {
 	index uint64
 }
 
-// Write implements raft.SnapshotSink, for a snapshot that a leader sends. A request may come
-// late, by a connection that the leader has given up and gone on without. Raft would take its
-// log back to that, and drop entries that this node has acknowledged since. The transport tells
-// the leader that all of it is here.
+// Write implements raft.SnapshotSink for a snapshot that a leader sends. It rejects a snapshot that
+// is not ahead of this node's commit index. Such a request can arrive late, over a connection that
+// the leader has abandoned. Raft would reset its log to the snapshot, and lose entries that this
+// node has acknowledged since. The transport turns the error into a successful response, because
+// this node has all of the snapshot's data.
 func (s snapshotSink) Write(b []byte) (int, error) {
 	if committed := s.guard.cluster.CommitIndex(); s.index <= committed {
 		return 0, fmt.Errorf("%w: the copy ends with entry %d, and %d is committed here", raft.ErrNothingNewToSnapshot, s.index, committed)
@@ -128,12 +129,12 @@ type stateGuard struct {
 	// stateJumped is called when the state has reached index without applying each entry.
 	stateJumped func(index uint64)
 
-	// stateMu is held while the state is exchanged under Raft, and shared by who
-	// hands it entries, opens a view or says what it holds.
+	// stateMu is locked exclusively while the state is replaced under a running Raft instance. It
+	// is read-locked to apply entries, to open a view, and to complete a Raft snapshot.
 	stateMu stateLock
-	// cutsLog: the copy that the leader sends ends before this node's log does.
+	// cutsLog is true if the snapshot that the leader is sending ends before this node's log does.
 	cutsLog atomic.Bool
-	// repairAwaited: entries wait until what they need of the state is mended.
+	// repairAwaited is true while entries are waiting for a corrupt record to be repaired.
 	repairAwaited atomic.Bool
 }
 
@@ -178,7 +179,7 @@ func (sg *stateGuard) Archive(ctx context.Context, begin func(revision uint64) i
 	return sg.state.Archive(ctx, begin)
 }
 
-// stateError is why this node's contents must not be read, nil when they may.
+// stateError returns the reason why this node's state must not be read, or nil.
 func (sg *stateGuard) stateError() error {
 	if err := sg.fence.fencedOff(); errors.Is(err, command.ErrAhead) {
 		return err
@@ -189,11 +190,11 @@ func (sg *stateGuard) stateError() error {
 	return nil
 }
 
-// stateLock is a lock like sync.RWMutex. Who waits for it waits for a channel: in virtual
-// time, a goroutine that waits for a mutex would have time stand still.
+// stateLock is like sync.RWMutex, but blocks on a channel. In tests that use testing/synctest, a
+// goroutine that is blocked on a mutex would keep virtual time from advancing.
 type stateLock struct{ shares *semaphore.Weighted }
 
-// An Acquire whose context does not end cannot fail.
+// Lock locks l exclusively. Acquire cannot fail, because its context is never canceled.
 func (l stateLock) Lock() { _ = l.shares.Acquire(context.Background(), math.MaxInt64) }
 
 func (l stateLock) Unlock() { l.shares.Release(math.MaxInt64) }

@@ -9,11 +9,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A learner can be paused: it takes nothing from the leader any more, neither
-// entries nor copies, and goes on serving what it has. The transport answers the
-// leader so, which holds what it has for this member, without failures that Raft
-// would count and log. Being paused is part of the node's identity, so it outlasts
-// restarts.
+// A paused learner accepts neither entries nor state transfers from the leader, and keeps serving
+// the data that it has. The transport tells the leader that the learner is paused, and the leader
+// then holds back its messages instead of failing them, because Raft would count and log the
+// failures. The paused flag is stored in the node's identity, so it survives restarts.
 
 // pauser pauses and resumes replication to this node.
 type pauser struct {
@@ -25,20 +24,20 @@ type pauser struct {
 	on atomic.Bool
 
 	mu      sync.Mutex
-	syncCtx context.Context // guarded by mu; ends with the node and when it is paused
+	syncCtx context.Context // guarded by mu; see syncing
 	end     context.CancelFunc
 }
 
 // Paused implements [Node.Paused].
 func (ps *pauser) Paused() bool { return ps.on.Load() && ps.mayPause() == nil }
 
-// mayPause is why this node cannot be paused, nil when it can.
+// mayPause returns the reason why this node cannot be paused, or nil.
 func (ps *pauser) mayPause() error {
 	if ps.cfg.Self.Role != command.RoleLearner {
 		return command.ErrNotLearner.With("%s was started as a %s", ps.cfg.Self.Name, ps.cfg.Self.Role)
 	}
 	if !ps.cluster.running() {
-		return nil // as the node starts: a learner does not vote
+		return nil // during startup, rely on the configured role
 	}
 	if ps.cluster.isVoter() {
 		return command.ErrNotLearner.With("%s votes", ps.cfg.Self.Name)
@@ -46,7 +45,7 @@ func (ps *pauser) mayPause() error {
 	return nil
 }
 
-// initPause takes up what was when the process ended.
+// initPause restores the paused flag that the previous run stored.
 func (ps *pauser) initPause() {
 	ps.syncCtx, ps.end = context.WithCancel(ps.ctx)
 	if ps.mayPause() == nil && ps.identity.Paused() {
@@ -89,12 +88,12 @@ func (ps *pauser) setPaused(paused bool) error {
 		ps.syncCtx, ps.end = context.WithCancel(ps.ctx)
 		ps.log.Info("this copy is resumed")
 	}
-	ps.cluster.notify() // who waits for the leader learns that there is nothing to wait for
+	ps.cluster.notify() // so that requests that wait for a leader fail now
 	return nil
 }
 
-// syncing gives a context that ends with the node and when it is paused;
-// command.ErrPaused when it is.
+// syncing returns a context that is canceled when the node is paused or stops. It returns
+// command.ErrPaused if the node is already paused.
 func (ps *pauser) syncing() (context.Context, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// sees waits until the leader's row of a learner is as ok wants it.
+// sees waits until the leader's status for the only learner satisfies ok, and returns that status.
 func (c *cluster) sees(learner *memberProgress, what string, ok func(command.Replica) bool) (r command.Replica) {
 	c.t.Helper()
 	eventually(c.t, what, func() bool {
@@ -27,7 +27,7 @@ func (c *cluster) sees(learner *memberProgress, what string, ok func(command.Rep
 	return r
 }
 
-// showsItself is a member's own line in what it shows of the sites.
+// showsItself returns the member's own entry in the result of its Sites method.
 func (m *memberProgress) showsItself() (self command.Server) {
 	m.t.Helper()
 	sites, _, err := m.n.Load().Sites(m.t.Context())
@@ -44,7 +44,7 @@ func (m *memberProgress) showsItself() (self command.Server) {
 	return self
 }
 
-func TestALagThatIsNotKnownIsNotNone(t *testing.T) {
+func TestSites_DistinguishesUnknownLagFromZero(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
@@ -54,7 +54,8 @@ func TestALagThatIsNotKnownIsNotNone(t *testing.T) {
 		if err := e.n.Load().Pause(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		// It asks nobody now, so it knows of no lag, its own included.
+		// A paused learner does not contact the leader, so it knows no member's lag, not even its
+		// own.
 		sites, _, err := e.n.Load().Sites(t.Context())
 		if err != nil || len(sites) != 2 {
 			t.Fatalf("%+v, %v", sites, err)
@@ -86,7 +87,7 @@ func TestALagThatIsNotKnownIsNotNone(t *testing.T) {
 	})
 }
 
-func TestAPausedLearnerServesWhatItHasAndDisturbsNobody(t *testing.T) {
+func TestPause_ServesLocalDataWithoutDisturbingCluster(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
@@ -180,20 +181,21 @@ func TestAPausedLearnerServesWhatItHasAndDisturbsNobody(t *testing.T) {
 	})
 }
 
-// TestAPausedLearnerIsGivenNoCopyUntilItIsResumed, neither by the leader nor at its
-// start, and takes what changed then.
-func TestAPausedLearnerIsGivenNoCopyUntilItIsResumed(t *testing.T) {
+// A paused learner gets no state transfer, either from the leader or at startup. After it is
+// resumed, it gets a delta.
+func TestPause_BlocksStateTransferUntilResume(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
 		e := c.add("e1", "east", command.RoleLearner)
-		for _, o := range c.members { // raft-wal goes on reading what it has dropped
+		for _, o := range c.members { // raft-wal can still read deleted entries
 			o.stop()
 			o.logStore = raftlog.Bolt
 			o.start()
 		}
 		c.write("k", "before")
 		c.level()
-		if v, err := e.read("k", command.ReadOptions{Mode: command.ReadConsistent}); err != nil || v != "before" { // now it knows, too
+		// The read also ensures that the learner knows that it is caught up.
+		if v, err := e.read("k", command.ReadOptions{Mode: command.ReadConsistent}); err != nil || v != "before" {
 			t.Fatalf("%q, %v", v, err)
 		}
 		if err := e.n.Load().Pause(t.Context()); err != nil {
@@ -231,8 +233,8 @@ func TestAPausedLearnerIsGivenNoCopyUntilItIsResumed(t *testing.T) {
 	})
 }
 
-// TestAPausedCopyIsNotPausedAsAVoter: whoever is started as one takes part.
-func TestAPausedCopyIsNotPausedAsAVoter(t *testing.T) {
+// A paused learner that is restarted as a voter must take part in the cluster.
+func TestPause_IsIgnoredAfterRestartAsVoter(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.add("n4", "home", command.RoleLearner)

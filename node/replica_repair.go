@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	repairRetryDelay    = time.Second // before the second try, doubled for each further one
+	repairRetryDelay    = time.Second // doubles after each failed attempt
 	repairMaxRetryDelay = 30 * time.Second
-	// rangeTries is how often a copy of what is damaged is tried before a full one.
+	// rangeTries is the number of attempts to fetch only the corrupt ranges before falling back to
+	// a full state transfer.
 	rangeTries = 3
-	// yieldTimeout bounds how long a leader that must replace its contents tries to
-	// hand over.
+	// yieldTimeout is how long a leader whose state must be replaced tries to transfer leadership.
 	yieldTimeout = 5 * time.Second
 )
 
@@ -40,11 +40,11 @@ type repairer struct {
 		repairFailed(err error) bool
 	}
 
-	repairNeeded chan struct{} // tells healing of a difference
+	repairNeeded chan struct{} // wakes run; see requestRepair
 }
 
-// run replaces contents that are damaged or differ from the leader's by those
-// of another member.
+// run repairs the state whenever it is found to be corrupt or to differ from the leader's. It
+// returns when the node stops.
 func (rp *repairer) run() {
 	for { // the first pass repairs corruption that was found before Start
 		backoff := retry.Backoff{Min: repairRetryDelay, Max: repairMaxRetryDelay}
@@ -68,8 +68,8 @@ func (rp *repairer) run() {
 	}
 }
 
-// repair does what there is to do. With full it replaces damaged contents as a
-// whole.
+// repair makes one attempt at whichever repair is needed. If full is set, a corrupt state is
+// replaced entirely.
 func (rp *repairer) repair(ctx context.Context, full bool) error {
 	switch d := rp.verifier.currentDivergence(); {
 	case d != nil:
@@ -83,13 +83,13 @@ func (rp *repairer) repair(ctx context.Context, full bool) error {
 	return nil
 }
 
-// repairDivergence replaces this node's contents by the leader's, once it is settled
-// whose are right.
+// repairDivergence replaces this node's state with the leader's, once a majority of the voters
+// agrees with the leader. If this node is the leader, it transfers leadership instead.
 func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 	if rp.cluster.isLeader() {
 		err := rp.handover.yieldLeadership(ctx)
 		if err == nil && rp.cluster.isLeader() {
-			rp.verifier.clearDivergence(d) // the only voter there is: its contents are the cluster's
+			rp.verifier.clearDivergence(d) // it is the only voter, so its state is authoritative
 		}
 		return err
 	}
@@ -107,7 +107,7 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 		}
 	}
 	if !d.settled.Load() {
-		return nil // the next probe brings a verdict
+		return nil // the next probe brings a new comparison
 	}
 	rp.log.Warn("replacing contents that differ from the leader's", "from-revision", d.first.Load(), "leader", leader)
 	if err := rp.transfers.replaceState(ctx, leader); err != nil {
@@ -117,14 +117,15 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 	return nil
 }
 
-// repairCorruption takes what is damaged from other members, or everything when that
-// does not help: at once when one has answered and none of those within reach had it.
+// repairCorruption fetches the corrupt ranges from other members. It replaces the whole state
+// instead if full is set, or if a member responded but none of the reachable members had the
+// ranges.
 func (rp *repairer) repairCorruption(ctx context.Context, full bool) error {
 	var problem error = errors.New("there is no other member")
 	if !full {
 		for _, from := range rp.cluster.sources() {
 			if full && !rp.transport.Link(from).Connected {
-				continue // a site that is cut off would only take time
+				continue // do not wait for a site that is cut off
 			}
 			problem = rp.transfers.fetchMissing(ctx, from)
 			if problem == nil && len(rp.state.Damaged()) == 0 {
@@ -136,7 +137,7 @@ func (rp *repairer) repairCorruption(ctx context.Context, full bool) error {
 	if !full {
 		return problem
 	}
-	// The contents of a leader are exchanged only when nobody else can lead.
+	// Replace a leader's state only if no other voter can lead.
 	if err := rp.handover.yieldLeadership(ctx); err != nil {
 		return err
 	}
@@ -149,7 +150,7 @@ func (rp *repairer) repairCorruption(ctx context.Context, full bool) error {
 	return problem
 }
 
-// requestRepair makes the healing loop look.
+// requestRepair wakes run, which checks whether a repair is needed.
 func (rp *repairer) requestRepair() {
 	select {
 	case rp.repairNeeded <- struct{}{}:

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// forgetfulFSM applies one write as if it had said something else, as a bug or a
-// bad processor might.
+// faultyFSM replaces the bytes said with heard in every command that it applies, to simulate a bug
+// or a faulty CPU.
 type forgetfulFSM struct {
 	node.FSM
 	said, heard []byte
@@ -39,7 +39,7 @@ func (f *forgetfulFSM) ApplyBatch(logs []*raft.Log) []any {
 	return f.FSM.ApplyBatch(logs)
 }
 
-// slowCopies holds copies up until the gate opens.
+// slowTransfers is a transport that blocks state transfers until the gate is open.
 type slowCopies struct {
 	node.Transport
 	gate *gate
@@ -50,7 +50,8 @@ func (s slowCopies) FetchCopy(ctx context.Context, to string, req []byte) (io.Re
 	return s.Transport.FetchCopy(ctx, to, req)
 }
 
-// lateCopies are complete only when the state has gone on.
+// lateTransfers is a state that completes a state transfer only after it has applied ten more
+// entries.
 type lateCopies struct{ node.State }
 
 func (s lateCopies) ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error) {
@@ -61,8 +62,8 @@ func (s lateCopies) ReceiveCopy(ctx context.Context, r io.Reader) (command.Catch
 	return c, err
 }
 
-// mishearing makes a member take the value "right" for "wrong", once it is asked
-// to, and hold its repair up.
+// injectDivergence makes the member, from its next start, apply the value "right" as "wrong".
+// Closing the returned gate blocks its repair.
 func (m *memberProgress) mishearing() (repair *gate) {
 	m.wrapFSM = func(f node.FSM) node.FSM {
 		return &forgetfulFSM{FSM: f, said: []byte("right"), heard: []byte("wrong")}
@@ -76,7 +77,7 @@ func (m *memberProgress) mishearing() (repair *gate) {
 
 func (m *memberProgress) hears() { m.wrapFSM, m.wrapState, m.wrapTransport = nil, nil, nil }
 
-func TestAMemberThatDivergedAnswersNothingAndRepairsItself(t *testing.T) {
+func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, nil)
 	learner := c.add("e1", "east", command.RoleLearner)
@@ -117,8 +118,8 @@ func TestAMemberThatDivergedAnswersNothingAndRepairsItself(t *testing.T) {
 				t.Error("it calls itself ready")
 			}
 
-			// Writes go on while it is repaired, and what they change comes after the
-			// copy.
+			// Writes continue during the repair, so some of them must be applied on top of the
+			// state transfer.
 			ctx, cancel := context.WithCancel(t.Context())
 			var wg sync.WaitGroup
 			for w := range 4 {
@@ -147,9 +148,9 @@ func TestAMemberThatDivergedAnswersNothingAndRepairsItself(t *testing.T) {
 	}
 }
 
-// The leader is believed only with a majority on its side: one that has it wrong
-// must not spread it.
-func TestALeaderThatDivergedHandsOverAndIsRepairedByTheOthers(t *testing.T) {
+// A leader with a wrong state must not spread it, so members trust the leader only if a majority
+// agrees with it.
+func TestDivergence_LeaderStepsDownAndIsRepaired(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		former := c.leader()
@@ -192,16 +193,16 @@ func TestALeaderThatDivergedHandsOverAndIsRepairedByTheOthers(t *testing.T) {
 	})
 }
 
-// sickState is a state of which a part is damaged until a copy has brought it: one
-// of the part alone, or only a full one.
+// corruptState is a state that reports a corrupt range until a state transfer repairs it. If
+// stubborn is set, only a full transfer does.
 type sickState struct {
 	node.State
 	found    chan struct{}
 	stubborn bool
-	dropped  bool // the others keep no more what is damaged
+	dropped  bool // the other members no longer have the corrupt range
 	bad      atomic.Bool
-	copies   atomic.Int64 // taken, of the damaged part
-	swapped  func()       // called when a full copy takes its place
+	copies   atomic.Int64 // number of partial transfers received
+	swapped  func()       // called when a full transfer is installed
 }
 
 func (s *sickState) Damaged() []command.Damage {
@@ -236,13 +237,14 @@ func (s *sickState) SwapCopy(force bool) error {
 	return err
 }
 
-// falls makes what the state holds bad, while copies are held up.
+// corrupt marks the state as corrupt, and notifies the node.
 func (s *sickState) falls() {
 	s.bad.Store(true)
 	s.found <- struct{}{}
 }
 
-// sickCluster is three voters that take part with states that can fall sick.
+// corruptibleCluster starts three voters whose states can be marked as corrupt. The returned gate
+// blocks their state transfers.
 func sickCluster(t *testing.T, stubborn bool) (*cluster, map[*memberProgress]*sickState, *gate) {
 	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	states := map[*memberProgress]*sickState{}
@@ -263,7 +265,7 @@ func sickCluster(t *testing.T, stubborn bool) (*cluster, map[*memberProgress]*si
 	return c, states, repair
 }
 
-func TestADamagedMemberServesTheRestAndTakesWhatItLacksFromAnother(t *testing.T) {
+func TestRepair_FetchesCorruptRangeWhileServingReads(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, states, repair := sickCluster(t, false)
 		c.write("a", "1")
@@ -286,7 +288,7 @@ func TestADamagedMemberServesTheRestAndTakesWhatItLacksFromAnother(t *testing.T)
 	})
 }
 
-func TestWhatNoPartialCopyRepairsIsTakenWholeAndNotByTheLeader(t *testing.T) {
+func TestRepair_StepsDownBeforeFullTransfer(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, states, _ := sickCluster(t, true)
 		c.write("a", "1")
@@ -312,7 +314,7 @@ func TestWhatNoPartialCopyRepairsIsTakenWholeAndNotByTheLeader(t *testing.T) {
 	})
 }
 
-func TestWhatNobodyKeepsAnyMoreIsTakenWholeAtOnce(t *testing.T) {
+func TestRepair_UsesFullTransferAtOnceIfNoPeerHasRange(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, states, _ := sickCluster(t, false)
 		c.write("a", "1")
@@ -352,7 +354,7 @@ func TestWhatNobodyKeepsAnyMoreIsTakenWholeAtOnce(t *testing.T) {
 	})
 }
 
-// needsAll applies nothing while the state is damaged.
+// needsAll is a state machine that applies nothing while the state is corrupt.
 type needsAll struct {
 	node.FSM
 	state *sickState
@@ -365,7 +367,7 @@ func (f needsAll) ApplyBatch(logs []*raft.Log) []any {
 	return f.FSM.ApplyBatch(logs)
 }
 
-func TestAStartTakesWholeWhatNobodyKeepsAnyMore(t *testing.T) {
+func TestNew_UsesFullTransferIfNoPeerHasRange(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, states, _ := sickCluster(t, false)
 		c.write("a", "1")
@@ -377,7 +379,7 @@ func TestAStartTakesWholeWhatNobodyKeepsAnyMore(t *testing.T) {
 		c.write("a", "2")
 		c.level()
 		m.stop()
-		putBack() // its log leads on from there
+		putBack() // the member must now replay its log
 		s := states[m]
 		s.dropped = true
 		s.bad.Store(true)
@@ -394,7 +396,7 @@ func TestAStartTakesWholeWhatNobodyKeepsAnyMore(t *testing.T) {
 	})
 }
 
-func TestTheLeaderKeepsNoMoreHistoryThanItIsTold(t *testing.T) {
+func TestCompactor_EnforcesHistoryRetention(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		const keep = 50
 		c := newCluster(t, func(cfg *node.Config) {
@@ -427,7 +429,7 @@ func TestTheLeaderKeepsNoMoreHistoryThanItIsTold(t *testing.T) {
 	})
 }
 
-func TestAtItsLimitTheLeaderRefusesPutsAndNothingElse(t *testing.T) {
+func TestMaxData_RejectsOnlyNewPuts(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		const limit = 100 << 10
 		c := newCluster(t, func(cfg *node.Config) { cfg.MaxData = limit })
@@ -451,7 +453,7 @@ func TestAtItsLimitTheLeaderRefusesPutsAndNothingElse(t *testing.T) {
 			if _, err := m.n.Load().Propose(t.Context(), &command.PutMany{KVs: []command.KV{{Key: "k0"}}}); !errors.Is(err, command.ErrDataFull) {
 				t.Errorf("a put of many, through %s: %v", name, err)
 			}
-			// Who repeats a write that has happened is owed its result.
+			// A repeat of a write that has already been applied must get its original result.
 			if again, err := m.n.Load().Propose(t.Context(), once); err != nil || again.Revision != first.Revision {
 				t.Errorf("a repeat, through %s: %+v, %v; first %+v", name, again, err, first)
 			}
@@ -470,7 +472,7 @@ func TestAtItsLimitTheLeaderRefusesPutsAndNothingElse(t *testing.T) {
 	})
 }
 
-// setAside makes the member start without its state, which was damaged.
+// setAside moves the stopped member's state file away, as is done with a corrupt file.
 func (m *memberProgress) setAside() {
 	m.t.Helper()
 	d, err := store.OpenDir(m.dir, m.id, nil)
@@ -485,12 +487,12 @@ func (m *memberProgress) setAside() {
 	}
 }
 
-func TestAMemberWhoseStateWasDamagedTakesItsLogAndACopy(t *testing.T) {
+func TestNew_RecoversLostStateFromTransferAndLog(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
 		for _, m := range c.members {
 			m.stop()
-			m.logStore = raftlog.Bolt // it drops entries for good
+			m.logStore = raftlog.Bolt // deleted entries become unreadable immediately
 			m.start()
 		}
 		for i := range 600 {
@@ -516,7 +518,7 @@ func TestAMemberWhoseStateWasDamagedTakesItsLogAndACopy(t *testing.T) {
 	})
 }
 
-func TestAStateThatWasDamagedIsMadeAgainFromALogThatHoldsEverything(t *testing.T) {
+func TestNew_RebuildsLostStateFromCompleteLog(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		m := c.prepare("n1", "home", command.RoleVoter, nil)
@@ -537,9 +539,9 @@ func TestAStateThatWasDamagedIsMadeAgainFromALogThatHoldsEverything(t *testing.T
 	})
 }
 
-// A log that ends below what the state held has forgotten what was acknowledged, whether
-// the state is lost altogether or is only one of an earlier moment.
-func TestAMemberWhoseLogEndsBelowWhatItHeldIsRefused(t *testing.T) {
+// A log that ends before the last applied entry has lost acknowledged entries. That is true whether
+// the state is missing or merely older.
+func TestNew_RejectsLogThatEndsBeforeCommitMarker(t *testing.T) {
 	for _, lost := range []string{"the state, and the end of the log", "the end of the log"} {
 		t.Run(lost, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {

@@ -11,33 +11,33 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Equal revisions with different lineages mean different contents, which must
-// never be and is found at the next freshness probe: the report names revision
-// and lineage of one moment, the leader looks up its own lineage at that
-// revision, and its answer carries the verdict. From then on the member answers
-// no read, not even a stale one, until a full copy has replaced its contents.
+// Two nodes with the same revision but different lineages have different data. That should never
+// happen, and is detected at the next freshness probe. The member reports its revision and lineage,
+// the leader looks up its own lineage at that revision, and the response carries the result. A
+// member whose state differs serves no reads, not even stale ones, until a full state transfer has
+// replaced its state.
 //
-// That the leader is the one who is right is only likely. So it says so only
-// with a majority of the voters on its side; and a leader that a majority differs
-// from hands over, and is then judged like everybody else.
+// The leader is only likely to be right, not certain. So it declares a member wrong only if a
+// majority of the voters agrees with the leader. A leader that differs from a majority transfers
+// leadership, and is then checked like any other member.
 
-// comparison is what a leader says of a member's contents.
+// comparison is the result of the leader's comparison of a member's state with its own.
 type comparison uint8
 
 const (
-	unknown  comparison = iota // the leader's history does not reach there, or not yet
-	equal                      // the same as the leader's
-	differs                    // not the same as those of the leader and of most voters
-	disputed                   // not the same as the leader's, and the voters have not decided
+	unknown  comparison = iota // the leader's history does not include the revision
+	equal                      // same as the leader's
+	differs                    // differs from the leader's and from a majority of the voters
+	disputed                   // differs from the leader's, but no majority agrees with the leader yet
 )
 
-// divergence is what a node knows of the difference between its contents and the
-// leader's.
+// divergence describes a known difference between this node's state and the leader's.
 type divergence struct {
-	first atomic.Uint64 // the first such revision, as far as it is known
-	// settled: most voters agree with the leader, so these contents are wrong.
+	first atomic.Uint64 // the earliest revision that is known to differ
+	// settled is true if a majority of the voters agrees with the leader, so this node's state is
+	// wrong.
 	settled atomic.Bool
-	located bool // first has been narrowed down; used by the healing loop only
+	located bool // findFirst has run; used only by the repairer
 }
 
 // verifier compares the state of the members with the leader's.
@@ -51,19 +51,18 @@ type verifier struct {
 	shortcuts interface{ seekShortcut(id string, r Report) }
 	disk      interface{ transferRescues(r Report) bool }
 
-	// diverged is what is known of a difference to the leader's contents, nil
-	// while there is none.
+	// diverged is the known difference from the leader's state, or nil.
 	diverged atomic.Pointer[divergence]
-	// voterStarts counts the starts of voters that this node has met, from 1 on, and
-	// verifiedAt is what it was when the contents were last seen to be the leader's: see vouch.
+	// voterStarts counts the voter starts that this node has seen, beginning at 1. verifiedAt is
+	// the value that it had when this node's state last matched the leader's. See checkWithLeader.
 	voterStarts, verifiedAt atomic.Uint64
 }
 
-// checkWithLeader returns once the leader was seen to hold the same contents as this copy. The disks of
-// the voters may have been put back while they were down, and have come further since than
-// this copy is: its log goes on from theirs then, but not its state. So one comparison is due
-// after each start of a voter, and of this node, before it answers for the present. Voters
-// judge each other's disks themselves (Check).
+// checkWithLeader verifies that a non-voter's state matches the leader's before the node serves
+// current data. The voters' disks may have been rolled back while they were down, and the voters
+// may since have advanced past this node. Replication could then continue on top of a different
+// state. One comparison is therefore needed after each start of a voter or of this node. Voters
+// skip it, because they check each other's disks in [Node.Check].
 func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
 	starts := vf.voterStarts.Load()
 	if vf.verifiedAt.Load() == starts || leader == vf.id {
@@ -83,12 +82,12 @@ func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
 		theirs, err := vf.transport.Call(ctx, leader, methodLineage, binary.BigEndian.AppendUint64(nil, revision))
 		switch {
 		case err == nil && len(theirs) == len(lineage) && command.Lineage(theirs) != lineage:
-			return command.ErrDiverged.With("at revision %d", revision) // the next probe settles who is right
+			return command.ErrDiverged.With("at revision %d", revision) // the next probe determines which node is right
 		case err == nil, errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway):
 			vf.verifiedAt.Store(starts)
 			return nil
 		}
-		// The leader may still be applying what it has committed, or another one leads.
+		// The leader may still be applying committed entries, or the leader may have changed.
 		if err := pause(ctx); err != nil {
 			return err
 		}
@@ -96,7 +95,8 @@ func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
 	}
 }
 
-// stateTrusted reports whether nothing is settled against this node's contents.
+// stateTrusted returns false if a majority of the voters has established that this node's state is
+// wrong.
 func (vf *verifier) stateTrusted() bool {
 	d := vf.diverged.Load()
 	return d == nil || !d.settled.Load()
@@ -110,7 +110,8 @@ func (vf *verifier) Diverged() uint64 {
 	return 0
 }
 
-// recordReport records a member's report, on the leader, and compares its contents.
+// recordReport runs on the leader. It stores a member's report, and returns how the member's state
+// compares with the leader's.
 func (vf *verifier) recordReport(id string, r Report, applied uint64) comparison {
 	v := vf.compare(r)
 	from := vf.reports.record(id, r, v, vf.cfg.Clock.Steady(), applied).differs
@@ -130,7 +131,7 @@ func (vf *verifier) recordReport(id string, r Report, applied uint64) comparison
 	return differs
 }
 
-// compare says whether what a member reports is what this node has, or had.
+// compare compares a member's reported state with this node's state at the same revision.
 func (vf *verifier) compare(r Report) comparison {
 	view, err := vf.state.View()
 	if err != nil {
@@ -139,7 +140,7 @@ func (vf *verifier) compare(r Report) comparison {
 	index, revision := view.Applied(), view.Revision()
 	view.Close()
 	if r.Applied <= index && r.Revision > revision || r.Applied >= index && r.Revision < revision {
-		return differs // the same entries make the same revisions
+		return differs // the same entries must produce the same revisions
 	}
 	switch own, err := vf.state.LineageAt(r.Revision); {
 	case err != nil:
@@ -150,8 +151,9 @@ func (vf *verifier) compare(r Report) comparison {
 	return differs
 }
 
-// compareWithVoters counts the voters that have this leader's contents at a revision, itself
-// included, and those of which it is known that theirs differ at any.
+// compareWithVoters returns the number of voters whose state is known to match this leader's at
+// revision (including the leader itself), the number whose state is known to differ at any
+// revision, and the total.
 func (vf *verifier) compareWithVoters(revision uint64) (same, different, all int) {
 	others, self := vf.cluster.voters()
 	same = self
@@ -166,8 +168,8 @@ func (vf *verifier) compareWithVoters(revision uint64) (same, different, all int
 	return same, different, len(others) + self
 }
 
-// outvoted reports whether this node leads with contents that most voters do not
-// have.
+// outvoted reports whether this node is the leader and its state differs from that of a majority of
+// the voters.
 func (vf *verifier) outvoted() bool {
 	if !vf.cluster.isLeader() {
 		return false
@@ -176,7 +178,7 @@ func (vf *verifier) outvoted() bool {
 	return 2*different > all
 }
 
-// applyComparison takes in the leader's verdict on a report of this node.
+// applyComparison acts on the leader's comparison v for the report r that this node sent.
 func (vf *verifier) applyComparison(r Report, v comparison) {
 	switch v {
 	case equal:
@@ -188,10 +190,10 @@ func (vf *verifier) applyComparison(r Report, v comparison) {
 	}
 	own, err := vf.state.LineageAt(r.Revision)
 	if err == nil && own != r.Lineage || errors.Is(err, command.ErrRevisionNotReached) {
-		return // the contents have been replaced since
+		return // the state has been replaced since the report
 	}
 	if vf.cluster.isLeader() {
-		return // elected since: whoever asks it next finds out who is right
+		return // elected since the report; the others are now compared with this node
 	}
 	d := vf.diverged.Load()
 	if d == nil {
@@ -213,10 +215,10 @@ func (vf *verifier) answerLineage(req []byte) ([]byte, error) {
 	return l[:], err
 }
 
-// findFirst narrows down where the contents began to differ: lineages differ from
-// there on, so it takes few questions. What either side has compacted, or still
-// fetches, counts as equal: then it is the first revision at which the difference can be
-// shown.
+// findFirst finds the first revision at which this node's state differs from the leader's, and
+// stores it in d. Once lineages differ they differ at all later revisions, so a binary search
+// works. Revisions that either node has compacted or not yet backfilled count as equal, so the
+// result is the first revision at which a difference can be shown.
 func (vf *verifier) findFirst(ctx context.Context, d *divergence, leader string) error {
 	low, high := vf.state.OldestRevision(), d.first.Load()
 	for low < high {

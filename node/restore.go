@@ -17,21 +17,21 @@ import (
 )
 
 const (
-	// stageChunkSize is how many bytes of an archive one write carries: few enough that
-	// other writes do not wait for it.
+	// stageChunkSize is the number of bytes of a snapshot file that one write carries. It is small
+	// so that a chunk does not delay other writes.
 	stageChunkSize = 128 << 10
-	// stageInFlight bounds the pieces under way at once.
+	// stageInFlight is the maximum number of chunks that are being proposed at a time.
 	stageInFlight = 8
-	// restoreTimeout is for how long a piece, and the restore itself, is proposed
-	// again while the cluster does not answer. A large archive keeps the nodes busy
-	// for longer than a write may wait.
+	// restoreTimeout is how long a chunk or the final restore command is retried while the cluster
+	// does not respond. A large snapshot file keeps the nodes busy for longer than Config.Wait.
 	restoreTimeout = 5 * time.Minute
 
-	// buildTimePerChunk is how long a member may take for each piece, beyond Config.BuildPatience,
-	// to build the restored state ahead. For as long, up to buildSilence, it may be away.
+	// buildTimePerChunk is added to Config.BuildPatience for each chunk, to get the time that a
+	// member has to build the restored state. A member may be unreachable for the added time, up to
+	// buildSilence.
 	buildTimePerChunk = 100 * time.Millisecond
 	buildSilence      = 10 * time.Second
-	// buildPollTimeout is how long one question whether it is built waits for that.
+	// buildPollTimeout is how long one methodBuild request waits for the build to finish.
 	buildPollTimeout = time.Second
 )
 
@@ -62,7 +62,7 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 	return revision, err
 }
 
-// upToDate returns when this node has applied all that was acknowledged.
+// upToDate blocks until this node has applied all acknowledged writes.
 func (rs *restorer) upToDate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, restoreTimeout, command.ErrBehind)
 	defer cancel()
@@ -80,13 +80,13 @@ func (rs *restorer) upToDate(ctx context.Context) error {
 	}
 }
 
-// stage puts an archive aside on all nodes. It returns the number of its pieces, and the
-// revision at which all are there.
+// stage replicates a snapshot file to all nodes in chunks. It returns the number of chunks, and the
+// revision at which all of them are staged.
 func (rs *restorer) stage(ctx context.Context, id string, archive io.Reader) (pieces, revision uint64, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var under sync.WaitGroup
-	room := make(chan []byte, stageInFlight) // Propose keeps no piece
+	room := make(chan []byte, stageInFlight) // Propose does not retain the buffers
 	for range stageInFlight {
 		room <- make([]byte, stageChunkSize)
 	}
@@ -114,25 +114,28 @@ func (rs *restorer) stage(ctx context.Context, id string, archive io.Reader) (pi
 			room <- data
 		})
 		if piece.Piece == 0 {
-			under.Wait() // the others are refused before it
+			under.Wait() // the other chunks are rejected until the first is staged
 		}
 	}
 	under.Wait()
 	return pieces, revision, context.Cause(ctx)
 }
 
-// buildRequest asks a member to build the state of a restore ahead of its entry.
+// buildRequest asks a member to build the restored state before the restore's log entry is
+// proposed.
 type buildRequest struct {
 	Restore command.Restore
-	Staged  uint64 // the revision at which all pieces are there
+	Staged  uint64 // the revision at which all chunks are staged
 }
 
-// buildEverywhere has the members build the restored state ahead, so that no write waits
-// for it behind the restore. It returns once each voter has, cannot, or has taken too
-// long: who has not built it does so when the entry comes. One without the space for that
-// applies nothing more until somebody frees some, so a majority must have built it where
-// any voter is short of space, and one of them lead. Errors: command.ErrDiskFull; those of
-// TransferLeader; that of the context.
+// buildEverywhere asks all members to build the restored state in advance, so that the restore's
+// entry does not hold up the writes after it. It returns when each voter has finished, failed or
+// timed out. A member that has not built the state does so when it applies the entry.
+//
+// A member without enough disk space then applies nothing more until space is freed. So if any
+// voter lacks space, a majority must have built the state, or buildEverywhere returns
+// command.ErrDiskFull. If the leader lacks space, leadership is transferred to a voter that has
+// built the state.
 func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error {
 	req := mustEncode(b)
 	due := time.Duration(b.Restore.Pieces) * buildTimePerChunk
@@ -143,7 +146,7 @@ func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 	var voters, others sync.WaitGroup
 	var all int
 	var mu sync.Mutex
-	var built, short []string // of the voters; guarded by mu
+	var built, short []string // voter IDs; guarded by mu
 	for _, s := range rs.cluster.servers() {
 		group := &others
 		votes := s.Suffrage == raft.Voter
@@ -176,13 +179,15 @@ func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 		return command.ErrDiskFull.With("%d of %d voters have the space to restore the archive", len(built), all)
 	}
 	if slices.Contains(short, rs.cluster.leaderID()) {
-		return rs.handover.TransferLeader(ctx, built[0]) // or all writes would wait for that one's space
+		// Otherwise all writes would wait for space on the leader.
+		return rs.handover.TransferLeader(ctx, built[0])
 	}
 	return nil
 }
 
-// awaitBuilt returns when a member has built what req asks for, or why it does not. One
-// that starts again meanwhile begins anew.
+// awaitBuilt polls a member until it has built the restored state. It returns an error if the
+// member fails or is unreachable for longer than silence. A member that restarts in the meantime
+// starts its build over.
 func (rs *restorer) awaitBuilt(ctx context.Context, id string, req []byte, silence time.Duration) error {
 	heard := time.Now()
 	for {
@@ -203,11 +208,11 @@ func (rs *restorer) awaitBuilt(ctx context.Context, id string, req []byte, silen
 	}
 }
 
-// answerBuild serves methodBuild. What it begins goes on behind the answer.
+// answerBuild serves methodBuild. A build that has not finished continues after the response.
 func (rs *restorer) answerBuild(ctx context.Context, req []byte) ([]byte, error) {
 	return serve(req, func(b buildRequest) ([]byte, error) {
 		if rs.disk.Disk().State == command.DiskFull {
-			return nil, command.ErrDiskFull // there is no room to build, and perhaps none for the pieces
+			return nil, command.ErrDiskFull // no room for the build, and perhaps none for the chunks
 		}
 		ctx, cancel := context.WithTimeout(ctx, buildPollTimeout)
 		defer cancel()
@@ -226,16 +231,17 @@ func (rs *restorer) answerBuild(ctx context.Context, req []byte) ([]byte, error)
 	})
 }
 
-// unstage drops the pieces of an archive that is not restored. Where it fails, the
-// next restore does it.
+// unstage deletes the chunks of a restore that has failed. If that fails too, the next restore or
+// dropAbandonedRestore deletes them.
 func (rs *restorer) unstage(ctx context.Context, id string) {
 	if _, err := rs.writes.Propose(context.WithoutCancel(ctx), &command.Stage{ID: id}); err != nil {
 		rs.log.Debug("pieces of an archive are left until the next restore", "error", err)
 	}
 }
 
-// commitRestore has the staged archive put in place. What came of an earlier try of it, the
-// state tells.
+// commitRestore proposes the command that installs the staged snapshot file, and returns the
+// restore's revision. A retry is rejected if an earlier attempt succeeded, so commitRestore checks
+// the state for the actual outcome.
 func (rs *restorer) commitRestore(ctx context.Context, c *command.Restore) (revision uint64, err error) {
 	res, err := rs.proposeUntilDecided(ctx, c)
 	if err != nil && !errors.Is(err, command.ErrArchive) {
@@ -250,13 +256,14 @@ func (rs *restorer) commitRestore(ctx context.Context, c *command.Restore) (revi
 		return at, nil
 	}
 	if err == nil {
-		return res.Revision, nil // and yet another one since
+		return res.Revision, nil // another restore has been applied since
 	}
 	return 0, err
 }
 
-// awaitRestored waits until this node has what the cluster has restored, unless its disk is
-// full: it may have no space for that until somebody frees some. here: it has it.
+// awaitRestored waits until this node has reached the revision of a restore, and reports whether it
+// has. It gives up if this node's disk is full, because the node may be unable to apply the restore
+// until space is freed.
 func (rs *restorer) awaitRestored(ctx context.Context, revision uint64) (here bool, err error) {
 	for {
 		short, cancel := context.WithTimeout(ctx, buildPollTimeout)
@@ -273,11 +280,12 @@ func (rs *restorer) awaitRestored(ctx context.Context, revision uint64) (here bo
 	}
 }
 
-// proposeUntilDecided proposes a command that may be carried out twice until its outcome is
-// known, and returns its result with the state machine's refusal as the error.
+// proposeUntilDecided proposes a command until its outcome is known or restoreTimeout has passed.
+// The command must be safe to apply twice. If the state machine rejects it, the rejection is
+// returned as the error.
 func (rs *restorer) proposeUntilDecided(ctx context.Context, c command.Command) (command.Result, error) {
 	end := time.Now().Add(restoreTimeout)
-	var unknown error // of a try that may yet come true
+	var unknown error // from an attempt that may still be applied
 	for {
 		res, err := rs.writes.Propose(ctx, c)
 		if err == nil {

@@ -14,27 +14,28 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// A restore leaves the sessions and locks that there are (store.SpoolRestore), as of the
-// moment its archive was put aside. Those that end while it is on its way would be back with
-// it, held by nobody. So the node that was asked notes what ends, and ends it again behind
-// the restore.
+// A restore preserves the sessions and locks that exist when the snapshot file is spooled (see
+// RestoreState.SpoolRestore). A session or lock that ends between then and the restore's entry
+// would come back, with no client to release it. So the node that runs the restore records which
+// ones end, and ends them again after the restore.
 
-// A lock that is back may be taken again by who had given it back, before it is ended. To take what one holds changes
-// nothing, so the state does not show it. So the key gets a mark in its value first: whoever takes the lock from then on
-// takes the mark away, and who has taken it between the restore and the mark was seen by this node, which applies
-// everything. Only a key that still has its mark is ended.
+// The previous holder may acquire such a lock again before this node has released it. Acquiring a
+// lock that the session already holds changes nothing, so the state does not show that. This node
+// therefore first appends a mark to the key's value. An acquisition after that overwrites the mark,
+// and an acquisition between the restore and the mark is seen by this node as it applies the log.
+// The lock is released only if neither has happened.
 
-// endedLocks are what has ended since a restore began here.
+// endedLocks records the sessions and locks that have ended since a restore began on this node.
 type endedLocks struct {
-	restored bool              // a restore has come
-	marks    map[string][]byte // values that keys have while their locks are ended again
-	marked   map[string]bool   // those that were seen to get them
-	taken    map[string]bool   // locks that were taken behind the restore, and before their mark
-	seen     wake.Signal       // that a key was marked
-	unknown  uint64            // the last entry that a copy brought
-	sessions map[string]uint64 // by id: the entry that ended it last
-	keys     map[string]uint64 // given back, or deleted
-	trees    map[string]uint64 // deleted, by prefix
+	restored bool              // the restore's entry has been applied
+	marks    map[string][]byte // marked value by key
+	marked   map[string]bool   // keys whose mark has been applied
+	taken    map[string]bool   // keys that were locked after the restore and before their mark
+	seen     wake.Signal       // notified when marked or skipped changes
+	unknown  uint64            // the last index that a state transfer installed
+	sessions map[string]uint64 // index at which each session was last destroyed
+	keys     map[string]uint64 // index at which each key was last unlocked or deleted
+	trees    map[string]uint64 // index at which each prefix was last deleted
 }
 
 // restorer restores snapshot files into the cluster.
@@ -62,10 +63,10 @@ type restorer struct {
 	}
 
 	mu   sync.Mutex
-	open []*endedLocks // guarded by mu, with what they hold
+	open []*endedLocks // one per restore in progress; mu guards the slice and its elements
 }
 
-// begin notes what ends from now on, until end is called.
+// begin starts recording the sessions and locks that end. The caller must pass the result to end.
 func (rs *restorer) begin() *endedLocks {
 	e := &endedLocks{
 		sessions: map[string]uint64{}, keys: map[string]uint64{}, trees: map[string]uint64{},
@@ -83,7 +84,7 @@ func (rs *restorer) end(e *endedLocks) {
 	rs.open = slices.DeleteFunc(rs.open, func(o *endedLocks) bool { return o == e })
 }
 
-// observe is told of every entry of commands that is applied; see fsm.Observe.
+// observe is called for every applied entry that holds commands. See FSM.Observe.
 func (rs *restorer) observe(index uint64, e *command.Entry, results []command.Result) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -92,8 +93,8 @@ func (rs *restorer) observe(index uint64, e *command.Entry, results []command.Re
 	}
 }
 
-// jumped notes that the state came to hold the entries up to index without having applied
-// each.
+// jumped is called when a state transfer has advanced the state to index without applying each
+// entry.
 func (rs *restorer) jumped(index uint64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -104,7 +105,7 @@ func (rs *restorer) jumped(index uint64) {
 }
 
 func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.Result) {
-	if e == nil { // held before, so it is no news
+	if e == nil { // the state already contained this entry
 		return
 	}
 	for k, c := range e.Commands {
@@ -123,7 +124,7 @@ func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.R
 		}
 		for op := range command.Ops(c) {
 			switch {
-			case c.Kind() == command.KindTransfer: // each of its writes has a condition, so success proves no delete
+			case c.Kind() == command.KindTransfer: // its writes are conditional, so success does not prove a delete
 			case op.Verb == command.VerbDeleteTree:
 				o.trees[op.Key] = index
 			case op.Verb == command.VerbUnlock, op.Verb.Deletes():
@@ -134,7 +135,7 @@ func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.R
 	}
 }
 
-// observeLocks notes which locks are taken behind a restore.
+// observeLocks records the locks that a command acquires after the restore.
 func (o *endedLocks) observeLocks(c command.Command) {
 	for op := range command.Ops(c) {
 		if op.Verb != command.VerbLock {
@@ -149,15 +150,17 @@ func (o *endedLocks) observeLocks(c command.Command) {
 	}
 }
 
-// mark says which value a key gets before its lock is ended.
+// mark registers the marked value that key is about to get, so that observeLocks recognizes the
+// write.
 func (rs *restorer) mark(o *endedLocks, key string, value []byte) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	o.marks[key] = value
 }
 
-// takenBefore reports whether a lock was taken between the restore and its mark, once this node has seen that. It is taken
-// for that when the node may have missed it.
+// takenBefore waits until this node has applied the mark of key, and reports whether the lock was
+// acquired between the restore and the mark. It also returns true if a state transfer may have
+// hidden an acquisition.
 func (rs *restorer) takenBefore(ctx context.Context, o *endedLocks, key string, applied uint64) (bool, error) {
 	for {
 		seen := o.seen.Wait()
@@ -175,11 +178,11 @@ func (rs *restorer) takenBefore(ctx context.Context, o *endedLocks, key string, 
 	}
 }
 
-// ended lists which of the locks and sessions have ended since they were looked at.
+// ended returns the locks and sessions in held that have ended since held was read.
 func (rs *restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if o.unknown > held.Applied { // any may have ended
+	if o.unknown > held.Applied { // entries were skipped, so any session may have ended
 		return nil, held.Sessions
 	}
 	for _, key := range slices.Sorted(maps.Keys(held.Keys)) {
@@ -201,7 +204,8 @@ func (rs *restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []s
 	return keys, sessions
 }
 
-// releaseAgain ends what has ended while a restore was on its way.
+// releaseAgain ends the locks and sessions that ended while the restore was in progress, and that
+// the restore has brought back.
 func (rs *restorer) releaseAgain(ctx context.Context, o *endedLocks, held *command.Held) error {
 	keys, sessions := rs.ended(o, held)
 	var all error
@@ -218,14 +222,16 @@ func (rs *restorer) releaseAgain(ctx context.Context, o *endedLocks, held *comma
 	return nil
 }
 
-// releaseLockAgain gives a lock back that had been given back before the restore, unless it was taken since.
+// releaseLockAgain releases a lock that the restore has brought back, unless it has been acquired
+// again since.
 func (rs *restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *command.Held, key string) error {
 	was := held.Keys[key]
 	now, err := rs.record(key)
 	if err != nil || now.Session != was.Session || !bytes.Equal(now.Value, was.Value) {
-		return err // it has another holder, or was taken with another value
+		return err // the key has another holder, or was acquired with another value
 	}
-	// change writes the key if it is as it was at a revision, and returns its next one; 0 when it is not.
+	// change writes the key if its modify revision is at, and returns the new revision. It returns
+	// 0 if the key was not written.
 	change := func(at uint64, verb command.Verb, value []byte) (uint64, error) {
 		res, err := rs.proposeUntilDecided(ctx, &command.Txn{Ops: []command.TxnOp{
 			{Verb: command.VerbCheckIndex, Key: key, Index: at},
@@ -254,7 +260,8 @@ func (rs *restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *c
 	return err
 }
 
-// record is a key as this node's state has it; without it, the zero value.
+// record returns a key's record from this node's state, or the zero value if the key does not
+// exist.
 func (rs *restorer) record(key string) (command.Record, error) {
 	view, err := rs.state.View()
 	if err != nil {

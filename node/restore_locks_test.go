@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// meddled does something while a restore is on its way.
+// spoolHook is a state that calls meanwhile after a snapshot file has been spooled and before it is
+// staged.
 type meddled struct {
 	node.State
 	meanwhile func()
@@ -27,7 +28,7 @@ func (s meddled) SpoolRestore(ctx context.Context, r io.Reader, ready func() err
 	})
 }
 
-func TestAfterARestoreLocksAreHeldByThoseWhoLive(t *testing.T) {
+func TestRestore_KeepsOnlyLocksOfLiveSessions(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		var during func()
@@ -97,7 +98,7 @@ func TestAfterARestoreLocksAreHeldByThoseWhoLive(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		// They are locks as any: given back, and taken by others.
+		// The restored locks work normally: they can be released and acquired by other sessions.
 		do(&command.SessionCreate{Session: command.Session{ID: "next"}})
 		lock("lock/ended", "next")
 		do(&command.SessionDestroy{ID: "lives"})
@@ -106,9 +107,10 @@ func TestAfterARestoreLocksAreHeldByThoseWhoLive(t *testing.T) {
 	})
 }
 
-// Who gives a lock back while a restore is on its way, and takes it again when that is in place, holds it: also when that
-// changed nothing, since the restore had brought the lock back.
-func TestALockTakenBehindARestoreIsKept(t *testing.T) {
+// A client releases a lock during a restore, and acquires it again after the restore. It must keep
+// the lock, even though the second acquisition changed nothing because the restore had brought the
+// lock back.
+func TestRestore_KeepsLockReacquiredAfterIt(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		var during func()
@@ -142,13 +144,13 @@ func TestALockTakenBehindARestoreIsKept(t *testing.T) {
 			}
 		}
 		taken := make(chan map[string]bool)
-		go func() { // takes every second one as soon as the restore is in place
+		go func() { // acquires every second lock as soon as the restore is applied
 			mine := map[string]bool{}
 			for {
 				if id, _ := leader.state.Restored(); id != "" {
 					break
 				}
-				time.Sleep(100 * time.Microsecond) // virtual
+				time.Sleep(100 * time.Microsecond) // in virtual time
 			}
 			for i := 0; i < len(keys); i += 2 {
 				mine[keys[len(keys)-1-i]] = take(keys[len(keys)-1-i])

@@ -23,7 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// archive is an archive made on the member, which has applied all that the leader has.
+// archive waits until the member has caught up, and returns a snapshot file of its state.
 func (m *memberProgress) archive() []byte {
 	m.t.Helper()
 	m.awaitLevel()
@@ -34,7 +34,7 @@ func (m *memberProgress) archive() []byte {
 	return b.Bytes()
 }
 
-// awaitLevel waits until the member has applied all that was acknowledged.
+// awaitLevel waits until the member has applied all acknowledged writes.
 func (m *memberProgress) awaitLevel() {
 	m.t.Helper()
 	if _, err := m.read("none", command.ReadOptions{Mode: command.ReadConsistent}); err != nil && !errors.Is(err, command.ErrKeyNotFound) {
@@ -48,7 +48,7 @@ func (m *memberProgress) restore(archive []byte) (uint64, error) {
 	return m.n.Load().Restore(ctx, bytes.NewReader(archive))
 }
 
-func TestARestoreReachesEveryMemberThroughTheLog(t *testing.T) {
+func TestRestore_ReachesEveryMemberThroughLog(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		learner := c.add("e1", "east", command.RoleLearner)
@@ -65,7 +65,7 @@ func TestARestoreReachesEveryMemberThroughTheLog(t *testing.T) {
 		leader.mustPut("key/000", "changed")
 		last := leader.mustPut("later", "x")
 
-		// Writes go on meanwhile, and each happens before the restore or after it.
+		// Writes continue during the restore, and each is ordered either before or after it.
 		var (
 			writers sync.WaitGroup
 			stop    = make(chan struct{})
@@ -115,7 +115,7 @@ func TestARestoreReachesEveryMemberThroughTheLog(t *testing.T) {
 	})
 }
 
-func TestAnArchiveThatIsRefusedChangesNothingAnywhere(t *testing.T) {
+func TestRestore_InvalidFileChangesNothing(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		leader := c.leader()
@@ -123,8 +123,9 @@ func TestAnArchiveThatIsRefusedChangesNothingAnywhere(t *testing.T) {
 		archive := leader.archive()
 		before := leader.mustPut("a", "2")
 		for what, bad := range map[string][]byte{
-			"cut short":      archive[:len(archive)-9],
-			"overwritten":    func() []byte { b := bytes.Clone(archive); copy(b[len(b)/2:], "damaged"); return b }(), // one bit may change nothing
+			"cut short": archive[:len(archive)-9],
+			// A single flipped bit might not change the contents.
+			"overwritten":    func() []byte { b := bytes.Clone(archive); copy(b[len(b)/2:], "damaged"); return b }(),
 			"something else": []byte("hello"),
 		} {
 			if _, err := leader.restore(bad); !errors.Is(err, command.ErrArchive) {
@@ -137,7 +138,7 @@ func TestAnArchiveThatIsRefusedChangesNothingAnywhere(t *testing.T) {
 	})
 }
 
-func TestARestoreThatIsAbandonedLeavesNothingBehind(t *testing.T) {
+func TestRestore_CleansUpWhenCanceledDuringStaging(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		leader := c.leader()
@@ -151,7 +152,7 @@ func TestARestoreThatIsAbandonedLeavesNothingBehind(t *testing.T) {
 		}
 		archive := leader.archive()
 		before := leader.mustPut("a", "1")
-		// The client goes away once some pieces are there.
+		// The client disconnects once some chunks are staged.
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
 			if err := leader.state.WaitRevision(ctx, before+3); err != nil {
@@ -166,7 +167,8 @@ func TestARestoreThatIsAbandonedLeavesNothingBehind(t *testing.T) {
 	})
 }
 
-// abandon begins a restore whose context ends before it does, and looks for traces.
+// abandon runs a restore whose context is canceled before it completes, and checks that it leaves
+// no chunks behind.
 func (m *memberProgress) abandon(ctx context.Context, archive []byte) {
 	m.t.Helper()
 	if _, err := m.n.Load().Restore(ctx, bytes.NewReader(archive)); !errors.Is(err, context.Canceled) {
@@ -188,7 +190,7 @@ func (m *memberProgress) abandon(ctx context.Context, archive []byte) {
 	}
 }
 
-func TestARestoreThatIsAbandonedWhileItIsBuiltLeavesNothingBehind(t *testing.T) {
+func TestRestore_CleansUpWhenCanceledDuringBuild(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		c := newClusterOf(t, nil, func(m *memberProgress) {
@@ -211,9 +213,8 @@ func TestARestoreThatIsAbandonedWhileItIsBuiltLeavesNothingBehind(t *testing.T) 
 	})
 }
 
-// Whatever leaders come and go meanwhile, a restore that is acknowledged happened,
-// and it happened once.
-func TestARestoreEndsWellAcrossChangesOfTheLeader(t *testing.T) {
+// An acknowledged restore has been applied exactly once, even if the leader changes during it.
+func TestRestore_SurvivesLeaderChanges(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		learner := c.add("e1", "east", command.RoleLearner)
@@ -250,7 +251,7 @@ func TestARestoreEndsWellAcrossChangesOfTheLeader(t *testing.T) {
 	})
 }
 
-// builder is a state whose part in building a restore ahead a test plays.
+// builder is a state that lets a test intercept BuildRestore.
 type builder struct {
 	node.State
 	build func(ctx context.Context, c *command.Restore, build func() error) error
@@ -260,8 +261,8 @@ func (b builder) BuildRestore(ctx context.Context, c *command.Restore) error {
 	return b.build(ctx, c, func() error { return b.State.BuildRestore(ctx, c) })
 }
 
-// awaitEqual waits until all members hold the same, which is what the archive of one
-// key holds, and that after the restore at rev.
+// awaitEqual waits until all members have the leader's state. It checks that they applied the
+// restore at rev, and that the key "archived" has its restored value.
 func (c *cluster) awaitEqual(rev uint64) {
 	c.t.Helper()
 	for _, m := range c.members {
@@ -277,8 +278,9 @@ func (c *cluster) awaitEqual(rev uint64) {
 	}
 }
 
-// While a voter builds, others write, and a leader goes; the restore comes behind all that.
-func TestARestoreWaitsForTheVotersToBuildItWhileWritesGoOn(t *testing.T) {
+// While one voter is still building, clients write and the leader changes. The restore is applied
+// after all of that.
+func TestRestore_WaitsForBuildsWhileWritesContinue(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var built atomic.Int32
 		last := make(chan struct{})
@@ -334,8 +336,9 @@ func TestARestoreWaitsForTheVotersToBuildItWhileWritesGoOn(t *testing.T) {
 	})
 }
 
-// A voter that does not build ahead does it with the entry, and comes to the same.
-func TestARestoreDoesNotWaitForAVoterThatDoesNotBuildAhead(t *testing.T) {
+// A voter that does not build the state in advance builds it when it applies the entry, with the
+// same result.
+func TestRestore_ProceedsIfVoterDoesNotBuildInAdvance(t *testing.T) {
 	for what, build := range map[string]func(ctx context.Context, end <-chan struct{}) error{
 		"it cannot": func(context.Context, <-chan struct{}) error {
 			return errors.New("method 54 is not known to this build")
@@ -373,8 +376,9 @@ func TestARestoreDoesNotWaitForAVoterThatDoesNotBuildAhead(t *testing.T) {
 	}
 }
 
-// A voter on a full disk has no room to build, nor for the pieces: nobody waits for it.
-func TestARestoreDoesNotWaitForAVoterWhoseDiskIsFull(t *testing.T) {
+// A voter with a full disk has no room for the build or the chunks, so the restore must not wait
+// for it.
+func TestRestore_DoesNotWaitForVoterWithFullDisk(t *testing.T) {
 	for _, asked := range []string{"the leader", "the one that is full"} {
 		t.Run("asked is "+asked, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -384,7 +388,7 @@ func TestARestoreDoesNotWaitForAVoterWhoseDiskIsFull(t *testing.T) {
 				archive := from.archive()
 				member := c.followersOf(from)[0]
 				full := disks[member]
-				full.work() // its log takes no entry
+				full.work() // its log accepts no entries
 				full.is(command.Disk{State: command.DiskFull})
 				if asked != "the leader" {
 					from = member
@@ -401,9 +405,9 @@ func TestARestoreDoesNotWaitForAVoterWhoseDiskIsFull(t *testing.T) {
 	}
 }
 
-// Where a majority has no space for what the archive holds, the entry would have it apply
-// nothing more until somebody frees some.
-func TestARestoreIsRefusedWhereAMajorityHasNoSpaceForIt(t *testing.T) {
+// If a majority has no space for the restored state, the restore's entry would stall the cluster
+// until an operator frees some.
+func TestRestore_FailsIfMajorityLacksSpace(t *testing.T) {
 	for short := 1; short <= 3; short++ {
 		t.Run(fmt.Sprint(short, " of 3 voters"), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestARestoreLeavesWhetherNodesNeedTLS(t *testing.T) {
+func TestRestore_KeepsTLSSetting(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		leader := newCluster(t, nil).leader()
 		archives := map[string][]byte{}

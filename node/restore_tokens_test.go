@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestOnlyAnArchiveWithTokensReplacesThem(t *testing.T) {
+func TestRestore_ReplacesTokensOnlyIfFileHasTokens(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		leader := newCluster(t, nil).leader()
 		archives := [][]byte{leader.archive()}

@@ -26,14 +26,15 @@ type router struct {
 	deadlines deadline.Source
 }
 
-// withLeader runs do against the leader, and again when it turns out that
-// nothing was done because there is another one, or none yet. It gives up after
-// Config.Wait, and at once while this copy is paused.
+// withLeader calls do with the leader's ID. It waits while there is no leader, and retries if do
+// fails with an error that tryElsewhere accepts. It returns command.ErrNoLeader after Config.Wait,
+// and fails immediately if this node is paused or fenced.
 func (rt *router) withLeader(ctx context.Context, do func(ctx context.Context, leader string) error) error {
 	return rt.withLeaderFor(ctx, 0, do)
 }
 
-// withLeaderFor is withLeader for a request that takes some more round trips from a remote site.
+// withLeaderFor is like withLeader, but extends the timeout at a remote site by moreTrips round
+// trips.
 func (rt *router) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx context.Context, leader string) error) error {
 	ctx, cancel := rt.deadlines.WithTimeoutCause(ctx, rt.cluster.remoteTimeout(rt.cfg.Wait, 3+moreTrips), command.ErrNoLeader)
 	defer cancel()
@@ -72,8 +73,8 @@ func (rt *router) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx 
 	}
 }
 
-// atLeader runs do on the leader: here, or there as a call. Nothing happened when
-// it fails with an error that tryElsewhere accepts.
+// atLeader runs a request on the leader: by calling do if this node leads, and by sending method
+// otherwise. If it returns an error that tryElsewhere accepts, the request had no effect.
 func (rt *router) atLeader(ctx context.Context, method uint8, req []byte, do handler) (answer []byte, err error) {
 	err = rt.withLeader(ctx, func(ctx context.Context, leader string) error {
 		answer, err = rt.callOn(ctx, leader, method, req, do)
@@ -85,7 +86,8 @@ func (rt *router) atLeader(ctx context.Context, method uint8, req []byte, do han
 	return answer, err
 }
 
-// callOn runs do on a node: here, or there as a call.
+// callOn runs a request on the member with the given ID: by calling do if that is this node, and by
+// sending method otherwise.
 func (rt *router) callOn(ctx context.Context, id string, method uint8, req []byte, do handler) ([]byte, error) {
 	if id == rt.id {
 		return do(ctx, req)
@@ -93,18 +95,19 @@ func (rt *router) callOn(ctx context.Context, id string, method uint8, req []byt
 	return rt.callMember(ctx, id, method, req)
 }
 
-// isQuery reports whether a call of atLeader changes nothing, and so may be made again when its answer is lost.
+// isQuery reports whether a method that is sent with atLeader is read-only, and can therefore be
+// retried if its response is lost.
 func isQuery(method uint8) bool {
 	return method == methodHealth || method == methodReplicas || method == methodJournals || method == methodTasks
 }
 
-// tryElsewhere reports whether an error means that nothing was done and that
-// another try, perhaps with another leader, may do it.
+// tryElsewhere reports whether err means that a request had no effect, and that a retry, perhaps
+// with another leader, may succeed.
 func tryElsewhere(err error) bool {
 	var coded *command.Error
 	if !errors.As(err, &coded) {
-		// Of the transport, which names every request that left: this one did
-		// not, for want of a connection or an address.
+		// The transport returns a command.Error for every request that it has sent. So this request
+		// was never sent, for lack of a connection or an address.
 		return !errors.Is(err, context.Canceled)
 	}
 	for _, again := range []error{command.ErrNotLeader, command.ErrNoLeader, command.ErrStopping} {
@@ -115,8 +118,8 @@ func tryElsewhere(err error) bool {
 	return false
 }
 
-// askAgain makes a lost answer one that withLeader asks for again. It is for requests
-// that may be made twice.
+// askAgain converts the error for a lost response into one that makes withLeader retry. Use it only
+// for idempotent requests.
 func askAgain(err error) error {
 	if errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, command.ErrPeer) {
 		return command.ErrNotLeader.With("%v", err)
@@ -124,16 +127,16 @@ func askAgain(err error) error {
 	return err
 }
 
-// leaderContext ends what waits for the answer of a leader that is known to have been followed
-// by another: one that fell silent would keep it waiting.
+// leaderContext cancels the requests to a leader as soon as a different leader is known. Otherwise
+// they would keep waiting for a leader that has gone silent.
 type leaderContext struct {
 	mu     sync.Mutex
-	leader string             // guarded by mu; the last one known
-	ctx    context.Context    // guarded by mu; ends when there is another
+	leader string             // guarded by mu; the last known leader
+	ctx    context.Context    // guarded by mu; canceled when leader changes
 	end    context.CancelFunc // guarded by mu
 }
 
-// of gives a context that ends when another leader than that one is known.
+// of returns a context that is canceled when of is called with a different leader.
 func (r *leaderContext) of(leader string) context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -147,8 +150,8 @@ func (r *leaderContext) of(leader string) context.Context {
 	return r.ctx
 }
 
-// callLeader asks the leader. It fails with command.ErrNotLeader when another one is
-// known before it has answered, so that request must be one that may be made twice.
+// callLeader sends a request to the leader. It returns command.ErrNotLeader if a different leader
+// becomes known before the response arrives, so the request must be idempotent.
 func (rt *router) callLeader(ctx context.Context, leader string, method uint8, req []byte) ([]byte, error) {
 	short, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A node that forwards a client's request wraps it in methodOnBehalf, together with what the client has shown:
+// A node that forwards a client's request wraps it in methodOnBehalf, together with the client's
+// credentials (a command.Proof):
 //
 //	method (1) | flags (1) | length of the secret (uvarint) | secret | request
 
@@ -23,14 +24,17 @@ const (
 // onBehalfMethods lists the methods that may be wrapped.
 var onBehalfMethods = []uint8{methodPropose, methodProposeTraced, methodRenew, methodTransfer, methodRemove, methodAdmission, methodAckJournal}
 
-// callMember calls another member. If the context has a client's proof and the method takes one, the call carries it.
+// callMember sends a request to another member. If ctx has a client's credentials and the method is
+// in onBehalfMethods, the request includes them.
 func (rt *router) callMember(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
 	proof := command.ProofOf(ctx)
 	if proof == nil || !slices.Contains(onBehalfMethods, method) {
 		return rt.transport.Call(ctx, id, method, req)
 	}
 	if m, _ := rt.cluster.member(id); m.Level < command.LevelSites {
-		// This copy may be too far behind to know that the member was upgraded. Only an upgraded one rejects a call.
+		// The member seems not to support methodOnBehalf, but this node may be too far behind to
+		// know that it was upgraded. Try without credentials first. Only an upgraded member rejects
+		// that with ErrForbidden.
 		if answer, err := rt.transport.Call(ctx, id, method, req); !errors.Is(err, command.ErrForbidden) {
 			return answer, err
 		}
@@ -50,7 +54,7 @@ func (rt *router) callMember(ctx context.Context, id string, method uint8, req [
 	return rt.transport.Call(ctx, id, methodOnBehalf, bytesutil.AppendLarge(wrapped, req))
 }
 
-// unwrapCall decodes methodOnBehalf. The context that it returns has the proof.
+// unwrapCall decodes a methodOnBehalf request. The returned context has the client's credentials.
 func unwrapCall(ctx context.Context, wrapped []byte) (_ context.Context, method uint8, req []byte, err error) {
 	size, n := binary.Uvarint(wrapped[min(2, len(wrapped)):])
 	if n <= 0 || size > uint64(len(wrapped)-2-n) || !slices.Contains(onBehalfMethods, wrapped[0]) {

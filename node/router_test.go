@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// patientCluster is three voters in which nothing that was asked of a silent leader
-// ends, and no commit is heard of, within the test by itself.
+// longTimeoutCluster starts three voters with such long timeouts that, within a test, no request to
+// a silent leader times out and no periodic message announces a commit.
 func patientCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	for _, m := range c.firstVoters() {
@@ -29,9 +29,9 @@ func patientCluster(t *testing.T) *cluster {
 	return c
 }
 
-// It is under way at a follower when the leader falls silent, and nobody writes at the
-// new leader. What is heard of that must be enough.
-func TestWhatWaitsForASilentLeaderGoesToItsSuccessor(t *testing.T) {
+// A follower has a request in flight when the leader goes silent, and no client writes at the new
+// leader. Learning of the new leader must be enough for the request to complete.
+func TestRouter_RedirectsRequestFromSilentLeaderToSuccessor(t *testing.T) {
 	for what, request := range map[string]func(*memberProgress) error{
 		"a write": func(m *memberProgress) error { _, err := m.put("b", "2"); return err },
 		"a read": func(m *memberProgress) error {
@@ -52,16 +52,16 @@ func TestWhatWaitsForASilentLeaderGoesToItsSuccessor(t *testing.T) {
 	}
 }
 
-// waitedForASilentLeader makes a request that is under way as the leader falls silent, and
-// returns false if the member that was asked came to lead, so that it showed nothing.
+// waitedForASilentLeader cuts off the leader and sends a request through a follower. It returns
+// false if that follower became the leader, in which case the attempt proves nothing.
 func waitedForASilentLeader(t *testing.T, request func(*memberProgress) error) (shown bool) {
 	c := patientCluster(t)
 	leader, followers := c.leader(), c.followers()
 	leader.mustPut("a", "1")
-	next, m := followers[0], followers[1] // of equally complete logs the first by id
+	next, m := followers[0], followers[1] // with equal logs, the lowest ID is elected
 	for _, f := range followers {
 		if _, err := f.read("a", command.ReadOptions{Mode: command.ReadConsistent}); err != nil {
-			t.Fatal(err) // and the connection is open
+			t.Fatal(err) // the read also opens the connection
 		}
 	}
 	leader.cutFrom(followers...)

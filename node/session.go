@@ -32,7 +32,7 @@ type sessions struct {
 	lockWaiters waiters
 }
 
-// newSessionTimers are the timers of a node's sessions.
+// newSessionTimers returns session timers that are connected to this node's state.
 func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
 	return sessiontimer.New(sessiontimer.Config{
 		Now: ss.cfg.Clock.Steady,
@@ -45,7 +45,9 @@ func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
 			return view.Sessions(fn)
 		},
 		Gone: func(id string) bool {
-			view, err := ss.state.View() // not of the node, which waits for the state machine to hold still
+			// Bypass the guard. The state machine calls this function while it holds the guard's
+			// lock.
+			view, err := ss.state.View()
 			if err != nil {
 				return false
 			}
@@ -53,7 +55,7 @@ func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
 			_, err = view.Session(id)
 			return errors.Is(err, command.ErrSessionNotFound)
 		},
-		// Never through another leader: its timers say something else.
+		// An expiry must never be forwarded to another leader, which has its own timers.
 		Destroy: ss.gate.expireSession,
 	})
 }
@@ -70,12 +72,12 @@ func (ss *sessions) RenewSession(ctx context.Context, id string) (command.Sessio
 		if err == nil {
 			session, err = decodeSession(answer)
 		}
-		return askAgain(err) // renewing twice does no harm
+		return askAgain(err) // a renewal is idempotent
 	})
 	return session, err
 }
 
-// renew is RenewSession on the leader.
+// renew implements RenewSession on the leader.
 func (ss *sessions) renew(ctx context.Context, id string) (command.Session, error) {
 	for {
 		term := ss.fsm.Term()
@@ -100,11 +102,11 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 				}
 			}
 		}
-		// The round comes last. It proves that no other leader had begun when the
-		// timer was restarted, so whoever leads later gives the session its full
-		// time after that moment; and that what was looked up above was the newest
-		// state. The other way round the timer could run out after the round, and
-		// the session end, though the answer says that it lives on.
+		// Confirm leadership last. The round proves that no other leader existed when the timer was
+		// restarted, so any later leader gives the session its full TTL after that time. It also
+		// proves that the lookup above saw the latest state. In the opposite order, the timer could
+		// expire after the round, and the session would end although the response says that it was
+		// renewed.
 		c, err := ss.reads.proveLeadership(ctx, false)
 		if err == nil && c.term != term {
 			err = command.ErrNotLeader
@@ -116,11 +118,11 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 	}
 }
 
-// session looks a session up.
+// session returns the session with the given ID from this node's state.
 func (ss *sessions) session(id string) (command.Session, error) {
 	view, err := ss.guard.View()
 	if errors.Is(err, command.ErrDiverged) {
-		err = command.ErrNotLeader.With("%v", err) // it will hand over
+		err = command.ErrNotLeader.With("%v", err) // a diverged leader is about to step down
 	}
 	if err != nil {
 		return command.Session{}, err
@@ -129,7 +131,7 @@ func (ss *sessions) session(id string) (command.Session, error) {
 	return view.Session(id)
 }
 
-// renewed is a session as it travels between nodes.
+// renewed is the response of methodRenew.
 type renewed struct {
 	Session        command.Session `json:"session"`
 	CreateRevision uint64          `json:"create_revision"`

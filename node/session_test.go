@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// session makes one through a member.
+// session creates a session through the member.
 func (m *memberProgress) session(id string, ttl time.Duration) command.Session {
 	m.t.Helper()
 	s := command.Session{ID: id, TTL: ttl.String(), Behavior: command.BehaviorRelease}
@@ -21,7 +21,7 @@ func (m *memberProgress) session(id string, ttl time.Duration) command.Session {
 	return s
 }
 
-// sessionEnds waits until the member has applied the end of a session.
+// sessionEnds waits until the member has applied the destruction of a session.
 func (m *memberProgress) sessionEnds(s command.Session) {
 	m.t.Helper()
 	if err := m.state.WaitRevision(m.t.Context(), s.CreateRevision); err != nil {
@@ -38,7 +38,7 @@ func (m *memberProgress) sessionEnds(s command.Session) {
 	})
 }
 
-func TestASessionIsRenewedThroughAnyNodeAndEndsWithoutRenewal(t *testing.T) {
+func TestSession_RenewsAtAnyNodeAndExpiresWithoutRenewal(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		const ttl = 2 * time.Second
 		c := newCluster(t, nil)
@@ -68,7 +68,7 @@ func TestASessionIsRenewedThroughAnyNodeAndEndsWithoutRenewal(t *testing.T) {
 	})
 }
 
-func TestASessionHasItsFullTimeUnderANewLeader(t *testing.T) {
+func TestSession_GetsFullTimeUnderNewLeader(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		const ttl = 500 * time.Millisecond
 		c := newCluster(t, nil)

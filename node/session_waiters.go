@@ -13,13 +13,15 @@ import (
 )
 
 const (
-	// maxWaiters is how many waiters for locks a node keeps.
+	// maxWaiters is the maximum number of lock waiters that a node tracks.
 	maxWaiters = 4096
-	// surveyTimeout is how long a node waits for what another one knows, when that is for display only.
+	// surveyTimeout is the timeout for fetching information from another node that is only used for
+	// display.
 	surveyTimeout = time.Second
 )
 
-// waiters has the clients of this node that wait for locks. Times are of the steady clock.
+// waiters tracks the clients of this node that are waiting for locks. Its times are on the
+// monotonic clock.
 type waiters struct {
 	mu    sync.Mutex
 	all   map[lockWaiter]*waiting // guarded by mu
@@ -31,7 +33,8 @@ type lockWaiter struct {
 	command.Waiter
 }
 
-// waiting keeps a waiter while it has requests, and afterwards until a moment.
+// waiting is the state of one waiter. The waiter is listed while it has open requests, and
+// afterward up to the time until.
 type waiting struct {
 	requests int
 	until    time.Duration
@@ -52,7 +55,7 @@ func (ws *waiters) note(w lockWaiter, now func() time.Duration) (done func(linge
 			ws.all = map[lockWaiter]*waiting{}
 		}
 		state = &waiting{}
-		w.key, w.Session = strings.Clone(w.key), strings.Clone(w.Session) // or they would keep the whole request
+		w.key, w.Session = strings.Clone(w.key), strings.Clone(w.Session) // do not retain the whole request
 		ws.all[w] = state
 	}
 	state.requests++
@@ -64,7 +67,7 @@ func (ws *waiters) note(w lockWaiter, now func() time.Duration) (done func(linge
 	}
 }
 
-// sweep forgets who waits no longer. mu is held.
+// sweep removes the waiters that have expired. The caller must hold mu.
 func (ws *waiters) sweep(now time.Duration) {
 	ws.swept = now
 	maps.DeleteFunc(ws.all, func(_ lockWaiter, w *waiting) bool { return w.requests == 0 && w.until <= now })
@@ -101,7 +104,8 @@ func (ss *sessions) Waiters(ctx context.Context) command.Waiters {
 	return all
 }
 
-// gatherWaiters lists this node's waiters, and on the leader those of all members that are not paused.
+// gatherWaiters returns this node's waiters. On the leader, it adds the waiters of all members that
+// are not paused.
 func (ss *sessions) gatherWaiters(ctx context.Context) command.Waiters {
 	all := ss.lockWaiters.list(ss.cfg.Clock.Steady())
 	if ss.cluster.leaderID() != ss.id {

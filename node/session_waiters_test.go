@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestWaitersAreBoundedAndForgotten(t *testing.T) {
+func TestWaiters_AreBoundedAndExpire(t *testing.T) {
 	var ws waiters
 	now := func() time.Duration { return 0 }
 	done := ws.note(lockWaiter{key: "blocked"}, now)

@@ -11,29 +11,28 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// New brings the state to where it was and starts Raft. The start-up order is
-// part of the contract:
+// New recovers the node's state and starts Raft. It takes these steps, and their order matters:
 //
-//  1. a log that ends below the state is dropped: the state holds more, and the
-//     log store takes no gaps. So is one that has another entry where the state ends: what
-//     the state holds is committed, so nothing in that log is. If neither reaches the commit marker, the node has
-//     forgotten what it acknowledged, and is outdated;
-//  2. a log that begins above the state's end is preceded by a copy from another
-//     member, or Raft would find entries missing and stop the process. So it is
-//     with a state that was set aside because it was damaged: the log that is left
-//     holds what this node acknowledged and is not in every majority's state yet;
-//  3. a node that missed much takes the changes from another member, without
-//     Raft's log in between, if one answers at once; then 1 applies;
-//  4. the log is applied up to the commit marker, so that reads never go back
-//     over a restart, also without a leader (Raft does not persist its commit
-//     index);
-//  5. a node that was ordered to be the seed of a new home, or has learned of one,
-//     enters that epoch (site_epoch.go);
-//  6. Raft starts, and ends at once where the node is fenced.
+//  1. It deletes the log if it ends before the state does, because the log store does not allow
+//     gaps. It also deletes a log that has a conflicting entry at the state's last index: the state
+//     holds only committed entries, so that entry and all after it are uncommitted. If neither the
+//     log nor the state reaches the commit marker, the node has lost entries that it acknowledged,
+//     and marks itself as outdated.
+//  2. If there is a gap between the end of the state and the start of the log, it fetches a state
+//     transfer from another member, because Raft would panic on the missing entries. This also
+//     happens after a corrupt state was set aside. The log is kept, because it has entries that
+//     this node acknowledged and that other members may not have applied yet.
+//  3. If the node is far behind and another member responds immediately, it fetches a delta instead
+//     of catching up from the log. Then it repeats step 1.
+//  4. It applies the log up to the commit marker, so that reads never return older data after a
+//     restart, even without a leader. Raft does not persist its commit index.
+//  5. If the node was asked to be the seed of a new home site, or has learned of a new home site,
+//     it enters that epoch (see site_epoch.go).
+//  6. It starts Raft, and shuts it down again immediately if the node is fenced.
 //
-// *Restart is returned by a node that is to be started again at once.
+// If New returns a [*Restart] error, the caller should start the node again immediately.
 //
-// The transport must deliver calls to the node only after Start.
+// The transport must not deliver calls to the node before [Node.Start].
 func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -78,7 +77,7 @@ type recovery struct {
 	}
 }
 
-// reconcileLog makes log and state fit (steps 1 and 2 of New).
+// reconcileLog makes the log and the state consistent (steps 1 and 2 of New).
 func (rc *recovery) reconcileLog(ctx context.Context) error {
 	first, last, err := rc.logs.Bounds()
 	if err != nil {
@@ -91,9 +90,8 @@ func (rc *recovery) reconcileLog(ctx context.Context) error {
 	marker, _ := rc.state.Marker()
 	switch {
 	case marker > last && marker > holds:
-		// Neither the log nor the state reaches what the state once held. Whatever else
-		// was lost behind that, this node may have acknowledged it, and knows of none of
-		// it any more.
+		// Neither the log nor the state reaches an entry that this node once applied. It may also
+		// have lost later entries that it acknowledged, and it cannot tell which.
 		return command.ErrWentBack.With("its state held entry %d, now it holds %d, and its log ends at %d", marker, holds, last)
 	case last == 0:
 		return nil
@@ -126,7 +124,7 @@ func (rc *recovery) replay(ctx context.Context) error {
 	for {
 		err := rc.localLog.applyLog(to)
 		if errors.Is(err, command.ErrDamaged) {
-			// Nobody serves reads yet, so there is time to ask.
+			// The node does not serve reads yet, so there is time to fetch the record from a peer.
 			rc.log.Error("a record that the log leads to is damaged", "error", err)
 			if err = rc.transfers.repairAtStart(ctx, func() bool { return len(rc.state.Damaged()) == 0 }); err == nil {
 				continue
@@ -146,8 +144,8 @@ func (n *Node) startRaft() error {
 	rc.LocalID = raft.ServerID(n.env.id)
 	rc.HeartbeatTimeout = n.env.cfg.Heartbeat
 	rc.ElectionTimeout = n.env.cfg.Heartbeat
-	// A leader that is cut off is replaced before Raft's timers would; until it notices,
-	// it takes writes whose outcome stays unknown.
+	// The voters replace a leader that is cut off sooner than Raft's timers would. Keep the lease
+	// short, because until the old leader notices, it accepts writes whose outcome stays unknown.
 	rc.LeaderLeaseTimeout = n.env.cfg.Heartbeat / 2
 	rc.CommitTimeout = n.env.cfg.CommitInterval
 	rc.MaxAppendEntries = maxAppendEntries
@@ -157,8 +155,8 @@ func (n *Node) startRaft() error {
 	rc.ShutdownOnRemove = false
 	rc.NoLegacyTelemetry = true
 	rc.Logger = n.env.cfg.RaftLog
-	// Without Close: a node that leaves Raft because its disk failed goes on
-	// talking to its peers, and the library would close what it did not open.
+	// Wrap the transport to hide its Close method, which hashicorp/raft would call at shutdown. A
+	// node that leaves Raft because its disk has failed still needs to talk to its peers.
 	n.parts.Transport.HoldAnswers(n.raft.raftLog.WaitDurable)
 	n.parts.Transport.ReadEntriesFrom(n.raft.raftLog)
 	r, err := raft.NewRaft(rc, stateMachine{n.parts.FSM, &n.guard}, n.raft.raftLog, n.parts.Stable,
@@ -171,8 +169,9 @@ func (n *Node) startRaft() error {
 	return nil
 }
 
-// maxAppendEntries is how many entries go into one message at most. The transport
-// bounds its bytes, but only after Raft has read so many from the log, however
-// large they are: so many of command.MaxEntry are what the log keeps for the next
-// message (store.Logs), and more would be read again and again.
+// maxAppendEntries is the maximum number of entries in one AppendEntries message. The transport
+// limits a message's bytes, but only after Raft has read this many entries from the log, whatever
+// their size. The log's cache (see package raftlog) holds this many entries of size
+// command.MaxEntry for the next message. With a higher value, entries would be read from disk
+// repeatedly.
 const maxAppendEntries = 64

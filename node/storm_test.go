@@ -15,23 +15,22 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// storm is writes through all nodes while leaders come to harm. Each creates a key
-// that nobody else does, if it is absent: so one that is carried out twice says
-// that it was not, although it was.
+// storm sends writes through all nodes while leaders fail. Each write creates a unique key if it is
+// absent, so a write that is applied twice reports failure although the key was created.
 type storm struct {
 	c      *cluster
 	ctx    context.Context
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
-	down   map[*memberProgress]*semaphore.Weighted // a share is held by each write through a member, and all to stop it
+	down   map[*memberProgress]*semaphore.Weighted // shared by writes; taken whole to stop a member
 	last   atomic.Int64
-	writes atomic.Int64 // answered with true
-	repeat atomic.Int64 // answered with false
+	writes atomic.Int64 // writes that returned true
+	repeat atomic.Int64 // writes that returned false
 	failed atomic.Pointer[error]
 	gates  map[string]*gate
 }
 
-// newStorm is a cluster of three voters and a learner for a storm.
+// newStorm starts a cluster of three voters and a learner, without any clients yet.
 func newStorm(t *testing.T, wrap func(node.Transport) node.Transport) *storm {
 	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	s := &storm{c: c, down: map[*memberProgress]*semaphore.Weighted{}, gates: map[string]*gate{}}
@@ -50,7 +49,7 @@ func newStorm(t *testing.T, wrap func(node.Transport) node.Transport) *storm {
 	return s
 }
 
-// writers is how many clients write through a member.
+// writers is the number of clients that write through each member.
 const writers = 8
 
 // through starts clients that write through a member.
@@ -79,13 +78,13 @@ func (s *storm) write(m *memberProgress) {
 	}
 }
 
-// goesOn waits until writes have gone on through all nodes.
+// awaitWrites waits until 100 more writes have succeeded, or one has failed.
 func (s *storm) goesOn() {
 	before := s.writes.Load()
 	eventually(s.c.t, "writes go on", func() bool { return s.writes.Load() > before+100 || s.failed.Load() != nil })
 }
 
-// harm does something to the leader in each round, and ends the storm.
+// run calls fault with the current leader in each round, and then stops the clients.
 func (s *storm) harm(rounds int, harm func(round int, leader *memberProgress)) {
 	for i := range rounds {
 		s.goesOn()
@@ -97,7 +96,7 @@ func (s *storm) harm(rounds int, harm func(round int, leader *memberProgress)) {
 	s.c.level()
 }
 
-// check says whether each write happened once, and its client was told so.
+// check verifies that each write was applied exactly once, and that its client got that result.
 func (s *storm) check() {
 	t := s.c.t
 	if err := s.failed.Load(); err != nil {
@@ -120,7 +119,7 @@ func (s *storm) check() {
 	}
 }
 
-// handOver, isolate and kill are what leaders come to.
+// handOver, isolate and kill are the faults that a storm inflicts on a leader.
 func (s *storm) handOver(leader *memberProgress) {
 	ctx, cancel := context.WithTimeout(s.c.t.Context(), patience)
 	defer cancel()
@@ -131,12 +130,12 @@ func (s *storm) handOver(leader *memberProgress) {
 
 func (s *storm) isolate(leader *memberProgress) {
 	leader.cutFrom(s.c.others(leader)...)
-	s.goesOn() // under another one
+	s.goesOn() // under a new leader
 	leader.heal()
 }
 
-// isolateBehind isolates a leader that has not applied what the others commit: the
-// writes under way have happened, and it answers none of them.
+// isolateBehind isolates a leader after the followers have applied writes that it has not. Those
+// writes have taken effect, but the leader cannot respond to them.
 func (s *storm) isolateBehind(leader *memberProgress) {
 	gate := s.gates[leader.name]
 	gate.close()
@@ -156,7 +155,8 @@ func (s *storm) isolateBehind(leader *memberProgress) {
 	s.isolate(leader)
 }
 
-// kill ends the leader's process, as far as others can see.
+// kill stops the leader without a leadership transfer, and starts it again once writes have
+// resumed.
 func (s *storm) kill(leader *memberProgress) {
 	if err := s.down[leader].Acquire(s.c.t.Context(), writers); err != nil {
 		s.c.t.Fatal(err)
@@ -167,7 +167,7 @@ func (s *storm) kill(leader *memberProgress) {
 	leader.start()
 }
 
-func TestEachWriteHappensOnceHoweverLeadersEnd(t *testing.T) {
+func TestPropose_AppliesOnceAcrossLeaderFailures(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s := newStorm(t, nil)
 		for _, m := range s.c.members {
@@ -180,7 +180,7 @@ func TestEachWriteHappensOnceHoweverLeadersEnd(t *testing.T) {
 	})
 }
 
-// hasty takes a write for lost as soon as its outcome is in doubt.
+// hasty is a faulty transport that reports every unknown outcome as a write that did not happen.
 type hasty struct{ node.Transport }
 
 func (h hasty) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
@@ -191,9 +191,8 @@ func (h hasty) Call(ctx context.Context, to string, method uint8, req []byte) ([
 	return b, err
 }
 
-// The test above would find a write that is sent again although it may have
-// happened.
-func TestAWriteThatIsSentAgainTooSoonIsFound(t *testing.T) {
+// This test checks that a storm detects a write that is resent although it may have been applied.
+func TestStorm_DetectsPrematureResend(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s := newStorm(t, func(tr node.Transport) node.Transport { return hasty{tr} })
 		s.through(s.c.members["e1"])
@@ -204,8 +203,8 @@ func TestAWriteThatIsSentAgainTooSoonIsFound(t *testing.T) {
 	})
 }
 
-// mute loses answers to proposals, or to another method, on the way, and the connection
-// with them.
+// mute is a transport that loses requests or responses of one method, as if the connection had
+// broken.
 type mute struct {
 	node.Transport
 	method uint8
@@ -227,8 +226,8 @@ func (m mute) Call(ctx context.Context, to string, method uint8, req []byte) ([]
 	return b, err
 }
 
-// The leader stays, so no later term tells what became of the write.
-func TestAWriteWhoseConnectionBreaksHappensOnceUnderTheSameLeader(t *testing.T) {
+// The leader does not change, so no later term reveals the write's outcome.
+func TestPropose_AppliesOnceAfterBrokenConnection(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.prepare("e1", "east", command.RoleLearner, nil)
@@ -261,7 +260,7 @@ func TestAWriteWhoseConnectionBreaksHappensOnceUnderTheSameLeader(t *testing.T) 
 	})
 }
 
-func TestAClientThatGivesUpIsLetGoAtOnce(t *testing.T) {
+func TestPropose_ReturnsWhenContextIsDone(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		leader := c.leader()

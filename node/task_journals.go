@@ -13,13 +13,17 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// Journals tell the leader what they have on disk, and writers wait there for them. Only their names are replicated: an
-// acknowledgement that made a revision would have to be journaled in turn. A new leader hears from each within a second.
+// Each journal reports to the leader which revision it has on disk, and writers wait on the leader
+// for those reports. Only the journals' names are replicated, because an acknowledgement that
+// created a revision would itself have to be journaled. A new leader hears from each journal within
+// a second.
 
 const (
-	// journalPoll is how long the leader holds back an answer to a journal, or to a writer that waits for one.
+	// journalPoll is the longest time that the leader holds a long poll from a journal or from a
+	// writer.
 	journalPoll = time.Second
-	// journalLate is the lag, and the silence, from which on a journal is shown as such.
+	// journalLate is the lag above which a journal is reported as behind, and the time without
+	// contact after which it is reported as silent.
 	journalLate = 10 * time.Second
 )
 
@@ -37,13 +41,13 @@ type journalTracker struct {
 	acked, wanted wake.Signal
 
 	mu   sync.Mutex
-	term *clusterTime           // guarded by mu: the leadership that they were told to
+	term *clusterTime           // guarded by mu; the leadership in which the acknowledgements arrived
 	of   map[string]*journalAck // guarded by mu
 }
 
 type journalAck struct {
 	command.JournalAck
-	heard  time.Duration // by the steady clock
+	heard  time.Duration // time of the last acknowledgement, on the monotonic clock
 	wanted uint64        // the highest revision that a writer has waited for
 }
 
@@ -59,7 +63,8 @@ type journalWait struct {
 	Wait     time.Duration `json:"wait"`
 }
 
-// withAck calls fn with what the leader knows of a journal, locked.
+// withAck calls fn with a journal's record while holding mu. It returns command.ErrNotLeader if
+// this node is not the leader.
 func (jr *journalTracker) withAck(name string, fn func(*journalAck)) error {
 	term := jr.cluster.tenure()
 	if term == nil {
@@ -112,7 +117,9 @@ func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uin
 	}
 }
 
-// inOwnHistory reports whether this node's history has a moment. The same revision of another past proves nothing to a writer.
+// inOwnHistory reports whether this node's history has m's revision with the same lineage. A
+// journal that has the same revision number from a different history does not have the writer's
+// data.
 func (jr *journalTracker) inOwnHistory(ctx context.Context, m command.Moment) bool {
 	if m.Revision == 0 || jr.state.WaitRevision(ctx, m.Revision) != nil {
 		return false
@@ -121,7 +128,9 @@ func (jr *journalTracker) inOwnHistory(ctx context.Context, m command.Moment) bo
 	return err == nil && own.Lineage == m.Lineage
 }
 
-// registerJournal has the cluster remember a name, so that later leaders miss the journal. The backup's settings do so for it.
+// registerJournal stores a journal's name in the replicated settings, so that later leaders notice
+// if the journal goes silent. The built-in backup journal is already registered by the backup's
+// settings.
 func (jr *journalTracker) registerJournal(ctx context.Context, name string) error {
 	if err := command.CheckJournalName(name); err != nil || name == command.BackupJournal {
 		return err
@@ -160,7 +169,7 @@ func (jr *journalTracker) knowsJournals(names []string) error {
 // AwaitJournals implements [Node.AwaitJournals].
 func (jr *journalTracker) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
 	end := time.Now().Add(wait)
-	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // the last answer is on its way then
+	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // leave time for the last response to arrive
 	defer cancel()
 	for len(have) < need && time.Now().Before(end) && ctx.Err() == nil {
 		got, err := askLeader(ctx, jr.router.atLeader, methodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.awaitAcks)
@@ -203,10 +212,10 @@ func (jr *journalTracker) awaitAcks(ctx context.Context, w journalWait) (have []
 	}
 }
 
-// flushJournals gives the journals that follow some seconds to take what a restore is about to wipe from history: all up to
-// now, and at least a revision.
+// flushJournals gives the running journals a few seconds to copy the history that a restore is
+// about to discard. They must reach the current revision, or the given one if that is higher.
 func (jr *journalTracker) flushJournals(ctx context.Context, revision uint64) {
-	all, _ := jr.Journals(ctx) // a restore may be the remedy for what is wrong with them
+	all, _ := jr.Journals(ctx) // ignore errors: the restore may be what fixes them
 	var names []string
 	for _, j := range all {
 		if j.SilentSeconds < journalLate.Seconds() {
@@ -244,7 +253,7 @@ func (jr *journalTracker) listJournals(context.Context, struct{}) ([]command.Jou
 	return all, err
 }
 
-// describeJournal fills in all but the name.
+// describeJournal sets all fields of j except its name.
 func (jr *journalTracker) describeJournal(j *command.Journal) error {
 	var silent time.Duration
 	if err := jr.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, jr.cfg.Clock.Steady()-a.heard }); err != nil {
@@ -255,7 +264,7 @@ func (jr *journalTracker) describeJournal(j *command.Journal) error {
 		j.Lag, j.LagSeconds = int64(jr.state.Revision()-has), 0
 		if j.Lag > 0 {
 			first, err := jr.state.Moment(has + 1)
-			if err != nil { // no longer kept
+			if err != nil { // already compacted
 				first = j.Durable
 			}
 			now, _ := jr.cluster.stamp()
@@ -275,8 +284,8 @@ func (jr *journalTracker) describeJournal(j *command.Journal) error {
 	return nil
 }
 
-// lateJournals waits for the running journals to have a revision on disk, and returns all that do not.
-// copied is true if at least one has it.
+// lateJournals waits for the running journals to have revision on disk, and returns the names of
+// all journals that still lack it. copied is true if at least one journal has it.
 func (jr *journalTracker) lateJournals(revision uint64) (late []string, copied bool) {
 	all, _ := jr.listJournals(jr.ctx, struct{}{}) // on an error the compaction is not committed either
 	var running []string

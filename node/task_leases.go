@@ -12,17 +12,20 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The leader lends each duty to one of the members that ask for it. It keeps the leases in memory, so that they make no
-// revisions; holders tell a new leader what they have.
+// The leader leases each task to one of the members that claim it. It keeps the leases in memory
+// only, so that they create no revisions. After a change of leader, the holders report their leases
+// to the new one.
 
 const (
-	// taskLeaseTime is how long a holder may be silent.
+	// taskLeaseTime is how long a lease lasts without a renewal.
 	taskLeaseTime = 5 * time.Second
-	// taskGrace is how long a new leader waits for the holders, and a voter for a learner.
+	// taskGrace is how long a new leader waits for the previous holders before it grants leases to
+	// others. It is also how long a free task is kept for a learner before a voter gets it.
 	taskGrace = 3 * time.Second
-	// taskMaxRoundTrip is the longest round trip over which a holder renews its lease in time.
+	// taskMaxRoundTrip is the longest round trip to the leader at which a holder can still renew
+	// its lease in time.
 	taskMaxRoundTrip = 1500 * time.Millisecond
-	// taskMemory is how long the leader keeps the report of a duty that nobody asks for.
+	// taskMemory is how long a task and its report are remembered after the last claim.
 	taskMemory = 10 * time.Minute
 )
 
@@ -35,17 +38,17 @@ type taskLeases struct {
 	router     *router
 
 	mu     sync.Mutex
-	held   map[string]time.Duration // guarded by mu: when this node last renewed each duty that it holds
-	term   *clusterTime             // guarded by mu: the leadership that leases are of
+	held   map[string]time.Duration // guarded by mu; when this node last renewed each of its leases
+	term   *clusterTime             // guarded by mu; the leadership in which leases were granted
 	leases map[string]*lease        // guarded by mu
 }
 
-// lease is who has a duty. Times are of the steady clock.
+// lease records which member runs a task. Its times are on the monotonic clock.
 type lease struct {
 	holder        command.Member
 	renewed, ends time.Duration
 	report        []byte
-	had           map[string]bool // ids of all its holders
+	had           map[string]bool // IDs of all members that have held the lease
 }
 
 type taskClaim struct {
@@ -76,7 +79,7 @@ func (tk *taskLeases) holds(duty string) bool {
 	return held
 }
 
-// noteHeld records the result of a claim, and forgets the duties that this node no longer claims.
+// noteHeld records the result of a claim, and forgets the tasks that this node no longer claims.
 func (tk *taskLeases) noteHeld(duty string, held bool, now time.Duration) {
 	tk.mu.Lock()
 	defer tk.mu.Unlock()
@@ -95,7 +98,8 @@ func (tk *taskLeases) Duties(ctx context.Context) ([]command.Duty, error) {
 	return askLeader(ctx, tk.router.atLeader, methodTasks, struct{}{}, tk.listTasks)
 }
 
-// withLeases calls fn with the leases locked, on the leader.
+// withLeases removes long-expired leases and calls fn while holding mu. It returns
+// command.ErrNotLeader if this node is not the leader.
 func (tk *taskLeases) withLeases(fn func(now time.Duration)) error {
 	term, now := tk.cluster.tenure(), tk.cfg.Clock.Steady()
 	if term == nil {
@@ -131,7 +135,7 @@ func (tk *taskLeases) grantLease(id string, c taskClaim) (lent bool, err error) 
 		case l.holder.ID == id, l.holder.ID == "" && c.Holds, len(members) == 1:
 			lent = true
 		case now-tk.term.since < taskGrace:
-		case now < l.ends: // a learner relieves a voter, but not again once it has let the duty go
+		case now < l.ends: // a learner takes over from a voter, unless it has lost this lease before
 			lent = learns(members[i]) && !learns(l.holder) && !l.had[id]
 		default:
 			lent = learns(members[i]) || !slices.ContainsFunc(members, learns) || now-l.ends >= taskGrace
@@ -147,9 +151,10 @@ func (tk *taskLeases) grantLease(id string, c taskClaim) (lent bool, err error) 
 	return lent, err
 }
 
-// hasHeldTask reports whether this leader has lent a member a duty whose name begins with prefix.
+// hasHeldTask reports whether this leader has ever leased to member a task whose name starts with
+// prefix.
 func (tk *taskLeases) hasHeldTask(member, prefix string) (held bool) {
-	_ = tk.withLeases(func(_ time.Duration) { // a node that does not lead has lent none
+	_ = tk.withLeases(func(_ time.Duration) { // a non-leader has granted no leases
 		for name, l := range tk.leases {
 			held = held || strings.HasPrefix(name, prefix) && l.had[member]
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestADutyHasOneHolderWhoIsALearnerIfOneAsks(t *testing.T) {
+func TestClaim_GrantsOneHolderAndPrefersLearners(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.add("e1", "east", command.RoleLearner)
@@ -25,7 +25,7 @@ func TestADutyHasOneHolderWhoIsALearnerIfOneAsks(t *testing.T) {
 						holders = append(holders, name)
 					}
 				}
-				time.Sleep(time.Second) // virtual
+				time.Sleep(time.Second) // in virtual time
 			}
 			all, err := c.members["w1"].n.Load().Duties(t.Context())
 			if err != nil || !slices.Equal(holders, []string{want}) || len(all) != 1 || all[0].Node != want || string(all[0].Report) != want {
@@ -40,6 +40,6 @@ func TestADutyHasOneHolderWhoIsALearnerIfOneAsks(t *testing.T) {
 		ask("e1", "w1", "n1", "e1")
 		ask("w1", "n1", "w1")
 		ask("n2", "n2")
-		ask("n2", "w1", "n2") // it has let the duty go before
+		ask("n2", "w1", "n2") // w1 has lost this lease before
 	})
 }

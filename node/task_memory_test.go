@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestDuties_ForgetsDutiesThatAreNoLongerClaimed(t *testing.T) {
+func TestTaskLeases_ForgetsUnclaimedTasks(t *testing.T) {
 	var d taskLeases
 	d.noteHeld("ended job", true, time.Second)
 	d.noteHeld("backup", true, taskMemory)
@@ -18,7 +18,7 @@ func TestDuties_ForgetsDutiesThatAreNoLongerClaimed(t *testing.T) {
 	}
 }
 
-func TestJournalAcks_ForgetsRemovedJournals(t *testing.T) {
+func TestJournalTracker_ForgetsRemovedJournals(t *testing.T) {
 	j := journalTracker{of: map[string]*journalAck{"removed": {}, "kept": {}, "unreadable": {}}}
 	j.forgetRemoved(func(names []string) error {
 		return map[string]error{"removed": command.ErrUnknownJournal, "unreadable": errors.New("no view")}[names[0]]

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// transferWait is how long a node that is asked for a copy waits until it has
-// applied what the asker has. After that it sends what there is: it may be
-// unable to get further before the asker has its copy.
+// transferWait is how long the sender of a state transfer waits to catch up with the requester.
+// After that it sends the state that it has, because it may be unable to make progress until the
+// requester has received the transfer.
 const transferWait = time.Second
 
 // stateTransfer sends the state to other members and receives it from them.
@@ -59,9 +59,9 @@ type stateTransfer struct {
 	}
 
 	fetches   flight[struct{}]
-	fetchFrom atomic.Value // string: whom the next fetch asks
+	fetchFrom atomic.Value // string; ID of the member that the next fetch asks
 	catchUp   atomic.Pointer[command.CatchUp]
-	mu        sync.Mutex // held while a copy is taken in, until it is in place or staged for Raft
+	mu        sync.Mutex // held while a transfer is received, until it is installed or staged
 }
 
 // Copy implements [Node.Copy].
@@ -89,10 +89,11 @@ func (tr *stateTransfer) OfferCopy(ctx context.Context, to string) error {
 	return err
 }
 
-// fetch takes a copy from a member, by Raft's order. Requests that come while
-// one is under way share the next, since a repeated offer follows a broken one.
+// fetch serves methodFetch: it receives a state transfer from the member whose Raft instance is
+// about to send a snapshot. A request that arrives during a fetch usually follows a broken
+// connection, so all such requests share the next fetch.
 //
-// What it takes is in place, or staged for the restore that Raft orders next.
+// When fetch returns, a delta is installed, and a full transfer is staged for Raft to restore.
 func (tr *stateTransfer) fetch(ctx context.Context, from string) error {
 	tr.fetchFrom.Store(from)
 	_, err := tr.fetches.do(ctx, func() (struct{}, error) {
@@ -107,54 +108,55 @@ func (tr *stateTransfer) fetch(ctx context.Context, from string) error {
 			return tr.transport.FetchCopy(ctx, tr.fetchFrom.Load().(string), req)
 		})
 		if err != nil && tr.pauser.Paused() {
-			err = command.ErrPaused // it goes on where it was once the copy is resumed
+			err = command.ErrPaused // the transfer continues after Resume
 		}
 		return struct{}{}, err
 	})
 	return err
 }
 
-// installStaged puts a full copy in place that is still staged when the next one is ordered:
-// who ordered it leads no more, or lost the line before it was complete. What is asked for
-// then is only what came since. Otherwise a copy that takes longer than the line or the
-// leader lasts would be taken again and again. Needs copying.
+// installStaged installs a full transfer that is still staged when the next one is requested. That
+// happens if the sender lost leadership or its connection before the transfer was complete. The
+// next request then asks only for later changes. Otherwise a transfer that takes longer than a
+// connection or a leadership lasts would be repeated forever. The caller must hold mu.
 func (tr *stateTransfer) installStaged() {
 	defer tr.guard.shareState()()
 	switch err := tr.state.SwapCopy(false); {
 	case err == nil:
 		index := tr.guard.stateReplaced()
 		tr.log.Info("a copy is in place whose sender did not wait for it", "index", index)
-	case !errors.Is(err, command.ErrNotReady): // there is none, or it holds less than the state
+	case !errors.Is(err, command.ErrNotReady): // ErrNotReady: none is staged, or it is older than the state
 		tr.log.Warn("a copy that was taken cannot be put in place", "error", err)
 	}
 }
 
-// How a copy that breaks off is taken up again.
+// These constants control how an interrupted state transfer is retried.
 const (
-	// transferAttempts bounds the tries in a row that come no further. Then it is for
-	// whoever wanted the copy to want it again.
+	// transferAttempts is the maximum number of consecutive attempts that make no progress. After
+	// that, receive fails, and its caller decides whether to start over.
 	transferAttempts      = 8
-	transferRetryDelay    = 50 * time.Millisecond // before the second try, doubled for each further one
+	transferRetryDelay    = 50 * time.Millisecond // doubles after each failed attempt
 	transferMaxRetryDelay = 2 * time.Second
 )
 
-// opener opens the stream that answers a copy request.
+// opener sends a request for a state transfer, and returns the response stream.
 type opener func(ctx context.Context, req []byte) (io.ReadCloser, error)
 
-// receive takes a copy in: of what this state lacks, or with full of
-// everything. A stream that breaks is asked for again at once, and the request
-// then says where it was, so that only the rest travels. When that does not
-// help, because what comes does not fit, is damaged at the same place twice or can never be put
-// in place, everything is asked for. It gives up after copyTries that came no further, and at once when
-// the member does not begin or lacks what is damaged here (command.ErrNotRepaired): another
-// one may have it.
+// receive receives a state transfer with the data that this node lacks, or with all data if full is
+// set. When it returns, a delta or a range is installed, and a full transfer is staged. The caller
+// must hold mu.
 //
-// On return a delta or a range is in place, and a full copy is staged. Needs
-// copying.
+// If the stream breaks, receive requests the remainder. It switches to a full transfer if the data
+// does not match this node's state, is corrupt at the same position twice, or keeps arriving
+// without being accepted.
+//
+// It gives up after transferAttempts attempts without progress. It gives up immediately if the
+// member sends nothing or lacks the ranges that are corrupt here (command.ErrNotRepaired), so that
+// the caller can try another member.
 func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (command.CatchUp, error) {
 	began := tr.cfg.Clock.Steady()
 	var taken uint64
-	var before []byte // request of the try before
+	var before []byte // the previous attempt's request
 	tries, damaged, begun := 0, 0, false
 	backoff := retry.Backoff{Min: transferRetryDelay, Max: transferMaxRetryDelay}
 	for {
@@ -175,7 +177,8 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		if errors.Is(err, command.ErrDamaged) {
 			damaged++
 		}
-		inVain := tries == transferAttempts-1 && !errors.Is(err, io.ErrUnexpectedEOF) // it comes, and is not taken in
+		// The stream is not breaking, yet its data has been rejected in every attempt.
+		inVain := tries == transferAttempts-1 && !errors.Is(err, io.ErrUnexpectedEOF)
 		full = full || damaged == 2 || begun && (errors.Is(err, command.ErrDiverged) || inVain)
 		if ctx.Err() != nil || !begun || tries == transferAttempts || command.Permanent(err) || errors.Is(err, command.ErrNotRepaired) {
 			return command.CatchUp{}, err
@@ -187,7 +190,7 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 	}
 }
 
-// receiveOnce takes in one stream, and says how many bytes of it came.
+// receiveOnce receives one stream, and also returns the number of bytes that it read.
 func (tr *stateTransfer) receiveOnce(ctx context.Context, req []byte, open opener) (command.CatchUp, uint64, error) {
 	r, err := open(ctx, req)
 	if err != nil {
@@ -210,8 +213,8 @@ func (c *countingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// replaceState takes a full copy from a member and puts it in place while Raft
-// runs. Raft cannot be asked for one.
+// replaceState fetches a full state transfer from a member, and installs it while Raft is running.
+// hashicorp/raft gives a follower no way to request a snapshot.
 func (tr *stateTransfer) replaceState(ctx context.Context, from string) error {
 	defer tr.logKeeper.holdLog()()
 	tr.mu.Lock()
@@ -222,20 +225,20 @@ func (tr *stateTransfer) replaceState(ctx context.Context, from string) error {
 	return tr.swapState()
 }
 
-// memberOpener opens copies of a member.
+// memberOpener returns an opener for state transfers from the member with the given ID.
 func (tr *stateTransfer) memberOpener(id string) opener {
 	return func(ctx context.Context, req []byte) (io.ReadCloser, error) {
 		return tr.transport.FetchCopy(ctx, id, req)
 	}
 }
 
-// swapState puts the staged copy in place, also one that ends below what this
-// node has applied: Raft hands no entry over twice, so what follows the copy is
-// applied from the node's own log, which is held meanwhile. Nobody sees the state
-// in between, and no snapshot speaks of it. Needs copying.
+// swapState installs the staged transfer, even if it ends before this node's applied index. Raft
+// never delivers an entry twice, so swapState applies the missing entries from the local log, which
+// it keeps from being trimmed. Neither readers nor Raft snapshots see the intermediate state. The
+// caller must hold mu.
 //
-// If the log has been trimmed past the copy all the same, the state stays as it is and the
-// caller takes a newer copy.
+// If the log no longer has those entries, swapState leaves the state unchanged and returns
+// command.ErrNotReady. The caller must then fetch a newer transfer.
 func (tr *stateTransfer) swapState() error {
 	defer tr.logKeeper.blockTrimming()()
 	defer tr.guard.lockState()()
@@ -251,8 +254,8 @@ func (tr *stateTransfer) swapState() error {
 		return err
 	}
 	if err := tr.localLog.applyLog(had); err != nil {
-		// The state lacks entries that Raft takes for applied. The next start
-		// finds out and takes another copy.
+		// The state lacks entries that Raft considers applied, so the node must exit. The next
+		// start detects the gap and fetches another transfer.
 		err = fmt.Errorf("the copy cannot be brought to entry %d, which this node had applied: %w", had, err)
 		tr.Fail(err, true)
 		return err
@@ -279,8 +282,9 @@ func (tr *stateTransfer) CatchUp() command.CatchUp {
 	return command.CatchUp{}
 }
 
-// fetchMissing takes from a member what this one's request asks for, or everything where the
-// member finds that to be the better answer, and puts it in place while Raft runs.
+// fetchMissing fetches the data that this node lacks from a member, and installs it while Raft is
+// running. The member may choose to send a full transfer instead. In that case, a leader first
+// transfers leadership.
 func (tr *stateTransfer) fetchMissing(ctx context.Context, from string) error {
 	defer tr.logKeeper.holdLog()()
 	tr.mu.Lock()
@@ -295,8 +299,8 @@ func (tr *stateTransfer) fetchMissing(ctx context.Context, from string) error {
 	return tr.swapState()
 }
 
-// repairFailed reports whether a member that was asked for what is damaged here has answered, and
-// had it no more. err is how that ended.
+// repairFailed reports whether a member responded to a request for corrupt ranges but no longer had
+// them. err is the result of that request.
 func (tr *stateTransfer) repairFailed(err error) bool {
 	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(tr.state.Damaged()) > 0
 }

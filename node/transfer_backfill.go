@@ -9,14 +9,15 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// How often a backfill is tried.
+// These constants bound the delay between backfill attempts.
 const (
-	backfillPause    = time.Second // also how soon it begins; doubled for each try that failed
+	backfillPause    = time.Second // also the initial delay; doubles after each failure
 	backfillMaxPause = 10 * time.Second
 )
 
-// backfillLoop fetches the history that a new copy has left out to serve the present
-// first. It is no part of Raft and holds nothing up.
+// backfillLoop fetches the history that a state transfer left out so that this node could serve the
+// current state sooner. It is independent of Raft and blocks nothing else. It returns when the node
+// stops.
 func (tr *stateTransfer) backfillLoop() {
 	backoff, logged := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, ""
 	for backoff.Wait(tr.ctx) {
@@ -31,14 +32,14 @@ func (tr *stateTransfer) backfillLoop() {
 	}
 }
 
-// backfill asks one member after the other, until all of history is here.
+// backfill asks the other members in turn until this node has all retained history.
 func (tr *stateTransfer) backfill() error {
 	if tr.state.Backfilled() || tr.guard.stateError() != nil {
-		return nil // what is wrong is replaced as a whole
+		return nil // a diverged state will be replaced entirely
 	}
 	err := errors.New("there is no other member")
 	for _, from := range tr.cluster.nearest() {
-		// Only the streams end when this copy is paused: what has come is kept.
+		// Pausing the node cancels only the streams, so that the history received so far is kept.
 		err = tr.state.Backfill(tr.ctx, func(_ context.Context, req []byte) (io.ReadCloser, error) {
 			ctx, err := tr.pauser.syncing()
 			if err != nil {

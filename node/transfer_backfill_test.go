@@ -15,13 +15,13 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// slowPast is a line on which all is quick but the past: a piece of it comes, and then
-// nothing until the gate is open.
+// slowBackfill is a transport that blocks each backfill stream after its first MiB until the gate
+// is open. Other traffic is not affected.
 type slowPast struct {
 	node.Transport
 	gate *gate
 	came *atomic.Int64
-	from *atomic.Value // who was asked first
+	from *atomic.Value // ID of the first member that was asked
 }
 
 func (s slowPast) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
@@ -45,7 +45,8 @@ func (h heldStream) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// held ends once the gate is open, or breaks with its context.
+// held is a reader that returns io.EOF once the gate is open, or the error of ctx if that is done
+// first.
 type held struct {
 	ctx  context.Context
 	gate *gate
@@ -62,8 +63,8 @@ func (h held) Read([]byte) (int, error) {
 	}
 }
 
-// A new learner behind a slow line serves the present long before the past has come.
-func TestANewLearnerServesThePresentBeforeThePastHasCome(t *testing.T) {
+// A new learner on a slow link serves the current state long before its history has arrived.
+func TestBackfill_NewLearnerServesCurrentStateFirst(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		const writes = 80
@@ -110,7 +111,7 @@ func TestANewLearnerServesThePresentBeforeThePastHasCome(t *testing.T) {
 		c.write("meanwhile", "1")
 		present()
 
-		// It may be paused, and stopped, in the middle.
+		// The learner can be paused and restarted during the backfill.
 		if err := m.n.Load().Pause(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -137,8 +138,8 @@ func TestANewLearnerServesThePresentBeforeThePastHasCome(t *testing.T) {
 	})
 }
 
-// What a new learner lacks is in the log, if that is not much more than the data.
-func TestANewLearnerTakesAShortLog(t *testing.T) {
+// A new learner catches up from the log if the log is not much larger than the data.
+func TestNewLearner_CatchesUpFromShortLog(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		for i := range 20 {

@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// A request may come late, by a connection that its sender has given up: behind entries that
-// this voter has acknowledged since. Raft would drop these, and look for them when they are
-// committed.
-func TestAnOldCopyTakesNoAcknowledgedEntryBack(t *testing.T) {
+// An InstallSnapshot request may arrive late, over a connection that its sender has abandoned,
+// after the voter has acknowledged later entries. Raft would delete those entries, and fail to find
+// them once they are committed.
+func TestInstallSnapshot_LateRequestKeepsAcknowledgedEntries(t *testing.T) {
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -45,7 +45,7 @@ func TestAnOldCopyTakesNoAcknowledgedEntryBack(t *testing.T) {
 				}
 				var resp raft.InstallSnapshotResponse
 				err = leader.tr.InstallSnapshot(raft.ServerID(voter.id.ID), "", req, &resp, io.LimitReader(data, meta.Size))
-				if err != nil || !resp.Success { // a leader that has missed answers would send it for ever
+				if err != nil || !resp.Success { // else a leader that missed responses would resend forever
 					t.Errorf("the voter does not say that it has all of it: %+v, %v", resp, err)
 				}
 				if _, now, err := voter.logs.Bounds(); err != nil || now < last {

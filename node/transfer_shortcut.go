@@ -11,24 +11,25 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A learner that was cut off while it ran is behind by all that the others were asked to do
-// meanwhile, also by what was refused, or staged and dropped. What came of that may be far
-// less. Then the leader tells its Raft that the entries the learner would go on with are
-// gone, and Raft does what it does for who missed the log: it sends a copy, here a delta.
+// A learner that was cut off lacks every entry written in the meantime, including rejected writes
+// and chunks that were staged and dropped. The resulting changes to the state may be far smaller
+// than those entries. In that case the leader takes a shortcut: it tells its Raft instance that the
+// entries that the learner needs have been deleted. Raft then falls back to sending a snapshot,
+// which results in a delta.
 
 const (
-	shortcutShare = 2       // times the delta that the log must take
-	shortcutLeast = 8 << 20 // bytes of the log, which does less than that as well
-	// shortcutAgain is how long all are left to the log after no copy came about, and
-	// shortcutLife how long a shortcut lasts without a new report of its member.
+	shortcutShare = 2       // the missing log must be this many times larger than the delta
+	shortcutLeast = 8 << 20 // the missing log must have at least this many bytes
+	// shortcutCooldown is how long shortcuts are disabled after a state transfer has failed.
+	// shortcutTTL is how long a shortcut lasts without a new report from its member.
 	shortcutAgain = time.Minute
 	shortcutLife  = 10 * time.Second
 )
 
-// entries is a range of the log, both ends included.
+// entryRange is an inclusive range of log indexes that a shortcut withholds from Raft.
 type entries struct {
 	from, to uint64
-	until    time.Time // it counts
+	until    time.Time // when the shortcut expires
 }
 
 // shortcuts runs on the leader, and selects the ranges of the log for which a state transfer is
@@ -45,20 +46,20 @@ type shortcuts struct {
 	cluster   *clusterView
 	disk      interface{ transferRescues(r Report) bool }
 
-	all atomic.Pointer[entries] // what encloses byID; nil when there is none
+	all atomic.Pointer[entries] // the smallest range that contains all of byID, or nil
 
 	mu     sync.Mutex
-	byID   map[string]entries // guarded by mu; by the member they are there for
-	failed time.Time          // guarded by mu; when no copy came about
+	byID   map[string]entries // guarded by mu; by member ID
+	failed time.Time          // guarded by mu; when a state transfer last failed
 }
 
-// over reports whether a copy stands for an entry.
+// covers reports whether an entry is within a current shortcut.
 func (sc *shortcuts) over(index uint64) bool {
 	e := sc.all.Load()
 	return e != nil && e.from <= index && index <= e.to && time.Now().Before(e.until)
 }
 
-// set notes the part that a member need not have, the zero value if it needs all.
+// set records the range that a member may skip. The zero value removes the member's shortcut.
 func (sc *shortcuts) set(id string, e entries) {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
@@ -73,8 +74,8 @@ func (sc *shortcuts) set(id string, e entries) {
 	sc.enclose()
 }
 
-// fail leaves all to the log: a member was to get a copy and did not. It may be another one
-// than those the shortcuts are there for.
+// fail is called when a state transfer has failed. It removes all shortcuts and starts the
+// cooldown, because a shortcut also forces transfers on other members that need the same entries.
 func (sc *shortcuts) fail() {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
@@ -84,7 +85,7 @@ func (sc *shortcuts) fail() {
 	}
 }
 
-// enclose needs mu.
+// updateRange removes expired shortcuts and recomputes sc.all. The caller must hold mu.
 func (sc *shortcuts) enclose() {
 	var all *entries
 	for id, e := range sc.byID {
@@ -103,8 +104,8 @@ func (sc *shortcuts) enclose() {
 	sc.all.Store(all)
 }
 
-// withholdEntry reports whether Raft is to take an entry for one that is gone. Who leads asks for
-// those that are applied only to send them.
+// withholdEntry reports whether the log should tell Raft that an entry has been deleted. Only a
+// leader withholds entries, and only applied ones, which Raft reads solely to replicate them.
 func (sc *shortcuts) withholdEntry(index uint64) bool {
 	if index == 1 && sc.transferFirst() {
 		return true
@@ -112,8 +113,9 @@ func (sc *shortcuts) withholdEntry(index uint64) bool {
 	return sc.over(index) && sc.cluster.isLeader() && index <= sc.cluster.AppliedIndex()
 }
 
-// seekShortcut looks for one for a member whose contents are this leader's own at the
-// revision it reports, or that only a full state transfer can rescue from a full disk.
+// seekShortcut sets or removes the shortcut for a member, based on its report. The member's state
+// must match this leader's at the reported revision, or its disk must be so full that only a full
+// state transfer can rescue it.
 func (sc *shortcuts) seekShortcut(id string, r Report) {
 	e, err := sc.shortcut(id, r)
 	if err != nil {
@@ -123,7 +125,8 @@ func (sc *shortcuts) seekShortcut(id string, r Report) {
 }
 
 func (sc *shortcuts) shortcut(id string, r Report) (entries, error) {
-	// The copy must be a full one, and must not carry the records that compaction has yet to drop.
+	// To rescue a full disk, the transfer must be a full one, and must not include the records that
+	// compaction has yet to drop.
 	if sc.disk.transferRescues(r) && r.Revision < sc.state.OldestRevision() && !sc.state.Compacting() {
 		list, err := sc.snapshots.List()
 		if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
@@ -140,7 +143,7 @@ func (sc *shortcuts) shortcut(id string, r Report) (entries, error) {
 	}
 	list, err := sc.snapshots.List()
 	if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
-		return entries{}, err // what the copy would end with is behind it
+		return entries{}, err // the member's log already reaches the snapshot
 	}
 	log := sc.logs.Bytes(r.LastIndex, list[0].Index)
 	delta, ok, err := sc.state.DeltaBytes(r.Revision, r.Lineage)
@@ -150,17 +153,19 @@ func (sc *shortcuts) shortcut(id string, r Report) (entries, error) {
 	return entries{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutLife)}, nil
 }
 
-// A new learner gets a copy instead of the whole log when that is far less.
+// A new learner gets a state transfer instead of the whole log if the log is much larger than the
+// data.
 const (
-	transferFirstRatio  = 4 // times the data that the log must take
+	transferFirstRatio  = 4 // the log must be this many times larger than the data
 	transferFirstMinLog = 1 << 20
 )
 
-// transferFirst reports whether this node leads and a learner that has nothing is to begin with
-// a copy: the log goes through all of the past before it comes to the present.
+// transferFirst reports whether this node is the leader and should start an empty learner with a
+// state transfer. From the log, the learner would have to replay all of history before it could
+// serve the current state.
 func (sc *shortcuts) transferFirst() bool {
 	if !sc.cluster.isLeader() || sc.cluster.AppliedIndex() == 0 || !sc.state.Backfilled() {
-		return false // else Raft itself may want the entry, to apply it
+		return false // Raft may need the entry in order to apply it
 	}
 	log := sc.logs.Bytes(0, sc.cluster.LastIndex())
 	if log < transferFirstMinLog || log/transferFirstRatio <= sc.state.DataBytes() {

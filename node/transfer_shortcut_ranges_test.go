@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// A shortcut of one member makes Raft send copies to whoever lacks these entries. So it goes
-// when its member reports no more, and when no copy comes about, whoever was to get one.
-func TestAShortcutLastsNoLongerThanItIsOfUse(t *testing.T) {
+// One member's shortcut makes Raft send a state transfer to every member that lacks those entries.
+// So a shortcut must end when its member stops reporting, and when a transfer to any member fails.
+func TestShortcuts_EndWithoutReportsOrAfterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s shortcuts
 		set := func(id string, from, to uint64) { s.set(id, entries{from, to, time.Now().Add(shortcutLife)}) }

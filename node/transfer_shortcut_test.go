@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// What was refused is in the log, and leaves nothing in the state.
-func TestALearnerTakesADeltaWhereTheLogIsMuchMore(t *testing.T) {
+// Rejected writes take space in the log, but leave nothing in the state.
+func TestShortcuts_SendDeltaIfLogIsMuchLarger(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
@@ -37,7 +37,7 @@ func TestALearnerTakesADeltaWhereTheLogIsMuchMore(t *testing.T) {
 		if v, err := e.read("k", command.ReadOptions{Mode: command.ReadStale}); err != nil || v != "later" {
 			t.Errorf("%q, %v", v, err)
 		}
-		// State and log fit, also for a start.
+		// The state and the log must also be consistent after a restart.
 		e.stop()
 		e.start()
 		c.write("k", "last")

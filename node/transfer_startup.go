@@ -11,9 +11,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// repairAtStart takes copies from whichever member is found first until the state is
-// healed, before Raft starts: of what it lacks, or of everything once that has not mended it.
-// The log holds all that this node may have acknowledged beyond a copy, so any member's will do.
+// repairAtStart fetches state transfers from the addresses in Config.Join, before Raft starts,
+// until repaired returns true. It first requests only the missing data, and then everything if that
+// was not enough. Any member will do as the source, because the local log has all later entries
+// that this node may have acknowledged.
 func (tr *stateTransfer) repairAtStart(ctx context.Context, healed func() bool) error {
 	for full := false; ; {
 		var problem error = errors.New("no --join address is given")
@@ -40,8 +41,8 @@ func (tr *stateTransfer) repairAtStart(ctx context.Context, healed func() bool) 
 	}
 }
 
-// repairFrom takes from a member what this one lacks, or with full everything, and puts it in
-// place while there is no Raft.
+// repairFrom fetches the data that this node lacks, or all data if full is set, from the node at
+// addr, and installs it. Raft must not be running.
 func (tr *stateTransfer) repairFrom(ctx context.Context, addr string, full bool) error {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -54,15 +55,16 @@ func (tr *stateTransfer) repairFrom(ctx context.Context, addr string, full bool)
 	return err
 }
 
-// How long a start may wait for leap: for a member to begin, and in all.
+// startupDeltaWait is how long startupDelta waits for a member to start sending, and
+// startupDeltaLimit is its total timeout.
 const (
 	startupDeltaWait  = 50 * time.Millisecond
 	startupDeltaLimit = time.Second
 )
 
-// startupDelta brings a state that missed much to where another member's is (step 3 of
-// New): far quicker than by applying the log, since nothing needs to be decided
-// again. Whatever goes wrong, Raft's log does it.
+// startupDelta catches up a node that is far behind by fetching a delta from another member (step 3
+// of New). That is much faster than applying the log, because no command has to be evaluated again.
+// If no delta arrives, the node catches up from the log as usual.
 func (tr *stateTransfer) startupDelta(ctx context.Context) error {
 	req := tr.state.LeapRequest()
 	if req == nil || tr.pauser.Paused() || tr.identity.Promotion() != nil {

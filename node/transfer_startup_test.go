@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// writeMuch changes so much that the log is not the way to get it.
+// writeMuch writes enough data that a member that misses it fetches a delta at startup.
 func (c *cluster) writeMuch(version int) {
 	value := fmt.Sprint(version) + strings.Repeat("0123456789abcdef", 16<<10)
 	for i := range 12 {
@@ -25,7 +25,7 @@ func (c *cluster) writeMuch(version int) {
 	}
 }
 
-// copies passes the copies that are asked for by address.
+// fetchHook is a transport that lets a test intercept FetchCopyAddr.
 type copies struct {
 	node.Transport
 	open openAddr
@@ -37,7 +37,7 @@ func (c copies) FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.
 	return c.open(ctx, addr, req)
 }
 
-// ownLog says where the member's log begins and ends.
+// ownLog returns the first and last index of the member's log.
 func (m *memberProgress) ownLog() (first, last uint64) {
 	m.t.Helper()
 	first, last, err := m.logs.Bounds()
@@ -47,7 +47,7 @@ func (m *memberProgress) ownLog() (first, last uint64) {
 	return first, last
 }
 
-func TestAVoterThatMissedMuchLeapsAndVotes(t *testing.T) {
+func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.write("before", "1")
@@ -57,14 +57,14 @@ func TestAVoterThatMissedMuchLeapsAndVotes(t *testing.T) {
 			return copies{tr, func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
 				r, err := tr.FetchCopyAddr(ctx, addr, req)
 				if err == nil {
-					c.write("during", "1") // what the delta does not bring comes by the log
+					c.write("during", "1") // not in the delta, so it must come from the log
 				}
 				return r, err
 			}}
 		}
 		var last uint64
 		version := 0
-		eventually(t, "it leaps", func() bool { // on a busy machine no answer may come in time
+		eventually(t, "it leaps", func() bool { // on a busy machine, the delta may time out
 			version++
 			_, last = m.ownLog()
 			m.stop()
@@ -78,7 +78,7 @@ func TestAVoterThatMissedMuchLeapsAndVotes(t *testing.T) {
 		if first, _ := m.ownLog(); first != 0 && first <= last+1 {
 			t.Errorf("its log begins at %d, and it ended at %d: what the delta brought came again", first, last)
 		}
-		// A majority needs it now, for a leader and for writes.
+		// Now the member is needed for a majority, both for writes and for an election.
 		leader := c.leader()
 		other.stop()
 		leader.mustPut("after", "1")
@@ -92,15 +92,15 @@ func TestAVoterThatMissedMuchLeapsAndVotes(t *testing.T) {
 		}
 		leader.start()
 		c.level()
-		// And once more after a restart: state and log fit.
+		// After another restart, the state and the log must still be consistent.
 		m.stop()
 		m.start()
 		c.level()
 	})
 }
 
-// Whatever becomes of the delta, the log brings the same.
-func TestALeapThatFailsLeavesItToTheLog(t *testing.T) {
+// However the delta fails, the member catches up from the log.
+func TestStartupDelta_FallsBackToLog(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, nil)
 	c.level()
@@ -150,7 +150,7 @@ func TestALeapThatFailsLeavesItToTheLog(t *testing.T) {
 	}
 }
 
-// endsIn is r, which after its first MiB goes on as end.
+// endsIn returns a stream that reads the first MiB from r, and the rest from end.
 func endsIn(r io.ReadCloser, end io.Reader) io.ReadCloser {
 	return struct {
 		io.Reader
@@ -158,7 +158,7 @@ func endsIn(r io.ReadCloser, end io.Reader) io.ReadCloser {
 	}{io.MultiReader(io.LimitReader(r, 1<<20), end), r}
 }
 
-// untilDone is a stream on which nothing comes.
+// untilDone is a reader that blocks until ctx is done.
 type untilDone struct{ ctx context.Context }
 
 func (u untilDone) Read([]byte) (int, error) {

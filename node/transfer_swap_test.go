@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// stagedState has applied entry 100 and has a staged copy that ends at entry 50.
+// stagedState has applied entry 100, and has a staged state transfer that ends at entry 50.
 type stagedState struct{ State }
 
 var errSwapped = errors.New("swapped")
@@ -23,7 +23,7 @@ type logFrom struct {
 
 func (l logFrom) Bounds() (first, last uint64, err error) { return l.first, 100, nil }
 
-func TestSwapState_RefusesACopyThatTheLogNoLongerContinues(t *testing.T) {
+func TestSwapState_RejectsGapBetweenTransferAndLog(t *testing.T) {
 	for first, want := range map[uint64]error{51: errSwapped, 52: command.ErrNotReady} {
 		tr := stateTransfer{
 			state: stagedState{}, logs: logFrom{first: first},

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// brokenState takes copies in as a script says. Its requests name how far it has
-// come, and whether everything is asked for.
+// scriptedState is a state whose receive function decides the result of each transfer. Its requests
+// encode its progress, and whether a full transfer is wanted.
 type brokenState struct {
 	State
 	reached byte
@@ -40,12 +40,13 @@ func (s *brokenState) ReceiveCopy(_ context.Context, r io.Reader) (command.Catch
 	return command.CatchUp{Kind: command.CopyDelta}, s.receive(s, len(s.asked), req[0] == 'f')
 }
 
-// echo opens a stream that says what was asked for.
+// echo is an opener whose stream repeats the request.
 func echo(_ context.Context, req []byte) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(req)), nil
 }
 
-// virtualClock is the clock of a node in virtual time, which that of the host must not see.
+// virtualClock is a Clock for tests in virtual time. They must not use SystemClock, whose cached
+// offset assumes real time.
 type virtualClock struct{ began time.Time }
 
 func (c virtualClock) Steady() time.Duration { return time.Since(c.began) }
@@ -60,7 +61,7 @@ func takeFrom(t *testing.T, s *brokenState, open opener, check func(c command.Ca
 	})
 }
 
-func TestACopyIsTakenUpAgainForAsLongAsItComesFurther(t *testing.T) {
+func TestReceive_RetriesWhileMakingProgress(t *testing.T) {
 	const breaks = 5 * transferAttempts
 	s := &brokenState{receive: func(s *brokenState, try int, _ bool) error {
 		if try%(transferAttempts-1) == 0 {
@@ -78,7 +79,7 @@ func TestACopyIsTakenUpAgainForAsLongAsItComesFurther(t *testing.T) {
 	})
 }
 
-func TestACopyThatComesNoFurtherIsGivenUp(t *testing.T) {
+func TestReceive_GivesUpWithoutProgress(t *testing.T) {
 	s := &brokenState{receive: func(*brokenState, int, bool) error { return io.ErrUnexpectedEOF }}
 	takeFrom(t, s, echo, func(_ command.CatchUp, err error) {
 		if !errors.Is(err, io.ErrUnexpectedEOF) || len(s.asked) != transferAttempts {
@@ -87,8 +88,9 @@ func TestACopyThatComesNoFurtherIsGivenUp(t *testing.T) {
 	})
 }
 
-// Who cannot begin has no copy to go on with: somebody else may have.
-func TestACopyThatDoesNotBeginIsNotWaitedFor(t *testing.T) {
+// If a member sends nothing, there is no transfer to resume, and the caller should try another
+// member.
+func TestReceive_FailsAtOnceIfNothingArrives(t *testing.T) {
 	s := &brokenState{}
 	opened := 0
 	refuse := func(context.Context, []byte) (io.ReadCloser, error) {
@@ -102,7 +104,7 @@ func TestACopyThatDoesNotBeginIsNotWaitedFor(t *testing.T) {
 	})
 }
 
-func TestWhatIsDamagedTwiceAtOnePlaceIsTakenWhole(t *testing.T) {
+func TestReceive_FallsBackToFullTransfer(t *testing.T) {
 	for name, c := range map[string]struct {
 		err  error
 		asks string
@@ -133,7 +135,7 @@ func TestWhatIsDamagedTwiceAtOnePlaceIsTakenWhole(t *testing.T) {
 	}
 }
 
-func TestACopyThatDoesNotFitIsNotAskedForAgainAtOnce(t *testing.T) {
+func TestReceive_DoesNotRetryOnFullDisk(t *testing.T) {
 	s := &brokenState{receive: func(s *brokenState, _ int, _ bool) error {
 		s.noRoom = command.ErrDiskFull
 		return s.noRoom

@@ -8,19 +8,20 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// hold has appends wait, until answer, on a disk that says that it is well.
+// hold blocks appends until the test releases them, while the disk keeps reporting that it is
+// healthy.
 func (d *fakeDisk) hold() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.gate = make(chan struct{})
 }
 
-// waiting is how many appends wait.
+// waiting returns the number of blocked appends.
 func (d *fakeDisk) waiting() int { return int(d.held.Load()) }
 
-// The leader sends an entry to the others while its own disk still writes it, and commits
-// nothing before that is done.
-func TestALeaderSendsWhatItsDiskStillWritesAndAcknowledgesItAfterwards(t *testing.T) {
+// The leader replicates an entry while its own disk is still writing it, but does not commit it
+// until that write is done.
+func TestAsyncLog_ReplicatesDuringWriteAndCommitsAfterIt(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -37,7 +38,7 @@ func TestALeaderSendsWhatItsDiskStillWritesAndAcknowledgesItAfterwards(t *testin
 			_, held, err := leader.logs.Bounds()
 			return err == nil && held < last() && others[0].n.Load().Raft().LastIndex() == last() && others[1].n.Load().Raft().LastIndex() == last()
 		})
-		for range 100 { // each asks the leader, and the others what they know of it
+		for range 100 { // each read gets the leader's commit index
 			v, err := others[0].read("k", command.ReadOptions{Mode: command.ReadConsistent})
 			if err != nil || v != "before" {
 				t.Fatalf("read %q, %v: it is committed without the leader's disk", v, err)
@@ -58,8 +59,8 @@ func TestALeaderSendsWhatItsDiskStillWritesAndAcknowledgesItAfterwards(t *testin
 	})
 }
 
-// A leader without other voters commits by its own disk alone, so that is waited for.
-func TestALoneVoterCommitsNothingThatItsDiskLacks(t *testing.T) {
+// A single voter commits based on its own disk alone, so it must write synchronously.
+func TestAsyncLog_SingleVoterWaitsForDisk(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -81,7 +82,7 @@ func TestALoneVoterCommitsNothingThatItsDiskLacks(t *testing.T) {
 			if now := leader.n.Load().Raft().CommitIndex(); now > committed {
 				t.Fatalf("entry %d is committed, and nowhere on disk", now)
 			}
-			leader.n.Load().Status() // takes some time
+			leader.n.Load().Status() // only to pass some time
 		}
 		disks[leader].answer()
 		if err := <-acknowledged; err != nil {

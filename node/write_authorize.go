@@ -9,15 +9,16 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The leader decides about every request that another node forwards. It first applies the policy of that node's site, and
-// then has Config.Authorize check the client's token.
+// The leader authorizes every request that another node forwards. It first applies the policy of
+// that node's site, and then calls Config.Authorize to check the client's token.
 
-// siteRules are the settings that say what remote sites may do.
+// siteRules holds the settings that determine what remote sites may do.
 type siteRules struct {
 	changed, term uint64 // State.SettingsChanged and the Raft term when they were read
 	home          string // the home site, which changes only with the term
 	policies      command.SitePolicies
-	// proofsRequired is command.SettingProofsRequired.
+	// proofsRequired is true if command.SettingProofsRequired is set, so that forwarded requests
+	// must carry the client's credentials.
 	proofsRequired bool
 }
 
@@ -72,19 +73,21 @@ func (r *siteRules) restriction(site string) *command.SitePolicy {
 	return nil
 }
 
-// origin returns the author that the log gets for a command from a node: the given one, which may be nil, with the name and
-// the site of the node.
+// origin returns the author to record in the log for command c: a copy of a, which may be nil, with
+// the name and site of the node that received the command. It returns nil if no author needs to be
+// recorded.
 func (r *siteRules) origin(a *command.Author, c command.Command, node, site string) *command.Author {
 	if a == nil && (len(r.policies) == 0 || !command.IsData(c)) {
-		return nil // authors take space, and keep a cluster from going back to the first release
+		return nil // authors take space, and prevent a downgrade to the first release
 	}
 	var with command.Author
 	if a != nil {
 		with = *a
 	}
 	with.Node, with.Site = node, site
-	// Released versions rewrite the author of a transfer without these fields, and would diverge. Either setting keeps
-	// them out of the cluster.
+	// Earlier releases drop these fields from the author of a Transfer command, so their state
+	// would diverge. Those releases cannot be members if credentials are required or a site policy
+	// exists.
 	if _, transfer := c.(*command.Transfer); transfer && !r.proofsRequired && len(r.policies) == 0 {
 		with.Node, with.Site = "", ""
 	}
@@ -138,8 +141,8 @@ func (az *authorizer) authorize(ctx context.Context, from command.Hello, f comma
 	return rules.origin(author, f.Command, f.Node, f.Site), nil
 }
 
-// isHousekeeping reports whether a command is one that any member may propose by itself: it notes when tokens were used, or
-// the outcome of a job that the member runs.
+// isHousekeeping reports whether a member may propose c without a client's credentials. Such a
+// command only records when tokens were last used, or the outcome of a job that the member runs.
 func (az *authorizer) isHousekeeping(member string, c command.Command) bool {
 	settings, ok := c.(*command.SettingsChange)
 	if !ok {
@@ -154,7 +157,8 @@ func (az *authorizer) isHousekeeping(member string, c command.Command) bool {
 	return true
 }
 
-// authorizeCall is authorize for the calls other than writes that change something.
+// authorizeCall authorizes the methods that change something but are not writes, such as renewing a
+// session or removing a member. It returns nil for all other methods.
 func (az *authorizer) authorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) (err error) {
 	var f command.Forwarded
 	switch method {
@@ -166,7 +170,8 @@ func (az *authorizer) authorizeCall(ctx context.Context, from command.Hello, met
 		var ack struct{ Name string }
 		if json.Unmarshal(req, &ack) == nil && ack.Name == command.BackupJournal {
 			if !az.tasks.hasHeldTask(from.ID, command.BackupJournal) {
-				return command.ErrNotLeader // so that it asks again: it may be about to renew its lease with a new leader
+				// Make the caller retry. It may be about to renew its lease with a new leader.
+				return command.ErrNotLeader
 			}
 			return nil
 		}

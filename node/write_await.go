@@ -8,17 +8,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Who writes at a node reads it there: the answer to a write waits until this node's own
-// copy shows what came of it, a refusal too. On the leader that is so at once. Elsewhere
-// the entry is on its way, or in the log without this node knowing that it is committed;
-// the leader's answer says which one it is.
+// A client can read its own writes at the node that it wrote to, because the response to a write
+// waits until that node's state reflects the result, even if the write was rejected. On the leader
+// that is true immediately. On other nodes the entry may still be in transit, or be in the log but
+// not yet known to be committed. The leader's response says which entry to wait for.
 
-// writeWait bounds that wait: a copy whose line was cut after the answer came must not hold
-// it back.
+// writeWait is the timeout of AwaitWrite. It keeps a node that is cut off right after the leader's
+// response from holding up the response to the client.
 const writeWait = time.Second
 
-// unseen is the last entry that an answer has waited for in vain. While the copy is before
-// it no other answer waits: one that takes hours to catch up costs its writers one wait.
+// missedWrite holds the index of the last entry for which AwaitWrite timed out. Until the node has
+// applied that entry, AwaitWrite does not wait at all, so a node that takes hours to catch up
+// delays its writers only once.
 type unseen struct{ entry atomic.Uint64 }
 
 // AwaitWrite implements [Node.AwaitWrite].
@@ -33,7 +34,7 @@ func (pr *proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
 	short, cancel := pr.deadlines.WithTimeoutCause(ctx, pr.cluster.remoteTimeout(writeWait, 2), nil)
 	defer cancel()
 	p, err := ReadIndex{Index: res.Entry, LeaderTerm: res.Term, Leader: pr.cluster.leaderID()}, error(nil)
-	if p.Index == 0 { // the leader did not say: what it has committed by now is enough
+	if p.Index == 0 { // the leader did not name the entry, so use its commit index
 		p, err = pr.reads.ReadIndex(short, true)
 	}
 	if err == nil {

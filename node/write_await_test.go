@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// writeAndAwait carries out a write as a client's is, and reports whether the node's own
-// copy showed it then.
+// writeAndAwait proposes a write and calls AwaitWrite, as the HTTP API does. It returns the results
+// of both.
 func (m *memberProgress) writeAndAwait(c command.Command) (command.Result, bool) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
@@ -24,7 +24,7 @@ func (m *memberProgress) writeAndAwait(c command.Command) (command.Result, bool)
 	return res, m.n.Load().AwaitWrite(ctx, res)
 }
 
-func TestWhoWritesAtANodeReadsItThere(t *testing.T) {
+func TestAwaitWrite_MakesWriteVisibleLocally(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		learner := c.add("e1", "east", command.RoleLearner)
@@ -34,7 +34,8 @@ func TestWhoWritesAtANodeReadsItThere(t *testing.T) {
 			for round := range 5 {
 				key := fmt.Sprintf("%s-%d", m.name, round)
 				one, other := key+"-one", key+"-other"
-				// holder is who holds the key; value what it is, if it is there.
+				// check expects the key to have the given holder and value after w. An empty value
+				// means that the key may be absent.
 				check := func(what string, ok bool, w command.Command, holder, value string) {
 					t.Helper()
 					if res, shown := m.writeAndAwait(w); res.OK != ok || !shown {
@@ -67,11 +68,11 @@ func TestWhoWritesAtANodeReadsItThere(t *testing.T) {
 	})
 }
 
-func TestACopyThatIsHeldUpHoldsNoAnswerForLong(t *testing.T) {
+func TestAwaitWrite_TimesOutOnceOnStalledReplica(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e, gate := c.heldUpLearner()
-		for i, most := range []time.Duration{3 * node.WriteWait, node.WriteWait} { // the second does not wait
+		for i, most := range []time.Duration{3 * node.WriteWait, node.WriteWait} { // the second write does not wait
 			began := time.Now()
 			if res, shown := e.writeAndAwait(&command.Put{Key: "k", Value: []byte{byte(i)}}); !res.OK || shown {
 				t.Errorf("%+v, shown: %v", res, shown)

@@ -8,16 +8,18 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// Most writes cost the nodes about what their bytes do. One that deletes or reads whole
-// trees may be a few bytes and cost whatever the trees hold. The leader looks at that
-// before it lets such a write into the log, and of the large ones it lets in one at a time,
-// with pauses: so neither the memory of answers nor the time in which nobody else's write is
-// applied adds up, however many are sent.
+// The cost of most writes is proportional to their size. But a write of a few bytes that deletes or
+// reads a whole prefix costs as much as the keys under that prefix. The leader estimates this cost
+// before it admits such a write to the log. It admits the large ones one at a time, with pauses
+// between them. However many are sent, their responses then cannot exhaust memory, and they cannot
+// starve other writes.
 const (
-	// largeTree is how many keys a write deletes that takes a turn, and hugeTree how many
-	// fill the store's buffer, so that the next one waits until they are on disk.
+	// A write that deletes at least largeTree keys must wait for its turn. One that deletes at
+	// least hugeTree keys fills the store's buffer, so it also waits until earlier writes have been
+	// flushed.
 	largeTree, hugeTree = 1024, 100_000
-	// largeAnswer is the cost of an answer that takes a turn.
+	// largeResponse is the estimated response size, in bytes, at which a write must wait for its
+	// turn.
 	largeAnswer = 1 << 20
 )
 
@@ -43,11 +45,12 @@ type writeGate struct {
 	}
 
 	deletes deleteBudget
-	heavy   chan struct{} // holds one: the large write that is let into the log
+	heavy   chan struct{} // semaphore of size 1, held by the large write whose turn it is
 }
 
-// submit puts a write into the log as group.submit does, a heavy one when it is its turn.
-// Errors are also command.ErrAnswerTooLarge and command.ErrBusy: it has not happened.
+// submit commits a write through group.Submit, after waiting for its turn if the write is large. In
+// addition to the errors of Submit, it returns command.ErrAnswerTooLarge, command.ErrBusy or
+// command.ErrDiskFull, after which nothing was written.
 func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	if w.Trees == nil {
 		return wg.submitWithRoom(ctx, w, 0)
@@ -70,7 +73,7 @@ func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 	select {
 	case wg.heavy <- struct{}{}:
 		began := time.Now()
-		defer func() { // others write meanwhile for as long as this one has kept them
+		defer func() { // give other writes as much time as this one has taken
 			time.AfterFunc(time.Since(began), func() { <-wg.heavy })
 		}()
 	case <-turn.Done():
@@ -83,8 +86,8 @@ func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 	return wg.submitWithRoom(ctx, w, deletes)
 }
 
-// cost says about how many keys a command deletes, and how large its answer is, judged by
-// the state as it is now.
+// cost estimates, from the current state, how many keys a command deletes and how large its
+// response is.
 func (wg *writeGate) cost(c command.Command) (deletes uint64, answer int64, err error) {
 	view, err := wg.state.View()
 	if err != nil {
@@ -106,12 +109,13 @@ func (wg *writeGate) cost(c command.Command) (deletes uint64, answer int64, err 
 	return deletes, answer, err
 }
 
-// admitWrite says why this leader must not propose a write now: another site has
-// become home; its contents are wrong, so what it would answer is; its disk hangs or
-// is full; or the data is full. The last is a
-// limit of the leader, whichever node the write came by: two nodes with different
-// ones must not decide one entry differently, so it is judged before there is an
-// entry. Above it every write that puts is refused, whatever it would replace.
+// admitWrite returns an error if this leader must not propose w now: because another site has
+// become the home site, its state has diverged, its disk hangs or is full, or the data has reached
+// Config.MaxData.
+//
+// The leader's MaxData applies to all writes, whichever node received them. It is checked before
+// the write enters the log, because nodes with different limits must not apply one entry
+// differently. At the limit, every put is rejected, even one that would replace a larger value.
 func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	if err := wg.fence.fencedOff(); err != nil {
 		return err
@@ -131,8 +135,8 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	return nil
 }
 
-// hasResultOf reports whether a write with that idempotency key has happened already:
-// to repeat it adds nothing, and its sender is owed the result.
+// hasResultOf reports whether a write with the given idempotency key has already been applied.
+// Repeating such a write adds no data, and its sender must get the original result.
 func (wg *writeGate) hasResultOf(onceKey string) bool {
 	if onceKey == "" {
 		return false
@@ -146,7 +150,8 @@ func (wg *writeGate) hasResultOf(onceKey string) bool {
 	return err == nil && known
 }
 
-// submitOwn commits a command of this leader's own, which a full disk does not refuse.
+// submitOwn commits a command that the leader itself issues. It is admitted even if the disk is
+// full.
 func (wg *writeGate) submitOwn(c command.Command) error {
 	ctx, cancel := context.WithTimeout(wg.ctx, wg.cfg.Wait)
 	defer cancel()

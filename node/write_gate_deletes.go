@@ -10,19 +10,20 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// A delete takes space before it frees any: its record stays until history has moved past it, and that needs
-// a commit of its own. If deletes used up the reserve, nothing could be committed any more. So the
-// leader counts what they take, and below half of the reserve it admits them in small rounds. A new
-// round begins when the space of the previous one has been reclaimed. The end of a session counts as a
-// delete, since it deletes or rewrites every key that the session holds.
+// A delete takes disk space before it frees any, because its record stays until history is
+// compacted, and compaction needs a commit of its own. If deletes used up the disk reserve, nothing
+// could be committed any more. So the leader accounts for the space that deletes take, and with
+// less than half of the reserve free, it admits them in small rounds. A new round begins when the
+// space of the previous one has been reclaimed. Destroying a session counts as a delete, because it
+// deletes or rewrites every key that the session holds.
 
-// deleteRoundShare is the part of the reserve that one round of deletes may take.
+// One round of deletes may take 1/deleteRoundShare of the reserve.
 const deleteRoundShare = 16
 
 var errDeletesAhead = command.ErrDiskFull.With("the space of earlier deletes is still being reclaimed; repeat this one in a few seconds")
 
-// resultBytes is about how much disk space the result of a write with an idempotency key takes. Dropping
-// history does not free it.
+// resultBytes is the approximate disk space for the stored result of a write with an idempotency
+// key. Dropping history does not free it.
 const resultBytes = 1 << 10
 
 var errNoRoomForResults = command.ErrDiskFull.With("there is no space to remember more results; repeat the delete without an idempotency key")
@@ -34,11 +35,12 @@ type deleteBudget struct {
 	round     uint64    // bytes of deletes that the current round has admitted
 	results   uint64    // bytes of results that were admitted below half of the reserve
 	exhausted bool      // a delete is waiting for the next round
-	logged    time.Time // when a refused expiry of a session was last logged
+	logged    time.Time // when a rejected session expiry was last logged
 }
 
-// take admits a delete of need bytes if there is space for it. A round has room for one delete of any
-// size; checkRoomToDelete judges the large ones. After true, the caller calls done.
+// take reports whether there is space for a delete of need bytes, and reserves it if so. The caller
+// must then call done. The first delete of a round is admitted whatever its size; checkRoomToDelete
+// rejects those that are too large.
 func (b *deleteBudget) take(need, free, reserve uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -54,7 +56,8 @@ func (b *deleteBudget) take(need, free, reserve uint64) bool {
 	return true
 }
 
-// takeResult admits the result of a delete with an idempotency key if there is space to remember it.
+// takeResult reports whether there is space to store the result of a delete with an idempotency
+// key, and accounts for it if so.
 func (b *deleteBudget) takeResult(free, reserve uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -77,7 +80,8 @@ func (b *deleteBudget) done(need uint64) {
 	b.unapplied -= need
 }
 
-// nextRound records that no more space can be reclaimed.
+// nextRound starts a new round. It is called when no more space can be reclaimed from the previous
+// one.
 func (b *deleteBudget) nextRound() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -90,7 +94,8 @@ func (b *deleteBudget) isExhausted() bool {
 	return b.exhausted
 }
 
-// refusalIsNews reports whether a refused expiry of a session is to be logged. It is repeated until it fits.
+// shouldLogRejection limits the log message for a rejected session expiry to one per minute. The
+// expiry is retried until there is space for it.
 func (b *deleteBudget) refusalIsNews(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,8 +106,8 @@ func (b *deleteBudget) refusalIsNews(now time.Time) bool {
 	return true
 }
 
-// submitWithRoom submits a write once the disks have room for the keys that it deletes. treeKeys is how many
-// of those are under prefixes.
+// submitWithRoom submits a write, waiting first until the disks have room to record its deletes.
+// treeKeys is the number of keys that it deletes by prefix.
 func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error) {
 	if !w.Deletes && w.Ends == "" {
 		return wg.group.Submit(ctx, w)
@@ -136,7 +141,7 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 		}
 	}
 	if err := wg.checkRoomToDelete(need, tooLarge); err != nil {
-		return command.Result{}, err // before it takes a round from deletes that fit
+		return command.Result{}, err // fail before using up a round that smaller deletes could use
 	}
 	for !wg.deletes.take(need, wg.disk.usableFree(), d.Reserve) {
 		if wg.cluster.tenure() == nil {
@@ -163,8 +168,9 @@ func deletedPrefixes(c command.Command) (prefixes []string) {
 	return prefixes
 }
 
-// checkRoomToDelete returns command.ErrDiskFull if recording one delete of need bytes would fill the disks
-// completely. A delete without advice on how to make it smaller always passes.
+// checkRoomToDelete returns command.ErrDiskFull if recording one delete of need bytes would fill
+// the disks completely. advice tells the user how to make the delete smaller. If it is empty, the
+// delete is too small to need the check.
 func (wg *writeGate) checkRoomToDelete(need uint64, advice string) error {
 	if advice == "" {
 		return nil

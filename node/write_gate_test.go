@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// trees is a state of one folder.
+// treeState is a state in which every prefix has the size that its view reports.
 type trees struct {
 	State
 	view    folder
@@ -33,7 +33,7 @@ func (s folder) TreeSize(string) (keys, bytes uint64, err error) {
 	return s.keys, s.bytes, nil
 }
 
-// oneResult is what becomes of an entry with one command.
+// oneResult is the future of a successfully applied entry with one command.
 type oneResult struct{ raft.ApplyFuture }
 
 func (oneResult) Error() error  { return nil }
@@ -42,9 +42,9 @@ func (oneResult) Response() any { return []command.Result{{OK: true}} }
 
 func applied([]byte) raft.ApplyFuture { return oneResult{} }
 
-// Of the writes that delete or read large trees the leader lets in one at a time, and none
-// whose answer nobody could hold; all others pass.
-func TestLargeTreesTakeTurns(t *testing.T) {
+// The leader admits writes that delete or read large prefixes one at a time, and rejects those
+// whose response would be too large. All other writes pass.
+func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 	tree := command.TxnOp{Verb: command.VerbGetTree, Key: "t/"}
 	reads := &command.Txn{Ops: []command.TxnOp{tree, {Verb: command.VerbSet, Key: "k"}}}
 	often := &command.Txn{Ops: []command.TxnOp{tree, tree, tree}}
@@ -52,7 +52,7 @@ func TestLargeTreesTakeTurns(t *testing.T) {
 		c           command.Command
 		keys, bytes uint64
 		flushed     int
-		alone, busy error // what comes of it alone, and while another large one is let in
+		alone, busy error // expected errors when alone, and during another large write
 	}{
 		"a put":                   {c: &command.Put{Key: "k"}, keys: 1e6},
 		"a small delete":          {c: &command.DeleteTree{Prefix: "t/"}, keys: 1000},

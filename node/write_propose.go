@@ -91,8 +91,8 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 			lost = &lostWrite{leader: leader, term: w.Term, bytes: len(w.Encoded)}
 		}
 		if res, err = pr.resolveOutcome(ctx, tracked, leader, err); errors.Is(err, command.ErrNotLeader) {
-			// It never happens under this id. Another try gets another one, since a
-			// leader may have been told to keep this one out.
+			// The write will never be applied under this ID. The retry needs a new ID, because the
+			// leader may have fenced off this one.
 			pr.pendingWrites.End(tracked)
 			tracked = nil
 		}
@@ -102,11 +102,11 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	return res, err
 }
 
-// ownAuthor returns the encoded author of a command that this node proposes, or nil. If another node leads, that one
-// replaces it with what it has verified.
+// ownAuthor returns the encoded author for a command that this node proposes, or nil. If another
+// node is the leader, it replaces the author with the one that it has verified.
 func (pr *proposer) ownAuthor(ctx context.Context, c command.Command) []byte {
 	if pr.state.Level() < command.LevelTokens {
-		return nil // a member would not understand it
+		return nil // some member does not support authors
 	}
 	rules, err := pr.authorizer.currentSiteRules()
 	if err != nil {
@@ -115,7 +115,7 @@ func (pr *proposer) ownAuthor(ctx context.Context, c command.Command) []byte {
 	return rules.origin(command.AuthorIn(ctx), c, pr.cfg.Self.Name, pr.cfg.Self.Site).Encode()
 }
 
-// sendToLeader hands a write to the leader and waits for its answer.
+// sendToLeader sends a write to the leader, which may be this node, and waits for the response.
 func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w groupcommit.Write, leader string) (command.Result, error) {
 	applied, _ := pr.state.Applied()
 	if leader == pr.id {
@@ -146,20 +146,20 @@ func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 	case errors.Is(err, command.ErrPeer):
 		err = command.ErrOutcomeUnknown.With("%v", err)
 	case errors.Is(err, context.Canceled) && ctx.Err() == nil:
-		err = command.ErrNotLeader // the leader was gone before the call left
+		err = command.ErrNotLeader // the leader changed before the request was sent
 	}
 	return res, err
 }
 
-// answerPropose serves methodPropose on the leader. Who asks waits for the write's entry, too
-// (AwaitWrite).
+// answerPropose serves methodPropose on the leader. It validates, authorizes and commits a
+// forwarded write.
 func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if len(req) < 8 {
 		return nil, command.ErrInvalidCommand.With("proposal of %d bytes", len(req))
 	}
 	w := groupcommit.Write{Term: binary.BigEndian.Uint64(req), Encoded: req[8:]}
-	// Looked at before it can reach the log: what cannot be applied would stop every
-	// replica, at every start.
+	// Validate the command before it can reach the log. An entry that cannot be applied would stop
+	// every node, and again after each restart.
 	p, rest, err := command.DecodeProposal(w.Encoded)
 	if err == nil && len(rest) > 0 {
 		err = fmt.Errorf("%d bytes too many", len(rest))
@@ -178,7 +178,8 @@ func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req [
 	if errors.Is(err, command.ErrForbidden) && command.ProofOf(ctx) == nil && pr.authorizer.requiresProofs() {
 		return nil, err // see callMember
 	} else if errors.Is(err, command.ErrForbidden) {
-		return command.AppendResult(nil, command.Result{Err: err}), nil // released versions take it as final only in this form
+		// Earlier releases treat a rejection as final only if it is encoded as a result.
+		return command.AppendResult(nil, command.Result{Err: err}), nil
 	} else if err != nil {
 		return nil, err
 	}
@@ -189,7 +190,9 @@ func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req [
 	return pr.commitForwarded(ctx, from, w, &p)
 }
 
-// commitForwarded commits an authorized write of another node, and returns the encoded result.
+// commitForwarded commits an authorized write from another node, and returns the encoded result.
+// The sender is about to wait for the write's entry in AwaitWrite, so the entry is sent to it
+// immediately.
 func (pr *proposer) commitForwarded(ctx context.Context, from command.Hello, w groupcommit.Write, p *command.Proposal) ([]byte, error) {
 	c := p.Command
 	w.ID = p.ID
@@ -202,8 +205,8 @@ func (pr *proposer) commitForwarded(ctx context.Context, from command.Hello, w g
 	res, err := pr.tracer.commit(ctx, w)
 	pr.transport.Hurry(from.ID)
 	if errors.Is(err, command.ErrAnswerTooLarge) || errors.Is(err, command.ErrBusy) && command.TraitsOf(c).FromLearner {
-		// Refused for what it is, not for who leads. As a result that is final also for a
-		// node that does not know these errors.
+		// Any leader would reject this write. Encode the error as a result, so that even a sender
+		// that does not know the error treats it as final.
 		res, err = command.Result{Err: err}, nil
 	}
 	if err != nil {
@@ -212,7 +215,7 @@ func (pr *proposer) commitForwarded(ctx context.Context, from command.Hello, w g
 	return command.AppendResult(nil, res), nil
 }
 
-// describe sets the fields of w by which the leader decides whether it has room for the command.
+// describe sets the fields of w that the leader uses to decide whether it has room for the command.
 func describe(w *groupcommit.Write, c command.Command) {
 	t := command.TraitsOf(c)
 	w.Grows, w.Adds = t.Growth == command.GrowsData, t.Growth != command.GrowsNothing

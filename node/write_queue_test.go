@@ -33,7 +33,7 @@ func (l proposeLink) Call(ctx context.Context, _ string, _ uint8, req []byte) ([
 	return answer, err
 }
 
-// neverApplied is a state that holds no entry.
+// neverApplied is a state that has applied no entries.
 type neverApplied struct{ *trees }
 
 func (neverApplied) Applied() (index, term uint64) { return 0, 0 }

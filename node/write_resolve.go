@@ -10,12 +10,13 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
-// resolveOutcome finds out what became of a write that was handed to a leader and not
-// answered. Errors: command.ErrNotLeader, it never happens; why, which is a
-// command.ErrOutcomeUnknown, when that cannot be told, or not before ctx ends.
+// resolveOutcome determines the outcome of a write that was sent to a leader but got no response.
+// why is the command.ErrOutcomeUnknown of that attempt. It returns the result if the write was
+// applied, and command.ErrNotLeader if it never will be. If the outcome cannot be determined before
+// ctx is done, it returns why.
 func (pr *proposer) resolveOutcome(ctx context.Context, w *pending.Write, leader string, why error) (command.Result, error) {
-	// The timer keeps running when an entry is applied. Otherwise a steady stream of other writes
-	// would postpone the question to the leader for ever.
+	// The timer keeps running when an entry is applied. Otherwise a constant stream of other writes
+	// would postpone the request to the leader forever.
 	backoff := retry.Backoff{Min: retryInterval, Max: maxAskPause}
 	nextAsk := time.NewTimer(backoff.Next())
 	defer nextAsk.Stop()
@@ -30,7 +31,7 @@ func (pr *proposer) resolveOutcome(ctx context.Context, w *pending.Write, leader
 			return command.Result{}, why
 		}
 		if pr.Failure() != nil {
-			return command.Result{}, why // nothing is applied here any more
+			return command.Result{}, why // this node no longer applies entries
 		}
 		select {
 		case <-moved:
@@ -47,10 +48,11 @@ func (pr *proposer) resolveOutcome(ctx context.Context, w *pending.Write, leader
 	}
 }
 
-// maxAskPause is the longest time between two questions for one write.
+// maxAskPause is the longest interval between two methodDecided requests for one write.
 const maxAskPause = 200 * time.Millisecond
 
-// ask asks the leader that a write was handed to whether it is decided.
+// ask sends methodDecided to the leader that a write was sent to, and passes the response to the
+// tracker.
 func (pr *proposer) ask(ctx context.Context, w *pending.Write, leader string) {
 	ctx, cancel := context.WithTimeout(ctx, pr.cluster.remoteTimeout(pr.cfg.RoundTimeout, 2))
 	defer cancel()
@@ -65,8 +67,9 @@ func (pr *proposer) ask(ctx context.Context, w *pending.Write, leader string) {
 	}
 }
 
-// answerDecided sees to it that a write is decided that was meant for this leader,
-// and says behind which index its entry is not to be looked for.
+// answerDecided serves methodDecided. It makes sure that a write that was sent to this leader has
+// either been applied or can never enter the log. It returns an index such that the write's entry,
+// if there is one, is at or below it.
 func (pr *proposer) answerDecided(ctx context.Context, req []byte) ([]byte, error) {
 	if len(req) != 24 {
 		return nil, command.ErrInvalidCommand.With("question of %d bytes", len(req))

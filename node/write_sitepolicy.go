@@ -40,7 +40,7 @@ type sitePolicyCheck struct {
 	state  command.View
 }
 
-// forbids returns what a command would do against the policy, or "" if the policy allows it.
+// forbids describes the action of c that violates the policy, or returns "" if the policy allows c.
 func (s *sitePolicyCheck) forbids(c command.Command) (what string, err error) {
 	for key, writes := range command.NamedKeys(c) {
 		if writes && !s.policy.AllowsPrefix(s.site, key) {
@@ -64,7 +64,8 @@ func (s *sitePolicyCheck) forbids(c command.Command) (what string, err error) {
 	return "change the cluster's settings, tokens or jobs, or restore it", nil
 }
 
-// forbidsNode restricts a site to the sessions of its own nodes.
+// forbidsNode restricts a site to the sessions of its own nodes. Its result is like that of
+// forbids.
 func (s *sitePolicyCheck) forbidsNode(node, verb string) (string, error) {
 	members, err := s.state.Members()
 	if err != nil || slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == node && m.Site == s.site }) {
@@ -73,7 +74,8 @@ func (s *sitePolicyCheck) forbidsNode(node, verb string) (string, error) {
 	return fmt.Sprintf("%s a session of %q, which is not one of its nodes", verb, node), nil
 }
 
-// forbidsDestroy also looks at the session's locks, because its end releases or deletes those keys.
+// forbidsDestroy checks the destruction of a session. It also checks the session's locks, because
+// destroying the session releases or deletes those keys.
 func (s *sitePolicyCheck) forbidsDestroy(id string) (what string, err error) {
 	session, err := s.state.Session(id)
 	if errors.Is(err, command.ErrSessionNotFound) {
@@ -88,7 +90,7 @@ func (s *sitePolicyCheck) forbidsDestroy(id string) (what string, err error) {
 		if holder == id && !s.policy.AllowsPrefix(s.site, key) {
 			what = "destroy a session that holds a lock outside its prefixes"
 		}
-		return what == "" && holder <= id // locks come in the order of their sessions
+		return what == "" && holder <= id // locks are sorted by session ID
 	})
 	return what, err
 }

@@ -17,20 +17,22 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// A traced write has the spans "forward" where it came in, "commit" on the leader, and "apply" on each member.
+// A traced write has a "forward" span on the node that received it, a "commit" span on the leader,
+// and an "apply" span on each member.
 //
-// Its trace travels beside the log, not in it: so nothing of it is stored or replayed, and members need not agree on
-// tracing. After the commit the leader tells each member which entry it was. The member remembers when it applied its
-// latest entries, and makes the span from that.
+// The trace context is not part of the log entry, so it is never stored or replayed, and members
+// may have different tracing settings. Instead, the leader notifies each member of the entry's
+// index after the commit. Each member remembers when it applied its recent entries, and creates the
+// span from those times.
 
-// Beyond these bounds spans are left out.
+// Spans are dropped when these limits are exceeded.
 const (
-	appliesKept   = 4096 // batches whose times a member remembers
-	tracesAwaited = 1024 // traced entries that it has not applied yet
-	noticesAtOnce = 64   // calls of the leader to one member
+	appliesKept   = 4096 // applied batches whose times a member remembers
+	tracesAwaited = 1024 // traced entries that a member has not applied yet
+	noticesAtOnce = 64   // concurrent notifications from the leader to one member
 )
 
-// spanSize is that of a span's name on the wire: the trace's id, then its own.
+// spanSize is the size of an encoded span context: the trace ID followed by the span ID.
 const spanSize = 16 + 8
 
 func appendSpan(b []byte, s trace.SpanContext) []byte {
@@ -48,7 +50,7 @@ func (et *writeTracer) traced(ctx context.Context) bool {
 	return et.cfg.Tracer != nil && trace.SpanContextFromContext(ctx).IsSampled()
 }
 
-// endSpan notes only the code of an error: its text may name a key.
+// endSpan ends a span. It records only the code of err, because the message may contain a key.
 func endSpan(span trace.Span, err error) {
 	if coded, ok := errors.AsType[*command.Error](err); ok {
 		span.SetStatus(codes.Error, coded.Code)
@@ -58,7 +60,7 @@ func endSpan(span trace.Span, err error) {
 	span.End()
 }
 
-// forward calls methodPropose on the leader.
+// forward sends a proposal to the leader, within a "forward" span if the write is traced.
 func (et *writeTracer) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
 	if !et.traced(ctx) || et.state.Level() < command.LevelTraces {
 		return et.router.callMember(ctx, leader, methodPropose, req)
@@ -69,7 +71,7 @@ func (et *writeTracer) forward(ctx context.Context, leader string, req []byte) (
 	return answer, err
 }
 
-// commit is submit, with the spans of a write that is traced.
+// commit submits a write on the leader, within a "commit" span if the write is traced.
 func (et *writeTracer) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	if !et.traced(ctx) {
 		return et.gate.submit(ctx, w)
@@ -87,7 +89,7 @@ func (et *writeTracer) commit(ctx context.Context, w groupcommit.Write) (command
 	return res, err
 }
 
-// announceTrace tells all members that an entry is traced, and waits for none.
+// announceTrace notifies all members that an entry is traced. It does not wait for their responses.
 func (et *writeTracer) announceTrace(parent trace.SpanContext, index uint64) {
 	req := binary.BigEndian.AppendUint64(appendSpan(nil, parent), index)
 	for _, m := range et.state.Members() {
@@ -98,7 +100,8 @@ func (et *writeTracer) announceTrace(parent trace.SpanContext, index uint64) {
 			defer et.endNotice(m.ID)
 			ctx, cancel := context.WithTimeout(context.Background(), et.cfg.Wait)
 			defer cancel()
-			_, _ = et.router.callOn(ctx, m.ID, methodTraceEntry, req, et.answerTraceEntry) // a member that is away has no span
+			// An unreachable member simply records no span.
+			_, _ = et.router.callOn(ctx, m.ID, methodTraceEntry, req, et.answerTraceEntry)
 		}()
 	}
 }
@@ -124,9 +127,9 @@ type writeTracer struct {
 	router *router
 
 	mu      sync.Mutex
-	batches []appliedBatch // guarded by mu; the newest last
-	awaited []tracedEntry  // guarded by mu; all behind the newest batch
-	notices map[string]int // guarded by mu; calls under way, by member
+	batches []appliedBatch // guarded by mu; oldest first
+	awaited []tracedEntry  // guarded by mu; traced entries that are not applied yet
+	notices map[string]int // guarded by mu; notifications in flight, by member ID
 }
 
 type tracedEntry struct {
@@ -139,7 +142,8 @@ type appliedBatch struct {
 	began, ended time.Time
 }
 
-// record makes the span of an entry that is not behind the batch. One before it came by a copy, or is forgotten.
+// record creates the "apply" span for an entry whose index is at most b.last. An entry before the
+// batch gets no span, because it arrived in a state transfer or its batch has been forgotten.
 func (b appliedBatch) record(tracer trace.Tracer, e tracedEntry) {
 	if e.index >= b.first {
 		_, span := tracer.Start(trace.ContextWithSpanContext(context.Background(), e.parent), "apply", trace.WithTimestamp(b.began))
@@ -157,7 +161,7 @@ func (et *writeTracer) follow(tracer trace.Tracer, e tracedEntry) {
 	}
 }
 
-// applied is told when the state machine is done with the entries from first to last.
+// applied is called when the state machine has applied the entries from first to last.
 func (et *writeTracer) applied(tracer trace.Tracer, first, last uint64, began time.Time) {
 	b := appliedBatch{first, last, began, time.Now()}
 	et.mu.Lock()

@@ -15,40 +15,39 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// Log is Raft's log store over the one on disk. While this node leads, entries are
-// written in the background, and Raft sends them to the followers meanwhile: a write takes
-// the longer one of two disk syncs, not both (Ongaro, Consensus: Bridging Theory and
-// Practice, 10.2.1).
+// Log is a raft.LogStore that wraps the log store on disk. While this node is the leader, Log
+// writes entries in the background, and Raft sends them to the followers at the same time. A write
+// then waits for the slower of two disk syncs instead of their sum (Ongaro, Consensus: Bridging
+// Theory and Practice, 10.2.1).
 //
-// Raft takes an entry for durable here once StoreLogs has returned. Three rules make that
-// harmless:
+// Raft considers an entry durable as soon as StoreLogs returns. Three rules keep that safe:
 //
-//   - The transport holds an answer back, one that it gives and one that it gets, until
-//     the entries it is about are on this node's disk (Transport.HoldAnswers). So nothing
-//     is committed with this node in the majority before they are.
-//   - Where no answer is needed for that, this node being the only voter, StoreLogs waits for
-//     the disk. A change of members waits too: behind it this node may be the only one.
-//   - The state machine is given nothing that the disk lacks (machine.ApplyBatch).
+//   - The transport holds back every acknowledgement, incoming or outgoing, until the entries that
+//     it covers are on this node's disk (see [Log.WaitDurable]). So this node never counts toward a
+//     majority for an entry that its disk lacks.
+//   - If this node is the only voter, a commit needs no acknowledgement, so StoreLogs waits for the
+//     disk. It also waits for a configuration change, which may leave this node as the only voter.
+//   - The state machine calls WaitDurable before it applies an entry.
 //
-// What is lost with the process was acknowledged to nobody.
+// An entry that is lost in a crash has therefore never been acknowledged.
 type Log struct {
-	raft.LogStore              // on disk
-	room          func() error // why it would take nothing now
+	raft.LogStore              // the store on disk
+	room          func() error // see New
 
 	// hooks is nil until SetHooks is called.
 	hooks atomic.Pointer[hooks]
-	// first is the index of the first entry of unsynced, math.MaxUint64 when there is none.
+	// first is the index of the first entry in unsynced, or math.MaxUint64 if there is none.
 	first atomic.Uint64
 
 	mu       sync.Mutex
-	unsynced []*raft.Log   // guarded by mu; what Raft has appended and the disk lacks, in order
-	err      error         // guarded by mu; of the last try to write that
-	moved    wake.Signal   // after each try to write
-	wake     chan struct{} // holds one: there is something to write
+	unsynced []*raft.Log   // guarded by mu; entries that are not on disk yet, in order
+	err      error         // guarded by mu; the result of the last write attempt
+	moved    wake.Signal   // notified after each write attempt
+	wake     chan struct{} // tells Run that there are entries to write
 
 	ending sync.Once
-	quit   chan struct{} // closed by end
-	ended  chan struct{} // closed when run has
+	quit   chan struct{} // closed by Stop
+	ended  chan struct{} // closed when Run has returned
 }
 
 type hooks struct {
@@ -56,8 +55,8 @@ type hooks struct {
 	withhold func(index uint64) bool
 }
 
-// New returns a Log that writes to disk. room reports why the disk would reject an entry now. The
-// caller must call Run.
+// New returns a Log that writes to disk. room returns an error if the disk would reject an entry
+// now. The caller must call Run.
 func New(disk raft.LogStore, room func() error) *Log {
 	l := &Log{LogStore: disk, room: room, wake: make(chan struct{}, 1),
 		quit: make(chan struct{}), ended: make(chan struct{})}
@@ -75,9 +74,9 @@ func (l *Log) SetHooks(mayDefer func() bool, withhold func(index uint64) bool) {
 // Done returns a channel that is closed when Run has returned.
 func (l *Log) Done() <-chan struct{} { return l.ended }
 
-// IsMonotonic implements raft.MonotonicLogStore: a copy takes the place of the whole log,
-// whichever store that is in. Raft would else keep what stands behind the copy, also where
-// the log has another entry than the copy ends with, and refuse all that follows
+// IsMonotonic implements raft.MonotonicLogStore. It always returns true, so that Raft deletes the
+// whole log when it installs a snapshot, whatever the underlying store. Otherwise Raft would keep
+// the log even if it conflicts with the snapshot's last entry, and reject all later entries
 // (hashicorp/raft issue 697).
 func (l *Log) IsMonotonic() bool { return true }
 
@@ -91,8 +90,8 @@ func (l *Log) LastIndex() (uint64, error) {
 	return l.LogStore.LastIndex()
 }
 
-// GetLog implements raft.LogStore. A leader for which an entry is gone sends a copy to who
-// would begin with it.
+// GetLog implements raft.LogStore. It returns raft.ErrLogNotFound for a withheld entry, which makes
+// the leader send a snapshot to any member that needs the entry next.
 func (l *Log) GetLog(index uint64, log *raft.Log) error {
 	if h := l.hooks.Load(); h != nil && h.withhold(index) {
 		return raft.ErrLogNotFound
@@ -114,8 +113,8 @@ func (l *Log) GetLog(index uint64, log *raft.Log) error {
 // StoreLog implements raft.LogStore.
 func (l *Log) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs implements raft.LogStore. What it leaves to the background is bounded by what
-// group has in flight.
+// StoreLogs implements raft.LogStore. The number of entries that wait for the disk is bounded by
+// the number that group commit has in flight.
 func (l *Log) StoreLogs(logs []*raft.Log) error {
 	if !l.canDefer(logs) {
 		if err := l.awaitWritten(); err != nil {
@@ -157,7 +156,8 @@ func (l *Log) DeleteRange(first, last uint64) error {
 	return l.LogStore.DeleteRange(first, last)
 }
 
-// awaitWritten returns when the disk has all that was appended, or why it does not take it.
+// awaitWritten blocks until all appended entries are on disk. It returns an error if the disk
+// rejects them or the log is stopped.
 func (l *Log) awaitWritten() error {
 	for {
 		l.mu.Lock()
@@ -175,7 +175,8 @@ func (l *Log) awaitWritten() error {
 	}
 }
 
-// IsWriting reports whether the disk is at work on an entry, and has not refused it.
+// IsWriting reports whether an entry is still being written in the background, and the last write
+// attempt has not failed.
 func (l *Log) IsWriting(index uint64) bool {
 	if index < l.first.Load() {
 		return false
@@ -185,8 +186,8 @@ func (l *Log) IsWriting(index uint64) bool {
 	return l.err == nil && len(l.unsynced) > 0
 }
 
-// WaitDurable returns when the disk has the log up to index, and false when Raft ends, or gone is
-// closed, before that.
+// WaitDurable blocks until the log is on disk up to index. It returns false if Stop is called or
+// gone is closed first.
 func (l *Log) WaitDurable(index uint64, gone <-chan struct{}) bool {
 	for index >= l.first.Load() {
 		l.mu.Lock()
@@ -207,15 +208,15 @@ func (l *Log) WaitDurable(index uint64, gone <-chan struct{}) bool {
 	return true
 }
 
-// Stop has nothing more written: Raft ends. What was not written yet was acknowledged to
-// nobody.
+// Stop makes Run return, and unblocks all waiting calls. It is called when Raft shuts down. Entries
+// that are not on disk yet may be lost, which is safe because they have not been acknowledged.
 func (l *Log) Stop() { l.ending.Do(func() { close(l.quit) }) }
 
-// retryDelay is the pause before another try to write what the disk refused.
+// retryDelay is the delay before a failed write is retried.
 const retryDelay = 50 * time.Millisecond
 
-// Run writes what is unsynced, until end. What the disk refuses is tried again: it may have
-// been full.
+// Run writes entries to disk in the background until Stop is called. It retries failed writes,
+// because the disk may have been full only temporarily.
 func (l *Log) Run() {
 	defer close(l.ended)
 	for {
@@ -224,7 +225,7 @@ func (l *Log) Run() {
 		case <-l.quit:
 			return
 		}
-		runtime.Gosched() // who sends the entries to the followers goes first
+		runtime.Gosched() // let the goroutines that replicate the entries run first
 		l.mu.Lock()
 		for len(l.unsynced) > 0 {
 			batch := l.unsynced

@@ -11,67 +11,66 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// Tracker is what a node knows of the writes its callers wait for. Each has an id in
-// its log entry, so the node finds out from its own state machine what became of
-// a write whose answer was lost:
+// Tracker tracks the writes that a node's callers are waiting for. Each write has an ID in its log
+// entry, so the node can learn the outcome from its own state machine if the response is lost.
+// There are four cases:
 //
-//   - an entry with the id was applied: the write happened, and its result is
-//     known;
-//   - an entry of a later term was applied, and none with the id before it: the
-//     write never happens. Its entry would be carried out in the one term only
-//     that it was meant for, and the log has no more of that;
-//   - the leader it was meant for says that it is decided or kept out for good
-//     (Group.Fence), and this node has applied what the leader had, without
-//     finding it: it never happens either;
-//   - a copy was put in place of entries that may have held it: nobody knows.
+//   - An entry with the ID is applied. The write has happened, and its result is known.
+//   - An entry of a later term is applied, and no earlier entry had the ID. The write will never
+//     happen, because its entry takes effect only in the term that it was sent for, and the log has
+//     no more entries of that term.
+//   - The leader confirms that the write is either applied or fenced off (see
+//     groupcommit.Group.Fence), and this node reaches the leader's applied index without finding
+//     the ID. The write will never happen.
+//   - A state transfer replaces entries that may have included the write. The outcome is unknown.
 //
-// Nothing of this is replicated, or kept over a restart: with the process go those
-// who wait.
+// A Tracker is neither replicated nor persisted, because the waiting callers do not survive a
+// restart.
 type Tracker struct {
 	run   uint64
 	seq   atomic.Uint64
-	moved wake.Signal // when more is known
+	moved wake.Signal // see Changed
 
 	mu     sync.Mutex
-	writes map[uint64]*Write // guarded by mu; under way, by number
-	index  uint64            // guarded by mu; of the last entry seen
-	term   uint64            // guarded by mu; the highest of those entries
+	writes map[uint64]*Write // guarded by mu; writes in flight, by sequence number
+	index  uint64            // guarded by mu; index of the last observed entry
+	term   uint64            // guarded by mu; highest term of any observed entry
 }
 
-// Write is one write under way. All but id is guarded by pendingWrites.mu.
+// Write is one write in flight. All fields except ID are guarded by Tracker.mu.
 type Write struct {
 	ID      command.ID
-	Term    uint64 // of the leader it is meant for
-	after   uint64 // its entry comes behind this one
-	by      uint64 // when positive: if its entry is not among those up to here, there is none
+	Term    uint64 // term of the leader that it was sent to
+	after   uint64 // its entry has a higher index than this
+	by      uint64 // if positive, its entry is at or below this index or does not exist
 	outcome Outcome
 	result  command.Result
-	doubted bool               // nobody waits for the leader's answer any more
-	cancel  context.CancelFunc // ends the call that carries it or asks for it
+	doubted bool               // the leader's response is no longer expected
+	cancel  context.CancelFunc // cancels the call that sends the write or asks for its outcome
 }
 
-// Outcome is what is known of a write.
+// Outcome is the state of a Write.
 type Outcome uint8
 
 const (
-	Open    Outcome = iota // nothing yet
-	Done                   // it happened
-	Lost                   // it will never happen
-	Unknown                // nothing, for ever
+	Open    Outcome = iota // not known yet
+	Done                   // the write was applied
+	Lost                   // the write will never be applied
+	Unknown                // the outcome can never be determined
 )
 
 func NewTracker() *Tracker {
 	return &Tracker{run: rand.Uint64(), writes: map[uint64]*Write{}}
 }
 
-// Begin gives out the next id.
+// Begin returns a Write with a new ID.
 func (o *Tracker) Begin() *Write {
 	return &Write{ID: command.ID{Run: o.run, Seq: o.seq.Add(1)}}
 }
 
-// Send notes that a write is about to be handed to the leader of a term, by a
-// call that cancel ends, while the state holds the entries up to applied. It is
-// false when that term has passed: then the write must not be handed over.
+// Send starts tracking a write that is about to be sent to the leader of term. applied is this
+// node's applied index. cancel, which may be nil, cancels the call that sends the write. Send
+// returns false if a later term has been observed, in which case the write must not be sent.
 func (o *Tracker) Send(w *Write, term, applied uint64, cancel context.CancelFunc) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -83,14 +82,15 @@ func (o *Tracker) Send(w *Write, term, applied uint64, cancel context.CancelFunc
 	return true
 }
 
-// End forgets a write.
+// End stops tracking a write.
 func (o *Tracker) End(w *Write) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.writes, w.ID.Seq)
 }
 
-// Outcome says what is known of a write whose outcome is in doubt.
+// Outcome returns the outcome of a write whose response was lost, and its result if the outcome is
+// Done.
 func (o *Tracker) Outcome(w *Write) (Outcome, command.Result) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -101,8 +101,8 @@ func (o *Tracker) Outcome(w *Write) (Outcome, command.Result) {
 	return w.outcome, w.result
 }
 
-// AskingLeader notes the call that asks for a write in doubt. It ends when something is
-// known.
+// AskingLeader registers the cancel function of a call that asks the leader about w. The call is
+// canceled as soon as the outcome is no longer Open.
 func (o *Tracker) AskingLeader(w *Write, cancel context.CancelFunc) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -112,35 +112,36 @@ func (o *Tracker) AskingLeader(w *Write, cancel context.CancelFunc) {
 	}
 }
 
-// DecidedBy notes that a write's entry is among those up to index, if there is one.
+// DecidedBy records that the write's entry, if there is one, is at or below index.
 func (o *Tracker) DecidedBy(w *Write, index uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	w.by = index
 }
 
-// AnyWaiting reports whether any write is under way.
+// AnyWaiting reports whether any write is in flight.
 func (o *Tracker) AnyWaiting() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.writes) > 0
 }
 
-// Has reports whether a write is one of this node's that is under way.
+// Has reports whether id belongs to a write that this Tracker has in flight.
 func (o *Tracker) Has(id command.ID) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return id.Run == o.run && o.writes[id.Seq] != nil
 }
 
-// LastIndex is the index of the last entry that was seen.
+// LastIndex returns the index of the last observed entry.
 func (o *Tracker) LastIndex() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.index
 }
 
-// Observe is told of every entry of commands that is applied; see fsm.Observe.
+// Observe must be called for every applied entry that holds commands. e is nil if the state already
+// contained the entry. See fsm.FSM.Observe.
 func (o *Tracker) Observe(index, term uint64, e *command.Entry, results []command.Result) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -162,7 +163,7 @@ func (o *Tracker) Observe(index, term uint64, e *command.Entry, results []comman
 		o.term = term
 		for _, w := range o.writes {
 			if w.Term < term {
-				w.doubted = true // its leader is gone, and may never answer
+				w.doubted = true // its leader was replaced, and may never respond
 				o.decide(w, Lost)
 			}
 		}
@@ -171,7 +172,8 @@ func (o *Tracker) Observe(index, term uint64, e *command.Entry, results []comman
 	o.moved.Notify()
 }
 
-// decide sets what is known of a write, unless that is known already.
+// decide sets the outcome of a write if it is still Open. If the write's response is no longer
+// expected, decide also cancels its call.
 func (o *Tracker) decide(w *Write, f Outcome) {
 	if w.outcome == Open {
 		w.outcome = f
@@ -181,8 +183,8 @@ func (o *Tracker) decide(w *Write, f Outcome) {
 	}
 }
 
-// Jumped notes that the state came to hold the entries up to index without having
-// applied each.
+// Jumped must be called when a state transfer has advanced the state to index without applying each
+// entry.
 func (o *Tracker) Jumped(index uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -198,5 +200,5 @@ func (o *Tracker) hide(index uint64) {
 	}
 }
 
-// Changed returns a channel that is closed when more is known about any write.
+// Changed returns a channel that is closed when the outcome of any write may have changed.
 func (o *Tracker) Changed() <-chan struct{} { return o.moved.Wait() }

@@ -6,10 +6,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestTheFateOfAWriteIsReadFromTheLog(t *testing.T) {
+func TestTracker_DeterminesOutcomeFromAppliedEntries(t *testing.T) {
 	const term = 5
-	// What the state machine is seen to do after a write meant for that term was
-	// handed over at entry 10.
+	// An event happens after the write was sent for that term, at applied index 10.
 	type event func(o *Tracker, w *Write)
 	entry := func(index, entryTerm, meant uint64, mine bool) event {
 		return func(o *Tracker, w *Write) {
@@ -75,7 +74,7 @@ func TestTheFateOfAWriteIsReadFromTheLog(t *testing.T) {
 	}
 }
 
-func TestAWriteIsNotHandedToALeaderOfAPastTerm(t *testing.T) {
+func TestSend_RejectsAPastTerm(t *testing.T) {
 	o := NewTracker()
 	o.Observe(7, 3, &command.Entry{}, nil)
 	if o.Send(o.Begin(), 2, 7, nil) {
@@ -86,7 +85,7 @@ func TestAWriteIsNotHandedToALeaderOfAPastTerm(t *testing.T) {
 	}
 }
 
-func TestACallToALeaderThatIsGoneIsGivenUp(t *testing.T) {
+func TestObserve_CancelsCallToAReplacedLeader(t *testing.T) {
 	o := NewTracker()
 	w, gone := o.Begin(), false
 	o.Send(w, 1, 0, func() { gone = true })

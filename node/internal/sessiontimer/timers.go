@@ -9,21 +9,20 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A session with a TTL ends when nobody has renewed it for twice as long. Only
-// the leader measures that, by its steady clock, and it knows of no renewal
-// before its own time: so when it begins to lead each session has the full time
-// again. What ends a session is a SessionDestroy in the log; by itself the
-// passing of time changes nothing on any node.
+// A session with a TTL expires when it has not been renewed for twice its TTL. Only the leader
+// measures this time, on its monotonic clock. A new leader knows nothing of earlier renewals, so it
+// gives every session its full time. A session ends only through a SessionDestroy command in the
+// log; the passage of time alone changes no node's state.
 
-// expiryFactor is how many TTLs a session lives without a renewal. Clients know of
-// it: several ask for half the TTL they want.
+// expiryFactor is the number of TTLs that a session lasts without a renewal. Clients rely on this
+// value: several of them request half of the TTL that they want.
 const expiryFactor = 2
 
 const (
-	// maxExpiring bounds the sessions that are being destroyed at a time. They
-	// share log entries.
+	// maxExpiring is the maximum number of sessions that are destroyed concurrently. Concurrent
+	// destroys share log entries.
 	maxExpiring = 256
-	// expiryRetry is the pause before what failed is tried again.
+	// expiryRetry is the delay before a failed destroy or rebuild is retried.
 	expiryRetry = time.Second
 )
 
@@ -31,58 +30,58 @@ const (
 type Config struct {
 	// Now reads a monotonic clock.
 	Now func() time.Duration
-	// Sessions calls fn for each session there is.
+	// Sessions calls fn for each session, until fn returns false.
 	Sessions func(fn func(command.Session) bool) error
-	// Gone reports whether there is no session of an id.
+	// Gone reports whether the session with the given ID does not exist.
 	Gone func(id string) bool
-	// Destroy ends a session, if this node still leads in that term. When it
-	// returns nil, observe has been told.
+	// Destroy destroys a session, if this node is still the leader in term. If it returns nil,
+	// Observe has already been called for the command.
 	Destroy func(term uint64, id string) error
 }
 
 // New returns stopped timers. The caller must call Run.
 func New(cfg Config) *Timers { return &Timers{cfg: cfg, kick: make(chan struct{}, 1)} }
 
-// Timers are the timers of all sessions, on the leader: one heap, one
-// goroutine, one timer.
+// Timers holds the expiry timers of all sessions on the leader. They share one heap, one goroutine
+// and one time.Timer.
 type Timers struct {
 	cfg  Config
-	kick chan struct{} // holds one: run is to look again
+	kick chan struct{} // wakes Run
 
 	mu      sync.Mutex
-	term    uint64            // guarded by mu; in which this node leads, or 0
+	term    uint64            // guarded by mu; the term in which this node leads, or 0
 	byID    map[string]*timer // guarded by mu; empty while term is 0
-	queue   timerQueue        // guarded by mu; all of byID but those that are closing
-	rebuild bool              // guarded by mu; byID is not complete
+	queue   timerQueue        // guarded by mu; the timers in byID that are not closing
+	rebuild bool              // guarded by mu; byID must be rebuilt from the state
 }
 
 // timer is the timer of one session.
 type timer struct {
 	id  string
 	ttl time.Duration
-	due time.Duration // by the steady clock
-	at  int           // its place in the queue
-	// closing is not nil once the session's end is proposed, and closed when that
-	// is decided.
+	due time.Duration // on the monotonic clock
+	at  int           // index in the queue
+	// closing is created when the session's destruction is proposed, and closed when that proposal
+	// has succeeded or failed.
 	closing chan struct{}
 }
 
-// Begin starts the timers of all sessions in full.
+// Begin gives every session its full time. It is called when this node becomes the leader in term.
 func (s *Timers) Begin(term uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reset(term)
 }
 
-// End stops all timers.
+// End stops all timers. It is called when this node stops leading.
 func (s *Timers) End() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.term, s.byID, s.queue, s.rebuild = 0, nil, nil, false
 }
 
-// reset forgets all timers, but for sessions that are closing in this term; run
-// builds them anew. Called with mu held.
+// reset discards all timers, except those that are closing in this term, and makes Run rebuild
+// them. The caller must hold mu.
 func (s *Timers) reset(term uint64) {
 	before := s.byID
 	s.byID, s.queue, s.rebuild = map[string]*timer{}, nil, true
@@ -95,7 +94,7 @@ func (s *Timers) reset(term uint64) {
 	s.wake()
 }
 
-// wake makes run look again.
+// wake makes Run check the timers again.
 func (s *Timers) wake() {
 	select {
 	case s.kick <- struct{}{}:
@@ -103,8 +102,9 @@ func (s *Timers) wake() {
 	}
 }
 
-// Restart gives a session its full time again. closing is not nil when its end is
-// proposed, and it has none any more: it is closed when that is decided.
+// Restart gives a session its full time again. If the session is already being destroyed, Restart
+// instead returns a channel that is closed when the destruction has succeeded or failed. It returns
+// command.ErrNotLeader if the timers are stopped.
 func (s *Timers) Restart(id string, ttl time.Duration) (closing <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +118,7 @@ func (s *Timers) Restart(id string, ttl time.Duration) (closing <-chan struct{},
 	return nil, nil
 }
 
-// set starts a timer in full, or starts it again. Called with mu held.
+// set starts or restarts a session's timer. The caller must hold mu.
 func (s *Timers) set(id string, ttl time.Duration) {
 	if ttl <= 0 {
 		return
@@ -138,11 +138,11 @@ func (s *Timers) set(id string, ttl time.Duration) {
 	}
 }
 
-// Observe is told of every entry of commands that is applied, with the term it
-// stands in.
+// Observe must be called for every applied entry that holds commands, with the entry's Raft term. e
+// is nil if the state already contained the entry.
 func (s *Timers) Observe(term uint64, e *command.Entry, results []command.Result) {
 	if e == nil {
-		s.replaced() // by a copy, and what came with it is not known
+		s.replaced() // a state transfer may have brought unknown sessions
 		return
 	}
 	if e.Term != 0 && e.Term != term {
@@ -169,7 +169,7 @@ func (s *Timers) Observe(term uint64, e *command.Entry, results []command.Result
 func (s *Timers) created(session *command.Session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Creating one that there is already is no renewal.
+	// Creating a session that already exists does not renew it.
 	if s.term != 0 && s.byID[session.ID] == nil {
 		s.set(session.ID, session.Lifetime())
 	}
@@ -186,8 +186,7 @@ func (s *Timers) destroyed(id string) {
 	}
 }
 
-// replaced gives all sessions of a state that took the place of another their full
-// time.
+// replaced gives all sessions their full time after the state has been replaced.
 func (s *Timers) replaced() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -196,7 +195,7 @@ func (s *Timers) replaced() {
 	}
 }
 
-// Run ends sessions whose time is over, until stop is closed.
+// Run destroys expired sessions until stop is closed.
 func (s *Timers) Run(stop <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -218,8 +217,7 @@ func (s *Timers) Run(stop <-chan struct{}) {
 	}
 }
 
-// build starts the timers of the sessions there are, when that is still to be
-// done.
+// build starts timers for all sessions in the state, if a rebuild is pending.
 func (s *Timers) build() {
 	s.mu.Lock()
 	term, rebuild := s.term, s.rebuild
@@ -228,8 +226,8 @@ func (s *Timers) build() {
 	if !rebuild {
 		return
 	}
-	// Sessions that are created meanwhile are told of, since the term is set. One
-	// that is destroyed meanwhile may get a timer, which ends nothing.
+	// The term is already set, so Observe handles the sessions that are created during this scan. A
+	// session that is destroyed during the scan may get a timer, which is harmless.
 	err := s.cfg.Sessions(func(session command.Session) bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -245,8 +243,8 @@ func (s *Timers) build() {
 	}
 }
 
-// take removes sessions whose time is over from the queue: from now on they are
-// closing.
+// take removes up to maxExpiring expired timers from the queue, marks them as closing, and returns
+// them.
 func (s *Timers) take() (term uint64, due []*timer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -259,8 +257,8 @@ func (s *Timers) take() (term uint64, due []*timer) {
 	return s.term, due
 }
 
-// decided wakes who waits for the end of a session. If it has not ended, it is
-// tried again.
+// decided records the result of destroying a session, and wakes the renewals that wait for it. If
+// the destroy failed, decided schedules a retry.
 func (s *Timers) decided(term uint64, t *timer, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -272,7 +270,7 @@ func (s *Timers) decided(term uint64, t *timer, err error) {
 	close(t.closing)
 }
 
-// idleTime is how long there is nothing to do.
+// idleTime returns how long Run can sleep.
 func (s *Timers) idleTime() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -280,12 +278,12 @@ func (s *Timers) idleTime() time.Duration {
 	case s.rebuild:
 		return expiryRetry
 	case len(s.queue) == 0:
-		return time.Hour // begin and set tell of what comes
+		return time.Hour // Begin and set wake Run
 	}
 	return max(s.queue[0].due-s.cfg.Now(), 0)
 }
 
-// timerQueue is a heap of timers, the first one due on top.
+// timerQueue is a min-heap of timers, ordered by due time.
 type timerQueue []*timer
 
 func (q timerQueue) Len() int           { return len(q) }

@@ -13,22 +13,21 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// timed is the timers of a leader over sessions that are kept in a map.
+// fixture runs Timers over sessions that are kept in a map.
 type timed struct {
 	*Timers
 	t     *testing.T
 	began time.Time
 	state sync.Mutex
 	alive map[string]command.Session // guarded by state
-	ended map[string]time.Duration   // guarded by state; when, since the beginning
-	// refuse is why no session can be destroyed now; nil when it can. Guarded by
-	// state.
+	ended map[string]time.Duration   // guarded by state; time of destruction, since began
+	// refuse, if not nil, is the error that Destroy returns. It is guarded by state.
 	refuse error
-	// takes is how long a destroy is under way.
+	// takes is the duration of a call of Destroy.
 	takes time.Duration
 }
 
-// runTimed runs fn in virtual time.
+// runFixture runs fn with a new fixture in virtual time.
 func runTimed(t *testing.T, fn func(s *timed)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &timed{t: t, began: time.Now(), alive: map[string]command.Session{}, ended: map[string]time.Duration{}}
@@ -67,7 +66,7 @@ func runTimed(t *testing.T, fn func(s *timed)) {
 	})
 }
 
-// apply is an entry of one command.
+// apply reports an applied entry with one command to the timers.
 func (s *timed) apply(term uint64, c command.Command) {
 	s.Observe(term, &command.Entry{Term: term, Commands: []command.Command{c}}, []command.Result{{OK: true}})
 }
@@ -77,7 +76,7 @@ func (s *timed) create(id, ttl string) {
 	s.apply(1, &command.SessionCreate{Session: command.Session{ID: id, TTL: ttl}})
 }
 
-// exists adds a session that no entry is seen of.
+// exists adds a session to the state without reporting an entry to the timers.
 func (s *timed) exists(id, ttl string) {
 	s.state.Lock()
 	defer s.state.Unlock()
@@ -90,15 +89,14 @@ func (s *timed) refuses(err error) {
 	s.refuse = err
 }
 
-// hasEnded says when sessions ended; those that live are left out.
+// hasEnded returns the time at which each destroyed session was destroyed.
 func (s *timed) hasEnded() map[string]time.Duration {
 	s.state.Lock()
 	defer s.state.Unlock()
 	return maps.Clone(s.ended)
 }
 
-// at waits until so long after the beginning, and until everything is done that
-// is to be done then.
+// at sleeps until d after the start of the test, and waits for all work that is due by then.
 func (s *timed) at(d time.Duration) {
 	time.Sleep(time.Until(s.began.Add(d)))
 	synctest.Wait()
@@ -118,7 +116,7 @@ func (s *timed) mustRestart(id string, ttl time.Duration) {
 	}
 }
 
-func TestASessionEndsTwoTTLsAfterItWasLastRenewed(t *testing.T) {
+func TestTimers_ExpireTwoTTLsAfterLastRenewal(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		s.Begin(1)
 		s.create("left", "10s")
@@ -139,7 +137,7 @@ func TestASessionEndsTwoTTLsAfterItWasLastRenewed(t *testing.T) {
 	})
 }
 
-func TestANewLeaderGivesEachSessionItsFullTime(t *testing.T) {
+func TestBegin_GivesEachSessionItsFullTime(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		s.Begin(1)
 		s.create("a", "10s")
@@ -161,7 +159,7 @@ func TestANewLeaderGivesEachSessionItsFullTime(t *testing.T) {
 	})
 }
 
-func TestARestoredArchiveGivesItsSessionsTheirFullTime(t *testing.T) {
+func TestObserve_RestoreRestartsAllTimers(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		s.Begin(1)
 		s.create("gone", "10s")
@@ -180,7 +178,7 @@ func TestARestoredArchiveGivesItsSessionsTheirFullTime(t *testing.T) {
 	})
 }
 
-func TestCreatingASessionAgainIsNoRenewal(t *testing.T) {
+func TestObserve_RepeatedCreateDoesNotRenew(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		s.Begin(1)
 		s.create("a", "10s")
@@ -202,8 +200,8 @@ func TestCreatingASessionAgainIsNoRenewal(t *testing.T) {
 	})
 }
 
-// A leader that had its contents mended by a copy may not have seen each entry.
-func TestASessionThatCameWithACopyEnds(t *testing.T) {
+// A leader whose state was repaired by a state transfer may not have seen every entry.
+func TestTimers_ExpireSessionFromStateTransfer(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		s.Begin(1)
 		s.create("a", "10s")
@@ -218,12 +216,13 @@ func TestASessionThatCameWithACopyEnds(t *testing.T) {
 	})
 }
 
-// The result of a creation that is repeated may be that of a session which ended long ago.
-func TestASessionThatIsMadeAgainHasItsFullTime(t *testing.T) {
+// A repeated create request returns its earlier result, although that session may have ended long
+// ago.
+func TestObserve_RecreatedSessionGetsFullTime(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		s.Begin(1)
 		create := &command.SessionCreate{Session: command.Session{ID: "a", TTL: "10s"}}
-		s.apply(1, &command.Once{Command: create}) // a repeat: there is no such session
+		s.apply(1, &command.Once{Command: create}) // a repeat; the session does not exist
 		s.at(19 * time.Second)
 		s.exists("a", "10s")
 		s.apply(1, &command.Once{Command: create})
@@ -238,7 +237,7 @@ func TestASessionThatIsMadeAgainHasItsFullTime(t *testing.T) {
 	})
 }
 
-func TestASessionThatIsClosingIsNotRenewed(t *testing.T) {
+func TestRestart_DoesNotRenewClosingSession(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		s.takes = 3 * time.Second
 		s.Begin(1)
@@ -255,7 +254,7 @@ func TestASessionThatIsClosingIsNotRenewed(t *testing.T) {
 	})
 }
 
-func TestASessionThatCouldNotBeEndedMayBeRenewedAndIsTriedAgain(t *testing.T) {
+func TestTimers_RetryFailedDestroyUnlessRenewed(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		s.refuses(command.ErrNotLeader)
 		s.Begin(1)
@@ -275,7 +274,7 @@ func TestASessionThatCouldNotBeEndedMayBeRenewedAndIsTriedAgain(t *testing.T) {
 	})
 }
 
-func TestManySessionsShareOneTimer(t *testing.T) {
+func TestTimers_UseNoGoroutinePerSession(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		const many = 100_000
 		for i := range many {
