@@ -397,8 +397,8 @@ func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64,
 //
 // A lease does not guarantee mutual exclusion. A holder that was cut off or suspended may still be
 // working when the next holder starts.
-func (n *Node) Claim(ctx context.Context, duty string, report []byte) (held bool, err error) {
-	return n.tasks.Claim(ctx, duty, report)
+func (n *Node) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
+	return n.tasks.Claim(ctx, task, report)
 }
 
 // Duties returns the tasks that the current leader has leased out, sorted by name.

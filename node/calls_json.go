@@ -49,7 +49,7 @@ func answerWith[Q, A any](ctx context.Context, req []byte, do func(context.Conte
 // ask sends req as JSON to the node at addr, such as an address of Config.Join, and decodes the
 // response.
 func ask[T any](ctx context.Context, t Caller, addr string, method uint8, req any) (T, error) {
-	return asked[T](addr, req, func(b []byte) ([]byte, error) {
+	return callJSON[T](addr, req, func(b []byte) ([]byte, error) {
 		answer, err := t.CallAddr(ctx, addr, method, b)
 		if errors.Is(err, command.ErrOutcomeUnknown) && ctx.Err() != nil { // that error's text is about writes
 			err = fmt.Errorf("%s did not respond in time: %w", addr, ctx.Err())
@@ -60,10 +60,10 @@ func ask[T any](ctx context.Context, t Caller, addr string, method uint8, req an
 
 // askMember is like ask, but addresses a member by its ID.
 func askMember[T any](ctx context.Context, t Caller, id string, method uint8, req any) (T, error) {
-	return asked[T](id, req, func(b []byte) ([]byte, error) { return t.Call(ctx, id, method, b) })
+	return callJSON[T](id, req, func(b []byte) ([]byte, error) { return t.Call(ctx, id, method, b) })
 }
 
-func asked[T any](whom string, req any, call func([]byte) ([]byte, error)) (answer T, err error) {
+func callJSON[T any](whom string, req any, call func([]byte) ([]byte, error)) (answer T, err error) {
 	b, err := encode(req)
 	if err != nil {
 		return answer, err
@@ -80,7 +80,7 @@ func asked[T any](whom string, req any, call func([]byte) ([]byte, error)) (answ
 // askLeader runs do on the leader. If another node leads, the request is sent with method, which
 // Node.answer must route to the same function through answerWith.
 func askLeader[Q, A any](ctx context.Context, atLeader leaderCall, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
-	return asked[A]("the leader", question, func(req []byte) ([]byte, error) {
+	return callJSON[A]("the leader", question, func(req []byte) ([]byte, error) {
 		return atLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return answerWith(ctx, req, do) })
 	})
 }

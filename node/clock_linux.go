@@ -17,7 +17,7 @@ import (
 func (SystemClock) Steady() time.Duration {
 	now := time.Now()
 	steady, wall := now.Sub(started), time.Duration(now.UnixNano())
-	if s := lastSuspended.Load(); s != nil && steady-s.read < suspendedPeriod && (wall-steady-s.apart).Abs() < suspendedLeast {
+	if s := lastSuspended.Load(); s != nil && steady-s.read < suspendedPeriod && (wall-steady-s.wallOffset).Abs() < suspendedThreshold {
 		return steady + s.length
 	}
 	return steady + lookUpSuspended(steady, wall)
@@ -27,7 +27,7 @@ const (
 	suspendedPeriod = time.Second
 	// suspendedThreshold is the drift between the wall clock and Go's clock that triggers a
 	// refresh. It is far less than the time that a host needs to suspend.
-	suspendedLeast = 100 * time.Microsecond
+	suspendedThreshold = 100 * time.Microsecond
 )
 
 // started is the time at which the process started, on Go's clock.
@@ -36,9 +36,9 @@ var started = time.Now()
 // suspended is one measurement of the offset from Go's clock to CLOCK_BOOTTIME. The offset, length,
 // grows by the time for which the host is suspended.
 type suspended struct {
-	length time.Duration
-	read   time.Duration // time of the measurement, since started
-	apart  time.Duration // wall clock minus Go's clock at that time
+	length     time.Duration
+	read       time.Duration // time of the measurement, since started
+	wallOffset time.Duration // wall clock minus Go's clock at that time
 }
 
 var lastSuspended atomic.Pointer[suspended]
@@ -57,7 +57,7 @@ func lookUpSuspended(steady, wall time.Duration) time.Duration {
 		if old != nil {
 			length = max(length, old.length)
 		}
-		if lastSuspended.CompareAndSwap(old, &suspended{length: length, read: steady, apart: wall - steady}) {
+		if lastSuspended.CompareAndSwap(old, &suspended{length: length, read: steady, wallOffset: wall - steady}) {
 			return length
 		}
 	}

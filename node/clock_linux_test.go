@@ -46,7 +46,7 @@ func TestSystemClock_CountsSuspendedTime(t *testing.T) {
 	const slept = time.Hour
 	missed := s
 	missed.length -= slept // as if measured before the host was suspended
-	missed.apart -= slept
+	missed.wallOffset -= slept
 	lastSuspended.Store(&missed)
 	// Allow some slack. A new measurement is too low by the time between its two clock reads, and
 	// the test has discarded the best earlier measurement.

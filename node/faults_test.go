@@ -298,7 +298,7 @@ func (m *memberProgress) promise(cluster string) {
 }
 
 func TestBootstrap_RecoversFromFailedAttempt(t *testing.T) {
-	for name, spoil := range map[string]func(voters []*memberProgress){
+	for name, inject := range map[string]func(voters []*memberProgress){
 		"a promise is lost on the way": func(voters []*memberProgress) {
 			left := &atomic.Int32{}
 			left.Store(1)
@@ -319,7 +319,7 @@ func TestBootstrap_RecoversFromFailedAttempt(t *testing.T) {
 			simulated(t, func(t *testing.T) {
 				c := &cluster{t: t, members: map[string]*memberProgress{}}
 				voters := c.firstVoters()
-				spoil(voters)
+				inject(voters)
 				for _, m := range voters {
 					m.start()
 				}
@@ -505,7 +505,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		putBack := func(name string) {
+		rollBack := func(name string) {
 			t.Helper()
 			b, err := os.ReadFile(filepath.Join(old, name))
 			if err == nil {
@@ -518,7 +518,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 		c.leader().mustPut("first", "1")
 		c.level()
 		f.stop()
-		putBackState := f.keepState()
+		rollBackState := f.keepState()
 		keep("log.db")
 		f.start()
 		for i := range 600 {
@@ -530,7 +530,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 		}
 
 		f.stop()
-		putBackState()
+		rollBackState()
 		f.start()
 		c.level()
 		if got := f.replica.ReplicaStatus().LastCatchUp.Kind; got != command.CopyDelta {
@@ -538,7 +538,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 		}
 
 		f.stop()
-		putBack("log.db")
+		rollBack("log.db")
 		f.start()
 		c.leader().mustPut("last", "1")
 		c.level()
@@ -621,12 +621,12 @@ func TestBootstrap_RejectsDuplicateVoterNames(t *testing.T) {
 }
 
 // corruptFSM fails every entry with command.ErrDamaged while bad is set.
-type damagedFSM struct {
+type corruptFSM struct {
 	node.FSM
 	bad *atomic.Bool
 }
 
-func (f damagedFSM) ApplyBatch(l []*raft.Log) []any {
+func (f corruptFSM) ApplyBatch(l []*raft.Log) []any {
 	if f.bad.Load() {
 		return slices.Repeat([]any{error(command.ErrDamaged)}, len(l))
 	}
@@ -641,7 +641,7 @@ func TestStepDown_SucceedsWhenLeaderCannotApply(t *testing.T) {
 		c := newClusterOf(t, nil, func(m *memberProgress) {
 			b := new(atomic.Bool)
 			bad[m] = b
-			m.wrapFSM = func(f node.FSM) node.FSM { return damagedFSM{f, b} }
+			m.wrapFSM = func(f node.FSM) node.FSM { return corruptFSM{f, b} }
 		})
 		leader := c.leader()
 		others := c.followersOf(leader)

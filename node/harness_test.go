@@ -131,7 +131,7 @@ func newClusterOf(t testing.TB, edit func(*node.Config), ready func(*memberProgr
 
 // keepState saves the state file of a stopped member, with its checksums. Calling the returned
 // function restores them, as if the member had not flushed its state since.
-func (m *memberProgress) keepState() (putBack func()) {
+func (m *memberProgress) keepState() (rollBack func()) {
 	m.t.Helper()
 	files := map[string][]byte{}
 	for _, name := range []string{"state.db", "state.db.sums"} {
@@ -1179,7 +1179,7 @@ func (c *counted) Read(b []byte) (int, error) {
 // Over a slow link, a state transfer may outlast the leadership of its sender.
 func TestStateTransfer_SurvivesLeaderChange(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		aCopyCounts(t, 8<<20, func(c *cluster) {
+		checkSingleTransfer(t, 8<<20, func(c *cluster) {
 			if err := c.leader().n.Load().TransferLeader(c.bounded(), c.followers()[0].name); err != nil {
 				t.Error(err)
 			}
@@ -1191,7 +1191,7 @@ func TestStateTransfer_SurvivesLeaderChange(t *testing.T) {
 // fill the leader's disk, and the transfer must still be usable.
 func TestStateTransfer_KeepsLogBounded(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		aCopyCounts(t, 4<<20, func(c *cluster) {
+		checkSingleTransfer(t, 4<<20, func(c *cluster) {
 			leader := c.leader()
 			_, last := leader.ownLog()
 			for i := range 1000 {
@@ -1209,7 +1209,7 @@ func TestStateTransfer_KeepsLogBounded(t *testing.T) {
 
 // checkSingleTransfer starts a new learner that needs a state transfer of about size bytes, and
 // calls meanwhile once the transfer has started. It checks that the data is not sent twice.
-func aCopyCounts(t *testing.T, size int64, meanwhile func(c *cluster)) {
+func checkSingleTransfer(t *testing.T, size int64, meanwhile func(c *cluster)) {
 	t.Helper()
 	c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
 	c.forgetTheLog(int(size))
@@ -1257,15 +1257,15 @@ func TestCheck_RejectsRolledBackDisk(t *testing.T) {
 	t.Parallel()
 	t.Run("of a voter", func(t *testing.T) {
 		c := newCluster(t, nil)
-		testWentBack(t, c, c.followers()[0])
+		testRolledBackDisk(t, c, c.followers()[0])
 	})
 	t.Run("of a learner", func(t *testing.T) {
 		c := newCluster(t, nil)
-		testWentBack(t, c, c.add("e1", "east", command.RoleLearner))
+		testRolledBackDisk(t, c, c.add("e1", "east", command.RoleLearner))
 	})
 }
 
-func testWentBack(t *testing.T, c *cluster, f *memberProgress) {
+func testRolledBackDisk(t *testing.T, c *cluster, f *memberProgress) {
 	t.Helper()
 	c.leader().mustPut("a", "1")
 	c.level()
@@ -1300,14 +1300,14 @@ func testWentBack(t *testing.T, c *cluster, f *memberProgress) {
 	if id.Outdated == nil || id.Outdated.Ahead {
 		t.Errorf("its identity is %+v", id)
 	}
-	judge := c.leader()
+	checker := c.leader()
 	hello := command.Hello{ID: id.ID, Name: id.Name, Incarnation: "later", Starts: id.Starts + 20, LastIndex: 1 << 30, Applied: 1 << 30}
-	if err := judge.n.Load().Check(hello); !errors.Is(err, command.ErrWentBack) {
+	if err := checker.n.Load().Check(hello); !errors.Is(err, command.ErrWentBack) {
 		t.Errorf("at a later start it gets %v", err)
 	}
-	judge.stop()
-	judge.start()
-	if err := judge.n.Load().Check(hello); !errors.Is(err, command.ErrWentBack) {
+	checker.stop()
+	checker.start()
+	if err := checker.n.Load().Check(hello); !errors.Is(err, command.ErrWentBack) {
 		t.Errorf("of one that has started since it gets %v", err)
 	}
 }
@@ -1331,16 +1331,16 @@ func (m *memberProgress) endsOutdated(because error) {
 func TestCheck_RecordsRollbackAtFirstHandshake(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
-		m, judge := c.followers()[0], c.leader()
+		m, checker := c.followers()[0], c.leader()
 		m.stop()
 		m.start()
 		id := m.disk.Identity()
-		eventually(t, "the second start was seen", func() bool { return judge.logs.Peers()[id.ID].Starts == 2 })
+		eventually(t, "the second start was seen", func() bool { return checker.logs.Peers()[id.ID].Starts == 2 })
 		m.stop()
-		seen := judge.logs.Peers()[id.ID]
+		seen := checker.logs.Peers()[id.ID]
 		for starts := uint64(2); starts < 4; starts++ {
 			old := command.Hello{ID: id.ID, Name: id.Name, RaftAddr: m.addr, Incarnation: fmt.Sprint("old disk ", starts), Starts: starts, Applied: seen.LastIndex, LastIndex: seen.LastIndex}
-			if err := judge.n.Load().Check(old); !errors.Is(err, command.ErrWentBack) {
+			if err := checker.n.Load().Check(old); !errors.Is(err, command.ErrWentBack) {
 				t.Errorf("start %d of the old copy gets %v", starts, err)
 			}
 		}
@@ -1352,16 +1352,16 @@ func TestCheck_RecordsRollbackAtFirstHandshake(t *testing.T) {
 func TestCheck_DoesNotMistakeLateHandshakeForRollback(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
-		m, judge := c.followers()[0], c.leader()
+		m, checker := c.followers()[0], c.leader()
 		m.stop()
 		m.start()
 		id := m.disk.Identity()
-		eventually(t, "the second start was seen", func() bool { return judge.logs.Peers()[id.ID].Starts == 2 })
+		eventually(t, "the second start was seen", func() bool { return checker.logs.Peers()[id.ID].Starts == 2 })
 		late := command.Hello{ID: id.ID, Name: id.Name, RaftAddr: m.addr, Incarnation: "ended", Starts: 1}
-		if err := judge.n.Load().Check(late); err == nil || errors.Is(err, command.ErrWentBack) {
+		if err := checker.n.Load().Check(late); err == nil || errors.Is(err, command.ErrWentBack) {
 			t.Errorf("it gets %v", err)
 		}
-		if why := judge.logs.Peers()[id.ID].WentBack; why != "" {
+		if why := checker.logs.Peers()[id.ID].WentBack; why != "" {
 			t.Errorf("from now on it is refused, because %s", why)
 		}
 	})
@@ -1401,7 +1401,7 @@ var home = []string{"n1", "n2", "n3"}
 
 // saveHome stops the voters, backs up their data directories and starts them again. The returned
 // function restores the backups, and must be called while the voters are stopped.
-func (c *cluster) saveHome() (putBack func()) {
+func (c *cluster) saveHome() (rollBack func()) {
 	c.t.Helper()
 	backup := c.t.TempDir()
 	for _, name := range home {
@@ -1434,18 +1434,18 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 		}
 		return last
 	}
-	begin := func(t *testing.T) (c *cluster, e1 *memberProgress, putBack func()) {
+	begin := func(t *testing.T) (c *cluster, e1 *memberProgress, rollBack func()) {
 		c = newCluster(t, nil)
 		e1 = c.add("e1", "east", command.RoleLearner)
 		c.leader().mustPut("a", "as saved")
 		c.level()
-		putBack = c.saveHome()
+		rollBack = c.saveHome()
 		last := put(c, "a", 100)
 		eventually(t, "e1 has it", func() bool { return e1.state.Revision() >= last })
-		return c, e1, putBack
+		return c, e1, rollBack
 	}
 	// firstResponse retries a consistent read until it succeeds or fails with command.ErrAhead.
-	firstAnswer := func(e1 *memberProgress) (value string, err error) {
+	firstResponse := func(e1 *memberProgress) (value string, err error) {
 		for began := time.Now(); time.Since(began) < patience; {
 			value, err = e1.read("a", command.ReadOptions{Mode: command.ReadConsistent})
 			if err == nil || errors.Is(err, command.ErrAhead) {
@@ -1455,16 +1455,16 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 		return value, err
 	}
 	t.Run("it is ahead", func(t *testing.T) {
-		c, e1, putBack := begin(t)
+		c, e1, rollBack := begin(t)
 		for _, name := range home {
 			c.members[name].stop()
 		}
-		putBack()
+		rollBack()
 		for _, name := range home {
 			c.members[name].start()
 		}
 		c.leader().mustPut("b", "after")
-		if v, err := firstAnswer(e1); !errors.Is(err, command.ErrAhead) {
+		if v, err := firstResponse(e1); !errors.Is(err, command.ErrAhead) {
 			t.Fatalf("a consistent read says %q, %v", v, err)
 		}
 		e1.endsOutdated(command.ErrAhead)
@@ -1482,7 +1482,7 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 	})
 	for name, stopped := range map[string]bool{"it was stopped meanwhile": true, "it was cut off meanwhile": false} {
 		t.Run(name, func(t *testing.T) {
-			c, e1, putBack := begin(t)
+			c, e1, rollBack := begin(t)
 			if stopped {
 				e1.stop()
 			} else {
@@ -1491,7 +1491,7 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 			for _, name := range home {
 				c.members[name].stop()
 			}
-			putBack()
+			rollBack()
 			for _, name := range home {
 				c.members[name].start()
 			}
@@ -1501,7 +1501,7 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 			} else {
 				e1.lines.Cut(nil)
 			}
-			if v, err := firstAnswer(e1); err != nil || v != "as saved" {
+			if v, err := firstResponse(e1); err != nil || v != "as saved" {
 				t.Errorf("the first consistent read says %q, %v", v, err)
 			}
 			eventually(t, "e1 is level", func() bool { return e1.state.Revision() >= last && e1.level(c.leader()) })

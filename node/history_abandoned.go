@@ -13,8 +13,8 @@ const (
 	// stagedTimeout, plus buildTimePerChunk for each chunk, is how long chunks are kept after the
 	// last one arrived. It exceeds the sum of all timeouts of a restore. While writes are rejected
 	// because of a full disk, stagedTimeoutFull applies instead.
-	stagedLife     = 15 * time.Minute
-	stagedLifeFull = 30 * time.Second
+	stagedTimeout     = 15 * time.Minute
+	stagedTimeoutFull = 30 * time.Second
 	// stagedPeriod is how often the leader checks for staged chunks.
 	stagedPeriod = 10 * time.Second
 )
@@ -22,17 +22,17 @@ const (
 // stagedWatch tracks the progress of the staged restore on the leader. Its times are on the
 // monotonic clock.
 type stagedWatch struct {
-	id              string
-	pieces          uint64
-	changed, looked time.Duration
+	id               string
+	pieces           uint64
+	changed, checked time.Duration
 }
 
 // dropAbandonedRestore deletes the chunks of a restore that has made no progress for too long.
 func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) error {
-	if now-w.looked < stagedPeriod {
+	if now-w.checked < stagedPeriod {
 		return nil
 	}
-	w.looked = now
+	w.checked = now
 	id, pieces, err := cp.state.StagedRestore()
 	if err != nil {
 		return err
@@ -40,9 +40,9 @@ func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) err
 	if id != w.id || pieces != w.pieces {
 		w.id, w.pieces, w.changed = id, pieces, now
 	}
-	life := stagedLife + time.Duration(pieces)*buildTimePerChunk
+	life := stagedTimeout + time.Duration(pieces)*buildTimePerChunk
 	if cp.disk.Disk().State == command.DiskFull || cp.disk.quorumIsFull() {
-		life = stagedLifeFull
+		life = stagedTimeoutFull
 	}
 	if id == "" || now-w.changed < life {
 		return nil

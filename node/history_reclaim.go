@@ -20,7 +20,7 @@ const (
 	// dropped. Trimming the log, or the previous step, may free enough space in that time.
 	reclaimSettle = 3 * time.Second
 	// History is dropped only if that frees at least 1/reclaimMinShare of the disk reserve.
-	reclaimLeastShare = 128
+	reclaimMinShare = 128
 	// reclaimJournalWait is how long running journals get to copy history before it is dropped.
 	reclaimJournalWait = 30 * time.Second
 )
@@ -46,7 +46,7 @@ func (cp *compactor) reclaimLoop() {
 			since = now
 		case err == nil && (now-since >= reclaimSettle || cp.deletes.isExhausted()):
 			before := cp.state.OldestRevision()
-			if err = cp.giveUpHistory(want, least); cp.state.OldestRevision() > before {
+			if err = cp.dropHistory(want, least); cp.state.OldestRevision() > before {
 				dropped = cp.state.OldestRevision()
 			} else if err == nil {
 				cp.deletes.nextRound()
@@ -82,20 +82,20 @@ func (cp *compactor) spaceWanted() (want, least uint64) {
 		switch r, ok := cp.reports.recentReport(id); {
 		case !ok:
 		case cp.disk.transferRescues(r.Report):
-			want, least = math.MaxUint64, d.Reserve/reclaimLeastShare
+			want, least = math.MaxUint64, d.Reserve/reclaimMinShare
 		case !isOutOfSpace(r.Report, d.Reserve): // else it could not apply the compaction
 			consider(r.Disk, r.FreeMiB<<20)
 		}
 	}
 	if d.State == command.DiskFull || cp.disk.quorumIsFull() {
-		least = d.Reserve / reclaimLeastShare
+		least = d.Reserve / reclaimMinShare
 	}
 	return want, least
 }
 
 // dropHistory moves the compaction point to free about want bytes. It does nothing if that would
 // free fewer than least bytes.
-func (cp *compactor) giveUpHistory(want, least uint64) error {
+func (cp *compactor) dropHistory(want, least uint64) error {
 	start, bytes, err := cp.state.HistoryStartToFree(want)
 	if err != nil || bytes == 0 || bytes < least {
 		return err

@@ -135,8 +135,8 @@ func TestHoldsEntry_IsFalseWhenLogConflictsWithState(t *testing.T) {
 type older struct{ node.Transport }
 
 func (o older) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
-	const startAnew = 60
-	if method == startAnew {
+	const methodRestart = 60
+	if method == methodRestart {
 		return nil, command.ErrInvalidCommand
 	}
 	return o.Transport.Call(ctx, to, method, req)
@@ -209,14 +209,14 @@ func TestNew_ToleratesCorruptLastAppliedEntry(t *testing.T) {
 				c.write("a", mark)
 				c.level()
 				f.stop()
-				putBack := f.keepState()
+				rollBack := f.keepState()
 				f.start()
 				for i := range 50 {
 					c.write("a", fmt.Sprint(i))
 				}
 				c.level()
 				f.stop()
-				putBack()
+				rollBack()
 				found := false
 				err := filepath.WalkDir(f.dir, func(path string, e fs.DirEntry, err error) error {
 					if err != nil || e.IsDir() || strings.HasPrefix(e.Name(), "state.db") {

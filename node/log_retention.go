@@ -20,7 +20,7 @@ import (
 const (
 	// minTrailing is the number of entries that are kept regardless of the limits, as long as they
 	// fit in minTrailingBytes.
-	leastTrailing = 256
+	minTrailing = 256
 	// A warning is logged when a learner's lag reaches the fraction nearLimit of either limit. The
 	// lag must fall to the fraction farEnough before the warning is logged again.
 	nearLimit = 0.8
@@ -50,7 +50,7 @@ type logKeeper struct {
 
 // logLimit converts Config.LogRetention to a number of entries.
 func (lk *logKeeper) logLimit() uint64 {
-	return max(lk.cfg.LogRetention/max(lk.logs.EntryBytes(), 1), leastTrailing)
+	return max(lk.cfg.LogRetention/max(lk.logs.EntryBytes(), 1), minTrailing)
 }
 
 // retention records the log's last index over time, to estimate the age of entries.
@@ -125,7 +125,7 @@ func (r *retention) perSecond(now time.Duration, last uint64) float64 {
 func (r *retention) place(now time.Duration, held, last, first uint64, progress float64, limit uint64) command.LogPlace {
 	p := command.LogPlace{First: first, Distance: int64(held+1) - int64(first), ExpiresIn: -1}
 	lacks := last - min(held, last)
-	if lacks <= leastTrailing && p.Distance >= 0 {
+	if lacks <= minTrailing && p.Distance >= 0 {
 		return p
 	}
 	p.Used = float64(lacks) / float64(limit)
@@ -176,7 +176,7 @@ func (lk *logKeeper) logBudget() (threshold, trailing uint64) {
 	if lk.offers.Load() > 0 {
 		trailing *= 2 // a member will need the entries after its state transfer
 	} else if entries, ok := lk.retention.within(lk.cfg.Clock.Steady(), lk.cluster.lastIndex()); ok {
-		trailing = max(min(trailing, entries), leastTrailing)
+		trailing = max(min(trailing, entries), minTrailing)
 	}
 	return min(max(trailing/4, 64), 8192), trailing
 }

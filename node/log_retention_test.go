@@ -47,7 +47,7 @@ func TestRetention_EstimatesWhenMemberFallsBehindLog(t *testing.T) {
 		warning    bool
 	}{
 		"level":                      {long, 3, 0, 0, -1, false},
-		"few entries, however old":   {short, leastTrailing, 0, 0, -1, false},
+		"few entries, however old":   {short, minTrailing, 0, 0, -1, false},
 		"half by bytes":              {long, limit / 2, 0, 0.5, 1800, false},
 		"nine tenths by bytes":       {long, limit * 9 / 10, 0, 0.9, 360, true},
 		"and it comes closer":        {long, limit * 9 / 10, 20, 0.9, -1, true},

@@ -19,7 +19,7 @@ const (
 	trimWarnPeriod = 10 * time.Minute
 	// minTrailingBytes caps the size of the last minTrailing entries, which are kept even if they
 	// exceed Config.LogRetention.
-	leastTrailingBytes = 64 << 20
+	minTrailingBytes = 64 << 20
 	// The log may exceed its limit by 1/trimSlack before it is trimmed, because each trim syncs the
 	// disk.
 	trimSlack = 4
@@ -64,10 +64,10 @@ func isLow(d command.Disk) bool { return d.State == command.DiskFull || d.Free <
 
 // logByteLimit returns how many bytes of the log to keep if the disk has enough space.
 func (lk *logKeeper) logByteLimit(last uint64) uint64 {
-	least := lk.logs.Bytes(last-min(last, leastTrailing), last)
-	limit := max(lk.cfg.LogRetention, min(least, leastTrailingBytes))
+	least := lk.logs.Bytes(last-min(last, minTrailing), last)
+	limit := max(lk.cfg.LogRetention, min(least, minTrailingBytes))
 	if lk.logHolds.Load() > 0 || lk.offers.Load() > 0 {
-		limit = 2 * max(limit, leastTrailingBytes) // the entries after a state transfer will be needed
+		limit = 2 * max(limit, minTrailingBytes) // the entries after a state transfer will be needed
 	}
 	return limit
 }

@@ -12,7 +12,7 @@ import (
 
 // Await implements [Node.Await].
 func (rd *reader) Await(ctx context.Context, p ReadIndex) error {
-	if err := rd.reach(ctx, p); err != nil {
+	if err := rd.awaitIndex(ctx, p); err != nil {
 		return err
 	}
 	return rd.verifier.checkWithLeader(ctx, p.Leader)
@@ -28,7 +28,7 @@ type indexWait struct {
 }
 
 // awaitIndex is Await without the comparison with the leader's state.
-func (rd *reader) reach(ctx context.Context, p ReadIndex) error {
+func (rd *reader) awaitIndex(ctx context.Context, p ReadIndex) error {
 	if p.Leader == rd.id {
 		return rd.state.WaitApplied(ctx, p.Index)
 	}
@@ -46,14 +46,14 @@ func (rd *reader) reach(ctx context.Context, p ReadIndex) error {
 		if own := (&indexWait{p.Index, p.LeaderTerm, p.Leader, make(chan struct{})}); rd.indexWait.CompareAndSwap(first, own) {
 			defer close(own.ended)
 			defer rd.indexWait.CompareAndSwap(own, nil)
-			return rd.followTo(ctx, p)
+			return rd.awaitAsFollower(ctx, p)
 		}
 	}
 }
 
 // awaitAsFollower waits for an index on a node that is not the leader. Once the log has the entry,
 // it tells Raft that the entry is committed. See [Node.Await].
-func (rd *reader) followTo(ctx context.Context, p ReadIndex) error {
+func (rd *reader) awaitAsFollower(ctx context.Context, p ReadIndex) error {
 	delivered := uint64(0) // last index of the log at the last delivery
 	began := time.Now()
 	backoff := retry.Backoff{Min: 200 * time.Microsecond, Max: 5 * time.Millisecond}
@@ -91,6 +91,6 @@ func (rd *reader) catchUpWithLeader() {
 	ctx, cancel := context.WithTimeout(rd.ctx, rd.cluster.remoteTimeout(rd.cfg.RoundTimeout, 3))
 	defer cancel()
 	if p, err := rd.ReadIndex(ctx, false); err == nil {
-		_ = rd.reach(ctx, p) // on failure, replication brings the commit later
+		_ = rd.awaitIndex(ctx, p) // on failure, replication brings the commit later
 	}
 }

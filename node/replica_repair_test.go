@@ -22,12 +22,12 @@ import (
 
 // faultyFSM replaces the bytes said with heard in every command that it applies, to simulate a bug
 // or a faulty CPU.
-type forgetfulFSM struct {
+type faultyFSM struct {
 	node.FSM
 	said, heard []byte
 }
 
-func (f *forgetfulFSM) ApplyBatch(logs []*raft.Log) []any {
+func (f *faultyFSM) ApplyBatch(logs []*raft.Log) []any {
 	for i, l := range logs {
 		if l.Type == raft.LogCommand && bytes.Contains(l.Data, f.said) {
 			wrong := *l
@@ -40,21 +40,21 @@ func (f *forgetfulFSM) ApplyBatch(logs []*raft.Log) []any {
 }
 
 // slowTransfers is a transport that blocks state transfers until the gate is open.
-type slowCopies struct {
+type slowTransfers struct {
 	node.Transport
 	gate *gate
 }
 
-func (s slowCopies) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
+func (s slowTransfers) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
 	s.gate.pass()
 	return s.Transport.FetchCopy(ctx, to, req)
 }
 
 // lateTransfers is a state that completes a state transfer only after it has applied ten more
 // entries.
-type lateCopies struct{ node.State }
+type lateTransfers struct{ node.State }
 
-func (s lateCopies) ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error) {
+func (s lateTransfers) ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error) {
 	c, err := s.State.ReceiveCopy(ctx, r)
 	if applied, _ := s.Applied(); err == nil {
 		err = s.WaitApplied(ctx, applied+10)
@@ -64,18 +64,18 @@ func (s lateCopies) ReceiveCopy(ctx context.Context, r io.Reader) (command.Catch
 
 // injectDivergence makes the member, from its next start, apply the value "right" as "wrong".
 // Closing the returned gate blocks its repair.
-func (m *memberProgress) mishearing() (repair *gate) {
+func (m *memberProgress) injectDivergence() (repair *gate) {
 	m.wrapFSM = func(f node.FSM) node.FSM {
-		return &forgetfulFSM{FSM: f, said: []byte("right"), heard: []byte("wrong")}
+		return &faultyFSM{FSM: f, said: []byte("right"), heard: []byte("wrong")}
 	}
-	m.wrapState = func(s node.State) node.State { return lateCopies{s} }
+	m.wrapState = func(s node.State) node.State { return lateTransfers{s} }
 	repair = &gate{}
-	m.wrapTransport = func(tr node.Transport) node.Transport { return slowCopies{tr, repair} }
+	m.wrapTransport = func(tr node.Transport) node.Transport { return slowTransfers{tr, repair} }
 	m.t.Cleanup(repair.open)
 	return repair
 }
 
-func (m *memberProgress) hears() { m.wrapFSM, m.wrapState, m.wrapTransport = nil, nil, nil }
+func (m *memberProgress) clearFaults() { m.wrapFSM, m.wrapState, m.wrapTransport = nil, nil, nil }
 
 func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 	t.Parallel()
@@ -88,7 +88,7 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 		t.Run(string(role), func(t *testing.T) {
 			m := pick()
 			m.stop()
-			repair := m.mishearing()
+			repair := m.injectDivergence()
 			repair.close()
 			m.start()
 			c.level()
@@ -141,7 +141,7 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 				t.Errorf("it was repaired by %+v", got)
 			}
 			m.stop()
-			m.hears()
+			m.clearFaults()
 			m.start()
 			c.level()
 		})
@@ -157,7 +157,7 @@ func TestDivergence_LeaderStepsDownAndIsRepaired(t *testing.T) {
 		for _, m := range c.members {
 			m.stop()
 			if m == former {
-				m.mishearing()
+				m.injectDivergence()
 			}
 			m.start()
 		}
@@ -195,7 +195,7 @@ func TestDivergence_LeaderStepsDownAndIsRepaired(t *testing.T) {
 
 // corruptState is a state that reports a corrupt range until a state transfer repairs it. If
 // stubborn is set, only a full transfer does.
-type sickState struct {
+type corruptState struct {
 	node.State
 	found    chan struct{}
 	stubborn bool
@@ -205,16 +205,16 @@ type sickState struct {
 	swapped  func()       // called when a full transfer is installed
 }
 
-func (s *sickState) Damaged() []command.Damage {
+func (s *corruptState) Damaged() []command.Damage {
 	if s.bad.Load() {
 		return []command.Damage{{Table: "history", From: "a", To: "b", Problem: "checksum"}}
 	}
 	return s.State.Damaged()
 }
 
-func (s *sickState) DamageFound() <-chan struct{} { return s.found }
+func (s *corruptState) DamageFound() <-chan struct{} { return s.found }
 
-func (s *sickState) ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error) {
+func (s *corruptState) ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error) {
 	c, err := s.State.ReceiveCopy(ctx, r)
 	if err == nil && c.Kind != command.CopyFull {
 		s.copies.Add(1)
@@ -226,7 +226,7 @@ func (s *sickState) ReceiveCopy(ctx context.Context, r io.Reader) (command.Catch
 	return c, err
 }
 
-func (s *sickState) SwapCopy(force bool) error {
+func (s *corruptState) SwapCopy(force bool) error {
 	if force {
 		s.swapped()
 	}
@@ -238,23 +238,23 @@ func (s *sickState) SwapCopy(force bool) error {
 }
 
 // corrupt marks the state as corrupt, and notifies the node.
-func (s *sickState) falls() {
+func (s *corruptState) corrupt() {
 	s.bad.Store(true)
 	s.found <- struct{}{}
 }
 
 // corruptibleCluster starts three voters whose states can be marked as corrupt. The returned gate
 // blocks their state transfers.
-func sickCluster(t *testing.T, stubborn bool) (*cluster, map[*memberProgress]*sickState, *gate) {
+func corruptibleCluster(t *testing.T, stubborn bool) (*cluster, map[*memberProgress]*corruptState, *gate) {
 	c := &cluster{t: t, members: map[string]*memberProgress{}}
-	states := map[*memberProgress]*sickState{}
+	states := map[*memberProgress]*corruptState{}
 	repair := &gate{}
 	t.Cleanup(repair.open)
 	for _, m := range c.firstVoters() {
-		s := &sickState{stubborn: stubborn, found: make(chan struct{}, 1), swapped: func() {}}
+		s := &corruptState{stubborn: stubborn, found: make(chan struct{}, 1), swapped: func() {}}
 		states[m] = s
 		m.wrapState = func(inner node.State) node.State { s.State = inner; return s }
-		m.wrapTransport = func(tr node.Transport) node.Transport { return slowCopies{tr, repair} }
+		m.wrapTransport = func(tr node.Transport) node.Transport { return slowTransfers{tr, repair} }
 	}
 	for _, m := range c.members {
 		m.start()
@@ -267,12 +267,12 @@ func sickCluster(t *testing.T, stubborn bool) (*cluster, map[*memberProgress]*si
 
 func TestRepair_FetchesCorruptRangeWhileServingReads(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, states, repair := sickCluster(t, false)
+		c, states, repair := corruptibleCluster(t, false)
 		c.write("a", "1")
 		c.level()
 		for what, m := range map[string]*memberProgress{"a follower": c.followers()[0], "the leader": c.leader()} {
 			repair.close()
-			states[m].falls()
+			states[m].corrupt()
 			if s := m.replica.ReplicaStatus(); s.Status != "damaged" || len(s.Damaged) != 1 {
 				t.Errorf("%s: %+v", what, s)
 			}
@@ -290,7 +290,7 @@ func TestRepair_FetchesCorruptRangeWhileServingReads(t *testing.T) {
 
 func TestRepair_StepsDownBeforeFullTransfer(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, states, _ := sickCluster(t, true)
+		c, states, _ := corruptibleCluster(t, true)
 		c.write("a", "1")
 		c.level()
 		m := c.leader()
@@ -301,7 +301,7 @@ func TestRepair_StepsDownBeforeFullTransfer(t *testing.T) {
 				t.Error("the state of a leader was exchanged")
 			}
 		}
-		states[m].falls()
+		states[m].corrupt()
 		eventually(t, "it is repaired", func() bool { return m.replica.ReplicaStatus().Status == "level" })
 		if swaps != 1 || states[m].copies.Load() == 0 {
 			t.Errorf("%d exchanges after %d partial copies", swaps, states[m].copies.Load())
@@ -316,7 +316,7 @@ func TestRepair_StepsDownBeforeFullTransfer(t *testing.T) {
 
 func TestRepair_UsesFullTransferAtOnceIfNoPeerHasRange(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, states, _ := sickCluster(t, false)
+		c, states, _ := corruptibleCluster(t, false)
 		c.write("a", "1")
 		c.level()
 		away := c.followers()[0]
@@ -343,7 +343,7 @@ func TestRepair_UsesFullTransferAtOnceIfNoPeerHasRange(t *testing.T) {
 			}
 			states[m].copies.Store(0)
 			began := time.Now()
-			states[m].falls()
+			states[m].corrupt()
 			eventually(t, what+" is repaired", func() bool { return m.replica.ReplicaStatus().Status == "level" })
 			if took, n := time.Since(began), states[m].copies.Load(); took > time.Second || n != asks {
 				t.Errorf("%s: after %v, and %d questions, want %d", what, took, n, asks)
@@ -357,7 +357,7 @@ func TestRepair_UsesFullTransferAtOnceIfNoPeerHasRange(t *testing.T) {
 // needsAll is a state machine that applies nothing while the state is corrupt.
 type needsAll struct {
 	node.FSM
-	state *sickState
+	state *corruptState
 }
 
 func (f needsAll) ApplyBatch(logs []*raft.Log) []any {
@@ -369,17 +369,17 @@ func (f needsAll) ApplyBatch(logs []*raft.Log) []any {
 
 func TestNew_UsesFullTransferIfNoPeerHasRange(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, states, _ := sickCluster(t, false)
+		c, states, _ := corruptibleCluster(t, false)
 		c.write("a", "1")
 		c.level()
 		m := c.followers()[0]
 		m.stop()
-		putBack := m.keepState()
+		rollBack := m.keepState()
 		m.start()
 		c.write("a", "2")
 		c.level()
 		m.stop()
-		putBack() // the member must now replay its log
+		rollBack() // the member must now replay its log
 		s := states[m]
 		s.dropped = true
 		s.bad.Store(true)
@@ -550,7 +550,7 @@ func TestNew_RejectsLogThatEndsBeforeCommitMarker(t *testing.T) {
 				c.write("a", "first")
 				c.level()
 				f.stop()
-				putBack := f.keepState()
+				rollBack := f.keepState()
 				f.start()
 				for i := range 20 {
 					c.write("a", fmt.Sprint(i))
@@ -558,7 +558,7 @@ func TestNew_RejectsLogThatEndsBeforeCommitMarker(t *testing.T) {
 				c.level()
 				f.stop()
 				if lost == "the end of the log" {
-					putBack()
+					rollBack()
 				} else {
 					f.setAside()
 				}

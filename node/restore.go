@@ -85,7 +85,7 @@ func (rs *restorer) upToDate(ctx context.Context) error {
 func (rs *restorer) stage(ctx context.Context, id string, archive io.Reader) (pieces, revision uint64, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var under sync.WaitGroup
+	var inFlight sync.WaitGroup
 	room := make(chan []byte, stageInFlight) // Propose does not retain the buffers
 	for range stageInFlight {
 		room <- make([]byte, stageChunkSize)
@@ -103,7 +103,7 @@ func (rs *restorer) stage(ctx context.Context, id string, archive io.Reader) (pi
 		}
 		piece := &command.Stage{ID: id, Piece: pieces, Data: data[:size]}
 		pieces++
-		under.Go(func() {
+		inFlight.Go(func() {
 			res, err := rs.proposeUntilDecided(ctx, piece)
 			if err != nil {
 				cancel(err)
@@ -114,10 +114,10 @@ func (rs *restorer) stage(ctx context.Context, id string, archive io.Reader) (pi
 			room <- data
 		})
 		if piece.Piece == 0 {
-			under.Wait() // the other chunks are rejected until the first is staged
+			inFlight.Wait() // the other chunks are rejected until the first is staged
 		}
 	}
-	under.Wait()
+	inFlight.Wait()
 	return pieces, revision, context.Cause(ctx)
 }
 

@@ -32,7 +32,7 @@ type endedLocks struct {
 	marked   map[string]bool   // keys whose mark has been applied
 	taken    map[string]bool   // keys that were locked after the restore and before their mark
 	seen     wake.Signal       // notified when marked or skipped changes
-	unknown  uint64            // the last index that a state transfer installed
+	skipped  uint64            // the last index that a state transfer installed
 	sessions map[string]uint64 // index at which each session was last destroyed
 	keys     map[string]uint64 // index at which each key was last unlocked or deleted
 	trees    map[string]uint64 // index at which each prefix was last deleted
@@ -99,7 +99,7 @@ func (rs *restorer) jumped(index uint64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for _, o := range rs.open {
-		o.unknown = index
+		o.skipped = index
 		o.seen.Notify()
 	}
 }
@@ -165,7 +165,7 @@ func (rs *restorer) takenBefore(ctx context.Context, o *endedLocks, key string, 
 	for {
 		seen := o.seen.Wait()
 		rs.mu.Lock()
-		marked, taken, missed := o.marked[key], o.taken[key], o.unknown > applied
+		marked, taken, missed := o.marked[key], o.taken[key], o.skipped > applied
 		rs.mu.Unlock()
 		if marked || missed {
 			return taken || missed, nil
@@ -182,7 +182,7 @@ func (rs *restorer) takenBefore(ctx context.Context, o *endedLocks, key string, 
 func (rs *restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if o.unknown > held.Applied { // entries were skipped, so any session may have ended
+	if o.skipped > held.Applied { // entries were skipped, so any session may have ended
 		return nil, held.Sessions
 	}
 	for _, key := range slices.Sorted(maps.Keys(held.Keys)) {

@@ -16,12 +16,12 @@ import (
 
 // spoolHook is a state that calls meanwhile after a snapshot file has been spooled and before it is
 // staged.
-type meddled struct {
+type spoolHook struct {
 	node.State
 	meanwhile func()
 }
 
-func (s meddled) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(io.Reader, func() [sha256.Size]byte, command.Held) error) error {
+func (s spoolHook) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(io.Reader, func() [sha256.Size]byte, command.Held) error) error {
 	return s.State.SpoolRestore(ctx, r, ready, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
 		s.meanwhile()
 		return use(archive, sum, held)
@@ -33,7 +33,7 @@ func TestRestore_KeepsOnlyLocksOfLiveSessions(t *testing.T) {
 		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		var during func()
 		for _, m := range c.firstVoters() {
-			m.wrapState = func(s node.State) node.State { return meddled{s, func() { during() }} }
+			m.wrapState = func(s node.State) node.State { return spoolHook{s, func() { during() }} }
 		}
 		for _, m := range c.members {
 			m.start()
@@ -115,7 +115,7 @@ func TestRestore_KeepsLockReacquiredAfterIt(t *testing.T) {
 		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		var during func()
 		for _, m := range c.firstVoters() {
-			m.wrapState = func(s node.State) node.State { return meddled{s, func() { during() }} }
+			m.wrapState = func(s node.State) node.State { return spoolHook{s, func() { during() }} }
 		}
 		for _, m := range c.members {
 			m.start()

@@ -12,7 +12,7 @@ import (
 
 // longTimeoutCluster starts three voters with such long timeouts that, within a test, no request to
 // a silent leader times out and no periodic message announces a commit.
-func patientCluster(t *testing.T) *cluster {
+func longTimeoutCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	for _, m := range c.firstVoters() {
 		m.probe, m.deadAfter = time.Hour, time.Hour
@@ -55,7 +55,7 @@ func TestRouter_RedirectsRequestFromSilentLeaderToSuccessor(t *testing.T) {
 // waitedForASilentLeader cuts off the leader and sends a request through a follower. It returns
 // false if that follower became the leader, in which case the attempt proves nothing.
 func waitedForASilentLeader(t *testing.T, request func(*memberProgress) error) (shown bool) {
-	c := patientCluster(t)
+	c := longTimeoutCluster(t)
 	leader, followers := c.leader(), c.followers()
 	leader.mustPut("a", "1")
 	next, m := followers[0], followers[1] // with equal logs, the lowest ID is elected

@@ -68,7 +68,7 @@ type recovery struct {
 	state     StateReader
 	logs      Logs
 	transfers interface {
-		repairAtStart(ctx context.Context, healed func() bool) error
+		repairAtStart(ctx context.Context, repaired func() bool) error
 	}
 	localLog interface {
 		applyLog(to uint64) error

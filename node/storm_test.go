@@ -79,18 +79,18 @@ func (s *storm) write(m *memberProgress) {
 }
 
 // awaitWrites waits until 100 more writes have succeeded, or one has failed.
-func (s *storm) goesOn() {
+func (s *storm) awaitWrites() {
 	before := s.writes.Load()
 	eventually(s.c.t, "writes go on", func() bool { return s.writes.Load() > before+100 || s.failed.Load() != nil })
 }
 
 // run calls fault with the current leader in each round, and then stops the clients.
-func (s *storm) harm(rounds int, harm func(round int, leader *memberProgress)) {
+func (s *storm) run(rounds int, harm func(round int, leader *memberProgress)) {
 	for i := range rounds {
-		s.goesOn()
+		s.awaitWrites()
 		harm(i, s.c.leader())
 	}
-	s.goesOn()
+	s.awaitWrites()
 	s.stop()
 	s.wg.Wait()
 	s.c.level()
@@ -130,7 +130,7 @@ func (s *storm) handOver(leader *memberProgress) {
 
 func (s *storm) isolate(leader *memberProgress) {
 	leader.cutFrom(s.c.others(leader)...)
-	s.goesOn() // under a new leader
+	s.awaitWrites() // under a new leader
 	leader.heal()
 }
 
@@ -163,7 +163,7 @@ func (s *storm) kill(leader *memberProgress) {
 	}
 	defer s.down[leader].Release(writers)
 	leader.stop()
-	s.goesOn()
+	s.awaitWrites()
 	leader.start()
 }
 
@@ -173,7 +173,7 @@ func TestPropose_AppliesOnceAcrossLeaderFailures(t *testing.T) {
 		for _, m := range s.c.members {
 			s.through(m)
 		}
-		s.harm(8, func(round int, leader *memberProgress) {
+		s.run(8, func(round int, leader *memberProgress) {
 			[]func(*memberProgress){s.handOver, s.isolate, s.isolateBehind, s.kill}[round%4](leader)
 		})
 		s.check()
@@ -196,7 +196,7 @@ func TestStorm_DetectsPrematureResend(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s := newStorm(t, func(tr node.Transport) node.Transport { return hasty{tr} })
 		s.through(s.c.members["e1"])
-		s.harm(1, func(_ int, leader *memberProgress) { s.isolateBehind(leader) })
+		s.run(1, func(_ int, leader *memberProgress) { s.isolateBehind(leader) })
 		if s.repeat.Load() == 0 {
 			t.Error("no write says that it was carried out twice")
 		}

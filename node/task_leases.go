@@ -52,45 +52,45 @@ type lease struct {
 }
 
 type taskClaim struct {
-	Duty   string `json:"duty"`
+	Task   string `json:"duty"`
 	Holds  bool   `json:"holds"`
 	Report []byte `json:"report"`
 }
 
 // Claim implements [Node.Claim].
-func (tk *taskLeases) Claim(ctx context.Context, duty string, report []byte) (held bool, err error) {
+func (tk *taskLeases) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
 	if tk.cluster.RoundTrip() > taskMaxRoundTrip {
-		tk.noteHeld(duty, false, tk.cfg.Clock.Steady())
+		tk.noteHeld(task, false, tk.cfg.Clock.Steady())
 		return false, nil
 	}
-	held, err = askLeader(ctx, tk.router.atLeader, methodClaimTask, taskClaim{duty, tk.holds(duty), report}, func(_ context.Context, c taskClaim) (bool, error) {
+	held, err = askLeader(ctx, tk.router.atLeader, methodClaimTask, taskClaim{task, tk.holds(task), report}, func(_ context.Context, c taskClaim) (bool, error) {
 		return tk.grantLease(tk.id, c)
 	})
 	if err == nil {
-		tk.noteHeld(duty, held, tk.cfg.Clock.Steady())
+		tk.noteHeld(task, held, tk.cfg.Clock.Steady())
 	}
 	return held, err
 }
 
-func (tk *taskLeases) holds(duty string) bool {
+func (tk *taskLeases) holds(task string) bool {
 	tk.mu.Lock()
 	defer tk.mu.Unlock()
-	_, held := tk.held[duty]
+	_, held := tk.held[task]
 	return held
 }
 
 // noteHeld records the result of a claim, and forgets the tasks that this node no longer claims.
-func (tk *taskLeases) noteHeld(duty string, held bool, now time.Duration) {
+func (tk *taskLeases) noteHeld(task string, held bool, now time.Duration) {
 	tk.mu.Lock()
 	defer tk.mu.Unlock()
-	maps.DeleteFunc(tk.held, func(name string, renewed time.Duration) bool { return name == duty || now-renewed > taskMemory })
+	maps.DeleteFunc(tk.held, func(name string, renewed time.Duration) bool { return name == task || now-renewed > taskMemory })
 	if !held {
 		return
 	}
 	if tk.held == nil {
 		tk.held = map[string]time.Duration{}
 	}
-	tk.held[duty] = now
+	tk.held[task] = now
 }
 
 // Duties implements [Node.Duties].
@@ -121,15 +121,15 @@ func (tk *taskLeases) grantLease(id string, c taskClaim) (lent bool, err error) 
 	if i < 0 {
 		return false, nil
 	}
-	if rules, err := tk.authorizer.currentSiteRules(); err != nil || strings.HasPrefix(c.Duty, "job/") && rules.restriction(members[i].Site) != nil {
+	if rules, err := tk.authorizer.currentSiteRules(); err != nil || strings.HasPrefix(c.Task, "job/") && rules.restriction(members[i].Site) != nil {
 		return false, err
 	}
 	learns := func(m command.Member) bool { return m.Role != command.RoleVoter }
 	err = tk.withLeases(func(now time.Duration) {
-		l := tk.leases[c.Duty]
+		l := tk.leases[c.Task]
 		if l == nil {
 			l = &lease{ends: now, had: map[string]bool{}}
-			tk.leases[c.Duty] = l
+			tk.leases[c.Task] = l
 		}
 		switch {
 		case l.holder.ID == id, l.holder.ID == "" && c.Holds, len(members) == 1:

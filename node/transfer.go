@@ -157,7 +157,7 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 	began := tr.cfg.Clock.Steady()
 	var taken uint64
 	var before []byte // the previous attempt's request
-	tries, damaged, begun := 0, 0, false
+	tries, corrupt, begun := 0, 0, false
 	backoff := retry.Backoff{Min: transferRetryDelay, Max: transferMaxRetryDelay}
 	for {
 		if err := tr.state.RoomForCopy(); err != nil {
@@ -165,7 +165,7 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		}
 		req := tr.state.CopyRequest(full)
 		if !bytes.Equal(req, before) {
-			tries, damaged, before = 0, 0, req
+			tries, corrupt, before = 0, 0, req
 			backoff.Reset()
 		}
 		c, got, err := tr.receiveOnce(ctx, req, open)
@@ -175,11 +175,11 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		}
 		tries++
 		if errors.Is(err, command.ErrDamaged) {
-			damaged++
+			corrupt++
 		}
 		// The stream is not breaking, yet its data has been rejected in every attempt.
-		inVain := tries == transferAttempts-1 && !errors.Is(err, io.ErrUnexpectedEOF)
-		full = full || damaged == 2 || begun && (errors.Is(err, command.ErrDiverged) || inVain)
+		neverAccepted := tries == transferAttempts-1 && !errors.Is(err, io.ErrUnexpectedEOF)
+		full = full || corrupt == 2 || begun && (errors.Is(err, command.ErrDiverged) || neverAccepted)
 		if ctx.Err() != nil || !begun || tries == transferAttempts || command.Permanent(err) || errors.Is(err, command.ErrNotRepaired) {
 			return command.CatchUp{}, err
 		}

@@ -17,14 +17,14 @@ import (
 
 // slowBackfill is a transport that blocks each backfill stream after its first MiB until the gate
 // is open. Other traffic is not affected.
-type slowPast struct {
+type slowBackfill struct {
 	node.Transport
 	gate *gate
 	came *atomic.Int64
 	from *atomic.Value // ID of the first member that was asked
 }
 
-func (s slowPast) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
+func (s slowBackfill) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
 	r, err := s.Transport.FetchCopy(ctx, to, req)
 	if err != nil || !bytes.Contains(req, []byte(`"past":true`)) {
 		return r, err
@@ -78,7 +78,7 @@ func TestBackfill_NewLearnerServesCurrentStateFirst(t *testing.T) {
 		past, came, from := &gate{}, &atomic.Int64{}, &atomic.Value{}
 		past.close()
 		t.Cleanup(past.open)
-		m.wrapTransport = func(tr node.Transport) node.Transport { return slowPast{tr, past, came, from} }
+		m.wrapTransport = func(tr node.Transport) node.Transport { return slowBackfill{tr, past, came, from} }
 		m.start()
 		m.waitJoined()
 

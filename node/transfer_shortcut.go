@@ -18,16 +18,16 @@ import (
 // which results in a delta.
 
 const (
-	shortcutShare = 2       // the missing log must be this many times larger than the delta
-	shortcutLeast = 8 << 20 // the missing log must have at least this many bytes
+	shortcutRatio  = 2       // the missing log must be this many times larger than the delta
+	shortcutMinLog = 8 << 20 // the missing log must have at least this many bytes
 	// shortcutCooldown is how long shortcuts are disabled after a state transfer has failed.
 	// shortcutTTL is how long a shortcut lasts without a new report from its member.
-	shortcutAgain = time.Minute
-	shortcutLife  = 10 * time.Second
+	shortcutCooldown = time.Minute
+	shortcutTTL      = 10 * time.Second
 )
 
 // entryRange is an inclusive range of log indexes that a shortcut withholds from Raft.
-type entries struct {
+type entryRange struct {
 	from, to uint64
 	until    time.Time // when the shortcut expires
 }
@@ -46,32 +46,32 @@ type shortcuts struct {
 	cluster   *clusterView
 	disk      interface{ transferRescues(r Report) bool }
 
-	all atomic.Pointer[entries] // the smallest range that contains all of byID, or nil
+	all atomic.Pointer[entryRange] // the smallest range that contains all of byID, or nil
 
 	mu     sync.Mutex
-	byID   map[string]entries // guarded by mu; by member ID
-	failed time.Time          // guarded by mu; when a state transfer last failed
+	byID   map[string]entryRange // guarded by mu; by member ID
+	failed time.Time             // guarded by mu; when a state transfer last failed
 }
 
 // covers reports whether an entry is within a current shortcut.
-func (sc *shortcuts) over(index uint64) bool {
+func (sc *shortcuts) covers(index uint64) bool {
 	e := sc.all.Load()
 	return e != nil && e.from <= index && index <= e.to && time.Now().Before(e.until)
 }
 
 // set records the range that a member may skip. The zero value removes the member's shortcut.
-func (sc *shortcuts) set(id string, e entries) {
+func (sc *shortcuts) set(id string, e entryRange) {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
-	if e.to > 0 && time.Since(sc.failed) >= shortcutAgain {
+	if e.to > 0 && time.Since(sc.failed) >= shortcutCooldown {
 		if sc.byID == nil {
-			sc.byID = map[string]entries{}
+			sc.byID = map[string]entryRange{}
 		}
 		sc.byID[id] = e
 	} else {
 		delete(sc.byID, id)
 	}
-	sc.enclose()
+	sc.updateRange()
 }
 
 // fail is called when a state transfer has failed. It removes all shortcuts and starts the
@@ -81,13 +81,13 @@ func (sc *shortcuts) fail() {
 	defer sc.mu.Unlock()
 	if len(sc.byID) > 0 {
 		sc.byID, sc.failed = nil, time.Now()
-		sc.enclose()
+		sc.updateRange()
 	}
 }
 
 // updateRange removes expired shortcuts and recomputes sc.all. The caller must hold mu.
-func (sc *shortcuts) enclose() {
-	var all *entries
+func (sc *shortcuts) updateRange() {
+	var all *entryRange
 	for id, e := range sc.byID {
 		switch {
 		case !time.Now().Before(e.until):
@@ -110,7 +110,7 @@ func (sc *shortcuts) withholdEntry(index uint64) bool {
 	if index == 1 && sc.transferFirst() {
 		return true
 	}
-	return sc.over(index) && sc.cluster.isLeader() && index <= sc.cluster.AppliedIndex()
+	return sc.covers(index) && sc.cluster.isLeader() && index <= sc.cluster.AppliedIndex()
 }
 
 // seekShortcut sets or removes the shortcut for a member, based on its report. The member's state
@@ -124,33 +124,33 @@ func (sc *shortcuts) seekShortcut(id string, r Report) {
 	sc.set(id, e)
 }
 
-func (sc *shortcuts) shortcut(id string, r Report) (entries, error) {
+func (sc *shortcuts) shortcut(id string, r Report) (entryRange, error) {
 	// To rescue a full disk, the transfer must be a full one, and must not include the records that
 	// compaction has yet to drop.
 	if sc.disk.transferRescues(r) && r.Revision < sc.state.OldestRevision() && !sc.state.Compacting() {
 		list, err := sc.snapshots.List()
 		if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
-			return entries{}, err
+			return entryRange{}, err
 		}
-		return entries{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutLife)}, nil
+		return entryRange{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutTTL)}, nil
 	}
-	if sc.logs.Bytes(r.LastIndex, sc.cluster.AppliedIndex()) < shortcutLeast {
-		return entries{}, nil
+	if sc.logs.Bytes(r.LastIndex, sc.cluster.AppliedIndex()) < shortcutMinLog {
+		return entryRange{}, nil
 	}
 	_, members, err := sc.cluster.clusterTable()
 	if err != nil || !slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id && m.Role == command.RoleLearner }) {
-		return entries{}, err
+		return entryRange{}, err
 	}
 	list, err := sc.snapshots.List()
 	if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
-		return entries{}, err // the member's log already reaches the snapshot
+		return entryRange{}, err // the member's log already reaches the snapshot
 	}
 	log := sc.logs.Bytes(r.LastIndex, list[0].Index)
 	delta, ok, err := sc.state.DeltaBytes(r.Revision, r.Lineage)
-	if err != nil || !ok || log < shortcutLeast || log/shortcutShare <= delta {
-		return entries{}, err
+	if err != nil || !ok || log < shortcutMinLog || log/shortcutRatio <= delta {
+		return entryRange{}, err
 	}
-	return entries{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutLife)}, nil
+	return entryRange{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutTTL)}, nil
 }
 
 // A new learner gets a state transfer instead of the whole log if the log is much larger than the

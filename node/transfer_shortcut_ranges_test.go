@@ -11,11 +11,11 @@ import (
 func TestShortcuts_EndWithoutReportsOrAfterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s shortcuts
-		set := func(id string, from, to uint64) { s.set(id, entries{from, to, time.Now().Add(shortcutLife)}) }
+		set := func(id string, from, to uint64) { s.set(id, entryRange{from, to, time.Now().Add(shortcutTTL)}) }
 		covers := func(why string, want bool, all ...uint64) {
 			t.Helper()
 			for _, index := range all {
-				if s.over(index) != want {
+				if s.covers(index) != want {
 					t.Errorf("%s: a copy stands for entry %d: %t", why, index, !want)
 				}
 			}
@@ -24,23 +24,23 @@ func TestShortcuts_EndWithoutReportsOrAfterFailure(t *testing.T) {
 		set("a", 10, 20)
 		covers("one", true, 10, 15, 20)
 		covers("one", false, 9, 21)
-		time.Sleep(shortcutLife / 2)
+		time.Sleep(shortcutTTL / 2)
 		set("b", 30, 40)
 		covers("two", true, 10, 40)
-		time.Sleep(shortcutLife/2 + 1)
+		time.Sleep(shortcutTTL/2 + 1)
 		set("b", 32, 40)
 		covers("the first has reported no more", true, 32, 40)
 		covers("the first has reported no more", false, 10, 20, 31)
-		time.Sleep(shortcutLife + 1)
+		time.Sleep(shortcutTTL + 1)
 		covers("nobody reports", false, 32, 40)
 		set("b", 32, 40)
-		s.set("b", entries{})
+		s.set("b", entryRange{})
 		covers("it is level", false, 32, 40)
 		set("b", 32, 40)
 		s.fail()
 		set("b", 32, 40)
 		covers("no copy came about", false, 32, 40)
-		time.Sleep(shortcutAgain)
+		time.Sleep(shortcutCooldown)
 		set("b", 32, 40)
 		covers("a minute later", true, 32, 40)
 	})

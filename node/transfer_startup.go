@@ -15,7 +15,7 @@ import (
 // until repaired returns true. It first requests only the missing data, and then everything if that
 // was not enough. Any member will do as the source, because the local log has all later entries
 // that this node may have acknowledged.
-func (tr *stateTransfer) repairAtStart(ctx context.Context, healed func() bool) error {
+func (tr *stateTransfer) repairAtStart(ctx context.Context, repaired func() bool) error {
 	for full := false; ; {
 		var problem error = errors.New("no --join address is given")
 		repairFailed := false
@@ -25,7 +25,7 @@ func (tr *stateTransfer) repairAtStart(ctx context.Context, healed func() bool) 
 			if problem != nil {
 				continue
 			}
-			if healed() {
+			if repaired() {
 				return tr.localLog.dropStaleLog()
 			}
 			problem = fmt.Errorf("the copy of %s is not enough", addr)

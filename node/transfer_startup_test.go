@@ -26,14 +26,14 @@ func (c *cluster) writeMuch(version int) {
 }
 
 // fetchHook is a transport that lets a test intercept FetchCopyAddr.
-type copies struct {
+type fetchHook struct {
 	node.Transport
 	open openAddr
 }
 
 type openAddr func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error)
 
-func (c copies) FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
+func (c fetchHook) FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
 	return c.open(ctx, addr, req)
 }
 
@@ -54,7 +54,7 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 		c.level()
 		m, other := c.followers()[0], c.followers()[1]
 		m.wrapTransport = func(tr node.Transport) node.Transport {
-			return copies{tr, func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
+			return fetchHook{tr, func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
 				r, err := tr.FetchCopyAddr(ctx, addr, req)
 				if err == nil {
 					c.write("during", "1") // not in the delta, so it must come from the log
@@ -71,9 +71,9 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 			c.writeMuch(version)
 			m.start()
 			got := m.n.Load().CatchUp()
-			leapt := got.Kind == "delta" && got.Records >= 48
+			gotDelta := got.Kind == "delta" && got.Records >= 48
 			c.level()
-			return leapt
+			return gotDelta
 		})
 		if first, _ := m.ownLog(); first != 0 && first <= last+1 {
 			t.Errorf("its log begins at %d, and it ended at %d: what the delta brought came again", first, last)
@@ -136,7 +136,7 @@ func TestStartupDelta_FallsBackToLog(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m.stop()
 			c.writeMuch(version)
-			m.wrapTransport = func(tr node.Transport) node.Transport { return copies{tr, open(tr)} }
+			m.wrapTransport = func(tr node.Transport) node.Transport { return fetchHook{tr, open(tr)} }
 			began := time.Now()
 			m.start()
 			if took := time.Since(began); took > patience/4 {

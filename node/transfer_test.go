@@ -14,24 +14,24 @@ import (
 
 // scriptedState is a state whose receive function decides the result of each transfer. Its requests
 // encode its progress, and whether a full transfer is wanted.
-type brokenState struct {
+type scriptedState struct {
 	State
 	reached byte
 	noRoom  error
 	asked   []string
-	receive func(s *brokenState, try int, full bool) error
+	receive func(s *scriptedState, try int, full bool) error
 }
 
-func (s *brokenState) RoomForCopy() error { return s.noRoom }
+func (s *scriptedState) RoomForCopy() error { return s.noRoom }
 
-func (s *brokenState) CopyRequest(full bool) []byte {
+func (s *scriptedState) CopyRequest(full bool) []byte {
 	if full {
 		return []byte{'f', s.reached}
 	}
 	return []byte{'r', s.reached}
 }
 
-func (s *brokenState) ReceiveCopy(_ context.Context, r io.Reader) (command.CatchUp, error) {
+func (s *scriptedState) ReceiveCopy(_ context.Context, r io.Reader) (command.CatchUp, error) {
 	req, err := io.ReadAll(r)
 	if err != nil {
 		return command.CatchUp{}, err
@@ -52,7 +52,7 @@ type virtualClock struct{ began time.Time }
 func (c virtualClock) Steady() time.Duration { return time.Since(c.began) }
 func (virtualClock) Wall() time.Time         { return time.Now() }
 
-func takeFrom(t *testing.T, s *brokenState, open opener, check func(c command.CatchUp, err error)) {
+func takeFrom(t *testing.T, s *scriptedState, open opener, check func(c command.CatchUp, err error)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		tr := stateTransfer{env: testEnv(Config{}), state: s}
@@ -63,7 +63,7 @@ func takeFrom(t *testing.T, s *brokenState, open opener, check func(c command.Ca
 
 func TestReceive_RetriesWhileMakingProgress(t *testing.T) {
 	const breaks = 5 * transferAttempts
-	s := &brokenState{receive: func(s *brokenState, try int, _ bool) error {
+	s := &scriptedState{receive: func(s *scriptedState, try int, _ bool) error {
 		if try%(transferAttempts-1) == 0 {
 			s.reached++
 		}
@@ -80,7 +80,7 @@ func TestReceive_RetriesWhileMakingProgress(t *testing.T) {
 }
 
 func TestReceive_GivesUpWithoutProgress(t *testing.T) {
-	s := &brokenState{receive: func(*brokenState, int, bool) error { return io.ErrUnexpectedEOF }}
+	s := &scriptedState{receive: func(*scriptedState, int, bool) error { return io.ErrUnexpectedEOF }}
 	takeFrom(t, s, echo, func(_ command.CatchUp, err error) {
 		if !errors.Is(err, io.ErrUnexpectedEOF) || len(s.asked) != transferAttempts {
 			t.Errorf("after %d tries: %v", len(s.asked), err)
@@ -91,7 +91,7 @@ func TestReceive_GivesUpWithoutProgress(t *testing.T) {
 // If a member sends nothing, there is no transfer to resume, and the caller should try another
 // member.
 func TestReceive_FailsAtOnceIfNothingArrives(t *testing.T) {
-	s := &brokenState{}
+	s := &scriptedState{}
 	opened := 0
 	refuse := func(context.Context, []byte) (io.ReadCloser, error) {
 		opened++
@@ -116,7 +116,7 @@ func TestReceive_FallsBackToFullTransfer(t *testing.T) {
 		"it is not taken in":         {errors.New("no such file"), "rrrrrrrf"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &brokenState{receive: func(_ *brokenState, _ int, full bool) error {
+			s := &scriptedState{receive: func(_ *scriptedState, _ int, full bool) error {
 				if full {
 					return nil
 				}
@@ -136,7 +136,7 @@ func TestReceive_FallsBackToFullTransfer(t *testing.T) {
 }
 
 func TestReceive_DoesNotRetryOnFullDisk(t *testing.T) {
-	s := &brokenState{receive: func(s *brokenState, _ int, _ bool) error {
+	s := &scriptedState{receive: func(s *scriptedState, _ int, _ bool) error {
 		s.noRoom = command.ErrDiskFull
 		return s.noRoom
 	}}

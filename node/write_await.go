@@ -20,7 +20,7 @@ const writeWait = time.Second
 // missedWrite holds the index of the last entry for which AwaitWrite timed out. Until the node has
 // applied that entry, AwaitWrite does not wait at all, so a node that takes hours to catch up
 // delays its writers only once.
-type unseen struct{ entry atomic.Uint64 }
+type missedWrite struct{ entry atomic.Uint64 }
 
 // AwaitWrite implements [Node.AwaitWrite].
 func (pr *proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
@@ -28,7 +28,7 @@ func (pr *proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
 	if shows() {
 		return true
 	}
-	if applied, _ := pr.state.Applied(); applied < pr.unseen.entry.Load() || pr.pauser.Paused() || pr.Failure() != nil {
+	if applied, _ := pr.state.Applied(); applied < pr.missed.entry.Load() || pr.pauser.Paused() || pr.Failure() != nil {
 		return false
 	}
 	short, cancel := pr.deadlines.WithTimeoutCause(ctx, pr.cluster.remoteTimeout(writeWait, 2), nil)
@@ -41,7 +41,7 @@ func (pr *proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
 		err = pr.reads.Await(short, p)
 	}
 	if err != nil && ctx.Err() == nil && p.Index > 0 {
-		pr.unseen.entry.Store(p.Index)
+		pr.missed.entry.Store(p.Index)
 	}
 	return err == nil || shows()
 }

@@ -20,7 +20,7 @@ const (
 	largeTree, hugeTree = 1024, 100_000
 	// largeResponse is the estimated response size, in bytes, at which a write must wait for its
 	// turn.
-	largeAnswer = 1 << 20
+	largeResponse = 1 << 20
 )
 
 var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at a time; this one timed out waiting, and nothing was written")
@@ -61,7 +61,7 @@ func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 		return command.Result{}, err
 	case answer > command.MaxAnswer && !wg.hasResultOf(w.Once):
 		return command.Result{}, command.ErrAnswerTooLarge
-	case deletes < largeTree && answer < largeAnswer:
+	case deletes < largeTree && answer < largeResponse:
 		return wg.submitWithRoom(ctx, w, deletes)
 	}
 	turn := ctx

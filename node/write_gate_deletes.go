@@ -96,7 +96,7 @@ func (b *deleteBudget) isExhausted() bool {
 
 // shouldLogRejection limits the log message for a rejected session expiry to one per minute. The
 // expiry is retried until there is space for it.
-func (b *deleteBudget) refusalIsNews(now time.Time) bool {
+func (b *deleteBudget) shouldLogRejection(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if now.Sub(b.logged) < time.Minute {
@@ -189,7 +189,7 @@ func (wg *writeGate) checkRoomToDelete(need uint64, advice string) error {
 func (wg *writeGate) expireSession(term uint64, id string) error {
 	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, &command.SessionDestroy{ID: id})}
 	_, err := wg.submitWithRoom(wg.ctx, w, 0)
-	if errors.Is(err, command.ErrDiskFull) && wg.deletes.refusalIsNews(time.Now()) {
+	if errors.Is(err, command.ErrDiskFull) && wg.deletes.shouldLogRejection(time.Now()) {
 		wg.log.Error("an expired session keeps its locks until there is space to end it", "session", id, "error", err)
 	}
 	return err

@@ -14,22 +14,22 @@ import (
 )
 
 // treeState is a state in which every prefix has the size that its view reports.
-type trees struct {
+type treeState struct {
 	State
-	view    folder
+	view    treeView
 	flushed int
 }
 
-func (s *trees) View() (command.View, error) { return s.view, nil }
-func (s *trees) Flush(context.Context) error { s.flushed++; return nil }
+func (s *treeState) View() (command.View, error) { return s.view, nil }
+func (s *treeState) Flush(context.Context) error { s.flushed++; return nil }
 
-type folder struct {
+type treeView struct {
 	command.View
 	keys, bytes uint64
 }
 
-func (folder) Close() {}
-func (s folder) TreeSize(string) (keys, bytes uint64, err error) {
+func (treeView) Close() {}
+func (s treeView) TreeSize(string) (keys, bytes uint64, err error) {
 	return s.keys, s.bytes, nil
 }
 
@@ -64,7 +64,7 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 		"too many keys to answer": {c: reads, keys: 2 << 20, alone: command.ErrAnswerTooLarge, busy: command.ErrAnswerTooLarge},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &trees{view: folder{keys: row.keys, bytes: row.bytes}}
+			s := &treeState{view: treeView{keys: row.keys, bytes: row.bytes}}
 			gate := writeGate{state: s, disk: roomyDisk{}, heavy: make(chan struct{}, 1)}
 			gate.group = groupcommit.New(groupcommit.Config{Apply: applied, MaxInFlight: 1, Stamp: func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) }})
 			gate.group.Lead(1)

@@ -47,7 +47,7 @@ type proposer struct {
 	}
 
 	deadlines deadline.Source
-	unseen    unseen // see AwaitWrite
+	missed    missedWrite // see AwaitWrite
 }
 
 // Propose implements [Node.Propose].

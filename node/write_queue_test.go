@@ -34,7 +34,7 @@ func (l proposeLink) Call(ctx context.Context, _ string, _ uint8, req []byte) ([
 }
 
 // neverApplied is a state that has applied no entries.
-type neverApplied struct{ *trees }
+type neverApplied struct{ *treeState }
 
 func (neverApplied) Applied() (index, term uint64) { return 0, 0 }
 
@@ -46,7 +46,7 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			quorum, entries := make(chan struct{}), 0
-			state := neverApplied{&trees{view: folder{keys: largeTree}}}
+			state := neverApplied{&treeState{view: treeView{keys: largeTree}}}
 			gate := &writeGate{state: state, disk: roomyDisk{}, heavy: make(chan struct{}, 1)}
 			gate.heavy <- struct{}{}
 			gate.group = groupcommit.New(groupcommit.Config{

@@ -27,9 +27,9 @@ import (
 
 // Spans are dropped when these limits are exceeded.
 const (
-	appliesKept   = 4096 // applied batches whose times a member remembers
-	tracesAwaited = 1024 // traced entries that a member has not applied yet
-	noticesAtOnce = 64   // concurrent notifications from the leader to one member
+	maxBatchesKept   = 4096 // applied batches whose times a member remembers
+	maxTracesAwaited = 1024 // traced entries that a member has not applied yet
+	maxNotices       = 64   // concurrent notifications from the leader to one member
 )
 
 // spanSize is the size of an encoded span context: the trace ID followed by the span ID.
@@ -46,8 +46,8 @@ func decodeSpan(b []byte) trace.SpanContext {
 	})
 }
 
-func (et *writeTracer) traced(ctx context.Context) bool {
-	return et.cfg.Tracer != nil && trace.SpanContextFromContext(ctx).IsSampled()
+func (wt *writeTracer) traced(ctx context.Context) bool {
+	return wt.cfg.Tracer != nil && trace.SpanContextFromContext(ctx).IsSampled()
 }
 
 // endSpan ends a span. It records only the code of err, because the message may contain a key.
@@ -61,57 +61,57 @@ func endSpan(span trace.Span, err error) {
 }
 
 // forward sends a proposal to the leader, within a "forward" span if the write is traced.
-func (et *writeTracer) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
-	if !et.traced(ctx) || et.state.Level() < command.LevelTraces {
-		return et.router.callMember(ctx, leader, methodPropose, req)
+func (wt *writeTracer) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
+	if !wt.traced(ctx) || wt.state.Level() < command.LevelTraces {
+		return wt.router.callMember(ctx, leader, methodPropose, req)
 	}
-	_, span := et.cfg.Tracer.Start(ctx, "forward", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("holdfast.leader", leader)))
-	answer, err := et.router.callMember(ctx, leader, methodProposeTraced, bytesutil.AppendLarge(appendSpan(nil, span.SpanContext()), req))
+	_, span := wt.cfg.Tracer.Start(ctx, "forward", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("holdfast.leader", leader)))
+	answer, err := wt.router.callMember(ctx, leader, methodProposeTraced, bytesutil.AppendLarge(appendSpan(nil, span.SpanContext()), req))
 	endSpan(span, err)
 	return answer, err
 }
 
 // commit submits a write on the leader, within a "commit" span if the write is traced.
-func (et *writeTracer) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
-	if !et.traced(ctx) {
-		return et.gate.submit(ctx, w)
+func (wt *writeTracer) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	if !wt.traced(ctx) {
+		return wt.gate.submit(ctx, w)
 	}
-	_, span := et.cfg.Tracer.Start(ctx, "commit")
-	res, err := et.gate.submit(ctx, w)
+	_, span := wt.cfg.Tracer.Start(ctx, "commit")
+	res, err := wt.gate.submit(ctx, w)
 	span.SetAttributes(
 		attribute.Int64("holdfast.raft.term", int64(w.Term)), attribute.Int64("holdfast.raft.index", int64(res.Entry)),
 		attribute.Int64("holdfast.revision", int64(res.Revision)),
 	)
 	endSpan(span, err)
 	if err == nil {
-		et.announceTrace(span.SpanContext(), res.Entry)
+		wt.announceTrace(span.SpanContext(), res.Entry)
 	}
 	return res, err
 }
 
 // announceTrace notifies all members that an entry is traced. It does not wait for their responses.
-func (et *writeTracer) announceTrace(parent trace.SpanContext, index uint64) {
+func (wt *writeTracer) announceTrace(parent trace.SpanContext, index uint64) {
 	req := binary.BigEndian.AppendUint64(appendSpan(nil, parent), index)
-	for _, m := range et.state.Members() {
-		if m.Level < command.LevelTraces || !et.beginNotice(m.ID) {
+	for _, m := range wt.state.Members() {
+		if m.Level < command.LevelTraces || !wt.beginNotice(m.ID) {
 			continue
 		}
 		go func() {
-			defer et.endNotice(m.ID)
-			ctx, cancel := context.WithTimeout(context.Background(), et.cfg.Wait)
+			defer wt.endNotice(m.ID)
+			ctx, cancel := context.WithTimeout(context.Background(), wt.cfg.Wait)
 			defer cancel()
 			// An unreachable member simply records no span.
-			_, _ = et.router.callOn(ctx, m.ID, methodTraceEntry, req, et.answerTraceEntry)
+			_, _ = wt.router.callOn(ctx, m.ID, methodTraceEntry, req, wt.answerTraceEntry)
 		}()
 	}
 }
 
-func (et *writeTracer) answerTraceEntry(_ context.Context, req []byte) ([]byte, error) {
+func (wt *writeTracer) answerTraceEntry(_ context.Context, req []byte) ([]byte, error) {
 	if len(req) != spanSize+8 {
 		return nil, command.ErrInvalidCommand.With("notice of %d bytes", len(req))
 	}
-	if et.cfg.Tracer != nil {
-		et.follow(et.cfg.Tracer, tracedEntry{decodeSpan(req), binary.BigEndian.Uint64(req[spanSize:])})
+	if wt.cfg.Tracer != nil {
+		wt.follow(wt.cfg.Tracer, tracedEntry{decodeSpan(req), binary.BigEndian.Uint64(req[spanSize:])})
 	}
 	return nil, nil
 }
@@ -151,23 +151,23 @@ func (b appliedBatch) record(tracer trace.Tracer, e tracedEntry) {
 	}
 }
 
-func (et *writeTracer) follow(tracer trace.Tracer, e tracedEntry) {
-	et.mu.Lock()
-	defer et.mu.Unlock()
-	if i := slices.IndexFunc(et.batches, func(b appliedBatch) bool { return e.index <= b.last }); i >= 0 {
-		et.batches[i].record(tracer, e)
-	} else if len(et.awaited) < tracesAwaited {
-		et.awaited = append(et.awaited, e)
+func (wt *writeTracer) follow(tracer trace.Tracer, e tracedEntry) {
+	wt.mu.Lock()
+	defer wt.mu.Unlock()
+	if i := slices.IndexFunc(wt.batches, func(b appliedBatch) bool { return e.index <= b.last }); i >= 0 {
+		wt.batches[i].record(tracer, e)
+	} else if len(wt.awaited) < maxTracesAwaited {
+		wt.awaited = append(wt.awaited, e)
 	}
 }
 
 // applied is called when the state machine has applied the entries from first to last.
-func (et *writeTracer) applied(tracer trace.Tracer, first, last uint64, began time.Time) {
+func (wt *writeTracer) applied(tracer trace.Tracer, first, last uint64, began time.Time) {
 	b := appliedBatch{first, last, began, time.Now()}
-	et.mu.Lock()
-	defer et.mu.Unlock()
-	et.batches = append(et.batches[max(len(et.batches)+1-appliesKept, 0):], b)
-	et.awaited = slices.DeleteFunc(et.awaited, func(e tracedEntry) bool {
+	wt.mu.Lock()
+	defer wt.mu.Unlock()
+	wt.batches = append(wt.batches[max(len(wt.batches)+1-maxBatchesKept, 0):], b)
+	wt.awaited = slices.DeleteFunc(wt.awaited, func(e tracedEntry) bool {
 		if e.index <= last {
 			b.record(tracer, e)
 		}
@@ -175,23 +175,23 @@ func (et *writeTracer) applied(tracer trace.Tracer, first, last uint64, began ti
 	})
 }
 
-func (et *writeTracer) beginNotice(member string) bool {
-	et.mu.Lock()
-	defer et.mu.Unlock()
-	if et.notices[member] == noticesAtOnce {
+func (wt *writeTracer) beginNotice(member string) bool {
+	wt.mu.Lock()
+	defer wt.mu.Unlock()
+	if wt.notices[member] == maxNotices {
 		return false
 	}
-	if et.notices == nil {
-		et.notices = map[string]int{}
+	if wt.notices == nil {
+		wt.notices = map[string]int{}
 	}
-	et.notices[member]++
+	wt.notices[member]++
 	return true
 }
 
-func (et *writeTracer) endNotice(member string) {
-	et.mu.Lock()
-	defer et.mu.Unlock()
-	if et.notices[member]--; et.notices[member] == 0 {
-		delete(et.notices, member)
+func (wt *writeTracer) endNotice(member string) {
+	wt.mu.Lock()
+	defer wt.mu.Unlock()
+	if wt.notices[member]--; wt.notices[member] == 0 {
+		delete(wt.notices, member)
 	}
 }

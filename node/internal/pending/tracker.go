@@ -64,38 +64,38 @@ func NewTracker() *Tracker {
 }
 
 // Begin returns a Write with a new ID.
-func (o *Tracker) Begin() *Write {
-	return &Write{ID: command.ID{Run: o.run, Seq: o.seq.Add(1)}}
+func (tr *Tracker) Begin() *Write {
+	return &Write{ID: command.ID{Run: tr.run, Seq: tr.seq.Add(1)}}
 }
 
 // Send starts tracking a write that is about to be sent to the leader of term. applied is this
 // node's applied index. cancel, which may be nil, cancels the call that sends the write. Send
 // returns false if a later term has been observed, in which case the write must not be sent.
-func (o *Tracker) Send(w *Write, term, applied uint64, cancel context.CancelFunc) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if term < o.term {
+func (tr *Tracker) Send(w *Write, term, applied uint64, cancel context.CancelFunc) bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if term < tr.term {
 		return false
 	}
 	*w = Write{ID: w.ID, Term: term, after: applied, cancel: cancel}
-	o.writes[w.ID.Seq] = w
+	tr.writes[w.ID.Seq] = w
 	return true
 }
 
 // End stops tracking a write.
-func (o *Tracker) End(w *Write) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	delete(o.writes, w.ID.Seq)
+func (tr *Tracker) End(w *Write) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	delete(tr.writes, w.ID.Seq)
 }
 
 // Outcome returns the outcome of a write whose response was lost, and its result if the outcome is
 // Done.
-func (o *Tracker) Outcome(w *Write) (Outcome, command.Result) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (tr *Tracker) Outcome(w *Write) (Outcome, command.Result) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	w.doubted = true
-	if w.outcome == Open && w.by > 0 && max(o.index, w.after) >= w.by {
+	if w.outcome == Open && w.by > 0 && max(tr.index, w.after) >= w.by {
 		w.outcome = Lost
 	}
 	return w.outcome, w.result
@@ -103,9 +103,9 @@ func (o *Tracker) Outcome(w *Write) (Outcome, command.Result) {
 
 // AskingLeader registers the cancel function of a call that asks the leader about w. The call is
 // canceled as soon as the outcome is no longer Open.
-func (o *Tracker) AskingLeader(w *Write, cancel context.CancelFunc) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (tr *Tracker) AskingLeader(w *Write, cancel context.CancelFunc) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	w.cancel = cancel
 	if w.outcome != Open {
 		cancel()
@@ -113,68 +113,68 @@ func (o *Tracker) AskingLeader(w *Write, cancel context.CancelFunc) {
 }
 
 // DecidedBy records that the write's entry, if there is one, is at or below index.
-func (o *Tracker) DecidedBy(w *Write, index uint64) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (tr *Tracker) DecidedBy(w *Write, index uint64) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	w.by = index
 }
 
 // AnyWaiting reports whether any write is in flight.
-func (o *Tracker) AnyWaiting() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return len(o.writes) > 0
+func (tr *Tracker) AnyWaiting() bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return len(tr.writes) > 0
 }
 
 // Has reports whether id belongs to a write that this Tracker has in flight.
-func (o *Tracker) Has(id command.ID) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return id.Run == o.run && o.writes[id.Seq] != nil
+func (tr *Tracker) Has(id command.ID) bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return id.Run == tr.run && tr.writes[id.Seq] != nil
 }
 
 // LastIndex returns the index of the last observed entry.
-func (o *Tracker) LastIndex() uint64 {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.index
+func (tr *Tracker) LastIndex() uint64 {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.index
 }
 
 // Observe must be called for every applied entry that holds commands. e is nil if the state already
 // contained the entry. See fsm.FSM.Observe.
-func (o *Tracker) Observe(index, term uint64, e *command.Entry, results []command.Result) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (tr *Tracker) Observe(index, term uint64, e *command.Entry, results []command.Result) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	switch {
 	case e == nil:
-		o.hide(index)
+		tr.hide(index)
 	case e.Term == 0 || e.Term == term:
 		for k, id := range e.IDs {
-			if id.Run != o.run {
+			if id.Run != tr.run {
 				continue
 			}
-			if w := o.writes[id.Seq]; w != nil && w.outcome == Open {
-				o.decide(w, Done)
+			if w := tr.writes[id.Seq]; w != nil && w.outcome == Open {
+				tr.decide(w, Done)
 				w.result = results[k]
 			}
 		}
 	}
-	if term > o.term {
-		o.term = term
-		for _, w := range o.writes {
+	if term > tr.term {
+		tr.term = term
+		for _, w := range tr.writes {
 			if w.Term < term {
 				w.doubted = true // its leader was replaced, and may never respond
-				o.decide(w, Lost)
+				tr.decide(w, Lost)
 			}
 		}
 	}
-	o.index = max(o.index, index)
-	o.moved.Notify()
+	tr.index = max(tr.index, index)
+	tr.moved.Notify()
 }
 
 // decide sets the outcome of a write if it is still Open. If the write's response is no longer
 // expected, decide also cancels its call.
-func (o *Tracker) decide(w *Write, f Outcome) {
+func (tr *Tracker) decide(w *Write, f Outcome) {
 	if w.outcome == Open {
 		w.outcome = f
 	}
@@ -185,20 +185,20 @@ func (o *Tracker) decide(w *Write, f Outcome) {
 
 // Jumped must be called when a state transfer has advanced the state to index without applying each
 // entry.
-func (o *Tracker) Jumped(index uint64) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.hide(index)
-	o.moved.Notify()
+func (tr *Tracker) Jumped(index uint64) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.hide(index)
+	tr.moved.Notify()
 }
 
-func (o *Tracker) hide(index uint64) {
-	for _, w := range o.writes {
+func (tr *Tracker) hide(index uint64) {
+	for _, w := range tr.writes {
 		if w.after < index {
-			o.decide(w, Unknown)
+			tr.decide(w, Unknown)
 		}
 	}
 }
 
 // Changed returns a channel that is closed when the outcome of any write may have changed.
-func (o *Tracker) Changed() <-chan struct{} { return o.moved.Wait() }
+func (tr *Tracker) Changed() <-chan struct{} { return tr.moved.Wait() }

@@ -9,10 +9,10 @@ import (
 func TestTracker_DeterminesOutcomeFromAppliedEntries(t *testing.T) {
 	const term = 5
 	// An event happens after the write was sent for that term, at applied index 10.
-	type event func(o *Tracker, w *Write)
+	type event func(tr *Tracker, w *Write)
 	entry := func(index, entryTerm, meant uint64, mine bool) event {
-		return func(o *Tracker, w *Write) {
-			id := command.ID{Run: o.run + 1, Seq: w.ID.Seq}
+		return func(tr *Tracker, w *Write) {
+			id := command.ID{Run: tr.run + 1, Seq: w.ID.Seq}
 			if mine {
 				id = w.ID
 			}
@@ -20,15 +20,15 @@ func TestTracker_DeterminesOutcomeFromAppliedEntries(t *testing.T) {
 			if meant != entryTerm {
 				results[0] = command.Result{Err: command.ErrNotLeader}
 			}
-			o.Observe(index, entryTerm, &command.Entry{Term: meant, IDs: []command.ID{id}}, results)
+			tr.Observe(index, entryTerm, &command.Entry{Term: meant, IDs: []command.ID{id}}, results)
 		}
 	}
 	skipped := func(index, entryTerm uint64) event {
-		return func(o *Tracker, _ *Write) { o.Observe(index, entryTerm, nil, nil) }
+		return func(tr *Tracker, _ *Write) { tr.Observe(index, entryTerm, nil, nil) }
 	}
-	jumped := func(index uint64) event { return func(o *Tracker, _ *Write) { o.Jumped(index) } }
+	jumped := func(index uint64) event { return func(tr *Tracker, _ *Write) { tr.Jumped(index) } }
 	decided := func(index uint64) event {
-		return func(o *Tracker, w *Write) { o.DecidedBy(w, index) }
+		return func(tr *Tracker, w *Write) { tr.DecidedBy(w, index) }
 	}
 	other := func(index, entryTerm uint64) event { return entry(index, entryTerm, entryTerm, false) }
 	for name, c := range map[string]struct {
@@ -56,15 +56,15 @@ func TestTracker_DeterminesOutcomeFromAppliedEntries(t *testing.T) {
 		"another process's write of the same number":             {[]event{entry(11, term, term, false)}, Open},
 		"another process's write of its number, in a later term": {[]event{entry(11, term+1, term+1, false)}, Lost},
 	} {
-		o := NewTracker()
-		w := o.Begin()
-		if !o.Send(w, term, 10, nil) {
+		tr := NewTracker()
+		w := tr.Begin()
+		if !tr.Send(w, term, 10, nil) {
 			t.Fatal("refused in its term")
 		}
 		for _, e := range c.events {
-			e(o, w)
+			e(tr, w)
 		}
-		got, result := o.Outcome(w)
+		got, result := tr.Outcome(w)
 		if got != c.want {
 			t.Errorf("%s: outcome %d, want %d", name, got, c.want)
 		}
@@ -75,25 +75,25 @@ func TestTracker_DeterminesOutcomeFromAppliedEntries(t *testing.T) {
 }
 
 func TestSend_RejectsAPastTerm(t *testing.T) {
-	o := NewTracker()
-	o.Observe(7, 3, &command.Entry{}, nil)
-	if o.Send(o.Begin(), 2, 7, nil) {
+	tr := NewTracker()
+	tr.Observe(7, 3, &command.Entry{}, nil)
+	if tr.Send(tr.Begin(), 2, 7, nil) {
 		t.Error("handed over: an entry of the next term would not tell that it is lost")
 	}
-	if !o.Send(o.Begin(), 3, 7, nil) {
+	if !tr.Send(tr.Begin(), 3, 7, nil) {
 		t.Error("refused in the present term")
 	}
 }
 
 func TestObserve_CancelsCallToAReplacedLeader(t *testing.T) {
-	o := NewTracker()
-	w, gone := o.Begin(), false
-	o.Send(w, 1, 0, func() { gone = true })
-	o.Observe(1, 1, &command.Entry{Term: 1, IDs: []command.ID{w.ID}}, []command.Result{{OK: true}})
+	tr := NewTracker()
+	w, gone := tr.Begin(), false
+	tr.Send(w, 1, 0, func() { gone = true })
+	tr.Observe(1, 1, &command.Entry{Term: 1, IDs: []command.ID{w.ID}}, []command.Result{{OK: true}})
 	if gone {
 		t.Error("given up although the leader may answer")
 	}
-	o.Observe(2, 2, &command.Entry{Term: 2}, nil)
+	tr.Observe(2, 2, &command.Entry{Term: 2}, nil)
 	if !gone {
 		t.Error("it waits for the leader of a past term")
 	}

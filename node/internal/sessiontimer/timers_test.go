@@ -14,7 +14,7 @@ import (
 )
 
 // fixture runs Timers over sessions that are kept in a map.
-type timed struct {
+type fixture struct {
 	*Timers
 	t     *testing.T
 	began time.Time
@@ -28,9 +28,9 @@ type timed struct {
 }
 
 // runFixture runs fn with a new fixture in virtual time.
-func runTimed(t *testing.T, fn func(s *timed)) {
+func runFixture(t *testing.T, fn func(s *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &timed{t: t, began: time.Now(), alive: map[string]command.Session{}, ended: map[string]time.Duration{}}
+		s := &fixture{t: t, began: time.Now(), alive: map[string]command.Session{}, ended: map[string]time.Duration{}}
 		s.Timers = New(Config{
 			Now: func() time.Duration { return time.Since(s.began) },
 			Sessions: func(fn func(command.Session) bool) error {
@@ -67,49 +67,49 @@ func runTimed(t *testing.T, fn func(s *timed)) {
 }
 
 // apply reports an applied entry with one command to the timers.
-func (s *timed) apply(term uint64, c command.Command) {
+func (s *fixture) apply(term uint64, c command.Command) {
 	s.Observe(term, &command.Entry{Term: term, Commands: []command.Command{c}}, []command.Result{{OK: true}})
 }
 
-func (s *timed) create(id, ttl string) {
+func (s *fixture) create(id, ttl string) {
 	s.exists(id, ttl)
 	s.apply(1, &command.SessionCreate{Session: command.Session{ID: id, TTL: ttl}})
 }
 
 // exists adds a session to the state without reporting an entry to the timers.
-func (s *timed) exists(id, ttl string) {
+func (s *fixture) exists(id, ttl string) {
 	s.state.Lock()
 	defer s.state.Unlock()
 	s.alive[id] = command.Session{ID: id, TTL: ttl}
 }
 
-func (s *timed) refuses(err error) {
+func (s *fixture) refuses(err error) {
 	s.state.Lock()
 	defer s.state.Unlock()
 	s.refuse = err
 }
 
 // hasEnded returns the time at which each destroyed session was destroyed.
-func (s *timed) hasEnded() map[string]time.Duration {
+func (s *fixture) hasEnded() map[string]time.Duration {
 	s.state.Lock()
 	defer s.state.Unlock()
 	return maps.Clone(s.ended)
 }
 
 // at sleeps until d after the start of the test, and waits for all work that is due by then.
-func (s *timed) at(d time.Duration) {
+func (s *fixture) at(d time.Duration) {
 	time.Sleep(time.Until(s.began.Add(d)))
 	synctest.Wait()
 }
 
-func (s *timed) lives(id string) bool {
+func (s *fixture) lives(id string) bool {
 	s.state.Lock()
 	defer s.state.Unlock()
 	_, lives := s.alive[id]
 	return lives
 }
 
-func (s *timed) mustRestart(id string, ttl time.Duration) {
+func (s *fixture) mustRestart(id string, ttl time.Duration) {
 	s.t.Helper()
 	if closing, err := s.Restart(id, ttl); closing != nil || err != nil {
 		s.t.Errorf("renew %s: closing %v, %v", id, closing != nil, err)
@@ -117,7 +117,7 @@ func (s *timed) mustRestart(id string, ttl time.Duration) {
 }
 
 func TestTimers_ExpireTwoTTLsAfterLastRenewal(t *testing.T) {
-	runTimed(t, func(s *timed) {
+	runFixture(t, func(s *fixture) {
 		s.Begin(1)
 		s.create("left", "10s")
 		s.create("renewed", "10s")
@@ -138,7 +138,7 @@ func TestTimers_ExpireTwoTTLsAfterLastRenewal(t *testing.T) {
 }
 
 func TestBegin_GivesEachSessionItsFullTime(t *testing.T) {
-	runTimed(t, func(s *timed) {
+	runFixture(t, func(s *fixture) {
 		s.Begin(1)
 		s.create("a", "10s")
 		s.at(19 * time.Second)
@@ -160,7 +160,7 @@ func TestBegin_GivesEachSessionItsFullTime(t *testing.T) {
 }
 
 func TestObserve_RestoreRestartsAllTimers(t *testing.T) {
-	runTimed(t, func(s *timed) {
+	runFixture(t, func(s *fixture) {
 		s.Begin(1)
 		s.create("gone", "10s")
 		s.create("kept", "10s")
@@ -179,7 +179,7 @@ func TestObserve_RestoreRestartsAllTimers(t *testing.T) {
 }
 
 func TestObserve_RepeatedCreateDoesNotRenew(t *testing.T) {
-	runTimed(t, func(s *timed) {
+	runFixture(t, func(s *fixture) {
 		s.Begin(1)
 		s.create("a", "10s")
 		s.at(10 * time.Second)
@@ -202,7 +202,7 @@ func TestObserve_RepeatedCreateDoesNotRenew(t *testing.T) {
 
 // A leader whose state was repaired by a state transfer may not have seen every entry.
 func TestTimers_ExpireSessionFromStateTransfer(t *testing.T) {
-	runTimed(t, func(s *timed) {
+	runFixture(t, func(s *fixture) {
 		s.Begin(1)
 		s.create("a", "10s")
 		s.at(5 * time.Second)
@@ -219,7 +219,7 @@ func TestTimers_ExpireSessionFromStateTransfer(t *testing.T) {
 // A repeated create request returns its earlier result, although that session may have ended long
 // ago.
 func TestObserve_RecreatedSessionGetsFullTime(t *testing.T) {
-	runTimed(t, func(s *timed) {
+	runFixture(t, func(s *fixture) {
 		s.Begin(1)
 		create := &command.SessionCreate{Session: command.Session{ID: "a", TTL: "10s"}}
 		s.apply(1, &command.Once{Command: create}) // a repeat; the session does not exist
@@ -238,7 +238,7 @@ func TestObserve_RecreatedSessionGetsFullTime(t *testing.T) {
 }
 
 func TestRestart_DoesNotRenewClosingSession(t *testing.T) {
-	runTimed(t, func(s *timed) {
+	runFixture(t, func(s *fixture) {
 		s.takes = 3 * time.Second
 		s.Begin(1)
 		s.create("a", "10s")
@@ -255,7 +255,7 @@ func TestRestart_DoesNotRenewClosingSession(t *testing.T) {
 }
 
 func TestTimers_RetryFailedDestroyUnlessRenewed(t *testing.T) {
-	runTimed(t, func(s *timed) {
+	runFixture(t, func(s *fixture) {
 		s.refuses(command.ErrNotLeader)
 		s.Begin(1)
 		s.create("renewed", "10s")
@@ -275,7 +275,7 @@ func TestTimers_RetryFailedDestroyUnlessRenewed(t *testing.T) {
 }
 
 func TestTimers_UseNoGoroutinePerSession(t *testing.T) {
-	runTimed(t, func(s *timed) {
+	runFixture(t, func(s *fixture) {
 		const many = 100_000
 		for i := range many {
 			s.exists(fmt.Sprint(i), "10s")
