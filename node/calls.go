@@ -96,6 +96,7 @@ func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, er
 // voterOnlyMethods lists the methods that a peer with a learner's certificate may not call.
 var voterOnlyMethods = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodTraceEntry, methodRestart}
 
+// answer authorizes a request and routes it to the component that serves its method.
 func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
 	if from.MayOnlyLearn && slices.Contains(voterOnlyMethods, method) {
 		if method == methodPromote || method == methodClaim {

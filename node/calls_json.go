@@ -63,6 +63,7 @@ func askMember[T any](ctx context.Context, t Caller, id string, method uint8, re
 	return callJSON[T](id, req, func(b []byte) ([]byte, error) { return t.Call(ctx, id, method, b) })
 }
 
+// callJSON encodes req, passes it to call, and decodes the response. whom names the peer in errors.
 func callJSON[T any](whom string, req any, call func([]byte) ([]byte, error)) (answer T, err error) {
 	b, err := encode(req)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
+// following identifies a leader and the term in which it leads.
 type following struct {
 	id   string
 	term uint64

@@ -10,6 +10,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
+// housekeepingPeriod is the interval of background work that is not urgent.
+const housekeepingPeriod = 5 * time.Second
+
+// retryInterval is how often a waiting request retries if it is not notified of a change of leader.
+const retryInterval = 25 * time.Millisecond
+
 // env is the environment that all components of a node share: the configuration, the logger, the
 // node's lifetime, and the methods that report a failure or request a restart.
 type env struct {
@@ -84,12 +90,6 @@ func (e *env) Failure() error {
 	defer e.failMu.Unlock()
 	return e.failure
 }
-
-// housekeepingPeriod is the interval of background work that is not urgent.
-const housekeepingPeriod = 5 * time.Second
-
-// retryInterval is how often a waiting request retries if it is not notified of a change of leader.
-const retryInterval = 25 * time.Millisecond
 
 // pause sleeps for retryInterval or until ctx is done, and returns ctx.Err().
 func pause(ctx context.Context) error {

@@ -19,6 +19,30 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
+// stateGuard controls access to the state. It keeps Raft and readers out while the state is
+// replaced, and rejects reads while the state is known to be wrong.
+type stateGuard struct {
+	*env
+	state    StateReader
+	raftLog  *asynclog.Log
+	cluster  *clusterView
+	verifier interface{ Diverged() uint64 }
+	tracer   interface {
+		applied(tracer trace.Tracer, first, last uint64, began time.Time)
+	}
+	fence interface{ fencedOff() error }
+	// stateJumped is called when the state has reached index without applying each entry.
+	stateJumped func(index uint64)
+
+	// stateMu is locked exclusively while the state is replaced under a running Raft instance. It
+	// is read-locked to apply entries, to open a view, and to complete a Raft snapshot.
+	stateMu stateLock
+	// cutsLog is true if the snapshot that the leader is sending ends before this node's log does.
+	cutsLog atomic.Bool
+	// repairAwaited is true while entries are waiting for a corrupt record to be repaired.
+	repairAwaited atomic.Bool
+}
+
 // stateMachine wraps the state machine for Raft. It blocks while the state is being replaced, and
 // while a corrupt record that an entry needs is being repaired.
 type stateMachine struct {
@@ -112,30 +136,6 @@ func (s snapshotSink) Close() error {
 	s.guard.stateMu.RLock()
 	defer s.guard.stateMu.RUnlock()
 	return s.SnapshotSink.Close()
-}
-
-// stateGuard controls access to the state. It keeps Raft and readers out while the state is
-// replaced, and rejects reads while the state is known to be wrong.
-type stateGuard struct {
-	*env
-	state    StateReader
-	raftLog  *asynclog.Log
-	cluster  *clusterView
-	verifier interface{ Diverged() uint64 }
-	tracer   interface {
-		applied(tracer trace.Tracer, first, last uint64, began time.Time)
-	}
-	fence interface{ fencedOff() error }
-	// stateJumped is called when the state has reached index without applying each entry.
-	stateJumped func(index uint64)
-
-	// stateMu is locked exclusively while the state is replaced under a running Raft instance. It
-	// is read-locked to apply entries, to open a view, and to complete a Raft snapshot.
-	stateMu stateLock
-	// cutsLog is true if the snapshot that the leader is sending ends before this node's log does.
-	cutsLog atomic.Bool
-	// repairAwaited is true while entries are waiting for a corrupt record to be repaired.
-	repairAwaited atomic.Bool
 }
 
 // lockState keeps Raft and readers away from the state until unlock is called.

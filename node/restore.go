@@ -35,6 +35,34 @@ const (
 	buildPollTimeout = time.Second
 )
 
+// restorer restores snapshot files into the cluster.
+type restorer struct {
+	*env
+	state interface {
+		RestoreState
+		StateReader
+	}
+	cluster *clusterView
+	router  *router
+	disk    interface{ Disk() command.Disk }
+	writes  interface {
+		Propose(ctx context.Context, c command.Command) (command.Result, error)
+	}
+	handover interface {
+		TransferLeader(ctx context.Context, to string) error
+	}
+	journals interface {
+		flushJournals(ctx context.Context, revision uint64)
+	}
+	reads interface {
+		Await(ctx context.Context, p ReadIndex) error
+		ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
+	}
+
+	mu   sync.Mutex
+	open []*endedLocks // one per restore in progress; mu guards the slice and its elements
+}
+
 // Restore implements [Node.Restore].
 func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
 	ended := rs.begin()

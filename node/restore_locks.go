@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -36,34 +35,6 @@ type endedLocks struct {
 	sessions map[string]uint64 // index at which each session was last destroyed
 	keys     map[string]uint64 // index at which each key was last unlocked or deleted
 	trees    map[string]uint64 // index at which each prefix was last deleted
-}
-
-// restorer restores snapshot files into the cluster.
-type restorer struct {
-	*env
-	state interface {
-		RestoreState
-		StateReader
-	}
-	cluster *clusterView
-	router  *router
-	disk    interface{ Disk() command.Disk }
-	writes  interface {
-		Propose(ctx context.Context, c command.Command) (command.Result, error)
-	}
-	handover interface {
-		TransferLeader(ctx context.Context, to string) error
-	}
-	journals interface {
-		flushJournals(ctx context.Context, revision uint64)
-	}
-	reads interface {
-		Await(ctx context.Context, p ReadIndex) error
-		ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
-	}
-
-	mu   sync.Mutex
-	open []*endedLocks // one per restore in progress; mu guards the slice and its elements
 }
 
 // begin starts recording the sessions and locks that end. The caller must pass the result to end.

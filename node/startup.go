@@ -139,6 +139,7 @@ func (rc *recovery) replay(ctx context.Context) error {
 	return nil
 }
 
+// startRaft configures and starts hashicorp/raft (step 6 of New).
 func (n *Node) startRaft() error {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(n.env.id)
@@ -155,10 +156,10 @@ func (n *Node) startRaft() error {
 	rc.ShutdownOnRemove = false
 	rc.NoLegacyTelemetry = true
 	rc.Logger = n.env.cfg.RaftLog
-	// Wrap the transport to hide its Close method, which hashicorp/raft would call at shutdown. A
-	// node that leaves Raft because its disk has failed still needs to talk to its peers.
 	n.parts.Transport.HoldAnswers(n.raft.raftLog.WaitDurable)
 	n.parts.Transport.ReadEntriesFrom(n.raft.raftLog)
+	// Wrap the transport to hide its Close method, which hashicorp/raft would call at shutdown. A
+	// node that leaves Raft because its disk has failed still needs to talk to its peers.
 	r, err := raft.NewRaft(rc, stateMachine{n.parts.FSM, &n.guard}, n.raft.raftLog, n.parts.Stable,
 		snapshots{n.parts.Snapshots, &n.guard}, struct{ Transport }{n.parts.Transport})
 	if err != nil {

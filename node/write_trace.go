@@ -35,6 +35,22 @@ const (
 // spanSize is the size of an encoded span context: the trace ID followed by the span ID.
 const spanSize = 16 + 8
 
+// writeTracer records the spans of traced writes. It matches traced entries with the times at which
+// they were applied, whichever is known first.
+type writeTracer struct {
+	*env
+	state StateReader
+	gate  interface {
+		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
+	}
+	router *router
+
+	mu      sync.Mutex
+	batches []appliedBatch // guarded by mu; oldest first
+	awaited []tracedEntry  // guarded by mu; traced entries that are not applied yet
+	notices map[string]int // guarded by mu; notifications in flight, by member ID
+}
+
 func appendSpan(b []byte, s trace.SpanContext) []byte {
 	traceID, spanID := s.TraceID(), s.SpanID()
 	return append(append(b, traceID[:]...), spanID[:]...)
@@ -114,22 +130,6 @@ func (wt *writeTracer) answerTraceEntry(_ context.Context, req []byte) ([]byte, 
 		wt.follow(wt.cfg.Tracer, tracedEntry{decodeSpan(req), binary.BigEndian.Uint64(req[spanSize:])})
 	}
 	return nil, nil
-}
-
-// writeTracer records the spans of traced writes. It matches traced entries with the times at which
-// they were applied, whichever is known first.
-type writeTracer struct {
-	*env
-	state StateReader
-	gate  interface {
-		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
-	}
-	router *router
-
-	mu      sync.Mutex
-	batches []appliedBatch // guarded by mu; oldest first
-	awaited []tracedEntry  // guarded by mu; traced entries that are not applied yet
-	notices map[string]int // guarded by mu; notifications in flight, by member ID
 }
 
 type tracedEntry struct {

@@ -59,6 +59,8 @@ const (
 	Unknown                // the outcome can never be determined
 )
 
+// NewTracker returns a Tracker whose IDs have a random prefix, which sets them apart from the IDs of
+// other nodes and of earlier runs of this one.
 func NewTracker() *Tracker {
 	return &Tracker{run: rand.Uint64(), writes: map[uint64]*Write{}}
 }
