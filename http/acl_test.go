@@ -23,7 +23,7 @@ func (v fakeView) Members() ([]command.Member, error) {
 	return []command.Member{{ID: "n1-00", Name: "n1", Version: "0.1", Level: v.n.level}}, nil
 }
 
-// guarded is a server with access control, and the secret of its first token.
+// guarded is a test server with ACLs turned on. root is the secret of its bootstrap token.
 type guarded struct {
 	*Server
 	t    testing.TB
@@ -40,7 +40,7 @@ func newGuarded(t testing.TB) *guarded {
 	return s
 }
 
-// json asks with a token, and decodes an answer that must be 200.
+// json sends a request with a token, requires status 200, and decodes the response.
 func (s *guarded) json(into any, token, method, path, body string) {
 	s.t.Helper()
 	w := ask(s.t, s, method, path, body, "X-Consul-Token", token)
@@ -52,7 +52,7 @@ func (s *guarded) json(into any, token, method, path, body string) {
 	}
 }
 
-// token makes one with rules.
+// token creates a token with a new policy that has the given rules.
 func (s *guarded) token(rules string) (secret, accessor string) {
 	s.t.Helper()
 	var policy struct{ ID string }
@@ -66,12 +66,12 @@ func (s *guarded) token(rules string) (secret, accessor string) {
 	return token.SecretID, token.AccessorID
 }
 
-func TestBeforeTheFirstTokenThereIsNone(t *testing.T) {
+func TestACL_RejectsTokensBeforeBootstrap(t *testing.T) {
 	s := newTestServer(t, newFakeNode(), func(c *Config) { c.ACL = &ACL{Default: acl.Deny} })
 	want(t, ask(t, s, "GET", "/v1/acl/tokens", nil, "X-Consul-Token", "any"), 403, "ACL system must be bootstrapped before making any requests that require authorization: ACL not found")
 }
 
-func TestWithoutAccessControlItsRoutesSaySo(t *testing.T) {
+func TestACLRoutes_ReportThatACLsAreDisabled(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	for _, rt := range aclRoutes(0, 0, 0) {
 		want(t, ask(t, s, rt.method, strings.ReplaceAll(rt.path, "*id", "x"), nil), 401, "ACL support disabled")
@@ -79,7 +79,7 @@ func TestWithoutAccessControlItsRoutesSaySo(t *testing.T) {
 	want(t, ask(t, s, "PUT", "/v1/kv/a", "1", "X-Consul-Token", "any"), 200, "true")
 }
 
-func TestATokenSeesAndChangesWhatItsRulesSay(t *testing.T) {
+func TestToken_ReadsAndWritesFollowItsRules(t *testing.T) {
 	s := newGuarded(t)
 	for _, key := range []string{"app/1", "app/secret/a", "app/secret/b", "app/secret/open", "app/z", "other/1"} {
 		want(t, ask(t, s, "PUT", "/v1/kv/"+key, "v", "X-Consul-Token", s.root), 200, "true")
@@ -112,7 +112,7 @@ func TestATokenSeesAndChangesWhatItsRulesSay(t *testing.T) {
 			t.Errorf("%s %s: %d %s, want %d %s", c.method, c.path, status, reply, c.status, c.reply)
 		}
 	}
-	// The reason, for those who ask for it.
+	// A JSON error has the deciding rule in its hint.
 	w := ask(t, s, "GET", "/v1/kv/app/secret/a", nil, "X-Consul-Token", team, "Accept", "application/json")
 	if hint := `decided by key_prefix \"app/secret/\" { policy = \"deny\" }; this would allow it: key \"app/secret/a\" { policy = \"read\" }`; !strings.Contains(w.Body.String(), hint) {
 		t.Errorf("the reason: %s", w.Body)
@@ -123,8 +123,8 @@ func TestATokenSeesAndChangesWhatItsRulesSay(t *testing.T) {
 	want(t, ask(t, s, "GET", "/v1/kv/app/1?raw&token="+team, nil), 200, "v")
 }
 
-// The audit log has what was refused and what operators did, and neither it nor the node's log has a secret.
-func TestWhatWasRefusedAndWhatOperatorsDidIsNoted(t *testing.T) {
+// Neither the audit log nor the node's log may contain a secret.
+func TestAuditLog_RecordsDenialsAndOperatorActions(t *testing.T) {
 	var audit, log bytes.Buffer
 	n := newFakeNode()
 	n.renew = func(string) (command.Session, error) {
@@ -139,7 +139,7 @@ func TestWhatWasRefusedAndWhatOperatorsDidIsNoted(t *testing.T) {
 	weak, accessor := s.token("")
 	ask(t, s, "GET", "/v1/kv/a?token="+weak, nil)
 	ask(t, s, "GET", "/v1/kv/a?token=no-such-secret", nil)
-	ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", s.root) // of which nobody need know
+	ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", s.root) // an allowed read is not audited
 	ask(t, s, "PUT", "/v1/session/renew/x", nil, "X-Consul-Token", s.root)
 	ask(t, s, "POST", "/v1/operator/raft/transfer-leader", nil, "X-Consul-Token", s.root)
 	var got []string
@@ -167,7 +167,7 @@ func TestWhatWasRefusedAndWhatOperatorsDidIsNoted(t *testing.T) {
 	}
 }
 
-func TestATokenHoldsWhereItIsBound(t *testing.T) {
+func TestToken_EnforcesSiteAndAddressBindings(t *testing.T) {
 	s := newGuarded(t)
 	asked := func(token tokenReply, from string) string {
 		r := httptest.NewRequest("GET", "/v1/kv/?keys", nil)
@@ -184,7 +184,7 @@ func TestATokenHoldsWhereItIsBound(t *testing.T) {
 	} {
 		var token tokenReply
 		s.json(&token, s.root, "PUT", "/v1/acl/token", `{"Policies": [{"Name": "global-management"}], `+body+`}`)
-		for range 2 { // the second time it is known
+		for range 2 { // the second request uses the cached token
 			if got := asked(token, "10.1.2.3:1"); rejection == "" && got != "[]" || !strings.Contains(got, rejection) {
 				t.Errorf("%s: %s", body, got)
 			}
@@ -193,7 +193,7 @@ func TestATokenHoldsWhereItIsBound(t *testing.T) {
 	want(t, ask(t, s, "PUT", "/v1/acl/token", `{"Addresses": ["somewhere"]}`, "X-Consul-Token", s.root), 400, `Invalid Addresses: "somewhere" is no range like 10.0.0.0/8`)
 }
 
-func TestATokenEnds(t *testing.T) {
+func TestToken_StopsWorkingWhenDeletedOrExpired(t *testing.T) {
 	s := newGuarded(t)
 	team, accessor := s.token(`key_prefix "" { policy = "read" }`)
 	want(t, ask(t, s, "PUT", "/v1/kv/a", "v", "X-Consul-Token", s.root), 200, "true")
@@ -207,7 +207,7 @@ func TestATokenEnds(t *testing.T) {
 	until(t, "the query waits", func() bool {
 		s.n.mu.Lock()
 		defer s.n.mu.Unlock()
-		return len(s.n.watching) == 2 // for the key, and for the token
+		return len(s.n.watching) == 2 // one watch for the key, one for the token
 	})
 	want(t, ask(t, s, "DELETE", "/v1/acl/token/"+accessor, nil, "X-Consul-Token", s.root), 200, "true")
 	want(t, ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", team), 403, "ACL not found")
@@ -225,13 +225,13 @@ func TestATokenEnds(t *testing.T) {
 		return ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", short.SecretID).Code == nethttp.StatusForbidden
 	})
 	before := len(s.n.settings)
-	s.token("") // which takes with it what has ended
+	s.token("") // creating a token also removes expired tokens
 	if after := len(s.n.settings); after != before+1 {
 		t.Errorf("%d records, %d before: a policy with its name and a token with its accessor came, a token with accessor and end went", after, before)
 	}
 }
 
-func TestTokensPoliciesAndRolesAreManagedAsClientsDo(t *testing.T) {
+func TestACLRoutes_ManageTokensPoliciesAndRoles(t *testing.T) {
 	s := newGuarded(t)
 	want(t, ask(t, s, "PUT", "/v1/acl/bootstrap", nil), 403, "Permission denied: ACL bootstrap no longer allowed (reset index: 1)")
 	var policy policyReply
@@ -281,7 +281,7 @@ func TestTokensPoliciesAndRolesAreManagedAsClientsDo(t *testing.T) {
 	if len(all) != 1 || all[0].AccessorID != clone.AccessorID {
 		t.Errorf("%+v", all)
 	}
-	// Nothing that is kept has a secret.
+	// No stored setting contains a secret.
 	for _, kept := range s.n.settings {
 		for _, secret := range []string{s.root, token.SecretID, clone.SecretID} {
 			if strings.Contains(kept.Name+string(kept.Value), secret) {
@@ -295,7 +295,7 @@ func TestTokensPoliciesAndRolesAreManagedAsClientsDo(t *testing.T) {
 	}
 }
 
-// guardedInstant is an instant node that keeps tokens.
+// guardedInstant is an instant node that also stores tokens.
 type guardedInstant struct{ *instant }
 
 func (n guardedInstant) Propose(ctx context.Context, c command.Command) (command.Result, error) {
@@ -309,8 +309,8 @@ func (n guardedInstant) Read(_ context.Context, _ command.ReadOptions, fn func(c
 	return n.info, fn(instantView{fakeView{n: n.fakeNode}, n.instant})
 }
 
-// BenchmarkTokens is what judging costs a request, beside the same one without: see BenchmarkLoopback for what all of it
-// costs.
+// BenchmarkTokens measures a request with and without authorization. BenchmarkLoopback measures the
+// total cost of a request.
 func BenchmarkTokens(b *testing.B) {
 	for _, method := range []string{"GET", "PUT"} {
 		for _, rules := range []int{0, 1, 1000} {
@@ -352,8 +352,9 @@ func BenchmarkTokens(b *testing.B) {
 	}
 }
 
-// What a token may not see it does not hear of in other ways either, and what it may not do is refused by name.
-func TestATokenHearsNothingOfTheRest(t *testing.T) {
+// The index header must not reveal whether hidden keys exist, and a denied bulk record is named in
+// the error.
+func TestToken_LearnsNothingAboutHiddenKeys(t *testing.T) {
 	s := newGuarded(t)
 	want(t, ask(t, s, "PUT", "/v1/kv/other/1", "v", "X-Consul-Token", s.root), 200, "true")
 	team, _ := s.token(`key_prefix "app/" { policy = "write" }`)
@@ -371,14 +372,15 @@ func TestATokenHearsNothingOfTheRest(t *testing.T) {
 	}
 }
 
-func TestACloneNeedsNoBody(t *testing.T) {
+func TestTokenClone_NeedsNoBody(t *testing.T) {
 	s := newGuarded(t)
 	_, accessor := s.token("")
 	s.json(new(tokenReply), s.root, "PUT", "/v1/acl/token/"+accessor+"/clone", "")
 }
 
-// History shows accessors to all readers, and the leader takes one of zeros for none.
-func TestAnAccessorIsNeitherTheSecretNorZero(t *testing.T) {
+// History shows accessors to all readers, so an accessor must not be the secret. The leader treats
+// an all-zero accessor as missing.
+func TestPutToken_RejectsAccessorEqualToSecretOrZero(t *testing.T) {
 	s := newGuarded(t)
 	id := newUUID()
 	for _, body := range []string{`{"AccessorID": "` + id + `", "SecretID": "` + id + `"}`, `{"AccessorID": "00000000-0000-0000-0000-000000000000"}`} {

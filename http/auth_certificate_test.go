@@ -18,11 +18,11 @@ func (name certifiedAs) ConnectionState() tls.ConnectionState {
 	return tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}
 }
 
-func TestTheLeaderIsAskedBeforeACertificateIsRefused(t *testing.T) {
+func TestClientCertificate_IsLookedUpOnLeaderBeforeDenial(t *testing.T) {
 	s := newGuarded(t)
 	s.json(new(any), s.root, "PUT", "/v1/acl/policy", `{"Name": "p", "Rules": "key \"open\" { policy = \"read\" }"}`)
 	s.json(new(any), s.root, "PUT", "/v1/acl/token/"+acl.Anonymous, `{"Policies": [{"Name": "p"}]}`)
-	s.tokens.Changed = func() uint64 { return 0 } // this copy hears of nothing
+	s.tokens.Changed = func() uint64 { return 0 } // simulates a replica that receives no updates
 	get := func(key string, status, questions int) {
 		t.Helper()
 		asked := 0

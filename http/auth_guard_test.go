@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// revocations are the ways in which a token loses its rights: method and body of a request about it.
+// revocations maps each way of revoking a token to the method and body of the request that does it.
 var revocations = map[string][2]string{
 	"deleted":          {"DELETE", ""},
 	"without policies": {"PUT", `{}`},
@@ -27,8 +27,9 @@ func (s *guarded) revoke(accessor, how string) {
 
 const readAll = `key_prefix "" { policy = "read" }`
 
-// A stream whose client is a little behind never comes to wait.
-func TestABusyStreamEndsWithItsToken(t *testing.T) {
+// A stream whose client lags slightly never goes idle, so it must also check its token between
+// events.
+func TestFeed_StopsSendingWhenTokenIsRevoked(t *testing.T) {
 	for how := range revocations {
 		synctest.Test(t, func(t *testing.T) {
 			s := newGuarded(t)
@@ -55,7 +56,7 @@ func TestABusyStreamEndsWithItsToken(t *testing.T) {
 	}
 }
 
-func TestWhatWaitsEndsWhenItsTokenExpires(t *testing.T) {
+func TestWaitingRequests_EndWhenTokenExpires(t *testing.T) {
 	for _, path := range []string{"/v1/kv/a?index=2&wait=5m", "/v1/changes/?from=1&wait=5m", "/v1/changes/?stream"} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newGuarded(t)
@@ -71,8 +72,8 @@ func TestWhatWaitsEndsWhenItsTokenExpires(t *testing.T) {
 	}
 }
 
-// A read may wait for a revision for minutes. It is judged by the token as it is then.
-func TestAReadThatWaitedIsJudgedAfterwards(t *testing.T) {
+// A read may wait minutes for a revision. The token's permissions at the end of the wait apply.
+func TestRead_IsAuthorizedAgainAfterWaiting(t *testing.T) {
 	for how := range revocations {
 		for _, path := range []string{"/v1/kv/a?min_index=", "/v1/kv/?recurse&rev=", "/v1/bulk/?rev=", "/v1/history/a?min_index="} {
 			synctest.Test(t, func(t *testing.T) {
@@ -92,8 +93,9 @@ func TestAReadThatWaitedIsJudgedAfterwards(t *testing.T) {
 	}
 }
 
-// A transaction looks at the state before it is proposed, and goes on whatever that says.
-func TestARefusedTokenStaysRefusedWithinARequest(t *testing.T) {
+// A transaction reads the state before it is proposed, and ignores errors from that read. The
+// rejected token must still be rejected at the proposal.
+func TestGuard_KeepsRejectingTokenWithinRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newGuarded(t)
 		secret, accessor := s.token(readAll)
@@ -111,7 +113,7 @@ func TestARefusedTokenStaysRefusedWithinARequest(t *testing.T) {
 	})
 }
 
-func TestThePastOfAHiddenFolderIsHidden(t *testing.T) {
+func TestGuard_HidesPastRevisionsOfHiddenPrefix(t *testing.T) {
 	s := newGuarded(t)
 	put(s.n, "other/1", "v")
 	put(s.n, "app/1", "v")
@@ -123,7 +125,7 @@ func TestThePastOfAHiddenFolderIsHidden(t *testing.T) {
 	}
 }
 
-func TestTheAuditLogNamesTokensByAccessorOnly(t *testing.T) {
+func TestAuditLog_NamesTokensByAccessorOnly(t *testing.T) {
 	s := newGuarded(t)
 	secret, accessor := s.token(`key "a" { policy = "write" }`)
 	var audit bytes.Buffer
@@ -147,7 +149,7 @@ func TestTheAuditLogNamesTokensByAccessorOnly(t *testing.T) {
 	logged("a token that is used where it does not hold", accessor)
 }
 
-func TestTheAuditLogHasLoginsAndWhatWasMade(t *testing.T) {
+func TestAuditLog_RecordsLoginsAndCreatedObjects(t *testing.T) {
 	s := newGuarded(t)
 	secret, _ := s.token(readAll)
 	var audit bytes.Buffer
@@ -168,7 +170,7 @@ func TestTheAuditLogHasLoginsAndWhatWasMade(t *testing.T) {
 	}
 }
 
-func TestExportsAndArchivesEndWithTheirToken(t *testing.T) {
+func TestExportAndSnapshot_FailWhenTokenIsRevoked(t *testing.T) {
 	for how := range revocations {
 		for _, path := range []string{"/v1/bulk/", "/v1/snapshot"} {
 			s := newGuarded(t)
@@ -196,7 +198,7 @@ func TestExportsAndArchivesEndWithTheirToken(t *testing.T) {
 	}
 }
 
-func TestARefusalInTextNamesTheMissingRule(t *testing.T) {
+func TestPermissionDenied_NamesMissingRuleInPlainText(t *testing.T) {
 	if w := ask(t, newGuarded(t), "GET", "/v1/kv/a", nil); !strings.Contains(w.Body.String(), `key "a" { policy = "read" }`) {
 		t.Error(w.Body)
 	}

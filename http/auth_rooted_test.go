@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// rootedToken is the secret of a token that sees a folder as the whole store, and may do there what it likes.
+// rootedToken creates a token with the given root prefix and full access under it, and returns its
+// secret.
 func (s *guarded) rootedToken(root string) string {
 	s.t.Helper()
 	var policy struct{ ID string }
@@ -23,8 +24,8 @@ func (s *guarded) rootedToken(root string) string {
 	return token.SecretID
 }
 
-// Whatever a token with a root reads and writes, the names are those of a store of its own.
-func TestATokenSeesAFolderAsTheWholeStore(t *testing.T) {
+// All keys in the requests and responses of a token with a root are relative to that root.
+func TestRootedToken_SeesPrefixAsWholeStore(t *testing.T) {
 	s := newGuarded(t)
 	team := s.rootedToken("team-a/")
 	as := func(secret, method, path, body string) string {
@@ -62,7 +63,7 @@ func TestATokenSeesAFolderAsTheWholeStore(t *testing.T) {
 	if got := keys(s.root, "/v1/kv/team-a/?keys"); len(got) != len(want) || got[0] != "team-a/app/a" {
 		t.Errorf("others see %q", got)
 	}
-	// Each reading route names no key but by the token's names.
+	// No read route reveals the root or a key outside of it.
 	for _, path := range []string{
 		"/v1/kv/app/a", "/v1/kv/?recurse", "/v1/kv/?recurse&rev=" + "9", "/v1/bulk/", "/v1/history/app/a", "/v1/changes/?from=1", "/v1/changes/app/?from=1",
 	} {
@@ -79,8 +80,9 @@ func TestATokenSeesAFolderAsTheWholeStore(t *testing.T) {
 	}
 }
 
-// Two teams do not meet, whatever they name alike, and whatever their policies say of the rest.
-func TestTokensWithRootsKeepApart(t *testing.T) {
+// Tokens with different roots are isolated, even if they use the same names or have policies that
+// allow more.
+func TestRootedToken_IsIsolatedFromOtherRoots(t *testing.T) {
 	s := newGuarded(t)
 	a, b := s.rootedToken("team-a/"), s.rootedToken("team-b/")
 	once := func(secret, value string) string {
@@ -131,8 +133,8 @@ func TestTokensWithRootsKeepApart(t *testing.T) {
 	}
 }
 
-// Some tools make a key for a folder, with its very name.
-func TestAKeyWithTheNameOfTheRootIsNotSeen(t *testing.T) {
+// Some tools create a key that equals the prefix, as a folder marker.
+func TestRootedToken_OmitsKeyEqualToRoot(t *testing.T) {
 	s := newGuarded(t)
 	team := s.rootedToken("team-a/")
 	for _, path := range []string{"/v1/kv/team-a/", "/v1/kv/team-a/x"} {
@@ -151,7 +153,7 @@ func TestAKeyWithTheNameOfTheRootIsNotSeen(t *testing.T) {
 	}
 }
 
-func TestARootIsAFolderAndStays(t *testing.T) {
+func TestPutToken_ValidatesRootAndKeepsBindings(t *testing.T) {
 	s := newGuarded(t)
 	for _, root := range []string{"team", "/", "/team/", strings.Repeat("r", command.MaxKey) + "/"} {
 		if w := ask(t, s, "PUT", "/v1/acl/token", `{"Root": "`+root+`"}`, "X-Consul-Token", s.root); w.Code != 400 || !strings.Contains(w.Body.String(), "Invalid Root") {
@@ -167,7 +169,7 @@ func TestARootIsAFolderAndStays(t *testing.T) {
 	if w := ask(t, s, "PUT", path, `{"Root": "b/"}`, "X-Consul-Token", s.root); w.Code != 400 {
 		t.Errorf("another root: %d %s", w.Code, w.Body)
 	}
-	// Clients of Consul do not know what binds a token, and must not take it off.
+	// Consul's clients do not know the binding fields, so an update that omits them must keep them.
 	s.json(&token, s.root, "PUT", path, `{"Description": "changed"}`)
 	if token.Root != "a/" || !slices.Equal(token.Sites, []string{"home"}) || !slices.Equal(token.Certificates, []string{"web"}) {
 		t.Errorf("after a change by a client of Consul it is %+v", token)
@@ -182,8 +184,9 @@ func TestARootIsAFolderAndStays(t *testing.T) {
 	}
 }
 
-// An event of the hub is encoded once, with the names that keys have.
-func TestAnEventIsTakenUnderARoot(t *testing.T) {
+// The hub encodes each event once with full key names, so the root is removed from the encoded
+// bytes.
+func TestAppendUnderRoot_StripsRootFromKeysOnly(t *testing.T) {
 	old := command.Record{Key: "team\"/a", Value: []byte("v")}
 	ch := command.Change{Record: old, Author: command.AuthorOf(command.WithAuthor(t.Context(), &command.Author{Reason: `"Key":"team\"/x`}))}
 	got := string(appendUnderRoot(nil, appendChange(nil, &ch, opPut, &old), "team\"/"))
@@ -194,7 +197,7 @@ func TestAnEventIsTakenUnderARoot(t *testing.T) {
 	}
 }
 
-func TestTheClusterLearnsWhenATokenWasUsed(t *testing.T) {
+func TestReportUses_RecordsLastUseOfToken(t *testing.T) {
 	s := newGuarded(t)
 	secret, accessor := s.token(`key_prefix "" { policy = "read" }`)
 	var token struct{ LastUsed, LastAddress string }

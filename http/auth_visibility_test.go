@@ -56,7 +56,7 @@ func TestExport_FailsIfKeysAreHidden(t *testing.T) {
 		status      int
 	}{
 		{reader, "shop/", 403}, {reader, "shop/?partial=false", 403}, {reader, "shop/?partial", 200}, {reader, "shop/c", 200},
-		{"", "shop/", 403}, {"", "absent/", 403}, // the same, so that a client without a token cannot probe for keys
+		{"", "shop/", 403}, {"", "absent/", 403}, // same status, so that a client without a token cannot probe for keys
 	} {
 		w := ask(t, s, "GET", "/v1/bulk/"+c.path, nil, "X-Consul-Token", c.token)
 		if w.Code != c.status || strings.Contains(w.Body.String(), "secret/pin") {

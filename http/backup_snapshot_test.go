@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestAnArchiveIsSentOnceTheLeaderIsConfirmed(t *testing.T) {
+func TestGetSnapshot_ReadsConsistentlyUnlessStale(t *testing.T) {
 	n := newFakeNode()
 	n.archive = func(begin func(uint64) io.Writer) error {
 		_, err := io.WriteString(begin(7), "archive")
@@ -34,8 +34,8 @@ func TestAnArchiveIsSentOnceTheLeaderIsConfirmed(t *testing.T) {
 	want(t, ask(t, s, "GET", "/v1/snapshot", nil), 500, command.ErrDamaged.Error())
 }
 
-// A client must not take part of an archive for all of it.
-func TestAnArchiveThatBreaksOffCutsTheConnection(t *testing.T) {
+// A client must not mistake a partial snapshot file for a complete one.
+func TestGetSnapshot_AbortsConnectionOnFailure(t *testing.T) {
 	n := newFakeNode()
 	n.archive = func(begin func(uint64) io.Writer) error {
 		_, _ = io.WriteString(begin(7), strings.Repeat("x", 100_000))
@@ -53,7 +53,7 @@ func TestAnArchiveThatBreaksOffCutsTheConnection(t *testing.T) {
 	}
 }
 
-func TestARestoreAnswersWithItsRevisionOrTheReasonWhyNot(t *testing.T) {
+func TestPutSnapshot_ReturnsRevisionOrError(t *testing.T) {
 	n := newFakeNode()
 	var got string
 	n.restore = func(archive io.Reader) (uint64, error) {
@@ -75,7 +75,7 @@ func TestARestoreAnswersWithItsRevisionOrTheReasonWhyNot(t *testing.T) {
 	w = ask(t, s, "PUT", "/v1/snapshot", "bad archive", "Accept", "application/json")
 	want(t, w, 500, `{"error":"invalid_archive","message":"archive cannot be restored: no gzip","hint":"`+command.ErrArchive.Hint+`"}`)
 
-	// What breaks the upload is told as what it is.
+	// An interrupted upload is reported as such, not as an invalid snapshot file.
 	n.restore = func(archive io.Reader) (uint64, error) {
 		_, err := io.ReadAll(archive)
 		return 0, err

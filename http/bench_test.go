@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// instant is a node that costs nothing, to show what the API costs.
+// instant is a node that does no work, so that benchmarks measure only the API.
 type instant struct {
 	*fakeNode
 	record command.Record
@@ -42,7 +42,7 @@ type instantView struct {
 
 func (v instantView) Get(string) (command.Record, error) { return v.n.record, nil }
 
-// sink is a ResponseWriter that costs nothing but its header's map.
+// sink is a ResponseWriter that discards the body. Its only cost is the header map.
 type sink struct {
 	header nethttp.Header
 	status int
@@ -52,7 +52,7 @@ func (s *sink) Header() nethttp.Header      { return s.header }
 func (s *sink) Write(b []byte) (int, error) { return len(b), nil }
 func (s *sink) WriteHeader(status int)      { s.status = status }
 
-// Connections have deadlines.
+// SetReadDeadline and SetWriteDeadline exist because real connections support deadlines.
 func (s *sink) SetReadDeadline(time.Time) error  { return nil }
 func (s *sink) SetWriteDeadline(time.Time) error { return nil }
 
@@ -66,7 +66,7 @@ func checkStatus(b *testing.B, got, want int) {
 	}
 }
 
-// BenchmarkHandler is the API alone: routing, parsing, headers, JSON.
+// BenchmarkHandler measures the API alone: routing, parsing, headers and JSON.
 func BenchmarkHandler(b *testing.B) {
 	for _, row := range []struct {
 		name, method, target string
@@ -94,8 +94,8 @@ func BenchmarkHandler(b *testing.B) {
 	}
 }
 
-// BenchmarkLoopback is a request over a kept connection, as fastconn and as
-// net/http serve it, with a client that costs no more than its system calls.
+// BenchmarkLoopback measures a request on a persistent connection, served by fastconn and by
+// net/http. The client does nothing but system calls.
 func BenchmarkLoopback(b *testing.B) {
 	for _, row := range []struct{ name, method, target, body string }{
 		{"GetKey", "GET", "/v1/kv/app/config/key", ""},
@@ -117,13 +117,13 @@ func BenchmarkLoopback(b *testing.B) {
 				}
 				checkStatus(b, first.StatusCode, 200)
 				_, _ = c.Write(request)
-				reply := make([]byte, 4096) // larger than any
+				reply := make([]byte, 4096) // larger than any response
 				size, err := c.Read(reply)
 				if err != nil {
 					b.Fatal(err)
 				}
 				b.ReportAllocs()
-				before := processorTime()
+				before := cpuTime()
 				for b.Loop() {
 					if _, err = c.Write(request); err == nil {
 						_, err = io.ReadFull(c, reply[:size])
@@ -132,14 +132,13 @@ func BenchmarkLoopback(b *testing.B) {
 						b.Fatal(err)
 					}
 				}
-				b.ReportMetric(float64((processorTime()-before).Nanoseconds())/float64(b.N), "cpu-ns/op")
+				b.ReportMetric(float64((cpuTime()-before).Nanoseconds())/float64(b.N), "cpu-ns/op")
 			})
 		}
 	}
 }
 
-// BenchmarkIdle is a connection on which a request was made, and which is kept: its
-// memory, both ends included.
+// BenchmarkIdle measures the memory of an idle connection after one request, including both ends.
 func BenchmarkIdle(b *testing.B) {
 	for _, server := range []struct{ name, field string }{{"fastconn", ""}, {"net-http", "X-Unknown: 1\r\n"}} {
 		b.Run(server.name, func(b *testing.B) {
@@ -159,24 +158,24 @@ func BenchmarkIdle(b *testing.B) {
 	}
 }
 
-// memoryInUse is that of heap and stacks.
+// memoryInUse returns the bytes used by the heap and the stacks.
 func memoryInUse() int64 {
 	var m runtime.MemStats
-	for range 3 { // what pools hold is given up, and stacks shrink
+	for range 3 { // repeated collections empty the pools and shrink stacks
 		runtime.GC()
 	}
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc + m.StackInuse)
 }
 
-// processorTime is what this process has used.
-func processorTime() time.Duration {
+// cpuTime returns the CPU time that this process has used.
+func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkBulk is the taking apart of an upload, in bytes of JSON.
+// BenchmarkBulk measures the parsing of an upload, in bytes of JSON per second.
 func BenchmarkBulk(b *testing.B) {
 	var body bytes.Buffer
 	for i := range 1000 {
@@ -211,7 +210,7 @@ func BenchmarkGuard(b *testing.B) {
 			req := httptest.NewRequest(method, "/v1/kv/app/config/key", body)
 			req.Header.Set("X-Consul-Token", secret)
 			w := &sink{header: nethttp.Header{}}
-			s.ServeHTTP(w, req) // which parses the rules
+			s.ServeHTTP(w, req) // the first request parses the rules
 			b.ReportAllocs()
 			for b.Loop() {
 				_, _ = body.Seek(0, io.SeekStart)

@@ -19,30 +19,31 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// fakeNode is a node of one member with a map for a store. Functions that are
-// set replace what it would do.
+// fakeNode is a single-member Node that stores keys in a map. Each function field that is set
+// overrides the corresponding method.
 type fakeNode struct {
 	mu       sync.Mutex
-	setting  []byte                     // autopilot's, nil while it was never set
-	level    uint32                     // of commands that it knows
-	settings map[string]command.Setting // those of SettingsChange
-	changed  uint64                     // how often they changed
+	setting  []byte                     // the autopilot setting; nil if never set
+	level    uint32                     // the member's command level
+	settings map[string]command.Setting // written by SettingsChange
+	changed  uint64                     // number of setting changes
 	records  map[string]command.Record
 	deleted  map[string]uint64 // key -> revision of its last delete
-	history  []command.Change  // what Propose changed, in order
+	history  []command.Change  // changes made by Propose, in order
 	oldest   uint64            // the compaction point
-	floor    uint64            // history from there on is here
-	restored uint64            // an archive took the place of the state
+	floor    uint64            // history before this revision has not been received
+	restored uint64            // revision of the last snapshot restore
 	cluster  string
-	// left is the last revision of a home that is no more, began the first behind it.
+	// left is the last revision kept from a lost home site, and began is the first revision after
+	// the promotion.
 	left, began uint64
-	sessions    []command.Session // in the order of their ids
-	ended       uint64            // revision at which a session was created or ended last
+	sessions    []command.Session // sorted by ID
+	ended       uint64            // last revision that created or removed a session
 	revision    uint64
 	kv          uint64
-	stepped     chan struct{} // if anybody waits: closed when the revision goes up
+	stepped     chan struct{} // closed when the revision increases; nil without waiters
 	watching    map[chan struct{}]command.Target
-	// waits: reads wait for MinRevision. Others take it for granted.
+	// waits makes reads wait for MinRevision. Otherwise they ignore it.
 	waits bool
 
 	propose func(ctx context.Context, c command.Command) (command.Result, error)
@@ -62,13 +63,13 @@ type fakeNode struct {
 	membersAt uint64
 
 	health, localHealth command.Health
-	operated            []string // what an operator asked for
-	refuse              error    // what becomes of it
+	operated            []string // log of operator requests
+	operatorErr         error    // returned for operator requests
 
-	asked    command.ReadOptions // of the last read
+	asked    command.ReadOptions // options of the last read
 	proposed []command.Command
-	author   []byte           // of the last one
-	awaited  []command.Result // by AwaitWrite, which fails while behind is set
+	author   []byte           // author of the last proposal
+	awaited  []command.Result // recorded by AwaitWrite, which fails while behind is set
 	behind   bool
 }
 
@@ -127,7 +128,7 @@ func (n *fakeNode) apply(c command.Command) command.Result {
 			}
 		}
 		n.history = append(n.history, c)
-		n.wake(func(t command.Target) bool { // it looks once mu is free
+		n.wake(func(t command.Target) bool { // the woken reader runs once mu is released
 			return t.Kind == command.TargetKey && t.Key == r.Key || t.Kind == command.TargetPrefix && strings.HasPrefix(r.Key, t.Key)
 		})
 	}
@@ -219,7 +220,7 @@ func (n *fakeNode) Read(ctx context.Context, o command.ReadOptions, fn func(comm
 	}
 	if read := n.read; read != nil {
 		unlocked := func() error {
-			n.mu.Unlock() // it may take its time
+			n.mu.Unlock() // the hook may block
 			defer n.mu.Lock()
 			return read(ctx, o)
 		}
@@ -227,14 +228,14 @@ func (n *fakeNode) Read(ctx context.Context, o command.ReadOptions, fn func(comm
 			return info, err
 		}
 	}
-	// fn has to start afresh each time.
+	// Call fn twice, to check that it starts over each time.
 	if err := fn(fakeView{n: n}); err != nil {
 		return info, err
 	}
 	return info, fn(fakeView{n: n})
 }
 
-// behind is for a node that has not reached what others have, and does not get there.
+// behind is a read hook for a node that lags and never catches up.
 func behind(_ context.Context, o command.ReadOptions) error {
 	if o.Mode == command.ReadConsistent {
 		return command.ErrBehind
@@ -242,7 +243,7 @@ func behind(_ context.Context, o command.ReadOptions) error {
 	return nil
 }
 
-// await waits like a node does.
+// await waits for o.MinRevision as a real node does.
 func (n *fakeNode) await(ctx context.Context, o command.ReadOptions) error {
 	wait := o.Wait
 	fill(&wait, 5*time.Second)
@@ -286,7 +287,7 @@ func (n *fakeNode) Watch(t command.Target) (<-chan struct{}, func()) {
 	}
 }
 
-// wake wakes the watches of some targets. Needs mu.
+// wake fires the watches whose target matches concerned. The caller must hold mu.
 func (n *fakeNode) wake(concerned func(command.Target) bool) {
 	for changed, t := range n.watching {
 		if concerned(t) {
@@ -336,24 +337,26 @@ func (n *fakeNode) Sites(context.Context) ([]command.Site, uint64, error) {
 
 func (n *fakeNode) ReplicaStatus() command.ReplicaStatus { return n.replica }
 
-func (n *fakeNode) Replicas(context.Context) ([]command.Replica, error) { return n.learners, n.refuse }
+func (n *fakeNode) Replicas(context.Context) ([]command.Replica, error) {
+	return n.learners, n.operatorErr
+}
 
 func (n *fakeNode) Pause(context.Context) error {
-	if n.refuse == nil {
+	if n.operatorErr == nil {
 		n.replica.Running, n.replica.Status = false, "paused"
 	}
-	return n.refuse
+	return n.operatorErr
 }
 
 func (n *fakeNode) Resume(context.Context) error {
-	if n.refuse == nil {
+	if n.operatorErr == nil {
 		n.replica.Running, n.replica.Status = true, "level"
 	}
-	return n.refuse
+	return n.operatorErr
 }
 
-// fakeView is the fake's present state and its history. Methods that these
-// tests do not need are missing and would panic.
+// fakeView is a view of the fake's current state and history. Calling a method that it does not
+// implement panics.
 type fakeView struct {
 	command.View
 	n *fakeNode
@@ -446,7 +449,7 @@ func (v fakeView) PrefixRevision(prefix string) (uint64, error) {
 	return last, nil
 }
 
-// wallOf is the wall clock of a revision.
+// wallOf returns the fake wall-clock time of a revision.
 func wallOf(revision uint64) time.Time { return time.Unix(1700000000+int64(revision), 5e8) }
 
 func (v fakeView) OldestRevision() uint64 { return v.n.oldest }
@@ -476,7 +479,7 @@ func (v fakeView) kept(revision uint64) error {
 	return nil
 }
 
-// at is the last change of each key up to a revision.
+// at returns the last change of each key at or before revision.
 func (v fakeView) at(revision uint64) (map[string]command.Change, error) {
 	last := map[string]command.Change{}
 	for _, c := range v.n.history {
@@ -571,7 +574,7 @@ func (v fakeView) ChangeAt(at command.Position) (command.Change, error) {
 	return command.Change{}, command.ErrCompacted
 }
 
-// newTestServer returns a server over n that logs to the test.
+// newTestServer returns a server for n that writes its log to the test.
 func newTestServer(t testing.TB, n Node, change ...func(*Config)) *Server {
 	cfg := Config{Log: hclog.New(&hclog.LoggerOptions{Output: testWriter{t}, Level: hclog.Warn}), Linger: 1}
 	for _, c := range change {
@@ -587,7 +590,8 @@ func (w testWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// ask sends one request. body is a string, a reader or nil; headers are pairs.
+// ask serves one request and returns the response. body is a string, a reader or nil. headers
+// alternates names and values.
 func ask(t testing.TB, h nethttp.Handler, method, target string, body any, headers ...string) *httptest.ResponseRecorder {
 	t.Helper()
 	var r io.Reader
@@ -606,7 +610,7 @@ func ask(t testing.TB, h nethttp.Handler, method, target string, body any, heade
 	return w
 }
 
-// want checks a reply's status and body.
+// want checks the status and body of a response.
 func want(t testing.TB, w *httptest.ResponseRecorder, status int, body string) {
 	t.Helper()
 	if w.Code != status || w.Body.String() != body {
@@ -670,5 +674,5 @@ func (n *fakeNode) operate(what string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.operated = append(n.operated, what)
-	return n.refuse
+	return n.operatorErr
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// progress decodes the lines of an upload's reply.
+// progress is one line of the response to an upload.
 type progress struct {
 	Done, Index uint64
 	Errors      []struct {
@@ -45,7 +45,7 @@ func lines(t testing.TB, body string) []progress {
 	return ps
 }
 
-func TestBulkTakesWhatConsulExports(t *testing.T) {
+func TestPutBulk_AcceptsConsulExportAndNDJSON(t *testing.T) {
 	const array = `[
 	{
 		"key": "a",
@@ -88,7 +88,7 @@ func TestBulkTakesWhatConsulExports(t *testing.T) {
 	}
 }
 
-func TestBulkOfNothing(t *testing.T) {
+func TestPutBulk_AcceptsEmptyInput(t *testing.T) {
 	for _, body := range []string{"", "\n\n", "[]", " [ ] \n"} {
 		n := newFakeNode()
 		w := ask(t, newTestServer(t, n), "PUT", "/v1/bulk", body)
@@ -99,7 +99,7 @@ func TestBulkOfNothing(t *testing.T) {
 	}
 }
 
-func TestBulkRefusesWhatItCannotKeep(t *testing.T) {
+func TestPutBulk_RejectsInvalidRecords(t *testing.T) {
 	for _, row := range []struct {
 		body   string
 		status int
@@ -136,7 +136,7 @@ func TestBulkRefusesWhatItCannotKeep(t *testing.T) {
 		n := newFakeNode()
 		s := newTestServer(t, n, func(c *Config) { c.MaxValue = 10 })
 		w := ask(t, s, "PUT", "/v1/bulk/", row.body)
-		if row.status > 0 { // nothing was acknowledged: an ordinary error
+		if row.status > 0 { // no record was committed, so the error is an ordinary response
 			if w.Code != row.status || !strings.HasPrefix(w.Body.String(), row.text) || n.revision != 0 {
 				t.Errorf("%.50s: %d %.200q at %d, want %d %q", row.body, w.Code, w.Body, n.revision, row.status, row.text)
 			}
@@ -151,7 +151,7 @@ func TestBulkRefusesWhatItCannotKeep(t *testing.T) {
 	}
 }
 
-// records makes n records of an upload.
+// records returns an upload body with n records.
 func records(n int, value string) string {
 	var b strings.Builder
 	for i := range n {
@@ -160,7 +160,7 @@ func records(n int, value string) string {
 	return b.String()
 }
 
-func TestBulkChunksAreBounded(t *testing.T) {
+func TestPutBulk_LimitsChunkSize(t *testing.T) {
 	for name, row := range map[string]struct {
 		count int
 		value string
@@ -186,7 +186,7 @@ func TestBulkChunksAreBounded(t *testing.T) {
 	}
 }
 
-// held is a node whose writes are decided one by one by the test.
+// held is a node whose writes block until the test completes each one.
 type held struct {
 	*fakeNode
 	mu    sync.Mutex
@@ -196,7 +196,7 @@ type held struct {
 }
 
 type heldWrite struct {
-	first string // key
+	first string // the first key
 	kvs   []command.KV
 	done  chan error
 }
@@ -239,7 +239,7 @@ func (h *held) next(t testing.TB) heldWrite {
 	}
 }
 
-// upload sends a body in the background.
+// startUpload sends an upload in the background, and returns a channel for the response body.
 func startUpload(t testing.TB, s *Server, body string) <-chan string {
 	_, base := listen(t, s)
 	reply := make(chan string, 1)
@@ -257,10 +257,10 @@ func startUpload(t testing.TB, s *Server, body string) <-chan string {
 	return reply
 }
 
-func TestBulkAcknowledgesWithoutGaps(t *testing.T) {
+func TestPutBulk_AcknowledgesWithoutGaps(t *testing.T) {
 	h := newHeld()
 	reply := startUpload(t, newTestServer(t, h), records(10_000, ""))
-	var held []heldWrite // in any order: each is proposed by a goroutine of its own
+	var held []heldWrite // in any order, because each has its own goroutine
 	for range chunksInFlight {
 		held = append(held, h.next(t))
 	}
@@ -273,7 +273,7 @@ func TestBulkAcknowledgesWithoutGaps(t *testing.T) {
 	others[2].done <- nil
 	first.done <- nil
 	others[0].done <- command.ErrOutcomeUnknown
-	// What is proposed from here on must not matter.
+	// Later writes must not affect the reported count.
 	go func() {
 		for w := range h.began {
 			w.done <- nil
@@ -291,7 +291,7 @@ func TestBulkAcknowledgesWithoutGaps(t *testing.T) {
 	}
 }
 
-func TestBulkWritesOneKeyInOrder(t *testing.T) {
+func TestPutBulk_WritesRepeatedKeyInOrder(t *testing.T) {
 	h := newHeld()
 	body := `{"key":"hot","value":"MQ=="}` + "\n" + records(1500, "") + `{"key":"hot","value":"Mg=="}` + "\n" + `{"key":"hot","value":"Mw=="}` + "\n" + records(2500, "")
 	reply := startUpload(t, newTestServer(t, h), body)
@@ -343,9 +343,8 @@ func TestBulkWritesOneKeyInOrder(t *testing.T) {
 	}
 }
 
-// TestBulkTellsWhileItTakes needs the answer to a record before it sends the
-// next one.
-func TestBulkTellsWhileItTakes(t *testing.T) {
+// The test sends the second record only after it has received the progress line for the first.
+func TestPutBulk_ReportsProgressDuringUpload(t *testing.T) {
 	n := newFakeNode()
 	_, base := listen(t, newTestServer(t, n))
 	r, w := io.Pipe()
@@ -369,7 +368,7 @@ func TestBulkTellsWhileItTakes(t *testing.T) {
 	}
 }
 
-func TestBulkEndsWithTheServer(t *testing.T) {
+func TestPutBulk_EndsWhenServerStops(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	_, base := listen(t, s)
@@ -391,7 +390,7 @@ func TestBulkEndsWithTheServer(t *testing.T) {
 	_ = w.CloseWithError(io.ErrClosedPipe)
 }
 
-func TestBulkConnectionIsReusedOnlyWhenAllWasRead(t *testing.T) {
+func TestPutBulk_ReusesConnectionOnlyAfterCompleteBody(t *testing.T) {
 	n := newFakeNode()
 	l, _ := listen(t, newTestServer(t, n))
 	c := dial(t, l)
@@ -405,7 +404,7 @@ func TestBulkConnectionIsReusedOnlyWhenAllWasRead(t *testing.T) {
 		}
 		_, _ = io.Copy(io.Discard, res.Body)
 	}
-	// The rest of a broken upload is not a request.
+	// The rest of a malformed upload must not be parsed as a request.
 	_, _ = io.WriteString(c, "PUT /v1/bulk/ HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"+get)
 	res, err := nethttp.ReadResponse(in, nil)
 	if err != nil || res.StatusCode != 400 {
@@ -417,7 +416,7 @@ func TestBulkConnectionIsReusedOnlyWhenAllWasRead(t *testing.T) {
 	}
 }
 
-func TestExportIsWhatImportTakes(t *testing.T) {
+func TestGetBulk_RoundTripsThroughImport(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "GET", "/v1/bulk/", nil), 200, "[]\n")
@@ -438,7 +437,7 @@ func TestExportIsWhatImportTakes(t *testing.T) {
 	if n.asked != (command.ReadOptions{Mode: command.ReadStale, MinRevision: 2, Wait: time.Second}) {
 		t.Errorf("asked for %+v", n.asked)
 	}
-	// All of it goes back in.
+	// The export can be imported again without loss.
 	copied := newFakeNode()
 	ask(t, newTestServer(t, copied), "PUT", "/v1/bulk/", ask(t, s, "GET", "/v1/bulk/", nil).Body.String())
 	if len(copied.records) != 3 || string(copied.records["a/1"].Value) != "hello" || copied.records["a/1"].Flags != 1<<64-1 {
@@ -446,7 +445,7 @@ func TestExportIsWhatImportTakes(t *testing.T) {
 	}
 }
 
-func TestExportThatFails(t *testing.T) {
+func TestGetBulk_ReportsFailureBeforeAndAfterFirstRecord(t *testing.T) {
 	n := newFakeNode()
 	n.revision = 9
 	_, base := listen(t, newTestServer(t, n))
@@ -479,7 +478,7 @@ func FuzzRecords(f *testing.F) {
 		f.Add(s, 3)
 	}
 	f.Fuzz(func(t *testing.T, in string, piece int) {
-		// However the input arrives, the same records come out of it.
+		// The records must not depend on how the input is split into reads.
 		read := func(r io.Reader) (out []string) {
 			rr := newRecordReader(r, 1<<20, func() {})
 			for {

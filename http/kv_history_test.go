@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// nodeWithAPast has a/1 created at 1, changed at 3 and 6 and deleted at 7, a/2
-// created at 2 and 8 and deleted in between, and b since 5.
-func nodeWithAPast(t *testing.T) (*fakeNode, *Server) {
+// nodeWithHistory returns a node with eight revisions. a/1 is created at 1, updated at 3 and 6, and
+// deleted at 7. a/2 is created at 2, deleted at 4, and created again at 8. b is created at 5.
+func nodeWithHistory(t *testing.T) (*fakeNode, *Server) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for _, step := range []struct{ method, target, body string }{
@@ -35,8 +35,8 @@ func nodeWithAPast(t *testing.T) (*fakeNode, *Server) {
 	return n, s
 }
 
-func TestPastReadsGiveTheStateAsItWas(t *testing.T) {
-	n, s := nodeWithAPast(t)
+func TestReadAtRevision_ReturnsEarlierState(t *testing.T) {
+	n, s := nodeWithHistory(t)
 	const empty = "" // a 404
 	for _, row := range []struct{ target, body, index string }{
 		{"a/1?raw&rev=1", "one", "1"},
@@ -46,7 +46,7 @@ func TestPastReadsGiveTheStateAsItWas(t *testing.T) {
 		{"a/1?raw&rev=7", empty, "7"},
 		{"a/1?rev=1", `[{"LockIndex":0,"Key":"a/1","Flags":7,"Value":"b25l","CreateIndex":1,"ModifyIndex":1}]`, "1"},
 		{"b?rev=4", empty, "4"},
-		{"none?rev=6", empty, "6"}, // not 8, the table's index now
+		{"none?rev=6", empty, "6"}, // not 8, the store's current index
 		{"a/?keys&rev=2", `["a/1","a/2"]`, "2"},
 		{"a/?keys&rev=5", `["a/1"]`, "4"},
 		{"?keys&separator=/&rev=5", `["a/","b"]`, "5"},
@@ -62,14 +62,14 @@ func TestPastReadsGiveTheStateAsItWas(t *testing.T) {
 		}
 		wantHeaders(t, w, "X-Consul-Index", row.index, "X-Holdfast-Applied", "8", "X-Holdfast-Node", "n1")
 	}
-	// An exchange that served a past read serves the present next.
+	// A pooled exchange must not keep the revision of an earlier request.
 	if n.oldest = 8; ask(t, s, "GET", "/v1/kv/a/2?raw", nil).Body.String() != "zwei" {
 		t.Error("the present is read in the past")
 	}
 }
 
-func TestPastReadsAskNobodyWhateverTheirMode(t *testing.T) {
-	n, s := nodeWithAPast(t)
+func TestReadAtRevision_IsLocalInEveryMode(t *testing.T) {
+	n, s := nodeWithHistory(t)
 	for _, q := range []string{"", "&stale", "&consistent", "&max_stale=1ms", "&min_index=3"} {
 		want(t, ask(t, s, "GET", "/v1/kv/b?raw&wait=9s&rev=5"+q, nil), 200, "three")
 		if n.asked != (command.ReadOptions{Mode: command.ReadStale, MinRevision: 5, Wait: 9 * time.Second}) {
@@ -82,14 +82,14 @@ func TestPastReadsAskNobodyWhateverTheirMode(t *testing.T) {
 	}
 }
 
-func TestFutureRevisionsAreWaitedFor(t *testing.T) {
+func TestReadAtRevision_WaitsForFutureRevision(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, s := nodeWithAPast(t)
+		n, s := nodeWithHistory(t)
 		n.waits = true
-		for query, patience := range map[string]time.Duration{"rev=9": 5 * time.Second, "rev=9&wait=30s": 30 * time.Second} {
+		for query, timeout := range map[string]time.Duration{"rev=9": 5 * time.Second, "rev=9&wait=30s": 30 * time.Second} {
 			began := time.Now()
 			w := ask(t, s, "GET", "/v1/kv/a/2?raw&"+query, nil)
-			if w.Code != 504 || time.Since(began) != patience {
+			if w.Code != 504 || time.Since(began) != timeout {
 				t.Errorf("%s: %d after %v", query, w.Code, time.Since(began))
 			}
 			wantHeaders(t, w, "X-Holdfast-Applied", "8", "X-Consul-Index", "")
@@ -99,11 +99,11 @@ func TestFutureRevisionsAreWaitedFor(t *testing.T) {
 	})
 }
 
-// later runs fn after a while, when everything else waits.
+// later runs fn after one second. In virtual time, all other goroutines are blocked by then.
 func later(fn func()) { time.AfterFunc(time.Second, fn) }
 
-func TestHistoryThatIsStillToComeIsToBeHadElsewhere(t *testing.T) {
-	n, s := nodeWithAPast(t)
+func TestReadAtRevision_Returns503UntilHistoryIsReceived(t *testing.T) {
+	n, s := nodeWithHistory(t)
 	n.oldest, n.floor = 2, 4
 	for _, target := range []string{
 		"/v1/kv/a/1?rev=3", "/v1/kv/a/1?raw&rev=3", "/v1/kv/a/?recurse&rev=3", "/v1/kv/?keys&rev=3", "/v1/bulk/?rev=3", "/v1/changes/?from=3", "/v1/changes/?stream&from=3",
@@ -118,8 +118,8 @@ func TestHistoryThatIsStillToComeIsToBeHadElsewhere(t *testing.T) {
 	}
 }
 
-func TestCompactedRevisionsAreGoneAndTheOldestIsNamed(t *testing.T) {
-	n, s := nodeWithAPast(t)
+func TestReadAtRevision_Returns410WithOldestRevision(t *testing.T) {
+	n, s := nodeWithHistory(t)
 	n.oldest = 4
 	for _, target := range []string{
 		"/v1/kv/a/1?rev=3", "/v1/kv/a/1?raw&rev=3", "/v1/kv/none?rev=3", "/v1/kv/a/?recurse&rev=3", "/v1/kv/?keys&rev=3", "/v1/bulk/?rev=3",
@@ -158,7 +158,7 @@ func changesOf(t testing.TB, w *httptest.ResponseRecorder) []change {
 	return cs
 }
 
-// short writes changes as index, operation, key, value and the value before.
+// short formats each change as its index, operation, key, value and previous value.
 func short(cs []change) string {
 	var b strings.Builder
 	for _, c := range cs {
@@ -174,8 +174,8 @@ func short(cs []change) string {
 	return b.String()
 }
 
-func TestHistoryIsTheKeysChangesNewestFirst(t *testing.T) {
-	n, s := nodeWithAPast(t)
+func TestGetHistory_ListsChangesNewestFirst(t *testing.T) {
+	n, s := nodeWithHistory(t)
 	w := ask(t, s, "GET", "/v1/history/a/1", nil)
 	want(t, w, 200, `[{"Index":7,"Op":"delete","KV":{"LockIndex":0,"Key":"a/1","Flags":0,"Value":null,"CreateIndex":0,"ModifyIndex":7},"Time":"2023-11-14T22:13:27.5Z"},`+
 		`{"Index":6,"Op":"put","KV":{"LockIndex":0,"Key":"a/1","Flags":0,"Value":"ZWlucw==","CreateIndex":1,"ModifyIndex":6},"Time":"2023-11-14T22:13:26.5Z"},`+
@@ -186,7 +186,7 @@ func TestHistoryIsTheKeysChangesNewestFirst(t *testing.T) {
 	for _, row := range []struct{ query, want, next string }{
 		{"from=3", "7 delete a/1\n6 put a/1=eins\n3 put a/1=uno\n", ""},
 		{"from=7", "7 delete a/1\n", ""},
-		{"from=8", "", ""}, // it existed, so the list is empty rather than missing
+		{"from=8", "", ""}, // the key has a history, so this is an empty list, not a 404
 		{"limit=2", "7 delete a/1\n6 put a/1=eins\n", "3"},
 		{"limit=2&to=3", "3 put a/1=uno\n1 put a/1=one\n", ""},
 		{"to=5", "3 put a/1=uno\n1 put a/1=one\n", ""},
@@ -215,8 +215,8 @@ func TestHistoryIsTheKeysChangesNewestFirst(t *testing.T) {
 	wantHeaders(t, w, "X-Holdfast-Oldest", "5")
 }
 
-func TestHistoryHasTheReadModes(t *testing.T) {
-	n, s := nodeWithAPast(t)
+func TestHistoryAndChanges_SupportReadModes(t *testing.T) {
+	n, s := nodeWithHistory(t)
 	for _, path := range []string{"/v1/history/a/1?", "/v1/changes/a/?from=1&"} {
 		for query, exp := range map[string]command.ReadOptions{
 			"":                       {},
@@ -230,8 +230,8 @@ func TestHistoryHasTheReadModes(t *testing.T) {
 	}
 }
 
-func TestChangesComeInOrderWithWhatWasBefore(t *testing.T) {
-	_, s := nodeWithAPast(t)
+func TestGetChanges_ListsInOrderWithPreviousValues(t *testing.T) {
+	_, s := nodeWithHistory(t)
 	const all = "1 put a/1=one\n2 put a/2=two\n3 put a/1=uno (one)\n4 delete a/2 (two)\n5 put b=three\n6 put a/1=eins (uno)\n7 delete a/1 (eins)\n8 put a/2=zwei\n"
 	lines := strings.SplitAfter(all, "\n")
 	for _, row := range []struct{ target, want, next, index string }{
@@ -243,7 +243,7 @@ func TestChangesComeInOrderWithWhatWasBefore(t *testing.T) {
 		{"/?from=2&to=3", lines[1] + lines[2], "4", "3"},
 		{"/?from=7&to=100", lines[6] + lines[7], "9", "8"},
 		{"/?from=1&limit=3", lines[0] + lines[1] + lines[2], "4", "3"},
-		{"/a/?from=4&limit=1", lines[3], "6", "5"}, // 5 is elsewhere
+		{"/a/?from=4&limit=1", lines[3], "6", "5"}, // revision 5 is outside the prefix
 		{"/?from=4&limit=1&to=4", lines[3], "5", "4"},
 		{"/none?from=1", "", "9", "8"},
 		{"/?from=9", "", "9", "8"},
@@ -260,15 +260,15 @@ func TestChangesComeInOrderWithWhatWasBefore(t *testing.T) {
 		`"Prev":{"LockIndex":0,"Key":"a/1","Flags":7,"Value":"b25l","CreateIndex":1,"ModifyIndex":1},"Time":"2023-11-14T22:13:23.5Z"}]`)
 }
 
-func TestChangesTellLocksFromPuts(t *testing.T) {
+func TestGetChanges_DistinguishesLocksFromPuts(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for i, r := range []command.Record{
-		{LockIndex: 1, Session: "s"}, // acquired before it existed
+		{LockIndex: 1, Session: "s"}, // the acquire created the key
 		{LockIndex: 1, Session: "s", Value: []byte("v")},
 		{LockIndex: 1},
 		{LockIndex: 2, Session: "t"},
-		{LockIndex: 3, Session: "u"}, // passed on in one step
+		{LockIndex: 3, Session: "u"}, // moved to another session in one step
 	} {
 		revision := uint64(i + 1)
 		r.Key, r.CreateRevision, r.ModifyRevision = "k", 1, revision
@@ -287,17 +287,17 @@ func TestChangesTellLocksFromPuts(t *testing.T) {
 	}
 }
 
-// TestWhatPrecedesIsToldAlikeByAllNodes compares nodes that have dropped what
-// lies behind the compaction point with one that has not yet.
-func TestWhatPrecedesIsToldAlikeByAllNodes(t *testing.T) {
-	n, s := nodeWithAPast(t)
+// A node that has already removed the changes before the compaction point must respond like a node
+// that still has them.
+func TestGetChanges_PreviousValuesMatchOnAllNodes(t *testing.T) {
+	n, s := nodeWithHistory(t)
 	for _, row := range []struct {
 		oldest uint64
 		want   string
 	}{
-		// a/1 was set at 3, which stays as its state at 5.
+		// a/1 was set at 3, and that record is retained as its state at 5.
 		{5, "5 put b=three\n6 put a/1=eins (uno)\n7 delete a/1 (eins)\n8 put a/2=zwei\n"},
-		// What it was before 6 is not asked for any more.
+		// The value before revision 6 is no longer reported.
 		{6, "6 put a/1=eins\n7 delete a/1 (eins)\n8 put a/2=zwei\n"},
 		{7, "7 delete a/1\n8 put a/2=zwei\n"},
 	} {
@@ -319,7 +319,7 @@ func TestWhatPrecedesIsToldAlikeByAllNodes(t *testing.T) {
 	}
 }
 
-func TestRepliesOfChangesEndBetweenIndexes(t *testing.T) {
+func TestGetChanges_NeverSplitsARevision(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	many := func(value string) {
@@ -341,7 +341,7 @@ func TestRepliesOfChangesEndBetweenIndexes(t *testing.T) {
 		t.Errorf("a limit inside the second index gave %d changes", len(cs))
 	}
 
-	big := strings.Repeat("v", 300<<10) // an index is about 2 MB, and 4 MB from the second on
+	big := strings.Repeat("v", 300<<10) // each revision is about 2 MB, or 4 MB with previous values
 	many(big)
 	many(big)
 	many(big)
@@ -351,7 +351,7 @@ func TestRepliesOfChangesEndBetweenIndexes(t *testing.T) {
 	}
 	wantHeaders(t, w, "X-Holdfast-Next", "5")
 
-	// An index that no reply can hold is refused rather than split.
+	// A revision that is too large for one response is rejected rather than split.
 	small := newTestServer(t, n, func(c *Config) { c.MaxReply = 1 << 20 })
 	if w := ask(t, small, "GET", "/v1/changes/?from=3", nil); w.Code != 400 || !strings.Contains(w.Body.String(), "larger than 1048576 bytes") {
 		t.Errorf("%d %.100q", w.Code, w.Body)
@@ -369,9 +369,8 @@ func TestRepliesOfChangesEndBetweenIndexes(t *testing.T) {
 	wantHeaders(t, w, "X-Holdfast-Next", strconv.FormatUint(cs[len(cs)-1].Index-1, 10))
 }
 
-// TestSearchForRareChangesIsBounded looks through many revisions for a prefix
-// nobody writes to, on a node whose views are slow.
-func TestSearchForRareChangesIsBounded(t *testing.T) {
+// The test scans many revisions for a prefix without changes, on a node with slow views.
+func TestGetChanges_LimitsScanTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode()
 		s := newTestServer(t, slowNode{n})
@@ -394,14 +393,14 @@ func TestSearchForRareChangesIsBounded(t *testing.T) {
 		if replies < 2 {
 			t.Error("one reply looked through everything")
 		}
-		// Who has time to wait gets one answer.
+		// With a long enough wait, one request covers all revisions.
 		n.waits = true
 		w := ask(t, s, "GET", "/v1/changes/rare?from=1&wait=1m", nil)
 		wantHeaders(t, w, "X-Holdfast-Next", "1001")
 	})
 }
 
-// slowNode takes a second for each step of a search.
+// slowNode takes one second for each call of ChangesAfter.
 type slowNode struct{ *fakeNode }
 
 func (n slowNode) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
@@ -415,41 +414,42 @@ func (v slowView) ChangesAfter(prefix string, after command.Position, to uint64,
 	return v.View.ChangesAfter(prefix, after, to, fn)
 }
 
-func TestChangesWaitForTheFirst(t *testing.T) {
+func TestGetChanges_WaitsForFirstChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, s := nodeWithAPast(t)
+		n, s := nodeWithHistory(t)
 		n.waits = true
 		timed := func(query string) (*httptest.ResponseRecorder, time.Duration) {
 			began := time.Now()
 			w := ask(t, s, "GET", "/v1/changes/"+query, nil)
 			return w, time.Since(began)
 		}
-		// What is there already is not waited for, nor what lies behind the end.
+		// The request does not wait if changes exist, if its range has ended, or if it has no wait
+		// parameter.
 		for _, query := range []string{"a/?from=1&wait=1m", "none?from=1&to=8&wait=1m", "?from=9"} {
 			if _, took := timed(query); took != 0 {
 				t.Errorf("%s took %v", query, took)
 			}
 		}
-		// Changes elsewhere do not end the wait, but move Next.
+		// Changes outside the prefix do not end the wait, but they advance X-Holdfast-Next.
 		later(func() { n.apply(&command.Put{Key: "elsewhere"}) })
 		w, took := timed("a/?from=9&wait=10s")
 		if cs := changesOf(t, w); len(cs) != 0 || took != 10*time.Second {
 			t.Errorf("%s after %v", short(cs), took)
 		}
 		wantHeaders(t, w, "X-Holdfast-Next", "10", "X-Holdfast-Applied", "9")
-		// The first change ends it.
+		// The first change under the prefix ends the wait.
 		later(func() { n.apply(&command.Put{Key: "a/3", Value: []byte("v")}) })
 		w, took = timed("a/?from=9&wait=10s&consistent")
 		if cs := changesOf(t, w); short(cs) != "10 put a/3=v\n" || took != time.Second || n.asked.Mode != command.ReadConsistent {
 			t.Errorf("%s after %v in mode %d", short(cs), took, n.asked.Mode)
 		}
 		wantHeaders(t, w, "X-Holdfast-Next", "11")
-		// So does the end of what is wanted.
+		// Reaching the end of the requested range also ends the wait.
 		later(func() { n.apply(&command.Put{Key: "elsewhere", Value: []byte("x")}) })
 		if w, took = timed("a/?from=11&to=11&wait=10s"); took != time.Second || w.Header().Get("X-Holdfast-Next") != "12" {
 			t.Errorf("%s after %v", w.Header().Get("X-Holdfast-Next"), took)
 		}
-		// min_index is waited for first, within the same time.
+		// The request first waits for min_index, within the same time limit.
 		if w, took = timed("a/?from=12&min_index=99&wait=3s"); w.Code != 504 || took != 3*time.Second {
 			t.Errorf("min_index: %d after %v", w.Code, took)
 		}
@@ -460,9 +460,9 @@ func TestChangesWaitForTheFirst(t *testing.T) {
 	})
 }
 
-func TestWaitForChangesEndsWithTheClient(t *testing.T) {
+func TestGetChanges_StopsWaitingWhenClientDisconnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, s := nodeWithAPast(t)
+		n, s := nodeWithHistory(t)
 		n.waits = true
 		ctx, cancel := context.WithCancel(t.Context())
 		later(cancel)
@@ -474,7 +474,7 @@ func TestWaitForChangesEndsWithTheClient(t *testing.T) {
 	})
 }
 
-func TestFullDataIsToldApart(t *testing.T) {
+func TestPutKey_Returns507WhenDataIsFull(t *testing.T) {
 	n := newFakeNode()
 	n.propose = func(context.Context, command.Command) (command.Result, error) {
 		return command.Result{}, command.ErrDataFull.With("8 GiB of 8 GiB")

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// folder makes a node that holds a folder whose listing takes many pages.
-func folder() *fakeNode {
+// nodeWithManyKeys returns a node with enough keys under t/ for a listing of many pages.
+func nodeWithManyKeys() *fakeNode {
 	n := newFakeNode()
 	many := &command.PutMany{}
 	for i := range 3000 {
@@ -23,10 +23,10 @@ func folder() *fakeNode {
 	return n
 }
 
-// What a client gets is one state, whatever is written while it reads.
-func TestALongListingIsOneState(t *testing.T) {
+// All pages come from one revision, despite concurrent writes.
+func TestListing_ServesAllPagesFromOneRevision(t *testing.T) {
 	for _, query := range []string{"recurse", "keys", "keys&separator=/", "recurse&after=t/0999/x", "recurse&limit=2000", "keys&limit=2999&after=t/"} {
-		n := folder()
+		n := nodeWithManyKeys()
 		s := newTestServer(t, n)
 		var pages int
 		n.read = func(_ context.Context, o command.ReadOptions) error {
@@ -55,7 +55,7 @@ func TestALongListingIsOneState(t *testing.T) {
 			t.Errorf("%s: %d items in %d pages, want %d", query, len(items), pages, want)
 		}
 		wantHeaders(t, w, "X-Holdfast-More", more, "X-Consul-Index", "1", "Content-Type", "application/json")
-		pretty := ask(t, newTestServer(t, folder()), "GET", "/v1/kv/t/?pretty&"+query, nil)
+		pretty := ask(t, newTestServer(t, nodeWithManyKeys()), "GET", "/v1/kv/t/?pretty&"+query, nil)
 		var indented bytes.Buffer
 		_ = json.Indent(&indented, w.Body.Bytes(), "", "    ")
 		if indented.WriteByte('\n'); !bytes.Equal(indented.Bytes(), pretty.Body.Bytes()) {
@@ -64,9 +64,9 @@ func TestALongListingIsOneState(t *testing.T) {
 	}
 }
 
-// A reply that cannot be brought to its end is cut off, or it would pass for a whole one.
-func TestAListingThatIsForgottenMeanwhileIsCutOff(t *testing.T) {
-	n := folder()
+// A response that cannot be completed must be aborted, or the client would take it as complete.
+func TestListing_AbortsWhenRevisionIsCompacted(t *testing.T) {
+	n := nodeWithManyKeys()
 	s := newTestServer(t, n)
 	n.read = func(_ context.Context, o command.ReadOptions) error {
 		if o.MinRevision > 0 {
@@ -82,8 +82,8 @@ func TestAListingThatIsForgottenMeanwhileIsCutOff(t *testing.T) {
 	ask(t, s, "GET", "/v1/kv/t/?recurse", nil)
 }
 
-func TestTheHeadOfALongListingIsOnePage(t *testing.T) {
-	n := folder()
+func TestListing_BuildsOnePageForHEAD(t *testing.T) {
+	n := nodeWithManyKeys()
 	n.read = func(_ context.Context, o command.ReadOptions) error {
 		if o.MinRevision > 0 {
 			t.Error("another page was made")

@@ -200,9 +200,9 @@ func (s *search) page(v command.View, at searchProgress, out *bytes.Buffer) (sea
 				failed = cmp.Or(err, lines.Encode(m))
 			}
 			full = at.Scanned == last || out.Len() >= streamPiece || time.Since(began) > searchPageTime
-			goesOn := !full && failed == nil && at.after == rec.Key
-			at.Done = goesOn // stays true if this was the last key
-			return goesOn
+			keepScanning := !full && failed == nil && at.after == rec.Key
+			at.Done = keepScanning // stays true if this was the last key
+			return keepScanning
 		})
 		if err = cmp.Or(err, failed); err != nil {
 			return at, err

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// searched gives the keys that a search finds, and its counts.
+// searched runs a search, and returns the matching keys and the final counts as one string.
 func searched(t *testing.T, s *Server, target string) string {
 	t.Helper()
 	w := ask(t, s, "GET", "/v1/search/"+target, nil)
@@ -41,7 +41,7 @@ func searched(t *testing.T, s *Server, target string) string {
 	return strings.Join(words, " ")
 }
 
-func TestSearch(t *testing.T) {
+func TestSearch_MatchesKeysAndValues(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	put(n, "app/db/host", "old")
@@ -79,7 +79,7 @@ func TestSearch(t *testing.T) {
 	}
 }
 
-func TestAllPagesOfASearchAreOfOneRevision(t *testing.T) {
+func TestSearch_ServesAllPagesFromOneRevision(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode()
 		var keys []string
@@ -101,7 +101,7 @@ func TestAllPagesOfASearchAreOfOneRevision(t *testing.T) {
 	})
 }
 
-func TestAnExcerptHasWholeCharactersOrNothing(t *testing.T) {
+func TestExcerpt_KeepsWholeCharactersAndSkipsBinary(t *testing.T) {
 	side := strings.Repeat("日", 50)
 	if got := excerpt([]byte(side+"x"+side), 150, 151); !slices.Equal(got, []string{side[:30], "x", side[:96]}) {
 		t.Errorf("%q", got)
@@ -111,7 +111,7 @@ func TestAnExcerptHasWholeCharactersOrNothing(t *testing.T) {
 	}
 }
 
-func TestYAMLIsChecked(t *testing.T) {
+func TestPostYAML_ReportsSyntaxErrors(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	for text, problem := range map[string]string{
 		"":                             "",

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestEntryHasTheFormClientsDecode(t *testing.T) {
+func TestGetKey_UsesConsulEntryFormat(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	n.records["app/<&\"\\é>"] = command.Record{
@@ -48,11 +48,11 @@ func TestEntryHasTheFormClientsDecode(t *testing.T) {
 `)
 }
 
-func TestReadHeadersComeWithEveryAnswer(t *testing.T) {
+func TestGetKey_AlwaysSetsReadHeaders(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "GET", "/v1/kv/none", nil), 404, "")
-	wantHeaders(t, ask(t, s, "GET", "/v1/kv/none", nil), "X-Consul-Index", "1") // 0 is raised
+	wantHeaders(t, ask(t, s, "GET", "/v1/kv/none", nil), "X-Consul-Index", "1") // index 0 is reported as 1
 
 	ask(t, s, "PUT", "/v1/kv/a", "1")
 	ask(t, s, "PUT", "/v1/kv/b", "1")
@@ -75,7 +75,7 @@ func TestReadHeadersComeWithEveryAnswer(t *testing.T) {
 	wantHeaders(t, ask(t, s, "GET", "/v1/kv/a", nil), "X-Holdfast-Staleness", "unknown", "X-Holdfast-Fresh-As-Of", "")
 }
 
-func TestIndexFollowsTheQuery(t *testing.T) {
+func TestGetKey_IndexDependsOnKeyOrPrefix(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for _, key := range []string{"a/1", "a/2", "b/1"} { // revisions 1 to 3
@@ -99,7 +99,7 @@ func TestIndexFollowsTheQuery(t *testing.T) {
 	wantHeaders(t, ask(t, s, "GET", "/v1/kv/a/?recurse", nil), "X-Consul-Index", "5")
 }
 
-func TestParametersCountByPresence(t *testing.T) {
+func TestQuery_FlagsCountByPresence(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	ask(t, s, "PUT", "/v1/kv/a/1", "x")
@@ -114,7 +114,7 @@ func TestParametersCountByPresence(t *testing.T) {
 	}
 	want(t, ask(t, s, "GET", "/v1/kv/a/1?raw=false", nil), 200, "x")
 	want(t, ask(t, s, "PUT", "/v1/kv/a/1?cas=0", "z"), 200, "false")
-	// What means nothing to a route is not even looked at.
+	// Parameters that a route ignores are not validated.
 	want(t, ask(t, s, "PUT", "/v1/kv/a/1?index=x&wait=y&recurse&stale&consistent&max_stale=%zz&%zz=1", "z"), 200, "true")
 	for _, q := range []string{"stale", "stale=", "stale=false"} {
 		ask(t, s, "GET", "/v1/kv/a/1?"+q, nil)
@@ -124,7 +124,7 @@ func TestParametersCountByPresence(t *testing.T) {
 	}
 }
 
-func TestModesReachTheNode(t *testing.T) {
+func TestReadOptions_ArePassedToNode(t *testing.T) {
 	for _, row := range []struct {
 		query  string
 		header string
@@ -168,7 +168,7 @@ func walk(t *testing.T, s *Server, target string, last func(page string) string)
 	}
 }
 
-func TestPagesOfAListingAreTheListing(t *testing.T) {
+func TestListing_PagesAddUpToFullListing(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	var all []string
@@ -212,7 +212,7 @@ func TestPagesOfAListingAreTheListing(t *testing.T) {
 			}
 		}
 	}
-	// A page that is full with the last of the listing says that there is no more.
+	// A page that reaches the limit with the last item must not report more items.
 	w := ask(t, s, "GET", "/v1/kv/a/?keys&separator=/&limit=3", nil)
 	want(t, w, 200, `["a/b","a/c-","a/c/"]`)
 	wantHeaders(t, w, "X-Holdfast-More", "true", "X-Consul-Index", fmt.Sprint(revision-1))
@@ -226,7 +226,7 @@ func TestPagesOfAListingAreTheListing(t *testing.T) {
 	}
 }
 
-func TestKeysAreCounted(t *testing.T) {
+func TestListing_CountsKeysAndBytes(t *testing.T) {
 	n := newFakeNode()
 	for _, key := range []string{"a/1", "a/2", "b"} {
 		n.apply(&command.Put{Key: key, Value: []byte("value")})
@@ -246,7 +246,7 @@ func TestKeysAreCounted(t *testing.T) {
 	}
 }
 
-func TestAClientThatHasAKeyAlreadyIsToldSo(t *testing.T) {
+func TestGetKey_Returns304ForMatchingETag(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	ask(t, s, "PUT", "/v1/kv/other", "x")
 	ask(t, s, "PUT", "/v1/kv/a", "x") // revision 2
@@ -271,7 +271,7 @@ func TestAClientThatHasAKeyAlreadyIsToldSo(t *testing.T) {
 	wantHeaders(t, ask(t, s, "GET", "/v1/kv/a?recurse", nil, "If-None-Match", "*"), "ETag", "")
 }
 
-func TestKeysOfListings(t *testing.T) {
+func TestListing_GroupsKeysBySeparator(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "GET", "/v1/kv/?keys", nil), 200, "[]")
@@ -281,7 +281,7 @@ func TestKeysOfListings(t *testing.T) {
 	for _, key := range []string{"foo", "foo/", "foo/bar", "foo/baz/1", "foo/baz/2", "fop", "z//y"} {
 		ask(t, s, "PUT", "/v1/kv/"+key, "")
 	}
-	for i := range 50 { // a folder worth jumping over
+	for i := range 50 { // enough keys to make the listing seek past the folder
 		ask(t, s, "PUT", fmt.Sprintf("/v1/kv/foo/many/%d", i), "")
 	}
 	ask(t, s, "PUT", "/v1/kv/foo/manz", "")
@@ -302,7 +302,7 @@ func TestKeysOfListings(t *testing.T) {
 	}
 }
 
-func TestPathIsTheKey(t *testing.T) {
+func TestKeyPath_IsDecodedWithoutCleaning(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for _, row := range []struct{ path, key string }{
@@ -330,7 +330,7 @@ func TestPathIsTheKey(t *testing.T) {
 	}
 }
 
-func TestBadRequestsSayWhy(t *testing.T) {
+func TestBadRequest_ExplainsTheCause(t *testing.T) {
 	long := strings.Repeat("k", command.MaxKey+1)
 	for _, row := range []struct{ method, target, text string }{
 		{"GET", "/v1/kv/", "Missing key name"},
@@ -417,7 +417,7 @@ func TestBadRequestsSayWhy(t *testing.T) {
 	}
 }
 
-func TestScopeIsOneDatacenterAndOneNamespace(t *testing.T) {
+func TestScope_AcceptsOnlyOwnDatacenterAndDefaultNamespace(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n, func(c *Config) { c.Datacenter = "berlin" })
 	n.records["a"] = command.Record{Key: "a", Value: []byte("v")}
@@ -436,9 +436,9 @@ func TestScopeIsOneDatacenterAndOneNamespace(t *testing.T) {
 	}
 }
 
-// TestNoPathAnswersForAnotherDatacenterOrNamespace goes through the route table, so
-// that no path can be added that takes another cluster's data for its own.
-func TestNoPathAnswersForAnotherDatacenterOrNamespace(t *testing.T) {
+// The test iterates over the route table, so that no new route can serve a request that was meant
+// for another datacenter or namespace.
+func TestRoutes_RejectOtherDatacentersAndNamespaces(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	checked := 0
@@ -460,7 +460,7 @@ func TestNoPathAnswersForAnotherDatacenterOrNamespace(t *testing.T) {
 	}
 }
 
-func TestPutSaysWhatWasAskedAndWhatBecameOfIt(t *testing.T) {
+func TestPutKey_ProposesCommandAndReportsOutcome(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	w := ask(t, s, "PUT", "/v1/kv/a?flags=3304740253564472344", "hello", "Content-Type", "application/x-www-form-urlencoded")
@@ -497,7 +497,7 @@ func TestPutSaysWhatWasAskedAndWhatBecameOfIt(t *testing.T) {
 	}
 }
 
-func TestDeleteSaysWhatBecameOfIt(t *testing.T) {
+func TestDeleteKey_ReportsOutcome(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	ask(t, s, "PUT", "/v1/kv/a", "1")
@@ -518,7 +518,7 @@ func TestDeleteSaysWhatBecameOfIt(t *testing.T) {
 	}
 }
 
-func TestRawIsExactAndHarmless(t *testing.T) {
+func TestGetKey_RawReturnsExactBytesWithSafeHeaders(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	value := make([]byte, 100_000)
@@ -535,8 +535,7 @@ func TestRawIsExactAndHarmless(t *testing.T) {
 	}
 }
 
-// firstRead is a body that is declared and does not come. It keeps how much room
-// there was for it.
+// firstRead is a body that never delivers data. It records the size of the buffer passed to Read.
 type firstRead int
 
 func (r *firstRead) Read(b []byte) (int, error) {
@@ -544,7 +543,7 @@ func (r *firstRead) Read(b []byte) (int, error) {
 	return 0, io.ErrUnexpectedEOF
 }
 
-func TestADeclaredLengthTakesNoMemoryBeforeItsBytesCome(t *testing.T) {
+func TestReadBody_DoesNotAllocateDeclaredLength(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	for _, path := range []string{"/v1/kv/a", "/v1/txn"} {
 		var room firstRead
@@ -559,7 +558,7 @@ func TestADeclaredLengthTakesNoMemoryBeforeItsBytesCome(t *testing.T) {
 	}
 }
 
-func TestValueLimit(t *testing.T) {
+func TestPutKey_EnforcesValueLimit(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	exact := strings.Repeat("v", command.DefaultMaxValue)
@@ -583,14 +582,14 @@ func TestValueLimit(t *testing.T) {
 	}
 }
 
-// unsized hides how long a body is, so that it travels in chunks.
+// unsizedReader hides the length of a body, so that the body is sent with chunked encoding.
 type unsizedReader struct{ *strings.Reader }
 
 func (unsizedReader) Len() {}
 
 func unsized(s string) unsizedReader { return unsizedReader{strings.NewReader(s)} }
 
-func TestEntriesOfAllSizesAreWhole(t *testing.T) {
+func TestGetKey_EncodesValuesOfAllSizes(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for size := range 300 {
@@ -613,7 +612,7 @@ func TestExplain_PutsTheCauseOfNoLeaderIntoTheHint(t *testing.T) {
 	}
 }
 
-func TestErrorsHaveTheirStatusAndText(t *testing.T) {
+func TestErrors_MapToStatusAndText(t *testing.T) {
 	for _, row := range []struct {
 		err    error
 		status int
@@ -664,11 +663,11 @@ func TestErrorsHaveTheirStatusAndText(t *testing.T) {
 	}
 }
 
-func TestMissingKeyStaysEmptyForThoseWhoAcceptJSON(t *testing.T) {
+func TestGetKey_MissingKeyHasEmptyBodyForJSONClients(t *testing.T) {
 	want(t, ask(t, newTestServer(t, newFakeNode()), "GET", "/v1/kv/a", nil, "Accept", "application/json"), 404, "")
 }
 
-func TestMethods(t *testing.T) {
+func TestRouter_HandlesUnknownMethodsAndPaths(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	n.records["a"] = command.Record{Key: "a", Value: []byte("v")}
@@ -695,7 +694,7 @@ func TestMethods(t *testing.T) {
 	}
 }
 
-func TestPanicOfAHandlerIsAnAnswer(t *testing.T) {
+func TestHandlerPanic_Returns500(t *testing.T) {
 	n := newFakeNode()
 	n.propose = func(context.Context, command.Command) (command.Result, error) { panic("boom") }
 	s := newTestServer(t, n)
@@ -704,9 +703,9 @@ func TestPanicOfAHandlerIsAnAnswer(t *testing.T) {
 	want(t, ask(t, s, "PUT", "/v1/kv/a", "v"), 200, "true")
 }
 
-// A name means one key, whichever way it arrives: leading slashes are dropped. A key of the
-// first release that has some is reached by its name while it is there.
-func TestANameMeansOneKey(t *testing.T) {
+// Leading slashes are dropped on every route. A key with a leading slash that the first release
+// created remains reachable by its exact name while it exists.
+func TestKeyOf_DropsLeadingSlashesExceptForLegacyKeys(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	value := strings.NewReader

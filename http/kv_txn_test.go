@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// txnReply is what clients decode.
+// txnReply is the response to a transaction as clients decode it.
 type txnReply struct {
 	Results []struct{ KV entry }
 	Errors  []struct {
@@ -37,15 +37,15 @@ func decodeTxnReply(t testing.TB, body []byte) (r txnReply) {
 	return r
 }
 
-// decides makes the fake answer every write with a result.
-func decides(res command.Result) func(context.Context, command.Command) (command.Result, error) {
+// alwaysResult returns a propose hook that gives every write the result res.
+func alwaysResult(res command.Result) func(context.Context, command.Command) (command.Result, error) {
 	return func(context.Context, command.Command) (command.Result, error) { return res, nil }
 }
 
-func TestATransactionIsProposedAsTheClientSentIt(t *testing.T) {
+func TestTxn_ProposesOperationsAsSent(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
-	n.propose = decides(command.Result{OK: true, Revision: 12, Txn: &command.TxnResult{Records: []command.Record{
+	n.propose = alwaysResult(command.Result{OK: true, Revision: 12, Txn: &command.TxnResult{Records: []command.Record{
 		{Key: "a", Flags: math.MaxUint64, CreateRevision: 12, ModifyRevision: 12},
 		{Key: "l", LockIndex: 3, Session: "s1", CreateRevision: 4, ModifyRevision: 12},
 		{Key: "a", Value: []byte("1"), CreateRevision: 12, ModifyRevision: 12},
@@ -75,9 +75,9 @@ func TestATransactionIsProposedAsTheClientSentIt(t *testing.T) {
 	}
 }
 
-func TestAFailedTransactionNamesEachOperationByItsPlaceInTheRequest(t *testing.T) {
+func TestTxn_ReportsErrorsByRequestIndex(t *testing.T) {
 	n := newFakeNode()
-	n.propose = decides(command.Result{Revision: 7, Txn: &command.TxnResult{Errors: []command.TxnError{
+	n.propose = alwaysResult(command.Result{Revision: 7, Txn: &command.TxnResult{Errors: []command.TxnError{
 		{Op: 0, What: `failed to set key "a", index is stale`}, {Op: 2, What: "second"},
 	}}})
 	w := ask(t, newTestServer(t, n), "PUT", "/v1/txn", `[{},{"KV":{"Verb":"cas","Key":"a","Index":1}},{},{"KV":{"Verb":"set","Key":"b"}},{"KV":{"Verb":"get","Key":"c"}}]`)
@@ -85,7 +85,7 @@ func TestAFailedTransactionNamesEachOperationByItsPlaceInTheRequest(t *testing.T
 	wantHeaders(t, w, "X-Consul-Index", "7", "Content-Type", "application/json")
 }
 
-func TestWhatAnOperationCannotBeIsToldBeforeAnythingRuns(t *testing.T) {
+func TestTxn_RejectsInvalidOperationsBeforeProposing(t *testing.T) {
 	n := newFakeNode()
 	w := ask(t, newTestServer(t, n), "PUT", "/v1/txn", `[
 		{"KV":{"Verb":"set","Key":"a"}},
@@ -106,7 +106,7 @@ func TestWhatAnOperationCannotBeIsToldBeforeAnythingRuns(t *testing.T) {
 	}
 }
 
-func TestATransactionThatOnlyReadsNeverTouchesTheLog(t *testing.T) {
+func TestTxn_ReadOnlyProposesNothing(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for _, key := range []string{"t/1", "t/2", "x"} { // revisions 1 to 3
@@ -158,8 +158,8 @@ func TestATransactionThatOnlyReadsNeverTouchesTheLog(t *testing.T) {
 	}
 }
 
-// A few short operations can ask for everything, many times over.
-func TestTransactionsReadWithinABound(t *testing.T) {
+// A small request can read the whole store many times over, so the result needs a limit.
+func TestTxn_LimitsResultSize(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n, func(c *Config) { c.MaxReply = 1 << 20 })
 	for i := range 8 {
@@ -175,7 +175,7 @@ func TestTransactionsReadWithinABound(t *testing.T) {
 	}
 }
 
-func TestTransactionsHaveLimits(t *testing.T) {
+func TestTxn_EnforcesRequestLimits(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	many := func(count int) string {
@@ -199,11 +199,11 @@ func TestTransactionsHaveLimits(t *testing.T) {
 	if len(n.proposed) > 0 {
 		t.Errorf("proposed %+v", n.proposed)
 	}
-	n.propose = decides(command.Result{OK: true, Revision: 1, Txn: &command.TxnResult{}})
+	n.propose = alwaysResult(command.Result{OK: true, Revision: 1, Txn: &command.TxnResult{}})
 	want(t, ask(t, small, "PUT", "/v1/txn", set(10)), 200, `{"Results":[],"Errors":null}`)
 }
 
-func TestBadTransactionsProposeNothing(t *testing.T) {
+func TestTxn_MalformedBodyProposesNothing(t *testing.T) {
 	op := func(fields string) string { return `[{"KV":{"Verb":"set","Key":"a",` + fields + `}}]` }
 	for body, text := range map[string]string{
 		"":                                 "Failed to parse body: ",
@@ -242,13 +242,13 @@ func TestBadTransactionsProposeNothing(t *testing.T) {
 	}
 }
 
-func TestEveryByteInAKeyOfATransactionIsKeptOrRefused(t *testing.T) {
+func TestTxn_PreservesOrRejectsEveryKeyByte(t *testing.T) {
 	for c := range 256 {
 		raw := string([]byte{byte(c)})
 		escaped := fmt.Sprintf(`\u%04x`, c)
 		for _, row := range []struct{ written, meant string }{{raw, raw}, {escaped, string(rune(c))}} {
 			n := newFakeNode()
-			n.propose = decides(command.Result{OK: true, Revision: 1, Txn: &command.TxnResult{}})
+			n.propose = alwaysResult(command.Result{OK: true, Revision: 1, Txn: &command.TxnResult{}})
 			w := ask(t, newTestServer(t, n), "PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"k`+row.written+`k"}}]`)
 			switch {
 			case w.Code == 400 && len(n.proposed) == 0:
@@ -275,7 +275,7 @@ func FuzzTransactionBody(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		n := newFakeNode()
-		n.propose = decides(command.Result{OK: true, Revision: 1, Txn: &command.TxnResult{}})
+		n.propose = alwaysResult(command.Result{OK: true, Revision: 1, Txn: &command.TxnResult{}})
 		w := ask(t, newTestServer(t, n), "PUT", "/v1/txn", string(body))
 		switch w.Code {
 		case 200, 409:
@@ -300,10 +300,10 @@ func FuzzTransactionBody(f *testing.F) {
 	})
 }
 
-// The answer of a transaction may take many pages; whichever operation a page ends in, each
-// gives its records once, and of the state in which the transaction was judged.
-func TestALongAnswerOfATransactionIsOneState(t *testing.T) {
-	n := folder()
+// Wherever a page ends, each operation returns its records exactly once, from the revision at which
+// the transaction was checked.
+func TestTxn_ServesAllPagesFromOneRevision(t *testing.T) {
+	n := nodeWithManyKeys()
 	s := newTestServer(t, n)
 	var pages int
 	n.read = func(_ context.Context, o command.ReadOptions) error {
@@ -317,7 +317,7 @@ func TestALongAnswerOfATransactionIsOneState(t *testing.T) {
 	const ops = `{"KV":{"Verb":"get","Key":"t/0005/x"}},{"KV":{"Verb":"get-tree","Key":"t/0"}},{"KV":{"Verb":"get-tree","Key":"none"}},{"KV":{"Verb":"get-tree","Key":"t/29"}},{"KV":{"Verb":"get","Key":"t/0005/x"}}`
 	w := ask(t, s, "PUT", "/v1/txn", "["+ops+"]")
 	var want []string
-	all := slices.Sorted(maps.Keys(folder().records))
+	all := slices.Sorted(maps.Keys(nodeWithManyKeys().records))
 	want = append(append(append(append(want, all[5]), all[:1000]...), all[2900:]...), all[5])
 	var got []string
 	for _, r := range decodeTxnReply(t, w.Body.Bytes()).Results {
@@ -327,19 +327,19 @@ func TestALongAnswerOfATransactionIsOneState(t *testing.T) {
 		t.Errorf("%d records in %d pages, want %d", len(got), pages, len(want))
 	}
 
-	// What a transaction has read beside its writes is sent in pages as well.
+	// The result of a transaction with writes is also sent in pages.
 	res := &command.TxnResult{}
 	for _, key := range all {
 		res.Records = append(res.Records, command.Record{Key: key, Value: make([]byte, 500)})
 	}
-	n.propose = decides(command.Result{OK: true, Txn: res})
+	n.propose = alwaysResult(command.Result{OK: true, Txn: res})
 	w = ask(t, s, "PUT", "/v1/txn?pretty", `[{"KV":{"Verb":"get-tree","Key":"t/"}},{"KV":{"Verb":"set","Key":"k"}}]`)
 	if got := decodeTxnReply(t, w.Body.Bytes()).Results; len(got) != len(all) || got[2999].KV.Key != all[2999] {
 		t.Errorf("%d records, want %d", len(got), len(all))
 	}
 }
 
-// stuck is a client that takes nothing of its answer until it is freed.
+// stuck simulates a client that reads none of its response until freed is closed.
 type stuck struct {
 	nethttp.ResponseWriter
 	reached, freed chan struct{}
@@ -354,11 +354,11 @@ func (s stuck) Write(b []byte) (int, error) {
 	return s.ResponseWriter.Write(b)
 }
 
-// Large answers are held until they are taken, and memory for that is bounded: but clients that
-// take theirs slowly keep nobody out before it is full.
-func TestClientsThatTakeLargeAnswersSlowlyKeepNobodyOut(t *testing.T) {
-	n := folder()
-	n.propose = decides(command.Result{OK: true, Txn: &command.TxnResult{Records: []command.Record{{Key: "k"}}}})
+// Large results stay in limited memory until their clients read them. Slow clients must not block
+// other transactions while that memory is not full.
+func TestTxn_SlowReadersDoNotBlockOthers(t *testing.T) {
+	n := nodeWithManyKeys()
+	n.propose = alwaysResult(command.Result{OK: true, Txn: &command.TxnResult{Records: []command.Record{{Key: "k"}}}})
 	s := newTestServer(t, n, func(c *Config) { c.WriteTimeout = time.Second })
 	const body = `[{"KV":{"Verb":"set","Key":"k","Value":""}},{"KV":{"Verb":"get-tree","Key":"t/"}}]`
 	freed := make(chan struct{})

@@ -24,7 +24,7 @@ func testHealth() command.Health {
 	}
 }
 
-func TestTheRaftConfigurationIsInTheFormOfConsul(t *testing.T) {
+func TestRaftConfiguration_UsesConsulFormat(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	n.health = testHealth()
@@ -34,12 +34,12 @@ func TestTheRaftConfigurationIsInTheFormOfConsul(t *testing.T) {
 			`{"ID":"n1-00","Node":"n1","Address":"10.0.0.1:8300","Leader":true,"ProtocolVersion":"3","Voter":true,"LastIndex":17},`+
 			`{"ID":"n2-00","Node":"n2","Address":"10.0.0.2:8300","Leader":false,"ProtocolVersion":"3","Voter":true,"LastIndex":0},`+
 			`{"ID":"s1-00","Node":"s1","Address":"10.0.0.3:8300","Leader":false,"ProtocolVersion":"3","Voter":false,"LastIndex":17}],"Index":7}`)
-	n.refuse = command.ErrNoLeader
+	n.operatorErr = command.ErrNoLeader
 	want(t, ask(t, s, "GET", "/v1/operator/raft/configuration", nil), 500, "No cluster leader")
 	want(t, ask(t, s, "GET", "/v1/operator/raft/configuration?stale", nil), 200, `{"Servers":[],"Index":0}`)
 }
 
-func TestAPeerIsRemovedByIDOrByAddressAndNotByBoth(t *testing.T) {
+func TestDeleteRaftPeer_TakesEitherIDOrAddress(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for _, q := range []string{"", "?id=", "?id=a&address=b"} {
@@ -52,11 +52,11 @@ func TestAPeerIsRemovedByIDOrByAddressAndNotByBoth(t *testing.T) {
 	if !slices.Equal(n.operated, []string{"remove n2-00|", "remove |10.0.0.2:8300"}) {
 		t.Errorf("%q", n.operated)
 	}
-	n.refuse = command.ErrNoTarget.With("id %q was not found in the Raft configuration", "x")
+	n.operatorErr = command.ErrNoTarget.With("id %q was not found in the Raft configuration", "x")
 	want(t, ask(t, s, "DELETE", "/v1/operator/raft/peer?id=x", nil), 500, `id "x" was not found in the Raft configuration`)
 }
 
-func TestLeadershipIsHandedToWhomTheOperatorNames(t *testing.T) {
+func TestTransferLeader_PassesTargetToNode(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "POST", "/v1/operator/raft/transfer-leader", nil), 200, `{"Success":true}`)
@@ -64,14 +64,14 @@ func TestLeadershipIsHandedToWhomTheOperatorNames(t *testing.T) {
 	if !slices.Equal(n.operated, []string{"transfer ", "transfer n2"}) {
 		t.Errorf("%q", n.operated)
 	}
-	n.refuse = command.ErrNoTarget.With("e1 is not a voter")
+	n.operatorErr = command.ErrNoTarget.With("e1 is not a voter")
 	want(t, ask(t, s, "POST", "/v1/operator/raft/transfer-leader?id=e1", nil), 500, "e1 is not a voter")
 	if w := ask(t, s, "GET", "/v1/operator/raft/transfer-leader", nil); w.Code != 405 {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }
 
-func TestASiteIsPromotedOnlyByTheConfirmationOfAPlan(t *testing.T) {
+func TestPromoteSite_RequiresConfirmedPlan(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	if w := ask(t, s, "POST", "/v1/operator/promote-site", nil); w.Code != 400 {
@@ -95,14 +95,14 @@ func TestASiteIsPromotedOnlyByTheConfirmationOfAPlan(t *testing.T) {
 		t.Errorf("%q", n.operated)
 	}
 	for _, err := range []*command.Error{command.ErrHomeReachable, command.ErrPlanChanged} {
-		n.refuse = err.With("because")
+		n.operatorErr = err.With("because")
 		if w := ask(t, s, "POST", "/v1/operator/promote-site?site=east&confirm=x", nil); w.Code != 409 || !strings.Contains(w.Body.String(), "because") {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
 	}
 }
 
-func TestAnUnhealthyClusterAnswers429WithTheSameBody(t *testing.T) {
+func TestAutopilotHealth_Returns429WithSameBodyWhenUnhealthy(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	n.health = testHealth()
@@ -123,7 +123,7 @@ func TestAnUnhealthyClusterAnswers429WithTheSameBody(t *testing.T) {
 	}
 }
 
-func TestTheStateOfAutopilotNamesLeaderAndVoters(t *testing.T) {
+func TestAutopilotState_NamesLeaderAndVoters(t *testing.T) {
 	n := newFakeNode()
 	n.health = testHealth()
 	var v struct {
@@ -144,7 +144,7 @@ func TestTheStateOfAutopilotNamesLeaderAndVoters(t *testing.T) {
 	}
 }
 
-func TestTheSettingOfAutopilotIsKeptAndGuarded(t *testing.T) {
+func TestAutopilotConfiguration_IsValidatedAndStored(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	const path = "/v1/operator/autopilot/configuration"
@@ -186,8 +186,8 @@ func TestTheSettingOfAutopilotIsKeptAndGuarded(t *testing.T) {
 	}
 }
 
-// Consul's own tools read the setting, change what they know, and write that back.
-func TestWhatOtherToolsDoNotKnowOfTheSettingStaysAsItIs(t *testing.T) {
+// Consul's tools read the configuration, change it, and write back only the fields that they know.
+func TestAutopilotConfiguration_KeepsOmittedExtensions(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	n.setting = []byte(`{"DeadServerTime":60000000000,"VoterCleanupTime":3600000000000,"MinQuorum":5}`)
@@ -202,7 +202,7 @@ func TestWhatOtherToolsDoNotKnowOfTheSettingStaysAsItIs(t *testing.T) {
 	}
 }
 
-func TestMembersAndDatacentersAreWhatAgentsShow(t *testing.T) {
+func TestMembersAndDatacenters_UseConsulFormat(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	n.sites = []command.Site{
@@ -218,7 +218,8 @@ func TestMembersAndDatacentersAreWhatAgentsShow(t *testing.T) {
 	want(t, ask(t, s, "GET", "/v1/catalog/datacenters", nil), 200, `["dc1"]`)
 }
 
-// Setting is that of the node, at revision 5, unless it was changed by name.
+// Setting returns a setting from n.settings if it is there. For other names outside of acl/, it
+// returns n.setting at revision 5.
 func (v fakeView) Setting(name string) ([]byte, uint64, error) {
 	if s, ok := v.n.settings[name]; ok || strings.HasPrefix(name, "acl/") {
 		return s.Value, s.ModifyRevision, nil

@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
-// readTogether asks for a target from many goroutines until done, and has check see each answer.
+// readTogether reads target from many goroutines until done returns true, and passes each response
+// to check.
 func readTogether(t *testing.T, c *multiplex.Conn, target string, done func() bool, check func(multiplex.Answer)) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -35,7 +36,7 @@ func readTogether(t *testing.T, c *multiplex.Conn, target string, done func() bo
 	}
 }
 
-func TestConsistentReadsThatArriveTogetherAskTheLeaderOnce(t *testing.T) {
+func TestReadBarrier_IsSharedByConcurrentReads(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "k", Value: []byte("v")})
 	var asked, answered atomic.Int64
@@ -45,7 +46,7 @@ func TestConsistentReadsThatArriveTogetherAskTheLeaderOnce(t *testing.T) {
 			t.Errorf("read with %+v", o)
 		}
 		if o.Confirmed {
-			return nil // whether that is so or not
+			return nil // the fake trusts the flag without verifying it
 		}
 		if asked.Add(1); leaderless.Load() {
 			return command.ErrNoLeader
@@ -60,7 +61,7 @@ func TestConsistentReadsThatArriveTogetherAskTheLeaderOnce(t *testing.T) {
 		}
 	})
 
-	// A barrier that fails confirms no read.
+	// A failed barrier must not confirm any read.
 	leaderless.Store(true)
 	s.barriers.slow.Store(false)
 	readTogether(t, c, "/v1/kv/k?consistent=", s.barriers.slow.Load, func(a multiplex.Answer) {
@@ -70,7 +71,7 @@ func TestConsistentReadsThatArriveTogetherAskTheLeaderOnce(t *testing.T) {
 	})
 }
 
-func TestReadsThatAreRefusedDoNotAskTheLeader(t *testing.T) {
+func TestReadBarrier_IsSkippedForRejectedClients(t *testing.T) {
 	n := newFakeNode()
 	n.read = func(context.Context, command.ReadOptions) error {
 		t.Error("the leader is asked")
@@ -92,16 +93,16 @@ func TestReadsThatAreRefusedDoNotAskTheLeader(t *testing.T) {
 	}
 }
 
-func TestAReadJoinsNoBarrierThatBeganBeforeItCame(t *testing.T) {
+func TestReadBarrier_CannotBeJoinedOnceStarted(t *testing.T) {
 	n := newFakeNode()
-	asked, goOn := make(chan struct{}, 3), make(chan struct{})
+	asked, proceed := make(chan struct{}, 3), make(chan struct{})
 	var confirmed atomic.Int64
 	n.read = func(_ context.Context, o command.ReadOptions) error {
 		if o.Confirmed {
 			confirmed.Add(1)
 		} else {
 			asked <- struct{}{}
-			<-goOn
+			<-proceed
 		}
 		return nil
 	}
@@ -117,16 +118,17 @@ func TestAReadJoinsNoBarrierThatBeganBeforeItCame(t *testing.T) {
 			t.Errorf("the leader is not asked for read %d", i)
 		}
 	}
-	close(goOn)
+	close(proceed)
 	for _, c := range clients {
 		c.want("")
 	}
-	if confirmed.Load() < 2 { // the first is alone
+	if confirmed.Load() < 2 { // the first read has no other to share a barrier with
 		t.Errorf("%d of three reads had a barrier", confirmed.Load())
 	}
 }
 
-// withoutLeader has the reads of a node wait until their context ends, or until elect is called. waiting counts them.
+// withoutLeader makes reads on n block until their context is done or elect is called. waiting
+// counts the blocked reads.
 func withoutLeader(t *testing.T, n *fakeNode) (waiting *atomic.Int64, elect func()) {
 	waiting = new(atomic.Int64)
 	elected, elect := context.WithCancel(t.Context())
@@ -145,14 +147,14 @@ func withoutLeader(t *testing.T, n *fakeNode) (waiting *atomic.Int64, elect func
 
 const getConsistent = "GET /v1/kv/none?consistent HTTP/1.1\r\nHost: h\r\n\r\n"
 
-// busy is a server whose reads find others to share a barrier with.
+// busy returns a server that appears to have another request in flight, so that reads use barriers.
 func busy(t *testing.T, n *fakeNode) *Server {
 	s := newTestServer(t, n, func(c *Config) { c.Linger = 0 })
 	s.metrics.inFlight.Add(1)
 	return s
 }
 
-func TestReadsAtABarrierAreInFlight(t *testing.T) {
+func TestReadBarrier_CountsWaitingReadsAsInFlight(t *testing.T) {
 	n := newFakeNode()
 	waiting, elect := withoutLeader(t, n)
 	s := busy(t, n)
@@ -168,7 +170,7 @@ func TestReadsAtABarrierAreInFlight(t *testing.T) {
 	until(t, "no read is counted", func() bool { return s.metrics.inFlight.Load() == 1 })
 }
 
-func TestWithoutALeaderReadsAreRefusedAndCancelledAsEver(t *testing.T) {
+func TestReadBarrier_AllowsRejectionAndCancelWithoutLeader(t *testing.T) {
 	n := newFakeNode()
 	waiting, _ := withoutLeader(t, n)
 	s := busy(t, n)
@@ -186,7 +188,7 @@ func TestWithoutALeaderReadsAreRefusedAndCancelledAsEver(t *testing.T) {
 	until(t, "the read ends with its client", func() bool { return waiting.Load() == 0 && s.metrics.inFlight.Load() == 1 })
 }
 
-func TestReadsOfABatchCanBeCancelledWhileOthersWait(t *testing.T) {
+func TestReadBarrier_BatchedReadsCancelIndependently(t *testing.T) {
 	n := newFakeNode()
 	var leaderless atomic.Bool
 	waiting, elect := withoutLeader(t, n)
@@ -224,8 +226,9 @@ func TestReadsOfABatchCanBeCancelledWhileOthersWait(t *testing.T) {
 	all.Wait()
 }
 
-// Where the leader is far, a read must not wait for a barrier in vain before it asks.
-func TestBarriersPauseWhileTheLeaderIsSlowToAnswer(t *testing.T) {
+// If the leader is far away, reads must not each wait for a barrier to time out before they contact
+// it.
+func TestReadBarrier_IsOffWhileLeaderIsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode()
 		var roundTrip time.Duration
@@ -248,7 +251,7 @@ func TestBarriersPauseWhileTheLeaderIsSlowToAnswer(t *testing.T) {
 		}{{near, near, true}, {far, barrierTimeout + far, true}, {far, far, false}, {far, far, false}, {near, near, false}, {near, near, true}} {
 			roundTrip = step.roundTrip
 			began, r := time.Now(), httptest.NewRequest("GET", "/v1/kv/none?consistent", nil)
-			w := &behindBarrier{ResponseRecorder: httptest.NewRecorder(), barrier: s.joinBarrier(r, nethttp.StatusOK)}
+			w := &barrierRecorder{ResponseRecorder: httptest.NewRecorder(), barrier: s.joinBarrier(r, nethttp.StatusOK)}
 			s.keyResponders[r.Method](w, r)
 			if took := time.Since(began); took != step.takes || (w.barrier != nil) != step.barrier || w.Code != nethttp.StatusNotFound {
 				t.Errorf("read %d: status %d after %v, barrier %+v; want %+v", i, w.Code, took, w.barrier, step)
@@ -257,18 +260,18 @@ func TestBarriersPauseWhileTheLeaderIsSlowToAnswer(t *testing.T) {
 	})
 }
 
-// behindBarrier records the reply to a request that may have waited for a barrier.
-type behindBarrier struct {
+// barrierRecorder records the response to a request that may have waited for a barrier.
+type barrierRecorder struct {
 	*httptest.ResponseRecorder
 	barrier any
 }
 
-func (w *behindBarrier) Prepared() any   { return w.barrier }
-func (w *behindBarrier) Status() int     { return w.Code }
-func (w *behindBarrier) Written() bool   { return w.Body.Len() > 0 }
-func (w *behindBarrier) WriteHeaderNow() {}
+func (w *barrierRecorder) Prepared() any   { return w.barrier }
+func (w *barrierRecorder) Status() int     { return w.Code }
+func (w *barrierRecorder) Written() bool   { return w.Body.Len() > 0 }
+func (w *barrierRecorder) WriteHeaderNow() {}
 
-func TestAPanicAtABarrierFailsRequestsAndNotTheProcess(t *testing.T) {
+func TestReadBarrier_RecoversFromPanic(t *testing.T) {
 	n := newFakeNode()
 	n.read = func(context.Context, command.ReadOptions) error { panic("a bug") }
 	s := busy(t, n)

@@ -17,7 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// stalledServer returns a server whose writes wait until commit is closed, and the number that wait.
+// stalledServer returns a server whose writes block until commit is closed. waiting counts the
+// writes that were proposed.
 func stalledServer(t *testing.T, change ...func(*Config)) (s *Server, commit chan struct{}, waiting *atomic.Int64) {
 	n, commit, waiting := newFakeNode(), make(chan struct{}), new(atomic.Int64)
 	n.propose = func(context.Context, command.Command) (command.Result, error) {
@@ -39,7 +40,7 @@ type frameBody struct {
 
 func (b frameBody) Take() []byte { return b.value }
 
-// sendAll serves n requests at once, and returns when all are blocked or answered.
+// sendAll serves n requests concurrently, and returns when each has either blocked or finished.
 func sendAll(s *Server, n int, request func() *nethttp.Request) (responses chan *httptest.ResponseRecorder) {
 	responses = make(chan *httptest.ResponseRecorder, n)
 	for range n {
@@ -159,7 +160,7 @@ func TestAdmission_StalledUploadsDoNotHoldUpOrdinaryWrites(t *testing.T) {
 	})
 }
 
-// hangsUp is a body whose client is found to be gone at its end.
+// hangsUp is a body that simulates a client disconnect just after its last byte.
 type hangsUp struct {
 	*strings.Reader
 	cancel context.CancelFunc

@@ -7,9 +7,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// TestBodiesAreRefusedInTheClientsWords: what is wrong is told by the names that the
-// client sent, never by those of our types.
-func TestBodiesAreRefusedInTheClientsWords(t *testing.T) {
+// Errors must use the JSON field names that the client sent, never the names of Go types.
+func TestDecode_ErrorsUseJSONTerms(t *testing.T) {
 	const txn, session, autopilot = "/v1/txn", "/v1/session/create", "/v1/operator/autopilot/configuration"
 	op := func(field string) string { return `[{"KV":{"Verb":"set","Key":"a",` + field + `}}]` }
 	for _, row := range []struct{ path, body, text string }{
@@ -45,9 +44,8 @@ func TestBodiesAreRefusedInTheClientsWords(t *testing.T) {
 	}
 }
 
-// TestTextIsWrittenAsItWasSentOrNotAtAll: a decoder that mends what is not Unicode
-// would write another key.
-func TestTextIsWrittenAsItWasSentOrNotAtAll(t *testing.T) {
+// If the decoder replaced invalid Unicode, the request would write a different key.
+func TestDecode_PreservesOrRejectsText(t *testing.T) {
 	for _, row := range []struct{ sent, meant string }{
 		{"\xff", ""}, {"\xed\xa0\x80", ""},
 		{`\ud83d`, ""}, {`\udE00`, ""}, {`\ud83d\ud83d`, ""}, {`\ude00\ud83d`, ""}, {`\ud83dx\ude00`, ""}, {`\ud83d\n`, ""}, {`\ud83d\\ude00`, ""},
@@ -60,7 +58,7 @@ func TestTextIsWrittenAsItWasSentOrNotAtAll(t *testing.T) {
 		} {
 			n := newFakeNode()
 			if path == "/v1/txn" {
-				n.propose = decides(command.Result{OK: true, Txn: &command.TxnResult{}})
+				n.propose = alwaysResult(command.Result{OK: true, Txn: &command.TxnResult{}})
 			}
 			w := ask(t, newTestServer(t, n), "PUT", path, strings.Replace(body, "TEXT", row.sent, 1))
 			if row.meant == "" {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestBodiesAsWindowsSavesThem(t *testing.T) {
+func TestDecode_AcceptsBOMAndRejectsUTF16(t *testing.T) {
 	s := newGuarded(t)
 	for path, body := range map[string]string{
 		"txn": `[{"KV": {"Verb": "get-tree", "Key": "a"}}]`, "bulk/": `[{"key": "a"}]`, "session/create": `{}`, "acl/token": `{}`,

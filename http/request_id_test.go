@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestTheLogHasTheRequestIDOfTheAnswer(t *testing.T) {
+func TestRequestID_MatchesInResponseAndLog(t *testing.T) {
 	var log bytes.Buffer
 	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Log = hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Trace}) })
 	for given, taken := range map[string]bool{"deploy-17": true, "": false, "two words": false, "\x1b[2J": false, strings.Repeat("x", maxRequestID+1): false} {
@@ -20,7 +20,7 @@ func TestTheLogHasTheRequestIDOfTheAnswer(t *testing.T) {
 	}
 }
 
-func TestOnlyARequestForAKeyThatSucceedsGoesWithoutAnID(t *testing.T) {
+func TestRequestID_IsOmittedOnlyForSuccessfulKeyRequests(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	for target, has := range map[string]bool{"/v1/kv/a": false, "/v1/kv/a?cas=x": true, "/v1/session/create": true} {
 		if id := ask(t, s, "PUT", target, "{}").Result().Header.Get(headerRequestID); (id != "") != has {

@@ -23,8 +23,9 @@ const (
 	undoOptions  = waitingWrite + "index at rev change author first_rev last_rev since until "
 )
 
-// promisesOfRoutes declares, for every API route, which of the options that promise something it accepts. The route must
-// reject all others. It must also read those that it accepts, except the ones marked with ~, which need no action there.
+// promisesOfRoutes lists, for every route, the options that it accepts among those that promise a
+// behavior. The route must reject all others. It must also read each listed option, except those
+// marked with ~, which need no action on that route.
 var promisesOfRoutes = map[string]string{
 	"GET /v1/kv/*key":    blockingRead + "rev limit ~after ~If-Match",
 	"PUT /v1/kv/*key":    waitingWrite + "cas flags acquire release If-Match If-None-Match Idempotency-Key",
@@ -134,7 +135,8 @@ var promisesOfRoutes = map[string]string{
 	"GET /ui/*file":               "not checked",
 }
 
-// stubBackups is enough for a request to reach the point where its options are read.
+// stubBackups implements just enough of Backups for a request to reach the code that reads its
+// options.
 type stubBackups struct {
 	Backups
 	awaited *uint64
@@ -251,7 +253,7 @@ func askWithOption(t *testing.T, rt route, option string) *httptest.ResponseReco
 		query, headers = "", append(headers, option, "\x7f")
 	case option == "consistent":
 		query += "&stale"
-	case option == "index" || option == "min_index": // for which empty means none
+	case option == "index" || option == "min_index": // an empty value would count as absent
 		query += "x"
 	case option == "until" && rt.params.has(paramUntil):
 		query += "&first_rev=1"

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestEveryErrorHasARow reads the errors that package command declares, so
-// that none can be added without a status.
-func TestEveryErrorHasARow(t *testing.T) {
+// The test parses the errors that package command declares, so that none can be added without a
+// status.
+func TestErrorTable_CoversEveryError(t *testing.T) {
 	f, err := parser.ParseFile(token.NewFileSet(), "../command/errors.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ func prefixes(list ...string) (p []netip.Prefix) {
 	return p
 }
 
-// from is a connection that comes from an address.
+// from is a connection with a given remote address.
 type from struct {
 	net.Conn
 	address string
@@ -29,7 +29,7 @@ func (f from) RemoteAddr() net.Addr {
 }
 func (f from) Close() error { return nil }
 
-func TestConnectionsAreBoundInAllAndPerAddress(t *testing.T) {
+func TestAccess_LimitsConnectionsInTotalAndPerAddress(t *testing.T) {
 	access := &Access{Allow: prefixes("10.0.0.0/8", "fd00::/8"), Connections: 5, PerAddress: 3}
 	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Access = func() *Access { return access } })
 	var open []net.Conn
@@ -52,7 +52,7 @@ func TestConnectionsAreBoundInAllAndPerAddress(t *testing.T) {
 	admit("10.0.0.2:1", "")
 	admit("[fd00::1]:1", "")
 	admit("10.0.0.3:1", "--max-connections allows no more")
-	for range 10 { // an operator on the host always gets in
+	for range 10 { // local clients are exempt from the limits
 		admit("127.0.0.1:1", "")
 		admit("[::1]:1", "")
 	}
@@ -63,9 +63,9 @@ func TestConnectionsAreBoundInAllAndPerAddress(t *testing.T) {
 	for range 3 {
 		admit("10.0.0.3:1", "")
 	}
-	access = &Access{} // as when the ranges are changed
+	access = &Access{} // simulates a configuration reload
 	admit("192.0.2.1:1", "")
-	// A range that is closed ends what is open, but not on the node's own host.
+	// Removing a range closes its open connections, but not those from the node's own host.
 	host := netip.MustParseAddr("192.0.2.9")
 	access = &Access{Allow: prefixes("10.0.0.0/8"), Host: []netip.Addr{host}}
 	admit("192.0.2.9:1", "")
@@ -76,7 +76,7 @@ func TestConnectionsAreBoundInAllAndPerAddress(t *testing.T) {
 	}
 }
 
-func TestTheRateOfAnAddressIsBound(t *testing.T) {
+func TestAccess_LimitsRatePerAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		access := &Access{Rate: 10, Proxies: prefixes("10.0.0.0/24")}
 		s := newTestServer(t, newFakeNode(), func(c *Config) { c.Access = func() *Access { return access } })
@@ -106,11 +106,11 @@ func TestTheRateOfAnAddressIsBound(t *testing.T) {
 			ok                int
 		}{
 			{"192.0.2.1:1", "", 10},
-			{"192.0.2.1:2", "192.0.2.9", 0}, // who is no proxy is not believed
-			{"10.0.0.1:1", "192.0.2.2", 10}, // each client of a proxy has its own
+			{"192.0.2.1:2", "192.0.2.9", 0}, // the header is ignored unless a trusted proxy sends it
+			{"10.0.0.1:1", "192.0.2.2", 10}, // each client of a proxy has its own limit
 			{"10.0.0.1:1", "192.0.2.3", 10},
-			{"10.0.0.2:1", "8.8.8.8, 192.0.2.3", 0},   // what the client itself has put in front does not count
-			{"10.0.0.2:1", "192.0.2.4, 10.0.0.1", 10}, // over two proxies
+			{"10.0.0.2:1", "8.8.8.8, 192.0.2.3", 0},   // an address that the client has prepended is ignored
+			{"10.0.0.2:1", "192.0.2.4, 10.0.0.1", 10}, // through two proxies
 			{"127.0.0.1:1", "", 50},
 		} {
 			if ok := count(c.remote, c.forwarded); ok != c.ok {
@@ -124,15 +124,16 @@ func TestTheRateOfAnAddressIsBound(t *testing.T) {
 	})
 }
 
-// A browser runs pages of anybody on its user's machine, and one that writes here says whose page it is.
-func TestPagesOfOthersDoNotWrite(t *testing.T) {
+// Any web page can make a browser send a write, but the browser names the page in the Origin
+// header.
+func TestAccess_RejectsCrossOriginWrites(t *testing.T) {
 	access := &Access{Names: []string{"kv.example.org"}}
 	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Access = func() *Access { return access } })
 	for _, c := range []struct {
 		host, origin string
 		code         int
 	}{
-		{"127.0.0.1:8500", "", 200}, // no browser
+		{"127.0.0.1:8500", "", 200}, // not a browser
 		{"evil.example:8500", "", 200},
 		{"127.0.0.1:8500", "http://127.0.0.1:8500", 200},
 		{"[::1]:8500", "http://[::1]:8500", 200},
@@ -142,7 +143,7 @@ func TestPagesOfOthersDoNotWrite(t *testing.T) {
 		{"127.0.0.1:8500", "http://evil.example", 403},
 		{"127.0.0.1:8500", "http://127.0.0.1:3000", 403},
 		{"127.0.0.1:8500", "null", 403},
-		{"evil.example:8500", "http://evil.example:8500", 403}, // a name that leads here
+		{"evil.example:8500", "http://evil.example:8500", 403}, // DNS rebinding
 	} {
 		for _, method := range []string{"PUT", "DELETE", "GET"} {
 			r := httptest.NewRequest(method, "/v1/kv/a?raw", strings.NewReader("v"))
@@ -160,8 +161,9 @@ func TestPagesOfOthersDoNotWrite(t *testing.T) {
 	}
 }
 
-// A node or a client with TLS that comes to this port learns so at once, and not by a time limit.
-func TestWhoSpeaksNoHTTPIsToldWhosePortThisIs(t *testing.T) {
+// Another node or a TLS client that connects to this port gets an error at once, instead of a
+// timeout.
+func TestServer_ExplainsWrongProtocol(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -175,7 +177,7 @@ func TestWhoSpeaksNoHTTPIsToldWhosePortThisIs(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		c.SetDeadline(time.Now().Add(5 * time.Second)) // much less than the server waits for a head
+		c.SetDeadline(time.Now().Add(5 * time.Second)) // well below ReadHeaderTimeout
 		c.Write([]byte(first))
 		answer, err := io.ReadAll(c)
 		if err != nil || !strings.HasPrefix(string(answer), "HTTP/1.1 400") || !strings.Contains(string(answer), "--raft") {
@@ -184,8 +186,8 @@ func TestWhoSpeaksNoHTTPIsToldWhosePortThisIs(t *testing.T) {
 	}
 }
 
-// A proxy on the node's own host, or in an allowed range, lends its clients none of its rights.
-func TestAProxysClientIsNeverTakenForTheProxy(t *testing.T) {
+// A client does not inherit the access of a proxy that is local or in an allowed range.
+func TestAccess_ChecksClientAddressBehindProxy(t *testing.T) {
 	access := &Access{Allow: prefixes("10.0.0.0/8", "fd00::/8"), Proxies: prefixes("127.0.0.1/32", "10.0.0.1/32")}
 	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Access = func() *Access { return access } })
 	for forwarded, status := range map[string]int{
@@ -203,8 +205,9 @@ func TestAProxysClientIsNeverTakenForTheProxy(t *testing.T) {
 	}
 }
 
-// The connection of such a client is the proxy's, which stays welcome.
-func TestAStreamThroughAProxyEndsWhenItsClientIsLeftOut(t *testing.T) {
+// The connection belongs to the proxy, which remains allowed, so the stream itself must check the
+// client's address.
+func TestAccess_EndsProxiedStreamWhenClientIsDisallowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := liveNode(t)
 		access := &Access{Proxies: prefixes("192.0.2.1/32")}

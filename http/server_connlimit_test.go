@@ -14,14 +14,14 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/connlimit"
 )
 
-// Clients are refused, with a reason, before the last descriptors are gone; who is connected
-// stays, and who comes when there are some again is served.
-func TestClientsAreRefusedBeforeTheLastDescriptors(t *testing.T) {
+// New connections are rejected with a reason before the file descriptors run out. Existing
+// connections keep working, and new ones are accepted again once descriptors are free.
+func TestServer_RejectsClientsBeforeDescriptorsRunOut(t *testing.T) {
 	s := New(Config{}, newFakeNode())
 	var limit atomic.Uint64
 	limit.Store(math.MaxUint64)
 	s.limiter.Limit = limit.Load
-	spare, err := os.Open(os.DevNull) // the lowest free descriptor: what comes later has a higher one
+	spare, err := os.Open(os.DevNull) // takes the lowest free descriptor, so later ones are higher
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,8 +22,8 @@ import (
 	"github.com/holdfast-db/holdfast/http/fastconn"
 )
 
-// script is a connection whose client sends all it has to say, piece by piece, and then
-// no more.
+// script is a fake connection that delivers fixed input in pieces, followed by EOF, and records the
+// output.
 type script struct {
 	mu     sync.Mutex
 	input  []byte
@@ -63,19 +63,19 @@ func (c *script) SetDeadline(time.Time) error      { return nil }
 func (c *script) SetReadDeadline(time.Time) error  { return nil }
 func (c *script) SetWriteDeadline(time.Time) error { return nil }
 
-var drawnIDs = regexp.MustCompile(`X-Request-Id: [A-Z2-7]{26}`)
+var generatedIDs = regexp.MustCompile(`X-Request-Id: [A-Z2-7]{26}`)
 
 var dates = regexp.MustCompile(`\r\nDate: [A-Z][a-z]{2}, \d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d GMT\r\n`)
 
-// played is what comes of a script: all that the client got, and all that was written.
+// played is the outcome of a script: the bytes sent to the client, and the calls made to the node.
 type played struct {
 	output   string
 	proposed []command.Command
 	asked    command.ReadOptions
 }
 
-// play has a server serve a script. By itself it begins with fastconn; plain leaves all to
-// net/http. Runs in a bubble.
+// play serves input on a new server. The connection starts in fastconn unless plain is set, which
+// gives it directly to net/http. play must run in a synctest bubble.
 func play(t *testing.T, input []byte, piece int, plain bool) (p played) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a", Value: []byte("value")})
@@ -103,10 +103,11 @@ func play(t *testing.T, input []byte, piece int, plain bool) (p played) {
 	_ = s.Shutdown(context.Background())
 	<-served
 	synctest.Wait()
-	return played{dates.ReplaceAllString(drawnIDs.ReplaceAllString(c.output.String(), "X-Request-Id: some"), "\r\nDate: some\r\n"), n.proposed, n.asked}
+	return played{dates.ReplaceAllString(generatedIDs.ReplaceAllString(c.output.String(), "X-Request-Id: some"), "\r\nDate: some\r\n"), n.proposed, n.asked}
 }
 
-// differs says how the answers to a script differ from net/http's.
+// differs describes how the outcome of input with fastconn differs from the outcome with net/http
+// alone. It returns "" if they match.
 func differs(t *testing.T, input []byte, piece int) string {
 	var got, want played
 	synctest.Test(t, func(t *testing.T) { want = play(t, input, 4096, true) })
@@ -122,9 +123,9 @@ func differs(t *testing.T, input []byte, piece int) string {
 	return ""
 }
 
-// sent are requests as clients and those who mean harm send them.
-var sent = []struct {
-	fast    bool // the first of them needs no net/http
+// rawRequests holds ordinary, malformed and malicious requests.
+var rawRequests = []struct {
+	fast    bool // fastconn serves the first request
 	request string
 }{
 	{true, "GET /v1/kv/a HTTP/1.1\r\nHost: h\r\n\r\n"},
@@ -167,7 +168,7 @@ var sent = []struct {
 	{true, "GET /v1/kv/a HTTP/1.1\r\nHost: h\r\n\r\nGET /v1/kv/a HTTP/1.1\r\nHost"},
 	{true, "GET /v1/kv/a HTTP/1.1\r\nHost: h\r\n\r\n\r\n"},
 
-	// What net/http serves.
+	// Requests that fastconn hands off to net/http.
 	{false, ""},
 	{false, "GET /v1/kv/a"},
 	{false, "\r\nGET /v1/kv/a HTTP/1.1\r\nHost: h\r\n\r\n"},
@@ -242,7 +243,7 @@ var sent = []struct {
 	{false, "PUT /v1/kv/b?await=all HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\n\r\nnew"},
 }
 
-// probe is sent behind each, to see whether the connection can still be used.
+// probe is appended to each request, to check whether the connection is still usable.
 const probe = "GET /v1/kv/a?raw&probe HTTP/1.1\r\nHost: h\r\n\r\n"
 
 // needsNoNetHTTP reports whether fastconn serves the first request of a script.
@@ -259,8 +260,8 @@ func needsNoNetHTTP(t *testing.T, request string) (served bool) {
 	return served
 }
 
-func TestFastRequestsAreAnsweredAsByNetHTTP(t *testing.T) {
-	for _, row := range sent {
+func TestFastConn_RespondsLikeNetHTTP(t *testing.T) {
+	for _, row := range rawRequests {
 		name := row.request[:min(len(row.request), 120)]
 		for _, tail := range []string{"", probe, "BAD\r\n\r\n"} {
 			if diff := differs(t, []byte(row.request+tail), 4096); diff != "" {
@@ -282,12 +283,12 @@ func TestFastRequestsAreAnsweredAsByNetHTTP(t *testing.T) {
 }
 
 func FuzzFastRequestsAreAnsweredAsByNetHTTP(f *testing.F) {
-	for _, row := range sent {
+	for _, row := range rawRequests {
 		f.Add([]byte(row.request+probe), uint16(4096))
 	}
 	f.Add([]byte("PUT /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\n\r\nnew"+probe), uint16(10))
 	f.Fuzz(func(t *testing.T, input []byte, piece uint16) {
-		// What other requests are told may be of the moment.
+		// The responses to these requests can depend on timing.
 		for _, other := range []string{"/metrics", "/v1/agent", "/v1/replica", "stream", "index", "wait"} {
 			if bytes.Contains(input, []byte(other)) {
 				t.Skip()
@@ -299,12 +300,12 @@ func FuzzFastRequestsAreAnsweredAsByNetHTTP(f *testing.F) {
 	})
 }
 
-func TestAFastConnectionHasAnIdleTimeout(t *testing.T) {
+func TestFastConn_EnforcesIdleTimeout(t *testing.T) {
 	n := newFakeNode()
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 		in := bufio.NewReader(c)
-		for range 5 { // longer than the timeout in all
-			asks(t, c, in, "GET /v1/kv/a")
+		for range 5 { // together longer than the idle timeout
+			roundTrip(t, c, in, "GET /v1/kv/a")
 			time.Sleep(50 * time.Second)
 		}
 		began := time.Now().Add(-50 * time.Second)
@@ -314,10 +315,10 @@ func TestAFastConnectionHasAnIdleTimeout(t *testing.T) {
 	})
 }
 
-func TestAFastConnectionIsClosedWhenAHeadIsNotFinished(t *testing.T) {
+func TestFastConn_EnforcesHeaderTimeout(t *testing.T) {
 	inVirtualTime(t, newFakeNode(), func(t *testing.T, c net.Conn) {
 		in := bufio.NewReader(c)
-		asks(t, c, in, "GET /v1/kv/a")
+		roundTrip(t, c, in, "GET /v1/kv/a")
 		time.Sleep(time.Minute)
 		_, _ = io.WriteString(c, "GET /v1/kv/a HTTP/1.1\r\nHo")
 		began := time.Now()
@@ -327,7 +328,8 @@ func TestAFastConnectionIsClosedWhenAHeadIsNotFinished(t *testing.T) {
 	})
 }
 
-// slowly has each write of n take d, or until its client is gone.
+// slowly makes each write on n take d, unless its context is canceled first. The channel receives
+// the result of each write.
 func slowly(n *fakeNode, d time.Duration) (ended chan error) {
 	ended = make(chan error, 9)
 	n.propose = func(ctx context.Context, c command.Command) (res command.Result, err error) {
@@ -345,7 +347,7 @@ func slowly(n *fakeNode, d time.Duration) (ended chan error) {
 
 const putA = "PUT /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nv"
 
-func TestAFastRequestEndsSoonAfterItsClient(t *testing.T) {
+func TestFastConn_CancelsRequestWhenClientDisconnects(t *testing.T) {
 	n := newFakeNode()
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 		ended := slowly(n, time.Minute)
@@ -358,9 +360,9 @@ func TestAFastRequestEndsSoonAfterItsClient(t *testing.T) {
 	})
 }
 
-// A connection that was looked at is as good as before, and what came meanwhile is not
-// lost.
-func TestRequestsBehindASlowOneAreAnsweredInOrder(t *testing.T) {
+// The hangup check reads from the connection. The connection must remain usable afterwards, and no
+// bytes may be lost.
+func TestFastConn_KeepsOrderAfterSlowRequest(t *testing.T) {
 	n := newFakeNode()
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 		slowly(n, 3*fastconn.HangupCheck)
@@ -372,7 +374,7 @@ func TestRequestsBehindASlowOneAreAnsweredInOrder(t *testing.T) {
 				_, _ = io.WriteString(c, "GET /v1/kv/a?raw HTTP/1.1\r\nHost: h\r\n\r\nGET /v1/kv/none HTTP/1.1\r\nHost: h\r\n\r\n")
 			}()
 			for i, want := range []int{200, 200, 404} {
-				if res, body := answerOf(t, in, "GET"); res.StatusCode != want {
+				if res, body := readResponse(t, in, "GET"); res.StatusCode != want {
 					t.Errorf("answer %d with a pause of %v: %d %q", i, pause, res.StatusCode, body)
 				}
 			}
@@ -380,11 +382,11 @@ func TestRequestsBehindASlowOneAreAnsweredInOrder(t *testing.T) {
 	})
 }
 
-func TestAClientThatDoesNotTakeAFastResponseIsCutOff(t *testing.T) {
+func TestFastConn_EnforcesWriteTimeout(t *testing.T) {
 	n := newFakeNode()
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 		in := bufio.NewReader(c)
-		asks(t, c, in, "GET /v1/kv/a")
+		roundTrip(t, c, in, "GET /v1/kv/a")
 		time.Sleep(time.Minute)
 		send(c, "GET /v1/kv/a")
 		began := time.Now()
@@ -395,8 +397,9 @@ func TestAClientThatDoesNotTakeAFastResponseIsCutOff(t *testing.T) {
 	})
 }
 
-// The end of a node is told to those that are busy with it, in whatever they ask for.
-func TestAFastConnectionCanAskForAnythingWhileTheNodeLingers(t *testing.T) {
+// During Linger, a connection in fastconn can still be handed off to net/http, and its response
+// announces the shutdown.
+func TestFastConn_HandsOffDuringLinger(t *testing.T) {
 	n := newFakeNode()
 	synctest.Test(t, func(t *testing.T) {
 		s, l := newTestServer(t, n, func(cfg *Config) { cfg.Linger = 100 * time.Millisecond }), newPipes()
@@ -404,12 +407,12 @@ func TestAFastConnectionCanAskForAnythingWhileTheNodeLingers(t *testing.T) {
 		go func() { served <- s.Serve(l) }()
 		c := l.dial()
 		in := bufio.NewReader(c)
-		asks(t, c, in, "GET /v1/kv/a")
+		roundTrip(t, c, in, "GET /v1/kv/a")
 		down := make(chan error, 1)
 		go func() { down <- s.Shutdown(context.Background()) }()
 		<-s.stopping.Done()
 		synctest.Wait()
-		if res, body := asks(t, c, in, "GET /readyz"); res.StatusCode != 503 || !res.Close {
+		if res, body := roundTrip(t, c, in, "GET /readyz"); res.StatusCode != 503 || !res.Close {
 			t.Errorf("%d %q, the last: %v", res.StatusCode, body, res.Close)
 		}
 		if err := <-down; err != nil {
@@ -421,7 +424,7 @@ func TestAFastConnectionCanAskForAnythingWhileTheNodeLingers(t *testing.T) {
 	})
 }
 
-func TestAServerThatEndsWaitsForFastRequestsAndTakesNoMore(t *testing.T) {
+func TestFastConn_ShutdownWaitsForActiveRequestsOnly(t *testing.T) {
 	n := newFakeNode()
 	synctest.Test(t, func(t *testing.T) {
 		slowly(n, 2*time.Second)
@@ -440,7 +443,7 @@ func TestAServerThatEndsWaitsForFastRequestsAndTakesNoMore(t *testing.T) {
 			t.Errorf("a late connection got %q, %v", b, err)
 		}
 		in := bufio.NewReader(busy)
-		if res, body := answerOf(t, in, "PUT"); res.StatusCode != 200 || body != "true" {
+		if res, body := readResponse(t, in, "PUT"); res.StatusCode != 200 || body != "true" {
 			t.Errorf("%d %q", res.StatusCode, body)
 		}
 		if _, err := in.ReadByte(); err != io.EOF {
@@ -455,12 +458,12 @@ func TestAServerThatEndsWaitsForFastRequestsAndTakesNoMore(t *testing.T) {
 	})
 }
 
-func TestTheDateOfRepliesMovesOn(t *testing.T) {
+func TestFastConn_UpdatesDateHeader(t *testing.T) {
 	inVirtualTime(t, newFakeNode(), func(t *testing.T, c net.Conn) {
 		in := bufio.NewReader(c)
 		for range 3 {
 			now := time.Now().UTC().Format(nethttp.TimeFormat)
-			if res, _ := asks(t, c, in, "GET /v1/kv/a"); res.Header.Get("Date") != now {
+			if res, _ := roundTrip(t, c, in, "GET /v1/kv/a"); res.Header.Get("Date") != now {
 				t.Errorf("%s at %s", res.Header.Get("Date"), now)
 			}
 			time.Sleep(time.Second)

@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// turnTaker is a client that has waited for each response so often that the server expects it to.
+// turnTaker is a client that has waited for enough responses to turn on the lockstep optimization
+// of fastconn.
 type turnTaker struct {
 	*net.TCPConn
 	t  *testing.T
@@ -38,8 +39,9 @@ func takeTurns(t *testing.T, address string) *turnTaker {
 	return c
 }
 
-// patient keeps other deadlines from ending a wait that should not have begun.
-func patient(c *Config) { c.ReadHeaderTimeout, c.BodyTimeout = time.Hour, time.Hour }
+// longTimeouts raises the other timeouts, so that they cannot hide a wait that should never have
+// started.
+func longTimeouts(c *Config) { c.ReadHeaderTimeout, c.BodyTimeout = time.Hour, time.Hour }
 
 func getRaw(key string) string { return "GET /v1/kv/" + key + "?raw HTTP/1.1\r\nHost: h\r\n\r\n" }
 
@@ -69,12 +71,12 @@ func (c *turnTaker) wantEnd() {
 	}
 }
 
-func TestAClientThatTookTurnsMayDoOtherwise(t *testing.T) {
+func TestLockstep_HandlesClientThatChangesBehavior(t *testing.T) {
 	n := newFakeNode()
 	large := bytes.Repeat([]byte("0123456789"), 1500)
 	n.apply(&command.Put{Key: "large", Value: large})
-	address := listening(t, newTestServer(t, n, patient))
-	for name, goOn := range map[string]func(*turnTaker){
+	address := listening(t, newTestServer(t, n, longTimeouts))
+	for name, proceed := range map[string]func(*turnTaker){
 		"it sends ahead": func(c *turnTaker) {
 			for range 100 {
 				c.send(getRaw("k"))
@@ -93,7 +95,8 @@ func TestAClientThatTookTurnsMayDoOtherwise(t *testing.T) {
 			c.send("GET /v1/kv/k?keys HTTP/1.1\r\nHost: h\r\n\r\n")
 			c.want(`["k"]`)
 		},
-		// Requests that fill the server's buffer exactly hide those behind them, and the socket fills up.
+		// A request that exactly fills the server's buffer hides the pipelined requests after it,
+		// and the socket fills up.
 		"it reads late": func(c *turnTaker) {
 			request := strings.TrimSuffix(getRaw("large"), "\r\n") + "User-Agent: "
 			request += strings.Repeat("x", 4096-len(request)-4) + "\r\n\r\n"
@@ -103,32 +106,32 @@ func TestAClientThatTookTurnsMayDoOtherwise(t *testing.T) {
 			}
 		},
 	} {
-		t.Run(name, func(t *testing.T) { goOn(takeTurns(t, address)) })
+		t.Run(name, func(t *testing.T) { proceed(takeTurns(t, address)) })
 	}
 }
 
-// The poller has told of the second request before anybody waits for it.
-func TestARequestThatCameDuringTheOneBeforeIsAnswered(t *testing.T) {
+// The network poller reports the second request before the server starts to wait for it.
+func TestLockstep_ServesRequestThatArrivedEarly(t *testing.T) {
 	n := newFakeNode()
-	begun, goOn := make(chan struct{}, 2), make(chan struct{})
+	begun, proceed := make(chan struct{}, 2), make(chan struct{})
 	n.read = func(context.Context, command.ReadOptions) error {
 		begun <- struct{}{}
-		<-goOn
+		<-proceed
 		return nil
 	}
-	address := listening(t, newTestServer(t, n, patient))
+	address := listening(t, newTestServer(t, n, longTimeouts))
 	c, other := takeTurns(t, address), takeTurns(t, address)
 	c.send(getRaw("k"))
 	<-begun
 	c.send(getRaw("k"))
 	other.send("DELETE /v1/kv/none HTTP/1.1\r\nHost: h\r\n\r\n")
 	other.want("true")
-	close(goOn)
+	close(proceed)
 	c.want("99")
 	c.want("99")
 }
 
-func TestAServerThatEndsClosesConnectionsThatTakeTurns(t *testing.T) {
+func TestShutdown_ClosesLockstepConnections(t *testing.T) {
 	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Linger = time.Nanosecond })
 	c := takeTurns(t, listening(t, s))
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -139,9 +142,9 @@ func TestAServerThatEndsClosesConnectionsThatTakeTurns(t *testing.T) {
 	c.wantEnd()
 }
 
-// A connection that was accepted in the last moment would be closed behind its request, whose
-// outcome the client could not know.
-func TestAServerThatEndsRefusesConnectionsBeforeItSendsClientsAway(t *testing.T) {
+// A connection accepted during shutdown would be closed after its request was sent, and the client
+// could not know the outcome.
+func TestShutdown_ClosesListenerFirst(t *testing.T) {
 	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Linger = time.Hour })
 	address := listening(t, s)
 	takeTurns(t, address)

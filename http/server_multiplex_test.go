@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
-// listening serves at a port until the test ends.
+// listening serves s on a loopback port until the test ends, and returns the address.
 func listening(t *testing.T, s *Server) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -38,7 +38,7 @@ func listening(t *testing.T, s *Server) string {
 	return l.Addr().String()
 }
 
-// shared opens a connection for many requests.
+// shared opens a multiplexed connection.
 func shared(t *testing.T, address string, header nethttp.Header) *multiplex.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
@@ -53,8 +53,8 @@ func shared(t *testing.T, address string, header nethttp.Header) *multiplex.Conn
 	return c
 }
 
-// What shares a connection is answered as what has one of its own.
-func TestSharedConnectionsAnswerAsOthersDo(t *testing.T) {
+// A multiplexed request gets the same response as a request on its own connection.
+func TestMultiplex_RespondsLikePlainHTTP(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a b", Value: []byte("value"), Flags: 7})
 	address := listening(t, newTestServer(t, n, func(c *Config) { c.Linger = 0 }))
@@ -80,7 +80,7 @@ func TestSharedConnectionsAnswerAsOthersDo(t *testing.T) {
 		}
 		_ = res.Body.Close()
 		if ask.method == "PUT" && n.revision > before {
-			delete(n.records, "b") // it is to be made once more
+			delete(n.records, "b") // undo the write, so that it can be repeated
 			n.revision = before
 		}
 		got, _, err := c.Do(t.Context(), &multiplex.Request{Method: ask.method, Target: ask.target, Body: []byte(ask.body)})
@@ -98,15 +98,15 @@ func TestSharedConnectionsAnswerAsOthersDo(t *testing.T) {
 	}
 }
 
-func TestOnlyAnUpgradeIsAnswered(t *testing.T) {
+func TestMultiplex_RequiresUpgradeHeader(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	if w := ask(t, s, "GET", multiplex.Path, nil); w.Code != nethttp.StatusUpgradeRequired || w.Header().Get("Upgrade") != multiplex.Protocol {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }
 
-// Each request of a shared connection is judged by the token that the connection shows.
-func TestSharedConnectionsAreGuarded(t *testing.T) {
+// Each multiplexed request is authorized with the token of the upgrade request.
+func TestMultiplex_AuthorizesEachRequest(t *testing.T) {
 	s := newGuarded(t)
 	address := listening(t, s.Server)
 	for token, want := range map[string]int{"": 403, s.root: 200} {
@@ -117,8 +117,8 @@ func TestSharedConnectionsAreGuarded(t *testing.T) {
 	}
 }
 
-// The limits on connections bound streams and blocking queries only if each takes one.
-func TestWhatWaitsOrStreamsSharesNoConnection(t *testing.T) {
+// The connection limits apply to streams and blocking queries only if each uses its own connection.
+func TestMultiplex_DeclinesBlockingAndStreamingRequests(t *testing.T) {
 	c := shared(t, listening(t, newTestServer(t, newFakeNode())), nethttp.Header{})
 	for _, target := range []string{"/v1/kv/a?index=1", "/v1/kv/a?%69ndex=1", "/v1/kv/?recurse", "/v1/changes/?stream", "/v1/snapshot", multiplex.Path} {
 		if a, sent, err := c.Do(t.Context(), &multiplex.Request{Method: "GET", Target: target}); !errors.Is(err, multiplex.ErrElsewhere) || sent {
@@ -127,7 +127,7 @@ func TestWhatWaitsOrStreamsSharesNoConnection(t *testing.T) {
 	}
 }
 
-func TestAConnectionThroughAProxyIsNotUpgraded(t *testing.T) {
+func TestMultiplex_RejectsProxiedConnection(t *testing.T) {
 	address := listening(t, newTestServer(t, newFakeNode()))
 	conn, err := net.Dial("tcp", address)
 	if err != nil {

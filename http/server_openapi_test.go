@@ -41,10 +41,9 @@ func readDescription(t *testing.T) (d description, raw []byte) {
 
 var pathParameter = regexp.MustCompile(`[*:]([a-z]+)`)
 
-// TestRoutesAndDescriptionAgree holds what gin serves and what the description
-// promises together, both ways, with methods and query parameters. That a
-// handler reads no other parameter is for the route table to see to.
-func TestRoutesAndDescriptionAgree(t *testing.T) {
+// The routes and the OpenAPI description must list the same paths, methods and query parameters.
+// The route table already ensures that a handler reads no other parameter.
+func TestOpenAPI_MatchesRoutes(t *testing.T) {
 	d, _ := readDescription(t)
 	if !strings.HasPrefix(d.OpenAPI, "3.1.") {
 		t.Errorf("OpenAPI %s", d.OpenAPI)
@@ -91,7 +90,7 @@ func TestRoutesAndDescriptionAgree(t *testing.T) {
 				}
 			}
 			for p := range numParams {
-				if p != paramToken && rt.params.has(p) { // that is described once, as the security of all
+				if p != paramToken && rt.params.has(p) { // token is described once, as a global security scheme
 					exp = append(exp, paramNames[p])
 				}
 			}
@@ -112,8 +111,8 @@ func TestRoutesAndDescriptionAgree(t *testing.T) {
 	}
 }
 
-// TestDescriptionIsWhole follows every reference in the description.
-func TestDescriptionIsWhole(t *testing.T) {
+// Every reference in the description must resolve, and every component must be used.
+func TestOpenAPI_HasNoBrokenOrUnusedReferences(t *testing.T) {
 	_, raw := readDescription(t)
 	var doc any
 	if err := json.Unmarshal(raw, &doc); err != nil {
@@ -146,7 +145,7 @@ func TestDescriptionIsWhole(t *testing.T) {
 	}
 	walk(doc)
 	for _, scheme := range doc.(map[string]any)["security"].([]any) {
-		for name := range scheme.(map[string]any) { // which is no reference, but a name
+		for name := range scheme.(map[string]any) { // security schemes are referred to by name, not by $ref
 			used["#/components/securitySchemes/"+name] = true
 		}
 	}
@@ -159,7 +158,7 @@ func TestDescriptionIsWhole(t *testing.T) {
 	}
 }
 
-func TestDescriptionIsServed(t *testing.T) {
+func TestOpenAPI_IsServed(t *testing.T) {
 	_, raw := readDescription(t)
 	w := ask(t, newTestServer(t, newFakeNode(), func(c *Config) { c.OpenAPI = raw }), "GET", "/v1/openapi.json", nil)
 	want(t, w, 200, string(raw))
@@ -169,7 +168,7 @@ func TestDescriptionIsServed(t *testing.T) {
 	}
 }
 
-func TestEachParameterHasANameOfItsOwn(t *testing.T) {
+func TestParams_HaveUniqueNames(t *testing.T) {
 	for p, name := range paramNames {
 		if got, ok := paramsByName[name]; name == "" || !ok || got != param(p) {
 			t.Errorf("%q, the name of parameter %d, is parsed as %d", name, p, got)

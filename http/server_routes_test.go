@@ -10,8 +10,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Each described operation is open, or serves the token with its rule and no weaker one.
-func TestEveryRouteIsBehindARule(t *testing.T) {
+// Each operation in the OpenAPI description is either open, or accepts a token with the required
+// rule and rejects weaker tokens.
+func TestRoutes_RequireTheirACLRule(t *testing.T) {
 	open := []string{
 		"/v1/status/leader", "/v1/status/peers", "/v1/catalog/datacenters", "/v1/openapi.json", "/v1/multiplex",
 		"/healthz", "/readyz", "/", "/ui/{file}", "/v1/acl/bootstrap", "/v1/acl/replication",
@@ -26,7 +27,8 @@ func TestEveryRouteIsBehindARule(t *testing.T) {
 	}
 }
 
-// rulesFor gives the least that an operation needs, and the most that is not enough. Both are empty if any token will do.
+// rulesFor returns the weakest ACL rules that allow an operation, and the strongest rules that do
+// not. Both are empty if any token is enough.
 func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	area := strings.Split(strings.TrimPrefix(path, "/v1"), "/")[1]
 	if area == "sites" || area == "revision" || area == "lag" || area == "syntax" || area == "replicas" || path == "/v1/agent/members" || path == "/v1/site-policies" {
@@ -66,7 +68,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 func tryTokens(t *testing.T, method, path string) {
 	s := newGuarded(t)
 	if strings.HasPrefix(path, "/v1/undo") {
-		s.cfg.Backups = struct{ Backups }{} // the token is judged before it is asked
+		s.cfg.Backups = struct{ Backups }{} // the token is checked before Backups is called
 	}
 	id := newUUID()
 	put(s.n, "first", "v")
@@ -92,7 +94,7 @@ func tryTokens(t *testing.T, method, path string) {
 		w := ask(t, s, method, target+query+secret, cmp.Or(body, "{}"))
 		got := !strings.Contains(w.Body.String(), "Permission denied") && !strings.Contains(w.Body.String(), `"Allow":false`)
 		if method == "GET" && slices.Contains([]string{"kv", "search", "locks", "session", "bulk", "changes"}, area) {
-			got = got && strings.Contains(w.Body.String(), "planted") // lists leave out instead of refusing
+			got = got && strings.Contains(w.Body.String(), "planted") // lists omit hidden items instead of failing
 		}
 		if got != want {
 			t.Errorf("%s: %d %.200s", who, w.Code, w.Body)

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A node whose disk hangs before it has started says so to clients, status and metrics, and
-// serves at the same port afterwards.
-func TestANodeThatCannotStartSaysWhy(t *testing.T) {
+// A node whose disk stalls during startup reports this in its responses, status and metrics. Once
+// started, it serves on the same port.
+func TestStandIn_ReportsWhyNodeCannotStart(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ func listen(t testing.TB, s *Server) (l net.Listener, base string) {
 	return l, "http://" + l.Addr().String()
 }
 
-// dial opens a connection that fails the test rather than hang.
+// dial opens a connection with a deadline, so that the test fails instead of hanging.
 func dial(t testing.TB, l net.Listener) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", l.Addr().String())
@@ -50,7 +50,7 @@ func dial(t testing.TB, l net.Listener) net.Conn {
 	return c
 }
 
-func TestRefusedUploadIsNotReset(t *testing.T) {
+func TestOversizedBody_GetsResponseInsteadOfReset(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	_, base := listen(t, s)
 	body := strings.Repeat("v", 5<<20)
@@ -68,7 +68,7 @@ func TestRefusedUploadIsNotReset(t *testing.T) {
 	}
 }
 
-func TestRefusedUploadIsNotAskedFor(t *testing.T) {
+func TestOversizedBody_GetsNo100Continue(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	l, _ := listen(t, s)
 	c := dial(t, l)
@@ -79,8 +79,8 @@ func TestRefusedUploadIsNotAskedFor(t *testing.T) {
 	}
 }
 
-// TestClientThatDoesNotReadIsCutOff asks for much and takes nothing.
-func TestClientThatDoesNotReadIsCutOff(t *testing.T) {
+// The client requests a large export and reads none of it.
+func TestServer_DisconnectsClientThatDoesNotRead(t *testing.T) {
 	n := newFakeNode()
 	ended := make(chan error, 1)
 	n.export = func(fn func(command.Record) error) error {
@@ -109,7 +109,7 @@ func TestClientThatDoesNotReadIsCutOff(t *testing.T) {
 	}
 }
 
-func TestGoneClientEndsItsRequest(t *testing.T) {
+func TestServer_CancelsRequestWhenClientDisconnects(t *testing.T) {
 	n := newFakeNode()
 	began, ended := make(chan struct{}), make(chan error, 1)
 	n.propose = func(ctx context.Context, _ command.Command) (command.Result, error) {
@@ -130,7 +130,7 @@ func TestGoneClientEndsItsRequest(t *testing.T) {
 	}
 }
 
-func TestHeadersHaveALimit(t *testing.T) {
+func TestServer_LimitsHeaderSize(t *testing.T) {
 	_, base := listen(t, newTestServer(t, newFakeNode()))
 	req, _ := nethttp.NewRequest("GET", base+"/v1/kv/a", nil)
 	req.Header.Set("X-Long", strings.Repeat("x", 80<<10))
@@ -139,7 +139,7 @@ func TestHeadersHaveALimit(t *testing.T) {
 		t.Fatalf("%+v %v", res, err)
 	}
 	_ = res.Body.Close()
-	// The longest key fits, however it is escaped.
+	// The longest key fits even when every byte is escaped.
 	res, err = nethttp.Get(base + "/v1/kv/" + strings.Repeat("%61", command.MaxKey))
 	if err != nil || res.StatusCode != 404 {
 		t.Fatalf("%+v %v", res, err)
@@ -147,12 +147,12 @@ func TestHeadersHaveALimit(t *testing.T) {
 	_ = res.Body.Close()
 }
 
-func TestShutdownFinishesWhatIsUnderWay(t *testing.T) {
+func TestShutdown_FinishesActiveRequests(t *testing.T) {
 	n := newFakeNode()
-	began, goOn := make(chan struct{}), make(chan struct{})
+	began, proceed := make(chan struct{}), make(chan struct{})
 	n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
 		close(began)
-		<-goOn
+		<-proceed
 		return n.apply(c), nil
 	}
 	s := newTestServer(t, n)
@@ -164,7 +164,7 @@ func TestShutdownFinishesWhatIsUnderWay(t *testing.T) {
 	go func() { down <- s.Shutdown(context.Background()) }()
 	<-s.stopping.Done()
 	want(t, ask(t, s, "GET", "/readyz", nil), 503, "node is stopping")
-	close(goOn)
+	close(proceed)
 	res, err := nethttp.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil || res.StatusCode != 200 {
 		t.Errorf("%+v %v", res, err)
@@ -174,7 +174,7 @@ func TestShutdownFinishesWhatIsUnderWay(t *testing.T) {
 	}
 }
 
-func TestRequestsThatOutlastAShutdownAreToldSo(t *testing.T) {
+func TestShutdown_ReportsStoppingToCanceledReads(t *testing.T) {
 	n := newFakeNode()
 	waiting, _ := withoutLeader(t, n)
 	s := newTestServer(t, n)
@@ -191,7 +191,7 @@ func TestRequestsThatOutlastAShutdownAreToldSo(t *testing.T) {
 			if body, err := io.ReadAll(res.Body); string(body) != command.ErrStopping.Message {
 				t.Errorf("%s: %d %q, %v", target, res.StatusCode, body, err)
 			}
-			if !res.Close { // else the client's next request on it has an unknown outcome
+			if !res.Close { // otherwise the client's next request would have an unknown outcome
 				t.Errorf("%s: the answer does not say that the connection ends", target)
 			}
 		})
@@ -211,14 +211,14 @@ func TestRequestsThatOutlastAShutdownAreToldSo(t *testing.T) {
 	until(t, "the reads wait", func() bool { return waiting.Load() == 5 })
 	over, end := context.WithCancel(t.Context())
 	end()
-	s.cancelGrace = 10 * time.Second // however busy the host is
+	s.cancelGrace = 10 * time.Second // long enough for a busy host
 	if err := s.Shutdown(over); !errors.Is(err, context.Canceled) {
 		t.Errorf("shutdown: %v", err)
 	}
 	all.Wait()
 }
 
-func TestShutdownAbandonsWhatTakesTooLong(t *testing.T) {
+func TestShutdown_CancelsRequestsAtDeadline(t *testing.T) {
 	n := newFakeNode()
 	began, ended := make(chan struct{}), make(chan struct{})
 	n.propose = func(ctx context.Context, _ command.Command) (command.Result, error) {

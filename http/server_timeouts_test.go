@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// These tests run in virtual time, over connections that live in memory, with
-// the limits a real server has.
+// These tests run in virtual time over in-memory connections, with the default timeouts of a real
+// server.
 
 // pipes is a listener whose connections are made by dial.
 type pipes struct {
@@ -40,10 +40,11 @@ func (p *pipes) dial() net.Conn {
 	return ours
 }
 
-// sendsNoMore is sent last by a client that goes on reading.
+// sendsNoMore is the byte that a test client sends to close its writing side while it keeps
+// reading.
 const sendsNoMore = "\x04"
 
-// halfClosing is a server's end of a pipe whose client can end what it sends.
+// halfClosing is the server's end of a pipe. It returns EOF after it has read sendsNoMore.
 type halfClosing struct {
 	net.Conn
 	ended bool
@@ -72,7 +73,7 @@ func (p *pipes) Accept() (net.Conn, error) {
 func (p *pipes) Close() error   { p.close(); return nil }
 func (p *pipes) Addr() net.Addr { return &net.TCPAddr{} }
 
-// inVirtualTime serves n and gives test a connection to it.
+// inVirtualTime serves n inside a synctest bubble, and calls test with a connection to the server.
 func inVirtualTime(t *testing.T, n Node, test func(t *testing.T, c net.Conn)) {
 	synctest.Test(t, func(t *testing.T) {
 		s, l := newTestServer(t, n), newPipes()
@@ -92,7 +93,7 @@ func inVirtualTime(t *testing.T, n Node, test func(t *testing.T, c net.Conn)) {
 	})
 }
 
-func TestStalledRequestsAreCutOff(t *testing.T) {
+func TestTimeouts_CloseStalledRequests(t *testing.T) {
 	for _, row := range []struct {
 		name, request, text string
 		after               time.Duration
@@ -119,9 +120,8 @@ func TestStalledRequestsAreCutOff(t *testing.T) {
 	}
 }
 
-// TestSlowUploadsThatMoveGoThrough sends with pauses shorter than the limit for
-// much longer than the limit.
-func TestSlowUploadsThatMoveGoThrough(t *testing.T) {
+// Each pause is shorter than BodyTimeout, but the whole upload takes much longer.
+func TestTimeouts_AllowSlowUploadsThatProgress(t *testing.T) {
 	for _, row := range []struct{ name, head, piece, reply string }{
 		{"bulk", "PUT /v1/bulk/", `{"key":"a"}`, "\n" + `{"Done":20,"Index":20,"Errors":[]}` + "\n"},
 		{"value", "PUT /v1/kv/a", strings.Repeat("v", 20<<10), "true"},
@@ -151,7 +151,7 @@ func TestSlowUploadsThatMoveGoThrough(t *testing.T) {
 	}
 }
 
-// chunked sends a body in chunks; an empty one ends it.
+// chunked writes a body with chunked encoding. An empty chunk ends the body.
 type chunked struct{ w *bufio.Writer }
 
 func (c chunked) send(s string) {
@@ -164,9 +164,9 @@ func (c chunked) send(s string) {
 	_ = c.w.Flush()
 }
 
-// TestABrokenUploadSaysWhatWasWritten breaks the body off while a write is under way:
-// the request ends with its body, but neither the write nor the answer does.
-func TestABrokenUploadSaysWhatWasWritten(t *testing.T) {
+// The body is interrupted while a write is in flight. That cancels the request's context, but the
+// write must still finish and be reported.
+func TestPutBulk_ReportsCommittedRecordsAfterInterruption(t *testing.T) {
 	n := newFakeNode()
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 		decided := make(chan struct{})
@@ -179,13 +179,13 @@ func TestABrokenUploadSaysWhatWasWritten(t *testing.T) {
 			}
 		}
 		_, _ = io.WriteString(c, "PUT /v1/bulk/ HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\n{\"key\":\"a\"}\n{"+sendsNoMore)
-		synctest.Wait() // all that comes of the break has come
+		synctest.Wait() // let the server handle the interruption
 		close(decided)
 		res, err := nethttp.ReadResponse(bufio.NewReader(c), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		text, _ := io.ReadAll(res.Body) // behind its last line the connection is cut
+		text, _ := io.ReadAll(res.Body) // the server aborts the connection after the last line
 		ps := lines(t, string(text))
 		last := ps[len(ps)-1]
 		if res.StatusCode != 200 || last.Done != 1 || len(last.Errors) != 1 ||
@@ -195,9 +195,8 @@ func TestABrokenUploadSaysWhatWasWritten(t *testing.T) {
 	})
 }
 
-// TestValueThatTricklesIsCutOff sends a byte now and then, which would keep a
-// connection busy for days.
-func TestValueThatTricklesIsCutOff(t *testing.T) {
+// The client sends one byte per second, which would occupy the connection for more than a day.
+func TestTimeouts_CloseTricklingBody(t *testing.T) {
 	inVirtualTime(t, newFakeNode(), func(t *testing.T, c net.Conn) {
 		gone := make(chan struct{})
 		go func() {
@@ -220,8 +219,8 @@ func TestValueThatTricklesIsCutOff(t *testing.T) {
 	})
 }
 
-// TestReplyAfterALongWait takes longer than any of the server's limits.
-func TestReplyAfterALongWait(t *testing.T) {
+// The node takes longer than any of the server's timeouts.
+func TestTimeouts_AllowResponseAfterLongWait(t *testing.T) {
 	n := newFakeNode()
 	n.records["a"] = command.Record{Key: "a"} // an empty body
 	wait := func(ctx context.Context) {
@@ -258,8 +257,8 @@ func TestReplyAfterALongWait(t *testing.T) {
 	}
 }
 
-// A client sends its next request when the node is told to stop, and cannot know.
-func TestARequestThatMeetsTheStopIsAnsweredAndTheClientToldToGo(t *testing.T) {
+// A client may send its next request just as the node starts to shut down.
+func TestShutdown_ServesRequestDuringLingerWithConnectionClose(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a", Value: []byte("v")})
 	synctest.Test(t, func(t *testing.T) {
@@ -270,7 +269,7 @@ func TestARequestThatMeetsTheStopIsAnsweredAndTheClientToldToGo(t *testing.T) {
 		in, unasked := bufio.NewReader(busy), bufio.NewReader(idle)
 		for c, in := range map[net.Conn]*bufio.Reader{busy: in, idle: unasked} {
 			send(c, "GET /v1/kv/a?raw")
-			if res, _ := answerOf(t, in, "GET"); res.Close {
+			if res, _ := readResponse(t, in, "GET"); res.Close {
 				t.Error("a connection ends though nobody stops")
 			}
 		}
@@ -279,7 +278,7 @@ func TestARequestThatMeetsTheStopIsAnsweredAndTheClientToldToGo(t *testing.T) {
 		<-s.stopping.Done()
 		synctest.Wait()
 		send(busy, "GET /v1/kv/a?raw")
-		if res, body := answerOf(t, in, "GET"); res.StatusCode != 200 || body != "v" || !res.Close {
+		if res, body := readResponse(t, in, "GET"); res.StatusCode != 200 || body != "v" || !res.Close {
 			t.Errorf("%d %q; the client is told to go: %v", res.StatusCode, body, res.Close)
 		}
 		for who, c := range map[string]io.Reader{"the client": in, "who asks for nothing": unasked} {

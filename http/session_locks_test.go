@@ -14,7 +14,7 @@ import (
 
 func (n *fakeNode) LagHistory(context.Context) command.LagHistory { return command.LagHistory{} }
 
-// NoteWaiter keeps for ever who lingers.
+// NoteWaiter records a waiter. A waiter with a nonzero linger time is never removed.
 func (n *fakeNode) NoteWaiter(key string, w command.Waiter) func(time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -39,14 +39,14 @@ func (v fakeView) Locks(prefix string, fn func(key, session string) bool) error 
 	return v.Scan(prefix, "", func(rec command.Record) bool { return rec.Session == "" || fn(rec.Key, rec.Session) })
 }
 
-// hold gives a session the lock of a key that exists.
+// hold makes session the holder of the lock on an existing key.
 func hold(n *fakeNode, key, session string) {
 	rec := n.records[key]
 	rec.Session = session
 	n.records[key] = rec
 }
 
-func TestWhoBlocksOnALockOrWasRefusedWaitsForIt(t *testing.T) {
+func TestGetLocks_ListsBlockedAndRejectedSessionsAsWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode()
 		s := newTestServer(t, n)
@@ -67,7 +67,7 @@ func TestWhoBlocksOnALockOrWasRefusedWaitsForIt(t *testing.T) {
 	})
 }
 
-func TestLocksAndSearchStayUnderATokensRoot(t *testing.T) {
+func TestRootedToken_ConfinesLocksAndSearch(t *testing.T) {
 	s := newGuarded(t)
 	for _, key := range []string{"other/b", "team/a"} {
 		put(s.n, key, "v")

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// created is the session that a create proposed.
+// created returns the session in the only command that was proposed to n.
 func created(t testing.TB, n *fakeNode) command.Session {
 	t.Helper()
 	if len(n.proposed) != 1 {
@@ -29,7 +29,7 @@ func created(t testing.TB, n *fakeNode) command.Session {
 
 var uuid = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-[48][0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 
-func TestASessionIsCreatedAsItsBodySays(t *testing.T) {
+func TestCreateSession_AppliesBodyAndDefaults(t *testing.T) {
 	usual := command.Session{Node: "n1", LockDelay: 15 * time.Second, Behavior: command.BehaviorRelease, NodeChecks: []string{"serfHealth"}}
 	with := func(change func(*command.Session)) command.Session {
 		s := usual
@@ -78,7 +78,7 @@ func TestASessionIsCreatedAsItsBodySays(t *testing.T) {
 		}),
 	} {
 		n := newFakeNode()
-		n.propose = decides(command.Result{OK: true, Revision: 8})
+		n.propose = alwaysResult(command.Result{OK: true, Revision: 8})
 		w := ask(t, newTestServer(t, n), "PUT", "/v1/session/create", body)
 		if w.Code != 200 {
 			t.Errorf("%s: %d %q", body, w.Code, w.Body)
@@ -96,7 +96,7 @@ func TestASessionIsCreatedAsItsBodySays(t *testing.T) {
 	}
 }
 
-func TestASessionThatCannotBeIsRefused(t *testing.T) {
+func TestCreateSession_RejectsInvalidBody(t *testing.T) {
 	for body, exp := range map[string]struct {
 		status int
 		text   string
@@ -135,7 +135,7 @@ func TestASessionThatCannotBeIsRefused(t *testing.T) {
 	want(t, w, 413, "Session is too large (more than 65536 bytes)")
 }
 
-func TestTheShortestTTLIsASetting(t *testing.T) {
+func TestCreateSession_UsesConfiguredMinimumTTL(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n, func(c *Config) { c.SessionTTLMin = time.Second })
 	if w := ask(t, s, "PUT", "/v1/session/create", `{"TTL":"1s"}`); w.Code != 200 {
@@ -152,7 +152,7 @@ func TestTheShortestTTLIsASetting(t *testing.T) {
 	}
 }
 
-func TestSessionIDsAreDrawnAnew(t *testing.T) {
+func TestCreateSession_GeneratesUniqueIDs(t *testing.T) {
 	seen := map[string]bool{}
 	for range 100 {
 		n := newFakeNode()
@@ -164,9 +164,9 @@ func TestSessionIDsAreDrawnAnew(t *testing.T) {
 	}
 }
 
-// TestARepeatedCreateNamesTheFirstSession: the id is the same through any node, and
-// no other request of the same key, no other key and no other cluster has it.
-func TestARepeatedCreateNamesTheFirstSession(t *testing.T) {
+// A retry gets the same session ID through any node. A different request, idempotency key or
+// cluster gives a different ID.
+func TestCreateSession_RetryGetsSameID(t *testing.T) {
 	create := func(node, cluster, key, body string) command.Session {
 		n := newFakeNode()
 		n.status.Name, n.status.Cluster.ID = node, cluster
@@ -193,9 +193,9 @@ func TestARepeatedCreateNamesTheFirstSession(t *testing.T) {
 	}
 }
 
-func TestDestroySaysTrueAlsoForAnUnknownSession(t *testing.T) {
+func TestDestroySession_SucceedsForUnknownSession(t *testing.T) {
 	n := newFakeNode()
-	n.propose = decides(command.Result{OK: true, Revision: 9})
+	n.propose = alwaysResult(command.Result{OK: true, Revision: 9})
 	w := ask(t, newTestServer(t, n), "PUT", "/v1/session/destroy/s1?pretty", nil)
 	want(t, w, 200, "true\n")
 	wantHeaders(t, w, "X-Consul-Index", "9")
@@ -204,7 +204,7 @@ func TestDestroySaysTrueAlsoForAnUnknownSession(t *testing.T) {
 	}
 }
 
-func TestRenewGivesTheSessionOr404(t *testing.T) {
+func TestRenewSession_ReturnsSessionOr404(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "PUT", "/v1/session/renew/s1", nil), 404, "Session id 's1' not found")
@@ -220,7 +220,7 @@ func TestRenewGivesTheSessionOr404(t *testing.T) {
 	}
 }
 
-func TestSessionPathsNeedASession(t *testing.T) {
+func TestSessionRoutes_RequireValidID(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for _, row := range []struct{ method, target, text string }{
@@ -241,7 +241,7 @@ func TestSessionPathsNeedASession(t *testing.T) {
 	}
 }
 
-func TestSessionReadsHaveOneIndexAndAreNeverNull(t *testing.T) {
+func TestSessionReads_ShareOneIndexAndNeverReturnNull(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for _, target := range []string{"/v1/session/list", "/v1/session/info/s1", "/v1/session/node/n1"} {
@@ -280,7 +280,7 @@ func TestSessionReadsHaveOneIndexAndAreNeverNull(t *testing.T) {
 	}
 }
 
-func TestSessionReadsBlockUntilASessionComesOrGoes(t *testing.T) {
+func TestSessionReads_BlockUntilSessionsChange(t *testing.T) {
 	for _, target := range []string{"/v1/session/list", "/v1/session/info/s1", "/v1/session/node/n1"} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newFakeNode()
@@ -325,7 +325,8 @@ func FuzzSessionBody(f *testing.F) {
 			}
 			return
 		}
-		// What is proposed comes out of the log as it went in, and can be shown.
+		// The proposed session must be within the limits, survive the log encoding, and encode as
+		// valid JSON.
 		session := created(t, n)
 		if session.LockDelay < 0 || session.LockDelay > time.Minute {
 			t.Errorf("lock-delay %v", session.LockDelay)

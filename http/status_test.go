@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestStatusIsTheFormOfConsul(t *testing.T) {
+func TestStatus_UsesConsulFormat(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	w := ask(t, s, "GET", "/v1/status/leader", nil)
@@ -22,7 +22,7 @@ func TestStatusIsTheFormOfConsul(t *testing.T) {
 	want(t, ask(t, s, "GET", "/v1/status/peers", nil), 200, `[]`)
 }
 
-func TestSelfHasWhatClientsLookFor(t *testing.T) {
+func TestAgentSelf_HasFieldsThatConsulClientsNeed(t *testing.T) {
 	n := newFakeNode()
 	w := ask(t, newTestServer(t, n, func(c *Config) { c.Version = "0.9.1" }), "GET", "/v1/agent/self", nil)
 	var v struct {
@@ -52,7 +52,7 @@ func TestSelfHasWhatClientsLookFor(t *testing.T) {
 	}
 }
 
-func TestSitesComeFromTheMembership(t *testing.T) {
+func TestGetSites_ListsMembership(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "GET", "/v1/sites", nil), 200, "[]")
@@ -71,7 +71,7 @@ func TestSitesComeFromTheMembership(t *testing.T) {
 	}
 }
 
-func TestReplicaStatusIsTheNodesOwn(t *testing.T) {
+func TestReplicaStatus_ReportsLocalState(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	if body := ask(t, s, "GET", "/v1/replica/status", nil).Body.String(); !strings.Contains(body, `"Diverged":0,"Damaged":[]`) {
@@ -88,7 +88,7 @@ func TestReplicaStatusIsTheNodesOwn(t *testing.T) {
 	}
 }
 
-func TestACopyIsPausedAndResumed(t *testing.T) {
+func TestReplica_PausesAndResumes(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for _, c := range []struct {
@@ -102,14 +102,14 @@ func TestACopyIsPausedAndResumed(t *testing.T) {
 			t.Errorf("%s: %d %s: %v", c.order, w.Code, w.Body, err)
 		}
 	}
-	n.refuse = command.ErrNotLearner.With("n1 votes")
+	n.operatorErr = command.ErrNotLearner.With("n1 votes")
 	want(t, ask(t, s, "PUT", "/v1/replica/pause", nil), 409, "only a learner can be paused: n1 votes")
 	if w := ask(t, s, "GET", "/v1/replica/pause", nil); w.Code != 405 {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }
 
-func TestReplicasAreTheLeadersRowsAndMetrics(t *testing.T) {
+func TestReplicas_AppearInListAndLeaderMetrics(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "GET", "/v1/replicas", nil), 200, "[]")
@@ -141,11 +141,11 @@ func TestReplicasAreTheLeadersRowsAndMetrics(t *testing.T) {
 	if text := ask(t, s, "GET", "/metrics", nil).Body.String(); strings.Contains(text, "holdfast_learner_") {
 		t.Error("a follower speaks for learners")
 	}
-	n.refuse = command.ErrPaused
+	n.operatorErr = command.ErrPaused
 	want(t, ask(t, s, "GET", "/v1/replicas", nil), 503, "this copy is paused")
 }
 
-func TestHealthAndReadiness(t *testing.T) {
+func TestProbes_ReportHealthAndReadiness(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "GET", "/healthz", nil), 200, "ok\n")
@@ -180,7 +180,7 @@ func TestReadyz_ReportsADegradedLearner(t *testing.T) {
 	}
 }
 
-func TestMetricsShowRequestsNodeAndOthers(t *testing.T) {
+func TestMetrics_IncludeRequestsNodeAndExtras(t *testing.T) {
 	n := newFakeNode()
 	n.replica = command.ReplicaStatus{Mode: "learner", Status: "level", Staleness: 1500, SecondsSinceLastSuccess: -1, LastCatchUp: command.CatchUp{Kind: command.CopyDelta, Bytes: 9},
 		Diverged: 12, Damaged: make([]command.Damage, 3)}
@@ -222,7 +222,7 @@ func TestMetricsShowRequestsNodeAndOthers(t *testing.T) {
 	}
 }
 
-func TestPageIsServedWithItsParts(t *testing.T) {
+func TestUI_ServesFilesAndRedirects(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	for path, kind := range map[string]string{"/ui/": "text/html", "/ui/index.html": "text/html", "/ui/app.js": "text/javascript", "/ui/style.css": "text/css"} {
 		w := ask(t, s, "GET", path, nil)

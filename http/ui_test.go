@@ -2,7 +2,7 @@ package http
 
 import "testing"
 
-func TestThePageIsSmallAndSentOnce(t *testing.T) {
+func TestUI_IsSmallAndCacheable(t *testing.T) {
 	s, sent := newTestServer(t, newFakeNode()), 0
 	for name := range uiFiles() {
 		w := ask(t, s, "GET", "/ui/"+name, nil, "Accept-Encoding", "gzip, br")

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// blocking runs test in virtual time, with a server over a node that holds a/1, a/2
-// and b/1, of the revisions 1 to 3. No watch may be left of it.
+// blocking runs test in virtual time, with a node that holds a/1, a/2 and b/1 at revisions 1 to 3.
+// It fails if the test leaves a watch behind.
 func blocking(t *testing.T, test func(t *testing.T, n *fakeNode, s *Server)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode()
@@ -32,7 +32,7 @@ func blocking(t *testing.T, test func(t *testing.T, n *fakeNode, s *Server)) {
 	})
 }
 
-// blocked is a read that was begun.
+// blocked is a read that is running in the background.
 type blocked struct {
 	reply  chan *httptest.ResponseRecorder
 	cancel context.CancelFunc
@@ -55,7 +55,7 @@ func begin(s *Server, target string, headers ...string) blocked {
 	return b
 }
 
-// sleeps checks that there is no answer yet.
+// sleeps checks that the read has not returned yet.
 func (b blocked) sleeps(t *testing.T) {
 	t.Helper()
 	synctest.Wait()
@@ -66,8 +66,8 @@ func (b blocked) sleeps(t *testing.T) {
 	}
 }
 
-// answered returns the answer, which must be there.
-func (b blocked) answered(t *testing.T) *httptest.ResponseRecorder {
+// response returns the response of the read, and fails the test if the read is still blocked.
+func (b blocked) response(t *testing.T) *httptest.ResponseRecorder {
 	t.Helper()
 	synctest.Wait()
 	select {
@@ -80,13 +80,13 @@ func (b blocked) answered(t *testing.T) *httptest.ResponseRecorder {
 	}
 }
 
-func TestABlockingQueryAnswersAtTheFirstChangeOfWhatItReads(t *testing.T) {
+func TestBlockingQuery_ReturnsAtFirstRelevantChange(t *testing.T) {
 	for _, row := range []struct {
 		target        string
-		elsewhere     string // changes nothing that it reads
-		method, at    string // does
+		elsewhere     string // a key whose write must not wake the query
+		method, at    string // the write that must wake it
 		status        int
-		index, answer string // answer is part of the body
+		index, answer string // answer is a substring of the expected body
 	}{
 		{"/v1/kv/a/1?index=1", "b/1", "PUT", "a/1", 200, "5", `"ModifyIndex":5`},
 		{"/v1/kv/a/1?index=1&stale", "a/11", "PUT", "a/1", 200, "5", `"ModifyIndex":5`},
@@ -103,7 +103,7 @@ func TestABlockingQueryAnswersAtTheFirstChangeOfWhatItReads(t *testing.T) {
 	} {
 		t.Run(row.target, func(t *testing.T) {
 			blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
-				if row.elsewhere == "" { // of everything there is no elsewhere
+				if row.elsewhere == "" { // no key is outside a listing of the whole store
 					row.target = strings.Replace(row.target, "index=4", "index=3", 1)
 				}
 				b := begin(s, row.target)
@@ -113,7 +113,7 @@ func TestABlockingQueryAnswersAtTheFirstChangeOfWhatItReads(t *testing.T) {
 					b.sleeps(t)
 				}
 				ask(t, s, row.method, "/v1/kv/"+row.at, "new")
-				w := b.answered(t)
+				w := b.response(t)
 				if w.Code != row.status || w.Header().Get("X-Consul-Index") != row.index || !strings.Contains(w.Body.String(), row.answer) {
 					t.Errorf("%d, index %s, %s", w.Code, w.Header().Get("X-Consul-Index"), w.Body)
 				}
@@ -122,24 +122,24 @@ func TestABlockingQueryAnswersAtTheFirstChangeOfWhatItReads(t *testing.T) {
 	}
 }
 
-func TestABlockingQueryAnswersAtOnceWhenItsIndexIsPassed(t *testing.T) {
+func TestBlockingQuery_ReturnsAtOnceForOldIndex(t *testing.T) {
 	for target, index := range map[string]string{
 		"/v1/kv/a/2?index=1":          "2",
 		"/v1/kv/a/?recurse&index=1":   "2",
 		"/v1/kv/a/?keys&index=1":      "2",
 		"/v1/kv/?keys&index=2":        "3",
-		"/v1/kv/none?index=2":         "3", // any key may have been this one
+		"/v1/kv/none?index=2":         "3", // a missing key has the index of the whole store
 		"/v1/kv/none?recurse&index=2": "3",
 		"/v1/kv/a/2?index=0":          "2",
 		"/v1/kv/a/2?index=":           "2",
 	} {
 		blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
-			wantHeaders(t, begin(s, target).answered(t), "X-Consul-Index", index)
+			wantHeaders(t, begin(s, target).response(t), "X-Consul-Index", index)
 		})
 	}
 }
 
-func TestABlockingQueryOnAMissingKeySleepsThroughChangesElsewhere(t *testing.T) {
+func TestBlockingQuery_OnMissingKeyIgnoresOtherKeys(t *testing.T) {
 	blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
 		b := begin(s, "/v1/kv/none?index=3&wait=1m")
 		for range 10 {
@@ -147,13 +147,13 @@ func TestABlockingQueryOnAMissingKeySleepsThroughChangesElsewhere(t *testing.T) 
 			b.sleeps(t)
 		}
 		time.Sleep(2 * time.Minute)
-		w := b.answered(t)
+		w := b.response(t)
 		want(t, w, 404, "")
 		wantHeaders(t, w, "X-Consul-Index", "13")
 	})
 }
 
-func TestABlockingQueryEndsWhenItsTimeIsUp(t *testing.T) {
+func TestBlockingQuery_ReturnsAfterWait(t *testing.T) {
 	for query, wait := range map[string]time.Duration{
 		"":                    5 * time.Minute,
 		"&wait=10s":           10 * time.Second,
@@ -179,8 +179,9 @@ func TestABlockingQueryEndsWhenItsTimeIsUp(t *testing.T) {
 	}
 }
 
-// It would be no use to tell a client what is older than what it has seen elsewhere.
-func TestAnIndexOfTheFutureBlocksThroughChanges(t *testing.T) {
+// A lagging node must not return data that is older than the index which the client got from
+// another node.
+func TestBlockingQuery_WaitsUntilLaggingNodePassesIndex(t *testing.T) {
 	blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
 		n.read = behind
 		b := begin(s, "/v1/kv/a/1?index=6&wait=1m")
@@ -189,17 +190,17 @@ func TestAnIndexOfTheFutureBlocksThroughChanges(t *testing.T) {
 			b.sleeps(t)
 		}
 		ask(t, s, "PUT", "/v1/kv/a/1", "x")
-		wantHeaders(t, b.answered(t), "X-Consul-Index", "7")
+		wantHeaders(t, b.response(t), "X-Consul-Index", "7")
 
 		b = begin(s, "/v1/kv/a/1?index=100&wait=1m")
 		time.Sleep(2 * time.Minute)
-		wantHeaders(t, b.answered(t), "X-Consul-Index", "7")
+		wantHeaders(t, b.response(t), "X-Consul-Index", "7")
 	})
 }
 
-// What a blocking query says is as good as any answer in its mode: each look is a
-// read of its own, the last one too.
-func TestEachLookOfABlockingQueryIsReadAnew(t *testing.T) {
+// Every attempt of a blocking query, including the last, is a separate read in the requested
+// consistency mode.
+func TestBlockingQuery_UsesReadModeForEveryAttempt(t *testing.T) {
 	for _, row := range []struct {
 		query string
 		want  command.ReadMode
@@ -225,18 +226,18 @@ func TestEachLookOfABlockingQueryIsReadAnew(t *testing.T) {
 			lost = command.ErrNoLeader
 			n.mu.Unlock()
 			time.Sleep(2 * time.Minute)
-			want(t, b.answered(t), 500, "No cluster leader")
+			want(t, b.response(t), 500, "No cluster leader")
 		})
 	}
 }
 
-// A node that stops has its clients ask another one: what waits is answered as things
-// are, as when the wait is over.
-func TestABlockingQueryIsAnsweredWhenTheServerStopsAndEndsWithItsClient(t *testing.T) {
+// When a node stops, blocking queries return the current state as if their wait had ended, so that
+// clients can move to another node.
+func TestBlockingQuery_EndsOnShutdownOrDisconnect(t *testing.T) {
 	blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
 		gone := begin(s, "/v1/kv/a/1?index=3")
 		gone.cancel()
-		gone.answered(t)
+		gone.response(t)
 		if len(n.watching) != 0 {
 			t.Error("a client that is gone is still waited for")
 		}
@@ -245,14 +246,14 @@ func TestABlockingQueryIsAnsweredWhenTheServerStopsAndEndsWithItsClient(t *testi
 			t.Fatal(err)
 		}
 		for _, b := range []blocked{key, sites} {
-			if w := b.answered(t); w.Code != 200 || w.Header().Get("X-Consul-Index") == "" {
+			if w := b.response(t); w.Code != 200 || w.Header().Get("X-Consul-Index") == "" {
 				t.Errorf("%d %s", w.Code, w.Body)
 			}
 		}
 	})
 }
 
-func TestABlockingQueryThatNeedsALeaderFailsAtOnceWhenTheServerStopsWithoutOne(t *testing.T) {
+func TestBlockingQuery_FailsOnShutdownWithoutLeader(t *testing.T) {
 	blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
 		b := begin(s, "/v1/kv/a/1?index=3")
 		n.mu.Lock()
@@ -261,12 +262,12 @@ func TestABlockingQueryThatNeedsALeaderFailsAtOnceWhenTheServerStopsWithoutOne(t
 		if err := s.Shutdown(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		want(t, b.answered(t), 500, command.ErrStopping.Message)
+		want(t, b.response(t), 500, command.ErrStopping.Message)
 	})
 }
 
-// After a restore an index says nothing of what a client knew before.
-func TestARestoreAnswersEveryBlockingQuery(t *testing.T) {
+// After a restore, the index no longer shows whether the data has changed.
+func TestBlockingQuery_ReturnsAfterRestore(t *testing.T) {
 	blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
 		var all []blocked
 		for _, target := range []string{"a/1?index=3", "none?index=3", "a/?recurse&index=3", "?keys&index=3"} {
@@ -279,68 +280,67 @@ func TestARestoreAnswersEveryBlockingQuery(t *testing.T) {
 		n.wake(func(command.Target) bool { return true })
 		n.mu.Unlock()
 		for i, status := range []int{200, 404, 200, 200} {
-			if w := all[i].answered(t); w.Code != status || status == 200 && w.Body.Len() == 0 {
+			if w := all[i].response(t); w.Code != status || status == 200 && w.Body.Len() == 0 {
 				t.Errorf("%d: %d %q", i, w.Code, w.Body)
 			}
 		}
 	})
 }
 
-// Whoever knows a higher index than the cluster has ever given knows it of another past,
-// as after a cluster was built anew from an archive. Consul's clients begin again when an
-// index goes back.
-func TestAnIndexOfAnotherPastDoesNotBlock(t *testing.T) {
+// An index above any that the cluster has issued comes from a different history, for example from
+// before a rebuild from a snapshot file. Consul's clients start over when the index goes down.
+func TestBlockingQuery_ReturnsAtOnceForIndexNeverIssued(t *testing.T) {
 	for _, mode := range []string{"", "&stale", "&consistent"} {
 		blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
 			n.ended, n.left, n.began = 1, 20, 30
 			for target, index := range map[string]string{
 				"kv/a/1?index=9": "1", "kv/a/?recurse&index=4": "2", "kv/none?index=9": "3", "kv/?keys&index=1000": "3", "session/list?index=9": "1", "sites?index=9": "2",
-				"kv/a/1?index=25": "1", // of a home that is no more
+				"kv/a/1?index=25": "1", // issued by a lost home site
 			} {
-				wantHeaders(t, begin(s, "/v1/"+target+mode).answered(t), "X-Consul-Index", index)
+				wantHeaders(t, begin(s, "/v1/"+target+mode).response(t), "X-Consul-Index", index)
 			}
-			// While nobody can tell, the client waits as it asked to.
+			// If the node cannot confirm the current revision, the query waits as requested.
 			n.read = behind
 			if mode != "&consistent" {
 				b := begin(s, "/v1/kv/a/1?index=9&wait=10s"+mode)
 				b.sleeps(t)
 				time.Sleep(11 * time.Second)
-				wantHeaders(t, b.answered(t), "X-Consul-Index", "1")
+				wantHeaders(t, b.response(t), "X-Consul-Index", "1")
 			}
 		})
 	}
 }
 
-func TestThePastDoesNotBlock(t *testing.T) {
+func TestBlockingQuery_DoesNotBlockAtPastRevision(t *testing.T) {
 	blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
-		wantHeaders(t, begin(s, "/v1/kv/a/1?rev=2&index=9").answered(t), "X-Consul-Index", "1")
-		wantHeaders(t, begin(s, "/v1/kv/a/?recurse&rev=2&index=9").answered(t), "X-Consul-Index", "2")
+		wantHeaders(t, begin(s, "/v1/kv/a/1?rev=2&index=9").response(t), "X-Consul-Index", "1")
+		wantHeaders(t, begin(s, "/v1/kv/a/?recurse&rev=2&index=9").response(t), "X-Consul-Index", "2")
 	})
 }
 
-func TestTheSitesBlockUntilTheMembershipChanges(t *testing.T) {
+func TestGetSites_BlocksUntilMembershipChanges(t *testing.T) {
 	blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
-		b := begin(s, "/v1/sites?index=2") // which is the fake's
+		b := begin(s, "/v1/sites?index=2") // the fake's membership revision
 		ask(t, s, "PUT", "/v1/kv/a/1", "x")
 		b.sleeps(t)
 		n.mu.Lock()
 		n.membersAt, n.sites = 5, []command.Site{{Name: "east"}}
 		n.wake(func(t command.Target) bool { return t.Kind == command.TargetMembers })
 		n.mu.Unlock()
-		w := b.answered(t)
+		w := b.response(t)
 		wantHeaders(t, w, "X-Consul-Index", "5")
 		if !strings.Contains(w.Body.String(), `"Name":"east"`) {
 			t.Error(w.Body)
 		}
 		b = begin(s, "/v1/sites?index=5&wait=10s")
 		time.Sleep(time.Minute)
-		wantHeaders(t, b.answered(t), "X-Consul-Index", "5")
+		wantHeaders(t, b.response(t), "X-Consul-Index", "5")
 	})
 }
 
-// Over a connection, a wait may be longer than any of the server's limits, and the
-// answer after it long.
-func TestABlockingQueryOutlastsTheServersLimits(t *testing.T) {
+// On a real connection, the wait may exceed all of the server's timeouts and still be followed by a
+// large response.
+func TestBlockingQuery_OutlastsServerTimeouts(t *testing.T) {
 	n := newFakeNode()
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 		for i := range 100 {

@@ -23,18 +23,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// tap is a client of a feed inside a bubble. While held, it takes nothing.
+// tap is a feed client for use inside a synctest bubble. While held is set, it accepts no writes.
 type tap struct {
 	t      testing.TB
 	header nethttp.Header
 	status int
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the stream has ended
-	cut    bool          // it was broken off
+	cut    bool          // the server aborted the connection
 
 	mu    sync.Mutex
 	got   bytes.Buffer
-	piece int // the largest
+	piece int // size of the largest write
 	held  chan struct{}
 }
 
@@ -62,13 +62,13 @@ func (p *tap) release() {
 	p.held = nil
 }
 
-// follow opens a feed and waits until it is at rest.
+// follow opens a feed and waits until it is idle.
 func follow(t testing.TB, s *Server, target string, headers ...string) *tap {
 	t.Helper()
 	return openTap(t, s, nil, target, headers)
 }
 
-// followHeld opens a feed whose client takes nothing until it is released.
+// followHeld opens a feed whose client reads nothing until release is called.
 func followHeld(t testing.TB, s *Server, target string) *tap {
 	t.Helper()
 	return openTap(t, s, make(chan struct{}), target, nil)
@@ -107,14 +107,14 @@ func (p *tap) ended() bool {
 	}
 }
 
-// event is one server-sent event as clients see it; reset says that its id is empty.
+// event is one server-sent event. reset is true if it has an empty ID line.
 type event struct {
 	id, name, data string
 	reset          bool
 }
 
-// take returns what came since the last call: everything when the bubble is at
-// rest. Signs of life without an event are left out, but for their ids.
+// take waits until the bubble is idle, and returns the events received since the last call. A
+// heartbeat appears as an event with only an ID.
 func (p *tap) take() (events []event) {
 	p.t.Helper()
 	synctest.Wait()
@@ -155,8 +155,7 @@ func parseEvents(t testing.TB, stream string) (events []event) {
 	return events
 }
 
-// brief writes events as id, name, key, value and the value before; ids alone
-// are left out.
+// brief formats each event as its ID, name, key, value and previous value. It omits heartbeats.
 func brief(t testing.TB, events []event) string {
 	t.Helper()
 	var b strings.Builder
@@ -177,12 +176,12 @@ func brief(t testing.TB, events []event) string {
 	return b.String()
 }
 
-// lastID is where a client that had these events would resume.
+// lastID returns the ID with which a client would resume after events.
 func lastID(events []event) string { return events[len(events)-1].id }
 
-// liveNode is nodeWithAPast for feeds: its reads wait.
+// liveNode is like nodeWithHistory, but its reads wait for MinRevision, as feeds require.
 func liveNode(t *testing.T) (*fakeNode, *Server) {
-	n, s := nodeWithAPast(t)
+	n, s := nodeWithHistory(t)
 	n.waits = true
 	return n, s
 }
@@ -197,9 +196,9 @@ func (n *fakeNode) compact(oldest uint64) {
 	n.oldest = oldest
 }
 
-// Whoever comes with a place that this cluster has never reached followed another one, or
-// this one before it was put back.
-func TestAPlaceOfAnotherPastIsToldSo(t *testing.T) {
+// A position that this cluster has never reached comes from another cluster, or from before a
+// rollback.
+func TestFeed_RejectsPositionNeverIssued(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := liveNode(t)
 		n.cluster = "c"
@@ -220,7 +219,7 @@ func TestAPlaceOfAnotherPastIsToldSo(t *testing.T) {
 	})
 }
 
-func TestAFeedTellsChangesAsTheyHappen(t *testing.T) {
+func TestFeed_StreamsChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for target, accept := range map[string]string{"a/": "text/event-stream", "a/?stream": "*/*"} {
 			n, s := liveNode(t)
@@ -229,12 +228,13 @@ func TestAFeedTellsChangesAsTheyHappen(t *testing.T) {
 				p.header.Get("X-Holdfast-Node") != "n1" || p.header.Get("X-Holdfast-Applied") != "8" || p.header.Get("X-Holdfast-Staleness") != "0" {
 				t.Errorf("%d %v", p.status, p.header)
 			}
-			// A client that is cut off before the first event knows where it was.
+			// A client that is disconnected before the first event already has a position to resume
+			// from.
 			if events := p.take(); !slices.Equal(events, []event{{id: "8"}}) {
 				t.Errorf("at first: %+v", events)
 			}
 			at := n.revision
-			put(n, "b", strconv.FormatUint(at, 10)) // elsewhere
+			put(n, "b", strconv.FormatUint(at, 10)) // outside the prefix
 			put(n, "a/2", "x"+strconv.FormatUint(at, 10))
 			n.apply(&command.DeleteTree{Prefix: "a/"})
 			n.apply(&command.PutMany{KVs: []command.KV{{Key: "a/1", Value: []byte("1")}, {Key: "b"}, {Key: "a/2", Value: []byte("zwei")}}})
@@ -250,9 +250,9 @@ func TestAFeedTellsChangesAsTheyHappen(t *testing.T) {
 	})
 }
 
-// A client that comes back with the id of any event gets exactly what followed it,
-// at any node, whether that node has it ready or must read it.
-func TestAFeedResumesBehindAnyEvent(t *testing.T) {
+// A client that reconnects with the ID of any event gets exactly the events after it. This holds on
+// every node, whether the events come from the hub or from the store.
+func TestFeed_ResumesAfterAnyEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode()
 		n.waits = true
@@ -272,7 +272,8 @@ func TestAFeedResumesBehindAnyEvent(t *testing.T) {
 		for range 100 {
 			change()
 		}
-		// One node has all events ready, one those of others, one none.
+		// The first server's hub has all events, the second has only those under b/, and the third
+		// has none.
 		servers := []*Server{newTestServer(t, n), newTestServer(t, n), newTestServer(t, n)}
 		all, some := follow(t, servers[0], ""), follow(t, servers[1], "b/")
 		for range 100 {
@@ -298,7 +299,7 @@ func TestAFeedResumesBehindAnyEvent(t *testing.T) {
 	})
 }
 
-func TestAFeedWaitsForWhatItsClientHasSeenElsewhere(t *testing.T) {
+func TestFeed_WaitsUntilLaggingNodeReachesPosition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := liveNode(t)
 		n.read = behind
@@ -327,7 +328,7 @@ func TestAFeedWaitsForWhatItsClientHasSeenElsewhere(t *testing.T) {
 	})
 }
 
-// listed is a node with enough under l/ for a list of several pieces.
+// listed returns a node with enough keys under l/ for an initial listing of several pieces.
 func listed(t *testing.T) (n *fakeNode, s *Server, keys int) {
 	n, s = liveNode(t)
 	for keys = range 300 {
@@ -336,7 +337,7 @@ func listed(t *testing.T) (n *fakeNode, s *Server, keys int) {
 	return n, s, keys + 1
 }
 
-func TestInitListsOneRevisionAndGoesOnFromThere(t *testing.T) {
+func TestFeed_InitListsOneRevisionThenStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s, keys := listed(t)
 		at := n.revision
@@ -356,7 +357,7 @@ func TestInitListsOneRevisionAndGoesOnFromThere(t *testing.T) {
 			t.Errorf("%+v", whole[0])
 		}
 
-		// What changes while a client is slow comes after the list.
+		// Changes made while a slow client reads the listing are sent after the listing.
 		p = followHeld(t, s, "l/?init")
 		put(n, "l/key 299", "new")
 		n.apply(&command.Delete{Key: "l/key 298"})
@@ -370,7 +371,7 @@ func TestInitListsOneRevisionAndGoesOnFromThere(t *testing.T) {
 			!strings.HasPrefix(tail, fmt.Sprintf("%d.0 put l/key 299=new (", at+1)) {
 			t.Errorf("%s", tail)
 		}
-		// A list that was cut off goes on where it was, elsewhere, as of then.
+		// An interrupted listing resumes on another node, at the same key and revision.
 		for _, i := range []int{0, 1, 150, keys - 1, keys} {
 			p := follow(t, newTestServer(t, n), "l/?init", "Last-Event-ID", whole[i].id)
 			if rest := p.take(); brief(t, rest) != brief(t, got[i+1:]) {
@@ -378,7 +379,7 @@ func TestInitListsOneRevisionAndGoesOnFromThere(t *testing.T) {
 			}
 			p.close()
 		}
-		// Also on a node that has not got there.
+		// It also resumes on a node that has not reached that revision yet.
 		n.mu.Lock()
 		n.read = behind
 		n.mu.Unlock()
@@ -396,7 +397,7 @@ func TestInitListsOneRevisionAndGoesOnFromThere(t *testing.T) {
 	})
 }
 
-func TestAFeedIsToldThatItsPlaceIsCompacted(t *testing.T) {
+func TestFeed_ReportsCompactedPosition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for name, open := range map[string]func(n *fakeNode, s *Server) *tap{
 			"from": func(n *fakeNode, s *Server) *tap { n.compact(4); return follow(t, s, "?from=3") },
@@ -406,8 +407,8 @@ func TestAFeedIsToldThatItsPlaceIsCompacted(t *testing.T) {
 				return follow(t, s, "?from=4", "Last-Event-ID", "3.0")
 			},
 			"list": func(n *fakeNode, s *Server) *tap { n.compact(4); return follow(t, s, "", "Last-Event-ID", "3@a%2F1") },
-			// A state that was replaced begins a new history at its revision: who stood
-			// right before it has missed all that is different.
+			// A restore starts a new history at its revision. A client positioned just before it
+			// has missed all the differences.
 			"replaced": func(n *fakeNode, s *Server) *tap {
 				p := follow(t, s, "")
 				n.mu.Lock()
@@ -436,9 +437,10 @@ func TestAFeedIsToldThatItsPlaceIsCompacted(t *testing.T) {
 				p.close()
 				continue
 			}
-			// The id is taken back, or EventSource would come with it again.
+			// The event must reset the ID, or EventSource would reconnect with the same one.
 			data := fmt.Sprintf(`{"Oldest":%d}`, n.oldest)
-			if name == "replaced" { // the place is of another past, and the present one is told
+			// The position is from a different history, so the event has the current revision.
+			if name == "replaced" {
 				data = fmt.Sprintf(`{"Oldest":%d,"Index":%d}`, n.oldest, n.revision)
 			}
 			if last := events[len(events)-1]; last != (event{name: "compacted", data: data, reset: true}) {
@@ -456,9 +458,9 @@ func TestAFeedIsToldThatItsPlaceIsCompacted(t *testing.T) {
 	})
 }
 
-// A node that took the present of another one has not the changes that led there. Who
-// followed resumes, elsewhere or later; who comes then is told what happens.
-func TestFeedsGoOnAtANodeThatBeganAnewWithThePresent(t *testing.T) {
+// A node that has received the current state first lacks the changes that led to it. Existing feeds
+// are aborted, so that their clients resume elsewhere or later. New feeds work normally.
+func TestFeed_HandlesStateTransferWithoutHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := liveNode(t)
 		slow, before := followHeld(t, s, "none/"), follow(t, s, "")
@@ -481,7 +483,7 @@ func TestFeedsGoOnAtANodeThatBeganAnewWithThePresent(t *testing.T) {
 	})
 }
 
-func TestSilenceIsBrokenAndMovesThePlace(t *testing.T) {
+func TestFeed_HeartbeatAdvancesPosition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := liveNode(t)
 		p := follow(t, s, "a/")
@@ -499,10 +501,10 @@ func TestSilenceIsBrokenAndMovesThePlace(t *testing.T) {
 			}
 			p.take()
 			time.Sleep(heartbeatInterval - time.Millisecond)
-			// So a client that heard nothing for long does not fall out of history.
+			// The heartbeat advances the position, so compaction does not overtake an idle client.
 			n.compact(n.revision)
 		}
-		put(n, "a/1", "x") // an event is a sign of life, too
+		put(n, "a/1", "x") // an event also restarts the heartbeat timer
 		p.take()
 		time.Sleep(heartbeatInterval - time.Millisecond)
 		if events := p.take(); len(events) != 0 {
@@ -512,7 +514,7 @@ func TestSilenceIsBrokenAndMovesThePlace(t *testing.T) {
 	})
 }
 
-func TestASlowFeedHoldsUpNobodyAndLosesNothing(t *testing.T) {
+func TestFeed_SlowClientBlocksNoOthersAndMissesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := liveNode(t)
 		slow, quick, rare := followHeld(t, s, "a/"), follow(t, s, "a/"), follow(t, s, "b")
@@ -540,7 +542,8 @@ func TestASlowFeedHoldsUpNobodyAndLosesNothing(t *testing.T) {
 		}
 		slow.close()
 		quick.close()
-		// One that waits for something rare is not left behind by what others get.
+		// The position of an idle feed advances with other feeds' events, so compaction does not
+		// overtake it.
 		n.compact(n.revision)
 		put(n, "b", "at last")
 		if got, want := brief(t, rare.take()), fmt.Sprintf("%d.0 put b=at last (three)\n", n.revision); got != want {
@@ -553,7 +556,7 @@ func TestASlowFeedHoldsUpNobodyAndLosesNothing(t *testing.T) {
 	})
 }
 
-// gatedNode holds back a hub's look at the changes once it is over.
+// gatedNode blocks each of the hub's reads, after it has completed, until gate is closed.
 type gatedNode struct {
 	*fakeNode
 	gate chan struct{}
@@ -567,7 +570,7 @@ func (n gatedNode) Read(ctx context.Context, o command.ReadOptions, fn func(comm
 	return info, err
 }
 
-func TestAFeedThatJoinsWhileTheHubLooksMissesNothing(t *testing.T) {
+func TestFeed_MissesNothingWhenJoiningDuringHubRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := gatedNode{newFakeNode(), make(chan struct{})}
 		n.waits = true
@@ -575,7 +578,7 @@ func TestAFeedThatJoinsWhileTheHubLooksMissesNothing(t *testing.T) {
 		put(n.fakeNode, "b", "1")
 		other := follow(t, s, "b")
 		put(n.fakeNode, "a", "2")
-		synctest.Wait() // the hub has looked, for b only
+		synctest.Wait() // the hub has read the change, but only for prefix b
 		p := follow(t, s, "a", "Last-Event-ID", "1")
 		close(n.gate)
 		if got := brief(t, p.take()); got != "2.0 put a=2\n" {
@@ -586,7 +589,7 @@ func TestAFeedThatJoinsWhileTheHubLooksMissesNothing(t *testing.T) {
 	})
 }
 
-func TestAFeedEndsWithTheServer(t *testing.T) {
+func TestFeed_EndsWhenServerStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, s := liveNode(t)
 		feeds := []*tap{follow(t, s, ""), follow(t, s, "a/", "Last-Event-ID", "99"), follow(t, s, "a/", "Last-Event-ID", "99@a")}
@@ -599,7 +602,7 @@ func TestAFeedEndsWithTheServer(t *testing.T) {
 	})
 }
 
-func TestAFeedThatCannotReadOnIsBrokenOff(t *testing.T) {
+func TestFeed_AbortsOnReadError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := liveNode(t)
 		p := follow(t, s, "a/")
@@ -610,7 +613,7 @@ func TestAFeedThatCannotReadOnIsBrokenOff(t *testing.T) {
 		if events := p.take(); !p.ended() || !p.cut || len(events) != 1 {
 			t.Errorf("ended %v, broken off %v: %+v", p.ended(), p.cut, events)
 		}
-		// Whoever comes back is told why.
+		// A client that reconnects gets the error.
 		w := ask(t, s, "GET", "/v1/changes/a/?stream", nil, "Last-Event-ID", "8")
 		if w.Code != 503 || !strings.Contains(w.Body.String(), command.ErrDiverged.Message) {
 			t.Errorf("%d %s", w.Code, w.Body)
@@ -618,7 +621,7 @@ func TestAFeedThatCannotReadOnIsBrokenOff(t *testing.T) {
 	})
 }
 
-func TestFeedsThatMakeNoSenseAreRefused(t *testing.T) {
+func TestFeed_RejectsInvalidRequests(t *testing.T) {
 	_, s := liveNode(t)
 	for target, text := range map[string]string{
 		"?stream&from=0":             "Invalid from",
@@ -641,8 +644,8 @@ func TestFeedsThatMakeNoSenseAreRefused(t *testing.T) {
 	}
 }
 
-// A client that does not read is cut off; the others do not notice.
-func TestAClientThatTakesNothingIsCutOff(t *testing.T) {
+// A client that does not read is disconnected, without affecting other clients.
+func TestFeed_DisconnectsClientThatDoesNotRead(t *testing.T) {
 	n := newFakeNode()
 	n.waits = true
 	s := newTestServer(t, n, func(c *Config) { c.WriteTimeout = 50 * time.Millisecond })
@@ -675,7 +678,7 @@ func TestAClientThatTakesNothingIsCutOff(t *testing.T) {
 	defer open().Close()
 	reader := open()
 	defer reader.Close()
-	var ended atomic.Bool // the reader has come to the last change
+	var ended atomic.Bool // the reader has received the last change
 	go func() {
 		lines := bufio.NewScanner(reader)
 		lines.Buffer(nil, 4<<20)
@@ -695,7 +698,7 @@ func TestAClientThatTakesNothingIsCutOff(t *testing.T) {
 	until(t, "the other goes on", ended.Load)
 }
 
-// until waits for a condition of another goroutine.
+// until polls holds until it returns true, and fails the test after ten seconds.
 func until(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); !holds(); time.Sleep(time.Millisecond) {
@@ -705,9 +708,9 @@ func until(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-// Feeds of many prefixes that come and go while a node is written to get every
-// change of theirs once and in order.
-func TestFeedsThatComeAndGoLoseNothing(t *testing.T) {
+// Clients with different prefixes disconnect and resume during writes. Each must get all of its
+// changes exactly once and in order.
+func TestFeed_ReconnectingClientsMissNothing(t *testing.T) {
 	n := newFakeNode()
 	n.waits = true
 	s := newTestServer(t, n)
@@ -735,7 +738,7 @@ func TestFeedsThatComeAndGoLoseNothing(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				// Take some events, then leave in the middle of another.
+				// Read some events, and then disconnect in the middle of the stream.
 				in := bufio.NewReader(res.Body)
 				for range 1 + random.IntN(40) {
 					block, err := readBlock(in)
@@ -769,13 +772,13 @@ func TestFeedsThatComeAndGoLoseNothing(t *testing.T) {
 	for i := range writes - 1 {
 		put(n, fmt.Sprintf("%c/%d", 'a'+rune(i%4), i%20), fmt.Sprint(i))
 	}
-	// The last one is for all.
+	// The last write matches every prefix.
 	n.apply(&command.PutMany{KVs: []command.KV{{Key: "a/1z"}, {Key: "b/z"}, {Key: "c/z"}}})
 	wg.Wait()
 	t.Logf("%d connections", resumed.Load())
 }
 
-// readBlock reads one event off a stream, up to and with the line that ends it.
+// readBlock reads one event from a stream, including the blank line that ends it.
 func readBlock(in *bufio.Reader) (block string, err error) {
 	for !strings.HasSuffix(block, "\n\n") {
 		line, err := in.ReadString('\n')

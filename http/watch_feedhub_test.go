@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAKeyIsOfAllPrefixesItBeginsWith(t *testing.T) {
+func TestPrefixSet_FindsAllPrefixesOfKey(t *testing.T) {
 	prefixes := []string{"", "a", "a/", "a/b", "a/b/c", "b", "é", "a/x"}
 	keys := []string{"", "a", "a/", "a/b", "a/bc", "a/b/c/d", "b", "c", "é/1", "\xc3", "ab"}
 	for _, from := range [][]string{prefixes, prefixes[1:], prefixes[3:5], nil} {

@@ -15,18 +15,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// asks writes a request and returns the next answer.
-func asks(t *testing.T, c net.Conn, in *bufio.Reader, request string, headers ...string) (*nethttp.Response, string) {
+// roundTrip writes a request and returns the next response with its body.
+func roundTrip(t *testing.T, c net.Conn, in *bufio.Reader, request string, headers ...string) (*nethttp.Response, string) {
 	t.Helper()
 	send(c, request, headers...)
-	return answerOf(t, in, request)
+	return readResponse(t, in, request)
 }
 
 func send(c net.Conn, request string, headers ...string) {
 	_, _ = io.WriteString(c, request+" HTTP/1.1\r\nHost: h\r\n"+strings.Join(append(headers, "\r\n"), "\r\n"))
 }
 
-func answerOf(t *testing.T, in *bufio.Reader, request string) (*nethttp.Response, string) {
+func readResponse(t *testing.T, in *bufio.Reader, request string) (*nethttp.Response, string) {
 	t.Helper()
 	method, _, _ := strings.Cut(request, " ")
 	res, err := nethttp.ReadResponse(in, &nethttp.Request{Method: method})
@@ -40,7 +40,7 @@ func answerOf(t *testing.T, in *bufio.Reader, request string) (*nethttp.Response
 	return res, string(body)
 }
 
-// longSleep is how long queries of these tests wait before anything happens.
+// longSleep is how long the queries in these tests block before anything changes.
 const longSleep = 10 * time.Second
 
 // sleeps sends a query, and returns once it has slept for longSleep.
@@ -51,12 +51,12 @@ func sleeps(t *testing.T, send func()) {
 	synctest.Wait()
 }
 
-func TestALongPollIsAnsweredAtTheNextChange(t *testing.T) {
+func TestLongPoll_ReturnsAtNextChange(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a b", Value: []byte("old")})
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 		in := bufio.NewReader(c)
-		for i := range 3 { // one connection may wait again and again
+		for i := range 3 { // a connection can block repeatedly
 			query := fmt.Sprintf("GET /v1/kv/a%%20b?raw&index=%d&wait=1m", n.revision)
 			sleeps(t, func() { send(c, query, "X-Holdfast-Min-Index: 1", "Accept: x, application/json") })
 			n.apply(&command.Put{Key: "other"})
@@ -64,21 +64,21 @@ func TestALongPollIsAnsweredAtTheNextChange(t *testing.T) {
 			value := fmt.Sprint("new", i)
 			n.apply(&command.Put{Key: "a b", Value: []byte(value)})
 			at := time.Now()
-			res, body := answerOf(t, in, query)
+			res, body := readResponse(t, in, query)
 			if res.StatusCode != 200 || body != value || res.Header.Get("X-Consul-Index") != fmt.Sprint(n.revision) || time.Since(at) > 0 {
 				t.Errorf("%d %q after %v, %v", res.StatusCode, body, time.Since(at), res.Header)
 			}
 			if n.asked.MinRevision != 1 {
 				t.Error("a header was lost")
 			}
-			if res, _ := asks(t, c, in, "GET /v1/kv/none?index=x"); res.StatusCode != 400 {
+			if res, _ := roundTrip(t, c, in, "GET /v1/kv/none?index=x"); res.StatusCode != 400 {
 				t.Errorf("the request behind it: %d", res.StatusCode)
 			}
 		}
 	})
 }
 
-func TestALongPollEndsWhenItsTimeIsUp(t *testing.T) {
+func TestLongPoll_ReturnsAfterWait(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a", Value: []byte("v")})
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
@@ -86,7 +86,7 @@ func TestALongPollEndsWhenItsTimeIsUp(t *testing.T) {
 		for range 2 {
 			began := time.Now()
 			sleeps(t, func() { send(c, "GET /v1/kv/a?raw&index=1&wait=160s") })
-			res, body := answerOf(t, in, "GET")
+			res, body := readResponse(t, in, "GET")
 			if took := time.Since(began); res.StatusCode != 200 || body != "v" || took < 160*time.Second || took > 170*time.Second {
 				t.Errorf("%d %q after %v", res.StatusCode, body, took)
 			}
@@ -94,7 +94,7 @@ func TestALongPollEndsWhenItsTimeIsUp(t *testing.T) {
 	})
 }
 
-func TestARestoreAnswersALongPoll(t *testing.T) {
+func TestLongPoll_ReturnsAfterRestore(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a", Value: []byte("v")})
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
@@ -104,13 +104,13 @@ func TestARestoreAnswersALongPoll(t *testing.T) {
 		n.wake(func(command.Target) bool { return true })
 		n.mu.Unlock()
 		began := time.Now()
-		if res, body := answerOf(t, bufio.NewReader(c), "GET"); res.StatusCode != 200 || body != "v" || time.Since(began) > 0 {
+		if res, body := readResponse(t, bufio.NewReader(c), "GET"); res.StatusCode != 200 || body != "v" || time.Since(began) > 0 {
 			t.Errorf("%d %q after %v", res.StatusCode, body, time.Since(began))
 		}
 	})
 }
 
-func TestALongPollEndsWithItsClient(t *testing.T) {
+func TestLongPoll_EndsWhenClientDisconnects(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a"})
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
@@ -125,7 +125,7 @@ func TestALongPollEndsWithItsClient(t *testing.T) {
 	})
 }
 
-func TestAServerThatStopsAnswersLongPolls(t *testing.T) {
+func TestLongPoll_ReturnsOnShutdown(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a", Value: []byte("v")})
 	synctest.Test(t, func(t *testing.T) {
@@ -138,7 +138,7 @@ func TestAServerThatStopsAnswersLongPolls(t *testing.T) {
 		down := make(chan error, 1)
 		go func() { down <- s.Shutdown(context.Background()) }()
 		in := bufio.NewReader(c)
-		if res, body := answerOf(t, in, "GET"); res.StatusCode != 200 || body != "v" || res.Header.Get("X-Consul-Index") != "1" {
+		if res, body := readResponse(t, in, "GET"); res.StatusCode != 200 || body != "v" || res.Header.Get("X-Consul-Index") != "1" {
 			t.Errorf("%d %q, %v", res.StatusCode, body, res.Header)
 		}
 		if err := <-down; err != nil || time.Since(began) > time.Second {
@@ -153,7 +153,7 @@ func TestAServerThatStopsAnswersLongPolls(t *testing.T) {
 	})
 }
 
-func TestAClientThatDoesNotWaitForALongPollGetsItsAnswersInOrder(t *testing.T) {
+func TestLongPoll_KeepsPipelinedResponsesInOrder(t *testing.T) {
 	for name, padding := range map[string]int{"short": 0, "longer than a buffer of net/http": 4020} {
 		for _, together := range []bool{false, true} {
 			n := newFakeNode()
@@ -171,13 +171,13 @@ func TestAClientThatDoesNotWaitForALongPollGetsItsAnswersInOrder(t *testing.T) {
 				}
 				time.Sleep(10 * longSleep)
 				n.mu.Lock()
-				n.wake(func(command.Target) bool { return true }) // for nothing
+				n.wake(func(command.Target) bool { return true }) // a spurious wake-up
 				n.mu.Unlock()
 				time.Sleep(10 * longSleep)
 				go n.apply(&command.Put{Key: "a", Value: []byte("first")})
 				in := bufio.NewReader(c)
 				for _, want := range []string{"first", "second"} {
-					if res, body := answerOf(t, in, "GET"); res.StatusCode != 200 || body != want {
+					if res, body := readResponse(t, in, "GET"); res.StatusCode != 200 || body != want {
 						t.Errorf("%s: %d %q; want %q", name, res.StatusCode, body, want)
 					}
 				}
@@ -186,21 +186,21 @@ func TestAClientThatDoesNotWaitForALongPollGetsItsAnswersInOrder(t *testing.T) {
 	}
 }
 
-func TestALongWaitAnswersHEADWithoutABody(t *testing.T) {
+func TestLongPoll_HEADHasNoBody(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a", Value: []byte("v")})
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 		in := bufio.NewReader(c)
 		for _, request := range []string{"HEAD /v1/kv/a?index=1&wait=1m", "GET /v1/kv/a?raw"} {
-			if res, body := asks(t, c, in, request); res.StatusCode != 200 || strings.HasPrefix(request, "HEAD") != (body == "") {
+			if res, body := roundTrip(t, c, in, request); res.StatusCode != 200 || strings.HasPrefix(request, "HEAD") != (body == "") {
 				t.Errorf("%s: %d %q", request, res.StatusCode, body)
 			}
 		}
 	})
 }
 
-// A node that is cut off cannot say that nothing has changed.
-func TestABlockingQueryThatNeedsTheLeaderEndsWithoutOne(t *testing.T) {
+// A node that is cut off cannot know that nothing has changed.
+func TestBlockingQuery_FailsWhenRequiredLeaderIsLost(t *testing.T) {
 	for _, row := range []struct {
 		query, state string
 		ends         bool
@@ -230,7 +230,7 @@ func TestABlockingQueryThatNeedsTheLeaderEndsWithoutOne(t *testing.T) {
 					return nil
 				}
 				n.mu.Unlock()
-				res, body := answerOf(t, bufio.NewReader(c), "GET")
+				res, body := readResponse(t, bufio.NewReader(c), "GET")
 				switch took := time.Since(began); {
 				case row.ends && (res.StatusCode != 500 || body != "No cluster leader" || took > 20*time.Second):
 					t.Errorf("%s: %d %q after %v", row.query, res.StatusCode, body, took)
@@ -242,7 +242,7 @@ func TestABlockingQueryThatNeedsTheLeaderEndsWithoutOne(t *testing.T) {
 	}
 }
 
-func TestABlockingQuerySleepsThroughAnElection(t *testing.T) {
+func TestBlockingQuery_KeepsWaitingThroughElection(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a"})
 	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
@@ -261,6 +261,6 @@ func TestABlockingQuerySleepsThroughAnElection(t *testing.T) {
 			t.Errorf("%d looks", looks)
 		}
 		n.mu.Unlock()
-		answerOf(t, bufio.NewReader(c), "GET")
+		readResponse(t, bufio.NewReader(c), "GET")
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// lastAuthor is who made the newest of the changes in a reply.
+// lastAuthor returns the author of the newest change in a response body.
 func lastAuthor(t *testing.T, body []byte) string {
 	t.Helper()
 	var changes []struct {
@@ -28,7 +28,7 @@ func lastAuthor(t *testing.T, body []byte) string {
 	return string(last.Author)
 }
 
-func TestHistoryAndFeedSayWhoChangedAKeyAndWhy(t *testing.T) {
+func TestAuthor_AppearsInHistoryAndChanges(t *testing.T) {
 	s := newGuarded(t)
 	secret, accessor := s.token(`key_prefix "" { policy = "write" }`)
 	who := `"AccessorID":"` + accessor + `","Address":"192.0.2.1"`
@@ -50,7 +50,7 @@ func TestHistoryAndFeedSayWhoChangedAKeyAndWhy(t *testing.T) {
 	}
 }
 
-func TestWithoutAccessControlOnlyAReasonIsKept(t *testing.T) {
+func TestAuthor_WithoutACLsIsRecordedOnlyWithReason(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "PUT", "/v1/kv/a", "1"), 200, "true")
@@ -63,7 +63,7 @@ func TestWithoutAccessControlOnlyAReasonIsKept(t *testing.T) {
 	}
 }
 
-func TestAReasonThatCannotBeKeptIsRefused(t *testing.T) {
+func TestAuthor_RejectsInvalidReason(t *testing.T) {
 	open, closed := newTestServer(t, newFakeNode()), newGuarded(t)
 	for reason, wants := range map[string]int{strings.Repeat("r", command.MaxReason): 200, strings.Repeat("r", command.MaxReason+1): 400, "gr\xf6\xdfer": 400, "a\u2028b": 400, "\u202edesrever": 400, "a\tb": 400} {
 		for _, s := range []nethttp.Handler{open, closed} {

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestEntityTagsAreConditionsOfWrites(t *testing.T) {
+func TestConditionalWrite_UsesETagAsCAS(t *testing.T) {
 	for _, row := range []struct {
 		method, target string
 		headers        []string
@@ -30,7 +30,7 @@ func TestEntityTagsAreConditionsOfWrites(t *testing.T) {
 		{"DELETE", "a", []string{"If-Match", `"9"`}, 412, "false", &command.Delete{Key: "a", CAS: true, Index: 9}},
 		{"DELETE", "a", []string{"If-None-Match", "*"}, 412, "false", &command.Delete{Key: "a", CAS: true}},
 		{"DELETE", "none", []string{"If-Match", `"9"`}, 200, "true", &command.Delete{Key: "none", CAS: true, Index: 9}},
-		// strict changes the status alone.
+		// The strict parameter changes only the status.
 		{"PUT", "a?cas=9&strict", nil, 409, "false", &command.Put{Key: "a", Mode: command.PutCAS, Index: 9}},
 		{"PUT", "a?cas=1&strict", nil, 200, "true", &command.Put{Key: "a", Mode: command.PutCAS, Index: 1}},
 		{"PUT", "a?release=s&strict", nil, 409, "false", &command.Put{Key: "a", Mode: command.PutRelease, Session: "s"}},
@@ -49,7 +49,7 @@ func TestEntityTagsAreConditionsOfWrites(t *testing.T) {
 	}
 }
 
-func TestConditionsThatCannotBeMeantAreRefused(t *testing.T) {
+func TestConditionalWrite_RejectsInvalidConditions(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n)
 	for _, row := range []struct {
@@ -83,19 +83,19 @@ func TestConditionsThatCannotBeMeantAreRefused(t *testing.T) {
 	}
 }
 
-func TestAnUnknownSessionIsToldInTheWordsOfLockClients(t *testing.T) {
+func TestAcquire_ReportsUnknownSessionInConsulWording(t *testing.T) {
 	n := newFakeNode()
-	n.propose = decides(command.Result{Err: command.ErrInvalidSession.With("elsewhere")})
+	n.propose = alwaysResult(command.Result{Err: command.ErrInvalidSession.With("elsewhere")})
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "PUT", "/v1/kv/a?acquire=s1", "x"), 500, `invalid session "s1"`)
 	want(t, ask(t, s, "PUT", "/v1/kv/a?acquire=s1", "x", "Idempotency-Key", "k"), 500, `invalid session "s1"`)
 }
 
-// onceOf asks with an idempotency key and gives what was proposed.
+// onceOf sends a write with an idempotency key, and returns the proposed command.
 func onceOf(t *testing.T, method, target, body string, headers ...string) *command.Once {
 	t.Helper()
 	n := newFakeNode()
-	n.propose = decides(command.Result{OK: true, Revision: 1, Txn: &command.TxnResult{}})
+	n.propose = alwaysResult(command.Result{OK: true, Revision: 1, Txn: &command.TxnResult{}})
 	w := ask(t, newTestServer(t, n), method, target, body, append(headers, "Idempotency-Key", "key-1")...)
 	if w.Code != 200 || len(n.proposed) != 1 {
 		t.Fatalf("%s %s: %d %q, proposed %+v", method, target, w.Code, w.Body, n.proposed)
@@ -103,7 +103,7 @@ func onceOf(t *testing.T, method, target, body string, headers ...string) *comma
 	return n.proposed[0].(*command.Once)
 }
 
-func TestAnIdempotencyKeyMakesAWriteHappenOnce(t *testing.T) {
+func TestIdempotencyKey_DistinguishesRetriesFromOtherWrites(t *testing.T) {
 	once := onceOf(t, "PUT", "/v1/kv/a?flags=7", "v")
 	exp := &command.Once{Key: "key-1", Request: once.Request, Retention: 15 * time.Minute, Limit: 64 << 20,
 		Command: &command.Put{Key: "a", Value: []byte("v"), Flags: 7}}
@@ -111,8 +111,8 @@ func TestAnIdempotencyKeyMakesAWriteHappenOnce(t *testing.T) {
 		t.Errorf("proposed %+v", once)
 	}
 
-	// A repeat is one however it is spelled and whatever its answer is to look like;
-	// anything else is another request.
+	// A retry is recognized regardless of its spelling and its response options. Any other
+	// difference makes it a different request.
 	if same := onceOf(t, "PUT", "/v1/kv//%61?flags=07&wait=1s&pretty&strict&x=y", "v", "X-Other", "1"); same.Request != once.Request {
 		t.Error("a repeat counts as another request")
 	}
@@ -137,7 +137,7 @@ func TestAnIdempotencyKeyMakesAWriteHappenOnce(t *testing.T) {
 	}
 }
 
-func TestIdempotencyIsConfigured(t *testing.T) {
+func TestIdempotencyKey_UsesConfiguredLimits(t *testing.T) {
 	n := newFakeNode()
 	s := newTestServer(t, n, func(c *Config) { c.OnceRetention, c.OnceBytes = time.Hour, 1<<20 })
 	ask(t, s, "PUT", "/v1/kv/a", "v", "Idempotency-Key", "k")
@@ -146,9 +146,9 @@ func TestIdempotencyIsConfigured(t *testing.T) {
 	}
 }
 
-func TestIdempotencyKeysArePrintableAndShort(t *testing.T) {
+func TestIdempotencyKey_MustBePrintableAndShort(t *testing.T) {
 	n := newFakeNode()
-	n.propose = decides(command.Result{OK: true, Revision: 1})
+	n.propose = alwaysResult(command.Result{OK: true, Revision: 1})
 	s := newTestServer(t, n)
 	for c := range 256 {
 		n.proposed = nil
@@ -171,10 +171,10 @@ func TestIdempotencyKeysArePrintableAndShort(t *testing.T) {
 	}
 }
 
-func TestRefusedRepeatsHaveTheirStatus(t *testing.T) {
+func TestIdempotencyKey_MapsRejectionsToStatus(t *testing.T) {
 	for err, status := range map[*command.Error]int{command.ErrKeyReused: 422, command.ErrOnceFull: 429, command.ErrCompacted: 410} {
 		n := newFakeNode()
-		n.propose = decides(command.Result{Err: err})
+		n.propose = alwaysResult(command.Result{Err: err})
 		s := newTestServer(t, n)
 		for target, body := range map[string]string{
 			"/v1/kv/a": "v", "/v1/txn": `[{"KV":{"Verb":"delete","Key":"a"}}]`, "/v1/session/create": "{}",
@@ -184,7 +184,7 @@ func TestRefusedRepeatsHaveTheirStatus(t *testing.T) {
 	}
 }
 
-// sitesAt are two sites whose servers have applied some revisions.
+// sitesAt returns two sites whose servers have applied the given revisions.
 func sitesAt(home, east1, east2 uint64) []command.Site {
 	return []command.Site{
 		{Name: "home", Servers: []command.Server{{ID: "n1", Applied: home}}},
@@ -198,11 +198,11 @@ func (n *fakeNode) setSites(sites []command.Site) {
 	n.sites = sites
 }
 
-func TestAWriteWaitsForTheSitesItNames(t *testing.T) {
+func TestAwait_WaitsForNamedSites(t *testing.T) {
 	for _, row := range []struct {
 		name          string
 		await         string
-		before, after []command.Site // after a second
+		before, after []command.Site // after takes effect one second later
 		took          time.Duration
 		outcome       string // X-Holdfast-Await
 	}{
@@ -234,7 +234,7 @@ func TestAWriteWaitsForTheSitesItNames(t *testing.T) {
 	}
 }
 
-func TestEveryKindOfWriteCanWaitForSites(t *testing.T) {
+func TestAwait_WorksForEveryKindOfWrite(t *testing.T) {
 	for _, row := range []struct{ method, target, body, reply string }{
 		{"PUT", "/v1/kv/a?cas=9&", "v", "false"},
 		{"DELETE", "/v1/kv/a?", "", "true"},
@@ -245,7 +245,7 @@ func TestEveryKindOfWriteCanWaitForSites(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n := newFakeNode()
 			n.setSites(sitesAt(7, 7, 6))
-			n.propose = decides(command.Result{OK: row.reply != "false", Revision: 7, Txn: &command.TxnResult{}})
+			n.propose = alwaysResult(command.Result{OK: row.reply != "false", Revision: 7, Txn: &command.TxnResult{}})
 			w := ask(t, newTestServer(t, n), row.method, row.target+"await=all&wait=1s", row.body)
 			if w.Code != 200 || row.reply != "" && w.Body.String() != row.reply {
 				t.Errorf("%s: %d %q", row.target, w.Code, w.Body)
@@ -255,7 +255,7 @@ func TestEveryKindOfWriteCanWaitForSites(t *testing.T) {
 	}
 }
 
-func TestEveryWriteIsAnsweredOnceItCanBeReadHere(t *testing.T) {
+func TestWrite_WaitsUntilVisibleLocally(t *testing.T) {
 	for _, row := range []struct{ method, target, body string }{
 		{"PUT", "/v1/kv/a?", "v"},
 		{"PUT", "/v1/kv/a?acquire=s&", "v"},
@@ -268,14 +268,14 @@ func TestEveryWriteIsAnsweredOnceItCanBeReadHere(t *testing.T) {
 		for _, res := range []command.Result{{OK: true, Revision: 7, Entry: 9, Term: 2}, {Revision: 7, Entry: 9, Term: 2}} {
 			res.Txn = &command.TxnResult{}
 			n := newFakeNode()
-			n.propose, n.behind = decides(res), true
+			n.propose, n.behind = alwaysResult(res), true
 			s := newTestServer(t, n)
 			w := ask(t, s, row.method, row.target, row.body)
 			if w.Code != 200 || len(n.awaited) != 1 || !reflect.DeepEqual(n.awaited[0], res) {
 				t.Errorf("%s %s: %d %q, awaited %+v", row.method, row.target, w.Code, w.Body, n.awaited)
 			}
 			if strings.Contains(row.target, "/bulk/") {
-				continue // it has answered by then, but for its last line
+				continue // a bulk upload has already sent its headers by then
 			}
 			wantHeaders(t, w, "X-Consul-Index", "7", "X-Holdfast-Await", "behind")
 			n.awaited = nil
@@ -288,7 +288,7 @@ func TestEveryWriteIsAnsweredOnceItCanBeReadHere(t *testing.T) {
 	}
 }
 
-func TestSitesThatCannotBeAwaitedAreToldBeforeTheWrite(t *testing.T) {
+func TestAwait_RejectsInvalidSitesBeforeWriting(t *testing.T) {
 	n := newFakeNode()
 	n.sites = sitesAt(9, 9, 9)
 	s := newTestServer(t, n)
@@ -312,10 +312,10 @@ func TestSitesThatCannotBeAwaitedAreToldBeforeTheWrite(t *testing.T) {
 	if len(n.proposed) > 0 {
 		t.Errorf("proposed %+v", n.proposed)
 	}
-	want(t, ask(t, s, "PUT", "/v1/kv/a?wait=later", nil), 200, "true") // means nothing there
+	want(t, ask(t, s, "PUT", "/v1/kv/a?wait=later", nil), 200, "true") // wait is ignored without await
 }
 
-func TestAStoppingServerAnswersWritesThatWaitForSites(t *testing.T) {
+func TestAwait_EndsWhenServerStops(t *testing.T) {
 	n := newFakeNode()
 	n.sites = sitesAt(1, 0, 0)
 	s := newTestServer(t, n)
@@ -326,7 +326,7 @@ func TestAStoppingServerAnswersWritesThatWaitForSites(t *testing.T) {
 	want(t, ask(t, s, "GET", "/v1/sites/east/applied?index=5&wait=10m", nil), 500, "node is stopping")
 }
 
-func TestHowFarASiteIs(t *testing.T) {
+func TestGetApplied_WaitsForSiteRevision(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode()
 		n.setSites(sitesAt(5, 4, 3))
@@ -357,7 +357,7 @@ func TestHowFarASiteIs(t *testing.T) {
 	})
 }
 
-func TestEveryByteInAKeyIsKeptOrRefused(t *testing.T) {
+func TestKeyPath_PreservesOrRejectsEveryByte(t *testing.T) {
 	for c := range 256 {
 		key := "k" + string([]byte{byte(c)}) + "k"
 		for _, method := range []string{"PUT", "DELETE"} {

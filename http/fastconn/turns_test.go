@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/lockstep"
 )
 
-func TestAClientThatWasSeenToSendAheadIsNeverWaitedFor(t *testing.T) {
+func TestTakesTurns_StaysOffAfterClientPipelines(t *testing.T) {
 	c := &conn{turns: turns{socket: &lockstep.Socket{}}}
 	waits := func(requests int) (n int) {
 		for range requests {
