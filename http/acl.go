@@ -202,12 +202,10 @@ func (x *exchange) replyACL(find func(v command.View) (any, error)) error {
 	if err != nil {
 		return err
 	}
-	var reply any
 	var index uint64
-	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) (err error) {
+	reply, info, err := readFrom(x, opts, func(v command.View) (any, error) {
 		index = v.Revision()
-		reply, err = find(v)
-		return err
+		return find(v)
 	})
 	if err != nil {
 		return x.failRead(&info, err)

@@ -26,11 +26,9 @@ func checkACLName(what, name string) error {
 // checkIDAndScope rejects a policy or role that names an unknown namespace or partition, or whose
 // ID in the body (given) differs from the ID in the path (id).
 func checkIDAndScope(what, id, given, namespace, partition string) error {
-	switch {
-	case !defaultScope(namespace):
-		return foreignScope("Namespace", namespace)
-	case !defaultScope(partition):
-		return foreignScope("Partition", partition)
+	switch err := checkScope(namespace, partition); {
+	case err != nil:
+		return err
 	case id != "" && given != "" && !strings.EqualFold(id, given):
 		return badRequest(what + " ID in URL and payload do not match")
 	case id == "" && given != "":

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -123,11 +124,8 @@ func (d *ttl) UnmarshalJSON(b []byte) error {
 
 // apply validates the request and copies its fields into t.
 func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err error) {
-	if !defaultScope(r.Namespace) {
-		return foreignScope("Namespace", r.Namespace)
-	}
-	if !defaultScope(r.Partition) {
-		return foreignScope("Partition", r.Partition)
+	if err := checkScope(r.Namespace, r.Partition); err != nil {
+		return err
 	}
 	if r.Rules != "" {
 		return badRequest("Invalid token: a token cannot have Rules").advise("put the rules in a policy, and name it in Policies")
@@ -397,11 +395,7 @@ func (s *Server) putToken(x *exchange) error {
 		switch {
 		case clone:
 			like := *old
-			if r.Description != "" {
-				like.Description = r.Description
-			} else {
-				like.Description = "Clone of " + old.Description
-			}
+			like.Description = cmp.Or(r.Description, "Clone of "+old.Description)
 			like.Certificates = nil // a certificate maps to only one token
 			r.AccessorID, r.SecretID = "", ""
 			c, err = create(v, like)

@@ -74,10 +74,8 @@ func (x *exchange) audit(rt *route) {
 	if client.IsValid() {
 		e.Client = client.String()
 	}
-	if x.guard != nil {
-		if who := x.guard.identity(); who != nil {
-			e.Accessor, e.Token = who.Accessor, who.Description
-		}
+	if who := x.identity(); who != nil {
+		e.Accessor, e.Token = who.Accessor, who.Description
 	}
 	line, err := json.Marshal(&e)
 	if err == nil {

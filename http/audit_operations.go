@@ -3,8 +3,6 @@ package http
 import (
 	nethttp "net/http"
 	"strings"
-
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // logDelete logs a successful request that has deleted a key prefix, a token, a policy or a role.
@@ -16,10 +14,7 @@ func (x *exchange) logDelete(rt *route) {
 
 // logAction logs an operator's action with the client's address, token and reason.
 func (x *exchange) logAction(message string, fields ...any) {
-	var who *acl.Identity
-	if x.guard != nil {
-		who = x.guard.identity()
-	}
+	who := x.identity()
 	author, _ := x.author(who) // an invalid reason is rejected by the write itself
 	fields = append(fields, "client", author.Address.String())
 	if who != nil {

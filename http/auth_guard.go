@@ -589,6 +589,14 @@ func (g *guard) Waiters(ctx context.Context) command.Waiters {
 
 func (g *guard) mayRead(key string) bool { return g.identity().May(acl.Read, acl.Key, key) }
 
+// identity returns the client's identity, or nil if the request has no guard or an unknown token.
+func (x *exchange) identity() *acl.Identity {
+	if x.guard == nil {
+		return nil
+	}
+	return x.guard.identity()
+}
+
 // root returns the prefix that the client's token sees as the whole store, or "" if it has none.
 func (x *exchange) root() string {
 	if x.guard == nil {

@@ -400,11 +400,8 @@ func (u *undoRun) log(failure error) {
 	if r.Author != "" {
 		selection += " by " + r.Author
 	}
-	var who *acl.Identity
-	if x.guard != nil {
-		who = x.guard.identity()
-	}
-	author, _ := x.author(who) // an invalid reason has already failed the writes
+
+	author, _ := x.author(x.identity()) // an invalid reason has already failed the writes
 	fields := []any{
 		"prefix", x.root() + r.Prefix, "selection", selection, "source", u.plan.Source, "force", r.Force,
 		"author", strings.Join(author.Names(), ", "),

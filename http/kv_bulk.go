@@ -423,11 +423,7 @@ func (s *Server) getBulk(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	var revision uint64
-	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
-		revision = v.Revision()
-		return nil
-	})
+	revision, info, err := readFrom(x, opts, func(v command.View) (uint64, error) { return v.Revision(), nil })
 	if err != nil {
 		return x.failRead(&info, err)
 	}

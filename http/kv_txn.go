@@ -100,11 +100,8 @@ func (t *txn) add(index int, e *txnElement) error {
 	if kv == nil {
 		return nil
 	}
-	if !defaultScope(kv.Namespace) {
-		return foreignScope("Namespace", kv.Namespace)
-	}
-	if !defaultScope(kv.Partition) {
-		return foreignScope("Partition", kv.Partition)
+	if err := checkScope(kv.Namespace, kv.Partition); err != nil {
+		return err
 	}
 	if kv.Verb != command.VerbGetTree.String() && kv.Verb != command.VerbDeleteTree.String() {
 		kv.Key = t.x.keyOf(kv.Key)

@@ -198,10 +198,7 @@ func (x *exchange) recoverPanic(p any) bool {
 		return false
 	}
 	clear(x.w.Header())
-	x.fail(&problem{
-		status: nethttp.StatusInternalServerError, code: codeInternal,
-		text: "Internal error", hint: "the cause is in the log of this node",
-	})
+	x.fail(errInternal)
 	return true
 }
 

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	nethttp "net/http"
 	"net/url"
 	"strconv"
@@ -279,10 +280,7 @@ func (q *query) waiting() (wait time.Duration, err error) {
 // scope rejects a request that names another datacenter, or a namespace or partition other than the
 // default.
 func (q *query) scope(datacenter string, h nethttp.Header) error {
-	dc := q.get(paramDatacenter)
-	if dc == "" {
-		dc = q.get(paramDC)
-	}
+	dc := cmp.Or(q.get(paramDatacenter), q.get(paramDC))
 	if dc != "" && dc != datacenter {
 		return errNoDatacenter
 	}
@@ -303,6 +301,17 @@ func (q *query) scope(datacenter string, h nethttp.Header) error {
 
 // defaultScope reports whether name is the default namespace or partition. Holdfast has no others.
 func defaultScope(name string) bool { return name == "" || name == "default" }
+
+// checkScope rejects the Namespace and Partition fields of a request body unless both are the default.
+func checkScope(namespace, partition string) error {
+	switch {
+	case !defaultScope(namespace):
+		return foreignScope("Namespace", namespace)
+	case !defaultScope(partition):
+		return foreignScope("Partition", partition)
+	}
+	return nil
+}
 
 func foreignScope(parameter, value string) error {
 	return &problem{

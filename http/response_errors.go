@@ -118,6 +118,12 @@ var errorTable = map[string]errorRow{
 	command.ErrWrongCertificate.Code: {status: nethttp.StatusForbidden},
 }
 
+// errInternal is the response to an unexpected failure. It hides the cause from the client.
+var errInternal = &problem{
+	status: nethttp.StatusInternalServerError, code: codeInternal,
+	text: "Internal error", hint: "the cause is in the log of this node",
+}
+
 var errNoDatacenter = &problem{
 	status: nethttp.StatusInternalServerError, code: codeNoDatacenter,
 	text: "No path to datacenter", hint: "a cluster has one datacenter: leave dc out",
@@ -178,10 +184,7 @@ func explain(err error) (p *problem, known bool) {
 			text: "Request was cancelled", hint: "a write may or may not have happened",
 		}, true
 	}
-	return &problem{
-		status: nethttp.StatusInternalServerError, code: codeInternal,
-		text: "Internal error", hint: "the cause is in the log of this node",
-	}, false
+	return errInternal, false
 }
 
 // wantsJSON reports whether the Accept header names application/json. Such a client gets errors as

@@ -282,7 +282,7 @@ func TestFastConn_RespondsLikeNetHTTP(t *testing.T) {
 	}
 }
 
-func FuzzFastRequestsAreAnsweredAsByNetHTTP(f *testing.F) {
+func FuzzFastConn_RespondsLikeNetHTTP(f *testing.F) {
 	for _, row := range rawRequests {
 		f.Add([]byte(row.request+probe), uint16(4096))
 	}

@@ -116,11 +116,7 @@ func (s *StandIn) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	case "/metrics":
 		fmt.Fprintf(w, "holdfast_ready 0\nholdfast_disk_stalled_seconds %g\n", disk.Stalled.Seconds())
 		for _, state := range []command.DiskState{command.DiskStalled, command.DiskFailed} {
-			is := 0
-			if state == disk.State {
-				is = 1
-			}
-			fmt.Fprintf(w, "holdfast_disk_%s %d\n", state, is)
+			fmt.Fprintf(w, "holdfast_disk_%s %g\n", state, oneIf(state == disk.State))
 		}
 	default:
 		w.Header().Set(headerError, command.ErrNotReady.Code)

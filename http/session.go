@@ -134,11 +134,8 @@ func (r *sessionRequest) session(ttlMin time.Duration) (command.Session, error) 
 	if r.LockDelay != nil {
 		v.LockDelay = time.Duration(*r.LockDelay)
 	}
-	switch {
-	case !defaultScope(r.Namespace):
-		return v, foreignScope("Namespace", r.Namespace)
-	case !defaultScope(r.Partition):
-		return v, foreignScope("Partition", r.Partition)
+	if err := checkScope(r.Namespace, r.Partition); err != nil {
+		return v, err
 	}
 	fill(&v.Behavior, command.BehaviorRelease)
 	if v.Behavior != command.BehaviorRelease && v.Behavior != command.BehaviorDelete {

@@ -28,18 +28,10 @@ func (s *Server) Transfers(a command.Author) *transfer.Server {
 	return t
 }
 
-// requestAuthor returns the author to record for the request's writes.
-func (x *exchange) requestAuthor() (command.Author, error) {
-	if x.guard == nil {
-		return x.author(nil)
-	}
-	return x.author(x.guard.identity())
-}
-
 // transfer serves a transfer request with the client's permissions. transfer.Server checks the
 // permissions itself, because the guard would silently omit unreadable keys.
 func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
-	a, err := x.requestAuthor()
+	a, err := x.author(x.identity())
 	if err != nil {
 		return nil, err
 	}

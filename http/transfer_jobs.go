@@ -62,7 +62,7 @@ type jobRequest struct {
 func jobHandler(respond func(*jobRequest) (any, error)) handlerFunc {
 	return func(s *Server, x *exchange) error {
 		id, _, _ := strings.Cut(strings.TrimPrefix(x.r.URL.Path, jobsPath+"/"), "/")
-		switch by, err := x.requestAuthor(); {
+		switch by, err := x.author(x.identity()); {
 		case err != nil:
 			return err
 		case s.cfg.Jobs == nil:

@@ -2,6 +2,7 @@ package http
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"crypto/sha256"
 	"fmt"
@@ -63,10 +64,7 @@ func (s *Server) getUI(x *exchange) error {
 	if x.r.URL.Path == "/ui" {
 		return s.redirectUI(x)
 	}
-	name := strings.TrimPrefix(x.r.URL.Path, "/ui/")
-	if name == "" {
-		name = "index.html"
-	}
+	name := cmp.Or(strings.TrimPrefix(x.r.URL.Path, "/ui/"), "index.html")
 	part, found := uiFiles()[name]
 	if !found {
 		return s.noRoute(x)
