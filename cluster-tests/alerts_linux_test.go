@@ -140,8 +140,8 @@ func (w *monitoredCluster) setBackup(to string, flags ...string) {
 
 // badRelease builds a binary that fails to store large log entries, and returns its path.
 func (w *monitoredCluster) badRelease() string {
-	const head = "func (l *asyncLog) StoreLogs(logs []*raft.Log) error {"
-	file, err := filepath.Abs("../node/write_asynclog.go")
+	const head = "func (l *Log) StoreLogs(logs []*raft.Log) error {"
+	file, err := filepath.Abs("../node/internal/asynclog/asynclog.go")
 	w.must(err)
 	source, err := os.ReadFile(file)
 	w.must(err)

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
 // A cluster of processes implements fault.Target and all optional interfaces that do not need a
@@ -338,8 +338,8 @@ func (c *cluster) PutBack(_ context.Context, name string) error {
 		return err
 	}
 	// A power loss may come before the next start has synced the directories.
-	return errors.Join(disk.SyncPath(filepath.Dir(data)), filepath.WalkDir(data, func(path string, _ fs.DirEntry, _ error) error {
-		return disk.SyncPath(path)
+	return errors.Join(atomicfile.Sync(filepath.Dir(data)), filepath.WalkDir(data, func(path string, _ fs.DirEntry, _ error) error {
+		return atomicfile.Sync(path)
 	}))
 }
 

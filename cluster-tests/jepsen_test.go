@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/progress"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 var (
@@ -334,7 +335,7 @@ func (r round) run(t, disks *testing.T) {
 	if run, err = workload.Start(ctx, env, all...); err != nil {
 		t.Fatal(err)
 	}
-	workload.Rest(ctx, quietPeriod)
+	retry.Sleep(ctx, quietPeriod)
 	// A busy machine can starve a leader, which costs an election that no fault caused. Real TCP
 	// doubles its rate once per round trip, and needs eight to carry the megabytes that a distant
 	// learner has missed while it connected.
@@ -347,7 +348,7 @@ func (r round) run(t, disks *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	workload.Rest(ctx, quietPeriod)
+	retry.Sleep(ctx, quietPeriod)
 	run.Stop()
 	s.recover(recoveryTimeout)
 	// After a rollback the nodes must be equal, but little else is guaranteed.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -285,7 +285,7 @@ func (l lossy) Call(ctx context.Context, to string, method uint8, req []byte) ([
 // promise puts the member's data directory into the state of a node that was killed after it
 // promised to join the given cluster.
 func (m *memberProgress) promise(cluster string) {
-	d, err := store.OpenDir(m.dir, m.id, nil)
+	d, err := datadir.Open(m.dir, m.id, nil)
 	if err != nil {
 		m.t.Fatal(err)
 	}

@@ -30,6 +30,7 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/transport"
 )
@@ -70,8 +71,8 @@ type memberProgress struct {
 	cfg  node.Config
 	// logStore is the kind of log store that the next start uses.
 	logStore string
-	id       store.Identity
-	disk     *store.Dir
+	id       datadir.Identity
+	disk     *datadir.Dir
 	state    *store.State
 	logs     *raftlog.Logs
 	lines    *cutnet.Switch // cuts the links to the other nodes
@@ -163,7 +164,7 @@ func (c *cluster) prepare(name, site string, role command.Role, edit func(*node.
 	m := &memberProgress{t: c.t, name: name, logStore: raftlog.WAL, dir: filepath.Join(c.t.TempDir(), name), edit: edit}
 	m.move()
 	m.began = time.Now()
-	m.id = store.NewIdentity(name, site)
+	m.id = datadir.NewIdentity(name, site)
 	m.cfg = node.Config{
 		Self: command.Member{ID: m.id.ID, Name: name, Site: site, Role: role, RaftAddr: m.addr, HTTPAddr: "-", Version: "test", Level: command.Level},
 		Home: site == "home", Datacenter: "dc1",
@@ -296,14 +297,14 @@ func (m *memberProgress) tryStart(ctx context.Context) (err error) {
 	if os.Getenv("HOLDFAST_TEST_LOG") != "" {
 		log = hclog.New(&hclog.LoggerOptions{Name: m.name, Level: hclog.Debug})
 	}
-	id, ok, err := store.Inspect(m.dir)
+	id, ok, err := datadir.Inspect(m.dir)
 	if err != nil {
 		return err
 	}
 	if ok {
 		m.id = id
 	}
-	if m.disk, err = store.OpenDir(m.dir, m.id, log); err != nil {
+	if m.disk, err = datadir.Open(m.dir, m.id, log); err != nil {
 		return err
 	}
 	if m.state, err = store.OpenState(store.StateConfig{Dir: m.dir, MaxData: 1 << 30, PresentFirst: m.cfg.Self.Role == command.RoleLearner, Log: log}); err != nil {
@@ -390,7 +391,7 @@ func (s stateParts) ReceiveCopy(ctx context.Context, r io.Reader) (command.Catch
 	return command.CatchUp{Kind: stats.Kind, Records: stats.Records}, err
 }
 
-type identityParts struct{ *store.Dir }
+type identityParts struct{ *datadir.Dir }
 
 func (i identityParts) Cluster() (string, uint64) {
 	id := i.Identity()

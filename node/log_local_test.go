@@ -17,7 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -25,7 +25,7 @@ import (
 // from. No other member has those entries.
 func (m *memberProgress) replaceLog(from, term uint64, entries int) {
 	m.t.Helper()
-	disk, err := store.OpenDir(m.dir, m.id, hclog.NewNullLogger())
+	disk, err := datadir.Open(m.dir, m.id, hclog.NewNullLogger())
 	if err != nil {
 		m.t.Fatal(err)
 	}

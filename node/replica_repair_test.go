@@ -16,7 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -475,7 +475,7 @@ func TestMaxData_RejectsOnlyNewPuts(t *testing.T) {
 // setAside moves the stopped member's state file away, as is done with a corrupt file.
 func (m *memberProgress) setAside() {
 	m.t.Helper()
-	d, err := store.OpenDir(m.dir, m.id, nil)
+	d, err := datadir.Open(m.dir, m.id, nil)
 	if err == nil {
 		_, err = d.SetStateAside()
 	}
@@ -562,7 +562,7 @@ func TestNew_RejectsLogThatEndsBeforeCommitMarker(t *testing.T) {
 				} else {
 					f.setAside()
 				}
-				d, err := store.OpenDir(f.dir, f.id, nil)
+				d, err := datadir.Open(f.dir, f.id, nil)
 				if err != nil {
 					t.Fatal(err)
 				}

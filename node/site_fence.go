@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -220,10 +221,8 @@ func (fc *fence) announceFork() {
 			var refused interface{ OfPeer() bool }
 			notified[m.ID] = err == nil || errors.As(err, &refused)
 		}
-		if len(notified) > len(members) {
-			return
-		}
-		if !retry.Sleep(fc.ctx, announceRetryDelay) {
+		unreached := slices.ContainsFunc(members, func(m command.Member) bool { return !notified[m.ID] })
+		if !unreached || !retry.Sleep(fc.ctx, announceRetryDelay) {
 			return
 		}
 	}

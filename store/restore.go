@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -114,7 +115,7 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 		return err
 	}
 	if ahead != nil { // try at once: its file exists, and the swap frees the old file
-		if err = attempt(); !disk.Full(err) && !disk.Scarce(err) {
+		if err = attempt(); !disk.Full(err) && !atomicfile.Scarce(err) {
 			return revision, err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -55,11 +56,11 @@ func (s *State) retryForSpace(pause, write func() error) error {
 				s.log.Info("there is space again: the state is written")
 			}
 			return nil
-		case !disk.Full(err) && !disk.Scarce(err):
+		case !disk.Full(err) && !atomicfile.Scarce(err):
 			return err
 		case !logged:
 			why := "the disk is full: the state waits for space"
-			if disk.Scarce(err) {
+			if atomicfile.Scarce(err) {
 				why = "the process lacks descriptors or memory: the state waits"
 			}
 			s.log.Error(why, "error", err)

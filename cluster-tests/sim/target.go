@@ -22,8 +22,8 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -264,8 +264,8 @@ func (c *Cluster) PutBack(_ context.Context, name string) error {
 		return err
 	}
 	// Sync the files, because a power loss may come before the next start syncs them.
-	return errors.Join(disk.SyncPath(filepath.Dir(m.cfg.DataDir)), filepath.WalkDir(m.cfg.DataDir, func(path string, _ fs.DirEntry, _ error) error {
-		return disk.SyncPath(path)
+	return errors.Join(atomicfile.Sync(filepath.Dir(m.cfg.DataDir)), filepath.WalkDir(m.cfg.DataDir, func(path string, _ fs.DirEntry, _ error) error {
+		return atomicfile.Sync(path)
 	}))
 }
 

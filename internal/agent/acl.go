@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // ACL configures the authorization of requests by their tokens.
@@ -33,7 +33,7 @@ const resetFile = ".acl-reset"
 
 // AllowBootstrap lets the voter that owns the data directory dir create one new bootstrap token.
 func AllowBootstrap(dir string) error {
-	id, ok, err := store.Inspect(dir)
+	id, ok, err := datadir.Inspect(dir)
 	if err != nil {
 		return err
 	}

@@ -9,13 +9,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 // nodeInfo gives the transport information about the node. The transport starts first, so the
 // fields are set one by one during startup, and every method must work without them.
 type nodeInfo struct {
-	identity    store.Identity
+	identity    datadir.Identity
 	incarnation string
 	self        command.Member
 	disk        atomic.Pointer[openDisk]
@@ -28,7 +29,7 @@ type nodeInfo struct {
 }
 
 type openDisk struct {
-	dir   *store.Dir
+	dir   *datadir.Dir
 	state *store.State
 	logs  *raftlog.Logs
 }

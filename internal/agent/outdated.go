@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // A node whose data directory is outdated (see command.Outdated) joins the cluster again like a
@@ -24,7 +25,7 @@ const resetPause = time.Second
 // voters has the cluster's data without this node. Then any of them that lacks an acknowledged
 // write is behind another that has it, so no node needs the data here. resetOutdated returns false
 // if the context is cancelled first.
-func (s *startup) resetOutdated(old store.Identity, cfg node.Config, t node.Transport) (done bool) {
+func (s *startup) resetOutdated(old datadir.Identity, cfg node.Config, t node.Transport) (done bool) {
 	why := old.Outdated.Err()
 	for logged := ""; s.ctx.Err() == nil; {
 		err := node.DataKept(s.ctx, cfg, t)
@@ -47,8 +48,8 @@ func (s *startup) resetOutdated(old store.Identity, cfg node.Config, t node.Tran
 }
 
 // discard saves any changes that the cluster lacks to a file, and then empties the data directory.
-func (s *startup) discard(old store.Identity, cfg node.Config, t node.Transport) error {
-	dir, err := store.OpenDir(s.cfg.DataDir, old, s.log)
+func (s *startup) discard(old datadir.Identity, cfg node.Config, t node.Transport) error {
+	dir, err := datadir.Open(s.cfg.DataDir, old, s.log)
 	if err != nil {
 		return err
 	}
@@ -75,7 +76,7 @@ func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.T
 			problem = fmt.Errorf("ask %s: %w", addr, err)
 			continue
 		}
-		out := filepath.Join(s.cfg.DataDir, store.AsidePrefix+"of-another-past-"+time.Now().UTC().Format("20060102T150405Z")+".jsonl")
+		out := filepath.Join(s.cfg.DataDir, datadir.AsidePrefix+"of-another-past-"+time.Now().UTC().Format("20060102T150405Z")+".jsonl")
 		aside, err := state.SetAside(s.ctx, common, out)
 		if err == nil && aside.Changes > 0 {
 			s.log.Warn("what the cluster does not have is set aside", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", out)
@@ -88,7 +89,7 @@ func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.T
 // WithReplayedState opens the state, applies the whole Raft log to it, calls use, and closes the
 // state. Even entries that are not known to be committed are applied, because any of them may have
 // been acknowledged.
-func WithReplayedState(dir *store.Dir, id store.Identity, use func(*store.State) error) (err error) {
+func WithReplayedState(dir *datadir.Dir, id datadir.Identity, use func(*store.State) error) (err error) {
 	logs, err := dir.OpenLogs(id.LogStore)
 	if err != nil {
 		return err

@@ -11,14 +11,14 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store"
-	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // After a failed disk write, the contents of the disk are unknown, so the node stops taking part in
-// Raft. A restart finds out what the disk holds: it rereads the disk (store.OpenDir) and validates
+// Raft. A restart finds out what the disk holds: it rereads the disk (datadir.Open) and validates
 // it as after a power loss. The node therefore restarts itself, in the same process, once the disk
 // accepts writes again. Until then it serves stale reads. If the disk fails again soon, the delay
 // grows each time.
@@ -128,7 +128,7 @@ func withRestartHint(err error) error {
 // diskMonitor watches the disk during one run.
 type diskMonitor struct {
 	cfg      Config
-	dir      *store.Dir
+	dir      *datadir.Dir
 	node     *node.Node
 	log      hclog.Logger
 	recovery *recovery
@@ -164,7 +164,7 @@ func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 				<-ctx.Done()
 				return nil
 			}
-			if k.cfg.hasStandby() && !errors.Is(failure, command.ErrDiskFull) && !disk.Scarce(failure) && k.mayAbandonData(ctx) {
+			if k.cfg.hasStandby() && !errors.Is(failure, command.ErrDiskFull) && !atomicfile.Scarce(failure) && k.mayAbandonData(ctx) {
 				return &diskLost{failure}
 			}
 			look = time.After(minBackoff)

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/transport"
@@ -125,8 +126,8 @@ type nodeRun struct {
 
 	clients   *http.StandIn
 	startup   *startup
-	outdated  store.Identity // the stored identity; reset if its Outdated is set
-	promoted  bool           // both the identity and the flags say that the site is now home
+	outdated  datadir.Identity // the stored identity; reset if its Outdated is set
+	promoted  bool             // both the identity and the flags say that the site is now home
 	ranges    *nodeRanges
 	unguarded atomic.Bool // the cluster has tokens, but this node runs without ACLs
 	// certificates is nil without TLS.
@@ -134,7 +135,7 @@ type nodeRun struct {
 	transport    *transport.Transport
 	nodeConfig   node.Config
 	preflight    *preflight
-	dir          *store.Dir
+	dir          *datadir.Dir
 	disk         *disk.Disk
 	logs         *raftlog.Logs
 	state        *store.State
@@ -200,7 +201,7 @@ func (r *nodeRun) identify() error {
 	r.outdated = a.identity
 	// Use a new identity to ask the cluster whether the directory may be reset.
 	if r.outdated.Outdated != nil {
-		a.identity, r.cfg.BootstrapExpect, r.recovery.starting = store.NewIdentity(r.cfg.Node, r.cfg.Site), 0, false
+		a.identity, r.cfg.BootstrapExpect, r.recovery.starting = datadir.NewIdentity(r.cfg.Node, r.cfg.Site), 0, false
 	}
 	if err := r.recovery.checkIdentity(r.cfg, a.identity.ID); err != nil {
 		return err
@@ -259,7 +260,7 @@ func (r *nodeRun) runPreflight() error {
 func (r *nodeRun) openDir() error {
 	id := r.info.identity
 	if err := r.startup.step("open the data directory", func() (err error) {
-		if r.dir, err = store.OpenDir(r.cfg.DataDir, id, r.log); err == nil {
+		if r.dir, err = datadir.Open(r.cfg.DataDir, id, r.log); err == nil {
 			r.dir.Guard(r.cfg.Disk)
 		}
 		return err
@@ -439,7 +440,7 @@ func (a *preflight) within(limit time.Duration) error {
 //
 // This is safe because the node recovers the contents before it takes part again, and because its
 // log, votes and identity are intact. So it forgets nothing that it has acknowledged.
-func openState(cfg Config, steps *startup, dir *store.Dir, logs *raftlog.Logs, findCopy func() error) (*store.State, error) {
+func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs, findCopy func() error) (*store.State, error) {
 	log := steps.log
 	sc := store.StateConfig{Dir: dir.Path(), ScrubPeriod: cfg.ScrubPeriod, PresentFirst: cfg.Role == command.RoleLearner, Disk: dir.Disk(), Log: log.Named("store")}
 	open := func() (state *store.State, err error) {
@@ -489,7 +490,7 @@ func (s stateParts) ReceiveCopy(ctx context.Context, r io.Reader) (command.Catch
 	return command.CatchUp{Kind: stats.Kind, Records: stats.Records, Bytes: stats.Bytes, Seconds: stats.Elapsed.Seconds()}, err
 }
 
-type identityParts struct{ *store.Dir }
+type identityParts struct{ *datadir.Dir }
 
 func (i identityParts) Cluster() (id string, epoch uint64) {
 	v := i.Identity()
@@ -504,18 +505,18 @@ func (i identityParts) Paused() bool { return i.Identity().Paused }
 // identify reads the node's identity from its data directory, or creates a new identity if the
 // directory is empty. It writes nothing, except to complete an interrupted reset of an outdated
 // directory.
-func identify(cfg Config) (store.Identity, error) {
-	if err := store.EmptyOutdated(cfg.DataDir); err != nil {
-		return store.Identity{}, err
+func identify(cfg Config) (datadir.Identity, error) {
+	if err := datadir.EmptyOutdated(cfg.DataDir); err != nil {
+		return datadir.Identity{}, err
 	}
-	id, ok, err := store.Inspect(cfg.DataDir)
+	id, ok, err := datadir.Inspect(cfg.DataDir)
 	switch {
 	case err != nil:
 		return id, err
 	case (!ok || id.ClusterID == "") && len(cfg.Join) == 0 && cfg.BootstrapExpect == 0:
 		return id, problem.Refuse("give --join with the address of a member, or --bootstrap-expect on the first voters", "%s belongs to no cluster and cannot find one", cfg.Node)
 	case !ok:
-		return store.NewIdentity(cfg.Node, cfg.Site), nil
+		return datadir.NewIdentity(cfg.Node, cfg.Site), nil
 	case id.Name != cfg.Node:
 		return id, problem.Refuse("start it with --node "+id.Name+", or give another --data-dir", "data directory %s belongs to node %s, not %s", cfg.DataDir, id.Name, cfg.Node)
 	case id.Site != cfg.Site:

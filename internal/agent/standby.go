@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/transport"
 )
@@ -36,7 +36,7 @@ func selectDataDir(cfg Config, host Host) (Config, error) {
 	if cfg.StandbyDir == "" {
 		return cfg, nil
 	}
-	_, used, err := store.Inspect(cfg.StandbyDir)
+	_, used, err := datadir.Inspect(cfg.StandbyDir)
 	if err != nil {
 		return cfg, fmt.Errorf("--standby-data-dir: %w", err)
 	}
@@ -69,7 +69,7 @@ func dataKeptElsewhere(host Host, rec *recovery) func(context.Context, Config) e
 	return func(ctx context.Context, cfg Config) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		id := store.NewIdentity(cfg.Node, cfg.Site)
+		id := datadir.NewIdentity(cfg.Node, cfg.Site)
 		tr, err := openNonMember(ctx, cfg, host, rec, id)
 		if err != nil {
 			return err
@@ -81,11 +81,11 @@ func dataKeptElsewhere(host Host, rec *recovery) func(context.Context, Config) e
 
 // OpenNonMember opens a transport for querying members, under an identity that belongs to no
 // cluster. The caller must cancel ctx when it closes the transport.
-func OpenNonMember(ctx context.Context, cfg Config, id store.Identity) (*transport.Transport, error) {
+func OpenNonMember(ctx context.Context, cfg Config, id datadir.Identity) (*transport.Transport, error) {
 	return openNonMember(ctx, cfg, Host{Log: io.Discard}, &recovery{}, id)
 }
 
-func openNonMember(ctx context.Context, cfg Config, host Host, rec *recovery, id store.Identity) (*transport.Transport, error) {
+func openNonMember(ctx context.Context, cfg Config, host Host, rec *recovery, id datadir.Identity) (*transport.Transport, error) {
 	a := &nodeInfo{identity: id, incarnation: rand.Text(), self: selfOf(cfg, id.ID)}
 	r := &nodeRun{ctx: ctx, cfg: cfg, host: host, log: newLogger(cfg, host, ""), info: a, recovery: rec}
 	if err := r.obtainCertificate(); err != nil {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func TestNextStart_SwitchesToStandbyOnlyIfDiskIsLost(t *testing.T) {
@@ -20,7 +20,7 @@ func TestNextStart_SwitchesToStandbyOnlyIfDiskIsLost(t *testing.T) {
 		again, over bool
 	}{
 		{&diskLost{errors.New("it hangs")}, true, true},
-		{fmt.Errorf("start: %w", &store.DirError{Path: "/a", Cause: "cannot be locked", Err: syscall.EIO}), true, true},
+		{fmt.Errorf("start: %w", &datadir.Error{Path: "/a", Cause: "cannot be locked", Err: syscall.EIO}), true, true},
 		{syscall.EROFS, true, true},
 		{&node.Restart{Reason: "space"}, true, false},
 		{syscall.ENOSPC, false, false},
@@ -65,7 +65,7 @@ func TestSelectDataDir_KeepsUsedStandby(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Node: "n1", DataDir: filepath.Join(dir, "a"), StandbyDir: filepath.Join(dir, "b"), BootstrapExpect: 3}
 	make := func(path string) {
-		d, err := store.OpenDir(path, store.NewIdentity("n1", "home"), nil)
+		d, err := datadir.Open(path, datadir.NewIdentity("n1", "home"), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/tlsnet"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -81,7 +81,7 @@ func (r *nodeRun) obtainCertificate() error {
 	if !cfg.on() {
 		return nil
 	}
-	dir := filepath.Join(r.cfg.DataDir, store.CertificatesName)
+	dir := filepath.Join(r.cfg.DataDir, datadir.CertificatesName)
 	c := &certificates{changed: make(chan struct{}, 1), log: r.log.Named("tls"), info: r.info, joinedWithTLS: r.info.identity.ClusterID == "", marker: filepath.Join(dir, "required")}
 	c.clients, c.admission = &r.recovery.clientCA, &nodeAdmission{info: r.info}
 	_, err := os.Stat(c.marker)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // singleNode is a one-node cluster that runs in this process.
@@ -90,7 +90,7 @@ func (l *singleNode) request(method, path, body string) string {
 func (l *singleNode) waitMember() {
 	l.t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-		switch id, _, err := store.Inspect(l.cfg.DataDir); {
+		switch id, _, err := datadir.Inspect(l.cfg.DataDir); {
 		case err == nil && id.Epoch > 0:
 			return
 		case time.Now().After(deadline):
@@ -155,11 +155,11 @@ func TestAgent_KeepsUnrecoverableCorruptState(t *testing.T) {
 	if err := l.stop(); err != nil {
 		t.Fatal(err)
 	}
-	id, _, err := store.Inspect(l.cfg.DataDir)
+	id, _, err := datadir.Inspect(l.cfg.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, err := store.OpenDir(l.cfg.DataDir, id, nil)
+	dir, err := datadir.Open(l.cfg.DataDir, id, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

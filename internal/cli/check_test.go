@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -18,7 +19,7 @@ import (
 func dataDir(t *testing.T) (path string, stop func()) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "n1")
-	d, err := store.OpenDir(path, store.NewIdentity("n1", "home"), nil)
+	d, err := datadir.Open(path, datadir.NewIdentity("n1", "home"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

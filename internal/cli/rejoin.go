@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -71,7 +72,7 @@ again; holdfast kv import takes the lines whose op is put.`,
 			if err := agentcmd.CheckTLSFlags(tlsMode, &secure); err != nil {
 				return err
 			}
-			done, err := store.EmptyRest(dir)
+			done, err := datadir.EmptyRest(dir)
 			if err != nil {
 				return err
 			}
@@ -117,7 +118,7 @@ func (r *rejoinReport) text(dir, join string) string {
 // rejoin saves the changes that the new home site never received to a file, and then empties the
 // data directory.
 func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r rejoinReport, err error) {
-	id, ok, err := store.Inspect(path)
+	id, ok, err := datadir.Inspect(path)
 	switch {
 	case err != nil:
 		return r, err
@@ -142,7 +143,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	if len(theirs) == 0 {
 		return r, never()
 	}
-	dir, err := store.OpenDir(path, id, nil)
+	dir, err := datadir.Open(path, id, nil)
 	if err != nil {
 		return r, err
 	}
@@ -176,17 +177,17 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 
 // openNonMemberTransport opens a transport with which to query members, without claiming membership
 // of any cluster. It uses the node's certificate if there is one.
-func openNonMemberTransport(ctx context.Context, path, join string, id store.Identity, secure agent.TLS) (*transport.Transport, error) {
+func openNonMemberTransport(ctx context.Context, path, join string, id datadir.Identity, secure agent.TLS) (*transport.Transport, error) {
 	return agent.OpenNonMember(ctx, agent.Config{
 		Node: id.Name, Site: id.Site, DataDir: path, Role: command.RoleLearner, Raft: "127.0.0.1:0", Join: []string{join}, TLS: secure,
-	}, store.Identity{ID: id.ID, Name: id.Name, Site: id.Site})
+	}, datadir.Identity{ID: id.ID, Name: id.Name, Site: id.Site})
 }
 
 // unreplicatedFile returns the path of the file for the unreplicated changes. The file must survive
 // when the data directory is emptied.
 func unreplicatedFile(dir, out string, fork command.Fork) (string, error) {
 	if out == "" {
-		return filepath.Join(dir, fmt.Sprintf("%sbefore-epoch-%d-%s.jsonl", store.AsidePrefix, fork.Epoch, time.Now().UTC().Format("20060102T150405Z"))), nil
+		return filepath.Join(dir, fmt.Sprintf("%sbefore-epoch-%d-%s.jsonl", datadir.AsidePrefix, fork.Epoch, time.Now().UTC().Format("20060102T150405Z"))), nil
 	}
 	full, err := filepath.Abs(out)
 	if err != nil {
@@ -195,7 +196,7 @@ func unreplicatedFile(dir, out string, fork command.Fork) (string, error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return "", err
 	}
-	if rel, err := filepath.Rel(dir, full); err == nil && filepath.IsLocal(rel) && !strings.HasPrefix(rel, store.AsidePrefix) {
+	if rel, err := filepath.Rel(dir, full); err == nil && filepath.IsLocal(rel) && !strings.HasPrefix(rel, datadir.AsidePrefix) {
 		return "", problem.Refuse("give a path outside it", "--out %s lies in the data directory, which is to be emptied", out)
 	}
 	if _, err := os.Lstat(out); err == nil {

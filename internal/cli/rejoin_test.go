@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
@@ -17,7 +17,7 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 	defer func() { _ = l.stop() }()
 	l.request("PUT", "/v1/kv/a", "1")
 	l.waitMember()
-	member, _, err := store.Inspect(l.cfg.DataDir)
+	member, _, err := datadir.Inspect(l.cfg.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,11 +31,11 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 	rejoin().wantError(t, "belongs to no cluster")
 	setCluster := func(id string, epoch uint64) {
 		t.Helper()
-		own, _, err := store.Inspect(path)
+		own, _, err := datadir.Inspect(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		d, err := store.OpenDir(path, own, nil)
+		d, err := datadir.Open(path, own, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +52,7 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(path, "state.db")); err != nil {
 		t.Error(err)
 	}
-	if id, ok, err := store.Inspect(path); !ok || err != nil || id.Emptied {
+	if id, ok, err := datadir.Inspect(path); !ok || err != nil || id.Emptied {
 		t.Errorf("%+v, %v, %v", id, ok, err)
 	}
 }
@@ -69,11 +69,11 @@ func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 	}
 	promoted := func(dir string) {
 		t.Helper()
-		id, _, err := store.Inspect(dir)
+		id, _, err := datadir.Inspect(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		d, err := store.OpenDir(dir, id, nil)
+		d, err := datadir.Open(dir, id, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +112,7 @@ func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 	if lines, err := os.ReadFile(out); err != nil || strings.Count(string(lines), "\n") != 1 || !strings.Contains(string(lines), "b2YgdGhlIG90aGVyIGhvbWU=") {
 		t.Errorf("set aside: %s, %v", lines, err)
 	}
-	if _, ok, err := store.Inspect(other.cfg.DataDir); ok || err != nil {
+	if _, ok, err := datadir.Inspect(other.cfg.DataDir); ok || err != nil {
 		t.Errorf("the directory still has an identity: %v, %v", ok, err)
 	}
 }

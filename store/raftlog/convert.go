@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -183,7 +184,7 @@ func (c *Config) remove(kind string) error {
 	if err := c.step("remove " + kind); err != nil {
 		return err
 	}
-	return disk.SyncPath(c.Dir)
+	return atomicfile.Sync(c.Dir)
 }
 
 // logSize returns the total size in bytes of the files at or under path.

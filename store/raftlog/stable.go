@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -77,7 +78,7 @@ func openBolt(path string, begin func(*raftboltdb.BoltStore) error) (*raftboltdb
 	if err := os.Rename(tmp, path); err != nil {
 		return nil, err
 	}
-	if err := disk.SyncPath(filepath.Dir(path)); err != nil {
+	if err := atomicfile.Sync(filepath.Dir(path)); err != nil {
 		return nil, err
 	}
 	return open(path)

@@ -25,6 +25,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -76,7 +77,7 @@ type walLog struct {
 // opened again.
 func openWAL(dir string, segmentBytes int, watched *disk.Disk, log hclog.Logger) (*walLog, error) {
 	if err := os.Mkdir(dir, 0o700); err == nil {
-		if err := disk.SyncPath(filepath.Dir(dir)); err != nil {
+		if err := atomicfile.Sync(filepath.Dir(dir)); err != nil {
 			return nil, err
 		}
 	} else if !errors.Is(err, fs.ErrExist) {
@@ -291,8 +292,8 @@ func (f *walFiles) limit(id uint64, wanted uint32) uint32 {
 func (f *walFiles) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	info.Codec, info.SizeLimit = walCodecID, f.limit(info.ID, info.SizeLimit)
 	var file types.WritableFile
-	err := disk.RetryScarce(func() (err error) {
-		if file, err = walfs.New().Create(f.dir, segment.FileName(info), uint64(info.SizeLimit)); disk.Scarce(err) {
+	err := atomicfile.RetryScarce(func() (err error) {
+		if file, err = walfs.New().Create(f.dir, segment.FileName(info), uint64(info.SizeLimit)); atomicfile.Scarce(err) {
 			_ = f.Filer.Delete(info.BaseIndex, info.ID) // remove a partly created file
 		}
 		return err
@@ -336,7 +337,7 @@ func (f *walFiles) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 			return nil, err
 		}
 	}
-	if err := disk.SyncPath(f.dir); err != nil {
+	if err := atomicfile.Sync(f.dir); err != nil {
 		return nil, err
 	}
 	f.disk.WatchPath(path)

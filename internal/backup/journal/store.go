@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
 // Store holds the files of one journal, for example in a directory or an S3 bucket.
@@ -82,7 +82,7 @@ func (d Dir) Make() error {
 	} else if err != nil {
 		return err
 	}
-	return disk.SyncPath(filepath.Dir(filepath.Clean(string(d))))
+	return atomicfile.Sync(filepath.Dir(filepath.Clean(string(d))))
 }
 
 // Put implements Store.
@@ -133,7 +133,7 @@ func (d Dir) write(name string, contents io.Reader, publish func(temporary, fina
 	if err != nil {
 		return err
 	}
-	return disk.SyncPath(string(d))
+	return atomicfile.Sync(string(d))
 }
 
 // Get implements Store.
@@ -148,7 +148,7 @@ func (d Dir) Get(_ context.Context, name string) (io.ReadCloser, error) {
 }
 
 func (d Dir) rename(from, to string) error {
-	return cmp.Or(os.Rename(filepath.Join(string(d), from), filepath.Join(string(d), to)), disk.SyncPath(string(d)))
+	return cmp.Or(os.Rename(filepath.Join(string(d), from), filepath.Join(string(d), to)), atomicfile.Sync(string(d)))
 }
 
 func (d Dir) isMissing(_ context.Context, name string) bool {
@@ -164,7 +164,7 @@ func (d Dir) List(context.Context) (all []Object, err error) {
 	}
 	// A writer may have been killed before it synced the directory. The error is ignored because a
 	// read-only volume needs no sync.
-	_ = disk.SyncPath(string(d))
+	_ = atomicfile.Sync(string(d))
 	for _, e := range entries {
 		if info, err := os.Stat(filepath.Join(string(d), e.Name())); err == nil && info.Mode().IsRegular() {
 			all = append(all, Object{e.Name(), info.Size()})

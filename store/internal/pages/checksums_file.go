@@ -11,9 +11,9 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/boltfile"
-	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // The checksums of a state file's pages are saved in a file beside it. After each commit, a record
@@ -310,7 +310,7 @@ func RemoveFile(path string) error {
 // state file was just created, because any saved checksums then belong to an earlier file.
 func (s *Checksums) Load(path string, made bool) error {
 	k, err := ReadChecksumFile(path + ChecksumSuffix)
-	if disk.Scarce(err) {
+	if atomicfile.Scarce(err) {
 		return err
 	}
 	s.file.headers = k.headers

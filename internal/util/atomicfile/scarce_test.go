@@ -1,4 +1,4 @@
-package disk
+package atomicfile
 
 import (
 	"errors"
@@ -29,7 +29,7 @@ func TestRetryScarce_RetriesOnlyResourceErrors(t *testing.T) {
 				}
 				return nil
 			})
-			if took := time.Since(began); !errors.Is(err, c.want) || took > 2*scarceLimit {
+			if took := time.Since(began); !errors.Is(err, c.want) || took > 2*10*time.Second {
 				t.Errorf("%v for %v: %v after %v", c.err, c.lasts, err, took)
 			}
 		}
