@@ -82,7 +82,7 @@ func TestMultiplexing_UsedOnlyForConcurrentRequests(t *testing.T) {
 		t.Errorf("a request that is alone has made %d connections to share", n)
 	}
 	s.crowd(t, c, 2000)
-	if n := s.conns.Load(); n > multiplex.MostConns {
+	if n := s.conns.Load(); n > multiplex.MaxConns {
 		t.Errorf("there are %d shared connections", n)
 	}
 	// No request may fail when the server shuts down its multiplexed connections.
@@ -129,7 +129,7 @@ func TestMultiplexing_FallsBackToPlainHTTP(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if n := asked.Load(); n > multiplex.MostConns {
+	if n := asked.Load(); n > multiplex.MaxConns {
 		t.Errorf("it was asked %d times for a connection to share", n)
 	}
 }

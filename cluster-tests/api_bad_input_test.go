@@ -352,7 +352,7 @@ func sendRaw(t *testing.T, n *node, request string, ends bool) string {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(workload.Patience))
+	_ = conn.SetDeadline(time.Now().Add(workload.RequestTimeout))
 	if _, err := io.WriteString(conn, request); err != nil {
 		t.Fatalf("%.60q: %v", request, err)
 	}

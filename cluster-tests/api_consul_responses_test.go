@@ -30,7 +30,7 @@ func TestConsulAPI_ResponsesAreExactAtEveryNode(t *testing.T) {
 // X-Consul-Index. If text ends in "...", the body only has to start with the rest of text.
 func exchange(t *testing.T, n *node, method, path, body string, status int, text string) (index uint64) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), workload.RequestTimeout)
 	defer cancel()
 	got, answer, header, err := call(ctx, n, method, path, []byte(body))
 	if err != nil {
@@ -55,7 +55,7 @@ func checkExactResponses(t *testing.T, n *node, dir string) {
 	kv := "/v1/kv/" + dir
 	session := func(body string) (id string) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
+		ctx, cancel := context.WithTimeout(context.Background(), workload.RequestTimeout)
 		defer cancel()
 		var made struct{ ID string }
 		_, answer, _, err := call(ctx, n, http.MethodPut, "/v1/session/create", []byte(body))

@@ -48,19 +48,19 @@ func onDisks(volumes testing.TB, specs []spec) (*disks, option) {
 	}
 }
 
-// Sicken implements fault.Disks.
-func (d *disks) Sicken(_ context.Context, name string, ill fault.Illness) error {
-	return ill.Befall(d.byName[name])
+// FailDisk implements fault.Disks.
+func (d *disks) FailDisk(_ context.Context, name string, ill fault.DiskFailure) error {
+	return ill.Inject(d.byName[name])
 }
 
 // MayHang implements fault.Disks.
 func (d *disks) MayHang() bool { return true }
 
-// Cure implements fault.Disks.
-func (d *disks) Cure(_ context.Context, names ...string) (err error) {
+// HealDisks implements fault.Disks.
+func (d *disks) HealDisks(_ context.Context, names ...string) (err error) {
 	for name, disk := range d.byName {
 		if len(names) == 0 || slices.Contains(names, name) {
-			err = errors.Join(err, fault.Cure(disk))
+			err = errors.Join(err, fault.HealDisk(disk))
 		}
 	}
 	return err
@@ -95,8 +95,8 @@ func (d *disks) LosePower(_ context.Context, seed uint64, names ...string) error
 	return nil
 }
 
-// Folder implements fault.Disks.
-func (d *disks) Folder(name string) string { return d.c.node(name).data }
+// DataDir implements fault.Disks.
+func (d *disks) DataDir(name string) string { return d.c.node(name).data }
 
 // diskCluster is a cluster under load, into whose disks a scenario injects faults. In every
 // scenario, nodes must serve only values that were written, no acknowledged write may be lost, no
@@ -152,7 +152,7 @@ func (s *diskCluster) powerOff(seed uint64, nodes ...*node) {
 // restart.
 func (s *diskCluster) noteStateLoss(nodes ...*node) {
 	for _, n := range nodes {
-		s.w.env.History.Forgets(n.name)
+		s.w.env.History.RecordStateLoss(n.name)
 	}
 }
 
@@ -255,18 +255,18 @@ type diskFault struct {
 
 var diskFaults = []diskFault{
 	{"an ill disk", "clients of others go on, and the node is whole again by itself when its disk is", false, func(s *diskCluster) {
-		for _, i := range s.r.Perm(len(fault.Illnesses)) {
-			ill := fault.Illnesses[i]
+		for _, i := range s.r.Perm(len(fault.DiskFailures)) {
+			ill := fault.DiskFailures[i]
 			n := s.anyOf(s.voters())
 			if s.r.IntN(2) == 0 {
 				n = s.waitLeader()
 			}
-			s.injected(fmt.Sprintf("the disk of %s is %s", n, ill.Name), s.Sicken(s.t.Context(), n.name, ill))
+			s.injected(fmt.Sprintf("the disk of %s is %s", n, ill.Name), s.FailDisk(s.t.Context(), n.name, ill))
 			s.w.awaitWrites(100)
 			if ill.FailsOneSync || ill.Tears {
 				s.wait(20*time.Second, n.name+" meets it", func() bool { return s.byName[n.name].Met() != "" })
 			}
-			s.injected("cured", s.Cure(s.t.Context(), n.name))
+			s.injected("cured", s.HealDisks(s.t.Context(), n.name))
 			switch s.r.IntN(4) { // in the other cases the node must recover without a restart
 			case 0:
 				s.powerOff(s.powerLossSeed(), n)
@@ -472,7 +472,7 @@ func (s *diskCluster) leadUntilSeen(n *node) {
 		if s.waitLeader() == n {
 			return true
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
+		ctx, cancel := context.WithTimeout(context.Background(), workload.RequestTimeout)
 		defer cancel()
 		_, _, _, _ = call(ctx, n, http.MethodPost, "/v1/operator/raft/transfer-leader?id="+n.name, nil) // may need retries on a busy machine
 		return false
@@ -569,7 +569,7 @@ func startOnDisks(volumes, t *testing.T, seed uint64, opts ...option) *diskClust
 	s := &diskCluster{disks: d, seed: seed, r: rand.New(rand.NewPCG(seed, 0))}
 	t.Logf("seed %d", seed)
 	s.cluster = startCluster(t, diskSites, append(opts, placed, withFlags("--disk-stall-limit", "300ms"))...)
-	t.Cleanup(func() { _ = d.Cure(context.Background()) }) // a process blocked in the kernel cannot be killed
+	t.Cleanup(func() { _ = d.HealDisks(context.Background()) }) // a process blocked in the kernel cannot be killed
 	s.w = s.load()
 	s.w.awaitWrites(100)
 	return s

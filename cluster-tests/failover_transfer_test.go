@@ -62,7 +62,7 @@ func TestLeadershipTransfer_FailsNoRequest(t *testing.T) {
 func (c *cluster) waitHealthy(asked *node) {
 	c.t.Helper()
 	c.wait(30*time.Second, "all members are healthy", func() bool {
-		ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
+		ctx, cancel := context.WithTimeout(context.Background(), workload.RequestTimeout)
 		defer cancel()
 		status, _, err := get(ctx, asked, "/v1/operator/autopilot/health")
 		return err == nil && status == http.StatusOK

@@ -61,10 +61,10 @@ func (c *cluster) Skew(_ context.Context, gain float64, names ...string) error {
 	return nil
 }
 
-// SetRight implements fault.Clocks.
-func (c *cluster) SetRight(_ context.Context, names ...string) error {
+// ResetClocks implements fault.Clocks.
+func (c *cluster) ResetClocks(_ context.Context, names ...string) error {
 	for _, n := range c.named(names...) {
-		n.clock.Right()
+		n.clock.Reset()
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func disturbLeaderClock(c *cluster, w *traffic) {
 	c.awaitServing(w)
 	clock.Strobe(clockJump, 5*time.Millisecond)
 	c.awaitServing(w)
-	clock.Right()
+	clock.Reset()
 }
 
 // disturbOtherClocks does the same to a learner's wall clock. It then sets the voters' clocks
@@ -105,7 +105,7 @@ func disturbOtherClocks(c *cluster, w *traffic) {
 	}
 	c.awaitServing(w)
 	for _, n := range c.nodes {
-		n.clock.Right()
+		n.clock.Reset()
 	}
 }
 

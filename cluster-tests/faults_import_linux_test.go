@@ -22,7 +22,7 @@ func TestImport_ContinuesUnderGreyFaults(t *testing.T) {
 	}
 	c := startCluster(t, threeSites, inLab(l))
 	east := l.links[0]
-	east.set(fault.Line{Delay: peerproto.MaxRoundTrip / 2})
+	east.set(fault.Link{Delay: peerproto.MaxRoundTrip / 2})
 
 	job := startImport(t, c, records, file, "w1")
 	job.await(0.05)
@@ -52,7 +52,7 @@ func TestImport_ContinuesUnderGreyFaults(t *testing.T) {
 	}
 	job.reach(1)
 	c.must(grey.SetGrey(t.Context(), nil, fault.Grey{}))
-	east.set(fault.Line{})
+	east.set(fault.Link{})
 	job.log("healed")
 	job.finish()
 }

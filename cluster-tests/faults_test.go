@@ -50,7 +50,7 @@ var scenarios = []scenario{
 			}
 		}
 		w.mu.Unlock()
-		w.env.ComeBack(w.node(leader))
+		w.env.Include(w.node(leader))
 		c.start(leader)
 		c.waitReady(leader)
 	}},
@@ -169,7 +169,7 @@ func checkIsolated(c *cluster, n *node) {
 	var wg sync.WaitGroup
 	for _, r := range requests {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), 2*workload.Patience)
+			ctx, cancel := context.WithTimeout(context.Background(), 2*workload.RequestTimeout)
 			defer cancel()
 			began := time.Now()
 			status, body, _, err := call(ctx, n, r.method, r.path, nil)

@@ -35,7 +35,7 @@ func get(ctx context.Context, n *node, path string) (status int, body []byte, er
 
 // call sends one request to a node and reads the whole response.
 func call(ctx context.Context, n *node, method, path string, body []byte) (int, []byte, http.Header, error) {
-	a, err := n.api().Ask(ctx, method, path, body)
+	a, err := n.api().DoContext(ctx, method, path, body)
 	return a.Status, a.Body, a.Header, err
 }
 

@@ -699,7 +699,7 @@ func (c *cluster) waitInSync(within time.Duration, nodes ...*node) workload.Stat
 	for _, n := range nodes {
 		apis = append(apis, n.api())
 	}
-	s, err := workload.Level(ctx, apis)
+	s, err := workload.AwaitInSync(ctx, apis)
 	if err != nil {
 		c.t.Fatalf("%v\n%s", err, c.statusTable())
 	}

@@ -224,8 +224,8 @@ func (l *lab) unplug(n *node, out bool) {
 type link struct {
 	site    string // the site at the far end
 	ends    [2]*os.File
-	base    fault.Line // the link's quality without faults
-	quality atomic.Pointer[fault.Line]
+	base    fault.Link // the link's quality without faults
+	quality atomic.Pointer[fault.Link]
 	running sync.WaitGroup
 	over    chan struct{}
 }
@@ -238,7 +238,7 @@ const linkQueueBytes = 32 << 10
 // every thousand frames.
 func (l *lab) join(a, b string, roundTrip time.Duration, lossy int) {
 	l.t.Helper()
-	w := &link{site: b, base: fault.Line{Delay: roundTrip / 2, Loss: lossy}, over: make(chan struct{})}
+	w := &link{site: b, base: fault.Link{Delay: roundTrip / 2, Loss: lossy}, over: make(chan struct{})}
 	w.quality.Store(&w.base)
 	for i, site := range []string{a, b} {
 		device := fmt.Sprintf("tap%d", 2*len(l.links)+i)
@@ -256,7 +256,7 @@ func (l *lab) join(a, b string, roundTrip time.Duration, lossy int) {
 }
 
 // set sets the link's quality to q, with the base delay and loss added.
-func (w *link) set(q fault.Line) {
+func (w *link) set(q fault.Link) {
 	q.Delay, q.Loss = q.Delay+w.base.Delay, q.Loss+w.base.Loss
 	w.quality.Store(&q)
 }

@@ -117,7 +117,7 @@ func (p *probe) work(over *atomic.Bool) {
 		}
 		for i := 0; !over.Load(); i++ {
 			leaving, began := p.away.Load(), time.Now()
-			status, err := conn.Do(p.request(i, conn.Index), began.Add(workload.Patience))
+			status, err := conn.Do(p.request(i, conn.Index), began.Add(workload.RequestTimeout))
 			if err != nil {
 				p.lost(err.Error(), !leaving)
 				break

@@ -104,9 +104,9 @@ func (t *traffic) node(n *node) *workload.Node {
 // leave stops clients from using a node, and waits until they have no requests in flight there.
 func (t *traffic) leave(n *node) {
 	t.c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), workload.RequestTimeout)
 	defer cancel()
-	if t.env.Leave(ctx, t.node(n)); ctx.Err() != nil {
+	if t.env.Exclude(ctx, t.node(n)); ctx.Err() != nil {
 		t.c.t.Fatalf("clients go on waiting for %s", n)
 	}
 }
@@ -122,10 +122,10 @@ func (t *traffic) check() {
 	t.c.finalCheck()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if err := workload.CheckLevel(ctx, t.env.Nodes); err != nil {
+	if err := workload.CheckInSync(ctx, t.env.Nodes); err != nil {
 		t.c.t.Error(err)
 	}
-	found, err := t.run.Judge(context.Background())
+	found, err := t.run.Verify(context.Background())
 	if err != nil {
 		t.c.t.Error(err)
 	}

@@ -62,8 +62,8 @@ func (c *cluster) Exhaust(_ context.Context, name string) error {
 	return nil
 }
 
-// Spare implements fault.Descriptors.
-func (c *cluster) Spare(_ context.Context, names ...string) (err error) {
+// ReleaseDescriptors implements fault.Descriptors.
+func (c *cluster) ReleaseDescriptors(_ context.Context, names ...string) (err error) {
 	for name, spare := range c.exhausted {
 		if len(names) == 0 || slices.Contains(names, name) {
 			err = errors.Join(err, spare())

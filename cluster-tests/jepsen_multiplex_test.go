@@ -24,7 +24,7 @@ type sharingTransport struct {
 
 func (s sharingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ask := multiplex.Request{Method: r.Method, Target: r.URL.RequestURI(), Fields: multiplex.FieldsOf(r.Header)}
-	if !multiplex.Suits(ask.Target) { // may be a stream, which cannot be buffered
+	if !multiplex.CanShare(ask.Target) { // may be a stream, which cannot be buffered
 		return httpClient.Transport.RoundTrip(r)
 	}
 	if r.ContentLength > 0 {
@@ -62,7 +62,7 @@ func shareConnections(t *testing.T, nodes []*workload.Node) {
 		host := strings.TrimPrefix(n.URL, "http://")
 		pool := &multiplex.Pool{
 			Dial: func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "tcp", host) },
-			Host: host, Header: http.Header{}, DialTimeout: 2 * time.Second, WriteTimeout: workload.Patience,
+			Host: host, Header: http.Header{}, DialTimeout: 2 * time.Second, WriteTimeout: workload.RequestTimeout,
 		}
 		t.Cleanup(pool.Close)
 		n.Client = &http.Client{Transport: sharingTransport{pool, &shared}}

@@ -49,17 +49,17 @@ type diskHosts struct {
 	*disks
 }
 
-// Sicken implements fault.Disks.
-func (h *diskHosts) Sicken(ctx context.Context, name string, ill fault.Illness) error {
+// FailDisk implements fault.Disks.
+func (h *diskHosts) FailDisk(ctx context.Context, name string, ill fault.DiskFailure) error {
 	h.allowExitUntil(time.Now().Add(time.Hour), name)
-	return h.disks.Sicken(ctx, name, ill)
+	return h.disks.FailDisk(ctx, name, ill)
 }
 
-// Cure implements fault.Disks.
-func (h *diskHosts) Cure(ctx context.Context, names ...string) error {
+// HealDisks implements fault.Disks.
+func (h *diskHosts) HealDisks(ctx context.Context, names ...string) error {
 	// A node that has hit the fault may still be about to exit.
 	h.allowExitUntil(time.Now().Add(time.Second), names...)
-	return h.disks.Cure(ctx, names...)
+	return h.disks.HealDisks(ctx, names...)
 }
 
 func (h *diskHosts) allowExitUntil(until time.Time, names ...string) {
@@ -87,13 +87,13 @@ type hosts struct {
 	lab *lab
 }
 
-var _ fault.Lines = (*hosts)(nil)
+var _ fault.Links = (*hosts)(nil)
 
 // Block implements fault.Target.
 func (h *hosts) Block(_ context.Context, pairs []fault.Pair) error { return h.lab.block(pairs) }
 
-// SetLine implements fault.Lines.
-func (h *hosts) SetLine(_ context.Context, site string, q fault.Line) error {
+// SetLink implements fault.Links.
+func (h *hosts) SetLink(_ context.Context, site string, q fault.Link) error {
 	i := slices.IndexFunc(h.lab.links, func(w *link) bool { return w.site == site })
 	if i < 0 {
 		return fmt.Errorf("no line leads to %s", site)

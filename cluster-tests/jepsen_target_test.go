@@ -28,7 +28,7 @@ import (
 // virtual network. See also jepsen_runtime_test.go.
 var _ interface {
 	fault.Target
-	fault.Moments
+	fault.Phases
 	fault.Transfers
 	fault.Memberships
 	fault.LogStores
@@ -237,8 +237,8 @@ func (c *cluster) Restore(ctx context.Context, archive []byte) error {
 	return err
 }
 
-// Found implements fault.Foundings.
-func (c *cluster) Found(ctx context.Context) error {
+// Rebuild implements fault.Rebuilds.
+func (c *cluster) Rebuild(ctx context.Context) error {
 	names := make([]string, len(c.nodes))
 	for i, n := range c.nodes {
 		names[i] = n.name
@@ -328,8 +328,8 @@ func (c *cluster) Backup(_ context.Context, name string) error {
 	return fault.Save(c.named(name)[0].data, c.backupOf(name))
 }
 
-// PutBack implements fault.Backups.
-func (c *cluster) PutBack(_ context.Context, name string) error {
+// RollBackDisk implements fault.Backups.
+func (c *cluster) RollBackDisk(_ context.Context, name string) error {
 	if c.onStateLoss != nil {
 		c.onStateLoss(name) // it serves its old state until a peer reports the rollback
 	}
@@ -413,8 +413,8 @@ func (c *cluster) bulkUp(ctx context.Context) error {
 	return nil
 }
 
-// Bring implements fault.Moments.
-func (c *cluster) Bring(ctx context.Context, m fault.Moment, name string) error {
+// Trigger implements fault.Phases.
+func (c *cluster) Trigger(ctx context.Context, m fault.Phase, name string) error {
 	n := c.named(name)[0]
 	switch m {
 	case fault.FullCopy:

@@ -165,8 +165,8 @@ func faultsPerRound(seed uint64, faults []fault.Fault) [][]fault.Fault {
 		var takes time.Duration
 		for _, i := range rng.Perm(len(faults)) {
 			f := faults[i]
-			each := (f.Least+f.Most)/2 + time.Second
-			if f.Brings != "" {
+			each := (f.MinDuration+f.MaxDuration)/2 + time.Second
+			if f.Interrupts != "" {
 				each += 5 * time.Second
 			}
 			if !apart(f) {
@@ -223,8 +223,8 @@ func (r round) generateSetup() setup {
 		s.trips[site] = time.Duration(rng.IntN(60)) * time.Millisecond
 	}
 	s.flags = []string{"--catchup-rate", copyRate, "--session-ttl-min", "1s"}
-	brings := func(m fault.Moment) bool {
-		return slices.ContainsFunc(r.faults, func(f fault.Fault) bool { return f.Brings == m })
+	brings := func(m fault.Phase) bool {
+		return slices.ContainsFunc(r.faults, func(f fault.Fault) bool { return f.Interrupts == m })
 	}
 	needsLog := slices.ContainsFunc(r.faults, func(f fault.Fault) bool { return f.NeedsLog })
 	if rng.IntN(4) == 0 && !needsLog || brings(fault.FullCopy) {
@@ -316,11 +316,11 @@ func (r round) run(t, disks *testing.T) {
 		}
 	})
 	s = r.runtime.start(t, disks, drawn)
-	s.setOnStateLoss(h.Forgets)
+	s.setOnStateLoss(h.RecordStateLoss)
 	var faults []fault.Fault
 	rewinds := false
 	for _, f := range r.faults {
-		if why := f.Fits(s); why != nil {
+		if why := f.CheckTarget(s); why != nil {
 			r.results.recordSkipped(r.runtime.name, f, why)
 			continue
 		}
@@ -341,7 +341,7 @@ func (r round) run(t, disks *testing.T) {
 	// learner has missed while it connected.
 	monitor := progress.NewMonitor(s.clients(), r.seed, progress.Tolerance{LeaderChanges: 1, RoundTrips: 8})
 	err = fault.Run(ctx, s, fault.Monitored(r.plan(faults), monitor), func(f fault.Record) {
-		h.Struck(f.Fault, describeFault(f), f.From, f.To)
+		h.RecordFault(f.Fault, describeFault(f), f.From, f.To)
 		r.results.recordFault(r.runtime.name, f)
 		t.Logf("%s for %v: %s", f.Fault, f.To.Sub(f.From).Round(time.Millisecond), describeFault(f))
 	})
@@ -357,7 +357,7 @@ func (r round) run(t, disks *testing.T) {
 	}
 	ending, cancel := context.WithTimeout(ctx, finalReadTimeout)
 	defer cancel()
-	if found, err = run.Judge(ending); err != nil {
+	if found, err = run.Verify(ending); err != nil {
 		t.Error(err)
 	}
 	found = append(found, monitor.Anomalies...)

@@ -69,7 +69,7 @@ func TestMeasureSwitchover(t *testing.T) {
 // the request succeeds.
 func (c *cluster) transfer(through, to *node) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), workload.RequestTimeout)
 	defer cancel()
 	status, body, _, err := call(ctx, through, http.MethodPost, "/v1/operator/raft/transfer-leader?id="+to.name, nil)
 	if err != nil || status != http.StatusOK {

@@ -99,7 +99,7 @@ func (c *cluster) requestsInFlight(n *node) int {
 // metric is missing.
 func (c *cluster) metric(n *node, name string) (value float64) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), workload.RequestTimeout)
 	defer cancel()
 	_, metrics, _, err := call(ctx, n, http.MethodGet, "/metrics", nil)
 	if err != nil {

@@ -375,7 +375,7 @@ func (b *plantedBug) foundWithin(t *testing.T, bin string, rounds int) bool {
 	}
 	w.stop()
 	c.finalCheck()
-	all, err := w.run.Judge(t.Context())
+	all, err := w.run.Verify(t.Context())
 	if b.found(c, all) {
 		return true
 	}
@@ -390,7 +390,7 @@ func (b *plantedBug) found(c *cluster, all []workload.Anomaly) bool {
 		ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
 		defer cancel()
 		var d *workload.Divergence
-		if _, err := workload.Level(ctx, c.seenByClients(nil).Nodes); errors.As(err, &d) {
+		if _, err := workload.AwaitInSync(ctx, c.seenByClients(nil).Nodes); errors.As(err, &d) {
 			what = d.Error()
 		}
 	}

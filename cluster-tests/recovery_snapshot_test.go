@@ -107,7 +107,7 @@ func TestSnapshotSave_WorksOnCutOffLearner(t *testing.T) {
 	c.cutOff("east")
 	file := filepath.Join(t.TempDir(), "archive.snap")
 	c.wait(30*time.Second, "an archive needs the leader", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), workload.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), workload.RequestTimeout)
 		defer cancel()
 		status, body, err := get(ctx, e1, "/v1/snapshot")
 		return err == nil && status == http.StatusInternalServerError && strings.Contains(string(body), "No cluster leader")

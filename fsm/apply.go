@@ -111,13 +111,13 @@ func setMember(b *store.Batch, m command.Member) {
 func markRemoved(b *store.Batch, id string) error {
 	done, err := wasRemoved(b, id)
 	if err == nil && !done {
-		b.Put(command.Record{Key: store.SpaceBarred + id, CreateRevision: b.NextRevision()})
+		b.Put(command.Record{Key: store.SpaceRemoved + id, CreateRevision: b.NextRevision()})
 	}
 	return err
 }
 
 func wasRemoved(b *store.Batch, id string) (bool, error) {
-	_, ok, err := b.Get(store.SpaceBarred + id)
+	_, ok, err := b.Get(store.SpaceRemoved + id)
 	return ok, err
 }
 

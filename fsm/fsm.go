@@ -176,5 +176,5 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	if _, err := io.Copy(io.Discard, r); err != nil {
 		return fmt.Errorf("read snapshot descriptor: %w", err)
 	}
-	return f.state.SwapCopy(false)
+	return f.state.InstallTransfer(false)
 }

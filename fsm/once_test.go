@@ -112,17 +112,17 @@ func TestOnce_RepeatedTxnReportsUnfetchedHistory(t *testing.T) {
 	t.Cleanup(func() { _ = s.Close() })
 	ask := func(ctx context.Context, request []byte) (io.ReadCloser, error) {
 		var b bytes.Buffer
-		err := m.s.WriteCopy(ctx, request, &b)
+		err := m.s.WriteTransfer(ctx, request, &b)
 		return io.NopCloser(&b), err
 	}
 	r, err := ask(t.Context(), s.CopyRequest(false))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.ReceiveCopy(t.Context(), r); err != nil {
+	if _, err := s.ReceiveTransfer(t.Context(), r); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.SwapCopy(false); err != nil {
+	if err := s.InstallTransfer(false); err != nil {
 		t.Fatal(err)
 	}
 	learner := &machine{t: t, f: New(s, func(err error) { t.Error(err) }), s: s, index: m.index, now: m.now}

@@ -120,12 +120,12 @@ func (o *replica) stop() {
 func (o *replica) copyOf(s *store.State, full bool) {
 	o.t.Helper()
 	var b bytes.Buffer
-	if err := s.WriteCopy(o.t.Context(), o.state.CopyRequest(full), &b); err != nil {
+	if err := s.WriteTransfer(o.t.Context(), o.state.CopyRequest(full), &b); err != nil {
 		o.t.Fatal(err)
 	}
-	stats, err := o.state.ReceiveCopy(o.t.Context(), &b)
+	stats, err := o.state.ReceiveTransfer(o.t.Context(), &b)
 	if err == nil && stats.Kind == "full" {
-		err = o.state.SwapCopy(false)
+		err = o.state.InstallTransfer(false)
 	}
 	if err != nil {
 		o.t.Fatal(err)

@@ -30,7 +30,7 @@ var errACLDisabled = &problem{
 
 // maxACLBody is the maximum request body for a token, policy or role. It leaves room for the
 // largest rules after JSON escaping, plus the other fields.
-const maxACLBody = 2*acl.Largest + 64<<10
+const maxACLBody = 2*acl.MaxPolicySize + 64<<10
 
 // aclRoutes returns the routes for tokens, policies and roles. The routes with ruleData check
 // permissions in their handlers, because every token may read itself.
@@ -317,7 +317,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 		if !ok {
 			return badRequest(fmt.Sprintf("Invalid access %q: it is read, list or write", a.Access))
 		}
-		if !known && !acl.IsElsewhere(a.Resource) {
+		if !known && !acl.IsConsulOnly(a.Resource) {
 			return badRequest(fmt.Sprintf("Invalid resource %q: it is key, key_prefix, session, agent, operator or acl", a.Resource))
 		}
 		if !known {

@@ -165,7 +165,7 @@ func (s *Server) putPolicy(x *exchange) error {
 	}
 	reply := policyReplyOf(p)
 	reply.Warnings = notes
-	if !p.CountsIn(s.cfg.Datacenter) {
+	if !p.AppliesIn(s.cfg.Datacenter) {
 		reply.Warnings = append(notes, fmt.Sprintf("the policy is for the datacenters %q, and does nothing in %s", p.Datacenters, s.cfg.Datacenter))
 	}
 	return x.replyValue(reply)

@@ -222,7 +222,7 @@ func (s *Server) reportUses(ctx context.Context) error {
 	var done func()
 	_, err := s.unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 		if err = checkTokenSupport(v); err == nil {
-			c, done, err = s.tokens.TellUses(v)
+			c, done, err = s.tokens.ReportUses(v)
 		}
 		return err
 	})

@@ -139,7 +139,7 @@ func (x *exchange) secret() string {
 // expired and no setting has changed since it was resolved.
 func (g *guard) current() bool {
 	who := g.admitted.Load()
-	return who != nil && who == g.identity() && who.Changed == g.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Ended(time.Now()))
+	return who != nil && who == g.identity() && who.Changed == g.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Expired(time.Now()))
 }
 
 // identify resolves the client's token, and checks its bindings and the route's rule. It does
@@ -197,7 +197,7 @@ func (x *exchange) stillAllowed() bool {
 // limitToTokenExpiry returns deadline or the expiry time of the request's token, whichever is
 // earlier.
 func (x *exchange) limitToTokenExpiry(deadline time.Time) time.Time {
-	if x.guard != nil && x.guard.identity().Ended(deadline) {
+	if x.guard != nil && x.guard.identity().Expired(deadline) {
 		return x.guard.identity().Expires
 	}
 	return deadline

@@ -28,7 +28,7 @@ type Backups interface {
 	ForgetCoverage(ctx context.Context, name string) error
 
 	FindInHistory(revision uint64, at time.Time) (command.Found, error)
-	PastOfArchive(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past
+	PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past
 }
 
 // backupRoutes returns the routes that need Config.Backups. Reading a journal requires acl:write

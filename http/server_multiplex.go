@@ -63,7 +63,7 @@ const maxInFlight = 1 << 15
 // serveFrame serves one request of a multiplexed connection, and reports whether the response is
 // complete.
 func (s *Server) serveFrame(w *multiplex.Response, r *nethttp.Request) (whole bool) {
-	if !multiplex.Suits(r.RequestURI) || s.metrics.inFlight.Load() >= maxInFlight {
+	if !multiplex.CanShare(r.RequestURI) || s.metrics.inFlight.Load() >= maxInFlight {
 		w.Decline()
 		return true
 	}

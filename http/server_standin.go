@@ -41,9 +41,9 @@ func (s *StandIn) Close() error {
 	return s.Listener.Close()
 }
 
-// Say sets the reason and the disk status that are reported to clients. The first call starts
+// SetStatus sets the reason and the disk status that are reported to clients. The first call starts
 // serving.
-func (s *StandIn) Say(disk command.Disk, why string) {
+func (s *StandIn) SetStatus(disk command.Disk, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.disk, s.why = disk, why
@@ -78,9 +78,9 @@ func (s *StandIn) accept() {
 	}
 }
 
-// Leave stops the stand-in from serving new connections, and returns the listener that the node
+// Release stops the stand-in from serving new connections, and returns the listener that the node
 // must use.
-func (s *StandIn) Leave() net.Listener {
+func (s *StandIn) Release() net.Listener {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.server == nil {

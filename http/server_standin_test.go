@@ -37,7 +37,7 @@ func TestStandIn_ReportsWhyNodeCannotStart(t *testing.T) {
 		return r.StatusCode, string(b)
 	}
 	for range 2 {
-		in.Say(command.Disk{State: command.DiskStalled, Stalled: 3 * time.Second}, "the disk hangs")
+		in.SetStatus(command.Disk{State: command.DiskStalled, Stalled: 3 * time.Second}, "the disk hangs")
 	}
 	if status, why := ask("/readyz"); status != nethttp.StatusServiceUnavailable || strings.TrimSpace(why) != "the disk hangs" {
 		t.Errorf("readyz: %d %q", status, why)
@@ -51,7 +51,7 @@ func TestStandIn_ReportsWhyNodeCannotStart(t *testing.T) {
 	}
 	server := New(Config{}, newFakeNode())
 	served := make(chan error, 1)
-	left := in.Leave()
+	left := in.Release()
 	go func() { served <- server.Serve(left) }()
 	if status, _ := ask("/healthz"); status != nethttp.StatusOK {
 		t.Errorf("afterwards: %d", status)

@@ -94,7 +94,7 @@ func (x *exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once strin
 			_, _ = io.Copy(io.Discard, res.Body) // so that the connection can be used again
 			return nil
 		}
-		if err = link.Refusal(res); res.StatusCode < nethttp.StatusInternalServerError {
+		if err = link.ResponseError(res); res.StatusCode < nethttp.StatusInternalServerError {
 			return err
 		}
 	}

@@ -26,8 +26,8 @@ func (l yieldingLog) StoreLogs(entries []*raft.Log) error {
 
 // loneLeader starts a single-voter cluster and returns its leader. All of its parts are real,
 // except for the log if logInMemory is set.
-func loneLeader(b *testing.B, logInMemory bool) *memberProgress {
-	c := &cluster{t: b, members: map[string]*memberProgress{}}
+func loneLeader(b *testing.B, logInMemory bool) *member {
+	c := &cluster{t: b, members: map[string]*member{}}
 	m := c.prepare("n1", "home", command.RoleVoter, nil)
 	m.cfg.BootstrapExpect = 1
 	if logInMemory {

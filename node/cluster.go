@@ -39,11 +39,11 @@ type clusterView struct {
 	began time.Time
 	// changed wakes the goroutines that wait for a leader.
 	changed       wake.Signal
-	homeRoundTrip atomic.Int64              // nanoseconds, see RoundTrip
-	lastLeader    atomic.Pointer[following] // see rememberedLeader
+	homeRoundTrip atomic.Int64                 // nanoseconds, see RoundTrip
+	lastLeader    atomic.Pointer[leaderInTerm] // see rememberedLeader
 	// leaderHint is the leader according to other voters, while this node's disk is down and its
 	// own Raft instance cannot know.
-	leaderHint  atomic.Pointer[following]
+	leaderHint  atomic.Pointer[leaderInTerm]
 	leaderClock atomic.Pointer[clusterTime] // nil while not leading
 }
 

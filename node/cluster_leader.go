@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// following identifies a leader and the term in which it leads.
-type following struct {
+// leaderInTerm identifies a leader and the term in which it leads.
+type leaderInTerm struct {
 	id   string
 	term uint64
 }
@@ -66,7 +66,7 @@ func (cv *clusterView) LastContact() (since time.Duration, ok bool) {
 // rememberLeader records the leader that Raft knows now, for rememberedLeader.
 func (cv *clusterView) rememberLeader() {
 	if term, leader := cv.raftTerm(); leader != "" {
-		cv.lastLeader.Store(&following{leader, term})
+		cv.lastLeader.Store(&leaderInTerm{leader, term})
 	}
 }
 
@@ -86,7 +86,7 @@ func (cv *clusterView) rememberedLeader() string {
 }
 
 // setLeaderHint overrides the leader that Raft reports. A nil hint ends the override.
-func (cv *clusterView) setLeaderHint(hint *following) {
+func (cv *clusterView) setLeaderHint(hint *leaderInTerm) {
 	if was := cv.leaderHint.Swap(hint); hint != nil && (was == nil || *was != *hint) {
 		cv.notify()
 	}

@@ -201,7 +201,7 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 func (dm *diskMonitor) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
 	w.setProbation(now)
 	dm.log.Error("the disk hangs", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
-	dm.group.RefusePending()
+	dm.group.RejectPending()
 }
 
 // setProbation records that the disk began to hang at the given time, and computes how long it must
@@ -292,10 +292,10 @@ func (dm *diskMonitor) findLeader() {
 		}
 		return p
 	})
-	var found following
+	var found leaderInTerm
 	for range others {
 		if p := <-answers; p.Leader != "" && p.Leader != dm.id && p.Term > found.term {
-			found = following{p.Leader, p.Term}
+			found = leaderInTerm{p.Leader, p.Term}
 		}
 	}
 	if dm.cluster.CurrentTerm() > found.term || !dm.Disk().State.Down() {
@@ -369,9 +369,9 @@ func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
 	})
 }
 
-// diskRefuses returns an error if the state of this leader's disk, or a lack of space on a majority
+// checkWrite returns an error if the state of this leader's disk, or a lack of space on a majority
 // of the voters, keeps it from proposing w.
-func (dm *diskMonitor) diskRefuses(w groupcommit.Write) error {
+func (dm *diskMonitor) checkWrite(w groupcommit.Write) error {
 	if dm.device == nil {
 		return nil
 	}
@@ -395,7 +395,7 @@ func (dm *diskMonitor) diskRefuses(w groupcommit.Write) error {
 func (dm *diskMonitor) diskFailed(err error) {
 	dm.diskFailure.Store(true)
 	dm.Fail(err, false)
-	dm.group.RefusePending()
+	dm.group.RejectPending()
 	dm.forceTransfer()
 	if err := dm.raft.shutdownRaft(); err != nil {
 		dm.log.Warn("Raft has not ended", "error", err)

@@ -17,7 +17,7 @@ var fullDisk = command.Disk{State: command.DiskFull, Free: 15 << 20, Reserve: 16
 var roomyDisk = command.Disk{State: command.DiskOK, Free: 1 << 30, Reserve: 16 << 20}
 
 // withDeletedValues starts three voters, and writes and then deletes mib MiB of values.
-func withDeletedValues(t *testing.T, mib int) (*cluster, map[*memberProgress]*fakeDisk) {
+func withDeletedValues(t *testing.T, mib int) (*cluster, map[*member]*fakeDisk) {
 	c, disks := onFakeDisks(t)
 	for _, d := range disks {
 		d.is(roomyDisk)
@@ -31,7 +31,7 @@ func withDeletedValues(t *testing.T, mib int) (*cluster, map[*memberProgress]*fa
 
 // fillDisks marks all disks as full. It marks the leader's disk last, so that leadership does not
 // move.
-func (c *cluster) fillDisks(disks map[*memberProgress]*fakeDisk, full command.Disk) {
+func (c *cluster) fillDisks(disks map[*member]*fakeDisk, full command.Disk) {
 	leader := c.leader()
 	for _, m := range c.followersOf(leader) {
 		disks[m].is(full)

@@ -92,13 +92,13 @@ func (l hangingLog) StoreLogs(logs []*raft.Log) error {
 }
 
 // onFakeDisks starts three voters, each with its own fakeDisk.
-func onFakeDisks(t *testing.T) (*cluster, map[*memberProgress]*fakeDisk) {
-	disks := map[*memberProgress]*fakeDisk{}
-	c := newClusterOf(t, nil, func(m *memberProgress) { disks[m] = m.onFakeDisk() })
+func onFakeDisks(t *testing.T) (*cluster, map[*member]*fakeDisk) {
+	disks := map[*member]*fakeDisk{}
+	c := newClusterOf(t, nil, func(m *member) { disks[m] = m.onFakeDisk() })
 	return c, disks
 }
 
-func (m *memberProgress) onFakeDisk() *fakeDisk {
+func (m *member) onFakeDisk() *fakeDisk {
 	d := &fakeDisk{look: command.Disk{State: command.DiskOK}}
 	m.watched = d
 	m.wrapLog = func(s raft.LogStore) raft.LogStore { return hangingLog{s, d} }
@@ -107,7 +107,7 @@ func (m *memberProgress) onFakeDisk() *fakeDisk {
 }
 
 // reported waits until both followers have reported the given disk state to the leader.
-func (c *cluster) reported(leader *memberProgress, state command.DiskState) {
+func (c *cluster) reported(leader *member, state command.DiskState) {
 	c.t.Helper()
 	eventually(c.t, "the leader has heard that the disks of the others are "+string(state), func() bool {
 		h, err := leader.n.Load().Health(c.t.Context())
@@ -304,7 +304,7 @@ func TestDiskMonitor_FullDisksRejectOnlyWritesThatAddData(t *testing.T) {
 		}
 		c.reported(leader, command.DiskFull)
 		disks[leader].is(full)
-		for _, m := range []*memberProgress{leader, c.followersOf(leader)[0]} {
+		for _, m := range []*member{leader, c.followersOf(leader)[0]} {
 			if _, err := m.put("more", "v"); !errors.Is(err, command.ErrDiskFull) {
 				t.Errorf("a put at %s: %v", m.name, err)
 			}
@@ -385,14 +385,14 @@ func TestCheck_DoesNotBlockOtherPeersWhileDiskHangs(t *testing.T) {
 			t.Helper()
 			select {
 			case err = <-done:
-			case <-time.After(patience):
+			case <-time.After(testTimeout):
 				t.Error(what + " is kept waiting")
 			}
 			return err
 		}
 		select {
 		case <-waits:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("the record of the first does not wait for the disk")
 		}
 		if err := returns("who was met before", check("known", "1")); err != nil {

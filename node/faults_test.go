@@ -71,7 +71,7 @@ func (f gatedFSM) ApplyBatch(l []*raft.Log) []any {
 	return f.FSM.ApplyBatch(l)
 }
 
-func (m *memberProgress) gated() *gate {
+func (m *member) gated() *gate {
 	g := &gate{}
 	m.wrapFSM = func(f node.FSM) node.FSM { return gatedFSM{f, g} }
 	m.t.Cleanup(g.open)
@@ -80,20 +80,20 @@ func (m *memberProgress) gated() *gate {
 
 // heldUpLearner adds a learner, waits until it has caught up, and then keeps it from applying
 // entries until the returned gate is opened.
-func (c *cluster) heldUpLearner() (*memberProgress, *gate) {
+func (c *cluster) heldUpLearner() (*member, *gate) {
 	e := c.prepare("e1", "east", command.RoleLearner, nil)
 	g := e.gated()
 	e.start()
 	e.waitJoined()
 	c.write("k", "x")
-	c.level()
+	c.awaitInSync()
 	g.close()
 	return e, g
 }
 
 // gatedCluster starts three voters, each with a gate in front of its state machine.
 func gatedCluster(t *testing.T, probe time.Duration) (*cluster, map[string]*gate) {
-	c := &cluster{t: t, members: map[string]*memberProgress{}}
+	c := &cluster{t: t, members: map[string]*member{}}
 	gates := map[string]*gate{}
 	for _, m := range c.firstVoters() {
 		m.probe = probe
@@ -109,8 +109,8 @@ func gatedCluster(t *testing.T, probe time.Duration) (*cluster, map[string]*gate
 }
 
 // firstVoters prepares the voters n1, n2 and n3, which form a cluster once they are started.
-func (c *cluster) firstVoters() []*memberProgress {
-	var voters []*memberProgress
+func (c *cluster) firstVoters() []*member {
+	var voters []*member
 	for i := range 3 {
 		m := c.prepare(fmt.Sprintf("n%d", i+1), "home", command.RoleVoter, nil)
 		m.cfg.BootstrapExpect = 3
@@ -130,7 +130,7 @@ func TestConsistentRead_NeverReturnsOlderData(t *testing.T) {
 		c, gates := gatedCluster(t, time.Hour)
 		leader, follower := c.leader(), c.followers()[0]
 		leader.mustPut("a", "1")
-		c.level()
+		c.awaitInSync()
 		gates[leader.name].close()
 		var wg sync.WaitGroup
 		defer wg.Wait()
@@ -159,7 +159,7 @@ func TestProbe_DoesNotDelayElectionWhileWaiting(t *testing.T) {
 		c, gates := gatedCluster(t, 50*time.Millisecond)
 		leader, followers := c.leader(), c.followers()
 		leader.mustPut("a", "1")
-		c.level()
+		c.awaitInSync()
 		slow := followers[0]
 		gates[slow.name].close()
 		leader.mustPut("a", "2")
@@ -179,7 +179,7 @@ func TestAwait_DeadLeadersIndexDoesNotDelayElection(t *testing.T) {
 		c, _ := gatedCluster(t, time.Hour)
 		former, followers := c.leader(), c.followers()
 		former.mustPut("a", "1")
-		c.level()
+		c.awaitInSync()
 		former.cutFrom(followers...)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -190,7 +190,7 @@ func TestAwait_DeadLeadersIndexDoesNotDelayElection(t *testing.T) {
 				_, _ = former.n.Load().Propose(ctx, &command.Put{Key: fmt.Sprint("lost", i), Value: []byte("x")})
 			})
 		}
-		leads := func(m *memberProgress) bool { return m.n.Load().Raft().State() == raft.Leader }
+		leads := func(m *member) bool { return m.n.Load().Raft().State() == raft.Leader }
 		eventually(t, "a new leader", func() bool { return leads(followers[0]) || leads(followers[1]) })
 		leader, other := followers[0], followers[1]
 		if leads(followers[1]) {
@@ -230,7 +230,7 @@ func TestPropose_ResolvesGarbledResponseByID(t *testing.T) {
 		m.wrapTransport = func(tr node.Transport) node.Transport { return garbled{tr, left} }
 		m.start()
 		m.waitJoined()
-		c.level()
+		c.awaitInSync()
 		left.Store(1)
 		create := &command.Put{Key: "x", Value: []byte("1"), Mode: command.PutCAS}
 		if res, err := m.n.Load().Propose(t.Context(), create); err != nil || !res.OK {
@@ -249,7 +249,7 @@ func TestPropose_ResendsALostWriteWhileOtherWritesAreApplied(t *testing.T) {
 		}
 		m.start()
 		m.waitJoined()
-		c.level()
+		c.awaitInSync()
 
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		var others sync.WaitGroup
@@ -284,7 +284,7 @@ func (l lossy) Call(ctx context.Context, to string, method uint8, req []byte) ([
 
 // promise puts the member's data directory into the state of a node that was killed after it
 // promised to join the given cluster.
-func (m *memberProgress) promise(cluster string) {
+func (m *member) promise(cluster string) {
 	d, err := datadir.Open(m.dir, m.id, nil)
 	if err != nil {
 		m.t.Fatal(err)
@@ -298,26 +298,26 @@ func (m *memberProgress) promise(cluster string) {
 }
 
 func TestBootstrap_RecoversFromFailedAttempt(t *testing.T) {
-	for name, inject := range map[string]func(voters []*memberProgress){
-		"a promise is lost on the way": func(voters []*memberProgress) {
+	for name, inject := range map[string]func(voters []*member){
+		"a promise is lost on the way": func(voters []*member) {
 			left := &atomic.Int32{}
 			left.Store(1)
 			for _, m := range voters {
 				m.wrapTransport = func(tr node.Transport) node.Transport { return lossy{tr, left, voters[2].id.ID} }
 			}
 		},
-		"the former was killed after its own promise":   func(voters []*memberProgress) { voters[0].promise("c0ffee") },
-		"the former was killed after the first promise": func(voters []*memberProgress) { voters[0].promise("c0ffee"); voters[1].promise("c0ffee") },
-		"the former was killed before it began": func(voters []*memberProgress) {
+		"the former was killed after its own promise":   func(voters []*member) { voters[0].promise("c0ffee") },
+		"the former was killed after the first promise": func(voters []*member) { voters[0].promise("c0ffee"); voters[1].promise("c0ffee") },
+		"the former was killed before it began": func(voters []*member) {
 			voters[0].promise("c0ffee")
 			voters[1].promise("c0ffee")
 			voters[2].promise("c0ffee")
 		},
-		"only a promise is left, of a former that is lost": func(voters []*memberProgress) { voters[2].promise("c0ffee") },
+		"only a promise is left, of a former that is lost": func(voters []*member) { voters[2].promise("c0ffee") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := &cluster{t: t, members: map[string]*memberProgress{}}
+				c := &cluster{t: t, members: map[string]*member{}}
 				voters := c.firstVoters()
 				inject(voters)
 				for _, m := range voters {
@@ -327,7 +327,7 @@ func TestBootstrap_RecoversFromFailedAttempt(t *testing.T) {
 					m.waitJoined()
 				}
 				c.leader().mustPut("a", "1")
-				c.level()
+				c.awaitInSync()
 				for _, m := range voters {
 					eventually(t, m.name+" belongs to the cluster for good", func() bool {
 						id := m.disk.Identity()
@@ -343,7 +343,7 @@ func TestBootstrap_RecoversFromFailedAttempt(t *testing.T) {
 func TestStop_ReturnsWhileStateMachineIsBusy(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		for range 6 {
-			c := &cluster{t: t, members: map[string]*memberProgress{}}
+			c := &cluster{t: t, members: map[string]*member{}}
 			m := c.prepare("n1", "home", command.RoleVoter, nil)
 			m.cfg.BootstrapExpect = 1
 			g := m.gated()
@@ -360,7 +360,7 @@ func TestStop_ReturnsWhileStateMachineIsBusy(t *testing.T) {
 			time.AfterFunc(300*time.Millisecond, g.open)
 			select {
 			case <-stopped:
-			case <-time.After(patience):
+			case <-time.After(testTimeout):
 				t.Fatal("Stop never returns")
 			}
 		}
@@ -375,7 +375,7 @@ func TestLearner_StaysInContactDuringLongCatchUp(t *testing.T) {
 		g := m.gated()
 		m.start()
 		m.waitJoined()
-		c.level()
+		c.awaitInSync()
 		g.close()
 		c.leader().mustPut("a", "1")
 		// Within two seconds, the learner sends more probes than it can wait for at a time.
@@ -386,7 +386,7 @@ func TestLearner_StaysInContactDuringLongCatchUp(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 		}
 		g.open()
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -474,7 +474,7 @@ func TestClusterTime_ContinuesUnderNewLeader(t *testing.T) {
 				t.Errorf("leader %s stamps %v after %v, the cluster is %v old", leader.name, time.Duration(stamp), time.Duration(last), time.Since(began))
 			}
 			last = stamp
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			if err := leader.n.Load().StepDown(ctx); err != nil {
 				t.Error(err)
 			}
@@ -516,7 +516,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 			}
 		}
 		c.leader().mustPut("first", "1")
-		c.level()
+		c.awaitInSync()
 		f.stop()
 		rollBackState := f.keepState()
 		keep("log.db")
@@ -524,7 +524,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 		for i := range 600 {
 			c.leader().mustPut(fmt.Sprint("k", i%20), fmt.Sprint(i))
 		}
-		c.level()
+		c.awaitInSync()
 		if err := f.n.Load().Raft().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -532,7 +532,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 		f.stop()
 		rollBackState()
 		f.start()
-		c.level()
+		c.awaitInSync()
 		if got := f.replica.ReplicaStatus().LastCatchUp.Kind; got != command.CopyDelta {
 			t.Errorf("a state below the log's beginning was filled by %q", got)
 		}
@@ -541,7 +541,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 		rollBack("log.db")
 		f.start()
 		c.leader().mustPut("last", "1")
-		c.level()
+		c.awaitInSync()
 		if first, _, err := f.logs.Bounds(); err != nil || first < 600 {
 			t.Errorf("the log that ended below the state is still there: it begins at %d, %v", first, err)
 		}
@@ -555,9 +555,9 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 // settings conflict.
 func TestBootstrap_ReportsWhyClusterCannotForm(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*memberProgress{}}
+		c := &cluster{t: t, members: map[string]*member{}}
 		away := "away:8300"
-		all := []*memberProgress{
+		all := []*member{
 			c.prepare("n1", "home", command.RoleVoter, nil), c.prepare("n2", "home", command.RoleVoter, nil), c.prepare("n3", "east", command.RoleVoter, nil),
 		}
 		for i, expect := range []int{3, 5, 3} {
@@ -582,8 +582,8 @@ func TestBootstrap_ReportsWhyClusterCannotForm(t *testing.T) {
 // All initial voters find a voter even if it is in none of their --join lists.
 func TestBootstrap_DiscoversVotersThroughPeers(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*memberProgress{}}
-		all := []*memberProgress{c.prepare("a", "home", command.RoleVoter, nil), c.prepare("b", "home", command.RoleVoter, nil), c.prepare("c", "home", command.RoleVoter, nil)}
+		c := &cluster{t: t, members: map[string]*member{}}
+		all := []*member{c.prepare("a", "home", command.RoleVoter, nil), c.prepare("b", "home", command.RoleVoter, nil), c.prepare("c", "home", command.RoleVoter, nil)}
 		joins := [][]string{{all[1].addr}, {all[0].addr}, {all[0].addr}} // no node lists c
 		for i, m := range all {
 			m.cfg.BootstrapExpect, m.cfg.Home, m.cfg.Join = 3, true, joins[i]
@@ -599,8 +599,8 @@ func TestBootstrap_DiscoversVotersThroughPeers(t *testing.T) {
 // two would remain a permanently dead voter.
 func TestBootstrap_RejectsDuplicateVoterNames(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*memberProgress{}}
-		all := []*memberProgress{c.prepare("a", "home", command.RoleVoter, nil), c.prepare("b", "home", command.RoleVoter, nil), c.prepare("x", "home", command.RoleVoter, nil)}
+		c := &cluster{t: t, members: map[string]*member{}}
+		all := []*member{c.prepare("a", "home", command.RoleVoter, nil), c.prepare("b", "home", command.RoleVoter, nil), c.prepare("x", "home", command.RoleVoter, nil)}
 		for i, m := range all {
 			m.cfg.BootstrapExpect, m.cfg.Home, m.cfg.Join = 3, true, []string{all[0].addr}
 			if i == 0 {
@@ -637,8 +637,8 @@ func (f corruptFSM) ApplyBatch(l []*raft.Log) []any {
 // for that write, because the repair may be waiting for the transfer.
 func TestStepDown_SucceedsWhenLeaderCannotApply(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		bad := map[*memberProgress]*atomic.Bool{}
-		c := newClusterOf(t, nil, func(m *memberProgress) {
+		bad := map[*member]*atomic.Bool{}
+		c := newClusterOf(t, nil, func(m *member) {
 			b := new(atomic.Bool)
 			bad[m] = b
 			m.wrapFSM = func(f node.FSM) node.FSM { return corruptFSM{f, b} }
@@ -655,7 +655,7 @@ func TestStepDown_SucceedsWhenLeaderCannotApply(t *testing.T) {
 			_, err := others[0].state.Get("k")
 			return err == nil
 		})
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		if err := leader.n.Load().StepDown(ctx); err != nil {
 			t.Fatal(err)

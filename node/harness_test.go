@@ -38,15 +38,15 @@ import (
 // The tests of this package run whole nodes in one process, with real stores and transports, mostly
 // in virtual time. The tests in cluster-tests do the same with separate processes that they kill.
 
-const patience = time.Minute
+const testTimeout = time.Minute
 
 // simulated runs a test in virtual time on its own simulated network. Elections and leases then
 // take no real time, and a busy machine does not affect the result.
 func simulated(t *testing.T, test func(t *testing.T)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		lan := simnet.Line{Latency: 50 * time.Microsecond, Jitter: 100 * time.Microsecond}
-		networks.Store(t, simnet.New(1, func(_, _ *simnet.Host) simnet.Line { return lan }))
+		lan := simnet.Link{Latency: 50 * time.Microsecond, Jitter: 100 * time.Microsecond}
+		networks.Store(t, simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return lan }))
 		defer networks.Delete(t)
 		test(t)
 	})
@@ -61,8 +61,8 @@ type bubbleClock struct{ began time.Time }
 func (c bubbleClock) Steady() time.Duration { return time.Since(c.began) }
 func (bubbleClock) Wall() time.Time         { return time.Now() }
 
-// memberProgress is one node of a test cluster, with its parts.
-type memberProgress struct {
+// member is one node of a test cluster, with its parts.
+type member struct {
 	t    testing.TB
 	name string
 	dir  string
@@ -100,19 +100,19 @@ type memberProgress struct {
 
 type cluster struct {
 	t       testing.TB
-	members map[string]*memberProgress
+	members map[string]*member
 	join    []string
 }
 
 // newCluster starts the voters n1, n2 and n3 at the home site, and waits until they have formed a
 // cluster.
 func newCluster(t testing.TB, edit func(*node.Config)) *cluster {
-	return newClusterOf(t, edit, func(*memberProgress) {})
+	return newClusterOf(t, edit, func(*member) {})
 }
 
 // newClusterOf is like newCluster, but calls ready for each member before starting it.
-func newClusterOf(t testing.TB, edit func(*node.Config), ready func(*memberProgress)) *cluster {
-	c := &cluster{t: t, members: map[string]*memberProgress{}}
+func newClusterOf(t testing.TB, edit func(*node.Config), ready func(*member)) *cluster {
+	c := &cluster{t: t, members: map[string]*member{}}
 	// All addresses must be known before the first node starts.
 	for i := range 3 {
 		m := c.prepare(fmt.Sprintf("n%d", i+1), "home", command.RoleVoter, edit)
@@ -132,7 +132,7 @@ func newClusterOf(t testing.TB, edit func(*node.Config), ready func(*memberProgr
 
 // keepState saves the state file of a stopped member, with its checksums. Calling the returned
 // function restores them, as if the member had not flushed its state since.
-func (m *memberProgress) keepState() (rollBack func()) {
+func (m *member) keepState() (rollBack func()) {
 	m.t.Helper()
 	files := map[string][]byte{}
 	for _, name := range []string{"state.db", "state.db.sums"} {
@@ -153,15 +153,15 @@ func (m *memberProgress) keepState() (rollBack func()) {
 }
 
 // waitJoined waits until the member finds itself in its own members table.
-func (m *memberProgress) waitJoined() {
+func (m *member) waitJoined() {
 	m.t.Helper()
 	eventually(m.t, m.name+" is a member", func() bool {
 		return slices.ContainsFunc(m.state.Members(), func(o command.Member) bool { return o.ID == m.id.ID })
 	})
 }
 
-func (c *cluster) prepare(name, site string, role command.Role, edit func(*node.Config)) *memberProgress {
-	m := &memberProgress{t: c.t, name: name, logStore: raftlog.WAL, dir: filepath.Join(c.t.TempDir(), name), edit: edit}
+func (c *cluster) prepare(name, site string, role command.Role, edit func(*node.Config)) *member {
+	m := &member{t: c.t, name: name, logStore: raftlog.WAL, dir: filepath.Join(c.t.TempDir(), name), edit: edit}
 	m.move()
 	m.began = time.Now()
 	m.id = datadir.NewIdentity(name, site)
@@ -176,7 +176,7 @@ func (c *cluster) prepare(name, site string, role command.Role, edit func(*node.
 }
 
 // move gives a member a new address.
-func (m *memberProgress) move() {
+func (m *member) move() {
 	network, simulated := networks.Load(m.t)
 	if !simulated {
 		m.addr = freeAddress(m.t)
@@ -190,7 +190,7 @@ func (m *memberProgress) move() {
 var hosts atomic.Int64
 
 // add prepares and starts one more member.
-func (c *cluster) add(name, site string, role command.Role) *memberProgress {
+func (c *cluster) add(name, site string, role command.Role) *member {
 	m := c.prepare(name, site, role, nil)
 	m.start()
 	m.waitJoined()
@@ -210,7 +210,7 @@ func freeAddress(t testing.TB) string {
 	for range 1000 {
 		ports.next++
 		addr := fmt.Sprintf("127.0.0.1:%d", 11000+ports.next%20000)
-		tr, err := transport.Listen(transport.Config{Listen: addr, Node: transport.Stranger{Self: command.Hello{ID: "x", Name: "x", Site: "x"}}})
+		tr, err := transport.Listen(transport.Config{Listen: addr, Node: transport.NopNode{Self: command.Hello{ID: "x", Name: "x", Site: "x"}}})
 		if err == nil {
 			_ = tr.Close()
 			return addr
@@ -220,14 +220,14 @@ func freeAddress(t testing.TB) string {
 	return ""
 }
 
-func (m *memberProgress) start() {
+func (m *member) start() {
 	if err := m.tryStart(m.t.Context()); err != nil {
 		m.t.Fatalf("start %s: %v", m.name, err)
 	}
 }
 
 // peerSide connects a member's transport to its node and stores.
-type peerSide struct{ m *memberProgress }
+type peerSide struct{ m *member }
 
 func (p peerSide) Hello() command.Hello {
 	id := p.m.disk.Identity()
@@ -291,7 +291,7 @@ func (p peerSide) BeforeInstall(ctx context.Context, to string) error {
 	return p.m.n.Load().OfferCopy(ctx, to)
 }
 
-func (m *memberProgress) tryStart(ctx context.Context) (err error) {
+func (m *member) tryStart(ctx context.Context) (err error) {
 	m.n.Store(nil) // the transport must not reach the previous node
 	log := hclog.NewNullLogger()
 	if os.Getenv("HOLDFAST_TEST_LOG") != "" {
@@ -323,7 +323,7 @@ func (m *memberProgress) tryStart(ctx context.Context) (err error) {
 		listen, dial = process.Listen, process.Dial
 	}
 	m.lines = cutnet.New(cutnet.Config{
-		Name: m.name, Site: m.cfg.Self.Site, Introduction: transport.Introduction, Patience: max(m.deadAfter, time.Second),
+		Name: m.name, Site: m.cfg.Self.Site, Handshake: transport.ParseHandshake, Timeout: max(m.deadAfter, time.Second),
 	})
 	listen, dial = m.lines.Over(listen, dial)
 	m.tr, err = transport.Listen(transport.Config{
@@ -386,8 +386,8 @@ func (m *memberProgress) tryStart(ctx context.Context) (err error) {
 
 type stateParts struct{ *store.State }
 
-func (s stateParts) ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error) {
-	stats, err := s.State.ReceiveCopy(ctx, r)
+func (s stateParts) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
+	stats, err := s.State.ReceiveTransfer(ctx, r)
 	return command.CatchUp{Kind: stats.Kind, Records: stats.Records}, err
 }
 
@@ -401,7 +401,7 @@ func (i identityParts) Promotion() *command.Promotion { return i.Identity().Prom
 func (i identityParts) Forks() []command.Fork         { return i.Identity().Forks }
 func (i identityParts) Paused() bool                  { return i.Identity().Paused }
 
-func (m *memberProgress) stop() {
+func (m *member) stop() {
 	if !m.running {
 		return
 	}
@@ -417,7 +417,7 @@ func (m *memberProgress) stop() {
 // eventually polls until ok returns true, and fails the test on timeout.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(testTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
 			t.Fatalf("never happened: %s", what)
@@ -428,9 +428,9 @@ func eventually(t testing.TB, what string, ok func() bool) {
 
 // leader waits until a running voter leads and has applied its term's first
 // entry, and returns it.
-func (c *cluster) leader() *memberProgress {
+func (c *cluster) leader() *member {
 	c.t.Helper()
-	var leader *memberProgress
+	var leader *member
 	eventually(c.t, "a leader", func() bool {
 		for _, m := range c.members {
 			if m.running && m.n.Load().Raft().State() == raft.Leader {
@@ -445,10 +445,10 @@ func (c *cluster) leader() *memberProgress {
 	return leader
 }
 
-func (c *cluster) followers() []*memberProgress { return c.followersOf(c.leader()) }
+func (c *cluster) followers() []*member { return c.followersOf(c.leader()) }
 
-func (c *cluster) followersOf(leader *memberProgress) []*memberProgress {
-	var f []*memberProgress
+func (c *cluster) followersOf(leader *member) []*member {
+	var f []*member
 	for _, name := range []string{"n1", "n2", "n3"} {
 		if m := c.members[name]; m != leader {
 			f = append(f, m)
@@ -457,13 +457,13 @@ func (c *cluster) followersOf(leader *memberProgress) []*memberProgress {
 	return f
 }
 
-func (m *memberProgress) put(key, value string) (command.Result, error) {
-	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
+func (m *member) put(key, value string) (command.Result, error) {
+	ctx, cancel := context.WithTimeout(m.t.Context(), testTimeout)
 	defer cancel()
 	return m.n.Load().Propose(ctx, &command.Put{Key: key, Value: []byte(value)})
 }
 
-func (m *memberProgress) mustPut(key, value string) uint64 {
+func (m *member) mustPut(key, value string) uint64 {
 	m.t.Helper()
 	res, err := m.put(key, value)
 	if err != nil || !res.OK {
@@ -472,8 +472,8 @@ func (m *memberProgress) mustPut(key, value string) uint64 {
 	return res.Revision
 }
 
-func (m *memberProgress) readInfo(key string, o command.ReadOptions) (string, command.ReadInfo, error) {
-	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
+func (m *member) readInfo(key string, o command.ReadOptions) (string, command.ReadInfo, error) {
+	ctx, cancel := context.WithTimeout(m.t.Context(), testTimeout)
 	defer cancel()
 	var value string
 	info, err := m.replica.Read(ctx, o, func(v command.View) error {
@@ -484,7 +484,7 @@ func (m *memberProgress) readInfo(key string, o command.ReadOptions) (string, co
 	return value, info, err
 }
 
-func (m *memberProgress) read(key string, o command.ReadOptions) (string, error) {
+func (m *member) read(key string, o command.ReadOptions) (string, error) {
 	v, _, err := m.readInfo(key, o)
 	return v, err
 }
@@ -499,7 +499,7 @@ func (c *cluster) write(key, value string) {
 func (c *cluster) propose(w command.Command) {
 	c.t.Helper()
 	eventually(c.t, "a write", func() bool {
-		ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+		ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
 		defer cancel()
 		_, err := c.leader().n.Load().Propose(ctx, w)
 		if err != nil && !errors.Is(err, command.ErrOutcomeUnknown) {
@@ -510,7 +510,7 @@ func (c *cluster) propose(w command.Command) {
 }
 
 // cutFrom silently drops all traffic between m and the given members.
-func (m *memberProgress) cutFrom(others ...*memberProgress) {
+func (m *member) cutFrom(others ...*member) {
 	var tokens []string
 	for _, o := range others {
 		tokens = append(tokens, "node:"+o.name)
@@ -518,10 +518,10 @@ func (m *memberProgress) cutFrom(others ...*memberProgress) {
 	m.lines.Cut(tokens)
 }
 
-func (m *memberProgress) heal() { m.lines.Cut(nil) }
+func (m *member) heal() { m.lines.Cut(nil) }
 
-func (c *cluster) others(m *memberProgress) []*memberProgress {
-	var o []*memberProgress
+func (c *cluster) others(m *member) []*member {
+	var o []*member
 	for _, x := range c.members {
 		if x != m {
 			o = append(o, x)
@@ -530,8 +530,8 @@ func (c *cluster) others(m *memberProgress) []*memberProgress {
 	return o
 }
 
-// level waits until all running members have the same revision and lineage.
-func (c *cluster) level() {
+// awaitInSync waits until all running members have the same revision and lineage.
+func (c *cluster) awaitInSync() {
 	c.t.Helper()
 	eventually(c.t, "all members level", func() bool {
 		var first *command.NodeStatus
@@ -568,7 +568,7 @@ func TestCluster_ServesWritesAndReadsAtEveryNode(t *testing.T) {
 				}
 			}
 		}
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -586,7 +586,7 @@ func TestConsistentRead_FailsIfLeaderReachesOnlyALearner(t *testing.T) {
 		if err := leader.n.Load().Raft().VerifyLeader().Error(); err != nil {
 			t.Logf("the library's check has learnt to leave non-voters out: %v", err)
 		}
-		for _, m := range []*memberProgress{leader, learner} {
+		for _, m := range []*member{leader, learner} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			_, err := m.replica.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
 			cancel()
@@ -625,9 +625,9 @@ func TestLearner_NeverBecomesLeader(t *testing.T) {
 		c := newCluster(t, nil)
 		learner := c.add("e1", "east", command.RoleLearner)
 		spare := c.add("s1", "home", command.RoleLearner)
-		c.level()
+		c.awaitInSync()
 		leader := c.leader()
-		for _, m := range []*memberProgress{learner, spare} {
+		for _, m := range []*member{learner, spare} {
 			// By itself, hashicorp/raft would depose the leader and make the learner a candidate.
 			_ = leader.n.Load().Raft().LeadershipTransferToServer(raft.ServerID(m.id.ID), raft.ServerAddress(m.id.ID)).Error()
 			if s := m.n.Load().Raft().State(); s != raft.Follower {
@@ -660,7 +660,7 @@ func TestJoin_RejectsVoterOutsideHomeSite(t *testing.T) {
 			if !errors.Is(err, command.ErrNotHome) {
 				t.Errorf("refused with %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("never refused")
 		}
 	})
@@ -670,7 +670,7 @@ func TestJoin_ReusesNameOnlyOfDeadMember(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		first := c.add("e1", "east", command.RoleLearner)
-		c.level()
+		c.awaitInSync()
 		delete(c.members, "e1")
 		second := c.prepare("e1", "east", command.RoleLearner, nil)
 		second.start()
@@ -679,7 +679,7 @@ func TestJoin_ReusesNameOnlyOfDeadMember(t *testing.T) {
 			if !errors.Is(err, command.ErrNameInUse) {
 				t.Errorf("refused with %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("a second e1 was never refused")
 		}
 		second.stop()
@@ -687,7 +687,7 @@ func TestJoin_ReusesNameOnlyOfDeadMember(t *testing.T) {
 		delete(c.members, "e1")
 		c.add("e1", "east", command.RoleLearner)
 		c.leader().mustPut("a", "1")
-		c.level()
+		c.awaitInSync()
 		sites, _, err := c.leader().n.Load().Sites(t.Context())
 		if err != nil || len(sites) != 2 || len(sites[1].Servers) != 1 {
 			t.Errorf("the dead e1 was not replaced: %+v, %v", sites, err)
@@ -710,7 +710,7 @@ func TestJoin_RejectsCloneOfLiveMember(t *testing.T) {
 		}
 		f.start()
 		c.leader().mustPut("a", "1")
-		c.level()
+		c.awaitInSync()
 		clone.start()
 		select {
 		case err := <-clone.n.Load().Fatal():
@@ -719,7 +719,7 @@ func TestJoin_RejectsCloneOfLiveMember(t *testing.T) {
 			if !errors.Is(err, command.ErrNameInUse) && !errors.Is(err, command.ErrWentBack) {
 				t.Errorf("refused with %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("never refused")
 		}
 		clone.stop()
@@ -741,7 +741,7 @@ func TestJoin_UpdatesChangedAddress(t *testing.T) {
 		}
 		moved.start()
 		c.leader().mustPut("a", "2")
-		c.level()
+		c.awaitInSync()
 		eventually(t, "all know the new address", func() bool {
 			for _, m := range c.members {
 				if !slices.ContainsFunc(m.state.Members(), func(o command.Member) bool { return o == moved.cfg.Self }) {
@@ -769,7 +769,7 @@ func TestJoin_RejectsLowerCommandLevel(t *testing.T) {
 			if !errors.Is(err, command.ErrCommandLevel) {
 				t.Errorf("refused with %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("never refused")
 		}
 		m.stop()
@@ -842,7 +842,7 @@ func TestJoin_RejectsOtherDatacenter(t *testing.T) {
 			if !errors.Is(err, command.ErrWrongCluster) {
 				t.Errorf("refused with %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("never refused")
 		}
 		m.stop()
@@ -858,7 +858,7 @@ func TestJoin_PromotesNewVoterAfterCatchUp(t *testing.T) {
 		}
 		m := c.add("n4", "home", command.RoleVoter)
 		eventually(t, "n4 votes", m.n.Load().MayLead)
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -896,7 +896,7 @@ func TestStepDown_FailsNoRequests(t *testing.T) {
 		for range 5 {
 			before := writes.Load()
 			leader := c.leader()
-			bounded, stop := context.WithTimeout(t.Context(), patience)
+			bounded, stop := context.WithTimeout(t.Context(), testTimeout)
 			if err := leader.n.Load().StepDown(bounded); err != nil {
 				t.Errorf("step down: %v", err)
 			}
@@ -905,7 +905,7 @@ func TestStepDown_FailsNoRequests(t *testing.T) {
 		}
 		cancel()
 		wg.Wait()
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -954,7 +954,7 @@ func TestLearner_ServesAndReportsStalenessWhenCutOff(t *testing.T) {
 			v, info, err := m.readInfo("a", stale)
 			return err == nil && v == "2" && info.StalenessKnown && info.Staleness < time.Second
 		})
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -983,13 +983,13 @@ func TestLearner_RemembersLastFreshTimeAcrossRestart(t *testing.T) {
 		for _, o := range c.others(m) {
 			o.heal()
 		}
-		c.level()
+		c.awaitInSync()
 	})
 }
 
 // missTheLog stops m, commits the given number of writes, and calls between. It then makes the
 // other members trim their logs, and starts m again.
-func (c *cluster) missTheLog(m *memberProgress, writes int, between func()) {
+func (c *cluster) missTheLog(m *member, writes int, between func()) {
 	t := c.t
 	t.Helper()
 	// raft-wal can still read deleted entries until their segment is full, but raft-boltdb cannot.
@@ -1011,12 +1011,12 @@ func (c *cluster) missTheLog(m *memberProgress, writes int, between func()) {
 		}
 	}
 	m.start()
-	c.level()
+	c.awaitInSync()
 }
 
 // tookCopy waits until the member reports a completed state transfer, and returns the report. A
 // full transfer may be reported shortly before it is installed.
-func (m *memberProgress) tookCopy() (c command.CatchUp) {
+func (m *member) tookCopy() (c command.CatchUp) {
 	m.t.Helper()
 	eventually(m.t, m.name+" has taken a copy", func() bool {
 		c = m.n.Load().CatchUp()
@@ -1032,7 +1032,7 @@ func TestStateTransfer_SendsDeltaWhenLogIsTrimmed(t *testing.T) {
 		for i := range 100 {
 			c.write(fmt.Sprint("before", i), "1")
 		}
-		c.level()
+		c.awaitInSync()
 		const writes = 600
 		c.missTheLog(m, writes, func() {})
 		// The learner may have received two transfers, because the first member that it asked may
@@ -1047,7 +1047,7 @@ func TestStateTransfer_SendsDeltaWhenLogIsTrimmed(t *testing.T) {
 		m.stop()
 		m.start()
 		c.leader().mustPut("after", "1")
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -1059,7 +1059,7 @@ func TestStateTransfer_IsFullWhenHistoryIsCompacted(t *testing.T) {
 		})
 		m := c.add("e1", "east", command.RoleLearner)
 		c.write("before", "1")
-		c.level()
+		c.awaitInSync()
 		had := m.state.Revision()
 		c.missTheLog(m, 600, func() {
 			eventually(t, "the others forget what it has", func() bool {
@@ -1124,7 +1124,7 @@ func TestStateTransfer_ResumesOverBreakingLink(t *testing.T) {
 		for i := range 300 {
 			c.write("more", fmt.Sprint(i))
 		}
-		c.level()
+		c.awaitInSync()
 		for _, o := range c.members {
 			if err := o.n.Load().Raft().Snapshot().Error(); err != nil {
 				t.Fatal(err)
@@ -1135,7 +1135,7 @@ func TestStateTransfer_ResumesOverBreakingLink(t *testing.T) {
 		opens := &atomic.Int64{}
 		m.wrapTransport = func(tr node.Transport) node.Transport { return breaking{tr, piece, opens} }
 		m.start()
-		c.level()
+		c.awaitInSync()
 		got := m.tookCopy()
 		if got.Kind != command.CopyFull || opens.Load() < pieces {
 			t.Errorf("it caught up by %+v in %d pieces", got, opens.Load())
@@ -1181,7 +1181,7 @@ func (c *counted) Read(b []byte) (int, error) {
 func TestStateTransfer_SurvivesLeaderChange(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		checkSingleTransfer(t, 8<<20, func(c *cluster) {
-			if err := c.leader().n.Load().TransferLeader(c.bounded(), c.followers()[0].name); err != nil {
+			if err := c.leader().n.Load().TransferLeader(c.timeoutContext(), c.followers()[0].name); err != nil {
 				t.Error(err)
 			}
 		})
@@ -1222,7 +1222,7 @@ func checkSingleTransfer(t *testing.T, size int64, meanwhile func(c *cluster)) {
 		return overtaken{tr, func() { once.Do(func() { meanwhile(c) }) }, bytes}
 	}
 	m.start()
-	c.level()
+	c.awaitInSync()
 	if n := bytes.Load(); n < size || n > size*3/2 {
 		t.Errorf("%d bytes travelled for some %d", n, size)
 	}
@@ -1244,7 +1244,7 @@ func (c *cluster) forgetTheLog(size int) {
 	for i := range 300 {
 		c.write("more", fmt.Sprint(i))
 	}
-	c.level()
+	c.awaitInSync()
 	for _, o := range c.members {
 		if err := o.n.Load().Raft().Snapshot().Error(); err != nil {
 			c.t.Fatal(err)
@@ -1266,10 +1266,10 @@ func TestCheck_RejectsRolledBackDisk(t *testing.T) {
 	})
 }
 
-func testRolledBackDisk(t *testing.T, c *cluster, f *memberProgress) {
+func testRolledBackDisk(t *testing.T, c *cluster, f *member) {
 	t.Helper()
 	c.leader().mustPut("a", "1")
-	c.level()
+	c.awaitInSync()
 	f.stop()
 	old := filepath.Join(t.TempDir(), "old")
 	if err := os.CopyFS(old, os.DirFS(f.dir)); err != nil {
@@ -1279,7 +1279,7 @@ func testRolledBackDisk(t *testing.T, c *cluster, f *memberProgress) {
 	for i := range 20 {
 		c.leader().mustPut("a", fmt.Sprint(i))
 	}
-	c.level()
+	c.awaitInSync()
 	eventually(t, "the others have seen what it holds", func() bool {
 		seen := c.leader().logs.Peers()[f.id.ID]
 		applied, _ := f.state.Applied()
@@ -1314,7 +1314,7 @@ func testRolledBackDisk(t *testing.T, c *cluster, f *memberProgress) {
 }
 
 // endsOutdated waits until the member asks to be restarted as a new member, and checks the reason.
-func (m *memberProgress) endsOutdated(because error) {
+func (m *member) endsOutdated(because error) {
 	m.t.Helper()
 	select {
 	case err := <-m.n.Load().Fatal():
@@ -1322,7 +1322,7 @@ func (m *memberProgress) endsOutdated(because error) {
 		if !errors.Is(err, because) || !errors.As(err, &restart) {
 			m.t.Errorf("%s ends with %v", m.name, err)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		m.t.Errorf("%s takes part as if nothing had happened", m.name)
 	}
 }
@@ -1378,7 +1378,7 @@ func TestCheck_LearnerAcceptsRolledBackVoters(t *testing.T) {
 		id := n1.disk.Identity()
 		old := command.Hello{ID: id.ID, Name: id.Name, Incarnation: "older", Starts: 1}
 		seen := peerproto.PeerSeen{Starts: 9, Incarnation: "x", LastIndex: 1 << 20}
-		for _, m := range []*memberProgress{e1, c.members["n2"]} {
+		for _, m := range []*member{e1, c.members["n2"]} {
 			if err := m.logs.SetPeer(id.ID, seen); err != nil {
 				t.Fatal(err)
 			}
@@ -1435,19 +1435,19 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 		}
 		return last
 	}
-	begin := func(t *testing.T) (c *cluster, e1 *memberProgress, rollBack func()) {
+	begin := func(t *testing.T) (c *cluster, e1 *member, rollBack func()) {
 		c = newCluster(t, nil)
 		e1 = c.add("e1", "east", command.RoleLearner)
 		c.leader().mustPut("a", "as saved")
-		c.level()
+		c.awaitInSync()
 		rollBack = c.saveHome()
 		last := put(c, "a", 100)
 		eventually(t, "e1 has it", func() bool { return e1.state.Revision() >= last })
 		return c, e1, rollBack
 	}
 	// firstResponse retries a consistent read until it succeeds or fails with command.ErrAhead.
-	firstResponse := func(e1 *memberProgress) (value string, err error) {
-		for began := time.Now(); time.Since(began) < patience; {
+	firstResponse := func(e1 *member) (value string, err error) {
+		for began := time.Now(); time.Since(began) < testTimeout; {
 			value, err = e1.read("a", command.ReadOptions{Mode: command.ReadConsistent})
 			if err == nil || errors.Is(err, command.ErrAhead) {
 				break
@@ -1540,7 +1540,7 @@ func TestCluster_KeepsDataAfterAllNodesRestart(t *testing.T) {
 		for i := range 100 {
 			c.leader().mustPut(fmt.Sprint("k", i), fmt.Sprint(i))
 		}
-		c.level()
+		c.awaitInSync()
 		before := c.leader().n.Load().Status()
 		for _, m := range c.members {
 			m.stop()
@@ -1553,7 +1553,7 @@ func TestCluster_KeepsDataAfterAllNodesRestart(t *testing.T) {
 				t.Fatalf("k%d after the restart: %q, %v", i, v, err)
 			}
 		}
-		c.level()
+		c.awaitInSync()
 		after := c.leader().n.Load().Status()
 		if after.Revision != before.Revision || after.Lineage != before.Lineage {
 			t.Errorf("before %d %x, after %d %x", before.Revision, before.Lineage, after.Revision, after.Lineage)
@@ -1585,6 +1585,6 @@ func TestPropose_FailsWithoutMajority(t *testing.T) {
 			v, err := leader.read("a", command.ReadOptions{Mode: command.ReadConsistent})
 			return err == nil && v == "2"
 		})
-		c.level()
+		c.awaitInSync()
 	})
 }

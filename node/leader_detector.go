@@ -67,7 +67,7 @@ type failureDetector struct {
 	pace            electionPace
 	leader          string // the leader seen in term, or "" if there was none
 	leaderSince     time.Time
-	liveness        peerproto.Pulse
+	liveness        peerproto.Liveness
 	linkFault       string                // describes the link fault that disqualifies the leader, if any
 	leaderlessBeats int                   // number of beats for which Raft has known no leader
 	sawLeader       bool                  // whether any leader has been known since the process started
@@ -127,13 +127,13 @@ func (fd *failureDetector) observeTerm() (term uint64, leader string) {
 	term, known := fd.cluster.raftTerm() // read under mu, so that an older term cannot be recorded later
 	if term != fd.term {
 		fd.pace.next(time.Now(), fd.beat())
-		fd.term, fd.leader, fd.liveness, fd.leaderlessBeats = term, "", peerproto.Pulse{}, 0
+		fd.term, fd.leader, fd.liveness, fd.leaderlessBeats = term, "", peerproto.Liveness{}, 0
 		fd.views, fd.polledAt, fd.polls = nil, time.Time{}, 0
 	}
 	if known != "" {
 		fd.leaderlessBeats, fd.sawLeader = 0, true
 		if fd.leader != known {
-			fd.leader, fd.leaderSince, fd.liveness, fd.linkFault = known, time.Now(), peerproto.Pulse{}, ""
+			fd.leader, fd.leaderSince, fd.liveness, fd.linkFault = known, time.Now(), peerproto.Liveness{}, ""
 			fd.changes++
 		}
 	}
@@ -161,7 +161,7 @@ func (fd *failureDetector) watchLeader(term uint64, leader string) (stop func())
 	}
 	ctx, cancel := context.WithCancel(fd.ctx)
 	fd.spawn(func() {
-		fd.transport.Watch(ctx, leader, fd.beat(), func(p peerproto.Pulse) {
+		fd.transport.Watch(ctx, leader, fd.beat(), func(p peerproto.Liveness) {
 			fd.mu.Lock()
 			current := fd.term == term && fd.leader == leader
 			if current {
@@ -222,9 +222,9 @@ func (fd *failureDetector) whyLeaderless() string {
 		return "the leader's process was replaced by another"
 	case fd.leader != "" && p.Missed >= silentBeats:
 		return "the leader is silent"
-	case fd.leader != "" && p.Said.Unfit != "":
-		return "the leader must not lead: " + p.Said.Unfit
-	case fd.leader != "" && p.Said.Term == fd.term && !p.Said.Leads:
+	case fd.leader != "" && p.Reported.Unfit != "":
+		return "the leader must not lead: " + p.Reported.Unfit
+	case fd.leader != "" && p.Reported.Term == fd.term && !p.Reported.Leads:
 		return "the leader has stepped down"
 	case fd.leader != "" && fd.linkFault != "":
 		return fd.linkFault

@@ -24,10 +24,10 @@ type fakeWatch struct {
 	stood          *atomic.Int32 // number of InjectTimeoutNow calls
 
 	mu   sync.Mutex
-	tell func(peerproto.Pulse) // callback of the running Watch; guarded by mu
+	tell func(peerproto.Liveness) // callback of the running Watch; guarded by mu
 }
 
-func (p *fakeWatch) Watch(ctx context.Context, _ string, _ time.Duration, tell func(peerproto.Pulse)) {
+func (p *fakeWatch) Watch(ctx context.Context, _ string, _ time.Duration, tell func(peerproto.Liveness)) {
 	p.mu.Lock()
 	p.tell = tell
 	p.mu.Unlock()
@@ -43,7 +43,7 @@ func (p *fakeWatch) InjectTimeoutNow(ctx context.Context) error {
 }
 
 // say waits until Watch has been called, and then delivers a liveness report to it.
-func (p *fakeWatch) say(t *testing.T, pulse peerproto.Pulse) {
+func (p *fakeWatch) say(t *testing.T, pulse peerproto.Liveness) {
 	t.Helper()
 	eventually(t, "the leader is watched", func() bool {
 		p.mu.Lock()
@@ -57,9 +57,9 @@ func (p *fakeWatch) say(t *testing.T, pulse peerproto.Pulse) {
 
 // fakeWatchCluster starts three voters that use fakeWatch. Their heartbeat timeout is so long that
 // Raft's own timers start no election during the test.
-func fakeWatchCluster(t *testing.T, edit func(*node.Config), spoil func(*fakeWatch)) (*cluster, map[*memberProgress]*fakeWatch) {
-	c := &cluster{t: t, members: map[string]*memberProgress{}}
-	watches := map[*memberProgress]*fakeWatch{}
+func fakeWatchCluster(t *testing.T, edit func(*node.Config), spoil func(*fakeWatch)) (*cluster, map[*member]*fakeWatch) {
+	c := &cluster{t: t, members: map[string]*member{}}
+	watches := map[*member]*fakeWatch{}
 	for _, m := range c.firstVoters() {
 		p := &fakeWatch{stood: new(atomic.Int32)}
 		watches[m] = p
@@ -84,14 +84,14 @@ func fakeWatchCluster(t *testing.T, edit func(*node.Config), spoil func(*fakeWat
 			spoil(p)
 		}
 	}
-	c.level()
+	c.awaitInSync()
 	return c, watches
 }
 
-func (m *memberProgress) term() uint64 { return m.n.Load().Raft().CurrentTerm() }
+func (m *member) term() uint64 { return m.n.Load().Raft().CurrentTerm() }
 
 // keepsTerm fails the test if m leaves the given term within the given time.
-func keepsTerm(t *testing.T, m *memberProgress, term uint64, length time.Duration) {
+func keepsTerm(t *testing.T, m *member, term uint64, length time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		if now := m.term(); now != term {
@@ -101,11 +101,11 @@ func keepsTerm(t *testing.T, m *memberProgress, term uint64, length time.Duratio
 }
 
 // failureReports holds one liveness report for each way in which a leader can fail.
-var failureReports = map[string]peerproto.Pulse{
+var failureReports = map[string]peerproto.Liveness{
 	"refused":  {Refused: true},
 	"replaced": {Replaced: true},
 	"silent":   {Missed: 6},
-	"unfit":    {Said: peerproto.Condition{Unfit: "its disk hangs"}},
+	"unfit":    {Reported: peerproto.Condition{Unfit: "its disk hangs"}},
 }
 
 func TestFailureDetector_ReplacesLeaderOnlyWhenAMajoritySuspectsIt(t *testing.T) {
@@ -137,14 +137,14 @@ func TestFailureDetector_KeepsSlowLeader(t *testing.T) {
 		c, watches := fakeWatchCluster(t, nil, nil)
 		leader := c.leader()
 		term := leader.term()
-		for _, pulse := range []peerproto.Pulse{{Missed: 5}, {Said: peerproto.Condition{Term: term - 1}}, {Said: peerproto.Condition{Term: term, Leads: true}}} {
+		for _, pulse := range []peerproto.Liveness{{Missed: 5}, {Reported: peerproto.Condition{Term: term - 1}}, {Reported: peerproto.Condition{Term: term, Leads: true}}} {
 			for _, m := range c.followers() {
 				watches[m].say(t, pulse)
 			}
 			keepsTerm(t, leader, term, 500*time.Millisecond)
 		}
 		for _, m := range c.followers() {
-			watches[m].say(t, peerproto.Pulse{Said: peerproto.Condition{Term: term}})
+			watches[m].say(t, peerproto.Liveness{Reported: peerproto.Condition{Term: term}})
 		}
 		eventually(t, "a leader that says it leads no longer is replaced", func() bool { return leader.term() > term })
 	})
@@ -157,7 +157,7 @@ func TestFailureDetector_ForcesAtMostOneElectionPerVoterAndTerm(t *testing.T) {
 		leader, followers := c.leader(), c.followers()
 		term := leader.term()
 		for _, m := range followers {
-			watches[m].say(t, peerproto.Pulse{Refused: true})
+			watches[m].say(t, peerproto.Liveness{Refused: true})
 		}
 		stood := func() (total int32) {
 			for _, m := range followers {
@@ -174,7 +174,7 @@ func TestFailureDetector_ForcesAtMostOneElectionPerVoterAndTerm(t *testing.T) {
 }
 
 // ask sends a leaderView to m as if the member from had sent it.
-func (m *memberProgress) ask(t *testing.T, method uint8, from *memberProgress, f node.LeaderView) ([]byte, error) {
+func (m *member) ask(t *testing.T, method uint8, from *member, f node.LeaderView) ([]byte, error) {
 	t.Helper()
 	req, err := json.Marshal(f)
 	if err != nil {
@@ -189,10 +189,10 @@ func TestReserveTerm_GrantsOnlyOneCandidateWithAnUpToDateLog(t *testing.T) {
 		leader, followers := c.leader(), c.followers()
 		voter, other := followers[0], followers[1]
 		learner := c.add("e1", "east", command.RoleLearner)
-		c.level()
+		c.awaitInSync()
 		term := voter.term()
 		good := node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40}
-		yields := func(from *memberProgress, f node.LeaderView) bool {
+		yields := func(from *member, f node.LeaderView) bool {
 			t.Helper()
 			answer, err := voter.ask(t, node.MethodReserveTerm, from, f)
 			if err != nil {
@@ -203,7 +203,7 @@ func TestReserveTerm_GrantsOnlyOneCandidateWithAnUpToDateLog(t *testing.T) {
 		if yields(other, good) {
 			t.Error("it gave up a leader that lives for it")
 		}
-		watches[voter].say(t, peerproto.Pulse{Refused: true})
+		watches[voter].say(t, peerproto.Liveness{Refused: true})
 		for what, change := range map[string]func(*node.LeaderView){
 			"of an earlier term":           func(f *node.LeaderView) { f.Term-- },
 			"of a later term":              func(f *node.LeaderView) { f.Term++ },
@@ -239,9 +239,9 @@ func TestMayStand_ExcludesReservingTheTermForAnotherVoter(t *testing.T) {
 		c, watches := fakeWatchCluster(t, nil, func(p *fakeWatch) { p.dropTimeoutNow = true })
 		logged, left := c.followers()[0], c.followers()[1]
 		term := logged.term()
-		yields := func(voter, to *memberProgress) bool {
+		yields := func(voter, to *member) bool {
 			t.Helper()
-			watches[voter].say(t, peerproto.Pulse{Refused: true})
+			watches[voter].say(t, peerproto.Liveness{Refused: true})
 			answer, err := voter.ask(t, node.MethodReserveTerm, to, node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40})
 			if err != nil {
 				t.Fatal(err)
@@ -269,9 +269,9 @@ func TestFailureDetector_ExcludesLearners(t *testing.T) {
 		learner.wrapTransport = func(tr node.Transport) node.Transport { p.Transport = tr; return p }
 		learner.start()
 		learner.waitJoined()
-		c.level()
+		c.awaitInSync()
 		term := leader.term()
-		watches[followers[0]].say(t, peerproto.Pulse{Refused: true})
+		watches[followers[0]].say(t, peerproto.Liveness{Refused: true})
 		found := node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40}
 		if _, err := followers[0].ask(t, node.MethodAssessLeader, learner, found); err == nil {
 			t.Error("a voter took in what a learner finds")
@@ -306,7 +306,7 @@ func TestFailureDetector_BreaksTiesByPriority(t *testing.T) {
 				}
 				leader, followers := c.leader(), c.followers()
 				for _, m := range followers {
-					watches[m].say(t, peerproto.Pulse{Refused: true})
+					watches[m].say(t, peerproto.Liveness{Refused: true})
 				}
 				eventually(t, wanted+" leads", func() bool { return c.leader().name == wanted })
 				if term := leader.term(); c.members[wanted].term() != term || watches[c.members[wanted]].stood.Load() != 1 {
@@ -328,7 +328,7 @@ func TestFailureDetector_ReplacesStoppedLeaderBeforeRaftTimeout(t *testing.T) {
 		c := newCluster(t, slowRaft)
 		for range 3 {
 			leader := c.leader()
-			c.level()
+			c.awaitInSync()
 			began := time.Now()
 			leader.stop()
 			eventually(t, "another leads", func() bool { return c.leader() != leader })
@@ -336,7 +336,7 @@ func TestFailureDetector_ReplacesStoppedLeaderBeforeRaftTimeout(t *testing.T) {
 				t.Errorf("only after %v", took)
 			}
 			leader.start()
-			c.level()
+			c.awaitInSync()
 			for _, m := range c.followers() {
 				eventually(t, m.name+" follows", m.n.Load().KnowsLeader)
 			}
@@ -350,7 +350,7 @@ func TestFailureDetector_ReplacesLeaderWhenVotersAreInDifferentTerms(t *testing.
 		c := newCluster(t, slowRaft)
 		leader := c.leader()
 		followers := c.followers()
-		c.level()
+		c.awaitInSync()
 		if err := followers[0].tr.InjectTerm(t.Context(), followers[1].id.ID, leader.term()+3); err != nil {
 			t.Fatal(err)
 		}
@@ -367,7 +367,7 @@ func TestFailureDetector_ReplacesFailedLeaderWhoseRaftStillRuns(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, slowRaft)
 		leader, term := c.leader(), c.leader().term()
-		c.level()
+		c.awaitInSync()
 		leader.n.Load().Fail(errors.New("its disk is gone"), false)
 		eventually(t, "another leads", func() bool {
 			return leader.term() > term && leader.n.Load().Raft().State() == raft.Follower
@@ -381,7 +381,7 @@ func TestFailureDetector_ReplacesPartitionedLeaderBeforeRaftTimeout(t *testing.T
 		c := newCluster(t, slowRaft)
 		leader := c.leader()
 		followers := c.followers()
-		c.level()
+		c.awaitInSync()
 		began := time.Now()
 		leader.cutFrom(followers...)
 		eventually(t, "another leads", func() bool {
@@ -398,7 +398,7 @@ func TestFailureDetector_ReplacesPartitionedLeaderBeforeRaftTimeout(t *testing.T
 func TestFailureDetector_ElectsLeaderAfterFullRestartBeforeRaftTimeout(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, slowRaft)
-		c.level()
+		c.awaitInSync()
 		for _, m := range c.members {
 			m.stop()
 		}

@@ -24,14 +24,14 @@ func (c *cluster) network() *simnet.Network {
 	return network.(*simnet.Network)
 }
 
-func (m *memberProgress) hostName() string {
+func (m *member) hostName() string {
 	name, _, _ := strings.Cut(m.addr, ":")
 	return name
 }
 
 // impair injects the fault g on the links from each member in from to each member in to, and heals
 // all other links.
-func (c *cluster) impair(g simnet.Grey, from, to []*memberProgress) {
+func (c *cluster) impair(g simnet.Grey, from, to []*member) {
 	faults := map[simnet.Direction]simnet.Grey{}
 	for _, a := range from {
 		for _, b := range to {
@@ -45,7 +45,7 @@ func (c *cluster) impair(g simnet.Grey, from, to []*memberProgress) {
 
 // settled waits until all members are ready and the links between the voters have passed their
 // probes. It returns the leader.
-func (c *cluster) settled() *memberProgress {
+func (c *cluster) settled() *member {
 	c.t.Helper()
 	eventually(c.t, "all members are ready", func() bool {
 		for _, m := range c.members {
@@ -53,7 +53,7 @@ func (c *cluster) settled() *memberProgress {
 				return false
 			}
 		}
-		voters := slices.DeleteFunc(c.others(nil), func(m *memberProgress) bool { return m.cfg.Self.Role != command.RoleVoter })
+		voters := slices.DeleteFunc(c.others(nil), func(m *member) bool { return m.cfg.Self.Role != command.RoleVoter })
 		for _, m := range voters {
 			sound := slices.DeleteFunc(m.tr.LinkProbes(), func(p peerproto.LinkProbe) bool {
 				return p.State != peerproto.LinkOK || p.Latest.Sub(p.Since) < time.Second
@@ -68,7 +68,7 @@ func (c *cluster) settled() *memberProgress {
 }
 
 // writesResume checks that a large write at each of the members succeeds within recoveryLimit.
-func writesResume(t *testing.T, members ...*memberProgress) {
+func writesResume(t *testing.T, members ...*member) {
 	t.Helper()
 	began := time.Now()
 	var all sync.WaitGroup
@@ -90,7 +90,7 @@ func writesResume(t *testing.T, members ...*memberProgress) {
 
 // keepsLeader waits for recoveryLimit, and then checks that no election takes place while it writes
 // through m for a minute.
-func (c *cluster) keepsLeader(m *memberProgress) {
+func (c *cluster) keepsLeader(m *member) {
 	c.t.Helper()
 	tick := time.NewTicker(recoveryLimit)
 	defer tick.Stop()
@@ -106,7 +106,7 @@ func (c *cluster) keepsLeader(m *memberProgress) {
 }
 
 // waitForReason waits until the given field of m's status contains all the parts.
-func (m *memberProgress) waitForReason(field func(command.NodeStatus) string, parts ...string) {
+func (m *member) waitForReason(field func(command.NodeStatus) string, parts ...string) {
 	m.t.Helper()
 	var said string
 	defer func() {
@@ -139,7 +139,7 @@ func TestLinks_LeaderWithFaultyLinksIsReplaced(t *testing.T) {
 				simulated(t, func(t *testing.T) {
 					c := newCluster(t, nil)
 					old := c.settled()
-					from, to := []*memberProgress{old}, c.others(old)
+					from, to := []*member{old}, c.others(old)
 					if direction == "inbound" {
 						from, to = to, from
 					}
@@ -148,7 +148,7 @@ func TestLinks_LeaderWithFaultyLinksIsReplaced(t *testing.T) {
 					c.keepsLeader(c.others(old)[0])
 					c.network().SetGrey(nil)
 					c.settled()
-					c.level()
+					c.awaitInSync()
 				})
 			})
 		}
@@ -164,7 +164,7 @@ func TestLinks_LeadershipMovesToTheVoterThatReachesAll(t *testing.T) {
 				simulated(t, func(t *testing.T) {
 					c := newCluster(t, nil)
 					old := c.settled()
-					from, to := []*memberProgress{old}, c.followersOf(old)[:1]
+					from, to := []*member{old}, c.followersOf(old)[:1]
 					if direction == "inbound" {
 						from, to = to, from
 					}
@@ -189,7 +189,7 @@ func TestLinks_FiveVotersFindALeaderThatReachesAll(t *testing.T) {
 				c.add("n4", "home", command.RoleVoter)
 				c.add("n5", "home", command.RoleVoter)
 				old := c.settled()
-				c.impair(simnet.Grey{MaxPacket: 1400}, []*memberProgress{old}, c.others(old)[:cut])
+				c.impair(simnet.Grey{MaxPacket: 1400}, []*member{old}, c.others(old)[:cut])
 				served := c.others(old)
 				if cut <= 2 {
 					served = append(served, old)
@@ -209,7 +209,7 @@ func TestLinks_PreferredVoterWithAFaultyLinkDoesNotTakeLeadershipBack(t *testing
 		})
 		n1, n2, n3 := c.members["n1"], c.members["n2"], c.members["n3"]
 		eventually(t, "n1 leads", func() bool { return c.settled() == n1 })
-		c.impair(simnet.Grey{MaxPacket: 1400}, []*memberProgress{n1}, []*memberProgress{n2})
+		c.impair(simnet.Grey{MaxPacket: 1400}, []*member{n1}, []*member{n2})
 		eventually(t, "n3 leads", func() bool { return c.leader() == n3 })
 		c.keepsLeader(n2)
 	})
@@ -220,7 +220,7 @@ func TestLinks_LeaderWhoseReplicationFailsIsReplaced(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		old := c.settled()
-		c.impair(simnet.Grey{MaxConnBytes: 400_000}, []*memberProgress{old}, c.others(old))
+		c.impair(simnet.Grey{MaxConnBytes: 400_000}, []*member{old}, c.others(old))
 		go old.put("poison", strings.Repeat("x", 500_000))
 		eventually(t, "the write is in the log", func() bool { s := old.n.Load().Status(); return s.LastIndex > s.CommitIndex })
 		writesResume(t, c.others(old)...)
@@ -245,7 +245,7 @@ func TestLinks_LeadershipDoesNotReturnToALinkThatFailedUnderLoad(t *testing.T) {
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
 		for range 8 { // each round breaks the link from the current leader to lossy for five seconds
-			c.impair(simnet.Grey{MaxPacket: 1400}, []*memberProgress{c.leader()}, []*memberProgress{lossy})
+			c.impair(simnet.Grey{MaxPacket: 1400}, []*member{c.leader()}, []*member{lossy})
 			for range 5 {
 				<-tick.C
 			}
@@ -273,7 +273,7 @@ func TestLinks_FollowerFaultsCauseNoElection(t *testing.T) {
 		leader := c.settled()
 		follower, term := c.followersOf(leader)[0], leader.n.Load().Raft().CurrentTerm()
 		for _, fault := range []simnet.Grey{{MaxPacket: 1400}, {PortBlocked: true}, {Preface: "HFDT\x01\x02"}, {Rate: 2000}} {
-			for _, ends := range [][2][]*memberProgress{{{follower}, c.others(follower)}, {c.others(follower), {follower}}} {
+			for _, ends := range [][2][]*member{{{follower}, c.others(follower)}, {c.others(follower), {follower}}} {
 				c.impair(fault, ends[0], ends[1])
 				eventually(t, "the fault is found", func() bool { return len(leader.n.Load().Status().FaultyLinks) > 0 })
 				c.network().SetGrey(nil)
@@ -297,7 +297,7 @@ func TestAvailability_VoterNamesItsFaultyLink(t *testing.T) {
 		c := newCluster(t, nil)
 		leader := c.settled()
 		follower := c.followersOf(leader)[0]
-		c.impair(simnet.Grey{MaxPacket: 1400}, []*memberProgress{follower}, c.others(follower))
+		c.impair(simnet.Grey{MaxPacket: 1400}, []*member{follower}, c.others(follower))
 		link := fmt.Sprintf("large messages from %s to %s", follower.name, leader.name)
 		follower.waitForReason(notReady, link)
 		eventually(t, "autopilot names the link", func() bool {
@@ -328,7 +328,7 @@ func TestAvailability_LearnerNamesItsFaultyLinkAndStaysReady(t *testing.T) {
 				c := newCluster(t, nil)
 				e := c.add("e1", "east", command.RoleLearner)
 				c.settled()
-				from, to := c.others(e), []*memberProgress{e}
+				from, to := c.others(e), []*member{e}
 				if tc.outbound {
 					from, to = to, from
 				}
@@ -423,7 +423,7 @@ func TestRoundTrip_LearnerWorksOverALongLink(t *testing.T) {
 						e.start()
 						c.settled()
 					}
-					c.network().SetLine(e.name, simnet.Line{Latency: roundTrip / 2})
+					c.network().SetLink(e.name, simnet.Link{Latency: roundTrip / 2})
 					if !e.running {
 						e.start()
 					}
@@ -453,11 +453,11 @@ func TestRoundTrip_DistantLearnerGivesUpTaskLease(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
-		holds := func(m *memberProgress) func() bool {
+		holds := func(m *member) func() bool {
 			return func() bool { held, _ := m.n.Load().Claim(t.Context(), "work", nil); return held }
 		}
 		eventually(t, "the learner has the duty", holds(e))
-		c.network().SetLine(e.name, simnet.Line{Latency: peerproto.MaxRoundTrip / 2})
+		c.network().SetLink(e.name, simnet.Link{Latency: peerproto.MaxRoundTrip / 2})
 		eventually(t, "the learner gives it up", func() bool { return e.n.Load().RoundTrip() >= peerproto.MaxRoundTrip && !holds(e)() })
 		eventually(t, "a voter has the duty", holds(c.leader()))
 	})
@@ -467,7 +467,7 @@ func TestRoundTrip_LearnerKeepsUpOverALongLink(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
-		c.network().SetLine(e.name, simnet.Line{Latency: time.Second})
+		c.network().SetLink(e.name, simnet.Link{Latency: time.Second})
 		eventually(t, "the round trip is measured", func() bool { return e.n.Load().RoundTrip() >= 2*time.Second })
 		leader := c.settled()
 		tick := time.NewTicker(5 * time.Millisecond)
@@ -489,7 +489,7 @@ func TestRoundTrip_LearnerCatchesUpOverALongLink(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
-		c.network().SetLine(e.name, simnet.Line{Latency: time.Second})
+		c.network().SetLink(e.name, simnet.Link{Latency: time.Second})
 		eventually(t, "the round trip is measured", func() bool { return e.n.Load().RoundTrip() >= 2*time.Second })
 		leader := c.settled()
 		e.stop()

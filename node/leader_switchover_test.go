@@ -25,7 +25,7 @@ func TestNewLeader_HoldsRequestsUntilFirstCommandIsApplied(t *testing.T) {
 		leader, f := c.leader(), c.followers()
 		target, third := f[0], f[1]
 		gates[target.name].close()
-		if err := leader.n.Load().TransferLeader(c.bounded(), target.name); err != nil {
+		if err := leader.n.Load().TransferLeader(c.timeoutContext(), target.name); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the new leader's state machine is held up", gates[target.name].holds)
@@ -33,7 +33,7 @@ func TestNewLeader_HoldsRequestsUntilFirstCommandIsApplied(t *testing.T) {
 		before := third.n.Load().Counts().IndexRequests
 		const reads = 100
 		ended := make(chan error, reads+1)
-		ctx := c.bounded()
+		ctx := c.timeoutContext()
 		for range reads {
 			go func() { _, err := third.n.Load().ReadIndex(ctx, false); ended <- err }()
 		}
@@ -74,7 +74,7 @@ func (d diverted) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raft.
 // divertedCluster starts three voters whose TimeoutNow requests pass through divert. The voters
 // have different priorities, but the hold-off is too long for that to cause a transfer.
 func divertedCluster(t *testing.T, divert func(c *cluster, to raft.ServerID) (raft.ServerID, error)) *cluster {
-	c := &cluster{t: t, members: map[string]*memberProgress{}}
+	c := &cluster{t: t, members: map[string]*member{}}
 	for i, m := range c.firstVoters() {
 		m.cfg.LeaderPriority, m.cfg.LeaderHoldOff = i, time.Hour
 		m.wrapTransport = func(tr node.Transport) node.Transport {
@@ -124,7 +124,7 @@ func TestTransferLeader_RetriesWithoutFailingWrites(t *testing.T) {
 		c.healthy(leader)
 		target := c.followers()[0]
 		c.whileWriting(func() {
-			if err := leader.n.Load().TransferLeader(c.bounded(), target.name); err != nil {
+			if err := leader.n.Load().TransferLeader(c.timeoutContext(), target.name); err != nil {
 				t.Error(err)
 			}
 		})
@@ -137,7 +137,7 @@ func TestTransferLeader_RetriesWithoutFailingWrites(t *testing.T) {
 // A voter other than the target may win the election that a transfer starts.
 func TestTransferLeader_ReachesTargetAfterAnotherVoterWins(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		var diverting atomic.Pointer[memberProgress]
+		var diverting atomic.Pointer[member]
 		c := divertedCluster(t, func(_ *cluster, to raft.ServerID) (raft.ServerID, error) {
 			if m := diverting.Swap(nil); m != nil {
 				return raft.ServerID(m.id.ID), nil
@@ -149,7 +149,7 @@ func TestTransferLeader_ReachesTargetAfterAnotherVoterWins(t *testing.T) {
 		f := c.followers()
 		diverting.Store(f[1])
 		began := leader.n.Load().Status().Term
-		if err := leader.n.Load().TransferLeader(c.bounded(), f[0].name); err != nil {
+		if err := leader.n.Load().TransferLeader(c.timeoutContext(), f[0].name); err != nil {
 			t.Fatal(err)
 		}
 		if now := c.leader(); now != f[0] || diverting.Load() != nil {
@@ -163,7 +163,7 @@ func TestTransferLeader_ReachesTargetAfterAnotherVoterWins(t *testing.T) {
 
 func TestTransferLeader_FailsAndKeepsLeaderIfTargetNeverTakesOver(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		var refused atomic.Pointer[memberProgress]
+		var refused atomic.Pointer[member]
 		c := divertedCluster(t, func(_ *cluster, to raft.ServerID) (raft.ServerID, error) {
 			if m := refused.Load(); m != nil && to == raft.ServerID(m.id.ID) {
 				return to, errors.New("this voter is not to lead")
@@ -172,9 +172,9 @@ func TestTransferLeader_FailsAndKeepsLeaderIfTargetNeverTakesOver(t *testing.T) 
 		})
 		leader := c.leader()
 		c.healthy(leader)
-		refused.Store(slices.MaxFunc(c.followers(), func(a, b *memberProgress) int { return a.cfg.LeaderPriority - b.cfg.LeaderPriority }))
+		refused.Store(slices.MaxFunc(c.followers(), func(a, b *member) int { return a.cfg.LeaderPriority - b.cfg.LeaderPriority }))
 		c.whileWriting(func() {
-			err := leader.n.Load().TransferLeader(c.bounded(), refused.Load().name)
+			err := leader.n.Load().TransferLeader(c.timeoutContext(), refused.Load().name)
 			if !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "did not take over") {
 				t.Error(err)
 			}
@@ -184,7 +184,7 @@ func TestTransferLeader_FailsAndKeepsLeaderIfTargetNeverTakesOver(t *testing.T) 
 		}
 		// StepDown may choose any voter, and skips the one that did not take over.
 		c.healthy(leader)
-		if err := leader.n.Load().StepDown(c.bounded()); err != nil {
+		if err := leader.n.Load().StepDown(c.timeoutContext()); err != nil {
 			t.Error(err)
 		}
 		if now := c.leader(); now == leader || now == refused.Load() {
@@ -201,7 +201,7 @@ func TestTransferLeader_ConcurrentRequestsAllSucceed(t *testing.T) {
 			var wg sync.WaitGroup
 			for _, m := range c.members {
 				wg.Go(func() {
-					if err := m.n.Load().TransferLeader(c.bounded(), ""); err != nil {
+					if err := m.n.Load().TransferLeader(c.timeoutContext(), ""); err != nil {
 						t.Errorf("asked at %s: %v", m.name, err)
 					}
 				})
@@ -252,7 +252,7 @@ func TestLeaderPriority_LeavingVoterDoesNotRegainLeadership(t *testing.T) {
 		n3 := c.members["n3"]
 		eventually(t, "n3 leads", func() bool { return c.leader() == n3 })
 		c.healthy(n3)
-		if err := n3.n.Load().Leave(c.bounded()); err != nil {
+		if err := n3.n.Load().Leave(c.timeoutContext()); err != nil {
 			t.Fatal(err)
 		}
 		for until := time.Now().Add(5 * holdOff); time.Now().Before(until); time.Sleep(10 * time.Millisecond) {

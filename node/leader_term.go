@@ -92,7 +92,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 	ld.group.Lead(term)
 	ld.cluster.notify()
 	if err := ld.raft.wait(f); err != nil || ld.fsm.Term() != term {
-		ld.group.NoteRefusal()
+		ld.group.NoteRejection()
 		ld.endLeading()
 		return false
 	}

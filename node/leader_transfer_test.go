@@ -17,7 +17,7 @@ import (
 // Heartbeats and all other traffic still pass.
 type silence struct {
 	node.Transport
-	to    atomic.Pointer[memberProgress]
+	to    atomic.Pointer[member]
 	ended chan struct{}
 }
 
@@ -44,8 +44,8 @@ func (s *silence) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args 
 // repeatedly. Writes must still succeed afterwards, whichever voter leads.
 func TestTransferLeader_WritesContinueAfterTargetStopsResponding(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		silences := map[*memberProgress]*silence{}
-		c := newClusterOf(t, func(cfg *node.Config) { cfg.Heartbeat = 300 * time.Millisecond }, func(m *memberProgress) {
+		silences := map[*member]*silence{}
+		c := newClusterOf(t, func(cfg *node.Config) { cfg.Heartbeat = 300 * time.Millisecond }, func(m *member) {
 			m.wrapTransport = func(tr node.Transport) node.Transport {
 				silences[m] = &silence{Transport: tr, ended: make(chan struct{})}
 				return silences[m]
@@ -66,15 +66,15 @@ func TestTransferLeader_WritesContinueAfterTargetStopsResponding(t *testing.T) {
 			m.tr.CloseStreamsTo(target.id.ID)
 		}
 		leader.mustPut("while", "it is silent") // the target does not get this entry
-		if err := leader.n.Load().TransferLeader(c.bounded(), target.name); !errors.Is(err, command.ErrNoTarget) {
+		if err := leader.n.Load().TransferLeader(c.timeoutContext(), target.name); !errors.Is(err, command.ErrNoTarget) {
 			t.Errorf("a silent voter took over: %v", err)
 		}
 		began := time.Now()
 		leader.mustPut("after", "1")
-		if took := time.Since(began); took > patience/4 {
+		if took := time.Since(began); took > testTimeout/4 {
 			t.Errorf("a write took %v", took)
 		}
 		end()
-		c.level()
+		c.awaitInSync()
 	})
 }

@@ -29,8 +29,8 @@ func (c *cluster) watchdogSteps() (steps uint64) {
 
 func TestWatchdog_RestartsLeaderThatRejectsAllWrites(t *testing.T) {
 	t.Parallel()
-	silences := map[*memberProgress]*silence{}
-	c := newClusterOf(t, shortHeartbeat, func(m *memberProgress) {
+	silences := map[*member]*silence{}
+	c := newClusterOf(t, shortHeartbeat, func(m *member) {
 		m.wrapTransport = func(tr node.Transport) node.Transport {
 			silences[m] = &silence{Transport: tr, ended: make(chan struct{})}
 			return silences[m]
@@ -54,7 +54,7 @@ func TestWatchdog_RestartsLeaderThatRejectsAllWrites(t *testing.T) {
 	// Raft's transfer-in-progress flag outlives the term. On a busy machine, another voter may
 	// become the leader before the watchdog has noticed the stall.
 	other := c.followersOf(leader)[1]
-	if err := other.n.Load().TransferLeader(c.bounded(), other.name); err != nil {
+	if err := other.n.Load().TransferLeader(c.timeoutContext(), other.name); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the leader asks to be started again", func() bool {
@@ -65,7 +65,7 @@ func TestWatchdog_RestartsLeaderThatRejectsAllWrites(t *testing.T) {
 		default:
 		}
 		if leader.n.Load().Raft().State() != raft.Leader {
-			_ = other.n.Load().TransferLeader(c.bounded(), leader.name)
+			_ = other.n.Load().TransferLeader(c.timeoutContext(), leader.name)
 		}
 		other.mustPut("after", "1")
 		return false
@@ -73,7 +73,7 @@ func TestWatchdog_RestartsLeaderThatRejectsAllWrites(t *testing.T) {
 	speak()
 	leader.stop()
 	leader.startWithRestarts()
-	c.level()
+	c.awaitInSync()
 }
 
 // stuckPipelines is a transport whose replication pipelines to one member block until the
@@ -81,8 +81,8 @@ func TestWatchdog_RestartsLeaderThatRejectsAllWrites(t *testing.T) {
 type stuckPipelines struct {
 	node.Transport
 
-	mu     sync.Mutex      // guards the fields below
-	to     *memberProgress // the blocked member, or nil
+	mu     sync.Mutex // guards the fields below
+	to     *member    // the blocked member, or nil
 	closed chan struct{}
 }
 
@@ -102,7 +102,7 @@ func (s *stuckPipelines) CloseStreamsTo(id string) {
 	s.release()
 }
 
-func (s *stuckPipelines) stick(to *memberProgress) {
+func (s *stuckPipelines) stick(to *member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.to, s.closed = to, make(chan struct{})
@@ -129,8 +129,8 @@ func (p stuckPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft
 
 func TestWatchdog_ReconnectsToStalledFollower(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		wires := map[*memberProgress]*stuckPipelines{}
-		c := newClusterOf(t, shortHeartbeat, func(m *memberProgress) {
+		wires := map[*member]*stuckPipelines{}
+		c := newClusterOf(t, shortHeartbeat, func(m *member) {
 			m.wrapTransport = func(tr node.Transport) node.Transport {
 				wires[m] = &stuckPipelines{Transport: tr}
 				return wires[m]
@@ -138,10 +138,10 @@ func TestWatchdog_ReconnectsToStalledFollower(t *testing.T) {
 		})
 		for try := 1; c.watchdogSteps() == 0; try++ {
 			leader := c.leader()
-			c.level()
+			c.awaitInSync()
 			wires[leader].stick(c.followersOf(leader)[0])
 			c.write("k", fmt.Sprint(try))
-			c.level()
+			c.awaitInSync()
 			wires[leader].release()
 			if c.watchdogSteps() == 0 && c.leader() == leader { // a new leader may have sent the entry
 				t.Fatal("nobody saw that it stood still")
@@ -160,7 +160,7 @@ func TestWatchdog_MemberThatRejectsEntriesGetsStateTransfer(t *testing.T) {
 		c.abandoned(e, 3)
 		e.start()
 		e.awaitRestart()
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -179,9 +179,9 @@ func TestWatchdog_LeaderThatAppliesNothingTransfersLeadership(t *testing.T) {
 // diskMonitor, not the watchdog, that decides whether that is too long.
 func TestWatchdog_IgnoresLeaderWithBusyDisk(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		disks := map[*memberProgress]*fakeDisk{}
-		c := newClusterOf(t, shortHeartbeat, func(m *memberProgress) { disks[m] = m.onFakeDisk() })
-		c.level()
+		disks := map[*member]*fakeDisk{}
+		c := newClusterOf(t, shortHeartbeat, func(m *member) { disks[m] = m.onFakeDisk() })
+		c.awaitInSync()
 		leader := c.leader()
 		steps := c.watchdogSteps()
 		disks[leader].work()

@@ -23,7 +23,7 @@ import (
 
 // replaceLog replaces a stopped member's log with entries of the given term, starting at index
 // from. No other member has those entries.
-func (m *memberProgress) replaceLog(from, term uint64, entries int) {
+func (m *member) replaceLog(from, term uint64, entries int) {
 	m.t.Helper()
 	disk, err := datadir.Open(m.dir, m.id, hclog.NewNullLogger())
 	if err != nil {
@@ -52,14 +52,14 @@ func (m *memberProgress) replaceLog(from, term uint64, entries int) {
 // abandoned stops a learner that is caught up, and gives it a log that starts with entries that its
 // leader never committed, as can happen after a state transfer. A later leader has different
 // entries at those indexes.
-func (c *cluster) abandoned(m *memberProgress, entries int) {
+func (c *cluster) abandoned(m *member, entries int) {
 	c.t.Helper()
-	c.level()
+	c.awaitInSync()
 	former := c.leader()
 	term := former.n.Load().Raft().CurrentTerm()
 	m.stop()
 	end, _ := m.state.Applied()
-	if err := former.n.Load().StepDown(c.bounded()); err != nil {
+	if err := former.n.Load().StepDown(c.timeoutContext()); err != nil {
 		c.t.Fatal(err)
 	}
 	c.leader().mustPut("after", "1")
@@ -79,7 +79,7 @@ func TestLearner_CatchesUpWhenLogStartsWithUncommittedEntry(t *testing.T) {
 				e.waitJoined()
 				c.abandoned(e, 3)
 				e.start()
-				c.level()
+				c.awaitInSync()
 			})
 		})
 	}
@@ -92,13 +92,13 @@ func TestNew_DropsLogThatConflictsWithState(t *testing.T) {
 		const term = 1 // no cluster commits a write before term 2
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
-		c.level()
+		c.awaitInSync()
 		e.stop()
 		end, _ := e.state.Applied()
 		e.replaceLog(end, term, 3)
 		e.start()
 		c.leader().mustPut("after", "1")
-		c.level()
+		c.awaitInSync()
 		if got, there := e.logs.EntryTerm(end); there && got == term {
 			t.Errorf("entry %d, which the state has, is of term %d in the log", end, got)
 		}
@@ -117,7 +117,7 @@ func TestHoldsEntry_IsFalseWhenLogConflictsWithState(t *testing.T) {
 		e.waitJoined()
 		c.abandoned(e, 20)
 		e.start()
-		if err := c.leader().n.Load().OfferCopy(c.bounded(), e.id.ID); err != nil {
+		if err := c.leader().n.Load().OfferCopy(c.timeoutContext(), e.id.ID); err != nil {
 			t.Fatal(err)
 		}
 		index, term := e.state.Applied()
@@ -149,7 +149,7 @@ func TestStateTransfer_RestartsMemberWhoseLogExtendsPastIt(t *testing.T) {
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := newClusterOf(t, func(cfg *node.Config) { cfg.LogRetention = 1 }, func(m *memberProgress) {
+				c := newClusterOf(t, func(cfg *node.Config) { cfg.LogRetention = 1 }, func(m *member) {
 					m.logStore = raftlog.Bolt // deleted entries become unreadable immediately
 					m.wrapTransport = func(tr node.Transport) node.Transport { return older{tr} }
 				})
@@ -162,7 +162,7 @@ func TestStateTransfer_RestartsMemberWhoseLogExtendsPastIt(t *testing.T) {
 				for i := range writes {
 					c.write("k", fmt.Sprint(i))
 				}
-				c.level()
+				c.awaitInSync()
 				end, _ := e.state.Applied()
 				for _, m := range c.followersOf(e) {
 					if err := m.n.Load().Raft().Snapshot().Error(); err != nil {
@@ -172,7 +172,7 @@ func TestStateTransfer_RestartsMemberWhoseLogExtendsPastIt(t *testing.T) {
 						t.Fatalf("%s has entries %d to %d, %v; the learner's state ends with %d", m.name, first, last, err, end)
 					}
 				}
-				if err := c.leader().n.Load().StepDown(c.bounded()); err != nil { // the new leader has sent it nothing yet
+				if err := c.leader().n.Load().StepDown(c.timeoutContext()); err != nil { // the new leader has sent it nothing yet
 					t.Fatal(err)
 				}
 				c.leader()
@@ -182,7 +182,7 @@ func TestStateTransfer_RestartsMemberWhoseLogExtendsPastIt(t *testing.T) {
 					if !errors.As(err, new(*node.Restart)) {
 						t.Fatal(err)
 					}
-				case <-time.After(patience):
+				case <-time.After(testTimeout):
 					t.Fatal("it does not start again")
 				}
 				e.stop()
@@ -203,18 +203,18 @@ func TestNew_ToleratesCorruptLastAppliedEntry(t *testing.T) {
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := newClusterOf(t, nil, func(m *memberProgress) { m.logStore = logStore })
+				c := newClusterOf(t, nil, func(m *member) { m.logStore = logStore })
 				f := c.followers()[0]
 				mark := strings.Repeat("the last one", 10)
 				c.write("a", mark)
-				c.level()
+				c.awaitInSync()
 				f.stop()
 				rollBack := f.keepState()
 				f.start()
 				for i := range 50 {
 					c.write("a", fmt.Sprint(i))
 				}
-				c.level()
+				c.awaitInSync()
 				f.stop()
 				rollBack()
 				found := false
@@ -237,7 +237,7 @@ func TestNew_ToleratesCorruptLastAppliedEntry(t *testing.T) {
 					t.Error(err)
 				}
 				c.write("a", "after")
-				c.level()
+				c.awaitInSync()
 			})
 		})
 	}

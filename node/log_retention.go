@@ -21,10 +21,10 @@ const (
 	// minTrailing is the number of entries that are kept regardless of the limits, as long as they
 	// fit in minTrailingBytes.
 	minTrailing = 256
-	// A warning is logged when a learner's lag reaches the fraction nearLimit of either limit. The
-	// lag must fall to the fraction farEnough before the warning is logged again.
-	nearLimit = 0.8
-	farEnough = 0.6
+	// A warning is logged when a learner's lag reaches the fraction logWarnFraction of either limit. The
+	// lag must fall to the fraction logRearmFraction before the warning is logged again.
+	logWarnFraction  = 0.8
+	logRearmFraction = 0.6
 )
 
 // logKeeper decides how much of the Raft log is kept, and trims the rest.
@@ -142,7 +142,7 @@ func (r *retention) place(now time.Duration, held, last, first uint64, progress 
 	if p.Distance < 0 {
 		p.Used, p.ExpiresIn = max(p.Used, 1), 0
 	}
-	p.Warning = p.Used >= nearLimit
+	p.Warning = p.Used >= logWarnFraction
 	return p
 }
 

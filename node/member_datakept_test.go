@@ -14,7 +14,7 @@ func TestDataKept_RequiresAMajorityWithWorkingDisks(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
 		others := c.followersOf(leader)
-		for _, lost := range []*memberProgress{others[0], leader} {
+		for _, lost := range []*member{others[0], leader} {
 			for state, want := range map[command.DiskState]bool{command.DiskOK: true, command.DiskFull: true, command.DiskFailed: false, command.DiskStalled: false} {
 				disks[others[1]].is(command.Disk{State: state})
 				if err := node.DataKept(t.Context(), lost.cfg, lost.tr); (err == nil) != want {

@@ -29,7 +29,7 @@ func TestCommandLevel_AllowsDowngradeOnlyUntilNewCommandsAreWritten(t *testing.T
 					restart(level)
 					eventually(t, "the cluster follows its member's level", func() bool { return c.leader().state.Level() == level })
 				}
-				if _, err := c.leader().n.Load().Propose(command.WithAuthor(c.bounded(), write.author), write.Command); err != nil {
+				if _, err := c.leader().n.Load().Propose(command.WithAuthor(c.timeoutContext(), write.author), write.Command); err != nil {
 					t.Fatal(err)
 				}
 				restart(command.LevelTokens - 1)
@@ -38,7 +38,7 @@ func TestCommandLevel_AllowsDowngradeOnlyUntilNewCommandsAreWritten(t *testing.T
 					if !errors.Is(err, command.ErrCommandLevel) {
 						t.Errorf("refused with %v", err)
 					}
-				case <-time.After(patience):
+				case <-time.After(testTimeout):
 					t.Error("never refused")
 				}
 				m.stop()

@@ -28,7 +28,7 @@ func TestJoin_LearnerLearnsOfRollbackDespiteUncheckedConnections(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e1, w1 := c.add("e1", "east", command.RoleLearner), c.add("w1", "west", command.RoleLearner)
-		c.level()
+		c.awaitInSync()
 		e1.stop()
 		old := command.Hello{ID: e1.id.ID, Name: e1.name, Starts: 1, Incarnation: "of an older copy"}
 		if err := c.leader().n.Load().Check(old); err == nil {
@@ -62,7 +62,7 @@ func TestJoin_ForwardingMemberHidesItsOwnRejection(t *testing.T) {
 		between.stop()
 		between.wrapTransport = func(tr node.Transport) node.Transport { return rejectedTransport{tr, &removed} }
 		between.start()
-		between.awaitLevel()
+		between.awaitCaughtUp()
 		removed.Store(true)
 		cfg := e1.cfg
 		cfg.Join = []string{between.addr}

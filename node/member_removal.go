@@ -16,7 +16,7 @@ func (ro *roster) RemovePeer(ctx context.Context, id, address string) error {
 	return ro.router.withLeader(ctx, func(ctx context.Context, leader string) error {
 		_, err := ro.router.callOn(ctx, leader, methodRemove, mustEncode(r), ro.answerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
-		return askAgain(err)
+		return retryIfLost(err)
 	})
 }
 
@@ -80,7 +80,7 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 	}
 	ro.awaitReport(ctx, m.ID, res.Revision)
 	err = ro.removeFormerMembers(ctx)
-	if err != nil && tryElsewhere(err) { // the next leader may finish the removal before a retry
+	if err != nil && isRetryable(err) { // the next leader may finish the removal before a retry
 		err = command.ErrOutcomeUnknown.With("leadership was lost while %s was removed", m.Name)
 	}
 	return err

@@ -29,8 +29,8 @@ func (c *cluster) pilot(edit func(*command.Autopilot)) {
 func deadSoon(a *command.Autopilot) { a.DeadServerTime = time.Second }
 
 // healthOf returns the leader's health entry for m. The result is empty if m is not a member.
-func (c *cluster) healthOf(m *memberProgress) []command.MemberHealth {
-	h, err := c.leader().n.Load().Health(c.bounded())
+func (c *cluster) healthOf(m *member) []command.MemberHealth {
+	h, err := c.leader().n.Load().Health(c.timeoutContext())
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func (c *cluster) healthOf(m *memberProgress) []command.MemberHealth {
 }
 
 // voters returns the names of the voters in m's configuration, sorted and separated by spaces.
-func (m *memberProgress) voters() string {
+func (m *member) voters() string {
 	var names []string
 	for _, s := range m.n.Load().Raft().GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
@@ -60,7 +60,7 @@ func (c *cluster) waitForVoters(names ...string) {
 
 // trace records each set of voters in m's configuration until stop is called, which returns the
 // sets.
-func (m *memberProgress) trace() (stop func() []string) {
+func (m *member) trace() (stop func() []string) {
 	end, seen := make(chan struct{}), make(chan []string)
 	go func() {
 		all := []string{m.voters()}
@@ -116,12 +116,12 @@ func TestSpare_ReplacesDeadVoterUntilItReturns(t *testing.T) {
 			t.Errorf("the voters went through %q", got)
 		}
 		eventually(t, "s1 is a learner again", s1.n.Load().Learner)
-		c.level()
+		c.awaitInSync()
 	})
 }
 
 // member returns the entry for other in m's members table.
-func (m *memberProgress) member(other *memberProgress) (command.Member, bool) {
+func (m *member) member(other *member) (command.Member, bool) {
 	for _, o := range m.state.Members() {
 		if o.ID == other.id.ID {
 			return o, true
@@ -139,7 +139,7 @@ func TestSpare_ReplacesVoterWithFailedDisk(t *testing.T) {
 		leader, broken, other := c.leader(), c.followers()[0], c.followers()[1]
 		disks[broken].is(command.Disk{State: command.DiskFailed})
 		c.waitForVoters(leader.name, other.name, "s1")
-		if err := leader.n.Load().GiveVote(c.bounded(), broken.id.ID); err == nil || leader.voters() == "n1 n2 n3 s1" {
+		if err := leader.n.Load().GiveVote(c.timeoutContext(), broken.id.ID); err == nil || leader.voters() == "n1 n2 n3 s1" {
 			t.Errorf("it is given its vote back: %v", err)
 		}
 		disks[broken].is(command.Disk{State: command.DiskOK})
@@ -156,7 +156,7 @@ func TestSpare_TransfersLeadershipBeforeDemotion(t *testing.T) {
 		leader, gone, other := c.leader(), c.followers()[0], c.followers()[1]
 		gone.stop()
 		c.waitForVoters(leader.name, other.name, "s1")
-		if err := leader.n.Load().TransferLeader(c.bounded(), "s1"); err != nil {
+		if err := leader.n.Load().TransferLeader(c.timeoutContext(), "s1"); err != nil {
 			t.Fatal(err)
 		}
 		gone.start()
@@ -180,7 +180,7 @@ func TestSpare_NextLeaderFinishesReplacement(t *testing.T) {
 		if err := leader.n.Load().Raft().AddVoter(raft.ServerID(s1.id.ID), raft.ServerAddress(s1.id.ID), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
-		if err := leader.n.Load().TransferLeader(c.bounded(), other.name); err != nil {
+		if err := leader.n.Load().TransferLeader(c.timeoutContext(), other.name); err != nil {
 			t.Fatal(err)
 		}
 		if got := other.voters(); got != "n1 n2 n3 s1" {
@@ -208,15 +208,15 @@ func TestAutopilot_KeepsDeadVoterAndQuorumWithoutASpare(t *testing.T) {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
-		refused("the vote of the only other one that lives is taken", leader.n.Load().TakeVote(c.bounded(), f[1].id.ID))
-		if err := leader.n.Load().TakeVote(c.bounded(), f[0].id.ID); err != nil {
+		refused("the vote of the only other one that lives is taken", leader.n.Load().TakeVote(c.timeoutContext(), f[1].id.ID))
+		if err := leader.n.Load().TakeVote(c.timeoutContext(), f[0].id.ID); err != nil {
 			t.Error("the vote of the dead one: ", err)
 		}
 		eventually(t, "autopilot has seen who votes now", func() bool {
-			err := leader.n.Load().GiveVote(c.bounded(), f[0].id.ID)
+			err := leader.n.Load().GiveVote(c.timeoutContext(), f[0].id.ID)
 			return errors.Is(err, command.ErrNoTarget) && strings.Contains(err.Error(), "not level")
 		})
-		refused("the leader's own vote is taken", leader.n.Load().TakeVote(c.bounded(), leader.id.ID))
+		refused("the leader's own vote is taken", leader.n.Load().TakeVote(c.timeoutContext(), leader.id.ID))
 		c.write("a", "1")
 	})
 }
@@ -228,12 +228,12 @@ func TestAutopilot_RejectsPromotionThatWouldLoseQuorum(t *testing.T) {
 		e1 := c.add("e1", "east", command.RoleLearner)
 		c.healthy(s1)
 		leader := c.leader()
-		if err := leader.n.Load().GiveVote(c.bounded(), e1.id.ID); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "never votes") {
+		if err := leader.n.Load().GiveVote(c.timeoutContext(), e1.id.ID); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "never votes") {
 			t.Errorf("to a learner of another site: %v", err)
 		}
 		c.followers()[0].stop()
 		s1.stop() // the leader considers it caught up until it misses a report
-		if err := leader.n.Load().GiveVote(c.bounded(), s1.id.ID); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "2 of 4 voters answer") {
+		if err := leader.n.Load().GiveVote(c.timeoutContext(), s1.id.ID); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "2 of 4 voters answer") {
 			t.Errorf("to a spare that died: %v", err)
 		}
 		if got := leader.voters(); got != "n1 n2 n3" {
@@ -260,7 +260,7 @@ func TestAutopilot_RemovesDeadMembersAndLetsThemRejoin(t *testing.T) {
 		c.pilot(func(a *command.Autopilot) { clean(a); a.MinQuorum = 4 })
 		n4.stop()
 		e1.cutFrom(c.others(e1)...)
-		isMember := func(m *memberProgress) bool { _, ok := c.leader().member(m); return ok }
+		isMember := func(m *member) bool { _, ok := c.leader().member(m); return ok }
 		eventually(t, "e1 is removed", func() bool { return !isMember(e1) })
 		if !isMember(n4) {
 			t.Error("n4 was removed though four voters were to be left")
@@ -271,13 +271,13 @@ func TestAutopilot_RemovesDeadMembersAndLetsThemRejoin(t *testing.T) {
 		if !isMember(w1) {
 			t.Error("w1 was removed though it was only paused")
 		}
-		if err := w1.n.Load().Resume(c.bounded()); err != nil {
+		if err := w1.n.Load().Resume(c.timeoutContext()); err != nil {
 			t.Error(err)
 		}
 
 		// Change the leader, because the current one would still send the removed members the
 		// entries that record their removal.
-		if err := c.leader().n.Load().TransferLeader(c.bounded(), ""); err != nil {
+		if err := c.leader().n.Load().TransferLeader(c.timeoutContext(), ""); err != nil {
 			t.Fatal(err)
 		}
 		n4.start()
@@ -285,7 +285,7 @@ func TestAutopilot_RemovesDeadMembersAndLetsThemRejoin(t *testing.T) {
 		c.waitForVoters("n1", "n2", "n3", "n4")
 		eventually(t, "e1 is a member", func() bool { return isMember(e1) })
 		c.write("a", "1")
-		c.level()
+		c.awaitInSync()
 		c.healthy(c.leader())
 	})
 }
@@ -304,11 +304,11 @@ func TestJoin_VoterWithEmptyDiskPermanentlyReplacesOldMember(t *testing.T) {
 		c.waitForVoters("n1", "n2", "n3")
 		again.stop()
 		// The old member is rejected even though its name is free now, and regardless of its data.
-		err := old.tryStart(c.bounded())
+		err := old.tryStart(c.timeoutContext())
 		if err == nil {
 			select {
 			case err = <-old.n.Load().Fatal():
-			case <-time.After(patience):
+			case <-time.After(testTimeout):
 			}
 			old.stop()
 		}
@@ -317,6 +317,6 @@ func TestJoin_VoterWithEmptyDiskPermanentlyReplacesOldMember(t *testing.T) {
 		}
 		again.start()
 		c.write("a", "1")
-		c.level()
+		c.awaitInSync()
 	})
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // healthy waits until Health, called on m, reports all members as healthy, and returns that result.
-func (c *cluster) healthy(m *memberProgress) command.Health {
+func (c *cluster) healthy(m *member) command.Health {
 	c.t.Helper()
 	var h command.Health
 	eventually(c.t, "all members are healthy", func() (ok bool) {
@@ -30,8 +30,8 @@ func (c *cluster) healthy(m *memberProgress) command.Health {
 	return h
 }
 
-func (c *cluster) bounded() context.Context {
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+func (c *cluster) timeoutContext() context.Context {
+	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
 	c.t.Cleanup(cancel)
 	return ctx
 }
@@ -106,7 +106,7 @@ func TestNewLeader_DiscardsReportsFromEarlierTerms(t *testing.T) {
 }
 
 // shows reports whether m has had contact with another member and lists it with the given state.
-func (m *memberProgress) shows(other *memberProgress, state string) bool {
+func (m *member) shows(other *member, state string) bool {
 	sites, _, err := m.n.Load().Sites(m.t.Context())
 	return err == nil && slices.ContainsFunc(sites[0].Servers, func(s command.Server) bool {
 		return s.ID == other.id.ID && s.State == state && s.LastContact != "never"
@@ -149,7 +149,7 @@ func TestNewLeader_ReportsNoMemberAsUnreachable(t *testing.T) {
 		for range 3 {
 			c.healthy(c.leader())
 			next := c.followers()[0]
-			if err := c.leader().n.Load().TransferLeader(c.bounded(), next.name); err != nil {
+			if err := c.leader().n.Load().TransferLeader(c.timeoutContext(), next.name); err != nil {
 				t.Fatal(err)
 			}
 			eventually(t, "the new leader was told of all", func() bool {
@@ -175,7 +175,7 @@ func TestTransferLeader_TransfersOnlyToNamedVoter(t *testing.T) {
 		for range 3 {
 			c.healthy(e)
 			target := c.followers()[0]
-			if err := e.n.Load().TransferLeader(c.bounded(), target.name); err != nil {
+			if err := e.n.Load().TransferLeader(c.timeoutContext(), target.name); err != nil {
 				t.Fatal(err)
 			}
 			if leader := c.leader(); leader != target {
@@ -185,14 +185,14 @@ func TestTransferLeader_TransfersOnlyToNamedVoter(t *testing.T) {
 		c.healthy(e)
 		leader := c.leader()
 		for to, problem := range map[string]string{"e1": "not a voter", "nobody": "not found"} {
-			if err := e.n.Load().TransferLeader(c.bounded(), to); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), problem) {
+			if err := e.n.Load().TransferLeader(c.timeoutContext(), to); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), problem) {
 				t.Errorf("to %s: %v", to, err)
 			}
 		}
 		down := c.followers()[0]
 		down.stop()
 		eventually(t, "a dead voter is refused", func() bool {
-			err := e.n.Load().TransferLeader(c.bounded(), down.name)
+			err := e.n.Load().TransferLeader(c.timeoutContext(), down.name)
 			return errors.Is(err, command.ErrNoTarget)
 		})
 		if now := c.leader(); now != leader {
@@ -206,12 +206,12 @@ func TestRemovePeer_StopsMemberAndPreventsRejoin(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
 		c.healthy(e)
-		for _, gone := range []*memberProgress{e, c.leader()} { // the leader transfers leadership first
+		for _, gone := range []*member{e, c.leader()} { // the leader transfers leadership first
 			asked := c.members["n1"]
 			if asked == gone {
 				asked = c.members["n2"]
 			}
-			if err := asked.n.Load().RemovePeer(c.bounded(), gone.id.ID, ""); err != nil {
+			if err := asked.n.Load().RemovePeer(c.timeoutContext(), gone.id.ID, ""); err != nil {
 				t.Fatal(gone.name, ": ", err)
 			}
 			select {
@@ -219,7 +219,7 @@ func TestRemovePeer_StopsMemberAndPreventsRejoin(t *testing.T) {
 				if !errors.Is(err, command.ErrRemoved) {
 					t.Errorf("%s ends with %v", gone.name, err)
 				}
-			case <-time.After(patience):
+			case <-time.After(testTimeout):
 				t.Fatalf("%s does not learn that it was removed", gone.name)
 			}
 			gone.stop()
@@ -229,13 +229,13 @@ func TestRemovePeer_StopsMemberAndPreventsRejoin(t *testing.T) {
 				}
 			}
 			// The member is rejected under its old identity, whatever data it has.
-			if err := gone.tryStart(c.bounded()); err == nil {
+			if err := gone.tryStart(c.timeoutContext()); err == nil {
 				select {
 				case err := <-gone.n.Load().Fatal():
 					if !errors.Is(err, command.ErrRemoved) {
 						t.Errorf("%s comes back, and ends with %v", gone.name, err)
 					}
-				case <-time.After(patience):
+				case <-time.After(testTimeout):
 					t.Errorf("%s comes back", gone.name)
 				}
 				gone.stop()
@@ -266,7 +266,7 @@ func TestRemovePeer_CompletesInterruptedRemoval(t *testing.T) {
 					if !errors.Is(err, command.ErrRemoved) {
 						t.Errorf("it ends with %v", err)
 					}
-				case <-time.After(patience):
+				case <-time.After(testTimeout):
 					t.Fatal("it does not learn that it was removed")
 				}
 				gone.stop()
@@ -317,13 +317,13 @@ func TestRemovePeer_RequiresHealthyRemainingMajority(t *testing.T) {
 		// A voter does not confirm any leader until it has recorded the cluster's first epoch.
 		eventually(t, "the cluster is formed at "+f[1].name, func() bool { return f[1].disk.Identity().Epoch > 0 })
 		f[0].stop()
-		if err := c.leader().n.Load().RemovePeer(c.bounded(), "", f[1].addr); !errors.Is(err, command.ErrNoTarget) {
+		if err := c.leader().n.Load().RemovePeer(c.timeoutContext(), "", f[1].addr); !errors.Is(err, command.ErrNoTarget) {
 			t.Error("the only other one that lives: ", err)
 		}
-		if err := c.leader().n.Load().RemovePeer(c.bounded(), "nobody", ""); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), `id "nobody" was not found in the Raft configuration`) {
+		if err := c.leader().n.Load().RemovePeer(c.timeoutContext(), "nobody", ""); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), `id "nobody" was not found in the Raft configuration`) {
 			t.Error(err)
 		}
-		if err := c.leader().n.Load().RemovePeer(c.bounded(), "", f[0].addr); err != nil {
+		if err := c.leader().n.Load().RemovePeer(c.timeoutContext(), "", f[0].addr); err != nil {
 			t.Error("the dead one: ", err)
 		}
 		c.write("k", "v")
@@ -343,7 +343,7 @@ func TestRemovePeer_RetriesAfterBrokenConnection(t *testing.T) {
 		m.start()
 		m.waitJoined()
 		gone := c.followers()[0]
-		if err := m.n.Load().RemovePeer(c.bounded(), gone.id.ID, ""); err != nil {
+		if err := m.n.Load().RemovePeer(c.timeoutContext(), gone.id.ID, ""); err != nil {
 			t.Error(err)
 		}
 		if calls.Load() != 3 {
@@ -356,7 +356,7 @@ func TestRemovePeer_RetriesAfterBrokenConnection(t *testing.T) {
 		}
 		// Removing an unknown member still fails. It is not mistaken for a removal whose response
 		// was lost.
-		if err := m.n.Load().RemovePeer(c.bounded(), "nobody", ""); !errors.Is(err, command.ErrNoTarget) {
+		if err := m.n.Load().RemovePeer(c.timeoutContext(), "nobody", ""); !errors.Is(err, command.ErrNoTarget) {
 			t.Error(err)
 		}
 	})
@@ -397,7 +397,7 @@ func TestRemovePeer_WaitsForLateVoters(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := &cluster{t: t, members: map[string]*memberProgress{}}
+				c := &cluster{t: t, members: map[string]*member{}}
 				voters := c.firstVoters()
 				var voter atomic.Pointer[string]
 				left := &atomic.Int32{}
@@ -408,12 +408,12 @@ func TestRemovePeer_WaitsForLateVoters(t *testing.T) {
 				for _, m := range voters {
 					m.waitJoined()
 				}
-				c.level()
+				c.awaitInSync()
 				f := c.followers()
 				eventually(t, "the cluster is formed at "+f[0].name, func() bool { return f[0].disk.Identity().Epoch > 0 })
 				left.Store(4)
 				voter.Store(&f[0].id.ID)
-				if err := c.leader().n.Load().RemovePeer(c.bounded(), f[1].id.ID, ""); err != nil {
+				if err := c.leader().n.Load().RemovePeer(c.timeoutContext(), f[1].id.ID, ""); err != nil {
 					t.Error(err)
 				}
 				if left.Load() >= 0 {
@@ -438,7 +438,7 @@ func TestQuery_RetriesAfterLostResponse(t *testing.T) {
 		}
 		e.start()
 		e.waitJoined()
-		c.level()
+		c.awaitInSync()
 		n := e.n.Load()
 		for name, ask := range map[string]func(context.Context) error{
 			"health":   func(ctx context.Context) error { _, err := n.Health(ctx); return err },
@@ -477,7 +477,7 @@ func TestProbe_ReturnsWhenContextIsDone(t *testing.T) {
 		e.wrapTransport = func(tr node.Transport) node.Transport { return silentLeader{tr, &silent} }
 		e.start()
 		e.waitJoined()
-		c.level()
+		c.awaitInSync()
 		silent.Store(true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()

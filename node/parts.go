@@ -106,9 +106,9 @@ type StateReader interface {
 
 	// DataBytes returns the size of the live keys and values.
 	DataBytes() uint64
-	// Damaged returns the corruption that has been found. DamageFound is signaled at each new finding.
+	// Damaged returns the corruption that has been found. CorruptionFound is signaled at each new finding.
 	Damaged() []command.Damage
-	DamageFound() <-chan struct{}
+	CorruptionFound() <-chan struct{}
 }
 
 // CompactionState finds the data that the leader can drop.
@@ -139,27 +139,27 @@ type TransferState interface {
 	// CopyRequest returns a request for the data that this state lacks, or for all data if full is
 	// set. After an interrupted transfer, it requests the remainder.
 	CopyRequest(full bool) []byte
-	// LeapRequest returns a request that the sender serves only if this state is far behind and a
+	// DeltaRequest returns a request that the sender serves only if this state is far behind and a
 	// delta can catch it up. It returns nil if no such request applies.
-	LeapRequest() []byte
-	// RoomForCopy returns command.ErrDiskFull while no transfer should be requested, because the last
+	DeltaRequest() []byte
+	// RoomForTransfer returns command.ErrDiskFull while no transfer should be requested, because the last
 	// one did not fit on the disk.
-	RoomForCopy() error
+	RoomForTransfer() error
 	// DeltaBytes estimates the size of a delta for a state that ends at the given revision and
 	// lineage. ok is false if no delta could be sent.
 	DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint64, ok bool, err error)
-	// WriteCopy serves a request. It sends the changes since the requester's revision if history still
+	// WriteTransfer serves a request. It sends the changes since the requester's revision if history still
 	// has them, or the corrupt ranges that the request names, and otherwise everything. If w has a
-	// method CopyKind(kind string), WriteCopy calls it with the kind that it chose.
-	WriteCopy(ctx context.Context, request []byte, w io.Writer) error
-	// ReceiveCopy reads a transfer. A delta or a range is installed when it returns. A full transfer
-	// is staged until Raft restores a snapshot or SwapCopy is called.
-	ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error)
-	// StagedCopy returns the Raft index of the staged full transfer, or 0 if there is none.
-	StagedCopy() (index uint64)
-	// SwapCopy installs the staged transfer. With force it does so even if the transfer is older than
+	// method CopyKind(kind string), WriteTransfer calls it with the kind that it chose.
+	WriteTransfer(ctx context.Context, request []byte, w io.Writer) error
+	// ReceiveTransfer reads a transfer. A delta or a range is installed when it returns. A full transfer
+	// is staged until Raft restores a snapshot or InstallTransfer is called.
+	ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error)
+	// StagedTransfer returns the Raft index of the staged full transfer, or 0 if there is none.
+	StagedTransfer() (index uint64)
+	// InstallTransfer installs the staged transfer. With force it does so even if the transfer is older than
 	// the current state, which the caller knows to be wrong.
-	SwapCopy(force bool) error
+	InstallTransfer(force bool) error
 	// Backfill fetches the history that a transfer left out. It resumes an interrupted backfill.
 	Backfill(ctx context.Context, open func(ctx context.Context, request []byte) (io.ReadCloser, error)) error
 }
@@ -281,7 +281,7 @@ type LinkMonitor interface {
 	RoundTrip(id string) time.Duration
 	// Watch pings a member once per beat until ctx is done, and calls tell whenever the member's
 	// liveness changes. tell must not block.
-	Watch(ctx context.Context, id string, beat time.Duration, tell func(peerproto.Pulse))
+	Watch(ctx context.Context, id string, beat time.Duration, tell func(peerproto.Liveness))
 	// MonitorLinks sets the members whose links are probed, and LinkProbes returns the results.
 	MonitorLinks(voters, others []string, period time.Duration)
 	LinkProbes() []peerproto.LinkProbe
@@ -303,10 +303,10 @@ type RaftControl interface {
 	InjectTerm(ctx context.Context, voter string, term uint64) error
 	// InjectCommit tells the local Raft instance that the leader has committed an index.
 	InjectCommit(leaderID string, term, index, indexTerm uint64)
-	// HoldAnswers makes the transport call until before it passes on any acknowledgement of entries,
+	// HoldResponses makes the transport call until before it passes on any acknowledgement of entries,
 	// from this node or from a peer. until blocks until this node's disk has the entries, and returns
 	// false if the acknowledgement must be dropped.
-	HoldAnswers(until func(index uint64, gone <-chan struct{}) bool)
+	HoldResponses(until func(index uint64, gone <-chan struct{}) bool)
 	// ReadEntriesFrom lets the transport add entries from log to the requests for distant members.
 	ReadEntriesFrom(log raft.LogStore)
 	// CloseStreams fails all Raft requests in flight, and CloseStreamsTo those between this node and

@@ -21,7 +21,7 @@ func TestLearnerCertificate_LimitsProposals(t *testing.T) {
 		} {
 			const propose = 1
 			req := command.Append(binary.BigEndian.AppendUint64(nil, n.Status().Term), cmd)
-			_, err := n.Call(c.bounded(), command.Hello{ID: "e1-01", Name: "e1", MayOnlyLearn: true}, propose, req)
+			_, err := n.Call(c.timeoutContext(), command.Hello{ID: "e1-01", Name: "e1", MayOnlyLearn: true}, propose, req)
 			if errors.Is(err, command.ErrWrongCertificate) == allowed {
 				t.Errorf("%T %+v: %v", cmd, cmd, err)
 			}
@@ -34,7 +34,7 @@ func TestCheck_RejectsRemovedMemberWithoutStartCount(t *testing.T) {
 		c := newCluster(t, nil)
 		n := c.leader().n.Load()
 		e := c.add("e1", "east", command.RoleLearner)
-		if err := n.RemovePeer(c.bounded(), e.id.ID, ""); err != nil {
+		if err := n.RemovePeer(c.timeoutContext(), e.id.ID, ""); err != nil {
 			t.Fatal(err)
 		}
 		<-e.n.Load().Fatal()

@@ -25,7 +25,7 @@ func TestAwait_SharedWaitSurvivesOtherCancellations(t *testing.T) {
 			t.Fatal(err)
 		}
 		await := func() (<-chan error, context.CancelFunc) {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			ended := make(chan error, 1)
 			go func() { ended <- n.Await(ctx, p) }()
 			synctest.Wait()
@@ -79,7 +79,7 @@ func TestAwait_InjectsNoCommitIntoCandidate(t *testing.T) {
 		f.wrapTransport = func(tr node.Transport) node.Transport { return notedCommits{tr, &ofNobody} }
 		f.start()
 		c.write("k", "x")
-		c.level()
+		c.awaitInSync()
 		n := f.n.Load()
 		var res command.Result
 		eventually(t, "an entry is in the log here, and not known to be committed", func() bool {

@@ -222,7 +222,7 @@ func (rd *reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) 
 		default:
 			p, err = rd.readAsks.do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(methodReadIndex) })
 		}
-		return askAgain(err)
+		return retryIfLost(err)
 	})
 	return p, err
 }

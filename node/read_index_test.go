@@ -31,7 +31,7 @@ func (a askedVoters) Ask(ctx context.Context, to string, method uint8, req []byt
 
 func TestReadIndex_AsksOnlyAMajorityAndHedgesSilentVoters(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*memberProgress{}}
+		c := &cluster{t: t, members: map[string]*member{}}
 		voters := c.firstVoters()
 		var asked atomic.Int64
 		var silent sync.Map
@@ -43,7 +43,7 @@ func TestReadIndex_AsksOnlyAMajorityAndHedgesSilentVoters(t *testing.T) {
 			m.waitJoined()
 			eventually(t, "the cluster is formed at "+m.name, func() bool { return m.disk.Identity().Epoch > 0 })
 		}
-		c.level()
+		c.awaitInSync()
 		leader, followers := c.leader().n.Load(), c.followers()
 		read := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)

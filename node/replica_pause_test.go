@@ -14,7 +14,7 @@ import (
 )
 
 // sees waits until the leader's status for the only learner satisfies ok, and returns that status.
-func (c *cluster) sees(learner *memberProgress, what string, ok func(command.Replica) bool) (r command.Replica) {
+func (c *cluster) sees(learner *member, what string, ok func(command.Replica) bool) (r command.Replica) {
 	c.t.Helper()
 	eventually(c.t, what, func() bool {
 		all, err := c.leader().n.Load().Replicas(c.t.Context())
@@ -28,7 +28,7 @@ func (c *cluster) sees(learner *memberProgress, what string, ok func(command.Rep
 }
 
 // showsItself returns the member's own entry in the result of its Sites method.
-func (m *memberProgress) showsItself() (self command.Server) {
+func (m *member) showsItself() (self command.Server) {
 	m.t.Helper()
 	sites, _, err := m.n.Load().Sites(m.t.Context())
 	if err != nil {
@@ -49,7 +49,7 @@ func TestSites_DistinguishesUnknownLagFromZero(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
 		c.write("k", "before")
-		c.level()
+		c.awaitInSync()
 		c.sees(e, "the leader knows where it stands", func(r command.Replica) bool { return r.Applied > 0 })
 		if err := e.n.Load().Pause(t.Context()); err != nil {
 			t.Fatal(err)
@@ -92,12 +92,12 @@ func TestPause_ServesLocalDataWithoutDisturbingCluster(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
 		c.write("k", "before")
-		c.level()
+		c.awaitInSync()
 		eventually(t, "e1 knows that its copy is complete", func() bool { return e.n.Load().Status().Ready })
 		c.sees(e, "the leader knows it too", func(r command.Replica) bool { return r.AppliedIndex > 0 })
 		leader := c.leader()
 		term := leader.n.Load().Status().Term
-		for _, voter := range []*memberProgress{leader, c.followersOf(leader)[0]} {
+		for _, voter := range []*member{leader, c.followersOf(leader)[0]} {
 			if err := voter.n.Load().Pause(t.Context()); !errors.Is(err, command.ErrNotLearner) {
 				t.Errorf("a voter was paused: %v", err)
 			}
@@ -193,7 +193,7 @@ func TestPause_BlocksStateTransferUntilResume(t *testing.T) {
 			o.start()
 		}
 		c.write("k", "before")
-		c.level()
+		c.awaitInSync()
 		// The read also ensures that the learner knows that it is caught up.
 		if v, err := e.read("k", command.ReadOptions{Mode: command.ReadConsistent}); err != nil || v != "before" {
 			t.Fatalf("%q, %v", v, err)
@@ -225,7 +225,7 @@ func TestPause_BlocksStateTransferUntilResume(t *testing.T) {
 		if err := e.replica.Resume(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.level()
+		c.awaitInSync()
 		if got := e.tookCopy(); got.Kind != command.CopyDelta {
 			t.Errorf("it took %+v", got)
 		}

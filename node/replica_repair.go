@@ -60,7 +60,7 @@ func (rp *repairer) run() {
 			}
 		}
 		select {
-		case <-rp.state.DamageFound():
+		case <-rp.state.CorruptionFound():
 		case <-rp.repairNeeded:
 		case <-rp.ctx.Done():
 			return

@@ -54,8 +54,8 @@ func (s slowTransfers) FetchCopy(ctx context.Context, to string, req []byte) (io
 // entries.
 type lateTransfers struct{ node.State }
 
-func (s lateTransfers) ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error) {
-	c, err := s.State.ReceiveCopy(ctx, r)
+func (s lateTransfers) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
+	c, err := s.State.ReceiveTransfer(ctx, r)
 	if applied, _ := s.Applied(); err == nil {
 		err = s.WaitApplied(ctx, applied+10)
 	}
@@ -64,7 +64,7 @@ func (s lateTransfers) ReceiveCopy(ctx context.Context, r io.Reader) (command.Ca
 
 // injectDivergence makes the member, from its next start, apply the value "right" as "wrong".
 // Closing the returned gate blocks its repair.
-func (m *memberProgress) injectDivergence() (repair *gate) {
+func (m *member) injectDivergence() (repair *gate) {
 	m.wrapFSM = func(f node.FSM) node.FSM {
 		return &faultyFSM{FSM: f, said: []byte("right"), heard: []byte("wrong")}
 	}
@@ -75,15 +75,15 @@ func (m *memberProgress) injectDivergence() (repair *gate) {
 	return repair
 }
 
-func (m *memberProgress) clearFaults() { m.wrapFSM, m.wrapState, m.wrapTransport = nil, nil, nil }
+func (m *member) clearFaults() { m.wrapFSM, m.wrapState, m.wrapTransport = nil, nil, nil }
 
 func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, nil)
 	learner := c.add("e1", "east", command.RoleLearner)
-	for role, pick := range map[command.Role]func() *memberProgress{
-		command.RoleLearner: func() *memberProgress { return learner },
-		command.RoleVoter:   func() *memberProgress { return c.followers()[0] },
+	for role, pick := range map[command.Role]func() *member{
+		command.RoleLearner: func() *member { return learner },
+		command.RoleVoter:   func() *member { return c.followers()[0] },
 	} {
 		t.Run(string(role), func(t *testing.T) {
 			m := pick()
@@ -91,7 +91,7 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 			repair := m.injectDivergence()
 			repair.close()
 			m.start()
-			c.level()
+			c.awaitInSync()
 			for i := range 20 {
 				c.write("before", fmt.Sprint(i))
 			}
@@ -133,7 +133,7 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 			eventually(t, "it is repaired", func() bool { return m.replica.ReplicaStatus().Diverged == 0 })
 			cancel()
 			wg.Wait()
-			c.level()
+			c.awaitInSync()
 			if v, err := m.read(key, command.ReadOptions{Mode: command.ReadStale}); err != nil || v != "right" {
 				t.Errorf("after the repair: %q, %v", v, err)
 			}
@@ -143,7 +143,7 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 			m.stop()
 			m.clearFaults()
 			m.start()
-			c.level()
+			c.awaitInSync()
 		})
 	}
 }
@@ -184,7 +184,7 @@ func TestDivergence_LeaderStepsDownAndIsRepaired(t *testing.T) {
 		})
 		cancel()
 		wg.Wait()
-		c.level()
+		c.awaitInSync()
 		for name, m := range c.members {
 			if v, err := m.read("a", command.ReadOptions{Mode: command.ReadConsistent}); err != nil || v != "right" {
 				t.Errorf("at %s: %q, %v", name, v, err)
@@ -212,10 +212,10 @@ func (s *corruptState) Damaged() []command.Damage {
 	return s.State.Damaged()
 }
 
-func (s *corruptState) DamageFound() <-chan struct{} { return s.found }
+func (s *corruptState) CorruptionFound() <-chan struct{} { return s.found }
 
-func (s *corruptState) ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error) {
-	c, err := s.State.ReceiveCopy(ctx, r)
+func (s *corruptState) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
+	c, err := s.State.ReceiveTransfer(ctx, r)
 	if err == nil && c.Kind != command.CopyFull {
 		s.copies.Add(1)
 		if s.dropped {
@@ -226,11 +226,11 @@ func (s *corruptState) ReceiveCopy(ctx context.Context, r io.Reader) (command.Ca
 	return c, err
 }
 
-func (s *corruptState) SwapCopy(force bool) error {
+func (s *corruptState) InstallTransfer(force bool) error {
 	if force {
 		s.swapped()
 	}
-	err := s.State.SwapCopy(force)
+	err := s.State.InstallTransfer(force)
 	if err == nil {
 		s.bad.Store(false)
 	}
@@ -245,9 +245,9 @@ func (s *corruptState) corrupt() {
 
 // corruptibleCluster starts three voters whose states can be marked as corrupt. The returned gate
 // blocks their state transfers.
-func corruptibleCluster(t *testing.T, stubborn bool) (*cluster, map[*memberProgress]*corruptState, *gate) {
-	c := &cluster{t: t, members: map[string]*memberProgress{}}
-	states := map[*memberProgress]*corruptState{}
+func corruptibleCluster(t *testing.T, stubborn bool) (*cluster, map[*member]*corruptState, *gate) {
+	c := &cluster{t: t, members: map[string]*member{}}
+	states := map[*member]*corruptState{}
 	repair := &gate{}
 	t.Cleanup(repair.open)
 	for _, m := range c.firstVoters() {
@@ -269,8 +269,8 @@ func TestRepair_FetchesCorruptRangeWhileServingReads(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, states, repair := corruptibleCluster(t, false)
 		c.write("a", "1")
-		c.level()
-		for what, m := range map[string]*memberProgress{"a follower": c.followers()[0], "the leader": c.leader()} {
+		c.awaitInSync()
+		for what, m := range map[string]*member{"a follower": c.followers()[0], "the leader": c.leader()} {
 			repair.close()
 			states[m].corrupt()
 			if s := m.replica.ReplicaStatus(); s.Status != "damaged" || len(s.Damaged) != 1 {
@@ -292,7 +292,7 @@ func TestRepair_StepsDownBeforeFullTransfer(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, states, _ := corruptibleCluster(t, true)
 		c.write("a", "1")
-		c.level()
+		c.awaitInSync()
 		m := c.leader()
 		swaps := 0
 		states[m].swapped = func() {
@@ -307,7 +307,7 @@ func TestRepair_StepsDownBeforeFullTransfer(t *testing.T) {
 			t.Errorf("%d exchanges after %d partial copies", swaps, states[m].copies.Load())
 		}
 		c.write("a", "2")
-		c.level()
+		c.awaitInSync()
 		if v, err := m.read("a", command.ReadOptions{Mode: command.ReadConsistent}); err != nil || v != "2" {
 			t.Errorf("%q, %v", v, err)
 		}
@@ -318,7 +318,7 @@ func TestRepair_UsesFullTransferAtOnceIfNoPeerHasRange(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, states, _ := corruptibleCluster(t, false)
 		c.write("a", "1")
-		c.level()
+		c.awaitInSync()
 		away := c.followers()[0]
 		for _, s := range states {
 			s.dropped = true
@@ -350,7 +350,7 @@ func TestRepair_UsesFullTransferAtOnceIfNoPeerHasRange(t *testing.T) {
 			}
 		}
 		away.start()
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -371,13 +371,13 @@ func TestNew_UsesFullTransferIfNoPeerHasRange(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, states, _ := corruptibleCluster(t, false)
 		c.write("a", "1")
-		c.level()
+		c.awaitInSync()
 		m := c.followers()[0]
 		m.stop()
 		rollBack := m.keepState()
 		m.start()
 		c.write("a", "2")
-		c.level()
+		c.awaitInSync()
 		m.stop()
 		rollBack() // the member must now replay its log
 		s := states[m]
@@ -389,7 +389,7 @@ func TestNew_UsesFullTransferIfNoPeerHasRange(t *testing.T) {
 		if err := m.tryStart(ctx); err != nil {
 			t.Fatal(err, errors.Join(m.tr.Close(), m.state.Close(), m.logs.Close(), m.disk.Close()))
 		}
-		c.level()
+		c.awaitInSync()
 		if v, err := m.read("a", command.ReadOptions{Mode: command.ReadStale}); err != nil || v != "2" {
 			t.Errorf("%q, %v", v, err)
 		}
@@ -414,7 +414,7 @@ func TestCompactor_EnforcesHistoryRetention(t *testing.T) {
 			}
 			return true
 		})
-		c.level()
+		c.awaitInSync()
 		oldest := learner.state.OldestRevision()
 		if kept := learner.state.Revision() - oldest; kept < keep {
 			t.Errorf("%d revisions are left, want %d", kept, keep)
@@ -435,7 +435,7 @@ func TestMaxData_RejectsOnlyNewPuts(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.MaxData = limit })
 		learner := c.add("e1", "east", command.RoleLearner)
 		value := string(make([]byte, 1<<10))
-		for name, m := range map[string]*memberProgress{"the leader": c.leader(), "a learner": learner} {
+		for name, m := range map[string]*member{"the leader": c.leader(), "a learner": learner} {
 			once := &command.Once{Key: "key-" + m.name, Retention: time.Hour, Limit: 1 << 20, Command: &command.Put{Key: "k-once", Value: []byte(m.name)}}
 			first, err := m.n.Load().Propose(t.Context(), once)
 			if err != nil {
@@ -473,7 +473,7 @@ func TestMaxData_RejectsOnlyNewPuts(t *testing.T) {
 }
 
 // setAside moves the stopped member's state file away, as is done with a corrupt file.
-func (m *memberProgress) setAside() {
+func (m *member) setAside() {
 	m.t.Helper()
 	d, err := datadir.Open(m.dir, m.id, nil)
 	if err == nil {
@@ -499,12 +499,12 @@ func TestNew_RecoversLostStateFromTransferAndLog(t *testing.T) {
 			c.write(fmt.Sprint("k", i%20), fmt.Sprint(i))
 		}
 		f := c.followers()[0]
-		c.level()
+		c.awaitInSync()
 		if err := f.n.Load().Raft().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		c.write("last", "1")
-		c.level()
+		c.awaitInSync()
 		before := f.n.Load().Status()
 		f.stop()
 		f.setAside()
@@ -513,14 +513,14 @@ func TestNew_RecoversLostStateFromTransferAndLog(t *testing.T) {
 			t.Errorf("it takes part with %+v, before it had revision %d", s, before.Revision)
 		}
 		c.write("more", "1")
-		c.level()
+		c.awaitInSync()
 		eventually(t, "it votes", f.n.Load().MayLead)
 	})
 }
 
 func TestNew_RebuildsLostStateFromCompleteLog(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*memberProgress{}}
+		c := &cluster{t: t, members: map[string]*member{}}
 		m := c.prepare("n1", "home", command.RoleVoter, nil)
 		m.cfg.BootstrapExpect = 1
 		m.start()
@@ -548,14 +548,14 @@ func TestNew_RejectsLogThatEndsBeforeCommitMarker(t *testing.T) {
 				c := newCluster(t, nil)
 				f := c.followers()[0]
 				c.write("a", "first")
-				c.level()
+				c.awaitInSync()
 				f.stop()
 				rollBack := f.keepState()
 				f.start()
 				for i := range 20 {
 					c.write("a", fmt.Sprint(i))
 				}
-				c.level()
+				c.awaitInSync()
 				f.stop()
 				if lost == "the end of the log" {
 					rollBack()

@@ -229,7 +229,7 @@ func (rs *restorer) awaitBuilt(ctx context.Context, id string, req []byte, silen
 			heard = time.Now()
 			continue
 		}
-		away := id != rs.id && (errors.Is(err, command.ErrOutcomeUnknown) || tryElsewhere(err))
+		away := id != rs.id && (errors.Is(err, command.ErrOutcomeUnknown) || isRetryable(err))
 		if !away || time.Since(heard) >= silence || pause(ctx) != nil {
 			return err
 		}

@@ -30,7 +30,7 @@ func (s spoolHook) SpoolRestore(ctx context.Context, r io.Reader, ready func() e
 
 func TestRestore_KeepsOnlyLocksOfLiveSessions(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*memberProgress{}}
+		c := &cluster{t: t, members: map[string]*member{}}
 		var during func()
 		for _, m := range c.firstVoters() {
 			m.wrapState = func(s node.State) node.State { return spoolHook{s, func() { during() }} }
@@ -77,7 +77,7 @@ func TestRestore_KeepsOnlyLocksOfLiveSessions(t *testing.T) {
 			"lock/ended": "", "lock/passed-on": "lives", "lock/kept": "lives", "lock/new": "lives", "lock/given-back": "", "lock/deleted": "", "lock/ends": "",
 		}
 		for _, m := range c.members {
-			m.awaitLevel()
+			m.awaitCaughtUp()
 			if _, err := m.replica.Read(t.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 				for key, want := range holders {
 					rec, err := v.Get(key)
@@ -103,7 +103,7 @@ func TestRestore_KeepsOnlyLocksOfLiveSessions(t *testing.T) {
 		lock("lock/ended", "next")
 		do(&command.SessionDestroy{ID: "lives"})
 		lock("lock/new", "next")
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -112,7 +112,7 @@ func TestRestore_KeepsOnlyLocksOfLiveSessions(t *testing.T) {
 // lock back.
 func TestRestore_KeepsLockReacquiredAfterIt(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*memberProgress{}}
+		c := &cluster{t: t, members: map[string]*member{}}
 		var during func()
 		for _, m := range c.firstVoters() {
 			m.wrapState = func(s node.State) node.State { return spoolHook{s, func() { during() }} }
@@ -161,7 +161,7 @@ func TestRestore_KeepsLockReacquiredAfterIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		mine := <-taken
-		c.level()
+		c.awaitInSync()
 		for _, key := range keys {
 			rec, err := leader.state.View()
 			if err != nil {

@@ -24,9 +24,9 @@ import (
 )
 
 // archive waits until the member has caught up, and returns a snapshot file of its state.
-func (m *memberProgress) archive() []byte {
+func (m *member) archive() []byte {
 	m.t.Helper()
-	m.awaitLevel()
+	m.awaitCaughtUp()
 	var b bytes.Buffer
 	if err := m.n.Load().Archive(m.t.Context(), func(uint64) io.Writer { return &b }); err != nil {
 		m.t.Fatal(err)
@@ -34,16 +34,16 @@ func (m *memberProgress) archive() []byte {
 	return b.Bytes()
 }
 
-// awaitLevel waits until the member has applied all acknowledged writes.
-func (m *memberProgress) awaitLevel() {
+// awaitCaughtUp waits until the member has applied all acknowledged writes.
+func (m *member) awaitCaughtUp() {
 	m.t.Helper()
 	if _, err := m.read("none", command.ReadOptions{Mode: command.ReadConsistent}); err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		m.t.Fatal(err)
 	}
 }
 
-func (m *memberProgress) restore(archive []byte) (uint64, error) {
-	ctx, cancel := context.WithTimeout(m.t.Context(), 3*patience)
+func (m *member) restore(archive []byte) (uint64, error) {
+	ctx, cancel := context.WithTimeout(m.t.Context(), 3*testTimeout)
 	defer cancel()
 	return m.n.Load().Restore(ctx, bytes.NewReader(archive))
 }
@@ -98,7 +98,7 @@ func TestRestore_ReachesEveryMemberThroughLog(t *testing.T) {
 		}
 		away.start()
 		for _, m := range c.members {
-			m.awaitLevel()
+			m.awaitCaughtUp()
 			for i := range keys {
 				if got, err := m.read(fmt.Sprintf("key/%03d", i), command.ReadOptions{Mode: command.ReadStale}); err != nil || got != strings.Repeat(fmt.Sprint(i), 2000) {
 					t.Fatalf("key %d on %s: %d bytes, %v", i, m.name, len(got), err)
@@ -169,7 +169,7 @@ func TestRestore_CleansUpWhenCanceledDuringStaging(t *testing.T) {
 
 // abandon runs a restore whose context is canceled before it completes, and checks that it leaves
 // no chunks behind.
-func (m *memberProgress) abandon(ctx context.Context, archive []byte) {
+func (m *member) abandon(ctx context.Context, archive []byte) {
 	m.t.Helper()
 	if _, err := m.n.Load().Restore(ctx, bytes.NewReader(archive)); !errors.Is(err, context.Canceled) {
 		m.t.Fatalf("a restore that nobody waits for: %v", err)
@@ -193,7 +193,7 @@ func (m *memberProgress) abandon(ctx context.Context, archive []byte) {
 func TestRestore_CleansUpWhenCanceledDuringBuild(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		c := newClusterOf(t, nil, func(m *memberProgress) {
+		c := newClusterOf(t, nil, func(m *member) {
 			m.wrapState = func(s node.State) node.State {
 				return builder{s, func(_ context.Context, _ *command.Restore, build func() error) error {
 					defer cancel()
@@ -233,7 +233,7 @@ func TestRestore_SurvivesLeaderChanges(t *testing.T) {
 				rev, err = learner.restore(archive)
 				done <- err
 			}()
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			if err := c.leader().n.Load().StepDown(ctx); err != nil {
 				t.Log("step down: ", err)
 			}
@@ -266,7 +266,7 @@ func (b builder) BuildRestore(ctx context.Context, c *command.Restore) error {
 func (c *cluster) awaitEqual(rev uint64) {
 	c.t.Helper()
 	for _, m := range c.members {
-		m.awaitLevel()
+		m.awaitCaughtUp()
 		if _, at := m.state.Restored(); at != rev {
 			c.t.Errorf("%s restored at %d, not %d", m.name, at, rev)
 		}
@@ -284,7 +284,7 @@ func TestRestore_WaitsForBuildsWhileWritesContinue(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var built atomic.Int32
 		last := make(chan struct{})
-		c := newClusterOf(t, nil, func(m *memberProgress) {
+		c := newClusterOf(t, nil, func(m *member) {
 			m.wrapState = func(s node.State) node.State {
 				return builder{s, func(ctx context.Context, _ *command.Restore, build func() error) error {
 					if m.name == "n3" {
@@ -313,7 +313,7 @@ func TestRestore_WaitsForBuildsWhileWritesContinue(t *testing.T) {
 			done <- err
 		}()
 		eventually(t, "the other voters build", func() bool { return built.Load() >= 2 })
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		if err := from.n.Load().StepDown(ctx); err != nil {
 			t.Error(err)
@@ -354,7 +354,7 @@ func TestRestore_ProceedsIfVoterDoesNotBuildInAdvance(t *testing.T) {
 					if what == "it has no end" {
 						cfg.BuildPatience = 3 * time.Second
 					}
-				}, func(m *memberProgress) {
+				}, func(m *member) {
 					if m.name == "n3" {
 						m.wrapState = func(s node.State) node.State {
 							return builder{s, func(ctx context.Context, _ *command.Restore, _ func() error) error { return build(ctx, end) }}
@@ -395,7 +395,7 @@ func TestRestore_DoesNotWaitForVoterWithFullDisk(t *testing.T) {
 				}
 				began := time.Now()
 				rev, err := from.restore(archive)
-				if took := time.Since(began); err != nil || took > patience {
+				if took := time.Since(began); err != nil || took > testTimeout {
 					t.Errorf("it took %v: %v", took, err)
 				}
 				full.answer()
@@ -411,7 +411,7 @@ func TestRestore_FailsIfMajorityLacksSpace(t *testing.T) {
 	for short := 1; short <= 3; short++ {
 		t.Run(fmt.Sprint(short, " of 3 voters"), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := newClusterOf(t, nil, func(m *memberProgress) {
+				c := newClusterOf(t, nil, func(m *member) {
 					if m.name > fmt.Sprint("n", short) {
 						return
 					}
@@ -438,7 +438,7 @@ func TestRestore_FailsIfMajorityLacksSpace(t *testing.T) {
 					t.Error("one that has yet to find the space for the restored state leads")
 				}
 				from.mustPut("later", "v")
-				c.level()
+				c.awaitInSync()
 				if got, err := from.read("archived", command.ReadOptions{Mode: command.ReadConsistent}); got != want || err != nil {
 					t.Errorf("it reads %q, want %q: %v", got, want, err)
 				}

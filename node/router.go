@@ -27,7 +27,7 @@ type router struct {
 }
 
 // withLeader calls do with the leader's ID. It waits while there is no leader, and retries if do
-// fails with an error that tryElsewhere accepts. It returns command.ErrNoLeader after Config.Wait,
+// fails with an error that isRetryable accepts. It returns command.ErrNoLeader after Config.Wait,
 // and fails immediately if this node is paused or fenced.
 func (rt *router) withLeader(ctx context.Context, do func(ctx context.Context, leader string) error) error {
 	return rt.withLeaderFor(ctx, 0, do)
@@ -49,7 +49,7 @@ func (rt *router) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx 
 		}
 		if leader := rt.cluster.leaderID(); leader != "" {
 			last = do(ctx, leader)
-			if last == nil || !tryElsewhere(last) {
+			if last == nil || !isRetryable(last) {
 				return last
 			}
 		}
@@ -74,12 +74,12 @@ func (rt *router) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx 
 }
 
 // atLeader runs a request on the leader: by calling do if this node leads, and by sending method
-// otherwise. If it returns an error that tryElsewhere accepts, the request had no effect.
+// otherwise. If it returns an error that isRetryable accepts, the request had no effect.
 func (rt *router) atLeader(ctx context.Context, method uint8, req []byte, do handler) (answer []byte, err error) {
 	err = rt.withLeader(ctx, func(ctx context.Context, leader string) error {
 		answer, err = rt.callOn(ctx, leader, method, req, do)
 		if isQuery(method) && errors.Is(err, command.ErrOutcomeUnknown) {
-			return askAgain(err)
+			return retryIfLost(err)
 		}
 		return err
 	})
@@ -101,9 +101,9 @@ func isQuery(method uint8) bool {
 	return method == methodHealth || method == methodReplicas || method == methodJournals || method == methodTasks
 }
 
-// tryElsewhere reports whether err means that a request had no effect, and that a retry, perhaps
+// isRetryable reports whether err means that a request had no effect, and that a retry, perhaps
 // with another leader, may succeed.
-func tryElsewhere(err error) bool {
+func isRetryable(err error) bool {
 	var coded *command.Error
 	if !errors.As(err, &coded) {
 		// The transport returns a command.Error for every request that it has sent. So this request
@@ -118,9 +118,9 @@ func tryElsewhere(err error) bool {
 	return false
 }
 
-// askAgain converts the error for a lost response into one that makes withLeader retry. Use it only
+// retryIfLost converts the error for a lost response into one that makes withLeader retry. Use it only
 // for idempotent requests.
-func askAgain(err error) error {
+func retryIfLost(err error) error {
 	if errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, command.ErrPeer) {
 		return command.ErrNotLeader.With("%v", err)
 	}

@@ -13,7 +13,7 @@ import (
 // longTimeoutCluster starts three voters with such long timeouts that, within a test, no request to
 // a silent leader times out and no periodic message announces a commit.
 func longTimeoutCluster(t *testing.T) *cluster {
-	c := &cluster{t: t, members: map[string]*memberProgress{}}
+	c := &cluster{t: t, members: map[string]*member{}}
 	for _, m := range c.firstVoters() {
 		m.probe, m.deadAfter = time.Hour, time.Hour
 		m.edit = func(cfg *node.Config) {
@@ -32,9 +32,9 @@ func longTimeoutCluster(t *testing.T) *cluster {
 // A follower has a request in flight when the leader goes silent, and no client writes at the new
 // leader. Learning of the new leader must be enough for the request to complete.
 func TestRouter_RedirectsRequestFromSilentLeaderToSuccessor(t *testing.T) {
-	for what, request := range map[string]func(*memberProgress) error{
-		"a write": func(m *memberProgress) error { _, err := m.put("b", "2"); return err },
-		"a read": func(m *memberProgress) error {
+	for what, request := range map[string]func(*member) error{
+		"a write": func(m *member) error { _, err := m.put("b", "2"); return err },
+		"a read": func(m *member) error {
 			_, err := m.read("a", command.ReadOptions{Mode: command.ReadConsistent})
 			return err
 		},
@@ -54,7 +54,7 @@ func TestRouter_RedirectsRequestFromSilentLeaderToSuccessor(t *testing.T) {
 
 // waitedForASilentLeader cuts off the leader and sends a request through a follower. It returns
 // false if that follower became the leader, in which case the attempt proves nothing.
-func waitedForASilentLeader(t *testing.T, request func(*memberProgress) error) (shown bool) {
+func waitedForASilentLeader(t *testing.T, request func(*member) error) (shown bool) {
 	c := longTimeoutCluster(t)
 	leader, followers := c.leader(), c.followers()
 	leader.mustPut("a", "1")

@@ -72,7 +72,7 @@ func (ss *sessions) RenewSession(ctx context.Context, id string) (command.Sessio
 		if err == nil {
 			session, err = decodeSession(answer)
 		}
-		return askAgain(err) // a renewal is idempotent
+		return retryIfLost(err) // a renewal is idempotent
 	})
 	return session, err
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // session creates a session through the member.
-func (m *memberProgress) session(id string, ttl time.Duration) command.Session {
+func (m *member) session(id string, ttl time.Duration) command.Session {
 	m.t.Helper()
 	s := command.Session{ID: id, TTL: ttl.String(), Behavior: command.BehaviorRelease}
 	res, err := m.n.Load().Propose(m.t.Context(), &command.SessionCreate{Session: s})
@@ -22,7 +22,7 @@ func (m *memberProgress) session(id string, ttl time.Duration) command.Session {
 }
 
 // sessionEnds waits until the member has applied the destruction of a session.
-func (m *memberProgress) sessionEnds(s command.Session) {
+func (m *member) sessionEnds(s command.Session) {
 	m.t.Helper()
 	if err := m.state.WaitRevision(m.t.Context(), s.CreateRevision); err != nil {
 		m.t.Fatal(err)
@@ -75,7 +75,7 @@ func TestSession_GetsFullTimeUnderNewLeader(t *testing.T) {
 		leader := c.leader()
 		s := leader.session("s", ttl)
 		stepped := time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		if err := leader.n.Load().StepDown(ctx); err != nil {
 			t.Fatal(err)

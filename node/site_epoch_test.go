@@ -13,7 +13,7 @@ import (
 )
 
 // awaitRestart waits until m asks to be restarted, and then restarts it with startWithRestarts.
-func (m *memberProgress) awaitRestart() {
+func (m *member) awaitRestart() {
 	m.t.Helper()
 	var restart *node.Restart
 	select {
@@ -21,7 +21,7 @@ func (m *memberProgress) awaitRestart() {
 		if !errors.As(err, &restart) {
 			m.t.Fatalf("%s ended with %v", m.name, err)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		m.t.Fatalf("%s did not ask to be started again", m.name)
 	}
 	m.stop()
@@ -29,7 +29,7 @@ func (m *memberProgress) awaitRestart() {
 }
 
 // startWithRestarts starts m, and starts it again for as long as the start returns a node.Restart.
-func (m *memberProgress) startWithRestarts() {
+func (m *member) startWithRestarts() {
 	m.t.Helper()
 	role, home := m.cfg.Self.Role, m.cfg.Home
 	for {
@@ -50,7 +50,7 @@ func (m *memberProgress) startWithRestarts() {
 }
 
 // closeParts closes the parts that a failed start has left open.
-func (m *memberProgress) closeParts() {
+func (m *member) closeParts() {
 	for _, c := range []interface{ Close() error }{m.tr, m.state, m.logs, m.disk} {
 		if err := c.Close(); err != nil {
 			m.t.Error(err)
@@ -60,11 +60,11 @@ func (m *memberProgress) closeParts() {
 
 // promotable starts three voters at the home site, and one learner at each of the sites east and
 // west.
-func promotable(t *testing.T) (c *cluster, east, west *memberProgress) {
+func promotable(t *testing.T) (c *cluster, east, west *member) {
 	t.Helper()
 	c = newCluster(t, nil)
 	east, west = c.add("e1", "east", command.RoleLearner), c.add("w1", "west", command.RoleLearner)
-	for _, m := range []*memberProgress{east, west} {
+	for _, m := range []*member{east, west} {
 		eventually(t, m.name+" is level", func() bool { return !m.state.LastCertified().IsZero() })
 	}
 	return c, east, west
@@ -83,7 +83,7 @@ func (c *cluster) loseHome() {
 }
 
 // promote requests the plan for promoting site from the member at, and confirms the plan.
-func promote(t *testing.T, at *memberProgress, site string) command.PromotionPlan {
+func promote(t *testing.T, at *member, site string) command.PromotionPlan {
 	t.Helper()
 	plan, err := at.n.Load().PromoteSite(t.Context(), site, "", false)
 	if err != nil || plan.Started {
@@ -96,7 +96,7 @@ func promote(t *testing.T, at *memberProgress, site string) command.PromotionPla
 	return plan
 }
 
-func (m *memberProgress) level(with *memberProgress) bool {
+func (m *member) level(with *member) bool {
 	a, b := m.state.Head(), with.state.Head()
 	return a.Revision == b.Revision && a.Lineage == b.Lineage && a.Cluster == b.Cluster
 }
@@ -125,7 +125,7 @@ func TestPromoteSite_UsesDataOfMostCompleteLearner(t *testing.T) {
 		}
 		west.awaitRestart()
 		eventually(t, "west is level", func() bool { return west.level(east) })
-		for _, m := range []*memberProgress{east, west} {
+		for _, m := range []*member{east, west} {
 			v, err := m.read("b", command.ReadOptions{Mode: command.ReadConsistent})
 			if err != nil || len(v) != 40 {
 				t.Errorf("%s has %d bytes of b, %v", m.name, len(v), err)
@@ -142,12 +142,12 @@ func TestPromoteSite_PromotesAtMostOneOfTwoConnectedSites(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		rev := c.leader().mustPut("a", "1")
-		for _, m := range []*memberProgress{east, west} {
+		for _, m := range []*member{east, west} {
 			eventually(t, m.name+" holds it", func() bool { return m.state.Revision() >= rev })
 		}
 		c.loseHome()
-		both := []*memberProgress{east, west}
-		confirm := func(m *memberProgress, plan command.PromotionPlan) error {
+		both := []*member{east, west}
+		confirm := func(m *member, plan command.PromotionPlan) error {
 			_, err := m.n.Load().PromoteSite(t.Context(), m.cfg.Self.Site, plan.Confirm, false)
 			return err
 		}
@@ -211,7 +211,7 @@ func TestPromoteSite_RejectedWhileHomeSiteIsReachable(t *testing.T) {
 		leader := c.leader()
 		leader.stop()
 		rest[0].stop()
-		for _, m := range []*memberProgress{rest[1], east, west} {
+		for _, m := range []*member{rest[1], east, west} {
 			eventually(t, m.name+" misses its leader", func() bool { return !m.n.Load().KnowsLeader() })
 		}
 		if _, err := n.PromoteSite(t.Context(), "east", "", false); !errors.Is(err, command.ErrHomeReachable) {
@@ -238,7 +238,7 @@ func TestFence_OneContactFencesAllOfOldHomeSite(t *testing.T) {
 		for _, name := range []string{"n1", "n2", "n3"} {
 			c.members[name].lines.Cut([]string{"east", "west"})
 		}
-		for _, m := range []*memberProgress{east, west} {
+		for _, m := range []*member{east, west} {
 			eventually(t, m.name+" misses its leader", func() bool { return !m.n.Load().KnowsLeader() })
 		}
 		old := c.leader()
@@ -292,7 +292,7 @@ func TestFence_LateMemberWithoutExtraEntriesFollowsNewHome(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		rev := c.leader().mustPut("a", "1")
-		for _, m := range []*memberProgress{east, west} {
+		for _, m := range []*member{east, west} {
 			eventually(t, m.name+" holds it", func() bool { return m.state.Revision() >= rev })
 		}
 		west.stop()
@@ -316,7 +316,7 @@ func TestFence_MemberSpreadsNewEpochBeforeItsStateTransfer(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		rev := c.leader().mustPut("a", "1")
-		for _, m := range []*memberProgress{east, west} {
+		for _, m := range []*member{east, west} {
 			eventually(t, m.name+" holds it", func() bool { return m.state.Revision() >= rev })
 		}
 		west.stop()
@@ -332,7 +332,7 @@ func TestFence_MemberSpreadsNewEpochBeforeItsStateTransfer(t *testing.T) {
 		west.start()
 		select {
 		case <-west.n.Load().Fatal():
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("west does not follow")
 		}
 		west.stop()
@@ -351,15 +351,15 @@ func TestFence_MemberSpreadsNewEpochBeforeItsStateTransfer(t *testing.T) {
 // withStoppedSeed returns two learners of a cluster that has lost its home site. late has accepted
 // a promotion and was then stopped. first is still running, for the test to promote. The log of
 // late is no longer than that of first.
-func withStoppedSeed(t *testing.T) (late, first *memberProgress) {
+func withStoppedSeed(t *testing.T) (late, first *member) {
 	c, east, west := promotable(t)
 	rev := c.leader().mustPut("a", "1")
-	for _, m := range []*memberProgress{east, west} {
+	for _, m := range []*member{east, west} {
 		eventually(t, m.name+" holds it", func() bool { return m.state.Revision() >= rev })
 	}
 	c.loseHome()
 	late, first = east, west
-	last := func(m *memberProgress) uint64 { _, last, _ := m.logs.Bounds(); return last }
+	last := func(m *member) uint64 { _, last, _ := m.logs.Bounds(); return last }
 	if last(late) > last(first) {
 		late, first = west, east
 	}

@@ -156,7 +156,7 @@ func (n *Node) startRaft() error {
 	rc.ShutdownOnRemove = false
 	rc.NoLegacyTelemetry = true
 	rc.Logger = n.env.cfg.RaftLog
-	n.parts.Transport.HoldAnswers(n.raft.raftLog.WaitDurable)
+	n.parts.Transport.HoldResponses(n.raft.raftLog.WaitDurable)
 	n.parts.Transport.ReadEntriesFrom(n.raft.raftLog)
 	// Wrap the transport to hide its Close method, which hashicorp/raft would call at shutdown. A
 	// node that leaves Raft because its disk has failed still needs to talk to its peers.

@@ -83,9 +83,9 @@ const (
 	lostWriteMemory = 20
 )
 
-// wrote records the outcome of a write of the given size. lost is nil unless the write's connection
+// recordWrite records the outcome of a write of the given size. lost is nil unless the write's connection
 // broke.
-func (av *availability) wrote(bytes int, lost *lostWrite, err error) {
+func (av *availability) recordWrite(bytes int, lost *lostWrite, err error) {
 	switch last := av.lostWrite.Load(); {
 	case err == nil && last != nil && bytes >= last.bytes:
 		av.lostWrite.CompareAndSwap(last, nil)

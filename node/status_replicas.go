@@ -139,6 +139,6 @@ func (re *reporter) warn(w *warnings) {
 			re.log.Warn("a learner will soon lack more than the log keeps, and then take a delta or a full copy",
 				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "used", r.Log.Used, "expected-in", time.Duration(r.Log.ExpiresIn*float64(time.Second)).Round(time.Second))
 		}
-		w.given[r.ID] = r.Log.Warning || w.given[r.ID] && r.Log.Used > farEnough
+		w.given[r.ID] = r.Log.Warning || w.given[r.ID] && r.Log.Used > logRearmFraction
 	}
 }

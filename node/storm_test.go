@@ -22,7 +22,7 @@ type storm struct {
 	ctx    context.Context
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
-	down   map[*memberProgress]*semaphore.Weighted // shared by writes; taken whole to stop a member
+	down   map[*member]*semaphore.Weighted // shared by writes; taken whole to stop a member
 	last   atomic.Int64
 	writes atomic.Int64 // writes that returned true
 	repeat atomic.Int64 // writes that returned false
@@ -32,8 +32,8 @@ type storm struct {
 
 // newStorm starts a cluster of three voters and a learner, without any clients yet.
 func newStorm(t *testing.T, wrap func(node.Transport) node.Transport) *storm {
-	c := &cluster{t: t, members: map[string]*memberProgress{}}
-	s := &storm{c: c, down: map[*memberProgress]*semaphore.Weighted{}, gates: map[string]*gate{}}
+	c := &cluster{t: t, members: map[string]*member{}}
+	s := &storm{c: c, down: map[*member]*semaphore.Weighted{}, gates: map[string]*gate{}}
 	c.firstVoters()
 	c.prepare("e1", "east", command.RoleLearner, nil)
 	for _, m := range c.members {
@@ -53,7 +53,7 @@ func newStorm(t *testing.T, wrap func(node.Transport) node.Transport) *storm {
 const writers = 8
 
 // through starts clients that write through a member.
-func (s *storm) through(m *memberProgress) {
+func (s *storm) through(m *member) {
 	for range writers {
 		s.wg.Go(func() {
 			for s.down[m].Acquire(s.ctx, 1) == nil {
@@ -65,7 +65,7 @@ func (s *storm) through(m *memberProgress) {
 	}
 }
 
-func (s *storm) write(m *memberProgress) {
+func (s *storm) write(m *member) {
 	w := &command.Put{Key: fmt.Sprint("w/", s.last.Add(1)), Value: []byte("x"), Mode: command.PutCAS}
 	switch res, err := m.n.Load().Propose(s.c.t.Context(), w); {
 	case err != nil:
@@ -85,7 +85,7 @@ func (s *storm) awaitWrites() {
 }
 
 // run calls fault with the current leader in each round, and then stops the clients.
-func (s *storm) run(rounds int, harm func(round int, leader *memberProgress)) {
+func (s *storm) run(rounds int, harm func(round int, leader *member)) {
 	for i := range rounds {
 		s.awaitWrites()
 		harm(i, s.c.leader())
@@ -93,7 +93,7 @@ func (s *storm) run(rounds int, harm func(round int, leader *memberProgress)) {
 	s.awaitWrites()
 	s.stop()
 	s.wg.Wait()
-	s.c.level()
+	s.c.awaitInSync()
 }
 
 // check verifies that each write was applied exactly once, and that its client got that result.
@@ -120,15 +120,15 @@ func (s *storm) check() {
 }
 
 // handOver, isolate and kill are the faults that a storm inflicts on a leader.
-func (s *storm) handOver(leader *memberProgress) {
-	ctx, cancel := context.WithTimeout(s.c.t.Context(), patience)
+func (s *storm) handOver(leader *member) {
+	ctx, cancel := context.WithTimeout(s.c.t.Context(), testTimeout)
 	defer cancel()
 	if err := leader.n.Load().StepDown(ctx); err != nil {
 		s.c.t.Errorf("hand over: %v", err)
 	}
 }
 
-func (s *storm) isolate(leader *memberProgress) {
+func (s *storm) isolate(leader *member) {
 	leader.cutFrom(s.c.others(leader)...)
 	s.awaitWrites() // under a new leader
 	leader.heal()
@@ -136,7 +136,7 @@ func (s *storm) isolate(leader *memberProgress) {
 
 // isolateBehind isolates a leader after the followers have applied writes that it has not. Those
 // writes have taken effect, but the leader cannot respond to them.
-func (s *storm) isolateBehind(leader *memberProgress) {
+func (s *storm) isolateBehind(leader *member) {
 	gate := s.gates[leader.name]
 	gate.close()
 	defer gate.open()
@@ -157,7 +157,7 @@ func (s *storm) isolateBehind(leader *memberProgress) {
 
 // kill stops the leader without a leadership transfer, and starts it again once writes have
 // resumed.
-func (s *storm) kill(leader *memberProgress) {
+func (s *storm) kill(leader *member) {
 	if err := s.down[leader].Acquire(s.c.t.Context(), writers); err != nil {
 		s.c.t.Fatal(err)
 	}
@@ -173,8 +173,8 @@ func TestPropose_AppliesOnceAcrossLeaderFailures(t *testing.T) {
 		for _, m := range s.c.members {
 			s.through(m)
 		}
-		s.run(8, func(round int, leader *memberProgress) {
-			[]func(*memberProgress){s.handOver, s.isolate, s.isolateBehind, s.kill}[round%4](leader)
+		s.run(8, func(round int, leader *member) {
+			[]func(*member){s.handOver, s.isolate, s.isolateBehind, s.kill}[round%4](leader)
 		})
 		s.check()
 	})
@@ -196,7 +196,7 @@ func TestStorm_DetectsPrematureResend(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s := newStorm(t, func(tr node.Transport) node.Transport { return hasty{tr} })
 		s.through(s.c.members["e1"])
-		s.run(1, func(_ int, leader *memberProgress) { s.isolateBehind(leader) })
+		s.run(1, func(_ int, leader *member) { s.isolateBehind(leader) })
 		if s.repeat.Load() == 0 {
 			t.Error("no write says that it was carried out twice")
 		}
@@ -237,7 +237,7 @@ func TestPropose_AppliesOnceAfterBrokenConnection(t *testing.T) {
 		}
 		m.start()
 		m.waitJoined()
-		c.level()
+		c.awaitInSync()
 		began := c.leader().n.Load().Status().Term
 		var wg sync.WaitGroup
 		for k := range 8 {

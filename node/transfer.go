@@ -76,7 +76,7 @@ func (tr *stateTransfer) Copy(ctx context.Context, from command.Hello, req []byt
 		return err
 	}
 	tr.traffic.of(from.ID, func(m *memberTraffic) { m.request = "copy" })
-	return tr.state.WriteCopy(ctx, req, transferCounter{w, tr.traffic, from.ID})
+	return tr.state.WriteTransfer(ctx, req, transferCounter{w, tr.traffic, from.ID})
 }
 
 // OfferCopy implements [Node.OfferCopy].
@@ -121,7 +121,7 @@ func (tr *stateTransfer) fetch(ctx context.Context, from string) error {
 // connection or a leadership lasts would be repeated forever. The caller must hold mu.
 func (tr *stateTransfer) installStaged() {
 	defer tr.guard.shareState()()
-	switch err := tr.state.SwapCopy(false); {
+	switch err := tr.state.InstallTransfer(false); {
 	case err == nil:
 		index := tr.guard.stateReplaced()
 		tr.log.Info("a copy is in place whose sender did not wait for it", "index", index)
@@ -160,7 +160,7 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 	tries, corrupt, begun := 0, 0, false
 	backoff := retry.Backoff{Min: transferRetryDelay, Max: transferMaxRetryDelay}
 	for {
-		if err := tr.state.RoomForCopy(); err != nil {
+		if err := tr.state.RoomForTransfer(); err != nil {
 			return command.CatchUp{}, err
 		}
 		req := tr.state.CopyRequest(full)
@@ -198,7 +198,7 @@ func (tr *stateTransfer) receiveOnce(ctx context.Context, req []byte, open opene
 	}
 	defer r.Close()
 	counted := &countingReader{r: r}
-	c, err := tr.state.ReceiveCopy(ctx, counted)
+	c, err := tr.state.ReceiveTransfer(ctx, counted)
 	return c, counted.n, err
 }
 
@@ -247,10 +247,10 @@ func (tr *stateTransfer) swapState() error {
 	if err != nil {
 		return err
 	}
-	if index := tr.state.StagedCopy(); index > 0 && index < had && index+1 < first {
+	if index := tr.state.StagedTransfer(); index > 0 && index < had && index+1 < first {
 		return command.ErrNotReady.With("the state transfer ends at entry %d, and the log no longer has the entries before %d", index, first)
 	}
-	if err := tr.state.SwapCopy(true); err != nil {
+	if err := tr.state.InstallTransfer(true); err != nil {
 		return err
 	}
 	if err := tr.localLog.applyLog(had); err != nil {

@@ -72,7 +72,7 @@ func TestBackfill_NewLearnerServesCurrentStateFirst(t *testing.T) {
 			c.write(fmt.Sprint("k", i%4), strings.Repeat("0123456789abcdef", 4<<10)+fmt.Sprint(i))
 		}
 		near := c.add("e0", "east", command.RoleLearner)
-		c.level()
+		c.awaitInSync()
 		eventually(t, "another learner of the site is whole", near.state.Backfilled)
 		m := c.prepare("e1", "east", command.RoleLearner, nil)
 		past, came, from := &gate{}, &atomic.Int64{}, &atomic.Value{}
@@ -84,7 +84,7 @@ func TestBackfill_NewLearnerServesCurrentStateFirst(t *testing.T) {
 
 		present := func() {
 			t.Helper()
-			c.level()
+			c.awaitInSync()
 			want := strings.Repeat("0123456789abcdef", 4<<10) + fmt.Sprint(writes-1)
 			if v, err := m.read("k3", command.ReadOptions{Mode: command.ReadConsistent}); err != nil || v != want {
 				t.Errorf("the present is %d bytes, %v", len(v), err)
@@ -134,7 +134,7 @@ func TestBackfill_NewLearnerServesCurrentStateFirst(t *testing.T) {
 			}
 		}
 		c.write("after", "1")
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -146,7 +146,7 @@ func TestNewLearner_CatchesUpFromShortLog(t *testing.T) {
 			c.write(fmt.Sprint("k", i), strings.Repeat("x", 100<<10))
 		}
 		m := c.add("e1", "east", command.RoleLearner)
-		c.level()
+		c.awaitInSync()
 		if got := m.n.Load().CatchUp(); got.Kind != "" && got.Kind != command.CatchUpLog {
 			t.Errorf("it caught up by %+v", got)
 		}

@@ -16,7 +16,7 @@ func TestInstallSnapshot_LateRequestKeepsAcknowledgedEntries(t *testing.T) {
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := newClusterOf(t, nil, func(m *memberProgress) { m.logStore = logStore })
+				c := newClusterOf(t, nil, func(m *member) { m.logStore = logStore })
 				leader := c.leader()
 				leader.mustPut("k", "1")
 				if err := leader.n.Load().Raft().Snapshot().Error(); err != nil {
@@ -32,7 +32,7 @@ func TestInstallSnapshot_LateRequestKeepsAcknowledgedEntries(t *testing.T) {
 				}
 				defer data.Close()
 				leader.mustPut("k", "2")
-				c.level()
+				c.awaitInSync()
 				voter := c.followersOf(leader)[0]
 				_, last, err := voter.logs.Bounds()
 				if err != nil || last <= meta.Index {
@@ -52,7 +52,7 @@ func TestInstallSnapshot_LateRequestKeepsAcknowledgedEntries(t *testing.T) {
 					t.Fatalf("the log ended with entry %d, now with %d, %v", last, now, err)
 				}
 				leader.mustPut("k", "3")
-				c.level()
+				c.awaitInSync()
 			})
 		})
 	}

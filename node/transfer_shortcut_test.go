@@ -12,7 +12,7 @@ func TestShortcuts_SendDeltaIfLogIsMuchLarger(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
 		c.write("k", "before")
-		c.level()
+		c.awaitInSync()
 		if err := e.n.Load().Pause(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -31,9 +31,9 @@ func TestShortcuts_SendDeltaIfLogIsMuchLarger(t *testing.T) {
 		if got := e.tookCopy(); got.Kind != command.CopyDelta || got.Bytes > 1<<20 {
 			t.Errorf("it took %+v, and lacked one change", got)
 		}
-		c.level()
+		c.awaitInSync()
 		c.write("k", "later")
-		c.level()
+		c.awaitInSync()
 		if v, err := e.read("k", command.ReadOptions{Mode: command.ReadStale}); err != nil || v != "later" {
 			t.Errorf("%q, %v", v, err)
 		}
@@ -41,6 +41,6 @@ func TestShortcuts_SendDeltaIfLogIsMuchLarger(t *testing.T) {
 		e.stop()
 		e.start()
 		c.write("k", "last")
-		c.level()
+		c.awaitInSync()
 	})
 }

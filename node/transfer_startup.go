@@ -50,7 +50,7 @@ func (tr *stateTransfer) repairFrom(ctx context.Context, addr string, full bool)
 		return tr.transport.FetchCopyAddr(ctx, addr, req)
 	})
 	if err == nil && c.Kind == command.CopyFull {
-		err = tr.state.SwapCopy(false)
+		err = tr.state.InstallTransfer(false)
 	}
 	return err
 }
@@ -66,7 +66,7 @@ const (
 // of New). That is much faster than applying the log, because no command has to be evaluated again.
 // If no delta arrives, the node catches up from the log as usual.
 func (tr *stateTransfer) startupDelta(ctx context.Context) error {
-	req := tr.state.LeapRequest()
+	req := tr.state.DeltaRequest()
 	if req == nil || tr.pauser.Paused() || tr.identity.Promotion() != nil {
 		return nil
 	}

@@ -38,7 +38,7 @@ func (c fetchHook) FetchCopyAddr(ctx context.Context, addr string, req []byte) (
 }
 
 // ownLog returns the first and last index of the member's log.
-func (m *memberProgress) ownLog() (first, last uint64) {
+func (m *member) ownLog() (first, last uint64) {
 	m.t.Helper()
 	first, last, err := m.logs.Bounds()
 	if err != nil {
@@ -51,7 +51,7 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.write("before", "1")
-		c.level()
+		c.awaitInSync()
 		m, other := c.followers()[0], c.followers()[1]
 		m.wrapTransport = func(tr node.Transport) node.Transport {
 			return fetchHook{tr, func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
@@ -72,7 +72,7 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 			m.start()
 			got := m.n.Load().CatchUp()
 			gotDelta := got.Kind == "delta" && got.Records >= 48
-			c.level()
+			c.awaitInSync()
 			return gotDelta
 		})
 		if first, _ := m.ownLog(); first != 0 && first <= last+1 {
@@ -91,11 +91,11 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 			t.Errorf("without the leader of before: %q, %v", v, err)
 		}
 		leader.start()
-		c.level()
+		c.awaitInSync()
 		// After another restart, the state and the log must still be consistent.
 		m.stop()
 		m.start()
-		c.level()
+		c.awaitInSync()
 	})
 }
 
@@ -103,7 +103,7 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 func TestStartupDelta_FallsBackToLog(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, nil)
-	c.level()
+	c.awaitInSync()
 	m := c.followers()[0]
 	version := 0
 	for name, open := range map[string]func(tr node.Transport) openAddr{
@@ -139,13 +139,13 @@ func TestStartupDelta_FallsBackToLog(t *testing.T) {
 			m.wrapTransport = func(tr node.Transport) node.Transport { return fetchHook{tr, open(tr)} }
 			began := time.Now()
 			m.start()
-			if took := time.Since(began); took > patience/4 {
+			if took := time.Since(began); took > testTimeout/4 {
 				t.Errorf("it started after %v", took)
 			}
 			if got := m.n.Load().CatchUp(); got.Kind == "delta" {
 				t.Errorf("it caught up by %+v", got)
 			}
-			c.level()
+			c.awaitInSync()
 		})
 	}
 }

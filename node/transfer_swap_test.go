@@ -13,8 +13,8 @@ type stagedState struct{ State }
 var errSwapped = errors.New("swapped")
 
 func (stagedState) Applied() (index, term uint64) { return 100, 1 }
-func (stagedState) StagedCopy() uint64            { return 50 }
-func (stagedState) SwapCopy(bool) error           { return errSwapped }
+func (stagedState) StagedTransfer() uint64        { return 50 }
+func (stagedState) InstallTransfer(bool) error    { return errSwapped }
 
 type logFrom struct {
 	Logs

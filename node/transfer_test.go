@@ -22,7 +22,7 @@ type scriptedState struct {
 	receive func(s *scriptedState, try int, full bool) error
 }
 
-func (s *scriptedState) RoomForCopy() error { return s.noRoom }
+func (s *scriptedState) RoomForTransfer() error { return s.noRoom }
 
 func (s *scriptedState) CopyRequest(full bool) []byte {
 	if full {
@@ -31,7 +31,7 @@ func (s *scriptedState) CopyRequest(full bool) []byte {
 	return []byte{'r', s.reached}
 }
 
-func (s *scriptedState) ReceiveCopy(_ context.Context, r io.Reader) (command.CatchUp, error) {
+func (s *scriptedState) ReceiveTransfer(_ context.Context, r io.Reader) (command.CatchUp, error) {
 	req, err := io.ReadAll(r)
 	if err != nil {
 		return command.CatchUp{}, err

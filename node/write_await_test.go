@@ -13,9 +13,9 @@ import (
 
 // writeAndAwait proposes a write and calls AwaitWrite, as the HTTP API does. It returns the results
 // of both.
-func (m *memberProgress) writeAndAwait(c command.Command) (command.Result, bool) {
+func (m *member) writeAndAwait(c command.Command) (command.Result, bool) {
 	m.t.Helper()
-	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(m.t.Context(), testTimeout)
 	defer cancel()
 	res, err := m.n.Load().Propose(ctx, c)
 	if err != nil {
@@ -29,8 +29,8 @@ func TestAwaitWrite_MakesWriteVisibleLocally(t *testing.T) {
 		c := newCluster(t, nil)
 		learner := c.add("e1", "east", command.RoleLearner)
 		c.write("first", "x")
-		c.level()
-		for _, m := range []*memberProgress{learner, c.followers()[0]} {
+		c.awaitInSync()
+		for _, m := range []*member{learner, c.followers()[0]} {
 			for round := range 5 {
 				key := fmt.Sprintf("%s-%d", m.name, round)
 				one, other := key+"-one", key+"-other"

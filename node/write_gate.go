@@ -39,7 +39,7 @@ type writeGate struct {
 	fence    interface{ fencedOff() error }
 	disk     interface {
 		Disk() command.Disk
-		diskRefuses(w groupcommit.Write) error
+		checkWrite(w groupcommit.Write) error
 		quorumFree(d command.Disk) uint64
 		usableFree() uint64
 	}
@@ -123,7 +123,7 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	if wg.verifier.Diverged() != 0 {
 		return command.ErrNotLeader.With("%v", wg.guard.stateError())
 	}
-	if err := wg.disk.diskRefuses(w); err != nil {
+	if err := wg.disk.checkWrite(w); err != nil {
 		return err
 	}
 	if wg.cfg.MaxData == 0 || !w.Grows {

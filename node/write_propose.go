@@ -43,7 +43,7 @@ type proposer struct {
 	}
 	availability interface {
 		awaitAvailability(ctx context.Context) error
-		wrote(bytes int, lost *lostWrite, err error)
+		recordWrite(bytes int, lost *lostWrite, err error)
 	}
 
 	deadlines deadline.Source
@@ -98,7 +98,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		}
 		return err
 	})
-	pr.availability.wrote(len(w.Encoded), lost, err)
+	pr.availability.recordWrite(len(w.Encoded), lost, err)
 	return res, err
 }
 

@@ -79,7 +79,7 @@ func churn(t *testing.T, s *State, mib int) {
 
 func streamsOf(t *testing.T, s *State) map[string]func(io.Writer) error {
 	return map[string]func(io.Writer) error{
-		"state transfer": func(w io.Writer) error { return s.WriteCopy(t.Context(), nil, w) },
+		"state transfer": func(w io.Writer) error { return s.WriteTransfer(t.Context(), nil, w) },
 		"snapshot file":  func(w io.Writer) error { return s.Archive(t.Context(), func(uint64) io.Writer { return w }) },
 		"journal base": func(w io.Writer) error {
 			return s.Base(t.Context(), command.BaseRequest{}, func(command.Base) io.Writer { return w })
@@ -107,7 +107,7 @@ func TestHoldForStream_StalledReceiverHoldsBoundedHistoryAndStillFinishes(t *tes
 				if name != "state transfer" {
 					records := 0
 					if _, err := readSnapshot(bytes.NewReader(stream), snapshotVisitor{
-						begin:  func(*ArchiveInfo) error { return nil },
+						begin:  func(*SnapshotInfo) error { return nil },
 						record: func(schema.Position, *command.Record) error { records++; return nil },
 					}); err != nil || records != churnKeys {
 						t.Errorf("the snapshot has %d records: %v", records, err)
@@ -116,7 +116,7 @@ func TestHoldForStream_StalledReceiverHoldsBoundedHistoryAndStillFinishes(t *tes
 				}
 				to := openTestState(t, StateConfig{})
 				receiveCopy(t, to, stream)
-				if err := to.SwapCopy(false); err != nil || to.Revision() < began || to.Stats().Keys != churnKeys {
+				if err := to.InstallTransfer(false); err != nil || to.Revision() < began || to.Stats().Keys != churnKeys {
 					t.Errorf("the replica has %+v: %v", to.Stats(), err)
 				}
 			})
@@ -178,7 +178,7 @@ func TestState_RemovesAnAbandonedTransfer(t *testing.T) {
 				from, to := openTestState(t, StateConfig{}), openTestState(t, StateConfig{})
 				churn(t, from, 1)
 				stream := writeCopy(t, from)
-				_, _ = to.ReceiveCopy(t.Context(), bytes.NewReader(stream[:len(stream)-lacking]))
+				_, _ = to.ReceiveTransfer(t.Context(), bytes.NewReader(stream[:len(stream)-lacking]))
 				for _, c := range []struct {
 					after time.Duration
 					kept  bool

@@ -137,7 +137,7 @@ func TestCorruptRecord_FailsEveryKindOfRead(t *testing.T) {
 		"get": err, "get in the past": pastErr,
 		"scan":   v.Scan("", "", func(command.Record) bool { return true }),
 		"export": s.Export(context.Background(), "", 0, func(command.Record) error { return nil }),
-		"copy":   s.WriteCopy(context.Background(), nil, &bytes.Buffer{}),
+		"copy":   s.WriteTransfer(context.Background(), nil, &bytes.Buffer{}),
 	} {
 		if !errors.Is(err, command.ErrDamaged) {
 			t.Errorf("%s: %v", what, err)
@@ -156,7 +156,7 @@ func TestCorruptRecord_FailsEveryKindOfRead(t *testing.T) {
 		putKey(t, from, string(rune('a'+i)), value)
 	}
 	receiveCopy(t, s, writeCopy(t, from))
-	if err := s.SwapCopy(false); err != nil {
+	if err := s.InstallTransfer(false); err != nil {
 		t.Fatal(err)
 	}
 	rec, err = s.Get("b")

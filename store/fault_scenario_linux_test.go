@@ -335,7 +335,7 @@ func takeSnapshot(index uint64) step {
 func receiveHalf(index uint64) step {
 	return step{"receive half of a copy", func(n *testNode) error {
 		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(true))
-		_, err := n.state.ReceiveCopy(context.Background(), bytes.NewReader(stream[:len(stream)/2]))
+		_, err := n.state.ReceiveTransfer(context.Background(), bytes.NewReader(stream[:len(stream)/2]))
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil
 		}
@@ -347,7 +347,7 @@ func receiveHalf(index uint64) step {
 func receive(index uint64) step {
 	return step{"receive a copy", func(n *testNode) error {
 		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(true))
-		if st, err := n.state.ReceiveCopy(context.Background(), bytes.NewReader(stream)); err != nil {
+		if st, err := n.state.ReceiveTransfer(context.Background(), bytes.NewReader(stream)); err != nil {
 			return err
 		} else if st.Kind != command.CopyFull {
 			n.t.Errorf("received a copy of kind %s", st.Kind)
@@ -360,7 +360,7 @@ func receive(index uint64) step {
 func receiveCurrent(index uint64) step {
 	return step{"receive the present", func(n *testNode) error {
 		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(false))
-		if _, err := n.state.ReceiveCopy(context.Background(), bytes.NewReader(stream)); err != nil {
+		if _, err := n.state.ReceiveTransfer(context.Background(), bytes.NewReader(stream)); err != nil {
 			return err
 		}
 		return try(n.t, func(t testing.TB) { announce(t, n.state, index, raft.Configuration{}, 0) })
@@ -383,7 +383,7 @@ func receiveDelta(index uint64) step {
 		if n.free != nil { // writing a delta waits for space indefinitely
 			defer time.AfterFunc(time.Second, n.free).Stop()
 		}
-		st, err := n.state.ReceiveCopy(context.Background(), bytes.NewReader(stream))
+		st, err := n.state.ReceiveTransfer(context.Background(), bytes.NewReader(stream))
 		if err == nil && st.Kind != command.CopyDelta {
 			n.t.Errorf("received a copy of kind %s", st.Kind)
 		}
@@ -396,7 +396,7 @@ func rewrite() step {
 }
 
 func swap(index uint64) step {
-	return step{"swap in a copy", func(n *testNode) error { return n.state.SwapCopy(false) },
+	return step{"swap in a copy", func(n *testNode) error { return n.state.InstallTransfer(false) },
 		func(w *durableFacts) { w.flushed, w.applied, w.snapshot = index, index, index }}
 }
 

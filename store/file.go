@@ -394,7 +394,7 @@ func (f *stateFile) catchUp() error {
 // success the transaction is durable, unless the file was opened without syncing. On error none of
 // it is.
 func (f *stateFile) update(fn func(tx *writeTx, local *schema.Local) error) error {
-	step, end := f.disk.BeginSteps("write the state", disk.Patient)
+	step, end := f.disk.BeginSteps("write the state", disk.Background)
 	defer end()
 	f.sharing.suspend()
 	defer f.sharing.resume()

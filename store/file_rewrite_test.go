@@ -171,7 +171,7 @@ func TestRewrite_YieldsToSwapAndDelta(t *testing.T) {
 				return
 			}
 			receiveCopy(t, to, writeCopy(t, from))
-			if err := to.SwapCopy(false); err != nil {
+			if err := to.InstallTransfer(false); err != nil {
 				t.Error(err)
 			}
 		})

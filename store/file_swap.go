@@ -16,7 +16,7 @@ import (
 
 // The state file is replaced after a full transfer, a restore, or a rewrite.
 
-// SwapCopy atomically and durably replaces the state with the staged full transfer. It waits for
+// InstallTransfer atomically and durably replaces the state with the staged full transfer. It waits for
 // the current batch. Open views continue to read the old state, and later views see the new one.
 //
 // If Raft has announced a snapshot (see Snapshots), the staged state must be at least at that
@@ -31,7 +31,7 @@ import (
 // entries again, so the caller must reapply the missing entries from its log.
 //
 // An error before the files are exchanged leaves the old state in place and the transfer staged.
-func (s *State) SwapCopy(force bool) error {
+func (s *State) InstallTransfer(force bool) error {
 	if !force {
 		if created := s.takeRedundantSnapshot(); created != nil {
 			return s.flushRaftSnapshot(*created)
@@ -49,8 +49,8 @@ func (s *State) SwapCopy(force bool) error {
 	return nil
 }
 
-// StagedCopy returns the Raft index of the staged full transfer, or 0 if there is none.
-func (s *State) StagedCopy() (index uint64) {
+// StagedTransfer returns the Raft index of the staged full transfer, or 0 if there is none.
+func (s *State) StagedTransfer() (index uint64) {
 	s.transfers.mu.Lock()
 	defer s.transfers.mu.Unlock()
 	if s.transfers.staged == nil {

@@ -34,7 +34,7 @@ func TestReadCache_NeverServesRecordFromOtherVersion(t *testing.T) {
 			other := someState(t)
 			putKey(t, other, "k1", "new")
 			receiveCopy(t, s, writeCopy(t, other))
-			if err := s.SwapCopy(true); err != nil {
+			if err := s.InstallTransfer(true); err != nil {
 				t.Fatal(err)
 			}
 		}, "new"},

@@ -103,7 +103,7 @@ func TestWatch_FiresWhenStateIsReplacedOrClosed(t *testing.T) {
 	for name, replace := range map[string]func(t *testing.T, s *State){
 		"full copy": func(t *testing.T, s *State) {
 			receiveCopy(t, s, writeCopy(t, someState(t)))
-			if err := s.SwapCopy(true); err != nil {
+			if err := s.InstallTransfer(true); err != nil {
 				t.Fatal(err)
 			}
 		},

@@ -208,5 +208,5 @@ func (s *State) Damaged() []command.Damage {
 	return list
 }
 
-// DamageFound returns a channel that is signaled when new corruption is found.
-func (s *State) DamageFound() <-chan struct{} { return s.corruptionFound }
+// CorruptionFound returns a channel that is signaled when new corruption is found.
+func (s *State) CorruptionFound() <-chan struct{} { return s.corruptionFound }

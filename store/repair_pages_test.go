@@ -447,7 +447,7 @@ func TestPageChecksums_FollowReplacedFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	receiveCopy(t, to, writeCopy(t, from))
-	if err := to.SwapCopy(false); err != nil {
+	if err := to.InstallTransfer(false); err != nil {
 		t.Fatal(err)
 	}
 	for name, s := range map[string]*State{"rewritten": from, "copied": to} {

@@ -92,7 +92,7 @@ func TestCorruptRecord_IsReportedOnceAndNeverServed(t *testing.T) {
 		t.Errorf("get: %v", err)
 	}
 	select {
-	case <-s.DamageFound():
+	case <-s.CorruptionFound():
 	default:
 		t.Error("nobody was told")
 	}
@@ -240,13 +240,13 @@ func TestScrub_SpreadsPassOverPeriod(t *testing.T) {
 }
 
 // repairFrom sends the request of to to from, and receives the response.
-func repairFrom(t testing.TB, to, from *State) (CopyStats, error) {
+func repairFrom(t testing.TB, to, from *State) (TransferStats, error) {
 	t.Helper()
 	var stream bytes.Buffer
-	if err := from.WriteCopy(t.Context(), to.CopyRequest(false), &stream); err != nil {
-		return CopyStats{}, err
+	if err := from.WriteTransfer(t.Context(), to.CopyRequest(false), &stream); err != nil {
+		return TransferStats{}, err
 	}
-	return to.ReceiveCopy(t.Context(), &stream)
+	return to.ReceiveTransfer(t.Context(), &stream)
 }
 
 // A transferred file is opened in the incoming directory and renamed while it is open.
@@ -316,7 +316,7 @@ func TestRepair_FallsBackToFullTransfer(t *testing.T) {
 	if err != nil || stats.Kind != command.CopyFull {
 		t.Fatalf("%+v, %v", stats, err)
 	}
-	if err := s.SwapCopy(true); err != nil {
+	if err := s.InstallTransfer(true); err != nil {
 		t.Fatal(err)
 	}
 	if found := s.Damaged(); len(found) > 0 {

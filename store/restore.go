@@ -258,7 +258,7 @@ func (r *restorer) complete(b *Batch) (err error) {
 }
 
 // begin creates the state file.
-func (r *restorer) begin(info *ArchiveInfo) (err error) {
+func (r *restorer) begin(info *SnapshotInfo) (err error) {
 	r.snapshotRevision = info.Revision
 	if r.out, err = newBuilder(r.path, &transferHeader{Revision: info.Revision}, r.state.cfg.MaxData); err != nil {
 		return err
@@ -353,7 +353,7 @@ func (r *restorer) addRestoreRevision(b *Batch) error {
 		at := add(schema.TableMember, command.Record{Key: row.ID, Value: schema.MustJSON(row.Member)})
 		r.members = append(r.members, schema.Member{Member: row.Member, Rev: at.Rev, K: at.K})
 	}
-	err := b.scan(SpaceBarred, "", false, func(key string, l located) (bool, error) {
+	err := b.scan(SpaceRemoved, "", false, func(key string, l located) (bool, error) {
 		rec, err := b.record(strings.Clone(key), l, nil)
 		rec.CreateRevision = m.Revision
 		add(schema.TableKV, rec)

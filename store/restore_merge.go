@@ -272,7 +272,7 @@ func (p *preservedState) add(rec command.Record) command.Record {
 // merge writes a new snapshot file to out. It has the records of a, with the preserved records in
 // place of a's own sessions and locks.
 func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.Writer) error {
-	info := ArchiveInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
+	info := SnapshotInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
 	if len(p.records) > 0 {
 		info.Revision = max(info.Revision, p.revision) + 1
 	}
@@ -289,7 +289,7 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 			return err
 		}
 		if _, err := readSnapshot(contextReader{ctx, a.file}, snapshotVisitor{
-			begin: func(*ArchiveInfo) error { return nil },
+			begin: func(*SnapshotInfo) error { return nil },
 			record: func(at schema.Position, rec *command.Record) error {
 				if _, held := p.held.Keys[rec.Key]; held || !replacedByRestore(rec.Key) {
 					return nil

@@ -48,7 +48,7 @@ func TestBuildRestore_DoesNotChangeResult(t *testing.T) {
 			inOneEntry(t, s, func(b *Batch) {
 				b.SetCluster(command.Cluster{ID: "new", Datacenter: "dc1"})
 				b.SetMember(command.Member{ID: "n1", Name: "one"})
-				b.Put(command.Record{Key: SpaceBarred + "n0", CreateRevision: b.NextRevision()})
+				b.Put(command.Record{Key: SpaceRemoved + "n0", CreateRevision: b.NextRevision()})
 			})
 			c := stageSnapshot(t, s, snapshot)
 			way.early(t, s, c)

@@ -94,7 +94,7 @@ func TestRestore_ReplacesDataAndKeepsCluster(t *testing.T) {
 		b.SetCluster(command.Cluster{ID: "new", Datacenter: "dc1"})
 		b.SetMember(command.Member{ID: "n1", Name: "one"})
 		b.SetMember(command.Member{ID: "n2", Name: "two"})
-		b.Put(command.Record{Key: SpaceBarred + "n0", CreateRevision: b.NextRevision()})
+		b.Put(command.Record{Key: SpaceRemoved + "n0", CreateRevision: b.NextRevision()})
 		putSession(b, "s9", "lock/b")
 	})
 	putKey(t, s, "later", "1")

@@ -90,7 +90,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 	r, items := s.newRestorer(&command.Restore{}, "trial-"+rand.Text(), nil), snapshotWriter{}
 	if err := r.buildFrom(func() error {
 		_, err := readSnapshot(contextReader{ctx, snapshot}, snapshotVisitor{
-			begin: func(info *ArchiveInfo) error {
+			begin: func(info *SnapshotInfo) error {
 				if keys = info.Keys; 2*info.Bytes+256*info.Keys > uint64(scratch.Room) {
 					return command.ErrDiskFull.With("there is no space for a second state")
 				}

@@ -29,21 +29,21 @@ import (
 // maxSmallFileSize limits the entries of a snapshot file other than state.bin.
 const maxSmallFileSize = 1 << 20
 
-// CheckArchive reads and verifies a whole snapshot file. It returns a description of the contents
+// CheckSnapshot reads and verifies a whole snapshot file. It returns a description of the contents
 // and the decoded meta.json. The keys of a large file are sorted in temporary files in the
 // directory tmp, or in the system's temporary directory if tmp is empty.
 //
 // It returns command.ErrArchive if the file could not be restored, and passes on errors from r.
-func CheckArchive(r io.Reader, tmp string) (ArchiveInfo, raft.SnapshotMeta, error) {
+func CheckSnapshot(r io.Reader, tmp string) (SnapshotInfo, raft.SnapshotMeta, error) {
 	return checkSnapshot(r, tmp, func(schema.Position, *command.Record) error { return nil })
 }
 
-// checkSnapshot is like CheckArchive, but also passes each record to visit.
-func checkSnapshot(r io.Reader, tmp string, visit func(schema.Position, *command.Record) error) (ArchiveInfo, raft.SnapshotMeta, error) {
+// checkSnapshot is like CheckSnapshot, but also passes each record to visit.
+func checkSnapshot(r io.Reader, tmp string, visit func(schema.Position, *command.Record) error) (SnapshotInfo, raft.SnapshotMeta, error) {
 	keys := keySorter{dir: tmp}
 	defer keys.close()
 	a, err := readSnapshot(r, snapshotVisitor{
-		begin: func(*ArchiveInfo) error { return nil },
+		begin: func(*SnapshotInfo) error { return nil },
 		record: func(at schema.Position, rec *command.Record) error {
 			return cmp.Or(keys.add(rec.Key, schema.Pointer{Deleted: true}), visit(at, rec))
 		},
@@ -68,7 +68,7 @@ func makeSubdir(path string) error {
 type spooledSnapshot struct {
 	file   *os.File // positioned at the start
 	sum    [sha256.Size]byte
-	info   ArchiveInfo
+	info   SnapshotInfo
 	meta   raft.SnapshotMeta
 	totals restoredTotals
 }
@@ -136,7 +136,7 @@ func (r contextReader) Read(b []byte) (int, error) {
 
 // snapshotVisitor holds the callbacks that receive the contents of a snapshot file.
 type snapshotVisitor struct {
-	begin func(*ArchiveInfo) error
+	begin func(*SnapshotInfo) error
 	// record receives the next record, which is valid only during the call.
 	record func(at schema.Position, rec *command.Record) error
 	// times, if set, receives snapshotHeader.WriteTimes before the first record.
@@ -146,7 +146,7 @@ type snapshotVisitor struct {
 // snapshotReader reads one snapshot file.
 type snapshotReader struct {
 	to   snapshotVisitor
-	info ArchiveInfo
+	info SnapshotInfo
 	meta raft.SnapshotMeta
 	buf  []byte
 }
@@ -175,7 +175,7 @@ func readSnapshot(r io.Reader, to snapshotVisitor) (*snapshotReader, error) {
 	var visitErr error
 	a.to = snapshotVisitor{
 		times: to.times,
-		begin: func(i *ArchiveInfo) error { visitErr = to.begin(i); return visitErr },
+		begin: func(i *SnapshotInfo) error { visitErr = to.begin(i); return visitErr },
 		record: func(at schema.Position, rec *command.Record) error {
 			visitErr = to.record(at, rec)
 			return visitErr
@@ -309,7 +309,7 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 	if err := json.Unmarshal(body, &head); err != nil {
 		return command.ErrArchive.With("header: %v", err)
 	}
-	a.info = head.ArchiveInfo
+	a.info = head.SnapshotInfo
 	if a.to.times != nil {
 		a.to.times(head.WriteTimes)
 	}
@@ -322,7 +322,7 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 	if err := a.to.begin(&a.info); err != nil {
 		return err
 	}
-	var found ArchiveInfo
+	var found SnapshotInfo
 	var last, at schema.Position
 	var rec command.Record
 	for {

@@ -31,13 +31,13 @@ func Under(prefix *string, fn func(*command.Change) error) func(*command.Change)
 	}
 }
 
-// ReplayArchive calls fn for each record of a snapshot file, including system records, in the form
+// ReplaySnapshot calls fn for each record of a snapshot file, including system records, in the form
 // of the change that wrote it. The checksums are at the end of the file, so the changes must not be
-// trusted until ReplayArchive has returned without an error.
-func ReplayArchive(r io.Reader, fn func(*command.Change) error) (ArchiveInfo, error) {
+// trusted until ReplaySnapshot has returned without an error.
+func ReplaySnapshot(r io.Reader, fn func(*command.Change) error) (SnapshotInfo, error) {
 	var c command.Change
 	a, err := readSnapshot(r, snapshotVisitor{
-		begin: func(*ArchiveInfo) error { return nil },
+		begin: func(*SnapshotInfo) error { return nil },
 		record: func(at schema.Position, rec *command.Record) error {
 			c = command.Change{At: command.Position{Revision: at.Rev, K: at.K}, Record: *rec}
 			return fn(&c)
@@ -46,18 +46,18 @@ func ReplayArchive(r io.Reader, fn func(*command.Change) error) (ArchiveInfo, er
 	return a.info, err
 }
 
-// ReadArchive is like ReplayArchive, but passes only the records of user keys, in the order of
+// ReadSnapshot is like ReplaySnapshot, but passes only the records of user keys, in the order of
 // their last changes.
-func ReadArchive(r io.Reader, fn func(command.Record) error) (ArchiveInfo, error) {
-	return ReplayArchive(r, Under(new(""), func(c *command.Change) error { return fn(c.Record) }))
+func ReadSnapshot(r io.Reader, fn func(command.Record) error) (SnapshotInfo, error) {
+	return ReplaySnapshot(r, Under(new(""), func(c *command.Change) error { return fn(c.Record) }))
 }
 
-// ReadArchiveWithTimes is like ReadArchive, and also passes the second at which each key was first written. The time
+// ReadSnapshotWithTimes is like ReadSnapshot, and also passes the second at which each key was first written. The time
 // is zero if the file does not record it.
-func ReadArchiveWithTimes(r io.Reader, fn func(rec command.Record, written time.Time) error) (ArchiveInfo, error) {
+func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time.Time) error) (SnapshotInfo, error) {
 	var times writeTimesDecoder
 	a, err := readSnapshot(r, snapshotVisitor{
-		begin: func(*ArchiveInfo) error { return nil },
+		begin: func(*SnapshotInfo) error { return nil },
 		times: func(encoded []byte) { times.runs.Left = encoded },
 		record: func(_ schema.Position, rec *command.Record) error {
 			var written time.Time
@@ -73,13 +73,13 @@ func ReadArchiveWithTimes(r io.Reader, fn func(rec command.Record, written time.
 	return a.info, err
 }
 
-// WriteArchive writes a snapshot file of the state that results from the replayed changes, using
+// WriteSnapshot writes a snapshot file of the state that results from the replayed changes, using
 // bounded memory. It reads the Cluster, Datacenter, Revision and Wall fields of info after replay
 // has returned, so replay may fill them in. It sets the other fields itself.
 //
 // Each change names the change that it replaces. WriteArchive sorts these positions and writes all
 // changes that are not among them.
-func WriteArchive(ctx context.Context, w io.Writer, info *ArchiveInfo, tmp Scratch, replay Replay) error {
+func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scratch, replay Replay) error {
 	spool, err := newChangeSpool(tmp)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func WriteArchive(ctx context.Context, w io.Writer, info *ArchiveInfo, tmp Scrat
 	if err := sorted.Flush(); err != nil {
 		return err
 	}
-	empty := ArchiveInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall}
+	empty := SnapshotInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall}
 	meta := raft.SnapshotMeta{Version: 1, ID: fmt.Sprintf("0-0-%d", info.Wall.UnixMilli())}
 	live := func(fn func(schema.Position, *command.Record) error) error {
 		*info = empty

@@ -34,11 +34,11 @@ func snapshotOf(t testing.TB, s *State) []byte {
 }
 
 // snapshotKeys returns the user records in a snapshot file.
-func snapshotKeys(t testing.TB, snapshot []byte) (ArchiveInfo, map[string]command.Record) {
+func snapshotKeys(t testing.TB, snapshot []byte) (SnapshotInfo, map[string]command.Record) {
 	t.Helper()
 	keys := map[string]command.Record{}
 	a, err := readSnapshot(bytes.NewReader(snapshot), snapshotVisitor{
-		begin: func(*ArchiveInfo) error { return nil },
+		begin: func(*SnapshotInfo) error { return nil },
 		record: func(_ schema.Position, rec *command.Record) error {
 			if !isSystem(rec.Key) {
 				own := *rec
@@ -210,7 +210,7 @@ func TestCheckArchive_RejectsMalformedFiles(t *testing.T) {
 		putKey(t, s, fmt.Sprint("key/", i), strings.Repeat("v", i*100))
 	}
 	good := snapshotOf(t, s)
-	info, meta, err := CheckArchive(bytes.NewReader(good), t.TempDir())
+	info, meta, err := CheckSnapshot(bytes.NewReader(good), t.TempDir())
 	if err != nil || info.Keys != 20 || info.Cluster != "c" || info.Datacenter != "dc1" || info.Revision != s.Revision() || meta.Version != 1 || meta.Index != s.appliedIndex() {
 		t.Fatalf("%+v %+v %v", info, meta, err)
 	}
@@ -220,11 +220,11 @@ func TestCheckArchive_RejectsMalformedFiles(t *testing.T) {
 	record := func(at schema.Position, key string) string {
 		return string(a.record(at, &command.Record{Key: key, CreateRevision: 1}))
 	}
-	header := func(i ArchiveInfo) string {
+	header := func(i SnapshotInfo) string {
 		i.Format, i.Revision = 1, 9
 		return snapshotMagic + item(itemHeader, string(schema.MustJSON(&i)))
 	}
-	two := ArchiveInfo{Keys: 2, Bytes: 2}
+	two := SnapshotInfo{Keys: 2, Bytes: 2}
 	for what, bad := range map[string][]byte{
 		"nothing":                    {},
 		"no gzip":                    []byte("hello"),
@@ -244,20 +244,20 @@ func TestCheckArchive_RejectsMalformedFiles(t *testing.T) {
 		"a record beyond it":         withState(t, good, header(two)+record(schema.Position{Rev: 2, K: 0}, "a")+record(schema.Position{Rev: 10, K: 0}, "b")+item(itemEnd, "\x02")),
 		"a key twice":                withState(t, good, header(two)+record(schema.Position{Rev: 1, K: 0}, "a")+record(schema.Position{Rev: 2, K: 0}, "a")+item(itemEnd, "\x02")),
 		"a record too few":           withState(t, good, header(two)+record(schema.Position{Rev: 1, K: 0}, "a")+item(itemEnd, "\x02")),
-		"an empty key":               withState(t, good, header(ArchiveInfo{Keys: 1})+record(schema.Position{Rev: 1, K: 0}, "")+item(itemEnd, "\x01")),
-		"a record of the system":     withState(t, good, header(ArchiveInfo{Keys: 1, Bytes: 4})+record(schema.Position{Rev: 1, K: 0}, SpaceOnce+"x")+item(itemEnd, "\x01")),
-		"a session that is none":     withState(t, good, header(ArchiveInfo{Sessions: 1})+record(schema.Position{Rev: 1, K: 0}, SpaceSessions+"x")+item(itemEnd, "\x01")),
-		"a session of an odd name":   withState(t, good, header(ArchiveInfo{Sessions: 1})+string(a.record(schema.Position{Rev: 1, K: 0}, &command.Record{Key: SpaceSessions + "a/b", Value: []byte(`{"id":"a/b"}`), CreateRevision: 1}))+item(itemEnd, "\x01")),
-		"an item of an unknown kind": withState(t, good, header(ArchiveInfo{})+item('X', "")+item(itemEnd, "\x00")),
-		"a length without end":       withState(t, good, header(ArchiveInfo{})+"R\xff\xff\xff\xff\xff\xff\xff\xff\x7f"),
+		"an empty key":               withState(t, good, header(SnapshotInfo{Keys: 1})+record(schema.Position{Rev: 1, K: 0}, "")+item(itemEnd, "\x01")),
+		"a record of the system":     withState(t, good, header(SnapshotInfo{Keys: 1, Bytes: 4})+record(schema.Position{Rev: 1, K: 0}, SpaceOnce+"x")+item(itemEnd, "\x01")),
+		"a session that is none":     withState(t, good, header(SnapshotInfo{Sessions: 1})+record(schema.Position{Rev: 1, K: 0}, SpaceSessions+"x")+item(itemEnd, "\x01")),
+		"a session of an odd name":   withState(t, good, header(SnapshotInfo{Sessions: 1})+string(a.record(schema.Position{Rev: 1, K: 0}, &command.Record{Key: SpaceSessions + "a/b", Value: []byte(`{"id":"a/b"}`), CreateRevision: 1}))+item(itemEnd, "\x01")),
+		"an item of an unknown kind": withState(t, good, header(SnapshotInfo{})+item('X', "")+item(itemEnd, "\x00")),
+		"a length without end":       withState(t, good, header(SnapshotInfo{})+"R\xff\xff\xff\xff\xff\xff\xff\xff\x7f"),
 		"another format":             withState(t, good, snapshotMagic+item(itemHeader, `{"Format":2}`)+item(itemEnd, "\x00")),
 		"a revision without another": withState(t, good, snapshotMagic+item(itemHeader, `{"Format":1,"Revision":18446744073709551615}`)+item(itemEnd, "\x00")),
 	} {
-		if _, _, err := CheckArchive(bytes.NewReader(bad), t.TempDir()); !errors.Is(err, command.ErrArchive) {
+		if _, _, err := CheckSnapshot(bytes.NewReader(bad), t.TempDir()); !errors.Is(err, command.ErrArchive) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if _, _, err := CheckArchive(bytes.NewReader(withState(t, good, state)), t.TempDir()); err != nil {
+	if _, _, err := CheckSnapshot(bytes.NewReader(withState(t, good, state)), t.TempDir()); err != nil {
 		t.Errorf("packed anew: %v", err)
 	}
 }
@@ -272,7 +272,7 @@ func TestCheckArchive_FlippedBitIsRejectedOrHarmless(t *testing.T) {
 	for bit := range 8 * len(good) {
 		bad := bytes.Clone(good)
 		bad[bit/8] ^= 1 << (bit % 8)
-		switch _, _, err := CheckArchive(bytes.NewReader(bad), tmp); {
+		switch _, _, err := CheckSnapshot(bytes.NewReader(bad), tmp); {
 		case err == nil && slices.Equal(unpack(t, bad), want):
 			harmless++
 		case !errors.Is(err, command.ErrArchive):
@@ -327,7 +327,7 @@ func TestArchive_HasStandardTarLayoutAndRaftMetadata(t *testing.T) {
 	if files[2][1] != want {
 		t.Errorf("sums %q, not %q", files[2][1], want)
 	}
-	_, meta, err := CheckArchive(bytes.NewReader(snapshotOf(t, s)), "")
+	_, meta, err := CheckSnapshot(bytes.NewReader(snapshotOf(t, s)), "")
 	if err != nil || meta.ID == "" || meta.Term != 1 || meta.Index != 2 || meta.ConfigurationIndex != 1 || len(meta.Configuration.Servers) != 1 || meta.Size != int64(len(files[1][1])) {
 		t.Errorf("%+v, %v", meta, err)
 	}
@@ -342,7 +342,7 @@ func FuzzArchiveReader(f *testing.F) {
 	f.Add([]byte(snapshotMagic))
 	f.Fuzz(func(t *testing.T, state []byte) {
 		// Use valid checksums, so that the fuzzer reaches the parser.
-		info, _, err := CheckArchive(bytes.NewReader(withState(t, good, string(state))), t.TempDir())
+		info, _, err := CheckSnapshot(bytes.NewReader(withState(t, good, string(state))), t.TempDir())
 		if err != nil {
 			if !errors.Is(err, command.ErrArchive) {
 				t.Fatal(err)
@@ -433,7 +433,7 @@ func TestSpoolRestore_KeepsCurrentSessionsAndLocks(t *testing.T) {
 		}
 	}
 	// The restored state yields a valid snapshot file again.
-	if _, _, err := CheckArchive(bytes.NewReader(snapshotOf(t, s)), ""); err != nil {
+	if _, _, err := CheckSnapshot(bytes.NewReader(snapshotOf(t, s)), ""); err != nil {
 		t.Error(err)
 	}
 }

@@ -12,7 +12,7 @@ const maxWriteTimes = 8 << 20
 
 // snapshotHeader is the first item of state.bin.
 type snapshotHeader struct {
-	ArchiveInfo
+	SnapshotInfo
 	// WriteTimes holds the second at which each record was first written. It is optional, and it is in the header
 	// because older releases ignore unknown header fields but reject unknown items.
 	//

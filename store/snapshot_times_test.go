@@ -32,7 +32,7 @@ func TestArchive_KeepsOriginalWriteTimes(t *testing.T) {
 	write(3000, nil, "replaced")
 
 	got := map[string]int64{}
-	if _, err := ReadArchiveWithTimes(bytes.NewReader(snapshotOf(t, s)), func(r command.Record, written time.Time) error {
+	if _, err := ReadSnapshotWithTimes(bytes.NewReader(snapshotOf(t, s)), func(r command.Record, written time.Time) error {
 		got[r.Key] = written.Unix()
 		return nil
 	}); err != nil {

@@ -59,8 +59,8 @@ const (
 	maxItemSize = maxFrameSize - 64<<10
 )
 
-// ArchiveInfo describes the contents of a snapshot file.
-type ArchiveInfo struct {
+// SnapshotInfo describes the contents of a snapshot file.
+type SnapshotInfo struct {
 	Format     int
 	Cluster    string
 	Datacenter string
@@ -73,7 +73,7 @@ type ArchiveInfo struct {
 }
 
 // count adds rec to the totals.
-func (i *ArchiveInfo) count(rec *command.Record) {
+func (i *SnapshotInfo) count(rec *command.Record) {
 	switch {
 	case strings.HasPrefix(rec.Key, SpaceSessions):
 		i.Sessions++
@@ -85,7 +85,7 @@ func (i *ArchiveInfo) count(rec *command.Record) {
 	}
 }
 
-func (i *ArchiveInfo) records() uint64 { return i.Keys + i.Sessions + i.Settings }
+func (i *SnapshotInfo) records() uint64 { return i.Keys + i.Sessions + i.Settings }
 
 // inSnapshot reports whether the record with the given key belongs in a snapshot file. User keys,
 // sessions and settings do. The other system records are only meaningful in the running cluster.
@@ -137,7 +137,7 @@ func (a *snapshotWriter) write(m *schema.Meta, begin func(revision uint64) io.Wr
 		return err
 	}
 	wall := time.Unix(0, m.Wall).UTC()
-	t := snapshotTotals{info: ArchiveInfo{
+	t := snapshotTotals{info: SnapshotInfo{
 		Format: snapshotFormat, Cluster: m.Cluster.ID, Datacenter: m.Cluster.Datacenter, Revision: m.Revision, Wall: wall,
 	}}
 	if err := a.liveChanges(func(c *schema.Change) error {
@@ -168,7 +168,7 @@ func (a *snapshotWriter) firstWritten(c *schema.Change) int64 {
 
 // snapshotTotals holds the counts and sizes that a snapshot file declares ahead of its records.
 type snapshotTotals struct {
-	info  ArchiveInfo
+	info  SnapshotInfo
 	size  int // total size of the record items in bytes
 	times writeTimesEncoder
 }

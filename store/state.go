@@ -252,7 +252,7 @@ func (s *State) Close() error {
 	s.revised.close()
 	s.watches.wakeAll()
 	s.running.Wait()
-	if s.transfers.receiving.TryLock() { // otherwise ReceiveCopy cleans up
+	if s.transfers.receiving.TryLock() { // otherwise ReceiveTransfer cleans up
 		s.dropIncoming()
 		s.transfers.receiving.Unlock()
 	}

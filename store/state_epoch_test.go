@@ -265,7 +265,7 @@ func TestCompaction_CrossesEpochs(t *testing.T) {
 			t.Errorf("at %d history begins at %d, %v", target, at, err)
 		}
 		var stream bytes.Buffer
-		if err := s.WriteCopy(context.Background(), nil, &stream); err != nil {
+		if err := s.WriteTransfer(context.Background(), nil, &stream); err != nil {
 			t.Errorf("at %d: %v", target, err)
 		}
 		wantValidAfterCrash(t, s)

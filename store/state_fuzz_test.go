@@ -154,14 +154,14 @@ func FuzzReceiveCopy(f *testing.F) {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		st, err := s.ReceiveCopy(context.Background(), bytes.NewReader(stream))
+		st, err := s.ReceiveTransfer(context.Background(), bytes.NewReader(stream))
 		if err == nil {
 			genuine := bytes.HasPrefix(stream, full) || bytes.HasPrefix(stream, delta)
 			if !framed && !genuine {
 				t.Error("a stream that nobody sent was accepted")
 			}
 			if st.Kind == command.CopyFull {
-				err = s.SwapCopy(true)
+				err = s.InstallTransfer(true)
 			}
 			if genuine && (err != nil || s.Head() != from.Head()) {
 				t.Errorf("got %+v, %v; sent %+v", s.Head(), err, from.Head())
@@ -170,7 +170,7 @@ func FuzzReceiveCopy(f *testing.F) {
 			_ = s.Export(context.Background(), "", 0, func(command.Record) error { return nil })
 			return
 		}
-		_ = s.SwapCopy(false) // nothing may be staged
+		_ = s.InstallTransfer(false) // nothing may be staged
 		if s.Head() != head || s.Err() != nil {
 			t.Fatalf("a bad copy has changed the state to %+v, %v", s.Head(), s.Err())
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // raftSnapshotDescriptor is the entire content of a Raft snapshot. The actual data is sent
-// beforehand with WriteCopy and ReceiveCopy.
+// beforehand with WriteTransfer and ReceiveTransfer.
 const raftSnapshotDescriptor = "holdfast: the state travels by its own stream\n"
 
 // raftSnapshotStore implements raft.SnapshotStore. The state file is its only snapshot.
@@ -26,7 +26,7 @@ type raftSnapshotStore struct{ s *State }
 //
 // Closing the sink of a local snapshot makes the state durable up to the index passed to Create,
 // and stores that index, term and configuration with it. A sink that has been written to belongs to
-// an incoming snapshot. That snapshot is remembered for SwapCopy but never listed.
+// an incoming snapshot. That snapshot is remembered for InstallTransfer but never listed.
 func (s *State) Snapshots() raft.SnapshotStore { return raftSnapshotStore{s} }
 
 // Create implements raft.SnapshotStore.

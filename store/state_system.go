@@ -26,8 +26,8 @@ const (
 	SpaceOnce = systemSpace + "i/"
 	// SpaceStage holds the pieces of snapshot files that are about to be restored.
 	SpaceStage = systemSpace + "r/"
-	// SpaceBarred has an empty record for each member that was permanently removed.
-	SpaceBarred = systemSpace + "b/"
+	// SpaceRemoved has an empty record for each member that was permanently removed.
+	SpaceRemoved = systemSpace + "b/"
 	// SpaceSettings holds the cluster's settings under their names.
 	SpaceSettings = systemSpace + "c/"
 
@@ -128,7 +128,7 @@ func (v *View) Settings(prefix, after string, fn func(command.Setting) bool) err
 func (v *View) Remembers(onceKey string) (bool, error) { return v.exists(KeptName(SpaceOnce, onceKey)) }
 
 // Barred reports whether the member with the given ID was permanently removed.
-func (v *View) Barred(id string) (bool, error) { return v.exists(SpaceBarred + id) }
+func (v *View) Barred(id string) (bool, error) { return v.exists(SpaceRemoved + id) }
 
 func (v *View) exists(key string) (bool, error) {
 	_, err := v.Get(key)

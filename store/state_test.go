@@ -561,7 +561,7 @@ func TestClose_LaterCallsReturnErrStopping(t *testing.T) {
 		t.Errorf("a stopped store has failed: %v", s.Err())
 	}
 	for what, err := range map[string]error{
-		"swap": s.SwapCopy(false), "copy": s.WriteCopy(t.Context(), nil, io.Discard), "publish later": publishLate(s),
+		"swap": s.InstallTransfer(false), "copy": s.WriteTransfer(t.Context(), nil, io.Discard), "publish later": publishLate(s),
 		"publish": publishErr, "view": viewErr, "get": getErr, "wait": waitErr,
 		"wait later": s.WaitRevision(context.Background(), 5),
 	} {

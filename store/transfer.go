@@ -98,7 +98,7 @@ type transferResume struct {
 
 // transferHeader describes the contents of a stream.
 type transferHeader struct {
-	Kind   string `json:"kind"` // as in CopyStats
+	Kind   string `json:"kind"` // as in TransferStats
 	Format int    `json:"format"`
 	// Revision is the revision that a delta follows, or the anchor of a full transfer. Lineage is
 	// the lineage at that revision.
@@ -117,8 +117,8 @@ type transferState struct {
 	Members []schema.Member `json:"members"`
 }
 
-// CopyStats describes a received state transfer.
-type CopyStats struct {
+// TransferStats describes a received state transfer.
+type TransferStats struct {
 	Kind     string // command.CopyDelta, CopyRange or CopyFull
 	Records  uint64 // changes received in this stream, excluding interrupted earlier ones
 	Bytes    uint64 // length of the stream
@@ -130,9 +130,9 @@ type CopyStats struct {
 
 // transfers holds the State's bookkeeping for sending and receiving state transfers.
 type transfers struct {
-	receiving sync.Mutex                   // held by ReceiveCopy
+	receiving sync.Mutex                   // held by ReceiveTransfer
 	noSpace   atomic.Pointer[spaceFailure] // nil unless the last transfer ran out of space
-	ended     atomic.Pointer[time.Time]    // when ReceiveCopy last returned; nil once its leftovers are gone
+	ended     atomic.Pointer[time.Time]    // when ReceiveTransfer last returned; nil once its leftovers are gone
 
 	mu        sync.Mutex
 	staged    *schema.Meta       // complete in incoming/, but not yet swapped in
@@ -152,7 +152,7 @@ type transfers struct {
 	retiring  sync.WaitGroup // replaced files that views still use
 }
 
-// CopyRequest returns a request for a peer's WriteCopy. It asks for the data that this state lacks,
+// CopyRequest returns a request for a peer's WriteTransfer. It asks for the data that this state lacks,
 // or for everything if full is set. After an interrupted transfer it asks for the rest, and the
 // sender starts again if it cannot resume.
 func (s *State) CopyRequest(full bool) []byte {
@@ -182,9 +182,9 @@ func (s *State) CopyRequest(full bool) []byte {
 // delta does.
 const minStartupDelta = 8 << 20
 
-// LeapRequest is like CopyRequest, but accepts only a delta that is large and still fits into
+// DeltaRequest is like CopyRequest, but accepts only a delta that is large and still fits into
 // memory. It returns nil if the state is empty or corrupt.
-func (s *State) LeapRequest() []byte {
+func (s *State) DeltaRequest() []byte {
 	ver := s.current.Load()
 	m := &ver.meta
 	if m.Revision == 0 || len(ver.file.corruption.ranges()) > 0 {

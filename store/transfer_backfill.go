@@ -23,7 +23,7 @@ import (
 // file. Reads and writes therefore never wait for a backfill, and a crash leaves either the old
 // file or the new one.
 
-// opener sends a request to a peer's WriteCopy and returns the response stream.
+// opener sends a request to a peer's WriteTransfer and returns the response stream.
 type opener func(ctx context.Context, request []byte) (io.ReadCloser, error)
 
 // Backfilled reports whether the state file has all the history that the cluster retains.
@@ -40,7 +40,7 @@ func (s *State) HistoryFrom() uint64 {
 }
 
 // Backfill fetches the history that this state lacks. The function open must send the request to a
-// peer's WriteCopy and return the response stream. If the stream is interrupted, the process keeps
+// peer's WriteTransfer and return the response stream. If the stream is interrupted, the process keeps
 // the data received so far and the next call requests the rest. Backfilled is true after a
 // successful call.
 //

@@ -69,7 +69,7 @@ func newLearner(t testing.TB, from *State, cfg StateConfig) *State {
 func openerFor(s *State) opener {
 	return func(ctx context.Context, request []byte) (io.ReadCloser, error) {
 		var b bytes.Buffer
-		if err := s.WriteCopy(ctx, request, &b); err != nil {
+		if err := s.WriteTransfer(ctx, request, &b); err != nil {
 			return nil, err
 		}
 		return io.NopCloser(&b), nil
@@ -406,17 +406,17 @@ func TestBackfill_WorksWithOlderPeers(t *testing.T) {
 	from := stateWithHistory(t, StateConfig{})
 	to := openTestState(t, StateConfig{PresentFirst: true})
 	stream := transferFor(t, from, to.CopyRequest(false))
-	if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(stream[:frames(stream)[2]])); err == nil {
+	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(stream[:frames(stream)[2]])); err == nil {
 		t.Fatal("all came at once")
 	}
 	r, err := asOlderBuild(from)(t.Context(), to.CopyRequest(false))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := to.ReceiveCopy(t.Context(), r); err != nil {
+	if _, err := to.ReceiveTransfer(t.Context(), r); err != nil {
 		t.Fatal(err)
 	}
-	if err := to.SwapCopy(false); err != nil {
+	if err := to.InstallTransfer(false); err != nil {
 		t.Fatal(err)
 	}
 	wantNoCorruption(t, to)
@@ -573,7 +573,7 @@ func TestRepair_BeforeBackfillFetchesCurrentStateAgain(t *testing.T) {
 	if st.Kind != command.CopyFull || st.Records*4 > from.Stats().HistoryRecords {
 		t.Errorf("it took %+v", st)
 	}
-	if err := to.SwapCopy(true); err != nil {
+	if err := to.InstallTransfer(true); err != nil {
 		t.Fatal(err)
 	}
 	wantNoCorruption(t, to)
@@ -605,7 +605,7 @@ func TestWriteCopy_SendsOnlyDeltasBeforeBackfill(t *testing.T) {
 		"everything": nil, "everything again": level.CopyRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false), "the past": schema.MustJSON(past),
 	} {
 		var b bytes.Buffer
-		if err := to.WriteCopy(t.Context(), request, &b); !errors.Is(err, command.ErrHistoryAway) || b.Len() > 0 {
+		if err := to.WriteTransfer(t.Context(), request, &b); !errors.Is(err, command.ErrHistoryAway) || b.Len() > 0 {
 			t.Errorf("%s: %v and %d bytes", what, err, b.Len())
 		}
 	}
@@ -632,14 +632,14 @@ func TestFullTransfer_DetectsDeleteOmittedByFirstSender(t *testing.T) {
 		inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision()) })
 		putKey(t, from, "together/1", "anew")
 	}}
-	if err := from.WriteCopy(t.Context(), to.CopyRequest(false), w); err != nil {
+	if err := from.WriteTransfer(t.Context(), to.CopyRequest(false), w); err != nil {
 		t.Fatal(err)
 	}
 	ends := frames(w.Bytes())
-	if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(w.Bytes()[:ends[2]])); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(w.Bytes()[:ends[2]])); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatal(err)
 	}
-	if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(transferFor(t, behind, to.CopyRequest(false)))); !errors.Is(err, command.ErrDamaged) {
+	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, behind, to.CopyRequest(false)))); !errors.Is(err, command.ErrDamaged) {
 		t.Errorf("a key leads to a delete that did not come: %v", err)
 	}
 	syncState(t, behind, to)
@@ -653,7 +653,7 @@ func TestFullTransfer_WithoutPastResumesAfterInterruption(t *testing.T) {
 	stream := transferFor(t, from, openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false))
 	for _, end := range frames(stream)[1:] {
 		to := openTestState(t, StateConfig{PresentFirst: true})
-		if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(stream[:end])); err == nil {
+		if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(stream[:end])); err == nil {
 			break
 		}
 		inOneEntry(t, other, func(b *Batch) { b.SetMember(command.Member{ID: "m", Version: fmt.Sprint(end)}) })
@@ -750,7 +750,7 @@ func TestBackfill_RandomOperationsKeepReplicaEqual(t *testing.T) {
 // which a replica only learns from the backfill.
 func snapshotRecords(t *testing.T, s *State) string {
 	var text []byte
-	info, err := ReplayArchive(bytes.NewReader(snapshotOf(t, s)), func(c *command.Change) error {
+	info, err := ReplaySnapshot(bytes.NewReader(snapshotOf(t, s)), func(c *command.Change) error {
 		text = fmt.Appendln(text, c.At, c.Record)
 		return nil
 	})

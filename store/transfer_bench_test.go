@@ -25,8 +25,8 @@ func BenchmarkFullCopy(b *testing.B) {
 
 func pipeCopy(b *testing.B, from, to *State, request []byte) {
 	r, w := io.Pipe()
-	go func() { _ = w.CloseWithError(from.WriteCopy(context.Background(), request, w)) }()
-	if _, err := to.ReceiveCopy(context.Background(), r); err != nil {
+	go func() { _ = w.CloseWithError(from.WriteTransfer(context.Background(), request, w)) }()
+	if _, err := to.ReceiveTransfer(context.Background(), r); err != nil {
 		b.Fatal(err)
 	}
 }
@@ -38,7 +38,7 @@ func BenchmarkDelta(b *testing.B) {
 	inOneEntry(b, s, func(batch *Batch) { batch.SetCluster(command.Cluster{ID: "c"}) })
 	to := openTestState(b, StateConfig{})
 	pipeCopy(b, s, to, nil)
-	if err := to.SwapCopy(false); err != nil {
+	if err := to.InstallTransfer(false); err != nil {
 		b.Fatal(err)
 	}
 	value, n := bytes.Repeat([]byte("w"), 256), 0

@@ -272,7 +272,7 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 		"another cluster":   {edit(func(r *transferRequest) { r.Cluster = "other" }), command.ErrWrongCluster},
 	} {
 		var b bytes.Buffer
-		if err := from.WriteCopy(t.Context(), want.req, &b); !errors.Is(err, want.err) || b.Len() > 0 {
+		if err := from.WriteTransfer(t.Context(), want.req, &b); !errors.Is(err, want.err) || b.Len() > 0 {
 			t.Errorf("%s: %v, and %d bytes", what, err, b.Len())
 		}
 	}
@@ -301,7 +301,7 @@ func TestLeapRequest_GetsLargeDeltaOrNothing(t *testing.T) {
 	}
 	edit := func(fn func(*transferRequest)) []byte {
 		var req transferRequest
-		if err := json.Unmarshal(to.LeapRequest(), &req); err != nil {
+		if err := json.Unmarshal(to.DeltaRequest(), &req); err != nil {
 			t.Fatal(err)
 		}
 		fn(&req)
@@ -310,28 +310,28 @@ func TestLeapRequest_GetsLargeDeltaOrNothing(t *testing.T) {
 	refused := func(what string, req []byte) {
 		t.Helper()
 		var b bytes.Buffer
-		if err := from.WriteCopy(t.Context(), req, &b); !errors.Is(err, command.ErrNotReady) || b.Len() > 0 {
+		if err := from.WriteTransfer(t.Context(), req, &b); !errors.Is(err, command.ErrNotReady) || b.Len() > 0 {
 			t.Errorf("%s: %v, and %d bytes", what, err, b.Len())
 		}
 	}
-	if openTestState(t, StateConfig{}).LeapRequest() != nil {
+	if openTestState(t, StateConfig{}).DeltaRequest() != nil {
 		t.Error("a state without anything asks for a delta")
 	}
 	refused("too little", edit(func(r *transferRequest) { r.Least = 11 << 20 }))
 	refused("too much", edit(func(r *transferRequest) { r.Most = 9 << 20 }))
 	refused("contents differ", edit(func(r *transferRequest) { r.Lineage[3] ^= 1 }))
 	refused("ahead", edit(func(r *transferRequest) { r.Applied += 1000 }))
-	st, err := to.ReceiveCopy(t.Context(), bytes.NewReader(transferFor(t, from, to.LeapRequest())))
+	st, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.DeltaRequest())))
 	if err != nil || st.Kind != command.CopyDelta || st.Records != 100 {
 		t.Errorf("%+v, %v", st, err)
 	}
 	wantSame(t, from, to)
-	refused("level", to.LeapRequest())
+	refused("level", to.DeltaRequest())
 	for i := range 100 {
 		putKey(t, from, fmt.Sprint("more", i), strings.Repeat("y", 100<<10))
 	}
 	inOneEntry(t, from, func(b *Batch) { b.Compact(to.Revision() + 1) })
-	refused("history is not kept", to.LeapRequest())
+	refused("history is not kept", to.DeltaRequest())
 }
 
 // A delta may be larger than the buffer. Until it is flushed, later entries may still use one
@@ -392,7 +392,7 @@ func TestDelta_RejectedIfDivergedAndLeavesNothing(t *testing.T) {
 	head, pointers := to.Head(), allPointers(t, to)
 	refused := func(what string, stream []byte) {
 		t.Helper()
-		if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(stream)); !errors.Is(err, command.ErrDiverged) {
+		if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(stream)); !errors.Is(err, command.ErrDiverged) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if to.Head() != head || allPointers(t, to) != pointers || to.current.Load().ahead {
@@ -457,17 +457,17 @@ func TestDelta_CarriesRaftSnapshotIndex(t *testing.T) {
 		t.Fatal(err)
 	}
 	announce(t, to, index, raft.Configuration{}, 0)
-	if err := to.SwapCopy(false); !errors.Is(err, command.ErrNotReady) {
+	if err := to.InstallTransfer(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("before the delta: %v", err)
 	}
 	syncState(t, from, to)
-	if err := to.SwapCopy(false); err != nil {
+	if err := to.InstallTransfer(false); err != nil {
 		t.Error(err)
 	}
 	if l, err := to.Snapshots().List(); err != nil || len(l) != 1 || l[0].Index != index {
 		t.Errorf("lists %v, %v", l, err)
 	}
-	if err := to.SwapCopy(false); !errors.Is(err, command.ErrNotReady) {
+	if err := to.InstallTransfer(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("it is still announced: %v", err)
 	}
 }
@@ -772,7 +772,7 @@ func TestTransfer_ResumesAfterInterruption(t *testing.T) {
 					// Deliver the header and one more frame.
 					cut := end(stream, 2)
 					took += cut
-					if _, err := to.ReceiveCopy(t.Context(), truncated(stream, cut)); !errors.Is(err, io.ErrUnexpectedEOF) {
+					if _, err := to.ReceiveTransfer(t.Context(), truncated(stream, cut)); !errors.Is(err, io.ErrUnexpectedEOF) {
 						t.Fatal(err)
 					}
 					if n == 3 { // the senders keep applying entries
@@ -783,7 +783,7 @@ func TestTransfer_ResumesAfterInterruption(t *testing.T) {
 					}
 				}
 				if kind == command.CopyFull {
-					if err := to.SwapCopy(false); err != nil {
+					if err := to.InstallTransfer(false); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -806,7 +806,7 @@ func TestTransfer_DropsPartialDataThatCannotResume(t *testing.T) {
 	stream := writeCopy(t, from)
 	broken := func() {
 		t.Helper()
-		if _, err := to.ReceiveCopy(t.Context(), truncated(stream, frames(stream)[3])); !errors.Is(err, io.ErrUnexpectedEOF) {
+		if _, err := to.ReceiveTransfer(t.Context(), truncated(stream, frames(stream)[3])); !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatal(err)
 		}
 	}
@@ -816,11 +816,11 @@ func TestTransfer_DropsPartialDataThatCannotResume(t *testing.T) {
 		t.Errorf("the rest of %d bytes has %d", len(stream), len(rest))
 	}
 	receiveCopy(t, to, stream) // the whole stream arrives instead of the rest
-	if err := to.SwapCopy(false); err != nil {
+	if err := to.InstallTransfer(false); err != nil {
 		t.Fatal(err)
 	}
 	wantSame(t, from, to)
-	if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(rest)); err == nil {
+	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(rest)); err == nil {
 		t.Error("the rest of a copy was taken without its beginning")
 	}
 
@@ -833,7 +833,7 @@ func TestTransfer_DropsPartialDataThatCannotResume(t *testing.T) {
 	} else {
 		receiveCopy(t, to, again)
 	}
-	if err := to.SwapCopy(false); err != nil {
+	if err := to.InstallTransfer(false); err != nil {
 		t.Fatal(err)
 	}
 	wantSame(t, from, to)
@@ -849,7 +849,7 @@ func TestDelta_CorruptStreamChangesNothing(t *testing.T) {
 	for n := 0; n < len(stream); n += 1 + len(stream)/80 {
 		bad := bytes.Clone(stream)
 		bad[n] ^= 0x10
-		if _, err := to.ReceiveCopy(t.Context(), bytes.NewReader(bad)); err == nil {
+		if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(bad)); err == nil {
 			t.Fatalf("flipped bit at %d of %d went unnoticed", n, len(stream))
 		}
 		if to.Head() != head {
@@ -890,12 +890,12 @@ func TestFullTransfer_DuringCompactionLeavesNoOrphanedRecords(t *testing.T) {
 		inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision()) })
 		compactAll(t, from)
 	}}
-	if err := from.WriteCopy(t.Context(), nil, w); err != nil || w.run != nil {
+	if err := from.WriteTransfer(t.Context(), nil, w); err != nil || w.run != nil {
 		t.Fatal(err, w.Len())
 	}
 	to := openTestState(t, StateConfig{})
 	receiveCopy(t, to, w.Bytes())
-	if err := to.SwapCopy(false); err != nil {
+	if err := to.InstallTransfer(false); err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range []*State{from, to} {
@@ -915,8 +915,8 @@ func TestWriteCopy_ServesConcurrentReceivers(t *testing.T) {
 	for _, s := range states {
 		all.Go(func() {
 			r, w := io.Pipe()
-			go func() { _ = w.CloseWithError(from.WriteCopy(context.Background(), s.CopyRequest(false), w)) }()
-			if _, err := s.ReceiveCopy(context.Background(), r); err != nil {
+			go func() { _ = w.CloseWithError(from.WriteTransfer(context.Background(), s.CopyRequest(false), w)) }()
+			if _, err := s.ReceiveTransfer(context.Background(), r); err != nil {
 				t.Error(err)
 			}
 		})
@@ -924,7 +924,7 @@ func TestWriteCopy_ServesConcurrentReceivers(t *testing.T) {
 	all.Wait()
 	for i, s := range states {
 		if i > 0 {
-			if err := s.SwapCopy(false); err != nil {
+			if err := s.InstallTransfer(false); err != nil {
 				t.Error(err)
 			}
 		}
@@ -938,10 +938,10 @@ func TestSwapCopy_ForceAcceptsOlderState(t *testing.T) {
 	putKey(t, to, "wrong", "2")
 	had, _ := to.Applied()
 	receiveCopy(t, to, transferFor(t, from, to.CopyRequest(true)))
-	if err := to.SwapCopy(false); !errors.Is(err, command.ErrNotReady) {
+	if err := to.InstallTransfer(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("without force: %v", err)
 	}
-	if err := to.SwapCopy(true); err != nil {
+	if err := to.InstallTransfer(true); err != nil {
 		t.Fatal(err)
 	}
 	wantSame(t, from, to)
@@ -987,7 +987,7 @@ func TestFullTransfer_ResumesOnlyIfNeededHistoryRemains(t *testing.T) {
 			mustFlush(t, from)
 			stream := writeCopy(t, from)
 			to := openTestState(t, StateConfig{})
-			if _, err := to.ReceiveCopy(t.Context(), truncated(stream, c.cut(frames(stream), stream))); !errors.Is(err, io.ErrUnexpectedEOF) {
+			if _, err := to.ReceiveTransfer(t.Context(), truncated(stream, c.cut(frames(stream), stream))); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatal(err)
 			}
 			inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision()) })
@@ -998,7 +998,7 @@ func TestFullTransfer_ResumesOnlyIfNeededHistoryRemains(t *testing.T) {
 				t.Errorf("resumed %v, %v", h.Resumed, err)
 			}
 			receiveCopy(t, to, rest)
-			if err := to.SwapCopy(false); err != nil {
+			if err := to.InstallTransfer(false); err != nil {
 				t.Fatal(err)
 			}
 			wantSame(t, from, to)

@@ -18,25 +18,25 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// ReceiveCopy receives and verifies a stream from WriteCopy. When it returns, a delta has been
+// ReceiveTransfer receives and verifies a stream from WriteTransfer. When it returns, a delta has been
 // applied durably, and readers have seen it take effect atomically. A full transfer is staged in
 // the data directory as a complete, durable state file that replaces any earlier staged file. Views
-// do not see that file until SwapCopy.
+// do not see that file until InstallTransfer.
 //
 // Only one transfer is received at a time. The context is checked only between frames, so a caller
 // that cancels it must also close r. The process keeps the data of an interrupted stream, and
 // CopyRequest then asks for the rest.
 //
-// ReceiveCopy returns these errors:
+// ReceiveTransfer returns these errors:
 //
 //   - io.ErrUnexpectedEOF if the stream ends early.
 //   - command.ErrDamaged if the stream does not match its checksums.
 //   - command.ErrDiverged if a delta does not follow from this state. Nothing is changed.
 //   - command.ErrNotRepaired if a repair lacks the corrupt data. Nothing is repaired.
 //   - command.ErrDiskFull if the transfer does not fit on the disk.
-func (s *State) ReceiveCopy(ctx context.Context, r io.Reader) (CopyStats, error) {
+func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats, error) {
 	if !s.transfers.receiving.TryLock() {
-		return CopyStats{}, errors.New("receive copy: another copy is being received")
+		return TransferStats{}, errors.New("receive copy: another copy is being received")
 	}
 	defer s.transfers.receiving.Unlock()
 	began := time.Now()
@@ -51,12 +51,12 @@ func (s *State) ReceiveCopy(ctx context.Context, r io.Reader) (CopyStats, error)
 		s.dropIncoming() // Close skips this while a transfer is running
 	}
 	if err != nil {
-		return CopyStats{}, fmt.Errorf("receive copy: %w", err)
+		return TransferStats{}, fmt.Errorf("receive copy: %w", err)
 	}
 	return stats, nil
 }
 
-func (s *State) receiveCopy(ctx context.Context, r io.Reader) (stats CopyStats, err error) {
+func (s *State) receiveCopy(ctx context.Context, r io.Reader) (stats TransferStats, err error) {
 	start := time.Now()
 	in := s.newTransferReader(ctx, r)
 	h, err := in.header()
@@ -77,7 +77,7 @@ func (s *State) receiveCopy(ctx context.Context, r io.Reader) (stats CopyStats, 
 	if err != nil {
 		return stats, err
 	}
-	return CopyStats{
+	return TransferStats{
 		Kind: h.Kind, Records: in.records, Bytes: in.bytes, Revision: m.Revision, Index: m.RaftIndex, Elapsed: time.Since(start),
 	}, nil
 }
@@ -203,9 +203,9 @@ func (s *State) recordSpaceFailure(cause error, took time.Duration) error {
 	return u.err
 }
 
-// RoomForCopy returns command.ErrDiskFull while the caller should not request a state transfer,
+// RoomForTransfer returns command.ErrDiskFull while the caller should not request a state transfer,
 // because the last one did not fit and the disk has not gained space since.
-func (s *State) RoomForCopy() error {
+func (s *State) RoomForTransfer() error {
 	u := s.transfers.noSpace.Load()
 	if u == nil || time.Now().After(u.until) || s.cfg.Disk.Free() > u.free+u.free/8+minSpaceGain {
 		return nil

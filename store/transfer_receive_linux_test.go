@@ -31,13 +31,13 @@ func TestWriteCopy_KeepsNoLeaseForFullReceiver(t *testing.T) {
 	from, s := stateWithHistory(t, StateConfig{}), openTestState(t, StateConfig{Dir: volume.Path()})
 	stream := writeCopy(t, from)
 	leased := func() bool {
-		if from.WriteCopy(t.Context(), s.CopyRequest(true), &failingWriter{len(stream) / 2}) == nil {
+		if from.WriteTransfer(t.Context(), s.CopyRequest(true), &failingWriter{len(stream) / 2}) == nil {
 			t.Fatal("the copy did not break off")
 		}
 		return from.transfers.holds.Load() > 0
 	}
 	volume.Fail(faultfs.Fault{At: volume.Ops() + 1, Forever: true, Err: syscall.ENOSPC})
-	if _, err := s.ReceiveCopy(t.Context(), bytes.NewReader(stream)); !errors.Is(err, command.ErrDiskFull) {
+	if _, err := s.ReceiveTransfer(t.Context(), bytes.NewReader(stream)); !errors.Is(err, command.ErrDiskFull) {
 		t.Errorf("a copy onto a full disk: %v", err)
 	}
 	if leased() {
@@ -60,10 +60,10 @@ func TestRoomForCopy_WaitsForSpaceOrTimeout(t *testing.T) {
 	_ = s.recordSpaceFailure(syscall.ENOSPC, time.Minute)
 	for mib, want := range map[uint64]error{700: command.ErrDiskFull, 810: command.ErrDiskFull, 1000: nil} {
 		free.Store(mib)
-		if err := s.RoomForCopy(); !errors.Is(err, want) {
+		if err := s.RoomForTransfer(); !errors.Is(err, want) {
 			t.Errorf("with %d MiB: %v, want %v", mib, err, want)
 		}
 	}
 	_ = s.recordSpaceFailure(syscall.EDQUOT, 0)
-	eventually(t, "the end of the pause", func() bool { return s.RoomForCopy() == nil })
+	eventually(t, "the end of the pause", func() bool { return s.RoomForTransfer() == nil })
 }

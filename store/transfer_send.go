@@ -32,7 +32,7 @@ const (
 	typicalKeySize = 32
 )
 
-// WriteCopy responds to a peer's CopyRequest by writing the data that the peer lacks to w. The
+// WriteTransfer responds to a peer's CopyRequest by writing the data that the peer lacks to w. The
 // response is one of the following:
 //
 //   - A repair of the peer's corrupt ranges, if this state still has their original contents.
@@ -41,19 +41,19 @@ const (
 //   - A full transfer, or the rest of an interrupted one, in all other cases and for an empty
 //     request. It may omit the past if the peer allows that (see transfer_current.go).
 //
-// A state that still has to be backfilled can send only deltas. The response to a LeapRequest is a
-// delta or command.ErrNotReady. If w has a method CopyKind(kind string), WriteCopy calls it before
+// A state that still has to be backfilled can send only deltas. The response to a DeltaRequest is a
+// delta or command.ErrNotReady. If w has a method CopyKind(kind string), WriteTransfer calls it before
 // writing anything.
 //
 // The transferred state is at least as new as the state at the time of the call. w may be slow,
-// because no view is open while WriteCopy waits for it. Changes that are applied meanwhile are sent
+// because no view is open while WriteTransfer waits for it. Changes that are applied meanwhile are sent
 // in further rounds as long as the rounds get shorter, so the peer is nearly caught up at the end.
 // Compaction is held until then, within the limit that holdForStream describes.
 //
-// WriteCopy returns command.ErrNotReady if the peer is ahead of this state, command.ErrHistoryAway
+// WriteTransfer returns command.ErrNotReady if the peer is ahead of this state, command.ErrHistoryAway
 // if the peer needs history that has not been backfilled here, and command.ErrDamaged if the data
 // to send is corrupt. It also returns command.ErrWrongCluster and the errors of holdForStream.
-func (s *State) WriteCopy(ctx context.Context, request []byte, w io.Writer) error {
+func (s *State) WriteTransfer(ctx context.Context, request []byte, w io.Writer) error {
 	var req transferRequest
 	if len(request) > 0 {
 		if err := json.Unmarshal(request, &req); err != nil {

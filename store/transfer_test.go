@@ -55,18 +55,18 @@ func writeCopy(t testing.TB, s *State) []byte {
 func transferFor(t testing.TB, s *State, request []byte) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	if err := s.WriteCopy(context.Background(), request, &b); err != nil {
+	if err := s.WriteTransfer(context.Background(), request, &b); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
 }
 
 // syncState uses a state transfer to bring the state to up to date with the state from.
-func syncState(t testing.TB, from, to *State) CopyStats {
+func syncState(t testing.TB, from, to *State) TransferStats {
 	t.Helper()
 	st := receiveCopy(t, to, transferFor(t, from, to.CopyRequest(false)))
 	if st.Kind == command.CopyFull {
-		if err := to.SwapCopy(false); err != nil {
+		if err := to.InstallTransfer(false); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -76,9 +76,9 @@ func syncState(t testing.TB, from, to *State) CopyStats {
 	return st
 }
 
-func receiveCopy(t testing.TB, s *State, stream []byte) CopyStats {
+func receiveCopy(t testing.TB, s *State, stream []byte) TransferStats {
 	t.Helper()
-	st, err := s.ReceiveCopy(context.Background(), bytes.NewReader(stream))
+	st, err := s.ReceiveTransfer(context.Background(), bytes.NewReader(stream))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func viaFullTransfer(t testing.TB, from *State) *State {
 	to := openTestState(t, StateConfig{BufferBytes: from.cfg.BufferBytes})
 	putKey(t, to, "of its own", "before the copy")
 	receiveCopy(t, to, writeCopy(t, from))
-	if err := to.SwapCopy(true); err != nil {
+	if err := to.InstallTransfer(true); err != nil {
 		t.Fatal(err)
 	}
 	if from.Head() != to.Head() {
@@ -142,7 +142,7 @@ func TestFullTransfer_CopiesWholeState(t *testing.T) {
 	if i, _ := to.Applied(); i != 0 {
 		t.Error("a staged copy is visible")
 	}
-	if err := to.SwapCopy(false); err != nil {
+	if err := to.InstallTransfer(false); err != nil {
 		t.Fatal(err)
 	}
 	want, _ := from.Applied()
@@ -185,16 +185,16 @@ func TestReceiveCopy_RejectsTruncatedOrCorruptStream(t *testing.T) {
 	stream := writeCopy(t, someState(t))
 	to := openTestState(t, StateConfig{})
 	for n := 0; n < len(stream); n += 1 + len(stream)/60 {
-		_, err := to.ReceiveCopy(context.Background(), bytes.NewReader(stream[:n]))
+		_, err := to.ReceiveTransfer(context.Background(), bytes.NewReader(stream[:n]))
 		if !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatalf("cut at %d of %d: %v", n, len(stream), err)
 		}
 		bad := bytes.Clone(stream)
 		bad[n] ^= 0x10
-		if _, err = to.ReceiveCopy(context.Background(), bytes.NewReader(bad)); err == nil {
+		if _, err = to.ReceiveTransfer(context.Background(), bytes.NewReader(bad)); err == nil {
 			t.Fatalf("flipped bit at %d of %d went unnoticed", n, len(stream))
 		}
-		if err := to.SwapCopy(true); !errors.Is(err, command.ErrNotReady) {
+		if err := to.InstallTransfer(true); !errors.Is(err, command.ErrNotReady) {
 			t.Fatalf("swapped in a bad copy: %v", err)
 		}
 	}
@@ -207,7 +207,7 @@ func TestSwapCopy_RejectsOldState(t *testing.T) {
 	from := someState(t)
 	index, _ := from.Applied()
 	to := openTestState(t, StateConfig{})
-	if err := to.SwapCopy(false); !errors.Is(err, command.ErrNotReady) {
+	if err := to.InstallTransfer(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("nothing staged: %v", err)
 	}
 	receiveCopy(t, to, writeCopy(t, from))
@@ -216,11 +216,11 @@ func TestSwapCopy_RejectsOldState(t *testing.T) {
 	if err := b.Publish(); err != nil {
 		t.Fatal(err)
 	}
-	if err := to.SwapCopy(false); !errors.Is(err, command.ErrNotReady) {
+	if err := to.InstallTransfer(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("below what is applied: %v", err)
 	}
 	announce(t, to, index+1, raft.Configuration{}, 0)
-	if err := to.SwapCopy(false); !errors.Is(err, command.ErrNotReady) {
+	if err := to.InstallTransfer(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("below the announced snapshot: %v", err)
 	}
 }
@@ -235,7 +235,7 @@ func TestSwapCopy_DropsRedundantOlderState(t *testing.T) {
 		t.Helper()
 		receiveCopy(t, to, writeCopy(t, from))
 		announce(t, to, announced, raft.Configuration{}, 0)
-		if err := to.SwapCopy(false); err != nil {
+		if err := to.InstallTransfer(false); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -254,7 +254,7 @@ func TestSwapCopy_DropsRedundantOlderState(t *testing.T) {
 	if _, err := to.Get("later"); err != nil {
 		t.Errorf("a later change is gone: %v", err)
 	}
-	if err := to.SwapCopy(false); !errors.Is(err, command.ErrNotReady) {
+	if err := to.InstallTransfer(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("the copy is still staged: %v", err)
 	}
 }
@@ -279,7 +279,7 @@ func TestSwapCopy_RejectsOtherCluster(t *testing.T) {
 	to := openTestState(t, StateConfig{})
 	inOneEntry(t, to, func(b *Batch) { b.SetCluster(command.Cluster{ID: "mine"}) })
 	receiveCopy(t, to, writeCopy(t, someState(t)))
-	if err := to.SwapCopy(true); !errors.Is(err, command.ErrWrongCluster) {
+	if err := to.InstallTransfer(true); !errors.Is(err, command.ErrWrongCluster) {
 		t.Error(err)
 	}
 }
@@ -295,7 +295,7 @@ func TestSwapCopy_LeavesOpenViewsUnchanged(t *testing.T) {
 	waited := make(chan error, 1)
 	index, _ := from.Applied()
 	go func() { waited <- to.WaitApplied(t.Context(), index) }()
-	if err := to.SwapCopy(false); err != nil {
+	if err := to.InstallTransfer(false); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-waited; err != nil {
@@ -315,7 +315,7 @@ func TestOpenState_DropsStagedTransfer(t *testing.T) {
 	to := openTestState(t, StateConfig{})
 	receiveCopy(t, to, writeCopy(t, someState(t)))
 	to = reopen(t, to)
-	if err := to.SwapCopy(false); !errors.Is(err, command.ErrNotReady) {
+	if err := to.InstallTransfer(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -341,7 +341,7 @@ func TestFullTransfer_IsConsistentUnderLoad(t *testing.T) {
 	for range 5 {
 		to := openTestState(t, StateConfig{})
 		receiveCopy(t, to, writeCopy(t, from))
-		if err := to.SwapCopy(true); err != nil {
+		if err := to.InstallTransfer(true); err != nil {
 			t.Fatal(err)
 		}
 		a, _ := to.Get("pair/a")
@@ -380,7 +380,7 @@ func TestFullTransfer_IncludesConcurrentWrites(t *testing.T) {
 		}
 		start, writes := s.Revision(), 0
 		w := &slowWriter{during: func() { writes++; putKey(t, s, "meanwhile", fmt.Sprint(writes)) }}
-		if err := s.WriteCopy(context.Background(), nil, w); err != nil {
+		if err := s.WriteTransfer(context.Background(), nil, w); err != nil {
 			t.Fatal(err)
 		}
 		to := openTestState(t, StateConfig{Dir: dir2})
@@ -397,13 +397,13 @@ func TestReceiveCopy_RejectsConcurrentTransfer(t *testing.T) {
 	r, w := io.Pipe()
 	first := make(chan error)
 	go func() {
-		_, err := to.ReceiveCopy(context.Background(), r)
+		_, err := to.ReceiveTransfer(context.Background(), r)
 		first <- err
 	}()
 	if _, err := w.Write([]byte(transferMagic)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := to.ReceiveCopy(context.Background(), strings.NewReader("")); err == nil {
+	if _, err := to.ReceiveTransfer(context.Background(), strings.NewReader("")); err == nil {
 		t.Error("two copies at once")
 	}
 	w.Close()

@@ -43,7 +43,7 @@ type Batch struct {
 }
 
 // Begin starts a batch on the newest state. It waits for the previous batch to end and for a
-// running SwapCopy. To skip entries that the state already holds, callers must use the batch's
+// running InstallTransfer. To skip entries that the state already holds, callers must use the batch's
 // Applied method and not the State's, because a swap may happen between the two calls.
 func (s *State) Begin() *Batch {
 	s.applying.Lock()

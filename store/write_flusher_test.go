@@ -63,7 +63,7 @@ func TestSwapCopy_OvertakesFlushWaitingForSpace(t *testing.T) {
 	s, free := withFlushWaiting(t)
 	from := someState(t)
 	receiveCopy(t, s, writeCopy(t, from))
-	if err := withoutWaiting(t, "the swap", func() error { return s.SwapCopy(true) }); err != nil {
+	if err := withoutWaiting(t, "the swap", func() error { return s.InstallTransfer(true) }); err != nil {
 		t.Fatal(err)
 	}
 	free()

@@ -47,7 +47,7 @@ func (s *State) retryForSpace(pause, write func() error) error {
 		if err == nil {
 			err = write()
 		}
-		if disk.Full(err) && s.cfg.Disk.GiveUpBallast() {
+		if disk.Full(err) && s.cfg.Disk.ReleaseBallast() {
 			continue // deleting the ballast may have freed enough space
 		}
 		switch {

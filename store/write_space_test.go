@@ -81,7 +81,7 @@ func TestFlush_DropsInterruptedTransferOnFullDisk(t *testing.T) {
 	t.Parallel()
 	d := filledBy(t, datadir.IncomingDir)
 	s, stream := openTestState(t, d.cfg), writeCopy(t, someState(t))
-	if _, err := s.ReceiveCopy(t.Context(), bytes.NewReader(stream[:len(stream)/2])); err == nil {
+	if _, err := s.ReceiveTransfer(t.Context(), bytes.NewReader(stream[:len(stream)/2])); err == nil {
 		t.Fatal("half of a copy was taken")
 	}
 	d.tight.Store(true)
@@ -107,7 +107,7 @@ func TestRepair_WaitingForSpaceDoesNotBlockRewrite(t *testing.T) {
 	d.tight.Store(true)
 	repaired := make(chan error, 1)
 	go func() {
-		_, err := s.ReceiveCopy(t.Context(), bytes.NewReader(stream))
+		_, err := s.ReceiveTransfer(t.Context(), bytes.NewReader(stream))
 		repaired <- err
 	}()
 	eventually(t, "the wait for space", d.refused.Load)

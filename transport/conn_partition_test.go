@@ -32,7 +32,7 @@ type cuttable struct {
 // startCuttable starts a transport whose connections go through a cutnet.Switch.
 func startCuttable(t *testing.T, b *addrBook, cfg Config, h Handler) *cuttable {
 	self := cfg.Node.Hello()
-	s := cutnet.New(cutnet.Config{Name: self.Name, Site: self.Site, Introduction: Introduction, Patience: cfg.DeadAfter})
+	s := cutnet.New(cutnet.Config{Name: self.Name, Site: self.Site, Handshake: ParseHandshake, Timeout: cfg.DeadAfter})
 	cfg.Listener, cfg.Dial = s.Over(
 		func(address string) (net.Listener, error) { return net.Listen("tcp", address) },
 		func(ctx context.Context, address string) (net.Conn, error) {

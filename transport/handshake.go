@@ -399,10 +399,10 @@ func greetingSum(b []byte) (digits []byte, sum uint32) {
 	return digits, sum
 }
 
-// Introduction parses the sender's identity from b, the first bytes of a connection between nodes.
+// ParseHandshake parses the sender's identity from b, the first bytes of a connection between nodes.
 // If b is incomplete, missing is the number of additional bytes needed. If b is not a valid
 // handshake, Introduction returns a zero Hello and 0. It is meant for proxies between nodes.
-func Introduction(b []byte) (peer command.Hello, missing int) {
+func ParseHandshake(b []byte) (peer command.Hello, missing int) {
 	if !strings.HasPrefix(magic, string(b[:min(len(b), len(magic))])) {
 		return peer, 0
 	}

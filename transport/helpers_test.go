@@ -94,7 +94,7 @@ func hello(name string) command.Hello {
 // testNode is a Node whose methods a test can override. Methods whose function is nil fall back to
 // the embedded Node.
 type testNode struct {
-	Stranger
+	NopNode
 	resolve       func(id string) (addr string, ok bool)
 	check         func(peer command.Hello) error
 	forks         func() []command.Fork
@@ -118,33 +118,33 @@ func or[F any](f *F, standIn F) F {
 	return *f
 }
 
-func (n *testNode) Resolve(id string) (string, bool) { return or(&n.resolve, n.Stranger.Resolve)(id) }
-func (n *testNode) Check(peer command.Hello) error   { return or(&n.check, n.Stranger.Check)(peer) }
-func (n *testNode) Forks() []command.Fork            { return or(&n.forks, n.Stranger.Forks)() }
-func (n *testNode) Newer(forks []command.Fork)       { or(&n.newer, n.Stranger.Newer)(forks) }
-func (n *testNode) MayStand() bool                   { return or(&n.mayStand, n.Stranger.MayStand)() }
-func (n *testNode) Votes(id string) bool             { return or(&n.votes, n.Stranger.Votes)(id) }
-func (n *testNode) Paused() bool                     { return or(&n.paused, n.Stranger.Paused)() }
-func (n *testNode) Condition() peerproto.Condition   { return or(&n.condition, n.Stranger.Condition)() }
-func (n *testNode) Muted() bool                      { return or(&n.muted, n.Stranger.Muted)() }
+func (n *testNode) Resolve(id string) (string, bool) { return or(&n.resolve, n.NopNode.Resolve)(id) }
+func (n *testNode) Check(peer command.Hello) error   { return or(&n.check, n.NopNode.Check)(peer) }
+func (n *testNode) Forks() []command.Fork            { return or(&n.forks, n.NopNode.Forks)() }
+func (n *testNode) Newer(forks []command.Fork)       { or(&n.newer, n.NopNode.Newer)(forks) }
+func (n *testNode) MayStand() bool                   { return or(&n.mayStand, n.NopNode.MayStand)() }
+func (n *testNode) Votes(id string) bool             { return or(&n.votes, n.NopNode.Votes)(id) }
+func (n *testNode) Paused() bool                     { return or(&n.paused, n.NopNode.Paused)() }
+func (n *testNode) Condition() peerproto.Condition   { return or(&n.condition, n.NopNode.Condition)() }
+func (n *testNode) Muted() bool                      { return or(&n.muted, n.NopNode.Muted)() }
 func (n *testNode) InTerm(term uint64, fn func()) bool {
-	return or(&n.inTerm, n.Stranger.InTerm)(term, fn)
+	return or(&n.inTerm, n.NopNode.InTerm)(term, fn)
 }
 func (n *testNode) EntryTerm(index uint64) (uint64, bool) {
-	return or(&n.entryTerm, n.Stranger.EntryTerm)(index)
+	return or(&n.entryTerm, n.NopNode.EntryTerm)(index)
 }
 func (n *testNode) HoldsEntry(index, term uint64) bool {
-	return or(&n.holdsEntry, n.Stranger.HoldsEntry)(index, term)
+	return or(&n.holdsEntry, n.NopNode.HoldsEntry)(index, term)
 }
 func (n *testNode) BeforeInstall(ctx context.Context, to string) error {
-	return or(&n.beforeInstall, n.Stranger.BeforeInstall)(ctx, to)
+	return or(&n.beforeInstall, n.NopNode.BeforeInstall)(ctx, to)
 }
 
 // testConfig returns a configuration with short timeouts, which the test may modify.
 func testConfig(tb testing.TB, b *addrBook, h command.Hello) Config {
 	cfg := Config{
 		Listen:       "127.0.0.1:0",
-		Node:         &testNode{Stranger: Stranger{h}, resolve: b.resolve},
+		Node:         &testNode{NopNode: NopNode{h}, resolve: b.resolve},
 		Timeout:      2 * time.Second,
 		DialTimeout:  time.Second,
 		IdleTimeout:  2 * time.Second,

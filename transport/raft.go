@@ -76,14 +76,14 @@ func (t *Transport) SetHeartbeatHandler(cb func(raft.RPC)) {
 	t.heartbeat.Store(&cb)
 }
 
-// HoldAnswers delays successful AppendEntries responses until this node's log is durable. This
+// HoldResponses delays successful AppendEntries responses until this node's log is durable. This
 // applies both to responses that the local Raft receives as leader and to those that it sends as
 // follower.
 //
 // until must block until the log is on disk up to index, and then return true. It returns false if
-// that will never happen or gone is closed, and the response is then dropped. If HoldAnswers is not
+// that will never happen or gone is closed, and the response is then dropped. If HoldResponses is not
 // called, entries count as durable as soon as Raft's log store has returned.
-func (t *Transport) HoldAnswers(until func(index uint64, gone <-chan struct{}) bool) {
+func (t *Transport) HoldResponses(until func(index uint64, gone <-chan struct{}) bool) {
 	t.untilDurable.Store(&until)
 }
 
@@ -91,7 +91,7 @@ func (t *Transport) HoldAnswers(until func(index uint64, gone <-chan struct{}) b
 // not become durable.
 var errLogEnded = errors.New("this node's log ends before it has what the answer is about")
 
-// awaitDurable blocks until a response to AppendEntries may be passed on. See HoldAnswers.
+// awaitDurable blocks until a response to AppendEntries may be passed on. See HoldResponses.
 func (t *Transport) awaitDurable(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, gone <-chan struct{}) error {
 	until := t.untilDurable.Load()
 	if until != nil && resp.Success && !(*until)(lastIndex(args), gone) {

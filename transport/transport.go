@@ -262,8 +262,8 @@ func (t *Transport) track(nc net.Conn) (*conn, bool) {
 	return c, true
 }
 
-// End describes the remote side of a connection.
-type End struct {
+// Endpoint describes the remote side of a connection.
+type Endpoint struct {
 	Address net.Addr
 	// Encrypted is true if the remote side presented a certificate. MayOnlyLearn is true if that
 	// certificate is a learner's.
@@ -272,13 +272,13 @@ type End struct {
 
 // Drop closes every open connection for which unwelcome returns true. It does not affect future
 // connections, which are checked when they are made.
-func (t *Transport) Drop(unwelcome func(End) bool) {
+func (t *Transport) Drop(unwelcome func(Endpoint) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c := range t.conns {
 		cred := credentialOf(c.Conn)
 		encrypted := cred != command.Credential{}
-		if unwelcome(End{Address: c.RemoteAddr(), Encrypted: encrypted, MayOnlyLearn: encrypted && !cred.Votes}) {
+		if unwelcome(Endpoint{Address: c.RemoteAddr(), Encrypted: encrypted, MayOnlyLearn: encrypted && !cred.Votes}) {
 			_ = c.Conn.Close() // the connection's reader notices and cleans up
 		}
 	}

@@ -40,7 +40,7 @@ const longPauseIntervals = 4
 // redials immediately if the connection is lost. Data from the peer on any connection counts as a
 // sign of life, so packet loss on one connection does not look like silence. The watched process is
 // the one from the peer's latest handshake before the call, or else the first one that responds.
-func (t *Transport) Watch(ctx context.Context, id string, interval time.Duration, notify func(peerproto.Pulse)) {
+func (t *Transport) Watch(ctx context.Context, id string, interval time.Duration, notify func(peerproto.Liveness)) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)()
@@ -61,15 +61,15 @@ type watch struct {
 	t        *Transport
 	peer     *peer
 	interval time.Duration
-	notify   func(peerproto.Pulse)
+	notify   func(peerproto.Liveness)
 
 	mu       sync.Mutex
-	process  string          // guarded by mu; incarnation of the watched process
-	liveness peerproto.Pulse // guarded by mu
+	process  string             // guarded by mu; incarnation of the watched process
+	liveness peerproto.Liveness // guarded by mu
 }
 
 // update applies change to the liveness report, and calls notify if the report has changed.
-func (w *watch) update(change func(p *peerproto.Pulse)) {
+func (w *watch) update(change func(p *peerproto.Liveness)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	old := w.liveness
@@ -97,7 +97,7 @@ func (w *watch) countMisses(ctx context.Context) {
 		// the count.
 		took := now.Sub(last)
 		last = now
-		w.update(func(p *peerproto.Pulse) {
+		w.update(func(p *peerproto.Liveness) {
 			switch {
 			case heard != before, took > longPauseIntervals*w.interval:
 				p.Missed = 0
@@ -121,7 +121,7 @@ func (w *watch) keepConnected(ctx context.Context) {
 			continue
 		}
 		if refused {
-			w.update(func(p *peerproto.Pulse) { p.Refused = true })
+			w.update(func(p *peerproto.Liveness) { p.Refused = true })
 		}
 		backoff.Wait(ctx)
 	}
@@ -144,7 +144,7 @@ func (w *watch) dial(ctx context.Context) (c *conn, refused bool, err error) {
 
 // noteIncarnation records which process responded, and whether it has replaced the watched process.
 func (w *watch) noteIncarnation(incarnation string) {
-	w.update(func(p *peerproto.Pulse) {
+	w.update(func(p *peerproto.Liveness) {
 		if w.process == "" {
 			w.process = incarnation
 		}
@@ -177,9 +177,9 @@ func (w *watch) listen(ctx context.Context, c *conn) {
 		if rtt := time.Since(epoch) - time.Duration(stamp); rtt > 0 {
 			c.peer.recordPing(rtt)
 		}
-		w.update(func(p *peerproto.Pulse) {
+		w.update(func(p *peerproto.Liveness) {
 			if !p.Replaced {
-				p.Said = said
+				p.Reported = said
 			}
 		})
 	}

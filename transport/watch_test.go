@@ -16,17 +16,17 @@ import (
 
 // follow watches a peer until the test finishes. It returns a function that returns the latest
 // liveness report.
-func follow(tb testing.TB, t *Transport, id string, beat time.Duration) (pulse func() peerproto.Pulse) {
+func follow(tb testing.TB, t *Transport, id string, beat time.Duration) (pulse func() peerproto.Liveness) {
 	var mu sync.Mutex
-	var last peerproto.Pulse
+	var last peerproto.Liveness
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		t.Watch(ctx, id, beat, func(p peerproto.Pulse) { mu.Lock(); defer mu.Unlock(); last = p })
+		t.Watch(ctx, id, beat, func(p peerproto.Liveness) { mu.Lock(); defer mu.Unlock(); last = p })
 	}()
 	tb.Cleanup(func() { cancel(); <-ended })
-	return func() peerproto.Pulse { mu.Lock(); defer mu.Unlock(); return last }
+	return func() peerproto.Liveness { mu.Lock(); defer mu.Unlock(); return last }
 }
 
 // run starts an incarnation of node b at the given address. The node reports the condition that
@@ -48,7 +48,7 @@ func TestWatch_DetectsExitAndReplacement(t *testing.T) {
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	b := run(t, bk, "127.0.0.1:0", "first", leads(7))
 	pulse := follow(t, a, "b", time.Second)
-	eventually(t, "it says what it is", func() bool { return pulse().Said == peerproto.Condition{Term: 7, Leads: true} })
+	eventually(t, "it says what it is", func() bool { return pulse().Reported == peerproto.Condition{Term: 7, Leads: true} })
 	addr := b.Addr()
 	b.Close()
 	eventually(t, "its port refuses", func() bool { return pulse().Refused })
@@ -61,7 +61,7 @@ func TestWatch_DetectsExitAndReplacement(t *testing.T) {
 	run(t, bk, addr, "second", leads(9))
 	eventually(t, "another process is there", func() bool { return pulse().Replaced })
 	time.Sleep(50 * time.Millisecond)
-	if p := pulse(); p.Said.Term == 9 {
+	if p := pulse(); p.Reported.Term == 9 {
 		t.Errorf("what the second says is taken for the first's: %+v", p)
 	}
 }
@@ -92,7 +92,7 @@ func TestWatch_ReportsWhyPeerMustNotLead(t *testing.T) {
 		unfit = reason + reason[:min(len(reason), 100)]
 		mu.Unlock()
 		want := unfit[:min(len(unfit), maxReasonBytes)]
-		eventually(t, "it says so", func() bool { return pulse().Said.Unfit == want })
+		eventually(t, "it says so", func() bool { return pulse().Reported.Unfit == want })
 	}
 }
 
@@ -140,7 +140,7 @@ func TestWatch_IgnoresLocalPause(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*beat)
 		defer cancel()
 		var told []int
-		w := &watch{peer: newPeer(t.Context(), "b"), interval: beat, notify: func(p peerproto.Pulse) {
+		w := &watch{peer: newPeer(t.Context(), "b"), interval: beat, notify: func(p peerproto.Liveness) {
 			told = append(told, p.Missed)
 			if len(told) == 4 {
 				time.Sleep(10 * beat) // simulate a stopped process
@@ -162,7 +162,7 @@ func TestWatch_ReturnsWhenTransportCloses(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		a.Watch(context.Background(), "b", time.Millisecond, func(peerproto.Pulse) {})
+		a.Watch(context.Background(), "b", time.Millisecond, func(peerproto.Liveness) {})
 	}()
 	a.Close()
 	soon(t, "the watch ends", ended)

@@ -10,7 +10,7 @@ type Backups interface {
 	// Backup copies the disk of a stopped member, replacing any earlier backup. The second method
 	// replaces the disk's current contents with that backup.
 	Backup(ctx context.Context, name string) error
-	PutBack(ctx context.Context, name string) error
+	RollBackDisk(ctx context.Context, name string) error
 }
 
 var backups = can[Backups]("backups of disks", nil)
@@ -44,7 +44,7 @@ func rollBackDisks(who selector) func(context.Context, *Scene) error {
 		}
 		for _, name := range names {
 			s.Logf("put the disk of %s back", name)
-			if err := t.PutBack(ctx, name); err != nil {
+			if err := t.RollBackDisk(ctx, name); err != nil {
 				return err
 			}
 		}
@@ -55,14 +55,14 @@ func rollBackDisks(who selector) func(context.Context, *Scene) error {
 var backupFaults = []Fault{
 	{
 		Name: "put-back-voter", What: "a voter's disk is rolled back to a backup", Group: "backups", Needs: []*Ability{backups}, Wants: manyVoters(3),
-		Least: 4 * time.Second, Most: 10 * time.Second, Act: rollBackDisks(oneOf(voter)),
+		MinDuration: 4 * time.Second, MaxDuration: 10 * time.Second, Act: rollBackDisks(oneOf(voter)),
 	},
 	{
 		Name: "put-back-learner", What: "a learner's disk is rolled back to a backup", Group: "backups", Needs: []*Ability{backups}, Wants: have(learner),
-		Least: 4 * time.Second, Most: 10 * time.Second, Act: rollBackDisks(oneOf(learner)),
+		MinDuration: 4 * time.Second, MaxDuration: 10 * time.Second, Act: rollBackDisks(oneOf(learner)),
 	},
 	{
 		Name: "put-back-home", What: "the disks of all voters, but no learners, are rolled back to one backup", Group: "backups", Needs: []*Ability{backups},
-		Least: 4 * time.Second, Most: 10 * time.Second, Rewinds: true, Act: rollBackDisks(allVoters),
+		MinDuration: 4 * time.Second, MaxDuration: 10 * time.Second, Rewinds: true, Act: rollBackDisks(allVoters),
 	},
 }

@@ -19,8 +19,8 @@ type Clocks interface {
 	// Skew makes the wall clocks gain the given number of seconds per second, or lose them if gain
 	// is negative. It replaces any strobe.
 	Skew(ctx context.Context, gain float64, names ...string) error
-	// SetRight stops any strobe or skew and sets the wall clocks to the correct time.
-	SetRight(ctx context.Context, names ...string) error
+	// ResetClocks stops any strobe or skew and sets the wall clocks to the correct time.
+	ResetClocks(ctx context.Context, names ...string) error
 	// Suspend simulates suspending the members' hosts. It is like Target.Pause, but also stops the
 	// clock that Go's timers use. Target.Resume wakes the hosts.
 	Suspend(ctx context.Context, names ...string) error
@@ -29,21 +29,21 @@ type Clocks interface {
 var clocks = &Ability{
 	Name: "clocks for each member",
 	Has:  func(t Target) bool { c, ok := t.(Clocks); return ok && c.OwnClocks() },
-	Heal: func(ctx context.Context, t Target) error { return t.(Clocks).SetRight(ctx, namesOf(t.Members())...) },
+	Heal: func(ctx context.Context, t Target) error { return t.(Clocks).ResetClocks(ctx, namesOf(t.Members())...) },
 }
 
 // wrongClock returns a fault that calls act to disturb the wall clock of each selected member. The
 // clocks are corrected when the fault ends.
 func wrongClock(name, what string, who selector, act func(ctx context.Context, s *Scene, t Clocks, name string) error) Fault {
 	return Fault{
-		Name: name, What: what, Group: "clock", Needs: []*Ability{clocks}, Least: 500 * time.Millisecond, Most: 8 * time.Second,
+		Name: name, What: what, Group: "clock", Needs: []*Ability{clocks}, MinDuration: 500 * time.Millisecond, MaxDuration: 8 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			names, err := who(ctx, s)
 			if err != nil {
 				return err
 			}
 			t := s.Target.(Clocks)
-			s.Undo(func(ctx context.Context) error { return t.SetRight(ctx, names...) })
+			s.Undo(func(ctx context.Context) error { return t.ResetClocks(ctx, names...) })
 			for _, name := range names {
 				if err := act(ctx, s, t, name); err != nil {
 					return err
@@ -90,7 +90,7 @@ func skew(ctx context.Context, s *Scene, t Clocks, name string) error {
 // suspended returns a fault that suspends the hosts of the selected members.
 func suspended(name, what string, who selector) Fault {
 	return Fault{
-		Name: name, What: what, Group: "clock", Needs: []*Ability{clocks}, Least: briefly, Most: 5 * time.Second,
+		Name: name, What: what, Group: "clock", Needs: []*Ability{clocks}, MinDuration: briefly, MaxDuration: 5 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			names, err := who(ctx, s)
 			if err != nil {

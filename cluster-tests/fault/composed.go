@@ -15,7 +15,7 @@ func Together(name, what string, faults ...Fault) Fault {
 	for _, part := range faults {
 		f.ReturnsAtOnce = f.ReturnsAtOnce && part.ReturnsAtOnce
 		f.Needs = append(f.Needs, part.Needs...)
-		f.Least, f.Most = max(f.Least, part.Least), max(f.Most, part.Most)
+		f.MinDuration, f.MaxDuration = max(f.MinDuration, part.MinDuration), max(f.MaxDuration, part.MaxDuration)
 		f.Rewinds = f.Rewinds || part.Rewinds
 	}
 	f.Wants = func(members []Member) bool {
@@ -42,7 +42,7 @@ func (f Fault) in(group string) Fault {
 // returns f alone if f cannot be combined or no such fault exists.
 func withCompanion(f Fault, faults []Fault, rng *rand.Rand) Fault {
 	fit := slices.DeleteFunc(slices.Clone(faults), func(o Fault) bool { return !o.ReturnsAtOnce || o.Group == f.Group || o.Group == "composed" })
-	if f.Brings != "" || f.Rewinds || f.Group == "member" || f.Group == "composed" || len(fit) == 0 {
+	if f.Interrupts != "" || f.Rewinds || f.Group == "member" || f.Group == "composed" || len(fit) == 0 {
 		return f
 	}
 	o := fit[rng.IntN(len(fit))]
@@ -121,7 +121,7 @@ func witnessesAway() Fault {
 		others := slices.DeleteFunc(shuffled(voters(members), s.Rand), func(name string) bool { return name == leader })
 		missing, witnesses := others[:len(others)/2], others[len(others)/2:]
 		if disks.Has(s.Target) { // a slow disk leaves more entries unsynced
-			if err := failedDisks(theLeader, Illness{Delay: 200 * time.Millisecond})(ctx, s); err != nil {
+			if err := failedDisks(theLeader, DiskFailure{Delay: 200 * time.Millisecond})(ctx, s); err != nil {
 				return err
 			}
 		}

@@ -17,7 +17,7 @@ var crowds = can[Crowds]("crowds", nil)
 
 func crowd(name, what string, who selector) Fault {
 	return Fault{
-		Name: name, What: what, Group: "crowd", Needs: []*Ability{crowds}, Least: 8 * time.Second, Most: 14 * time.Second,
+		Name: name, What: what, Group: "crowd", Needs: []*Ability{crowds}, MinDuration: 8 * time.Second, MaxDuration: 14 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			names, err := who(ctx, s)
 			if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
-// Befall makes a disk show the failure from its next operation on. It replaces any earlier failure.
-func (failure Illness) Befall(disk *faultfs.FS) error {
+// Inject makes a disk show the failure from its next operation on. It replaces any earlier failure.
+func (failure DiskFailure) Inject(disk *faultfs.FS) error {
 	if failure.Away {
 		return rename(disk, "", away)
 	}
@@ -32,8 +32,8 @@ func (failure Illness) Befall(disk *faultfs.FS) error {
 	return nil
 }
 
-// Cure makes a failed disk work again.
-func Cure(disk *faultfs.FS) error {
+// HealDisk makes a failed disk work again.
+func HealDisk(disk *faultfs.FS) error {
 	disk.Heal()
 	if err := rename(disk, away, ""); !errors.Is(err, fs.ErrNotExist) {
 		return err

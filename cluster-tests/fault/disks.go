@@ -17,21 +17,21 @@ import (
 // Disks is implemented by targets whose members' disks can fail or corrupt data.
 type Disks interface {
 	Power
-	// Sicken makes a member's disk show the failure from its next operation on. It replaces any
+	// FailDisk makes a member's disk show the failure from its next operation on. It replaces any
 	// earlier failure.
-	Sicken(ctx context.Context, name string, failure Illness) error
-	// Cure makes the members' disks work again. With no names, it applies to all members. Data that
+	FailDisk(ctx context.Context, name string, failure DiskFailure) error
+	// HealDisks makes the members' disks work again. With no names, it applies to all members. Data that
 	// a failure has destroyed is not restored.
-	Cure(ctx context.Context, names ...string) error
+	HealDisks(ctx context.Context, names ...string) error
 	// MayHang reports whether the target supports disks that hang.
 	MayHang() bool
-	// Folder returns the current path of a member's data directory, for use with Flip, Truncate,
+	// DataDir returns the current path of a member's data directory, for use with Flip, Truncate,
 	// Wipe, Save and RollBack.
-	Folder(name string) string
+	DataDir(name string) string
 }
 
-// Illness describes how a disk fails.
-type Illness struct {
+// DiskFailure describes how a disk fails.
+type DiskFailure struct {
 	Name string
 	// NoSpace fails every operation that needs more space.
 	NoSpace bool
@@ -50,8 +50,8 @@ type Illness struct {
 	Away bool
 }
 
-// Illnesses lists every kind of disk failure.
-var Illnesses = []Illness{
+// DiskFailures lists every kind of disk failure.
+var DiskFailures = []DiskFailure{
 	{Name: "full", NoSpace: true},
 	{Name: "failing", Fails: true},
 	{Name: "one failed sync", FailsOneSync: true},
@@ -64,7 +64,7 @@ var Illnesses = []Illness{
 var disks = &Ability{
 	Name: "disks",
 	Has:  func(t Target) bool { d, ok := t.(Disks); return ok && d.OwnDisks() },
-	Heal: func(ctx context.Context, t Target) error { return t.(Disks).Cure(ctx) },
+	Heal: func(ctx context.Context, t Target) error { return t.(Disks).HealDisks(ctx) },
 }
 
 var hangingDisks = &Ability{
@@ -73,7 +73,7 @@ var hangingDisks = &Ability{
 }
 
 func diskFault(name, what string, least, most time.Duration, act func(context.Context, *Scene) error) Fault {
-	return Fault{Name: name, What: what, Group: "disks", Needs: []*Ability{disks}, Least: least, Most: most, Act: act}
+	return Fault{Name: name, What: what, Group: "disks", Needs: []*Ability{disks}, MinDuration: least, MaxDuration: most, Act: act}
 }
 
 // needing returns a copy of the fault that also requires the ability a.
@@ -85,24 +85,24 @@ func (f Fault) needing(a *Ability) Fault {
 // diskFaults are the disk failures from which a member must recover by itself. Corrupted, wiped and
 // rolled-back disks are left to dedicated tests that know what the member may do in each case.
 var diskFaults = []Fault{
-	diskFault("disk-full", "the leader's disk is full", time.Second, 4*time.Second, failedDisks(theLeader, Illness{NoSpace: true})),
-	diskFault("disk-fails", "the leader's disk fails", time.Second, 4*time.Second, failedDisks(theLeader, Illness{Fails: true})),
-	diskFault("disk-fails-follower", "a voter's disk fails", time.Second, 4*time.Second, failedDisks(oneOf(voter), Illness{Fails: true})),
-	diskFault("disk-sync-fails", "one sync of the leader's disk fails", time.Second, 3*time.Second, failedDisks(theLeader, Illness{FailsOneSync: true})),
-	diskFault("disk-tears", "one write to the leader's disk is torn", time.Second, 3*time.Second, failedDisks(theLeader, Illness{Tears: true})),
-	diskFault("disk-hangs", "the leader's disk hangs", time.Second, 5*time.Second, failedDisks(theLeader, Illness{Hangs: true})).needing(hangingDisks),
-	diskFault("disk-hangs-follower", "a voter's disk hangs", time.Second, 5*time.Second, failedDisks(oneOf(voter), Illness{Hangs: true})).needing(hangingDisks),
-	diskFault("disk-full-briefly", "the leader's disk is full for a short time", briefly, 500*time.Millisecond, failedDisks(theLeader, Illness{NoSpace: true})),
-	diskFault("disk-fails-briefly", "the leader's disk fails for a short time", briefly, 500*time.Millisecond, failedDisks(theLeader, Illness{Fails: true})),
-	diskFault("storage-away", "a voter's data directory disappears", time.Second, 4*time.Second, failedDisks(oneOf(voter), Illness{Away: true})),
-	diskFault("storage-away-all", "the data directories of all voters disappear", time.Second, 4*time.Second, failedDisks(allVoters, Illness{Away: true})),
-	diskFault("disk-fails-all", "the disks of all voters fail", time.Second, 4*time.Second, failedDisks(allVoters, Illness{Fails: true})),
-	diskFault("disk-slow", "the leader's disk is slow", time.Second, 5*time.Second, failedDisks(theLeader, Illness{Delay: 120 * time.Millisecond})),
+	diskFault("disk-full", "the leader's disk is full", time.Second, 4*time.Second, failedDisks(theLeader, DiskFailure{NoSpace: true})),
+	diskFault("disk-fails", "the leader's disk fails", time.Second, 4*time.Second, failedDisks(theLeader, DiskFailure{Fails: true})),
+	diskFault("disk-fails-follower", "a voter's disk fails", time.Second, 4*time.Second, failedDisks(oneOf(voter), DiskFailure{Fails: true})),
+	diskFault("disk-sync-fails", "one sync of the leader's disk fails", time.Second, 3*time.Second, failedDisks(theLeader, DiskFailure{FailsOneSync: true})),
+	diskFault("disk-tears", "one write to the leader's disk is torn", time.Second, 3*time.Second, failedDisks(theLeader, DiskFailure{Tears: true})),
+	diskFault("disk-hangs", "the leader's disk hangs", time.Second, 5*time.Second, failedDisks(theLeader, DiskFailure{Hangs: true})).needing(hangingDisks),
+	diskFault("disk-hangs-follower", "a voter's disk hangs", time.Second, 5*time.Second, failedDisks(oneOf(voter), DiskFailure{Hangs: true})).needing(hangingDisks),
+	diskFault("disk-full-briefly", "the leader's disk is full for a short time", briefly, 500*time.Millisecond, failedDisks(theLeader, DiskFailure{NoSpace: true})),
+	diskFault("disk-fails-briefly", "the leader's disk fails for a short time", briefly, 500*time.Millisecond, failedDisks(theLeader, DiskFailure{Fails: true})),
+	diskFault("storage-away", "a voter's data directory disappears", time.Second, 4*time.Second, failedDisks(oneOf(voter), DiskFailure{Away: true})),
+	diskFault("storage-away-all", "the data directories of all voters disappear", time.Second, 4*time.Second, failedDisks(allVoters, DiskFailure{Away: true})),
+	diskFault("disk-fails-all", "the disks of all voters fail", time.Second, 4*time.Second, failedDisks(allVoters, DiskFailure{Fails: true})),
+	diskFault("disk-slow", "the leader's disk is slow", time.Second, 5*time.Second, failedDisks(theLeader, DiskFailure{Delay: 120 * time.Millisecond})),
 }
 
 // failedDisks returns an action that makes the disks of the selected members fail until the fault
 // ends. The members must notice by themselves that their disks work again.
-func failedDisks(who selector, failure Illness) func(context.Context, *Scene) error {
+func failedDisks(who selector, failure DiskFailure) func(context.Context, *Scene) error {
 	return func(ctx context.Context, s *Scene) error {
 		names, err := who(ctx, s)
 		if err != nil {
@@ -110,8 +110,8 @@ func failedDisks(who selector, failure Illness) func(context.Context, *Scene) er
 		}
 		d := s.Target.(Disks)
 		for _, name := range names {
-			s.Undo(func(ctx context.Context) error { return d.Cure(ctx, name) })
-			if err := d.Sicken(ctx, name, failure); err != nil {
+			s.Undo(func(ctx context.Context) error { return d.HealDisks(ctx, name) })
+			if err := d.FailDisk(ctx, name, failure); err != nil {
 				return err
 			}
 		}

@@ -116,10 +116,10 @@ type Fault struct {
 	// it always does.
 	Wants func([]Member) bool
 	// MinDuration and MaxDuration bound how long the fault lasts.
-	Least, Most time.Duration
-	// Brings is the operation that the fault triggers and then interrupts, or "" for none. The time
+	MinDuration, MaxDuration time.Duration
+	// Interrupts is the operation that the fault triggers and then interrupts, or "" for none. The time
 	// spent waiting for that operation does not count toward the fault's duration.
-	Brings Moment
+	Interrupts Phase
 	// ReturnsAtOnce says that Act does not block, so that another fault can be started alongside
 	// it.
 	ReturnsAtOnce bool
@@ -137,9 +137,9 @@ type Fault struct {
 	Act func(ctx context.Context, s *Scene) error
 }
 
-// Fits returns nil if the fault can be injected into the target, and otherwise an error that says
+// CheckTarget returns nil if the fault can be injected into the target, and otherwise an error that says
 // why not.
-func (f Fault) Fits(t Target) error {
+func (f Fault) CheckTarget(t Target) error {
 	for _, a := range f.Needs {
 		if !a.Has(t) {
 			return fmt.Errorf("this runtime has no %s", a.Name)

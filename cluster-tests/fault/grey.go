@@ -133,7 +133,7 @@ func greyCell(role greyRole, direction string, failure greyFailure) Fault {
 	f := Fault{
 		Name:  fmt.Sprintf("grey-%s-%s-%s", role.name, direction, failure.name),
 		What:  fmt.Sprintf("%sbound between %s, %s", direction, role.what, failure.what),
-		Group: GreyGroup, Needs: []*Ability{greyLinks}, Wants: role.wants, Least: greyTime, Most: greyTime, Static: true,
+		Group: GreyGroup, Needs: []*Ability{greyLinks}, Wants: role.wants, MinDuration: greyTime, MaxDuration: greyTime, Static: true,
 	}
 	if failure.plaintext {
 		f.Needs = append(f.Needs, plaintext)
@@ -183,7 +183,7 @@ func farLearner(roundTrip time.Duration, restart bool) Fault {
 	lasts := greyTime + 24*roundTrip
 	f := Fault{
 		Name: fmt.Sprint("grey-far-", roundTrip), What: fmt.Sprint("the round trip to a learner grows by ", roundTrip),
-		Group: GreyGroup, Needs: []*Ability{siteLinks}, Wants: have(learner), Least: lasts, Most: lasts, Static: true, NeedsLog: true,
+		Group: GreyGroup, Needs: []*Ability{siteLinks}, Wants: have(learner), MinDuration: lasts, MaxDuration: lasts, Static: true, NeedsLog: true,
 	}
 	if restart {
 		f.Name, f.What = f.Name+"-restart", f.What+", and the learner restarts"
@@ -191,7 +191,7 @@ func farLearner(roundTrip time.Duration, restart bool) Fault {
 	f.Act = func(ctx context.Context, s *Scene) error {
 		m := s.anyLearner()
 		s.impact = &Impact{Grey: true, Member: m.Name, RoundTrip: roundTrip}
-		if err := s.setLink(ctx, m.Site, Line{Delay: roundTrip / 2}); err != nil || !restart {
+		if err := s.setLink(ctx, m.Site, Link{Delay: roundTrip / 2}); err != nil || !restart {
 			return err
 		}
 		if err := s.Kill(ctx, m.Name); err != nil {

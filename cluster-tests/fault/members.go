@@ -42,8 +42,8 @@ var snapshots = can[Snapshots]("archives", nil)
 
 // Rebuilds is implemented by targets that can be replaced with a new, empty cluster.
 type Rebuilds interface {
-	// Found stops all members, empties their disks, and starts them as a new cluster.
-	Found(ctx context.Context) error
+	// Rebuild stops all members, empties their disks, and starts them as a new cluster.
+	Rebuild(ctx context.Context) error
 }
 
 var rebuilds = can[Rebuilds]("new clusters", nil)
@@ -51,7 +51,7 @@ var rebuilds = can[Rebuilds]("new clusters", nil)
 func membership(name, what string, wants func([]Member) bool, act func(context.Context, *Scene, Memberships) error) Fault {
 	return Fault{
 		Name: name, What: what, Group: "member", Needs: []*Ability{memberships}, Wants: wants,
-		Least: 4 * time.Second, Most: 10 * time.Second,
+		MinDuration: 4 * time.Second, MaxDuration: 10 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error { return act(ctx, s, s.Target.(Memberships)) },
 	}
 }
@@ -126,22 +126,22 @@ var memberFaults = []Fault{
 	}),
 	{
 		Name: "spare-stands-in", What: "a voter stays down until a spare replaces it", Group: "member", Wants: have(spare),
-		Least: 6 * time.Second, Most: 12 * time.Second, Act: killed(oneOf(voter)),
+		MinDuration: 6 * time.Second, MaxDuration: 12 * time.Second, Act: killed(oneOf(voter)),
 	},
 	{
 		Name: "spare-stands-in-for-the-leader", What: "the leader stays down until a spare replaces it", Group: "member", Wants: have(spare),
-		Least: 6 * time.Second, Most: 12 * time.Second, Act: killed(theLeader),
+		MinDuration: 6 * time.Second, MaxDuration: 12 * time.Second, Act: killed(theLeader),
 	},
 	{
 		Name: "other-log-store", What: "a rolling restart in which each member changes to the other log store", Group: "member",
-		Needs: []*Ability{logStores}, Least: 12 * time.Second, Most: 25 * time.Second,
+		Needs: []*Ability{logStores}, MinDuration: 12 * time.Second, MaxDuration: 25 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			return s.rollingRestart(ctx, s.Target.(LogStores).OtherLogStore)
 		},
 	},
 	{
 		Name: "restore", What: "a snapshot file is saved and then restored under load", Group: "member",
-		Needs: []*Ability{snapshots}, Least: 2 * time.Second, Most: 8 * time.Second, Rewinds: true,
+		Needs: []*Ability{snapshots}, MinDuration: 2 * time.Second, MaxDuration: 8 * time.Second, Rewinds: true,
 		Act: func(ctx context.Context, s *Scene) error {
 			t := s.Target.(Snapshots)
 			snapshot, err := t.Save(ctx)
@@ -155,7 +155,7 @@ var memberFaults = []Fault{
 	},
 	{
 		Name: "rebuild", What: "all members lose their disks, form a new cluster, and restore a snapshot file", Group: "member",
-		Needs: []*Ability{snapshots, rebuilds}, Least: 6 * time.Second, Most: 12 * time.Second, Rewinds: true,
+		Needs: []*Ability{snapshots, rebuilds}, MinDuration: 6 * time.Second, MaxDuration: 12 * time.Second, Rewinds: true,
 		Act: func(ctx context.Context, s *Scene) error {
 			t := s.Target.(Snapshots)
 			snapshot, err := t.Save(ctx)
@@ -163,7 +163,7 @@ var memberFaults = []Fault{
 				return err
 			}
 			s.Sleep(ctx, time.Until(s.deadline)/3)
-			if err := s.Target.(Rebuilds).Found(ctx); err != nil {
+			if err := s.Target.(Rebuilds).Rebuild(ctx); err != nil {
 				return err
 			}
 			leads := func() bool { _, ok := s.Target.Leader(ctx); return ok }

@@ -31,7 +31,7 @@ type Monitor interface {
 const minCheckedDuration = 7 * time.Second
 
 // Checkable reports whether the fault can last long enough for a Monitor to check progress.
-func (f Fault) Checkable() bool { return f.Static && f.Most >= minCheckedDuration }
+func (f Fault) Checkable() bool { return f.Static && f.MaxDuration >= minCheckedDuration }
 
 // Monitored returns the plan with m as the monitor of each step.
 func Monitored(plan []Step, m Monitor) []Step {

@@ -26,7 +26,7 @@ func pageFault(name, what string, act func(ctx context.Context, s *Scene, dir st
 		if err != nil {
 			return err
 		}
-		did, err := act(ctx, s, s.Target.(Disks).Folder(names[0]))
+		did, err := act(ctx, s, s.Target.(Disks).DataDir(names[0]))
 		if errors.Is(err, ErrNothingThere) {
 			return fmt.Errorf("%w: %w", ErrMissed, err)
 		}

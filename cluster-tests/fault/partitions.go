@@ -13,7 +13,7 @@ import (
 func partition(name, what string, shape Shape, wants func([]Member) bool) Fault {
 	return Fault{
 		Name: name, What: what, Group: "partition", Wants: wants, ReturnsAtOnce: true, Static: true,
-		Least: 500 * time.Millisecond, Most: 6 * time.Second,
+		MinDuration: 500 * time.Millisecond, MaxDuration: 6 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			_, err := s.cutShape(ctx, shape)
 			return err
@@ -24,7 +24,7 @@ func partition(name, what string, shape Shape, wants func([]Member) bool) Fault 
 // lasting raises the fault's maximum duration, so that some runs are long enough for a Monitor to
 // check progress.
 func (f Fault) lasting() Fault {
-	f.Most = greyTime
+	f.MaxDuration = greyTime
 	return f
 }
 
@@ -91,7 +91,7 @@ var partitionFaults = []Fault{
 func flapping(name, what string, shape Shape, wants func([]Member) bool) Fault {
 	return Fault{
 		Name: name, What: what, Group: "partition", Wants: wants,
-		Least: 2 * time.Second, Most: 7 * time.Second,
+		MinDuration: 2 * time.Second, MaxDuration: 7 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			for {
 				heal, err := s.cutShape(ctx, shape)

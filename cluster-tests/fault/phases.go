@@ -8,26 +8,26 @@ import (
 	"time"
 )
 
-// Moment is a short-lived operation of a member that a fault can interrupt.
-type Moment string
+// Phase is a short-lived operation of a member that a fault can interrupt.
+type Phase string
 
 const (
-	FullCopy   Moment = "full-copy"  // the member receives a full state transfer
-	Delta      Moment = "delta"      // the member receives an incremental state transfer
-	Compaction Moment = "compaction" // the member drops old history
-	Transfer   Moment = "transfer"   // the member is the leader and transfers leadership
+	FullCopy   Phase = "full-copy"  // the member receives a full state transfer
+	Delta      Phase = "delta"      // the member receives an incremental state transfer
+	Compaction Phase = "compaction" // the member drops old history
+	Transfer   Phase = "transfer"   // the member is the leader and transfers leadership
 )
 
-// Moments is implemented by targets that can make a member start an operation for a fault to
+// Phases is implemented by targets that can make a member start an operation for a fault to
 // interrupt.
-type Moments interface {
-	// Bring makes the member start the operation m, and returns as soon as the operation can be
+type Phases interface {
+	// Trigger makes the member start the operation m, and returns as soon as the operation can be
 	// seen to be in progress. It may restart the member. It returns ErrMissed if the operation
 	// finished unobserved, and gives up when ctx is done.
-	Bring(ctx context.Context, m Moment, name string) error
+	Trigger(ctx context.Context, m Phase, name string) error
 }
 
-var phases = can[Moments]("moments to hit", nil)
+var phases = can[Phases]("moments to hit", nil)
 
 // Transfers is implemented by targets that support leadership transfers.
 type Transfers interface {
@@ -43,7 +43,7 @@ const triggerTimeout = 30 * time.Second
 
 // interruptions returns the faults that interrupt the operation m of a member that matches of. Each
 // interruptions that member, the leader or another voter.
-func interruptions(m Moment, of func(Member) bool) []Fault {
+func interruptions(m Phase, of func(Member) bool) []Fault {
 	var faults []Fault
 	for _, hit := range []struct {
 		name, what string
@@ -77,7 +77,7 @@ func interruptions(m Moment, of func(Member) bool) []Fault {
 		faults = append(faults, Fault{
 			Name: hit.name + string(m), What: hit.what + string(m), Group: "moment",
 			Needs: []*Ability{phases}, Wants: have(of),
-			Least: time.Second, Most: 6 * time.Second, Brings: m,
+			MinDuration: time.Second, MaxDuration: 6 * time.Second, Interrupts: m,
 			Act: func(ctx context.Context, s *Scene) error {
 				name, err := s.member(ctx, m, of)
 				if err != nil {
@@ -96,14 +96,14 @@ func interruptions(m Moment, of func(Member) bool) []Fault {
 
 // trigger makes a member start the operation m. The fault's duration is counted from the time when
 // the operation is in progress.
-func (s *Scene) trigger(ctx context.Context, m Moment, name string) error {
+func (s *Scene) trigger(ctx context.Context, m Phase, name string) error {
 	s.Logf("%s at %s", m, name)
 	// Triggering the operation may stop the member's process.
 	s.Undo(func(ctx context.Context) error { return s.Target.Start(ctx, name) })
 	bring, cancel := context.WithTimeout(ctx, triggerTimeout)
 	defer cancel()
 	holds := time.Until(s.deadline)
-	if err := s.Target.(Moments).Bring(bring, m, name); err != nil {
+	if err := s.Target.(Phases).Trigger(bring, m, name); err != nil {
 		if bring.Err() != nil && ctx.Err() == nil {
 			err = fmt.Errorf("%w: no %s in time: %v", ErrMissed, m, err)
 		}
@@ -141,7 +141,7 @@ func homeDiesAfterStateTransfer(ctx context.Context, s *Scene) error {
 }
 
 // member chooses the member whose operation m will be interrupted.
-func (s *Scene) member(ctx context.Context, m Moment, of func(Member) bool) (string, error) {
+func (s *Scene) member(ctx context.Context, m Phase, of func(Member) bool) (string, error) {
 	if m == Transfer {
 		return s.Leader(ctx)
 	}
@@ -160,10 +160,10 @@ var phaseFaults = slices.Concat(
 	[]Fault{{
 		Name: "home-dies-behind-a-copy", What: "all voters die during a learner's state transfer, the leader last", Group: "moment",
 		Needs: []*Ability{phases}, Wants: func(members []Member) bool { return have(learner)(members) && manyVoters(3)(members) },
-		Least: 2 * time.Second, Most: 6 * time.Second, Brings: FullCopy, Act: homeDiesAfterStateTransfer,
+		MinDuration: 2 * time.Second, MaxDuration: 6 * time.Second, Interrupts: FullCopy, Act: homeDiesAfterStateTransfer,
 	}, {
 		Name: "transfers", What: "leadership is transferred repeatedly", Group: "moment", Needs: []*Ability{transfers}, Wants: manyVoters(2),
-		Least: 2 * time.Second, Most: 8 * time.Second,
+		MinDuration: 2 * time.Second, MaxDuration: 8 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			done := 0
 			for s.Sleep(ctx, s.between(100*time.Millisecond, 1500*time.Millisecond)) {

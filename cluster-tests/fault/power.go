@@ -26,7 +26,7 @@ var power = &Ability{
 }
 
 func powerFault(name, what string, least, most time.Duration, act func(context.Context, *Scene) error) Fault {
-	return Fault{Name: name, What: what, Group: "power", Needs: []*Ability{power}, Least: least, Most: most, Act: act}
+	return Fault{Name: name, What: what, Group: "power", Needs: []*Ability{power}, MinDuration: least, MaxDuration: most, Act: act}
 }
 
 var powerFaults = []Fault{
@@ -48,7 +48,7 @@ var powerFaults = []Fault{
 // help.
 var othersLosePower = Fault{
 	Name: "power-loss-others-behind-cut", What: "the leader is cut off, and all other voters lose power and restart without it",
-	Group: "power", Needs: []*Ability{power}, Wants: manyVoters(2), Least: time.Second, Most: 8 * time.Second,
+	Group: "power", Needs: []*Ability{power}, Wants: manyVoters(2), MinDuration: time.Second, MaxDuration: 8 * time.Second,
 	Act: func(ctx context.Context, s *Scene) error {
 		leader, err := s.Leader(ctx)
 		if err != nil {

@@ -17,7 +17,7 @@ const (
 
 // process returns a fault of the group "process".
 func process(name, what string, least, most time.Duration, act func(context.Context, *Scene) error) Fault {
-	return Fault{Name: name, What: what, Group: "process", Least: least, Most: most, Act: act}
+	return Fault{Name: name, What: what, Group: "process", MinDuration: least, MaxDuration: most, Act: act}
 }
 
 // selector chooses the members that a fault acts on.

@@ -42,9 +42,9 @@ func Plan(seed uint64, faults []Fault, within time.Duration) []Step {
 		if rng.IntN(6) == 0 {
 			f = withCompanion(f, faults, rng)
 		}
-		step := Step{Fault: f, At: at, For: draw(rng, f.Least, f.Most), Seed: rng.Uint64()}
+		step := Step{Fault: f, At: at, For: draw(rng, f.MinDuration, f.MaxDuration), Seed: rng.Uint64()}
 		if at+step.For > within {
-			if f.Least > within-at {
+			if f.MinDuration > within-at {
 				break
 			}
 			step.For = within - at
@@ -95,7 +95,7 @@ func (step Step) act(ctx context.Context, t Target) Record {
 	check := step.Monitor != nil && step.Fault.Static && step.For >= minCheckedDuration && step.Monitor.AwaitHealthy(ctx, step.Fault.Name)
 	began := time.Now()
 	s := &Scene{Target: t, Rand: rand.New(rand.NewPCG(step.Seed, 0x5ce7e)), deadline: began.Add(step.For)}
-	err := step.Fault.Fits(t)
+	err := step.Fault.CheckTarget(t)
 	if err == nil {
 		err = step.Fault.Act(ctx, s)
 	}

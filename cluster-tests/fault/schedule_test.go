@@ -26,7 +26,7 @@ type fakeTarget struct {
 	gone    map[string]bool // removed and not yet admitted again
 	blocked []Pair
 	grey    []Pair
-	bad     map[string]Line
+	bad     map[string]Link
 	wrong   map[string]bool // has a wrong wall clock
 	scarce  map[string]bool // is out of file descriptors
 	calls   int
@@ -34,7 +34,7 @@ type fakeTarget struct {
 }
 
 func newFakeTarget(t testing.TB, members []Member) *fakeTarget {
-	return &fakeTarget{t: t, members: members, down: map[string]bool{}, frozen: map[string]bool{}, sick: map[string]bool{}, gone: map[string]bool{}, bad: map[string]Line{}, wrong: map[string]bool{}, scarce: map[string]bool{}}
+	return &fakeTarget{t: t, members: members, down: map[string]bool{}, frozen: map[string]bool{}, sick: map[string]bool{}, gone: map[string]bool{}, bad: map[string]Link{}, wrong: map[string]bool{}, scarce: map[string]bool{}}
 }
 
 // call validates and counts a call. Every method that changes the target goes through it.
@@ -112,7 +112,7 @@ func (p *fakeTarget) Resume(ctx context.Context, names ...string) error {
 	return p.set(ctx, "resume", p.frozen, false, names...)
 }
 
-func (p *fakeTarget) SetLine(ctx context.Context, site string, l Line) error {
+func (p *fakeTarget) SetLink(ctx context.Context, site string, l Link) error {
 	if !slices.Contains(Remote(p.members), site) {
 		p.t.Errorf("line of %q, which is no remote site", site)
 	}
@@ -151,7 +151,7 @@ func (p *fakeTarget) Skew(ctx context.Context, gain float64, names ...string) er
 	return p.set(ctx, "skew", p.wrong, true, names...)
 }
 
-func (p *fakeTarget) SetRight(ctx context.Context, names ...string) error {
+func (p *fakeTarget) ResetClocks(ctx context.Context, names ...string) error {
 	return p.set(ctx, "set right", p.wrong, false, names...)
 }
 
@@ -159,7 +159,7 @@ func (p *fakeTarget) Suspend(ctx context.Context, names ...string) error {
 	return p.set(ctx, "suspend", p.frozen, true, names...)
 }
 
-func (p *fakeTarget) Bring(ctx context.Context, _ Moment, name string) error {
+func (p *fakeTarget) Trigger(ctx context.Context, _ Phase, name string) error {
 	return p.call(ctx, "bring", name)
 }
 
@@ -178,7 +178,7 @@ func (p *fakeTarget) Backup(ctx context.Context, name string) error {
 	return p.call(ctx, "backup", name)
 }
 
-func (p *fakeTarget) PutBack(ctx context.Context, name string) error {
+func (p *fakeTarget) RollBackDisk(ctx context.Context, name string) error {
 	return p.call(ctx, "put back", name)
 }
 
@@ -197,11 +197,11 @@ func (p *fakeTarget) Save(ctx context.Context) ([]byte, error) {
 	return []byte("archive"), p.call(ctx, "save")
 }
 
-func (p *fakeTarget) Sicken(ctx context.Context, name string, _ Illness) error {
+func (p *fakeTarget) FailDisk(ctx context.Context, name string, _ DiskFailure) error {
 	return p.set(ctx, "sicken", p.sick, true, name)
 }
 
-func (p *fakeTarget) Cure(ctx context.Context, names ...string) error {
+func (p *fakeTarget) HealDisks(ctx context.Context, names ...string) error {
 	if len(names) == 0 {
 		names = namesOf(p.members)
 	}
@@ -212,7 +212,7 @@ func (p *fakeTarget) Exhaust(ctx context.Context, name string) error {
 	return p.set(ctx, "exhaust", p.scarce, true, name)
 }
 
-func (p *fakeTarget) Spare(ctx context.Context, names ...string) error {
+func (p *fakeTarget) ReleaseDescriptors(ctx context.Context, names ...string) error {
 	if len(names) == 0 {
 		names = namesOf(p.members)
 	}
@@ -227,9 +227,9 @@ func (p *fakeTarget) LosePower(ctx context.Context, _ uint64, names ...string) e
 	return p.set(ctx, "lose power", p.down, true, names...)
 }
 
-// Folder returns a data directory with a state file. One page of the file changes 100 ms later, as
+// DataDir returns a data directory with a state file. One page of the file changes 100 ms later, as
 // if the member had written it.
-func (p *fakeTarget) Folder(string) string {
+func (p *fakeTarget) DataDir(string) string {
 	p.calls++
 	dir := p.t.TempDir()
 	path, pages := filepath.Join(dir, "state.db"), slices.Concat(bytes.Repeat([]byte{1}, pageSize), bytes.Repeat([]byte{2}, pageSize))
@@ -244,7 +244,7 @@ func (p *fakeTarget) Folder(string) string {
 	return dir
 }
 
-func (p *fakeTarget) Found(ctx context.Context) error {
+func (p *fakeTarget) Rebuild(ctx context.Context) error {
 	clear(p.down)
 	return p.call(ctx, "found")
 }
@@ -275,7 +275,7 @@ func (p *fakeTarget) broken() string {
 		}
 	}
 	for site, l := range p.bad {
-		if l != (Line{}) {
+		if l != (Link{}) {
 			b = append(b, "the line of "+site+" is bad")
 		}
 	}
@@ -296,10 +296,10 @@ func TestFaults_ActAndLeaveNothingBroken(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				for seed := range uint64(20) {
 					p := newFakeTarget(t, cluster(3+2*int(seed%2)))
-					if err := f.Fits(p); err != nil {
+					if err := f.CheckTarget(p); err != nil {
 						t.Fatal(err)
 					}
-					step := Step{Fault: f, For: draw(rand.New(rand.NewPCG(seed, 0)), f.Least, f.Most), Seed: seed}
+					step := Step{Fault: f, For: draw(rand.New(rand.NewPCG(seed, 0)), f.MinDuration, f.MaxDuration), Seed: seed}
 					r := step.act(t.Context(), p)
 					if r.Err != nil {
 						t.Fatalf("seed %d: %v", seed, r.Err)
@@ -322,7 +322,7 @@ func TestFaults_ActAndLeaveNothingBroken(t *testing.T) {
 func TestFaults_HaveUniqueNames(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range All() {
-		if f.Name == "" || f.What == "" || f.Group == "" || f.Act == nil || f.Most < f.Least || f.Most == 0 {
+		if f.Name == "" || f.What == "" || f.Group == "" || f.Act == nil || f.MaxDuration < f.MinDuration || f.MaxDuration == 0 {
 			t.Errorf("%+v is not whole", f)
 		}
 		if seen[f.Name] || slices.Contains(Groups(), f.Name) {
@@ -352,7 +352,7 @@ func TestPlan_IsDeterminedBySeed(t *testing.T) {
 	var last time.Duration
 	plan := Plan(7, All(), 10*time.Minute)
 	for _, s := range plan {
-		if s.At < last || s.At+s.For > 10*time.Minute || s.For < s.Fault.Least || s.For > s.Fault.Most {
+		if s.At < last || s.At+s.For > 10*time.Minute || s.For < s.Fault.MinDuration || s.For > s.Fault.MaxDuration {
 			t.Errorf("%v does not fit", s)
 		}
 		last = s.At + s.For
@@ -381,7 +381,7 @@ func TestPlan_CombinesFaults(t *testing.T) {
 			continue
 		}
 		pairs++
-		if first, second := named(All(), parts[0]), named(All(), parts[1]); !first.ReturnsAtOnce || first.Group == second.Group || second.Brings != "" {
+		if first, second := named(All(), parts[0]), named(All(), parts[1]); !first.ReturnsAtOnce || first.Group == second.Group || second.Interrupts != "" {
 			t.Errorf("%s stands beside %s", first.Name, second.Name)
 		}
 	}
@@ -457,14 +457,14 @@ type bare struct{ Target }
 
 func TestFault_RejectsUnsuitableTarget(t *testing.T) {
 	for _, f := range All() {
-		lacks := f.Fits(bare{newFakeTarget(t, cluster(3))})
+		lacks := f.CheckTarget(bare{newFakeTarget(t, cluster(3))})
 		if (lacks != nil) != (len(f.Needs) > 0) {
 			t.Errorf("%s: needs %d abilities, says %v", f.Name, len(f.Needs), lacks)
 		}
 	}
 	p := newFakeTarget(t, []Member{{Name: "n1", Site: "home", Voter: true}, {Name: "n2", Site: "home", Voter: true}})
 	for _, name := range []string{"bridge", "cut-site", "leader-with-learner", "spare-stands-in"} {
-		if named(All(), name).Fits(p) == nil {
+		if named(All(), name).CheckTarget(p) == nil {
 			t.Errorf("%s fits two voters at one site", name)
 		}
 	}

@@ -164,7 +164,7 @@ func (p *Pending) end(outcome Outcome, out any, why string) {
 // RecordStateLoss records that a stopped node may restart with older state than it has shown to
 // clients, for example because a power loss dropped unsynced data. Checkers that compare a node's
 // responses with its earlier ones must group them by Op.Incarnation.
-func (h *History) Forgets(node string) {
+func (h *History) RecordStateLoss(node string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.forgot == nil {
@@ -173,8 +173,8 @@ func (h *History) Forgets(node string) {
 	h.forgot[node]++
 }
 
-// Struck records a fault that has ended. from and to are values of time.Now.
-func (h *History) Struck(name, on string, from, to time.Time) {
+// RecordFault records a fault that has ended. from and to are values of time.Now.
+func (h *History) RecordFault(name, on string, from, to time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.faults = append(h.faults, Fault{Name: name, On: on, From: from.Sub(h.began), To: to.Sub(h.began)})

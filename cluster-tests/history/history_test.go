@@ -22,7 +22,7 @@ func short() *history.History {
 	h.Call(history.Op{Workload: "set", Client: 1, Node: "n2", Name: "add", In: 8}).Refused("connection refused")
 	h.Call(history.Op{Workload: "bank", Client: 0, Node: "n2", Name: "transfer", In: "</script>"}).Unknown("cut off")
 	time.Sleep(30 * time.Millisecond)
-	h.Struck("isolate the leader", "n1", struck, time.Now())
+	h.RecordFault("isolate the leader", "n1", struck, time.Now())
 	h.Call(history.Op{Workload: "set", Client: 2, Node: "n3", Name: "read"}) // never gets a response
 	return h
 }

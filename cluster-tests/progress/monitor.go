@@ -186,7 +186,7 @@ func send(ctx context.Context, n *workload.Node, k kind, value []byte) error {
 	case readiness:
 		path = "/readyz"
 	}
-	a, err := n.Ask(ctx, method, path, value)
+	a, err := n.DoContext(ctx, method, path, value)
 	// A restore may have removed the key.
 	if absent := a.Status == http.StatusNotFound && method == http.MethodGet && k != readiness; err == nil && a.Status != http.StatusOK && !absent {
 		err = fmt.Errorf("status %d: %.200q", a.Status, a.Body)

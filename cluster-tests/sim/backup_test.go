@@ -30,7 +30,7 @@ func withBackup(t *testing.T, test func(*testing.T, backedUp)) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := newCluster(plan{
 			dir: t.TempDir(), voters: 3, logStore: raftlog.WAL, sites: map[string]int{"east": 1, "west": 1},
-			links:    func(_, _ *simnet.Host) simnet.Line { return simnet.Line{Latency: time.Millisecond} },
+			links:    func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: time.Millisecond} },
 			hardware: func(string) hardware { return hardware{} },
 		})
 		b := backedUp{c, t, journal.Dir(t.TempDir())}
@@ -120,7 +120,7 @@ func TestBackup_FollowsSitePromotionAndKeepsLostWrites(t *testing.T) {
 		b.await("w1", "the new epoch is checked", func(s command.Backup) bool { return s.Journal.Durable.Epoch == 2 && s.Check.Restored })
 		time.Sleep(5 * time.Second)
 		run.Stop()
-		if found, err := run.Judge(ctx); err != nil || len(found) > 0 {
+		if found, err := run.Verify(ctx); err != nil || len(found) > 0 {
 			t.Error(found, err)
 		}
 		undone, _, err := b.at("w1").Undo(ctx, "app/", client.UndoOptions{Revision: lost, Force: true})

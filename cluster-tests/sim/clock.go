@@ -84,8 +84,8 @@ func (c *Cluster) Skew(_ context.Context, gain float64, names ...string) error {
 	return nil
 }
 
-// SetRight implements fault.Clocks.
-func (c *Cluster) SetRight(_ context.Context, names ...string) error {
+// ResetClocks implements fault.Clocks.
+func (c *Cluster) ResetClocks(_ context.Context, names ...string) error {
 	c.eachClock(names, func(k *clock) { k.ahead, k.gain, k.swing, k.period = 0, 0, 0, 0 })
 	return nil
 }

@@ -36,7 +36,7 @@ func TestClock_JumpStrobeSkewAndReset(t *testing.T) {
 		demand("a strobe in an even period", ahead("n2"), 0)
 		time.Sleep(10 * time.Millisecond)
 		demand("a strobe in an odd period", ahead("n2"), time.Minute)
-		if err := c.SetRight(ctx, "n1", "n2"); err != nil {
+		if err := c.ResetClocks(ctx, "n1", "n2"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)

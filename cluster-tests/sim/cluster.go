@@ -119,7 +119,7 @@ type plan struct {
 	shortLog, shortHistory bool
 
 	sites    map[string]int // number of learners in each remote site
-	links    func(a, b *simnet.Host) simnet.Line
+	links    func(a, b *simnet.Host) simnet.Link
 	hardware func(name string) hardware
 	edit     func(*agent.Config)
 	disks    *disks
@@ -360,7 +360,7 @@ func (c *Cluster) client(m *member) *workload.Node {
 func (c *Cluster) awaitInSync(within time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	_, err := workload.Level(ctx, c.nodes())
+	_, err := workload.AwaitInSync(ctx, c.nodes())
 	var parted *workload.Divergence
 	select {
 	case what := <-c.died:

@@ -50,6 +50,6 @@ func progressScenario(seed uint64, f fault.Fault) *scenario {
 	// A small cluster and a light load keep the whole matrix cheap.
 	s.plan.sites = map[string]int{"east": 1}
 	s.workloads, s.clients, s.think = s.workloads[:1], min(s.clients, 3), max(s.think, 250*time.Millisecond)
-	s.steps = []fault.Step{{Fault: f, For: f.Most, Seed: seed}}
+	s.steps = []fault.Step{{Fault: f, For: f.MaxDuration, Seed: seed}}
 	return s
 }

@@ -92,7 +92,7 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 		a.write("lost=1")
 		b.awaitKeys("k=1 lost=1 old=1")
 		a.net.Block(apart(a.members, b.members))
-		a.restart(func(m *member) { a.must(a.PutBack(a.ctx, m.Name)) })
+		a.restart(func(m *member) { a.must(a.RollBackDisk(a.ctx, m.Name)) })
 		a.write("other=1 k=5 k=6")
 		a.net.Block(nil)
 		b.awaitKeys("k=6 old=1 other=1")
@@ -194,12 +194,12 @@ func TestPairMove_WaitsWhileTargetDiskIsFull(t *testing.T) {
 		move.Mode, move.Rate = command.ModeMove, 64<<10
 		a.begin(move)
 		a.awaitJob("s", func(j command.Job) bool { return j.Counts.Sent > 0 })
-		b.must(b.Sicken(b.ctx, "b-n1", fault.Illness{NoSpace: true}))
+		b.must(b.FailDisk(b.ctx, "b-n1", fault.DiskFailure{NoSpace: true}))
 		t.Log(a.awaitJob("s", in(command.JobWaiting, "")).Problem)
 		if !maps.Equal(a.keys(""), cargo) {
 			t.Error("keys have left the source")
 		}
-		b.must(b.Cure(b.ctx))
+		b.must(b.HealDisks(b.ctx))
 		b.startAll()
 		if job := a.awaitJob("s", in(command.JobDone, "")); job.Counts.Moved != 128 || job.Counts.Unsettled() > 0 || !maps.Equal(b.keys(""), cargo) {
 			t.Errorf("%+v", job.Counts)

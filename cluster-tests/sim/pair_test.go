@@ -43,11 +43,11 @@ func withPair(t *testing.T, a, b plan, scene func(t *testing.T, a, b *side)) {
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
-		network := simnet.New(a.seed, func(x, y *simnet.Host) simnet.Line {
+		network := simnet.New(a.seed, func(x, y *simnet.Host) simnet.Link {
 			if x.Site != y.Site && x.Site != "" && y.Site != "" {
-				return simnet.Line{Latency: 10 * time.Millisecond, Jitter: time.Millisecond}
+				return simnet.Link{Latency: 10 * time.Millisecond, Jitter: time.Millisecond}
 			}
-			return simnet.Line{Latency: 200 * time.Microsecond}
+			return simnet.Link{Latency: 200 * time.Microsecond}
 		})
 		var sides []*side
 		defer time.Sleep(time.Minute) // let idle connections time out

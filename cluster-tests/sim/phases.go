@@ -35,7 +35,7 @@ const (
 
 // reaches reports whether the members of a cluster with this plan can be made to perform the
 // operation m.
-func (p *plan) reaches(m fault.Moment) bool {
+func (p *plan) reaches(m fault.Phase) bool {
 	// The WAL log store deletes only whole segment files, so its log never gets short enough.
 	copies := p.shortLog && p.logStore == raftlog.Bolt
 	switch m {
@@ -49,8 +49,8 @@ func (p *plan) reaches(m fault.Moment) bool {
 	return true
 }
 
-// Bring implements fault.Moments.
-func (c *Cluster) Bring(ctx context.Context, m fault.Moment, name string) error {
+// Trigger implements fault.Phases.
+func (c *Cluster) Trigger(ctx context.Context, m fault.Phase, name string) error {
 	switch m {
 	case fault.FullCopy:
 		if err := c.outpace(ctx, 0); err != nil {

@@ -107,12 +107,12 @@ func newScenario(seed uint64, o options) *scenario {
 		}
 	}
 	s.deadServerTime = between(r, time.Second, 5*time.Second)
-	lan := simnet.Line{Latency: between(r, 20*time.Microsecond, time.Millisecond), Jitter: between(r, 0, time.Millisecond)}
-	wan := map[string]simnet.Line{}
+	lan := simnet.Link{Latency: between(r, 20*time.Microsecond, time.Millisecond), Jitter: between(r, 0, time.Millisecond)}
+	wan := map[string]simnet.Link{}
 	for _, site := range slices.Sorted(maps.Keys(s.plan.sites)) {
-		wan[site] = simnet.Line{Latency: between(r, time.Millisecond, 80*time.Millisecond), Jitter: between(r, 0, 10*time.Millisecond)}
+		wan[site] = simnet.Link{Latency: between(r, time.Millisecond, 80*time.Millisecond), Jitter: between(r, 0, 10*time.Millisecond)}
 	}
-	s.plan.links = func(a, b *simnet.Host) simnet.Line {
+	s.plan.links = func(a, b *simnet.Host) simnet.Link {
 		if a.Site == b.Site || a.Site == "" || b.Site == "" {
 			return lan
 		}
@@ -150,7 +150,7 @@ func newScenario(seed uint64, o options) *scenario {
 		s.workloads = s.workloads[i : i+1]
 	}
 	fitting := slices.DeleteFunc(slices.Clone(o.faults), func(f fault.Fault) bool {
-		return !s.plan.supports(f) || fault.IsGrey(f) && f.Least > o.length // fault.Plan would stop at a fault that is too long
+		return !s.plan.supports(f) || fault.IsGrey(f) && f.MinDuration > o.length // fault.Plan would stop at a fault that is too long
 	})
 	s.steps = fault.Plan(seed, limitRewinds(limitDiskFaults(fault.ThinGrey(fitting, r), r), r), o.length)
 	s.rewinds = slices.ContainsFunc(s.steps, func(step fault.Step) bool { return step.Fault.Rewinds })
@@ -159,7 +159,7 @@ func newScenario(seed uint64, o options) *scenario {
 
 // supports reports whether a fault can be injected into a cluster with this plan.
 func (p *plan) supports(f fault.Fault) bool {
-	return f.Fits(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.reaches(f.Brings) && !(f.NeedsLog && p.shortLog)
+	return f.CheckTarget(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.reaches(f.Interrupts) && !(f.NeedsLog && p.shortLog)
 }
 
 // limitDiskFaults randomly keeps either the disk failures and power losses, or the page
@@ -268,7 +268,7 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	h := history.New()
 	o.history = h
 	env := &workload.Env{Nodes: c.nodes(), History: h, Seed: s.seed, Think: s.think, Clients: s.clients}
-	c.onStateLoss = h.Forgets
+	c.onStateLoss = h.RecordStateLoss
 	checked := !s.rewinds
 	for _, load := range s.workloads {
 		if restores, ok := load.(*workload.Restores); ok {
@@ -286,7 +286,7 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	err = fault.Run(ctx, c, fault.Monitored(s.steps, monitor), func(r fault.Record) {
 		w.alive(fmt.Sprintf("after fault %s", r.Fault))
 		o.faults = append(o.faults, r)
-		h.Struck(r.Fault, r.What, r.From, r.To)
+		h.RecordFault(r.Fault, r.What, r.From, r.To)
 	})
 	w.alive("healed")
 	o.checked = monitor.Checked
@@ -308,7 +308,7 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	if !checked {
 		run.Rewound()
 	}
-	found, err := run.Judge(ctx)
+	found, err := run.Verify(ctx)
 	if err != nil {
 		return err
 	}

@@ -65,10 +65,10 @@ func (d *delays) around(mean, hiccup time.Duration, call func()) {
 		before = d.draw(whole/2, 0)
 	}
 	time.Sleep(min(before, whole))
-	d.process.Runs()
+	d.process.WaitWhilePaused()
 	call()
 	time.Sleep(whole - min(before, whole))
-	d.process.Runs()
+	d.process.WaitWhilePaused()
 }
 
 // sync runs call with the latency of one disk sync.

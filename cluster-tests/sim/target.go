@@ -29,9 +29,9 @@ import (
 
 var (
 	_ fault.Target      = (*Cluster)(nil)
-	_ fault.Lines       = (*Cluster)(nil)
+	_ fault.Links       = (*Cluster)(nil)
 	_ fault.GreyLinks   = (*Cluster)(nil)
-	_ fault.Moments     = (*Cluster)(nil)
+	_ fault.Phases      = (*Cluster)(nil)
 	_ fault.Transfers   = (*Cluster)(nil)
 	_ fault.Memberships = (*Cluster)(nil)
 	_ fault.LogStores   = (*Cluster)(nil)
@@ -148,11 +148,11 @@ func (c *Cluster) Resume(_ context.Context, names ...string) error {
 	return nil
 }
 
-// SetLine degrades the link of a site, with the effects that an application sees through TCP. Lost
+// SetLink degrades the link of a site, with the effects that an application sees through TCP. Lost
 // and corrupted packets are retransmitted, reordering becomes jitter, and duplicates have no
 // effect.
-func (c *Cluster) SetLine(_ context.Context, site string, l fault.Line) error {
-	c.net.SetLine(site, simnet.Line{
+func (c *Cluster) SetLink(_ context.Context, site string, l fault.Link) error {
+	c.net.SetLink(site, simnet.Link{
 		Latency: l.Delay, Jitter: l.Jitter + time.Duration(l.Reorder)*l.Delay/1000,
 		Loss: float64(l.Loss+l.Corrupt) / 1000, Spoil: float64(l.Spoil) / 1000, Rate: l.Rate,
 	})
@@ -250,8 +250,8 @@ func (c *Cluster) Backup(_ context.Context, name string) error {
 	return copyTree(m.cfg.DataDir, c.backup(m))
 }
 
-// PutBack implements fault.Backups.
-func (c *Cluster) PutBack(_ context.Context, name string) error {
+// RollBackDisk implements fault.Backups.
+func (c *Cluster) RollBackDisk(_ context.Context, name string) error {
 	m := c.member(name)
 	c.rolledBack = true
 	if c.onStateLoss != nil {
@@ -305,24 +305,24 @@ func (c *Cluster) LosePower(_ context.Context, seed uint64, names ...string) err
 	})
 }
 
-// Sicken implements fault.Disks. A slow disk is simulated in virtual time (see hardware), not by
+// FailDisk implements fault.Disks. A slow disk is simulated in virtual time (see hardware), not by
 // the file system.
-func (c *Cluster) Sicken(_ context.Context, name string, failure fault.Illness) (err error) {
+func (c *Cluster) FailDisk(_ context.Context, name string, failure fault.DiskFailure) (err error) {
 	m := c.member(name)
 	m.diskFailing.Store(true)
 	if m.syncDelay.Store(int64(failure.Delay)); failure.Delay == 0 {
-		c.disks.outside(func() { err = failure.Befall(c.disks.byName[name]) })
+		c.disks.outside(func() { err = failure.Inject(c.disks.byName[name]) })
 	}
 	return err
 }
 
-// Cure implements fault.Disks.
-func (c *Cluster) Cure(_ context.Context, names ...string) (err error) {
+// HealDisks implements fault.Disks.
+func (c *Cluster) HealDisks(_ context.Context, names ...string) (err error) {
 	for _, m := range c.members {
 		if len(names) == 0 || slices.Contains(names, m.Name) {
 			m.diskFailing.Store(false)
 			m.syncDelay.Store(0)
-			c.disks.outside(func() { err = errors.Join(err, fault.Cure(c.disks.byName[m.Name])) })
+			c.disks.outside(func() { err = errors.Join(err, fault.HealDisk(c.disks.byName[m.Name])) })
 		}
 	}
 	return err
@@ -332,8 +332,8 @@ func (c *Cluster) Cure(_ context.Context, names ...string) (err error) {
 // stops virtual time, and with it the timer that would heal the disk.
 func (c *Cluster) MayHang() bool { return false }
 
-// Folder implements fault.Disks.
-func (c *Cluster) Folder(name string) string { return c.member(name).cfg.DataDir }
+// DataDir implements fault.Disks.
+func (c *Cluster) DataDir(name string) string { return c.member(name).cfg.DataDir }
 
 // Save implements fault.Snapshots.
 func (c *Cluster) Save(ctx context.Context) (snapshot []byte, err error) {
@@ -360,8 +360,8 @@ func (c *Cluster) Restore(ctx context.Context, snapshot []byte) error {
 	})
 }
 
-// Found implements fault.Rebuilds.
-func (c *Cluster) Found(context.Context) error {
+// Rebuild implements fault.Rebuilds.
+func (c *Cluster) Rebuild(context.Context) error {
 	if err := c.kill(c.members...); err != nil {
 		return err
 	}

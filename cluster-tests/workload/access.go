@@ -87,7 +87,7 @@ func (e *Env) write(ctx context.Context, workload string, client int, n *Node, n
 		return history.Unknown, Written{}
 	}
 	var got Written
-	outcome := recordOutcome(p, a, err, func(a Answer) (_ any, err error) {
+	outcome := recordOutcome(p, a, err, func(a Response) (_ any, err error) {
 		got.OK = a.True()
 		if got.Revision, err = a.Index(); err == nil && got.Revision == 0 {
 			err = fmt.Errorf("revision 0")
@@ -136,7 +136,7 @@ func (e *Env) read(ctx context.Context, workload string, client int, n *Node, r 
 const minIndexWait = 2 * time.Second
 
 // seen parses and validates the response to a read of one key.
-func (a Answer) seen(n *Node, r Read) (s Seen, err error) {
+func (a Response) seen(n *Node, r Read) (s Seen, err error) {
 	if by := a.Header.Get("X-Holdfast-Node"); by != n.Name {
 		return s, fmt.Errorf("%s was asked, %q answered", n, by)
 	}

@@ -199,7 +199,7 @@ func (w *Append) send(ctx context.Context, e *Env, n *Node, client int, mode str
 	}
 	pending := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: name, In: t})
 	a, err := n.txn(ctx, mode, p.ops)
-	o = recordOutcome(pending, a, err, func(a Answer) (_ any, err error) {
+	o = recordOutcome(pending, a, err, func(a Response) (_ any, err error) {
 		out := Transaction{Mode: mode}
 		if t.writes() {
 			out.Revision, err = a.Index()

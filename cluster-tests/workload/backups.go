@@ -136,7 +136,7 @@ func (b *Backups) write(ctx context.Context, e *Env, n *Node, id int, w backupWr
 	p := e.History.Call(history.Op{Workload: b.Name(), Client: id, Node: n.Name, Name: "write", In: w})
 	a, err := n.Do(ctx, http.MethodPut, path, fmt.Appendf(nil,
 		`[{"KV":{"Verb":"delete","Key":%q}},{"KV":{"Verb":"set","Key":%q,"Value":%s}},{"KV":{"Verb":"set","Key":%q}}]`, w.Deletes, w.Sets, value, backupTraces+w.Name))
-	return recordOutcome(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Response) (any, error) {
 		index, err := a.Index()
 		out := backupWritten{index, a.Header.Get("X-Holdfast-Journaled") != ""}
 		if out.Journaled {
@@ -195,10 +195,10 @@ func restoreRevision(ctx context.Context, r *journal.Reader, s *journal.Span, re
 	p := journal.Point{Span: s}
 	p.Revision = revision
 	var snapshot bytes.Buffer
-	if _, err := r.Archive(ctx, &snapshot, p, new("backups/"), nil, store.Scratch{}); err != nil {
+	if _, err := r.WriteSnapshot(ctx, &snapshot, p, new("backups/"), nil, store.Scratch{}); err != nil {
 		return m, err
 	}
-	_, err := store.ReadArchive(&snapshot, func(rec command.Record) error {
+	_, err := store.ReadSnapshot(&snapshot, func(rec command.Record) error {
 		if name, ok := strings.CutPrefix(rec.Key, backupTraces); ok {
 			m.Writes[name] = rec.ModifyRevision
 		} else if rec.Key != "backups/level" {

@@ -128,22 +128,22 @@ func (b *Bank) read(ctx context.Context, e *Env, n *Node, client int, how balanc
 		how.Way = byListing
 	}
 	p := e.History.Call(history.Op{Workload: b.Name(), Client: client, Node: n.Name, Name: "read", In: how})
-	var a Answer
+	var a Response
 	var err error
-	entries := Answer.Entries
+	entries := Response.Entries
 	switch how.Way {
 	case byGets:
 		a, err = n.txn(ctx, how.Mode, gets())
-		entries = Answer.results
+		entries = Response.results
 	case byTree:
 		a, err = n.txn(ctx, how.Mode, []txnOp{{Verb: "get-tree", Key: bankKeys}})
-		entries = Answer.results
+		entries = Response.results
 	case byListing:
 		a, err = n.Do(ctx, http.MethodGet, Key(bankKeys)+"?recurse&"+how.Mode, nil)
 	case byPast:
 		a, err = n.Do(ctx, http.MethodGet, Key(bankKeys)+fmt.Sprintf("?recurse&rev=%d&%s", how.Past, how.Mode), nil)
 	}
-	o = recordOutcome(p, a, err, func(a Answer) (any, error) {
+	o = recordOutcome(p, a, err, func(a Response) (any, error) {
 		found, err := entries(a)
 		if err != nil {
 			return nil, err
@@ -222,7 +222,7 @@ func (b *Bank) transfer(ctx context.Context, e *Env, n *Node, client int, r *ran
 	}
 	p := e.History.Call(history.Op{Workload: b.Name(), Client: client, Node: n.Name, Name: "transfer", In: in})
 	a, err := n.txn(ctx, byDefault, ops)
-	recordOutcome(p, a, err, func(a Answer) (any, error) {
+	recordOutcome(p, a, err, func(a Response) (any, error) {
 		var out Balances
 		entries, err := a.results()
 		if err == nil {

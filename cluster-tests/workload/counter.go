@@ -179,7 +179,7 @@ func (c *Counter) try(ctx context.Context, e *Env, client int, n *Node, w Counte
 }
 
 // decided converts a response into an Op.Out. It returns an error if the outcome is unknown.
-func (w CounterWrite) decided(a Answer, err error) (any, error) {
+func (w CounterWrite) decided(a Response, err error) (any, error) {
 	switch {
 	case err != nil:
 		return nil, err

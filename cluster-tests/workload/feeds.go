@@ -160,7 +160,7 @@ func (f *follower) list(ctx context.Context, e *Env, n *Node) (ok bool) {
 	p := e.History.Call(history.Op{Workload: "feeds", Client: f.id, Node: n.Name, Name: "list", In: f.in})
 	more := fmt.Sprintf("limit=%d&wait=%dms", 1+f.r.IntN(60), f.r.IntN(1500))
 	a, err := n.Do(ctx, http.MethodGet, changesPath(f.in.Prefix, f.in.From, more), nil)
-	return recordOutcome(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Response) (any, error) {
 		page, err := a.page()
 		if err != nil {
 			return nil, err

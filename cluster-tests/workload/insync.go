@@ -32,7 +32,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	var s Status
-	a, err := n.Ask(ctx, http.MethodGet, "/v1/replica/status", nil)
+	a, err := n.DoContext(ctx, http.MethodGet, "/v1/replica/status", nil)
 	if err == nil && a.Status != http.StatusOK {
 		err = fmt.Errorf("status %d: %.200s", a.Status, a.Body)
 	}
@@ -48,10 +48,10 @@ type Divergence struct{ What string }
 
 func (d *Divergence) Error() string { return "DIVERGED: " + d.What }
 
-// Level waits until all nodes have the same revision and lineage, and thus the same data, and have
+// AwaitInSync waits until all nodes have the same revision and lineage, and thus the same data, and have
 // their full history. It returns a *Divergence if two nodes report different lineages for one
 // revision, and another error if ctx is done first.
-func Level(ctx context.Context, nodes []*Node) (Status, error) {
+func AwaitInSync(ctx context.Context, nodes []*Node) (Status, error) {
 	type seen struct {
 		node    *Node
 		lineage string
@@ -94,9 +94,9 @@ func Level(ctx context.Context, nodes []*Node) (Status, error) {
 	}
 }
 
-// CheckLevel waits until all nodes are in sync, and then compares their contents with SameContents.
-func CheckLevel(ctx context.Context, nodes []*Node) error {
-	s, err := Level(ctx, nodes)
+// CheckInSync waits until all nodes are in sync, and then compares their contents with SameContents.
+func CheckInSync(ctx context.Context, nodes []*Node) error {
+	s, err := AwaitInSync(ctx, nodes)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func SameContents(ctx context.Context, nodes []*Node, revision uint64) error {
 		}
 		after = page[len(page)-1].Key
 	}
-	var first Answer
+	var first Response
 	for i, n := range nodes {
 		a, err := n.Do(ctx, http.MethodGet, "/v1/session/list?stale", nil)
 		if err != nil || a.Status != http.StatusOK {

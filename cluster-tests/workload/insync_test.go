@@ -49,7 +49,7 @@ func TestCheckInSync_FindsDivergence(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			nodes := []*Node{fakeNode(t, "n1", "aa", one, "[]"), fakeNode(t, "n2", c.lineage, c.entries, c.sessions)}
-			err := CheckLevel(t.Context(), nodes)
+			err := CheckInSync(t.Context(), nodes)
 			var d *Divergence
 			if errors.As(err, &d) != c.diverged || !c.diverged && err != nil {
 				t.Errorf("diverged: want %v, got %v", c.diverged, err)

@@ -83,7 +83,7 @@ func (j *Journal) write(ctx context.Context, e *Env, id int, nodes []*Node) {
 		p := e.History.Call(history.Op{Workload: j.Name(), Client: id, Node: n.Name, Name: "append", In: JournalEntry{id, number}})
 		a, err := n.Do(ctx, http.MethodPut, Key(journalKey(id, number)), fmt.Append(nil, number))
 		release()
-		if recordOutcome(p, a, err, func(a Answer) (any, error) {
+		if recordOutcome(p, a, err, func(a Response) (any, error) {
 			if !a.True() {
 				return nil, fmt.Errorf("a plain put answered %.100q", a.Body)
 			}
@@ -139,7 +139,7 @@ func (j *Journal) read(ctx context.Context, e *Env, client int, n *Node, in Jour
 	return true
 }
 
-func journalSeen(a Answer, prefix string) (s JournalSeen, err error) {
+func journalSeen(a Response, prefix string) (s JournalSeen, err error) {
 	if s.Staleness, s.StalenessKnown, err = a.Staleness(); err != nil || a.Status == http.StatusNotFound {
 		return s, err
 	}

@@ -134,8 +134,8 @@ func (h *holder) take(ctx context.Context, patient bool) *Entry {
 // transact acquires a lock with a transaction, whose result contains the lock's entry.
 func (h *holder) transact(ctx context.Context, g LockRequest) (lock *Entry) {
 	body := txnBody(txnOp{Verb: "lock", Key: g.Key, Session: g.Session, Value: []byte(g.Value)})
-	h.ask(ctx, "acquire", g, http.MethodPut, "/v1/txn", body, func(p *history.Pending, a Answer, err error) {
-		recordOutcome(p, a, err, func(a Answer) (any, error) {
+	h.ask(ctx, "acquire", g, http.MethodPut, "/v1/txn", body, func(p *history.Pending, a Response, err error) {
+		recordOutcome(p, a, err, func(a Response) (any, error) {
 			var got LockResult
 			var err error
 			if got.Index, err = a.Index(); err != nil || a.Status == http.StatusConflict {
@@ -156,8 +156,8 @@ func (h *holder) transact(ctx context.Context, g LockRequest) (lock *Entry) {
 
 // look reads a lock that was just acquired, to learn its LockIndex.
 func (h *holder) look(ctx context.Context, in LockRead, g LockRequest) (lock *Entry) {
-	h.ask(ctx, "look", in, http.MethodGet, Key(in.Key)+"?consistent", nil, func(p *history.Pending, a Answer, err error) {
-		recordOutcome(p, a, err, func(a Answer) (any, error) {
+	h.ask(ctx, "look", in, http.MethodGet, Key(in.Key)+"?consistent", nil, func(p *history.Pending, a Response, err error) {
+		recordOutcome(p, a, err, func(a Response) (any, error) {
 			entries, err := a.Entries()
 			if err == nil && len(entries) == 1 && entries[0].Session == g.Session && string(entries[0].Value) == g.Value {
 				lock = &entries[0]
@@ -176,8 +176,8 @@ func (h *holder) write(ctx context.Context, lock *Entry) (outcome history.Outcom
 		txnOp{Verb: "check-index", Key: f.Lock, Index: f.Modify},
 		txnOp{Verb: "set", Key: resource(f.Lock), Value: []byte(f.Value)},
 	)
-	h.ask(ctx, "write", f, http.MethodPut, "/v1/txn", body, func(p *history.Pending, a Answer, err error) {
-		outcome = recordOutcome(p, a, err, func(a Answer) (any, error) { return a.Index() })
+	h.ask(ctx, "write", f, http.MethodPut, "/v1/txn", body, func(p *history.Pending, a Response, err error) {
+		outcome = recordOutcome(p, a, err, func(a Response) (any, error) { return a.Index() })
 	})
 	return outcome
 }

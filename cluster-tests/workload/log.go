@@ -51,7 +51,7 @@ func changesPath(prefix string, from uint64, more string) string {
 
 // page parses a response of the changes endpoint. It returns an error if the status is neither 200
 // nor 410, or if the response is malformed.
-func (a Answer) page() (p Page, err error) {
+func (a Response) page() (p Page, err error) {
 	switch a.Status {
 	case http.StatusGone:
 		if p.Oldest, err = a.number("X-Holdfast-Oldest"); err == nil && p.Oldest == 0 {
@@ -238,7 +238,7 @@ func (e *Env) edit(ctx context.Context, n *Node, workload string, client int, ed
 		path, body = Key(edit.Target), []byte(edit.Value)
 	}
 	a, err := n.Do(ctx, method, path, body)
-	return recordOutcome(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Response) (any, error) {
 		if len(edits) == 1 && !a.True() {
 			return nil, fmt.Errorf("an unconditional write answered %.100q", a.Body)
 		}

@@ -106,7 +106,7 @@ func (w *LongFork) write(ctx context.Context, e *Env, n *Node, client int) histo
 	k := w.next()
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "write", In: k})
 	a, err := n.Do(ctx, http.MethodPut, Key(k.String()), []byte("1"))
-	return recordOutcome(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Response) (any, error) {
 		if !a.True() {
 			return nil, fmt.Errorf("a plain put answered %.100q", a.Body)
 		}
@@ -120,9 +120,9 @@ func (w *LongFork) read(ctx context.Context, e *Env, n *Node, client int, how fo
 	}
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "read", In: how})
 	prefix := forkGroup(how.Group)
-	var a Answer
+	var a Response
 	var err error
-	entries := Answer.Entries
+	entries := Response.Entries
 	switch how.Way {
 	case byGets:
 		var ops []txnOp
@@ -130,16 +130,16 @@ func (w *LongFork) read(ctx context.Context, e *Env, n *Node, client int, how fo
 			ops = append(ops, txnOp{Verb: "get-or-empty", Key: ForkKey{how.Group, key}.String()})
 		}
 		a, err = n.txn(ctx, how.Mode, ops)
-		entries = Answer.results
+		entries = Response.results
 	case byTree:
 		a, err = n.txn(ctx, how.Mode, []txnOp{{Verb: "get-tree", Key: prefix}})
-		entries = Answer.results
+		entries = Response.results
 	case byListing:
 		a, err = n.Do(ctx, http.MethodGet, Key(prefix)+"?recurse&"+how.Mode, nil)
 	case byKey:
 		a, err = n.Do(ctx, http.MethodGet, Key(ForkKey{how.Group, how.Key}.String())+"?"+how.Mode, nil)
 	}
-	return recordOutcome(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Response) (any, error) {
 		found, err := entries(a)
 		if err != nil {
 			return nil, err

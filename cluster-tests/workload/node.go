@@ -33,12 +33,12 @@ type Node struct {
 
 func (n *Node) String() string { return n.Name }
 
-// Patience is how long a client waits for a response. It is longer than the 7 s that a node waits
+// RequestTimeout is how long a client waits for a response. It is longer than the 7 s that a node waits
 // for a leader.
-const Patience = 10 * time.Second
+const RequestTimeout = 10 * time.Second
 
-// Answer is a node's complete response to one request.
-type Answer struct {
+// Response is a node's complete response to one request.
+type Response struct {
 	Status int
 	Body   []byte
 	Header http.Header
@@ -48,28 +48,28 @@ type Answer struct {
 // fixed timeout instead, so that stopping a workload does not leave writes with unknown outcomes.
 // It returns an error if the response is missing or incomplete. headers holds alternating names and
 // values.
-func (n *Node) Do(ctx context.Context, method, path string, body []byte, headers ...string) (Answer, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), Patience)
+func (n *Node) Do(ctx context.Context, method, path string, body []byte, headers ...string) (Response, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), RequestTimeout)
 	defer cancel()
-	return n.Ask(ctx, method, path, body, headers...)
+	return n.DoContext(ctx, method, path, body, headers...)
 }
 
-// Ask is like Do, but is limited only by ctx.
-func (n *Node) Ask(ctx context.Context, method, path string, body []byte, headers ...string) (Answer, error) {
+// DoContext is like Do, but is limited only by ctx.
+func (n *Node) DoContext(ctx context.Context, method, path string, body []byte, headers ...string) (Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, n.URL+path, bytes.NewReader(body))
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	for i := 0; i+1 < len(headers); i += 2 {
 		req.Header.Set(headers[i], headers[i+1])
 	}
 	resp, err := n.Client.Do(req)
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
-	return Answer{resp.StatusCode, data, resp.Header}, err
+	return Response{resp.StatusCode, data, resp.Header}, err
 }
 
 // Key returns the URL path of a key in the KV API, with each segment escaped.
@@ -83,7 +83,7 @@ func Key(key string) string {
 // The last rule does not hold for a request with an Idempotency-Key, because net/http retries it by
 // itself when a connection breaks. A workload that sends such requests must treat a failed dial as
 // unknown too.
-func Outcome(a Answer, err error) (o history.Outcome, why string) {
+func Outcome(a Response, err error) (o history.Outcome, why string) {
 	var dial *net.OpError
 	switch {
 	case errors.As(err, &dial) && dial.Op == "dial":
@@ -101,7 +101,7 @@ func Outcome(a Answer, err error) (o history.Outcome, why string) {
 // recordOutcome records and returns the outcome of a request. The request is decided if its status
 // is 200 or is listed in settle. The function decided then converts the response into Op.Out; an
 // error from it is recorded as a violation of the API.
-func recordOutcome(p *history.Pending, a Answer, err error, decided func(Answer) (any, error), settle ...int) history.Outcome {
+func recordOutcome(p *history.Pending, a Response, err error, decided func(Response) (any, error), settle ...int) history.Outcome {
 	o, why := Outcome(a, err)
 	if err == nil && slices.Contains(settle, a.Status) {
 		o = history.Decided
@@ -148,18 +148,18 @@ func broken(ops []history.Op) (found []Anomaly) {
 }
 
 // True reports whether the body is "true", which means that a write was applied.
-func (a Answer) True() bool { return strings.TrimSpace(string(a.Body)) == "true" }
+func (a Response) True() bool { return strings.TrimSpace(string(a.Body)) == "true" }
 
 // Index returns the X-Consul-Index header: the revision at which a write was applied or rejected,
 // or the index of a read.
-func (a Answer) Index() (uint64, error) { return a.number("X-Consul-Index") }
+func (a Response) Index() (uint64, error) { return a.number("X-Consul-Index") }
 
 // Applied returns the revision of the state from which the response was served.
-func (a Answer) Applied() (uint64, error) { return a.number("X-Holdfast-Applied") }
+func (a Response) Applied() (uint64, error) { return a.number("X-Holdfast-Applied") }
 
 // Staleness returns the node's upper bound for the age of the response. known is false if the node
 // reported "unknown".
-func (a Answer) Staleness() (d time.Duration, known bool, err error) {
+func (a Response) Staleness() (d time.Duration, known bool, err error) {
 	if a.Header.Get("X-Holdfast-Staleness") == "unknown" {
 		return 0, false, nil
 	}
@@ -167,7 +167,7 @@ func (a Answer) Staleness() (d time.Duration, known bool, err error) {
 	return time.Duration(ms) * time.Millisecond, err == nil, err
 }
 
-func (a Answer) number(header string) (uint64, error) {
+func (a Response) number(header string) (uint64, error) {
 	n, err := strconv.ParseUint(a.Header.Get(header), 10, 64)
 	if err != nil {
 		return 0, fmt.Errorf("status %d with header %s %q", a.Status, header, a.Header.Get(header))
@@ -193,7 +193,7 @@ func (e Entry) equal(o Entry) bool {
 
 // Entries parses the response to a read. It returns no entries for status 404, and an error for a
 // malformed body or any other status except 200.
-func (a Answer) Entries() ([]Entry, error) {
+func (a Response) Entries() ([]Entry, error) {
 	if a.Status == http.StatusNotFound {
 		return nil, nil
 	}
@@ -209,7 +209,7 @@ func (a Answer) Entries() ([]Entry, error) {
 
 // doWithRetry retries a request at one node after another until it gets status 200 or 404. It is
 // meant for Setup and Finish, when no fault is active.
-func (e *Env) doWithRetry(ctx context.Context, method, path string, body []byte) (Answer, error) {
+func (e *Env) doWithRetry(ctx context.Context, method, path string, body []byte) (Response, error) {
 	for i := 0; ; i++ {
 		a, err := e.Nodes[i%len(e.Nodes)].Do(ctx, method, path, body)
 		if err == nil && (a.Status == http.StatusOK || a.Status == http.StatusNotFound) {

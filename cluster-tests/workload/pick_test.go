@@ -58,10 +58,10 @@ func TestPick_SkipsExcludedNode(t *testing.T) {
 		_, release, _ := e.Pick(ctx, r, e.Nodes)
 		began := time.Now()
 		time.AfterFunc(time.Second, release)
-		if e.Leave(ctx, n); time.Since(began) < time.Second {
+		if e.Exclude(ctx, n); time.Since(began) < time.Second {
 			t.Error("a client waits for it still")
 		}
-		time.AfterFunc(5*time.Second, func() { e.ComeBack(n) })
+		time.AfterFunc(5*time.Second, func() { e.Include(n) })
 		if _, _, ok := e.Pick(ctx, r, e.Nodes); !ok || time.Since(began) < 6*time.Second {
 			t.Errorf("picked %v after %v", ok, time.Since(began))
 		}

@@ -168,7 +168,7 @@ func (w *Restores) write(ctx context.Context, e *Env, n *Node, client int, value
 		ops = append(ops, txnOp{Verb: "set", Key: key, Value: []byte(value)})
 	}
 	a, err := n.txn(ctx, byDefault, ops)
-	return recordOutcome(p, a, err, func(a Answer) (any, error) { return a.Index() })
+	return recordOutcome(p, a, err, func(a Response) (any, error) { return a.Index() })
 }
 
 func (w *Restores) read(ctx context.Context, e *Env, n *Node, client int, mode string, from uint64) history.Outcome {
@@ -183,7 +183,7 @@ func (w *Restores) read(ctx context.Context, e *Env, n *Node, client int, mode s
 	}
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "read", In: mode})
 	a, err := n.Do(ctx, http.MethodGet, path, nil)
-	return recordOutcome(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Response) (any, error) {
 		applied, err := a.Applied()
 		if err != nil {
 			return nil, err
@@ -225,7 +225,7 @@ func (w *Restores) save(ctx context.Context, e *Env, n *Node, client int, local 
 	}
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "save", In: path})
 	a, err := n.Do(ctx, http.MethodGet, path, nil)
-	return recordOutcome(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Response) (any, error) {
 		index, err := a.Index()
 		if err != nil {
 			return nil, err
@@ -254,10 +254,10 @@ func (w *Restores) restore(ctx context.Context, e *Env, n *Node, client, number 
 	snapshot := w.snapshots[number]
 	w.mu.Unlock()
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "restore", In: number})
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*Patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*RequestTimeout)
 	defer cancel()
-	a, err := n.Ask(ctx, http.MethodPut, "/v1/snapshot", snapshot)
-	ok = recordOutcome(p, a, err, func(a Answer) (_ any, err error) {
+	a, err := n.DoContext(ctx, http.MethodPut, "/v1/snapshot", snapshot)
+	ok = recordOutcome(p, a, err, func(a Response) (_ any, err error) {
 		index, err = a.Index()
 		return index, err
 	}) == history.Decided
@@ -293,7 +293,7 @@ func (w *Restores) Finish(ctx context.Context, e *Env) error {
 		limited, cancel := context.WithTimeout(ctx, 4*expirySlack)
 		defer cancel()
 		if err == nil {
-			_, err = n.Ask(limited, http.MethodGet, fmt.Sprintf("%s?%s&index=%d&wait=10m", Key(quietKey), stale, index), nil)
+			_, err = n.DoContext(limited, http.MethodGet, fmt.Sprintf("%s?%s&index=%d&wait=10m", Key(quietKey), stale, index), nil)
 		}
 		<-done
 		p.Decided(err == nil)

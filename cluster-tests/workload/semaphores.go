@@ -112,8 +112,8 @@ func (h *holder) swap(ctx context.Context, dir string, in bool) (done bool) {
 		if err != nil {
 			panic(err) // strings and numbers always marshal
 		}
-		h.ask(ctx, "swap", s, http.MethodPut, Key(s.Key)+fmt.Sprintf("?cas=%d", s.Based), body, func(p *history.Pending, a Answer, err error) {
-			recordOutcome(p, a, err, func(a Answer) (any, error) {
+		h.ask(ctx, "swap", s, http.MethodPut, Key(s.Key)+fmt.Sprintf("?cas=%d", s.Based), body, func(p *history.Pending, a Response, err error) {
+			recordOutcome(p, a, err, func(a Response) (any, error) {
 				done = a.True()
 				index, err := a.Index()
 				return LockResult{OK: done, Index: index}, err
@@ -128,8 +128,8 @@ func (h *holder) swap(ctx context.Context, dir string, in bool) (done bool) {
 
 // list reads the list of holders, and drops those whose contender key is not locked.
 func (h *holder) list(ctx context.Context, dir string) (s Seats, ok bool) {
-	h.ask(ctx, "list", dir, http.MethodGet, Key(dir)+"?recurse&consistent", nil, func(p *history.Pending, a Answer, err error) {
-		recordOutcome(p, a, err, func(a Answer) (any, error) {
+	h.ask(ctx, "list", dir, http.MethodGet, Key(dir)+"?recurse&consistent", nil, func(p *history.Pending, a Response, err error) {
+		recordOutcome(p, a, err, func(a Response) (any, error) {
 			entries, err := a.Entries()
 			if err != nil {
 				return nil, err

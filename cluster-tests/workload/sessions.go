@@ -78,7 +78,7 @@ func (e *Env) sessionClient(workload string, id int) *sessionClient {
 
 // ask sends a request to a node chosen by Env.Pick, and passes the result to record. It returns
 // false if ctx is done before a node is available.
-func (c *sessionClient) ask(ctx context.Context, name string, in any, method, path string, body []byte, record func(*history.Pending, Answer, error)) (ok bool) {
+func (c *sessionClient) ask(ctx context.Context, name string, in any, method, path string, body []byte, record func(*history.Pending, Response, error)) (ok bool) {
 	n, release, ok := c.e.Pick(ctx, c.r, c.e.Nodes)
 	if !ok {
 		return false
@@ -99,8 +99,8 @@ func (c *sessionClient) value(what string) string {
 // open creates a session. ok is false if the client did not get a session ID.
 func (c *sessionClient) open(ctx context.Context, s Session) (id string, ok bool) {
 	body := fmt.Appendf(nil, `{"Name":%q,"TTL":%q,"LockDelay":%q,"Behavior":%q}`, c.name, s.TTL, s.LockDelay, s.Behavior)
-	c.ask(ctx, "session", s, http.MethodPut, "/v1/session/create", body, func(p *history.Pending, a Answer, err error) {
-		recordOutcome(p, a, err, func(a Answer) (any, error) {
+	c.ask(ctx, "session", s, http.MethodPut, "/v1/session/create", body, func(p *history.Pending, a Response, err error) {
+		recordOutcome(p, a, err, func(a Response) (any, error) {
 			var made CreatedSession
 			if err := json.Unmarshal(a.Body, &made); err != nil || made.ID == "" {
 				return nil, fmt.Errorf("session %.100q, %v", a.Body, err)
@@ -121,8 +121,8 @@ func (c *sessionClient) hold(ctx context.Context, s Session) (h *holder, ok bool
 
 // renew renews a session. gone is true if the session no longer exists.
 func (c *sessionClient) renew(ctx context.Context, id string) (gone bool) {
-	c.ask(ctx, "renew", id, http.MethodPut, "/v1/session/renew/"+id, nil, func(p *history.Pending, a Answer, err error) {
-		recordOutcome(p, a, err, func(a Answer) (any, error) {
+	c.ask(ctx, "renew", id, http.MethodPut, "/v1/session/renew/"+id, nil, func(p *history.Pending, a Response, err error) {
+		recordOutcome(p, a, err, func(a Response) (any, error) {
 			gone = a.Status == http.StatusNotFound
 			return !gone, nil
 		}, http.StatusNotFound)
@@ -131,20 +131,20 @@ func (c *sessionClient) renew(ctx context.Context, id string) (gone bool) {
 }
 
 func (c *sessionClient) destroy(ctx context.Context, id string) {
-	c.ask(ctx, "destroy", id, http.MethodPut, "/v1/session/destroy/"+id, nil, func(p *history.Pending, a Answer, err error) {
-		recordOutcome(p, a, err, func(a Answer) (any, error) { return a.Index() })
+	c.ask(ctx, "destroy", id, http.MethodPut, "/v1/session/destroy/"+id, nil, func(p *history.Pending, a Response, err error) {
+		recordOutcome(p, a, err, func(a Response) (any, error) { return a.Index() })
 	})
 }
 
 // grab acquires or releases a lock. name is "acquire" or "release".
 func (c *sessionClient) grab(ctx context.Context, name string, g LockRequest) (got LockResult) {
-	c.ask(ctx, name, g, http.MethodPut, Key(g.Key)+"?"+name+"="+g.Session, []byte(g.Value), func(p *history.Pending, a Answer, err error) {
+	c.ask(ctx, name, g, http.MethodPut, Key(g.Key)+"?"+name+"="+g.Session, []byte(g.Value), func(p *history.Pending, a Response, err error) {
 		if err == nil && a.Status == http.StatusInternalServerError && strings.HasPrefix(string(a.Body), "invalid session") {
 			got.Gone = true
 			p.Decided(got)
 			return
 		}
-		recordOutcome(p, a, err, func(a Answer) (any, error) {
+		recordOutcome(p, a, err, func(a Response) (any, error) {
 			got.OK = a.True()
 			var err error
 			got.Index, err = a.Index()

@@ -44,7 +44,7 @@ func (s *Set) Clients(ctx context.Context, e *Env) {
 func (s *Set) add(ctx context.Context, e *Env, n *Node, client, number int) history.Outcome {
 	p := e.History.Call(history.Op{Workload: s.Name(), Client: client, Node: n.Name, Name: "add", In: number})
 	a, err := n.Do(ctx, http.MethodPut, Key(fmt.Sprintf("set/%08d", number)), nil)
-	return recordOutcome(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Response) (any, error) {
 		if !a.True() {
 			return nil, fmt.Errorf("a plain put answered %.100q", a.Body)
 		}
@@ -55,7 +55,7 @@ func (s *Set) add(ctx context.Context, e *Env, n *Node, client, number int) hist
 func (s *Set) read(ctx context.Context, e *Env, n *Node, client int) history.Outcome {
 	p := e.History.Call(history.Op{Workload: s.Name(), Client: client, Node: n.Name, Name: "read"})
 	a, err := n.Do(ctx, http.MethodGet, Key("set/")+"?keys&consistent", nil)
-	return recordOutcome(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Response) (any, error) {
 		if a.Status == http.StatusNotFound {
 			return []int(nil), nil
 		}

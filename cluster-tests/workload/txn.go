@@ -30,7 +30,7 @@ func txnBody(ops ...txnOp) []byte {
 }
 
 // txn sends a transaction. mode is one of readModes, and matters only for a read-only transaction.
-func (n *Node) txn(ctx context.Context, mode string, ops []txnOp) (Answer, error) {
+func (n *Node) txn(ctx context.Context, mode string, ops []txnOp) (Response, error) {
 	path := "/v1/txn"
 	if mode != byDefault {
 		path += "?" + mode
@@ -49,7 +49,7 @@ const (
 var readModes = []string{byDefault, consistent, stale}
 
 // results parses the entries in the response to a transaction.
-func (a Answer) results() ([]Entry, error) {
+func (a Response) results() ([]Entry, error) {
 	var reply struct {
 		Results []struct{ KV *Entry }
 		Errors  []struct{ What string }

@@ -141,10 +141,10 @@ func (w *Watches) wait(ctx context.Context, e *Env, n *Node, client int, in Wait
 		in.Mode = stale
 	}
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "wait", In: in})
-	ctx, cancel := context.WithTimeout(ctx, in.For+in.For/16+Patience)
+	ctx, cancel := context.WithTimeout(ctx, in.For+in.For/16+RequestTimeout)
 	defer cancel()
-	a, err := n.Ask(ctx, http.MethodGet, path, nil)
-	ok = recordOutcome(p, a, err, func(a Answer) (_ any, err error) {
+	a, err := n.DoContext(ctx, http.MethodGet, path, nil)
+	ok = recordOutcome(p, a, err, func(a Response) (_ any, err error) {
 		if seen.Index, err = a.Index(); err != nil {
 			return nil, err
 		}

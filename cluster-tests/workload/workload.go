@@ -164,9 +164,9 @@ func (e *Env) serve() {
 	})
 }
 
-// Leave stops Pick from choosing a node. It returns when the node's request slots have all been
+// Exclude stops Pick from choosing a node. It returns when the node's request slots have all been
 // released, or when ctx is done.
-func (e *Env) Leave(ctx context.Context, n *Node) {
+func (e *Env) Exclude(ctx context.Context, n *Node) {
 	for e.leave(n) > 0 && ctx.Err() == nil {
 		retry.Sleep(ctx, 5*time.Millisecond)
 	}
@@ -182,8 +182,8 @@ func (e *Env) leave(n *Node) (asked int) {
 	return e.inFlight[n]
 }
 
-// ComeBack lets Pick choose an excluded node again.
-func (e *Env) ComeBack(n *Node) {
+// Include lets Pick choose an excluded node again.
+func (e *Env) Include(n *Node) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	delete(e.excluded, n)
@@ -268,9 +268,9 @@ func (r *Run) Stop() {
 	r.running.Wait()
 }
 
-// Judge calls Finish on each workload and returns all anomalies. The cluster must be healed and in
+// Verify calls Finish on each workload and returns all anomalies. The cluster must be healed and in
 // sync. An error means that the final requests failed.
-func (r *Run) Judge(ctx context.Context) ([]Anomaly, error) {
+func (r *Run) Verify(ctx context.Context) ([]Anomaly, error) {
 	for _, w := range r.workloads {
 		if err := w.Finish(ctx, r.env); err != nil {
 			return r.Check(), fmt.Errorf("last reads of %s: %w", w.Name(), err)

@@ -140,7 +140,7 @@ func (r *nodeRun) enforceNodeRanges() {
 	for retry.Sleep(r.ctx, accessPeriod) {
 		if now := r.access(); now != last {
 			last = now
-			r.transport.Drop(func(end transport.End) bool { return !r.ranges.admits(end.Address) })
+			r.transport.Drop(func(end transport.Endpoint) bool { return !r.ranges.admits(end.Address) })
 		}
 	}
 }

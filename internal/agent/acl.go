@@ -38,7 +38,7 @@ func AllowBootstrap(dir string) error {
 		return err
 	}
 	if !ok {
-		return problem.Refuse("give the --data-dir of the voter on this host", "%s is no node's data directory", dir)
+		return problem.New("give the --data-dir of the voter on this host", "%s is no node's data directory", dir)
 	}
 	if err := os.WriteFile(filepath.Join(dir, resetFile), []byte(id.Name+"\n"), 0o600); err != nil {
 		return problem.File(dir, err)

@@ -22,7 +22,7 @@ func (r *nodeRun) newJobs(n jobs.Node) *jobs.Manager {
 // handleJobsCall serves the job requests of other members. r.jobs is set by then, because the node
 // serves peers only after the manager has been created.
 func (r *nodeRun) handleJobsCall(ctx context.Context, request []byte) ([]byte, error) {
-	return r.jobs.Answer(ctx, request)
+	return r.jobs.HandlePeerRequest(ctx, request)
 }
 
 func jobMetrics(m *jobs.Manager) []http.Metric {

@@ -41,7 +41,7 @@ func (s *startup) resetOutdated(old datadir.Identity, cfg node.Config, t node.Tr
 			s.log.Error("this node takes part again, by itself and with a new copy, once most voters run without it; "+
 				"if the disks of all voters were put back, see \"All disks were put back\" in the manual", "because", why, "still", text)
 		}
-		s.clients.Say(command.Disk{}, fmt.Sprintf("%v (the node waits for most voters, to take a new copy; see \"All disks were put back\" in the manual if there are none)", why))
+		s.clients.SetStatus(command.Disk{}, fmt.Sprintf("%v (the node waits for most voters, to take a new copy; see \"All disks were put back\" in the manual if there are none)", why))
 		retry.Sleep(s.ctx, resetPause)
 	}
 	return false

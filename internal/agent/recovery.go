@@ -181,7 +181,7 @@ func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 func (k *diskMonitor) restartIfHealthy(ctx context.Context) bool {
 	if k.probing == nil {
 		k.probing = make(chan error, 1)
-		go func(done chan<- error) { done <- k.dir.Well() }(k.probing) // runs until the disk responds
+		go func(done chan<- error) { done <- k.dir.CheckUsable() }(k.probing) // runs until the disk responds
 	}
 	select {
 	case err := <-k.probing:

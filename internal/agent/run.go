@@ -175,7 +175,7 @@ func (r *nodeRun) listenForClients() error {
 	if r.cfg.HTTPS != "" {
 		conf, err := r.clientTLSConfig()
 		if err != nil {
-			return problem.Refuse("check --client-ca", "clients cannot be checked: %w", err)
+			return problem.New("check --client-ca", "clients cannot be checked: %w", err)
 		}
 		l, err := r.host.listen(r.cfg.HTTPS)
 		if err != nil {
@@ -293,7 +293,7 @@ func (r *nodeRun) openState() (err error) {
 		return err
 	}
 	r.closers = append(r.closers, func() { r.close("the state", r.state.Close) })
-	r.logs.Stored(r.state.Durable)
+	r.logs.SetDurableIndexFunc(r.state.Durable)
 	if !slices.Contains(r.state.Members(), r.info.self) || r.state.Head().Cluster.Datacenter != r.cfg.Datacenter {
 		if err := r.preflight.await(); err != nil {
 			return err
@@ -361,7 +361,7 @@ func (r *nodeRun) serve() {
 	}
 	diskLost, served := make(chan error, 1), make(chan error, 1)
 	r.background.Go(func() { diskLost <- monitor.watch(r.ctx, r.failed) })
-	go func() { served <- r.api.Serve(r.clients.Leave()) }()
+	go func() { served <- r.api.Serve(r.clients.Release()) }()
 	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role, "http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
 	if r.host.Serving != nil {
 		ended := r.host.Serving(r.node.Status)
@@ -450,14 +450,14 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 	state, err := open()
 	if !errors.Is(err, command.ErrDamaged) {
 		if remedy := disk.Remedy(err); remedy != "" {
-			err = problem.Refuse(remedy, "open the state: %w", err)
+			err = problem.New(remedy, "open the state: %w", err)
 		} else if err != nil {
 			err = fmt.Errorf("open the state: %w", err)
 		}
 		return state, err
 	}
 	refusal := func(why error) error {
-		return problem.Refuse("start another member, with its address in --join, or move the data directory away and let the node join anew",
+		return problem.New("start another member, with its address in --join, or move the data directory away and let the node join anew",
 			"state in %s is damaged: %w; it cannot be had from elsewhere: %w", cfg.DataDir, err, why)
 	}
 	first, last, berr := logs.Bounds()
@@ -485,8 +485,8 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 // stateParts and identityParts adapt the store's types to the interfaces of package node.
 type stateParts struct{ *store.State }
 
-func (s stateParts) ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error) {
-	stats, err := s.State.ReceiveCopy(ctx, r)
+func (s stateParts) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
+	stats, err := s.State.ReceiveTransfer(ctx, r)
 	return command.CatchUp{Kind: stats.Kind, Records: stats.Records, Bytes: stats.Bytes, Seconds: stats.Elapsed.Seconds()}, err
 }
 
@@ -514,13 +514,13 @@ func identify(cfg Config) (datadir.Identity, error) {
 	case err != nil:
 		return id, err
 	case (!ok || id.ClusterID == "") && len(cfg.Join) == 0 && cfg.BootstrapExpect == 0:
-		return id, problem.Refuse("give --join with the address of a member, or --bootstrap-expect on the first voters", "%s belongs to no cluster and cannot find one", cfg.Node)
+		return id, problem.New("give --join with the address of a member, or --bootstrap-expect on the first voters", "%s belongs to no cluster and cannot find one", cfg.Node)
 	case !ok:
 		return datadir.NewIdentity(cfg.Node, cfg.Site), nil
 	case id.Name != cfg.Node:
-		return id, problem.Refuse("start it with --node "+id.Name+", or give another --data-dir", "data directory %s belongs to node %s, not %s", cfg.DataDir, id.Name, cfg.Node)
+		return id, problem.New("start it with --node "+id.Name+", or give another --data-dir", "data directory %s belongs to node %s, not %s", cfg.DataDir, id.Name, cfg.Node)
 	case id.Site != cfg.Site:
-		return id, problem.Refuse("start it with --site "+id.Site+", or give another --data-dir", "data directory %s belongs to a node at site %s, not %s", cfg.DataDir, id.Site, cfg.Site)
+		return id, problem.New("start it with --site "+id.Site+", or give another --data-dir", "data directory %s belongs to a node at site %s, not %s", cfg.DataDir, id.Site, cfg.Site)
 	}
 	return id, nil
 }
@@ -549,7 +549,7 @@ func (r *nodeRun) openTransport() (*transport.Transport, error) {
 
 func addressProblem(flag, address string, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return problem.Refuse("stop the process that uses it, or choose another "+flag, "address %s is in use", address)
+		return problem.New("stop the process that uses it, or choose another "+flag, "address %s is in use", address)
 	}
-	return problem.Refuse("choose an address of this host with "+flag, "cannot listen at %s: %w", address, err)
+	return problem.New("choose an address of this host with "+flag, "cannot listen at %s: %w", address, err)
 }

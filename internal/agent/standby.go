@@ -110,7 +110,7 @@ func startFailed(d *disk.Disk, cfg Config, err error) error {
 	if errors.Is(failure, command.ErrDamaged) {
 		remedy = "check the disk, move the directory away and let the node join anew"
 	}
-	return stepFailed{problem.Refuse(remedy, "the disk of %s fails: %w", cfg.DataDir, failure)}
+	return stepFailed{problem.New(remedy, "the disk of %s fails: %w", cfg.DataDir, failure)}
 }
 
 // closeUnlessHung closes a component. While the disk is down, it gives up after closeLimit, and

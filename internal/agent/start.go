@@ -57,7 +57,7 @@ func (s *startup) step(what string, do func() error) error {
 	for {
 		took := time.Since(began)
 		if s.clients != nil {
-			s.clients.Say(command.Disk{State: command.DiskStalled, Call: what, Stalled: took},
+			s.clients.SetStatus(command.Disk{State: command.DiskStalled, Call: what, Stalled: took},
 				fmt.Sprintf("the disk hangs: to %s takes %v by now", what, took.Round(time.Second)))
 		}
 		select {
@@ -78,6 +78,6 @@ func (s *startup) backOff(r *recovery) bool {
 		return true
 	}
 	s.log.Error("the node cannot start, and tries again by itself", "in", r.backoff, "error", r.problem)
-	s.clients.Say(command.Disk{State: command.DiskFailed}, fmt.Sprintf("%v (the node tries to start again by itself)", r.problem))
+	s.clients.SetStatus(command.Disk{State: command.DiskFailed}, fmt.Sprintf("%v (the node tries to start again by itself)", r.problem))
 	return retry.Sleep(s.ctx, r.backoff)
 }

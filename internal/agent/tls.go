@@ -106,8 +106,8 @@ func (r *nodeRun) obtainCertificate() error {
 		if r.ctx.Err() != nil {
 			return errStopped
 		}
-		if cfg.Mode == TLSFiles || cfg.Secret != "" || cfg.SecretFile != "" || pki.Refused(err) {
-			return problem.Refuse(certificateRemedy(&cfg), "%s has no certificate: %w", r.cfg.Node, err)
+		if cfg.Mode == TLSFiles || cfg.Secret != "" || cfg.SecretFile != "" || pki.IsRejected(err) {
+			return problem.New(certificateRemedy(&cfg), "%s has no certificate: %w", r.cfg.Node, err)
 		}
 		if !c.joinedWithTLS && !c.required.Load() {
 			// The node is already a member of a cluster that may not use TLS yet, so it can
@@ -119,7 +119,7 @@ func (r *nodeRun) obtainCertificate() error {
 			logged = text
 			r.log.Warn("no certificate yet: asking again", "because", err)
 			if r.clients != nil {
-				r.clients.Say(command.Disk{}, "the node waits for its certificate: "+text)
+				r.clients.SetStatus(command.Disk{}, "the node waits for its certificate: "+text)
 			}
 		}
 		if !retry.Sleep(r.ctx, enrollPause) {
@@ -314,7 +314,7 @@ func (r *nodeRun) syncTLSSetting() {
 		if c != nil {
 			if has := c.present(); !c.plainAllowed() || has && !had {
 				had = has
-				r.transport.Drop(func(end transport.End) bool { return !end.Encrypted })
+				r.transport.Drop(func(end transport.Endpoint) bool { return !end.Encrypted })
 			}
 			if now := c.caFingerprints(); !slices.Equal(now, authorities) {
 				// Force new handshakes. Only in a handshake does a node without the secret learn of
@@ -323,7 +323,7 @@ func (r *nodeRun) syncTLSSetting() {
 					r.node.NoteSecretReplaced()
 				}
 				authorities = now
-				r.transport.Drop(func(end transport.End) bool { return end.Encrypted })
+				r.transport.Drop(func(end transport.Endpoint) bool { return end.Encrypted })
 			}
 			if required := setting == command.TLSRequired; setting != "" && required != c.required.Load() {
 				if err := c.setRequired(required); err != nil {

@@ -100,7 +100,7 @@ func (s *Service) trialRestore(ctx context.Context, r *journal.Reader, revision 
 	}
 	defer archive.Close()
 	return s.state.TrialRestore(ctx, point.Moment, func() (io.Reader, error) {
-		_, err := r.Archive(ctx, archive, point, nil, nil, tmp)
+		_, err := r.WriteSnapshot(ctx, archive, point, nil, nil, tmp)
 		return archive.Reader(), err
 	})
 }

@@ -125,11 +125,11 @@ func wrapReadError(err error) error {
 	return command.ErrNoMoment.With("history begins later, and this node cannot read the backup: %v", err)
 }
 
-// PastOfArchive returns the records under prefix in a snapshot file, sorted by key. The returned
+// PastOfSnapshot returns the records under prefix in a snapshot file, sorted by key. The returned
 // function sets *moment to the snapshot's point in time before it emits the first change.
-func (s *Service) PastOfArchive(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past {
+func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past {
 	return s.sorted(ctx, func(fn func(*command.Change) error) error {
-		info, err := store.ReplayArchive(archive, store.Under(&prefix, fn))
+		info, err := store.ReplaySnapshot(archive, store.Under(&prefix, fn))
 		*moment = command.Moment{Cluster: command.ShortID(info.Cluster), Revision: info.Revision, Time: info.Wall}
 		return err
 	})

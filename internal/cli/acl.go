@@ -52,7 +52,7 @@ this was done.`,
 		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir == "" {
-				return problem.Refuse("give that of the voter on this host", "--data-dir is missing")
+				return problem.New("give that of the voter on this host", "--data-dir is missing")
 			}
 			if err := agent.AllowBootstrap(dir); err != nil {
 				return err
@@ -202,7 +202,7 @@ func (f *tokenFlags) add(cmd *cobra.Command) {
 func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 	given := cmd.Flags().Changed
 	if given("ttl") && f.ttl <= 0 {
-		return problem.Refuse("give a duration such as 24h", "--ttl %v is over already", f.ttl)
+		return problem.New("give a duration such as 24h", "--ttl %v is over already", f.ttl)
 	}
 	if given("description") {
 		t.Description = f.description
@@ -315,10 +315,10 @@ func readRules(cmd *cobra.Command, path string) (string, error) {
 		return "", err
 	}
 	if b, err = cliutil.WholeText(b); err != nil {
-		return "", problem.Refuse(cliutil.SaveAsUTF8, "the rules cannot be read: %w", err)
+		return "", problem.New(cliutil.SaveAsUTF8, "the rules cannot be read: %w", err)
 	}
 	if len(bytes.TrimSpace(b)) == 0 { // a failed command earlier in the pipeline leaves empty input
-		return "", problem.Refuse("write {} for a policy that is to have none", "the input has no rules")
+		return "", problem.New("write {} for a policy that is to have none", "the input has no rules")
 	}
 	return string(b), nil
 }
@@ -329,7 +329,7 @@ func readRules(cmd *cobra.Command, path string) (string, error) {
 func resolveToken(ctx context.Context, conn *cliutil.Conn, c *client.Client, name string) (string, error) {
 	switch name = cliutil.TrimWord(name); name {
 	case "":
-		return "", problem.Refuse("give its accessor, which holdfast acl token list shows, or self", "the name of the token is empty")
+		return "", problem.New("give its accessor, which holdfast acl token list shows, or self", "the name of the token is empty")
 	case "anonymous":
 		return client.Anonymous, nil
 	case "self":

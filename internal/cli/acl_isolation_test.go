@@ -78,7 +78,7 @@ func TestACL_TokensAreIsolated(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		reply, err := link.Call(t.Context(), &transfer.Request{Scope: command.Scope{Prefix: "a/"}, Snapshot: &transfer.Look{}})
+		reply, err := link.Call(t.Context(), &transfer.Request{Scope: command.Scope{Prefix: "a/"}, Snapshot: &transfer.SnapshotOptions{}})
 		if err != nil {
 			t.Fatal(err)
 		}

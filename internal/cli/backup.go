@@ -90,10 +90,10 @@ a problem, 2 if no node responds. With --wait 0, it only says that the settings 
 		}
 		s := mergeBackupSettings(cmd, b.Settings, &given)
 		if s.To == "" {
-			return problem.Refuse("give "+locationHelp, "--to is missing")
+			return problem.New("give "+locationHelp, "--to is missing")
 		}
 		if given.Override && b.Coverage == nil { // only older releases omit Coverage
-			return problem.Refuse("upgrade the cluster first", "the node is too old for --override")
+			return problem.New("upgrade the cluster first", "the node is too old for --override")
 		}
 		// The first attempt has no override, so that the operator sees what would be overridden.
 		if err = c.SetBackup(ctx, s); cliutil.ErrorCode(err) == "bad_request" && given.Override {
@@ -186,7 +186,7 @@ the name of a journal; without it, all losses are acknowledged. The command list
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) > 0 && args[0] == "" {
-			return problem.Refuse("leave it out to acknowledge all losses", "NAME is empty")
+			return problem.New("leave it out to acknowledge all losses", "NAME is empty")
 		}
 		losses, err := c.AcknowledgeLosses(cmd.Context(), append(args, "")[0])
 		if err != nil {

@@ -18,19 +18,19 @@ func backupProblem(b *command.Backup) error {
 	const retries = "the cluster keeps trying with these settings"
 	switch j := b.Journal; {
 	case len(b.Losses) > 0:
-		return problem.Refuse("find the cause and save a snapshot, then run holdfast backup acknowledge", "points in time can no longer be restored: %s", b.Losses[0].Describe())
+		return problem.New("find the cause and save a snapshot, then run holdfast backup acknowledge", "points in time can no longer be restored: %s", b.Losses[0].Describe())
 	case b.Settings == nil:
 		return nil
 	case j != nil && j.Problem != "":
-		return problem.Refuse(retries, "the backup has a problem: %s", j.Problem)
+		return problem.New(retries, "the backup has a problem: %s", j.Problem)
 	case b.Check != nil && b.Check.Problem != "":
-		return problem.Refuse("once that is fixed, holdfast backup set checks again", "the backup has failed its check: %s", b.Check.Problem)
+		return problem.New("once that is fixed, holdfast backup set checks again", "the backup has failed its check: %s", b.Check.Problem)
 	case j == nil || j.State == "silent":
-		return problem.Refuse(retries+"; see the nodes' logs", "no node reports that it writes the backup")
+		return problem.New(retries+"; see the nodes' logs", "no node reports that it writes the backup")
 	case j.Lag < 0:
-		return problem.Refuse(retries+"; a large first snapshot takes time, so run holdfast backup status later", "the current state has not been written to %s yet", b.Settings.To)
+		return problem.New(retries+"; a large first snapshot takes time, so run holdfast backup status later", "the current state has not been written to %s yet", b.Settings.To)
 	case j.State != "level":
-		return problem.Refuse(retries, "the backup is behind by %s revisions", journalLag(j))
+		return problem.New(retries, "the backup is behind by %s revisions", journalLag(j))
 	}
 	return nil
 }

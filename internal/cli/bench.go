@@ -59,13 +59,13 @@ For etcd that is its gRPC client, in the program peers/etcdclient beside this on
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			flags := cmd.Flags()
 			if flags.Changed("count") && flags.Changed("duration") {
-				return problem.Refuse("drop one of them", "--count and --duration both say when to end")
+				return problem.New("drop one of them", "--count and --duration both say when to end")
 			}
 			if flags.Changed("count") && cfg.Count == 0 {
-				return problem.Refuse("give 1 or more", "--count 0 measures nothing")
+				return problem.New("give 1 or more", "--count 0 measures nothing")
 			}
 			if flags.Changed("rate") && cfg.Rate == 0 {
-				return problem.Refuse("give requests per second, or leave it out for as many as the servers answer", "--rate 0 asks for nothing")
+				return problem.New("give requests per second, or leave it out for as many as the servers answer", "--rate 0 asks for nothing")
 			}
 			if !slices.Contains(bench.Targets(), target) {
 				return unknownName("--target", target, bench.Targets())
@@ -86,7 +86,7 @@ For etcd that is its gRPC client, in the program peers/etcdclient beside this on
 				cfg.Addresses = []string{cfg.Target.DefaultAddress()}
 			}
 			if w := cmd.ErrOrStderr(); cliutil.IsTerminal(w) {
-				cfg.Progress = func(m bench.Moment) { _, _ = fmt.Fprintln(w, progressLine(m)) }
+				cfg.Progress = func(m bench.Progress) { _, _ = fmt.Fprintln(w, progressLine(m)) }
 			}
 			var res *bench.Result
 			if library {
@@ -103,7 +103,7 @@ For etcd that is its gRPC client, in the program peers/etcdclient beside this on
 				err = printBench(cmd.OutOrStdout(), res)
 			}
 			if err == nil && !slices.ContainsFunc(res.Operations, func(o bench.Operation) bool { return o.Count > 0 }) && !res.Interrupted {
-				err = problem.Refuse("see what went wrong above", "no request was carried out")
+				err = problem.New("see what went wrong above", "no request was carried out")
 			}
 			return err
 		},
@@ -133,7 +133,7 @@ For etcd that is its gRPC client, in the program peers/etcdclient beside this on
 }
 
 func unknownName(flag, got string, known []string) error {
-	return problem.Refuse(cliutil.DidYouMean(got, known, "", "give one of "+strings.Join(known, ", ")), "%s %q is not known", flag, got)
+	return problem.New(cliutil.DidYouMean(got, known, "", "give one of "+strings.Join(known, ", ")), "%s %q is not known", flag, got)
 }
 
 // parseMix parses --mix, a list of request types with weights. The default weight is 1.
@@ -146,13 +146,13 @@ func parseMix(text string) (bench.Mix, error) {
 			return nil, unknownName("--mix: the request", name, bench.OpNames())
 		}
 		if _, twice := mix[op]; twice {
-			return nil, problem.Refuse("give one weight", "--mix names %s twice", name)
+			return nil, problem.New("give one weight", "--mix names %s twice", name)
 		}
 		mix[op] = 1
 		if weighed {
 			n, err := strconv.ParseUint(weight, 10, 16)
 			if err != nil {
-				return nil, problem.Refuse("give a whole number from 0 to 65535, as in put=10,get=90", "--mix: the weight %q of %s is not understood", weight, name)
+				return nil, problem.New("give a whole number from 0 to 65535, as in put=10,get=90", "--mix: the weight %q of %s is not understood", weight, name)
 			}
 			mix[op] = int(n)
 		}
@@ -161,7 +161,7 @@ func parseMix(text string) (bench.Mix, error) {
 }
 
 // progressLine formats the progress of a running benchmark.
-func progressLine(m bench.Moment) string {
+func progressLine(m bench.Progress) string {
 	line := fmt.Sprintf("%4.0fs  %9s/s  p50 %s ms  p99 %s ms", m.Elapsed.Seconds(), units.Count(uint64(m.PerSecond)),
 		latency(m.P50.Seconds()*1000), latency(m.P99.Seconds()*1000))
 	if m.Errors > 0 {

@@ -83,7 +83,7 @@ processor time per request: servers 112.3 µs, this client 9.1 µs
 }
 
 func TestBench_ProgressLine(t *testing.T) {
-	for want, m := range map[string]bench.Moment{
+	for want, m := range map[string]bench.Progress{
 		"   1s     14,569/s  p50 4.08 ms  p99 10.3 ms  (warm-up)": {Elapsed: time.Second, WarmingUp: true, PerSecond: 14569.2, P50: 4080 * time.Microsecond, P99: 10300 * time.Microsecond},
 		"  12s          0/s  p50 0.00 ms  p99 0.00 ms  3 errors":  {Elapsed: 12 * time.Second, Errors: 3},
 	} {

@@ -58,7 +58,7 @@ well, 1 something is damaged, 2 it could not be checked.`,
 				return cliutil.WithStatus(exitUncheckable, err)
 			}
 			if !r.OK {
-				return problem.Refuse("do what is listed for it", "data directory %s has %s", args[0], units.Plural(r.Problems, "problem"))
+				return problem.New("do what is listed for it", "data directory %s has %s", args[0], units.Plural(r.Problems, "problem"))
 			}
 			return nil
 		},

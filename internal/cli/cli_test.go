@@ -244,7 +244,7 @@ func TestExplain_ReturnsOneLine(t *testing.T) {
 		{errors.New("disk\nis\n full"), "disk is full"},
 		{fmt.Errorf("join: %w", command.ErrNameInUse.With("n1")), "join: node name is in use: n1; choose another --node"},
 		{errors.New("port is taken; choose another"), "port is taken; choose another"},
-		{fmt.Errorf("start: %w", problem.Refuse("mend it", "it is %s", "broken")), "start: it is broken; mend it"},
+		{fmt.Errorf("start: %w", problem.New("mend it", "it is %s", "broken")), "start: it is broken; mend it"},
 		{context.Canceled, "interrupted"},
 	} {
 		if got := cliutil.Explain(c.err); got != c.want {

@@ -61,11 +61,11 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
 			switch {
 			case repair == "":
 			case repair != "a-to-b" && repair != "b-to-a":
-				return problem.Refuse("write --repair a-to-b to make B as A is, or b-to-a", "--repair %s names no direction", repair)
+				return problem.New("write --repair a-to-b to make B as A is, or b-to-a", "--repair %s names no direction", repair)
 			case to.file != "":
-				return problem.Refuse("repair in the other direction", "%s is a file, and cannot be repaired", to.file)
+				return problem.New("repair in the other direction", "%s is a file, and cannot be repaired", to.file)
 			case stale:
-				return problem.Refuse("drop one of them", "--repair needs the newest state, which contradicts --stale")
+				return problem.New("drop one of them", "--repair needs the newest state, which contradicts --stale")
 			default:
 				f.spec.Kind, f.spec.Mode = command.JobSend, command.ModeRepair
 			}

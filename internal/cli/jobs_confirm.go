@@ -72,7 +72,7 @@ func (f *jobFlags) showPreview(cmd *cobra.Command, spec *command.JobSpec, previe
 	case !predatesPreviews(err, &comparison):
 		return err
 	case f.dryRun:
-		return problem.Refuse("upgrade the cluster, or list the differences with holdfast compare", "--dry-run needs a newer node: this one is too old to preview a job")
+		return problem.New("upgrade the cluster, or list the differences with holdfast compare", "--dry-run needs a newer node: this one is too old to preview a job")
 	default:
 		r.notice("the node is too old to preview the changes; holdfast compare lists the differences")
 	}

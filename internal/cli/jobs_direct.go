@@ -41,10 +41,10 @@ type directTask struct {
 }
 
 func (f *jobFlags) newDirectTask(cmd *cobra.Command) *directTask {
-	d := &directTask{flags: f, began: time.Now(), Task: transfer.Task{Spec: f.spec, Tally: &transfer.Tally{}}}
+	d := &directTask{flags: f, began: time.Now(), Task: transfer.Task{Spec: f.spec, Counter: &transfer.Counter{}}}
 	d.report = newJobReport(cmd, &f.conn, &d.Spec, f.quiet)
-	d.Tally.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary reports the error
-	d.network = transfer.Network{Limits: transfer.NewLimit(f.spec.Rate), Count: d.Tally.Wire, Reason: f.spec.Reason}
+	d.Counter.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary reports the error
+	d.network = transfer.Network{Limits: transfer.NewLimit(f.spec.Rate), Count: d.Counter.Wire, Reason: f.spec.Reason}
 	return d
 }
 
@@ -113,7 +113,7 @@ func (d *directTask) run(ctx context.Context) error {
 	d.UseRetry(d.retryRemote)
 	proceed, err := d.flags.confirm(d.report.cmd, &d.Spec, func(r *jobReport) error {
 		r.sides = d.report.sides
-		preview := transfer.Task{Spec: *r.spec, From: d.From, To: d.To, Tally: &transfer.Tally{Each: func(k command.KeyResult) { _ = r.result(k) }}}
+		preview := transfer.Task{Spec: *r.spec, From: d.From, To: d.To, Counter: &transfer.Counter{Each: func(k command.KeyResult) { _ = r.result(k) }}}
 		return d.perform(ctx, &preview, r)
 	})
 	if !proceed {
@@ -125,15 +125,15 @@ func (d *directTask) run(ctx context.Context) error {
 // perform runs a task, and prints its summary.
 func (d *directTask) perform(ctx context.Context, t *transfer.Task, r *jobReport) (err error) {
 	if t.Spec.Kind == command.JobCompare {
-		err = t.Compare(ctx, transfer.Look{Stale: d.stale})
+		err = t.Compare(ctx, transfer.SnapshotOptions{Stale: d.stale})
 	} else {
 		err = t.Send(ctx)
 	}
 	if err != nil {
 		return cmp.Or(r.out.Flush(), err)
 	}
-	counts := t.Tally.Counts()
-	counts.WireBytes = d.Tally.Counts().WireBytes
+	counts := t.Counter.Counts()
+	counts.WireBytes = d.Counter.Counts().WireBytes
 	return r.summary(command.Job{JobSpec: command.JobSpec{Kind: t.Spec.Kind, Mode: t.Spec.Mode}, Created: d.began, JobProgress: command.JobProgress{
 		State: command.JobDone, Counts: counts, Seconds: time.Since(d.began).Seconds(), Notes: d.notes,
 	}})
@@ -158,7 +158,7 @@ func (d *directTask) retryRemote(ctx context.Context, do func() error) error {
 // sendFile sends the keys of a file.
 func (f *jobFlags) sendFile(cmd *cobra.Command, path string) (err error) {
 	if s := &f.spec; f.detach || s.ID != "" || s.Mode == command.ModeMove || s.FirstRevision != 0 || s.LastRevision != 0 {
-		return problem.Refuse("leave out --detach, --id, --mode move and revisions", "a file is sent by this command, as it is")
+		return problem.New("leave out --detach, --id, --mode move and revisions", "a file is sent by this command, as it is")
 	}
 	if err := jobs.Complete(&f.spec); err != nil {
 		return err

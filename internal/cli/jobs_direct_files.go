@@ -34,7 +34,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 		return err
 	})
 	if err != nil {
-		return nil, problem.Refuse("give an archive of Holdfast, a snapshot of Consul or etcd, or what kv export writes", "file %s cannot be read: %w", path, err)
+		return nil, problem.New("give an archive of Holdfast, a snapshot of Consul or etcd, or what kv export writes", "file %s cannot be read: %w", path, err)
 	}
 	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
 	return spool, nil
@@ -61,7 +61,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 	case foreign.IsConsulSnapshot(whole()):
 		return foreign.ReadConsulSnapshot(whole(), names.Adding(add))
 	case string(magic[:]) == "\x1f\x8b": // gzip
-		_, err := store.ReadArchiveWithTimes(whole(), func(r command.Record, written time.Time) error {
+		_, err := store.ReadSnapshotWithTimes(whole(), func(r command.Record, written time.Time) error {
 			if !names.Contains(r.Key) {
 				return nil
 			}

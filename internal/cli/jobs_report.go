@@ -132,9 +132,9 @@ func (r *jobReport) summary(job command.Job) error {
 	case err != nil:
 		return err
 	case job.State == command.JobFailed && r.temporary:
-		return problem.Refuse("fix that, and run the command again", "%s", job.Problem)
+		return problem.New("fix that, and run the command again", "%s", job.Problem)
 	case job.State == command.JobFailed:
-		return problem.Refuse("holdfast jobs resume "+job.ID+" tries again, holdfast jobs end "+job.ID+" forgets it", "%s", job.Problem)
+		return problem.New("holdfast jobs resume "+job.ID+" tries again, holdfast jobs end "+job.ID+" forgets it", "%s", job.Problem)
 	case job.Counts.Unsettled() > 0:
 		return cliutil.ErrNo
 	}

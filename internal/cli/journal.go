@@ -89,7 +89,7 @@ func (f *journalFlags) isSnapshotFile() bool {
 func (f *journalFlags) locate() (journal.Store, error) {
 	s, err := journal.Locate(f.location)
 	if err != nil {
-		return nil, problem.Refuse("give "+locationHelp, "the journal's place is not understood: %w", err)
+		return nil, problem.New("give "+locationHelp, "the journal's place is not understood: %w", err)
 	}
 	return s, nil
 }
@@ -99,12 +99,12 @@ func (f *journalFlags) locate() (journal.Store, error) {
 func (f *journalFlags) forWriting() (journal.Store, journal.Recipients, error) {
 	recipients, err := journal.ParseRecipients(f.recipients)
 	if err != nil {
-		return nil, nil, problem.Refuse("holdfast journal keygen makes one", "--recipient: %w", err)
+		return nil, nil, problem.New("holdfast journal keygen makes one", "--recipient: %w", err)
 	}
 	s, err := f.locate()
 	if dir, ok := s.(journal.Dir); ok {
 		if err := dir.Make(); err != nil {
-			return nil, nil, problem.Refuse("make or mount the directory above it, and check its permissions", "%w", err)
+			return nil, nil, problem.New("make or mount the directory above it, and check its permissions", "%w", err)
 		}
 	}
 	return s, recipients, err
@@ -117,11 +117,11 @@ func (f *journalFlags) open(ctx context.Context) (*journal.Reader, error) {
 	}
 	ids, err := journal.ReadIdentities(f.identityFile)
 	if err != nil {
-		return nil, problem.Refuse("check --identity-file", "%w", err)
+		return nil, problem.New("check --identity-file", "%w", err)
 	}
 	r, err := journal.Open(ctx, s, ids)
 	if err != nil {
-		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.Refuse("check its place, and the permissions or credentials", "the journal cannot be read: %w", err))
+		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("check its place, and the permissions or credentials", "the journal cannot be read: %w", err))
 	}
 	r.Timeline = f.timeline
 	return r, nil
@@ -153,17 +153,17 @@ that it would set aside, asks for confirmation, and exits.`,
 		case cmd.Flags().NFlag() == 0:
 			return cmd.Help()
 		case files.location == "":
-			return problem.Refuse("give "+locationHelp, "--to is missing")
+			return problem.New("give "+locationHelp, "--to is missing")
 		case repair:
 			// The writer's other flags are accepted, so that --repair can be added to its command line.
 			if unused := givenFlags(cmd, "override", "json"); len(unused) > 0 {
-				return problem.Refuse("remove it", "%s has no effect with --repair", unused[0])
+				return problem.New("remove it", "%s has no effect with --repair", unused[0])
 			}
 			return repairJournal(cmd, &files, yes)
 		case yes && !override:
-			return problem.Refuse("remove it", "--yes only applies to --repair and --override")
+			return problem.New("remove it", "--yes only applies to --repair and --override")
 		case command.CheckJournalName(cfg.Name) != nil || cfg.Name == command.BackupJournal:
-			return problem.Refuse(`give 1 to 64 letters, digits, dots, dashes and underscores, other than "backup"`, "--name %q cannot name a journal", cfg.Name)
+			return problem.New(`give 1 to 64 letters, digits, dots, dashes and underscores, other than "backup"`, "--name %q cannot name a journal", cfg.Name)
 		}
 		c, err := conn.Open()
 		if err != nil {
@@ -223,7 +223,7 @@ func checkCanFollow(ctx context.Context, c *client.Client, files *journalFlags, 
 	all, _ := c.Journals(ctx) // the token may not be allowed to list journals
 	for _, j := range all {
 		if j.Name == cfg.Name && j.SilentSeconds < 3 && j.Location != "" && j.Location != cfg.Store.String() {
-			return problem.Refuse("give another --name", "a journal %s runs already, into %s", j.Name, j.Location)
+			return problem.New("give another --name", "a journal %s runs already, into %s", j.Name, j.Location)
 		}
 	}
 	// The journal is new, so test the token with a position that belongs to no cluster.
@@ -250,7 +250,7 @@ func checkCanClaim(cmd *cobra.Command, cfg *journal.Config, override, yes bool) 
 	case !errors.As(err, &conflict):
 		return err
 	case !override || !conflict.Overridable:
-		return problem.Refuse(conflict.Remedy(), "%w", err)
+		return problem.New(conflict.Remedy(), "%w", err)
 	}
 	fmt.Fprintln(cmd.ErrOrStderr(), cliutil.Printable(conflict.Reason))
 	return cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override that")

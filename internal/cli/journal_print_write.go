@@ -124,9 +124,9 @@ func printChange(w io.Writer, ch client.Change, asJSON bool) error {
 
 func withKeyRemedy(err error) error {
 	if errors.Is(err, journal.ErrWrongKey) {
-		return problem.Refuse("add the secret key that they were written for to that file", "%w", err)
+		return problem.New("add the secret key that they were written for to that file", "%w", err)
 	} else if errors.Is(err, journal.ErrNoKey) {
-		return problem.Refuse("give the file with their secret key as --identity-file", "%w", err)
+		return problem.New("give the file with their secret key as --identity-file", "%w", err)
 	}
 	return err
 }
@@ -190,7 +190,7 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 				err = fmt.Errorf("%.80q cannot be a key", line.KV.Key)
 			}
 			if err != nil {
-				err = problem.Refuse("holdfast journal write --help shows the form", "change %d: %w", n, err)
+				err = problem.New("holdfast journal write --help shows the form", "change %d: %w", n, err)
 			}
 			if !yield(command.Change{
 				At: command.Position{Revision: line.Index}, Deleted: op != client.OpPut, Wall: at,

@@ -38,7 +38,7 @@ status: 0 it is whole, 1 it is broken or there is none, 2 it could not be read.`
 				err = printVerifyResult(cmd.OutOrStdout(), &v)
 			}
 			if len(v.Faults) > 0 {
-				return problem.Refuse("holdfast journal --repair --to PLACE lists the files that it would set aside", "%w", command.ErrJournal)
+				return problem.New("holdfast journal --repair --to PLACE lists the files that it would set aside", "%w", command.ErrJournal)
 			}
 			return err
 		},
@@ -48,7 +48,7 @@ status: 0 it is whole, 1 it is broken or there is none, 2 it could not be read.`
 	return cmd
 }
 
-func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader, v journal.Verdict, err error) {
+func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader, v journal.VerifyResult, err error) {
 	if r, err = files.open(ctx); err != nil {
 		return nil, v, err
 	}
@@ -56,9 +56,9 @@ func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader,
 	case err != nil:
 		err = cliutil.WithStatus(exitUncheckable, err)
 	case r.Files == 0 && len(v.Faults) == 0:
-		err = problem.Refuse("check the place", "%s holds no journal", files.location)
+		err = problem.New("check the place", "%s holds no journal", files.location)
 	case v.Sealed && files.identityFile != "":
-		err = cliutil.WithStatus(exitUncheckable, problem.Refuse("put all keys that it was written for into the file", "%s does not open all of the journal", files.identityFile))
+		err = cliutil.WithStatus(exitUncheckable, problem.New("put all keys that it was written for into the file", "%s does not open all of the journal", files.identityFile))
 	default:
 		return r, v, nil
 	}
@@ -74,11 +74,11 @@ type verifyReport struct {
 	Sealed       bool
 }
 
-func newVerifyReport(v *journal.Verdict) verifyReport {
+func newVerifyReport(v *journal.VerifyResult) verifyReport {
 	return verifyReport{Restorable: v.Left.Coverage(), Files: v.Left.Files, Bytes: v.Left.Bytes, Faults: append([]string{}, v.Faults...), Sealed: v.Sealed}
 }
 
-func printVerifyResult(w io.Writer, v *journal.Verdict) error {
+func printVerifyResult(w io.Writer, v *journal.VerifyResult) error {
 	rows := [][]string{{"TIMELINE", "EPOCH", "RESTORES FROM", "TO", "REVISIONS", "BASES", "SEGMENTS"}}
 	coverage := v.Left.Coverage()
 	for i, c := range coverage {

@@ -63,10 +63,10 @@ only the keys.`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if raw && (recurse || keys || conn.JSON) {
-				return problem.Refuse("drop --raw, or the other", "--raw prints one value and does not go with --recurse, --keys or --json")
+				return problem.New("drop --raw, or the other", "--raw prints one value and does not go with --recurse, --keys or --json")
 			}
 			if separator != "" && !keys {
-				return problem.Refuse("add --keys, or remove --separator", "--separator only applies to --keys")
+				return problem.New("add --keys, or remove --separator", "--separator only applies to --keys")
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
@@ -90,9 +90,9 @@ only the keys.`,
 			reads.report(cmd.ErrOrStderr(), meta)
 			switch w := cliutil.DataOutput(cmd); {
 			case err != nil && reads.rev > 0:
-				return problem.Refuse("holdfast kv history KEY shows when it did", "key %q did not exist at revision %d: %w", args[0], reads.rev, err)
+				return problem.New("holdfast kv history KEY shows when it did", "key %q did not exist at revision %d: %w", args[0], reads.rev, err)
 			case err != nil:
-				return problem.Refuse("holdfast kv list PREFIX shows what there is", "key %q does not exist: %w", args[0], err)
+				return problem.New("holdfast kv list PREFIX shows what there is", "key %q does not exist: %w", args[0], err)
 			case conn.JSON:
 				return cliutil.WriteJSON(cmd.OutOrStdout(), entryOf(rec))
 			case raw:
@@ -132,7 +132,7 @@ how many there are.`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if long && (keys || count || separator != "") {
-				return problem.Refuse("drop one of them", "--long shows whole records and does not go with --keys, --count or --separator")
+				return problem.New("drop one of them", "--long shows whole records and does not go with --keys, --count or --separator")
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
@@ -285,20 +285,20 @@ At a terminal, --recurse shows how many keys it would delete and asks for confir
 		RunE: func(cmd *cobra.Command, args []string) error {
 			conditional := cmd.Flags().Changed("cas")
 			if recurse && conditional {
-				return problem.Refuse("drop one of them", "--cas is about one key and does not go with --recurse")
+				return problem.New("drop one of them", "--cas is about one key and does not go with --recurse")
 			}
 			if all && !recurse {
-				return problem.Refuse("add --recurse, or remove --all", "--all only applies to --recurse")
+				return problem.New("add --recurse, or remove --all", "--all only applies to --recurse")
 			}
 			if yes && !recurse {
-				return problem.Refuse("remove it", "--yes only applies to --recurse")
+				return problem.New("remove it", "--yes only applies to --recurse")
 			}
 			opts, err := journaled.options(cmd)
 			if err != nil {
 				return err
 			}
 			if recurse && strings.Trim(args[0], "/") == "" && !all {
-				return problem.Refuse("add --all if that is meant", "%q is the beginning of all keys, and the store would be empty", args[0])
+				return problem.New("add --all if that is meant", "%q is the beginning of all keys, and the store would be empty", args[0])
 			}
 			c, err := conn.Open()
 			if err != nil {
@@ -371,7 +371,7 @@ func reportWrite(cmd *cobra.Command, conn cliutil.Conn, what, key string, ok boo
 			return err
 		}
 	}
-	return problem.Refuse("read it again for its ModifyIndex", "%s was left as it is at index %d, --cas does not hold: %w", key, meta.Index, cliutil.ErrCondition)
+	return problem.New("read it again for its ModifyIndex", "%s was left as it is at index %d, --cas does not hold: %w", key, meta.Index, cliutil.ErrCondition)
 }
 
 // valueOf returns the value that an argument stands for: the argument itself, the contents of a

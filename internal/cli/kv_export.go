@@ -36,7 +36,7 @@ contains only those that the token may read.`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if format != "json" && format != "ndjson" {
-				return problem.Refuse("give json or ndjson", "--format %q is not known", format)
+				return problem.New("give json or ndjson", "--format %q is not known", format)
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
@@ -47,7 +47,7 @@ contains only those that the token may read.`,
 			}
 			toFile := output != "" && output != "-"
 			if conn.JSON && !toFile {
-				return problem.Refuse("drop --json, or name a file with --output", "--json prints a summary where the export goes")
+				return problem.New("drop --json, or name a file with --output", "--json prints a summary where the export goes")
 			}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {

@@ -51,7 +51,7 @@ store as it was at one of the changes, give its index to --rev of kv get or kv l
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if span.Limit < 1 {
-				return problem.Refuse("give 1 or more", "--limit %d shows nothing", span.Limit)
+				return problem.New("give 1 or more", "--limit %d shows nothing", span.Limit)
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
@@ -63,7 +63,7 @@ store as it was at one of the changes, give its index to --rev of kv get or kv l
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
 			if err != nil {
-				return problem.Refuse("holdfast kv list PREFIX shows what there is", "key %q does not exist, and no change of it is kept: %w", args[0], err)
+				return problem.New("holdfast kv list PREFIX shows what there is", "key %q does not exist, and no change of it is kept: %w", args[0], err)
 			}
 			list := make([]kvChange, len(changes))
 			rows := [][]string{{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}}

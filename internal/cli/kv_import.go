@@ -55,10 +55,10 @@ change nothing.`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
-				return problem.Refuse("give a duration such as 60s", "--timeout %v is not a time to wait", timeout)
+				return problem.New("give a duration such as 60s", "--timeout %v is not a time to wait", timeout)
 			}
 			if batch < 1 {
-				return problem.Refuse("give a size such as 4MiB", "--batch %v is not a size", batch)
+				return problem.New("give a size such as 4MiB", "--batch %v is not a size", batch)
 			}
 			opts, err := journaled.options(cmd)
 			if err != nil {
@@ -124,7 +124,7 @@ func stoppedImport(err error, done client.ImportResult) error {
 	if at := new(client.ImportError); errors.As(err, &at) && at.Unsure > 0 { // sent but not acknowledged
 		there = fmt.Sprintf("%s are imported for certain, and up to %s more may be", units.Count(done.Records), units.Count(at.Unsure))
 	}
-	return problem.Refuse(there+"; "+remedyOf(err), "the import stopped at %w", err)
+	return problem.New(there+"; "+remedyOf(err), "the import stopped at %w", err)
 }
 
 func remedyOf(err error) string {

@@ -57,13 +57,13 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 	bounded := cmd.Flags().Changed("max-stale")
 	switch {
 	case f.consistent && (f.stale || bounded):
-		return nil, problem.Refuse("drop one of them", "--consistent contradicts --stale and --max-stale")
+		return nil, problem.New("drop one of them", "--consistent contradicts --stale and --max-stale")
 	case bounded && f.maxStale <= 0:
-		return nil, problem.Refuse("give a duration such as 5s", "--max-stale %v is not a bound", f.maxStale)
+		return nil, problem.New("give a duration such as 5s", "--max-stale %v is not a bound", f.maxStale)
 	case f.wait < 0:
-		return nil, problem.Refuse("give a duration such as 5s", "--wait %v is negative", f.wait)
+		return nil, problem.New("give a duration such as 5s", "--wait %v is negative", f.wait)
 	case f.rev == 0 && cmd.Flags().Changed("rev"):
-		return nil, problem.Refuse("give 1 or more, or leave --rev out for the newest state", "--rev 0 is not a revision")
+		return nil, problem.New("give 1 or more, or leave --rev out for the newest state", "--rev 0 is not a revision")
 	}
 	// --wait is an upper bound. So 0 means not to wait, and the flag is not an error on a read that
 	// has nothing to wait for.

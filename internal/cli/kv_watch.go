@@ -42,7 +42,7 @@ follows as with --init.`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if start.Init && start.From > 0 {
-				return problem.Refuse("drop one of them", "--init begins with what there is now and does not go with --from")
+				return problem.New("drop one of them", "--init begins with what there is now and does not go with --from")
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {

@@ -39,7 +39,7 @@ the first copy is complete; holdfast jobs shows the lag.
 			source := here
 			switch f.spec.Kind, f.spec.To = command.JobMirror, here; {
 			case len(to)+len(from) != 1:
-				return problem.Refuse("give either --to or --from, once", "a mirror has one other store")
+				return problem.New("give either --to or --from, once", "a mirror has one other store")
 			case ownerCA != "" && !f.spec.Forward:
 				return rejectGiven(cmd, "without --forward", "owner-ca-file")
 			case len(to) > 0:
@@ -82,7 +82,7 @@ the first copy is complete; holdfast jobs shows the lag.
 func parseOwner(text string) (command.Endpoint, error) {
 	e, err := parseEndpoint(text, "")
 	if err == nil && (e.Local() || namesPrefix(text)) {
-		err = problem.Refuse("write it as https://a:8501,b:8501", "--owner takes addresses without a prefix, not %q", text)
+		err = problem.New("write it as https://a:8501,b:8501", "--owner takes addresses without a prefix, not %q", text)
 	}
 	return e, err
 }

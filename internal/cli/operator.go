@@ -62,7 +62,7 @@ is a new member. For a lost or stolen host, use "holdfast operator lockout add".
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if id == "" {
-				return problem.Refuse("list-peers shows the IDs", "--id is missing")
+				return problem.New("list-peers shows the IDs", "--id is missing")
 			}
 			c, err := conn.Open()
 			if err != nil {
@@ -126,7 +126,7 @@ func newAutopilot() *cobra.Command {
 }
 
 // errUnhealthy makes the command exit with status 1 after it has printed the table.
-var errUnhealthy = problem.Refuse("see which", "not all members are healthy")
+var errUnhealthy = problem.New("see which", "not all members are healthy")
 
 func newAutopilotHealth() *cobra.Command {
 	cmd := &cobra.Command{
@@ -245,7 +245,7 @@ func newAutopilotSet() *cobra.Command {
 			return err
 		}
 		if !ok {
-			return problem.Refuse("try again", "somebody else has changed the setting meanwhile")
+			return problem.New("try again", "somebody else has changed the setting meanwhile")
 		}
 		return writeAutopilot(cmd, conn, a)
 	})

@@ -43,7 +43,7 @@ held the cluster secret, and says what else to do. The lockout is in force even 
 	cmd.Flags().BoolVar(&r.Force, "force", false, "record the lockout even if no member matches, such as after remove-peer; requires --site")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if r.Node == "" && r.Site == "" {
-			return problem.Refuse("give --node NAME or --site NAME", "the host or site to lock out is missing")
+			return problem.New("give --node NAME or --site NAME", "the host or site to lock out is missing")
 		}
 		result, _, err := c.LockOut(cmd.Context(), r)
 		if err != nil {
@@ -52,7 +52,7 @@ held the cluster secret, and says what else to do. The lockout is in force even 
 		if err := conn.Line(cmd, result, "%s", describeLockout(result)); err != nil || len(result.Gaps) == 0 {
 			return err
 		}
-		return problem.Refuse("follow the steps above", "the lockout of %s is recorded, but the host can still get in", result.Name())
+		return problem.New("follow the steps above", "the lockout of %s is recorded, but the host can still get in", result.Name())
 	})
 }
 

@@ -131,7 +131,7 @@ func askConfirmation(cmd *cobra.Command, p *command.PromotionPlan) (string, erro
 	}
 	line, err := bufio.NewReader(cliutil.CancelableReader(cmd.Context(), cmd.InOrStdin())).ReadString('\n')
 	if line = strings.TrimSpace(line); err == nil && line != p.Confirm {
-		return "", problem.Refuse("give the text that the plan names", "not confirmed; nothing was done")
+		return "", problem.New("give the text that the plan names", "not confirmed; nothing was done")
 	}
 	return line, err
 }
@@ -148,7 +148,7 @@ func awaitHome(ctx context.Context, c *client.Client, site string, wait time.Dur
 			}
 		}
 		if !retry.Sleep(ctx, 200*time.Millisecond) {
-			return problem.Refuse("look at holdfast sites, and at the log of the seed, which goes on with it", "site %s is not home after %v", site, wait)
+			return problem.New("look at holdfast sites, and at the log of the seed, which goes on with it", "site %s is not home after %v", site, wait)
 		}
 	}
 }

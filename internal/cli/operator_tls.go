@@ -27,7 +27,7 @@ itself once all members have it. To go back, make it optional, and start the nod
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) == 1 {
 			if args[0] != command.TLSRequired && args[0] != command.TLSOptional {
-				return problem.Refuse("write required or optional", "TLS cannot be %q", args[0])
+				return problem.New("write required or optional", "TLS cannot be %q", args[0])
 			}
 			if _, err := c.RequireTLS(cmd.Context(), args[0] == command.TLSRequired); err != nil {
 				return err
@@ -86,15 +86,15 @@ func (f *secretFlags) loadCAs() (pki.Authorities, error) {
 	if f.file != "" {
 		var err error
 		if b, err = os.ReadFile(f.file); err != nil {
-			return nil, problem.Refuse("run it on a host of a voter, as a user who may read the file", "the secret cannot be read: %w", err)
+			return nil, problem.New("run it on a host of a voter, as a user who may read the file", "the secret cannot be read: %w", err)
 		}
 	}
 	if len(b) == 0 {
-		return nil, problem.Refuse("give --tls-secret-file or "+agentcmd.SecretVariable+", on a host of a voter", "the cluster's secret is missing")
+		return nil, problem.New("give --tls-secret-file or "+agentcmd.SecretVariable+", on a host of a voter", "the cluster's secret is missing")
 	}
 	list, err := pki.ParseSecrets(b)
 	if err != nil {
-		return nil, problem.Refuse("give the file that the voters are started with", "the secret is not usable: %w", err)
+		return nil, problem.New("give the file that the voters are started with", "the secret is not usable: %w", err)
 	}
 	return list, nil
 }
@@ -118,9 +118,9 @@ Creating it needs the secret, and a server only with --register.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case site == "" || !agentcmd.NamePattern.MatchString(site):
-				return problem.Refuse("name the site of the new node", "--site %q is not a name", site)
+				return problem.New("name the site of the new node", "--site %q is not a name", site)
 			case ttl < time.Minute || ttl > 30*24*time.Hour:
-				return problem.Refuse("give 1m to 720h", "--ttl %v is out of range", ttl)
+				return problem.New("give 1m to 720h", "--ttl %v is out of range", ttl)
 			}
 			authorities, err := secret.loadCAs()
 			if err != nil {
@@ -128,7 +128,7 @@ Creating it needs the secret, and a server only with --register.`,
 			}
 			token, err := authorities.SignToken(pki.JoinToken{Role: command.Role(role), Site: site, Expires: time.Now().Add(ttl), SingleUse: singleUse, Hosts: hosts})
 			if err != nil {
-				return problem.Refuse("give voter or learner", "%w", err)
+				return problem.New("give voter or learner", "%w", err)
 			}
 			parsed, err := pki.ParseToken(token)
 			if err != nil {

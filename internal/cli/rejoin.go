@@ -65,14 +65,14 @@ again; holdfast kv import takes the lines whose op is put.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case dir == "":
-				return problem.Refuse("name the data directory of the node", "--data-dir is missing")
+				return problem.New("name the data directory of the node", "--data-dir is missing")
 			case join == "":
-				return problem.Refuse("give the node port of a member of the new home", "--join is missing")
+				return problem.New("give the node port of a member of the new home", "--join is missing")
 			}
 			if err := agentcmd.CheckTLSFlags(tlsMode, &secure); err != nil {
 				return err
 			}
-			done, err := datadir.EmptyRest(dir)
+			done, err := datadir.FinishEmpty(dir)
 			if err != nil {
 				return err
 			}
@@ -123,7 +123,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	case err != nil:
 		return r, err
 	case !ok || id.ClusterID == "" || id.LogStore == "":
-		return r, problem.Refuse("start the node with --role learner", "%s belongs to no cluster: there is nothing to bring back", path)
+		return r, problem.New("start the node with --role learner", "%s belongs to no cluster: there is nothing to bring back", path)
 	}
 	ctx, cancel := context.WithTimeout(ctx, rejoinLimit)
 	defer cancel()
@@ -134,10 +134,10 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	defer tr.Close()
 	theirs, epoch, err := node.FindForks(ctx, tr, join, id.ClusterID)
 	if err != nil {
-		return r, problem.Refuse("give --join a node of the new home that runs", "%s does not tell where the new home began: %w", join, err)
+		return r, problem.New("give --join a node of the new home that runs", "%s does not tell where the new home began: %w", join, err)
 	}
 	never := func() error {
-		return problem.Refuse("start the node as it was; or give --join a node of the new home",
+		return problem.New("start the node as it was; or give --join a node of the new home",
 			"nothing was changed: %s lives in epoch %d, as the data directory does: no other site has become home", join, epoch)
 	}
 	if len(theirs) == 0 {
@@ -197,10 +197,10 @@ func unreplicatedFile(dir, out string, fork command.Fork) (string, error) {
 		return "", err
 	}
 	if rel, err := filepath.Rel(dir, full); err == nil && filepath.IsLocal(rel) && !strings.HasPrefix(rel, datadir.AsidePrefix) {
-		return "", problem.Refuse("give a path outside it", "--out %s lies in the data directory, which is to be emptied", out)
+		return "", problem.New("give a path outside it", "--out %s lies in the data directory, which is to be emptied", out)
 	}
 	if _, err := os.Lstat(out); err == nil {
-		return "", problem.Refuse("give another --out", "%s exists already", out)
+		return "", problem.New("give another --out", "%s exists already", out)
 	}
 	return out, nil
 }

@@ -41,7 +41,7 @@ func newReplicaAction(use, short, long string, order func(*client.Client, contex
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if len(conn.Addresses) > 1 {
-			return problem.Refuse("give the address of the learner with --http-addr", "it is not clear which of %d nodes is meant", len(conn.Addresses))
+			return problem.New("give the address of the learner with --http-addr", "it is not clear which of %d nodes is meant", len(conn.Addresses))
 		}
 		s, meta, err := order(c, cmd.Context())
 		if err != nil {

@@ -38,14 +38,14 @@ keys are kept. To keep what others have written since, use holdfast undo.`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.files.location == "" {
-				return problem.Refuse("give "+locationHelp, "--from is missing")
+				return problem.New("give "+locationHelp, "--from is missing")
 			}
 			var folder *string
 			if cmd.Flags().Changed("prefix") {
 				folder = &prefix
 			}
 			if folder != nil && prefix == "" {
-				return problem.Refuse("leave it out to restore everything", "--prefix is empty")
+				return problem.New("leave it out to restore everything", "--prefix is empty")
 			}
 			c, err := f.conn.Open()
 			if err = cmp.Or(err, f.when.parse(cmd)); err != nil {
@@ -54,7 +54,7 @@ keys are kept. To keep what others have written since, use holdfast undo.`,
 			return f.withSnapshotFile(cmd, folder, func(a snapshotFile) error {
 				switch {
 				case f.output != "" && folder != nil && a.Keys == 0:
-					return problem.Refuse("check the prefix with holdfast journal print", "no key begins with %q at revision %d", prefix, a.Revision)
+					return problem.New("check the prefix with holdfast journal print", "no key begins with %q at revision %d", prefix, a.Revision)
 				case f.output != "" && f.dryRun:
 					return f.conn.Line(cmd, a, "would save %s at index %d to %s", units.Plural(a.Keys, "key"), a.Revision, f.output)
 				case f.output != "":

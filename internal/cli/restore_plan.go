@@ -155,7 +155,7 @@ func describeSiteSetting(name string) settingChange {
 // readSettings returns the restorable settings in a snapshot file, without the records of when tokens were used.
 func readSettings(archive io.Reader) (map[string]string, error) {
 	settings := map[string]string{}
-	_, err := store.ReplayArchive(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
+	_, err := store.ReplaySnapshot(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
 		name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings)
 		if ok && store.Restorable(c.Record.Key) && !strings.HasPrefix(name, command.SettingsOfUses) {
 			settings[strings.Clone(name)] = string(c.Record.Value)

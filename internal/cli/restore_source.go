@@ -21,7 +21,7 @@ import (
 
 // snapshotFile is a temporary snapshot file of the point in time that is to be restored.
 type snapshotFile struct {
-	store.ArchiveInfo
+	store.SnapshotInfo
 	file *io.SectionReader
 }
 
@@ -32,7 +32,7 @@ func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use fun
 	if f.files.isSnapshotFile() {
 		write = f.fromSnapshotFile
 	}
-	var info store.ArchiveInfo
+	var info store.SnapshotInfo
 	return withScratchFile(func(w io.Writer) (err error) {
 		info, err = write(cmd, prefix, w)
 		return err
@@ -45,14 +45,14 @@ func (f *undoFlags) keeps(key string) bool { return f.output != "" || store.Rest
 
 // fromJournal writes the selected point in time of a journal as a snapshot file, and tells the user
 // which point that is.
-func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.ArchiveInfo, err error) {
+func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	r, p, err := f.openAtPoint(cmd.Context())
 	if err != nil {
 		return info, err
 	}
 	defer r.Close()
-	if r.Unheld != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the journal's writer cannot be told of this restore, and may delete files that expire meanwhile: %v\n", r.Unheld)
+	if r.HoldErr != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the journal's writer cannot be told of this restore, and may delete files that expire meanwhile: %v\n", r.HoldErr)
 	}
 	source := "the journal"
 	if r.Spans[0].Timeline != r.Spans[len(r.Spans)-1].Timeline {
@@ -67,7 +67,7 @@ func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 		}
 	}
-	if info, err = r.Archive(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{}); err == nil {
+	if info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{}); err == nil {
 		for _, damage := range r.Skipped {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: other files were used in place of a damaged one: %v\n", damage)
 		}
@@ -134,13 +134,13 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 }
 
 // fromSnapshotFile copies the selected records of a snapshot file, which may be encrypted.
-func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info store.ArchiveInfo, err error) {
+func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	if f.when.given() || f.files.timeline > 0 {
-		return info, problem.Refuse("give the location of a backup or journal, or do not name a point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
+		return info, problem.New("give the location of a backup or journal, or do not name a point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
 	}
 	ids, err := journal.ReadIdentities(f.files.identityFile)
 	if err != nil {
-		return info, problem.Refuse("check --identity-file", "%w", err)
+		return info, problem.New("check --identity-file", "%w", err)
 	}
 	in, err := cliutil.OpenSource(cmd, f.files.location)
 	if err != nil {
@@ -152,8 +152,8 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 		return info, err
 	}
 	err = cliutil.Buffered(to, func(w io.Writer) error {
-		return store.WriteArchive(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
-			info, err = store.ReplayArchive(plain, store.Under(prefix, func(c *command.Change) error {
+		return store.WriteSnapshot(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
+			info, err = store.ReplaySnapshot(plain, store.Under(prefix, func(c *command.Change) error {
 				if !f.keeps(c.Record.Key) {
 					return nil
 				}
@@ -172,11 +172,11 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 func withScratchFile(write func(io.Writer) error, use func(*io.SectionReader) error) error {
 	file, err := store.Scratch{}.Create()
 	if err != nil {
-		return problem.Refuse("name a directory with space in TMPDIR", "%w", err)
+		return problem.New("name a directory with space in TMPDIR", "%w", err)
 	}
 	defer file.Close()
 	if err := write(file); errors.Is(err, syscall.ENOSPC) {
-		return problem.Refuse("name a directory with more space in TMPDIR", "%w", err)
+		return problem.New("name a directory with more space in TMPDIR", "%w", err)
 	} else if err != nil {
 		return withKeyRemedy(err)
 	}

@@ -88,7 +88,7 @@ func inherit(cmd *cobra.Command) error {
 		switch {
 		case first != nil || !f.Changed:
 		case own == nil:
-			first = problem.Refuse("leave it away", "%s has no flag --%s", cmd.CommandPath(), f.Name)
+			first = problem.New("leave it away", "%s has no flag --%s", cmd.CommandPath(), f.Name)
 		case !own.Changed:
 			if list, ok := f.Value.(pflag.SliceValue); ok {
 				own.Changed = true
@@ -146,7 +146,7 @@ func wrongSubcommand(cmd *cobra.Command, got string) error {
 	words, other := synonyms[got]
 	for _, name := range append([]string{got}, words...) {
 		if c := commandNamed(cmd, name); c != nil {
-			return problem.Refuse("write: "+c.UseLine(), "%s has no command %q", cmd.CommandPath(), got)
+			return problem.New("write: "+c.UseLine(), "%s has no command %q", cmd.CommandPath(), got)
 		}
 	}
 	var known []string
@@ -156,7 +156,7 @@ func wrongSubcommand(cmd *cobra.Command, got string) error {
 			known = append(known, c.Name())
 		}
 	}
-	return problem.Refuse(cliutil.DidYouMean(got, known, "", fmt.Sprintf("%s --help lists what there is", cmd.CommandPath())),
+	return problem.New(cliutil.DidYouMean(got, known, "", fmt.Sprintf("%s --help lists what there is", cmd.CommandPath())),
 		"%s has no command %q", cmd.CommandPath(), got)
 }
 
@@ -174,7 +174,7 @@ func longWithOneDash(root *cobra.Command, args []string) error {
 		name, ok := strings.CutPrefix(arg, "-")
 		name, _, _ = strings.Cut(name, "=")
 		if ok && len(name) > 1 && (cmd.Flags().Lookup(name) != nil || root.Flags().Lookup(name) != nil) {
-			return problem.Refuse("write --"+name, "%s has no flag -%s", cmd.CommandPath(), name)
+			return problem.New("write --"+name, "%s has no flag -%s", cmd.CommandPath(), name)
 		}
 	}
 	return nil

@@ -52,12 +52,12 @@ func (f *jobFlags) addReplace(cmd *cobra.Command) {
 // complete copies the flags into f.spec. The source of the job must already be set.
 func (f *jobFlags) complete() (err error) {
 	if f.dryRun && f.detach {
-		return problem.Refuse("leave one of them out", "--dry-run starts no job, so --detach has no effect")
+		return problem.New("leave one of them out", "--dry-run starts no job, so --detach has no effect")
 	}
 	f.spec.Rate, f.spec.Reason = int64(f.rate), f.conn.Reason
 	for _, prefix := range f.except {
 		if strings.HasSuffix(prefix, "*") { // it would exclude nothing
-			return problem.Refuse("leave the star out", "--except takes a prefix, and %q is a pattern", prefix)
+			return problem.New("leave the star out", "--except takes a prefix, and %q is a pattern", prefix)
 		}
 	}
 	f.spec.Except, err = withoutPrefix(f.spec.From.Prefix, "--except", f.except)
@@ -162,7 +162,7 @@ func readKeyList(cmd *cobra.Command, path, prefix string) ([]string, error) {
 	lines := bufio.NewScanner(text)
 	for lines.Scan() {
 		if !utf8.Valid(lines.Bytes()) {
-			return nil, problem.Refuse(cliutil.SaveAsUTF8, "%q in --keys is not UTF-8", lines.Text())
+			return nil, problem.New(cliutil.SaveAsUTF8, "%q in --keys is not UTF-8", lines.Text())
 		}
 		if strings.TrimSpace(lines.Text()) != "" {
 			keys = append(keys, lines.Text())
@@ -172,7 +172,7 @@ func readKeyList(cmd *cobra.Command, path, prefix string) ([]string, error) {
 		return nil, problem.File(path, err)
 	}
 	if len(keys) == 0 {
-		return nil, problem.Refuse("leave --keys out to send all", "%s names no key", path)
+		return nil, problem.New("leave --keys out to send all", "%s names no key", path)
 	}
 	return withoutPrefix(prefix, "--keys", keys)
 }

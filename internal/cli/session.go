@@ -76,7 +76,7 @@ cannot be locked for its lock-delay. It is no error if there is no such session.
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "" {
-				return problem.Refuse("session list shows the IDs", "the ID is empty")
+				return problem.New("session list shows the IDs", "the ID is empty")
 			}
 			opts, err := journaled.options(cmd)
 			if err != nil {

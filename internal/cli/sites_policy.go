@@ -33,7 +33,7 @@ one. A restricted site cannot change settings, tokens, jobs or members.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			policy.Site = args[0]
 			if err := policy.Validate(); err != nil {
-				return problem.Refuse("give a site and one of --read-only, --write-prefix and --unrestricted", "%w", err)
+				return problem.New("give a site and one of --read-only, --write-prefix and --unrestricted", "%w", err)
 			}
 			c, err := conn.Open()
 			if err != nil {

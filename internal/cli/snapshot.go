@@ -33,7 +33,7 @@ revision, in one file. History, members and lock-delays are not in it.`,
 // snapshotReport describes a snapshot file in JSON output.
 type snapshotReport struct {
 	File string
-	store.ArchiveInfo
+	store.SnapshotInfo
 	Meta raft.SnapshotMeta
 	Size uint64 // file size in bytes
 }
@@ -64,7 +64,7 @@ Exit status: 0 it is, 1 or 2 it is not.`,
 			}
 			defer func() { _ = archive.Close() }()
 			counted := &countingReader{r: io.TeeReader(archive, w)}
-			r.ArchiveInfo, r.Meta, err = store.CheckArchive(progressReader{counted, p}, "")
+			r.SnapshotInfo, r.Meta, err = store.CheckSnapshot(progressReader{counted, p}, "")
 			r.Size = uint64(counted.n.Load())
 			return err
 		})
@@ -199,9 +199,9 @@ func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.
 		return r, nil, problem.File(path, err)
 	}
 	r = snapshotReport{File: path, Size: uint64(info.Size())}
-	if r.ArchiveInfo, r.Meta, err = store.CheckArchive(bufio.NewReaderSize(f, 64<<10), ""); err != nil {
+	if r.SnapshotInfo, r.Meta, err = store.CheckSnapshot(bufio.NewReaderSize(f, 64<<10), ""); err != nil {
 		if _, sealed := journal.Identities(nil).Decrypt(io.NewSectionReader(f, 0, info.Size())); errors.Is(sealed, journal.ErrNoKey) {
-			return r, nil, problem.Refuse("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))
+			return r, nil, problem.New("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))
 		}
 		return r, nil, fmt.Errorf("%s: %w", path, err)
 	}

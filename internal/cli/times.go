@@ -19,7 +19,7 @@ func parseTimeFlag(flag, text string) (t time.Time, err error) {
 		return t, nil
 	}
 	if t, err = units.ParseTime(text, time.Now()); err != nil {
-		return t, problem.Refuse("correct "+flag, "%w", err)
+		return t, problem.New("correct "+flag, "%w", err)
 	}
 	return t, nil
 }
@@ -47,11 +47,11 @@ func (f *pointInTimeFlags) parse(cmd *cobra.Command) (err error) {
 	switch f.time, err = parseTimeFlag("--"+f.flag, f.text); {
 	case err != nil:
 	case byTime && byRevision:
-		err = problem.Refuse("drop one of them", "--%s and --rev both name a moment", f.flag)
+		err = problem.New("drop one of them", "--%s and --rev both name a moment", f.flag)
 	case (byTime || byRevision) && !f.given():
-		err = problem.Refuse("give a time, or a revision from 1 on", "the moment is empty")
+		err = problem.New("give a time, or a revision from 1 on", "the moment is empty")
 	case f.time.After(time.Now()):
-		err = problem.Refuse("check the date, or add the zone", "%s is still to come", formatZoned(f.time))
+		err = problem.New("check the date, or add the zone", "%s is still to come", formatZoned(f.time))
 	case byTime:
 		err = printParsedTime(cmd, f.text, f.time)
 	}

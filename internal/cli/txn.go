@@ -82,22 +82,22 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 	}
 	text, err := cliutil.WholeText(file)
 	if err != nil {
-		return nil, problem.Refuse(cliutil.SaveAsUTF8, "the operations cannot be read: %w", err)
+		return nil, problem.New(cliutil.SaveAsUTF8, "the operations cannot be read: %w", err)
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := cliutil.DecodeOnly(d, &wire); err != nil {
-		return nil, problem.Refuse("see holdfast txn --help for the form", "the operations cannot be read: %w", err)
+		return nil, problem.New("see holdfast txn --help for the form", "the operations cannot be read: %w", err)
 	}
 	ops := make([]client.TxnOp, len(wire))
 	for i, w := range wire {
 		if w.KV == nil {
-			return nil, problem.Refuse("see holdfast txn --help for the form", "operation %d has no KV", i)
+			return nil, problem.New("see holdfast txn --help for the form", "operation %d has no KV", i)
 		}
 		verb, ok := command.VerbNamed(w.KV.Verb)
 		if !ok {
 			known := command.VerbNames()
-			return nil, problem.Refuse(cliutil.DidYouMean(w.KV.Verb, known, "", "the verbs are "+strings.Join(known, ", ")), "operation %d has the verb %q", i, w.KV.Verb)
+			return nil, problem.New(cliutil.DidYouMean(w.KV.Verb, known, "", "the verbs are "+strings.Join(known, ", ")), "operation %d has the verb %q", i, w.KV.Verb)
 		}
 		ops[i] = client.TxnOp{Verb: verb, Key: w.KV.Key, Value: w.KV.Value, Flags: w.KV.Flags, Index: w.KV.Index, Session: w.KV.Session}
 	}
@@ -130,7 +130,7 @@ func reportTxn(cmd *cobra.Command, conn cliutil.Conn, ops []client.TxnOp, res cl
 		err = cliutil.Table(w, rows)
 	}
 	if err == nil && !res.OK {
-		err = problem.Refuse("put right what is listed", "%s cannot be done: %w", units.Plural(len(res.Errors), "operation"), cliutil.ErrTxn)
+		err = problem.New("put right what is listed", "%s cannot be done: %w", units.Plural(len(res.Errors), "operation"), cliutil.ErrTxn)
 	}
 	return err
 }

@@ -143,7 +143,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		err = f.journaled.check(sum.Awaited, max(sum.Index, plan.Index))
 	}
 	if err == nil && !f.dryRun && sum.Conflicts > 0 {
-		err = problem.Refuse("undo --force overwrites what is not locked", "kept %s", units.Plural(sum.Conflicts, "conflict"))
+		err = problem.New("undo --force overwrites what is not locked", "kept %s", units.Plural(sum.Conflicts, "conflict"))
 	}
 	return err
 }
@@ -158,7 +158,7 @@ func checkPrefixExists(cmd *cobra.Command, c *client.Client, prefix string, plan
 	if err != nil || keys > 0 {
 		return err
 	}
-	return problem.Refuse("check the prefix with holdfast kv list --separator /", "%w", &command.Error{
+	return problem.New("check the prefix with holdfast kv list --separator /", "%w", &command.Error{
 		Code:    command.ErrKeyNotFound.Code,
 		Message: fmt.Sprintf("no key begins with %q, neither now nor at revision %d", prefix, plan.To.Revision),
 	})
@@ -232,7 +232,7 @@ func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix strin
 	if outOfSpace(err) && !started {
 		state = "the undo has changed nothing"
 	}
-	return sum, cliutil.WithStatus(cliutil.ExitUnavailable, problem.Refuse(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err))
+	return sum, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err))
 }
 
 func outOfSpace(err error) bool {

@@ -10,9 +10,9 @@ type Condition struct {
 	Unfit string
 }
 
-// Pulse is a liveness report about a peer's process. It covers the time since this node began to
+// Liveness is a liveness report about a peer's process. It covers the time since this node began to
 // monitor the peer.
-type Pulse struct {
+type Liveness struct {
 	// Missed is the number of consecutive ping intervals, up to now, in which nothing arrived from
 	// the peer on any connection. Time during which the monitoring process was itself stalled does
 	// not count.
@@ -22,7 +22,7 @@ type Pulse struct {
 	Refused bool
 	// Replaced reports that a different process has responded in place of the monitored one.
 	Replaced bool
-	// Said is the latest status that the peer has reported, or zero if it has not reported any
+	// Reported is the latest status that the peer has reported, or zero if it has not reported any
 	// since monitoring began.
-	Said Condition
+	Reported Condition
 }

@@ -61,9 +61,9 @@ func TestCompare_RestartsAfterCompaction(t *testing.T) {
 			a.do(&command.Compact{Revision: a.put("k=2")})
 		}
 	}
-	task := Task{From: a.under(""), To: []Store{b.under("")}, Tally: &Tally{}}
-	must(t, task.Compare(t.Context(), Look{}))
-	if got := task.Tally.Counts(); got != (command.JobCounts{Equal: 1}) {
+	task := Task{From: a.under(""), To: []Store{b.under("")}, Counter: &Counter{}}
+	must(t, task.Compare(t.Context(), SnapshotOptions{}))
+	if got := task.Counter.Counts(); got != (command.JobCounts{Equal: 1}) {
 		t.Errorf("counts are %+v", got)
 	}
 }
@@ -79,12 +79,12 @@ func TestMirror_SkipsEmptyFolderKeyAtRoot(t *testing.T) {
 		a.do(&command.Delete{Key: "team/"})
 		a.put("team/=")
 		time.Sleep(5 * time.Second)
-		if refused := m.Tally.Counts().Refused; refused > 0 {
+		if refused := m.Counter.Counts().Refused; refused > 0 {
 			t.Errorf("%d keys were refused", refused)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		must(t, (&Mirror{ID: "m", From: from, To: to, Retry: forever, Tally: &Tally{}, Switch: true}).Run(ctx))
+		must(t, (&Mirror{ID: "m", From: from, To: to, Retry: forever, Counter: &Counter{}, Switch: true}).Run(ctx))
 		b.want("colour=green")
 	})
 }
@@ -99,7 +99,7 @@ func TestSend_RejectsFolderKeyWithValueAtRoot(t *testing.T) {
 
 // startMirror runs the established mirror "m" until the test ends.
 func startMirror(t *testing.T, from Store, to Target) *Mirror {
-	m := &Mirror{ID: "m", From: from, To: to, Retry: forever, Tally: &Tally{}}
+	m := &Mirror{ID: "m", From: from, To: to, Retry: forever, Counter: &Counter{}}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

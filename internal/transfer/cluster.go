@@ -45,7 +45,7 @@ func (c *Cluster) Info(ctx context.Context) (Info, error) {
 
 // Snapshot implements Store. The snapshot holds no resources in the cluster. Each read names the
 // revision, so any node can serve it.
-func (c *Cluster) Snapshot(ctx context.Context, look Look) (*Snapshot, error) {
+func (c *Cluster) Snapshot(ctx context.Context, look SnapshotOptions) (*Snapshot, error) {
 	s := &Snapshot{}
 	if !look.Live {
 		r, err := c.call(ctx, Request{Snapshot: &look})

@@ -35,7 +35,7 @@ type copier struct {
 // run calls compare with a differ between the source and the target's live state, and writes the
 // differences that it finds. It returns when all writes have finished.
 func (c *copier) run(ctx context.Context, rules equality, compare func(context.Context, *differ) error) error {
-	target, err := c.to.Snapshot(ctx, Look{Live: true})
+	target, err := c.to.Snapshot(ctx, SnapshotOptions{Live: true})
 	if err != nil {
 		return err
 	}

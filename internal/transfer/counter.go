@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Tally counts the results of a task or mirror. Its methods are safe for concurrent use.
-type Tally struct {
+// Counter counts the results of a task or mirror. Its methods are safe for concurrent use.
+type Counter struct {
 	// Each, if set, is called for every result. Calls are never concurrent.
 	Each func(command.KeyResult)
 
@@ -18,34 +18,34 @@ type Tally struct {
 }
 
 // Counts returns the current counts.
-func (t *Tally) Counts() command.JobCounts {
+func (t *Counter) Counts() command.JobCounts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.counts
 }
 
 // Wire adds to the count of bytes sent or received over the network.
-func (t *Tally) Wire(bytes int) {
+func (t *Counter) Wire(bytes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.counts.WireBytes += uint64(bytes)
 }
 
-func (t *Tally) equal(keys uint64) {
+func (t *Counter) equal(keys uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.counts.Equal += keys
 }
 
 // resetComparison resets the counts that another comparison of the same keys would produce again.
-func (t *Tally) resetComparison() {
+func (t *Counter) resetComparison() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &t.counts
 	c.Equal, c.Different, c.Conflicts, c.Refused, c.Missing = 0, 0, 0, 0, 0
 }
 
-func (t *Tally) add(r command.KeyResult, bytes uint64) {
+func (t *Counter) add(r command.KeyResult, bytes uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch c := &t.counts; r.Outcome {
@@ -75,7 +75,7 @@ type recipient struct {
 	index   int  // index in Task.To
 	source  bool // the store is the source of a move
 	noFlags bool
-	tally   *Tally
+	tally   *Counter
 }
 
 // write applies a batch, and counts the outcome of each item.

@@ -35,7 +35,7 @@ func (d *deletionCheck) open(ctx context.Context, missing string) error {
 
 // filter returns the pairs in absent whose keys may be deleted at the target, and counts the others
 // as conflicts.
-func (d *deletionCheck) filter(ctx context.Context, absent []pair, target int, tally *Tally) (deletable []pair, err error) {
+func (d *deletionCheck) filter(ctx context.Context, absent []pair, target int, tally *Counter) (deletable []pair, err error) {
 	if len(absent) > 0 && d.second == nil {
 		if err := d.open(ctx, absent[0].key()); err != nil {
 			return nil, err

@@ -54,7 +54,7 @@ type differ struct {
 	// values is set if found needs the source's values. For a range in which the target has no
 	// keys, the values are then read along with the keys.
 	values bool
-	tally  *Tally
+	tally  *Counter
 	// found is called with the differences, in key order. It may write those keys to the target,
 	// even if the target is being read live.
 	found func([]pair) error

@@ -222,7 +222,7 @@ func (l *Link) Call(ctx context.Context, r *Request) (*Reply, error) {
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK || res.Header.Get("Content-Type") != ContentType {
-		return nil, l.Refusal(res)
+		return nil, l.ResponseError(res)
 	}
 	body := bytes.NewBuffer(make([]byte, 0, min(res.ContentLength, MaxRequest)+bytes.MinRead))
 	reply := &Reply{}
@@ -243,11 +243,11 @@ type unsupported struct{ error }
 
 func (u unsupported) Unwrap() []error { return []error{u.error, ErrNoTransfers} }
 
-// Refusal converts an error response from a Holdfast node to an error. Only the errors that a job
+// ResponseError converts an error response from a Holdfast node to an error. Only the errors that a job
 // acts on keep their code, and the rest become command.ErrRemote. Otherwise an error such as "no
 // leader" would appear to be about the local cluster. If the response is not from Holdfast, the
 // error includes only its status.
-func (l *Link) Refusal(res *http.Response) error {
+func (l *Link) ResponseError(res *http.Response) error {
 	var said struct{ Error, Message string }
 	if json.NewDecoder(io.LimitReader(res.Body, 64<<10)).Decode(&said) != nil || said.Error == "" {
 		return l.Failed(errors.New("it answers " + res.Status + ", and not as a node of Holdfast would"))

@@ -79,7 +79,7 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 
 // firstItem returns the first key of a store, or nil if the store is empty.
 func firstItem(ctx context.Context, store Store) (*Item, error) {
-	s, err := store.Snapshot(ctx, Look{Live: true})
+	s, err := store.Snapshot(ctx, SnapshotOptions{Live: true})
 	if err != nil {
 		return nil, err
 	}
@@ -97,12 +97,12 @@ func firstItem(ctx context.Context, store Store) (*Item, error) {
 // once and in order, even if several nodes run the same mirror, or if requests arrive twice or
 // late.
 type Mirror struct {
-	ID    string
-	From  Store
-	To    Target
-	Retry Retry
-	Tally *Tally
-	Known Identities
+	ID      string
+	From    Store
+	To      Target
+	Retry   Retry
+	Counter *Counter
+	Known   Identities
 	// Switch makes Run release the target and return as soon as a comparison finds both sides
 	// equal.
 	Switch bool
@@ -174,7 +174,7 @@ func (m *Mirror) Incomplete() bool { return m.meter.isIncomplete() }
 // key. The initial copy is exempt, because listing a large source takes a long time. Stalled is
 // safe to call concurrently with Run.
 func (m *Mirror) Stalled() bool {
-	c := m.Tally.Counts()
+	c := m.Counter.Counts()
 	return m.meter.stalled(c.Sent+c.Deleted+c.Equal) && m.Following()
 }
 
@@ -255,7 +255,7 @@ func (m *Mirror) adopt(stored []byte) {
 }
 
 func (m *Mirror) recipient() recipient {
-	return recipient{Store: m.to, noFlags: m.toInfo.NoFlags, tally: m.Tally}
+	return recipient{Store: m.to, noFlags: m.toInfo.NoFlags, tally: m.Counter}
 }
 
 // advance atomically writes items and moves the target's cursor to next.
@@ -302,17 +302,17 @@ func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
 // verifySource returns command.ErrCompacted unless the source, read at the cursor's revision, equals the target. It
 // detects a source that was restored and then written past that revision.
 func (m *Mirror) verifySource(ctx context.Context) error {
-	from, err := m.from.Snapshot(ctx, Look{Revision: m.cursor.At.Revision})
+	from, err := m.from.Snapshot(ctx, SnapshotOptions{Revision: m.cursor.At.Revision})
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	to, err := m.to.Snapshot(ctx, Look{Live: true})
+	to, err := m.to.Snapshot(ctx, SnapshotOptions{Live: true})
 	if err != nil {
 		return err
 	}
 	defer to.Close()
-	d := differ{from: from, to: to, equality: m.equality(), tally: &Tally{}, found: func(pairs []pair) error {
+	d := differ{from: from, to: to, equality: m.equality(), tally: &Counter{}, found: func(pairs []pair) error {
 		if len(pairs) > 0 {
 			return command.ErrCompacted.With("at revision %d it differs from the target in %q, so it may have been restored", from.At.Revision, pairs[0].key())
 		}
@@ -356,29 +356,29 @@ func (m *Mirror) resync(ctx context.Context) error {
 	}
 	m.needsResync = false
 	began := time.Now()
-	from, err := m.from.Snapshot(ctx, Look{})
+	from, err := m.from.Snapshot(ctx, SnapshotOptions{})
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	m.Tally.resetComparison()
+	m.Counter.resetComparison()
 	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
 	if err := c.run(ctx, m.equality(), func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {
 		return err
 	}
-	if n := m.Tally.Counts().Conflicts; n > 0 {
+	if n := m.Counter.Counts().Conflicts; n > 0 {
 		m.requestResync("two reads of the source disagreed about %d keys", n)
 		return errSourceInconsistent
 	}
 	m.compared, m.resyncTook = time.Now(), time.Since(began)
 	m.meter.setCaughtUp(began)
 	m.meter.verified.Store(source.Interruptions)
-	return m.advance(ctx, nil, Cursor{At: from.At, Incomplete: m.Tally.Counts().Refused > 0})
+	return m.advance(ctx, nil, Cursor{At: from.At, Incomplete: m.Counter.Counts().Refused > 0})
 }
 
 func (m *Mirror) compare(ctx context.Context) error {
-	t := Task{From: m.from, To: []Store{m.to}, Tally: m.Tally, Known: m.Known}
-	return t.Compare(ctx, Look{})
+	t := Task{From: m.from, To: []Store{m.to}, Counter: m.Counter, Known: m.Known}
+	return t.Compare(ctx, SnapshotOptions{})
 }
 
 // switchOver releases the target if it equals the source.
@@ -386,7 +386,7 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 	if err := m.compare(ctx); err != nil {
 		return false, err
 	}
-	if n := m.Tally.Counts().Different; n > 0 {
+	if n := m.Counter.Counts().Different; n > 0 {
 		m.requestResync("%d differed at the switch; is the source still written to?", n)
 		return false, nil
 	}

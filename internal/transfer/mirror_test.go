@@ -28,7 +28,7 @@ func runMirror(t *testing.T, id string, from Store, to Target) <-chan error {
 	ended := make(chan error, 1)
 	var running sync.WaitGroup
 	running.Go(func() {
-		ended <- (&Mirror{ID: id, From: from, To: to, Retry: forever, Tally: &Tally{}}).Run(t.Context())
+		ended <- (&Mirror{ID: id, From: from, To: to, Retry: forever, Counter: &Counter{}}).Run(t.Context())
 	})
 	t.Cleanup(running.Wait)
 	return ended

@@ -68,7 +68,7 @@ func blindLineage(lineage command.Lineage) []byte {
 	return sum[:len(lineage)]
 }
 
-func (c *call) position(ctx context.Context, look Look) (at Position, err error) {
+func (c *call) position(ctx context.Context, look SnapshotOptions) (at Position, err error) {
 	o := readConsistent
 	if look.Stale {
 		o = readStale

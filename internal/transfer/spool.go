@@ -205,7 +205,7 @@ func (s *Spool) As(at Position, relist Relist) *Snapshot {
 func (s *Spool) Info(context.Context) (Info, error) { return Info{NoFlags: s.NoFlags}, nil }
 
 // Snapshot implements Store.
-func (s *Spool) Snapshot(context.Context, Look) (*Snapshot, error) {
+func (s *Spool) Snapshot(context.Context, SnapshotOptions) (*Snapshot, error) {
 	return &Snapshot{read: s.read}, nil
 }
 

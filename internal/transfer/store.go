@@ -16,7 +16,7 @@ type Store interface {
 	Info(ctx context.Context) (Info, error)
 	// Snapshot returns a state of the store for reading. By default, it includes every write that
 	// was acknowledged before the call.
-	Snapshot(ctx context.Context, look Look) (*Snapshot, error)
+	Snapshot(ctx context.Context, look SnapshotOptions) (*Snapshot, error)
 	// Changes returns the changes after a position. It returns command.ErrCompacted if the position
 	// has been compacted or belongs to a different history, and ErrNoHistory if the store has
 	// changed but cannot list its changes.
@@ -115,8 +115,8 @@ type Owned struct {
 	Cursor []byte `json:",omitempty"`
 }
 
-// Look selects the state that a snapshot shows. The zero value selects the newest state.
-type Look struct {
+// SnapshotOptions selects the state that a snapshot shows. The zero value selects the newest state.
+type SnapshotOptions struct {
 	// Revision, if nonzero, selects a past revision.
 	Revision uint64 `json:",omitempty"`
 	// Stale reads the replica of the node that receives the request, however stale it is.
@@ -200,7 +200,7 @@ func (r retrying) Info(ctx context.Context) (info Info, err error) {
 	return info, err
 }
 
-func (r retrying) Snapshot(ctx context.Context, look Look) (*Snapshot, error) {
+func (r retrying) Snapshot(ctx context.Context, look SnapshotOptions) (*Snapshot, error) {
 	s, err := retried(ctx, r.retry, r.store.Snapshot, look)
 	if err != nil {
 		return nil, err

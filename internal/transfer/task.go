@@ -13,11 +13,11 @@ import (
 
 // Task is a comparison or a send, together with its open stores.
 type Task struct {
-	Spec  command.JobSpec
-	From  Store
-	To    []Store
-	Tally *Tally
-	Known Identities
+	Spec    command.JobSpec
+	From    Store
+	To      []Store
+	Counter *Counter
+	Known   Identities
 }
 
 // UseRetry wraps the task's stores so that all their calls go through retry.
@@ -63,12 +63,12 @@ const compareAttempts = 5
 // revision being read, the comparison restarts at the newest revision.
 //
 // If the spec has a send mode, Compare previews that send instead.
-func (t *Task) Compare(ctx context.Context, look Look) error {
+func (t *Task) Compare(ctx context.Context, look SnapshotOptions) error {
 	compare := func(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error {
 		return t.compareOnce(ctx, look, from, fromInfo, toInfo)
 	}
 	if t.Spec.IsPreview() {
-		compare, look = t.preview, Look{Revision: t.Spec.LastRevision}
+		compare, look = t.preview, SnapshotOptions{Revision: t.Spec.LastRevision}
 	}
 	for attempt := 1; ; attempt++ {
 		err := t.withSource(ctx, look, compare)
@@ -79,7 +79,7 @@ func (t *Task) Compare(ctx context.Context, look Look) error {
 }
 
 // withSource checks the task's stores, and calls fn with a snapshot of the source and the Info of each store.
-func (t *Task) withSource(ctx context.Context, look Look, fn func(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error) error {
+func (t *Task) withSource(ctx context.Context, look SnapshotOptions, fn func(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error) error {
 	fromInfo, toInfo, err := t.Check(ctx)
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func (t *Task) withSource(ctx context.Context, look Look, fn func(ctx context.Co
 	return fn(ctx, from, fromInfo, toInfo)
 }
 
-func (t *Task) compareOnce(ctx context.Context, look Look, from *Snapshot, fromInfo Info, toInfo []Info) error {
+func (t *Task) compareOnce(ctx context.Context, look SnapshotOptions, from *Snapshot, fromInfo Info, toInfo []Info) error {
 	if fromInfo.Cluster == toInfo[0].Cluster && !look.Stale {
 		look.Revision = from.At.Revision
 	}
@@ -101,10 +101,10 @@ func (t *Task) compareOnce(ctx context.Context, look Look, from *Snapshot, fromI
 		return err
 	}
 	defer to.Close()
-	t.Tally.resetComparison()
-	d := differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[0]), tally: t.Tally, found: func(pairs []pair) error {
+	t.Counter.resetComparison()
+	d := differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[0]), tally: t.Counter, found: func(pairs []pair) error {
 		for _, p := range pairs {
-			t.Tally.add(p.result(0, command.OutcomeDifferent), 0)
+			t.Counter.add(p.result(0, command.OutcomeDifferent), 0)
 		}
 		return ctx.Err()
 	}}
@@ -115,11 +115,11 @@ func (t *Task) compareOnce(ctx context.Context, look Look, from *Snapshot, fromI
 // Send restarts with the newest state, unless the spec names revisions.
 func (t *Task) Send(ctx context.Context) error {
 	for {
-		err := t.withSource(ctx, Look{Revision: t.Spec.LastRevision}, t.sendOnce)
+		err := t.withSource(ctx, SnapshotOptions{Revision: t.Spec.LastRevision}, t.sendOnce)
 		if !errors.Is(err, command.ErrCompacted) || t.Spec.FirstRevision != 0 || t.Spec.LastRevision != 0 {
 			return err
 		}
-		t.Tally.resetComparison()
+		t.Counter.resetComparison()
 	}
 }
 
@@ -135,7 +135,7 @@ func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toIn
 	}
 	targets, sending := errgroup.WithContext(ctx)
 	for i, target := range t.To {
-		c := copier{from: from, mode: mode, to: recipient{Store: target, index: i, noFlags: toInfo[i].NoFlags, tally: t.Tally}}
+		c := copier{from: from, mode: mode, to: recipient{Store: target, index: i, noFlags: toInfo[i].NoFlags, tally: t.Counter}}
 		targets.Go(func() error {
 			return c.run(sending, equalityOf(&fromInfo, &toInfo[i]), func(ctx context.Context, d *differ) error { return t.compareSelected(ctx, d, i) })
 		})
@@ -169,7 +169,7 @@ func (t *Task) compareSelected(ctx context.Context, d *differ, target int) error
 		for i, p := range pairs {
 			switch listed := len(t.Spec.Keys) > 0; {
 			case listed && p.from == nil && (p.to == nil || t.Spec.Mode != command.ModeRepair):
-				t.Tally.add(command.KeyResult{Key: items[i].Key, Target: target, Outcome: command.OutcomeMissing}, 0)
+				t.Counter.add(command.KeyResult{Key: items[i].Key, Target: target, Outcome: command.OutcomeMissing}, 0)
 			case p.from != nil || p.to != nil:
 				existing = append(existing, p)
 			}

@@ -13,14 +13,14 @@ import (
 func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, toInfo []Info) error {
 	var targets []*Snapshot
 	for _, target := range t.To {
-		s, err := target.Snapshot(ctx, Look{Live: true})
+		s, err := target.Snapshot(ctx, SnapshotOptions{Live: true})
 		if err != nil {
 			return err
 		}
 		defer s.Close()
 		targets = append(targets, s)
 	}
-	c := copier{to: recipient{Store: t.From, source: true, tally: t.Tally}}
+	c := copier{to: recipient{Store: t.From, source: true, tally: t.Counter}}
 	return c.batching(ctx, func(ctx context.Context) error {
 		return t.eachSelected(ctx, from, func(items []Item) error {
 			items, err := t.safeToDelete(ctx, items, targets, toInfo)
@@ -44,9 +44,9 @@ func (t *Task) safeToDelete(ctx context.Context, items []Item, targets []*Snapsh
 			switch {
 			case p.from == nil || !p.same(toInfo[i].NoFlags):
 			case !p.same(false):
-				t.Tally.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "its flags would be lost, so it stays at the source"}, 0)
+				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "its flags would be lost, so it stays at the source"}, 0)
 			case p.from.Held:
-				t.Tally.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "locked at the source, and stays there"}, 0)
+				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "locked at the source, and stays there"}, 0)
 			default:
 				copies = append(copies, p)
 			}
@@ -88,7 +88,7 @@ func (t *Task) touchCopies(ctx context.Context, target int, old uint64, pairs []
 			if unsafe[key] = true; r.Reason != "" {
 				outcome = command.OutcomeRefused
 			}
-			t.Tally.add(command.KeyResult{Key: key, Target: target, Outcome: outcome, Detail: cmp.Or(r.Reason, lostAtTarget)}, 0)
+			t.Counter.add(command.KeyResult{Key: key, Target: target, Outcome: outcome, Detail: cmp.Or(r.Reason, lostAtTarget)}, 0)
 		}
 		for _, p := range some {
 			if !unsafe[p.key()] {

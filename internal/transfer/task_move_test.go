@@ -41,7 +41,7 @@ func TestSend_RejectsOverlappingTargetsAndChangedIdentities(t *testing.T) {
 		"another target": {To: []Store{b.under("x/")}, Known: Identities{{"a", ""}, {"c", "x/"}}},
 		"another root":   {To: []Store{b.under("x/")}, Known: Identities{{"a", ""}, {"b", "team/x/"}}},
 	} {
-		task.Spec, task.From, task.Tally = command.JobSpec{Kind: command.JobSend, Mode: command.ModeRepair}, a.under(""), &Tally{}
+		task.Spec, task.From, task.Counter = command.JobSpec{Kind: command.JobSend, Mode: command.ModeRepair}, a.under(""), &Counter{}
 		if err := task.Send(t.Context()); !errors.Is(err, command.ErrInvalidJob) {
 			t.Errorf("%s: %v", name, err)
 		}

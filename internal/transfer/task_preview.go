@@ -13,17 +13,17 @@ const WouldMove = "would be deleted at the source"
 
 // preview reports each change that Send would make now, and writes nothing.
 func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error {
-	t.Tally.resetComparison()
+	t.Counter.resetComparison()
 	targets := make([]*differ, len(t.To))
 	for i, target := range t.To {
-		to, err := target.Snapshot(ctx, Look{Live: true})
+		to, err := target.Snapshot(ctx, SnapshotOptions{Live: true})
 		if err != nil {
 			return err
 		}
 		defer to.Close()
 		deletions := &deletionCheck{source: from}
 		defer deletions.close()
-		targets[i] = &differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[i]), tally: t.Tally, found: func(pairs []pair) error {
+		targets[i] = &differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[i]), tally: t.Counter, found: func(pairs []pair) error {
 			return t.previewPairs(ctx, i, pairs, deletions)
 		}}
 		if err := t.compareSelected(ctx, targets[i], i); err != nil {
@@ -47,7 +47,7 @@ func (t *Task) previewPairs(ctx context.Context, target int, pairs []pair, delet
 			absent = append(absent, p)
 		}
 	}
-	deletable, err := deletions.filter(ctx, absent, target, t.Tally)
+	deletable, err := deletions.filter(ctx, absent, target, t.Counter)
 	for _, p := range deletable {
 		t.previewPair(target, p)
 	}
@@ -67,7 +67,7 @@ func (t *Task) previewPair(target int, p pair) {
 	default:
 		r.Detail = "would be overwritten"
 	}
-	t.Tally.add(r, 0)
+	t.Counter.add(r, 0)
 }
 
 // previewMoved reports the source's items that a move would delete: those that are not locked, and that every target
@@ -86,7 +86,7 @@ func (t *Task) previewMoved(ctx context.Context, items []Item, targets []*differ
 		}
 	}
 	for i := range items {
-		t.Tally.add(command.KeyResult{Key: items[i].Key, Outcome: command.OutcomeDifferent, Detail: WouldMove}, 0)
+		t.Counter.add(command.KeyResult{Key: items[i].Key, Outcome: command.OutcomeDifferent, Detail: WouldMove}, 0)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func send(t *testing.T, spec command.JobSpec, from Store, to ...Store) string {
 	t.Helper()
 	var results []string
 	spec.Kind = command.JobSend
-	task := Task{Spec: spec, From: from, To: to, Tally: &Tally{Each: func(r command.KeyResult) { results = append(results, string(r.Outcome)+":"+r.Key) }}}
+	task := Task{Spec: spec, From: from, To: to, Counter: &Counter{Each: func(r command.KeyResult) { results = append(results, string(r.Outcome)+":"+r.Key) }}}
 	must(t, task.Send(t.Context()))
 	slices.Sort(results)
 	return strings.Join(results, " ")
@@ -92,7 +92,7 @@ func TestSend_RejectsTargetThatOverlapsSourceOrMirror(t *testing.T) {
 	a, b := newNode(t, "a"), newNode(t, "b")
 	must(t, Establish(t.Context(), command.Mirror{ID: "m"}, a.under("x/"), b.under("x/"), false))
 	for target, want := range map[Store]error{a.under("x/y/"): command.ErrInvalidJob, b.under("x/"): command.ErrMirrored, a.under("y/"): nil} {
-		task := Task{Spec: command.JobSpec{Kind: command.JobSend, Mode: command.ModeMove}, From: a.under("x/"), To: []Store{target}, Tally: &Tally{}}
+		task := Task{Spec: command.JobSpec{Kind: command.JobSend, Mode: command.ModeMove}, From: a.under("x/"), To: []Store{target}, Counter: &Counter{}}
 		if err := task.Send(t.Context()); !errors.Is(err, want) {
 			t.Errorf("%v, want %v", err, want)
 		}
@@ -129,10 +129,10 @@ func TestCompare_FindsExactlyTheDifferingKeys(t *testing.T) {
 			source = spoolOf(t, sides[0])
 		}
 		var got []string
-		task := Task{From: source, To: []Store{b.under("b/", "000001-left/")}, Tally: &Tally{Each: func(r command.KeyResult) { got = append(got, r.Key) }}}
-		must(t, task.Compare(t.Context(), Look{}))
-		if want, equal := differences(sides[0], sides[1]); !slices.Equal(got, want) || task.Tally.Counts().Equal != equal {
-			t.Errorf("%d keys: %+v, want %d different and %d equal", count, task.Tally.Counts(), len(want), equal)
+		task := Task{From: source, To: []Store{b.under("b/", "000001-left/")}, Counter: &Counter{Each: func(r command.KeyResult) { got = append(got, r.Key) }}}
+		must(t, task.Compare(t.Context(), SnapshotOptions{}))
+		if want, equal := differences(sides[0], sides[1]); !slices.Equal(got, want) || task.Counter.Counts().Equal != equal {
+			t.Errorf("%d keys: %+v, want %d different and %d equal", count, task.Counter.Counts(), len(want), equal)
 		}
 		send(t, command.JobSpec{Mode: command.ModeRepair}, source, task.To...)
 		if left, _ := differences(sides[0], b.all("b/")); !slices.Equal(left, []string{"000001-left/out"}) {
@@ -190,7 +190,7 @@ func TestSend_DoesNotTransmitEqualKeys(t *testing.T) {
 func TestQuery_CannotReadSystemRecords(t *testing.T) {
 	a := newNode(t, "a")
 	a.do(&command.SettingPut{Name: "s", Value: []byte("1")})
-	s, err := a.under("").Snapshot(t.Context(), Look{})
+	s, err := a.under("").Snapshot(t.Context(), SnapshotOptions{})
 	must(t, err)
 	for _, q := range []Query{{}, {Range: Range{From: "\x00\x00"}}, {Keys: []string{"\x00c/s"}}} {
 		if p, err := s.read(t.Context(), q); err != nil || len(p.Items) > 0 && !p.Items[0].Deleted {
@@ -217,7 +217,7 @@ func TestSend_RejectsFutureFirstRevision(t *testing.T) {
 	a := newNode(t, "a")
 	next := a.put("a/k=1") + 1
 	for first, want := range map[uint64]error{next: nil, next + 1: command.ErrInvalidJob} {
-		task := Task{Spec: command.JobSpec{FirstRevision: first}, From: a.under("a/"), To: []Store{a.under("b/")}, Tally: &Tally{}}
+		task := Task{Spec: command.JobSpec{FirstRevision: first}, From: a.under("a/"), To: []Store{a.under("b/")}, Counter: &Counter{}}
 		if err := task.Send(t.Context()); !errors.Is(err, want) {
 			t.Errorf("from %d: %v, want %v", first, err, want)
 		}
@@ -228,9 +228,9 @@ func TestSend_IgnoresKeyCreatedAndDeletedInRange(t *testing.T) {
 	a := newNode(t, "a")
 	first := a.put("a/k=1")
 	a.do(&command.Delete{Key: "a/k"})
-	task := Task{Spec: command.JobSpec{FirstRevision: first}, From: a.under("a/"), To: []Store{a.under("b/")}, Tally: &Tally{}}
+	task := Task{Spec: command.JobSpec{FirstRevision: first}, From: a.under("a/"), To: []Store{a.under("b/")}, Counter: &Counter{}}
 	must(t, task.Send(t.Context()))
-	if got := task.Tally.Counts(); got != (command.JobCounts{}) {
+	if got := task.Counter.Counts(); got != (command.JobCounts{}) {
 		t.Errorf("%+v", got)
 	}
 }

@@ -44,7 +44,7 @@ type Request struct {
 	// Stale allows the node to serve Info from its own replica.
 	Stale bool `json:",omitempty"`
 
-	Snapshot *Look `json:",omitempty"`
+	Snapshot *SnapshotOptions `json:",omitempty"`
 	// Query reads the state at the position At, or the newest state if At is zero.
 	Query   *Query          `json:",omitempty"`
 	At      Position        `json:",omitzero"`

@@ -321,9 +321,9 @@ func (g *Group) Lead(term uint64) {
 	g.term, g.locked, g.inDoubt, g.revoked = term, false, false, revokedSet{}
 }
 
-// NoteRefusal records that Raft rejected an entry that was proposed without using the group. It
+// NoteRejection records that Raft rejected an entry that was proposed without using the group. It
 // affects FailedWithin.
-func (g *Group) NoteRefusal() {
+func (g *Group) NoteRejection() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.failed = time.Now()
@@ -345,8 +345,8 @@ func (g *Group) End() {
 	g.term = 0
 }
 
-// RefusePending rejects all queued writes with command.ErrNotLeader.
-func (g *Group) RefusePending() {
+// RejectPending rejects all queued writes with command.ErrNotLeader.
+func (g *Group) RejectPending() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.rejectQueued()

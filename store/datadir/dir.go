@@ -320,10 +320,10 @@ func (d *Dir) OpenLogs(kind string) (*raftlog.Logs, error) {
 // Disk returns the monitor of the directory's disk.
 func (d *Dir) Disk() *disk.Disk { return d.disk }
 
-// Well reports whether a restart from this directory may succeed after a write has failed. It
+// CheckUsable reports whether a restart from this directory may succeed after a write has failed. It
 // returns nil if the path still leads to a complete, writable directory of this node. It blocks on
 // disk I/O.
-func (d *Dir) Well() error {
+func (d *Dir) CheckUsable() error {
 	found, ok, err := Inspect(d.path)
 	if err != nil {
 		return err
@@ -437,7 +437,7 @@ func (d *Dir) writeLocked(id Identity) error {
 	if d.closed {
 		return os.ErrClosed
 	}
-	defer d.disk.Begin("write "+IdentityFile, disk.Patient)()
+	defer d.disk.Begin("write "+IdentityFile, disk.Background)()
 	d.notePartsLocked(&id)
 	if err := writeIdentity(d.path, id, d.step); err != nil {
 		return err

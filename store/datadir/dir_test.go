@@ -506,7 +506,7 @@ func TestInspect_AcceptsBallastFile(t *testing.T) {
 }
 
 // An emptied directory can be used for a new member. A partly emptied one is rejected until
-// EmptyRest has run.
+// FinishEmpty has run.
 func TestEmpty_MustFinishBeforeDirectoryIsUsed(t *testing.T) {
 	newDir := func() (string, *Dir) {
 		path := filepath.Join(t.TempDir(), "n1")
@@ -542,13 +542,13 @@ func TestEmpty_MustFinishBeforeDirectoryIsUsed(t *testing.T) {
 	if _, _, err := Inspect(path); err == nil || !strings.Contains(err.Error(), "holdfast rejoin") {
 		t.Errorf("one that is being emptied: %v", err)
 	}
-	if done, err := EmptyRest(path); !done || err != nil {
+	if done, err := FinishEmpty(path); !done || err != nil {
 		t.Errorf("the rest: %v, %v", done, err)
 	}
 	if _, ok, err := Inspect(path); ok || err != nil {
 		t.Errorf("after the rest: %v, %v", ok, err)
 	}
-	if done, err := EmptyRest(path); done || err != nil {
+	if done, err := FinishEmpty(path); done || err != nil {
 		t.Errorf("once more: %v, %v", done, err)
 	}
 

@@ -63,7 +63,7 @@ const AsidePrefix = "set-aside-"
 
 // Empty resets the directory for a new node, and closes it. It removes everything except the
 // certificates and the files that were set aside. The state and the logs must be closed first.
-// After a crash during Empty, the node cannot start until EmptyRest has finished the job.
+// After a crash during Empty, the node cannot start until FinishEmpty has finished the job.
 func (d *Dir) Empty() error {
 	if err := d.change("that it is emptied", func(id *Identity) { id.Emptied = true }); err != nil {
 		return err
@@ -74,19 +74,19 @@ func (d *Dir) Empty() error {
 	return d.Close()
 }
 
-// EmptyOutdated is like EmptyRest, but acts only if the node itself began to empty the directory
+// EmptyOutdated is like FinishEmpty, but acts only if the node itself began to empty the directory
 // because it was outdated.
 func EmptyOutdated(path string) error {
 	id, err := ReadIdentity(path)
 	if err != nil || id.Outdated == nil {
 		return nil
 	}
-	_, err = EmptyRest(path)
+	_, err = FinishEmpty(path)
 	return err
 }
 
-// EmptyRest finishes an interrupted Empty. done is false if none was in progress.
-func EmptyRest(path string) (done bool, err error) {
+// FinishEmpty finishes an interrupted Empty. done is false if none was in progress.
+func FinishEmpty(path string) (done bool, err error) {
 	id, err := ReadIdentity(path)
 	if err != nil || !id.Emptied {
 		return false, nil // Inspect reports any problem

@@ -165,7 +165,7 @@ func (d *Disk) TryWrite() error {
 	}
 	path := filepath.Join(d.path, ProbeName)
 	defer os.Remove(path)
-	defer d.Begin("see whether it takes writes", Patient)()
+	defer d.Begin("see whether it takes writes", Background)()
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, fileMode)
 	if err != nil {
 		return err
@@ -193,8 +193,8 @@ func (d *Disk) Fail(err error) {
 
 // Time limits for disk operations, as multiples of Limits.Stall.
 const (
-	Urgent  = 1 // for small operations that requests wait for
-	Patient = 5 // for large or background operations
+	Urgent     = 1 // for small operations that requests wait for
+	Background = 5 // for large or background operations
 )
 
 // Begin records the start of a disk operation, and returns a function to call when it finishes. The
@@ -253,7 +253,7 @@ func (d *Disk) CheckSpace() error {
 	if err != nil || free >= floor {
 		return nil
 	}
-	if d.GiveUpBallast() {
+	if d.ReleaseBallast() {
 		if free, err = d.measure(); err != nil || free >= floor {
 			return nil
 		}
@@ -372,7 +372,7 @@ func (d *Disk) StopWatching() {
 // Check verifies that the watched paths are still in place, measures the free space, and creates
 // the ballast file if it is missing and there is room for it.
 func (d *Disk) Check() {
-	defer d.Begin("look at the free space", Patient)()
+	defer d.Begin("look at the free space", Background)()
 	d.ballastMu.Lock()
 	defer d.ballastMu.Unlock()
 	failed := d.failure.Err() != nil
@@ -400,8 +400,8 @@ func (d *Disk) Check() {
 	_, _ = d.measure() // the next check will see any error again
 }
 
-// GiveUpBallast deletes the ballast file to free its space, and reports whether it did so.
-func (d *Disk) GiveUpBallast() bool {
+// ReleaseBallast deletes the ballast file to free its space, and reports whether it did so.
+func (d *Disk) ReleaseBallast() bool {
 	if d == nil {
 		return false
 	}

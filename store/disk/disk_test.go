@@ -23,7 +23,7 @@ func TestLook_ReportsOldestOperation(t *testing.T) {
 	if v := d.Look(); v.State != command.DiskStalled || v.Call != "the first" {
 		t.Errorf("%+v", v)
 	}
-	slow := d.Begin("moves much", Patient)
+	slow := d.Begin("moves much", Background)
 	first()
 	if v := d.Look(); v.State == command.DiskStalled {
 		t.Errorf("a call that may take longer counts as one that hangs: %+v", v)

@@ -91,10 +91,10 @@ func (l *Logs) EntryTerm(index uint64) (term uint64, ok bool) {
 	return e.Term, err == nil
 }
 
-// Stored sets a function that returns the highest index that the node's state includes durably. A
+// SetDurableIndexFunc sets a function that returns the highest index that the node's state includes durably. A
 // corrupt entry at or below that index is then treated as compacted rather than as a permanent
 // failure. A leader sends a state transfer to any follower that needs such an entry.
-func (l *Logs) Stored(upTo func() uint64) { l.log.stored.Store(&upTo) }
+func (l *Logs) SetDurableIndexFunc(upTo func() uint64) { l.log.stored.Store(&upTo) }
 
 // InTerm runs fn while preventing Raft's current term from changing. It returns false without
 // running fn if the current term is not term or is being changed. fn must not wait for Raft.
@@ -260,7 +260,7 @@ func (s *logStore) read(index uint64, log *raft.Log) error {
 	if (s.recent.get(index, log) || s.readCache.get(index, log)) && command.CheckSeal(log.Data, log.Extensions) == nil {
 		return nil
 	}
-	done := s.disk.Begin("read the Raft log", disk.Patient) // an entry may be large
+	done := s.disk.Begin("read the Raft log", disk.Background) // an entry may be large
 	err := s.db.GetLog(index, log)
 	done()
 	if err == nil && log.Index != index {
@@ -320,7 +320,7 @@ func (s *logStore) DeleteRange(first, last uint64) error {
 	if err := s.failure.Err(); err != nil {
 		return err
 	}
-	defer s.disk.Begin("truncate the Raft log", disk.Patient)()
+	defer s.disk.Begin("truncate the Raft log", disk.Background)()
 	s.recent.forget(first, last)
 	s.readCache.forget(first, last)
 	if end, err := s.db.LastIndex(); err != nil || last >= end {

@@ -503,7 +503,7 @@ func TestGetLog_TreatsCorruptAppliedEntryAsCompacted(t *testing.T) {
 	b[500] ^= 1
 	write(t, name, b)
 	held := uint64(1)
-	l.Stored(func() uint64 { return held })
+	l.SetDurableIndexFunc(func() uint64 { return held })
 	var e raft.Log
 	if err := l.Log.GetLog(1, &e); err != raft.ErrLogNotFound { // Raft compares the error with ==
 		t.Fatalf("got %v", err)

@@ -33,7 +33,7 @@ func putBase(ctx context.Context, to Store, tmp store.Scratch, r Recipients, wri
 		buffered := bufio.NewWriterSize(w, 64<<10)
 		_ = w.CloseWithError(cmp.Or(write(&f, buffered), buffered.Flush()))
 	})
-	_, err = store.ReplayArchive(io.TeeReader(archive, out), func(*command.Change) error { return nil })
+	_, err = store.ReplaySnapshot(io.TeeReader(archive, out), func(*command.Change) error { return nil })
 	_ = archive.Close()
 	writing.Wait()
 	if err = cmp.Or(err, out.Close()); err != nil {
@@ -45,14 +45,14 @@ func putBase(ctx context.Context, to Store, tmp store.Scratch, r Recipients, wri
 }
 
 // replayBase calls fn for each record of a base.
-func (f *File) replayBase(ctx context.Context, from Store, ids Identities, fn func(*command.Change) error) (info store.ArchiveInfo, err error) {
+func (f *File) replayBase(ctx context.Context, from Store, ids Identities, fn func(*command.Change) error) (info store.SnapshotInfo, err error) {
 	err = f.read(ctx, from, func(r io.Reader) (err error) {
 		if f.Encrypted {
 			if r, err = ids.decrypt(r); err != nil {
 				return err
 			}
 		}
-		if info, err = store.ReplayArchive(r, fn); err == nil && info.Revision != f.To.Revision {
+		if info, err = store.ReplaySnapshot(r, fn); err == nil && info.Revision != f.To.Revision {
 			err = f.corruptError("it is an archive of revision %d", info.Revision)
 		}
 		return err

@@ -59,8 +59,8 @@ func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[comm
 	// looks complete but is too short.
 	_, err = putBase(ctx, to, store.Scratch{}, r, func(f *File, w io.Writer) error {
 		f.Timeline, f.To = composedTimeline, c.first
-		info := store.ArchiveInfo{Cluster: c.first.Cluster, Revision: 1, Wall: c.first.Time}
-		return store.WriteArchive(ctx, w, &info, store.Scratch{}, func(func(*command.Change) error) error { return nil })
+		info := store.SnapshotInfo{Cluster: c.first.Cluster, Revision: 1, Wall: c.first.Time}
+		return store.WriteSnapshot(ctx, w, &info, store.Scratch{}, func(func(*command.Change) error) error { return nil })
 	})
 	return c.segment.to, err
 }

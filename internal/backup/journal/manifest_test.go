@@ -128,9 +128,9 @@ func TestReader_OpensJournalFormat1(t *testing.T) {
 		t.Fatal(v.Faults)
 	}
 	var archive strings.Builder
-	must(r.Archive(t.Context(), &archive, must(r.Newest()), nil, nil, store.Scratch{}))
+	must(r.WriteSnapshot(t.Context(), &archive, must(r.Newest()), nil, nil, store.Scratch{}))
 	got := map[string]string{}
-	must(store.ReadArchive(strings.NewReader(archive.String()), func(rec command.Record) error { got[strings.Clone(rec.Key)] = string(rec.Value); return nil }))
+	must(store.ReadSnapshot(strings.NewReader(archive.String()), func(rec command.Record) error { got[strings.Clone(rec.Key)] = string(rec.Value); return nil }))
 	if want := map[string]string{"app/colour": "blue", "app/size": "12"}; !maps.Equal(got, want) {
 		t.Errorf("restored %v, want %v", got, want)
 	}

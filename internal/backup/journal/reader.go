@@ -36,10 +36,10 @@ type Reader struct {
 	Timeline uint64
 	// Skipped holds the errors of the corrupt files that the reader has skipped.
 	Skipped []error
-	// Unheld is the error from creating the reader's hold file, for example because the store is
+	// HoldErr is the error from creating the reader's hold file, for example because the store is
 	// read-only. If it is not nil, writers do not know about the reader and may delete files that
 	// expire meanwhile.
-	Unheld error
+	HoldErr error
 
 	store Store
 	ids   Identities
@@ -55,7 +55,7 @@ func Open(ctx context.Context, s Store, ids Identities) (r *Reader, err error) {
 	r = &Reader{store: s, ids: ids}
 	// The reader creates its hold before it lists the files, and a writer marks the oldest base
 	// before it looks for holds. So either the reader sees the marker, or the writer sees the hold.
-	r.release, r.Unheld = hold(ctx, s)
+	r.release, r.HoldErr = hold(ctx, s)
 	if r.locationState, err = readLocation(ctx, s); err != nil {
 		r.Close()
 		return nil, err
@@ -164,13 +164,13 @@ func (s *Span) base(revision uint64) *File {
 // that base up to revision through, which must be in the same span. If prefix is not nil, only user
 // keys under it are included; otherwise all records that a snapshot file holds are included. Replay
 // returns the base's metadata.
-func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.ArchiveInfo, error) {
+func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.SnapshotInfo, error) {
 	// Look the span up again, because skipping a corrupt file changes the spans.
 	i := slices.IndexFunc(r.Spans, func(s Span) bool {
 		return s.Timeline == p.Span.Timeline && s.First().Revision <= p.Revision && through <= s.Last.Revision
 	})
 	if i < 0 {
-		return store.ArchiveInfo{}, command.ErrJournal.With("no intact files lead to revision %d", through)
+		return store.SnapshotInfo{}, command.ErrJournal.With("no intact files lead to revision %d", through)
 	}
 	take, base := store.Under(prefix, fn), r.Spans[i].base(p.Revision)
 	info, err := base.replayBase(ctx, r.store, r.ids, take)
@@ -181,13 +181,13 @@ func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *st
 	return info, err
 }
 
-// Archive writes a snapshot file of the state at p to w. prefix has the same meaning as for Replay.
+// WriteSnapshot writes a snapshot file of the state at p to w. prefix has the same meaning as for Replay.
 // If keep is not nil, only the keys for which it returns true are included. Nothing is written
 // until all the required files have been verified.
-func (r *Reader) Archive(ctx context.Context, w io.Writer, p Point, prefix *string, keep func(key string) bool, tmp store.Scratch) (info store.ArchiveInfo, err error) {
+func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix *string, keep func(key string) bool, tmp store.Scratch) (info store.SnapshotInfo, err error) {
 	out := bufio.NewWriterSize(w, 256<<10)
 	err = r.Tolerate(func() error {
-		return store.WriteArchive(ctx, out, &info, tmp, func(fn func(*command.Change) error) (err error) {
+		return store.WriteSnapshot(ctx, out, &info, tmp, func(fn func(*command.Change) error) (err error) {
 			info, err = r.Replay(ctx, p, p.Revision, prefix, func(c *command.Change) error {
 				if keep != nil && !keep(c.Record.Key) {
 					return nil

@@ -16,7 +16,7 @@ const quarantinePrefix = "quarantine-"
 
 // Repair quarantines the files in v.Drop, and marks the remaining gaps as accepted. It destroys no
 // data, because v may be the result of a temporarily misbehaving store.
-func (r *Reader) Repair(ctx context.Context, v Verdict) error {
+func (r *Reader) Repair(ctx context.Context, v VerifyResult) error {
 	for _, base := range v.Left.unexplained {
 		if err := putBytes(ctx, r.store, base.as(markerResumed), nil); err != nil {
 			return err

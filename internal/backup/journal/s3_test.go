@@ -64,7 +64,7 @@ func TestWriter_DetectsRejectedAndDiscardedS3Writes(t *testing.T) {
 		await(s.Revision(), false)
 	}
 	s.requireComplete(bucket, 1)
-	must(0, s.open(bucket).Unheld)
+	must(0, s.open(bucket).HoldErr)
 	if _, err := bucket.Get(t.Context(), "none"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a missing object: %v", err)
 	}
@@ -121,7 +121,7 @@ func TestBucket_RetriesAndResumesADownload(t *testing.T) {
 	}))
 	r := must(journal.Open(t.Context(), bucket, nil))
 	defer r.Close()
-	if info, err := r.Archive(t.Context(), io.Discard, must(r.Newest()), nil, nil, store.Scratch{}); err != nil || info.Keys != 1 || resumed.Load() != 1 {
+	if info, err := r.WriteSnapshot(t.Context(), io.Discard, must(r.Newest()), nil, nil, store.Scratch{}); err != nil || info.Keys != 1 || resumed.Load() != 1 {
 		t.Errorf("%d keys, %v, with %d resumed downloads", info.Keys, err, resumed.Load())
 	}
 }

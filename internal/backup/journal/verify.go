@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Verdict is the result of verifying a whole journal.
-type Verdict struct {
+// VerifyResult is the result of verifying a whole journal.
+type VerifyResult struct {
 	Faults []string
 	// Sealed is true if the reader had no key for some files, so that only their checksums and
 	// block headers were verified.
@@ -28,9 +28,9 @@ type Verdict struct {
 
 // Verify reads and checks every file that a restore might need. Problems with the files are
 // reported in the result. An error means that the verification could not be completed.
-func (r *Reader) Verify(ctx context.Context) (Verdict, error) {
+func (r *Reader) Verify(ctx context.Context) (VerifyResult, error) {
 	r.Catalog, r.Skipped = r.listed, nil
-	v := Verdict{Faults: slices.Clone(r.Faults), Left: r.Catalog, Drop: slices.Clone(r.foreign)}
+	v := VerifyResult{Faults: slices.Clone(r.Faults), Left: r.Catalog, Drop: slices.Clone(r.foreign)}
 	for _, o := range r.others {
 		if strings.HasPrefix(o.Name, quarantinePrefix) {
 			v.Quarantined++

@@ -97,13 +97,13 @@ func (s *fixture) restore(r *journal.Reader, revision uint64) error {
 	var archive bytes.Buffer
 	p, err := r.AtRevision(s.t.Context(), revision)
 	if err == nil {
-		_, err = r.Archive(s.t.Context(), &archive, p, nil, nil, store.Scratch{})
+		_, err = r.WriteSnapshot(s.t.Context(), &archive, p, nil, nil, store.Scratch{})
 	}
 	if err != nil {
 		return err
 	}
 	var got, want []string
-	must(store.ReadArchive(&archive, func(rec command.Record) error { got = append(got, fmt.Sprint(rec)); return nil }))
+	must(store.ReadSnapshot(&archive, func(rec command.Record) error { got = append(got, fmt.Sprint(rec)); return nil }))
 	must(0, s.Export(s.t.Context(), "", revision, func(rec command.Record) error { want = append(want, fmt.Sprint(rec)); return nil }))
 	if slices.Sort(got); !slices.Equal(got, want) {
 		s.t.Fatalf("revision %d is restored as %v, and was %v", revision, got, want)
@@ -157,7 +157,7 @@ func TestTrialRestore_ComparesEveryRecord(t *testing.T) {
 		p := must(r.Newest())
 		for prefix, want := range map[*string]error{nil: nil, new("1/"): command.ErrJournal} {
 			var archive bytes.Buffer
-			must(r.Archive(t.Context(), &archive, p, prefix, nil, store.Scratch{}))
+			must(r.WriteSnapshot(t.Context(), &archive, p, prefix, nil, store.Scratch{}))
 			if _, err := s.TrialRestore(t.Context(), p.Moment, func() (io.Reader, error) { return &archive, nil }); !errors.Is(err, want) {
 				t.Errorf("%v, want %v", err, want)
 			}

@@ -31,7 +31,7 @@ func Run(ctx context.Context, cfg Config) error {
 		go systemd.run()
 	}
 	if cfg.FaultSwitch != "" {
-		lines := cutnet.New(cutnet.Config{Name: cfg.Node, Site: cfg.Site, Introduction: transport.Introduction})
+		lines := cutnet.New(cutnet.Config{Name: cfg.Node, Site: cfg.Site, Handshake: transport.ParseHandshake})
 		orders, err := devcluster.ServeFaultSwitch(cfg.FaultSwitch, lines.Cut)
 		if err != nil {
 			return err

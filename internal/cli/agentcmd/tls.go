@@ -30,15 +30,15 @@ func CheckTLSFlags(mode string, t *agent.TLS) error {
 	auto := t.SecretFile != "" || t.JoinToken != ""
 	switch {
 	case t.Mode != agent.TLSOff && t.Mode != agent.TLSAuto && t.Mode != agent.TLSFiles:
-		return problem.Refuse("give auto, files or off", "--tls %q is not known", mode)
+		return problem.New("give auto, files or off", "--tls %q is not known", mode)
 	case t.Mode == agent.TLSOff && (files || auto):
-		return problem.Refuse("add --tls auto, or --tls files", "certificates or secrets are given, but TLS is off")
+		return problem.New("add --tls auto, or --tls files", "certificates or secrets are given, but TLS is off")
 	case t.Mode == agent.TLSAuto && files:
-		return problem.Refuse("use --tls files", "--tls auto takes no certificate from files")
+		return problem.New("use --tls files", "--tls auto takes no certificate from files")
 	case t.Mode == agent.TLSFiles && auto:
-		return problem.Refuse("use --tls auto", "--tls files takes neither a secret nor a join token")
+		return problem.New("use --tls auto", "--tls files takes neither a secret nor a join token")
 	case t.Mode == agent.TLSFiles && (t.CertFile == "" || t.KeyFile == "" || t.CAFile == ""):
-		return problem.Refuse("give all three", "--tls files needs --tls-cert, --tls-key and --tls-ca")
+		return problem.New("give all three", "--tls files needs --tls-cert, --tls-key and --tls-ca")
 	}
 	return nil
 }
@@ -51,11 +51,11 @@ func (c *Config) checkTLS(mode string) error {
 	}
 	switch {
 	case t.Mode == agent.TLSOff && c.HTTPS != "":
-		return problem.Refuse("add --tls auto, or --tls files", "--https needs a certificate, and TLS is off")
+		return problem.New("add --tls auto, or --tls files", "--https needs a certificate, and TLS is off")
 	case t.ClientCAFile != "" && c.HTTPS == "":
-		return problem.Refuse("add --https", "--client-ca is for clients that speak TLS, and there is no port for them")
+		return problem.New("add --https", "--client-ca is for clients that speak TLS, and there is no port for them")
 	case t.Mode == agent.TLSAuto && c.BootstrapExpect > 0 && t.SecretFile == "" && t.Secret == "":
-		return problem.Refuse("make one with 'holdfast operator tls-secret', and give the same to each voter", "the first voters need the cluster's secret, in --tls-secret-file or %s", SecretVariable)
+		return problem.New("make one with 'holdfast operator tls-secret', and give the same to each voter", "the first voters need the cluster's secret, in --tls-secret-file or %s", SecretVariable)
 	}
 	return nil
 }

@@ -35,10 +35,10 @@ func (f agentFlags) check() (Config, error) {
 
 	for _, name := range []struct{ flag, value string }{{"node", c.Node}, {"site", c.Site}, {"datacenter", c.Datacenter}} {
 		if name.value == "" {
-			return c, problem.Refuse(fmt.Sprintf("give it with --%s or %s", name.flag, cliutil.EnvName(name.flag)), "the name of the %s is missing", name.flag)
+			return c, problem.New(fmt.Sprintf("give it with --%s or %s", name.flag, cliutil.EnvName(name.flag)), "the name of the %s is missing", name.flag)
 		}
 		if !NamePattern.MatchString(name.value) {
-			return c, problem.Refuse("use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit",
+			return c, problem.New("use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit",
 				"--%s %q is not a name", name.flag, name.value)
 		}
 	}
@@ -48,18 +48,18 @@ func (f agentFlags) check() (Config, error) {
 	}
 	switch {
 	case !c.Role.MayVote() && c.Role != command.RoleLearner:
-		return c, problem.Refuse("give voter, spare or learner", "--role %q is not known", f.role)
+		return c, problem.New("give voter, spare or learner", "--role %q is not known", f.role)
 	case c.Role.MayVote() && !c.Home:
-		return c, problem.Refuse(fmt.Sprintf("start it with --role learner, or with --home if %s is the home site", c.Site),
+		return c, problem.New(fmt.Sprintf("start it with --role learner, or with --home if %s is the home site", c.Site),
 			"%s would be a %s outside the home site", c.Node, c.Role)
 	}
 
 	if c.DataDir == "" {
-		return c, problem.Refuse("give it with --data-dir or "+cliutil.EnvName("data-dir"), "the data directory is missing")
+		return c, problem.New("give it with --data-dir or "+cliutil.EnvName("data-dir"), "the data directory is missing")
 	}
 	abs, err := filepath.Abs(c.DataDir)
 	if err != nil {
-		return c, problem.Refuse("give an absolute path", "--data-dir %s cannot be resolved: %w", c.DataDir, err)
+		return c, problem.New("give an absolute path", "--data-dir %s cannot be resolved: %w", c.DataDir, err)
 	}
 	c.DataDir = abs
 
@@ -67,32 +67,32 @@ func (f agentFlags) check() (Config, error) {
 		return c, err
 	}
 	if f.aclDefault != "" && !c.ACL.Enabled {
-		return c, problem.Refuse("add --acl", "--acl-default says what tokens may do, and nobody asks for them")
+		return c, problem.New("add --acl", "--acl-default says what tokens may do, and nobody asks for them")
 	}
 	if f.aclDefault != "" && f.aclDefault != "deny" && f.aclDefault != "allow" {
-		return c, problem.Refuse("give deny or allow", "--acl-default %q is not known", f.aclDefault)
+		return c, problem.New("give deny or allow", "--acl-default %q is not known", f.aclDefault)
 	}
 	c.ACL.Allow = f.aclDefault == "allow"
 	if c.AuditLog != "" {
 		if c.AuditLog, err = filepath.Abs(c.AuditLog); err != nil {
-			return c, problem.Refuse("give an absolute path", "--audit-log %s cannot be resolved: %w", c.AuditLog, err)
+			return c, problem.New("give an absolute path", "--audit-log %s cannot be resolved: %w", c.AuditLog, err)
 		}
 		if isDir(c.AuditLog) {
-			return c, problem.Refuse("name a file in it, such as "+filepath.Join(c.AuditLog, "audit.log"), "--audit-log %s is a directory", c.AuditLog)
+			return c, problem.New("name a file in it, such as "+filepath.Join(c.AuditLog, "audit.log"), "--audit-log %s is a directory", c.AuditLog)
 		}
 		if dir := filepath.Dir(c.AuditLog); !isDir(dir) {
-			return c, problem.Refuse("make the directory, or name another file", "--audit-log: there is no directory %s", dir)
+			return c, problem.New("make the directory, or name another file", "--audit-log: there is no directory %s", dir)
 		}
 	}
 	switch {
 	case c.BootstrapExpect != 0 && c.BootstrapExpect != 1 && c.BootstrapExpect != 3 && c.BootstrapExpect != 5:
-		return c, problem.Refuse("give 1, 3 or 5", "--bootstrap-expect %d is not a number of voters", c.BootstrapExpect)
+		return c, problem.New("give 1, 3 or 5", "--bootstrap-expect %d is not a number of voters", c.BootstrapExpect)
 	case c.BootstrapExpect > 0 && c.Role != command.RoleVoter:
-		return c, problem.Refuse("drop it, or start the node with --home --role voter", "%s is a %s and cannot form a cluster with --bootstrap-expect", c.Node, c.Role)
+		return c, problem.New("drop it, or start the node with --home --role voter", "%s is a %s and cannot form a cluster with --bootstrap-expect", c.Node, c.Role)
 	case c.BootstrapExpect == 1 && len(c.Join) > 0:
-		return c, problem.Refuse("drop --join to form a cluster of one, or --bootstrap-expect to join one", "%s would join a cluster and form one of its own", c.Node)
+		return c, problem.New("drop --join to form a cluster of one, or --bootstrap-expect to join one", "%s would join a cluster and form one of its own", c.Node)
 	case c.BootstrapExpect > 1 && len(c.Join) == 0:
-		return c, problem.Refuse("give the addresses of the other voters with --join", "%s cannot find the other %d voters of --bootstrap-expect", c.Node, c.BootstrapExpect-1)
+		return c, problem.New("give the addresses of the other voters with --join", "%s cannot find the other %d voters of --bootstrap-expect", c.Node, c.BootstrapExpect-1)
 	}
 
 	c.MaxValue, c.MaxDataSize, c.OnceBytes = int(f.maxValue), uint64(f.maxDataSize), int64(f.onceBytes)
@@ -129,7 +129,7 @@ func require(ok bool, remedy, format string, args ...any) error {
 	if ok {
 		return nil
 	}
-	return problem.Refuse(remedy, format, args...)
+	return problem.New(remedy, format, args...)
 }
 
 func inRange[T cmp.Ordered](flag string, value, least, most T) error {
@@ -161,11 +161,11 @@ func (c *Config) checkDisk() error {
 	abs, err := filepath.Abs(c.StandbyDir)
 	switch {
 	case err != nil:
-		return problem.Refuse("give an absolute path", "--standby-data-dir %s cannot be resolved: %w", c.StandbyDir, err)
+		return problem.New("give an absolute path", "--standby-data-dir %s cannot be resolved: %w", c.StandbyDir, err)
 	case abs == c.DataDir:
-		return problem.Refuse("give a directory on another disk", "--standby-data-dir and --data-dir are both %s", abs)
+		return problem.New("give a directory on another disk", "--standby-data-dir and --data-dir are both %s", abs)
 	case len(c.Join) == 0:
-		return problem.Refuse("give --join with the addresses of members", "%s could not enter the cluster again from --standby-data-dir", c.Node)
+		return problem.New("give --join with the addresses of members", "%s could not enter the cluster again from --standby-data-dir", c.Node)
 	}
 	c.StandbyDir = abs
 	return nil
@@ -186,17 +186,17 @@ func (c *Config) checkAddresses() error {
 	}
 	switch {
 	case c.HTTP == "" && c.HTTPS == "":
-		return problem.Refuse("give --https, or leave --http out", "clients could not reach this node: --http and --https are both empty")
+		return problem.New("give --https, or leave --http out", "clients could not reach this node: --http and --https are both empty")
 	case c.HTTP == c.Raft:
-		return problem.Refuse("choose another port for one of them", "--http and --raft are both %s", c.HTTP)
+		return problem.New("choose another port for one of them", "--http and --raft are both %s", c.HTTP)
 	case c.HTTPS == c.Raft:
-		return problem.Refuse("choose another port for one of them", "--https and --raft are both %s", c.HTTPS)
+		return problem.New("choose another port for one of them", "--https and --raft are both %s", c.HTTPS)
 	case c.HTTPS == c.HTTP:
-		return problem.Refuse("choose another port for one of them", "--https and --http are both %s", c.HTTP)
+		return problem.New("choose another port for one of them", "--https and --http are both %s", c.HTTP)
 	}
 	if c.AdvertiseRaft == "" {
 		if anyHost(c.Raft) {
-			return problem.Refuse("give the address other nodes reach it at with --advertise-raft", "--raft %s listens at every address and names none", c.Raft)
+			return problem.New("give the address other nodes reach it at with --advertise-raft", "--raft %s listens at every address and names none", c.Raft)
 		}
 		c.AdvertiseRaft = c.Raft
 	}
@@ -244,16 +244,16 @@ func (c *Config) ClientAddress() string {
 func checkAddress(flag, address string, dial bool) error {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return problem.Refuse("give host:port", "%s %q is not an address", flag, address)
+		return problem.New("give host:port", "%s %q is not an address", flag, address)
 	}
 	switch n, err := strconv.ParseUint(port, 10, 16); {
 	case errors.Is(err, strconv.ErrRange), err == nil && n == 0:
-		return problem.Refuse("give a port from 1 to 65535", "%s %q is not an address: port %s is out of range", flag, address, port)
+		return problem.New("give a port from 1 to 65535", "%s %q is not an address: port %s is out of range", flag, address, port)
 	case err != nil:
-		return problem.Refuse("give a port from 1 to 65535", "%s %q has no usable port", flag, address)
+		return problem.New("give a port from 1 to 65535", "%s %q has no usable port", flag, address)
 	}
 	if dial && anyHost(address) {
-		return problem.Refuse("give the address that others reach", "%s %q names no host", flag, address)
+		return problem.New("give the address that others reach", "%s %q names no host", flag, address)
 	}
 	return nil
 }

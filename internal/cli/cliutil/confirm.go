@@ -38,5 +38,5 @@ func Confirm(cmd *cobra.Command, yes bool, to string) error {
 			return nil
 		}
 	}
-	return problem.Refuse("give --yes to "+to, "nothing was changed")
+	return problem.New("give --yes to "+to, "nothing was changed")
 }

@@ -58,11 +58,11 @@ func (f *Conn) Open() (*client.Client, error) {
 		return nil, err
 	}
 	if err := command.CheckReason(f.Reason); err != nil {
-		return nil, problem.Refuse("name a ticket, or write a shorter line", "--reason cannot be kept: %w", err)
+		return nil, problem.New("name a ticket, or write a shorter line", "--reason cannot be kept: %w", err)
 	}
 	c, err := client.New(client.Config{Addresses: addresses, Token: token, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout})
 	if err != nil {
-		return nil, problem.Refuse("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
+		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}
 	return c, nil
 }
@@ -73,11 +73,11 @@ func (f *Conn) Secret() (token string, err error) {
 	token = f.Token
 	if token == "" {
 		if token, err = client.EnvironmentToken(); err != nil {
-			return "", problem.Refuse("correct or unset CONSUL_HTTP_TOKEN_FILE", "%w", err)
+			return "", problem.New("correct or unset CONSUL_HTTP_TOKEN_FILE", "%w", err)
 		}
 	}
 	if token = TrimWord(token); strings.ContainsFunc(token, unicode.IsControl) {
-		return "", problem.Refuse("give the secret alone", "the token has several lines, or control characters")
+		return "", problem.New("give the secret alone", "the token has several lines, or control characters")
 	}
 	return token, nil
 }
@@ -92,7 +92,7 @@ func TrimWord(word string) string { return strings.TrimSpace(strings.TrimPrefix(
 func (f *Conn) Secure() (*tls.Config, []string, error) {
 	t, ssl, err := client.Environment()
 	if err != nil {
-		return nil, nil, problem.Refuse("correct or unset the variable", "%w", err)
+		return nil, nil, problem.New("correct or unset the variable", "%w", err)
 	}
 	if f.TLS.CAFile != "" || f.TLS.CAPath != "" {
 		t.CAFile, t.CAPath = f.TLS.CAFile, f.TLS.CAPath
@@ -117,7 +117,7 @@ func (f *Conn) Secure() (*tls.Config, []string, error) {
 	}
 	conf, err := t.Config()
 	if err != nil {
-		return nil, nil, problem.Refuse("check --ca-file, --client-cert and --client-key, or Consul's variables for them", "TLS cannot be set up: %w", err)
+		return nil, nil, problem.New("check --ca-file, --client-cert and --client-key, or Consul's variables for them", "TLS cannot be set up: %w", err)
 	}
 	return conf, addresses, nil
 }

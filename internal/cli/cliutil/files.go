@@ -36,7 +36,7 @@ func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 		return cmd.ErrOrStderr(), Buffered(DataOutput(cmd), write)
 	}
 	if path == "" {
-		return stdout, problem.Refuse("name a file, or - for standard output", "the name of the file is empty")
+		return stdout, problem.New("name a file, or - for standard output", "the name of the file is empty")
 	}
 	there, err := os.Stat(path)
 	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
@@ -74,7 +74,7 @@ func ReplaceFile(path string, write func(io.Writer) error) (err error) {
 	there, err := os.Stat(target)
 	if err == nil {
 		if there.IsDir() {
-			return problem.Refuse("name a file in it", "%s is a directory", path)
+			return problem.New("name a file in it", "%s is a directory", path)
 		}
 		mode = there.Mode().Perm()
 	}
@@ -217,7 +217,7 @@ func OpenSource(cmd *cobra.Command, path string) (*Source, error) {
 		fi, err := f.Stat()
 		switch {
 		case err == nil && fi.IsDir():
-			err = problem.Refuse("name a file", "%s is a directory", path)
+			err = problem.New("name a file", "%s is a directory", path)
 		case err == nil && fi.Mode().IsRegular():
 			s.Reader, s.file, s.Size = f, f, fi.Size()
 			return s, nil
@@ -293,7 +293,7 @@ func SpoolToFile(cmd *cobra.Command, path string) (*os.File, error) {
 		if cmd.Context().Err() != nil {
 			return nil, context.Cause(cmd.Context())
 		}
-		return nil, problem.Refuse("see that there is space in "+os.TempDir()+", or set TMPDIR", "%s cannot be kept while it is read: %w", path, err)
+		return nil, problem.New("see that there is space in "+os.TempDir()+", or set TMPDIR", "%s cannot be kept while it is read: %w", path, err)
 	}
 	return f, nil
 }

@@ -18,9 +18,9 @@ func Args(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
-			return problem.Refuse("write: "+cmd.UseLine(), "%s needs %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
+			return problem.New("write: "+cmd.UseLine(), "%s needs %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
 		case len(args) > most:
-			return problem.Refuse("write: "+cmd.UseLine(), "%s takes %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
+			return problem.New("write: "+cmd.UseLine(), "%s takes %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
 		}
 		return nil
 	}
@@ -55,15 +55,15 @@ func ExplainFlag(cmd *cobra.Command, err error) error {
 	case errors.As(err, &unknown):
 		name := unknown.GetSpecifiedName()
 		if len(name) == 1 {
-			return problem.Refuse(help, "%s has no flag -%s", cmd.CommandPath(), name)
+			return problem.New(help, "%s has no flag -%s", cmd.CommandPath(), name)
 		}
-		return problem.Refuse(DidYouMean(name, flagNames(cmd), "--", help), "%s has no flag --%s", cmd.CommandPath(), name)
+		return problem.New(DidYouMean(name, flagNames(cmd), "--", help), "%s has no flag --%s", cmd.CommandPath(), name)
 	case errors.As(err, &invalid):
 		return badValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), invalid.Unwrap())
 	case errors.As(err, &missing):
-		return problem.Refuse("give one", "--%s has no value", missing.GetFlag().Name)
+		return problem.New("give one", "--%s has no value", missing.GetFlag().Name)
 	default:
-		return problem.Refuse(help, "%v", err)
+		return problem.New(help, "%v", err)
 	}
 }
 
@@ -90,7 +90,7 @@ func badValue(source, value string, f *pflag.Flag, err error) error {
 	if what == "" {
 		what = err.Error()
 	}
-	return problem.Refuse("give "+strings.TrimPrefix(what, "it must be "), "%s=%q is not understood", source, value)
+	return problem.New("give "+strings.TrimPrefix(what, "it must be "), "%s=%q is not understood", source, value)
 }
 
 // ByteSize is a flag value that counts bytes, such as 65536, 64KiB, 64K or 1MiB.

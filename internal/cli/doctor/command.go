@@ -75,7 +75,7 @@ changed. The exit status is 1 when there is more than notes.`,
 
 func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	if f.timeout <= 0 {
-		return e, problem.Refuse("give a duration such as 10s", "--timeout %v leaves no time", f.timeout)
+		return e, problem.New("give a duration such as 10s", "--timeout %v leaves no time", f.timeout)
 	}
 	var local *Settings
 	if f.agentConfig != "" {

@@ -210,7 +210,7 @@ func (r *run) startWatchers(ctx context.Context, all *sync.WaitGroup) error {
 			select {
 			case err := <-ready:
 				if err != nil {
-					return problem.Refuse("see why the server refuses it", "changes cannot be watched: %w", err)
+					return problem.New("see why the server refuses it", "changes cannot be watched: %w", err)
 				}
 			case <-ctx.Done():
 				return ctx.Err()

@@ -93,8 +93,8 @@ func (r *record) note(kind string, took time.Duration, v outcome, counted, inTim
 	}
 }
 
-// Moment is a progress report of a running benchmark.
-type Moment struct {
+// Progress is a progress report of a running benchmark.
+type Progress struct {
 	Elapsed   time.Duration // since the load began
 	WarmingUp bool
 	PerSecond float64 // successful requests per second since the last report
@@ -104,11 +104,11 @@ type Moment struct {
 
 // progress returns the statistics since its last call and resets them. since is the time that has
 // passed since that call.
-func (r *record) progress(since time.Duration) Moment {
+func (r *record) progress(since time.Duration) Progress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := r.recent.latency
-	m := Moment{
+	m := Progress{
 		PerSecond: float64(h.TotalCount()) / since.Seconds(),
 		P50:       time.Duration(h.ValueAtPercentile(50)), P99: time.Duration(h.ValueAtPercentile(99)),
 	}

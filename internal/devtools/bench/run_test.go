@@ -364,7 +364,7 @@ func TestRun_Interrupted(t *testing.T) {
 	f := newFake(t, Holdfast, nil)
 	cfg := config(Holdfast, f.url)
 	cfg.Count, cfg.Duration = 0, time.Hour
-	cfg.Progress = func(m Moment) {
+	cfg.Progress = func(m Progress) {
 		if !m.WarmingUp {
 			once.Do(stop)
 		}
@@ -375,7 +375,7 @@ func TestRun_Interrupted(t *testing.T) {
 	}
 	cfg.WarmUp = time.Hour
 	ctx, stop = context.WithCancel(t.Context())
-	cfg.Progress = func(Moment) { stop() }
+	cfg.Progress = func(Progress) { stop() }
 	if res, err := Run(ctx, cfg); !errors.Is(err, context.Canceled) {
 		t.Errorf("before anything was measured: %+v, %v", res, err)
 	}

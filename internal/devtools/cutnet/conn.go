@@ -89,7 +89,7 @@ func (c *Conn) Close() error {
 // peer's identity under its addresses.
 func (c *Conn) readHandshake(b []byte) {
 	c.first = append(c.first, b...)
-	peer, missing := c.s.cfg.Introduction(c.first)
+	peer, missing := c.s.cfg.Handshake(c.first)
 	if missing > 0 {
 		return
 	}
@@ -119,7 +119,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 	// timeout after the same delay as with a silent peer.
 	var limit time.Duration
 	if c.heldErr != nil {
-		limit = c.s.cfg.Patience
+		limit = c.s.cfg.Timeout
 	}
 	if err := c.stall(inward, &c.readBy, limit); err != nil {
 		return 0, err

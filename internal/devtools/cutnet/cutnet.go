@@ -19,12 +19,12 @@ import (
 type Config struct {
 	// Name and Site identify the node.
 	Name, Site string
-	// Introduction parses the peer's identity from the first bytes that the peer sent. missing is
+	// Handshake parses the peer's identity from the first bytes that the peer sent. missing is
 	// the number of further bytes needed. It is 0 once the peer is identified or can never be.
-	Introduction func(b []byte) (peer command.Hello, missing int)
-	// Patience is how long a reader without a deadline waits before it times out on a connection
+	Handshake func(b []byte) (peer command.Hello, missing int)
+	// Timeout is how long a reader without a deadline waits before it times out on a connection
 	// that was closed during a cut. Zero means DefaultTimeout.
-	Patience time.Duration
+	Timeout time.Duration
 }
 
 // DefaultTimeout matches the time that a node waits for a silent peer.
@@ -40,8 +40,8 @@ type Switch struct {
 
 // New returns a Switch that cuts nothing.
 func New(cfg Config) *Switch {
-	if cfg.Patience == 0 {
-		cfg.Patience = DefaultTimeout
+	if cfg.Timeout == 0 {
+		cfg.Timeout = DefaultTimeout
 	}
 	return &Switch{cfg: cfg}
 }

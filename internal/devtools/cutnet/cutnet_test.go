@@ -57,11 +57,11 @@ func handshake(b []byte) (peer command.Hello, missing int) {
 // twoEnds runs a test in virtual time on a connection that n1 has dialed to e1 through a switch.
 func twoEnds(t *testing.T, test func(t *testing.T, s *Switch, near *Conn, far net.Conn)) {
 	synctest.Test(t, func(t *testing.T) {
-		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Line { return simnet.Line{Latency: time.Millisecond} })
+		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: time.Millisecond} })
 		here, there := network.AddHost("n1", "home"), network.AddHost("e1", "east")
 		here.Boot()
 		there.Boot()
-		s := New(Config{Name: "n1", Site: "home", Introduction: handshake, Patience: 2 * time.Second})
+		s := New(Config{Name: "n1", Site: "home", Handshake: handshake, Timeout: 2 * time.Second})
 		_, dial := s.Over(nil, here.Begin().Dial)
 		l, err := there.Begin().Listen("e1:1")
 		if err != nil {
@@ -254,11 +254,11 @@ func TestRead_HidesPeerCloseDuringCut(t *testing.T) {
 // Nothing can be read from a new connection of a peer in a cut site, not even its handshake.
 func TestAccept_StallsConnectionFromCutPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Line { return simnet.Line{Latency: time.Millisecond} })
+		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: time.Millisecond} })
 		here, there := network.AddHost("n1", "home"), network.AddHost("e1", "east")
 		here.Boot()
 		there.Boot()
-		s := New(Config{Name: "n1", Site: "home", Introduction: handshake})
+		s := New(Config{Name: "n1", Site: "home", Handshake: handshake})
 		listen, _ := s.Over(here.Begin().Listen, nil)
 		l, err := listen("n1:1")
 		if err != nil {

@@ -240,7 +240,7 @@ func (c *Cluster) AwaitReady(ctx context.Context) (unready []error, err error) {
 			if strings.Contains(how, "; ") { // the node's message already has a remedy
 				return nil, errors.New(how)
 			}
-			return nil, problem.Refuse("see the logs in "+c.cfg.Dir, "%s", how)
+			return nil, problem.New("see the logs in "+c.cfg.Dir, "%s", how)
 		case <-late:
 			return unready, nil
 		case <-ctx.Done():
@@ -291,7 +291,7 @@ func (c *Cluster) handleRequest(r request) (response reply, err error) {
 	case "start":
 		response.Text, err = c.StartNode(r.What)
 	default:
-		err = problem.Refuse("use the same version of holdfast for both", "the dev cluster does not know %q", r.Do)
+		err = problem.New("use the same version of holdfast for both", "the dev cluster does not know %q", r.Do)
 	}
 	return response, err
 }
@@ -304,7 +304,7 @@ func (c *Cluster) beginAction() error {
 	defer c.mu.Unlock()
 	if c.stopping {
 		c.actions.Unlock()
-		return problem.Refuse("start it again with holdfast dev", "the dev cluster is stopping")
+		return problem.New("start it again with holdfast dev", "the dev cluster is stopping")
 	}
 	return nil
 }
@@ -328,7 +328,7 @@ func (c *Cluster) setCut(site string, cut bool) (string, error) {
 		}
 	}
 	if !slices.Contains(sites, site) {
-		return "", problem.Refuse("give one of "+strings.Join(sites, ", "), "there is no site %q", site)
+		return "", problem.New("give one of "+strings.Join(sites, ", "), "there is no site %q", site)
 	}
 	c.mu.Lock()
 	was := c.cut[site]
@@ -347,7 +347,7 @@ func (c *Cluster) setCut(site string, cut bool) (string, error) {
 		}
 	}
 	if len(failed) > 0 {
-		return "", problem.Refuse("repeat it, or kill and start the node", "not every node could be told: %s", strings.Join(failed, ", "))
+		return "", problem.New("repeat it, or kill and start the node", "not every node could be told: %s", strings.Join(failed, ", "))
 	}
 	text := fmt.Sprintf("%s is cut off from the other sites", site)
 	switch {
@@ -427,7 +427,7 @@ func (c *Cluster) find(name string) (Node, *process, error) {
 		}
 		names = append(names, n.Name)
 	}
-	return Node{}, nil, problem.Refuse("give one of "+strings.Join(names, ", "), "there is no node %q", name)
+	return Node{}, nil, problem.New("give one of "+strings.Join(names, ", "), "there is no node %q", name)
 }
 
 // Kill sends SIGKILL to a node's process, and waits for it to exit.
@@ -441,7 +441,7 @@ func (c *Cluster) Kill(name string) (string, error) {
 		return "", err
 	}
 	if p == nil || !p.running() {
-		return "", problem.Refuse("start it with holdfast dev start "+n.Name, "%s does not run", n.Name)
+		return "", problem.New("start it with holdfast dev start "+n.Name, "%s does not run", n.Name)
 	}
 	c.mu.Lock()
 	c.killed[n.Name] = true
@@ -465,7 +465,7 @@ func (c *Cluster) StartNode(name string) (string, error) {
 		return "", err
 	}
 	if p != nil && p.running() {
-		return "", problem.Refuse("kill it first with holdfast dev kill "+n.Name, "%s runs already (pid %d)", n.Name, p.pid)
+		return "", problem.New("kill it first with holdfast dev kill "+n.Name, "%s runs already (pid %d)", n.Name, p.pid)
 	}
 	if err := c.start(n); err != nil {
 		return "", err
@@ -486,9 +486,9 @@ func (c *Cluster) StartNode(name string) (string, error) {
 		}
 		select {
 		case <-p.done:
-			return "", problem.Refuse("see "+c.cfg.log(n), "%s %s", n.Name, p.describeExit())
+			return "", problem.New("see "+c.cfg.log(n), "%s %s", n.Name, p.describeExit())
 		case <-ctx.Done():
-			return "", problem.Refuse("see "+c.cfg.log(n), "%s (pid %d) runs but does not answer after %v", n.Name, p.pid, upWait)
+			return "", problem.New("see "+c.cfg.log(n), "%s (pid %d) runs but does not answer after %v", n.Name, p.pid, upWait)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

@@ -118,10 +118,10 @@ const maxSocketPath = 103 - len("/control.sock")
 func absDir(dir string) (string, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
-		return "", problem.Refuse("give an absolute path", "--dir %s cannot be resolved: %w", dir, err)
+		return "", problem.New("give an absolute path", "--dir %s cannot be resolved: %w", dir, err)
 	}
 	if len(abs) > maxSocketPath {
-		return "", problem.Refuse(fmt.Sprintf("choose a --dir of at most %d bytes", maxSocketPath), "the path %s is too long for the sockets in it", abs)
+		return "", problem.New(fmt.Sprintf("choose a --dir of at most %d bytes", maxSocketPath), "the path %s is too long for the sockets in it", abs)
 	}
 	return abs, nil
 }
@@ -189,7 +189,7 @@ func checkEmpty(dir string) error {
 	case err != nil:
 		return problem.File(dir, err)
 	case len(entries) > 0:
-		return problem.Refuse("choose an empty --dir", "%s holds other things than a dev cluster", dir)
+		return problem.New("choose an empty --dir", "%s holds other things than a dev cluster", dir)
 	}
 	return nil
 }
@@ -220,7 +220,7 @@ func (c *Config) takePorts(f *os.File) error {
 		return nil
 	}
 	if err := json.Unmarshal(b, &last); err != nil {
-		return problem.Refuse("remove the directory, or choose another --dir", "%s is damaged: %w", f.Name(), err)
+		return problem.New("remove the directory, or choose another --dir", "%s is damaged: %w", f.Name(), err)
 	}
 	if !c.HTTPPortChosen {
 		c.HTTPPort = last.HTTPPort
@@ -229,7 +229,7 @@ func (c *Config) takePorts(f *os.File) error {
 		c.RaftPort = last.RaftPort
 	}
 	if c.RaftPort != last.RaftPort {
-		return problem.Refuse(fmt.Sprintf("use --raft-port %d, or another --dir", last.RaftPort),
+		return problem.New(fmt.Sprintf("use --raft-port %d, or another --dir", last.RaftPort),
 			"the nodes in %s know each other by ports from %d on", c.Dir, last.RaftPort)
 	}
 	return nil
@@ -244,11 +244,11 @@ func (c *Config) checkPorts() error {
 		port int
 	}{{"--http-port", c.HTTPPort}, {"--raft-port", c.RaftPort}} {
 		if first.port < 1 || first.port+last > 65535 {
-			return problem.Refuse(fmt.Sprintf("give 1 to %d", 65535-last), "%s %d leaves no room for %d ports", first.flag, first.port, len(nodes))
+			return problem.New(fmt.Sprintf("give 1 to %d", 65535-last), "%s %d leaves no room for %d ports", first.flag, first.port, len(nodes))
 		}
 	}
 	if d := c.HTTPPort - c.RaftPort; d <= last && d >= -last {
-		return problem.Refuse("keep them five apart", "the five ports from --http-port %d and from --raft-port %d overlap", c.HTTPPort, c.RaftPort)
+		return problem.New("keep them five apart", "the five ports from --http-port %d and from --raft-port %d overlap", c.HTTPPort, c.RaftPort)
 	}
 	var held []net.Listener
 	defer func() {
@@ -264,11 +264,11 @@ func (c *Config) checkPorts() error {
 			l, err := net.Listen("tcp", a.address)
 			if errors.Is(err, syscall.EADDRINUSE) {
 				_, port, _ := net.SplitHostPort(a.address)
-				return problem.Refuse("stop the program that uses it, or choose other ports with "+a.flag,
+				return problem.New("stop the program that uses it, or choose other ports with "+a.flag,
 					"port %s, where %s would listen for %s, is in use", port, n.Name, a.use)
 			}
 			if err != nil {
-				return problem.Refuse("choose other ports with "+a.flag, "%s cannot listen at %s: %w", n.Name, a.address, err)
+				return problem.New("choose other ports with "+a.flag, "%s cannot listen at %s: %w", n.Name, a.address, err)
 			}
 			held = append(held, l)
 		}
@@ -280,7 +280,7 @@ func (c *Config) checkPorts() error {
 func lockFile(f *os.File, dir string) error {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return problem.Refuse("stop it, or choose another --dir", "another holdfast dev runs the cluster in %s", dir)
+		return problem.New("stop it, or choose another --dir", "another holdfast dev runs the cluster in %s", dir)
 	}
 	if err != nil {
 		return problem.File(f.Name(), err)

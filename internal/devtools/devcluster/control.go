@@ -68,7 +68,7 @@ func call(dir string, r request) (reply, error) {
 	}
 	c, err := net.DialTimeout("unix", controlSocket(abs), 2*time.Second)
 	if err != nil {
-		return reply{}, problem.Refuse("start one with holdfast dev, or name its --dir", "no dev cluster runs in %s", abs)
+		return reply{}, problem.New("start one with holdfast dev, or name its --dir", "no dev cluster runs in %s", abs)
 	}
 	defer func() { _ = c.Close() }()
 	if err := c.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
@@ -82,7 +82,7 @@ func call(dir string, r request) (reply, error) {
 		return reply{}, fmt.Errorf("the dev cluster in %s did not answer: %w", abs, err)
 	}
 	if response.Cause != "" {
-		return response, problem.Refuse(response.Remedy, "%s", response.Cause)
+		return response, problem.New(response.Remedy, "%s", response.Cause)
 	}
 	return response, nil
 }
@@ -100,7 +100,7 @@ func serveControl(path string, do func(request) (reply, error)) (*controlServer,
 	}
 	l, err := net.Listen("unix", path)
 	if err != nil {
-		return nil, problem.Refuse("choose another --dir", "socket %s cannot be served: %w", path, err)
+		return nil, problem.New("choose another --dir", "socket %s cannot be served: %w", path, err)
 	}
 	s := &controlServer{l: l}
 	s.running.Go(func() {

@@ -42,7 +42,7 @@ func ServeFaultSwitch(path string, setCut func([]string)) (io.Closer, error) {
 	}
 	l, err := net.Listen("unix", path)
 	if err != nil {
-		return nil, problem.Refuse("choose another --fault-switch", "fault switch %s cannot be served: %w", path, err)
+		return nil, problem.New("choose another --fault-switch", "fault switch %s cannot be served: %w", path, err)
 	}
 	s := &faultSwitch{l: l, setCut: setCut, conns: map[net.Conn]struct{}{}}
 	// Read the file after the socket exists. Then any request is either in the file already, or
@@ -55,7 +55,7 @@ func ServeFaultSwitch(path string, setCut func([]string)) (io.Closer, error) {
 	default:
 		if a := s.handleRequest(b); !a.OK {
 			_ = l.Close()
-			return nil, problem.Refuse("remove the file", "%s holds no order: %s", initialCut(path), a.Error)
+			return nil, problem.New("remove the file", "%s holds no order: %s", initialCut(path), a.Error)
 		}
 	}
 	s.running.Go(s.accept)
@@ -145,11 +145,11 @@ func removeDeadSocket(path string) error {
 		return err
 	}
 	if info.Mode()&os.ModeSocket == 0 {
-		return problem.Refuse("choose another path", "%s exists and is not a socket", path)
+		return problem.New("choose another path", "%s exists and is not a socket", path)
 	}
 	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
 		_ = c.Close()
-		return problem.Refuse("stop that process, or choose another path", "another process serves socket %s", path)
+		return problem.New("stop that process, or choose another path", "another process serves socket %s", path)
 	}
 	return os.Remove(path)
 }

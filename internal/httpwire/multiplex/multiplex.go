@@ -59,10 +59,10 @@ func appendText[T string | []byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// Suits reports whether a request for target may share a connection. It must be for a key, a
+// CanShare reports whether a request for target may share a connection. It must be for a key, a
 // transaction or a session, and must neither block nor list keys. Other requests need a connection
 // each, which lets the server limit their number.
-func Suits(target string) bool {
+func CanShare(target string) bool {
 	path, query, _ := strings.Cut(target, "?")
 	if !strings.HasPrefix(path, "/v1/kv/") && path != "/v1/txn" && !strings.HasPrefix(path, "/v1/session/") {
 		return false

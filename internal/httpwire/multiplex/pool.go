@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// MostConns is the maximum number of connections in a pool. The pool uses one more connection
+	// MaxConns is the maximum number of connections in a pool. The pool uses one more connection
 	// for every perConn requests in flight, because fewer connections let more requests share a
 	// system call.
-	MostConns = 8
-	perConn   = maxInFlight / 2
+	MaxConns = 8
+	perConn  = maxInFlight / 2
 	// worthUpgrade is the number of requests after which a pool connects even if no requests have
 	// overlapped. For a program that makes fewer requests, the connection would cost more than it
 	// saves.
@@ -46,7 +46,7 @@ type Pool struct {
 	requests  atomic.Int64
 	notBefore atomic.Pointer[time.Time] // the pool does not connect before this time
 	closed    atomic.Bool
-	slots     [MostConns]slot
+	slots     [MaxConns]slot
 }
 
 // slot holds one connection of a pool.
@@ -58,13 +58,13 @@ type slot struct {
 // Do sends r over one of the connections, like [Conn.Do]. If the request cannot share a connection,
 // Do returns the result of plain, which must send it by plain HTTP.
 func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, error)) (a Answer, sent bool, err error) {
-	if !Suits(r.Target) {
+	if !CanShare(r.Target) {
 		return plain()
 	}
 	inFlight, nth := p.inFlight.Add(1), p.requests.Add(1)
 	defer p.inFlight.Add(-1)
 	r.alone = inFlight == 1
-	s := &p.slots[nth%min(MostConns, 1+inFlight/perConn)]
+	s := &p.slots[nth%min(MaxConns, 1+inFlight/perConn)]
 	conn := s.conn.Load()
 	if conn == nil || !conn.Usable() {
 		if !r.alone || nth > worthUpgrade {

@@ -25,8 +25,8 @@ type Identity struct {
 	Changed uint64
 }
 
-// Ended reports whether the token has expired at the time now.
-func (i *Identity) Ended(now time.Time) bool { return !i.Expires.IsZero() && !now.Before(i.Expires) }
+// Expired reports whether the token has expired at the time now.
+func (i *Identity) Expired(now time.Time) bool { return !i.Expires.IsZero() && !now.Before(i.Expires) }
 
 // Resolver resolves secrets and client certificates to identities. It caches an identity until any
 // cluster setting changes. It never caches the fact that a secret is unknown. It is safe for
@@ -201,7 +201,7 @@ func (r *Resolver) find(ctx context.Context, known *identityCache, look func(v c
 }
 
 func (i *Identity) unlessExpired() (*Identity, error) {
-	if !i.Expires.IsZero() && i.Ended(time.Now()) {
+	if !i.Expires.IsZero() && i.Expired(time.Now()) {
 		return nil, ErrNotFound
 	}
 	return i, nil
@@ -247,7 +247,7 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !p.CountsIn(v.Cluster().Datacenter) {
+		if !p.AppliesIn(v.Cluster().Datacenter) {
 			continue
 		}
 		of, err := r.rulesOf(p)
@@ -260,8 +260,8 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 	return &Identity{Token: t, Authorizer: New(rules, r.Default), ID: command.ParseUUID(t.Accessor), uses: seen.(*uses)}, nil
 }
 
-// CountsIn reports whether the policy applies in the given datacenter.
-func (p *Policy) CountsIn(datacenter string) bool {
+// AppliesIn reports whether the policy applies in the given datacenter.
+func (p *Policy) AppliesIn(datacenter string) bool {
 	return len(p.Datacenters) == 0 || slices.Contains(p.Datacenters, datacenter)
 }
 

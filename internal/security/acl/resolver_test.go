@@ -34,10 +34,10 @@ type noRecords struct{ Records }
 
 func (noRecords) Setting(string) ([]byte, uint64, error) { return nil, 0, nil }
 
-func TestTellUses_ForgetsDeletedTokens(t *testing.T) {
+func TestReportUses_ForgetsDeletedTokens(t *testing.T) {
 	var r Resolver
 	r.uses.Store("deleted", &uses{})
-	if _, _, err := r.TellUses(noRecords{}); err != nil {
+	if _, _, err := r.ReportUses(noRecords{}); err != nil {
 		t.Fatal(err)
 	}
 	if _, kept := r.uses.Load("deleted"); kept {

@@ -79,8 +79,8 @@ func (r *Rule) String() string {
 	return fmt.Sprintf("%s %q { policy = %q }", kind, r.Name, r.Access)
 }
 
-// Largest is the maximum size of a policy's rules, in bytes.
-const Largest = 256 << 10
+// MaxPolicySize is the maximum size of a policy's rules, in bytes.
+const MaxPolicySize = 256 << 10
 
 // consulOnlyResources lists Consul's resource types that Holdfast does not have. Rules for them are
 // accepted and ignored, so that policies can be migrated unchanged.
@@ -120,8 +120,8 @@ func parseStored(text string) ([]Rule, error) {
 
 // parse reads HCL version 1, as Consul does. Version 2 requires line breaks that many policies lack.
 func parse(text string) (p *policyParser, err error) {
-	if len(text) > Largest {
-		return nil, fmt.Errorf("rules of %d bytes: at most %d are taken", len(text), Largest)
+	if len(text) > MaxPolicySize {
+		return nil, fmt.Errorf("rules of %d bytes: at most %d are taken", len(text), MaxPolicySize)
 	}
 	// Ignore a byte order mark and Windows line endings.
 	text = strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n")
@@ -384,8 +384,8 @@ func ResourceNamed(name string) (r Resource, prefix, known bool) {
 	return 0, false, false
 }
 
-// IsElsewhere reports whether name is a Consul resource type that Holdfast does not have.
-func IsElsewhere(name string) bool { return slices.Contains(consulOnlyResources, name) }
+// IsConsulOnly reports whether name is a Consul resource type that Holdfast does not have.
+func IsConsulOnly(name string) bool { return slices.Contains(consulOnlyResources, name) }
 
 // AccessNamed returns the access level for "read", "list" or "write".
 func AccessNamed(name string) (Access, bool) {

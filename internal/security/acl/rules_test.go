@@ -66,7 +66,7 @@ func TestParse_RejectsInvalidRulesWithLineNumber(t *testing.T) {
 		`key "a" { policy = "read" sentinel { } }`:      "line 1: sentinel is no part of a rule about key",
 		`operator = true`:                               `line 1: a rule about operator gives`,
 		`operator "x" { policy = "read" }`:              "line 1: x is no part of a rule about operator",
-		strings.Repeat("#", Largest+1):                  "at most",
+		strings.Repeat("#", MaxPolicySize+1):            "at most",
 		`{"key_prefix": {"": {"policy": "write"},`:      "the JSON is not whole",
 		strings.Repeat("a{", 100_000):                   "more than 8 others",
 		"# {{{{{{{{{\nkey \"{{{{{{{{{\" { }":            "has no policy",

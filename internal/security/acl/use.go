@@ -51,10 +51,10 @@ func (i *Identity) Used(now time.Time, address func() netip.Addr) (first bool) {
 	return first
 }
 
-// TellUses returns a change that stores the recent token uses on this node in the cluster's state,
+// ReportUses returns a change that stores the recent token uses on this node in the cluster's state,
 // or nil if the stored uses are recent enough. The caller must call done after the change has been
-// applied. TellUses also drops the local records of deleted tokens.
-func (r *Resolver) TellUses(v Records) (c *command.SettingsChange, done func(), err error) {
+// applied. ReportUses also drops the local records of deleted tokens.
+func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func(), err error) {
 	reported := map[*uses]Use{}
 	r.uses.Range(func(accessor, value any) bool {
 		if _, gone := TokenByAccessor(v, accessor.(string)); errors.Is(gone, ErrNotFound) {

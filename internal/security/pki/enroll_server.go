@@ -16,14 +16,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Enrols reports whether a TLS client is connecting to request a certificate.
-func Enrols(hello *tls.ClientHelloInfo) bool {
+// IsEnrollment reports whether a TLS client is connecting to request a certificate.
+func IsEnrollment(hello *tls.ClientHelloInfo) bool {
 	return len(hello.SupportedProtos) == 1 && hello.SupportedProtos[0] == enrollProtocol
 }
 
-// ForEnrolment returns the server TLS configuration for certificate requests. It does not require a
+// ForEnrollment returns the server TLS configuration for certificate requests. It does not require a
 // client certificate, because a joining node has none yet.
-func (k *Keeper) ForEnrolment() *tls.Config {
+func (k *Keeper) ForEnrollment() *tls.Config {
 	c := k.ForPeers()
 	c.NextProtos, c.ClientAuth, c.VerifyConnection = []string{enrollProtocol}, tls.RequestClientCert, nil
 	// A join token has only the fingerprint of its CA, which may be an older one, so send the
@@ -38,9 +38,9 @@ func (k *Keeper) ForEnrolment() *tls.Config {
 	return c
 }
 
-// Enrol handles one certificate request on conn. admission decides whether the requester may have a
+// Enroll handles one certificate request on conn. admission decides whether the requester may have a
 // certificate.
-func (k *Keeper) Enrol(ctx context.Context, conn *tls.Conn, admission Admission) error {
+func (k *Keeper) Enroll(ctx context.Context, conn *tls.Conn, admission Admission) error {
 	ctx, cancel := context.WithTimeout(ctx, enrollTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()

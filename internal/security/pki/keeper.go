@@ -112,8 +112,8 @@ func (k *Keeper) Begin(ctx context.Context) error {
 	return nil
 }
 
-// Refused reports whether an error from Begin is a permanent rejection, which a retry cannot fix.
-func Refused(err error) bool { return errors.Is(err, errRejected) || errors.Is(err, errToken) }
+// IsRejected reports whether an error from Begin is a permanent rejection, which a retry cannot fix.
+func IsRejected(err error) bool { return errors.Is(err, errRejected) || errors.Is(err, errToken) }
 
 // Run keeps the credentials up to date until ctx is done.
 func (k *Keeper) Run(ctx context.Context) {
@@ -146,7 +146,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		switch {
 		case err == nil:
 			pause, backoff = period, minPause
-		case Refused(err):
+		case IsRejected(err):
 			pause, backoff = backoff, min(2*backoff, longestPause)
 		default:
 			pause, backoff = min(backoff, period), min(2*backoff, period)

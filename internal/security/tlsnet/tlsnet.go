@@ -227,8 +227,8 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	enrols := false
 	conf := n.cfg.Keeper.ForPeers()
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if enrols = pki.Enrols(hello); enrols {
-			return n.cfg.Keeper.ForEnrolment(), nil
+		if enrols = pki.IsEnrollment(hello); enrols {
+			return n.cfg.Keeper.ForEnrollment(), nil
 		}
 		return nil, nil
 	}
@@ -237,7 +237,7 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		return nil, err
 	}
 	if enrols {
-		err := n.cfg.Keeper.Enrol(ctx, c.tls, n.cfg.Admission)
+		err := n.cfg.Keeper.Enroll(ctx, c.tls, n.cfg.Admission)
 		_ = c.tls.Close()
 		return nil, err
 	}

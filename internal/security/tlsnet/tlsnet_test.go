@@ -38,8 +38,8 @@ type world struct {
 
 func inVirtualTime(t *testing.T, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
-		line := simnet.Line{Latency: time.Millisecond}
-		test(&world{T: t, net: simnet.New(1, func(_, _ *simnet.Host) simnet.Line { return line })})
+		line := simnet.Link{Latency: time.Millisecond}
+		test(&world{T: t, net: simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return line })})
 	})
 }
 

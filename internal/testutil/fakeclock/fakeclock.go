@@ -102,8 +102,8 @@ func (c *Clock) Strobe(swing, period time.Duration) {
 // but keeps the offset that it has accumulated. Skew replaces any strobe.
 func (c *Clock) Skew(gain float64) { c.setDrift(drift{gain: gain}) }
 
-// Right stops any strobe or skew and sets the wall clock to the real time.
-func (c *Clock) Right() {
+// Reset stops any strobe or skew and sets the wall clock to the real time.
+func (c *Clock) Reset() {
 	c.setDrift(drift{})
 	c.mu.Lock()
 	defer c.mu.Unlock()

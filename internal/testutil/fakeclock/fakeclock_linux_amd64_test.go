@@ -59,7 +59,7 @@ func TestJump_AffectsOnlyItsPrograms(t *testing.T) {
 	}
 	a.expect(t, -time.Hour)
 	one.begin(t).expect(t, -time.Hour) // a program started later sees the current offset
-	one.Right()
+	one.Reset()
 	a.expect(t, 0)
 }
 

@@ -287,7 +287,7 @@ func (p *pipe) tryRead(b []byte) (n int, next time.Time, err error) {
 
 func (p *pipe) write(b []byte, writer *Process) (done int, err error) {
 	for {
-		writer.Runs()
+		writer.WaitWhilePaused()
 		p.net.mu.Lock()
 		p.net.notePreface(p, b)
 		delay := p.net.delay(p.from, p.to, len(b)-done)

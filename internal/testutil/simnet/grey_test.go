@@ -19,7 +19,7 @@ type pair struct {
 
 func withPair(t *testing.T, test func(*pair)) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pair{New(1, func(_, _ *Host) Line { return Line{Latency: time.Millisecond} }), t, map[string]*Process{}}
+		p := &pair{New(1, func(_, _ *Host) Link { return Link{Latency: time.Millisecond} }), t, map[string]*Process{}}
 		for _, name := range []string{"a", "b"} {
 			process := p.AddHost(name, "home").Begin()
 			defer process.Kill()

@@ -33,8 +33,8 @@ const (
 	window = 256 << 10
 )
 
-// Line describes the quality of the link between two hosts or sites.
-type Line struct {
+// Link describes the quality of the link between two hosts or sites.
+type Link struct {
 	Latency time.Duration // one way
 	Jitter  time.Duration // maximum random extra latency
 	Rate    int           // bytes per second; 0 means no limit
@@ -43,12 +43,12 @@ type Line struct {
 }
 
 // And returns the combined quality of two links in series.
-func (l Line) And(o Line) Line {
+func (l Link) And(o Link) Link {
 	rate := min(l.Rate, o.Rate)
 	if rate == 0 {
 		rate = max(l.Rate, o.Rate)
 	}
-	return Line{l.Latency + o.Latency, l.Jitter + o.Jitter, rate, 1 - (1-l.Loss)*(1-o.Loss), 1 - (1-l.Spoil)*(1-o.Spoil)}
+	return Link{l.Latency + o.Latency, l.Jitter + o.Jitter, rate, 1 - (1-l.Loss)*(1-o.Loss), 1 - (1-l.Spoil)*(1-o.Spoil)}
 }
 
 // Direction is one direction of the link between two named hosts.
@@ -61,8 +61,8 @@ type Network struct {
 	mu      sync.Mutex
 	rand    *rand.Rand            // guarded by mu
 	hosts   map[string]*Host      // guarded by mu
-	lines   func(a, b *Host) Line // link quality without faults
-	bad     map[string]Line       // guarded by mu; extra degradation of each site's link
+	lines   func(a, b *Host) Link // link quality without faults
+	bad     map[string]Link       // guarded by mu; extra degradation of each site's link
 	blocked map[Direction]bool    // guarded by mu
 	ends    map[*pipe]int         // guarded by mu; number of open ends of each pipe
 
@@ -72,9 +72,9 @@ type Network struct {
 
 // New returns an empty network. lines gives the quality of the link between two hosts when there is
 // no fault, and seed determines all random delays.
-func New(seed uint64, lines func(a, b *Host) Line) *Network {
+func New(seed uint64, lines func(a, b *Host) Link) *Network {
 	return &Network{
-		rand: rand.New(rand.NewPCG(seed, 0x6e65740a)), hosts: map[string]*Host{}, lines: lines, bad: map[string]Line{},
+		rand: rand.New(rand.NewPCG(seed, 0x6e65740a)), hosts: map[string]*Host{}, lines: lines, bad: map[string]Link{},
 		blocked: map[Direction]bool{}, ends: map[*pipe]int{},
 	}
 }
@@ -156,7 +156,7 @@ func (p *Process) Listen(addr string) (net.Listener, error) {
 func (l *listener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.coming:
-		l.p.Runs()
+		l.p.WaitWhilePaused()
 		return c, nil
 	case <-l.closed:
 		return nil, opError("accept", l.addr, net.ErrClosed)
@@ -189,8 +189,8 @@ func opError(op, addr string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Addr: address(addr), Err: err}
 }
 
-// Runs blocks while the process is paused.
-func (p *Process) Runs() {
+// WaitWhilePaused blocks while the process is paused.
+func (p *Process) WaitWhilePaused() {
 	for {
 		stopped := p.stopped.Load()
 		if stopped == nil {
@@ -210,7 +210,7 @@ func (p *Process) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return fail(err)
 	}
 	for wait := firstSYN; ; wait *= 2 {
-		p.Runs()
+		p.WaitWhilePaused()
 		n.mu.Lock()
 		to := n.hosts[name]
 		if p.dead.Load() {
@@ -347,9 +347,9 @@ func (n *Network) Block(directions []Direction) {
 	}
 }
 
-// SetLine degrades the link of a site by l, in addition to its normal quality. The zero value heals
+// SetLink degrades the link of a site by l, in addition to its normal quality. The zero value heals
 // the link.
-func (n *Network) SetLine(site string, l Line) {
+func (n *Network) SetLink(site string, l Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.bad[site] = l

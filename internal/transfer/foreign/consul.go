@@ -170,7 +170,7 @@ func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
 
 // Snapshot implements transfer.Store. It spools a single listing, which Consul serves from one
 // consistent state.
-func (c *consul) Snapshot(ctx context.Context, _ transfer.Look) (*transfer.Snapshot, error) {
+func (c *consul) Snapshot(ctx context.Context, _ transfer.SnapshotOptions) (*transfer.Snapshot, error) {
 	var (
 		at   transfer.Position
 		keys uint64

@@ -96,7 +96,7 @@ func TestRepair_DeletesOnlyKeysMissingFromTwoListings(t *testing.T) {
 				Spec: command.JobSpec{Kind: kind, Mode: command.ModeRepair},
 				From: elsewhere{openStore(t, command.SystemConsul, "", &fakeConsul{listings: c.listings, direct: c.direct})},
 				To:   []transfer.Store{openStore(t, command.SystemConsul, "", target)},
-				Tally: &transfer.Tally{Each: func(r command.KeyResult) {
+				Counter: &transfer.Counter{Each: func(r command.KeyResult) {
 					if strings.HasPrefix(r.Detail, "would be deleted") {
 						previewed = append(previewed, "app/"+r.Key)
 					}
@@ -106,7 +106,7 @@ func TestRepair_DeletesOnlyKeysMissingFromTwoListings(t *testing.T) {
 			if kind == command.JobSend {
 				err = task.Send(t.Context())
 			} else {
-				err = task.Compare(t.Context(), transfer.Look{})
+				err = task.Compare(t.Context(), transfer.SnapshotOptions{})
 			}
 			if deleted := append(previewed, target.deleted...); !errors.Is(err, c.want) || !slices.Equal(deleted, c.deleted) {
 				t.Errorf("%s, %s: deleted %v with error %v, want %v and %v", name, kind, deleted, err, c.deleted, c.want)
@@ -147,7 +147,7 @@ func TestMirror_ListsQuietConsulRarely(t *testing.T) {
 		etcd := &fakeEtcd{}
 		etcd.write("app/a=1")
 		to := transfer.AsTarget(writable{openStore(t, command.SystemEtcd, "", etcd)}, "m")
-		m := &transfer.Mirror{ID: "m", From: from, To: to, Tally: &transfer.Tally{}, Retry: once}
+		m := &transfer.Mirror{ID: "m", From: from, To: to, Counter: &transfer.Counter{}, Retry: once}
 		done := make(chan error, 1)
 		go func() { done <- m.Run(t.Context()) }()
 		t.Cleanup(func() { <-done })

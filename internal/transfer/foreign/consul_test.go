@@ -42,7 +42,7 @@ func TestConsulSnapshot_RejectsIncompleteListing(t *testing.T) {
 			Dial: func(_ context.Context, address string) (net.Conn, error) { return net.Dial("tcp", address) }, // no dial timeout
 		})
 		must(t, err)
-		s, err := (&consul{link: link, dir: t.TempDir()}).Snapshot(t.Context(), transfer.Look{})
+		s, err := (&consul{link: link, dir: t.TempDir()}).Snapshot(t.Context(), transfer.SnapshotOptions{})
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		} else if err == nil {
@@ -103,7 +103,7 @@ func consulWith(t *testing.T, keys ...string) (c *consul, set func(...string)) {
 func TestConsulChanges_DetectsDeletesThatIndexHides(t *testing.T) {
 	c, set := consulWith(t, "a", "b", "left out")
 	c.names.Except = []string{"f/left"}
-	s, err := c.Snapshot(t.Context(), transfer.Look{})
+	s, err := c.Snapshot(t.Context(), transfer.SnapshotOptions{})
 	must(t, err)
 	s.Close()
 	q := transfer.ChangeQuery{After: s.At}
@@ -127,7 +127,7 @@ func TestConsulChanges_DetectsDeletesThatIndexHides(t *testing.T) {
 
 func TestConsulSnapshot_RejectsKeysListedUnderOneName(t *testing.T) {
 	c, _ := consulWith(t, "gr\xf6n", "gr\xfcn")
-	if _, err := c.Snapshot(t.Context(), transfer.Look{}); !errors.Is(err, command.ErrInvalidJob) {
+	if _, err := c.Snapshot(t.Context(), transfer.SnapshotOptions{}); !errors.Is(err, command.ErrInvalidJob) {
 		t.Error(err)
 	}
 }

@@ -98,7 +98,7 @@ func (e *etcd) Info(ctx context.Context) (transfer.Info, error) {
 }
 
 // Snapshot implements transfer.Store. If etcd compacts the revision while it is read, the listing restarts at the newest one.
-func (e *etcd) Snapshot(ctx context.Context, look transfer.Look) (*transfer.Snapshot, error) {
+func (e *etcd) Snapshot(ctx context.Context, look transfer.SnapshotOptions) (*transfer.Snapshot, error) {
 	for attempt := 1; ; attempt++ {
 		h, err := e.header(ctx, 0)
 		if err != nil {

@@ -153,7 +153,7 @@ func TestEtcdSnapshot_RejectsIncompletePages(t *testing.T) {
 	} {
 		etcd := &fakeEtcd{editPage: edit}
 		etcd.write("app/a=1 app/b=1")
-		if _, err := openStore(t, command.SystemEtcd, "", etcd).Snapshot(t.Context(), transfer.Look{}); !errors.Is(err, command.ErrRemote) {
+		if _, err := openStore(t, command.SystemEtcd, "", etcd).Snapshot(t.Context(), transfer.SnapshotOptions{}); !errors.Is(err, command.ErrRemote) {
 			t.Errorf("%s: got %v, want an error that is retried", name, err)
 		}
 	}
@@ -172,7 +172,7 @@ func TestEtcdSnapshot_RestartsAfterCompaction(t *testing.T) {
 				etcd.compacted = len(etcd.history)
 			}
 		}
-		s, err := openStore(t, command.SystemEtcd, "", etcd).Snapshot(t.Context(), transfer.Look{})
+		s, err := openStore(t, command.SystemEtcd, "", etcd).Snapshot(t.Context(), transfer.SnapshotOptions{})
 		if !errors.Is(err, want) {
 			t.Errorf("with %d compactions: got %v, want %v", compactions, err, want)
 		} else if err == nil {

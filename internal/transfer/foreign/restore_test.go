@@ -80,7 +80,7 @@ func newEtcdMirror(t *testing.T, changes string) *etcdMirror {
 func (m *etcdMirror) start() {
 	ctx, cancel := context.WithCancel(m.t.Context())
 	from, done := openStore(m.t, command.SystemEtcd, "", m.source), make(chan error, 1)
-	mirror := &transfer.Mirror{ID: "m", From: from, To: m.to, Tally: &transfer.Tally{}, Retry: untilFinal}
+	mirror := &transfer.Mirror{ID: "m", From: from, To: m.to, Counter: &transfer.Counter{}, Retry: untilFinal}
 	go func() { done <- mirror.Run(ctx) }()
 	m.mirror, m.stop = mirror, func() error { cancel(); defer from.Close(); return <-done }
 	advance()
@@ -129,8 +129,8 @@ func TestMirror_KeepsEachChangeAfterSourceRestarts(t *testing.T) {
 		defer m.stop()
 		m.source.restore("app/a=1 app/a=2 app/a=3", true)
 		advance()
-		if lag, note := m.mirror.Status(); m.mirror.Tally.Counts().Sent != 3 || note != "" || lag.Changes != 0 {
-			t.Errorf("counts %+v, lag %+v, note %q", m.mirror.Tally.Counts(), lag, note)
+		if lag, note := m.mirror.Status(); m.mirror.Counter.Counts().Sent != 3 || note != "" || lag.Changes != 0 {
+			t.Errorf("counts %+v, lag %+v, note %q", m.mirror.Counter.Counts(), lag, note)
 		}
 	})
 }

@@ -20,8 +20,8 @@ type peerRequest struct {
 	Offset int64  `json:",omitempty"`
 }
 
-// Answer handles a request that a member has sent with Node.AskJobs.
-func (m *Manager) Answer(_ context.Context, request []byte) ([]byte, error) {
+// HandlePeerRequest handles a request that a member has sent with Node.AskJobs.
+func (m *Manager) HandlePeerRequest(_ context.Context, request []byte) ([]byte, error) {
 	var q peerRequest
 	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, err

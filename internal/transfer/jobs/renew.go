@@ -57,7 +57,7 @@ func (m *Manager) updateOwner(ctx context.Context, r *record) error {
 	if err != nil {
 		return err
 	}
-	t, err := m.open(ctx, r, &transfer.Tally{})
+	t, err := m.open(ctx, r, &transfer.Counter{})
 	if err != nil {
 		return err
 	}

@@ -76,7 +76,7 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	if err := m.keys.seal(r, credentials); err != nil {
 		return command.Job{}, err
 	}
-	t, err := m.open(ctx, r, &transfer.Tally{})
+	t, err := m.open(ctx, r, &transfer.Counter{})
 	if err != nil {
 		return command.Job{}, err
 	}
@@ -258,7 +258,7 @@ func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon
 			return err
 		}
 		r.Author = by
-		t, err := m.open(ctx, r, &transfer.Tally{})
+		t, err := m.open(ctx, r, &transfer.Counter{})
 		if err == nil {
 			defer t.close()
 			err = transfer.AsTarget(t.To[0], r.Mirror).Release(ctx, r.Mirror)

@@ -29,7 +29,7 @@ type run struct {
 	name    string
 	began   time.Time
 	stop    context.CancelFunc
-	tally   transfer.Tally
+	tally   transfer.Counter
 	results resultLog
 	mirror  *transfer.Mirror // nil unless the job is a mirror
 	ended   atomic.Bool
@@ -48,7 +48,7 @@ func (m *Manager) newRun(rec *record, last *command.MirrorLag, stop context.Canc
 	r.tally.Each, r.results.dir = r.results.add, m.Dir
 	if rec.Spec.Kind == command.JobMirror {
 		r.results.skipSuccesses = true
-		r.mirror = &transfer.Mirror{ID: rec.Mirror, Retry: r.retry, Tally: &r.tally, Known: rec.Stores, Switch: rec.Switch, Last: *cmp.Or(last, &command.MirrorLag{})}
+		r.mirror = &transfer.Mirror{ID: rec.Mirror, Retry: r.retry, Counter: &r.tally, Known: rec.Stores, Switch: rec.Switch, Last: *cmp.Or(last, &command.MirrorLag{})}
 	}
 	m.forgetRuns(keptRuns)
 	m.mu.Lock()
@@ -136,7 +136,7 @@ func (r *run) perform(ctx context.Context, t *transfer.Task) error {
 		return r.mirror.Run(ctx)
 	}
 	if t.UseRetry(r.retry); t.Spec.Kind == command.JobCompare {
-		return t.Compare(ctx, transfer.Look{})
+		return t.Compare(ctx, transfer.SnapshotOptions{})
 	}
 	return t.Send(ctx)
 }

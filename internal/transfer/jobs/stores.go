@@ -25,12 +25,12 @@ func (t *task) close() {
 }
 
 // open creates the stores of a job. It does not connect to them.
-func (m *Manager) open(ctx context.Context, r *record, tally *transfer.Tally) (*task, error) {
+func (m *Manager) open(ctx context.Context, r *record, tally *transfer.Counter) (*task, error) {
 	credentials, err := m.keys.open(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	t, author, ownLimit := &task{Task: transfer.Task{Spec: r.Spec, Tally: tally, Known: r.Stores}}, r.Author, transfer.NewLimit(r.Spec.Rate)
+	t, author, ownLimit := &task{Task: transfer.Task{Spec: r.Spec, Counter: tally, Known: r.Stores}}, r.Author, transfer.NewLimit(r.Spec.Rate)
 	author.Reason = cmp.Or(r.Spec.Reason, string(r.Spec.Kind)+" "+r.Spec.ID)
 	var stores []transfer.Store
 	for i, e := range endpoints(&r.Spec) {

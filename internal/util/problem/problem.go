@@ -13,9 +13,9 @@ type Problem struct {
 	err           error // the wrapped error, if any
 }
 
-// Refuse returns a *Problem. remedy is an instruction to the user. format and args describe the
+// New returns a *Problem. remedy is an instruction to the user. format and args describe the
 // cause, as in fmt.Errorf.
-func Refuse(remedy, format string, args ...any) error {
+func New(remedy, format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	return &Problem{Cause: err.Error(), Remedy: remedy, err: errors.Unwrap(err)}
 }
@@ -25,7 +25,7 @@ func File(path string, err error) error {
 	if pe := new(fs.PathError); errors.As(err, &pe) {
 		err = pe.Err
 	}
-	return Refuse("check the path and its permissions", "file %s cannot be used: %w", path, err)
+	return New("check the path and its permissions", "file %s cannot be used: %w", path, err)
 }
 
 // Error returns the cause and the remedy on one line.

@@ -179,7 +179,7 @@ func (m *File) Sync() error {
 	if !dirty {
 		return nil
 	}
-	defer m.Disk.Begin("sync the commit marker", disk.Patient)()
+	defer m.Disk.Begin("sync the commit marker", disk.Background)()
 	return m.file.Sync()
 }
 
