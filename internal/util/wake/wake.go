@@ -1,4 +1,5 @@
-// Package wake provides a broadcast signal that can be used in a select statement.
+// Package wake provides ways to wake goroutines without blocking: a broadcast signal that can be
+// used in a select statement, and a non-blocking channel send.
 package wake
 
 import "sync"
@@ -28,5 +29,15 @@ func (s *Signal) Notify() {
 	if s.ch != nil {
 		close(s.ch)
 		s.ch = nil
+	}
+}
+
+// TrySend sends v on ch if it can do so without blocking, and reports whether it did.
+func TrySend[T any](ch chan<- T, v T) bool {
+	select {
+	case ch <- v:
+		return true
+	default:
+		return false
 	}
 }
