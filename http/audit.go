@@ -77,12 +77,18 @@ func (x *exchange) audit(rt *route) {
 	if who := x.identity(); who != nil {
 		e.Accessor, e.Token = who.Accessor, who.Description
 	}
-	line, err := json.Marshal(&e)
+	x.s.writeAudit(&e)
+}
+
+// writeAudit appends entry to the audit log as one line of JSON. It escapes control characters,
+// because clients choose some of the fields and operators read the log in a terminal.
+func (s *Server) writeAudit(entry any) {
+	line, err := json.Marshal(entry)
 	if err == nil {
-		_, err = x.s.cfg.Audit.Write(append(termsafe.Append(nil, line), '\n'))
+		_, err = s.cfg.Audit.Write(append(termsafe.Append(nil, line), '\n'))
 	}
 	if err != nil {
-		x.s.log.Error("the audit log cannot be written", "error", err)
+		s.log.Error("the audit log cannot be written", "error", err)
 	}
 }
 

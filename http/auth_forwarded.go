@@ -2,7 +2,6 @@ package http
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	nethttp "net/http"
 	"slices"
@@ -180,8 +179,5 @@ func (s *Server) auditForwarded(f *command.Forwarded, who *acl.Identity) {
 	if f.Author != nil && f.Author.Address.IsValid() {
 		e.Client = f.Author.Address.String()
 	}
-	line, _ := json.Marshal(&e) // plain fields cannot fail to encode
-	if _, err := s.cfg.Audit.Write(append(line, '\n')); err != nil {
-		s.log.Error("the audit log cannot be written", "error", err)
-	}
+	s.writeAudit(&e)
 }

@@ -1,6 +1,8 @@
 package http
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -53,5 +55,19 @@ func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
 	s.json(&done, s.root, "DELETE", "/v1/acl/token/"+accessor, "")
 	if _, err := s.Authorize(t.Context(), &forwarded{Command: own, Proof: shown}); !errors.Is(err, command.ErrForbidden) {
 		t.Errorf("once the token is deleted: %v", err)
+	}
+}
+
+func TestAuthorize_EscapesControlCharactersInTheAuditLog(t *testing.T) {
+	s := newGuarded(t)
+	var audit bytes.Buffer
+	s.cfg.Audit = &audit
+	const key = "a\u009b\x7f" // encoding/json escapes neither character
+	if _, err := s.Authorize(t.Context(), &command.Forwarded{Command: &command.Put{Key: key}}); !errors.Is(err, command.ErrForbidden) {
+		t.Fatalf("an anonymous write: %v", err)
+	}
+	var e auditEntry
+	if err := json.Unmarshal(audit.Bytes(), &e); err != nil || e.Path != keyPath+key || strings.ContainsAny(audit.String(), key[1:]) {
+		t.Errorf("audit log %q: %v", &audit, err)
 	}
 }
