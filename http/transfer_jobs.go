@@ -127,7 +127,10 @@ func (r *jobRequest) checkReadable(usesKeys func(*command.Job) bool) error {
 }
 
 func (r *jobRequest) end() (any, error) {
-	abandon := r.x.q.has(paramForce) && r.x.q.get(paramForce) != "false"
+	abandon, err := r.x.q.boolean(paramForce)
+	if err != nil {
+		return nil, err
+	}
 	releases := func(j *command.Job) bool {
 		return !abandon && j.Kind == command.JobMirror && j.State != command.JobDone
 	}
