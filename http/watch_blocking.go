@@ -70,11 +70,13 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 // false.
 func (x *exchange) neverIssued(index uint64) (never bool) {
 	ctx, cancel := context.WithCancel(x.r.Context())
-	if over := x.pending.deadline; !over.IsZero() {
-		ctx, cancel = context.WithDeadline(x.r.Context(), over)
-	}
 	defer cancel()
 	defer context.AfterFunc(x.s.stopping, cancel)()
+	if over := x.pending.deadline; !over.IsZero() {
+		var stopTimer context.CancelFunc
+		ctx, stopTimer = context.WithDeadline(ctx, over)
+		defer stopTimer()
+	}
 	_, err := x.store.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		never = index > v.Revision()
 		return nil
