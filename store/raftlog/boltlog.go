@@ -109,12 +109,14 @@ func (s *boltLog) GetLog(index uint64, log *raft.Log) error {
 
 // releaseFreePages returns unused pages to the file system by punching holes in the file. bbolt
 // never does that by itself.
-func (s *boltLog) releaseFreePages() error {
-	if s.released.Swap(true) {
+func (s *boltLog) releaseFreePages() (err error) {
+	if s.released.Load() {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// The next call repeats a failed attempt, unless the file system cannot punch holes at all.
+	defer func() { s.released.Store(err == nil || errors.Is(err, errors.ErrUnsupported)) }()
 	pages, err := boltfile.Open(s.path)
 	if err != nil {
 		return err
