@@ -424,3 +424,15 @@ func TestRun_RejectsInvalidConfig(t *testing.T) {
 		}
 	}
 }
+
+func TestWatchers_WaitForKeysThatDoNotExistYet(t *testing.T) {
+	for _, target := range []Target{Holdfast, Consul} {
+		f := newFake(t, target, nil)
+		f.news = []string{"other"} // real servers never report index 0
+		cfg := config(target, f.url)
+		cfg.Mix, cfg.Keys, cfg.Watchers, cfg.WatchBy, cfg.Count, cfg.Fill = Mix{Put: 1}, 2, 3, WatchQuery, 400, false
+		if watch := result(t, cfg).row(watchRow); watch.Count == 0 || len(watch.Errors) > 0 {
+			t.Errorf("%v: %+v", target, watch)
+		}
+	}
+}

@@ -124,11 +124,15 @@ func (w *watcher) once(ctx context.Context, ready func()) error {
 	}
 	var index uint64
 	for first := true; ; first = false {
+		c.Index = 0 // to detect a response without an index
 		if _, err := c.Do(w.p.dialect.watch(by, w.key, index), time.Now().Add(watchTimeout)); err != nil {
 			return err
 		}
-		if err := c.watchError(); err != nil {
-			return err
+		// A query for a missing key returns 404 with an index, from which the next query can wait.
+		if missing := c.head.status == 404 && c.Index > 0; !missing {
+			if err := c.watchError(); err != nil {
+				return err
+			}
 		}
 		if !first {
 			w.seen(by, c.body)
