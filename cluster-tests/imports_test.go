@@ -14,149 +14,247 @@ import (
 
 const module = "github.com/holdfast-db/holdfast/"
 
-// rule is one line of the import map.
+// rule lists the packages that one package may import.
 type rule struct {
-	pkg string   // folder below the module's root
-	may []string // packages of ours it may import
+	pkg string   // directory relative to the module's root
+	may []string // packages of this module that it may import
 	why string
 }
 
-// importMap is the layout of the module: calls travel outward in, imports
-// point to the centre. Test files may import more (a test of node builds real
-// parts), but never this package.
+// importMap lists what each package may import. Test files may import more, because a test of node
+// builds the real storage, for example. They may not import the packages in nobodyImports.
 var importMap = []rule{
-	{"internal/util/bytesutil", nil,
-		"byte helpers, which every package may use"},
-	{"internal/util/retry", nil,
-		"backoff and sleeps, which every package may use"},
 	{"internal/util/atomicfile", nil,
-		"file replacement, which every package may use"},
-	{"command", []string{"internal/util/bytesutil"},
-		"the shared vocabulary: every package depends on its imports"},
-	{"internal/peerproto", []string{"command"},
-		"the reports that transport produces and node consumes"},
-	{"store/disk", []string{"command"},
-		"it knows a volume and its calls, and nothing of what is written there"},
-	{"internal/util/wake", nil,
-		"a signal, which every package may need"},
+		"a general helper, which any layer may use"},
+	{"internal/util/bytesutil", nil,
+		"a general helper, which any layer may use"},
 	{"internal/util/deadline", nil,
-		"time limits of requests, for whoever they wait in"},
-	{"internal/backup/undo", []string{"command"},
-		"it compares and writes as any client may, so that tokens bind it"},
-	{"internal/util/termsafe", nil,
-		"it escapes users' text for terminals, and depends on nothing"},
-	{"internal/util/units", nil,
-		"numbers for people: whoever prints has some"},
-	{"store/boltfile", []string{"command"},
-		"it reads bbolt's files without bbolt, whatever they hold"},
-	{"store/raftlog/logtest", nil,
-		"entries of a log: only tests make some"},
-	{"store/raftlog", []string{"command", "store/disk", "store/boltfile", "internal/peerproto", "internal/util/bytesutil"},
-		"Raft's log and votes, which the state never touches"},
-	{"store", []string{"command", "store/disk", "store/boltfile", "store/raftlog", "internal/util/wake", "internal/util/bytesutil"},
-		"it owns the disk and knows neither Raft's use of it nor the network"},
-	{"fsm", []string{"command", "store"},
-		"an entry becomes a store change and nothing else: no clock, no setting, no peer can reach it"},
-	{"transport", []string{"command", "internal/util/deadline", "internal/util/wake", "internal/peerproto", "internal/util/bytesutil"},
-		"it moves bytes between nodes; what a copy holds is the business of those who call it"},
-	{"node/groupcommit", []string{"command", "internal/util/deadline"},
-		"many writes, one log entry: it is tested without a node"},
-	{"node", []string{"command", "internal/util/deadline", "internal/util/wake", "node/groupcommit", "internal/peerproto", "internal/util/bytesutil"},
-		"it receives its parts through interfaces, so that tests can give it others"},
-	{"readreplica", []string{"command", "internal/util/deadline", "node"},
-		"it wraps a node; the store is reached through the node's gate only"},
-	{"ui", nil,
-		"a page and its files: the API is all it uses"},
-	{"docs", nil,
-		"embeds the API's description as bytes"},
-	{"internal/httpwire/header", nil,
-		"the header of a response, for both loops that answer without net/http"},
-	{"internal/httpwire/lockstep", nil,
-		"system calls on a socket, for server and load alike"},
-	{"http/fastconn", []string{"internal/httpwire/header", "internal/httpwire/lockstep"},
-		"requests and responses as bytes: what they are about is http's business"},
-	{"internal/security/acl", []string{"command"},
-		"it judges by rules and records: who asks, and what for, is http's business"},
-	{"internal/transfer", []string{"command", "internal/security/acl", "store/disk", "internal/util/bytesutil"},
-		"it compares and copies between stores, in a node and on the command line alike"},
-	{"internal/transfer/foreign", []string{"command", "internal/transfer", "internal/util/bytesutil"},
-		"all that is known of Consul's and etcd's servers and files"},
-	{"internal/transfer/jobs", []string{"command", "internal/transfer", "internal/transfer/foreign", "internal/peerproto"},
-		"who runs what, and when: it declares the node it needs"},
-	{"internal/httpwire/multiplex", []string{"command", "internal/httpwire/header", "internal/util/bytesutil"},
-		"client and server agree on its frames, and on nothing else"},
-	{"http", []string{"command", "internal/transfer", "internal/backup/undo", "internal/util/wake", "internal/security/acl", "internal/httpwire/multiplex", "internal/util/termsafe", "ui", "http/fastconn", "internal/util/bytesutil"},
-		"it declares the node it needs, so that the API can be tested without a cluster"},
-	{"client", []string{"command", "internal/httpwire/multiplex"},
-		"programs that embed it must not pull in the server"},
-	{"internal/backup/journal", []string{"command", "store", "store/disk", "internal/util/wake", "internal/util/bytesutil"},
-		"files outside the cluster, whether a node feeds them or a client"},
-	{"internal/backup/journal/journaltest", []string{"command", "store", "fsm", "internal/backup/journal"},
-		"a store and a cluster in memory: only tests have them"},
-	{"internal/backup", []string{"command", "store", "internal/backup/journal", "internal/backup/undo", "internal/util/units"},
-		"a node's part in journals; it declares the node it needs"},
+		"a general helper, which any layer may use"},
 	{"internal/util/problem", nil,
-		"errors for people: whoever starts something has some"},
-	{"internal/cli/otlp", nil,
-		"it sends spans, whatever they are about"},
-	{"internal/security/pki", []string{"command", "internal/peerproto"},
-		"certificates: what they are used for is others' business"},
-	{"internal/security/tlsnet", []string{"command", "internal/security/pki", "internal/peerproto"},
-		"it stands between a node and the network, as cutnet does"},
+		"a general helper, which any layer may use"},
+	{"internal/util/retry", nil,
+		"a general helper, which any layer may use"},
+	{"internal/util/termsafe", nil,
+		"a general helper, which any layer may use"},
+	{"internal/util/units", nil,
+		"a general helper, which any layer may use"},
+	{"internal/util/wake", nil,
+		"a general helper, which any layer may use"},
+	{"command", []string{"internal/util/bytesutil"},
+		"it is the shared vocabulary, so every package would depend on its imports"},
+	{"internal/peerproto", []string{"command"},
+		"it defines the reports that transport produces and node acts on"},
+	{"store/disk", []string{"command", "internal/util/retry"},
+		"it knows a volume, but nothing about the data on it"},
+	{"store/boltfile", []string{"command"},
+		"it reads bbolt's files without bbolt, whatever they contain"},
+	{"store/raftlog/logtest", nil,
+		"it generates log entries for tests"},
+	{"store/raftlog", []string{
+		"command", "internal/peerproto", "internal/util/atomicfile", "internal/util/bytesutil",
+		"store/boltfile", "store/disk",
+	},
+		"it stores Raft's log and votes, which the state never touches"},
+	{"store/internal/schema", []string{"command", "internal/util/bytesutil"},
+		"it encodes records, and does no I/O"},
+	{"store/internal/marker", []string{"command", "internal/util/bytesutil", "store/disk"},
+		"it stores one index, independently of the state file"},
+	{"store/internal/pages", []string{
+		"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/boltfile", "store/disk",
+	},
+		"it holds all knowledge of bbolt's page format"},
+	{"store/internal/storetest", nil,
+		"it has helpers for the tests of the store"},
+	{"store/datadir", []string{
+		"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/boltfile", "store/disk",
+		"store/internal/pages", "store/raftlog",
+	},
+		"it manages the directory and the identity, and does not open the state"},
+	{"store", []string{
+		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
+		"internal/util/wake", "store/boltfile", "store/datadir", "store/disk", "store/internal/marker",
+		"store/internal/pages", "store/internal/schema", "store/raftlog",
+	},
+		"it owns the state on disk, and knows nothing about the network"},
+	{"fsm", []string{"command", "store"},
+		"it must be deterministic, so no clock, setting or peer may reach it"},
+	{"transport", []string{
+		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/deadline",
+		"internal/util/retry", "internal/util/wake",
+	},
+		"it moves bytes between nodes, and does not interpret them"},
+	{"node/groupcommit", []string{"command", "internal/util/deadline"},
+		"it is tested without a node"},
+	{"node/internal/asynclog", []string{"command", "internal/util/wake"},
+		"it is tested without a node"},
+	{"node/internal/linkmap", []string{"internal/peerproto"},
+		"it is tested without a node"},
+	{"node/internal/pending", []string{"command", "internal/util/wake"},
+		"it is tested without a node"},
+	{"node/internal/promoter", []string{"command"},
+		"it is tested without a node"},
+	{"node/internal/sessiontimer", []string{"command"},
+		"it is tested without a node"},
+	{"node", []string{
+		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/deadline",
+		"internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog",
+		"node/internal/linkmap", "node/internal/pending", "node/internal/promoter",
+		"node/internal/sessiontimer",
+	},
+		"it receives its storage and transport through interfaces, so that tests can replace them"},
+	{"readreplica", []string{"command", "internal/util/deadline", "internal/util/retry", "node"},
+		"it wraps a node, and reaches the store only through that node"},
+	{"ui", nil,
+		"it embeds the web UI, which uses only the HTTP API"},
+	{"docs", nil,
+		"it embeds the description of the API"},
+	{"internal/httpwire/header", nil,
+		"it builds response headers for the servers that bypass net/http"},
+	{"internal/httpwire/lockstep", nil,
+		"it makes system calls on a socket, for the server and the load generator"},
+	{"internal/httpwire/multiplex", []string{"internal/httpwire/header", "internal/util/bytesutil"},
+		"the client and the server share its frames, and nothing else"},
+	{"internal/security/acl", []string{"command"},
+		"it evaluates rules, and leaves identifying the caller to http"},
+	{"internal/security/pki", []string{
+		"command", "internal/peerproto", "internal/util/atomicfile", "internal/util/retry",
+	},
+		"it manages certificates, and does not use them"},
+	{"internal/security/tlsnet", []string{
+		"command", "internal/peerproto", "internal/security/pki", "internal/util/retry",
+	},
+		"it sits between a node and the network"},
+	{"internal/backup/undo", []string{"command"},
+		"it reads and writes like any client, so that ACLs apply to it"},
+	{"internal/backup/journal", []string{
+		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
+		"internal/util/wake", "store",
+	},
+		"it writes files outside the cluster, for a node or for a client"},
+	{"internal/backup/journal/journaltest", []string{"command", "fsm", "internal/backup/journal", "store"},
+		"it provides an in-memory store and cluster for tests"},
+	{"internal/backup", []string{
+		"command", "internal/backup/journal", "internal/backup/undo", "internal/util/retry",
+		"internal/util/units", "store",
+	},
+		"it declares the interface that it needs from a node"},
+	{"internal/transfer", []string{
+		"command", "internal/security/acl", "internal/util/bytesutil", "internal/util/retry", "store/disk",
+	},
+		"it compares and copies between stores, in a node or in the CLI"},
+	{"internal/transfer/foreign", []string{"command", "internal/transfer", "internal/util/bytesutil"},
+		"it holds all knowledge of Consul's and etcd's servers and files"},
+	{"internal/transfer/jobs", []string{
+		"command", "internal/peerproto", "internal/transfer", "internal/transfer/foreign",
+		"internal/util/atomicfile", "internal/util/retry",
+	},
+		"it declares the interface that it needs from a node"},
+	{"http/fastconn", []string{"internal/httpwire/header", "internal/httpwire/lockstep"},
+		"it parses requests and writes responses, and leaves their meaning to http"},
+	{"http/internal/connlimit", nil,
+		"it limits connections, whatever they carry"},
+	{"http/internal/jsonenc", nil,
+		"it encodes JSON, whatever it describes"},
+	{"http", []string{
+		"command", "http/fastconn", "http/internal/connlimit", "http/internal/jsonenc", "internal/backup/undo",
+		"internal/httpwire/multiplex", "internal/security/acl", "internal/transfer", "internal/util/bytesutil",
+		"internal/util/retry", "internal/util/termsafe", "internal/util/wake", "ui",
+	},
+		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
+	{"client", []string{"command", "internal/httpwire/multiplex", "internal/util/retry"},
+		"programs that embed it must not pull in the server"},
+	{"internal/agent", []string{
+		"command", "docs", "fsm", "http", "internal/backup", "internal/peerproto", "internal/security/acl",
+		"internal/security/pki", "internal/security/tlsnet", "internal/transfer", "internal/transfer/jobs",
+		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "node", "readreplica",
+		"store", "store/datadir", "store/disk", "store/raftlog", "transport",
+	},
+		"it assembles a node in the same way for the binary and for tests"},
 	{"internal/devtools/cutnet", []string{"command"},
-		"it stands between a node and the network, and neither knows of it"},
-	{"internal/devtools/devcluster", []string{"command", "client", "internal/security/pki", "internal/util/problem", "internal/util/units"},
-		"it runs nodes as processes and knows them from outside, as clients do"},
-	{"internal/cli/doctor", []string{"command", "client", "store/disk", "internal/util/units"},
-		"it knows nodes from outside, as their operator does"},
-	{"internal/devtools/bench", []string{"internal/httpwire/lockstep", "internal/util/problem"},
-		"it puts load on servers of any make, and must not know more of ours than of theirs"},
-	{"internal/agent", []string{"command", "internal/transfer/jobs", "internal/transfer", "internal/backup", "store", "store/disk", "store/raftlog", "fsm", "transport", "node", "readreplica", "http", "docs", "internal/security/acl", "internal/security/pki", "internal/security/tlsnet", "internal/util/problem", "internal/peerproto"},
-		"it builds the parts of a node and puts them together, the same for the program and for tests"},
-	{"cmd/holdfast", []string{"command", "internal/transfer/jobs", "internal/transfer", "internal/transfer/foreign", "internal/backup/journal", "internal/cli/doctor", "internal/cli/otlp", "store", "store/disk", "store/raftlog", "fsm", "transport", "node", "http", "client", "internal/security/acl", "internal/util/problem", "internal/util/termsafe", "internal/util/units", "internal/security/pki", "internal/devtools/cutnet", "internal/devtools/devcluster", "internal/devtools/bench", "internal/agent"},
-		"flags and the command line; what they say is done by others"},
-	{"cluster-tests", []string{"command", "store", "store/disk", "store/raftlog", "fsm", "transport", "node", "readreplica", "http", "client", "ui", "docs", "internal/security/pki", "internal/devtools/bench", "internal/agent"},
-		"it may look at everything"},
+		"it sits between a node and the network, unknown to both"},
+	{"internal/devtools/devcluster", []string{
+		"client", "command", "internal/security/pki", "internal/util/problem", "internal/util/retry",
+		"internal/util/units",
+	},
+		"it runs nodes as processes, and sees them as clients do"},
+	{"internal/devtools/bench", []string{"internal/httpwire/lockstep", "internal/util/problem", "internal/util/retry"},
+		"it loads servers of any kind, and must not favour Holdfast"},
+	{"internal/cli/otlp", nil,
+		"it exports spans, whatever they describe"},
+	{"internal/cli/cliutil", []string{
+		"client", "command", "internal/util/problem", "internal/util/termsafe", "internal/util/units",
+	},
+		"it has the helpers that all commands share"},
+	{"internal/cli/agentcmd", []string{
+		"command", "http", "internal/agent", "internal/cli/cliutil", "internal/cli/otlp",
+		"internal/devtools/cutnet", "internal/devtools/devcluster", "internal/security/pki",
+		"internal/util/problem", "internal/util/retry", "node", "store/disk", "transport",
+	},
+		"it turns flags into the configuration of an agent"},
+	{"internal/cli/doctor", []string{
+		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/util/problem",
+		"internal/util/units", "store/disk",
+	},
+		"it sees nodes from outside, as an operator does"},
+	{"internal/cli", []string{
+		"client", "command", "internal/agent", "internal/backup/journal", "internal/cli/agentcmd",
+		"internal/cli/cliutil", "internal/cli/doctor", "internal/devtools/bench",
+		"internal/devtools/devcluster", "internal/security/acl", "internal/security/pki", "internal/transfer",
+		"internal/transfer/foreign", "internal/transfer/jobs", "internal/util/problem", "internal/util/retry",
+		"internal/util/termsafe", "internal/util/units", "node", "store", "store/datadir", "transport",
+	},
+		"it parses commands, and leaves the work to other packages"},
+	{"cmd/holdfast", []string{"internal/cli", "internal/cli/cliutil"},
+		"it only starts the CLI"},
 	{"internal/testutil/allocs", nil,
-		"it runs benchmarks of the test it is in: only tests may have it"},
+		"only tests may use it"},
+	{"internal/testutil/fakeclock", []string{"internal/util/retry"},
+		"only tests may use it"},
 	{"internal/testutil/faultfs", nil,
-		"a disk that fails on request: only tests may have one"},
-	{"internal/testutil/simnet", nil,
-		"a network in virtual time: only tests have one"},
-	{"internal/testutil/fakeclock", nil,
-		"a clock that jumps on request: only tests may have one"},
+		"only tests may use it"},
+	{"internal/testutil/simnet", []string{"internal/util/retry"},
+		"only tests may use it"},
 	{"cluster-tests/history", nil,
-		"it records what clients see, and knows none of what they ask"},
-	{"cluster-tests/workload", []string{"cluster-tests/history", "command", "client", "store", "internal/backup/journal", "internal/backup/journal/journaltest"},
-		"clients of the HTTP API, which must not know more of a node than clients do; a journal is one of them"},
-	{"cluster-tests/fault", []string{"internal/testutil/faultfs"},
-		"what goes wrong is said without a runtime: real processes and virtual time share it, and the disks that fail"},
-	{"cluster-tests/progress", []string{"cluster-tests/fault", "cluster-tests/workload"},
-		"it checks availability through the HTTP API, knowing only which links a fault impairs"},
-	{"cluster-tests/sim", []string{"command", "store", "store/disk", "store/raftlog", "node", "internal/agent", "internal/testutil/faultfs", "internal/testutil/simnet", "cluster-tests/history", "cluster-tests/workload", "cluster-tests/fault", "cluster-tests/progress"},
-		"it stands a whole cluster on another network and another time, and knows it from outside"},
+		"it records what clients observe, without interpreting it"},
+	{"cluster-tests/workload", []string{
+		"client", "cluster-tests/history", "command", "internal/backup/journal",
+		"internal/backup/journal/journaltest", "internal/util/retry", "store",
+	},
+		"workloads are clients, and must not know more about a node than clients do"},
+	{"cluster-tests/fault", []string{"internal/testutil/faultfs", "internal/util/retry"},
+		"faults are shared by real processes and the simulation, so they depend on neither"},
+	{"cluster-tests/progress", []string{"cluster-tests/fault", "cluster-tests/workload", "internal/util/retry"},
+		"it checks availability through the HTTP API only"},
+	{"cluster-tests/sim", []string{
+		"cluster-tests/fault", "cluster-tests/history", "cluster-tests/progress", "cluster-tests/workload",
+		"command", "internal/agent", "internal/testutil/faultfs", "internal/testutil/simnet",
+		"internal/util/atomicfile", "internal/util/retry", "node", "store/disk", "store/raftlog",
+	},
+		"it runs whole nodes on a simulated network and clock"},
+	{"cluster-tests", nil,
+		"it consists of tests, which may import everything"},
 	{"cluster-tests/peers/etcdclient", []string{"internal/devtools/bench"},
-		"it puts the same loads on etcd, from a module of its own"},
+		"it puts the same loads on etcd, from a separate module"},
 	{"cluster-tests/page", nil,
-		"it drives a browser, from a module of its own"},
-	{"examples/go-service", []string{"client", "command"},
-		"it has only what any program can import"},
-	{"deploy/monitoring", nil,
-		"it knows metrics by their names only"},
-	{"deploy/tools/kubecheck", nil,
-		"a module of its own, which keeps Kubernetes out of ours"},
-	{"deploy/tools/release", nil,
-		"a module of its own: it packs the program as a file"},
+		"it drives a browser, from a separate module"},
 	{"cluster-tests/plant", nil,
-		"it changes sources as text, and compiles with none of them"},
+		"it edits source files as text"},
 	{"cluster-tests/debian-ndjson", nil,
-		"a filter of its own: it makes input, whatever reads it"},
+		"it is a standalone filter"},
+	{"examples/go-service", []string{"client", "command"},
+		"it uses only what any program can import"},
+	{"deploy/monitoring", nil,
+		"it knows metrics only by name"},
+	{"deploy/tools/kubecheck", nil,
+		"it is a separate module, which keeps Kubernetes out of the main one"},
+	{"deploy/tools/release", nil,
+		"it is a separate module that packages the binary"},
 }
 
-// nobodyImports are packages that no file may import, tests included.
+// nobodyImports lists the packages that no file may import, including tests.
 var nobodyImports = []string{"cluster-tests", "cluster-tests/sim", "cmd/holdfast"}
 
-// home is a module of others that belongs to few of our packages.
+// home restricts a third-party module to some of our packages.
 type home struct {
 	module string
 	in     []string
@@ -165,33 +263,33 @@ type home struct {
 
 var homes = []home{
 	{"github.com/gin-gonic/gin", []string{"http"},
-		"the web framework stays replaceable behind http"},
-	{"go.etcd.io/bbolt", []string{"store", "store/boltfile", "store/raftlog", "internal/transfer", "internal/transfer/foreign"},
-		"all that a node keeps on disk is store's; the others sort keys in passing, and read etcd's snapshots"},
+		"the web framework stays replaceable"},
+	{"go.etcd.io/bbolt", []string{"store", "store/boltfile", "store/internal/pages", "store/raftlog", "internal/transfer", "internal/transfer/foreign"},
+		"store owns a node's files; transfer only sorts keys in temporary files and reads etcd's snapshots"},
 	{"github.com/tidwall/btree", []string{"store"},
-		"the buffer over the file is store's"},
+		"it implements the memtable"},
 	{"github.com/hanwen/go-fuse", []string{"internal/testutil/faultfs"},
-		"no file system in the binary"},
+		"the binary must not contain a file system"},
 	{"github.com/hashicorp/raft-wal", []string{"store/raftlog"},
-		"which log store is used is its business"},
+		"the choice of log store is private"},
 	{"github.com/hashicorp/raft-boltdb", []string{"store/raftlog"},
-		"which log store is used is its business"},
+		"the choice of log store is private"},
 	{"github.com/minio/minio-go", []string{"internal/backup/journal"},
-		"object stores are one kind of its Store"},
+		"only journals use object stores"},
 	{"filippo.io/age", []string{"internal/backup/journal"},
-		"only its files are encrypted"},
-	{"github.com/spf13/cobra", []string{"cmd/holdfast"},
-		"flags are read in one place and handed on as values"},
-	{"github.com/spf13/viper", []string{"cmd/holdfast"},
-		"settings are read in one place and handed on as values"},
+		"only journal files are encrypted"},
+	{"github.com/spf13/cobra", []string{"internal/cli", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/doctor"},
+		"flags are parsed in the CLI and passed on as values"},
+	{"github.com/pelletier/go-toml", []string{"internal/cli/cliutil"},
+		"configuration files are parsed in one place and passed on as values"},
 	{"github.com/HdrHistogram/hdrhistogram-go", []string{"internal/devtools/bench"},
-		"what measures a cluster is no part of a node"},
+		"load generation is not part of a node"},
 	{"github.com/anishathalye/porcupine", []string{"cluster-tests", "cluster-tests/workload"},
-		"no checker in the binary"},
+		"the binary must not contain a checker"},
 }
 
-// checkFile says how one source file breaks the map; nil when it does not.
-// src is as go/parser takes it: nil to read the file itself.
+// checkFile returns the violations of the import map in one source file. src is passed to go/parser,
+// which reads the file itself if src is nil.
 func checkFile(pkg, file string, src any) []string {
 	i := slices.IndexFunc(importMap, func(r rule) bool { return r.pkg == pkg })
 	if i < 0 {
@@ -229,7 +327,7 @@ func checkFile(pkg, file string, src any) []string {
 	return broken
 }
 
-// sources finds all Go files of the module: folder below the root -> files.
+// sources returns all Go files of the module, by directory.
 func sources(t *testing.T) map[string][]string {
 	t.Helper()
 	found := map[string][]string{}
@@ -260,7 +358,7 @@ func sources(t *testing.T) map[string][]string {
 	return found
 }
 
-func TestImportsFollowTheMap(t *testing.T) {
+func TestImports_FollowTheMap(t *testing.T) {
 	found := sources(t)
 	for pkg, files := range found {
 		for _, file := range files {
@@ -276,7 +374,7 @@ func TestImportsFollowTheMap(t *testing.T) {
 	}
 }
 
-func TestImportMapIsSound(t *testing.T) {
+func TestImportMap_IsCompleteAndAcyclic(t *testing.T) {
 	seen := map[string]bool{}
 	for _, r := range importMap {
 		if seen[r.pkg] {
@@ -285,7 +383,7 @@ func TestImportMapIsSound(t *testing.T) {
 		if r.why == "" {
 			t.Errorf("%s: no reason is given", r.pkg)
 		}
-		// Each line imports only what stands above it: so there is no cycle.
+		// A package may import only packages that are listed before it, which rules out cycles.
 		for _, m := range r.may {
 			above := slices.IndexFunc(importMap, func(o rule) bool { return o.pkg == m })
 			self := slices.IndexFunc(importMap, func(o rule) bool { return o.pkg == r.pkg })
@@ -297,7 +395,7 @@ func TestImportMapIsSound(t *testing.T) {
 	}
 }
 
-func TestImportCheckFailsOnAPlantedImport(t *testing.T) {
+func TestCheckFile_ReportsForbiddenImports(t *testing.T) {
 	const command, store = `"` + module + `command"`, `"` + module + `store"`
 	for _, c := range []struct {
 		name, pkg, file, imports string

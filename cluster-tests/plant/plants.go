@@ -1,6 +1,6 @@
 package main
 
-// plants are the bugs. docs/TESTING.md says who must find each.
+// plants lists the bugs. docs/TESTING.md says which checker must find each one.
 var plants = []plant{
 	{"clock-in-apply", "fsm/kv.go", `	case command.PutAlways:
 		return command.Result{OK: true}, b.Set(c.Key, c.Value, c.Flags)`, `	case command.PutAlways:
@@ -22,19 +22,19 @@ var plants = []plant{
 	}
 	return nil
 }`},
-	{"rest-of-an-index-lost", "http/feed.go", `		f.pos.K = uint32(n)`, `		if !planted.Bug("rest-of-an-index-lost") {
+	{"rest-of-an-index-lost", "http/watch_feed.go", `		f.pos.K = uint32(n)`, `		if !planted.Bug("rest-of-an-index-lost") {
 			f.pos.K = uint32(n)
 		}`},
-	{"journaled-one-early", "node/journal_acks.go", `w.Revision <= j.Durable.Revision {`, `w.Revision <= j.Durable.Revision || planted.Bug("journaled-one-early") && w.Revision == j.Durable.Revision+1 {`},
-	{"deletes-not-replayed", "store/replay.go", `; !prev.zero() {`, `; !prev.zero() && !(c.Deleted && planted.Bug("deletes-not-replayed")) {`},
+	{"journaled-one-early", "node/task_journals.go", `w.Revision <= j.Durable.Revision {`, `w.Revision <= j.Durable.Revision || planted.Bug("journaled-one-early") && w.Revision == j.Durable.Revision+1 {`},
+	{"deletes-not-replayed", "store/snapshot_replay.go", `; !prev.IsZero() {`, `; !prev.IsZero() && !(c.Deleted && planted.Bug("deletes-not-replayed")) {`},
 	{"index-of-the-newest", "http/kv.go", `	if x.knows(x.read.index) {`, `	if planted.Bug("index-of-the-newest") {
 		x.read.index = v.KVRevision()
 	}
 	if x.knows(x.read.index) {`},
-	{"view-per-operation", "http/txn.go", `		if err := do(v); err != nil {`, `		var err error
+	{"view-per-operation", "http/kv_txn.go", `		if err := do(v); err != nil {`, `		var err error
 		if planted.Bug("view-per-operation") {
-			time.Sleep(20 * time.Millisecond) // an operation that takes long
-			_, err = t.x.s.node.Read(t.x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, do)
+			time.Sleep(20 * time.Millisecond) // simulates a slow operation
+			_, err = t.x.s.unguarded.Read(t.x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, do)
 		} else {
 			err = do(v)
 		}
@@ -47,35 +47,35 @@ var plants = []plant{
 			return slices.Repeat([]command.Result{{OK: true}}, commands), nil
 		}
 		return nil, command.ErrOutcomeUnknown.With("%v", err)`},
-	{"time-from-the-wall-clock", "node/leader_term.go", `	if t := n.time.Load(); t != nil {`, `	if planted.Bug("time-from-the-wall-clock") {
+	{"time-from-the-wall-clock", "node/cluster_leader.go", `	if t := cv.tenure(); t != nil {`, `	if planted.Bug("time-from-the-wall-clock") {
 		return command.Stamp(wall.UnixNano()), wall
 	}
-	if t := n.time.Load(); t != nil {`},
-	{"time-of-the-leader", "node/leader_term.go", `	n.time.Store(&clusterTime{base: base, since: n.cfg.Clock.Steady(), steady: n.cfg.Clock.Steady})`, `	if planted.Bug("time-of-the-leader") {
+	if t := cv.tenure(); t != nil {`},
+	{"time-of-the-leader", "node/leader_term.go", `	ld.cluster.setTenure(&clusterTime{base: base, since: ld.cfg.Clock.Steady(), monotonic: ld.cfg.Clock.Steady})`, `	if planted.Bug("time-of-the-leader") {
 		base += command.Stamp(time.Hour)
 	}
-	n.time.Store(&clusterTime{base: base, since: n.cfg.Clock.Steady(), steady: n.cfg.Clock.Steady})`},
-	{"rolled-back-let-in", "node/member_peers.go", `	if n.judgedBefore(peer) {
-		return nil`, `	if n.judgedBefore(peer) || planted.Bug("rolled-back-let-in") {
+	ld.cluster.setTenure(&clusterTime{base: base, since: ld.cfg.Clock.Steady(), monotonic: ld.cfg.Clock.Steady})`},
+	{"rolled-back-let-in", "node/member_peers.go", `	if pe.checkedBefore(peer) {
+		return nil`, `	if pe.checkedBefore(peer) || planted.Bug("rolled-back-let-in") {
 		return nil`},
 	{"certificate-from-the-answer", "node/read_index.go", `	return p, rest, nil`, `	if planted.Bug("certificate-from-the-answer") {
-		p.AsOf = Now(n.cfg.Clock)
+		p.AsOf = Now(rd.cfg.Clock)
 	}
 	return p, rest, nil`},
-	{"read-without-round", "node/read_index.go", `	err := n.withLeader(ctx, func(ctx context.Context, leader string) (err error) {`, `	if planted.Bug("read-without-round") {
-		return ReadIndex{AsOf: Now(n.cfg.Clock)}, nil
+	{"read-without-round", "node/read_index.go", `	err := rd.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {`, `	if planted.Bug("read-without-round") {
+		return ReadIndex{AsOf: Now(rd.cfg.Clock)}, nil
 	}
-	err := n.withLeader(ctx, func(ctx context.Context, leader string) (err error) {`},
-	{"rest-of-the-time-to-live", "node/session_timers.go", `			s.set(session.ID, session.Lifetime())`, `			lifetime := session.Lifetime()
+	err := rd.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {`},
+	{"rest-of-the-time-to-live", "node/internal/sessiontimer/timers.go", `			s.set(session.ID, session.Lifetime())`, `			lifetime := session.Lifetime()
 			if planted.Bug("rest-of-the-time-to-live") {
 				lifetime /= 8
 			}
 			s.set(session.ID, lifetime)`},
 	{"forgotten-marker", "node/startup.go", `	if to <= applied {`, `	if to <= applied || planted.Bug("forgotten-marker") {`},
 	{"unsynced-log", "node/startup.go", `	case marker > last && marker > holds:`, `	case marker > last && marker > holds && !planted.Bug("unsynced-log"):`},
-	{"answers-before-the-disk", "node/write_asynclog.go", `	for index >= l.first.Load() {`, `	for index >= l.first.Load() && !planted.Bug("answers-before-the-disk") {`},
+	{"answers-before-the-disk", "node/internal/asynclog/asynclog.go", `	for index >= l.first.Load() {`, `	for index >= l.first.Load() && !planted.Bug("answers-before-the-disk") {`},
 	{"cas-before-the-log", "node/write_propose.go", `	var (`, `	if p, ok := c.(*command.Put); ok && p.Mode == command.PutCAS && planted.Bug("cas-before-the-log") {
-		if view, err := n.parts.State.View(); err == nil {
+		if view, err := pr.state.View(); err == nil {
 			rec, err := view.Get(p.Key)
 			view.Close()
 			if command.Unchanged(p.Index, rec.ModifyRevision, err == nil) {
@@ -85,27 +85,27 @@ var plants = []plant{
 	}
 	var (`},
 	{"late-certificate", "readreplica/replica.go", `		info := r.info(asOf, known)`, `		if planted.Bug("late-certificate") && o.Mode == command.ReadStale {
-			time.Sleep(100 * time.Millisecond) // an evaluation that takes long
-			asOf, known = r.cert.get()
+			time.Sleep(100 * time.Millisecond) // simulates a slow evaluation
+			asOf, known = r.proof.get()
 		}
 		info := r.info(asOf, known)`},
 	{"max-stale-before-the-answer", "readreplica/replica.go", `		info := r.info(asOf, known)`, `		if planted.Bug("max-stale-before-the-answer") && o.MaxStale > 0 {
 			time.Sleep(100 * time.Millisecond)
-			o.MaxStale = time.Hour // it was judged by the gate
+			o.MaxStale = time.Hour // the bound was checked before the evaluation
 		}
 		info := r.info(asOf, known)`},
 	{"min-index-ignored", "readreplica/replica.go", `	if o.MinRevision > 0 {`, `	if o.MinRevision > 0 && !planted.Bug("min-index-ignored") {`},
 	{"revision-of-another-view", "readreplica/replica.go", `		if o.Mode == command.ReadConsistent {`, `		if planted.Bug("revision-of-another-view") {
-			time.Sleep(5 * time.Millisecond) // an evaluation that takes long
+			time.Sleep(5 * time.Millisecond) // simulates a slow evaluation
 			info.Revision = r.state.Revision()
 		}
 		if o.Mode == command.ReadConsistent {`},
-	{"archive-one-short", "store/archive.go", `	return a.source.history(position{}, a.revision)`, `	upTo := a.revision
+	{"archive-one-short", "store/snapshot_write.go", `	return a.source.history(schema.Position{}, a.revision)`, `	upTo := a.revision
 	if planted.Bug("archive-one-short") {
 		upTo--
 	}
-	return a.source.history(position{}, upTo)`},
-	{"unchecked-record", "store/codec.go", `	if len(enc) <= 4 || binary.BigEndian.Uint32(enc) != changeSum(at, enc[4:]) {`, `	if len(enc) <= 4 || binary.BigEndian.Uint32(enc) != changeSum(at, enc[4:]) && !planted.Bug("unchecked-record") {`},
+	return a.source.history(schema.Position{}, upTo)`},
+	{"unchecked-record", "store/internal/schema/change.go", `	if len(enc) <= 4 || binary.BigEndian.Uint32(enc) != changeSum(at, enc[4:]) {`, `	if len(enc) <= 4 || binary.BigEndian.Uint32(enc) != changeSum(at, enc[4:]) && !planted.Bug("unchecked-record") {`},
 	{"vote-not-synced", "store/raftlog/stable.go", `				Path: path,`, `				Path: path,
 				NoSync: planted.Bug("unsynced-log") && strings.HasPrefix(filepath.Base(path), BoltFile) ||
 					planted.Bug("vote-not-synced") && filepath.Base(path) == StableFile,`},
