@@ -36,7 +36,7 @@ func (n *Node) assembleRaft(e *env, p Parts) {
 	n.cluster = clusterView{
 		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, raftState: &n.raft, began: time.Now(),
 	}
-	n.reports = reports{env: e}
+	n.reports = reports{env: e, byID: map[string]reported{}}
 	n.router = router{
 		env: e, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser, fence: &n.fence,
 		availability: &n.availability,
@@ -101,7 +101,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard, verifier: &n.verifier,
 		fence: &n.fence, disk: &n.disk, heavy: make(chan struct{}, 1),
 	}
-	n.tracer = writeTracer{env: e, state: p.State, gate: &n.gate, router: &n.router}
+	n.tracer = writeTracer{env: e, state: p.State, gate: &n.gate, router: &n.router, notices: map[string]int{}}
 	n.sessions = sessions{
 		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &n.cluster, guard: &n.guard,
 		reads: &n.reads, gate: &n.gate, router: &n.router,
@@ -135,7 +135,7 @@ func (n *Node) assembleLeadership(e *env, p Parts) {
 	n.watchdog = watchdog{
 		env: e, state: p.State, transport: p.Transport, group: n.group, raftLog: n.raft.raftLog, cluster: &n.cluster,
 		reports: &n.reports, transfers: &n.transfers, disk: &n.disk, availability: &n.availability,
-		handover: &n.handover,
+		handover: &n.handover, stalls: map[string]*stall{}, yielded: map[string]time.Time{},
 	}
 	n.linkWatcher = linkWatcher{
 		env: e, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser, detector: &n.detector,
@@ -146,7 +146,7 @@ func (n *Node) assembleLeadership(e *env, p Parts) {
 func (n *Node) assembleMembership(e *env, p Parts) {
 	n.joiner = joiner{
 		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,
-		writes: &n.writes, fence: &n.fence, raft: &n.raft, roster: &n.roster,
+		writes: &n.writes, fence: &n.fence, raft: &n.raft, roster: &n.roster, firstVoters: addressBook{at: map[string]bool{}},
 	}
 	n.roster = roster{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,
@@ -180,6 +180,7 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 }
 
 func (n *Node) assembleStatus(e *env, p Parts) {
+	n.traffic = traffic{byID: map[string]*memberTraffic{}}
 	n.availability = availability{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, pauser: &n.pauser,
 		disk: &n.disk, joiner: &n.joiner, peers: &n.peers,

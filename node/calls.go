@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // These are the methods that nodes call on each other. The numbers are part of the wire protocol.
@@ -84,10 +84,7 @@ func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, er
 		if !errors.Is(err, command.ErrNotLeader) || !n.cluster.takingOffice() {
 			return answer, err
 		}
-		select {
-		case <-changed:
-		case <-time.After(retryInterval):
-		case <-ctx.Done():
+		if !retry.SleepOr(ctx, retryInterval, changed) {
 			return nil, err
 		}
 	}
@@ -121,7 +118,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodProbe:
 		return serve(req, func(r Report) ([]byte, error) { return n.prober.answerProbe(ctx, from.ID, r) })
 	case methodHello:
-		return serve(req, func(c candidate) ([]byte, error) { return encode(n.joiner.hello(c)) })
+		return serve(req, func(c candidate) ([]byte, error) { return json.Marshal(n.joiner.hello(c)) })
 	case methodPromise:
 		return serve(req, func(p promise) ([]byte, error) { return nil, n.joiner.accept(p) })
 	case methodJoin:
@@ -133,13 +130,10 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 				return nil, err
 			}
 		}
-		return encode(n.peers.answerPing(ctx, q))
+		return json.Marshal(n.peers.answerPing(ctx, q))
 	case methodSites:
 		sites, revision, err := n.reporter.leaderSites()
-		if err != nil {
-			return nil, err
-		}
-		return encode(sitesAnswer{Sites: sites, Revision: revision})
+		return encodeResult(sitesAnswer{Sites: sites, Revision: revision}, err)
 	case methodFetch:
 		return nil, n.transfers.fetch(ctx, from.ID)
 	case methodLineage:
@@ -149,15 +143,15 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodRenew:
 		return n.sessions.answerRenew(ctx, req)
 	case methodReplicas:
-		return n.reporter.answerReplicas(ctx, req)
+		return encodeResult(n.reporter.replicas())
 	case methodLag:
-		return encode(n.reporter.lagLog.history())
+		return json.Marshal(n.reporter.lagLog.history())
 	case methodWaiters:
-		return encode(n.sessions.lockWaiters.list(n.env.cfg.Clock.Steady()))
+		return json.Marshal(n.sessions.lockWaiters.list(n.env.cfg.Clock.Steady()))
 	case methodAllWaiters:
-		return encode(n.sessions.gatherWaiters(ctx))
+		return json.Marshal(n.sessions.gatherWaiters(ctx))
 	case methodHealth:
-		return n.health.answerHealth(ctx, req)
+		return encodeResult(n.health.leaderHealth())
 	case methodTransfer:
 		return n.handover.answerTransfer(ctx, req)
 	case methodRemove:
@@ -169,13 +163,13 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodReserveTerm:
 		return serve(req, func(f leaderView) ([]byte, error) { return n.detector.answerReserveTerm(from.ID, f) })
 	case methodPromotionStatus:
-		return encode(n.promotion.promotionStatus(ctx))
+		return json.Marshal(n.promotion.promotionStatus(ctx))
 	case methodPromote:
 		return serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.promotion.acceptPromotion(p) })
 	case methodClaim:
 		return serve(req, func(c claim) ([]byte, error) { return nil, n.promotion.answerClaim(c) })
 	case methodOrigins:
-		return encode(n.promotion.origins())
+		return json.Marshal(n.promotion.origins())
 	case methodBuild:
 		return n.restorer.answerBuild(ctx, req)
 	case methodRestart:

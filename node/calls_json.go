@@ -12,10 +12,13 @@ import (
 // handler serves one method of the node protocol.
 type handler = func(ctx context.Context, req []byte) ([]byte, error)
 
-// leaderCall is the type of router.atLeader.
-type leaderCall func(ctx context.Context, method uint8, req []byte, do handler) ([]byte, error)
-
-func encode(v any) ([]byte, error) { return json.Marshal(v) }
+// encodeResult encodes the result of a call as JSON, unless the call failed.
+func encodeResult[A any](answer A, err error) ([]byte, error) {
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(answer)
+}
 
 // mustEncode encodes a request type of this package as JSON, which cannot fail.
 func mustEncode(v any) []byte {
@@ -37,13 +40,7 @@ func serve[T any](req []byte, fn func(T) ([]byte, error)) ([]byte, error) {
 
 // answerWith is like serve, and also encodes the result of do as JSON.
 func answerWith[Q, A any](ctx context.Context, req []byte, do func(context.Context, Q) (A, error)) ([]byte, error) {
-	return serve(req, func(question Q) ([]byte, error) {
-		answer, err := do(ctx, question)
-		if err != nil {
-			return nil, err
-		}
-		return json.Marshal(answer)
-	})
+	return serve(req, func(question Q) ([]byte, error) { return encodeResult(do(ctx, question)) })
 }
 
 // ask sends req as JSON to the node at addr, such as an address of Config.Join, and decodes the
@@ -65,7 +62,7 @@ func askMember[T any](ctx context.Context, t Caller, id string, method uint8, re
 
 // callJSON encodes req, passes it to call, and decodes the response. whom names the peer in errors.
 func callJSON[T any](whom string, req any, call func([]byte) ([]byte, error)) (answer T, err error) {
-	b, err := encode(req)
+	b, err := json.Marshal(req)
 	if err != nil {
 		return answer, err
 	}
@@ -80,9 +77,9 @@ func callJSON[T any](whom string, req any, call func([]byte) ([]byte, error)) (a
 
 // askLeader runs do on the leader. If another node leads, the request is sent with method, which
 // Node.answer must route to the same function through answerWith.
-func askLeader[Q, A any](ctx context.Context, atLeader leaderCall, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
+func askLeader[Q, A any](ctx context.Context, rt *router, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
 	return callJSON[A]("the leader", question, func(req []byte) ([]byte, error) {
-		return atLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return answerWith(ctx, req, do) })
+		return rt.atLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return answerWith(ctx, req, do) })
 	})
 }
 
@@ -94,4 +91,13 @@ func fanOut[I, R any](items []I, fn func(I) R) <-chan R {
 		go func() { results <- fn(item) }()
 	}
 	return results
+}
+
+// queryLeader is like askLeader, for a method whose request is empty.
+func queryLeader[A any](ctx context.Context, rt *router, method uint8, do func() (A, error)) (answer A, err error) {
+	b, err := rt.atLeader(ctx, method, nil, func(context.Context, []byte) ([]byte, error) { return encodeResult(do()) })
+	if err == nil {
+		err = json.Unmarshal(b, &answer)
+	}
+	return answer, err
 }

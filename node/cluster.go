@@ -220,11 +220,11 @@ func (cv *clusterView) lastEntry() (term, index uint64) {
 		v, _ := strconv.ParseUint(stats[key], 10, 64) // 0 if it is missing
 		return v
 	}
-	if log, snapshot := number("last_log_index"), number("last_snapshot_index"); snapshot > log {
+	log, snapshot := number("last_log_index"), number("last_snapshot_index")
+	if snapshot > log {
 		return number("last_snapshot_term"), snapshot
-	} else {
-		return number("last_log_term"), log
 	}
+	return number("last_log_term"), log
 }
 
 func (cv *clusterView) startTime() time.Time { return cv.began }

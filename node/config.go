@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -135,17 +136,17 @@ func (c *Config) validate() error {
 	if c.BootstrapExpect > 1 && len(c.Join) == 0 {
 		return fmt.Errorf("forming a cluster of %d voters needs their addresses; give --join", c.BootstrapExpect)
 	}
-	setDefault(&c.Heartbeat, DefaultHeartbeat)
-	setDefault(&c.CommitInterval, DefaultCommitInterval)
-	setDefault(&c.Wait, DefaultWait)
-	setDefault(&c.Lease, DefaultLease)
-	setDefault(&c.RoundTimeout, DefaultRoundTimeout)
-	setDefault(&c.BuildPatience, DefaultBuildPatience)
-	setDefault(&c.InFlight, DefaultInFlight)
-	setDefault(&c.LogRetention, DefaultLogRetention)
-	setDefault(&c.LeaderHoldOff, DefaultLeaderHoldOff)
-	setDefault(&c.LogOutage, DefaultLogOutage)
-	setDefault(&c.History, DefaultHistory)
+	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
+	c.CommitInterval = cmp.Or(c.CommitInterval, DefaultCommitInterval)
+	c.Wait = cmp.Or(c.Wait, DefaultWait)
+	c.Lease = cmp.Or(c.Lease, DefaultLease)
+	c.RoundTimeout = cmp.Or(c.RoundTimeout, DefaultRoundTimeout)
+	c.BuildPatience = cmp.Or(c.BuildPatience, DefaultBuildPatience)
+	c.InFlight = cmp.Or(c.InFlight, DefaultInFlight)
+	c.LogRetention = cmp.Or(c.LogRetention, DefaultLogRetention)
+	c.LeaderHoldOff = cmp.Or(c.LeaderHoldOff, DefaultLeaderHoldOff)
+	c.LogOutage = cmp.Or(c.LogOutage, DefaultLogOutage)
+	c.History = cmp.Or(c.History, DefaultHistory)
 	if c.Clock == nil {
 		c.Clock = SystemClock{}
 	}
@@ -161,11 +162,4 @@ func (c *Config) validate() error {
 // otherAddresses returns the addresses of Join other than this node's own.
 func (c *Config) otherAddresses() []string {
 	return slices.DeleteFunc(slices.Clone(c.Join), func(addr string) bool { return addr == c.Self.RaftAddr })
-}
-
-func setDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
-	}
 }

@@ -63,7 +63,7 @@ type diskMonitor struct {
 	handover  interface {
 		sendTimeoutNow(id string) error
 		transferCandidates() []string
-		transferLeadership(ctx context.Context, to string) error
+		transferWithin(timeout time.Duration, to string) error
 	}
 
 	diskFailure atomic.Bool // whether a disk error caused the node's failure
@@ -361,9 +361,7 @@ func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
 	dm.log.Warn("leadership goes to a voter whose disk is better", "to", to, "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
 	dm.spawn(func() {
 		defer dm.transferring.Store(false)
-		ctx, cancel := context.WithTimeout(dm.ctx, briefTransferTimeout)
-		defer cancel()
-		if err := dm.handover.transferLeadership(ctx, to); err != nil {
+		if err := dm.handover.transferWithin(briefTransferTimeout, to); err != nil {
 			dm.log.Warn("leadership was not handed over", "to", to, "error", err)
 		}
 	})

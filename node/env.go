@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // housekeepingPeriod is the interval of background work that is not urgent.
@@ -51,10 +52,7 @@ func (e *env) Fail(err error, fatal bool) {
 	}
 	e.failMu.Unlock()
 	if fatal {
-		select {
-		case e.fatal <- err:
-		default:
-		}
+		wake.TrySend(e.fatal, err)
 	}
 }
 
@@ -75,10 +73,7 @@ func (r *Restart) Unwrap() error { return r.Err }
 func (e *env) Restart(reason string) { e.restart(&Restart{Reason: reason}) }
 
 func (e *env) restart(why *Restart) {
-	select {
-	case e.fatal <- why:
-	default: // the node is already stopping
-	}
+	wake.TrySend(e.fatal, error(why)) // if the channel is full, the node is already stopping
 }
 
 // Fatal implements [Node.Fatal].

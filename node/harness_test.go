@@ -210,9 +210,9 @@ func freeAddress(t testing.TB) string {
 	for range 1000 {
 		ports.next++
 		addr := fmt.Sprintf("127.0.0.1:%d", 11000+ports.next%20000)
-		tr, err := transport.Listen(transport.Config{Listen: addr, Node: transport.NopNode{Self: command.Hello{ID: "x", Name: "x", Site: "x"}}})
+		l, err := net.Listen("tcp", addr)
 		if err == nil {
-			_ = tr.Close()
+			_ = l.Close()
 			return addr
 		}
 	}

@@ -22,10 +22,7 @@ const (
 // compactor runs on the leader, and drops history that is too old or whose space is needed.
 type compactor struct {
 	*env
-	state interface {
-		CompactionState
-		StateReader
-	}
+	state    CompactionState
 	group    *groupcommit.Group
 	deletes  *deleteBudget
 	cluster  *clusterView

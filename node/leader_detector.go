@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
@@ -49,8 +50,7 @@ const (
 type failureDetector struct {
 	*env
 	transport interface {
-		Caller
-		LinkMonitor
+		monitoredCaller
 		RaftControl
 	}
 	cluster  *clusterView
@@ -178,10 +178,7 @@ func (fd *failureDetector) watchLeader(term uint64, leader string) (stop func())
 
 // wakeDetector makes the run loop check the leader without waiting for its timer.
 func (fd *failureDetector) wakeDetector() {
-	select {
-	case fd.wake <- struct{}{}:
-	default:
-	}
+	wake.TrySend(fd.wake, struct{}{})
 }
 
 // assessLeader returns this node's view of its current term. If the node considers the term

@@ -33,17 +33,14 @@ const (
 // linkWatcher probes the links to other nodes, and moves leadership away from faulty ones.
 type linkWatcher struct {
 	*env
-	transport interface {
-		Caller
-		LinkMonitor
-	}
-	cluster  *clusterView
-	pauser   interface{ Paused() bool }
-	detector interface{ checkLeaderLinks(links linkmap.Map) }
-	handover interface {
+	transport monitoredCaller
+	cluster   *clusterView
+	pauser    interface{ Paused() bool }
+	detector  interface{ checkLeaderLinks(links linkmap.Map) }
+	handover  interface {
 		eligibleVoters() []transferCandidate
 		inTransfer() bool
-		transferLeadership(ctx context.Context, to string) error
+		transferWithin(timeout time.Duration, to string) error
 	}
 	availability interface {
 		inTrouble(now time.Time) bool
@@ -142,11 +139,7 @@ func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now tim
 			candidates = append(candidates, v.id)
 		}
 	}
-	for id, t := range w.transfers {
-		if now.Sub(t.last) > linkTransferMemory {
-			delete(w.transfers, id)
-		}
-	}
+	maps.DeleteFunc(w.transfers, func(_ string, t linkTransfer) bool { return now.Sub(t.last) > linkTransferMemory })
 	stable := func(candidate, voter string) time.Duration {
 		current, _ := links.Fault(lw.id, voter)
 		if _, failed := w.failedLeaders[[2]string{candidate, voter}]; failed && current.State.LosesLargeMessages() {
@@ -162,9 +155,7 @@ func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now tim
 	w.nextTransfer = now.Add(lw.cfg.Heartbeat)
 	lw.log.Warn("transferring leadership to a voter with better links", "to", lw.cluster.nameOf(to), "because", fault.Describe(lw.cluster.nameOf).Problem)
 	lw.spawn(func() {
-		ctx, cancel := context.WithTimeout(lw.ctx, briefTransferTimeout)
-		defer cancel()
-		if err := lw.handover.transferLeadership(ctx, to); err != nil {
+		if err := lw.handover.transferWithin(briefTransferTimeout, to); err != nil {
 			lw.log.Warn("leadership was not transferred", "to", lw.cluster.nameOf(to), "error", err)
 		}
 	})

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"time"
 )
 
@@ -95,9 +94,5 @@ func (ld *leaderLoop) prefer() {
 	ld.log.Info("handing over to the preferred leader", "id", id, "priority", better[id])
 	done := make(chan error, 1)
 	p.handed, p.handedAt, p.done = true, now, done
-	ld.spawn(func() {
-		ctx, cancel := context.WithTimeout(ld.ctx, transferTimeout)
-		defer cancel()
-		done <- ld.handover.transferLeadership(ctx, id)
-	})
+	ld.spawn(func() { done <- ld.handover.transferWithin(transferTimeout, id) })
 }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -30,7 +29,7 @@ type leaderLoop struct {
 	}
 	handover interface {
 		eligibleVoters() []transferCandidate
-		transferLeadership(ctx context.Context, to string) error
+		transferWithin(timeout time.Duration, to string) error
 	}
 	health interface {
 		beginPilot(term uint64)

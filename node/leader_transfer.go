@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
@@ -44,11 +45,9 @@ type handover struct {
 	guard    interface{ awaitsRepair() bool }
 	verifier interface{ stateTrusted() bool }
 	watchdog interface{ isApplyStalled() bool }
-	health   interface {
-		leaderHealth() (command.Health, error)
-	}
-	fence interface{ fencedOff() error }
-	disk  interface {
+	health   healthSource
+	fence    interface{ fencedOff() error }
+	disk     interface {
 		Disk() command.Disk
 		diskProblem() error
 		raftStuck() error
@@ -238,10 +237,7 @@ func (ho *handover) electInstead(ctx context.Context, target string) error {
 		if !ho.cluster.isLeader() {
 			return nil
 		}
-		select {
-		case <-changed:
-		case <-time.After(retryInterval):
-		case <-ctx.Done():
+		if !retry.SleepOr(ctx, retryInterval, changed) {
 			return command.ErrPeer.With("it was not elected: %v", ctx.Err())
 		}
 	}
@@ -271,10 +267,7 @@ func (ho *handover) awaitLeader(ctx context.Context, want string) error {
 		default:
 			return command.ErrNotLeader.With("%s has won the election, not %s", id, cmp.Or(want, "another voter"))
 		}
-		select {
-		case <-changed:
-		case <-time.After(retryInterval):
-		case <-ctx.Done():
+		if !retry.SleepOr(ctx, retryInterval, changed) {
 			return command.ErrNoLeader.With("leadership was handed over, but no new leader is known yet")
 		}
 	}
@@ -410,9 +403,6 @@ func (ho *handover) sendTimeoutNow(id string) error {
 // yieldLeadership steps down if this node leads and there is another voter. It gives up after
 // yieldTimeout.
 func (ho *handover) yieldLeadership(ctx context.Context) error {
-	if !ho.cluster.isLeader() {
-		return nil
-	}
 	bounded, cancel := context.WithTimeout(ctx, yieldTimeout)
 	defer cancel()
 	if err := ho.StepDown(bounded); err != nil {
@@ -425,4 +415,11 @@ func (ho *handover) yieldLeadership(ctx context.Context) error {
 func (ho *handover) Leave(ctx context.Context) error {
 	ho.leaving.Store(true)
 	return ho.StepDown(ctx)
+}
+
+// transferWithin calls transferLeadership, and gives up after timeout or when the node stops.
+func (ho *handover) transferWithin(timeout time.Duration, to string) error {
+	ctx, cancel := context.WithTimeout(ho.ctx, timeout)
+	defer cancel()
+	return ho.transferLeadership(ctx, to)
 }

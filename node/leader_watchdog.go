@@ -55,8 +55,7 @@ type watchdog struct {
 	*env
 	state     StateReader
 	transport interface {
-		Caller
-		LinkMonitor
+		monitoredCaller
 		RaftControl
 	}
 	group     *groupcommit.Group
@@ -73,7 +72,7 @@ type watchdog struct {
 		eligibleVoters() []transferCandidate
 		sendTimeoutNow(id string) error
 		transferCandidates() []string
-		transferLeadership(ctx context.Context, to string) error
+		transferWithin(timeout time.Duration, to string) error
 	}
 
 	steps atomic.Uint64 // number of steps taken
@@ -114,7 +113,7 @@ func (wd *watchdog) run() {
 func (wd *watchdog) forget() {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
-	wd.stalls = nil
+	clear(wd.stalls)
 }
 
 // checkProgress checks this node, which leads in term, and all members once. While the leader
@@ -240,9 +239,7 @@ func (wd *watchdog) transferForApply(string, int) {
 	wd.log.Warn("transferring leadership because this node does not apply committed entries", "to", wd.cluster.nameOf(to), "applied", applied)
 	wd.applyStalled.Store(true)
 	defer wd.applyStalled.Store(false)
-	ctx, cancel := context.WithTimeout(wd.ctx, briefTransferTimeout)
-	defer cancel()
-	if err := wd.handover.transferLeadership(ctx, to); err != nil {
+	if err := wd.handover.transferWithin(briefTransferTimeout, to); err != nil {
 		wd.log.Warn("leadership was not transferred", "to", wd.cluster.nameOf(to), "error", err)
 	}
 }
@@ -276,9 +273,6 @@ func (wd *watchdog) observe(id string, term, index uint64, stalled bool, now tim
 	case !stalled:
 		delete(wd.stalls, id)
 	case s == nil || s.term != term || s.index != index:
-		if wd.stalls == nil {
-			wd.stalls = map[string]*stall{}
-		}
 		wd.stalls[id] = &stall{term: term, index: index, since: now, next: now.Add(timeout)}
 	case now.After(s.next):
 		s.busy = true
@@ -348,9 +342,6 @@ func (wd *watchdog) mayYield(id string) bool {
 	if at, before := wd.yielded[id]; before && time.Since(at) < minYieldInterval {
 		return false
 	}
-	if wd.yielded == nil {
-		wd.yielded = map[string]time.Time{}
-	}
 	wd.yielded[id] = time.Now()
 	return true
 }
@@ -396,6 +387,6 @@ func (wd *watchdog) isApplyStalled() bool { return wd.applyStalled.Load() }
 
 // prune forgets the nodes for which gone returns true.
 func (wd *watchdog) prune(gone func(id string) bool) {
-	pruneMap(&wd.mu, &wd.stalls, func(id string) bool { return id != applyStall && id != lossStall && gone(id) })
-	pruneMap(&wd.mu, &wd.yielded, gone)
+	pruneMap(&wd.mu, wd.stalls, func(id string) bool { return id != applyStall && id != lossStall && gone(id) })
+	pruneMap(&wd.mu, wd.yielded, gone)
 }

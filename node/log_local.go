@@ -18,10 +18,7 @@ type entry struct{ index, term uint64 }
 // where both end.
 type localLog struct {
 	*env
-	state interface {
-		SpaceState
-		StateReader
-	}
+	state     SpaceState
 	fsm       FSM
 	logs      Logs
 	logStore  raft.LogStore

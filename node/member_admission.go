@@ -23,16 +23,12 @@ type roster struct {
 	reads     interface {
 		askTerm(ctx context.Context, id string, term uint64) error
 	}
-	writes interface {
-		Propose(ctx context.Context, c command.Command) (command.Result, error)
-	}
+	writes   commandProposer
 	handover interface {
 		transferLeadership(ctx context.Context, to string) error
 	}
-	health interface {
-		leaderHealth() (command.Health, error)
-	}
-	raft interface {
+	health healthSource
+	raft   interface {
 		AddNonvoter(id raft.ServerID, address raft.ServerAddress, prevIndex uint64, timeout time.Duration) raft.IndexFuture
 		RemoveServer(id raft.ServerID, prevIndex uint64, timeout time.Duration) raft.IndexFuture
 		wait(f raft.Future) error

@@ -47,10 +47,8 @@ func DataKept(ctx context.Context, cfg Config, t Caller) error {
 	})
 	problem := errors.New("no --join address is given")
 	for range cfg.Join {
-		if err := <-answers; err == nil {
+		if problem = <-answers; problem == nil {
 			return nil
-		} else {
-			problem = err
 		}
 	}
 	return problem

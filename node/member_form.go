@@ -69,9 +69,6 @@ const maxAddresses = 16
 func (b *addressBook) add(addresses ...string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.at == nil {
-		b.at = map[string]bool{}
-	}
 	for _, a := range addresses {
 		if len(b.at) < maxAddresses {
 			b.at[a] = true

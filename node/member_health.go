@@ -20,15 +20,13 @@ import (
 // healthMonitor runs autopilot while this node leads, and reports the health of the members.
 type healthMonitor struct {
 	*env
-	state     StateReader
-	transport LinkMonitor
-	cluster   *clusterView
-	reports   *reports
-	router    *router
-	disk      interface{ Disk() command.Disk }
-	writes    interface {
-		Propose(ctx context.Context, c command.Command) (command.Result, error)
-	}
+	state        StateReader
+	transport    LinkMonitor
+	cluster      *clusterView
+	reports      *reports
+	router       *router
+	disk         interface{ Disk() command.Disk }
+	writes       commandProposer
 	availability interface {
 		problem(links linkmap.Map, now time.Time) problem
 	}
@@ -52,12 +50,7 @@ type healthMonitor struct {
 
 // Health implements [Node.Health].
 func (hm *healthMonitor) Health(ctx context.Context) (command.Health, error) {
-	var h command.Health
-	answer, err := hm.router.atLeader(ctx, methodHealth, nil, hm.answerHealth)
-	if err != nil {
-		return h, err
-	}
-	return h, json.Unmarshal(answer, &h)
+	return queryLeader(ctx, hm.router, methodHealth, hm.leaderHealth)
 }
 
 // LocalHealth implements [Node.LocalHealth].
@@ -82,14 +75,6 @@ func (hm *healthMonitor) LocalHealth() (command.Health, error) {
 		return strings.Compare(a.Name+"\x00"+a.ID, b.Name+"\x00"+b.ID)
 	})
 	return h, nil
-}
-
-func (hm *healthMonitor) answerHealth(context.Context, []byte) ([]byte, error) {
-	h, err := hm.leaderHealth()
-	if err != nil {
-		return nil, err
-	}
-	return encode(h)
 }
 
 // leaderHealth returns the cluster's health according to autopilot, together with the members'
@@ -145,4 +130,10 @@ func (hm *healthMonitor) autopilot() (command.Autopilot, error) {
 		err = json.Unmarshal(value, &pilot)
 	}
 	return pilot, err
+}
+
+// healthSource is the part of healthMonitor that gives other components the leader's view of the
+// members.
+type healthSource interface {
+	leaderHealth() (command.Health, error)
 }

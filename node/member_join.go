@@ -26,11 +26,9 @@ type joiner struct {
 	}
 	cluster *clusterView
 	pauser  interface{ Paused() bool }
-	writes  interface {
-		Propose(ctx context.Context, c command.Command) (command.Result, error)
-	}
-	fence interface{ fencedOff() error }
-	raft  interface {
+	writes  commandProposer
+	fence   interface{ fencedOff() error }
+	raft    interface {
 		BootstrapCluster(configuration raft.Configuration) raft.Future
 		wait(f raft.Future) error
 	}

@@ -22,19 +22,15 @@ type admissionChange struct {
 // lockouts locks hosts and sites out of the cluster, and keeps the records of join tokens.
 type lockouts struct {
 	*env
-	state   StateReader
-	cluster *clusterView
-	router  *router
-	writes  interface {
-		Propose(ctx context.Context, c command.Command) (command.Result, error)
-	}
+	state    StateReader
+	cluster  *clusterView
+	router   *router
+	writes   commandProposer
 	handover interface {
 		transferLeadership(ctx context.Context, to string) error
 	}
-	health interface {
-		leaderHealth() (command.Health, error)
-	}
-	peers interface {
+	health healthSource
+	peers  interface {
 		certificateOf(id string) (onlyLearns any, seen bool)
 	}
 	roster interface {
@@ -69,13 +65,10 @@ func (lo *lockouts) RevokeJoinToken(ctx context.Context, id string) error {
 
 // askAdmission sends a change of lockouts or join tokens to the leader.
 func (lo *lockouts) askAdmission(ctx context.Context, c admissionChange) (command.LockoutResult, error) {
-	leader := lo.cluster.leaderID()
-	for _, m := range lo.state.Members() {
-		if m.ID == leader && m.Level < command.LevelSites { // the leader would report an unknown method
-			return command.LockoutResult{}, errIgnoresLockouts(m)
-		}
+	if m, ok := lo.cluster.member(lo.cluster.leaderID()); ok && m.Level < command.LevelSites { // the leader would report an unknown method
+		return command.LockoutResult{}, errIgnoresLockouts(m)
 	}
-	return askLeader(ctx, lo.router.atLeader, methodAdmission, c, lo.changeAdmission)
+	return askLeader(ctx, lo.router, methodAdmission, c, lo.changeAdmission)
 }
 
 func errIgnoresLockouts(m command.Member) error {

@@ -21,16 +21,13 @@ type peers struct {
 	*env
 	state     StateReader
 	logs      Logs
-	transport interface {
-		Caller
-		LinkMonitor
-	}
-	traffic  *traffic
-	cluster  *clusterView
-	reports  *reports
-	verifier interface{ voterStarted() }
-	pauser   interface{ Paused() bool }
-	watchdog interface {
+	transport monitoredCaller
+	traffic   *traffic
+	cluster   *clusterView
+	reports   *reports
+	verifier  interface{ voterStarted() }
+	pauser    interface{ Paused() bool }
+	watchdog  interface {
 		prune(gone func(id string) bool)
 	}
 	fence interface{ markOutdated(o command.Outdated) }
@@ -91,17 +88,17 @@ func (pe *peers) pruneNonMembers() {
 		}
 		return true
 	})
-	pruneMap(&pe.seen, &pe.seen.incarnation, gone)
+	pruneMap(&pe.seen, pe.seen.incarnation, gone)
 	pe.traffic.prune(gone)
 	pe.reports.prune(gone)
 	pe.watchdog.prune(gone)
 }
 
-// pruneMap locks mu, and deletes the entries of *m for which gone returns true.
-func pruneMap[V any](mu sync.Locker, m *map[string]V, gone func(id string) bool) {
+// pruneMap locks mu, and deletes the entries of m for which gone returns true.
+func pruneMap[V any](mu sync.Locker, m map[string]V, gone func(id string) bool) {
 	mu.Lock()
 	defer mu.Unlock()
-	maps.DeleteFunc(*m, func(id string, _ V) bool { return gone(id) })
+	maps.DeleteFunc(m, func(id string, _ V) bool { return gone(id) })
 }
 
 // Check implements [Node.Check].

@@ -83,10 +83,7 @@ func FindCopy(ctx context.Context, cfg Config, clusterID string, t Caller) error
 				problem = fmt.Errorf("%s is not a member of this cluster", addr)
 			}
 		}
-		if len(cfg.Join) == 0 || time.Since(began) >= anySiteTimeout(t, findCopyTimeout) {
-			return problem
-		}
-		if !retry.Sleep(ctx, time.Second) {
+		if len(cfg.Join) == 0 || time.Since(began) >= anySiteTimeout(t, findCopyTimeout) || !retry.Sleep(ctx, time.Second) {
 			return problem
 		}
 	}

@@ -136,10 +136,7 @@ func (ro *roster) awaitReport(ctx context.Context, id string, revision uint64) {
 	defer cancel()
 	for {
 		r, ok := ro.reports.get(id)
-		if !ok || r.Revision >= revision || ro.cfg.Clock.Steady()-r.at > reportGrace {
-			return
-		}
-		if pause(ctx) != nil {
+		if !ok || r.Revision >= revision || ro.cfg.Clock.Steady()-r.at > reportGrace || pause(ctx) != nil {
 			return
 		}
 	}

@@ -119,12 +119,8 @@ func (p *pilot) removeDead(ctx context.Context, id string) error {
 		return err
 	}
 	srv, known := p.KnownServers()[raft.ServerID(id)]
-	others, left := p.hm.cluster.voters()
-	for _, other := range others {
-		if other != id {
-			left++
-		}
-	}
+	others, self := p.hm.cluster.voters()
+	left := self + len(slices.DeleteFunc(others, func(other string) bool { return other == id }))
 	if !known || !p.hm.cluster.leads(p.term) || !promoter.Removable(&pilot, srv, left) {
 		return nil // the member is back, or the removal is no longer allowed
 	}

@@ -42,7 +42,6 @@ type Disk interface {
 
 // State is the node's store. Each component depends only on the interfaces below that it uses.
 type State interface {
-	StateReader
 	CompactionState
 	SpaceState
 	TransferState
@@ -113,6 +112,7 @@ type StateReader interface {
 
 // CompactionState finds the data that the leader can drop.
 type CompactionState interface {
+	StateReader
 	// HistoryStart returns the compaction point that a retention policy calls for.
 	HistoryStart(keep command.Retention) (revision uint64, err error)
 	// HistoryStartToFree returns a compaction point that frees about want bytes, and the number of
@@ -124,6 +124,7 @@ type CompactionState interface {
 
 // SpaceState estimates the disk space that writes need.
 type SpaceState interface {
+	StateReader
 	// SpaceToDelete estimates the space needed to record the deletion of all keys under the prefixes.
 	SpaceToDelete(prefixes []string) (bytes uint64, err error)
 	// SpaceToEndSession estimates the space needed to record the end of a session.
@@ -136,6 +137,7 @@ type SpaceState interface {
 
 // TransferState sends and receives state transfers.
 type TransferState interface {
+	StateReader
 	// CopyRequest returns a request for the data that this state lacks, or for all data if full is
 	// set. After an interrupted transfer, it requests the remainder.
 	CopyRequest(full bool) []byte
@@ -166,6 +168,7 @@ type TransferState interface {
 
 // RestoreState restores snapshot files.
 type RestoreState interface {
+	StateReader
 	// SpoolRestore reads and verifies a snapshot file, and then calls ready. It replaces the file's
 	// sessions and locks with the current ones, and passes the result and those locks to use.
 	SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error
@@ -313,4 +316,10 @@ type RaftControl interface {
 	// one member.
 	CloseStreams()
 	CloseStreamsTo(id string)
+}
+
+// monitoredCaller sends requests to other nodes and reports on the links to them.
+type monitoredCaller interface {
+	Caller
+	LinkMonitor
 }

@@ -82,14 +82,10 @@ func (rr *raftRunner) mayWriteLater() bool {
 // raftError converts the errors by which hashicorp/raft reports lost leadership to
 // command.ErrNoLeader.
 func raftError(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		return command.ErrNoLeader.With("%v", err)
-	default:
-		return err
 	}
+	return err
 }
 
 // abandonAfter is how long shutdownRaft waits for Raft to shut down while the disk hangs.

@@ -331,3 +331,9 @@ func decodeReadIndex(b []byte) (p ReadIndex, age time.Duration, rest []byte, err
 
 // dropProof ends the read lease when this node stops leading.
 func (rd *reader) dropProof() { rd.lastProof.Store(nil) }
+
+// indexReader is the part of reader that other components use to catch up with the leader.
+type indexReader interface {
+	Await(ctx context.Context, p ReadIndex) error
+	ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
+}

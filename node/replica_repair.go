@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
@@ -152,8 +153,5 @@ func (rp *repairer) repairCorruption(ctx context.Context, full bool) error {
 
 // requestRepair wakes run, which checks whether a repair is needed.
 func (rp *repairer) requestRepair() {
-	select {
-	case rp.repairNeeded <- struct{}{}:
-	default:
-	}
+	wake.TrySend(rp.repairNeeded, struct{}{})
 }

@@ -38,26 +38,18 @@ const (
 // restorer restores snapshot files into the cluster.
 type restorer struct {
 	*env
-	state interface {
-		RestoreState
-		StateReader
-	}
-	cluster *clusterView
-	router  *router
-	disk    interface{ Disk() command.Disk }
-	writes  interface {
-		Propose(ctx context.Context, c command.Command) (command.Result, error)
-	}
+	state    RestoreState
+	cluster  *clusterView
+	router   *router
+	disk     interface{ Disk() command.Disk }
+	writes   commandProposer
 	handover interface {
 		TransferLeader(ctx context.Context, to string) error
 	}
 	journals interface {
 		flushJournals(ctx context.Context, revision uint64)
 	}
-	reads interface {
-		Await(ctx context.Context, p ReadIndex) error
-		ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
-	}
+	reads indexReader
 
 	mu   sync.Mutex
 	open []*endedLocks // one per restore in progress; mu guards the slice and its elements

@@ -104,18 +104,12 @@ func isQuery(method uint8) bool {
 // isRetryable reports whether err means that a request had no effect, and that a retry, perhaps
 // with another leader, may succeed.
 func isRetryable(err error) bool {
-	var coded *command.Error
-	if !errors.As(err, &coded) {
+	if _, coded := errors.AsType[*command.Error](err); !coded {
 		// The transport returns a command.Error for every request that it has sent. So this request
 		// was never sent, for lack of a connection or an address.
 		return !errors.Is(err, context.Canceled)
 	}
-	for _, again := range []error{command.ErrNotLeader, command.ErrNoLeader, command.ErrStopping} {
-		if errors.Is(err, again) {
-			return true
-		}
-	}
-	return false
+	return errors.Is(err, command.ErrNotLeader) || errors.Is(err, command.ErrNoLeader) || errors.Is(err, command.ErrStopping)
 }
 
 // retryIfLost converts the error for a lost response into one that makes withLeader retry. Use it only

@@ -14,13 +14,10 @@ type sessions struct {
 	*env
 	state     StateReader
 	fsm       FSM
-	transport interface {
-		Caller
-		LinkMonitor
-	}
-	cluster *clusterView
-	guard   interface{ View() (command.View, error) }
-	reads   interface {
+	transport monitoredCaller
+	cluster   *clusterView
+	guard     interface{ View() (command.View, error) }
+	reads     interface {
 		proveLeadership(ctx context.Context, lease bool) (leadershipProof, error)
 	}
 	gate interface {
@@ -139,10 +136,7 @@ type renewed struct {
 
 func (ss *sessions) answerRenew(ctx context.Context, id []byte) ([]byte, error) {
 	s, err := ss.renew(ctx, string(id))
-	if err != nil {
-		return nil, err
-	}
-	return encode(renewed{Session: s, CreateRevision: s.CreateRevision})
+	return encodeResult(renewed{Session: s, CreateRevision: s.CreateRevision}, err)
 }
 
 func decodeSession(b []byte) (command.Session, error) {

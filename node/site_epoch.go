@@ -102,10 +102,9 @@ func (pm *promotion) isSuperseded(ctx context.Context, members []command.Member)
 		_, err := pm.transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
 		var refusal interface{ OfPeer() bool }
 		refused := errors.As(err, &refusal) && !refusal.OfPeer()
-		var unconfirmed *command.UnconfirmedError
 		// A learner's unconfirmed claim is enough to give up, which is safer than creating a second
 		// home site.
-		if errors.As(err, &unconfirmed) {
+		if unconfirmed, ok := errors.AsType[*command.UnconfirmedError](err); ok {
 			err = unconfirmed.Claim
 		}
 		return refused && errors.Is(err, command.ErrStaleEpoch)

@@ -148,8 +148,7 @@ func (fc *fence) markOutdated(o command.Outdated) {
 // outdatedBy converts a command.ErrWentBack from a peer into the record that marks this node's data
 // directory as outdated.
 func outdatedBy(err error) command.Outdated {
-	var e *command.Error
-	if errors.As(err, &e) && e.Detail != "" {
+	if e, ok := errors.AsType[*command.Error](err); ok && e.Detail != "" {
 		return command.Outdated{Why: e.Detail}
 	}
 	return command.Outdated{Why: err.Error()}

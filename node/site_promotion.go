@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -139,12 +140,10 @@ func (pm *promotion) planPromotion(ctx context.Context, site string, force bool)
 
 func siteNames(members []command.Member) (names []string) {
 	for _, m := range members {
-		if !slices.Contains(names, m.Site) {
-			names = append(names, m.Site)
-		}
+		names = append(names, m.Site)
 	}
 	slices.Sort(names)
-	return names
+	return slices.Compact(names)
 }
 
 // promotionStatuses queries all members concurrently, and returns their statuses sorted by name.
@@ -170,11 +169,8 @@ func (pm *promotion) promotionStatusOf(ctx context.Context, m command.Member) co
 	s := command.Standing{ID: m.ID, Name: m.Name, Site: m.Site, Address: m.RaftAddr, Role: m.Role}
 	s.Voter = pm.cluster.IsVoter(m.ID)
 	answer, err := pm.transport.Call(ctx, m.ID, methodPromotionStatus, nil)
-	if err != nil {
-		return s
-	}
 	var response command.Standing
-	if err := json.Unmarshal(answer, &response); err != nil || response.ID != m.ID {
+	if err != nil || json.Unmarshal(answer, &response) != nil || response.ID != m.ID {
 		return s
 	}
 	return response
@@ -254,13 +250,10 @@ func checkHomeLost(p *command.PromotionPlan, force bool) error {
 		if !s.Reachable {
 			p.Unreachable = append(p.Unreachable, s.Name)
 		}
-		for _, name := range s.Reaches {
-			if !slices.Contains(p.HomeReached, name) {
-				p.HomeReached = append(p.HomeReached, name)
-			}
-		}
+		p.HomeReached = append(p.HomeReached, s.Reaches...)
 	}
 	slices.Sort(p.HomeReached)
+	p.HomeReached = slices.Compact(p.HomeReached)
 	switch reached := len(p.HomeReached); {
 	case reached > voters/2:
 		return command.ErrHomeReachable.With("%s, a majority of its voters, can be reached", strings.Join(p.HomeReached, ", "))
@@ -277,10 +270,7 @@ func checkHomeLost(p *command.PromotionPlan, force bool) error {
 // own source.
 func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error) {
 	further := func(a, b *command.Standing) bool {
-		if a.LastTerm != b.LastTerm {
-			return a.LastTerm > b.LastTerm
-		}
-		return a.LastIndex > b.LastIndex
+		return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex)) > 0
 	}
 	var source, seed *command.Standing
 	unfit := ""

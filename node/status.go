@@ -24,10 +24,7 @@ type reporter struct {
 	*env
 	state     StateReader
 	logs      Logs
-	transport interface {
-		Caller
-		LinkMonitor
-	}
+	transport monitoredCaller
 	traffic   *traffic
 	cluster   *clusterView
 	reports   *reports
@@ -144,11 +141,9 @@ func (re *reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 	if leader := re.cluster.leaderID(); leader != "" && !re.pauser.Paused() {
 		short, cancel := context.WithTimeout(ctx, re.cluster.remoteTimeout(time.Second, 2))
 		defer cancel()
-		if b, err := re.transport.Call(short, leader, methodSites, nil); err == nil {
-			var a sitesAnswer
-			if err := json.Unmarshal(b, &a); err == nil {
-				return a.Sites, a.Revision, nil
-			}
+		var a sitesAnswer
+		if b, err := re.transport.Call(short, leader, methodSites, nil); err == nil && json.Unmarshal(b, &a) == nil {
+			return a.Sites, a.Revision, nil
 		}
 	}
 	return re.sites(func(_ command.Member, s *command.Server) { s.State = "unknown" })

@@ -324,13 +324,10 @@ func (av *availability) whyBehind(links linkmap.Map, leader string) string {
 
 // because returns a message suffix that describes the faulty links, or "" if there are none.
 func (av *availability) because(faults []peerproto.LinkProbe) string {
-	var text string
-	for i, l := range av.cluster.describeLinks(faults) {
-		if i == 0 {
-			text = ": " + l.Problem
-		} else {
-			text += "; " + l.Problem
-		}
+	text, separator := "", ": "
+	for _, l := range av.cluster.describeLinks(faults) {
+		text += separator + l.Problem
+		separator = "; "
 	}
 	return text
 }

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"net"
 	"slices"
 	"strconv"
@@ -17,20 +16,7 @@ import (
 
 // Replicas implements [Node.Replicas].
 func (re *reporter) Replicas(ctx context.Context) ([]command.Replica, error) {
-	var all []command.Replica
-	answer, err := re.router.atLeader(ctx, methodReplicas, nil, re.answerReplicas)
-	if err != nil {
-		return nil, err
-	}
-	return all, json.Unmarshal(answer, &all)
-}
-
-func (re *reporter) answerReplicas(context.Context, []byte) ([]byte, error) {
-	all, err := re.replicas()
-	if err != nil {
-		return nil, err
-	}
-	return encode(all)
+	return queryLeader(ctx, re.router, methodReplicas, re.replicas)
 }
 
 // replicas returns the status of all non-voters. It returns command.ErrNotLeader on any node but
@@ -72,13 +58,12 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	if !v.link.LastContact.IsZero() {
 		r.LastSeenTimestamp = v.link.LastContact.UTC().Format(time.RFC3339Nano)
 	}
-	r.LastRequest = re.traffic.last(r.ID)
+	re.traffic.of(r.ID, func(m *memberTraffic) { r.LastRequest, r.SnapshotsSent, r.DeltasSent = m.request, m.full, m.delta })
 	if host, port, err := net.SplitHostPort(v.link.RemoteAddr); err == nil {
 		r.RemoteAddress = host
 		r.RemotePort, _ = strconv.Atoi(port)
 	}
 	r.TransferredEntries, r.TransferredBytes = v.link.EntriesSent, v.link.BytesSent
-	r.SnapshotsSent, r.DeltasSent = re.traffic.copies(r.ID)
 	r.Applied, r.HistoryFrom, r.AppliedIndex, r.Lag = v.report.Revision, v.report.HistoryFrom, v.applied, v.lag
 	v.report.Disk = "" // only Sites reports the state of the disk
 	if r.Status = v.state(); r.Status == "unknown" {
@@ -112,33 +97,27 @@ func (re *reporter) catchUpSeconds(link command.Link, perSecond float64, applied
 // warnLoop logs a warning for each learner that is about to need entries that the log no longer
 // has, until the node stops.
 func (re *reporter) warnLoop() {
-	var warned warnings
-	retry.Every(re.ctx, housekeepingPeriod, func() { re.warn(&warned) })
+	warned := map[string]bool{} // the learners for which a warning has been logged, by ID
+	retry.Every(re.ctx, housekeepingPeriod, func() { re.warn(warned) })
 }
-
-// warnings records the learners for which a warning has been logged.
-type warnings struct{ given map[string]bool }
 
 // warn logs a warning for each learner that needs a state transfer or soon will. It does not warn
 // about the same learner again until the learner has recovered.
-func (re *reporter) warn(w *warnings) {
+func (re *reporter) warn(warned map[string]bool) {
 	all, err := re.replicas()
 	if err != nil {
-		w.given = nil // usually because another node leads
+		clear(warned) // usually because another node leads
 		return
-	}
-	if w.given == nil {
-		w.given = map[string]bool{}
 	}
 	for _, r := range all {
 		switch {
-		case r.Log.Distance < 0 && !w.given[r.ID]:
+		case r.Log.Distance < 0 && !warned[r.ID]:
 			re.log.Warn("a learner lacks more than the log holds: it will take a delta, or a full copy",
 				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "status", r.Status)
-		case r.Log.Warning && !w.given[r.ID]:
+		case r.Log.Warning && !warned[r.ID]:
 			re.log.Warn("a learner will soon lack more than the log keeps, and then take a delta or a full copy",
 				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "used", r.Log.Used, "expected-in", time.Duration(r.Log.ExpiresIn*float64(time.Second)).Round(time.Second))
 		}
-		w.given[r.ID] = r.Log.Warning || w.given[r.ID] && r.Log.Used > logRearmFraction
+		warned[r.ID] = r.Log.Warning || warned[r.ID] && r.Log.Used > logRearmFraction
 	}
 }

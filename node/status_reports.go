@@ -65,9 +65,6 @@ type reported struct {
 func (rs *reports) record(id string, rep Report, v comparison, at time.Duration, leader uint64) reported {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if rs.byID == nil {
-		rs.byID = map[string]reported{}
-	}
 	old, known := rs.byID[id]
 	now := reported{Report: rep, at: at, leader: leader, equal: old.equal, differs: old.differs, trails: rep.LastIndex < old.leader}
 	switch v {
@@ -95,7 +92,7 @@ func (rs *reports) get(id string) (reported, bool) {
 func (rs *reports) clear() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	rs.byID = nil
+	clear(rs.byID)
 }
 
 // all returns a copy of the latest reports, by member ID.
@@ -105,7 +102,7 @@ func (rs *reports) all() map[string]reported {
 	return maps.Clone(rs.byID)
 }
 
-func (rs *reports) prune(gone func(id string) bool) { pruneMap(&rs.mu, &rs.byID, gone) }
+func (rs *reports) prune(gone func(id string) bool) { pruneMap(&rs.mu, rs.byID, gone) }
 
 // reportGrace is how long after its last report a member does not yet count as silent. Members
 // report twice a second.
@@ -135,8 +132,5 @@ func (rs *reports) caughtUp(id string) bool {
 // missing returns the number of entries that the leader had applied and that were not in the
 // member's log when it reported.
 func (r *reported) missing() uint64 {
-	if r.LastIndex >= r.leader {
-		return 0
-	}
-	return r.leader - r.LastIndex
+	return r.leader - min(r.LastIndex, r.leader)
 }

@@ -20,22 +20,9 @@ func (t *traffic) of(id string, note func(*memberTraffic)) {
 	m := t.byID[id]
 	if m == nil {
 		m = new(memberTraffic)
-		if t.byID == nil {
-			t.byID = map[string]*memberTraffic{}
-		}
 		t.byID[id] = m
 	}
 	note(m)
-}
-
-func (t *traffic) last(id string) (request string) {
-	t.of(id, func(m *memberTraffic) { request = m.request })
-	return request
-}
-
-func (t *traffic) copies(id string) (full, delta uint64) {
-	t.of(id, func(m *memberTraffic) { full, delta = m.full, m.delta })
-	return full, delta
 }
 
 func (t *traffic) asked(id string, method uint8) {
@@ -44,7 +31,7 @@ func (t *traffic) asked(id string, method uint8) {
 	}
 }
 
-func (t *traffic) prune(gone func(id string) bool) { pruneMap(&t.mu, &t.byID, gone) }
+func (t *traffic) prune(gone func(id string) bool) { pruneMap(&t.mu, t.byID, gone) }
 
 type memberTraffic struct {
 	request     string

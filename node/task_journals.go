@@ -34,9 +34,7 @@ type journalTracker struct {
 	cluster *clusterView
 	router  *router
 	guard   interface{ View() (command.View, error) }
-	writes  interface {
-		Propose(ctx context.Context, c command.Command) (command.Result, error)
-	}
+	writes  commandProposer
 
 	acked, wanted wake.Signal
 
@@ -84,7 +82,7 @@ func (jr *journalTracker) withAck(name string, fn func(*journalAck)) error {
 
 // AckJournal implements [Node.AckJournal].
 func (jr *journalTracker) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return askLeader(ctx, jr.router.atLeader, methodAckJournal, namedAck{name, ack}, jr.recordAck)
+	return askLeader(ctx, jr.router, methodAckJournal, namedAck{name, ack}, jr.recordAck)
 }
 
 func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
@@ -172,7 +170,7 @@ func (jr *journalTracker) AwaitJournals(ctx context.Context, names []string, nee
 	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // leave time for the last response to arrive
 	defer cancel()
 	for len(have) < need && time.Now().Before(end) && ctx.Err() == nil {
-		got, err := askLeader(ctx, jr.router.atLeader, methodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.awaitAcks)
+		got, err := askLeader(ctx, jr.router, methodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.awaitAcks)
 		if err != nil && pause(ctx) != nil {
 			break
 		}
@@ -227,7 +225,7 @@ func (jr *journalTracker) flushJournals(ctx context.Context, revision uint64) {
 
 // Journals implements [Node.Journals].
 func (jr *journalTracker) Journals(ctx context.Context) ([]command.Journal, error) {
-	return askLeader(ctx, jr.router.atLeader, methodJournals, struct{}{}, jr.listJournals)
+	return askLeader(ctx, jr.router, methodJournals, struct{}{}, jr.listJournals)
 }
 
 func (jr *journalTracker) listJournals(context.Context, struct{}) ([]command.Journal, error) {

@@ -63,7 +63,7 @@ func (tk *taskLeases) Claim(ctx context.Context, task string, report []byte) (he
 		tk.noteHeld(task, false, tk.cfg.Clock.Steady())
 		return false, nil
 	}
-	held, err = askLeader(ctx, tk.router.atLeader, methodClaimTask, taskClaim{task, tk.holds(task), report}, func(_ context.Context, c taskClaim) (bool, error) {
+	held, err = askLeader(ctx, tk.router, methodClaimTask, taskClaim{task, tk.holds(task), report}, func(_ context.Context, c taskClaim) (bool, error) {
 		return tk.grantLease(tk.id, c)
 	})
 	if err == nil {
@@ -95,7 +95,7 @@ func (tk *taskLeases) noteHeld(task string, held bool, now time.Duration) {
 
 // Duties implements [Node.Duties].
 func (tk *taskLeases) Duties(ctx context.Context) ([]command.Duty, error) {
-	return askLeader(ctx, tk.router.atLeader, methodTasks, struct{}{}, tk.listTasks)
+	return askLeader(ctx, tk.router, methodTasks, struct{}{}, tk.listTasks)
 }
 
 // withLeases removes long-expired leases and calls fn while holding mu. It returns

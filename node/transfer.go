@@ -22,10 +22,7 @@ const transferWait = time.Second
 // stateTransfer sends the state to other members and receives it from them.
 type stateTransfer struct {
 	*env
-	state interface {
-		StateReader
-		TransferState
-	}
+	state     TransferState
 	logs      Logs
 	identity  Identity
 	transport interface {

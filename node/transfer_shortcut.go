@@ -36,10 +36,7 @@ type entryRange struct {
 // cheaper than the entries.
 type shortcuts struct {
 	*env
-	state interface {
-		StateReader
-		TransferState
-	}
+	state     TransferState
 	logs      Logs
 	snapshots raft.SnapshotStore
 	transport LinkMonitor

@@ -28,10 +28,7 @@ var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at 
 // writeGate runs on the leader, and admits writes to the log only if the cluster has room for them.
 type writeGate struct {
 	*env
-	state interface {
-		SpaceState
-		StateReader
-	}
+	state    SpaceState
 	group    *groupcommit.Group
 	cluster  *clusterView
 	guard    interface{ stateError() error }

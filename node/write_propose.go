@@ -28,11 +28,8 @@ type proposer struct {
 	cluster       *clusterView
 	router        *router
 	pauser        interface{ Paused() bool }
-	reads         interface {
-		Await(ctx context.Context, p ReadIndex) error
-		ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
-	}
-	authorizer interface {
+	reads         indexReader
+	authorizer    interface {
 		authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error)
 		currentSiteRules() (*siteRules, error)
 		requiresProofs() bool
@@ -238,4 +235,9 @@ func (pr *proposer) answerProposeTraced(ctx context.Context, from command.Hello,
 		return nil, command.ErrInvalidCommand.With("proposal of %d bytes", len(req))
 	}
 	return pr.answerPropose(trace.ContextWithSpanContext(ctx, decodeSpan(req)), from, req[spanSize:])
+}
+
+// commandProposer is the part of proposer that other components use to commit commands.
+type commandProposer interface {
+	Propose(ctx context.Context, c command.Command) (command.Result, error)
 }

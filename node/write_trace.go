@@ -181,9 +181,6 @@ func (wt *writeTracer) beginNotice(member string) bool {
 	if wt.notices[member] == maxNotices {
 		return false
 	}
-	if wt.notices == nil {
-		wt.notices = map[string]int{}
-	}
 	wt.notices[member]++
 	return true
 }

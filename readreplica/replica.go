@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -134,10 +135,7 @@ func (r *Replica) Resume(ctx context.Context) error {
 		return err
 	}
 	r.resumedAt.Store(int64(r.clock.Steady()))
-	select {
-	case r.resumed <- struct{}{}:
-	default:
-	}
+	wake.TrySend(r.resumed, struct{}{})
 	return nil
 }
 

@@ -105,10 +105,7 @@ func (l *link) put(ctx context.Context, kind frameKind, method uint8, id uint64,
 		return 0, 0, l.err
 	}
 	if len(l.buf) == 0 {
-		select {
-		case l.wake <- struct{}{}:
-		default:
-		}
+		wake.TrySend(l.wake, struct{}{})
 	}
 	start = l.base + uint64(len(l.buf))
 	n := len(body)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // maxServed is the maximum number of calls that are handled concurrently for one connection.
@@ -80,10 +81,8 @@ func (l *servedLink) handleFrame(f frame) error {
 		return nil
 	}
 	// Prefer an idle worker, whose stack has already grown.
-	select {
-	case l.t.work <- j:
+	if wake.TrySend(l.t.work, j) {
 		return nil
-	default:
 	}
 	if !l.t.spawn(func() { l.t.worker(j) }) {
 		j.cancel()

@@ -94,7 +94,7 @@ func hello(name string) command.Hello {
 // testNode is a Node whose methods a test can override. Methods whose function is nil fall back to
 // the embedded Node.
 type testNode struct {
-	NopNode
+	nopNode
 	resolve       func(id string) (addr string, ok bool)
 	check         func(peer command.Hello) error
 	forks         func() []command.Fork
@@ -118,33 +118,33 @@ func or[F any](f *F, standIn F) F {
 	return *f
 }
 
-func (n *testNode) Resolve(id string) (string, bool) { return or(&n.resolve, n.NopNode.Resolve)(id) }
-func (n *testNode) Check(peer command.Hello) error   { return or(&n.check, n.NopNode.Check)(peer) }
-func (n *testNode) Forks() []command.Fork            { return or(&n.forks, n.NopNode.Forks)() }
-func (n *testNode) Newer(forks []command.Fork)       { or(&n.newer, n.NopNode.Newer)(forks) }
-func (n *testNode) MayStand() bool                   { return or(&n.mayStand, n.NopNode.MayStand)() }
-func (n *testNode) Votes(id string) bool             { return or(&n.votes, n.NopNode.Votes)(id) }
-func (n *testNode) Paused() bool                     { return or(&n.paused, n.NopNode.Paused)() }
-func (n *testNode) Condition() peerproto.Condition   { return or(&n.condition, n.NopNode.Condition)() }
-func (n *testNode) Muted() bool                      { return or(&n.muted, n.NopNode.Muted)() }
+func (n *testNode) Resolve(id string) (string, bool) { return or(&n.resolve, n.nopNode.Resolve)(id) }
+func (n *testNode) Check(peer command.Hello) error   { return or(&n.check, n.nopNode.Check)(peer) }
+func (n *testNode) Forks() []command.Fork            { return or(&n.forks, n.nopNode.Forks)() }
+func (n *testNode) Newer(forks []command.Fork)       { or(&n.newer, n.nopNode.Newer)(forks) }
+func (n *testNode) MayStand() bool                   { return or(&n.mayStand, n.nopNode.MayStand)() }
+func (n *testNode) Votes(id string) bool             { return or(&n.votes, n.nopNode.Votes)(id) }
+func (n *testNode) Paused() bool                     { return or(&n.paused, n.nopNode.Paused)() }
+func (n *testNode) Condition() peerproto.Condition   { return or(&n.condition, n.nopNode.Condition)() }
+func (n *testNode) Muted() bool                      { return or(&n.muted, n.nopNode.Muted)() }
 func (n *testNode) InTerm(term uint64, fn func()) bool {
-	return or(&n.inTerm, n.NopNode.InTerm)(term, fn)
+	return or(&n.inTerm, n.nopNode.InTerm)(term, fn)
 }
 func (n *testNode) EntryTerm(index uint64) (uint64, bool) {
-	return or(&n.entryTerm, n.NopNode.EntryTerm)(index)
+	return or(&n.entryTerm, n.nopNode.EntryTerm)(index)
 }
 func (n *testNode) HoldsEntry(index, term uint64) bool {
-	return or(&n.holdsEntry, n.NopNode.HoldsEntry)(index, term)
+	return or(&n.holdsEntry, n.nopNode.HoldsEntry)(index, term)
 }
 func (n *testNode) BeforeInstall(ctx context.Context, to string) error {
-	return or(&n.beforeInstall, n.NopNode.BeforeInstall)(ctx, to)
+	return or(&n.beforeInstall, n.nopNode.BeforeInstall)(ctx, to)
 }
 
 // testConfig returns a configuration with short timeouts, which the test may modify.
 func testConfig(tb testing.TB, b *addrBook, h command.Hello) Config {
 	cfg := Config{
 		Listen:       "127.0.0.1:0",
-		Node:         &testNode{NopNode: NopNode{h}, resolve: b.resolve},
+		Node:         &testNode{nopNode: nopNode{h}, resolve: b.resolve},
 		Timeout:      2 * time.Second,
 		DialTimeout:  time.Second,
 		IdleTimeout:  2 * time.Second,
@@ -276,3 +276,23 @@ func (r *relay) pump(dst, src net.Conn, toServer bool) {
 		}
 	}
 }
+
+// nopNode is a Node that belongs to no cluster and has no log. It only provides an identity for
+// the handshake, and its other methods return neutral values.
+type nopNode struct{ Self command.Hello }
+
+func (s nopNode) Hello() command.Hello                      { return s.Self }
+func (nopNode) Resolve(string) (addr string, ok bool)       { return "", false }
+func (nopNode) Check(command.Hello) error                   { return nil }
+func (nopNode) Forks() []command.Fork                       { return nil }
+func (nopNode) Newer([]command.Fork)                        {}
+func (nopNode) Refused(command.Hello, error)                {}
+func (nopNode) MayStand() bool                              { return false }
+func (nopNode) Votes(string) bool                           { return true }
+func (nopNode) Paused() bool                                { return false }
+func (nopNode) Condition() peerproto.Condition              { return peerproto.Condition{} }
+func (nopNode) Muted() bool                                 { return false }
+func (nopNode) InTerm(_ uint64, fn func()) bool             { fn(); return true }
+func (nopNode) EntryTerm(uint64) (term uint64, ok bool)     { return 0, false }
+func (nopNode) HoldsEntry(_, _ uint64) bool                 { return false }
+func (nopNode) BeforeInstall(context.Context, string) error { return nil }

@@ -62,23 +62,3 @@ type Node interface {
 	// snapshot installation fails.
 	BeforeInstall(ctx context.Context, to string) error
 }
-
-// NopNode is a Node that belongs to no cluster and has no log. It only provides an identity for
-// the handshake, and its other methods return neutral values.
-type NopNode struct{ Self command.Hello }
-
-func (s NopNode) Hello() command.Hello                      { return s.Self }
-func (NopNode) Resolve(string) (addr string, ok bool)       { return "", false }
-func (NopNode) Check(command.Hello) error                   { return nil }
-func (NopNode) Forks() []command.Fork                       { return nil }
-func (NopNode) Newer([]command.Fork)                        {}
-func (NopNode) Refused(command.Hello, error)                {}
-func (NopNode) MayStand() bool                              { return false }
-func (NopNode) Votes(string) bool                           { return true }
-func (NopNode) Paused() bool                                { return false }
-func (NopNode) Condition() peerproto.Condition              { return peerproto.Condition{} }
-func (NopNode) Muted() bool                                 { return false }
-func (NopNode) InTerm(_ uint64, fn func()) bool             { fn(); return true }
-func (NopNode) EntryTerm(uint64) (term uint64, ok bool)     { return 0, false }
-func (NopNode) HoldsEntry(_, _ uint64) bool                 { return false }
-func (NopNode) BeforeInstall(context.Context, string) error { return nil }

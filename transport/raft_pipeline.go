@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // maxInFlight is the number of pipelined requests that may await a response. With two, one request
@@ -193,10 +195,7 @@ func (p *pipeline) read() {
 	for {
 		select {
 		case f := <-p.queue:
-			select {
-			case p.taken <- struct{}{}:
-			default:
-			}
+			wake.TrySend(p.taken, struct{}{})
 			p.rc.peer.progress.busy.Add(1)
 			err := p.rc.receive(f.resp, f.size)
 			p.rc.peer.progress.busy.Add(-1)
@@ -255,8 +254,5 @@ func (p *pipeline) delayBatch(entries int) {
 // Hurry ends the current batch delay (see Config.BatchDelay) for a learner. It is called when a
 // request on that learner is waiting for the entries.
 func (t *Transport) Hurry(id string) {
-	select {
-	case t.peer(id).hurry <- struct{}{}:
-	default:
-	}
+	wake.TrySend(t.peer(id).hurry, struct{}{})
 }
