@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
@@ -175,10 +176,7 @@ func (h *feedHub) fail(err error) {
 // wakeUp wakes a feed. The hub's lock must be held.
 func (f *feed) wakeUp() {
 	f.waiting = false
-	select {
-	case f.wake <- struct{}{}:
-	default: // a wake-up is already pending
-	}
+	wake.TrySend(f.wake, struct{}{})
 }
 
 // takeChanges waits for new changes, adds their events to the ring, and returns the number of feeds

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -177,10 +178,7 @@ func (b *builder) recycle(page []byte) {
 	if cap(page) > 4*transferPage {
 		return // it held one huge record
 	}
-	select {
-	case b.spare <- page:
-	default:
-	}
+	wake.TrySend(b.spare, page)
 }
 
 // history verifies a history page and takes ownership of it. The page must follow the earlier pages

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -76,10 +77,7 @@ func (d *corruptionList) announce(r *corruptRange) {
 	}
 	p := r.public()
 	d.log.Error("found damage in the state file", "table", p.Table, "from", p.From, "to", p.To, "problem", p.Problem)
-	select {
-	case d.notify <- struct{}{}:
-	default:
-	}
+	wake.TrySend(d.notify, struct{}{})
 }
 
 // add records err if it is a pages.CorruptionError, and returns err. A range that is already

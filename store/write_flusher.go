@@ -8,15 +8,11 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // wakeFlusher makes the flusher check for work.
-func (s *State) wakeFlusher() {
-	select {
-	case s.flushSignal <- struct{}{}:
-	default:
-	}
-}
+func (s *State) wakeFlusher() { wake.TrySend(s.flushSignal, struct{}{}) }
 
 // bufferBound returns the size at which a memtable is flushed. The limit shrinks with the free disk
 // space, because two memtables may take four times their size in the file, and puts are accepted

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/tlsnet"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/transport"
 )
@@ -144,12 +145,7 @@ func certificateRemedy(cfg *TLS) string {
 }
 
 // notifyChanged wakes syncTLSSetting.
-func (c *certificates) notifyChanged() {
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
-}
+func (c *certificates) notifyChanged() { wake.TrySend(c.changed, struct{}{}) }
 
 // present reports whether the node has a certificate. c may be nil.
 func (c *certificates) present() bool { return c != nil && c.keeper.Current() != nil }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // Conn is a connection that a Switch can cut. It allows at most one reader and one writer at a
@@ -54,10 +55,7 @@ func (d *deadline) set(at time.Time) {
 		n = at.UnixNano()
 	}
 	d.at.Store(n)
-	select {
-	case d.moved <- struct{}{}:
-	default:
-	}
+	wake.TrySend(d.moved, struct{}{})
 }
 
 // SetDeadline implements net.Conn.

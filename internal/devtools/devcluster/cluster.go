@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // Timeouts and polling intervals.
@@ -204,10 +205,7 @@ func (c *Cluster) exited(n Node, p *process) {
 	}
 	c.watch.exited(n.Name, time.Now())
 	if !c.started && !c.killed[n.Name] {
-		select {
-		case c.failed <- fmt.Sprintf("%s %s", n.Name, p.describeExit()):
-		default:
-		}
+		wake.TrySend(c.failed, fmt.Sprintf("%s %s", n.Name, p.describeExit()))
 		return
 	}
 	c.announceLocked("%s (pid %d) %s; holdfast dev start %s brings it back", n.Name, p.pid, p.describeExit(), n.Name)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // Config holds a node's identity and selects the source of its credentials: the cluster secret,
@@ -224,10 +225,7 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 	differs := name.Role == command.RoleVoter && !slices.Equal(caOrderOf(cs.PeerCertificates), c.caOrder())
 	last := cs.PeerCertificates[len(cs.PeerCertificates)-1]
 	if differs || last.IsCA && !slices.ContainsFunc(c.Authorities, last.Equal) {
-		select {
-		case k.stale <- struct{}{}:
-		default:
-		}
+		wake.TrySend(k.stale, struct{}{})
 	}
 	return err
 }

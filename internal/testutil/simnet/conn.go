@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // conn is one end of a connection. It allows one reader and one writer at a time. Any goroutine may
@@ -160,12 +162,7 @@ func newPipes(n *Network, a, b *Host) (ab, ba *pipe) {
 	return ab, ba
 }
 
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func signal(c chan struct{}) { wake.TrySend(c, struct{}{}) }
 
 // wait waits for a signal on c, but no longer than until. A zero until means no limit.
 func wait(c <-chan struct{}, t *time.Timer, until time.Time) {

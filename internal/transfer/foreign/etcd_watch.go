@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
@@ -311,12 +312,7 @@ func (w *etcdWatch) close() {
 	}
 }
 
-func (w *etcdWatch) requestProgress() {
-	select {
-	case w.progress <- struct{}{}:
-	default:
-	}
-}
+func (w *etcdWatch) requestProgress() { wake.TrySend(w.progress, struct{}{}) }
 
 // observeHead records etcd's current revision, so that the watch can later report the time up to
 // which it has received all changes.
