@@ -10,8 +10,9 @@ import (
 
 // An option that promises something, such as waiting, a condition or a point in time, either works
 // or is rejected. A route declares the options that it implements, and checkOptions rejects the
-// others before the handler runs. Each parameter belongs to one of the following four sets, which
-// determine how it is treated on a route that does not declare it.
+// others before the handler runs. The following three sets determine how a parameter is treated on
+// a route that does not declare it. All other parameters are ignored there; the tests list them in
+// paramsHarmless, so that every new parameter must be classified.
 var (
 	// paramsAlwaysChecked are rejected on every route that does not declare them.
 	paramsAlwaysChecked = set(
@@ -24,13 +25,6 @@ var (
 	// paramsCheckedOnWrites are rejected on all methods except GET, because ignoring them would
 	// change the meaning of the write.
 	paramsCheckedOnWrites = set(paramFlags, paramSeparator)
-	// paramsHarmless are ignored. They promise nothing (stale, wait), or only affect the form of a response, or only have a
-	// meaning on their own routes.
-	paramsHarmless = paramsEverywhere | set(
-		paramStale, paramWait, paramRecurse, paramKeys, paramCount, paramRaw, paramQ, paramIn, paramMatch, paramSession,
-		paramStrict, paramID, paramAddress, paramSite, paramConfirm, paramForce, paramAccessor, paramPolicy, paramRole,
-		paramServiceName, paramAuthMethod, paramPartial,
-	)
 )
 
 var (

@@ -314,3 +314,11 @@ func TestPutBulk_WaitsForJournals(t *testing.T) {
 		}
 	}
 }
+
+// paramsHarmless are ignored. They promise nothing (stale, wait), or only affect the form of a response, or only have a
+// meaning on their own routes.
+var paramsHarmless = paramsEverywhere | set(
+	paramStale, paramWait, paramRecurse, paramKeys, paramCount, paramRaw, paramQ, paramIn, paramMatch, paramSession,
+	paramStrict, paramID, paramAddress, paramSite, paramConfirm, paramForce, paramAccessor, paramPolicy, paramRole,
+	paramServiceName, paramAuthMethod, paramPartial,
+)

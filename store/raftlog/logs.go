@@ -139,9 +139,6 @@ func (l *Logs) Bytes(after, last uint64) uint64 {
 	return l.log.sizes.between(after, last, l.EntryBytes())
 }
 
-// Failed returns a channel that delivers the first permanent failure and is then closed.
-func (l *Logs) Failed() <-chan error { return l.failure.Failed() }
-
 // Err returns the first permanent failure, or nil if there has been none.
 func (l *Logs) Err() error { return l.failure.Err() }
 

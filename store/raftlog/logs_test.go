@@ -386,14 +386,14 @@ func TestLogs_FirstFailureIsPermanent(t *testing.T) {
 				t.Fatalf("got %v", first)
 			}
 			select {
-			case err := <-l.Failed():
+			case err := <-l.failure.Failed():
 				if err != first {
 					t.Errorf("Failed delivered %v, not %v", err, first)
 				}
 			default:
 				t.Fatal("Failed delivered nothing")
 			}
-			if _, more := <-l.Failed(); more {
+			if _, more := <-l.failure.Failed(); more {
 				t.Error("Failed delivered twice")
 			}
 			// The disk works again, but the stores must keep rejecting writes.
@@ -480,7 +480,7 @@ func TestGetLog_CorruptEntryIsPermanentFailure(t *testing.T) {
 	if err := l.Log.GetLog(1, &e); !errors.Is(err, command.ErrDamaged) {
 		t.Fatalf("got %v", err)
 	}
-	if err := <-l.Failed(); !errors.Is(err, command.ErrDamaged) {
+	if err := <-l.failure.Failed(); !errors.Is(err, command.ErrDamaged) {
 		t.Errorf("Failed delivered %v", err)
 	}
 	if err := l.Log.StoreLog(logtest.Entry(301, 1, 10)); !errors.Is(err, command.ErrDamaged) {

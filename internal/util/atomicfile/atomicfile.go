@@ -33,12 +33,9 @@ func WriteSteps(path, tmp string, data []byte, perm os.FileMode, step func(name 
 	return commit(f, path, step)
 }
 
-// Commit syncs and closes the temporary file f, and then renames it to path as Rename does.
+// Commit syncs and closes the temporary file f, and renames it to path. It then syncs the
+// directory, so that the new name survives a power loss.
 func Commit(f *os.File, path string) error { return commit(f, path, noStep) }
-
-// Rename renames a file and syncs the target's directory, so that the new name survives a power
-// loss.
-func Rename(from, to string) error { return rename(from, to, noStep) }
 
 func noStep(string) error { return nil }
 
@@ -49,17 +46,13 @@ func commit(f *os.File, path string, step func(string) error) error {
 	if err := step("write"); err != nil {
 		return err
 	}
-	return rename(f.Name(), path, step)
-}
-
-func rename(from, to string, step func(string) error) error {
-	if err := os.Rename(from, to); err != nil {
+	if err := os.Rename(f.Name(), path); err != nil {
 		return err
 	}
 	if err := step("rename"); err != nil {
 		return err
 	}
-	return Sync(filepath.Dir(to))
+	return Sync(filepath.Dir(path))
 }
 
 // Sync flushes the file or directory at path to disk. It retries opening path as RetryScarce does,
