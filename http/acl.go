@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	nethttp "net/http"
 	"regexp"
 	"strings"
@@ -416,11 +417,9 @@ func namesOfRoles(v command.View) (map[string]string, error) {
 // identitiesOf removes the empty values from the service identities, node identities and templated
 // policies of a token or role. It returns nil if none remain.
 func identitiesOf(fields map[string]json.RawMessage) map[string]json.RawMessage {
-	for name, value := range fields {
-		if len(value) == 0 || string(value) == "null" || string(value) == "[]" {
-			delete(fields, name)
-		}
-	}
+	maps.DeleteFunc(fields, func(_ string, value json.RawMessage) bool {
+		return len(value) == 0 || string(value) == "null" || string(value) == "[]"
+	})
 	if len(fields) == 0 {
 		return nil
 	}

@@ -136,7 +136,6 @@ func (x *exchange) visibleLineage(lineage string) string {
 
 // visibleSites returns sites without the lineages that the client may not see. Like the functions
 // below, it modifies a copy, because the node may share its values between requests.
-
 func (x *exchange) visibleSites(sites []command.Site) []command.Site {
 	if x.seesEverything() {
 		return sites

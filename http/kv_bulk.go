@@ -408,11 +408,7 @@ func (up *upload) finish(failure error) {
 // getBulk serves GET /v1/bulk/PREFIX. It exports all records under the prefix at one revision.
 func (s *Server) getBulk(x *exchange) error {
 	prefix := x.pathArg()
-	err := checkKey(prefix)
-	var opts command.ReadOptions
-	if err == nil {
-		opts, err = x.readOptions()
-	}
+	opts, err := x.prefixReadOptions(prefix)
 	var past uint64
 	if err == nil {
 		past, err = x.pastRevision(&opts)

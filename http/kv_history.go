@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"math"
 	nethttp "net/http"
@@ -146,11 +147,8 @@ func (s *Server) getHistory(x *exchange) error {
 				return c.add(&ch, opPut, nil)
 			}
 		})
-		if err == nil {
-			err = c.err
-		}
 		x.out = append(x.out, ']')
-		return err
+		return cmp.Or(err, c.err)
 	}, &index)
 	if err != nil {
 		return x.failRead(&info, err)
@@ -176,11 +174,7 @@ func (s *Server) getChanges(x *exchange) error {
 	if x.wantsFeed() {
 		return s.getFeed(x, prefix)
 	}
-	err := checkKey(prefix)
-	var opts command.ReadOptions
-	if err == nil {
-		opts, err = x.readOptions()
-	}
+	opts, err := x.prefixReadOptions(prefix)
 	var c changes
 	if err == nil {
 		c, err = x.readChanges(changesLimit)
@@ -265,10 +259,7 @@ func changesAfter(v command.View, prefix string, after command.Position, to uint
 			reached = ch.At
 			return true
 		})
-		if err == nil {
-			err = failed
-		}
-		if err != nil || !more {
+		if err = cmp.Or(err, failed); err != nil || !more {
 			return reached, err
 		}
 		if reached = command.EndOf(last); time.Since(began) > changesTime {

@@ -81,3 +81,11 @@ func settingsHandler[T any](list func(command.View) (T, error)) handlerFunc {
 		return x.replyValue(all)
 	}
 }
+
+// prefixReadOptions validates the prefix that a request reads, and then returns its read options.
+func (x *exchange) prefixReadOptions(prefix string) (command.ReadOptions, error) {
+	if err := checkKey(prefix); err != nil {
+		return command.ReadOptions{}, err
+	}
+	return x.readOptions()
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	nethttp "net/http"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -190,12 +191,7 @@ func explain(err error) (p *problem, known bool) {
 // wantsJSON reports whether the Accept header names application/json. Such a client gets errors as
 // JSON.
 func wantsJSON(h nethttp.Header) bool {
-	for _, v := range h["Accept"] {
-		if strings.Contains(v, "application/json") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(h["Accept"], func(v string) bool { return strings.Contains(v, "application/json") })
 }
 
 // appendProblem appends the JSON form of p. withStatus adds the status, for an error inside a

@@ -247,11 +247,9 @@ func (c *clients) sweep(now time.Time) {
 		return
 	}
 	c.swept = now
-	for a, one := range c.of {
-		if one.open == 0 && now.Sub(one.last) > time.Minute {
-			delete(c.of, a)
-		}
-	}
+	maps.DeleteFunc(c.of, func(_ netip.Addr, one *client) bool {
+		return one.open == 0 && now.Sub(one.last) > time.Minute
+	})
 }
 
 // clientAddress returns the address of the client, and reports whether it is on this host. For a

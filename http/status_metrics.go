@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	nethttp "net/http"
 	"slices"
@@ -65,9 +66,7 @@ const (
 // route returns a function that records the status and duration of a route's responses. The
 // function caches the histogram for each status code.
 func (m *metrics) route(method, path string) func(status int, took time.Duration) {
-	if method == "" {
-		method = "any"
-	}
+	method = cmp.Or(method, "any")
 	var known [statuses]atomic.Pointer[prometheus.Observer]
 	return func(status int, took time.Duration) {
 		slot := &known[min(max(status-firstStatus, 0), statuses-1)]

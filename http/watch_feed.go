@@ -74,11 +74,7 @@ var (
 // next change has been compacted.
 func (s *Server) getFeed(x *exchange, prefix string) error {
 	f := &feed{x: x, prefix: prefix, full: x.root() + prefix, wake: make(chan struct{}, 1)}
-	err := checkKey(prefix)
-	var opts command.ReadOptions
-	if err == nil {
-		opts, err = x.readOptions()
-	}
+	opts, err := x.prefixReadOptions(prefix)
 	var placed bool
 	if err == nil {
 		placed, err = f.parseStart()

@@ -59,8 +59,7 @@ func (c *clientConn) Read(b []byte) (int, error) {
 	if err == nil {
 		return n, nil
 	}
-	var header tls.RecordHeaderError
-	if errors.As(err, &header) && header.Conn != nil && 'A' <= header.RecordHeader[0] && header.RecordHeader[0] <= 'Z' {
+	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil && 'A' <= header.RecordHeader[0] && header.RecordHeader[0] <= 'Z' {
 		raw := header.Conn
 		_ = raw.SetDeadline(time.Now().Add(time.Second))
 		_, _ = io.WriteString(raw, plainRequestResponse)

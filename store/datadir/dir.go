@@ -305,8 +305,7 @@ func (d *Dir) OpenLogs(kind string) (*raftlog.Logs, error) {
 			d.logs = nil
 		},
 	})
-	var part *raftlog.PartError
-	if errors.As(err, &part) {
+	if part, ok := errors.AsType[*raftlog.PartError](err); ok {
 		remedy := "check the disk; if the file is damaged, move the directory away and let the node join anew"
 		if errors.Is(err, fs.ErrPermission) {
 			remedy = chownRemedy(d.path)

@@ -58,11 +58,9 @@ func (d *Disk) UnwatchPath(path string) {
 	}
 	d.paths.mu.Lock()
 	defer d.paths.mu.Unlock()
-	for name := range d.paths.byPath {
-		if name == path || strings.HasPrefix(name, path+string(filepath.Separator)) {
-			delete(d.paths.byPath, name)
-		}
-	}
+	maps.DeleteFunc(d.paths.byPath, func(name string, _ []os.FileInfo) bool {
+		return name == path || strings.HasPrefix(name, path+string(filepath.Separator))
+	})
 }
 
 // pathsMoved returns an error if two consecutive calls find that the same watched path no longer

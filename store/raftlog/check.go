@@ -139,9 +139,7 @@ func (c *logChecker) at(index uint64, what string) {
 // entry checks the next entry. l and err are the result of reading the given index.
 func (c *logChecker) entry(index uint64, l *raft.Log, err error) {
 	c.found.Entries++
-	if c.found.First == 0 {
-		c.found.First = index
-	}
+	c.found.First = cmp.Or(c.found.First, index)
 	before := c.found.Last
 	c.found.Last = index
 	if before > 0 && index != before+1 {

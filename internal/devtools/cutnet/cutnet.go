@@ -4,6 +4,7 @@
 package cutnet
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"slices"
@@ -40,9 +41,7 @@ type Switch struct {
 
 // New returns a Switch that cuts nothing.
 func New(cfg Config) *Switch {
-	if cfg.Timeout == 0 {
-		cfg.Timeout = DefaultTimeout
-	}
+	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
 	return &Switch{cfg: cfg}
 }
 
@@ -97,12 +96,8 @@ func (c *cut) blocks(a, b command.Hello) bool {
 	if c == nil || a.Name == b.Name {
 		return false
 	}
-	for _, s := range c.sites {
-		if (a.Site == s) != (b.Site == s) {
-			return true
-		}
-	}
-	return among(c.nodes, a) || among(c.nodes, b)
+	separates := func(site string) bool { return (a.Site == site) != (b.Site == site) }
+	return slices.ContainsFunc(c.sites, separates) || among(c.nodes, a) || among(c.nodes, b)
 }
 
 func among(nodes []string, who command.Hello) bool {

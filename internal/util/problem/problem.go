@@ -22,7 +22,7 @@ func New(remedy, format string, args ...any) error {
 
 // File returns a *Problem that explains why a file that the user named cannot be used.
 func File(path string, err error) error {
-	if pe := new(fs.PathError); errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pe.Err
 	}
 	return New("check the path and its permissions", "file %s cannot be used: %w", path, err)

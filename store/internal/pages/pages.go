@@ -44,8 +44,7 @@ const WholeFile = "file"
 // ProblemOf returns the detail text of a command.ErrDamaged, or the whole text of an error without
 // a detail.
 func ProblemOf(err error) string {
-	var e *command.Error
-	if errors.As(err, &e) && e.Detail != "" {
+	if e, ok := errors.AsType[*command.Error](err); ok && e.Detail != "" {
 		return e.Detail
 	}
 	return err.Error()
