@@ -15,6 +15,10 @@ type Traits struct {
 	// FromLearner allows the leader to accept the command from a node that has only a learner's
 	// certificate.
 	FromLearner bool
+	// Level is the command level that every member must have before the leader accepts the command,
+	// because an older member stops at an entry that it cannot decode. Every kind after
+	// KindMirrorSet must set it. The earlier kinds leave it 0, and their callers check the level.
+	Level uint32
 
 	// Mirror is the ID of the one mirror whose keys the command may write. The keys of all other
 	// mirrors are read-only.

@@ -42,9 +42,22 @@ func TestEveryCommand_CoversAllDeclaredTypes(t *testing.T) {
 	}
 }
 
-// keyFields returns the values of all string fields in v whose names contain Key or Prefix.
+// notKeys lists the string fields of commands that do not name a user's key. Any other string field
+// counts as a key, so a new one must either be declared by its command or be added here.
+var notKeys = []string{
+	"Cluster.ID", "Cluster.Datacenter", "Cluster.HomeSite",
+	"Member.ID", "Member.Name", "Member.Site", "Member.Role", "Member.RaftAddr", "Member.HTTPAddr", "Member.Version",
+	"MemberRemove.ID", "Once.Key", "Put.Session", "TxnOp.Session", "Stage.ID", "Restore.ID",
+	"SettingPut.Name", "SettingChange.Name", "SessionCreate.Session", "SessionDestroy.ID",
+	"Transfer.Mirror", "Mirror.ID", "Mirror.Owner", "Mirror.OwnerCluster",
+	"Scope.Except", // relative to the prefix
+}
+
+// keyFields returns the values of all string fields in v, except those in notKeys.
 func keyFields(v reflect.Value) (keys []string) {
 	switch v.Kind() {
+	case reflect.String:
+		return []string{v.String()}
 	case reflect.Pointer, reflect.Interface:
 		return keyFields(v.Elem())
 	case reflect.Slice:
@@ -52,17 +65,9 @@ func keyFields(v reflect.Value) (keys []string) {
 			keys = append(keys, keyFields(v.Index(i))...)
 		}
 	case reflect.Struct:
-		if v.Type() == reflect.TypeFor[Endpoint]() { // its prefix belongs to another store
-			return nil
-		}
-		for i := range v.NumField() {
-			name, field := v.Type().Field(i).Name, v.Field(i)
-			switch {
-			case v.Type() == reflect.TypeFor[Once]() && name == "Key": // an idempotency key
-			case field.Kind() == reflect.String && (strings.Contains(name, "Key") || strings.Contains(name, "Prefix")):
-				keys = append(keys, field.String())
-			default:
-				keys = append(keys, keyFields(field)...)
+		for field, value := range v.Fields() {
+			if !slices.Contains(notKeys, v.Type().Name()+"."+field.Name) {
+				keys = append(keys, keyFields(value)...)
 			}
 		}
 	}
@@ -114,6 +119,9 @@ func TestTraits_AreCompleteAndMatchTheKeys(t *testing.T) {
 		traits := TraitsOf(c)
 		if traits.Right == 0 || traits.Growth == 0 {
 			t.Errorf("%T must declare both a right and its growth: %+v", c, traits)
+		}
+		if c.Kind() > KindMirrorSet && (traits.Level <= LevelSites || traits.Level > Level) {
+			t.Errorf("%T is unknown to released versions, so it must declare a new command level: %+v", c, traits)
 		}
 		for op := range Ops(c) {
 			if op.Verb.Puts() && traits.Growth != GrowsData {

@@ -1,0 +1,79 @@
+package command_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// changesOf applies c to a new store in which all of its keys exist, and returns the changes to
+// users' keys.
+func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
+	state, err := store.OpenState(store.StateConfig{Dir: t.TempDir(), MaxData: 1 << 28})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer state.Close()
+	machine := fsm.New(state, func(err error) { t.Errorf("%T: %v", c, err) })
+	apply := func(index uint64, c command.Command) {
+		machine.Apply(&raft.Log{Index: index, Term: 1, Data: command.Append(command.NewEntry(0), c)})
+	}
+	seed := &command.PutMany{KVs: []command.KV{{Key: "bystander"}}}
+	for _, key := range command.KeyFields(c) {
+		seed.KVs = append(seed.KVs, command.KV{Key: key + "/child"})
+		if key != "" {
+			seed.KVs = append(seed.KVs, command.KV{Key: key, Value: []byte("old")})
+		}
+	}
+	apply(1, seed)
+	seeded := state.Revision()
+	apply(2, c)
+
+	view, err := state.View()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer view.Close()
+	err = view.ChangesAfter("", command.Position{}, view.Revision(), func(change command.Change) bool {
+		if change.At.Revision > seeded {
+			change.Record.Key = strings.Clone(change.Record.Key)
+			changes = append(changes, change)
+		}
+		return true
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return changes
+}
+
+// ACLs, mirror protection, site policies and the quota all trust the operations that a command
+// declares. This test compares them with the changes that the state machine really makes.
+func TestOps_CoverEveryChangeThatACommandMakes(t *testing.T) {
+	writes, wrote := map[command.Kind]bool{}, map[command.Kind]bool{}
+	for _, c := range command.EveryCommand {
+		for op := range command.Ops(c) {
+			writes[c.Kind()] = writes[c.Kind()] || op.Verb.Writes()
+		}
+		for _, change := range changesOf(t, c) {
+			key, declared := change.Record.Key, false
+			for op := range command.Ops(c) {
+				matches := op.Key == key || op.Verb.IsTree() && strings.HasPrefix(key, op.Key)
+				declared = declared || matches && op.Verb.Writes() && op.Verb.Deletes() == change.Deleted
+			}
+			if wrote[c.Kind()] = true; !declared {
+				t.Errorf("%T changed %q (deleted: %t) without declaring that", c, key, change.Deleted)
+			}
+		}
+	}
+	for kind, declared := range writes {
+		if declared && !wrote[kind] {
+			t.Errorf("no example of kind %d changed a key; add one that succeeds to everyCommand", kind)
+		}
+	}
+}
