@@ -102,7 +102,7 @@ var importMap = []rule{
 		"node/internal/sessiontimer",
 	},
 		"it receives its storage and transport through interfaces, so that tests can replace them"},
-	{"readreplica", []string{"command", "internal/util/deadline", "internal/util/retry", "node"},
+	{"readreplica", []string{"command", "internal/util/deadline", "internal/util/retry", "internal/util/wake", "node"},
 		"it wraps a node, and reaches the store only through that node"},
 	{"ui", nil,
 		"it embeds the web UI, which uses only the HTTP API"},
@@ -118,6 +118,7 @@ var importMap = []rule{
 		"it evaluates rules, and leaves identifying the caller to http"},
 	{"internal/security/pki", []string{
 		"command", "internal/peerproto", "internal/util/atomicfile", "internal/util/retry",
+		"internal/util/wake",
 	},
 		"it manages certificates, and does not use them"},
 	{"internal/security/tlsnet", []string{
@@ -142,7 +143,9 @@ var importMap = []rule{
 		"command", "internal/security/acl", "internal/util/bytesutil", "internal/util/retry", "store/disk",
 	},
 		"it compares and copies between stores, in a node or in the CLI"},
-	{"internal/transfer/foreign", []string{"command", "internal/transfer", "internal/util/bytesutil"},
+	{"internal/transfer/foreign", []string{
+		"command", "internal/transfer", "internal/util/bytesutil", "internal/util/wake",
+	},
 		"it holds all knowledge of Consul's and etcd's servers and files"},
 	{"internal/transfer/jobs", []string{
 		"command", "internal/peerproto", "internal/transfer", "internal/transfer/foreign",
@@ -166,15 +169,15 @@ var importMap = []rule{
 	{"internal/agent", []string{
 		"command", "docs", "fsm", "http", "internal/backup", "internal/peerproto", "internal/security/acl",
 		"internal/security/pki", "internal/security/tlsnet", "internal/transfer", "internal/transfer/jobs",
-		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "node", "readreplica",
-		"store", "store/datadir", "store/disk", "store/raftlog", "transport",
+		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/wake",
+		"node", "readreplica", "store", "store/datadir", "store/disk", "store/raftlog", "transport",
 	},
 		"it assembles a node in the same way for the binary and for tests"},
-	{"internal/devtools/cutnet", []string{"command"},
+	{"internal/devtools/cutnet", []string{"command", "internal/util/wake"},
 		"it sits between a node and the network, unknown to both"},
 	{"internal/devtools/devcluster", []string{
 		"client", "command", "internal/security/pki", "internal/util/problem", "internal/util/retry",
-		"internal/util/units",
+		"internal/util/units", "internal/util/wake",
 	},
 		"it runs nodes as processes, and sees them as clients do"},
 	{"internal/devtools/bench", []string{"internal/httpwire/lockstep", "internal/util/problem", "internal/util/retry"},
@@ -212,7 +215,7 @@ var importMap = []rule{
 		"only tests may use it"},
 	{"internal/testutil/faultfs", nil,
 		"only tests may use it"},
-	{"internal/testutil/simnet", []string{"internal/util/retry"},
+	{"internal/testutil/simnet", []string{"internal/util/retry", "internal/util/wake"},
 		"only tests may use it"},
 	{"cluster-tests/history", nil,
 		"it records what clients observe, without interpreting it"},

@@ -5,12 +5,12 @@
 // # Components
 //
 // [Node] only builds, starts and stops components, and routes calls to them. Each component owns
-// its state and its background loops. The fields at the top of its struct are its dependencies:
-// small interfaces that list the methods it calls, so a test can build it without a node.
-// assemble.go connects them.
+// its state and its background loops. The fields at the top of its struct are its dependencies,
+// mostly interfaces that list the methods it calls, so a test can build it without a node
+// (fakes_test.go has the usual fakes). assemble.go connects them.
 //
 // All components share an env, which has the configuration, the logger and the node's lifetime.
-// Most also use the clusterView, which says who the members are and who leads.
+// Many also use the clusterView, the router and the reports, which they hold as concrete types.
 //
 //	Files         Component        Responsibility
 //	raft          raftRunner       the hashicorp/raft instance and its futures
@@ -51,6 +51,7 @@
 //	status*       availability     decides whether this node is degraded
 //	              prober           sends and answers freshness probes
 //	              reports          holds each member's latest report
+//	              traffic          counts each member's requests and state transfers
 //	              reporter         describes the node and the cluster to operators
 //
 // api.go has the exported methods, and calls.go the requests that nodes send each other.

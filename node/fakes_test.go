@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
@@ -22,3 +23,32 @@ func (roomyDisk) Disk() command.Disk                 { return command.Disk{State
 func (roomyDisk) checkWrite(groupcommit.Write) error { return nil }
 func (roomyDisk) quorumFree(d command.Disk) uint64   { return d.Free }
 func (roomyDisk) usableFree() uint64                 { return 0 }
+
+// fixedRaft is a Raft instance that stays in one state, in term 1. It has no configuration.
+type fixedRaft struct {
+	raftState
+	state raft.RaftState
+}
+
+func (r fixedRaft) State() raft.RaftState { return r.state }
+func (fixedRaft) CurrentTerm() uint64     { return 1 }
+
+// appliedTerm is a state machine that has applied the first entry of a term.
+type appliedTerm struct {
+	FSM
+	term uint64
+}
+
+func (f appliedTerm) Term() uint64 { return f.term }
+
+// testCluster returns the view of a node that is in the given Raft state in term 1, and has applied
+// the first entry of the term applied.
+func testCluster(state raft.RaftState, applied uint64) *clusterView {
+	return &clusterView{env: testEnv(Config{}), raftState: fixedRaft{state: state}, fsm: appliedTerm{term: applied}}
+}
+
+// soundReplica is a replica that is neither fenced nor diverged.
+type soundReplica struct{}
+
+func (soundReplica) fencedOff() error { return nil }
+func (soundReplica) Diverged() uint64 { return 0 }

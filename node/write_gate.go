@@ -120,6 +120,9 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	if wg.verifier.Diverged() != 0 {
 		return command.ErrNotLeader.With("%v", wg.guard.stateError())
 	}
+	if w.Level > 0 && w.Level > wg.state.Level() {
+		return command.ErrCommandLevel.With("this write needs command level %d, and a member has only level %d", w.Level, wg.state.Level())
+	}
 	if err := wg.disk.checkWrite(w); err != nil {
 		return err
 	}

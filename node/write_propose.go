@@ -216,7 +216,7 @@ func (pr *proposer) commitForwarded(ctx context.Context, from command.Hello, w g
 func describe(w *groupcommit.Write, c command.Command) {
 	t := command.TraitsOf(c)
 	w.Grows, w.Adds = t.Growth == command.GrowsData, t.Growth != command.GrowsNothing
-	w.Ends, w.Once = t.EndsSession, t.OnceKey
+	w.Ends, w.Once, w.Level = t.EndsSession, t.OnceKey, t.Level
 	if once, ok := c.(*command.Once); ok {
 		c = once.Command // cost needs the transaction itself
 	}

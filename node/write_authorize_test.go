@@ -1,0 +1,23 @@
+package node
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A follower, or a leader that has not applied its term's first entry, may have outdated policies.
+func TestAuthorizer_DecidesOnlyOnAnEstablishedLeader(t *testing.T) {
+	for name, cluster := range map[string]*clusterView{
+		"follower":   testCluster(raft.Follower, 1),
+		"new leader": testCluster(raft.Leader, 0),
+	} {
+		az := authorizer{cluster: cluster}
+		if _, err := az.authorize(t.Context(), command.Hello{}, command.Forwarded{}); !errors.Is(err, command.ErrNotLeader) {
+			t.Errorf("%s: %v, want ErrNotLeader", name, err)
+		}
+	}
+}
