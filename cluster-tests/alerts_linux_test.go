@@ -28,7 +28,8 @@ type alertScenario struct {
 	// this problem.
 	doctor string
 	flags  []string
-	// once breaks the cluster, and again runs before each scrape. Either may be nil.
+	// The function once breaks the cluster, and the function again runs before each scrape. Either
+	// may be nil.
 	once, again func(*monitoredCluster)
 }
 

@@ -99,8 +99,8 @@ func (r *recording) checkEmpty(queries ...string) error {
 	return nil
 }
 
-// until repeatedly calls do and scrapes the nodes, until none of the queries has a result. It fails
-// the test after three minutes.
+// until alternates between calling the function do and scraping the nodes. It returns when none of
+// the queries has a result, and fails the test after three minutes.
 func (r *recording) until(do func(), queries ...string) {
 	r.c.t.Helper()
 	var err error

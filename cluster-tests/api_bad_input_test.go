@@ -33,7 +33,8 @@ type rejectedStart struct {
 	args func(t *testing.T, dir string) []string
 	// says lists lower-case substrings that the error line must contain in its cause or its remedy.
 	says []string
-	// watch names a file or directory that must not change, besides dir.
+	// watch names a file or directory that the failed start must leave unchanged, in addition to
+	// the directory passed to args.
 	watch string
 }
 
@@ -41,7 +42,8 @@ type rejectedStart struct {
 // with status 1, and change nothing on disk.
 func TestAgent_RejectsBadInput(t *testing.T) {
 	t.Parallel()
-	// The agents try to join the first cluster. The second is for the wrong-cluster case.
+	// The agents under test try to join the first cluster. The second cluster serves the case in
+	// which --join names a cluster that the data directory does not belong to.
 	ours := startCluster(t, []spec{voters[0], threeSites[3], threeSites[4]})
 	other := startCluster(t, []spec{{"o1", "home", true, command.RoleVoter}})
 	n1, e1, w1 := ours.nodes[0], ours.nodes[1], ours.nodes[2]
@@ -51,7 +53,7 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 	ours.waitInSync(10 * time.Second)
 	ours.stop(w1)
 
-	// fresh returns valid flags for a new learner in dir, followed by more.
+	// fresh returns valid flags for a new learner in dir, followed by any additional flags given.
 	fresh := func(t *testing.T, dir string, more ...string) []string {
 		args := []string{"--node", "x1", "--site", "east", "--role", "learner", "--data-dir", filepath.Join(dir, "data"),
 			"--http", freePort(t), "--raft", freePort(t), "--join", n1.raft}

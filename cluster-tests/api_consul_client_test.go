@@ -383,8 +383,9 @@ func consulSnapshot(t *testing.T, c *cluster) {
 	}
 }
 
-// killLeadersDuring runs while in a goroutine, and meanwhile kills and restarts the leader the
-// given number of times. It then cancels the context of while and waits for it to return.
+// killLeadersDuring runs the given function in a goroutine, and meanwhile kills and restarts the
+// leader the given number of times. It then cancels the function's context and waits for the
+// function to return.
 func killLeadersDuring(c *cluster, times int, every time.Duration, while func(stop context.Context)) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup

@@ -64,8 +64,8 @@ func checkExactResponses(t *testing.T, n *node, dir string) {
 		}
 		return made.ID
 	}
-	// entry returns the expected response for a key created at index made and last modified at
-	// index changed.
+	// entry returns the expected response for a key. The arguments made and changed are the indexes
+	// at which the key was created and last modified.
 	entry := func(lock uint64, key, flags, value string, made, changed uint64, session string) string {
 		if session != "" {
 			session = `,"Session":"` + session + `"`

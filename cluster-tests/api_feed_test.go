@@ -27,9 +27,9 @@ import (
 // feedEvent is a server-sent event of a change feed, with its data unparsed.
 type feedEvent struct{ id, name, data string }
 
-// feedAt reads the change feed of a prefix at one node and passes each event to take, until take
-// returns false or the stream ends. It starts after the event with ID after; "0" means from the
-// beginning.
+// feedAt reads the change feed of a prefix at one node and passes each event to the function take,
+// until that function returns false or the stream ends. The parameter after is the ID of the event
+// to resume from; "0" starts at the beginning.
 func feedAt(ctx context.Context, n *node, prefix, after string, take func(feedEvent) bool) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/v1/changes/"+prefix, nil)
 	if err != nil {

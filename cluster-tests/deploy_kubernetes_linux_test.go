@@ -168,8 +168,8 @@ func (k *kubelet) mountVolumes(n *node) {
 // runLifecycle puts the pods through a rolling upgrade, a lost host, lost volumes, and a restart of
 // all pods with new addresses.
 func (k *kubelet) runLifecycle() {
-	// The final check needs fault switches, which pods do not have. Each step ends with its own
-	// check.
+	// The harness's final check heals partitions through each node's fault switch socket, which
+	// pods do not have. Each step below ends with its own check instead.
 	k.skipFinalCheck = true
 	var written []string
 	after := func(step string) {

@@ -267,7 +267,9 @@ var diskFaults = []diskFault{
 				s.wait(20*time.Second, n.name+" meets it", func() bool { return s.byName[n.name].Met() != "" })
 			}
 			s.injected("cured", s.HealDisks(s.t.Context(), n.name))
-			switch s.r.IntN(4) { // in the other cases the node must recover without a restart
+			// Half of the time, restart the node after a power loss or a kill. Otherwise it must
+			// recover without a restart.
+			switch s.r.IntN(4) {
 			case 0:
 				s.powerOff(s.powerLossSeed(), n)
 				s.start(n)
@@ -462,9 +464,9 @@ func (s *diskCluster) waitSeen(n *node) {
 	})
 }
 
-// leadUntilSeen makes voter n the leader until every other voter has replicated one of its writes.
-// All voters then know about n's latest start, which a voter cannot know unless it has been in
-// contact with n since.
+// leadUntilSeen makes voter n the leader, and waits until every other voter has replicated one of
+// n's writes. This ensures that all voters know about n's latest start, which they learn only
+// through contact with n.
 func (s *diskCluster) leadUntilSeen(n *node) {
 	s.t.Helper()
 	s.waitHealthy(n)
@@ -491,9 +493,10 @@ func (s *diskCluster) leadUntilSeen(n *node) {
 }
 
 // faultOneOfTwo gets writes acknowledged by only the leader and one follower, kills both, and calls
-// strike on the follower. It then restarts that follower so that it can reach only the third voter.
-// These two must not elect a leader that lacks the writes. Once the old leader is back too, the
-// follower must either recover or fail with a remedy.
+// strike to inject a fault into the follower. It then restarts that follower so that it can reach
+// only the third voter. The follower and the third voter must not elect a leader that lacks the
+// writes. Once the old leader is back too, the follower must either recover or fail with an error
+// that gives a remedy.
 func (s *diskCluster) faultOneOfTwo(strike func(*node)) {
 	s.t.Helper()
 	s.faultOneOfTwoAt(without(s.voters(), s.waitLeader())[s.r.IntN(2)], strike)
@@ -510,7 +513,8 @@ func (s *diskCluster) faultOneOfTwoAt(n *node, strike func(*node)) (refused bool
 	third := without(s.voters(), leader, n)[0]
 	s.split(third)
 	s.w.awaitWrites(200)
-	// Stop writing, because only the leader would know that the last writes were committed.
+	// Stop writing before the kill. Otherwise only the leader would know that the last writes were
+	// committed.
 	s.w.stop()
 	s.waitInSync(10*time.Second, leader, n)
 	s.kill(leader, n)
@@ -523,8 +527,8 @@ func (s *diskCluster) faultOneOfTwoAt(n *node, strike func(*node)) (refused bool
 	})
 	s.start(leader)
 	s.waitReady(leader)
-	// The third voter fetches the entries that it missed. Only then may n notice that its copy of
-	// them is corrupt.
+	// Wait until the third voter has fetched the entries that it missed. Node n may not notice
+	// before then that its own copy of those entries is corrupt.
 	s.waitReady(third)
 	return s.awaitReadyOrFailed(n)
 }

@@ -13,8 +13,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// History and the Raft log have their default retention here, which would otherwise keep the
-// deleted values indefinitely.
+// Deleting keys must free space on a full disk. The test leaves the retention of the key history
+// and the Raft log at the defaults, under which both would keep the deleted values indefinitely if
+// the disk had room.
 func TestFullDisk_RecoversWhenKeysAreDeleted(t *testing.T) {
 	value := strings.Repeat("x", 100<<10)
 	for _, logStore := range []string{"wal", "boltdb"} {
@@ -45,8 +46,8 @@ func TestFullDisk_RecoversWhenKeysAreDeleted(t *testing.T) {
 	}
 }
 
-// keepFull fills the cluster's disks until only left bytes are free. It also takes any space that
-// log truncation frees, so that only deleting keys can help.
+// keepFull fills the cluster's disks, leaving only the given number of bytes free. It also takes
+// any space that log truncation frees, so that only deleting keys can help.
 func keepFull(t *testing.T, c *cluster, n *node, left uint64) {
 	t.Helper()
 	var refusedSince time.Time

@@ -41,7 +41,8 @@ func failDisk(disk *faultfs.FS, f faultfs.Fault) {
 	disk.Fail(f)
 }
 
-// awaitAck retries a write at node n until it is acknowledged, and returns the time since began.
+// awaitAck retries a write at node n until it is acknowledged, and returns the time elapsed since
+// the given start time.
 func (c *cluster) awaitAck(n *node, key string, began time.Time, within time.Duration) time.Duration {
 	c.t.Helper()
 	c.wait(within, "a write at "+n.name+" is acknowledged", func() bool {
@@ -50,7 +51,8 @@ func (c *cluster) awaitAck(n *node, key string, began time.Time, within time.Dur
 	return time.Since(began)
 }
 
-// awaitMemberState waits until /v1/sites on node at shows the node whom in the given state.
+// awaitMemberState waits until a member is in the given state according to /v1/sites. The first
+// node is the one to query, and the second is the member.
 func (c *cluster) awaitMemberState(at, whom *node, state string) {
 	c.t.Helper()
 	c.wait(10*time.Second, fmt.Sprintf("%s shows %s as %s", at, whom, state), func() bool {
@@ -182,8 +184,8 @@ func smallDisk(t testing.TB, size string) string {
 	return dir
 }
 
-// fill allocates space on a disk until only left bytes are free. The returned function frees the
-// space again.
+// fill allocates space on a disk, leaving only the given number of bytes free. The returned
+// function frees the space again.
 func fill(t testing.TB, disk string, left uint64) (free func()) {
 	t.Helper()
 	f, err := os.CreateTemp(disk, "filler")
@@ -191,7 +193,8 @@ func fill(t testing.TB, disk string, left uint64) (free func()) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	// The node may take some of the space between the two calls.
+	// Retry on ENOSPC, because the node may use some of the free space after it is measured and
+	// before it is allocated here.
 	for err = unix.ENOSPC; err == unix.ENOSPC; {
 		var fs unix.Statfs_t
 		if err = unix.Statfs(disk, &fs); err != nil {
@@ -409,7 +412,8 @@ func TestFailedDisk_NodeSwitchesToStandbyDirectory(t *testing.T) {
 			t.Errorf("after a restart %s is %s, was %s", leader, id, is)
 		}
 	}
-	// The remaining node tests a disk that has already failed at startup.
+	// Use a node that has not switched directories yet to test a disk that has already failed at
+	// startup.
 	for _, n := range c.nodes {
 		if !moved[n] {
 			was := c.id(n)

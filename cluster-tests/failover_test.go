@@ -51,8 +51,8 @@ func TestFailover_ReplacesRestartedLeaderQuickly(t *testing.T) {
 	}
 }
 
-// longestGap returns the longest interval between consecutive acknowledgements that ends after at.
-// It sorts acks.
+// longestGap returns the longest interval between consecutive acknowledgements, considering only
+// intervals that end after the given time. It sorts acks.
 func longestGap(acks []time.Time, at time.Time) (gap time.Duration) {
 	slices.SortFunc(acks, time.Time.Compare)
 	for i, ack := range acks[1:] {
@@ -72,8 +72,8 @@ func (c *cluster) terms(nodes ...*node) (term int) {
 	return term
 }
 
-// noElection calls do, and fails the test if an election happens within the duration short, or
-// within long if -long is set.
+// noElection calls the function do, and fails the test if an election happens during the
+// observation period. The period is the first duration, or the second if the -long flag is set.
 func (c *cluster) noElection(why string, short, long time.Duration, do func()) {
 	c.t.Helper()
 	leader, term := c.waitLeader(), c.terms(c.voters()...)

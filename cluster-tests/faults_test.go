@@ -145,7 +145,7 @@ var scenarios = []scenario{
 	}},
 }
 
-// without returns a copy of nodes that omits the nodes in but.
+// without returns a copy of the slice that omits the given nodes.
 func without(nodes []*node, but ...*node) []*node {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return slices.Contains(but, n) })
 }

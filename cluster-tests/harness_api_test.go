@@ -121,8 +121,8 @@ type bulkEntry struct {
 	Value string `json:"value"` // base64
 }
 
-// export streams all records under a prefix from a node's bulk endpoint, and calls each for every
-// record.
+// export streams all records under a prefix from a node's bulk endpoint, and passes every record to
+// the given function.
 func export(n *node, prefix, query string, each func(key string, value []byte) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()

@@ -131,7 +131,8 @@ type spec struct {
 	role       command.Role
 }
 
-// threeSites is the cluster that most tests use. voters is its home site alone.
+// threeSites is the cluster that most tests use. The variable voters holds only the nodes of its
+// home site.
 var (
 	voters = []spec{
 		{"n1", "home", true, command.RoleVoter},
@@ -383,8 +384,9 @@ func (n *node) running() bool {
 	return n.proc != nil
 }
 
-// signal sends sig to the node's process. If note is not nil, signal calls it with n.mu held to
-// update the node's state. If note is nil, the signal is expected to terminate the process.
+// signal sends sig to the node's process. The callback note, if not nil, is called with n.mu held
+// to update the node's state. A nil callback means that the signal is expected to terminate the
+// process.
 func (n *node) signal(sig syscall.Signal, note func()) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

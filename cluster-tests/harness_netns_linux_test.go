@@ -149,7 +149,8 @@ func (l *lab) remove() {
 // inLab runs a cluster's nodes on the hosts of the lab.
 func inLab(l *lab) option { return func(c *cluster) { c.lab = l } }
 
-// filter adds an nftables rule on node at for the packets that arrive from node from.
+// filter adds an nftables rule on the host of the first node. The rule applies to packets that
+// arrive from the second node.
 func (l *lab) filter(at, from *node, rule string) {
 	l.t.Helper()
 	h := l.hosts[at.name]
@@ -208,7 +209,8 @@ func (l *lab) block(pairs []fault.Pair) error {
 	return errors.Join(all...)
 }
 
-// unplug takes a node's network link down if out is true, and brings it up otherwise.
+// unplug takes a node's network link down if the boolean argument is true, and brings it up
+// otherwise.
 func (l *lab) unplug(n *node, out bool) {
 	l.t.Helper()
 	state := "up"
@@ -234,8 +236,8 @@ type link struct {
 // on a slow link. Frames that do not fit are dropped, as on a real link.
 const linkQueueBytes = 32 << 10
 
-// join connects two sites by a link with the given round-trip time. The link drops lossy out of
-// every thousand frames.
+// join connects two sites by a link with the given round-trip time. The parameter lossy is the
+// number of frames per thousand that the link drops.
 func (l *lab) join(a, b string, roundTrip time.Duration, lossy int) {
 	l.t.Helper()
 	w := &link{site: b, base: fault.Link{Delay: roundTrip / 2, Loss: lossy}, over: make(chan struct{})}

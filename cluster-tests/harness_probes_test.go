@@ -41,8 +41,8 @@ func (p *probes) noteStalls() {
 	}
 }
 
-// without returns the duration of s minus its overlap with others, which must not overlap each
-// other.
+// without returns the duration of s, minus the time during which s overlaps the given spans. The
+// given spans must not overlap each other.
 func (s span) without(others []span) time.Duration {
 	left := s.took()
 	for _, o := range others {
@@ -137,8 +137,9 @@ func (p *probe) work(over *atomic.Bool) {
 	}
 }
 
-// lost records a failure. While the node is being restarted, it records the failure only if mine is
-// true, which means that the node should have served the request anyway.
+// lost records a failed request. Failures are ignored while the node is being restarted on purpose,
+// unless the parameter mine is true, which means that the node should have served the request
+// anyway.
 func (p *probe) lost(what string, mine bool) {
 	if !mine && p.away.Load() {
 		return
@@ -178,8 +179,9 @@ func (p *probes) setAway(n *node, away bool) {
 	}
 }
 
-// awaitResponses waits until each active probe has received the given number of further responses.
-// It ignores the queries that only time out.
+// awaitResponses waits until each probe has received the given number of further responses. It
+// skips the probes of nodes that are being restarted, and the blocking queries on the key that is
+// never written.
 func (p *probes) awaitResponses(c *cluster, more int) {
 	c.t.Helper()
 	count := func(o *probe) int { o.mu.Lock(); defer o.mu.Unlock(); return len(o.answered) }

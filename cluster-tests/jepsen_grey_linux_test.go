@@ -17,10 +17,12 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 )
 
-// greyHosts injects grey faults into a lab with nftables.
+// greyHosts uses nftables to inject grey faults, which impair a link without cutting it, into a
+// lab.
 //
-// Each host keeps two facts about a connection in its conntrack mark: the kind of the connection
-// in the low byte, and above it the generation of the fault during which it was established.
+// The firewall rules classify connections by their conntrack mark. The low byte of the mark is the
+// kind of the connection. The higher bits hold the generation number of the fault during which the
+// connection was established.
 type greyHosts struct {
 	lab        *lab
 	encrypted  bool
@@ -68,8 +70,9 @@ func (g *greyHosts) SetGrey(_ context.Context, pairs []fault.Pair, grey fault.Gr
 	for _, p := range pairs {
 		switch {
 		case grey.MaxPacket > 0:
-			// veth delivers segments that offloading has not split yet. MaxPacket is below the
-			// segment size, so their full-size parts would be dropped as well.
+			// A veth device delivers large packets that segmentation offload has not split yet, and
+			// this rule drops them whole. That is realistic: MaxPacket is below the TCP segment
+			// size, so the full-size segments of such a packet would be dropped too.
 			const headers = 52
 			add(p.To, p.From, "meta length > %d drop", grey.MaxPacket+headers)
 		case grey.NewConnsBlocked:
@@ -84,7 +87,8 @@ func (g *greyHosts) SetGrey(_ context.Context, pairs []fault.Pair, grey fault.Gr
 			add(p.To, p.From, "ct direction original ct mark & 0xff == %d drop", grey.Kind)
 			add(p.From, p.To, "ct direction reply ct mark & 0xff == %d drop", grey.Kind)
 		case grey.Rate > 0:
-			// The burst lets a full-size packet through; TCP resends larger ones in parts.
+			// The burst allowance lets one full-size packet through. Larger, unsegmented packets
+			// are dropped, and TCP resends their data in smaller segments.
 			add(p.To, p.From, "limit rate over %d bytes/second burst 1500 bytes drop", grey.Rate)
 		}
 	}

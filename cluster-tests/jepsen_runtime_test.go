@@ -41,8 +41,8 @@ type platform struct {
 	// fixed is the only setup that the runtime supports, or nil if it supports any.
 	fixed *setup
 	// start starts a cluster. When the test t ends, the cluster is checked and stopped, and its
-	// files are removed unless t has failed. Any faultfs disks stay mounted until the test disks
-	// ends.
+	// files are removed unless t has failed. The second parameter is the test that owns any faultfs
+	// disks, which stay mounted until that test ends.
 	start func(t, disks testing.TB, s setup) testbed
 }
 

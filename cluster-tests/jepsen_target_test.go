@@ -152,8 +152,8 @@ func (c *cluster) Resume(_ context.Context, names ...string) error {
 	return c.setPaused(false, names, c.unpause)
 }
 
-// setPaused concurrently calls order on each named node that is running and is not yet paused or
-// resumed as want requires.
+// setPaused pauses (if want is true) or resumes the named nodes, by calling the given function on
+// all of them concurrently. It skips nodes that are not running or are already in the wanted state.
 func (c *cluster) setPaused(want bool, names []string, order func(*node) error) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(names))
@@ -181,8 +181,8 @@ func (n *node) request(ctx context.Context, method, path string, body []byte) ([
 	return answer, err
 }
 
-// anyNode returns the leader if there is one, and otherwise any ready node. It never returns a node
-// named in but.
+// anyNode returns the leader if there is one, and otherwise any ready node. It never returns one of
+// the named nodes.
 func (c *cluster) anyNode(ctx context.Context, but ...string) (*node, error) {
 	if name, ok := c.Leader(ctx); ok && !slices.Contains(but, name) {
 		return c.named(name)[0], nil
@@ -195,8 +195,8 @@ func (c *cluster) anyNode(ctx context.Context, but ...string) (*node, error) {
 	return nil, fmt.Errorf("%w: no node answers", fault.ErrMissed)
 }
 
-// identity returns the server ID of the named member according to the node asked, or the name if
-// that node does not know the member.
+// identity asks the given node for the server ID of the named member. If that node does not know
+// the member, identity returns the name instead.
 func (c *cluster) identity(asked *node, name string) string {
 	if s, ok := c.server(asked, name); ok {
 		return s.ID
@@ -255,9 +255,9 @@ func (c *cluster) Rebuild(ctx context.Context) error {
 	return c.Start(ctx, names...)
 }
 
-// checkOtherVoters returns an error unless all voters except but are ready and have a vote. Only
-// then can the cluster survive wiping or removing that node. A cluster of three cannot survive
-// losing a second voter before the first is back.
+// checkOtherVoters returns an error unless all voters other than the named node are ready and have
+// a vote. Only then can the cluster survive wiping or removing the named node. A cluster of three
+// cannot survive losing a second voter before the first is back.
 func (c *cluster) checkOtherVoters(ctx context.Context, but string) error {
 	if n := c.named(but)[0]; n.role != command.RoleVoter || n.removed {
 		return nil // the quorum does not depend on it
@@ -331,13 +331,15 @@ func (c *cluster) Backup(_ context.Context, name string) error {
 // RollBackDisk implements fault.Backups.
 func (c *cluster) RollBackDisk(_ context.Context, name string) error {
 	if c.onStateLoss != nil {
-		c.onStateLoss(name) // it serves its old state until a peer reports the rollback
+		// The node will serve its old state until a peer notifies it of the rollback.
+		c.onStateLoss(name)
 	}
 	data := c.named(name)[0].data
 	if err := fault.RollBack(data, c.backupOf(name)); err != nil {
 		return err
 	}
-	// A power loss may come before the next start has synced the directories.
+	// Sync the restored files and directories now, because a power loss may come before the node's
+	// next start syncs them.
 	return errors.Join(atomicfile.Sync(filepath.Dir(data)), filepath.WalkDir(data, func(path string, _ fs.DirEntry, _ error) error {
 		return atomicfile.Sync(path)
 	}))
@@ -470,8 +472,8 @@ func (c *cluster) Trigger(ctx context.Context, m fault.Phase, name string) error
 	return fmt.Errorf("%w: nobody knows the moment %s", fault.ErrMissed, m)
 }
 
-// awaitCondition polls under until it returns true. It returns fault.ErrMissed if ctx expires
-// first.
+// awaitCondition polls the given function until it returns true. It returns fault.ErrMissed if ctx
+// expires first.
 func (c *cluster) awaitCondition(ctx context.Context, what string, under func() bool) error {
 	for ctx.Err() == nil {
 		if under() {
@@ -494,7 +496,7 @@ func (c *cluster) logTruncated(ctx context.Context) bool {
 	return err == nil && json.Unmarshal(body, &rows) == nil && slices.ContainsFunc(rows, func(r command.Replica) bool { return r.Log.First > 1 })
 }
 
-// sending reports whether any node other than to is sending a state transfer.
+// sending reports whether any node other than the given one is sending a state transfer.
 func (c *cluster) sending(to *node) bool {
 	return slices.ContainsFunc(c.others(to), func(n *node) bool {
 		if !n.running() {

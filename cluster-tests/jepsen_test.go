@@ -119,8 +119,10 @@ func (p platform) possible(faults []fault.Fault, y *jepsenReport) []fault.Fault 
 	})
 }
 
-// rounds returns the rounds of one pass over a runtime. With -rounds 0, each workload that must run
-// alone gets a round of its own. Otherwise about one round in eight picks its workloads at random.
+// rounds returns the rounds of one pass over a runtime. loads holds groups of workloads, and rounds
+// normally run the first group. With -rounds 0, each further group, which is a workload that must
+// run alone, gets an additional round. Otherwise about one round in eight picks its group at
+// random.
 func (p platform) rounds(seed uint64, faults []fault.Fault, loads [][]string) []round {
 	dealt := faultsPerRound(seed, faults)
 	if p.maxRounds > 0 && *jepsenRounds == 0 {
@@ -336,9 +338,10 @@ func (r round) run(t, disks *testing.T) {
 		t.Fatal(err)
 	}
 	retry.Sleep(ctx, quietPeriod)
-	// A busy machine can starve a leader, which costs an election that no fault caused. Real TCP
-	// doubles its rate once per round trip, and needs eight to carry the megabytes that a distant
-	// learner has missed while it connected.
+	// Tolerate one extra leader change, because a busy machine can starve a leader and so cause an
+	// election without any fault. Also tolerate eight extra round trips: real TCP doubles its rate
+	// once per round trip, and needs eight to send the megabytes that a distant learner missed
+	// while it was connecting.
 	monitor := progress.NewMonitor(s.clients(), r.seed, progress.Tolerance{LeaderChanges: 1, RoundTrips: 8})
 	err = fault.Run(ctx, s, fault.Monitored(r.plan(faults), monitor), func(f fault.Record) {
 		h.RecordFault(f.Fault, describeFault(f), f.From, f.To)
@@ -351,7 +354,8 @@ func (r round) run(t, disks *testing.T) {
 	retry.Sleep(ctx, quietPeriod)
 	run.Stop()
 	s.recover(recoveryTimeout)
-	// After a rollback the nodes must be equal, but little else is guaranteed.
+	// If a fault has returned the cluster to an earlier state, the nodes must still end up with
+	// equal data, but most guarantees of the workloads no longer hold.
 	if rewinds {
 		run.Rewound()
 	}

@@ -136,7 +136,7 @@ func measureBusyFeeds(t *testing.T, r *report) {
 }
 
 // readIDs reads a stream until it has delivered the given number of changes, and appends them to
-// told.
+// the given slice.
 func readIDs(conn net.Conn, changes int, told *[]seenChange) error {
 	if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		return err

@@ -218,7 +218,8 @@ func (g *growthTurn) point(n int, s setting) {
 	}
 	p := g.result.point(name, float64(n))
 	p.add(atRest, "idle", used)
-	// Writes come last, because they leave background work. The next point waits for it to finish.
+	// Run the loads in reverse so that the write loads come last, because they leave background
+	// work behind. The measurement of the next point waits for that work to finish.
 	for _, l := range slices.Backward(g.dim.loads) {
 		g.load(p, l, s, nodes)
 	}

@@ -50,9 +50,10 @@ func TestMeasureLeader(t *testing.T) {
 	}
 }
 
-// measureLeaderLoss disrupts the leader once. It returns the longest interval between two
-// acknowledgements from just before the disruption, and the number of failed writes. The leader
-// itself gets writes only if the disruption is a leadership transfer.
+// measureLeaderLoss disrupts the leader once under a write load. It returns the longest interval
+// between two acknowledgements that ends after the disruption began, and the number of failed
+// writes. Writes go to the followers, and also to the leader if the disruption is a leadership
+// transfer.
 func measureLeaderLoss(t *testing.T, s system, how string) (gap time.Duration, failed int) {
 	leader := s.leader()
 	var nodes []int

@@ -45,8 +45,9 @@ const (
 	byTLS    way = "TLS"    // the same, with TLS to the nodes and between them
 )
 
-// etcdClient names the results of etcd through its Go client. They also appear in the HTTP rows,
-// because they are the stronger competitor there too.
+// etcdClient is the series name for etcd measured through its Go client. These results are also
+// shown in the rows of the HTTP loads, because etcd is faster through that client than through its
+// HTTP gateway.
 const etcdClient = "etcd by gRPC"
 
 // peersLoad is one load of TestMeasurePeers.
@@ -77,7 +78,7 @@ var (
 	}
 )
 
-// row returns the name of the table row for this load when it is sent by w.
+// row returns the name of the table row for this load and the given way of sending requests.
 func (l peersLoad) row(w way) string {
 	return fmt.Sprintf("%s: %s, %s, %d", w, l.what, l.at, l.underWay)
 }

@@ -45,7 +45,8 @@ func (p *picture) text(x, y float64, s string, attributes ...string) {
 // faint is the style of secondary text.
 const faint = `fill="#57606a"`
 
-// legend draws the names of the series, starting at x and spaced each pixels apart.
+// legend draws the names of the series, starting at x. The second parameter is the distance between
+// names, in pixels.
 func (p *picture) legend(x, each float64, series []string) {
 	for i, s := range series {
 		fmt.Fprintf(&p.b, `<rect x="%.1f" y="34" width="10" height="10" fill="%s"/>`+"\n", x+each*float64(i), color(i))
@@ -92,8 +93,9 @@ func panels(title string, series []string, all []panel) []byte {
 	return p.end()
 }
 
-// places returns the position of each tick on the x axis, from 0 to 1. The value 0 has no
-// logarithm, so its distance to the next tick is the smallest distance between any other ticks.
+// places returns the position of each tick on the logarithmic x axis, from 0 to 1. The value 0 has
+// no logarithm, so a tick for 0 is placed to the left of the next tick, at the smallest distance
+// found between any other two ticks.
 func (c panel) places() []float64 {
 	x := slices.Clone(c.x)
 	if len(x) > 1 && x[0] == 0 {

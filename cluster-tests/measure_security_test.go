@@ -29,8 +29,9 @@ func TestMeasureSecurity(t *testing.T) {
 	encrypted := atLeader(withTLS)
 	encrypted.Addresses, encrypted.TLS = []string{withTLS.https[withTLS.leader()]}, &tls.Config{InsecureSkipVerify: true}
 	withRules := func(rules int) bench.Config {
-		// The default policy lets the test find the leader without a token. Each request of the
-		// load still matches a rule.
+		// The default policy is allow, so that the test can find the leader without a token. The
+		// requests of the load carry a token and match one of its rules, so the cost of the rules
+		// is still measured.
 		cfg := atLeader(&ownSystem{cluster: startCluster(t, voters, func(c *cluster) { c.extra = []string{"--acl", "--acl-default", "allow"} })})
 		cfg.Token = tokenWithRules(t, cfg.Addresses[0], rules)
 		return cfg

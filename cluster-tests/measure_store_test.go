@@ -180,7 +180,8 @@ func (c *cluster) importPairs(ctx context.Context, n *node, pairs iter.Seq2[clie
 	return err
 }
 
-// overwrite returns a request generator that writes random keys with numbers below keys.
+// overwrite returns a request generator that writes keys chosen at random from the first keys of
+// the data set. The argument is the number of keys to choose from.
 func overwrite(keys int) func(connection, i int) []byte {
 	return func(int, int) []byte { return overwriteKey(rand.IntN(keys)) }
 }
@@ -191,7 +192,8 @@ func overwriteKey(i int) []byte {
 	return appendStoreValue(b, i, versions.Add(1))
 }
 
-// readAny returns a request generator that reads random keys with numbers below keys.
+// readAny returns a request generator that reads keys chosen at random from the first keys of the
+// data set. The argument is the number of keys to choose from.
 func readAny(keys int) func(connection, i int) []byte {
 	return func(int, int) []byte { return getRequest(storeKey(rand.IntN(keys)), "stale") }
 }
@@ -218,8 +220,9 @@ func mustDrive(t *testing.T, connections int, n *node, request func(connection, 
 }
 
 // firstRead starts a node that holds the given number of keys, and returns the time from the start
-// of its process until it first serves a read from its local state. Four readers continue a little
-// longer, to check that no key is ever reported missing.
+// of its process until it first serves a read from its local state. It polls with four concurrent
+// readers. They continue a little longer after the first success, to check that no key is ever
+// reported missing.
 func (c *cluster) firstRead(n *node, keys int) time.Duration {
 	c.t.Helper()
 	const beyond = 300 * time.Millisecond

@@ -65,8 +65,8 @@ func TestMeasureSwitchover(t *testing.T) {
 	r.row("whoever is asked", "the transfer itself", median(calls), calls[len(calls)*9/10], calls[len(calls)-1])
 }
 
-// transfer asks the node through to transfer leadership to the voter to, and fails the test unless
-// the request succeeds.
+// transfer asks the first node to have leadership transferred to the second, which must be a voter.
+// It fails the test unless the request succeeds.
 func (c *cluster) transfer(through, to *node) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), workload.RequestTimeout)

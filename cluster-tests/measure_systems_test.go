@@ -32,8 +32,9 @@ type system interface {
 	leader() int
 	// put returns the request that writes a key at a node.
 	put(node int, key, value string) *http.Request
-	// disrupt kills or pauses a voter, or asks it to transfer leadership to the voter to, depending
-	// on how. restore restarts or resumes the voter.
+	// disrupt kills a voter, pauses it, or asks it to transfer leadership. The parameter how
+	// selects the action, and the second index names the new leader for a transfer. restore
+	// restarts or resumes the voter.
 	disrupt(voter, to int, how string)
 	restore(voter int, how string)
 }
@@ -243,9 +244,9 @@ type member struct {
 	applied uint64 // Raft index
 }
 
-// settled polls all nodes with ask until exactly one is the leader and all have the same applied
-// index, and returns the index of the leader. ask must return an error for a node that knows no
-// leader.
+// settled polls all nodes with the given function until exactly one is the leader and all have the
+// same applied index, and returns the index of the leader. The function must return an error for a
+// node that knows no leader.
 func (p *peers) settled(ask func(node int) (member, error)) int {
 	var all [3]member
 	var leader int
@@ -417,8 +418,8 @@ func request(t testing.TB, method, url, body string) *http.Request {
 	return r
 }
 
-// doJSON sends a request and decodes the JSON response into into, unless that is nil. If t is not
-// nil, an error fails the test.
+// doJSON sends a request and decodes the JSON response into its last argument, unless that argument
+// is nil. If t is not nil, an error fails the test.
 func doJSON(t testing.TB, r *http.Request, into any) error {
 	resp, err := (&http.Client{Timeout: 10 * time.Second}).Do(r)
 	if err == nil {

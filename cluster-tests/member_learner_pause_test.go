@@ -35,7 +35,7 @@ func (n *node) term(t testing.TB) string {
 	return self.Stats["raft"]["term"]
 }
 
-// replicaOf returns the leader's view of the named learner, fetched through the node asked.
+// replicaOf returns the leader's view of the named learner, fetched through the given node.
 func replicaOf(t testing.TB, asked *node, name string) command.Replica {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -129,7 +129,7 @@ func fileSize(t testing.TB, path string) int64 {
 	return fi.Size()
 }
 
-// fileSince returns the contents of a file from the offset had to its end.
+// fileSince returns the contents of a file from the given offset to its end.
 func fileSince(t testing.TB, path string, had int64) string {
 	t.Helper()
 	b, err := os.ReadFile(path)

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// server returns the entry for the named member in /v1/sites on the node asked. It returns false if
+// server returns the entry for the named member in /v1/sites on the given node. It returns false if
 // that node does not respond or knows no such member.
 func (c *cluster) server(asked *node, name string) (command.Server, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
@@ -34,7 +34,7 @@ func (c *cluster) server(asked *node, name string) (command.Server, bool) {
 	return command.Server{}, false
 }
 
-// waitVoters waits until the node asked reports exactly the named members as voters.
+// waitVoters waits until the given node reports exactly the named members as voters.
 func (c *cluster) waitVoters(asked *node, names ...string) {
 	c.t.Helper()
 	slices.Sort(names)

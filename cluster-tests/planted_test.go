@@ -38,9 +38,9 @@ type plantedBug struct {
 	simulated bool
 }
 
-// plantedRounds is the number of times that a disturbance is repeated in each successive cluster,
-// until the bug is detected. Several clusters are needed because hitting a bug depends on timing,
-// and some checkers work only once the cluster is idle and in sync.
+// plantedRounds lists how often a disturbance is repeated in each of up to four clusters, which are
+// tried in turn until the bug is detected. Several clusters are needed because hitting a bug
+// depends on timing, and some checkers work only once the cluster is idle and in sync.
 var plantedRounds = []int{4, 8, 16, 32}
 
 var plantedBugs = []plantedBug{

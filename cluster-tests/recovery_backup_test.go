@@ -71,8 +71,9 @@ func TestBackup_RecoversFromAccidentalDelete(t *testing.T) {
 		t.Fatal("the clusters are not as the first one was")
 	}
 
-	// A journal built from the text dump of another journal is restored by mistake, which discards
-	// the cluster's history. Undo then reverts the restore from the backup.
+	// Simulate a mistaken restore: dump part of the journal as text, build a new journal from the
+	// text, and restore that journal, which discards the cluster's history. `holdfast undo` must
+	// then revert the restore by using the backup.
 	text := run(n, true, "web/c", "journal", "print", vault, "--identity-file", key, "--json", "--prefix", "web/")
 	c.must(os.WriteFile(dir+"/text", []byte("\ufeff"+text+"\r\n"), 0o600))
 	run(n, true, "1 revision", "journal", "write", dir+"/made", dir+"/text")

@@ -39,8 +39,8 @@ func (c *cluster) promote(at *node, site string) command.PromotionPlan {
 	return plan
 }
 
-// startAs starts a stopped node with a new role. The node finds the cluster through the member
-// join.
+// startAs starts a stopped node with a new role. The last argument is the member through which the
+// node joins the cluster.
 func (c *cluster) startAs(n *node, role command.Role, home bool, join *node) {
 	c.t.Helper()
 	n.args = []string{"agent", "--node", n.name, "--site", n.site, "--role", string(role), "--join", join.raft,
@@ -68,7 +68,7 @@ func (c *cluster) rejoin(n, at *node) (r struct {
 	return r
 }
 
-// votes reports whether n is a voter according to the node as.
+// votes reports whether the first node is a voter, according to the second node.
 func votes(n, as *node) bool {
 	var v struct {
 		Servers []struct {
@@ -156,8 +156,8 @@ func TestPromoteSite_FencesOldHomeWhichThenRejoins(t *testing.T) {
 	}
 	c.waitInSync(30 * time.Second)
 
-	// The site's other node becomes a voter. The seed remains a voter when it restarts with its old
-	// flags.
+	// The promotion made one node of the site, the seed, its first voter. Make the other node a
+	// voter too. Then check that the seed remains a voter when it restarts with its old flags.
 	other := e2
 	if seed == e2 {
 		other = e1

@@ -14,8 +14,9 @@ import (
 
 // The recovery tests follow docs/RECOVERY.md step by step.
 
-// expect runs a CLI command against a node and returns its standard output. It fails the test
-// unless the command succeeds or fails as ok says and prints want.
+// expect runs a CLI command against a node and returns its standard output. The command must
+// succeed if ok is true and fail otherwise, and its output must contain the string want. If not,
+// expect fails the test.
 func (c *cluster) expect(n *node, ok bool, want string, args ...string) string {
 	c.t.Helper()
 	out, errs, err := c.run(2*time.Minute, n, args...)
@@ -104,8 +105,8 @@ func TestRecovery_RebuildsALostClusterWithTLSAndACLs(t *testing.T) {
 	bases, _ := filepath.Glob(dir + "/new/*.base.age")
 	c.as(admin, true, "saved 1 key", "restore", "--from", bases[0], "--identity-file", key, "-o", dir+"/base.snap")
 
-	// The learner writes the backup, and its certificate does not allow it to change settings. The
-	// loss of the backup's files must be reported anyway.
+	// Delete the backup's files. The cluster must report the loss, even though the backup is
+	// written by the learner, whose certificate does not allow it to change settings.
 	c.must(os.RemoveAll(dir + "/new"))
 	c.as(admin, true, "", "kv", "put", "app/size", "13")
 	c.expectSoon(c.voter, false, "can no longer be restored", "backup", "status", "--token", admin)

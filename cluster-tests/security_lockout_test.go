@@ -264,7 +264,8 @@ func TestCARotation_KeepsHTTPSClientsWorking(t *testing.T) {
 	c.must(err)
 	next := pki.NewSecret()
 	for _, secrets := range []string{next + "\n" + string(old), next} {
-		// The client has the CAs from before each change of the secret file.
+		// Before each change of the secret file, give the client the CAs of the current file, so
+		// that the client is always one step behind the node.
 		c.must(os.WriteFile(caFile, []byte(c.operator("ca", "--tls-secret-file", secret)), 0o600))
 		c.must(os.WriteFile(secret, []byte(secrets), 0o600))
 		c.soon("the node has reloaded the secret file", func() bool {

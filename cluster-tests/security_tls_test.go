@@ -41,7 +41,7 @@ func (c *cluster) withTLS(n *node, secretFile string) []string {
 	return []string{"--tls", "auto", "--join-token", c.operator("join-token", "--site", n.site, "--tls-secret-file", secretFile)}
 }
 
-// soon fails the test unless is returns true within 30 seconds.
+// soon fails the test unless the given function returns true within 30 seconds.
 func (c *cluster) soon(what string, is func() bool) {
 	c.t.Helper()
 	if !eventually(30*time.Second, is) {

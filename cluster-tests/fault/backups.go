@@ -7,7 +7,7 @@ import (
 
 // Backups is implemented by targets that can roll a member's disk back to a backup.
 type Backups interface {
-	// Backup copies the disk of a stopped member, replacing any earlier backup. The second method
+	// Backup copies the disk of a stopped member, replacing any earlier backup. RollBackDisk
 	// replaces the disk's current contents with that backup.
 	Backup(ctx context.Context, name string) error
 	RollBackDisk(ctx context.Context, name string) error

@@ -11,10 +11,10 @@ import (
 type Clocks interface {
 	// OwnClocks reports whether the members have separate clocks. Not every machine supports this.
 	OwnClocks() bool
-	// Jump moves the wall clocks forward, or back if by is negative.
+	// Jump moves the wall clocks forward by the given duration, or back if it is negative.
 	Jump(ctx context.Context, by time.Duration, names ...string) error
-	// Strobe makes the wall clocks jump back and forth: they are off by swing during every second
-	// period. It replaces any skew.
+	// Strobe makes the wall clocks jump back and forth: they alternate between an offset of swing
+	// and no such offset, and switch after each period. It replaces any skew.
 	Strobe(ctx context.Context, swing, period time.Duration, names ...string) error
 	// Skew makes the wall clocks gain the given number of seconds per second, or lose them if gain
 	// is negative. It replaces any strobe.

@@ -17,11 +17,14 @@ type Grey struct {
 	MaxPacket int
 	// NewConnsBlocked drops the connection requests of From. Established connections work.
 	NewConnsBlocked bool
-	// OldConnsDead drops what From sends on connections established before the fault.
+	// OldConnsDead drops the packets that a Pair's From member sends on connections established
+	// before the fault.
 	OldConnsDead bool
-	// PortBlocked silences all connections that From dials to the node port of To.
+	// PortBlocked drops all traffic on the connections that a Pair's From member opens to the
+	// node-to-node port of its To member.
 	PortBlocked bool
-	// Kind silences the connections of one kind that From dials to To.
+	// Kind drops all traffic on the connections of this kind that a Pair's From member opens to its
+	// To member.
 	Kind ConnKind
 	// Rate limits the direction to this many bytes per second, for all connections together.
 	Rate int
@@ -63,8 +66,9 @@ var plaintext = &Ability{Name: "cluster without TLS", Has: func(t Target) bool {
 // NeedsPlaintext reports whether a fault can act only on a cluster without TLS.
 func NeedsPlaintext(f Fault) bool { return slices.Contains(f.Needs, plaintext) }
 
-// greyTime is how long a grey fault lasts: long enough to see that writes resume within 5 s and
-// then continue, and that readiness follows.
+// greyTime is how long a grey fault lasts. It is long enough to check that writes resume within 5 s
+// and then continue, and that each voter's readiness comes to reflect whether it can serve
+// requests.
 const greyTime = 12 * time.Second
 
 // greyRole selects the member that a grey fault hits, and the peers whose links to it are affected.
@@ -117,7 +121,8 @@ func greyFailures() []greyFailure {
 	return failures
 }
 
-// greyFaults is the matrix of roles, directions and failures, followed by the long round trips.
+// greyFaults has one fault for every combination of affected member (greyRole), direction and kind
+// of failure. They are followed by the faults that give a learner a long round-trip time.
 var greyFaults = func() (faults []Fault) {
 	for _, role := range greyRoles {
 		for _, direction := range []string{"out", "in"} {
@@ -163,7 +168,8 @@ func greyCell(role greyRole, direction string, failure greyFailure) Fault {
 	return f
 }
 
-// amount describes the size or rate that was drawn, if any.
+// amount describes the packet size limit or rate limit of g for a log message. It returns "" if g
+// has neither.
 func (g Grey) amount() string {
 	switch {
 	case g.MaxPacket > 0:
@@ -178,7 +184,8 @@ var farLearners = []Fault{
 	farLearner(time.Second, false), farLearner(time.Second, true), farLearner(3*time.Second, false), farLearner(3*time.Second, true),
 }
 
-// farLearner adds a round trip to the link of a learner's site, and may restart the learner behind it.
+// farLearner returns a fault that increases the round-trip time to a learner's site by the given
+// duration. If restart is set, the fault then kills and restarts that learner.
 func farLearner(roundTrip time.Duration, restart bool) Fault {
 	lasts := greyTime + 24*roundTrip
 	f := Fault{
@@ -205,8 +212,9 @@ func farLearner(roundTrip time.Duration, restart bool) Fault {
 // greyShare is how many grey faults ThinGrey keeps.
 const greyShare = 6
 
-// ThinGrey returns the faults with only a few grey ones, chosen at random, so that the large
-// matrix does not crowd out the rest. A list of nothing but grey faults is returned unchanged.
+// ThinGrey returns the given faults without most of the grey faults. It keeps a few at random,
+// because grey faults are so numerous that they would crowd out the others. A list that has only
+// grey faults is returned unchanged.
 func ThinGrey(faults []Fault, rng *rand.Rand) []Fault {
 	others := slices.DeleteFunc(slices.Clone(faults), IsGrey)
 	if len(others) == 0 || len(faults)-len(others) <= greyShare {

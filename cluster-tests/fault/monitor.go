@@ -27,7 +27,8 @@ type Monitor interface {
 	Observe(ctx context.Context, fault string, impact Impact, until time.Time, check bool)
 }
 
-// minCheckedDuration is the shortest fault during which a limit of 5 s can be checked.
+// minCheckedDuration is the minimum duration of a fault for which a Monitor checks progress. A
+// shorter fault leaves too little time to check that writes resume within 5 s.
 const minCheckedDuration = 7 * time.Second
 
 // Checkable reports whether the fault can last long enough for a Monitor to check progress.

@@ -31,8 +31,8 @@ var phases = can[Phases]("moments to hit", nil)
 
 // Transfers is implemented by targets that support leadership transfers.
 type Transfers interface {
-	// Transfer transfers leadership to the named voter, or to any voter if to is "". It fails if
-	// there is no leader or the voter does not take over.
+	// Transfer transfers leadership to the named voter, or to any voter if the name is empty. It
+	// fails if there is no leader or the voter does not take over.
 	Transfer(ctx context.Context, to string) error
 }
 
@@ -41,8 +41,9 @@ var transfers = can[Transfers]("hand-overs", nil)
 // triggerTimeout is how long a fault waits for the operation that it wants to interrupt.
 const triggerTimeout = 30 * time.Second
 
-// interruptions returns the faults that interrupt the operation m of a member that matches of. Each
-// interruptions that member, the leader or another voter.
+// interruptions returns the faults that interrupt the operation m on a member selected by the given
+// predicate. Each fault kills, pauses or cuts off one node during the operation: that member, the
+// leader or another voter.
 func interruptions(m Phase, of func(Member) bool) []Fault {
 	var faults []Fault
 	for _, hit := range []struct {

@@ -72,15 +72,15 @@ func (s *Scene) Logf(format string, args ...any) {
 // Claim reserves members, so that no other part of the fault chooses them.
 func (s *Scene) Claim(names ...string) { s.claimed = append(s.claimed, names...) }
 
-// Available returns the running members that match of and have not been claimed.
+// Available returns the running members that satisfy the predicate and have not been claimed.
 func (s *Scene) Available(of func(Member) bool) []string {
 	return namesOf(slices.DeleteFunc(slices.Clone(s.Target.Members()), func(m Member) bool {
 		return !of(m) || slices.Contains(s.claimed, m.Name) || !s.Target.Running(m.Name)
 	}))
 }
 
-// Choose claims up to n random available members that match of. It returns ErrMissed if there are
-// none.
+// Choose claims up to n random available members that satisfy the predicate. It returns ErrMissed
+// if there are none.
 func (s *Scene) Choose(n int, of func(Member) bool) ([]string, error) {
 	names := s.Available(of)
 	s.Rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })

@@ -23,8 +23,8 @@ func (s Step) String() string {
 	return fmt.Sprintf("%-28s at %7v for %7v", s.Fault.Name, s.At.Round(time.Millisecond), s.For.Round(time.Millisecond))
 }
 
-// Plan returns a random sequence of faults, separated by quiet periods, that fills the duration
-// within. Every fault is used once before any is repeated, and about one step in six combines two
+// Plan returns a random sequence of faults, separated by quiet periods, that fills the given
+// duration. Every fault is used once before any is repeated, and about one step in six combines two
 // faults. The same arguments always give the same plan.
 func Plan(seed uint64, faults []Fault, within time.Duration) []Step {
 	rng := rand.New(rand.NewPCG(seed, 0xfa17))
@@ -99,7 +99,8 @@ func (step Step) act(ctx context.Context, t Target) Record {
 	if err == nil {
 		err = step.Fault.Act(ctx, s)
 	}
-	// A grey fault needs the monitor's large writes to take effect, even if nothing is checked.
+	// Run the monitor during a grey fault even if it checks nothing, because such a fault needs the
+	// monitor's large writes in order to have an effect.
 	if err == nil && step.Monitor != nil && s.impact != nil && (check || s.impact.Grey) {
 		step.Monitor.Observe(ctx, step.Fault.Name, *s.impact, s.deadline, check)
 	}

@@ -30,7 +30,8 @@ func (n net) hears(to, from string) bool { return to == from || !n.lost[Pair{fro
 // linked reports whether traffic flows in both directions between a and b.
 func (n net) linked(a, b string) bool { return n.hears(a, b) && n.hears(b, a) }
 
-// heard returns the members of among whose traffic reaches the member by, including by itself.
+// heard returns those of the listed members whose traffic reaches the named member. A member counts
+// as reaching itself.
 func (n net) heard(by string, among []string) []string {
 	return slices.DeleteFunc(slices.Clone(among), func(from string) bool { return !n.hears(by, from) })
 }
@@ -86,7 +87,7 @@ func votersOf(members []Member, among []string) []string {
 	return slices.DeleteFunc(voters(members), func(n string) bool { return !slices.Contains(among, n) })
 }
 
-// two returns the side that contains the member first, and the other side. It returns an error
+// two returns the side that contains the named member, and the other side. It returns an error
 // unless there are exactly two sides.
 func (n net) two(first string) (with, without []string, err error) {
 	sides, err := n.sides()
@@ -106,8 +107,9 @@ func (n net) two(first string) (with, without []string, err error) {
 func TestShapes_MatchTheirDefinitions(t *testing.T) {
 	const leader = "n2"
 	type property func(n net) error
-	// allOf checks that the blocked directions are exactly those that have one particular member at
-	// the given end.
+	// allOf returns a check that all traffic to (or from) exactly one member is blocked, and
+	// nothing else. The first function selects the receiving or sending end of a Pair, and the
+	// member must satisfy the second function.
 	allOf := func(end func(Pair) string, among func(net, string) bool) property {
 		return func(n net) error {
 			hit := map[string]int{}

@@ -107,9 +107,10 @@ func (o *observation) check(t Tolerance) (found []workload.Anomaly) {
 	return found
 }
 
-// connectedVoters returns the voters that belong to some majority whose links to each other are
-// all unimpaired. If a spare was promoted meanwhile, any voter with an impaired link may have been
-// replaced, so those are left out.
+// connectedVoters returns the voters that must keep serving during the fault. A voter qualifies if
+// it belongs to a majority of voters with no impaired link between any two of them. If a spare was
+// promoted during the fault, voters with an impaired link are left out, because the spare may have
+// replaced any of them.
 func (o *observation) connectedVoters() (connected []string) {
 	promoted := slices.ContainsFunc(o.changes, func(c roleChange) bool { return !slices.Contains(o.voters, c.node) })
 	var inMajority, impaired uint // sets of voters, by their index
@@ -147,9 +148,9 @@ func (o *observation) of(node string, kinds ...kind) (requests []request) {
 	return requests
 }
 
-// stall describes the first gap between successful requests that is too long, or returns "". A
-// success is due within later of the previous one, but never sooner than first after the start of
-// the fault.
+// stall describes the first gap between successful requests that is too long, or returns "". The
+// parameter later is the longest allowed gap. The parameter first is a grace period from the start
+// of the fault, during which no success is required.
 func (o *observation) stall(node string, k kind, first, later time.Duration) string {
 	var last time.Duration
 	failure := "none"
@@ -188,14 +189,17 @@ func (o *observation) flapping(t Tolerance) string {
 // had not succeeded for longer than limit, or returns "".
 func (o *observation) readyWhileFailing(voter string, limit time.Duration) string {
 	if slices.ContainsFunc(o.changes, func(c roleChange) bool { return c.node == voter && c.mode == "learner" }) {
-		return "" // it was replaced, and a learner is ready as long as it can serve stale reads
+		// The voter was replaced and became a learner. A learner is ready as long as it can serve
+		// stale reads.
+		return ""
 	}
 	for _, check := range o.of(voter, readiness) {
 		if !check.ok || check.start <= limit || check.end > o.length-prompt {
 			continue
 		}
 		for _, k := range served {
-			// A success shortly afterwards shows that the voter had just recovered.
+			// Also accept a success shortly after the readiness check, because it shows that the
+			// voter had just recovered.
 			if !slices.ContainsFunc(o.of(voter, k), func(r request) bool { return r.ok && r.end >= check.start-limit && r.end <= check.end+prompt }) {
 				return fmt.Sprintf("%s was ready at %v although no %s had succeeded for %v", voter, round(check.start), k, limit)
 			}
@@ -212,7 +216,8 @@ func (o *observation) unreadyWhileServing(voter string, limit time.Duration) str
 		if check.ok || check.start <= limit || check.end > o.length-2*prompt {
 			continue
 		}
-		// A failure shortly afterwards shows that the voter had just begun to fail.
+		// Also accept a failure shortly after the readiness check, because it shows that the voter
+		// had just begun to fail.
 		if !slices.ContainsFunc(requests, func(r request) bool {
 			return r.end >= check.start-limit && r.start <= check.end+prompt && (!r.ok || r.end-r.start > prompt)
 		}) {

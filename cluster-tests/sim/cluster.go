@@ -257,9 +257,9 @@ func (c *Cluster) kill(members ...*member) error {
 	})
 }
 
-// crash stops processes simultaneously, and switches each member to the copy of its data directory
-// that image returns. If silent is set, the hosts lose power, so their peers see no connection
-// resets.
+// crash stops processes simultaneously. For each member it calls the function image to copy the
+// data directory, and the member's next run uses that copy. If silent is set, the hosts lose power,
+// so their peers see no connection resets.
 func (c *Cluster) crash(silent bool, members []*member, image func(*member) (dir string, err error)) error {
 	var killed []*member
 	for _, m := range members {

@@ -12,9 +12,9 @@ import (
 // disks holds one faultfs file system per member. Each tracks which data has been synced.
 type disks struct {
 	byName map[string]*faultfs.FS
-	// Code that talks to the file system processes must not use channels of the synctest bubble. It
-	// is sent on work to a goroutine outside the bubble, and virtual time stands still until it is
-	// done.
+	// work carries functions to a goroutine outside the synctest bubble. Code that talks to the
+	// file system processes runs there, because it must not use the bubble's channels. Virtual time
+	// stands still until the function returns.
 	work chan func()
 	done chan struct{}
 }

@@ -32,8 +32,9 @@ func TestProgress_UnderEachFault(t *testing.T) {
 	}
 }
 
-// progressScenario returns a scenario in which one fault acts once. Its disks have no hiccups and
-// no spare replaces a voter, so that the limits apply in full.
+// progressScenario returns a scenario in which one fault acts once. Its disks have no occasional
+// slow syncs, and no spare replaces a voter, so that the progress checker can apply its limits
+// without any tolerance.
 func progressScenario(seed uint64, f fault.Fault) *scenario {
 	o := options{faults: []fault.Fault{f}}
 	if *loads != "" {

@@ -113,8 +113,9 @@ func injectFault(r *rand.Rand, s, other *side) {
 	}
 }
 
-// writer writes one key under prefix, and returns a function that keeps changing a few more until
-// ctx is done. Write errors are ignored, because the test compares the clusters' histories.
+// writer writes one key under a prefix, and returns a function that keeps changing a few more keys
+// there until ctx is done. Write errors are ignored, because the test compares the clusters'
+// histories.
 func (s *side) writer(ctx context.Context, seed uint64, folder string) func() {
 	c, r := s.as(""), rand.New(rand.NewPCG(seed, 3))
 	s.write(folder + "first=1")

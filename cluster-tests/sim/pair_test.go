@@ -80,7 +80,7 @@ func (s *side) startAll() {
 	}
 }
 
-// restart stops all nodes, calls between for each, and starts them again.
+// restart stops all nodes, calls the given function for each, and starts them again.
 func (s *side) restart(between func(*member)) {
 	for _, m := range s.members {
 		s.must(s.stop(m))

@@ -27,7 +27,8 @@ const (
 	bulkValueSize = 1 << 10
 )
 
-// Polling intervals for conditions that pass quickly and for conditions that last.
+// fastPoll is the polling interval for conditions that hold only briefly, and slowPoll for
+// conditions that stay true.
 const (
 	fastPoll = 20 * time.Millisecond
 	slowPoll = 500 * time.Millisecond
@@ -102,8 +103,8 @@ func (c *Cluster) Trigger(ctx context.Context, m fault.Phase, name string) error
 	return fmt.Errorf("%w: nobody knows the moment %s", fault.ErrMissed, m)
 }
 
-// outpace writes unrelated keys until the leader has dropped the log entry after index. A member
-// that has applied no more than index then needs a state transfer.
+// outpace writes unrelated keys until the leader has dropped the log entry that follows the given
+// index. A member that has not applied anything beyond that index then needs a state transfer.
 func (c *Cluster) outpace(ctx context.Context, index uint64) error {
 	value := make([]byte, bulkValueSize)
 	source := rand.NewChaCha8([32]byte{})

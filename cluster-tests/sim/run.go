@@ -162,9 +162,9 @@ func (p *plan) supports(f fault.Fault) bool {
 	return f.CheckTarget(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.reaches(f.Interrupts) && !(f.NeedsLog && p.shortLog)
 }
 
-// limitDiskFaults randomly keeps either the disk failures and power losses, or the page
-// corruptions, but never both. The former can lose a page's checksum, and corruption of that page
-// would then go undetected until the next scrub.
+// limitDiskFaults removes one of two sets of faults at random, so that a run never has both: disk
+// failures and power losses, or page corruptions. A disk failure or power loss can lose a page's
+// checksum, and corruption of that page would then go undetected until the next scrub.
 func limitDiskFaults(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 	changes := r.IntN(2) == 0
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool {
@@ -172,8 +172,9 @@ func limitDiskFaults(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 	})
 }
 
-// limitRewinds keeps the faults that rewind the cluster for only one seed in ten. For that seed it
-// drops all but two of the other faults, so that a rewind is likely to be scheduled.
+// limitRewinds removes the faults that return the cluster to an earlier state, for nine seeds in
+// ten. For the remaining seeds it keeps those faults and only two others, so that such a fault is
+// likely to be scheduled.
 func limitRewinds(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 	others := slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool { return f.Rewinds })
 	switch {
@@ -326,8 +327,9 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	return err
 }
 
-// tolerance allows for the slowest disk of the cluster: a failover waits for several syncs, each of
-// which may be a hiccup, and a hiccup at the leader may itself cause an election.
+// tolerance returns how much the progress limits must be relaxed for the cluster's slowest disk. A
+// failover waits for several syncs, each of which may be unusually slow (see hardware.hiccup), and
+// a slow sync at the leader may itself cause an election.
 func (c *Cluster) tolerance() (t progress.Tolerance) {
 	for _, m := range c.members {
 		if m.hw.hiccup > 0 {

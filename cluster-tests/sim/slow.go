@@ -18,8 +18,8 @@ import (
 // its log store, stable store and state machine, so the node's own disk monitoring does not see
 // them.
 type hardware struct {
-	// sync is the mean duration of a disk sync. One sync in a hundred instead takes a random time
-	// of up to hiccup.
+	// sync is the mean duration of a disk sync. One sync in a hundred is a hiccup, which takes a
+	// random time instead; the field hiccup is its maximum duration.
 	sync, hiccup time.Duration
 	// apply is the mean time that it takes to apply a batch of committed entries.
 	apply time.Duration

@@ -378,7 +378,9 @@ type draftedList struct {
 func (d *appendDraft) read(list string) {
 	l := d.lists[list]
 	if l.read {
-		return // the results of two consecutive get-tree operations could not be separated
+		// Do not read a list twice in a row, because the results of two consecutive get-tree
+		// operations could not be told apart.
+		return
 	}
 	l.read = true
 	if l.base == nil || l.guarded || d.r.IntN(2) == 0 {

@@ -193,7 +193,8 @@ func (j *appendChecker) checkElements() {
 	}
 }
 
-// checkList checks the elements that the transaction by read from a list.
+// checkList checks the elements that one transaction read from a list. The last argument is the
+// index of that transaction.
 func (j *appendChecker) checkList(list string, elements []int, by int) {
 	there := map[int]bool{}
 	for _, element := range elements {
@@ -296,8 +297,10 @@ func (j *appendChecker) checkRevisions() {
 	}
 }
 
-// around returns the transactions that wrote the last element that transaction i read from a list,
-// and the element after it. Each result is -1 if there is no such transaction other than i.
+// around returns the writers on either side of transaction i's read of a list. The first result is
+// the transaction that appended the last element that i saw. The second is the transaction that
+// appended the following element. A result is -1 if there is no such transaction, or if it is i
+// itself.
 func (j *appendChecker) around(i int, read listRead) (last, next int) {
 	writer := func(element int) int {
 		if w, ok := j.writers[element]; ok && w.by != i && w.list == read.list {

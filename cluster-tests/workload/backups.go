@@ -51,8 +51,9 @@ type (
 		Index     uint64
 		Journaled bool
 	}
-	// restoredRevision is the state at one revision, as restored from the journal. The revisions
-	// after Follows and before First were lost with a former home site.
+	// restoredRevision is the state at one revision, as restored from the journal. Any revisions
+	// between the fields Follows and First, both exclusive, were lost when a former home site was
+	// replaced.
 	restoredRevision struct {
 		Revision, Follows, First uint64
 		Writes                   map[string]uint64
@@ -73,8 +74,8 @@ func (nodes byHost) RoundTrip(r *http.Request) (*http.Response, error) {
 	return cmp.Or(n.Client.Transport, http.DefaultTransport).RoundTrip(r)
 }
 
-// follow runs a journal writer until ctx is done. The writer tries the node with index first before
-// the others.
+// follow runs a journal writer until ctx is done. The last argument is the index of the node that
+// the writer tries first.
 func (b *Backups) follow(ctx context.Context, e *Env, first int) {
 	cfg := client.Config{HTTP: &http.Client{Transport: byHost(e.Nodes)}, Timeout: 3 * time.Second}
 	for i := range e.Nodes {

@@ -245,9 +245,9 @@ func (c *Counter) follow(ctx context.Context, e *Env, client int, n *Node) {
 	}
 }
 
-// list records the changes that a node has between two revisions. If from has been compacted, it
-// starts at the oldest revision available. If to is 0, it lists up to the node's current revision.
-// It returns the revision at which the next listing should start.
+// list records the changes that a node has between two revisions. If the start revision has been
+// compacted, it starts at the oldest revision available. An end revision of 0 means the node's
+// current revision. It returns the revision at which the next listing should start.
 func (c *Counter) list(ctx context.Context, e *Env, client int, n *Node, from, to uint64) (next uint64, err error) {
 	p := e.History.Call(history.Op{Workload: c.Name(), Client: client, Node: n.Name, Name: "changes", In: from})
 	got := CounterChanges{From: from}
@@ -338,8 +338,9 @@ func (*Counter) Check(ops []history.Op) []Anomaly {
 			case w.decided && w.Revision != ch.Revision:
 				report("another answer", fmt.Sprintf("it happened at %d", ch.Revision), w.op, o)
 			case w.CAS && (known && w.Index != before || !known && w.Index >= changes.From):
-				// If the list has no earlier change of the key, the required revision must predate
-				// the list.
+				// A compare-and-set must have required the revision of the key's previous change.
+				// If the list shows no previous change, the required revision must be older than
+				// the start of the list.
 				report("lost update", fmt.Sprintf("it demanded revision %d, there was %d", w.Index, before), w.op, o)
 			}
 			happened[ch.Value], last[ch.Key], here[ch.Value] = ch, ch.Revision, true

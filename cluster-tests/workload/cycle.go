@@ -57,7 +57,8 @@ func (g *graph) add(from, to int, kind dependency, why reason) {
 	}
 }
 
-// addTimeNode adds a node for a point in time, linked after the node after unless that is negative.
+// addTimeNode adds a node for a point in time. It adds an edge to the new node from the given
+// earlier time node, unless the argument is negative.
 func (g *graph) addTimeNode(after int) int {
 	g.out = append(g.out, nil)
 	m := len(g.out) - 1
@@ -79,8 +80,8 @@ type cycle struct {
 	links []link
 }
 
-// phenomenon is a kind of cycle. It consists of one edge of the kind closing and a path of edges of
-// the kinds in path.
+// phenomenon is a kind of dependency cycle. Such a cycle consists of a path and one edge that
+// closes it. The fields path and closing give the kinds of edge allowed in each part.
 type phenomenon struct {
 	name          string
 	closing, path dependency
@@ -267,10 +268,10 @@ func (g *graph) path(from, to int, mask dependency, within map[int]bool) []link 
 	return path
 }
 
-// span is the interval during which a transaction ran, on the history's clock. over is false if the
-// transaction may still be running. bound is false if it may read stale state: it then need not
-// follow the transactions that finished before it began, but later transactions must still follow
-// it.
+// span is the interval during which a transaction ran, on the history's clock. The field over is
+// false if the transaction may still be running. The field bound is false if the transaction may
+// read stale state. Such a transaction need not follow the transactions that finished before it
+// began, but later transactions must still follow it.
 type span struct {
 	transaction int
 	begin, end  time.Duration
@@ -303,7 +304,10 @@ func (g *graph) inRealTime(spans []span) {
 		}
 		return cmp.Compare(a.at, b.at)
 	})
-	last, open := -1, -1 // the latest complete time node, and the one that is collecting ends
+	// The variable open is the time node to which transactions are linked as they end, or -1. When
+	// the next transaction begins, that node is complete and becomes last, from which beginning
+	// transactions are linked.
+	last, open := -1, -1
 	for _, e := range events {
 		if !e.begin {
 			if open < 0 {

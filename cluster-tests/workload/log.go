@@ -126,8 +126,8 @@ func (e *Env) readAllLogs(ctx context.Context, workload string) error {
 // finalClient is the client ID for the requests that Finish methods make.
 const finalClient = 1_000_000
 
-// readLog fetches a node's whole log under a prefix, up to the index to. If to is 0, it reads up to
-// the newest index.
+// readLog fetches a node's whole log under a prefix, up to the given index. An index of 0 means the
+// newest index.
 func (e *Env) readLog(ctx context.Context, n *Node, prefix string, to uint64) (Log, error) {
 	l := Log{From: 1, To: to}
 	more := consistent
@@ -304,9 +304,9 @@ func (p *keyHistory) next(target string, index uint64) (first uint64) {
 	return first
 }
 
-// differs compares entries with the logged state of a target at index at. It describes a
-// difference, or returns "" if there is none. last is the index of the target's last change at or
-// before at.
+// differs compares entries with the state that the log shows for a key or prefix at the given
+// index. It describes a difference, or returns "" if there is none. It also returns the index of
+// the last change to that key or prefix, up to and including the given index.
 func (p *keyHistory) differs(target string, at uint64, entries []Entry) (last uint64, what string) {
 	got := map[string]Entry{}
 	for _, e := range entries {

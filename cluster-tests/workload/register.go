@@ -76,8 +76,8 @@ func (s *slot) saw(i int, key string, revision uint64, abandon bool) {
 	}
 }
 
-// hotKey returns the current key of a random slot or, if back is positive, the key that the slot
-// had that many replacements ago.
+// hotKey returns a key of a random slot. The parameter back selects the key: 0 is the slot's
+// current key, 1 is the key before it, and so on.
 func (g *Register) hotKey(r *rand.Rand, back int) string {
 	i := r.IntN(len(g.slots))
 	g.slots[i].Lock()
@@ -358,8 +358,10 @@ func revisionDisorder(all []access) (found []Anomaly) {
 	return found
 }
 
-// eachAfter calls check for each access a in later. The first argument is the highest-ranked access
-// in earlier that returned strictly before moment(a). If there is none, a is skipped.
+// eachAfter compares accesses with those that preceded them in real time. For each access a in the
+// slice later, it considers the accesses in the slice earlier that returned strictly before the
+// time moment(a). It calls check with the highest-ranked of them and with a. If there are none, a
+// is skipped.
 func eachAfter(earlier, later []access, check func(highest, a access), moment func(access) time.Duration, rank func(access) uint64) {
 	earlier, later = slices.Clone(earlier), slices.Clone(later)
 	slices.SortStableFunc(earlier, func(a, b access) int { return cmp.Compare(a.Return, b.Return) })
@@ -478,8 +480,9 @@ func goingBack(all []access) (found []Anomaly) {
 	return found
 }
 
-// olderThan reports reads that miss a change acknowledged more than age before the read was sent.
-// It skips reads for which age returns false.
+// olderThan reports reads that miss a change which was acknowledged too long before the read was
+// sent. The function age returns the staleness allowed for a read, or false if the read should be
+// skipped.
 func olderThan(all []access, kind string, age func(access) (time.Duration, bool)) (found []Anomaly) {
 	var changes, reads []access
 	for _, a := range all {

@@ -40,9 +40,9 @@ import (
 type Restores struct {
 	mu        sync.Mutex
 	snapshots [][]byte // guarded by mu
-	// one is a semaphore that allows one restore at a time, because the checker could not order
-	// concurrent restores. Setup creates it so that it belongs to the clients' synctest bubble.
-	// Waiting on a channel from outside the bubble would stop virtual time.
+	// The channel one is a semaphore that allows a single restore at a time, because the checker
+	// could not order concurrent restores. Setup creates it so that it belongs to the clients'
+	// synctest bubble. Waiting on a channel from outside the bubble would stop virtual time.
 	one chan struct{}
 }
 
@@ -486,8 +486,9 @@ type restoreChecker struct {
 
 // checkView checks that every pair in a view has the value that it had at the view's revision.
 func (j *restoreChecker) checkView(o history.Op, p PairsView) (found []Anomaly) {
-	// base is the snapshot of the last restore before the view, and began is the revision of that
-	// restore. others lists the later restores whose outcome is unknown.
+	// Find the last restore that took effect before the view. The variable began is its revision,
+	// and base is the snapshot that it restored. The slice others lists later restores whose
+	// outcome is unknown.
 	var began uint64
 	var base PairsView
 	var others []history.Op

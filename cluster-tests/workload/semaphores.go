@@ -39,8 +39,9 @@ const (
 type Seats struct {
 	Limit   int
 	Holders map[string]bool // by session ID
-	// Writer uniquely identifies this write, with which Session took a seat (In) or gave it up.
-	// Based is the ModifyIndex of the list that the client had read.
+	// These fields describe the write that stored this list. Writer is a unique ID of the write.
+	// Session is the session that took a seat, if In is true, or gave it up. Based is the
+	// ModifyIndex of the list that the client had read.
 	Writer, Session string
 	In              bool
 	Based           uint64
@@ -89,8 +90,8 @@ func (h *holder) contend(ctx context.Context) {
 	h.destroy(ctx, h.session)
 }
 
-// swap takes a seat if in is true, and otherwise gives it up. It retries until it succeeds, the
-// session is gone, or ctx is done.
+// swap takes a seat if the boolean argument is true, and otherwise gives it up. It retries until it
+// succeeds, the session is gone, or ctx is done.
 func (h *holder) swap(ctx context.Context, dir string, in bool) (done bool) {
 	for ; ctx.Err() == nil && h.keep(ctx); h.e.Pause(ctx, h.r) {
 		list, ok := h.list(ctx, dir)
@@ -219,8 +220,8 @@ func (w *Semaphores) Check(ops []history.Op) []Anomaly {
 	return found
 }
 
-// swapped checks a change to a list of holders. in maps the sessions that hold a seat to the index
-// at which they took it, and is updated.
+// swapped checks a change to a semaphore's list of holders. It also updates the map passed as in,
+// which holds, for each session with a seat, the index at which the session took it.
 func (t *lockChecker) swapped(c Change, dir string, swaps map[string]history.Op, in, modified, there map[string]uint64) {
 	var s Seats
 	o, ok := history.Op{}, json.Unmarshal(c.KV.Value, &s) == nil

@@ -172,8 +172,8 @@ func (h *holder) keep(ctx context.Context) bool {
 	return !h.renew(ctx, h.session)
 }
 
-// holders runs n clients of a workload. Each repeatedly creates a session with the settings from
-// draw, and calls live with it.
+// holders runs n clients of a workload. Each client repeatedly creates a session with the settings
+// that the function draw returns, and passes the session to the function live.
 func (e *Env) holders(ctx context.Context, workload string, n int, draw func(*rand.Rand) Session, live func(*holder, context.Context)) {
 	e.each(n, func(id int) {
 		c := e.sessionClient(workload, id)
@@ -273,8 +273,9 @@ func leases(ops []history.Op) map[string]*lease {
 	return all
 }
 
-// mayEnd returns the earliest time at which the session can have ended, given that it ended before
-// the time before. Renewals that began later are ignored. by is the renewal that sets the bound.
+// mayEnd returns the earliest time at which the session can have ended. The argument is a time by
+// which the session is known to have ended; renewals that began later are ignored. The second
+// result is the renewal from which the TTL is counted.
 func (l *lease) mayEnd(before time.Duration) (at time.Duration, by history.Op) {
 	for _, o := range l.renewed {
 		if o.Call < before && o.Call+l.TTL >= at {
@@ -287,7 +288,8 @@ func (l *lease) mayEnd(before time.Duration) (at time.Duration, by history.Op) {
 // checkLeases checks the observed ends of sessions against their TTLs. clock gives the times of the
 // ends that appear in the log.
 func checkLeases(ops []history.Op, all map[string]*lease, clock *indexTimes) (found []Anomaly) {
-	// gone checks a session that the request o shows to have ended by the time at.
+	// The function gone checks the end of one session. The request o shows that the session had
+	// ended by the given time.
 	gone := func(id string, at time.Duration, o history.Op) {
 		l := all[id]
 		if l == nil || l.destroyed < at {
@@ -350,11 +352,11 @@ type lockChecker struct {
 // lockState is the state of one lock key during the replay.
 type lockState struct {
 	now Entry // Key is empty if the key does not exist
-	// was is true if now is known. It is false until the key's first change in a log whose
-	// beginning has been compacted.
+	// The field was reports whether the key's current entry, in the field now, is known. If the
+	// beginning of the log has been compacted, the entry is unknown until the key's first change.
 	was bool
-	// lost is the last session that lost the lock by ending. delayed is the first index at which a
-	// session with a lock delay did so.
+	// The field lost is the last session that ended while it held this lock. The field delayed is
+	// the first index at which a session with a lock delay ended while it held this lock.
 	lost    *lease
 	delayed uint64
 	past    []Change
@@ -459,7 +461,8 @@ func (t *lockChecker) creations(ids ...string) (ops []history.Op) {
 	return ops
 }
 
-// over records and checks that the change c was caused by the end of the session l.
+// over records that the session l ended with the change c. It checks that the change matches the
+// session's behavior (release or delete), and that the session did not also end at another index.
 func (t *lockChecker) over(key *lockState, l *lease, c Change, behavior string) *lease {
 	if l.Behavior != behavior {
 		t.broken("behaviour", fmt.Sprintf("a session of behaviour %s ended by %s", l.Behavior, behavior), c, l.opened)
@@ -537,8 +540,8 @@ func (t *lockChecker) checkResponses(ops []history.Op, l Log) (found []Anomaly) 
 }
 
 // checkHolders checks the responses to session and lock requests against the log and against each
-// other. It replays the log, and calls also for each change after it has replayed that change's
-// whole index. ok is false if no log has been recorded yet.
+// other. It replays the log one index at a time, and after each index passes every change of that
+// index to the given function for further checks. ok is false if no log has been recorded yet.
 func checkHolders(ops []history.Op, also func(*lockChecker, Change)) (l Log, ok bool, found []Anomaly) {
 	l, ok, found = agreedLog(ops)
 	found = append(found, broken(ops)...)

@@ -31,8 +31,8 @@ func (f *watermark) prepare() {
 	}
 }
 
-// before returns the highest value reached before the time at, and the time of the last sample
-// before at.
+// before returns the highest value reached before the given time, and the time of the last sample
+// before then.
 func (f *watermark) before(at time.Duration) (reach uint64, since time.Duration) {
 	i := sort.Search(len(f.steps), func(i int) bool { return f.steps[i].at >= at })
 	if i == 0 {
@@ -53,7 +53,9 @@ func (f *watermark) first(reach uint64) time.Duration {
 // nodeResponses records the timing and revisions of one node's responses.
 type nodeResponses struct {
 	applied watermark
-	calls   []period // sorted by call; after prepare, ret is the earliest return of this or any later call
+	// calls is sorted by call time. After prepare, the ret field of each element is the earliest
+	// return time of that request or any later one.
+	calls []period
 }
 
 type period struct{ call, ret time.Duration }
@@ -72,7 +74,7 @@ func (s *nodeResponses) prepare() {
 }
 
 // firstResponseAfter returns the time of the earliest response to a request sent at or after the
-// time at, or math.MaxInt64 if there is none.
+// given time, or math.MaxInt64 if there is none.
 func (s *nodeResponses) firstResponseAfter(at time.Duration) time.Duration {
 	i := sort.Search(len(s.calls), func(i int) bool { return s.calls[i].call >= at })
 	if i == len(s.calls) {
@@ -85,8 +87,9 @@ func (s *nodeResponses) firstResponseAfter(at time.Duration) time.Duration {
 // contained an index.
 type indexTimes struct {
 	indexes []uint64
-	// For each element of indexes, begun is the latest call of a request that returned this or a
-	// lower index, and seen is the earliest response with this or a higher index.
+	// These slices run parallel to indexes. begun[i] is the latest call time of any request that
+	// returned indexes[i] or a lower index. seen[i] is the earliest time of any response with
+	// indexes[i] or a higher index.
 	begun, seen []time.Duration
 }
 
