@@ -58,8 +58,8 @@ func mirrorOutAndBack(c *cluster, store string, flags uint64, meanwhile func()) 
 	c.expectStatus(0, "compare here/out here/in", "8 equal")
 }
 
-// A second Holdfast cluster stands in for Consul in this test. The export therefore fails for a key
-// that is invalid in Holdfast, such as one that ends in a newline.
+// A second Holdfast cluster stands in for Consul in this test. If that cluster rejects a key, the
+// export of the key fails.
 func TestImportExport_UsesConsulAPI(t *testing.T) {
 	t.Parallel()
 	c, other := startCluster(t, voters[:1]), startCluster(t, voters[:1])
