@@ -25,8 +25,9 @@ type Access struct {
 	Nodes []netip.Prefix
 }
 
-// clientAccess returns the function through which the HTTP API gets the current access rules. It
-// adds this host's names to the names of web pages that may send writes.
+// clientAccess returns the function through which the HTTP API gets the current access rules. The
+// rules list the host names from which web pages may send writes, and the function adds this host's
+// own names to that list.
 func (r *nodeRun) clientAccess() func() *http.Access {
 	type made struct {
 		of      *Access

@@ -79,8 +79,8 @@ func (r *nodeRun) authorize(ctx context.Context, f *command.Forwarded) (*command
 }
 
 // requireProofs makes the cluster require the token's secret with every forwarded request, instead
-// of trusting the forwarding node. It does nothing unless this node is the leader and all members
-// support that.
+// of trusting the forwarding node. It does nothing unless this node is the leader and every member
+// supports the requirement.
 func (r *nodeRun) requireProofs() {
 	if r.state.Level() < command.LevelSites || r.node.Status().State != "Leader" {
 		return
@@ -132,7 +132,9 @@ func auditLog(path string) io.Writer {
 	return auditFile{&lumberjack.Logger{Filename: path, MaxBackups: 10}}
 }
 
-// auditFile only rotates regular files. lumberjack renames whatever it cannot open for writing, even a directory.
+// auditFile writes the audit log, and rotates it only if it is a regular file. Other kinds of files
+// bypass the lumberjack library, which would rename any path that it cannot open for writing, even
+// a directory.
 type auditFile struct{ rotated *lumberjack.Logger }
 
 func (a auditFile) Write(line []byte) (int, error) {

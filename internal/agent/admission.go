@@ -80,8 +80,9 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 			removed, _ := v.Barred(e.Predecessor)
 			members, _ := v.Members()
 			if removed && !slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == c.Node }) {
-				// Do not return ErrRemoved, which is final. A node that replaces its predecessor is
-				// in this state briefly.
+				// The certificate was obtained with the certificate of a removed member, and its
+				// holder is not a member yet. A node that replaces the removed member is briefly in
+				// this state, so do not return ErrRemoved, which is final.
 				rejection = command.ErrWrongCertificate.With("the certificate of %s was obtained with that of %s, which was removed", c.Node, e.Predecessor)
 			}
 		}
@@ -90,7 +91,8 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 	return rejection
 }
 
-// tokenRevoked reports whether the revocation of its join token invalidates a certificate.
+// tokenRevoked reports whether a certificate is invalid because the join token that was used to
+// obtain it has been revoked.
 func tokenRevoked(v command.View, c command.Credential, e command.Enrollment) bool {
 	if e.Token == "" {
 		return false

@@ -12,8 +12,8 @@ import (
 // Config is the complete configuration of a node. The caller must have validated it as far as that
 // is possible without the disk, the network or the cluster.
 type Config struct {
-	// Node is the node's name, which no other current member may have. The name is stored in the
-	// data directory when that is created, and a directory with another name is rejected.
+	// Node is the node's name, which must be unique among the current members. The name is stored
+	// in a new data directory, and the node rejects a directory that holds a different name.
 	Node string
 	// Site is the name of the node's site. Like Node, it is fixed for the data directory.
 	Site string

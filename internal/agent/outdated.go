@@ -21,10 +21,10 @@ import (
 // resetPause is the time between two checks of whether the data directory may be reset.
 const resetPause = time.Second
 
-// resetOutdated empties the outdated data directory of old. It first waits until a majority of the
-// voters has the cluster's data without this node. Then any of them that lacks an acknowledged
-// write is behind another that has it, so no node needs the data here. resetOutdated returns false
-// if the context is cancelled first.
+// resetOutdated empties an outdated data directory, whose identity is passed as old. It first waits
+// until a majority of the voters, not counting this node, has the cluster's data. Every
+// acknowledged write is then on at least one of those voters, so the local data is no longer
+// needed. resetOutdated returns false if the context is cancelled first.
 func (s *startup) resetOutdated(old datadir.Identity, cfg node.Config, t node.Transport) (done bool) {
 	why := old.Outdated.Err()
 	for logged := ""; s.ctx.Err() == nil; {

@@ -24,8 +24,9 @@ import (
 // grows each time.
 
 const (
-	// minBackoff is the initial delay before a failed disk is probed, and the time between probes.
-	// maxBackoff limits that initial delay after repeated failures.
+	// minBackoff is the delay between a disk failure and the first probe of the disk, and also the
+	// time between probes. If the disk keeps failing, the delay before the first probe grows up to
+	// maxBackoff.
 	minBackoff = time.Second
 	maxBackoff = time.Minute
 	// failureMemory is how long a disk must work before its backoff is reset.
@@ -86,9 +87,9 @@ func (r *recovery) nextStart(ctx context.Context, cfg Config, err error) (next C
 	return cfg, false
 }
 
-// mayAbandonData takes the latest result of dataKept, and reports whether the node may abandon its
-// data. It requires several consecutive successes, because shared storage that fails for one voter
-// often fails for the others a moment later.
+// mayAbandonData reports whether the node may abandon its data. err is the latest result of the
+// dataKept check. The check must succeed several times in a row, because shared storage that fails
+// for one voter often fails for the others a moment later.
 func (r *recovery) mayAbandonData(err error) bool {
 	if err != nil {
 		r.confirmations = 0
@@ -139,9 +140,10 @@ type diskMonitor struct {
 	warned       bool       // it has logged that it cannot switch to the standby directory
 }
 
-// watch reports a disk failure to the node on failed, and then either restarts the node when the
-// disk recovers, or gives up on the disk. It returns a *diskLost to end the run and switch to the
-// standby directory, and nil when ctx is cancelled.
+// watch monitors the disk. If the disk fails, watch sends the error to the channel failed, and then
+// either restarts the node when the disk recovers, or gives up on the disk. When it gives up, it
+// returns a *diskLost, which ends the run and switches the node to the standby directory. It
+// returns nil when ctx is cancelled.
 func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 	tick := time.NewTicker(diskPollPeriod)
 	defer tick.Stop()

@@ -124,10 +124,12 @@ type nodeRun struct {
 	err     error    // the first error, which the run returns
 	closers []func() // in the order in which the components were created
 
-	clients   *http.StandIn
-	startup   *startup
-	outdated  datadir.Identity // the stored identity; reset if its Outdated is set
-	promoted  bool             // both the identity and the flags say that the site is now home
+	clients  *http.StandIn
+	startup  *startup
+	outdated datadir.Identity // the stored identity; reset if its Outdated is set
+	// promoted is true if the stored identity records a promotion of this site to the home site,
+	// and the node's flags already reflect that promotion.
+	promoted  bool
 	ranges    *nodeRanges
 	unguarded atomic.Bool // the cluster has tokens, but this node runs without ACLs
 	// certificates is nil without TLS.
@@ -387,7 +389,8 @@ func (r *nodeRun) stop() {
 	cancel()
 	limit := requestsLimit
 	if r.node.Failure() != nil {
-		// Requests that wait for a leader here will find one sooner after the restart.
+		// The node has failed, so shorten the wait. Requests that are waiting for a leader will be
+		// served sooner if the node restarts quickly.
 		limit = closeLimit
 	}
 	bounded, cancel = context.WithTimeout(context.Background(), limit)

@@ -57,8 +57,8 @@ const (
 	diskPollPeriod = 200 * time.Millisecond
 	// closeLimit is the timeout for closing each component after the disk has failed.
 	closeLimit = time.Second
-	// abandonConfirmations is how many consecutive times a majority of the voters must confirm that
-	// it has its data before this node abandons its own.
+	// abandonConfirmations is how many checks in a row must find that a majority of the voters has
+	// the cluster's data, before this node abandons its local copy.
 	abandonConfirmations = 2
 )
 
@@ -99,8 +99,8 @@ func diskBroken(err error) bool {
 	return slices.ContainsFunc([]error{syscall.EIO, syscall.EROFS, syscall.ENODEV, syscall.ENXIO}, func(of error) bool { return errors.Is(err, of) })
 }
 
-// startFailed explains a startup error by the disk's failure, if it has failed. Otherwise it
-// returns err.
+// startFailed returns the error to report for a failed start. If the disk has failed, the error
+// names the disk failure as the cause. Otherwise it is err.
 func startFailed(d *disk.Disk, cfg Config, err error) error {
 	failure := d.Err()
 	if failure == nil {

@@ -40,8 +40,9 @@ func TestNextStart_SwitchesToStandbyOnlyIfDiskIsLost(t *testing.T) {
 	}
 }
 
-// Shared storage can fail for all voters and come back. So a node that cannot start abandons its
-// data only after a majority has confirmed its own twice in a row. Until then it retries.
+// Shared storage can fail for all voters and then come back. So a node that cannot start abandons
+// its data only after two checks in a row have found that a majority of the voters has the
+// cluster's data. Until then the node retries the start.
 func TestNextStart_AbandonsDataOnlyIfMajorityHasIt(t *testing.T) {
 	var kept error
 	r := &recovery{dataKept: func(context.Context, Config) error { return kept }}

@@ -313,8 +313,9 @@ func (r *nodeRun) syncTLSSetting() {
 				r.transport.Drop(func(end transport.Endpoint) bool { return !end.Encrypted })
 			}
 			if now := c.caFingerprints(); !slices.Equal(now, authorities) {
-				// Force new handshakes. Only in a handshake does a node without the secret learn of
-				// the new CAs, or get rejected because its CA was removed.
+				// Force new handshakes. A node that lacks the cluster secret learns of the new CAs
+				// only in a handshake. Likewise, a node whose CA was removed is rejected only in a
+				// handshake.
 				if len(authorities) > 0 && !slices.ContainsFunc(authorities, func(a string) bool { return slices.Contains(now, a) }) {
 					r.node.NoteSecretReplaced()
 				}
@@ -350,8 +351,8 @@ func (r *nodeRun) nextTLSSetting(setting string) string {
 			return command.TLSRequired
 		}
 	case command.TLSRequired:
-		// This node leads a majority without TLS, which the first node to enable TLS again would
-		// otherwise reject.
+		// The setting requires TLS, but this leader and its majority run without TLS. Relax the
+		// setting, or the first node to enable TLS again would reject those members.
 		if r.certificates == nil {
 			return command.TLSMoving
 		}

@@ -15,9 +15,9 @@ import (
 
 const day = 24 * time.Hour
 
-// checkNightly tests the backup with a trial restore until ctx is done, and stores each result in
-// last. The first check runs immediately, unless the leader knows of a successful one. Later checks
-// run once a day, or with exponential backoff after a failure.
+// checkNightly tests the backup with trial restores until ctx is done, and stores each result in
+// *last. The first check runs immediately, unless the leader knows of an earlier check that
+// succeeded. Later checks run once a day, or with exponential backoff after a failure.
 func (s *Service) checkNightly(ctx context.Context, p *backupConfig, w *journal.Writer, last *atomic.Pointer[command.BackupCheck]) {
 	if b, err := s.Backup(ctx); err == nil && b.Check != nil && b.Check.Problem == "" {
 		last.Store(b.Check)

@@ -28,9 +28,10 @@ func (s *Service) FindInHistory(revision uint64, at time.Time) (found command.Fo
 }
 
 // ChangesOfBackup looks up a point in the backup by revision or time, as FindInHistory does in
-// history. It calls use with the state of the prefix at that point, plus all changes up to and
-// including the revision selected. If the backup ends before that revision, history must contain
-// the remaining changes. It returns command.ErrNoMoment if the cluster has no backup.
+// history. It calls the function use with the state of the prefix at that point, plus all later
+// changes up to and including the revision passed as selected. If the backup ends before that
+// revision, history must contain the remaining changes. It returns command.ErrNoMoment if the
+// cluster has no backup.
 func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error {
 	r, err := s.openBackup(ctx)
 	if err != nil {
@@ -48,8 +49,8 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	case selected > last.Revision && !s.historyContinues(last):
 		return command.ErrNoMoment.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier", last.Revision, last.Time.Format(time.RFC3339))
 	}
-	// Read the backup up to the start of history. From there on, history provides the authors of
-	// deletes.
+	// Read the backup at least up to the oldest revision in this node's history, so that the undo
+	// learns who deleted each key. The authors of later deletes are available from history.
 	through := min(last.Revision, max(p.Revision+1, selected, s.state.OldestRevision()))
 	failed := false // the last attempt could not read the backup
 	past := s.sorted(ctx, func(fn func(*command.Change) error) error {

@@ -58,9 +58,10 @@ func (s *Service) awaitReadable(ctx context.Context, o command.ReadOptions) erro
 	return err
 }
 
-// JournalChanges implements journal.Source. A node returns the changes that it has even when it is
-// cut off from the leader. It needs recent contact with the leader to report that there are no
-// further changes, and a consistent read to report that its history does not continue from after.
+// JournalChanges implements journal.Source. The freshness that it requires depends on the result. A
+// node returns the changes that it has even when it is cut off from the leader. To report that
+// there are no further changes, it needs recent contact with the leader. To report that its history
+// does not continue from the given point, it needs a consistent read.
 func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]byte, error) {
 	if err := s.awaitReadable(ctx, readStale); err != nil {
 		return nil, err

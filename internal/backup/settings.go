@@ -56,7 +56,7 @@ func parseSettings(s *command.BackupSettings) (p backupConfig, err error) {
 const locationTimeout = 3 * time.Second
 
 // CheckSettings fills in the defaults of new backup settings. It returns an error if the settings
-// are invalid, or if they conflict with the existing backup and do not override it.
+// are invalid, or if they conflict with the existing backup and Override is not set.
 func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSettings) error {
 	next.BaseEvery, next.Keep, next.CheckAt = cmp.Or(next.BaseEvery, "24h"), cmp.Or(next.Keep, "30d"), cmp.Or(next.CheckAt, "03:00")
 	p, err := parseSettings(next)

@@ -91,9 +91,9 @@ func (s *Service) historyCoverage() (command.Coverage, error) {
 	return command.Coverage{{Source: command.SourceHistory, First: first.Brief(), Last: last.Brief(), Until: s.now().UTC()}}, err
 }
 
-// checkTimelines returns an error if the time at, for which history returned found, is ambiguous.
-// That is the case if the time also falls within an earlier timeline that the backup or a journal
-// still holds.
+// checkTimelines returns an error if a lookup by time is ambiguous. at is the requested time, and
+// found is the point that this node's history has for it. The lookup is ambiguous if the time also
+// falls within an earlier timeline that the backup or a journal still holds.
 func (s *Service) checkTimelines(at time.Time, found command.Found) error {
 	coverage, err := s.historyCoverage()
 	if err != nil {
@@ -109,8 +109,9 @@ func (s *Service) checkTimelines(at time.Time, found command.Found) error {
 	for _, r := range records {
 		coverage = append(coverage, r.Coverage[:max(len(r.Coverage)-1, 0)]...) // skip the last interval, the current timeline
 	}
-	// Clear Until so that only the searcher can produce a match. The other intervals can only make
-	// the match ambiguous.
+	// Clear each interval's Until, so that Find can get a match only from foundInHistory. The
+	// intervals of earlier timelines then serve only to make Find report that the time is
+	// ambiguous.
 	for i := range coverage {
 		coverage[i].Until = time.Time{}
 	}

@@ -346,8 +346,9 @@ func resolveToken(ctx context.Context, conn *cliutil.Conn, c *client.Client, nam
 	if t, _, err := c.TokenBySecret(ctx, name); err == nil {
 		return t.AccessorID, nil
 	}
-	// Either the caller is not allowed to read tokens, or the node is too old to look one up by its
-	// secret. Every token can read itself, so try name as the request's token.
+	// The lookup failed because the caller is not allowed to read tokens, or because the node is
+	// too old to find a token by its secret. Every token can read itself, so assume that the name
+	// is a secret and authenticate with it.
 	bearer := *conn
 	bearer.Token = name
 	own, err := bearer.Open()

@@ -108,7 +108,8 @@ a problem, 2 if no node responds. With --wait 0, it only says that the settings 
 		}
 		if b, err = awaitBackup(ctx, c, wait, func(b *command.Backup, waited time.Duration) bool {
 			if b.Journal != nil && b.Journal.Problem != "" {
-				// Until then, the problem may be due to the previous settings.
+				// Do not trust the problem until reportLimit has passed, because the writer may
+				// still be using the previous settings.
 				return waited > reportLimit
 			}
 			return b.Check != nil && b.Journal != nil && b.Journal.State == "level"

@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// backupProblem returns an error unless there is no backup, or it is known to be up to date. It also returns one while a
-// loss of coverage is unacknowledged.
+// backupProblem returns an error if the backup needs the operator's attention. It returns nil if no
+// backup is configured, or if the backup is healthy and known to be up to date. An unacknowledged
+// loss of restorable points in time is an error in either case.
 func backupProblem(b *command.Backup) error {
 	const retries = "the cluster keeps trying with these settings"
 	switch j := b.Journal; {

@@ -92,7 +92,7 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
 	return cmd
 }
 
-// rejectUnusedCompareFlags rejects the flags that have no effect on the two sides.
+// rejectUnusedCompareFlags rejects the flags that would have no effect when a is compared with b.
 func rejectUnusedCompareFlags(cmd *cobra.Command, a, b *compareSide, repair bool) (err error) {
 	if !repair {
 		err = rejectGiven(cmd, "without --repair", "reason", "dry-run")
@@ -119,7 +119,8 @@ func (c *compareSide) parse(cmd *cobra.Command, text, prefix string) (err error)
 	if c.endpoint, err = parseEndpoint(text, prefix); err != nil {
 		return err
 	}
-	// The command connects to this cluster itself, so the side's flags also apply to this cluster.
+	// The credential and TLS flags of a side are normally used only for remote stores. But compare
+	// opens its own connection to the local cluster, so it uses them there too.
 	if c.hasPrefix = namesPrefix(text); !c.endpoint.Local() {
 		err = c.flags.rejectUnused(cmd, c.endpoint)
 	}

@@ -147,9 +147,10 @@ func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 	return err
 }
 
-// verifyCopy compares both sides after a send. It lists the keys that violate the mode's guarantee,
-// and returns cliutil.ErrNo if there are any. Repair guarantees equal sides. Keep and overwrite
-// guarantee that the target has the source's keys. Move guarantees neither.
+// verifyCopy compares the source and the target after a send. It lists the keys that violate the
+// guarantee of the send mode, and returns cliutil.ErrNo if there are any. The mode "repair"
+// guarantees that both sides are equal. The modes "keep" and "overwrite" guarantee that the target
+// has the source's keys. The mode "move" guarantees neither.
 func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 	repair := f.spec.Mode == command.ModeRepair
 	var promised func(command.KeyResult) bool
@@ -164,8 +165,9 @@ func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 	return err
 }
 
-// compareSides counts the differences with a temporary job on the cluster. It prints the keys that
-// list selects, or none if list is nil.
+// compareSides counts the differences between source and target with a temporary job on the
+// cluster. It prints the keys for which the function list returns true, or no keys if that function
+// is nil.
 func (f *migrateFlags) compareSides(cmd *cobra.Command, when string, list func(command.KeyResult) bool) (*jobReport, error) {
 	c, err := f.conn.Open()
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// newJobStub returns a node at which every job is done at once, and whose third job finds the given differences.
+// newJobStub returns a fake node at which every job finishes immediately. The third job that is
+// started reports the given differences.
 func newJobStub(t *testing.T, differences []command.KeyResult) *stubNode {
 	started, listed := 0, false
 	return newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {

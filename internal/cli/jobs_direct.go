@@ -54,9 +54,10 @@ func (d *directTask) close() {
 	}
 }
 
-// open returns the store at an endpoint. under is the prefix that its keys have on the other side.
-// If the endpoint is this cluster, or is any Holdfast cluster and own is set, the command's token
-// and certificates are used unless the endpoint has its own.
+// open returns the store at an endpoint. The argument under is the prefix that the store's keys
+// have on the other side of the transfer. For the local cluster, the command's token and
+// certificates are used wherever the endpoint specifies none. If the argument own is true, the same
+// applies to any Holdfast cluster.
 func (d *directTask) open(e command.Endpoint, under string, own bool) (transfer.Store, error) {
 	network, scope := d.network, command.Scope{Prefix: e.Prefix, Except: d.Spec.Except}
 	if e.System == "" && (own || e.Local()) {
@@ -78,8 +79,8 @@ func (d *directTask) open(e command.Endpoint, under string, own bool) (transfer.
 	return store, err
 }
 
-// completeEndpoint fills in the addresses, token and TLS settings that e lacks from the connection
-// flags.
+// completeEndpoint uses the connection flags to fill in any addresses, token and TLS settings that
+// e lacks.
 func completeEndpoint(f cliutil.Conn, e *command.Endpoint, n *transfer.Network) (err error) {
 	if !e.Local() {
 		f.Addresses = e.Addresses

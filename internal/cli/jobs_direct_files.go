@@ -19,9 +19,9 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// openFile returns a store with the file's keys under prefix. under is the prefix that these keys
-// have on the other side. The whole file is read first, so no key of a corrupt file is written
-// anywhere.
+// openFile returns a store that holds those keys of a file that start with prefix. The argument
+// under is the prefix that these keys have on the other side of the transfer. The whole file is
+// read first, so no key of a corrupt file is written anywhere.
 func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (transfer.Store, error) {
 	f, err := cliutil.SpoolToFile(cmd, path)
 	if err != nil {

@@ -21,8 +21,9 @@ prefix keys keep their names; /. is the root. This cluster is here[/PREFIX].`
 // thisCluster is the store name that stands for the nodes in --http-addr.
 const thisCluster = "here"
 
-// parseEndpoint parses the address of a store. If the address has no prefix, the endpoint gets the
-// prefix same. Otherwise its prefix gets a trailing slash if same is empty or has one.
+// parseEndpoint parses the address of a store, which may end with a key prefix. The argument same
+// is the default prefix, which is used if the address has none. A prefix in the address gets a
+// trailing slash if the default is empty or ends with a slash.
 func parseEndpoint(text, same string) (e command.Endpoint, err error) {
 	scheme, rest, ok := strings.Cut(strings.TrimSpace(text), "://")
 	if !ok {
@@ -65,8 +66,9 @@ func parseEndpoint(text, same string) (e command.Endpoint, err error) {
 	return e, nil
 }
 
-// renamedPrefix returns the prefix that replaces another. It ends with a slash if the other does, so that the last segment
-// is not joined to the names of the keys.
+// renamedPrefix returns the prefix to use in place of an old prefix. It adds a trailing slash to
+// the replacement if the old prefix is empty or ends with a slash. Otherwise the replacement's last
+// segment would run into the rest of each key.
 func renamedPrefix(old, replacement string) string {
 	if isFolder(old) && !isFolder(replacement) {
 		return replacement + "/"

@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// dropEmptyJobFlags treats a list flag whose values are all empty, such as --to-token "", as absent. The flags for which
-// that would be dangerous have already been rejected by rejectEmptyFlags.
+// dropEmptyJobFlags treats a list flag whose values are all empty, such as --to-token "", as
+// absent. Where ignoring an empty flag would be dangerous, rejectEmptyFlags has already rejected
+// it.
 func dropEmptyJobFlags(cmd *cobra.Command, _ []string) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if list, ok := f.Value.(pflag.SliceValue); ok && f.Value.Type() == "stringArray" && strings.Join(list.GetSlice(), "") == "" {
@@ -44,7 +45,8 @@ func (f *sideFlags) rejectAll(cmd *cobra.Command, why string) error {
 	return rejectGiven(cmd, why, append(f.tlsFlags(), f.side+"-token", f.side+"-token-file")...)
 }
 
-// rejectUnused rejects the side's flags that none of a job's stores would use.
+// rejectUnused returns an error if the user gave a credential or TLS flag that none of the stores
+// would use.
 func (f *sideFlags) rejectUnused(cmd *cobra.Command, stores ...command.Endpoint) error {
 	if !slices.ContainsFunc(stores, func(e command.Endpoint) bool { return !e.Local() }) {
 		return f.rejectAll(cmd, "on this cluster, which is reached with --token")

@@ -141,7 +141,8 @@ func (r *jobReport) summary(job command.Job) error {
 	return nil
 }
 
-// follow prints a job's results until the job finishes or until returns true. until may be nil.
+// follow prints a job's results until the job finishes. If the callback until is not nil, follow
+// also stops when the callback returns true.
 func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) bool) error {
 	var problem, run string
 	f := client.Follow{

@@ -82,8 +82,8 @@ type lostKey struct {
 	last command.Record
 	// fork is the revision at which the timelines diverged.
 	fork uint64
-	// shared is the key's revision at the fork, and current is its revision now. Each is 0 if the
-	// key did not exist at that time.
+	// The field shared is the key's revision when the timelines diverged, and the field current is
+	// its revision now. Each is 0 if the key did not exist at that time.
 	shared, current uint64
 	// settled is true once shared is known.
 	settled bool
@@ -159,8 +159,8 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	return problem.New("--force overwrites the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
 }
 
-// readLost adds the keys that were changed after fork to lost. It returns the names of the tokens
-// and settings that were also changed.
+// readLost finds the keys that the journal changed after the fork, and adds them to the map lost.
+// It returns the names of the tokens and settings that were also changed.
 func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, lost map[string]*lostKey) (settings []string, err error) {
 	others := map[string]bool{}
 	err = r.Tolerate(func() error {

@@ -19,7 +19,8 @@ import (
 type fork struct {
 	span int
 	// kept is the last revision that the cluster has in common with the span's history, or 0 if
-	// that is unknown. It precedes the span if the cluster has none of the span's changes.
+	// unknown. If the cluster has none of the span's changes, this revision lies before the start
+	// of the span.
 	kept uint64
 	// Point is the position in the span after which its changes were lost.
 	journal.Point
@@ -111,7 +112,8 @@ func promotionForks(ctx context.Context, c *client.Client, coverage command.Cove
 			if forks = append(forks, fork{span: i, kept: next.Follows}); span.First.Revision <= next.Follows {
 				next = span
 			}
-		// The promotion is no longer in history, and no base was taken at it.
+		// A promotion followed this span, but its revision is unknown: history no longer reaches
+		// back to the promotion, and no base was taken at that point.
 		case span.First.Epoch < next.First.Epoch:
 			forks, next = append(forks, fork{span: i}), span
 		case span.First.Revision <= next.First.Revision:
@@ -141,7 +143,8 @@ type failingWriter struct{}
 func (failingWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
 // lastKept returns the last revision of span s that is also in the cluster's history, using a
-// binary search. It returns 0 if history begins after that revision.
+// binary search. It returns 0 if the cluster's retained history does not reach back to any revision
+// that the two share.
 func lastKept(ctx context.Context, c *client.Client, r *journal.Reader, s *journal.Span) (kept uint64, err error) {
 	low, high := s.First().Revision, s.Last.Revision
 	if b, err := c.Backup(ctx); err == nil && len(b.Coverage) > 0 {
@@ -161,8 +164,9 @@ func lastKept(ctx context.Context, c *client.Client, r *journal.Reader, s *journ
 			return 0, err
 		}
 	}
-	// The cluster has the last revision before a promotion, but does not serve changes from it, so
-	// the search misses it. Compare its lineage instead.
+	// The search misses the last revision before a promotion, because the cluster has that revision
+	// but does not serve changes from it. So check the next candidate separately, by comparing its
+	// lineage in the journal and in the cluster.
 	if p, err := r.AtRevision(ctx, low); err == nil && low <= s.Last.Revision {
 		if own, _ := baseHeader(ctx, c, command.BaseRequest{Revision: low}); own.Lineage == p.Lineage {
 			return low, nil

@@ -65,8 +65,8 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 	case f.rev == 0 && cmd.Flags().Changed("rev"):
 		return nil, problem.New("give 1 or more, or leave --rev out for the newest state", "--rev 0 is not a revision")
 	}
-	// --wait is an upper bound. So 0 means not to wait, and the flag is not an error on a read that
-	// has nothing to wait for.
+	// --wait is only an upper bound on the wait. So --wait=0 means not to wait at all, and using
+	// the flag on a read that never waits is not an error.
 	switch waits := cmd.Flags().Changed("min-index") || cmd.Flags().Changed("rev"); {
 	case f.wait == 0 && waits && cmd.Flags().Changed("wait"):
 		f.wait = time.Millisecond // the node treats 0 as its default of 5 s

@@ -48,8 +48,9 @@ follows as with --init.`,
 			if err != nil {
 				return err
 			}
-			// The node never tells the anonymous token that results are filtered. Errors are
-			// ignored here, because the watch reports them too.
+			// Warn if ACLs hide some of the keys. Skip the check without a token, because the node
+			// never tells anonymous clients that results are filtered. Errors are ignored here,
+			// because the watch reports them too.
 			if token, _ := conn.Secret(); token != "" {
 				if _, meta, _ := c.Count(cmd.Context(), strings.Join(args, ""), client.Stale()); meta.Filtered {
 					fmt.Fprintln(cmd.ErrOrStderr(), "warning: changes of some keys are left out because the token may not read them")

@@ -106,10 +106,10 @@ func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journ
 	}
 }
 
-// confirmEnd handles a time t after the journal's last change. The journal alone cannot show
-// whether the cluster was idle or the journal's writer had stopped, so confirmEnd checks the
-// cluster's history. It extends the journal's coverage to t if the cluster was idle, and returns
-// true if the cluster had changes by t that the journal lacks.
+// confirmEnd handles a requested time t that is later than the journal's last change. The journal
+// alone cannot show whether the cluster was idle or the journal's writer had stopped, so confirmEnd
+// checks the cluster's history. If the cluster was idle, it extends the journal's coverage to t. It
+// returns true if the journal lacks changes that the cluster had made by then.
 func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Time) (behind bool) {
 	end, err := r.Newest()
 	if err != nil || !t.After(end.Time) || end.Span != &r.Spans[len(r.Spans)-1] {

@@ -151,7 +151,8 @@ func wrongSubcommand(cmd *cobra.Command, got string) error {
 	}
 	var known []string
 	for _, c := range cmd.Commands() {
-		// For a known synonym, the closest spelling would be a command that does something else.
+		// Suggest no similar spelling if the user typed a known synonym, because the most similar
+		// name would belong to an unrelated command.
 		if c.IsAvailableCommand() && !other {
 			known = append(known, c.Name())
 		}

@@ -119,7 +119,9 @@ in conflict, refused or missing.
 			if f.spec.To, err = side.endpoints(args[0], to...); err != nil {
 				return err
 			}
-			// When this command sends a file itself, it uses the side's flags for this cluster too.
+			// The credential and TLS flags are normally used only for remote stores. But to send a
+			// file, the command opens its own connection to the local cluster, and uses them there
+			// too.
 			if file == "" || !slices.ContainsFunc(f.spec.To, command.Endpoint.Local) {
 				if err := side.rejectUnused(cmd, f.spec.To...); err != nil {
 					return err

@@ -48,8 +48,8 @@ func siteRows(sites []command.Site) [][]string {
 	return rows
 }
 
-// serverState returns a server's state, with a mark if the server cannot write or read the current
-// serverState.
+// serverState returns a server's state for display. It appends "(degraded)" if the server cannot
+// commit writes or read the current state.
 func serverState(s command.Server) string {
 	if s.Degraded != "" {
 		return s.State + " (degraded)"
@@ -83,8 +83,9 @@ func serverLag(s command.Server) string {
 	return describeLag(l, formatSeconds(l.Seconds))
 }
 
-// describeLag describes a lag in entries and bytes, followed by more, any stall, and the estimated
-// time to catch up.
+// describeLag formats a lag as a comma-separated list: the entries, the bytes, any extra strings
+// from the caller, the duration of a stall, and the estimated time to catch up. The last two are
+// omitted if they are zero.
 func describeLag(l command.Lag, more ...string) string {
 	parts := append([]string{units.Plural(l.Entries, "entry"), units.Bytes(l.Bytes)}, more...)
 	if l.Stalled > 0 {

@@ -30,8 +30,8 @@ type nodeReport struct {
 	Ready              bool
 	NotReadyBecause    string `json:",omitempty"`
 	Version            string
-	// Level is the cluster's command level. HeldBackBy lists the nodes that support no higher
-	// level, if other nodes do.
+	// Level is the cluster's command level. If some nodes support a higher level, HeldBackBy lists
+	// the nodes that do not.
 	Level      uint32
 	HeldBackBy []string `json:",omitempty"`
 	// Stalled lists the members that respond to the leader but whose replication makes no progress.

@@ -148,8 +148,9 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	return err
 }
 
-// checkPrefixExists fails if a prefix whose plan is empty has no keys. It then had none in the past either, so it is
-// probably mistyped.
+// checkPrefixExists is called when an undo has nothing to change, and returns an error if the
+// prefix has no keys. The prefix then had no keys at the earlier point either, so it is probably
+// mistyped.
 func checkPrefixExists(cmd *cobra.Command, c *client.Client, prefix string, plan command.UndoPlan) error {
 	if prefix == "" {
 		return nil
@@ -239,7 +240,8 @@ func outOfSpace(err error) bool {
 	return errors.Is(err, command.ErrDiskFull) || errors.Is(err, command.ErrDataFull)
 }
 
-// howToContinue returns the remedy for an interrupted undo. It only promises --resume if the old values will still be there.
+// howToContinue returns advice on how to finish an interrupted undo. It recommends --resume only if
+// the old values will still be available.
 func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix string, plan command.UndoPlan, cause error) string {
 	again := "run the same command"
 	if cmd.Flags().Lookup("resume") != nil {

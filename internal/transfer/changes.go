@@ -34,13 +34,14 @@ type Changes struct {
 	// position.
 	Reached Position
 	More    bool
-	// Unconfirmed means that the source could not confirm that Reached is its newest change. AsOf is then the last time
-	// at which that was known to be true, or zero.
+	// Unconfirmed means that the source could not confirm that it has no changes after Reached.
+	// AsOf is then the last time at which the source was known to have none, or zero.
 	Unconfirmed bool      `json:"-"`
 	AsOf        time.Time `json:"-"`
-	// Interruptions is set by a source that cannot detect whether it was restored from a backup;
-	// see Link.Interruptions. Whenever the number changes, the caller must verify that the source's
-	// state at the query's position is still the state that the caller saw.
+	// Interruptions counts the signs that the source may have been restarted or restored from a
+	// backup; see Link.Interruptions. It is set only by sources that cannot detect a restore
+	// themselves. Whenever the number changes, the caller must verify that the source still has the
+	// same state at the query's position as before.
 	Interruptions uint64 `json:"-"`
 
 	bytes uint64

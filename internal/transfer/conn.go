@@ -47,8 +47,8 @@ func (n *Network) dial(ctx context.Context, address string, stall time.Duration)
 }
 
 // shapedConn is a connection that counts its bytes, applies rate limits, and fails if it makes no
-// progress for the duration stall. A deadline for the whole request would not suit low-bandwidth
-// links.
+// progress for the time in its stall field. A deadline for the whole request would not suit
+// low-bandwidth links.
 type shapedConn struct {
 	net.Conn
 	network *Network

@@ -111,8 +111,9 @@ func (c *copier) deleteConfirmed(ctx context.Context, absent []pair) error {
 	return err
 }
 
-// add queues a write of it. seen is the item that the target had for the key, or nil. Except in a
-// mirror, the write is conditional on the key being unchanged since then.
+// add queues the write of an item to the target. The argument seen is the item that the comparison
+// found at the target for the same key, or nil. Except in a mirror, the write succeeds only if the
+// target's key has not changed since the comparison.
 func (c *copier) add(ctx context.Context, it Item, seen *Item) {
 	if it.Revision = 0; seen != nil && c.next.Mirror == "" {
 		it.Revision = seen.Revision

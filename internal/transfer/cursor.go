@@ -49,8 +49,8 @@ func (o *Owned) Status() command.MirrorStatus {
 	return command.MirrorStatus{Mirror: o.Mirror, Revision: c.At.Revision, Updated: c.Updated, Incomplete: c.Incomplete}
 }
 
-// Origin records that a store's keys under the relative prefix Under are a copy of the given Scope
-// in the given Cluster.
+// Origin records where some of a store's keys were mirrored from. Under is the relative prefix of
+// those keys. Cluster and Scope identify the keys that they are a copy of.
 type Origin struct {
 	Under   string `json:",omitempty"`
 	Cluster string
@@ -75,8 +75,8 @@ func (i *Info) origins() []Origin {
 	return all
 }
 
-// checkCircle rejects a mirror that would form a cycle, by overwriting keys from which its own
-// source is mirrored.
+// checkCircle rejects a mirror that would form a cycle. That is the case if the source's keys are
+// themselves mirrored from keys that the new mirror would overwrite.
 func checkCircle(from, to *Info) error {
 	for _, o := range from.origins() {
 		if o.Cluster == to.Cluster && o.Overlaps(to.Scope) {

@@ -51,8 +51,8 @@ func (e equality) skips(p pair) bool {
 type differ struct {
 	from, to *Snapshot
 	equality
-	// values is set if found needs the source's values. For a range in which the target has no
-	// keys, the values are then read along with the keys.
+	// values is set if the callback d.found needs the source's values. For a range in which the
+	// target has no keys, the values are then read along with the keys.
 	values bool
 	tally  *Counter
 	// found is called with the differences, in key order. It may write those keys to the target,
@@ -78,9 +78,9 @@ func (d *differ) all(ctx context.Context) error {
 	}
 }
 
-// parts compares one page of parts by their hashes, starting at the bound from, and then compares
-// the differing parts key by key. It returns the bound at which the page ends, or "" after the last
-// page.
+// parts compares one page of key ranges (see Part) by their hashes, and then compares the ranges
+// that differ key by key. The argument from is the bound at which the page starts. The result is
+// the bound at which the page ends, or "" after the last page.
 func (d *differ) parts(ctx context.Context, from string) (end string, err error) {
 	ours, err := d.from.read(ctx, Query{Range: Range{From: from}, Split: true, NoFlags: d.noFlags})
 	if err != nil {
@@ -151,8 +151,8 @@ func (d *differ) comparePairs(pairs []pair) error {
 	return d.found(different)
 }
 
-// pairUp looks up the key of each item in the snapshot to, and returns the resulting pairs in the
-// same order.
+// pairUp looks up the key of each item in the target's snapshot, and returns the resulting pairs in
+// the same order.
 func pairUp(ctx context.Context, items []Item, to *Snapshot) (pairs []pair, err error) {
 	keys := make([]string, len(items))
 	for i := range items {

@@ -25,10 +25,11 @@ type meter struct {
 	// pending holds the ranges of history between applied and counted.
 	pending []pendingRange
 	counted Position
-	// measured is the last time at which counted was the end of the source's history. caughtUp is
-	// the same for applied.
+	// measured is the last time at which the meter had counted all changes in the source's history.
+	// caughtUp is the last time at which the target had applied all of them.
 	measured, caughtUp time.Time
-	// complete is like measured, but is not reset when a measurement fails.
+	// complete is the same time as m.measured, except that it is not reset when a measurement
+	// fails.
 	complete time.Time
 	// incompleteSince is when the target first rejected a key that it still lacks, or zero.
 	incompleteSince time.Time
@@ -36,7 +37,9 @@ type meter struct {
 	progressed time.Time
 	keysDone   uint64
 	note       string
-	// verified is the source's count of interruptions when the target was last found to match the source's history.
+	// verified is the value that Changes.Interruptions had when the target was last found to match
+	// the source's history. A different value means that the source may have been restored from a
+	// backup since then.
 	verified atomic.Uint64
 }
 
@@ -88,9 +91,9 @@ func (m *meter) isIncomplete() bool {
 	return !m.incompleteSince.IsZero()
 }
 
-// stalled reports whether the lag has reached StallTimeout and the mirror has made no progress for
-// as long. Progress is a change of the target's position or of keysDone, the number of keys that
-// the mirror has written or compared.
+// stalled reports whether the lag has reached StallTimeout and the mirror has also made no progress
+// for StallTimeout. The mirror makes progress when the target's position changes, or when it writes
+// or compares keys. keysDone is the number of keys that it has written or compared so far.
 func (m *meter) stalled(keysDone uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

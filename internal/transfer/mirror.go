@@ -18,8 +18,9 @@ import (
 const (
 	// followWait is how long a mirror waits for a change in one call.
 	followWait = time.Second
-	// inspectEvery is how often a mirror checks whether either side has been restored or replaced,
-	// whether the target has been released, and whether mirrors form a cycle.
+	// inspectEvery is how often a mirror checks that it is still valid: that neither side has been
+	// restored or replaced, that the target's keys are still assigned to this mirror, and that
+	// mirrors form no cycle.
 	inspectEvery = 5 * time.Second
 	// idleCursorEvery is how often a mirror stores its cursor when only keys outside its scope have
 	// changed. Without this, the source would eventually compact the position of an idle mirror.
@@ -67,7 +68,10 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 	}
 	m.OwnerCluster = from.Cluster
 	if m.Forward {
-		m.Owner.Prefix = from.Scope.Prefix // the full prefix: clients' tokens lack the root of the job's token
+		// Forward writes to the full prefix. The job's token may have a root prefix that is added
+		// implicitly, but the tokens of the clients whose writes are forwarded do not share that
+		// root.
+		m.Owner.Prefix = from.Scope.Prefix
 	}
 	if err := target.Own(ctx, m); err != nil {
 		return err
@@ -103,8 +107,8 @@ type Mirror struct {
 	Retry   Retry
 	Counter *Counter
 	Known   Identities
-	// Switch makes Run release the target and return as soon as a comparison finds both sides
-	// equal.
+	// Switch requests a switchover. As soon as a comparison finds both sides equal, Run makes the
+	// target writable for other clients and returns.
 	Switch bool
 	// Last is the lag that the previous run reported. Until the target responds, the lag is counted
 	// on from this value.
@@ -127,7 +131,9 @@ var (
 	errReleased = command.ErrInvalidJob.With("the mirror was released at its target")
 	// errSourceInconsistent restarts a resync in which two reads of the source disagreed.
 	errSourceInconsistent = errors.New("two reads of the source disagree")
-	// errSourceRebuilt keeps a mirror from emptying its target. A rebuilt Consul or etcd can have the identity of the old one.
+	// errSourceRebuilt stops a mirror whose source appears to have been rebuilt from scratch, so
+	// that the mirror does not empty its target. The identity check cannot catch this case, because
+	// a rebuilt Consul or etcd cluster can have the same identity as before.
 	errSourceRebuilt = command.ErrInvalidJob.With("the source has gone back to an earlier revision and has no keys under the prefix, so it may have been rebuilt, and nothing was deleted at the target: " +
 		"restore the source and resume the job, or end the job and delete the target's keys if the source is meant to be empty")
 )
@@ -325,8 +331,10 @@ func (m *Mirror) equality() equality {
 	return equality{noFlags: m.toInfo.NoFlags, noFolderMarker: m.toInfo.isRoot()}
 }
 
-// checkNotRebuilt returns errSourceRebuilt if a resync would empty the target although the source has not reached the
-// cursor's revision. Deleting the keys would have raised the source's revision.
+// checkNotRebuilt returns errSourceRebuilt if the source has no keys, the target has some, and the
+// source's revision is lower than the revision in the mirror's cursor. If users had deleted the
+// keys, the source's revision would have grown. So the source has lost its data, and a resync must
+// not empty the target.
 func (m *Mirror) checkNotRebuilt(ctx context.Context, source *Info) error {
 	if source.Index == 0 || source.Index >= m.cursor.At.Revision {
 		return nil

@@ -24,9 +24,9 @@ const (
 	readBytes = pageParts * partBytes
 )
 
-// Range selects the keys from the bound From (inclusive) to the bound Before (exclusive). A bound
-// is a key followed by a zero byte, so it falls just after that key. An empty bound means no limit.
-// The zero byte keeps that apart from the empty key, which is valid and names the prefix itself.
+// Range selects the keys in the interval [From, Before). A bound is a key followed by a zero byte,
+// so it falls just after that key. An empty bound means no limit. The zero byte distinguishes "no
+// limit" from the bound for the empty key, which is a valid key that names the prefix itself.
 type Range struct {
 	From   string `json:",omitempty"`
 	Before string `json:",omitempty"`
@@ -76,7 +76,8 @@ type Part struct {
 // table is a sorted set of keys that a Query can be evaluated on. The values that it returns are
 // valid only until the next call.
 type table interface {
-	// scan calls fn for each item at or above the bound from, until fn returns false.
+	// scan calls fn for each item, starting at the given lower bound (inclusive), until fn returns
+	// false.
 	scan(from string, fn func(*Item) bool) error
 	// get returns the item for key, with Deleted set if the key does not exist.
 	get(key string) (Item, error)

@@ -23,7 +23,7 @@ const (
 	searchRevisions = 1 << 14
 )
 
-// viewAt calls fn with a view whose history contains the position at. It returns
+// viewAt calls fn with a view whose history contains the given position. It returns
 // command.ErrCompacted if the position is not part of this cluster's history. If the position has
 // no lineage, only its revision is checked.
 func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, fn func(command.View) error) error {
@@ -46,8 +46,8 @@ func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, f
 	return err
 }
 
-// withLineage returns the position at together with the lineage of its revision, which is blinded
-// if all members support that.
+// withLineage adds the lineage of its revision to a position. If all members are new enough, the
+// lineage is replaced by its hash; see blindLineage.
 func withLineage(v command.View, at command.Position) (Position, error) {
 	lineage, err := v.LineageAt(at.Revision)
 	if err != nil {
@@ -55,14 +55,17 @@ func withLineage(v command.View, at command.Position) (Position, error) {
 	}
 	members, err := v.Members()
 	if slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelSites }) {
-		return Position{at, lineage[:]}, err // an older member would take a blinded lineage for another history
+		// An older member would not recognize the hashed lineage, and would conclude that the
+		// position belongs to a different history.
+		return Position{at, lineage[:]}, err
 	}
 	return Position{at, blindLineage(lineage)}, err
 }
 
-// blindLineage returns a hash that identifies a lineage to clients. The lineage itself covers keys
-// outside a client's scope, so a client could use two consecutive lineages to confirm a guessed
-// value. The next lineage cannot be computed from a blinded one.
+// blindLineage returns a hash of a lineage, which is given to clients in place of the lineage. A
+// lineage also depends on keys outside the client's scope, so a client that knew two consecutive
+// lineages could confirm a guess at the value of such a key. The hash prevents this, because the
+// next lineage cannot be computed from it.
 func blindLineage(lineage command.Lineage) []byte {
 	sum := sha256.Sum256(append([]byte("holdfast transfer position\x00"), lineage[:]...))
 	return sum[:len(lineage)]
@@ -129,7 +132,8 @@ type viewTable struct {
 	scope    command.Scope
 	revision uint64
 
-	// author and written cache the most recently decoded author and its original write time.
+	// These fields cache the last author that was decoded: its encoded form, and the time of the
+	// original write that it records.
 	author  []byte
 	written time.Time
 }

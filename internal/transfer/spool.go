@@ -19,8 +19,9 @@ import (
 // spoolBatch is the approximate number of index bytes that a spool buffers in memory.
 const spoolBatch = 16 << 20
 
-// A spool may share its disk with a node. It checks the free space every spoolCheckEvery bytes, and
-// fails when less is left than its own size or spoolKeepsFree, whichever is smaller.
+// A spool may share its disk with a node, so it must not fill the disk. It checks the free space
+// each time it has written spoolCheckEvery bytes. It fails if the free space is less than both
+// spoolKeepsFree and the spool's own size.
 const (
 	spoolCheckEvery = 16 << 20
 	spoolKeepsFree  = 1 << 30

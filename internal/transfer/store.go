@@ -136,8 +136,9 @@ type Snapshot struct {
 	relist Relist
 }
 
-// Relist lists a store's keys again, without values. missing is a key that the first listing lacked; a store that may
-// filter its listings also reads that key directly.
+// Relist lists a store's keys again, without values, to confirm that keys are absent before they
+// are deleted at a target. The argument missing is a key that the first listing lacked. A store
+// whose listings may hide unreadable keys also reads that key directly.
 type Relist func(ctx context.Context, missing string) (*Spool, error)
 
 // Close releases the snapshot's resources.

@@ -8,8 +8,8 @@ import (
 )
 
 // deleteMoved completes a move. It reads each key back from all targets, and deletes the key at the
-// source if every target has it and the source's key is unchanged. toInfo must have been read after
-// the snapshot from was taken.
+// source if every target has it and the source's key is unchanged. The caller must have read toInfo
+// after it took the source snapshot.
 func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, toInfo []Info) error {
 	var targets []*Snapshot
 	for _, target := range t.To {
@@ -58,13 +58,15 @@ func (t *Task) safeToDelete(ctx context.Context, items []Item, targets []*Snapsh
 	return items, nil
 }
 
-// touchCopies makes sure that each pair's copy at the target is newer than the source snapshot, and
-// returns the source items for which that holds. It gives a new revision to each copy whose
-// revision is at or below old.
+// touchCopies makes sure that the target's copy of each key was written after the source snapshot
+// was taken, and returns the source items for which it succeeded. The argument old is a revision of
+// the target that was read after the snapshot. Each copy at or below that revision is touched,
+// which gives it a new revision without changing its value.
 //
 // This keeps concurrent moves in opposite directions from deleting every copy of a key. A move
 // deletes a key only at the revision that it has read. So another move can delete a touched copy
-// only if it took its snapshot after this move did, and moves in a cycle cannot all have done so.
+// only if it took its snapshot later than this move. In a cycle of moves, the one with the earliest
+// snapshot therefore cannot delete the key.
 func (t *Task) touchCopies(ctx context.Context, target int, old uint64, pairs []pair) (safe []Item, err error) {
 	for len(pairs) > 0 {
 		some := firstBatch(pairs)

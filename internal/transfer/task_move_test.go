@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The test runs a complete move in the opposite direction before one request of a move, and repeats
-// this for each request.
+// The test interrupts a move before one of its requests, and runs a complete move in the opposite
+// direction at that point. It repeats this for every request of the first move.
 func TestMove_OppositeMovesLeaveOneCopy(t *testing.T) {
 	spec := command.JobSpec{Mode: command.ModeMove}
 	a, b := newNode(t, "a"), newNode(t, "b")

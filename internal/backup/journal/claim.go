@@ -99,7 +99,9 @@ func (w *Writer) renewClaim(ctx context.Context, v *locationState) error {
 	case owned:
 		w.cfg.Log.Debug("cannot update the manifest", "error", err)
 		return nil
-	default: // the store may be full, and the new retention may free space
+	// The claim may have failed because the store is full. Apply this writer's retention now, which
+	// may free space for the next attempt.
+	default:
 		_ = cmp.Or(w.expire(ctx, v.Catalog), w.sweep(ctx))
 	}
 	return err

@@ -62,8 +62,8 @@ func (w *Writer) maintainOnce(ctx context.Context, t Timeline) error {
 		})
 		w.wantsBase.Store(err != nil)
 	}
-	// Run each step even if an earlier one has failed, because a full store needs the last step
-	// most.
+	// Run each step even if an earlier step has failed. On a full store the merge fails, but sweep
+	// must still run to free space.
 	err = cmp.Or(err, w.merge(ctx, c), w.expire(ctx, c), w.sweep(ctx))
 	w.abortUploads(ctx)
 	return cmp.Or(c.Err(), err)
@@ -75,9 +75,9 @@ func (w *Writer) baseDue(s *Span) bool {
 	return age >= w.cfg.BaseEvery || w.wantsBase.Load() || !base.Encrypted && len(w.cfg.Recipients) > 0
 }
 
-// hasNewKeys reports whether there are changes after the span's last base, and that base is
-// encrypted for other keys than the writer's. The writer's current keys alone could not restore
-// anything then, so a new base is needed.
+// hasNewKeys reports whether a change of encryption keys calls for a new base. That is the case if
+// the span has changes after its last base, and the base is not encrypted for the writer's current
+// keys. Without a new base, the current keys alone could not restore anything.
 func (w *Writer) hasNewKeys(c *Catalog, s *Span) bool {
 	base := s.base(s.Last.Revision)
 	mark := w.cfg.Recipients.markerName(base)
@@ -85,9 +85,9 @@ func (w *Writer) hasNewKeys(c *Catalog, s *Span) bool {
 		!slices.ContainsFunc(c.files, func(f File) bool { return f.Name == mark })
 }
 
-// Adjacent segments that are each smaller than one of the mergeSizes are merged once their total
-// reaches that size, so each change is copied only a few times. Segments in the smallest class are
-// also merged once there are mergeCount of them.
+// mergeSizes are the size classes for merging. Adjacent segments that are each smaller than a
+// class's size are merged once their total reaches that size, so each change is copied only a few
+// times. Segments in the smallest class are also merged once there are mergeCount of them.
 var mergeSizes = []int64{64 << 10, 1 << 20, segmentSize}
 
 const mergeCount = 16
@@ -215,9 +215,9 @@ func (w *Writer) leftovers(c *Catalog) (abandoned []File, held bool) {
 	return abandoned, held
 }
 
-// deleteRedundant deletes duplicate segments and abandoned files. A store that rejects deletes is
-// still usable for a journal. Finding duplicates requires reading files, so with such a store only
-// the rejected delete is retried until it succeeds.
+// deleteRedundant deletes duplicate segments and abandoned files. It is not an error if the store
+// rejects a delete, because such a store can still hold a journal. Later calls then retry only that
+// delete until it succeeds, and skip the search for duplicates, which has to read files.
 func (w *Writer) deleteRedundant(ctx context.Context, c *Catalog, abandoned []File) error {
 	if w.undeletable != "" {
 		if w.cfg.Store.Delete(ctx, w.undeletable) != nil {

@@ -49,8 +49,8 @@ type File struct {
 	Object
 	Kind     string
 	Timeline Timeline
-	// From is the revision before a segment's first revision, or the revision that a base follows.
-	// To is the point at which the file ends.
+	// From is the revision that precedes a segment's first revision. For a base, it is the revision
+	// that preceded the base's own revision in the cluster. To is the point at which the file ends.
 	From      uint64
 	To        command.Moment
 	Encrypted bool

@@ -24,8 +24,8 @@ const readAttempts = 5
 // contents. The store is then at fault, not the file.
 var errMisread = errors.New("the store returned different contents in two reads")
 
-// read calls use with the file's contents, and then verifies the checksum. If the file is corrupt,
-// read returns that error instead of the error from use.
+// read passes the file's contents to the callback use, and then verifies the checksum. If the file
+// is corrupt, read reports the corruption instead of the callback's error.
 func (f *File) read(ctx context.Context, from Store, use func(io.Reader) error) error {
 	sum, err := f.readOnce(ctx, from, use)
 	if sum == "" || sum == f.sum {
@@ -40,8 +40,8 @@ func (f *File) read(ctx context.Context, from Store, use func(io.Reader) error) 
 	return f.corruptError("it does not have the checksum in its name")
 }
 
-// readOnce calls use with the file's contents, and returns their checksum and the error from use.
-// The checksum is empty if the store has failed.
+// readOnce passes the file's contents to the callback use, and returns their checksum and the
+// callback's error. The checksum is empty if the store has failed.
 func (f *File) readOnce(ctx context.Context, from Store, use func(io.Reader) error) (sum string, err error) {
 	d := &download{ctx: ctx, from: from, file: f.Object, sum: sha256.New()}
 	if err := d.open(); err != nil {

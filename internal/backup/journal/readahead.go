@@ -17,8 +17,9 @@ type readAhead struct {
 	name string // the segment that is being fetched
 	read []block
 	err  error
-	// next is the buffer behind read, and given is the buffer behind the blocks that the caller
-	// holds.
+	// The two buffers take turns. The buffer next holds the data of the segment that is being
+	// fetched, and the buffer given holds the data of the blocks that were last returned to the
+	// caller.
 	next, given *bytes.Buffer
 }
 

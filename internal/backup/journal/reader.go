@@ -96,15 +96,15 @@ func hold(ctx context.Context, s Store) (release func(), err error) {
 	}), nil
 }
 
-// walk visits the revisions of a span after the point at, up to and including revision through. It
-// returns the point that it has reached.
+// walk visits the revisions of a span in the range (at.Revision, through]. It returns the point
+// that it has reached.
 func (r *Reader) walk(ctx context.Context, s *Span, at command.Moment, through uint64, v visitor) (command.Moment, error) {
 	return r.eachBlock(ctx, s, at, through, func(f *File, b *block, at command.Moment) (command.Moment, error) {
 		return b.replay(f, r.ids, at, through, v)
 	})
 }
 
-// eachBlock calls step for each block that is needed to get from the point at to revision through.
+// eachBlock calls step for each block that holds revisions in the range (at.Revision, through].
 func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.Moment, through uint64, step func(*File, *block, command.Moment) (command.Moment, error)) (command.Moment, error) {
 	ahead := newReadAhead(ctx, r.store)
 	defer ahead.close()
@@ -160,10 +160,10 @@ func (s *Span) base(revision uint64) *File {
 	return &s.Bases[i]
 }
 
-// Replay calls fn for each record of the last base at or before p, and then for each change from
-// that base up to revision through, which must be in the same span. If prefix is not nil, only user
-// keys under it are included; otherwise all records that a snapshot file holds are included. Replay
-// returns the base's metadata.
+// Replay calls fn for each record of the last base at or before p, and then for each change that
+// follows the base. It stops at the revision passed as through, which must be in the same span. If
+// prefix is not nil, only user keys under it are included; otherwise all records that a snapshot
+// file holds are included. Replay returns the base's metadata.
 func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.SnapshotInfo, error) {
 	// Look the span up again, because skipping a corrupt file changes the spans.
 	i := slices.IndexFunc(r.Spans, func(s Span) bool {

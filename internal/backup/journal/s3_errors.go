@@ -30,8 +30,9 @@ func (b *bucket) retry(ctx context.Context, request func() error) error {
 	}
 }
 
-// transient reports whether a request may succeed if it is repeated. A server that has never accepted a connection is
-// more likely a wrong address than an outage.
+// transient reports whether a request may succeed if it is repeated. A network error counts as
+// transient only if the server has accepted a connection before. Otherwise the cause is more likely
+// a wrong address than an outage.
 func (b *bucket) transient(err error) bool {
 	if status := minio.ToErrorResponse(err).StatusCode; status != 0 {
 		return status >= 500 && status != http.StatusNotImplemented || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout

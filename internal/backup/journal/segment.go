@@ -137,7 +137,8 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (al
 	return all, nil
 }
 
-// follows returns an error if the block's header shows that it does not continue from the point at.
+// follows returns an error if the block's header shows that the block does not continue from the
+// given point.
 func (b *block) follows(f *File, at command.Moment) error {
 	if b.from.Revision > at.Revision || b.from.Revision == at.Revision && b.from.Lineage != at.Lineage {
 		return f.corruptError("it does not go on from revision %d of the files before it", at.Revision)
@@ -152,8 +153,8 @@ type visitor struct {
 	revision func(command.Moment)
 }
 
-// replay verifies the block and visits its revisions after the point at, up to and including
-// revision through. It returns the point that it has reached.
+// replay verifies the block and visits its revisions in the range (at.Revision, through]. It
+// returns the point that it has reached.
 func (b *block) replay(f *File, ids Identities, at command.Moment, through uint64, v visitor) (command.Moment, error) {
 	packed := b.payload
 	if f.Encrypted {

@@ -82,9 +82,9 @@ func (w *Writer) expected() []string {
 	return append([]string{w.lastBase}, w.listed.needed()...)
 }
 
-// ReportBroken reports a problem that keeps a journal's writer from starting to the cluster,
-// together with the intervals that the journal can still restore. It does nothing unless the
-// location belongs to the journal cfg.Name.
+// ReportBroken tells the cluster about a problem that keeps a journal's writer from starting. The
+// report includes the intervals that the journal can still restore. It does nothing unless the
+// location belongs to the journal named cfg.Name.
 func ReportBroken(ctx context.Context, cfg Config, r *Reader, problem error) {
 	if r.manifest == nil || r.manifest.Writer != cfg.Name || r.newest() == nil {
 		return

@@ -104,8 +104,8 @@ func (d Dir) Create(_ context.Context, name string, contents []byte) error {
 	})
 }
 
-// share gives the group access to a file if the directory is set up for that, with the setgid bit and write access for its
-// group. Nodes that share it over NFS may run under different user IDs.
+// share gives the directory's group access to a file, if the directory is group-writable and has
+// the setgid bit. Nodes that share the directory over NFS may run under different user IDs.
 func (d Dir) share(f *os.File) error {
 	const shared = fs.ModeSetgid | 0o070
 	if info, err := os.Stat(string(d)); err != nil || info.Mode()&shared != shared {

@@ -69,8 +69,9 @@ func (r *Reader) Verify(ctx context.Context) (VerifyResult, error) {
 	}
 }
 
-// verifySpan verifies each base of a span and the segments that follow it. It skips the work that
-// is recorded in done, and adds its own. It sets *sealed if it lacks the key for a file.
+// verifySpan verifies each base of a span and the segments that follow it. The map done records
+// completed checks, so that a repeated call can skip them. verifySpan sets *sealed if it lacks the
+// key for a file.
 func (r *Reader) verifySpan(ctx context.Context, s *Span, done map[string]bool, sealed *bool) error {
 	opened := func(err error) error {
 		if errors.Is(err, ErrNoKey) {

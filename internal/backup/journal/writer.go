@@ -80,8 +80,9 @@ const (
 // Writer follows a cluster's changes and writes them to a journal.
 type Writer struct {
 	cfg Config
-	// wanted is the revision that clients are waiting for. wantedRaised fires when wanted is ahead
-	// of the journal, and advanced fires when the status changes.
+	// wanted is the revision that clients are waiting for the journal to store. The signal
+	// wantedRaised fires when that revision is ahead of the journal, and the signal advanced fires
+	// when the writer's status changes.
 	wanted                 atomic.Uint64
 	wantedRaised, advanced wake.Signal
 	wantsBase              atomic.Bool
@@ -99,7 +100,7 @@ type Writer struct {
 	listed   *Catalog           // guarded by mu: the catalog that ack describes; initially nil
 	lastBase string             // guarded by mu: the name of the base that this writer has written last
 	corrupt  []string           // guarded by mu: files that are excluded from the coverage
-	checked  bool               // guarded by mu: corrupt comes from a check, not from the manifest
+	checked  bool               // guarded by mu: the list w.corrupt comes from a check, not from the manifest
 	problems [parts]string      // guarded by mu
 }
 
@@ -277,8 +278,8 @@ type page struct {
 	end     error
 }
 
-// fetch sends the cluster's changes after the point at to pages, until ctx is done or the cluster
-// cannot continue the journal.
+// fetch requests the cluster's changes that follow the given point, and sends them to the channel
+// pages. It returns when ctx is done or the cluster cannot continue the journal.
 func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page) {
 	for ctx.Err() == nil {
 		changes, err := w.cfg.Source.JournalChanges(ctx, at)

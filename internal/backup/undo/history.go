@@ -11,9 +11,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Past calls fn for changes under a prefix, sorted by key and, for each key, from oldest to newest.
-// It must include each key's state at Request.To and all changes in the selected range, if there is
-// one. It may include later deletes, which supply the author of the deletion.
+// Past is the source of the earlier state for an undo. It calls fn for changes under a prefix,
+// sorted by key and, for each key, from oldest to newest. It must include each key's state at
+// Request.To. If the request selects a range of revisions, it must also include all changes in that
+// range. It may include later deletes, which show who deleted a key.
 type Past func(fn func(command.Change) error) error
 
 // Log calls fn for a sequence of changes. Keys may come in any order, but the changes of each key
@@ -40,8 +41,9 @@ const (
 	pageBytes     = 1 << 20
 )
 
-// HistoryLog returns the changes under prefix in the revisions from after+1 to through, read from
-// history. It omits keys that have not changed, so the caller must set Request.Sparse.
+// HistoryLog returns the changes under prefix, read from history. It covers the revisions in the
+// range (after, through]. It omits keys that have not changed, so the caller must set
+// Request.Sparse.
 func HistoryLog(ctx context.Context, c Reader, prefix string, after, through uint64, detail Detail) Log {
 	return func(fn func(*command.Change) error) error {
 		for at := command.EndOf(after); at.Before(command.EndOf(through)); {
@@ -161,7 +163,8 @@ type currentCursor struct {
 
 // readCurrent returns a cursor over a prefix at a revision. The writes of a large undo can cause
 // that revision to be compacted. The cursor then reads the remaining keys from the latest state,
-// where ModifyRevision identifies the keys that have changed since.
+// and the caller can tell from a record's ModifyRevision whether the key has changed since the
+// requested revision.
 func readCurrent(ctx context.Context, c Cluster, prefix string, revision uint64) *currentCursor {
 	p := &currentCursor{}
 	p.cursor = newCursor(func(fn func(command.Record) error) error {
@@ -186,8 +189,8 @@ func readCurrent(ctx context.Context, c Cluster, prefix string, revision uint64)
 	return p
 }
 
-// scanPage returns the next page of records under prefix in the latest state, starting after the
-// key after. The page is empty at the end of the prefix.
+// scanPage returns the next page of records under prefix in the latest state. The page starts with
+// the first key that is greater than the argument after. It is empty at the end of the prefix.
 func scanPage(ctx context.Context, c Reader, prefix, after string) (page []command.Record, err error) {
 	_, err = c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		var size int64
@@ -215,8 +218,8 @@ func newCursor(records func(fn func(command.Record) error) error) *cursor {
 	return r
 }
 
-// seek advances the cursor past key and returns the key's record, or nil if it has none. It calls
-// passed for each record that it skips.
+// seek advances the cursor past key and returns the key's record, or nil if there is none. Each
+// record that it skips on the way goes to the callback passed.
 func (r *cursor) seek(key string, passed func(command.Record) error) (*command.Record, error) {
 	for r.more && r.head.Key <= key {
 		rec := r.head

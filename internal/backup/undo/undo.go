@@ -45,9 +45,9 @@ type Request struct {
 	// change since then.
 	Last   uint64
 	Author string
-	// An existing value is overwritten only if Force is set, if the token with the accessor Who
-	// wrote it, or if it was written at revision Mistake. Who is zero for a request without a
-	// token.
+	// These fields decide whose writes the undo may overwrite. Force allows it to overwrite any
+	// value. Otherwise the value must have been written either by the token whose accessor ID is in
+	// Who, or at the revision in Mistake. Who is zero for a request without a token.
 	Force   bool
 	Who     command.UUID
 	Mistake uint64
@@ -69,10 +69,11 @@ type item struct {
 	last *command.Change
 	// followed is set if an unselected change came after a selected one.
 	followed bool
-	// intact is set if followed is false and the key still has the value that last gave it.
+	// intact is set if no unselected change has followed the key's last selected change, and the
+	// key still has the value that the selected change wrote.
 	intact bool
-	// current is set if now was read from the latest state because Request.Index has been
-	// compacted.
+	// current is set if the record in item.now was read from the latest state, because the revision
+	// Request.Index has been compacted.
 	current bool
 }
 
@@ -340,9 +341,9 @@ func (r *run) operations(v command.View) (ops []command.TxnOp, err error) {
 	return ops, nil
 }
 
-// OnlyChange returns the revision that changed the prefix in the range from after+1 to through, if
-// exactly one did, and 0 otherwise. A user who rolls the prefix back over that range must mean to
-// undo that revision, regardless of its author.
+// OnlyChange returns the revision that changed the prefix in the range (after, through], if exactly
+// one revision did, and 0 otherwise. A user who rolls the prefix back over that range clearly
+// intends to undo that revision, so the undo may overwrite its writes regardless of their author.
 func OnlyChange(ctx context.Context, c Cluster, prefix string, after, through uint64) (only uint64, err error) {
 	for several := false; after < through; {
 		var reached uint64

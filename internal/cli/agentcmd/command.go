@@ -37,8 +37,9 @@ type Config struct {
 }
 
 // Default and maximum of --timer-slack. They are 1/50 and 1/5 of the shortest interval at which
-// nodes expect to hear from each other. At twice the default, a slow disk would delay reads,
-// because a runtime thread that sleeps while it looks for work keeps holding its P.
+// nodes expect to hear from each other. With a slack of twice the default, a slow disk would
+// already delay reads. The reason is that a Go runtime thread holds on to its scheduler slot (its
+// P) during the short sleeps in its search for work, and the slack lengthens those sleeps.
 const (
 	defaultTimerSlack = time.Millisecond
 	maxTimerSlack     = 10 * time.Millisecond
@@ -212,8 +213,8 @@ and that over the file.`,
 // ErrParentExited is the cause of the shutdown of a node that runs with --with-parent.
 var ErrParentExited = errors.New("the process that started this one has ended")
 
-// cancelOnEOF returns a context that is also cancelled when in reaches EOF. in is a pipe whose
-// write end the parent process holds, so EOF arrives however the parent exits.
+// cancelOnEOF returns a context that is also cancelled when the reader reaches EOF. The reader is a
+// pipe whose write end the parent process holds, so EOF arrives no matter how the parent exits.
 func cancelOnEOF(ctx context.Context, in io.Reader) context.Context {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() { // runs until the parent or this process exits

@@ -80,7 +80,9 @@ func limitMemory(ctx context.Context, maxValue int) {
 type valueTraffic struct {
 	room      uint64
 	allocated uint64 // total bytes allocated at the last sample
-	quiet     int    // 1 + quiet samples since the last busy one; 0 outside a burst
+	// quiet is 0 outside a burst. A busy sample sets it to 1, and each quiet sample after that
+	// increments it.
+	quiet int
 }
 
 // quietSamples is the number of quiet samples, one per second, after which a burst is over.

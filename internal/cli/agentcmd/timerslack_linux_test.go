@@ -101,8 +101,8 @@ func TestWithTimerSlack_KeepsParentDeathSignal(t *testing.T) {
 		t.Fatal(err)
 	}
 	end, started := make(chan struct{}), make(chan error)
-	// The kernel treats the creating thread as the parent. This locked thread exits with its
-	// goroutine.
+	// The kernel sends the parent-death signal when the thread that created the child exits. So
+	// start the child from a locked thread, which exits when its goroutine returns.
 	go func() {
 		runtime.LockOSThread()
 		started <- cmd.Start()

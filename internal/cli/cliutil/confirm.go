@@ -25,8 +25,8 @@ func Interactive(cmd *cobra.Command) bool {
 	return ok && term.IsTerminal(int(in.Fd()))
 }
 
-// Confirm returns nil if yes is set, or if the user confirms the action at a terminal. to describes
-// the action, as in "delete the role x".
+// Confirm returns nil if the argument yes is true, or if the user confirms the action at a
+// terminal. The last argument describes the action, as in "delete the role x".
 func Confirm(cmd *cobra.Command, yes bool, to string) error {
 	if yes {
 		return nil

@@ -164,8 +164,9 @@ func ErrorCode(err error) string {
 	return CodeFailed
 }
 
-// DidYouMean returns the remedy for the unknown name got. It suggests the closest known name,
-// prefixed with before, or returns fallback if none is close.
+// DidYouMean returns advice for a user who typed an unknown name, which is passed as got. It
+// suggests the closest known name, with the string before prepended to it. If no known name is
+// close, it returns fallback.
 func DidYouMean(got string, known []string, before, fallback string) string {
 	best, distance := "", max(2, len(got)/3)+1
 	for _, k := range known {

@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// Args returns a validator that accepts from least to most positional arguments.
+// Args returns a validator that requires the number of positional arguments to be in the range
+// [least, most].
 func Args(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -104,7 +105,8 @@ var byteUnits = []struct {
 // String formats the size in the largest unit that divides it evenly.
 func (b *ByteSize) String() string { return fmt.Sprint(*b) }
 
-// Format implements fmt.Formatter, so that a value prints like a pointer.
+// Format implements fmt.Formatter. It prints the size with its unit, such as 64KiB. It has a value
+// receiver so that a ByteSize prints the same way as a *ByteSize.
 func (b ByteSize) Format(s fmt.State, _ rune) {
 	for _, u := range byteUnits[:3] {
 		if b != 0 && b%u.size == 0 {

@@ -150,7 +150,8 @@ func (h Host) diagnose(r reporter, c Cluster) {
 		r.add(Warning, "ports", "start that node, open the firewall, or correct join", "%s", failure)
 	}
 	if h.Node == "" || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == h.Node && n.Unexamined == "" }) {
-		// A running node holds the ports itself, and its own report covers the remaining checks.
+		// Skip the remaining checks if there is no node on this host, or if the node is running. A
+		// running node occupies the ports itself, and its own report covers the other checks.
 		return
 	}
 	for _, address := range h.InUse {

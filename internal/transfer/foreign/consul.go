@@ -30,7 +30,8 @@ type consul struct {
 	link  *transfer.Link
 	names Names
 	dir   string
-	// counted is the last time at which a count of all keys matched the count in a position.
+	// counted is the last time at which Changes counted all keys and found the number that the
+	// mirror's position records. See recountEvery.
 	counted atomic.Pointer[time.Time]
 	// confirmed is the last position that a query found unchanged.
 	confirmed atomic.Pointer[confirmation]
@@ -46,10 +47,11 @@ type confirmation struct {
 // consulWait is the duration of a mirror's blocking queries. Each query makes Consul's leader load the whole prefix.
 const consulWait = 10 * time.Second
 
-// Consul's index for a prefix can hide deletes. The index drops back when Consul removes their
-// tombstones after 15 minutes, and deleting a parent prefix leaves no tombstone under this one. A
-// position therefore carries the number of keys as its lineage, and Changes counts the keys again
-// every recountEvery.
+// recountEvery is how often Changes counts all keys under the prefix, to detect deletes that
+// Consul's index for the prefix does not show. The index drops back when Consul removes the
+// tombstones of deleted keys after 15 minutes, and deleting a parent prefix leaves no tombstone
+// under the mirrored prefix. A position therefore records the number of keys in its Lineage field,
+// and Changes compares the new count with that number.
 const recountEvery = time.Minute
 
 func lineageOf(keys uint64) []byte { return binary.AppendUvarint(nil, keys) }
@@ -293,8 +295,10 @@ func (c *consul) Apply(ctx context.Context, b transfer.Batch) (transfer.Applied,
 	if b.Mirror == "" || len(b.Items) == 0 {
 		return c.apply(ctx, b)
 	}
-	// Consul restores a snapshot without dropping connections, so only its index shows that a mirror's writes are lost. The
-	// index is read before the writes can raise it again, and afterwards to know how far they have raised it.
+	// Consul restores a snapshot without dropping connections, so a drop in its index is the only
+	// sign that the mirror's writes were lost. Read the index before writing, because the writes
+	// could raise it enough to hide a drop. Read it again afterwards, so that the next check
+	// compares with the raised value.
 	if _, _, err := c.probe(ctx); err != nil {
 		return transfer.Applied{}, err
 	}
@@ -414,8 +418,8 @@ func (c *consul) request(items []transfer.Item, conditional bool) (path string, 
 }
 
 // conflictUnlessApplied handles an item whose condition has failed. It returns nil if the key
-// already has the desired state, for example from an earlier attempt, and an empty rejection
-// otherwise.
+// already has the desired state, for example from an earlier attempt. Otherwise it returns a
+// rejection without a reason, which stands for a conflict.
 func (c *consul) conflictUnlessApplied(ctx context.Context, it *transfer.Item) error {
 	if !validInPath(c.names.toForeign(it.Key)) {
 		return rejection("")

@@ -38,8 +38,8 @@ type etcd struct {
 	watch *etcdWatch // nil unless a mirror follows the store
 }
 
-// withRange sets the key range of request to the keys of the prefix at or above from, and returns
-// request.
+// withRange sets the key range of an etcd request, and returns the request. The range runs from the
+// given key to the end of the store's prefix.
 func (e *etcd) withRange(from string, request object) object {
 	end := []byte(e.names.Prefix)
 	if len(end) == 0 {
@@ -119,7 +119,8 @@ func (e *etcd) Snapshot(ctx context.Context, look transfer.SnapshotOptions) (*tr
 	}
 }
 
-// list reads the prefix page by page with the given range options. It leaves out keys that were created after a revision.
+// list reads the prefix page by page with the given range options. It leaves out keys that were
+// created after the revision createdBy.
 func (e *etcd) list(ctx context.Context, options object, createdBy uint64) (*transfer.Spool, error) {
 	return transfer.NewSpool(e.dir, func(add func(transfer.Item) error) error {
 		add = e.names.Adding(add)
@@ -190,8 +191,8 @@ func (e *etcd) Apply(ctx context.Context, b transfer.Batch) (transfer.Applied, e
 }
 
 // conflictUnlessApplied handles an item whose condition has failed. It returns nil if the key
-// already has the desired state, for example from an earlier attempt, and an empty rejection
-// otherwise.
+// already has the desired state, for example from an earlier attempt. Otherwise it returns a
+// rejection without a reason, which stands for a conflict.
 func (e *etcd) conflictUnlessApplied(ctx context.Context, it *transfer.Item) error {
 	now, err := e.readRange(ctx, object{"key": []byte(e.names.toForeign(it.Key))})
 	if err != nil {

@@ -28,8 +28,9 @@ const (
 	etcdProgressWait = time.Second
 	// etcdProgressRetry is the interval between progress requests. etcd drops those that arrive while a watch catches up.
 	etcdProgressRetry = 200 * time.Millisecond
-	// etcdProofPause is the pause after a proof by range requests, as a multiple of its duration. It limits the share of
-	// its time that etcd spends on proofs for a large prefix.
+	// etcdProofPause sets the pause between two calls of proveUnchanged, as a multiple of the time
+	// that the last call took. This limits the share of etcd's time that those calls use for a
+	// large prefix.
 	etcdProofPause = 20
 	// etcdWatchTimeout is how long a watch that is behind may stay silent before it is replaced.
 	etcdWatchTimeout = time.Minute
@@ -71,8 +72,9 @@ func (e *etcd) Changes(ctx context.Context, q transfer.ChangeQuery) (transfer.Ch
 }
 
 // watchFor returns a watch that has all changes after the query's position. It opens a watch if
-// needed, and discards the changes before that position. For a CountOnly query it does neither, and
-// may return nil. Any changes that such a query misses have already been delivered.
+// needed, and discards the buffered changes up to that position. A CountOnly query instead gets the
+// existing watch as it is, or nil if there is none. That watch may lack some changes, but only
+// changes that regular queries have already delivered.
 func (e *etcd) watchFor(q *transfer.ChangeQuery) *etcdWatch {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -122,10 +124,13 @@ func (e *etcd) catchUp(ctx context.Context, w *etcdWatch, q *transfer.ChangeQuer
 	return nil
 }
 
-// proveUnchanged reports whether the prefix has the same contents at two revisions. If no key at the later revision was
-// modified after the earlier one, all of them existed then; if the counts are equal too, none was deleted.
+// proveUnchanged reports whether the prefix has the same contents at two revisions. It makes two
+// checks. First, no key at the later revision may have been modified after the earlier revision,
+// which rules out new and changed keys. Second, the number of keys must be the same at both
+// revisions, which rules out deleted keys.
 //
-// It cannot see a key that was both created and deleted in between. The watch has had etcdProgressWait to deliver these.
+// The checks cannot detect a key that was both created and deleted between the two revisions. The
+// caller has already given the watch etcdProgressWait to deliver such changes.
 func (e *etcd) proveUnchanged(ctx context.Context, from, to uint64) (bool, error) {
 	before, err := e.readRange(ctx, e.withRange(e.names.Prefix, object{"revision": from, "count_only": true}))
 	var after etcdRange

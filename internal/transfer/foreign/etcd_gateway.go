@@ -139,8 +139,8 @@ func (e *etcd) failure(message string) error {
 	return e.link.Failed(errors.New(message))
 }
 
-// denied is a permission error. It matches command.ErrForbidden, which fails a read, and rejection,
-// which makes a write reject only the affected keys.
+// denied is a permission error from etcd. It wraps two errors. A read sees command.ErrForbidden,
+// and fails. A write sees an error of type rejection, and rejects only the affected keys.
 type denied struct {
 	error
 	rejection rejection

@@ -44,7 +44,8 @@ type etcdWatch struct {
 
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced when a field below changes
-	// events holds every change after the position from, up to and including the revision through.
+	// events holds every change after the position w.from, up to and including the revision
+	// w.through.
 	events  []etcdEvent
 	from    command.Position
 	through uint64
@@ -53,8 +54,10 @@ type etcdWatch struct {
 	// lastActivity is when etcd last sent anything, or when the watch was last known to be caught
 	// up.
 	lastActivity time.Time
-	// target is the oldest observed revision of etcd that through has not reached yet. asOf is when
-	// etcd was seen at the last such revision that through has reached.
+	// These fields track how up to date the watch is. target is a revision that etcd was seen to
+	// have and that the watch has not reached yet, together with the time of that observation. When
+	// the watch reaches the revision, the time is copied to asOf. So the watch has received all
+	// changes that were made before asOf.
 	target confirmation
 	asOf   time.Time
 	// proving is set while proveUnchanged is running, and nextProof is the earliest time for the
@@ -95,8 +98,9 @@ func (e *etcd) openWatch(after command.Position) *etcdWatch {
 	if !after.IsEnd() {
 		w.through--
 	}
-	// Some versions accept a watch that starts at the compacted revision, and omit that revision's deletes. So the watch
-	// starts at the last revision that is already known.
+	// Some versions of etcd accept a watch that starts exactly at the compacted revision, but omit
+	// that revision's deletes. So start one revision earlier than needed, at the last revision
+	// whose changes are already known.
 	start := max(w.through, 1)
 	go func() {
 		defer close(w.stopped)
@@ -140,8 +144,9 @@ func (e *etcd) runWatch(ctx context.Context, w *etcdWatch, start uint64) error {
 	return errWatchEnded
 }
 
-// requestWatch sends the watch request. If the member's version allows it, the request body stays open, and a goroutine
-// in sending writes a progress request to it for each value from progress.
+// requestWatch sends the watch request. If the etcd member's version allows it, the request body
+// stays open, and a goroutine writes a progress request to the body for each value received from
+// the channel progress. That goroutine is added to the given WaitGroup.
 func (e *etcd) requestWatch(ctx context.Context, start uint64, progress <-chan struct{}, sending *sync.WaitGroup) (*http.Response, error) {
 	create, err := json.Marshal(object{"create_request": e.withRange(e.names.Prefix, object{"start_revision": start, "progress_notify": true})})
 	if err != nil {
@@ -334,8 +339,9 @@ func (w *etcdWatch) silence() time.Duration {
 	return time.Since(w.lastActivity)
 }
 
-// beginProof returns the revision from which to prove that the prefix is unchanged, or false if it is too early for
-// another proof. After true, endProof must be called.
+// beginProof starts a check with proveUnchanged. It returns the earlier of the two revisions to
+// compare, or false if it is too early for another check. If it returns true, the caller must call
+// endProof.
 func (w *etcdWatch) beginProof() (from uint64, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

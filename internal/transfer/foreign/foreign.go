@@ -46,9 +46,10 @@ type highWater struct {
 	revision uint64
 }
 
-// expect must be called before a linearizable request. The caller then passes the response's
-// revision to observe. A revision lower than one known before the request means that the store was
-// restored, and observe then calls link.Interrupt.
+// expect detects a store that was restored from a backup. Call it before a linearizable request,
+// and then pass the revision of the response to the returned function. If that revision is lower
+// than a revision seen before the request, the store was restored, and the function calls
+// link.Interrupt.
 func (h *highWater) expect(link *transfer.Link) (observe func(revision uint64)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -13,8 +13,9 @@ import (
 
 const (
 	claimEvery = time.Second
-	// leaseDuration is how long a task lease lasts after the claim was sent. During that time the
-	// leader does not grant the lease to another voter, or to any other node if a learner holds it.
+	// leaseDuration is how long a task lease lasts, counted from when the holder sent its claim.
+	// During that time, the leader does not move a voter's lease to another voter, and does not
+	// move a learner's lease to any node.
 	leaseDuration = 5 * time.Second
 	// A learner that cannot reach the remote store for giveUpAfter leaves the job to other nodes
 	// for yieldPeriod, because its site may have no route to that store.
@@ -47,9 +48,10 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// watchJobs starts a watchJob goroutine for each unfinished job that has none in before, and stops
-// the goroutines of all other jobs. It returns the cancel functions of the goroutines that are now
-// running.
+// watchJobs starts a watchJob goroutine for each unfinished job that lacks one, and stops the
+// goroutines of jobs that have finished or are gone. The map before holds the cancel functions of
+// the goroutines that were running, and the result holds those of the goroutines that are running
+// now.
 func (m *Manager) watchJobs(ctx context.Context, watchers *sync.WaitGroup, records []*record, before map[string]context.CancelFunc) map[string]context.CancelFunc {
 	now := map[string]context.CancelFunc{}
 	for _, r := range records {
@@ -73,7 +75,9 @@ func (m *Manager) watchJobs(ctx context.Context, watchers *sync.WaitGroup, recor
 // lease.
 func (m *Manager) watchJob(ctx context.Context, rec *record) {
 	for hasKey := false; !hasKey || rec.runnable(); {
-		if !hasKey { // fetch the key early, in case the only node that has it fails
+		// Fetch the encryption key for the job's credentials early, in case the only node that has
+		// the key fails.
+		if !hasKey {
 			_, err := m.keys.open(ctx, rec)
 			hasKey = err == nil
 		}

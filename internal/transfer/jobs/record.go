@@ -46,8 +46,8 @@ func (r *record) leaseName() string { return "job/" + r.Spec.ID + "/" + r.Order 
 // runnable reports whether the job should be running on some node.
 func (r *record) runnable() bool { return !r.Paused && !r.outcome.State.Over() }
 
-// job returns the API form of the record, with the progress that the job's lease holder has
-// reported in duties.
+// job returns the API form of the record. The argument duties lists the task leases, from which job
+// takes the progress that the lease holder has reported.
 func (r *record) job(duties []command.Duty) command.Job {
 	j := command.Job{JobSpec: r.Spec, Created: r.Created, JobProgress: r.outcome.JobProgress}
 	if !r.runnable() {

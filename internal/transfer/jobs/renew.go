@@ -12,7 +12,9 @@ import (
 // renew replaces the credentials and TLS settings in a record. After an error the record must not be stored.
 func (m *Manager) renew(ctx context.Context, r *record, renewed []command.JobRenewal) error {
 	oldCA, oldName := ownerTLS(&r.Spec)
-	credentials, _ := m.keys.open(ctx, r) // the old credentials may be lost, which is a reason to renew
+	// Ignore the error, because the user may be renewing the credentials precisely because the old
+	// ones can no longer be decrypted.
+	credentials, _ := m.keys.open(ctx, r)
 	others := 0
 	for i, e := range endpoints(&r.Spec) {
 		if e.Local() {
@@ -45,7 +47,8 @@ func (m *Manager) renew(ctx context.Context, r *record, renewed []command.JobRen
 	return nil
 }
 
-// ownerTLS returns the CA and the server name with which a mirror's target verifies the owner.
+// ownerTLS returns the CA and the server name with which a mirror's target verifies the owner,
+// which is the store that it forwards its clients' writes to.
 func ownerTLS(s *command.JobSpec) (ca, serverName string) {
 	return cmp.Or(s.Owner.CA, s.From.CA), cmp.Or(s.Owner.ServerName, s.From.ServerName)
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// A cluster can have up to maxJobs jobs. Creating a job removes all completed jobs except the
-// newest keptDone.
+// A cluster can have up to maxJobs jobs. When a job is created, the oldest completed jobs are
+// removed so that at most keptDone of them remain.
 const (
 	maxJobs  = 256
 	keptDone = 32
@@ -53,7 +53,7 @@ func (m *Manager) withProgress(ctx context.Context, records ...*record) (jobs []
 	return jobs, err
 }
 
-// Create creates a job that runs with the permissions of the author by. It contacts all stores
+// Create creates a job that runs with the permissions of the given author. It contacts all stores
 // first, so that a wrong address or token is reported immediately. For a mirror, it also takes
 // ownership of the target's keys.
 func (m *Manager) Create(ctx context.Context, by command.Author, spec command.JobSpec) (command.Job, error) {
@@ -151,7 +151,9 @@ func (m *Manager) createMirror(ctx context.Context, r *record, t *task) error {
 	}
 	err = m.change(ctx, r.newRequest(command.JobProgress{})...)
 	if err != nil && err != errChanged && !errors.Is(err, command.ErrOutcomeUnknown) { // the job was definitely not created
-		_ = target.Release(ctx, r.Mirror) // if this fails, "holdfast mirrors" can release it at the target
+		// Make the target's keys writable again. If this fails, an operator can do it with
+		// "holdfast mirrors" at the target.
+		_ = target.Release(ctx, r.Mirror)
 	}
 	return err
 }
@@ -218,8 +220,9 @@ func (m *Manager) Pause(ctx context.Context, id string) (command.Job, error) {
 	})
 }
 
-// Resume restarts a job with the permissions of the author by. renewed may hold new credentials and
-// TLS settings: either one element that applies to all remote stores, or one element for each.
+// Resume restarts a job with the permissions of the given author. The slice renewed may hold new
+// credentials and TLS settings: either one element that applies to all remote stores, or one
+// element for each.
 func (m *Manager) Resume(ctx context.Context, by command.Author, id string, renewed []command.JobRenewal) (command.Job, error) {
 	var resumed *record
 	job, err := m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
@@ -235,8 +238,8 @@ func (m *Manager) Resume(ctx context.Context, by command.Author, id string, rene
 	return job, err
 }
 
-// Switch requests the switchover of a mirror. The mirror releases its target and finishes as soon
-// as a comparison finds both sides equal.
+// Switch requests the switchover of a mirror. As soon as a comparison finds both sides equal, the
+// mirror makes its target writable for other clients and finishes.
 func (m *Manager) Switch(ctx context.Context, id string) (command.Job, error) {
 	return m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
 		if r.Paused, r.Switch = false, true; r.Spec.Kind != command.JobMirror {
@@ -246,8 +249,8 @@ func (m *Manager) Switch(ctx context.Context, id string) (command.Job, error) {
 	})
 }
 
-// End stops a job and deletes it. For a mirror, it first releases the target, unless abandon is
-// true, in which case the target stays read-only.
+// End stops a job and deletes it. For a mirror, it first makes the target's keys writable again. If
+// abandon is true, it skips that step and the target stays read-only.
 func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon bool) error {
 	r, err := m.record(ctx, id)
 	if err != nil {

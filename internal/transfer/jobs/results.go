@@ -95,10 +95,10 @@ func (l *resultLog) close() {
 	}
 }
 
-// Results returns a page of a job's results as a JSON-encoded command.JobResults. after is the Next
-// token of the previous page. A token from an earlier run selects the first page of the current
-// run. Results contain key names, so the author by must be allowed to read the job's keys in this
-// cluster.
+// Results returns a page of a job's results as a JSON-encoded command.JobResults. The argument
+// after is the Next token of the previous page. A token from an earlier run selects the first page
+// of the current run. Results contain key names, so the given author must be allowed to read the
+// job's keys in this cluster.
 func (m *Manager) Results(ctx context.Context, by command.Author, id, after string) (json.RawMessage, error) {
 	job, err := m.Get(ctx, id)
 	if err != nil {

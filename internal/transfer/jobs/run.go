@@ -141,8 +141,8 @@ func (r *run) perform(ctx context.Context, t *transfer.Task) error {
 	return t.Send(ctx)
 }
 
-// renew extends the lease after the leader has granted a claim that was sent at the time claimed. A
-// lease that has already expired stays expired.
+// renew extends the task lease after the leader has granted a claim. The argument is the time at
+// which that claim was sent. A lease that has already expired stays expired.
 func (r *run) renew(claimed time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -178,8 +178,8 @@ func (r *run) retry(ctx context.Context, do func() error) error {
 	}
 }
 
-// checkAuthor fails if the token that started the job has expired or was deleted. Calls to this cluster check that
-// themselves, but a job between two other stores makes none.
+// checkAuthor fails if the token that started the job has expired or was deleted. Every call to
+// this cluster checks the token anyway, but a job between two other stores makes no such calls.
 func (r *run) checkAuthor(ctx context.Context) error {
 	author := r.record.Author
 	if author.Accessor == (command.UUID{}) { // the job was started without ACLs
