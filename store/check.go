@@ -250,8 +250,8 @@ func (c *checker) compareParts() {
 	}
 }
 
-// leftovers adds a note for each leftover file, and says whether the next start or the operator
-// removes it.
+// leftovers adds a note for each leftover file. The note says whether the node removes the file at
+// its next start, or the operator has to remove it.
 func (c *checker) leftovers() {
 	for _, name := range c.names {
 		what := ""

@@ -61,9 +61,9 @@ type stateCheck struct {
 	incomplete   bool
 	partialFlush uint64 // number of records newer than the metadata
 
-	// balance is a sum of position hashes. Each change of a key is added once. It is subtracted
-	// once when a later change or a pointer refers to it. The result is 0 if every key points to
-	// its last change.
+	// balance is a running sum that detects wrong pointers without using memory for each key. The
+	// hash of each change's position is added once, and is subtracted once when a later change or a
+	// pointer refers to that change. The sum ends at 0 if every key points to its last change.
 	balance uint64
 	seed    maphash.Seed
 
@@ -187,8 +187,9 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 	return nil
 }
 
-// link checks that a change continues the gapless part of the history, which runs from the
-// compaction point or the floor to the state's revision.
+// link checks that a change directly follows the previous one. It applies to the part of the
+// history that must have no gaps. That part ends at the state's revision, and starts at the
+// compaction point or, if older history has not been backfilled yet, at schema.Local.Floor.
 func (s *stateCheck) link(at schema.Position, enc []byte, c *schema.Change, ok bool) {
 	starts := s.next.K > 0 && (at == schema.Position{Rev: s.next.Rev + 1} || at == schema.Position{Rev: s.next.Rev + epochGap}) || s.next.K == 0 && at == s.next
 	if !starts && at != s.next {
@@ -229,8 +230,9 @@ func (s *stateCheck) begin(rev uint64, c *schema.Change, ok bool) {
 	_, _ = s.sum.Write(binary.BigEndian.AppendUint64(nil, rev))
 }
 
-// closeRevision verifies the open revision's lineage against its changes. If the previous
-// revision's lineage is unknown, the chain restarts here without a check.
+// closeRevision finishes the revision that is being read, and verifies that its lineage hash
+// matches its changes. That needs the lineage of the previous revision. If the previous lineage is
+// unknown, the check is skipped and verification starts again from this revision.
 func (s *stateCheck) closeRevision() {
 	if s.open.rev == 0 {
 		return
@@ -316,8 +318,9 @@ func (s *stateCheck) count(c *schema.Change) {
 	}
 }
 
-// countRolledBack accounts for the keys that a partial flush has changed. It counts the changes
-// that they will point to after rollBack and restoreTombstones.
+// countRolledBack accounts for the keys that an interrupted flush has changed. The next start
+// undoes that flush (see rollBack and restoreTombstones), so countRolledBack counts the change that
+// each of these keys will point to afterwards.
 func (s *stateCheck) countRolledBack(tx *bbolt.Tx) error {
 	undo := tx.Bucket(schema.BucketUndo)
 	first := schema.Position{Rev: s.m.Revision + 1}.Bytes()
@@ -434,8 +437,8 @@ func (s *stateCheck) row(what string, at schema.Position, of schema.Table, id st
 	}
 }
 
-// checkPointers reports the keys that do not point to their last change. If the file has a partial
-// flush, it only reports that such keys exist.
+// checkPointers reports the keys that do not point to their last change. If the file holds an
+// interrupted flush, checkPointers reports that such keys exist but does not name them.
 func (s *stateCheck) checkPointers(tx *bbolt.Tx) {
 	cursor := tx.Bucket(schema.BucketHistory).Cursor()
 	for k, v := pages.FirstRecord(cursor); k != nil && s.partialFlush == 0; k, v = cursor.Next() {

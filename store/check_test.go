@@ -522,7 +522,8 @@ func TestCheck_ReportsCrashLeftoversAsNotes(t *testing.T) {
 	}
 }
 
-// A marker that is covered by a saved delta means no data loss, unless that delta is corrupt.
+// The commit marker may be ahead of the state file if a saved delta holds the missing changes.
+// Check must report data loss only if that delta is corrupt.
 func TestCheck_CountsSavedDeltaAsPartOfTheState(t *testing.T) {
 	dir := stoppedNode(t, raftlog.WAL, 4)
 	to := openTestState(t, StateConfig{Dir: dir})

@@ -107,13 +107,13 @@ func isRetryable(err error) bool {
 func (f *stateFile) compact(target uint64, limit int) error {
 	return f.update(func(tx *writeTx, l *schema.Local) error {
 		if l.NextRev > l.Target && target > l.Target || l.Target == 0 {
-			// Start at the previous target, because the records of that revision were kept and may
-			// be obsolete now.
+			// Start at the revision that was the previous compaction point. The last compaction
+			// kept that revision's records, and they may be obsolete now.
 			l.Target, l.NextRev, l.NextK = target, l.Target, 0
 		}
 		history, tombs := tx.table(schema.BucketHistory), tx.table(schema.BucketTombs)
-		// Nothing is inserted here, so the only effect is that bbolt merges pages that are less
-		// than half full.
+		// Compaction inserts nothing, so the only effect of this setting is that bbolt merges pages
+		// that are less than half full.
 		history.FillPercent = 1
 		cursor, err := history.Cursor()
 		if err != nil {
@@ -162,16 +162,17 @@ func (f *stateFile) compact(target uint64, limit int) error {
 	})
 }
 
-// obsoleteRecord is a record that can be dropped. at is its position, and by is the position of the
-// record that proves it obsolete. tomb is the key if the record is a key's delete.
+// obsoleteRecord is a history record that compaction can drop. The field at is the record's
+// position, and the field by is the position of the record that makes it obsolete. If the record is
+// the delete of a key, tomb holds that key.
 type obsoleteRecord struct {
 	at, by schema.Position
 	tomb   string
 }
 
-// findObsolete examines a limited number of records, starting at from and ending at revision target
-// at the latest. It returns the records that they make obsolete, and the position at which to
-// continue.
+// findObsolete examines a limited number of history records, from the given position up to revision
+// target at most. It returns the records that it found to be obsolete, and the position at which
+// the next call should continue.
 func findObsolete(cursor *pages.Cursor, from schema.Position, target uint64) (drop []obsoleteRecord, next schema.Position, err error) {
 	key := from.Bytes()
 	n, read := 0, 0

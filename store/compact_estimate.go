@@ -31,10 +31,11 @@ type garbageScan struct {
 	start, bytes  uint64
 }
 
-// HistoryStartToFree returns a compaction point that frees about want bytes of replaced and deleted
-// values with little loss of history, and the number of bytes that it frees. That number is less
-// than want if the history holds no more. The point is one above the newest revision if that
-// revision must be compacted too.
+// HistoryStartToFree chooses a compaction point that frees about the wanted number of bytes while
+// giving up little history. It returns that point and the number of bytes that compacting to it
+// would free. Only replaced and deleted values can be freed, so the number is lower than wanted if
+// the history has too few of them. If the newest revision must be compacted too, the point is one
+// above that revision.
 func (s *State) HistoryStartToFree(want uint64) (start, bytes uint64, err error) {
 	g := &s.garbage
 	g.mu.Lock()
@@ -45,7 +46,8 @@ func (s *State) HistoryStartToFree(want uint64) (start, bytes uint64, err error)
 	return g.start, g.bytes, err
 }
 
-// scanGarbage continues the scan for as long as one view may last.
+// scanGarbage continues the scan g under a single view. It stops before the view has been open for
+// too long, and reports whether the scan must continue.
 func (s *State) scanGarbage(g *garbageScan, want uint64) (more bool, err error) {
 	v, err := s.view()
 	if err != nil {
@@ -133,7 +135,9 @@ func (s *State) SpaceToEndSession(id string) (bytes uint64, err error) {
 			bytes += 4 * change // two records, and their pointers in half-filled pages
 		}
 		if session.Behavior != command.BehaviorDelete {
-			rec, _ := v.Get(key)                    // a value that cannot be read here must not keep the session alive
+			// Ignore the error, because an unreadable value must not prevent the session from being
+			// removed.
+			rec, _ := v.Get(key)
 			bytes += uint64(len(rec.Value)) * 9 / 8 // pages are not filled completely
 		}
 		return true

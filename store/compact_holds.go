@@ -27,11 +27,13 @@ import (
 const (
 	// minHoldBudget is the budget of a small state file.
 	minHoldBudget = 16 << 20
-	// holdWait limits how long a new stream waits for compaction to catch up.
+	// holdWait limits how long a new state transfer or snapshot download waits for compaction to
+	// catch up before it may pause compaction again.
 	holdWait = 5 * time.Second
 )
 
-// holdBudget tracks how much has been written while compaction was held.
+// holdBudget tracks how much has been written while compaction was paused by holdCompaction. When
+// too much has been written, the holds are overdue and must be released.
 type holdBudget struct {
 	failing atomic.Bool // the last compaction step failed, so do not wait for compaction
 
@@ -45,8 +47,9 @@ type holdBudget struct {
 	catchUp uint64 // the compaction point when the holds became overdue
 }
 
-// context returns a context that is cancelled when the holds become overdue. It is already
-// cancelled while they are overdue.
+// context returns a context that is cancelled when the holds on compaction become overdue, which
+// tells the streams to release them. If the holds are already overdue, the context is already
+// cancelled.
 func (b *holdBudget) context() context.Context {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -58,7 +61,8 @@ func (b *holdBudget) context() context.Context {
 
 func (b *holdBudget) isOverdue() bool { return b.context().Err() != nil }
 
-// renew starts a new budget. written is the current value of Meta.ChangeBytes.
+// renew resets the budget after compaction has caught up. The caller passes the current value of
+// Meta.ChangeBytes, from which further writes are counted.
 func (b *holdBudget) renew(written uint64) {
 	b.since, b.limit = written, 0
 	b.mu.Lock()
@@ -68,8 +72,8 @@ func (b *holdBudget) renew(written uint64) {
 	}
 }
 
-// checkHolds decides whether the holds on compaction are overdue. Only one goroutine at a time may
-// call it.
+// checkHolds decides whether running streams have paused compaction for too long, and if so marks
+// their holds as overdue. Only one goroutine at a time may call it.
 func (s *State) checkHolds() {
 	b, target := &s.holds, s.compactTarget()
 	written, held := s.current.Load().meta.ChangeBytes, s.transfers.holds.Load() > 0
@@ -103,8 +107,9 @@ type streamHold struct {
 	ctx        context.Context
 	overdue    context.Context
 	compaction schema.Local // as returned by holdCompaction
-	// If produce sets lease, the hold lasts that much longer than the stream, unless it becomes
-	// overdue.
+	// lease is how long compaction stays paused after the stream has ended, so that an interrupted
+	// transfer can be resumed. The function that writes the stream may set it. The pause ends early
+	// if the hold becomes overdue.
 	lease time.Duration
 	out   *spillWriter
 }

@@ -12,9 +12,9 @@ import (
 // spillChunk is the size of the largest write that a spillWriter makes to its destination.
 const spillChunk = 256 << 10
 
-// A spillWriter passes a stream on to a destination that may be slow or stalled. Once overdue is
-// closed it no longer waits for the destination, and appends the rest to a temporary file, which
-// finish sends.
+// A spillWriter passes a stream on to a destination that may be slow or stalled. Once the overdue
+// channel is closed, the writer stops waiting for the destination and appends the rest of the
+// stream to a temporary file. The finish method later sends that file.
 type spillWriter struct {
 	ctx     context.Context
 	s       *State
@@ -73,8 +73,9 @@ func (w *spillWriter) send() {
 	}()
 }
 
-// finish sends the contents of the temporary file, unless the stream has failed with cause, and
-// removes the file. When it returns, the destination is no longer in use.
+// finish sends the contents of the temporary file to the destination and removes the file. If cause
+// is not nil, the stream has failed and nothing is sent. When finish returns, the destination is no
+// longer in use.
 func (w *spillWriter) finish(cause error) (err error) {
 	defer func() {
 		if w.file != nil {

@@ -22,8 +22,8 @@ func compactAll(t testing.TB, s *State) {
 	}
 }
 
-// Whether a node still stores a compacted delete depends on when it flushed and compacted. Its
-// decisions must not depend on that.
+// Whether a node still stores a compacted delete depends on when it flushed and compacted. The
+// results of later commands must be the same either way.
 func TestCompaction_TimingDoesNotAffectState(t *testing.T) {
 	for seed := range uint64(10) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -96,8 +96,9 @@ func TestFailedSync_DataIsNotTrustedAfterRestart(t *testing.T) {
 					_, err := os.Stat(filepath.Join(disk.Path(), datadir.UnsyncedFile))
 					return err == nil
 				})
-				// The process remembers failed writes by path. Under a new path, only the file
-				// in the directory reveals the failure, as it does for another process.
+				// A process remembers in memory the directories in which a write has failed. Use a
+				// new path, so that the failure is known only from the file that marks it, as it
+				// would be in another process.
 				n.path = filepath.Join(t.TempDir(), "other")
 				if err := os.Symlink(disk.Path(), n.path); err != nil {
 					t.Fatal(err)

@@ -14,8 +14,9 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-// Data written to a removed file cannot be found again, so writes must fail once two disk checks
-// have missed the file. Files that the node itself replaces or deletes do not count.
+// Data written to a removed file is lost at the next start. Writes must therefore fail once two
+// periodic disk checks have found the file missing. Files that the node itself replaces or deletes
+// must not cause a failure.
 func TestDataDir_WritesFailAfterFilesAreRemoved(t *testing.T) {
 	for what, remove := range map[string]func(path string) error{
 		"nothing":    func(string) error { return nil },

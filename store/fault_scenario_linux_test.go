@@ -45,8 +45,9 @@ func newScenario(entry func(uint64) scriptEntry, steps ...step) *scenario {
 type step struct {
 	name string
 	do   func(n *testNode) error
-	// then updates the facts to what holds once do has returned. While do runs, or if it fails,
-	// each fact may have its old value, its new value, or a value in between.
+	// The function then updates the guaranteed facts to those that hold after the step has
+	// succeeded. While the step runs, or if it fails, each fact may have its old value, its new
+	// value, or a value in between.
 	then func(w *durableFacts)
 }
 
@@ -71,7 +72,8 @@ type durableFacts struct {
 	flushed, applied uint64
 	snapshot         uint64 // lower bound on the state's Raft index
 	marker           uint64 // lower bound on the marker's index
-	// The log holds the entries first to last, and terms has the term of each.
+	// first and last are the lowest and highest index in the log. terms holds the term of each
+	// entry.
 	first, last uint64
 	terms       map[uint64]uint64
 	term        uint64
@@ -637,8 +639,9 @@ func faultSeed(t *testing.T) uint64 {
 	return seed
 }
 
-// someOf returns a sorted random sample of up to most numbers from first to last. In an exhaustive
-// run it returns all of them.
+// someOf returns a sorted random sample of the numbers in the range [first, last]. The last
+// argument limits the size of the sample, except in an exhaustive run, which returns the whole
+// range.
 func someOf(r *rand.Rand, first, last, most int) (list []int) {
 	if testing.Short() {
 		most = (most + 3) / 4

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// The next process reads a killed process's unsynced writes from the page cache, and Raft relies on
-// them. The start must therefore make them durable.
+// A restarted node sees the unsynced writes of its killed predecessor in the page cache, and Raft
+// then relies on that data. The node must therefore sync the data when it starts.
 func TestRestart_MakesUnsyncedWritesDurable(t *testing.T) {
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		for _, unfinished := range []step{appendLog(6, 6, 1), voteFor(7, "n3"), flush()} {
@@ -28,8 +28,8 @@ func TestRestart_MakesUnsyncedWritesDurable(t *testing.T) {
 	}
 }
 
-// killedInEachSync returns, for each sync in a step, the disk that a process leaves if it is killed
-// during that sync.
+// killedInEachSync simulates killing the process during each sync of the given step. It returns one
+// disk for each sync, in the condition in which the kill leaves it.
 func killedInEachSync(t *testing.T, kind string, unfinished step) (killed []*faultfs.FS) {
 	for ops := 1; ; ops++ {
 		disk := faultfs.Mount(t)

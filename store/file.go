@@ -59,13 +59,14 @@ type stateFile struct {
 	fatal atomic.Pointer[error]
 	// disk monitors each write transaction. It may be nil.
 	disk *disk.Disk
-	// step reports progress of the current write transaction to disk. Only the function passed to
-	// update may call it.
+	// step tells the disk monitor that the current write transaction is making progress. Only the
+	// function passed to update may call it.
 	step func()
 }
 
-// floor returns the first revision of the file's complete history, given the compaction point
-// oldest.
+// floor returns the first revision from which the file's history is complete. That is the
+// compaction point, passed as oldest, or a later revision if older history has not been backfilled
+// yet.
 func (f *stateFile) floor(oldest uint64) uint64 {
 	if l := f.written.Load(); l != nil {
 		return max(l.Floor, oldest)
@@ -451,8 +452,8 @@ func (f *stateFile) update(fn func(tx *writeTx, local *schema.Local) error) erro
 	return f.corruption.add(err)
 }
 
-// putChanges appends changes to the history, and stores a pointer for each change that newest
-// selects. whole is as in putPointers.
+// putChanges appends changes to the history. For each change for which the function newest returns
+// true, it also makes the key point to that change. See putPointers for the flag named whole.
 func putChanges(tx *writeTx, changes []*schema.Change, whole bool, newest func(*schema.Change) bool) error {
 	if err := putHistory(tx, changes); err != nil {
 		return err
@@ -493,9 +494,9 @@ func sortByKey(pointers []keyPointer) {
 	slices.SortFunc(pointers, func(a, b keyPointer) int { return strings.Compare(a.key, b.key) })
 }
 
-// putPointers stores the pointers of keys. whole must be true only if the changes can never be
-// rolled back, as when the same transaction updates the metadata. Otherwise putPointers saves the
-// tombstones that rollBack needs.
+// putPointers stores the pointers of keys. It normally saves each tombstone that it overwrites,
+// because rollBack needs it. Setting the flag whole skips this, which is safe only if the changes
+// can never be rolled back, as when the same transaction updates the metadata.
 func putPointers(tx *writeTx, pointers []keyPointer, whole bool) error {
 	keys, tombs := tx.table(schema.BucketKeys), tx.table(schema.BucketTombs)
 	keys.FillPercent = 0.75
@@ -520,8 +521,9 @@ func putPointers(tx *writeTx, pointers []keyPointer, whole bool) error {
 	return nil
 }
 
-// putPointer stores the encoded pointer of a key, which must not be modified before the commit. If
-// withDeleted is false, the key must have no tombstone to remove.
+// putPointer stores the encoded pointer of a key. The bytes must not be modified before the commit.
+// If the caller knows that the key has no tombstone, it can set withDeleted to false to skip
+// removing one.
 func putPointer(keys, tombs *pages.WriteTable, key, pointer []byte, deleted, withDeleted bool) (err error) {
 	switch {
 	case deleted:
@@ -627,7 +629,7 @@ func (t *fileTx) get(table, key []byte) ([]byte, error) {
 	return t.shared.pages.Get(table, root, key)
 }
 
-// report adds err to the file's corruption list if it locates corruption, and returns err.
+// report records err in the file's corruption list if err names a corrupt range. It returns err.
 func (t *fileTx) report(err error) error { return t.file.corruption.add(err) }
 
 // find returns the pointer of key. It finds deleted keys only if withDeleted is set.
@@ -648,8 +650,9 @@ func (t *fileTx) find(key string, withDeleted bool) (p schema.Pointer, ok bool, 
 	return p, err == nil, err
 }
 
-// change sets c to the change at p. ok is false if the file has no such change. c shares memory
-// with the file and is valid until the transaction is closed. key is as in schema.Change.Decode.
+// change decodes the change at position p into c. ok is false if the file has no such change. c
+// shares memory with the file and is valid until the transaction is closed. If key is not empty,
+// the change must belong to that key (see schema.Change.Decode).
 func (t *fileTx) change(p schema.Position, key string, c *schema.Change) (ok bool, err error) {
 	if t.changeFast(p, key, c) == nil {
 		return true, nil
@@ -668,9 +671,9 @@ func (t *fileTx) change(p schema.Position, key string, c *schema.Change) (ok boo
 	return true, err
 }
 
-// changeFast is the fast path of change. It skips the page checksums, which is safe because each
-// history record has a checksum that covers its position. An error proves nothing, and the caller
-// must then use the verified path.
+// changeFast is the fast path of the change method. It skips the page checksums, which is safe
+// because each history record has its own checksum that covers its position. An error does not
+// prove corruption, so the caller must then repeat the lookup with page checksums.
 func (t *fileTx) changeFast(p schema.Position, key string, c *schema.Change) (err error) {
 	defer pages.Recover(debug.SetPanicOnFault(true), &err)
 	root, err := t.root(schema.BucketHistory)

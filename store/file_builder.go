@@ -67,7 +67,8 @@ type bulk struct {
 	history, keys, tombs *pages.BulkTable
 }
 
-// piece is a group of pages of one stage that the writer stores together.
+// piece is a batch of received pages that the builder's writer goroutine stores together. All its
+// pages belong to the same build stage.
 type piece struct {
 	stage buildStage
 	pages [][]byte
@@ -324,8 +325,9 @@ func newestOf(changes []*schema.Change) func(*schema.Change) bool {
 	return func(c *schema.Change) bool { return newest[c.Rec.Key] == c }
 }
 
-// extend appends changes to the file without advancing its metadata. whole and newest are as in
-// putChanges. The caller may set whole only if the changes will never be rolled back.
+// extend appends changes to the file without advancing its metadata. The last two arguments are
+// passed to putChanges. The caller may set the flag whole only if the changes will never be rolled
+// back.
 func (f *stateFile) extend(changes []*schema.Change, whole bool, newest func(*schema.Change) bool) error {
 	return f.update(func(tx *writeTx, local *schema.Local) error {
 		local.Records += uint64(len(changes))
@@ -333,8 +335,8 @@ func (f *stateFile) extend(changes []*schema.Change, whole bool, newest func(*sc
 	})
 }
 
-// writeBack counts written bytes and starts a background writeback after each unit. At most two
-// units are in flight.
+// writeBack counts the bytes written, and starts writing them to disk in the background after every
+// writeBackUnit bytes. At most two such writebacks are in flight.
 func (b *builder) writeBack(bytes int) error {
 	if b.unpushed += bytes; b.unpushed < b.unit {
 		return nil
@@ -369,8 +371,9 @@ func (b *builder) awaitPush() error {
 	return err
 }
 
-// addSource records the compaction progress of another peer that continues the same transfer. The
-// new file inherits the progress of the source that was least advanced.
+// addSource is called when another peer resumes an interrupted transfer. c tells how far that peer
+// has compacted its file. The new file starts with the compaction progress of whichever sender had
+// compacted least.
 func (b *builder) addSource(c *schema.Local) {
 	b.dropped = max(b.dropped, c.Target)
 	if c.Next().Less(b.from.Compaction.Next()) {
@@ -432,9 +435,10 @@ func (b *builder) check(m *schema.Meta) error {
 	return nil
 }
 
-// checkTombs verifies that each tombstone's delete is in the history of a transfer without the
-// past. A peer that resumed the transfer may send a tombstone for a delete that the previous peer
-// had already compacted and therefore omitted.
+// checkTombs verifies that the history contains the delete that each tombstone points to. This is
+// needed for a transfer that omits the older history. If such a transfer is resumed by a second
+// peer, that peer may send a tombstone for a delete that the first peer had already compacted and
+// therefore left out.
 func (b *builder) checkTombs() error {
 	return b.db.View(func(tx *bbolt.Tx) error {
 		records := historyLookup{tx.Bucket(schema.BucketHistory).Cursor()}

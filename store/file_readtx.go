@@ -25,7 +25,8 @@ type readTx struct {
 	tx    *bbolt.Tx
 	pages pages.View
 	users atomic.Int64
-	// The transaction is registered in counts under since, which is not greater than its ID.
+	// The transaction is counted in the field counts, with the field since as its key. That key is
+	// a lower bound on the transaction's ID.
 	counts *readerCounts
 	since  uint64
 }
@@ -37,7 +38,8 @@ func (r *readTx) release() {
 	}
 }
 
-// readerCounts counts open read transactions by the oldest transaction that each may see.
+// readerCounts counts the open read transactions, so that a writer can wait for old readers to
+// finish. Each reader is counted under the lowest transaction ID that it may be reading.
 type readerCounts struct {
 	mu   sync.Mutex
 	open map[uint64]int // guarded by mu
@@ -86,8 +88,9 @@ type txSharing struct {
 	epoch     uint64  // guarded by mu; transactions from earlier epochs are not kept
 }
 
-// join returns the shared transaction. If that is nil, the caller starts its own and passes it to
-// offer together with epoch.
+// join returns the shared read transaction, or nil if there is none. In that case the caller starts
+// its own transaction and passes it to the offer method, together with the epoch that join
+// returned.
 func (s *txSharing) join() (r *readTx, epoch uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,7 +100,8 @@ func (s *txSharing) join() (r *readTx, epoch uint64) {
 	return s.kept, s.epoch
 }
 
-// offer shares r with future readers, unless the file may have changed since join.
+// offer shares r with future readers, unless the file may have changed since the call to join that
+// returned epoch.
 func (s *txSharing) offer(r *readTx, epoch uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -32,8 +32,9 @@ const (
 	// the Raft log never wait long.
 	rewriteRate = 32 << 20
 	rewriteUnit = 1 << 20
-	// rewriteRounds limits how often a rewrite goes back for changes that were flushed meanwhile.
-	// After that it blocks the flusher to copy the rest.
+	// rewriteRounds limits the number of extra passes in which a rewrite copies the changes that
+	// were flushed while it ran. After the last pass, the rewrite blocks the flusher and copies the
+	// rest.
 	rewriteRounds = 8
 )
 
@@ -112,8 +113,9 @@ func (s *State) durableFile() (*stateFile, schema.Meta) {
 	return s.current.Load().file, s.durable.Load().meta
 }
 
-// rebuild adds the history of old, starting at from, and all its keys to the builder's file. It
-// then replaces old with that file. It discards the builder on error.
+// rebuild copies the contents of the old file to the builder's file, and then replaces the old file
+// with the new one. It copies all keys, and the history from the given position on. It discards the
+// builder on error.
 func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from schema.Position) (err error) {
 	defer func() {
 		if err != nil {
@@ -136,9 +138,9 @@ func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from sc
 	return s.finishRewrite(old, b, from)
 }
 
-// rewriteFrom passes the history of old, starting at from, and all its keys to the builder. It then
-// passes the changes that were flushed meanwhile, until few remain. It returns the position at
-// which the history continues.
+// rewriteFrom passes all keys of the old file, and its history from the given position on, to the
+// builder. It then repeatedly passes the changes that were flushed meanwhile, until few remain. It
+// returns the position of the first change that it has not passed.
 func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, from schema.Position) (schema.Position, error) {
 	view := func() (*View, error) {
 		if err := ctx.Err(); err != nil {

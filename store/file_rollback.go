@@ -115,9 +115,9 @@ func (f *stateFile) restoreTombstones(m schema.Meta) error {
 	})
 }
 
-// restorePointer resets the pointer of c's key to the change before c. It does nothing if the
-// pointer is still the one from m's revision. An interrupted flush stores only the newest pointer
-// of each key, and may not have reached this key.
+// restorePointer undoes the change c by making its key point to the previous change again. It does
+// nothing if the key's pointer is not newer than m's revision. That happens if the flush was
+// interrupted before it reached this key, since a flush stores only the newest pointer of each key.
 func restorePointer(tx *writeTx, m schema.Meta, c *schema.Change) error {
 	if c.Table != schema.TableKV {
 		return nil // members and the cluster record are stored with the metadata

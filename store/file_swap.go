@@ -117,8 +117,9 @@ func (s *State) swapCopy(force bool) error {
 	return nil
 }
 
-// exchange stores m in the complete state file at from and makes that file the state. An error
-// before the rename leaves the state unchanged. The caller must hold s.applying and s.flushing.
+// exchange makes another complete state file the current state. The argument from is that file's
+// path, and m is the metadata to store in it first. An error before the rename leaves the state
+// unchanged. The caller must hold s.applying and s.flushing.
 func (s *State) exchange(from string, m schema.Meta) error {
 	now := s.current.Load()
 	file, _, members, err := openStateFile(from, s.cfg.MaxData)
@@ -149,8 +150,8 @@ func (s *State) exchange(from string, m schema.Meta) error {
 
 // install renames a complete, durable file to the state file's name. It closes the file on error.
 // An error after the rename fails the store permanently, because it is unknown which file a power
-// loss would leave. The caller must hold s.flushing, since nothing that the old file lacks may be
-// written until the rename is durable.
+// loss would leave. The caller must hold s.flushing. That keeps new changes out of the new file
+// until the rename is durable, since a power loss could still bring the old file back.
 func (s *State) install(file *stateFile) error {
 	s.cfg.Disk.WatchPathAs(filepath.Join(s.cfg.Dir, datadir.StateFile), file.db.Path())
 	err := pages.RenameFile(file.db.Path(), filepath.Join(s.cfg.Dir, datadir.StateFile))
@@ -186,8 +187,8 @@ func (s *State) replace(n *stateVersion) {
 	s.retireLater(old.file, n.file)
 }
 
-// retireLater moves corruption reporting and disk monitoring from the replaced file f to next. It
-// closes f in the background after its last view.
+// retireLater moves corruption reporting and disk monitoring from the replaced file f to its
+// successor. It closes f in the background once the last view of f has been closed.
 func (s *State) retireLater(f, next *stateFile) {
 	next.corruption.attach(s.corruptionFound, s.log)
 	next.disk = s.cfg.Disk

@@ -18,11 +18,11 @@ import (
 // journalPage is the size after which a page ends at the next revision boundary.
 const journalPage = 1 << 20
 
-// ChangesAfter returns a history page with the revisions that follow after within its epoch. The
-// page is empty if there are none yet.
+// ChangesAfter returns a history page with the revisions that are later than the given moment and
+// belong to the same epoch. The page is empty if there are none yet.
 //
-// It returns command.ErrCompacted if this history does not continue from after, and may also return
-// command.ErrRevisionNotReached or command.ErrHistoryAway.
+// It returns command.ErrCompacted if this history does not continue from that moment, and may also
+// return command.ErrRevisionNotReached or command.ErrHistoryAway.
 func (s *State) ChangesAfter(after command.Moment) (page []byte, err error) {
 	v, err := s.view()
 	if err != nil {
@@ -50,12 +50,13 @@ func (s *State) ChangesAfter(after command.Moment) (page []byte, err error) {
 	return page, err
 }
 
-// ReadPage verifies that a history page continues from after, and returns the last point in time
-// that it read. It skips revisions that are at or before after, or later than through.
+// ReadPage verifies that a history page continues from the moment passed as after, and returns the
+// last moment that it read. It reads only the revisions r with after.Revision < r <= through, and
+// skips the others.
 //
-// If change is not nil, it receives each change of a key that belongs in a snapshot file. The
-// change is valid only during the call and must not be trusted until ReadPage has returned without
-// an error. If revision is not nil, it is called for each verified revision.
+// Both callbacks may be nil. The change callback receives each change of a key that belongs in a
+// snapshot file. The change is valid only during the call and must not be trusted until ReadPage
+// has returned without an error. The revision callback is called for each verified revision.
 func ReadPage(page []byte, after command.Moment, through uint64, change func(*command.Change) error, revision func(command.Moment)) (command.Moment, error) {
 	r := pageReader{of: after, rev: after.Revision, sum: sha256.New(), change: change, revision: revision}
 	if err := (*schema.Digest)(&r.header.Lineage).UnmarshalText([]byte(after.Lineage)); err != nil {
@@ -130,9 +131,9 @@ func (r *pageReader) endRevision() error {
 	return nil
 }
 
-// AppendRevision appends the revision that follows after to a history page. It is for journals that
-// are not written by a cluster. Only the Prev, Deleted, Record and Author fields of the changes are
-// used.
+// AppendRevision appends one revision, the successor of the given moment, to a history page. It is
+// for journals that are not written by a cluster. Only the Prev, Deleted, Record and Author fields
+// of the changes are used.
 func AppendRevision(page []byte, after command.Moment, wall time.Time, changes []command.Change) ([]byte, command.Moment) {
 	var before schema.Digest
 	_ = before.UnmarshalText([]byte(after.Lineage)) // if this is invalid, ReadPage rejects the page

@@ -13,10 +13,10 @@ import (
 // flush and the drop of the immutable memtable, the file and that memtable overlap. A walk
 // therefore always continues from the last position that it saw.
 
-// walk calls fn, in order, for each change that starts at from and ends with revision through. It
-// stops when fn returns false or an error. The encoding passed to fn has a verified checksum and is
-// valid until the overlay is closed. through must not exceed the state's revision, because a
-// missing change is reported as corruption.
+// walk calls fn, in order, for each change from the given position up to and including the revision
+// passed as through. It stops when fn returns false or an error. The encoding passed to fn has a
+// verified checksum and is valid until the overlay is closed. The last revision must not exceed the
+// state's revision, because a missing change is reported as corruption.
 func (o *overlay) walk(from schema.Position, through uint64, fn func(at schema.Position, enc []byte) (bool, error)) error {
 	t, err := o.tx()
 	if err != nil {
@@ -78,7 +78,8 @@ type continuity struct {
 	known bool
 }
 
-// continuityFrom returns the continuity for a walk that starts at from.
+// continuityFrom returns a gap detector for a walk that starts at the given position. oldest is the
+// compaction point.
 func continuityFrom(from schema.Position, oldest uint64) continuity {
 	switch {
 	case from.Rev <= oldest || from.Rev == 0:
@@ -89,7 +90,8 @@ func continuityFrom(from schema.Position, oldest uint64) continuity {
 	return continuity{schema.Position{Rev: from.Rev, K: from.K - 1}, true}
 }
 
-// advance records that the walk has reached at, and returns an error if a change was skipped.
+// advance records that the walk has reached the given position, and returns an error if a change
+// was skipped.
 func (c *continuity) advance(at schema.Position, oldest uint64) error {
 	was := *c
 	c.at, c.known = at, at.Rev >= oldest
@@ -112,7 +114,8 @@ func (c *continuity) end(rev, oldest uint64) error {
 	return nil
 }
 
-// gap returns the corruption error for the changes that are missing between c and at.
+// gap returns the corruption error for the changes that are missing between the position that c
+// expected and the position that the walk found.
 func (c *continuity) gap(at schema.Position) error {
 	from, to := schema.Position{Rev: c.at.Rev, K: c.at.K + 1}.Bytes(), at.Bytes()
 	return &pages.CorruptionError{

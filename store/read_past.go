@@ -37,8 +37,8 @@ func (v *View) GetAt(key string, rev uint64) (command.Record, error) {
 }
 
 // GetAt returns the record of key at revision rev, or at the compaction point if that is later. ok
-// is false if the key did not exist then, or if the answer needs history that is Away. The record's
-// value is valid until the batch ends.
+// is false if the key did not exist then, or if this node has not yet backfilled the history that
+// it needs (see Batch.Away). The record's value is valid until the batch ends.
 func (b *Batch) GetAt(key string, rev uint64) (rec command.Record, ok bool, err error) {
 	l, ok, err := b.lookupKey(key)
 	if rev = max(rev, b.oldest); err == nil && ok {
@@ -182,9 +182,10 @@ func (v *View) PrefixRevisionAt(prefix string, rev uint64) (uint64, error) {
 }
 
 // ChangesAfter calls fn, in order, for each change of a user key under prefix, until fn returns
-// false. It starts after the position after and ends with revision to, or with the view's revision
-// if that is lower. To start after a whole revision, pass command.EndOf. The cost depends on all
-// changes in the range, regardless of the prefix. Values are valid until the view is closed.
+// false. It starts with the first change that follows the given position. To skip the whole of a
+// revision, use command.EndOf for that position. It ends with the revision passed as to, or with
+// the view's revision if that is lower. The cost depends on all changes in the range, regardless of
+// the prefix. Values are valid until the view is closed.
 //
 // It returns command.ErrCompacted if the first change is below the compaction point or is a restore
 // from a snapshot file. It returns command.ErrHistoryAway if the first change has not been
@@ -398,9 +399,10 @@ func (s *State) DataBytes() uint64 {
 	return m.DataBytes - m.SystemBytes
 }
 
-// HistoryStart returns the compaction point that retains no more history than keep requires. Ages
-// are measured from the cluster time of the last entry. The result is never below the current
-// compaction point, and equals it if the answer depends on history that has not been backfilled.
+// HistoryStart returns the compaction point that retains no more history than the given retention
+// policy requires. Ages are measured from the cluster time of the last entry. The result is never
+// below the current compaction point. If the answer depends on history that has not been
+// backfilled, HistoryStart returns the current compaction point.
 func (s *State) HistoryStart(keep command.Retention) (uint64, error) {
 	v, err := s.view()
 	if err != nil {
@@ -408,8 +410,9 @@ func (s *State) HistoryStart(keep command.Retention) (uint64, error) {
 	}
 	defer v.Close()
 	m := &v.version.meta
-	// first returns the first available revision whose header satisfies fits, which must also hold
-	// for all later revisions. The revision before it is the oldest one that is needed.
+	// This binary search returns the first available revision whose header satisfies the predicate.
+	// Once true, the predicate must stay true for all later revisions. The revision before the
+	// result is the oldest one that has to be retained.
 	first := func(fits func(h schema.Header) bool) uint64 {
 		low, high := max(v.floor, 1), m.Revision+1
 		for low < high && err == nil {

@@ -47,9 +47,10 @@ func (l *memtable) under(prefix string, fn func(key string, c *schema.Change) bo
 	})
 }
 
-// newest returns the memtable's last change of any key under prefix, or nil. It checks the most
-// recent changes first, which succeeds for a busy prefix. Otherwise it visits the keys under the
-// prefix, of which there are then usually few.
+// newest returns the memtable's last change of any key under prefix, or nil. It first looks through
+// the memtable's most recent changes, which quickly finds one if the prefix changes often.
+// Otherwise it visits all of the memtable's keys under the prefix. A prefix that changes rarely
+// usually has few keys there.
 func (l *memtable) newest(prefix string) (last *schema.Change) {
 	if l == nil {
 		return nil

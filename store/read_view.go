@@ -58,15 +58,16 @@ func (v *View) MembersRevision() uint64 { return v.version.meta.MembersRevision 
 // OldestRevision returns the compaction point, below which GetAt and ScanAt fail.
 func (v *View) OldestRevision() uint64 { return v.version.meta.Oldest }
 
-// Given returns command.ErrCompacted if rev is not part of this history. Such a revision was
-// assigned by a home site that has since been replaced, and its changes are lost.
+// Given checks that this cluster's history has assigned revision rev. It returns
+// command.ErrCompacted if rev lies in the gap between two epochs. Such a revision was assigned by a
+// former home site that has since been replaced, and its changes are lost.
 func (v *View) Given(rev uint64) error { return v.version.meta.CheckRevision(rev) }
 
 // Restored returns the revision of the last restore from a snapshot file, or 0 if there was none.
 func (v *View) Restored() uint64 { return v.version.meta.Restored.Revision }
 
-// Reach returns the last revision of a range of up to n revisions that follows after. The range
-// ends early where the history jumps to a new epoch.
+// Reach returns the revision at which a reader arrives if it advances by up to n revisions from the
+// given one. It stops early where the revision numbers jump at the start of a new epoch.
 func (v *View) Reach(after, n uint64) uint64 { return v.version.meta.Reach(after, n) }
 
 // Cluster returns the cluster's identity, which is the zero value before Init has been applied.
@@ -105,8 +106,8 @@ func (v *View) Get(key string) (command.Record, error) {
 	return rec, err
 }
 
-// Scan calls fn for each record whose key starts with prefix and is greater
-// than after, in ascending byte order, until fn returns false.
+// Scan calls fn for each record whose key starts with prefix, in ascending byte order, until fn
+// returns false. It skips the keys up to and including the one passed as after.
 func (v *View) Scan(prefix, after string, fn func(command.Record) bool) error {
 	return v.scanRecords(prefix, skipSystem(prefix, after), fn)
 }
@@ -283,7 +284,7 @@ func (o *overlay) locate(key string, buffered *schema.Change, withDeleted bool) 
 	return l, ok, nil
 }
 
-// report adds err to the file's corruption list if it locates corruption, and returns err.
+// report records err in the file's corruption list if err names a corrupt range. It returns err.
 func (o *overlay) report(err error) error {
 	if o.file == nil {
 		return err
@@ -316,8 +317,8 @@ func (o *overlay) lookup(p schema.Position, key string, c *schema.Change) (ok bo
 	return t.change(p, key, c)
 }
 
-// record returns the record at l, which must not be a delete. A value from the file is copied, into
-// values if that is not nil.
+// record returns the record that l refers to, which must not be a delete. If the value is in the
+// file, record copies it. The copy is allocated from the given arena unless that is nil.
 func (o *overlay) record(key string, l located, values *arena) (command.Record, error) {
 	if l.change != nil {
 		return l.change.Rec, nil
@@ -360,7 +361,8 @@ func (o *overlay) asOf(key string, l located, rev uint64) (located, bool, error)
 	return o.follow(key, l, rev, math.MaxInt)
 }
 
-// follow is like asOf, but takes at most steps steps, so the result may still be later than rev.
+// follow is like asOf, but follows at most the given number of links, so the result may still be
+// later than rev.
 func (o *overlay) follow(key string, l located, rev uint64, steps int) (located, bool, error) {
 	for ; l.at.Rev > rev && steps > 0; steps-- {
 		var c schema.Change
@@ -446,9 +448,9 @@ func (s *source) located() (located, error) {
 	return inFile(p), corruptAt(table, s.file.Key, err)
 }
 
-// scan calls fn, in order, for each key under prefix that is greater than after, until fn returns
-// false or an error. The key is valid only during the call. Deleted keys are included if
-// withDeleted is set.
+// scan calls fn, in order, for each key under prefix, until fn returns false or an error. It skips
+// the keys up to and including the one passed as after. The key is valid only during the call.
+// Deleted keys are included if withDeleted is set.
 func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key string, l located) (bool, error)) error {
 	t, err := o.tx()
 	if err != nil {
@@ -505,8 +507,8 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 				return err
 			}
 		}
-		// Advance all sources that are at this key. Advance the first one last, because key shares
-		// its memory and the others are compared with it.
+		// Advance all sources that are at this key. The winning source goes last, because the key
+		// variable points into its memory and is still needed to compare the other sources.
 		for i := len(sources) - 1; i >= first; i-- {
 			if s := &sources[i]; s.ok && s.key == key {
 				if err := s.next(); err != nil {

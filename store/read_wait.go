@@ -14,8 +14,9 @@ import (
 // only the waiters whose target is reached, and costs one atomic load if there are none.
 type waitlist struct {
 	// lowest is the smallest target of any waiter, or MaxUint64 if there is none. A waiter stores
-	// it before its last check of the counter, and advance loads it after the counter has moved. At
-	// least one of them therefore sees the other's write.
+	// lowest and then checks the counter once more, whereas the advance method loads lowest after
+	// the counter has moved. Either the waiter sees the new counter or advance sees the waiter, so
+	// no wakeup is lost.
 	lowest  atomic.Uint64
 	mu      sync.Mutex
 	waiting targets

@@ -15,9 +15,9 @@ import (
 // load. With watches it costs a few map lookups per change, regardless of how many watches are on
 // other keys.
 type watches struct {
-	// waiting counts the watches. A watch is counted before its owner reads the state, and the
-	// publisher loads the count after changing the state. At least one of them therefore sees the
-	// other's write.
+	// waiting counts the watches. A watcher increments it before reading the state, and the
+	// publisher loads it after changing the state. Either the watcher sees the change or the
+	// publisher sees the watch, so no change is missed.
 	waiting atomic.Int64
 	mu      sync.Mutex
 	targets map[command.Target]*watched
@@ -26,7 +26,7 @@ type watches struct {
 	lengths []prefixLength
 }
 
-// watched holds the channel that all watches on one target share, and their number.
+// watched holds the channel that all watches on one target share, and the number of these watches.
 type watched struct {
 	changed chan struct{}
 	waiting int

@@ -53,7 +53,9 @@ func (s *State) newRepairRequest() *repairRequest {
 		return nil // the file can no longer be written
 	}
 	if s.floor() > m.Oldest {
-		return nil // peers have history in these ranges that this file must not get
+		// This file still lacks its older history. A peer would send some of that history with the
+		// ranges, and the file must not hold it before the backfill.
+		return nil
 	}
 	req := &repairRequest{Revision: m.Revision, Lineage: m.Lineage, Oldest: m.Oldest}
 	for _, d := range found {
@@ -94,8 +96,8 @@ func (c *transferSender) repair(req *repairRequest) error {
 	return c.out.end()
 }
 
-// historyRange writes the changes in a range of the history, ending with revision through at the
-// latest.
+// historyRange writes the changes in the history range r. It omits changes that are later than the
+// revision passed as through.
 func (c *pageSource) historyRange(r *repairRange, through uint64) error {
 	from, n := schema.PositionFromBound(r.From), uint64(0)
 	err := c.read(func(v *View) error {
@@ -115,7 +117,7 @@ func (c *pageSource) historyRange(r *repairRange, through uint64) error {
 	return c.out.writeHistory(c.page, n)
 }
 
-// pointerRange writes the pointers that the keys in a range had at revision at.
+// pointerRange writes the pointers that the keys in the range r had at the given revision.
 func (c *pageSource) pointerRange(r *repairRange, at uint64) error {
 	n := uint64(0)
 	err := c.read(func(v *View) error {
@@ -154,9 +156,10 @@ type repairSink struct {
 	changes map[schema.Position][]byte
 	keys    map[string]repairPointer
 	size    int
-	// The peer has all records at or above revision oldest, and only the live records below it.
+	// oldest is the revision from which the peer has all records. Below it, the peer has only the
+	// records that are still current.
 	oldest uint64
-	// This node should have all records at or above revision dropped.
+	// dropped is the revision from which this node should have all records.
 	dropped uint64
 }
 

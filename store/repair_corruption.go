@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// corruptAt locates a corruption error at one key of a table. It returns other errors, and errors
-// that already have a location, unchanged.
+// corruptAt adds a location, consisting of a table and a key, to a corruption error. It returns
+// other errors, and errors that already have a location, unchanged.
 func corruptAt(table, key []byte, err error) error {
 	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*pages.CorruptionError)) {
 		return err
@@ -60,8 +60,8 @@ type corruptRange struct {
 // together with the keys between them.
 const maxCorruptRanges = 256
 
-// attach sets the logger and the channel that is signaled for each new range. It announces the
-// ranges that are already known at once.
+// attach sets the logger and the channel that is signaled for each new corrupt range. Ranges that
+// were found before the call are announced immediately.
 func (d *corruptionList) attach(notify chan<- struct{}, log hclog.Logger) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

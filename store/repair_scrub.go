@@ -100,9 +100,10 @@ func (s *State) scrubView(fn func(t *fileTx, m *schema.Meta) error) error {
 	return nil
 }
 
-// scrubTable calls visit for each record of a table until visit returns false, and opens a new view
-// for each scrubPage bytes. It calls end to check the table as a whole if no read error occurred at
-// the end. After a read error it tries again with a new view, as long as it makes progress.
+// scrubTable passes each record of a table to the visit callback until that returns false. It opens
+// a new view after every scrubPage bytes. After a read error it tries again with a new view, as
+// long as it makes progress. Finally it calls the end callback to check the table as a whole,
+// unless the last read failed.
 func (s *State) scrubTable(table []byte, pause func(int) error,
 	visit func(t *fileTx, m *schema.Meta, k, v []byte) bool, end func(m *schema.Meta) error,
 ) error {
@@ -178,9 +179,9 @@ func (s *State) scrubPointers(pause func(int) error) error {
 	return nil
 }
 
-// checkPointer verifies that a key's pointer refers to a change of that key, and that the change is
-// a delete exactly if deleted is set. A delete below the compaction point may have been dropped
-// already.
+// checkPointer verifies that a key's pointer refers to a change of that key. The change must be a
+// delete if the deleted flag is set, and must not be one otherwise. A delete below the compaction
+// point may have been dropped already.
 func (t *fileTx) checkPointer(key, pointer []byte, deleted bool, oldest uint64) error {
 	p, err := schema.DecodePointer(key, pointer)
 	if err != nil || deleted && p.At.Rev < oldest {

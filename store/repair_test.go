@@ -239,7 +239,8 @@ func TestScrub_SpreadsPassOverPeriod(t *testing.T) {
 	}
 }
 
-// repairFrom sends the request of to to from, and receives the response.
+// repairFrom has the first state create a repair request, has the second state answer it, and
+// passes the response back to the first.
 func repairFrom(t testing.TB, to, from *State) (TransferStats, error) {
 	t.Helper()
 	var stream bytes.Buffer

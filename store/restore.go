@@ -95,7 +95,8 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 	}()
 	attempt := func() error {
 		if err := s.Err(); err != nil {
-			return fmt.Errorf("%v", err) // not wrapped, so that it is not retried as a full disk
+			// Do not wrap the error, or it could be taken for a full disk and be retried.
+			return fmt.Errorf("%v", err)
 		}
 		r := ahead
 		if ahead = nil; r == nil {
@@ -114,7 +115,9 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 		}
 		return err
 	}
-	if ahead != nil { // try at once: its file exists, and the swap frees the old file
+	// Try a prebuilt file without waiting for space. It is already on disk, and swapping it in
+	// frees the space of the old file.
+	if ahead != nil {
 		if err = attempt(); !disk.Full(err) && !atomicfile.Scarce(err) {
 			return revision, err
 		}
@@ -197,8 +200,8 @@ func (r *restorer) build() error {
 	})
 }
 
-// buildFrom is like build, but gets the contents from read, which must pass them to r.begin and
-// r.record.
+// buildFrom is like build, but calls the given function to supply the contents. That function must
+// pass them to r.begin and r.record.
 func (r *restorer) buildFrom(read func() error) (err error) {
 	if err := makeSubdir(r.dir); err != nil {
 		return err
@@ -271,7 +274,7 @@ func (r *restorer) begin(info *SnapshotInfo) (err error) {
 	return nil
 }
 
-// deriveMeta computes the restored state's metadata from the current metadata, now, and from the
+// deriveMeta computes the restored state's metadata from the current state's metadata and the
 // counters of the snapshot file.
 func (r *restorer) deriveMeta(now *schema.Meta) {
 	held, m := r.meta, &r.meta
@@ -325,7 +328,8 @@ func (r *restorer) put(c *schema.Change) error {
 	return r.emit(r.out.history)
 }
 
-// emit passes the current page to the builder method to, and starts a new page.
+// emit passes the current page to the given function, which is a method of the builder, and starts
+// a new page.
 func (r *restorer) emit(to func(page []byte) error) error {
 	if err := r.state.usable(); err != nil {
 		return err

@@ -63,11 +63,12 @@ func mergedByRestore(key string) bool {
 }
 
 // AddedSiteSettings returns the sorted names of the lockouts, join token records and site policies
-// that a restore adds, because the snapshot file has them and the cluster does not. Both maps hold
-// the values of settings by name.
+// that a restore adds, because the snapshot file has them and the cluster does not. The first map
+// holds the cluster's settings and the second the snapshot file's, both by name.
 //
-// A restore must not lift a restriction, so AddedSiteSettings fails with command.ErrArchive if an
-// added policy allows writes and may take precedence over a pattern that restricts sites now.
+// A restore must not lift a restriction. AddedSiteSettings therefore fails with command.ErrArchive
+// if an added policy allows writes and could override one of the cluster's current patterns that
+// restrict sites.
 func AddedSiteSettings(present, archived map[string]string) (added []string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(archived)) {
 		if _, exists := present[name]; exists || !mergedByRestore(SpaceSettings+name) {
@@ -95,7 +96,8 @@ func decodeSitePolicy(name, value string) (p command.SitePolicy, ok bool) {
 	return p, ok
 }
 
-// mayOverride reports whether p may apply to a site in place of other. For two patterns it errs towards true.
+// mayOverride reports whether p could take precedence over the other policy for some site. If both
+// policies use wildcards, it may return true even though no such site exists.
 func mayOverride(p, other command.SitePolicy) bool {
 	a, b := strings.Split(p.Site, "*"), strings.Split(other.Site, "*")
 	if len(a) == 1 {
@@ -143,7 +145,8 @@ type restoredTotals struct {
 	changed   bool // a record is dropped or unlocked
 	hasTokens bool
 	uses      map[string]bool
-	// sites are not counted, because the current state decides which of them are restored.
+	// sites holds the snapshot file's site settings. They are not included in the totals, because
+	// the current state decides which of them are restored.
 	sites []command.Record
 }
 
@@ -167,10 +170,11 @@ func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 	return k.snapshotTotals.add(at, rec)
 }
 
-// SpoolRestore receives a snapshot file for a restore, as spool does, and merges it with the
-// current sessions and locks. Once the upload is complete it calls ready, which must bring this
-// state up to date. It then calls use with the merged file and the locks that the file contains.
-// The function sum returns the merged file's checksum after the file has been read to its end.
+// SpoolRestore receives a snapshot file for a restore into a temporary file, verifies it, and
+// merges it with the current sessions and locks. Once the upload is complete it calls the ready
+// callback, which must bring this state up to date. It then passes the merged file, and the locks
+// in that file, to the use callback. The callback also gets a function, sum, that returns the
+// merged file's checksum once the file has been read to its end.
 func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(snapshot io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error {
 	return s.spool(ctx, r, func(a *spooledSnapshot) error {
 		if err := ready(); err != nil {
@@ -269,8 +273,8 @@ func (p *preservedState) add(rec command.Record) command.Record {
 	return rec
 }
 
-// merge writes a new snapshot file to out. It has the records of a, with the preserved records in
-// place of a's own sessions and locks.
+// merge writes a new snapshot file with the records of the uploaded file. The preserved records
+// take the place of the uploaded file's own sessions and locks.
 func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.Writer) error {
 	info := SnapshotInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
 	if len(p.records) > 0 {

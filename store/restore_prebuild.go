@@ -16,9 +16,9 @@ import (
 // A prebuilt file is used only for exactly the pieces that it was built from, so the entry has the
 // same result with or without one.
 
-// A prebuilt file waits for its restore for prebuildTTL plus one second per piece. Normally it is
-// removed earlier, together with its pieces, but the pieces remain if the node that coordinates the
-// restore has stopped.
+// prebuildTTL, plus one second per staged piece, is how long an unused prebuilt file is kept.
+// Normally the file is removed earlier, when the pieces of its snapshot file are deleted. The limit
+// matters if the node that coordinates the restore has stopped and left the pieces behind.
 const prebuildTTL = time.Hour
 
 // prebuilds tracks the current prebuilt file.
@@ -40,9 +40,10 @@ type prebuild struct {
 	taken atomic.Bool
 }
 
-// BuildRestore prebuilds the state file for a restore whose pieces are all staged, and waits for
-// the result. It returns command.ErrDiskFull if there is not enough space. If ctx is done first, it
-// returns the context's error and the build continues. The file is removed when the pieces are.
+// BuildRestore builds the state file for a restore in advance, and waits for the result. All pieces
+// of the snapshot file must already be staged in the state. It returns command.ErrDiskFull if there
+// is not enough space. If ctx is done first, it returns the context's error and the build
+// continues. The new file is removed when the staged pieces are deleted.
 func (s *State) BuildRestore(ctx context.Context, c *command.Restore) error {
 	a, err := s.startPrebuild(c)
 	if err != nil {
@@ -79,8 +80,8 @@ func (s *State) startPrebuild(c *command.Restore) (*prebuild, error) {
 	return a, nil
 }
 
-// idleDetector returns a function that reports whether it has seen no write for a second, as in a
-// new cluster.
+// idleDetector returns a function that reports whether the state has had no writes for a second, as
+// is typical of a new cluster.
 func (s *State) idleDetector() func() bool {
 	revision, written := s.Revision(), time.Time{}
 	return func() bool {
@@ -133,8 +134,9 @@ func (s *State) runPrebuild(a *prebuild) {
 	}
 }
 
-// awaitChange waits until the staged pieces of a change, and then returns true. It returns false if
-// the pieces are gone or late fires.
+// awaitChange waits until the snapshot file pieces that were staged for the prebuild change, and
+// then returns true. It returns false if the pieces are already gone, or if the timer channel fires
+// first.
 func (s *State) awaitChange(a *prebuild, late <-chan time.Time) bool {
 	changed, stop := s.Watch(command.Target{Kind: command.TargetKey, Key: StageKey(a.command.ID, 0)})
 	defer stop()
@@ -149,8 +151,8 @@ func (s *State) awaitChange(a *prebuild, late <-chan time.Time) bool {
 	}
 }
 
-// staged reports whether the pieces of a are still in the state. It checks only the first piece,
-// because all pieces are deleted together.
+// staged reports whether the snapshot file pieces for the prebuild are still in the state. It
+// checks only the first piece, because all pieces are deleted together.
 func (s *State) staged(a *prebuild) bool {
 	v, err := s.view()
 	if err != nil {

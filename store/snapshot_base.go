@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// Base is like Archive, but writes the base snapshot of a journal. The snapshot can be of any
-// retained revision, and begin receives a description of that revision.
+// Base is like Archive, but writes the snapshot file from which a journal starts. The snapshot can
+// be of any retained revision. Base passes a description of that revision to the begin callback,
+// which returns the destination.
 func (s *State) Base(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
 	return s.holdForStream(ctx, func(hold *streamHold) error {
 		return s.withSnapshotWriter(ctx, want, func(a *snapshotWriter, m schema.Meta, base command.Base) error {
@@ -23,8 +24,8 @@ func (s *State) Base(ctx context.Context, want command.BaseRequest, begin func(c
 	})
 }
 
-// withSnapshotWriter calls use with a writer for the requested revision. Compaction is held until
-// use returns.
+// withSnapshotWriter passes a snapshotWriter for the requested revision to the callback. Compaction
+// is paused until the callback returns.
 func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest, use func(*snapshotWriter, schema.Meta, command.Base) error) error {
 	_, release := s.holdCompaction()
 	defer release()
@@ -57,10 +58,10 @@ func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest
 	return use(&snapshotWriter{ctx: ctx, revision: rev, source: pageSource{view: s.view, origin: origin}}, m, base)
 }
 
-// TrialRestore checks a backup. It builds a state file from the snapshot file that open returns, as
-// a restore would, verifies that state file and deletes it. It fails unless the snapshot file holds
-// exactly the records that this state had at the given point in time. It returns the number of user
-// keys.
+// TrialRestore checks a backup. It calls the open callback to get a snapshot file, builds a state
+// file from it as a restore would, verifies that state file and deletes it. It fails unless the
+// snapshot file holds exactly the records that this state had at the given point in time. It
+// returns the number of user keys.
 func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func() (io.Reader, error)) (keys uint64, err error) {
 	want, got := sha256.New(), sha256.New()
 	// Hash the local state first, because the revision may be compacted by the time the snapshot

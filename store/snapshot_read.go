@@ -55,8 +55,8 @@ func checkSnapshot(r io.Reader, tmp string, visit func(schema.Position, *command
 }
 
 // makeSubdir creates a subdirectory of the data directory unless it exists. It never creates
-// parents. If the data directory's volume is unmounted, the mount point must stay free for its
-// return.
+// parents. If the data directory's volume has been unmounted, recreating the data directory would
+// get in the way of mounting the volume again.
 func makeSubdir(path string) error {
 	if err := os.Mkdir(path, datadir.DirMode); !errors.Is(err, fs.ErrExist) {
 		return err

@@ -77,8 +77,8 @@ func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time
 // bounded memory. It reads the Cluster, Datacenter, Revision and Wall fields of info after replay
 // has returned, so replay may fill them in. It sets the other fields itself.
 //
-// Each change names the change that it replaces. WriteArchive sorts these positions and writes all
-// changes that are not among them.
+// Each change holds the position of the change that it replaces. WriteSnapshot sorts these
+// positions and writes every change that was not replaced.
 func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scratch, replay Replay) error {
 	spool, err := newChangeSpool(tmp)
 	if err != nil {
@@ -204,7 +204,8 @@ func (s *changeSpool) sorted(fn func(key []byte) error) error {
 	return s.sorter.each(func(pointer []byte) error { return fn((&keyRun{pointer: pointer}).key()) })
 }
 
-// except calls fn for each spooled change whose position is not in the sorted stream positions.
+// except calls fn for each spooled change, except those whose position is listed in the given
+// reader. The positions in the reader must be sorted.
 func (s *changeSpool) except(ctx context.Context, positions io.Reader, fn func(*schema.Change) error) error {
 	changes, skipped := bufio.NewReaderSize(contextReader{ctx, s.file.Reader()}, 64<<10), bufio.NewReader(positions)
 	var (

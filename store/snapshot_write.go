@@ -126,8 +126,9 @@ type snapshotWriter struct {
 
 	// withTimes adds the records' write times to the header.
 	withTimes bool
-	// wall is the time of revision wallOf, which is the last revision whose first change walk has
-	// seen.
+	// wall is the wall time of the revision in the field wallOf. Only the first change of a
+	// revision stores its time, so the walk method updates both fields whenever it visits such a
+	// change.
 	wall   int64
 	wallOf uint64
 }
@@ -154,8 +155,9 @@ func (a *snapshotWriter) write(m *schema.Meta, begin func(revision uint64) io.Wr
 	}, begin(m.Revision), a.live)
 }
 
-// firstWritten returns the Unix time at which the change that walk is visiting was first made, in this cluster or in
-// the one that sent it. It returns 0 if history no longer has the time.
+// firstWritten returns the Unix time at which c was originally made, either in this cluster or in
+// the cluster that sent it here. c must be the change that the walk method is currently visiting.
+// It returns 0 if the history no longer has the time.
 func (a *snapshotWriter) firstWritten(c *schema.Change) int64 {
 	if author := command.DecodeAuthor(c.Author()); author != nil && !author.Written.IsZero() {
 		return author.Written.Unix()
@@ -180,8 +182,8 @@ func (t *snapshotTotals) add(at schema.Position, rec *command.Record) error {
 	return nil
 }
 
-// writeCounted writes a snapshot file of the records that live yields in history order. t must hold
-// their totals.
+// writeCounted writes a snapshot file whose totals, t, are already known. The last argument is an
+// iterator that yields the records in history order.
 func (a *snapshotWriter) writeCounted(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schema.Position, *command.Record) error) error) error {
 	return stream(func(files io.Writer) error { return a.writeFiles(t, meta, files, live) }, func(files io.Reader) error {
 		zip, err := gzip.NewWriterLevel(w, gzip.BestSpeed)

@@ -46,8 +46,8 @@ type StateConfig struct {
 	// RewriteFree is the number of bytes of the file that must be free before it is rewritten to a
 	// smaller one. More than half of the file must be free as well. The default is 64 MiB.
 	RewriteFree int64
-	// PresentFirst makes an empty state request the current state first. The caller then fetches
-	// the older history with Backfill.
+	// PresentFirst makes an empty replica ask its peer for only the current keys and values in its
+	// first state transfer. The caller then fetches the older history with Backfill.
 	PresentFirst bool
 	// Disk, if set, monitors the state's disk operations and reports the free space.
 	Disk *disk.Disk
@@ -114,7 +114,7 @@ type State struct {
 	unwritable      atomic.Pointer[stateFile] // the file in which a flush found corruption
 	corruptionFound chan struct{}             // capacity 1
 	scrubbed        atomic.Int64              // end of the last complete scrub, in Unix nanoseconds
-	// wanted is the highest seq that a caller is waiting to become durable.
+	// wanted is the highest stateVersion.seq for which a caller is waiting on a flush.
 	wanted      atomic.Uint64
 	flushSignal chan struct{}
 	ctx         context.Context // cancelled by Close
@@ -424,8 +424,8 @@ type Head struct {
 	Revision             uint64
 	// Lineage is a hash of all changes. It is comparable between states with equal Revision.
 	Lineage command.Lineage
-	// Hash covers the data that creates no revision. It is comparable between states with equal
-	// Applied.
+	// Hash covers the replicated data that does not belong to any revision, such as entry times and
+	// the compaction point. It is comparable between states with equal Applied.
 	Hash    command.Lineage
 	Cluster command.Cluster
 }

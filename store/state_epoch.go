@@ -15,8 +15,9 @@ import (
 // other members adopt it through a state transfer. Keys, sessions and history carry over. Revisions
 // jump ahead, so that no revision is assigned twice even if the old home is still running.
 
-// epochGap is the jump in revisions at the start of an epoch. It is applied once for each epoch
-// since the state's own, because a home in between may have assigned revisions and then been lost.
+// epochGap is the amount by which revision numbers jump at the start of an epoch. If this state has
+// missed some epochs, the jump is made once for each of them as well. The home site of a missed
+// epoch may have assigned revisions before it was lost, and these must not be reused.
 const epochGap = 1 << 32
 
 // BeginEpoch atomically and durably starts an epoch in this state. A crash leaves either the
@@ -51,7 +52,9 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 	f.Revision, f.Lineage, f.Begins = b.Revision(), command.Lineage(b.meta.Lineage), b.Revision()+epochGap*(f.Epoch-b.Cluster().Epoch)
 	stamp, _ := b.Stamp()
 	b.Entry(f.Index+1, e.Term, stamp, f.At)
-	b.Compact(b.floor) // give up history that was not backfilled, as no peer may have it
+	// Compact away the history that this node has not backfilled, because there may be no peer left
+	// that has it.
+	b.Compact(b.floor)
 	b.meta.Forks = append(slices.Clone(b.meta.Forks), f)
 	b.meta.Revision = f.Begins - 1 // Step increments it to f.Begins
 	cluster := b.Cluster()

@@ -144,7 +144,8 @@ func TestBeginEpoch_RequiresFlushedState(t *testing.T) {
 
 func TestTransfer_CarriesNewEpoch(t *testing.T) {
 	seed, other := promotable(t)
-	putKey(t, seed, "a", "tail") // other has this entry only in its log, if at all
+	// The second state never applies this entry. At most it would have the entry in its log.
+	putKey(t, seed, "a", "tail")
 	f := beginEpoch(t, seed)
 	for i := range 20 {
 		putKey(t, seed, "b", string(rune('a'+i)))

@@ -46,7 +46,9 @@ func raftSnapshotID(kind string, index, term uint64) string {
 
 // List implements raft.SnapshotStore.
 func (st raftSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
-	kept := st.s.transfers.savedDelta.Load() // load this first, as it is cleared once the file has the delta
+	// Load the saved delta before the file's metadata, because a flush clears it once the file
+	// includes the delta.
+	kept := st.s.transfers.savedDelta.Load()
 	m := &st.s.durable.Load().meta
 	if kept != nil && kept.meta.RaftIndex > m.RaftIndex {
 		m = &kept.meta

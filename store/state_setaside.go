@@ -24,7 +24,8 @@ import (
 
 // Aside summarizes the changes that SetAside wrote.
 type Aside struct {
-	// The file has Changes changes to Keys distinct keys, from revision First to revision Last.
+	// Changes is the number of changes in the file, and Keys is the number of distinct keys among
+	// them. First and Last are the revisions of the first and the last change.
 	Changes, Keys uint64
 	First, Last   uint64
 	// Compacted is 0 if the file has all changes. Otherwise it is the revision below which the

@@ -44,8 +44,8 @@ func skipSystem(prefix, after string) string {
 	return after
 }
 
-// KeptName returns the key of the named record in a space whose records expire at a certain cluster
-// time.
+// KeptName returns the system key for the named record within a key space, such as SpaceOnce, whose
+// records are kept only until a certain cluster time.
 func KeptName(space, name string) string { return space + "k/" + name }
 
 func isSystem(key string) bool { return strings.HasPrefix(key, systemSpace) }
@@ -192,7 +192,8 @@ const SpaceCursors = systemSpace + "m/"
 
 const mirrorsKey = SpaceSettings + command.SettingMirrors
 
-// mirrorCache saves each write from reading the list of mirrors. State.applying guards it.
+// mirrorCache caches the list of mirrors, so that it need not be read again for every write.
+// State.applying guards it.
 type mirrorCache struct {
 	mirrors []command.Mirror
 	filled  bool

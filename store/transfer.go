@@ -61,14 +61,15 @@ type transferRequest struct {
 	Revision uint64        `json:"revision"`
 	Lineage  schema.Digest `json:"lineage"` // at Revision
 	Applied  uint64        `json:"applied"`
-	// If Most is not 0, the sender must send a delta that takes between Least and Most bytes of the
-	// receiver's memory, or nothing.
+	// Least and Most are bounds on the memory, in bytes, that a delta may take on the receiver. If
+	// Most is not 0, the sender must either send a delta within these bounds or send nothing.
 	Least int64 `json:"least,omitempty"`
 	Most  int64 `json:"most,omitempty"`
 	// Present allows a full transfer to omit the past.
 	Present bool `json:"present,omitempty"`
-	// NoLease is set if the last transfer did not fit on the receiver's disk. The sender then does
-	// not hold compaction after an interruption.
+	// NoLease is set if the last transfer did not fit on the receiver's disk. It tells the sender
+	// not to keep compaction paused after an interruption, as it normally does to let the transfer
+	// resume.
 	NoLease bool `json:"no_lease,omitempty"`
 	// Resume is the position at which a full transfer was interrupted.
 	Resume *transferResume `json:"resume,omitempty"`
@@ -86,12 +87,15 @@ type transferResume struct {
 	Key     []byte        `json:"key"` // last key received
 	// Reach is the highest revision that any data received so far refers to.
 	Reach uint64 `json:"reach"`
-	// Compaction is the compaction progress of the least advanced sender so far. Dropped is the
-	// highest compaction point for which any sender had dropped records.
+	// Compaction is the compaction progress of whichever sender has compacted least, among the
+	// peers that have served this transfer. Dropped is the highest compaction point for which any
+	// of these peers had dropped records.
 	Compaction schema.Local `json:"compaction"`
 	Dropped    uint64       `json:"dropped"`
-	// Present is set if the transfer omits the past. Past requests only the history up to the
-	// anchor. Releases that do not know Past send the remaining stages as well.
+	// The flag Present is set if the transfer carries only the current state and omits the older
+	// history. The flag Past is set by a backfill, and requests only the history up to the anchor
+	// revision. Releases that do not know that flag send the later stages of a full transfer as
+	// well.
 	Present bool `json:"present,omitempty"`
 	Past    bool `json:"past,omitempty"`
 }
@@ -182,8 +186,9 @@ func (s *State) CopyRequest(full bool) []byte {
 // delta does.
 const minStartupDelta = 8 << 20
 
-// DeltaRequest is like CopyRequest, but accepts only a delta that is large and still fits into
-// memory. It returns nil if the state is empty or corrupt.
+// DeltaRequest is like CopyRequest, but the request can be answered only with a delta. That delta
+// must be large enough to be faster than replaying the log, and small enough to fit into memory.
+// DeltaRequest returns nil if the state is empty or corrupt.
 func (s *State) DeltaRequest() []byte {
 	ver := s.current.Load()
 	m := &ver.meta

@@ -109,7 +109,9 @@ func (s *State) backfill(ctx context.Context, open opener) error {
 	return nil
 }
 
-// fetchPast starts or resumes a new state file that holds a peer's history up to the floor.
+// fetchPast fetches the missing older history from a peer into a new state file, or resumes an
+// interrupted fetch. floor is the revision at which the local history becomes complete, and at
+// which the fetch ends.
 func (s *State) fetchPast(ctx context.Context, floor revisionMark, open opener) (*builder, error) {
 	if b := s.transfers.past; b != nil && (revisionMark{b.from.Revision, b.from.Lineage}) != floor {
 		s.dropPast() // a full transfer has replaced the state
@@ -155,10 +157,11 @@ type pastReader struct {
 	stream io.Closer
 }
 
-// requestPast requests the history up to the floor, or the part that partial still lacks.
-// The request looks like the resumption of an interrupted full transfer. Releases without backfill
-// therefore serve it too, although they continue with data that this state already has. requestPast
-// returns command.ErrNotReady if the peer cannot start at the requested position.
+// requestPast asks a peer for the history up to the floor, where the local history begins. If an
+// earlier attempt left a partial file, it asks only for the rest. The request looks like the
+// resumption of an interrupted full transfer. Releases without backfill therefore serve it too,
+// although they go on to send data that this state already has. requestPast returns
+// command.ErrNotReady if the peer cannot start at the requested position.
 func (s *State) requestPast(ctx context.Context, floor revisionMark, partial *builder, open opener) (*pastReader, *transferHeader, error) {
 	// Nothing has been received yet, so the peer's compaction progress cannot conflict with earlier
 	// data.
@@ -205,14 +208,15 @@ func (s *State) dropPast() {
 	}
 }
 
-// pastSink is a pageSink that accepts history only up to the floor, and leaves disk space for the
-// Raft log.
+// pastSink is the pageSink of a backfill. It accepts only the history that this state lacks, and
+// leaves disk space for the Raft log.
 type pastSink struct {
 	*builder
 	s *State
 }
 
-// errPastComplete stops a stream that continues with data that this state already has.
+// errPastComplete stops a backfill stream once all the missing history has arrived. Any further
+// data in the stream is data that this state already has.
 var errPastComplete = errors.New("the past is complete")
 
 func (p pastSink) pointers([]byte) error { return errPastComplete }
@@ -237,9 +241,9 @@ func (s *State) checkRoom(bytes int64) error {
 	return err
 }
 
-// awaitCompaction waits until the state file's compaction point has reached to, the point for which
-// the peer had already dropped records. It does not wait if the disk is full, because the backfill
-// itself may have filled it.
+// awaitCompaction waits until the state file's compaction point has reached the given revision, for
+// which the peer had already dropped records. It returns an error instead of waiting if the disk is
+// full, because the backfill itself may have filled the disk.
 func (s *State) awaitCompaction(ctx context.Context, to uint64) error {
 	for {
 		if err := cmp.Or(s.usable(), s.cfg.Disk.CheckSpace()); err != nil {
@@ -261,8 +265,8 @@ func (s *State) awaitCompaction(ctx context.Context, to uint64) error {
 	}
 }
 
-// clearFloor marks the file's history as complete. That is true once the compaction point has
-// passed the floor.
+// clearFloor records that the file needs no backfill any more. It is called once the compaction
+// point has passed Local.Floor, so that the missing history is no longer retained anyway.
 func (s *State) clearFloor() error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()

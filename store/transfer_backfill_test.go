@@ -21,7 +21,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// alwaysOmitPast makes s omit the past from transfers, however short its history is.
+// alwaysOmitPast makes s send only its current state, without the older history, even if that
+// history is short.
 func alwaysOmitPast(s *State) *State {
 	s.omitsPast = func(past, _ uint64) bool { return past > 0 }
 	return s
@@ -54,7 +55,8 @@ func stateWithHistory(t testing.TB, cfg StateConfig) *State {
 	return s
 }
 
-// newLearner returns a state that has received the current state of from, without the past.
+// newLearner returns a new state that has received the current state of the given source, but not
+// its older history.
 func newLearner(t testing.TB, from *State, cfg StateConfig) *State {
 	t.Helper()
 	cfg.PresentFirst = true
@@ -287,7 +289,8 @@ func TestView_ReturnsHistoryAwayBeforeBackfill(t *testing.T) {
 	}
 }
 
-// A leader that lacks the past must not make the other nodes compact theirs.
+// A leader that has not backfilled its older history yet must not make the other nodes compact that
+// history.
 func TestHistoryStart_IgnoresMissingHistory(t *testing.T) {
 	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})
@@ -560,8 +563,8 @@ func TestBackfill_FailsRunningSnapshotWriter(t *testing.T) {
 	}
 }
 
-// Peers have more history in a corrupt range than a file without the past may hold, so a range
-// repair is not possible.
+// A range repair is not possible before the backfill. A peer would send older history with the
+// corrupt range, and the file must not hold that history yet.
 func TestRepair_BeforeBackfillFetchesCurrentStateAgain(t *testing.T) {
 	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})

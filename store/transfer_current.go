@@ -15,21 +15,22 @@ import (
 // rest in the background (see transfer_backfill.go).
 
 const (
-	// The past is omitted if the history is more than pastFactor times as large as the current
-	// data. A backfill transfers the current data a second time, so this bounds the extra cost.
+	// A full transfer omits the older history if the history is more than pastFactor times as large
+	// as the current data. The later backfill transfers the current data a second time, so this
+	// factor bounds the extra cost.
 	pastFactor = 4
 	// positionsPerPass is the number of positions that are sorted in memory in one pass over the
 	// keys.
 	positionsPerPass = 1 << 20
 )
 
-// pastDominates reports whether past bytes of history are much more than present bytes of current
-// data.
+// pastDominates reports whether the history is much larger than the current data. The arguments are
+// their sizes in bytes.
 func pastDominates(past, present uint64) bool {
 	return past > alwaysDeltaBytes && past/pastFactor > present
 }
 
-// shouldOmitPast reports whether a full transfer is much smaller without the past.
+// shouldOmitPast reports whether a full transfer would be much smaller without the older history.
 func (s *State) shouldOmitPast() (bool, error) {
 	v, err := s.view()
 	if err != nil {
@@ -47,8 +48,9 @@ func (s *State) shouldOmitPast() (bool, error) {
 	return s.omitsPast(m.ChangeBytes-oldest.Bytes, m.DataBytes), nil
 }
 
-// currentRecords writes, in history order and starting at from, the changes that were current at
-// the anchor, followed by all changes of the anchor revision itself.
+// currentRecords writes the history for a transfer that carries only the current state. It writes
+// the changes that were still current at the anchor revision, followed by all changes of that
+// revision itself. The changes are in history order, and start at the given position.
 func (c *pageSource) currentRecords(from schema.Position, anchor uint64) error {
 	for {
 		some, err := c.livePositions(from, anchor)
@@ -70,8 +72,9 @@ func (c *pageSource) currentRecords(from schema.Position, anchor uint64) error {
 	return c.history(from, anchor)
 }
 
-// livePositions returns the next sorted positions, starting at from and below the anchor, of
-// changes that were current at the anchor. It covers keys, members and the cluster record.
+// livePositions returns the next batch of positions of changes that were still current at the
+// anchor revision. The positions are sorted, start at the given position, and lie below the anchor.
+// They cover keys, members and the cluster record.
 func (c *pageSource) livePositions(from schema.Position, anchor uint64) ([]schema.Position, error) {
 	some := lowestPositions{from: from, below: schema.Position{Rev: anchor}}
 	if err := c.rows(&some, anchor); err != nil {
@@ -98,8 +101,9 @@ func (c *pageSource) livePositions(from schema.Position, anchor uint64) ([]schem
 	return some.sorted(), nil
 }
 
-// rows adds the changes of the members and the cluster record that were current at the anchor. If
-// such a change has been superseded since, it is found through its successor's Prev field.
+// rows adds to the collection the positions of the changes of the members and the cluster record
+// that were current at the anchor revision. If such a change has been superseded since, it is found
+// through its successor's Prev field.
 func (c *pageSource) rows(some *lowestPositions, anchor uint64) error {
 	now := anchor
 	if err := c.read(func(v *View) error {
@@ -150,8 +154,9 @@ func (c *pageSource) changes(at []schema.Position) error {
 	return nil
 }
 
-// lowestPositions collects the lowest positions in the range [from, below). It keeps at least the
-// lowest positionsPerPass, and fewer than twice as many.
+// lowestPositions collects the lowest positions in the range [from, below) with bounded memory. It
+// discards the highest positions as it fills up, so that it holds fewer than 2*positionsPerPass,
+// but it always keeps the lowest positionsPerPass.
 type lowestPositions struct {
 	from, below schema.Position
 	all         []schema.Position

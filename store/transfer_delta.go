@@ -38,12 +38,13 @@ type spool struct {
 	file *os.File
 	w    *bufio.Writer
 	size int64 // total size of the accepted pages
-	// memoryBytes is the approximate memory that the changes need. While it does not exceed room,
-	// the changes are held in memory and the file is empty.
+	// memoryBytes is the approximate memory that the received changes need, and room is the limit
+	// for it. Within that limit, the changes are held in memory and the spool's file is empty.
 	memoryBytes, room int64
 	building          *memtableBuilder
 	from              revisionMark
-	// through is the last revision that is known to be complete. It ends at offset throughSize.
+	// through identifies the last revision that has been received completely. throughSize is the
+	// offset in the spool at which that revision ends.
 	through     revisionMark
 	throughSize int64
 	spare       []byte
@@ -281,8 +282,9 @@ func (sp *spool) each(fn func(c *schema.Change) error) error {
 	}
 }
 
-// after calls fn for each change after the revision own. It fails unless the delta starts at or
-// passes through own, with the same lineage.
+// after calls fn for each change that is later than the receiver's current revision, which is
+// passed as own. It fails unless the delta starts at or includes that revision, with the same
+// lineage.
 func (sp *spool) after(own revisionMark, fn func(c *schema.Change) error) error {
 	known := own == sp.from
 	err := sp.each(func(c *schema.Change) error {
@@ -342,8 +344,8 @@ func (s *State) receiveDelta(in *transferReader, h *transferHeader) (*schema.Met
 	return &state.Meta, nil
 }
 
-// takeSpool returns the spool of the interrupted delta that continues at from. If there is none, it
-// drops all earlier incoming data and returns a new spool.
+// takeSpool returns the spool of an interrupted delta, if that delta can be resumed at the given
+// revision. Otherwise it drops all earlier incoming data and returns a new spool.
 func (s *State) takeSpool(from revisionMark) (*spool, error) {
 	s.transfers.mu.Lock()
 	sp := s.transfers.spool
@@ -425,8 +427,10 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *transferState)
 
 // putDelta writes a delta into the state file. If that fails, the partial write is rolled back.
 func (s *State) putDelta(ver *stateVersion, sp *spool, own revisionMark, state *transferState, m *schema.Meta) error {
-	// If a key was deleted and then recreated after the delete was compacted, its chain of changes
-	// skips the delete. Raising Buried compensates for that while readers follow the chains.
+	// While the delta is being written, readers find the old state by following each key's chain of
+	// changes back. That chain omits a delete if the key was recreated after the delete was
+	// compacted. Raise Meta.Buried, the upper bound on compacted deletes, so that prefix revisions
+	// still account for such a delete.
 	now := &ver.meta
 	s.setAhead(true, max(now.Buried, min(m.Buried, now.Revision)))
 	err := s.writeDelta(ver.file, sp, own, state, m)
@@ -458,8 +462,8 @@ func (s *State) lockFlushed(ctx context.Context) error {
 	}
 }
 
-// setAhead publishes whether the file has changes that are not yet visible, together with the value
-// of Buried that readers must use.
+// setAhead publishes a version that tells readers whether the file holds changes that they must not
+// see yet. The second argument becomes that version's Meta.Buried.
 func (s *State) setAhead(ahead bool, withDeleted uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -468,8 +472,9 @@ func (s *State) setAhead(ahead bool, withDeleted uint64) {
 	s.current.Store(&n)
 }
 
-// writeDelta writes the changes after own to the file, and then the metadata m. After an error the
-// file may be ahead of its metadata.
+// writeDelta writes the delta's changes to the file, and then the metadata m. It skips the changes
+// up to the receiver's current revision, which is passed as own. After an error the file may be
+// ahead of its metadata.
 func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *transferState, m *schema.Meta) error {
 	write := func(fn func() error) error {
 		if s.isClosed() {

@@ -721,7 +721,7 @@ func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
 	crashed(from)
 }
 
-// truncated returns a reader for the first at bytes of stream.
+// truncated returns a reader for the stream, cut off after the given number of bytes.
 func truncated(stream []byte, at int) io.Reader {
 	return bytes.NewReader(stream[:min(at, len(stream))])
 }

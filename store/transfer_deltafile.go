@@ -23,7 +23,9 @@ import (
 // applies it again. Reads therefore never go back, although neither the state file nor the Raft log
 // has those changes.
 
-// saveDelta durably saves a delta that leads from own to state. The memtable l holds its changes.
+// saveDelta durably saves a delta in a file of its own. The delta starts after the receiver's
+// current revision, passed as own, and results in the given state. The memtable l holds its
+// changes.
 func (s *State) saveDelta(ctx context.Context, own revisionMark, l *memtable, state transferState) (err error) {
 	path := filepath.Join(s.cfg.Dir, datadir.IncomingDir, datadir.DeltaFile)
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadir.FileMode)

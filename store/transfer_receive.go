@@ -157,8 +157,8 @@ func (s *State) stage(b *builder, m *schema.Meta) error {
 	return nil
 }
 
-// dropIncoming drops all interrupted and staged transfers. No transfer may be running, unless its
-// receiver is the caller.
+// dropIncoming drops all interrupted and staged transfers. No other goroutine may be receiving a
+// transfer during the call.
 func (s *State) dropIncoming() {
 	s.transfers.mu.Lock()
 	defer s.transfers.mu.Unlock()

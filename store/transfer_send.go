@@ -15,16 +15,17 @@ const (
 	transferPage = 256 << 10 // bytes of records that are read under one view
 	// transferPageTime limits the time spent on one page, which keeps views short on a slow disk.
 	transferPageTime = 20 * time.Millisecond
-	// maxTransferRounds limits how often a sender goes back for the changes that were made
-	// meanwhile. A round that takes less than finalRoundTime is the last.
+	// maxTransferRounds limits the number of extra rounds in which a sender sends the changes that
+	// were made during the transfer. A round that takes less than finalRoundTime is the last.
 	maxTransferRounds = 8
 	finalRoundTime    = time.Second
 	// transferLease is how long compaction stays held after an interrupted transfer, so that the
 	// transfer can be resumed.
 	transferLease = 30 * time.Second
 
-	// deltaWeight is the cost of writing a byte into a live file, relative to building a new file.
-	// A delta of up to alwaysDeltaBytes is always preferred to a full transfer.
+	// deltaWeight is how many times more a byte of a delta costs than a byte of a full transfer,
+	// because a delta is written into a file that is in use. A delta of up to alwaysDeltaBytes is
+	// always preferred to a full transfer.
 	deltaWeight      = 3
 	alwaysDeltaBytes = 1 << 20
 
@@ -154,8 +155,9 @@ func (s *State) canSendDelta(req *transferRequest) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// The second estimate below is for a full transfer. Below the oldest revision, only live keys
-	// have records.
+	// The code below estimates the size of the delta and, if there is a choice, of a full transfer.
+	// A full transfer has the retained history, plus one older record for each key that still
+	// exists.
 	if req.Most > 0 {
 		size := int64(m.ChangeBytes-first.Bytes) + int64(m.Changes-first.Changes)*(changeOverhead+typicalKeySize)
 		return size >= req.Least && size <= req.Most, nil
@@ -319,7 +321,8 @@ func (c *pageSource) pageFull(n uint64, began time.Time) bool {
 	return len(c.page) >= transferPage || n%64 == 0 && time.Since(began) > transferPageTime
 }
 
-// history writes the history that starts at from and ends with revision through.
+// history writes the history from the given position up to and including the revision passed as
+// through.
 func (c *pageSource) history(from schema.Position, through uint64) error {
 	for {
 		n := uint64(0)
@@ -340,7 +343,7 @@ func (c *pageSource) history(from schema.Position, through uint64) error {
 	}
 }
 
-// pointers writes the pointers of all keys that are greater than after, including deleted keys.
+// pointers writes the pointers of all keys that sort after the given key, including deleted keys.
 func (c *pageSource) pointers(after string) error {
 	for {
 		n := uint64(0)

@@ -61,7 +61,8 @@ func transferFor(t testing.TB, s *State, request []byte) []byte {
 	return b.Bytes()
 }
 
-// syncState uses a state transfer to bring the state to up to date with the state from.
+// syncState sends a state transfer from the first state to the second, which brings the second up
+// to date.
 func syncState(t testing.TB, from, to *State) TransferStats {
 	t.Helper()
 	st := receiveCopy(t, to, transferFor(t, from, to.CopyRequest(false)))
@@ -358,7 +359,8 @@ func TestFullTransfer_IsConsistentUnderLoad(t *testing.T) {
 	writer.Wait()
 }
 
-// slowWriter takes two seconds for each write, and then calls during.
+// slowWriter takes two seconds for each write, and then calls the function in its field named
+// during.
 type slowWriter struct {
 	bytes.Buffer
 	during func()

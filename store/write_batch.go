@@ -43,8 +43,9 @@ type Batch struct {
 }
 
 // Begin starts a batch on the newest state. It waits for the previous batch to end and for a
-// running InstallTransfer. To skip entries that the state already holds, callers must use the batch's
-// Applied method and not the State's, because a swap may happen between the two calls.
+// running InstallTransfer. To skip entries that the state already holds, callers must use
+// Batch.Applied and not State.Applied, because a state transfer may replace the state between the
+// calls to State.Applied and Begin.
 func (s *State) Begin() *Batch {
 	s.applying.Lock()
 	ver := s.current.Load()
@@ -140,9 +141,9 @@ func (b *Batch) lookupKey(key string) (located, bool, error) {
 	return l, ok, err
 }
 
-// Scan calls fn for each record under prefix whose key is greater than after, in ascending byte
-// order, until fn returns false. The batch must not be changed during the scan. The records stay
-// valid afterwards.
+// Scan calls fn for each record under prefix, in ascending byte order, until fn returns false. It
+// skips the keys up to and including the one passed as after. The batch must not be changed during
+// the scan. The records stay valid afterwards.
 func (b *Batch) Scan(prefix, after string, fn func(command.Record) bool) error {
 	if b.err != nil {
 		return b.err
@@ -226,10 +227,10 @@ func (b *Batch) Delete(key string) {
 // deletePage is the number of keys that DeleteRange looks up before it deletes them.
 const deletePage = 1024
 
-// DeleteRange removes the keys under prefix that are greater than after and, unless before is
-// empty, less than before. The result is the same as calling Delete for each key in ascending
-// order, at a fraction of the cost. DeleteRange calls released after deleting each key that a
-// session held. That function may change keys outside the range.
+// DeleteRange removes each key under prefix for which after < key < before. An empty upper bound
+// means no limit. The result is the same as calling Delete for each key in ascending order, at a
+// fraction of the cost. Whenever DeleteRange has deleted a key that a session had locked, it calls
+// the released callback, which may change keys outside the range.
 func (b *Batch) DeleteRange(prefix, after, before string, released func(key, session string) error) error {
 	type found struct {
 		key string // valid while the batch's file transaction is open
@@ -287,7 +288,8 @@ func (b *Batch) deleteAt(key string, l located) *schema.Change {
 	return b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Deleted: true, Rec: command.Record{Key: key, ModifyRevision: b.NextRevision()}})
 }
 
-// countData adds keys and bytes, which may be negative, to the counters in m that cover key.
+// countData updates the counters in m for a change of the given key. It adds a number of keys and a
+// number of bytes, both of which may be negative, to each counter that includes this kind of key.
 func countData(m *schema.Meta, key string, keys, bytes int) {
 	m.Keys += uint64(keys)
 	m.DataBytes += uint64(bytes)

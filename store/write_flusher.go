@@ -14,9 +14,9 @@ import (
 // wakeFlusher makes the flusher check for work.
 func (s *State) wakeFlusher() { wake.TrySend(s.flushSignal, struct{}{}) }
 
-// bufferBound returns the size at which a memtable is flushed. The limit shrinks with the free disk
-// space, because two memtables may take four times their size in the file, and puts are accepted
-// until the disk is seen to be full.
+// bufferBound returns the size at which a memtable is flushed. That size is lower when the disk has
+// little free space. Puts are accepted until the disk is seen to be full, so the remaining space
+// must be enough for two memtables, which may take four times their size in the file.
 func (s *State) bufferBound() int64 {
 	const least = 256 << 10
 	d := s.cfg.Disk
@@ -24,9 +24,10 @@ func (s *State) bufferBound() int64 {
 	return int64(min(uint64(s.cfg.BufferBytes), spare))
 }
 
-// waitForBuffer blocks while the memtables hold more than twice the buffer limit. A delta and one
-// oversized batch do not block it as long as the rest stays within the limit itself. They are in
-// memory already, and waiting for their flush would stall all other writes.
+// waitForBuffer blocks while the memtables hold more than twice the buffer limit. As an exception,
+// it does not count a received delta and one batch that is larger than the buffer, provided that
+// the other changes fit within the buffer limit. The delta and the batch are in memory already, and
+// waiting for their flush would stall all other writes.
 func (s *State) waitForBuffer() error {
 	for {
 		progress := s.progress.Wait()
@@ -125,9 +126,9 @@ func (s *State) flushDue() (due time.Duration, ok bool) {
 }
 
 // readyToFlush reports whether the active memtable is large enough to be flushed. Small changes
-// benefit from waiting, because more of them then share a key page. Large changes fill their own
-// pages, so waiting only costs memory and they are flushed early. That early flush is skipped if
-// the file is corrupt, because each flush invalidates a pending repair request.
+// benefit from waiting, because more of them then share a page of the keys table. Large changes
+// fill their own pages, so waiting would only cost memory, and they are flushed early. There is no
+// early flush while the file is corrupt, because each flush invalidates a pending repair request.
 func (s *State) readyToFlush(ver *stateVersion) bool {
 	const largeChange = 16 << 10
 	m := ver.active

@@ -22,9 +22,11 @@ type memtable struct {
 	history []*schema.Change // ascending by position
 	bytes   int64            // approximate memory in use
 	delta   int64            // part of bytes that came from a delta
-	large   int64            // part of bytes from the largest batch, if it exceeds the buffer
-	members bool             // a member changed in this memtable
-	since   time.Time        // when the first batch was published into it
+	// large is the size of the memtable's largest batch if that batch alone exceeds the buffer
+	// limit. It is included in the bytes field.
+	large   int64
+	members bool      // a member changed in this memtable
+	since   time.Time // when the first batch was published into it
 }
 
 // treeDegree trades the cost of copying nodes in each batch against the depth of the tree. Small
@@ -87,8 +89,8 @@ type stateVersion struct {
 	// seq numbers the published versions. Flushing a version also makes all earlier versions
 	// durable.
 	seq uint64
-	// The next batch builds on active. If immutable is not nil, it holds older changes that are
-	// being flushed, and it stays until the flush has committed.
+	// active is the memtable on which the next batch builds. immutable is nil except during a
+	// flush. It then holds the older changes that are being flushed, until the flush has committed.
 	active, immutable *memtable
 	meta              schema.Meta
 	members           []schema.Member // ascending by ID
@@ -124,8 +126,8 @@ func (a *arena) change(size int) *schema.Change {
 	return c
 }
 
-// reserve returns an empty slice with capacity n. The caller then passes the part that it used to
-// keep.
+// reserve returns an empty slice with capacity n. After appending to the slice, the caller passes
+// the result to the keep method, which marks those bytes as allocated.
 func (a *arena) reserve(n int) []byte {
 	if n > arenaBlock/4 {
 		return make([]byte, 0, n)

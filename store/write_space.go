@@ -22,9 +22,9 @@ const (
 )
 
 // transactionLimit returns the approximate number of bytes that one flush or compaction transaction
-// may modify, counting pageBytes for each page. bbolt writes a new copy of each page before it
-// frees the old one. On a disk that is low on space, a transaction is therefore limited to
-// 1/lowSpaceShare of the reserve.
+// may modify. Each modified page counts as pageBytes. A transaction needs free disk space, because
+// bbolt writes a new copy of each page before it frees the old one. On a disk that is low on space,
+// the limit is therefore the disk's reserve divided by lowSpaceShare.
 func transactionLimit(d *disk.Disk) int {
 	if !d.IsLow() {
 		return math.MaxInt

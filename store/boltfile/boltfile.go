@@ -107,8 +107,8 @@ func CheckMetas(path string) error {
 	return nil
 }
 
-// Guard calls use, which accesses the bbolt file at path. Corrupt pages can make bbolt panic or
-// cause a memory fault. Guard recovers from both and returns command.ErrDamaged.
+// Guard calls the given function, which accesses the bbolt file at path. Corrupt pages can make
+// bbolt panic or cause a memory fault. Guard recovers from both and returns command.ErrDamaged.
 func Guard(path string, use func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -356,7 +356,7 @@ func (p *File) CountFree() (n uint64, err error) {
 // Page reads a page together with its overflow pages.
 func (p *File) Page(id uint64) ([]byte, error) { return p.PageWithin(id, maxRead) }
 
-// PageWithin is like Page, but with a size limit of most bytes instead of the default.
+// PageWithin is like Page, but uses the given size limit, in bytes, instead of the default.
 func (p *File) PageWithin(id uint64, most int64) ([]byte, error) {
 	if id >= p.Pages {
 		return nil, ErrPage

@@ -393,22 +393,24 @@ func (d *Dir) SetPromotion(p *command.Promotion) error {
 	return d.change("promotion", func(id *Identity) { id.Promotion = p })
 }
 
-// SetForks durably records what the node has learned about later epochs.
+// SetForks durably records where the epochs after the node's own began, as far as the node has
+// learned of them.
 func (d *Dir) SetForks(forks []command.Fork) error {
 	return d.change("forks", func(id *Identity) { id.Forks = forks })
 }
 
 // EnterEpoch atomically and durably records the node's epoch, and whether the node was promoted to
-// the first voter of that epoch's home site. It clears the promotion request. It keeps the forks,
-// so that peers can learn of them before this node's state has them.
+// the first voter of that epoch's home site. It clears the promotion request. It keeps
+// Identity.Forks, the list of where later epochs began, so that peers can get that list from this
+// node before its replicated state includes it.
 func (d *Dir) EnterEpoch(epoch uint64, promoted bool) error {
 	return d.change("epoch", func(id *Identity) {
 		id.Epoch, id.Promotion, id.Promoted = epoch, nil, promoted
 	})
 }
 
-// ForgetPromoted durably clears Identity.Promoted. It is called when the node is started as a
-// voter. From then on the node has the role that it is started with.
+// ForgetPromoted durably clears Identity.Promoted. It is called when a promoted node is started
+// with the voter role. From then on the configured role applies again.
 func (d *Dir) ForgetPromoted() error {
 	if !d.Identity().Promoted {
 		return nil

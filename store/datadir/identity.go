@@ -49,13 +49,14 @@ type Identity struct {
 	// Promoted is set if the node became a voter by such a promotion. It overrides the configured
 	// role until the node has once been started as a voter.
 	Promoted bool `json:"promoted,omitempty"`
-	// Forks holds what the node has learned about epochs that were later than its own at the time.
+	// Forks lists where each later epoch began. It covers the epochs that were newer than the
+	// node's own when the node learned of them.
 	Forks []command.Fork `json:"forks,omitempty"`
 	// Outdated is the reason why the directory no longer belongs to a member, or nil if it still
 	// does.
 	Outdated *command.Outdated `json:"outdated,omitempty"`
-	// Emptied is set while Empty removes the directory's contents. Any changes that the cluster
-	// never saw have been set aside by then.
+	// Emptied is set while Empty removes the directory's contents. By then, any changes that the
+	// cluster never saw have been saved to a file by store.State.SetAside.
 	Emptied bool `json:"emptied,omitempty"`
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
-// CorruptStatePrefix starts the name of a corrupt state file that was set aside. The rest of the
-// name is the number of the start that renamed it.
+// CorruptStatePrefix starts the name that SetStateAside gives to a corrupt state file. The rest of
+// the name is the value of Identity.Starts at that time.
 const CorruptStatePrefix = StateFile + ".damaged-"
 
 // SetStateAside renames the state file, so that store.OpenState creates a new one, and returns the

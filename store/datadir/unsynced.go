@@ -125,9 +125,10 @@ func evictUnsynced(path string) error {
 	return nil
 }
 
-// eachFile calls do for each file in the directory that a start reads. It skips the commit marker,
-// whose unsynced contents are still true and which is rewritten anyway. It also ignores files that
-// this user may not access, such as another user's backup copy, because the node does not use them.
+// eachFile calls the given function for each file in the directory that a starting node reads. It
+// skips the commit marker, because the marker's contents are valid even if they were never synced,
+// and the start rewrites it anyway. It also ignores files that this user may not access, such as
+// another user's backup copy, because the node does not use them.
 func eachFile(path string, do func(name string) error) error {
 	for _, subdir := range []string{path, filepath.Join(path, raftlog.WALDir)} {
 		entries, err := os.ReadDir(subdir)

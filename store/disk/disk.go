@@ -217,8 +217,9 @@ func (d *Disk) BeginSteps(what string, factor int) (step, end func()) {
 	return func() { d.calls.renew(c) }, func() { d.calls.end(c) }
 }
 
-// Large operations are allowed more time. The stall limit grows by its base value for every
-// stallBytes, and the slow limit for every slowBytes.
+// Large operations are allowed more time. For every stallBytes that an operation writes, it may
+// take another Limits.Stall before it counts as stalled. Likewise, every slowBytes add another
+// Limits.Slow before it counts as slow.
 const (
 	stallBytes = 8 << 20
 	slowBytes  = 1 << 20

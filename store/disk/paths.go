@@ -31,8 +31,8 @@ type watchedPaths struct {
 // the new file are accepted.
 func (d *Disk) WatchPath(path string) { d.WatchPathAs(path, path) }
 
-// WatchPathAs is like WatchPath, for a file that is currently named now and is about to be renamed
-// to path.
+// WatchPathAs is like WatchPath, for a file that is about to be renamed to path. The second
+// argument is the file's current path.
 func (d *Disk) WatchPathAs(path, now string) {
 	if d == nil {
 		return
@@ -75,7 +75,7 @@ func (d *Disk) pathsMoved() error {
 }
 
 // displaced returns a watched path that no longer refers to its file, and the reason. If there are
-// several and prefer is among them, it returns prefer.
+// several, it chooses the path passed as prefer if that is one of them.
 func (d *Disk) displaced(prefer string) (path string, why error) {
 	d.paths.mu.Lock()
 	held := maps.Clone(d.paths.byPath)

@@ -162,8 +162,8 @@ func (c *logChecker) entry(index uint64, l *raft.Log, err error) {
 	c.highest = max(c.highest, l.Term)
 }
 
-// gap reports that the entries between two indexes are missing. In a boltdb log this is only a note
-// if the state already includes those entries.
+// gap reports that the entries between two indexes are missing. A boltdb log may have gaps, so
+// there the finding is a harmless note if the state already includes the missing entries.
 func (c *logChecker) gap(before, after uint64) {
 	if c.file == BoltFile && after <= c.applied+1 {
 		c.report(Finding{File: c.file, At: fmt.Sprintf("log index %d", before+1), Note: true,

@@ -65,8 +65,8 @@ func (c *Config) convert(from string) error {
 	return nil
 }
 
-// copyLog durably copies the entries of src into a new log of kind to, and returns the first and
-// last index copied.
+// copyLog durably copies the entries of src into a new log of the given kind, and returns the first
+// and last index copied.
 //
 // A backend that allows gaps may have a gap where a snapshot was installed. The entries before the
 // gap are older than the state, and Raft only uses the contiguous entries at the end of the log, so

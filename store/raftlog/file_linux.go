@@ -35,9 +35,9 @@ func syncData(file types.WritableFile) error {
 	}
 }
 
-// dataEnd returns the offset at which the last written region of f ends, skipping holes, or from if
-// nothing was written at or after from. If the file system cannot report holes, the whole file
-// counts as written.
+// dataEnd returns the offset at which the last written region of f ends, skipping holes. The result
+// is never less than the offset passed as from. If the file system cannot report holes, the whole
+// file counts as written.
 func dataEnd(f *os.File, from int64) (int64, error) {
 	end := from
 	for {

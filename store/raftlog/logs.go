@@ -109,9 +109,9 @@ func (l *Logs) Reset() error {
 	return l.log.DeleteRange(first, last)
 }
 
-// Room returns the error with which an append would currently be rejected, which is disk.ErrNoSpace
-// or the permanent failure. It returns nil if an append would be attempted. It does not read or
-// write the log.
+// Room reports in advance whether an append would be rejected. It returns disk.ErrNoSpace if the
+// disk is too full, the earlier error if the stores have failed permanently, and nil otherwise. It
+// does not read or write the log.
 func (l *Logs) Room() error {
 	if err := l.failure.Err(); err != nil {
 		return err
@@ -182,7 +182,7 @@ type logStore struct {
 	readCache recentEntries
 	disk      *disk.Disk
 	log       hclog.Logger
-	// stored is the function set by Logs.Stored, or nil.
+	// stored is the function set by Logs.SetDurableIndexFunc, or nil.
 	stored     atomic.Pointer[func() uint64]
 	lastLogged atomic.Uint64 // index of the last corrupt entry that was logged
 	// truncated is set if a suffix of the log was deleted and nothing has been appended since. Raft
@@ -236,8 +236,8 @@ func (s *logStore) FirstIndex() (uint64, error) { return s.db.FirstIndex() }
 // LastIndex implements raft.LogStore.
 func (s *logStore) LastIndex() (uint64, error) { return s.db.LastIndex() }
 
-// GetLog implements raft.LogStore. An unreadable entry is a permanent failure, like a failed write,
-// unless it is corrupt and the state already includes it (see Logs.Stored).
+// GetLog implements raft.LogStore. An unreadable entry is a permanent failure, like a failed write.
+// The exception is a corrupt entry that the state already includes (see Logs.SetDurableIndexFunc).
 func (s *logStore) GetLog(index uint64, log *raft.Log) error {
 	err := s.read(index, log)
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {

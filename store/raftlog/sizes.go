@@ -49,8 +49,8 @@ func (s *logSizes) add(logs []*raft.Log) {
 	}
 }
 
-// between estimates the total size of the entries with after < index <= last. Entries that were
-// appended before the first mark count as mean bytes each.
+// between estimates the total size of the entries with after < index <= last. Entries that are
+// older than the first sample in s.marks are assumed to have the given mean size.
 func (s *logSizes) between(after, last, mean uint64) uint64 {
 	if after >= last {
 		return 0

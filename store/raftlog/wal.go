@@ -275,9 +275,9 @@ type walFiles struct {
 	createErr atomic.Pointer[error]
 }
 
-// limit returns the size for segment id. The size is wanted, or less while the disk is full, so
-// that a segment can still be created for elections and deletes. Repeated calls for the same
-// segment never return more than the first call did.
+// limit returns the size for the segment with the given ID. That is normally the wanted size. It is
+// less while the disk is full, so that a segment can still be created for elections and deletes.
+// Repeated calls for the same segment never return more than the first call did.
 func (f *walFiles) limit(id uint64, wanted uint32) uint32 {
 	if f.newest.limit == 0 || f.newest.id != id {
 		f.newest.id, f.newest.limit = id, wanted
@@ -453,7 +453,7 @@ func checkTornWrite(path string, tail types.SegmentWriter) error {
 	return nil
 }
 
-// sizeFrom returns the size of f, or from if that is larger.
+// sizeFrom returns the size of f or the given offset, whichever is larger.
 func sizeFrom(f *os.File, from int64) (int64, error) {
 	fi, err := f.Stat()
 	if err != nil {
@@ -462,9 +462,9 @@ func sizeFrom(f *os.File, from int64) (int64, error) {
 	return max(fi.Size(), from), nil
 }
 
-// usedEnd returns the offset just after the last nonzero byte of f, or from if that is larger.
-// Segments are preallocated and so consist mostly of zeros. usedEnd does not read regions that were
-// never written.
+// usedEnd returns the offset just after the last nonzero byte of f. The result is never less than
+// the offset passed as from. Segments are preallocated and so consist mostly of zeros. usedEnd does
+// not read regions that were never written.
 func usedEnd(f *os.File, from int64) (int64, error) {
 	end, err := dataEnd(f, from)
 	if err != nil {
@@ -510,7 +510,8 @@ func (f *walFiles) dropTail() {
 	}
 }
 
-// copySegment durably copies the entries of from into a new segment described by info.
+// copySegment durably copies the entries of an existing segment into a new segment described by
+// info.
 func (f *walFiles) copySegment(info types.SegmentInfo, from types.SegmentWriter) error {
 	if err := f.Delete(info.BaseIndex, info.ID); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err // cannot remove the file of an earlier attempt

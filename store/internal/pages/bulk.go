@@ -151,7 +151,8 @@ type bulkItem struct {
 // a smaller page with its sibling. A page overflows into following pages if necessary.
 const minPageElements = 2
 
-// Table returns a new table that already has its mark. fill is the fraction of each page to use.
+// Table returns a new table that already contains the placeholder with which every table starts
+// (see tableMark). fill is the fraction of each page to use.
 func (b *BulkFile) Table(fill float64) *BulkTable {
 	t := b.plain(fill)
 	t.levels[0].append(bulkItem{flags: boltfile.BucketElement}, tableMark, emptyBucket, t.full)
@@ -188,7 +189,8 @@ func (t *BulkTable) closeFullPages(level int) error {
 	return t.closePage(level, n.fits)
 }
 
-// closePage writes the first items of a level as a page and links it into the level above.
+// closePage writes the given number of items from the front of a level's buffer as a page, and
+// links that page into the level above.
 func (t *BulkTable) closePage(level, items int) error {
 	id, err := t.write(level, items)
 	if err != nil {
@@ -222,7 +224,7 @@ func (t *BulkTable) finish() (root uint64, err error) {
 	}
 }
 
-// write writes the first items of a level as a page.
+// write writes the given number of items from the front of a level's buffer as a page.
 func (t *BulkTable) write(level, items int) (id uint64, err error) {
 	n := &t.levels[level]
 	data := n.data[:n.end(items)]
@@ -276,7 +278,7 @@ func (n *bulkNode) drop(items int) {
 	n.fits = 0
 }
 
-// end returns the offset in data at which the first items end.
+// end returns the offset in n.data just after the given number of items.
 func (n *bulkNode) end(items int) uint32 {
 	if items == len(n.items) {
 		return uint32(len(n.data))

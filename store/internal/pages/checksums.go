@@ -84,7 +84,7 @@ func (s *Checksums) grow(pages uint64) *sumTable {
 	return t
 }
 
-// markUsed marks all pages as used, except those in the freelist page list.
+// markUsed marks all pages as used, except those that the given freelist page lists as free.
 func (t *sumTable) markUsed(m *boltfile.Meta, list []byte) error {
 	for id := uint64(2); id < m.Pages; id++ {
 		t.used.set(id)
@@ -122,10 +122,12 @@ func (s *Checksums) reset(v *View, m *boltfile.Meta) error {
 	return nil
 }
 
-// eagerSumPages is the size, in pages, of the largest file whose checksums reset computes at once.
+// eagerSumPages is the file size, in pages, up to which the reset method computes all checksums
+// immediately.
 const eagerSumPages = 256
 
-// resume loads the saved checksums k, which belong to the header m and its freelist page list.
+// resume loads the saved checksums k. The other arguments are the meta page and the freelist page
+// of the transaction that the checksums belong to.
 func (s *Checksums) resume(k *SavedChecksums, m *boltfile.Meta, list []byte) error {
 	t := newSumTable(max(m.Pages, uint64(len(k.sums))))
 	copy(t.sums, k.sums)
@@ -274,9 +276,9 @@ func (s *Checksums) addPage(t *sumTable, v *View, id uint64) {
 	}
 }
 
-// addTree records the newly written pages of a tree. It skips the subtree of any page that was
-// already in use, because nothing below such a page has changed. If tables is set, the tree is the
-// root bucket, whose leaves refer to further trees.
+// addTree records the checksums of the newly written pages of a tree. It skips the subtree of any
+// page that was already in use, because nothing below such a page has changed. The flag named
+// tables means that the tree is the root bucket, whose leaves refer to further trees.
 func (s *Checksums) addTree(t *sumTable, v *View, id uint64, tables bool, depth int) error {
 	if t.used.has(id) {
 		return nil

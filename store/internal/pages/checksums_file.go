@@ -74,8 +74,9 @@ func (h *headers) push(last uint64) {
 	h.last = last
 }
 
-// isSuperseded reports whether a file whose newest header is now is an earlier version of the
-// state. before is the file's other header, or 0 if that one is invalid.
+// isSuperseded reports whether a state file is an earlier version of the state, as after a lost
+// write or a restore from a copy. The arguments are the checksums of the file's two meta pages, the
+// newer one first. The second checksum is 0 if the older meta page is invalid.
 func (h *headers) isSuperseded(now, before uint64) bool {
 	i := slices.Index(h.former, now)
 	return i >= 0 && (i == len(h.former)-1 || before == 0 || slices.Contains(h.former, before))
@@ -160,8 +161,8 @@ func (s *Checksums) Sync(writer *sync.Mutex) {
 	}
 }
 
-// Replace takes over the checksum file at path, and the list of earlier headers, from old. It is
-// called after this state file has replaced the state file of old.
+// Replace is called after this state file has replaced another one, whose checksums are passed as
+// old. It takes over their checksum file, at path, and their list of earlier headers.
 func (s *Checksums) Replace(old *Checksums, path string) {
 	f, last := s.file, s.file.last
 	f.path, f.headers = path, headers{old.file.last, slices.Clone(old.file.former)}
@@ -196,7 +197,8 @@ func (f *sumsFile) resume() bool {
 	return true
 }
 
-// begin starts a record in f.buf. run adds pages to it, and seal completes it.
+// begin starts a record in f.buf. The caller then adds pages with the run method and completes the
+// record with the seal method.
 func (f *sumsFile) begin(tx uint64, former []uint64) {
 	f.buf = append(f.buf[:0], make([]byte, sumsHead)...)
 	f.buf = binary.BigEndian.AppendUint64(f.buf, tx)
@@ -282,7 +284,8 @@ func (k *SavedChecksums) addRuns(runs []byte) bool {
 	return len(runs) == 0
 }
 
-// sumsGap limits how far beyond the known pages a run may start.
+// sumsGap limits how far beyond the known pages a run of page checksums in the checksum file may
+// start.
 const sumsGap = 1 << 28
 
 // RenameFile renames a state file together with its checksum file. A crash between the two renames
@@ -305,9 +308,9 @@ func RemoveFile(path string) error {
 	return errors.Join(os.RemoveAll(path+ChecksumSuffix), os.RemoveAll(path))
 }
 
-// Load loads the saved checksums of the state file at path, before bbolt opens that file.
-// It verifies the header and the freelist, which bbolt reads immediately. made must be set if the
-// state file was just created, because any saved checksums then belong to an earlier file.
+// Load loads the saved checksums of the state file at path, before bbolt opens that file. It
+// verifies the header and the freelist, which bbolt reads immediately. The caller must pass true if
+// the state file was just created, because any saved checksums then belong to an earlier file.
 func (s *Checksums) Load(path string, made bool) error {
 	k, err := ReadChecksumFile(path + ChecksumSuffix)
 	if atomicfile.Scarce(err) {

@@ -236,9 +236,9 @@ func (c *pageCursor) locateCorruption(id uint64, err error) error {
 	return err
 }
 
-// leafRange returns the key range of the corrupt child page id. A nil to means the end of the
-// table. ok is false if the page is a branch, may have overflow pages, or is the first leaf, which
-// holds the table's mark.
+// leafRange returns the key range of the corrupt child page id. A nil upper bound means the end of
+// the table. ok is false if the page is a branch, may have overflow pages, or is the first leaf,
+// which holds the table's placeholder (see tableMark).
 func (c *pageCursor) leafRange(id uint64) (from, to []byte, ok bool) {
 	if len(c.path) == 0 || !c.view.isSinglePage(id) {
 		return nil, nil, false
@@ -348,7 +348,8 @@ func (v *View) Cursor(table []byte, root uint64) *Cursor {
 	return &Cursor{c: pageCursor{view: v, table: table, root: root}}
 }
 
-// Seek moves to the first key that is at or after to. An empty key selects the first record.
+// Seek moves to the first record whose key is at or after the given key. An empty key selects the
+// first record.
 func (c *Cursor) Seek(to []byte) error {
 	if len(to) > 0 {
 		return c.move(func() ([]byte, []byte, error) { return c.c.seek(to) })

@@ -26,7 +26,8 @@ type HolePuncher struct {
 	Done  bool // no page was freed since the last complete pass
 }
 
-// Committed forgets the holes that the last transaction recorded in sums has filled.
+// Committed must be called after each commit. The pages that the commit wrote, as recorded in sums,
+// are no longer holes, so Committed removes them from the set of punched pages.
 func (p *HolePuncher) Committed(sums *Checksums) {
 	p.Done = false
 	for _, id := range sums.wrote {
@@ -41,7 +42,9 @@ func (p *HolePuncher) Committed(sums *Checksums) {
 func (p *HolePuncher) Punch(file *os.File, v *View) (more bool, err error) {
 	m, ok := v.header()
 	if !ok || v.TxID != v.sums.tx.Load() {
-		return false, nil // a commit failed at its end; the next one settles which pages are free
+		// The last commit reported an error but may have taken effect, so the free pages are not
+		// known until the next commit.
+		return false, nil
 	}
 	list, err := v.page(m.Freelist)
 	if err != nil {

@@ -24,8 +24,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
-// CorruptionError is a command.ErrDamaged that locates the corruption. It covers the keys of Table
-// from From up to, but not including, To. A nil To means the end of the table.
+// CorruptionError is a command.ErrDamaged that locates the corruption. It covers the key range
+// [From, To) of the named Table. If To is nil, the range extends to the end of the table.
 type CorruptionError struct {
 	Table    string
 	From, To []byte
@@ -87,7 +87,8 @@ func CreateTable(tx *bbolt.Tx, name []byte) error {
 	return err
 }
 
-// IsMark reports whether a cursor's key and value are a table's mark and not a record.
+// IsMark reports whether a cursor's key and value are the placeholder at the start of each table
+// (see tableMark) and not a record.
 func IsMark(k, v []byte) bool { return v == nil && string(k) == string(tableMark) }
 
 // FirstRecord moves c to the first record of its table, skipping the mark.

@@ -68,8 +68,8 @@ func (s *Checksums) CachedSummaries() int {
 }
 
 // Summarize aggregates the records in the key range [from, to) of the table whose root page is
-// root. A nil bound is open. of returns the summary of one record. Its results are cached, so it
-// must be the same function in all calls for a table.
+// root. A nil bound is open. The last argument is a function that returns the summary of one
+// record. Its results are cached, so all calls for a table must pass the same function.
 func (v *View) Summarize(root uint64, from, to []byte, of func(k, v []byte) (Summary, error)) (Summary, error) {
 	return v.summarize(root, of, from, to, 0)
 }

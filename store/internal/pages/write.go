@@ -21,8 +21,9 @@ type WriteTable struct {
 	Name []byte
 	view *View
 	root uint64
-	// from and to are the key range of the last verified path. A nil to means the end of the table.
-	// siblings is set if the siblings of the pages on that path were verified too.
+	// [from, to) is the key range of the leaf whose path from the root was verified last. A nil
+	// upper bound means the end of the table. The siblings flag is set if the siblings of the pages
+	// on that path were verified too.
 	from, to           []byte
 	verified, siblings bool
 }
@@ -80,13 +81,14 @@ func (t *WriteTable) find() (err error) {
 }
 
 // ClearCorruptLeaves overwrites the corrupt leaves in the key range [from, to) of file with nearly
-// empty ones, so that bbolt can insert the repaired records. A nil to means the end of the table.
-// Other transactions reject the cleared pages until this one commits, because the pages do not
-// match their checksums.
+// empty ones, so that bbolt can insert the repaired records. A nil upper bound means the end of the
+// table. Other transactions reject the cleared pages until this one commits, because the pages do
+// not match their checksums.
 //
 // Each cleared leaf keeps one placeholder key, which bbolt needs to find the leaf.
 // ClearCorruptLeaves returns these keys, and the caller must delete or overwrite them. It returns
-// command.ErrNotRepaired if a corrupt leaf extends beyond the range or starts before least.
+// command.ErrNotRepaired if a corrupt leaf extends beyond the range, or starts before the key
+// passed as least.
 func (t *WriteTable) ClearCorruptLeaves(file *os.File, from, to, least []byte) (marks [][]byte, err error) {
 	if err := t.find(); err != nil {
 		return nil, err

@@ -293,14 +293,14 @@ func (c *Change) Public(wall int64) command.Change {
 }
 
 // Moment returns the point in time of revision rev, whose header is h. The cluster and the epoch
-// are taken from of.
+// are copied from the moment that is passed in.
 func (h *Header) Moment(of command.Moment, rev uint64) command.Moment {
 	of.Revision, of.Lineage, of.Time, of.Stamp = rev, hex.EncodeToString(h.Lineage[:]), time.Unix(0, h.Wall).UTC(), h.Stamp
 	return of
 }
 
-// ExtendLineage returns the lineage of revision rev, which consists of changes and follows a
-// revision with lineage l.
+// ExtendLineage returns the lineage hash of revision rev. It computes the hash from l, the lineage
+// of the previous revision, and from the changes that rev consists of.
 func ExtendLineage(l Digest, rev uint64, changes []*Change) Digest {
 	h := sha256.New() // stays on the stack unless it is passed to a function
 	var sum [sha256.Size]byte

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Meta holds the replicated state other than keys, members and history. It is written in the
-// transaction that completes the changes that it counts.
+// Meta holds the replicated state other than keys, members and history. When changes are written in
+// several transactions, the last transaction also writes the Meta that describes them.
 type Meta struct {
 	Format int `json:"format"`
 	// Applied and AppliedTerm identify the last applied entry.
@@ -41,9 +41,9 @@ type Meta struct {
 	// Restored describes the last restore from a snapshot file.
 	Restored Restored `json:"restored"`
 	Lineage  Digest   `json:"lineage"`
-	// Hash is a rolling hash of the data that creates no revision: the index, cluster time and wall
-	// time of each command entry, and the compaction point. It is comparable between states with
-	// equal Applied.
+	// Hash is a rolling hash of the replicated data that does not belong to any revision: the
+	// index, cluster time and wall time of each command entry, and the compaction point. It is
+	// comparable between states with equal Applied.
 	Hash  Digest        `json:"hash"`
 	Stamp command.Stamp `json:"stamp"`
 	Wall  int64         `json:"wall"` // Unix nanoseconds
@@ -107,8 +107,9 @@ func (m *Meta) Configuration() raft.Configuration {
 	return raft.DecodeConfiguration(m.Conf)
 }
 
-// Raise advances RaftIndex to index, and the configuration to conf if confIndex is newer and not
-// beyond RaftIndex. Neither ever moves back. Raise reports whether anything changed.
+// Raise advances RaftIndex to the given index. It also adopts the configuration conf if confIndex
+// is later than ConfIndex and not later than RaftIndex. Neither index ever moves back. Raise
+// reports whether anything changed.
 func (m *Meta) Raise(index, term uint64, conf []byte, confIndex uint64) (raised bool) {
 	if index > m.RaftIndex {
 		m.RaftIndex, m.RaftTerm, raised = index, term, true
@@ -129,8 +130,8 @@ func (m *Meta) NextRevision(rev uint64) uint64 {
 	return rev + 1
 }
 
-// Reach returns the last revision of a range of up to n revisions that follows after. The range
-// ends early where the history jumps to a new epoch.
+// Reach returns the revision at which a reader arrives if it advances by up to n revisions from the
+// given one. It stops early where the revision numbers jump at the start of a new epoch.
 func (m *Meta) Reach(after, n uint64) uint64 {
 	to := m.NextRevision(after) + n - 1
 	for i := range m.Forks {
