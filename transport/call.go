@@ -128,8 +128,8 @@ func (c *caller) link(ctx context.Context) (*callLink, error) {
 	}
 }
 
-// retire makes later calls use a new connection. The old one is closed once its last call has
-// finished.
+// retire stops using the connection l for new calls, which will dial a new connection. l is closed
+// once its last call has finished.
 func (c *caller) retire(l *callLink) {
 	l.retired.Store(true)
 	c.live.CompareAndSwap(l, nil)

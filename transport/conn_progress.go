@@ -19,7 +19,7 @@ func (c *conn) acked() (bytes uint64, ok bool) {
 }
 
 // writeWithProgress writes all of b, however long that takes. It fails if the write makes no
-// progress for the duration idle.
+// progress for longer than the timeout passed as idle.
 func writeWithProgress(c *conn, b []byte, idle time.Duration) (done int, err error) {
 	acked, known := c.acked()
 	for {
@@ -39,9 +39,10 @@ func writeWithProgress(c *conn, b []byte, idle time.Duration) (done int, err err
 	}
 }
 
-// responseReader reads the responses to Raft requests. It waits while the request is still being
-// delivered and makes progress, and for conn.responseTimeout after the peer has received all of it.
-// It is not safe for concurrent use.
+// responseReader reads the responses to Raft requests. It does not time out while the request is
+// still being delivered and makes progress. Once the peer has received the whole request, the
+// response must arrive within conn.responseTimeout. A responseReader is not safe for concurrent
+// use.
 type responseReader struct {
 	c    *conn
 	size int64 // size of the request in bytes

@@ -63,8 +63,8 @@ type recordWriter struct {
 	scratch           []byte
 }
 
-// write writes b as records. It adds the number of bytes that the kernel accepted, including
-// headers, to taken.
+// write writes b as records. It increases the counter passed as taken by the number of bytes that
+// the kernel accepted, including record headers.
 func (r *recordWriter) write(nc net.Conn, b []byte, taken *atomic.Uint64) (done int, err error) {
 	for done < len(b) && err == nil {
 		if r.left == 0 {
@@ -100,8 +100,8 @@ func (r *recordWriter) write(nc net.Conn, b []byte, taken *atomic.Uint64) (done 
 type recordReader struct {
 	sum   uint32
 	room  []byte // the whole read buffer
-	buf   []byte // the part of room that is not parsed yet; new data is appended
-	plain []byte // the part of room that is verified but not returned yet
+	buf   []byte // the part of the read buffer that is not parsed yet; new data is appended
+	plain []byte // the part of the read buffer that is verified but not returned yet
 }
 
 func (r *recordReader) read(nc net.Conn, b []byte) (int, error) {

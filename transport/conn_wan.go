@@ -35,7 +35,7 @@ func (t *Transport) shaperLocked(p *peer, site string) *wanShaper {
 }
 
 // writeBulk writes data that may be delayed by WAN shaping. It has no overall timeout, but fails if
-// it makes no progress for the duration idle.
+// it makes no progress for longer than the timeout passed as idle.
 func (c *conn) writeBulk(b []byte, idle time.Duration) (done int, err error) {
 	if c.shaper == nil {
 		return writeWithProgress(c, b, idle)
@@ -184,7 +184,7 @@ type window struct {
 	size         int // 0 until first used; mu guards this and the fields below
 	congested    bool
 	changed      time.Time
-	rttAtMinimum time.Duration // the last round-trip time, if it was high at the minimum window
+	rttAtMinimum time.Duration // the last round-trip time, if it stayed high even with minWindow
 	floor        time.Duration // base round-trip time of a route that has become longer
 	floorAt      time.Time
 }
@@ -208,8 +208,9 @@ func (w *window) bytes() int {
 
 func (w *window) writeSize() int { return min(max(w.bytes()/4, minWriteSize), maxWriteSize) }
 
-// adjust resizes the window, given a connection's current and minimum round-trip times. limited
-// reports whether the writer had to wait for room in the window.
+// adjust resizes the window according to the queuing delay. The parameter now is a connection's
+// current round-trip time, and shortest is its minimum round-trip time. The parameter limited is
+// true if the writer had to wait for room in the window; otherwise the window does not grow.
 func (w *window) adjust(at time.Time, now, shortest time.Duration, limited bool) {
 	shortest = w.minRTT.note(at, shortest)
 	w.mu.Lock()

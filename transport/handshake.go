@@ -65,7 +65,8 @@ var errVersion = errors.New("peer speaks node protocol version")
 // greeting is the message that each side sends in the handshake.
 type greeting struct {
 	command.Hello
-	// Forks lists the epochs after the first that the sender knows of.
+	// Forks lists the promotions of a site to home site that the sender knows of. Each one began a
+	// new epoch.
 	Forks []command.Fork `json:"forks,omitempty"`
 	// Want is the server ID that the dialing side expects to reach. If it is empty, any node will
 	// do.
@@ -78,7 +79,7 @@ type greeting struct {
 	// Probe is set by the dialing side to request a probe connection, and by the accepting side to
 	// confirm it.
 	Probe bool `json:"probe,omitempty"`
-	// Rejection is the accepting side's reason for rejecting the connection, encoded by
+	// Refusal is the accepting side's reason for rejecting the connection, encoded by
 	// command.EncodeError.
 	Refusal json.RawMessage `json:"refusal,omitempty"`
 	// Sum is the checksum of all preceding bytes, as eight hexadecimal digits. It is empty if the
@@ -176,15 +177,17 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 		}
 	}
 	if _, newer := command.ForkAfter(theirs.Forks, mine.Epoch); newer && !theirs.MayOnlyLearn {
-		// A later epoch fences this node, so a report from a learner is not trusted. The leader of
-		// the new home site dials every member anyway.
+		// Learning of a later epoch fences this node, so the report is not trusted if the peer has
+		// only a learner's certificate. Ignoring it is harmless, because the leader of the new home
+		// site dials every member anyway.
 		t.cfg.Node.Newer(theirs.Forks)
 	}
 	return nil
 }
 
-// describeDivergence describes, for the log, how many revisions the home site of fork f has written
-// since the fork, according to the node h.
+// describeDivergence returns a phrase for a log message that says how many revisions a site has
+// written since it was promoted to home site. f records the promotion, and h is the greeting of the
+// node whose revision is used.
 func describeDivergence(h command.Hello, f command.Fork) string {
 	if h.Revision < f.Begins {
 		return fmt.Sprintf("went on from revision %d", f.Revision)
@@ -399,9 +402,9 @@ func greetingSum(b []byte) (digits []byte, sum uint32) {
 	return digits, sum
 }
 
-// ParseHandshake parses the sender's identity from b, the first bytes of a connection between nodes.
-// If b is incomplete, missing is the number of additional bytes needed. If b is not a valid
-// handshake, Introduction returns a zero Hello and 0. It is meant for proxies between nodes.
+// ParseHandshake parses the sender's identity from b, the first bytes of a connection between
+// nodes. If b is incomplete, missing is the number of additional bytes needed. If b is not a valid
+// handshake, ParseHandshake returns a zero Hello and 0. It is meant for proxies between nodes.
 func ParseHandshake(b []byte) (peer command.Hello, missing int) {
 	if !strings.HasPrefix(magic, string(b[:min(len(b), len(magic))])) {
 		return peer, 0
@@ -461,8 +464,9 @@ func readGreeting(r io.Reader) (purpose, greeting, error) {
 }
 
 // Identify returns the identity of the node that currently listens at addr, verifying only its
-// certificate. This node sends a start count of 0, as if it had not opened its data directory, so
-// that the peer does not check it for a rolled-back disk.
+// certificate. Peers normally compare the number of times that a node has started with the number
+// they saw before, to detect a rolled-back disk. Identify skips that check by reporting 0 starts,
+// as if this node had not opened its data directory.
 func (t *Transport) Identify(ctx context.Context, addr string) (command.Hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.dialTimeout(""))
 	defer cancel()

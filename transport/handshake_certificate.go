@@ -24,7 +24,8 @@ func verifyCertificate(c *conn, peer *command.Hello) error {
 	switch {
 	case err != nil:
 		return err
-	// The peer received its certificate just after it opened this connection.
+	// The peer claims to use TLS, but this connection has no certificate. That happens if the peer
+	// obtained its certificate just after it opened the connection.
 	case credential == command.Credential{} && peer.TLS:
 		return command.ErrTLSRequired.With("%s has a certificate and does not show it", peer.Name)
 	case credential == command.Credential{}:

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// withForks starts a node in the given epoch that knows of the given forks. told counts how often
-// the node is notified of a new home at site east.
+// withForks starts a node in the given epoch that knows of the given forks. The counter passed as
+// told is incremented whenever the node is notified that site east is the new home site.
 func withForks(t *testing.T, b *addrBook, name string, epoch uint64, told *atomic.Int32, forks ...command.Fork) *Transport {
 	t.Helper()
 	h := hello(name)

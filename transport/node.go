@@ -20,18 +20,19 @@ type Node interface {
 	// connection, after the transport has checked the server ID, cluster ID and epoch. The peer
 	// receives the error with its code.
 	Check(peer command.Hello) error
-	// Forks returns the cluster's epochs after the first that this node knows of, including epochs
-	// that it has not entered yet. They are sent in every handshake.
+	// Forks returns the promotions of a site to home site that this node knows of. Each one began a
+	// new epoch, which this node may not have entered yet. The list is sent in every handshake.
 	Forks() []command.Fork
-	// Newer is called with a peer's forks if the peer is in the same cluster and knows of an epoch
-	// later than this node's. The call happens before any request uses the connection. Newer may be
-	// called at any time, concurrently, and repeatedly with the same forks.
+	// Newer notifies the node that a peer in the same cluster knows of an epoch later than this
+	// node's. The argument is the peer's list of site promotions (see Forks). The call happens
+	// before any request uses the connection. Newer may be called at any time, concurrently, and
+	// repeatedly with the same list.
 	Newer(forks []command.Fork)
 	// Refused is called when a peer rejects a connection from this node.
 	Refused(by command.Hello, reason error)
 	// MayStand reports whether this node may currently be told to start an election, by a peer or
-	// by itself. While it returns false, TimeoutNow requests fail without reaching Raft, which
-	// would turn even a learner into a candidate.
+	// by itself. While it returns false, TimeoutNow requests fail without reaching Raft. The check
+	// is needed because Raft obeys such a request even on a learner.
 	MayStand() bool
 	// Votes reports whether a peer is a voter in this node's latest Raft configuration.
 	Votes(id string) bool
@@ -45,16 +46,17 @@ type Node interface {
 	// believes that it leads. While it returns true, no AppendEntries request is sent: heartbeats
 	// fail and replication is held.
 	Muted() bool
-	// InTerm runs fn while preventing Raft's term from changing, provided that the current term is
-	// term. It reports whether fn ran. Heartbeats for the current term are handled inside InTerm,
-	// outside Raft's main loop. All other heartbeats go to the main loop.
+	// InTerm runs fn if Raft's current term equals the given term, and prevents the term from
+	// changing while fn runs. It reports whether fn ran. The transport uses InTerm to handle
+	// heartbeats for the current term outside Raft's main loop. All other heartbeats go to the main
+	// loop.
 	InTerm(term uint64, fn func()) bool
 	// EntryTerm returns the term of the entry at index, if this node's log contains it. Replication
 	// uses it to skip entries that a peer already received through a state transfer.
 	EntryTerm(index uint64) (term uint64, ok bool)
-	// HoldsEntry reports whether this node's state includes the entry with the given index and
-	// term. If so, the log may continue after that entry without containing it, as happens after a
-	// state transfer.
+	// HoldsEntry reports whether this node's replica already includes the effect of the entry with
+	// the given index and term. If so, the node can accept the entries that follow, even if its log
+	// lacks that entry, as it does after a state transfer.
 	HoldsEntry(index, term uint64) bool
 	// BeforeInstall runs on the leader before it sends an InstallSnapshot request. It makes the
 	// peer fetch a full state transfer, which may take hours. Its context is canceled by

@@ -97,13 +97,14 @@ func newPeer(ctx context.Context, id string) *peer {
 	return p
 }
 
-// staleConnsLocked returns the connections to earlier runs of a peer that has just identified
-// itself as now. The caller holds p.mu.
+// staleConnsLocked returns the connections that lead to an earlier process of a peer that has
+// restarted. The parameter now is the identity that the peer has just sent in a handshake. The
+// caller holds p.mu.
 //
 // A process that died during a partition could not close its connections, so requests on them would
-// wait for their timeouts although the peer is back. A higher start count at the same address
-// proves that the earlier run is over. At a different address it proves nothing, because a clone of
-// the data directory may be running next to the original.
+// wait for their timeouts although the peer is back. If the peer reports more starts than before at
+// the same address, the earlier process must have exited. At a different address this proves
+// nothing, because a clone of the data directory may be running next to the original.
 func (p *peer) staleConnsLocked(now command.Hello) (conns []*conn) {
 	for c := range p.conns {
 		if c.remote.Starts > 0 && c.remote.Starts < now.Starts && c.remote.RaftAddr == now.RaftAddr {
@@ -213,8 +214,9 @@ func (t *Transport) addresses(id string) []string {
 	return addrs
 }
 
-// Prune forgets the nodes that are not members, have no connection, and were not in use at the
-// previous call either. Without it, every identity that has ever connected would be kept.
+// Prune forgets each node that is not a member, has no open connection, and has had no contact with
+// this node since the previous call to Prune. Without pruning, the transport would keep every
+// identity that has ever connected.
 func (t *Transport) Prune(isMember func(id string) bool) {
 	t.mu.Lock()
 	for id := range t.hints {

@@ -6,8 +6,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// Timeouts toward a peer at another site grow with the measured round trip. Within a site they
-// are fixed, so that a node that stalls does not delay the detection of its own failure.
+// Timeouts toward a peer at another site grow with the measured round trip. Within a site they are
+// fixed. Otherwise the slow responses of a stalling node would lengthen the timeouts that are meant
+// to detect its failure.
 
 // roundTripLimit caps the round trip that timeouts are derived from.
 const roundTripLimit = 2 * peerproto.MaxRoundTrip
@@ -22,8 +23,9 @@ func (p *peer) recordPing(rtt time.Duration) {
 	p.rtt.Store(int64(max(rtt, 1)))
 }
 
-// noteRoundTrip records a round-trip time that is used only until the next ping. The duration of a
-// handshake is recorded this way, because it may include waiting for a peer that is still starting.
+// noteRoundTrip records a round-trip time that is used only until the next ping, and does not enter
+// the smoothed average. This suits the duration of a handshake, which may be inflated by waiting
+// for a peer that is still starting.
 func (p *peer) noteRoundTrip(rtt time.Duration) { p.latestRTT.Store(int64(max(rtt, 1))) }
 
 // measuredRoundTrip returns the round trip to a peer at another site. It rises with the first slow
@@ -35,7 +37,8 @@ func (p *peer) measuredRoundTrip() time.Duration {
 	return min(time.Duration(max(p.rtt.Load(), p.latestRTT.Load())), roundTripLimit)
 }
 
-// roundTrip is like measuredRoundTrip, but assumes the worst before the first sample.
+// roundTrip is like measuredRoundTrip, but returns peerproto.MaxRoundTrip for a peer at another
+// site that has not been measured yet.
 func (p *peer) roundTrip() time.Duration {
 	if p.otherSite.Load() && p.latestRTT.Load() == 0 {
 		return peerproto.MaxRoundTrip
@@ -63,10 +66,10 @@ func (t *Transport) RoundTrip(id string) (longest time.Duration) {
 // timeout returns how long a Raft request on this connection may make no progress.
 func (c *conn) timeout() time.Duration { return c.t.cfg.Timeout + 2*c.peer.roundTrip() }
 
-// dialTimeout returns how long connecting to a node may take. That needs up to three round trips:
-// for TCP, TLS and the handshake. Unless the node is known to be at this site, the timeout allows
-// for the longest round trip, because a link that has just become slower can only be measured over
-// a connection.
+// dialTimeout returns how long connecting to a node may take. Connecting needs up to three round
+// trips: for TCP, TLS and the handshake. Unless the node is known to be at this site, the timeout
+// allows for the longest supported round trip instead of the measured one. The link may have become
+// slower since the last measurement, and measuring it again requires a connection.
 func (t *Transport) dialTimeout(id string) time.Duration {
 	t.mu.Lock()
 	p := t.peers[id]

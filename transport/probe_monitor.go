@@ -11,8 +11,10 @@ import (
 )
 
 const (
-	// For fastProbePeriods periods after a fault begins, all links between voters are probed
-	// fastProbeFactor times as often. The leader needs fresh results to choose a successor.
+	// When a link fault begins, all links between voters are probed more often for a while, because
+	// the leader needs fresh results to choose a successor. fastProbePeriods is the length of that
+	// phase in normal probe periods, and fastProbeFactor is the factor by which the probe rate
+	// rises.
 	fastProbePeriods, fastProbeFactor = 4, 4
 	// reportPeriods is the number of periods for which a result reported by a peer stays valid.
 	reportPeriods = 5

@@ -9,8 +9,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// slowPeriods is the number of periods between probes of a healthy link that is not between two
-// voters, and between probes of a peer that does not support them.
+// slowPeriods is the interval between low-priority probes, as a multiple of the normal probe
+// period. It applies to a healthy link with a non-voter at either end, and to a peer that does not
+// support probes.
 const slowPeriods = 15
 
 // prober probes the link to one peer on one kind of connection. Only the goroutine that calls run
@@ -70,7 +71,8 @@ func (p *prober) run(ctx context.Context) {
 	}
 }
 
-// record stores the result of a probe and returns how long after its start the next one is due.
+// record stores the result of a probe. It returns the interval from the start of this probe to the
+// start of the next.
 func (p *prober) record(state peerproto.LinkState, err error, began time.Time) time.Duration {
 	m, now := &p.t.monitor, time.Now()
 	m.mu.Lock()
@@ -108,8 +110,9 @@ func (p *prober) probe(ctx context.Context, peer *peer) (peerproto.LinkState, er
 	if p.voter {
 		p.size = max(p.size, min(int(peer.traffic[p.kind].largest.Swap(0)), maxProbe))
 	}
-	// If other traffic has failed to open a new connection, a probe on an older connection proves
-	// nothing.
+	// Probe on a new connection if this is not a link between voters, or if a dial for other
+	// traffic has failed since the probe connection was opened. Success on the old connection would
+	// hide that new connections fail.
 	if f := peer.traffic[p.kind].dialFailure.Load(); !p.voter || f != nil && p.conn != nil && f.at.After(p.conn.opened) {
 		p.closeConn()
 	}
@@ -184,8 +187,9 @@ func (p *prober) closeConn() {
 
 var errProbeTimeout = errors.New("no response")
 
-// withRunningTimeout is like context.WithTimeout, but hardly counts time in which this process did
-// not run. A node that has stalled must not blame its links.
+// withRunningTimeout is like context.WithTimeout, but mostly ignores time in which this process was
+// stalled, so that a stalled node does not report its links as faulty. It sleeps in several steps,
+// and a stall of any length uses up only one of them.
 func withRunningTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	const slices = 5
 	ctx, cancel := context.WithCancelCause(ctx)

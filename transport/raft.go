@@ -23,8 +23,8 @@ const (
 	// hashicorp/raft limits only their number, so large values could otherwise produce a request
 	// that exceeds any timeout.
 	maxAppendBytes = 4 << 20
-	// timeoutScale is the number of request bytes for which the response timeout grows by one
-	// Config.Timeout.
+	// timeoutScale gives large requests more time: the response timeout grows by one Config.Timeout
+	// for every timeoutScale bytes of the request.
 	timeoutScale = 256 << 10
 	// keepScratch is the size of the largest buffer that a Raft connection keeps for reuse.
 	keepScratch = 256 << 10
@@ -80,9 +80,10 @@ func (t *Transport) SetHeartbeatHandler(cb func(raft.RPC)) {
 // applies both to responses that the local Raft receives as leader and to those that it sends as
 // follower.
 //
-// until must block until the log is on disk up to index, and then return true. It returns false if
-// that will never happen or gone is closed, and the response is then dropped. If HoldResponses is not
-// called, entries count as durable as soon as Raft's log store has returned.
+// The callback must block until the log is on disk up to index, and then return true. It returns
+// false if that will never happen or the channel passed as gone is closed, and the response is then
+// dropped. If HoldResponses is not called, entries count as durable as soon as Raft's log store has
+// returned.
 func (t *Transport) HoldResponses(until func(index uint64, gone <-chan struct{}) bool) {
 	t.untilDurable.Store(&until)
 }
@@ -185,14 +186,15 @@ func (p *peer) recordAppend(args *raft.AppendEntriesRequest, resp *raft.AppendEn
 // space is available.
 const appendPause = 250 * time.Millisecond
 
-// skipAhead handles a rejected request from a peer whose last index is beyond args.PrevLogEntry. If
-// the peer's last entry matches this node's log, skipAhead rewrites args and resp so that Raft
-// continues after that entry. On its own, Raft would only try lower indexes, which a peer does not
-// have after a state transfer.
+// skipAhead handles an AppendEntries request that was rejected by a peer whose last index is beyond
+// args.PrevLogEntry. If the peer's last entry matches this node's log, skipAhead rewrites args and
+// resp so that Raft continues after that entry. On its own, Raft would only try lower indexes,
+// which a peer does not have after a state transfer. The match is tested with an ordinary empty
+// AppendEntries request, so the peer's Raft makes the decision.
 //
-// The match is tested with an ordinary empty AppendEntries request, so the peer's Raft makes the
-// decision. A peer that had the previous entry but failed to append may hold some of the new
-// entries. It is tested in the same way, after appendPause.
+// A peer also rejects a request when it fails to append to its log, and it may then hold some of
+// the new entries. In that case skipAhead waits for appendPause, and then tests the peer's last
+// entry in the same way.
 func (t *Transport) skipAhead(to string, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	last := resp.LastLog
 	if resp.Term > args.Term || last <= args.PrevLogEntry {
@@ -221,7 +223,8 @@ func (t *Transport) skipAhead(to string, args *raft.AppendEntriesRequest, resp *
 
 var errMuted = errors.New("this node must not be heard as a leader now")
 
-// lastIndex returns the index up to which the peer's log matches the leader's if it accepts a.
+// lastIndex returns the index up to which the peer's log matches the leader's once the peer has
+// accepted the given request.
 func lastIndex(a *raft.AppendEntriesRequest) uint64 {
 	if n := len(a.Entries); n > 0 {
 		return a.Entries[n-1].Index
@@ -229,14 +232,14 @@ func lastIndex(a *raft.AppendEntriesRequest) uint64 {
 	return a.PrevLogEntry
 }
 
-// isHeartbeat reports whether a is a heartbeat rather than replication, using the same test as
-// hashicorp/raft.
+// isHeartbeat reports whether a request is a heartbeat rather than replication, using the same test
+// as hashicorp/raft.
 func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 	return len(a.Entries) == 0 && a.PrevLogEntry == 0 && a.PrevLogTerm == 0 && a.LeaderCommitIndex == 0
 }
 
-// request sends one Raft request and reads the response, on a connection that it does not share
-// meanwhile.
+// request sends one Raft request and reads the response. It has exclusive use of a connection until
+// the response arrives.
 func (t *Transport) request(ctx context.Context, to string, kind raftKind, args, resp any) error {
 	for {
 		rc, reused, err := t.getConn(ctx, to)

@@ -71,8 +71,8 @@ const (
 	// peer at another site until its rate has been measured.
 	minAppendBytes      = 32 << 10
 	firstWANAppendBytes = 256 << 10
-	// fastLinkRate is the rate in bytes per second above which compression is not used. It
-	// corresponds to slowLinkCost.
+	// fastLinkRate is the rate in bytes per second above which replication is not compressed. It is
+	// the same threshold as slowLinkCost, which state transfers use, expressed as a rate.
 	fastLinkRate = float64(1<<20) / (float64(slowLinkCost) / float64(time.Second))
 )
 
@@ -93,7 +93,8 @@ type replicationRate struct {
 // rateDecay is the time constant with which the weight of a request decays.
 const rateDecay = 4 * time.Second
 
-// record notes that the peer responded to a request with the given bytes of entries after d.
+// record updates the rate after the peer has responded to a request. The request carried the given
+// number of bytes of entries, and took the duration d.
 func (p *replicationRate) record(bytes int, d time.Duration) {
 	if bytes < minRateSample || d <= 0 {
 		return
@@ -113,9 +114,9 @@ func (p *replicationRate) advance(index uint64, at time.Time, d time.Duration) {
 	p.acked, p.at, p.last = index, at, d
 }
 
-// estimate returns the last acknowledged index, the rate in bytes per second, and an estimate of
-// how many bytes of the next request have been delivered by now. The last two are 0 if the next
-// acknowledgment is long overdue.
+// estimate returns the last index that the peer has acknowledged, the replication rate in bytes per
+// second, and an estimate of how many bytes of the next request have been delivered so far. The
+// rate and the byte count are 0 if the next acknowledgment is long overdue.
 func (p *replicationRate) estimate(now time.Time) (taken uint64, perSecond, underWay float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -126,8 +127,9 @@ func (p *replicationRate) estimate(now time.Time) (taken uint64, perSecond, unde
 	return p.acked, p.perSecond, p.perSecond * min(since, requestTime).Seconds()
 }
 
-// appendLimit returns how many bytes of entries one request may carry. The rate is measured from
-// request to response, so the round-trip time is added to requestTime. Otherwise requests on a
+// appendLimit returns how many bytes of entries one request may carry: as many as the peer accepts,
+// at its measured rate, in requestTime plus one round trip. The round trip is added because the
+// rate is measured from request to response, and so includes the latency. Otherwise requests on a
 // high-latency link would shrink until they reach the minimum.
 func (p *peer) appendLimit() int {
 	p.rate.mu.Lock()

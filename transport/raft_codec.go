@@ -44,8 +44,8 @@ const (
 
 var errMessage = errors.New("raft message cannot be read")
 
-// finishFrame writes the frame header into the first raftHeader bytes of b. more is the number of
-// body bytes that are sent separately from b.
+// finishFrame writes the frame header into the first raftHeader bytes of b. The last argument is
+// the number of additional body bytes that are not in b and are sent separately.
 func finishFrame(b []byte, k raftKind, more int) error {
 	n := len(b) - raftHeader + more
 	if n > maxRaftBody {
@@ -77,8 +77,8 @@ func appendRPCHeader(b []byte, h raft.RPCHeader) []byte {
 // maxEntryHead is the maximum size of an encoded entry without its data and extensions.
 const maxEntryHead = 6*binary.MaxVarintLen64 + 1
 
-// insert is a large piece of data that is not copied into an encoded message. It must be sent
-// before the byte at offset at.
+// insert is a large piece of data that is sent as part of an encoded message without being copied
+// into the message's buffer. The field "at" is the offset in that buffer where the data belongs.
 type insert struct {
 	at   int
 	data []byte

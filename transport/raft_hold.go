@@ -13,8 +13,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Delays between retries of held replication. The delay is random between minHoldDelay and
-// maxHoldDelay, or rejectedHoldDelay if the peer is reachable but the handshake is rejected.
+// These are the delays between retries of a replication request that is held for an unreachable
+// peer (see SetLeading). The delay is normally random between minHoldDelay and maxHoldDelay. It is
+// rejectedHoldDelay if the peer is reachable but the handshake is rejected.
 const (
 	minHoldDelay       = 100 * time.Millisecond
 	maxHoldDelay       = 250 * time.Millisecond

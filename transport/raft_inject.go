@@ -60,7 +60,8 @@ func (t *Transport) deliver() {
 		case <-t.ctx.Done():
 			return
 		}
-		// A Raft instance that is shutting down never responds, and a new instance may replace it.
+		// Wait with a timeout, because a Raft instance that is shutting down never responds. Later
+		// requests must still reach the instance that replaces it.
 		select {
 		case <-response:
 		case <-time.After(t.cfg.Timeout):
@@ -82,9 +83,10 @@ func (t *Transport) InjectTimeoutNow(ctx context.Context) error {
 	return t.injectRequest(ctx, &raft.TimeoutNowRequest{RPCHeader: headerOf(t.self)})
 }
 
-// InjectTerm makes the local Raft advance to a later term that the given voter is in, as any
-// message from that term would. It injects a vote request with an empty log, so that Raft adopts
-// the term without granting the vote. It returns when Raft has handled the request or ctx is done.
+// InjectTerm makes the local Raft advance to a later term, which the given voter has already
+// reached. Any message from that term would have the same effect. InjectTerm uses a vote request
+// that claims an empty log, so that Raft adopts the term without granting the vote. It returns when
+// Raft has handled the request or ctx is done.
 func (t *Transport) InjectTerm(ctx context.Context, voter string, term uint64) error {
 	return t.injectRequest(ctx, &raft.RequestVoteRequest{RPCHeader: headerOf(voter), Term: term, LeadershipTransfer: true})
 }

@@ -164,8 +164,8 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	}
 }
 
-// awaitRoom blocks until the round-trip time allows another request in flight, or the pipeline is
-// closed.
+// awaitRoom blocks until another request may be in flight, or the pipeline is closed. The limit on
+// requests in flight grows with the round-trip time to the peer; see wanSpacing.
 func (p *pipeline) awaitRoom() {
 	for len(p.queue) > 0 && len(p.queue) > int(p.rc.peer.measuredRoundTrip()/wanSpacing) {
 		select {
@@ -251,8 +251,9 @@ func (p *pipeline) delayBatch(entries int) {
 	}
 }
 
-// Hurry ends the current batch delay (see Config.BatchDelay) for a learner. It is called when a
-// request on that learner is waiting for the entries.
+// Hurry ends the current batch delay (see Config.BatchDelay) for a learner, so that pending entries
+// are sent at once. It is called when a client request on that learner is waiting for those
+// entries.
 func (t *Transport) Hurry(id string) {
 	wake.TrySend(t.peer(id).hurry, struct{}{})
 }

@@ -45,8 +45,9 @@ func TestProgress_CountsOnlyCurrentTerm(t *testing.T) {
 	}
 }
 
-// If the state includes the preceding entry but the log does not, the request is passed to Raft as
-// if it started a log. It commits nothing beyond its own entries.
+// After a state transfer, a node's replica may include the entry that precedes a request although
+// its log does not. The request is then passed to Raft as if its entries started the log, and must
+// commit nothing beyond those entries.
 func TestAppendEntries_AcceptsPreviousEntryHeldOnlyByState(t *testing.T) {
 	b := newAddrBook()
 	cfg := testConfig(t, b, hello("n2"))

@@ -190,13 +190,14 @@ func (t *Transport) toRaft(c *conn, rpc raft.RPC, response <-chan raft.RPCRespon
 	}
 }
 
-// heldByState reports whether Raft rejected req because the previous entry is missing, although
-// this node's state includes that entry.
+// heldByState reports whether Raft rejected req because its previous entry (req.PrevLogEntry) is
+// missing from the log, although this node's replica includes that entry.
 //
 // Raft looks for the previous entry only in the log and at the last index of the snapshot. After a
-// state transfer, Raft no longer finds it once one more entry has been appended. If that extra
-// entry was never committed, this node would reject every later leader forever. Accepting the
-// request is safe, because the state contains only committed entries, which all leaders agree on.
+// state transfer the entry is not in the log, and Raft stops finding it as soon as one more entry
+// has been appended. If the appended entry is never committed, a later leader has to overwrite it,
+// and this node would reject that leader forever. Accepting the request is safe, because the
+// replica contains only committed entries, which all leaders agree on.
 func (t *Transport) heldByState(req *raft.AppendEntriesRequest, resp raft.RPCResponse) bool {
 	said, ok := resp.Response.(*raft.AppendEntriesResponse)
 	return ok && resp.Error == nil && !said.Success && said.NoRetryBackoff && said.Term == req.Term &&

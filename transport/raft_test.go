@@ -206,8 +206,9 @@ func TestAppendEntries_SkipsEntriesPeerGotByTransfer(t *testing.T) {
 	}
 }
 
-// Raft treats the entries that the peer already has as progress. Without a pause it would resend
-// the rest in a tight loop.
+// When a peer fails to append, the entries that it already has are reported to Raft as progress, so
+// Raft does not back off. The transport must pause, or Raft would resend the remaining entries in a
+// tight loop.
 func TestAppendEntries_PausesAfterFailedAppend(t *testing.T) {
 	const last = 11
 	b := newAddrBook()

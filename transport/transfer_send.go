@@ -235,22 +235,24 @@ func (w *transferWriter) finish(err error) error {
 }
 
 const (
-	// slowLinkCost is the time per MiB (equal to 52 MB/s) at or above which a link is slow enough
-	// for compression. One core compresses at least 200 MB/s of records. On a much slower link,
-	// compression uses part of a core and makes a transfer several times faster. On a faster link,
-	// the leader has better uses for its CPU.
+	// slowLinkCost is the threshold for compressing a state transfer. A link counts as slow if
+	// sending one MiB takes at least this long, which corresponds to 52 MB/s. One core compresses
+	// at least 200 MB/s of records. On a much slower link, compression uses part of a core and
+	// makes a transfer several times faster. On a faster link, the leader has better uses for its
+	// CPU.
 	slowLinkCost = 20 * time.Millisecond
-	// maxCompressedRatio is the fraction of the uncompressed cost that compression must reach to be
-	// worth using. It applies to the size when deciding how to send one chunk, and to the time when
-	// deciding whether to keep compressing.
+	// maxCompressedRatio is the largest ratio of compressed to uncompressed cost at which
+	// compression is worth using. When deciding how to send one chunk, the cost is the chunk's
+	// size. When deciding whether to keep compressing, the cost is the time that sending takes.
 	maxCompressedRatio = 0.9
-	// The cost is measured over costWindow bytes of the stream. A measurement finishes early, after
-	// at least minCostWindow bytes, once it has taken as long as a full window would on a slow
-	// link.
+	// costWindow is the number of stream bytes over which the time per MiB is measured. A
+	// measurement finishes early if it has covered at least minCostWindow bytes and has already
+	// taken as long as costWindow bytes would take at slowLinkCost.
 	costWindow    = 4 << 20
 	minCostWindow = 1 << 20
-	// remeasureAfter is the number of bytes sent in one mode after which the cost of the other mode
-	// is measured again.
+	// remeasureAfter is the number of bytes after which a transfer tries its other mode again
+	// (compressed instead of uncompressed, or the reverse), to measure whether that mode has become
+	// faster.
 	remeasureAfter = 64 << 20
 )
 
@@ -283,8 +285,9 @@ func (p *compressionChooser) record(bytes int, d time.Duration) {
 	if p.sinceSwitch >= remeasureAfter {
 		*other, p.sinceSwitch = 0, 0
 	}
-	// An unknown compressed cost is 0, so compression is tried. An unknown plain cost is 0 too, so
-	// plain mode is tried.
+	// A cost of 0 means that the mode must be measured, and this condition then selects that mode.
+	// A plainCost of 0 turns compression off, and a compressedCost of 0 turns it on if the link is
+	// slow.
 	compressed := p.plainCost >= slowLinkCost && float64(p.compressedCost) < maxCompressedRatio*float64(p.plainCost)
 	if compressed != p.compress {
 		p.compress, p.sinceSwitch = compressed, 0

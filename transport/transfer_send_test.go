@@ -184,7 +184,8 @@ func TestTransfer_KeepAlivesStopForHungHandler(t *testing.T) {
 	if got, err := fetchAll(t, n1); err != nil || string(got) != "xx" {
 		t.Fatalf("%q, %v", got, err)
 	}
-	// Every tick but the last sends a chunk, and the first of those chunks holds the byte.
+	// After each one-byte write, the first beats-1 ticks each send a chunk. The first of these
+	// chunks holds the byte, and the rest are empty keep-alives.
 	const want = 2*((beats-1)*chunkHeader+1) + chunkHeader + endSize
 	eventually(t, "all that was sent is counted", func() bool { sent, _ := n2.Copies(); return sent.Wire >= want })
 	if sent, _ := n2.Copies(); sent.Wire != want {

@@ -270,8 +270,8 @@ type Endpoint struct {
 	Encrypted, MayOnlyLearn bool
 }
 
-// Drop closes every open connection for which unwelcome returns true. It does not affect future
-// connections, which are checked when they are made.
+// Drop closes every open connection whose remote endpoint matches the given predicate. It does not
+// affect future connections, which are checked when they are made.
 func (t *Transport) Drop(unwelcome func(Endpoint) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -25,7 +25,8 @@ const (
 	// LinkSendFails means that small messages pass, but large ones that the probing node sends
 	// are lost or take too long.
 	LinkSendFails
-	// LinkReceiveFails is the same for large messages that the probing node receives.
+	// LinkReceiveFails means that small messages pass, but large ones sent to the probing node are
+	// lost or take too long.
 	LinkReceiveFails
 )
 
@@ -41,9 +42,8 @@ type LinkProbe struct {
 	State    LinkState
 	// RaftOnly is set if the fault affects Raft connections, but not calls.
 	RaftOnly bool
-	// Since is when the first of a series of consecutive probes with this result finished, and
-	// Latest is when the last one started. The result is known to have held between those two
-	// times.
+	// Since and Latest bound the period in which consecutive probes all had this result. Since is
+	// when the first of these probes finished, and Latest is when the last one started.
 	Since, Latest time.Time
 	// Detail is the error of the last probe. Only the node From knows it.
 	Detail string

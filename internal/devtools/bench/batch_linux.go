@@ -8,9 +8,9 @@ import (
 )
 
 // useBatchScheduling switches this process to the SCHED_BATCH policy (see sched(7)) until the
-// returned function is called. Without it, each response preempts the server that sends it whenever
-// both share a CPU. A closed loop would then read one response at a time and mostly measure context
-// switches.
+// returned function is called. Under the default policy, each response wakes this process, which
+// then preempts the server if both share a CPU. A closed-loop benchmark would read one response at
+// a time and mostly measure context switches.
 func useBatchScheduling() (end func()) {
 	schedule(unix.SCHED_BATCH)
 	return func() { schedule(unix.SCHED_NORMAL) }

@@ -28,7 +28,8 @@ type address struct {
 	conf  *tls.Config // nil means that the system's CAs are trusted
 }
 
-// parseAddress parses host:port or a URL without a path. If given has no port, it uses port.
+// parseAddress parses a server address, written as host:port or as a URL without a path. The port
+// parameter is the default for an address that has no port.
 func parseAddress(given, port string) (address, error) {
 	text := strings.TrimSpace(given)
 	if !strings.Contains(text, "://") {
@@ -246,8 +247,9 @@ func (c *Conn) readAll(r io.Reader) error {
 	return err
 }
 
-// responseError is an error response to a request that no dialect classifies, such as a watch or
-// the initial server check.
+// responseError is an error response to a request other than a benchmarked read or write, such as a
+// watch or the initial server check. The errors of reads and writes are classified by the dialect
+// instead.
 type responseError struct{ failure string }
 
 func (r *responseError) Error() string { return r.failure }

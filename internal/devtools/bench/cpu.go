@@ -62,8 +62,9 @@ func (all meters) read() []reading {
 // operations per second. problems describes the processes that have no meter.
 func cpuOf(before, after []reading, perSecond float64, problems []string) CPU {
 	c := CPU{Problems: problems}
-	// A busy server is slow to report its CPU time, so each pair of readings covers a different
-	// interval. Add up the utilization of each process, not the CPU times.
+	// A busy server is slow to report its CPU time, so the interval between the two readings
+	// differs from server to server. Therefore compute each server's utilization over its own
+	// interval, and add up the utilizations instead of the CPU times.
 	var busy float64
 	for i, b := range before {
 		if err := errors.Join(b.err, after[i].err); err != nil {

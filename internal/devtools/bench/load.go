@@ -114,7 +114,10 @@ func (r *run) measures(due time.Duration) bool {
 	return int64(due) >= r.begin.Load() && int64(due) < r.end.Load()
 }
 
-// inTime reports whether a request that completed at time now counts toward throughput.
+// inTime reports whether a completed request counts toward throughput. In a run with a fixed
+// duration, its completion time, passed as now, must be inside the measured interval. In a run with
+// a fixed number of requests, the result is the counted parameter, which says whether the request
+// is one of those measured.
 func (r *run) inTime(now time.Duration, counted bool) bool {
 	if r.cfg.Count > 0 {
 		return counted
@@ -123,7 +126,7 @@ func (r *run) inTime(now time.Duration, counted bool) bool {
 }
 
 // closedTurn returns the due time of a connection's next request in a closed loop, which is always
-// now. ok is false if the run has no more requests.
+// the current time. ok is false if the run has no more requests.
 func (r *run) closedTurn() (due time.Duration, ok bool) {
 	due = r.now()
 	switch {

@@ -68,8 +68,8 @@ func newRecord(mix Mix, watchers bool) *record {
 	return r
 }
 
-// note records the outcome of a request or a watch notification. counted says whether its latency
-// or error belongs in the result, and inTime whether it counts toward throughput.
+// note records the outcome of a request or a watch notification. If counted is true, its latency or
+// error is included in the result. If inTime is true, it counts toward throughput.
 func (r *record) note(kind string, took time.Duration, v outcome, counted, inTime bool) {
 	took = min(took, time.Hour)
 	r.mu.Lock()
@@ -102,8 +102,8 @@ type Progress struct {
 	Errors    int64
 }
 
-// progress returns the statistics since its last call and resets them. since is the time that has
-// passed since that call.
+// progress returns the statistics collected since the previous call, and resets them. The argument
+// is the time that has passed since the previous call.
 func (r *record) progress(since time.Duration) Progress {
 	r.mu.Lock()
 	defer r.mu.Unlock()

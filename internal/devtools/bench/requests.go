@@ -79,20 +79,22 @@ type workload struct {
 
 	weights int // sum of the weights in mix
 	filler  []byte
-	// The key of rank r is (r*stride + shift) mod keys. This visits every key once, in a scattered
-	// order.
+	// stride and shift scatter the popular keys over the key space. The key with popularity rank r
+	// has the number (r*stride + shift) mod keys, and no two ranks get the same key.
 	stride, shift uint64
 }
 
-// fillerSpread is the number of offsets in the filler at which a value can start. Varying the
-// offset makes values differ as real ones do, which matters for servers that compress.
+// fillerSpread is the number of different offsets at which a value can be cut from the filler, the
+// data that pads values to their size. Varying the offset makes values differ as real ones do,
+// which matters for servers that compress.
 const fillerSpread = 1 << 18
 
 const (
 	// maxKeys keeps a rank times the stride within 64 bits.
 	maxKeys = 1 << 31
-	// maxConnections leaves one connection number of a mark free for the writes that fill the key
-	// space.
+	// maxConnections is the maximum number of connections in a run. Each written value stores its
+	// connection's number in 16 bits (see mark), and the highest number is reserved for the writes
+	// that fill the key space before the load starts.
 	maxConnections = 1<<16 - 2
 	fillConnection = 1<<16 - 1
 	// minValueSize is the size of an encoded mark.

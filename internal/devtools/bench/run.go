@@ -136,8 +136,8 @@ type run struct {
 	start   time.Time
 	base    time.Duration // when the load began
 
-	// Requests that are due between begin and end are measured. Each is math.MaxInt64 until it is
-	// known.
+	// begin and end delimit the measured interval: a request is measured if it is due between them.
+	// Each of the two fields is math.MaxInt64 until its time is known.
 	begin, end atomic.Int64
 	left       atomic.Int64       // with Config.Count, the number of requests still to be measured
 	turns      chan time.Duration // due times of requests; nil in a closed loop
@@ -214,7 +214,7 @@ func (r *run) checkServer(a address) error {
 	var m message
 	_, err = c.Do(m.request("GET", r.product.hello, fields(a.host, r.product.tokenField, r.cfg.Token)), deadline)
 	if err == nil && c.head.status == http.StatusForbidden && bytes.Contains(c.body, []byte("Permission denied")) {
-		return nil // ACLs are enabled, and the token need not be allowed to read the status
+		return nil // ACLs are enabled, and a benchmark token may lack access to the status
 	}
 	if err == nil && !bytes.Contains(c.body, []byte(r.product.helloHas)) {
 		err = &responseError{describeFailure(c.head.status, c.body)}
@@ -347,8 +347,8 @@ func (r *run) measureFrom(now time.Duration) {
 	r.begin.Store(int64(now))
 }
 
-// await waits until d has passed, ended is closed or ctx is done. Meanwhile it reports progress on
-// each tick.
+// await waits until d has passed, the channel ended is closed, or ctx is done. Meanwhile it reports
+// progress on each tick of the ticker.
 func (r *run) await(ctx context.Context, d time.Duration, every *time.Ticker, ended <-chan struct{}) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

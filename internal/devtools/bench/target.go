@@ -48,7 +48,8 @@ const (
 // product describes the API of a target.
 type product struct {
 	port string // default port
-	// hello is a path that identifies the product: the response to it contains helloHas.
+	// hello is the URL path that is requested to check that a server runs this product. The
+	// response must contain the text helloHas.
 	hello, helloHas string
 	metrics         string // path that serves process_cpu_seconds_total, or empty
 	largestTxn      int

@@ -10,8 +10,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// acks records when each write was acknowledged, indexed by the write's mark. Each connection
-// updates only its own element.
+// acks records when each write was acknowledged, so that a watcher can compute the delay of a
+// notification. A write is looked up by the mark at the start of its value. The slice has one
+// element per connection, and each connection updates only its own.
 type acks struct{ of []ackedWrites }
 
 // ackedWrites holds the most recent writes of one connection.
@@ -21,12 +22,12 @@ type ackedWrites struct {
 }
 
 type ackedWrite struct {
-	count atomic.Int64 // 1 + the number of the request; 0 while at is being changed
+	count atomic.Int64 // 1 + the request number; 0 while the field "at" is being changed
 	at    atomic.Int64 // nanoseconds since the run began
 }
 
-// The rings of all connections together hold about ackSlots acknowledgments, which covers a few
-// seconds of the fastest server.
+// Each connection remembers its latest acknowledgments in a ring buffer. All these buffers together
+// hold about ackSlots acknowledgments, as many as the fastest server sends in a few seconds.
 const (
 	ackSlots = 1 << 19
 	minRing  = 1 << 8

@@ -104,7 +104,8 @@ func among(nodes []string, who command.Hello) bool {
 	return slices.Contains(nodes, who.Name) || slices.Contains(nodes, who.ID)
 }
 
-// direction reports whether a cut blocks one direction of traffic between this node and a peer.
+// direction is a predicate that reports whether the cut c blocks traffic between this node and a
+// peer. There is one for incoming traffic, one for outgoing traffic, and one for new connections.
 type direction func(c *cut, self, peer command.Hello) bool
 
 func inward(c *cut, self, peer command.Hello) bool {
@@ -115,7 +116,8 @@ func outward(c *cut, self, peer command.Hello) bool {
 	return c.blocks(self, peer) || c != nil && self.Name != peer.Name && among(c.to, peer)
 }
 
-// either is the direction for new connections, which need traffic to flow both ways.
+// either reports whether the cut c blocks incoming or outgoing traffic. It applies to new
+// connections, which need traffic to flow both ways.
 func either(c *cut, self, peer command.Hello) bool {
 	return inward(c, self, peer) || outward(c, self, peer)
 }

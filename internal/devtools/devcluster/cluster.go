@@ -54,7 +54,8 @@ type Cluster struct {
 	polling sync.WaitGroup
 	token   string // the management token; empty without ACLs
 
-	// actions serializes actions and the shutdown. It must be locked before mu.
+	// actions is held during each action, such as Cut or Kill, and during the shutdown, so that
+	// they do not overlap. It must be locked before mu.
 	actions sync.Mutex
 
 	mu       sync.Mutex // guards the fields below, and calls of cfg.OnEvent
@@ -211,9 +212,9 @@ func (c *Cluster) exited(n Node, p *process) {
 	c.announceLocked("%s (pid %d) %s; holdfast dev start %s brings it back", n.Name, p.pid, p.describeExit(), n.Name)
 }
 
-// AwaitReady waits until all nodes are ready and have found a leader, or until ctx is cancelled.
-// After readyWait, it returns an error in unready for each node that is not ready. It fails if a
-// node exits.
+// AwaitReady waits until all nodes are ready and have found a leader, or until ctx is cancelled. It
+// gives up after readyWait, and the slice unready then holds one error for each node that is not
+// ready. err is non-nil if a node exits.
 func (c *Cluster) AwaitReady(ctx context.Context) (unready []error, err error) {
 	defer func() {
 		c.mu.Lock()

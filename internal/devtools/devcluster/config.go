@@ -126,8 +126,9 @@ func absDir(dir string) (string, error) {
 	return abs, nil
 }
 
-// recordFile marks a directory as a dev cluster's. It stores the cluster's ports, which the nodes'
-// data refers to, and is locked while the cluster runs.
+// recordFile is the name of the file that marks a directory as belonging to a dev cluster. The file
+// stores the cluster's ports, because the nodes' data refers to them. It is locked while the
+// cluster runs.
 const recordFile = "dev.json"
 
 type record struct {

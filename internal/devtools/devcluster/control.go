@@ -47,8 +47,9 @@ func controlSocket(dir string) string { return filepath.Join(dir, "control.sock"
 // replyTimeout is longer than any action takes.
 const replyTimeout = time.Minute
 
-// Do sends an action to the cluster that another process runs in dir. do is "cut" or "heal" with a
-// site, or "kill" or "start" with a node. Do returns a sentence that describes what was done.
+// Do sends an action to the cluster that another process runs in dir, and returns a sentence that
+// describes what was done. The second argument is the action and the third is its target: "cut" and
+// "heal" take a site, and "kill" and "start" take a node.
 func Do(dir, do, what string) (string, error) {
 	r, err := call(dir, request{Do: do, What: what})
 	return r.Text, err

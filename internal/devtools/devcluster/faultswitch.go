@@ -26,9 +26,9 @@ type switchResponse struct {
 	Error string `json:"error,omitempty"`
 }
 
-// initialCut returns the path of the file that holds the request to apply at startup, so that a
-// node that is cut off stays so from its first packet. The supervisor writes the file, and the node
-// only reads it.
+// initialCut returns the path of the file that holds the fault switch request to apply at startup.
+// With this file, a node that restarts during a cut is isolated before it sends its first packet.
+// The supervisor writes the file, and the node only reads it.
 func initialCut(socket string) string { return socket + ".cut" }
 
 // ServeFaultSwitch listens on a Unix socket for requests, and passes them to setCut one at a time.
@@ -45,8 +45,9 @@ func ServeFaultSwitch(path string, setCut func([]string)) (io.Closer, error) {
 		return nil, problem.New("choose another --fault-switch", "fault switch %s cannot be served: %w", path, err)
 	}
 	s := &faultSwitch{l: l, setCut: setCut, conns: map[net.Conn]struct{}{}}
-	// Read the file after the socket exists. Then any request is either in the file already, or
-	// arrives through the socket.
+	// Read the initial request from its file only after the socket is listening, so that no request
+	// is missed. A request sent earlier is already in the file, and a later one arrives through the
+	// socket.
 	switch b, err := os.ReadFile(initialCut(path)); {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:

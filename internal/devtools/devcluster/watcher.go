@@ -41,7 +41,7 @@ type watched struct {
 	silent      bool // it has been reported as unresponsive
 	hadContact  bool // its process has had contact with a leader
 	cutOffPolls int  // consecutive polls that showed it cut off
-	cutOff      bool // it has been reported as cut off, and has not caught up since
+	cutOff      bool // the node was reported as cut off, and has not caught up since
 }
 
 func newWatcher(layout []Node, announce func(string, ...any)) *watcher {

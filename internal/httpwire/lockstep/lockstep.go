@@ -29,8 +29,8 @@ type Socket struct {
 type Transparent interface{ Transparent() net.Conn }
 
 // Of returns the socket of conn, or nil if conn might alter the bytes on their way to the socket.
-// sent may be nil. Otherwise it is called when a message has been written completely, and reports
-// whether to wait for the response.
+// The callback sent is optional. Exchange calls it after writing a complete message, and waits for
+// the response only if the callback returns true.
 func Of(conn net.Conn, sent func() (wait bool)) *Socket {
 	var sc syscall.Conn
 	switch conn := conn.(type) {
@@ -52,11 +52,13 @@ func Of(conn net.Conn, sent func() (wait bool)) *Socket {
 	return s
 }
 
-// Exchange writes out, and then reads the next data that arrives into in, subject to the
-// connection's read deadline. It returns immediately if the socket does not accept all of out.
+// Exchange writes a message and reads the response. It writes the buffer out, waits for new data
+// until the connection's read deadline, and reads that data into the buffer in. If the socket
+// accepts only part of the message, Exchange returns without waiting.
 //
-// It returns only errors of the wait. The caller completes any unfinished read or write with the
-// connection's own methods, which then report the error of a broken socket.
+// The error is non-nil only if the wait fails; errors of the read and write system calls are not
+// returned. The caller completes any unfinished read or write with the connection's own methods,
+// which then report the error of a broken socket.
 func (s *Socket) Exchange(out, in []byte) (written, read int, err error) {
 	s.out, s.in, s.written, s.read = out, in, 0, 0
 	err = s.raw.Read(s.step)

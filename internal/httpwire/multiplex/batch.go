@@ -10,10 +10,11 @@ import (
 // Batcher lets requests that arrive together share one preparatory step, such as a read barrier.
 // Without it, each request would wait for that step on its own goroutine.
 type Batcher interface {
-	// Batches reports whether a GET of target needs the step. It must not retain target.
+	// Batches reports whether a GET request for target needs the preparatory step. It must not
+	// retain target.
 	Batches(target []byte) bool
-	// Prepare performs the step, after all requests of a batch have arrived. Each request gets the
-	// result from Response.Prepared.
+	// Prepare performs the preparatory step once for a batch, after all of its requests have
+	// arrived. The handler of each request can get the returned value from Response.Prepared.
 	Prepare(ctx context.Context, requests int) any
 }
 
@@ -23,8 +24,8 @@ func (s *Server) batches(payload []byte) bool {
 	return s.Batcher != nil && string(f.Bytes()) == http.MethodGet && s.Batcher.Batches(f.Bytes())
 }
 
-// closeBatch queues the requests that have been collected as one batch. A single request is queued
-// directly, and performs the step itself.
+// closeBatch queues the requests collected so far as one batch. If there is only one, it is queued
+// as an ordinary request, and its handler performs the Batcher's preparatory step itself.
 func (s *Server) closeBatch(ctx context.Context) {
 	batch := s.batch
 	if len(batch) == 0 {

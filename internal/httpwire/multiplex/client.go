@@ -77,7 +77,7 @@ type Conn struct {
 	answered uint32           // guarded by mu; the number of responses received
 	calls    map[uint32]*call // guarded by mu
 	long     map[uint32]bool  // guarded by mu; IDs of the responses that are arriving in chunks
-	heard    time.Time        // guarded by mu; when the last frame arrived, or the wait for one began
+	heard    time.Time        // guarded by mu; time of the last frame, or of a request that ended an idle period
 	free     []*call          // guarded by mu; calls for reuse
 }
 
@@ -201,12 +201,13 @@ func (c *Conn) end(err error) {
 	clear(c.calls)
 }
 
-// maxDirect is the size of a request that can be written to an idle socket without blocking.
+// maxDirect is the size of the largest request that is assumed to fit into an idle socket without
+// blocking. Do may write such a request on the caller's goroutine.
 const maxDirect = 2 << 10
 
-// A connection that has waited maxSilence without receiving a frame may be dead, and gets no new
-// requests. minSilence is enough if a caller has timed out in the meantime, because that caller's
-// next requests would probably time out too.
+// If requests are pending and no frame has arrived for maxSilence, the connection may be dead, and
+// it accepts no new requests. When a caller gives up on a request, the shorter minSilence is enough
+// for that conclusion, because the caller's next requests would probably time out too.
 const (
 	maxSilence = time.Second
 	minSilence = 50 * time.Millisecond
@@ -268,9 +269,11 @@ func (c *Conn) newCall() (one *call) {
 	return &call{done: make(chan struct{}, 1)}
 }
 
-// abandon cancels a call, and reports false if the call is already complete. answered is the value
-// of c.answered when the call began. If no response has arrived since then, the connection may be
-// dead and gets no new requests. The other calls keep their own deadlines.
+// abandon cancels the call with the given ID, and returns false if the call is already complete.
+// The second argument is the count of responses, c.answered, at the time when the call began. If no
+// response has arrived since then and the connection has been silent for minSilence, it may be
+// dead, and it accepts no new requests. Other pending calls continue to wait until their own
+// deadlines.
 func (c *Conn) abandon(id, answered uint32) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,17 +11,18 @@ import (
 )
 
 const (
-	// MaxConns is the maximum number of connections in a pool. The pool uses one more connection
-	// for every perConn requests in flight, because fewer connections let more requests share a
-	// system call.
+	// MaxConns is the maximum number of connections in a pool. The pool adds a connection only for
+	// every perConn requests in flight, because requests on the same connection can share a system
+	// call.
 	MaxConns = 8
 	perConn  = maxInFlight / 2
-	// worthUpgrade is the number of requests after which a pool connects even if no requests have
-	// overlapped. For a program that makes fewer requests, the connection would cost more than it
-	// saves.
+	// worthUpgrade is the number of requests after which a pool opens a shared connection even if
+	// it has never had two requests in flight at once. For a program that makes fewer requests, the
+	// connection would cost more than it saves.
 	worthUpgrade = 32
-	// plainFor is how long a pool waits before it tries again after a rejected upgrade. retryAfter
-	// is how long it waits after a failed connection attempt.
+	// plainFor is how long a pool uses plain HTTP after the server has rejected an upgrade, before
+	// it tries to upgrade again. retryAfter is the corresponding delay after a failed connection
+	// attempt.
 	plainFor   = time.Minute
 	retryAfter = time.Second
 	// With more than fewRequests in flight, further requests wait up to dialWait for a connection
@@ -55,8 +56,9 @@ type slot struct {
 	connecting atomic.Pointer[chan struct{}] // nil unless connecting; closed when requests should stop waiting
 }
 
-// Do sends r over one of the connections, like [Conn.Do]. If the request cannot share a connection,
-// Do returns the result of plain, which must send it by plain HTTP.
+// Do sends r over one of the pool's connections, like [Conn.Do]. If r cannot use a shared
+// connection, Do calls the fallback function plain and returns its result. That function must send
+// r as an ordinary HTTP request.
 func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, error)) (a Answer, sent bool, err error) {
 	if !CanShare(r.Target) {
 		return plain()

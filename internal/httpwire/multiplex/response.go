@@ -42,9 +42,9 @@ func (*Response) SetWriteDeadline(time.Time) error { return nil }
 // effect.
 func (w *Response) Decline() { w.declined = true }
 
-// Write implements io.Writer. If the response to a read exceeds MaxBody, the read is declined. A
-// write cannot be repeated, so its long response is sent in chunks, interleaved with other
-// responses.
+// Write implements io.Writer. If the response to a read-only request exceeds MaxBody, the client is
+// told to repeat the request over plain HTTP. A request that modifies data cannot be repeated, so
+// its long response is sent in chunks, interleaved with other responses.
 func (w *Response) Write(b []byte) (int, error) {
 	w.WriteHeaderNow()
 	if w.declined || w.repeatable && len(w.body)+len(b) > MaxBody {

@@ -38,8 +38,9 @@ func newSender(conn net.Conn, limit time.Duration) *sender {
 	return l
 }
 
-// queue appends a frame whose payload is appended by fill, which may be nil. It reports whether the
-// caller must flush. mu must be held.
+// queue appends a frame to the queue. The callback fill appends the payload, and may be nil if
+// there is none. queue reports whether the caller has become responsible for flushing the queue. mu
+// must be held.
 func (l *sender) queue(id uint32, kind byte, fill func([]byte) []byte) (first bool) {
 	start := len(l.queued)
 	b := append(binary.BigEndian.AppendUint32(append(l.queued, 0, 0, 0, 0), id), kind)
@@ -62,8 +63,8 @@ func (l *sender) offer(id uint32, kind byte, fill func([]byte) []byte) (taken, f
 	return true, l.queue(id, kind, fill)
 }
 
-// send waits for room in the queue, and sends a frame. alone means that no other frame is about to
-// follow.
+// send waits until the queue has space, and sends a frame. The caller sets the parameter alone if
+// it expects no other frame soon, so that there is no point in waiting to combine writes.
 func (l *sender) send(id uint32, kind byte, fill func([]byte) []byte, alone bool) error {
 	room := maxQueued
 	if kind == kindChunk {
@@ -127,7 +128,8 @@ func frameBuffered(r *bufio.Reader) bool {
 	return len(b) >= frameHead && uint64(len(b)-4) >= uint64(binary.BigEndian.Uint32(b))
 }
 
-// readFrame reads one frame. It stores the payload in room if it fits.
+// readFrame reads one frame. It reuses the buffer passed as room for the payload if that buffer is
+// large enough.
 func readFrame(r *bufio.Reader, room []byte) (id uint32, kind byte, payload []byte, err error) {
 	head, err := r.Peek(frameHead)
 	if err != nil {

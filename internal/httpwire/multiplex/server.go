@@ -16,8 +16,9 @@ import (
 
 // Server serves the requests of one shared connection.
 type Server struct {
-	// Base is the upgrade request. Every request inherits its header, host and remote address, and
-	// has a context that is derived from its context.
+	// Base is the HTTP request that upgraded the connection. Every request on the connection
+	// inherits the header, host and remote address of Base, and its context is derived from the
+	// context of Base.
 	Base *http.Request
 	// Answer handles a request, and reports whether the response is complete.
 	Answer func(w *Response, r *http.Request) (whole bool)

@@ -26,8 +26,9 @@ type task struct {
 	batch     []task
 }
 
-// worker serves one request at a time. Each request reuses the context of the previous one, unless
-// that was cancelled, and the goroutine's stack, which has already grown to the needed size.
+// worker is a goroutine that serves one request at a time. Reusing a worker saves work in two ways:
+// its stack has already grown to the needed size, and the next request gets the previous request's
+// context unless that context was cancelled.
 type worker struct {
 	s      *Server
 	wake   chan struct{} // has capacity 1
@@ -88,7 +89,7 @@ func (s *Server) wakeWorker(ctx context.Context) {
 }
 
 // cancel cancels the context of a running request. A request that is still queued will start with a
-// cancelled context. Only read calls it.
+// cancelled context. Only Server.read calls this method.
 func (s *Server) cancel(id uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -91,8 +91,9 @@ func (a *Authorizer) decideScope(access Access, r Resource, s command.Scope) Dec
 	return Decision{Allowed: true, Rule: rule}
 }
 
-// Uniform reports whether all names that start with prefix get the same decision for access, and if
-// so, whether it is allowed. In that case a listing does not need to check each name.
+// Uniform reports whether the requested access is decided the same way for all names that start
+// with prefix. If so, the result named allowed is that common decision, and a listing does not need
+// to check each name.
 func (a *Authorizer) Uniform(access Access, r Resource, prefix string) (allowed, uniform bool) {
 	tree := &a.trees[r]
 	allowed = allows(a.granted(r, tree.matchPrefix(prefix)), access)
@@ -141,9 +142,11 @@ func newRuleTree(rules []Rule) ruleTree {
 	return t
 }
 
-// precedence orders rules for the same name: deny comes first, then the rule that grants most. Consul only recognizes
-// lowercase access levels when it merges rules, so "Write" loses to "read". Among capitalized levels its result depends
-// on their order, so the one that grants least is used.
+// precedence ranks rules that have the same name; the rule with the highest result wins. A deny
+// rule ranks highest, followed by the rule that grants the most access. Consul recognizes only
+// lowercase access levels when it merges rules, so a capitalized "Write" loses to "read". If all
+// levels are capitalized, Consul's result depends on the order of the rules, and Holdfast uses the
+// rule that grants the least.
 func precedence(r Rule) int {
 	switch {
 	case r.Access == Deny:
@@ -221,10 +224,10 @@ func (t *ruleTree) under(prefix string) []*Rule {
 	return under
 }
 
-// Skip returns a position such that all names greater than name and up to that position get the
-// same decision as name. A listing uses it to jump over a run of denied names. more is false if the
-// decision is the same for all later names. Skip relies on names being UTF-8, which never contains
-// the byte 0xff.
+// Skip lets a listing jump over a run of denied names. It returns an upper bound for the run that
+// starts at the given name: every name up to that bound gets the same access decision. The second
+// result is false if the run has no end, because all later names get that decision too. Skip relies
+// on names being UTF-8, which never contains the byte 0xff.
 func (a *Authorizer) Skip(r Resource, name string) (after string, more bool) {
 	t := &a.trees[r]
 	i := t.search(name, false)

@@ -35,8 +35,8 @@ const (
 	spacePolicies  = "acl/policy/"
 	spaceRoles     = "acl/role/"
 	bootstrapped   = "acl/bootstrap"
-	// nameIndexSuffix replaces the trailing slash of a record prefix to form the prefix of its name
-	// index.
+	// nameIndexSuffix turns the prefix of a kind of record into the prefix of its index by name. It
+	// replaces the trailing slash, so that "acl/policy/" becomes "acl/policy-name/".
 	nameIndexSuffix = "-name/"
 )
 
@@ -138,7 +138,7 @@ func Hash(secret string) string {
 func load(r Records, name string, v any, at *Revisions) error {
 	found := false
 	var bad error
-	// If the setting exists, it is the first one that has its name as a prefix.
+	// Settings lists by prefix in sorted order, so an exact match can only be the first result.
 	err := r.Settings(name, "", func(s command.Setting) bool {
 		if s.Name == name {
 			found = true
@@ -160,7 +160,7 @@ func decode(s *command.Setting, v any, at *Revisions) error {
 	return nil
 }
 
-// each calls fn for every record whose setting name starts with space.
+// each calls fn for every record whose setting name starts with the prefix passed as space.
 func each[T any](r Records, space string, at func(*T) *Revisions, fn func(name string, v *T)) error {
 	var bad error
 	err := r.Settings(space, "", func(s command.Setting) bool {
@@ -306,8 +306,9 @@ func Bootstrapped(r Records) (uint64, error) {
 	return at, err
 }
 
-// Bootstrap returns a change that creates the initial management token t. The change applies only
-// if Bootstrapped still returns at.
+// Bootstrap returns a change that creates the initial management token t. The first argument is the
+// revision that the caller got from Bootstrapped. The change applies only if there has been no
+// other bootstrap since then.
 func Bootstrap(at uint64, t *Token) *command.SettingsChange {
 	c := &command.SettingsChange{Changes: []command.SettingChange{{Name: bootstrapped, Value: []byte(t.Accessor), CAS: true, Index: at}}}
 	c.Changes = append(c.Changes, PutToken(nil, t).Changes...)

@@ -57,7 +57,7 @@ type identityCache struct {
 	mu       sync.RWMutex
 	bySecret map[[sha256.Size]byte]*Identity // by the hash of the secret, guarded by mu
 	byID     map[command.UUID]*Identity      // by accessor, guarded by mu
-	byName   map[string]*Identity            // by certificate names, nil if they have no token locally; guarded by mu
+	byName   map[string]*Identity            // by certificate names; a nil entry means no token was found locally; guarded by mu
 }
 
 func (i *identityCache) get(find func() *Identity) *Identity {
@@ -77,8 +77,9 @@ func (i *identityCache) put(keep func()) {
 	keep()
 }
 
-// parsedPolicy caches the parsed rules of a policy. The text is the cache key, because a restored
-// snapshot can contain different rules at the same revision.
+// parsedPolicy caches the parsed rules of a policy. A cached entry is matched by the policy's text
+// and not by its revision, because a restored snapshot can contain different rules at the same
+// revision.
 type parsedPolicy struct {
 	text  string
 	rules []Rule
@@ -181,8 +182,8 @@ func (r *Resolver) currentCache() *identityCache {
 	return known
 }
 
-// find calls look on the local state. If the token is not found, it tries again with a consistent
-// read, because the token may be newer than the local replica.
+// find runs the lookup function look on the local state. If the token is not found, find runs it
+// again with a consistent read, because the token may be newer than the local replica.
 func (r *Resolver) find(ctx context.Context, known *identityCache, look func(v command.View) (*Identity, error)) (id *Identity, err error) {
 	in := func(v command.View) (err error) {
 		id, err = look(v)

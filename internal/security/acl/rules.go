@@ -89,8 +89,9 @@ var consulOnlyResources = []string{
 	"identity", "identity_prefix", "keyring", "mesh", "peering",
 }
 
-// Parse reads the rules of a new policy, in HCL or JSON. It rejects a policy that would not do what it appears to do.
-// notes are warnings about rules that have no effect, or another effect than in Consul.
+// Parse reads the rules of a new policy, in HCL or JSON. It rejects a policy that would not do what
+// it appears to do. The returned notes are warnings about rules that have no effect, or that behave
+// differently than in Consul.
 func Parse(text string) (rules []Rule, notes []string, err error) {
 	p, err := parse(text)
 	if err != nil {
@@ -100,7 +101,9 @@ func Parse(text string) (rules []Rule, notes []string, err error) {
 		return nil, nil, p.misleading
 	}
 	if strings.Contains(text, "\r") {
-		// In HCL, a carriage return does not end a comment, although editors show a new line there.
+		// Editors show a line break at a lone carriage return, but in HCL a comment continues past
+		// it and may hide a rule. Parse the text as an editor shows it, and check that the rules
+		// are the same.
 		shown, err := parse(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text))
 		if err != nil || !slices.Equal(shown.rules, p.rules) {
 			return nil, nil, errors.New("lines end with a carriage return alone, which does not end a comment; save the policy with LF or CRLF line endings")
@@ -212,12 +215,16 @@ func nestingDepth(text string) (most int) {
 type policyParser struct {
 	rules []Rule
 	notes []string
-	// misleading is the first error that rejects a new policy but is tolerated in a stored one.
+	// misleading is the first problem found that makes the policy behave differently than it reads.
+	// Such a problem is an error in a new policy, but is tolerated in a policy that is already
+	// stored.
 	misleading error
 }
 
 func (p *policyParser) list(names []string, list *ast.ObjectList) error {
-	assigned := map[string]*Rule{} // by attribute, such as operator or policy; nil if it was set to ""
+	// assigned maps each attribute, such as operator or policy, to the rule that it sets. The rule
+	// is nil if the attribute was set to "".
+	assigned := map[string]*Rule{}
 	var attributes []string
 	for _, item := range list.Items {
 		all := slices.Clone(names)
@@ -248,7 +255,9 @@ func (p *policyParser) list(names []string, list *ast.ObjectList) error {
 		} else if (earlier == nil) != (rule == nil) || rule != nil && earlier.Access != rule.Access {
 			p.reject(errorAt(item.Val.Pos(), "%s is set twice with different values; keep one of them", all[len(all)-1]))
 		}
-		// The last value counts, as in HCL. A stored deny has always been enforced, and remains in force.
+		// If an attribute is set twice, the last value wins, as in HCL. The exception is an earlier
+		// deny: it has always been enforced in stored policies, so a later value does not override
+		// it.
 		if earlier == nil || earlier.Access != Deny {
 			assigned[attribute] = rule
 		}
@@ -267,8 +276,10 @@ func (p *policyParser) reject(err error) {
 	}
 }
 
-// add appends a rule. Earlier versions applied a rule for "/a" to the key "a" as well. In Consul it does not match that
-// key, so it must not grant anything there. Operators may rely on it as a restriction, so it still restricts.
+// add appends a rule. For a key rule with a leading slash, such as "/a", it also appends a rule for
+// "a" that can restrict access but never grant it. Earlier versions of Holdfast applied the rule
+// for "/a" to the key "a", and operators may rely on that as a restriction. In Consul the rule does
+// not match "a", so it must not grant access to that key.
 func (p *policyParser) add(rule Rule) {
 	p.rules = append(p.rules, rule)
 	if name := strings.TrimLeft(rule.Name, "/"); rule.Resource == Key && name != rule.Name {
@@ -289,7 +300,9 @@ func (p *policyParser) attribute(names []string, value ast.Node) (*Rule, error) 
 	}
 	access, err := accessOf(value, r)
 	if err == nil && !r.named() && word != access.String() {
-		// Consul accepts it, but compares these rules by their exact text when it merges policies, so it has no effect.
+		// The access level is not in lowercase. Consul accepts such an operator or acl rule, but
+		// the rule has no effect there, because Consul compares the exact text when it merges
+		// policies.
 		p.reject(errorAt(value.Pos(), "%q has no effect in Consul; write %q", word, access))
 	}
 	if err != nil {
@@ -314,7 +327,8 @@ func (p *policyParser) attribute(names []string, value ast.Node) (*Rule, error) 
 	return rule, nil
 }
 
-// isAssignment reports whether names lead to the access level of a rule for r.
+// isAssignment reports whether names is the path of the attribute that sets an access level for the
+// resource type r. Examples are ["key", "app/", "policy"] and ["operator"].
 func isAssignment(r Resource, names []string) bool {
 	if r.named() {
 		return len(names) == 3 && names[2] == "policy"
@@ -334,7 +348,8 @@ func stringOf(value ast.Node) (string, bool) {
 // enterpriseBlocks are the blocks in which Consul Enterprise scopes rules.
 var enterpriseBlocks = []string{"namespace", "namespace_prefix", "partition", "partition_prefix"}
 
-// item reads the block under names. For any other value it returns the reason why the value does not belong there.
+// item reads the block whose keyword and labels are in names. If value is not a block that is
+// allowed there, item returns an error that explains the mistake.
 func (p *policyParser) item(names []string, value ast.Node) error {
 	at := value.Pos()
 	if slices.Contains(consulOnlyResources, names[0]) {

@@ -18,8 +18,8 @@ type Use struct {
 }
 
 const (
-	// usePrecision is how much newer than the stored use a local use must be for a node to report
-	// it.
+	// usePrecision is the precision of a token's last-use time in the cluster's state. A node
+	// reports a new use only if it is at least this much later than the stored time.
 	usePrecision = time.Hour
 	// useIntervalSeconds is the minimum interval at which a node records uses of one token.
 	useIntervalSeconds = 10
@@ -39,7 +39,8 @@ type uses struct {
 }
 
 // Used records a use of the token, and reports whether it is the first since this node started. It
-// records at most one use every useIntervalSeconds, and calls address only then.
+// records at most one use every useIntervalSeconds. The callback that returns the client's address
+// is called only when a use is recorded.
 func (i *Identity) Used(now time.Time, address func() netip.Addr) (first bool) {
 	if i.uses == nil || now.Unix()-i.uses.noted.Load() < useIntervalSeconds {
 		return false

@@ -66,10 +66,11 @@ func (c *Config) isMember(id string) bool {
 	return c.Cluster != nil && slices.ContainsFunc(c.Cluster(), func(m command.Member) bool { return m.ID == id })
 }
 
-// predecessor returns the Predecessor for a new certificate for the node ID next. The requester
-// authenticated with a certificate that has the node ID had and the enrollment e. However often a
-// node renews under new IDs, the result still refers to the original member, so removing that
-// member invalidates all of the certificates.
+// predecessor returns the Enrollment.Predecessor field for a renewed certificate, which links the
+// certificate to the ID that the node had before. The parameters had and e are the node ID and the
+// enrollment in the old certificate, and next is the node ID in the new one. However often a node
+// renews under new IDs, the result still refers to the original member, so removing that member
+// invalidates all of the certificates.
 func (c *Config) predecessor(had string, e command.Enrollment, next string) string {
 	switch {
 	case e.Predecessor != "" && !c.isMember(had):
@@ -121,8 +122,9 @@ func (k *Keeper) reserveHosts(owner Name, cert *x509.Certificate) {
 // reservation is a host name under which a voter at the given site serves clients.
 type reservation struct{ host, site string }
 
-// checkReserved rejects host names under which clients reach another site, such as the name of its load balancer.
-// granted lists the names that the join token allows or that the node's previous certificate had.
+// checkReserved rejects a certificate request for a host name under which clients reach another
+// site, such as the name of that site's load balancer. The names in the granted slice are exempt:
+// they are allowed by the join token, or were in the node's previous certificate.
 func (k *Keeper) checkReserved(name Name, hosts, granted []string, from net.Addr) error {
 	owners := map[string]string{}
 	k.reserved.Range(func(key, _ any) bool {
@@ -140,7 +142,9 @@ func (k *Keeper) checkReserved(name Name, hosts, granted []string, from net.Addr
 	}
 	source, _, _ := net.SplitHostPort(from.String())
 	shared := append([]string{"localhost", source}, granted...)
-	// Nodes on one machine share its name, and machines made from one image often share an unqualified name.
+	// Allow this machine's host name where the requester may legitimately have it too. Nodes on the
+	// same machine share the name, and machines made from one image often share an unqualified
+	// name.
 	if machine, err := os.Hostname(); err == nil && (!strings.Contains(machine, ".") || net.ParseIP(source).IsLoopback()) {
 		shared = append(shared, machine)
 	}

@@ -138,8 +138,8 @@ func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []stri
 	return x509.CreateCertificate(rand.Reader, template, a.Cert, key, a.key)
 }
 
-// crossSign signs the certificate of the CA other, so that nodes that trust only a also trust
-// other.
+// crossSign uses the CA a to sign the certificate of the CA passed as other. Nodes that trust only
+// the signing CA then accept the certificates that the other CA issues.
 func (a *Authority) crossSign(other *Authority) (*x509.Certificate, error) {
 	template := *other.Cert
 	template.AuthorityKeyId = a.Cert.SubjectKeyId
@@ -184,7 +184,8 @@ func ParseSecrets(b []byte) (Authorities, error) {
 // Issue returns the certificate chain for a node: the leaf, the signing CA cross-signed by each
 // older CA, and the signing CA itself.
 func (l Authorities) Issue(key any, name Name, hosts []string, now time.Time) (chain [][]byte, err error) {
-	// Lockouts cannot be enforced against a holder of the secret, who could put any time here.
+	// Exempt the certificate from all lockouts so far. A lockout cannot be enforced against a
+	// holder of the cluster secret anyway, since the holder could put any time in Cleared.
 	return l.issue(key, name, command.Enrollment{Cleared: now}, hosts, now)
 }
 

@@ -60,7 +60,8 @@ type enrolledSource struct {
 	cfg    *Config
 	have   *Credentials
 	stored *Credentials // the credentials in the file
-	// key is the key of the next certificate. Retries keep it, because a single-use token is bound to its first key.
+	// key is the private key for the next certificate. Retries use the same key, because a
+	// single-use join token is valid only for the key with which it was first used.
 	key *ecdsa.PrivateKey
 }
 
@@ -76,8 +77,9 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	// Startup does not wait for a routine renewal, because the site may be cut off.
 	if !due && !starting {
 		due = stale || !now.Before(s.have.renewAt()) || !s.have.coversHosts(s.cfg.Hosts)
-		// Once the node is a member, it renews to drop the reference to its predecessor. That
-		// reference would get the node rejected if autopilot removed it temporarily.
+		// A certificate issued after a change of node ID names the previous ID as its predecessor.
+		// Once the new ID is a member, renew the certificate to drop that reference. Otherwise the
+		// reference would get the node rejected if autopilot removed the node temporarily.
 		due = due || EnrollmentOf(s.have.Certificate.Leaf).Predecessor != "" && s.cfg.isMember(s.cfg.ID)
 	}
 	var problem error
@@ -115,9 +117,10 @@ func (s *enrolledSource) restore(now time.Time) (err error) {
 	return fmt.Errorf("%w: %w: start it with a new --join-token", errRejected, err)
 }
 
-// renew requests a certificate from each member in turn. It accepts an older set of CAs than the
-// current one only if no member offers anything better. If stale is true, the same goes for an
-// unchanged set.
+// renew asks each member in turn for a certificate, and returns the first suitable one. During a CA
+// rotation, a member may offer an older set of CAs than this node already has. Such an offer is
+// used only if no member has a better one. If stale is true, the cluster may have newer CAs, so an
+// offer with the same set of CAs is also used only as a fallback.
 func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
 	var best *Credentials
 	last := errors.New("no address of a member is known: give one with --join")

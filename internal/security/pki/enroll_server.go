@@ -75,8 +75,9 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if name, err = NameOf(&x509.Certificate{URIs: request.URIs}); err != nil {
 		return name, nil, err
 	}
-	// Read the latest lockout before the checks, so that the certificate is not exempt from a
-	// lockout that arrives while they run.
+	// The certificate is exempt from lockouts up to the time in Cleared. Read that time before the
+	// checks below, so that a lockout that arrives during the checks still applies to the
+	// certificate.
 	enrollment := command.Enrollment{Automatic: true}
 	if enrollment.Cleared, err = admission.LatestLockout(); err != nil {
 		return name, nil, err
@@ -103,8 +104,10 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 		if previous.Cleared.After(enrollment.Cleared) {
 			enrollment.Cleared = previous.Cleared
 		}
-		// If the local replica lists the member, it also has every revocation from before the
-		// member joined. Repeat the check, in case the replica has only just caught up.
+		// Keep the join token's ID in the certificate until the node is a member, so that revoking
+		// the token still takes effect. If the local replica lists the member, the replica also has
+		// every revocation from before the member joined. In that case repeat CheckNode, because
+		// the replica may have caught up only after mayRenew ran.
 		if !k.cfg.isMember(had.Node) {
 			enrollment.Token = previous.Token
 		} else if err := admission.CheckNode(had.Credential(), previous); err != nil {
@@ -139,9 +142,9 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	return name, response, nil
 }
 
-// checkNames rejects a request for a certificate with which the node could impersonate a member of
-// another site, to other nodes or to clients. The request's source address is always allowed, even
-// if another member shares it.
+// checkNames rejects a certificate request whose names would let the requester impersonate a member
+// of another site, whether toward other nodes or toward clients. The request's source address is
+// always allowed, even if another member shares it.
 func (k *Keeper) checkNames(name Name, hosts []string, from net.Addr) error {
 	if slices.ContainsFunc(hosts, func(host string) bool { return strings.Contains(host, "*") }) {
 		return errors.New("a certificate of a node has no wildcards")

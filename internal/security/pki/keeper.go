@@ -44,8 +44,8 @@ type Config struct {
 	Last *atomic.Pointer[Credentials]
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
-	// Cluster, if set, returns the members. This node issues no certificate that has the name of a
-	// member at another site.
+	// Cluster, if set, returns the cluster's members. This node uses them to reject a request for a
+	// certificate that has the name of a member at another site.
 	Cluster func() []command.Member
 
 	// Changed, if set, is called after the credentials have changed.
@@ -80,7 +80,9 @@ type Keeper struct {
 	source  source
 	current atomic.Pointer[Credentials]
 	stale   chan struct{} // signaled when a peer's CAs differ from this node's
-	// reserved holds a reservation for each host name in the certificates of voters that this node has seen.
+	// reserved is a set of reservation values, one for each host name seen in a voter's
+	// certificate. This node does not issue certificates for those names to other sites; see
+	// checkReserved.
 	reserved sync.Map
 
 	mu      sync.Mutex

@@ -25,8 +25,9 @@ func caOrderOf(chain []*x509.Certificate) (s caOrder) {
 	return s
 }
 
-// olderThan reports whether s belongs to an earlier stage of a rotation than other. The stages are
-// the old CA alone, the new CA followed by the old one, and the new CA alone.
+// olderThan reports whether the receiver belongs to an earlier stage of a CA rotation than the
+// argument. The stages are, in order: the old CA alone, the new CA followed by the old one, and the
+// new CA alone.
 func (s caOrder) olderThan(other caOrder) bool {
 	if s[0] == other[0] {
 		return len(s) > len(other)

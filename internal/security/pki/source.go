@@ -67,8 +67,9 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A node with the secret could issue itself any certificate, so it always takes a voter's. This
-	// also allows a remote site that has the secret to be promoted to the home site.
+	// A node with the secret could issue itself any certificate, so it always issues itself a voter
+	// certificate, even if it is a learner. This also allows a remote site that has the secret to
+	// be promoted to the home site.
 	name := Name{Site: s.cfg.Site, Role: command.RoleVoter, Node: s.cfg.ID}
 	chain, err := authorities.Issue(key.Public(), name, s.cfg.Hosts, now)
 	if err != nil {

@@ -61,7 +61,7 @@ func (l Authorities) SignToken(t JoinToken) (string, error) {
 
 func (a *Authority) sign(text string, singleUse bool) string {
 	h := hmac.New(sha256.New, a.token)
-	if singleUse { // Earlier versions would allow any number of uses, so the signature must be invalid for them.
+	if singleUse { // Earlier versions do not know single-use tokens, and would accept one any number of times. Sign these tokens differently, so that those versions reject them.
 		h.Write([]byte("single-use:"))
 	}
 	h.Write([]byte(text))

@@ -75,8 +75,9 @@ func ParseTrust(bundle []byte) (*Trust, error) {
 // Pool returns the trusted CAs. The caller must not modify it.
 func (t *Trust) Pool() *x509.CertPool { return t.roots }
 
-// Verify checks that chain[0] is valid for usage at the time now, is not revoked, and leads to a trusted CA through
-// the rest of the chain. It returns the time at which the last such path expires.
+// Verify checks that chain[0] is currently valid for the given key usage, is not revoked, and leads
+// to a trusted CA through the rest of the chain. The current time is passed as now. Verify returns
+// the time at which the path to the CA expires, or the latest such time if there are several paths.
 func (t *Trust) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (expires time.Time, err error) {
 	leaf, intermediates := chain[0], x509.NewCertPool()
 	for _, c := range chain[1:] {
@@ -128,8 +129,9 @@ type Peer struct {
 	expires    time.Time
 }
 
-// Check reports why the chain is no longer valid, or nil. It verifies signatures only when t has changed or the chain
-// has expired, so it is cheap to call for every connection every second.
+// Check returns an error if the peer's certificate chain is no longer valid. It verifies signatures
+// only when t has changed or the chain has expired, so it is cheap to call for every connection
+// every second.
 func (p *Peer) Check(t *Trust, now time.Time) (err error) {
 	if t != p.verifiedBy || now.After(p.expires) {
 		p.verifiedBy = t

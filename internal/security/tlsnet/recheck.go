@@ -23,9 +23,10 @@ func (n *Network) track(c *Conn) error {
 	return nil
 }
 
-// Recheck closes the connections whose peer's certificate has expired, was revoked, is from a CA that is no longer
-// trusted, or belongs to a node that was locked out. If this node's own certificate has expired, it closes all of them,
-// because peers of earlier versions do not. Calls must not overlap.
+// Recheck closes each connection whose peer's certificate has expired, was revoked, is from a CA
+// that is no longer trusted, or belongs to a node that was locked out. If this node's own
+// certificate has expired, Recheck closes all connections, because peers that run an earlier
+// version would leave them open. Calls must not overlap.
 func (n *Network) Recheck() {
 	own, now := n.cfg.Keeper.Current(), time.Now()
 	n.open.Range(func(key, _ any) bool {

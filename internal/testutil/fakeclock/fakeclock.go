@@ -78,7 +78,7 @@ func (c *Clock) Start(cmd *exec.Cmd, path string) error {
 	})
 }
 
-// Jump moves the wall clock forward, or back if by is negative.
+// Jump moves the wall clock forward by the given duration, or back if the duration is negative.
 func (c *Clock) Jump(by time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,9 +86,9 @@ func (c *Clock) Jump(by time.Duration) {
 	c.publish()
 }
 
-// Strobe makes the wall clock jump back and forth: it is off by swing during every second period.
-// The period should be at least a few milliseconds. A swing of 0 stops the strobe. Strobe replaces
-// any skew.
+// Strobe makes the wall clock jump back and forth: the clock is shifted by swing for one period,
+// unshifted for the next, and so on. The period should be at least a few milliseconds. A swing of 0
+// stops the strobe. Strobe cancels any earlier call to Skew.
 func (c *Clock) Strobe(swing, period time.Duration) {
 	to := drift{swing: swing, period: period}
 	if swing == 0 {

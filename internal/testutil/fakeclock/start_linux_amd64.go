@@ -15,8 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// start starts a command under ptrace, stops it when it executes the program at path, passes the
-// process to own, and then detaches. If start returns an error, the process has exited.
+// start starts a command under ptrace, and stops the process when it executes the program at path.
+// It then calls the callback own with the stopped process, and detaches. If start returns an error,
+// the process has exited.
 func start(cmd *exec.Cmd, path string, own func(program) error) error {
 	runtime.LockOSThread() // ptrace requests must come from the tracing thread
 	defer runtime.UnlockOSThread()
@@ -137,8 +138,8 @@ type seen struct {
 	monotonic, boot time.Duration // time since the process started, by Go's clock and by CLOCK_BOOTTIME
 }
 
-// probe starts a probe with this clock. by is an optional wrapper command, such as env, that execs
-// its arguments.
+// probe starts a child process that uses this clock and reports its readings. The arguments are an
+// optional wrapper command, such as env, that execs the child.
 func (c *Clock) probe(by ...string) (*probe, error) {
 	self, err := os.Executable()
 	if err != nil {

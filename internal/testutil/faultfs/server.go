@@ -138,7 +138,8 @@ func (s *server) with(nodeID uint64, fn func(*volume, *node) fuse.Status) fuse.S
 	return fn(v, n)
 }
 
-// do executes an operation on a node. If the operation creates a node, do fills in out.
+// do executes an operation on a file or directory. If the operation creates a new one, do describes
+// it in the FUSE reply passed as out.
 func (s *server) do(nodeID uint64, o *operation, out *fuse.EntryOut) fuse.Status {
 	v := s.volume(nodeID)
 	if v == nil {
@@ -263,10 +264,11 @@ func (s *server) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32
 	return uint32(len(data)), fuse.OK
 }
 
-// forgetWrite invalidates the pages that a failing write has left in the kernel's cache. Other file
-// systems reject a write before they copy its data, so memory maps never show that data. On
-// invalidation the kernel unmaps the pages and then waits for the write to finish. The invalidation
-// must therefore start before the write returns, but cannot be waited for.
+// forgetWrite invalidates the pages that a failing write has left in the kernel's cache. This
+// imitates real file systems, which reject a write before they copy its data, so that memory maps
+// never show that data. To invalidate pages, the kernel first unmaps them and then waits for the
+// write to finish. forgetWrite must start the invalidation before the write returns, but waiting
+// for it would deadlock, so it only sleeps briefly.
 func (s *server) forgetWrite(nodeID uint64, off int64, n int) {
 	go s.kernel.InodeNotify(nodeID, off, int64(n))
 	time.Sleep(2 * time.Millisecond)

@@ -25,8 +25,9 @@ const (
 	Unlink
 	Rmdir
 	FsyncDir
-	// These two appear only in the journal. dropped is a failed Fsync, and reread is a read by the
-	// kernel of pages that such an Fsync dropped.
+	// These two kinds appear only in the journal. The kind dropped records a failed Fsync, which
+	// discards the unsynced pages. The kind reread records that the kernel has read such discarded
+	// pages from the disk again.
 	dropped
 	reread
 )

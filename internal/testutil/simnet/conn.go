@@ -48,8 +48,8 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// end closes this end. After the peer has read the remaining data, it gets the error why, or EOF if
-// why is nil.
+// end closes this end of the connection. After the peer has read the remaining data, its next read
+// returns the given error, or EOF if that error is nil.
 func (c *conn) end(why error) {
 	c.once.Do(func() {
 		delay := c.release()
@@ -194,7 +194,8 @@ func later(a, b time.Time) time.Time {
 
 func passed(t, now time.Time) bool { return !t.IsZero() && !now.Before(t) }
 
-// deadline stores t in the deadline field by, and wakes the goroutine that waits on look.
+// deadline sets the read or write deadline, whichever the first argument points to, to t. It then
+// signals the given channel, so that a blocked reader or writer sees the new deadline.
 func (p *pipe) deadline(by *time.Time, look chan struct{}, t time.Time) error {
 	p.mu.Lock()
 	*by = t
@@ -204,9 +205,9 @@ func (p *pipe) deadline(by *time.Time, look chan struct{}, t time.Time) error {
 }
 
 // read blocks until data arrives and the reading process is not paused. An expired deadline
-// interrupts the read even during a pause. A goroutine that sets a deadline to interrupt a read may
-// wait for that read while holding a mutex, and virtual time cannot advance while another goroutine
-// waits for that mutex.
+// interrupts the read even during a pause, because the simulation could otherwise deadlock: a
+// goroutine may set a deadline and then wait for the read to return while holding a mutex, and
+// virtual time cannot advance while another goroutine waits for that mutex.
 func (p *pipe) read(b []byte, reader *Process) (int, error) {
 	for {
 		if stopped := reader.stopped.Load(); stopped != nil {
@@ -346,7 +347,8 @@ func (p *pipe) sendLocked(data []byte, at time.Time) {
 	}
 }
 
-// breakLocked makes writes fail with why from the given time on, unless they already fail earlier.
+// breakLocked makes writes fail with the given error from the given time on, unless they are
+// already set to fail earlier.
 func (p *pipe) breakLocked(at time.Time, why error) {
 	if p.brokenAt.IsZero() || at.Before(p.brokenAt) {
 		p.brokenAt, p.broken = at, why
@@ -365,7 +367,8 @@ func (p *pipe) finish(why error, delay time.Duration) {
 	signal(p.writable)
 }
 
-// abandon closes the reader's end. The writer's next write after the delay back fails.
+// abandon closes the reader's end. The argument is the network delay from the reader to the writer.
+// Once that delay has passed, writes fail with EPIPE, unless that direction is blocked.
 func (p *pipe) abandon(back time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -389,7 +392,7 @@ func (p *pipe) vanish() {
 }
 
 // rebooted is called when the reader's host has power again. The host no longer knows the
-// connection, so it resets it at the next retransmission.
+// connection, so it answers the writer's next retransmission with a reset.
 func (p *pipe) rebooted(delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -398,7 +401,8 @@ func (p *pipe) rebooted(delay time.Duration) {
 	}
 }
 
-// retransmission returns the next time at which TCP resends bytes that were first lost at since.
+// retransmission returns the next time at which TCP resends lost bytes, given the time at which
+// they were first lost.
 func retransmission(since time.Time) time.Time {
 	now, at := time.Now(), since
 	for rto := firstRTO; ; rto = min(2*rto, maxRTO) {

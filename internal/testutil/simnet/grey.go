@@ -23,14 +23,16 @@ type Grey struct {
 	MaxConnBytes int
 	// NewConnsBlocked makes dials from From to To hang. Established connections keep working.
 	NewConnsBlocked bool
-	// OldConnsDead silently drops what From sends to To on the connections that were established
-	// when the fault began, whichever side dialled them. New connections work.
+	// OldConnsDead silently drops the data that the host From sends to the host To on connections
+	// that were established before the fault began, whichever side dialled them. New connections
+	// work.
 	OldConnsDead bool
-	// PortBlocked silences all connections, new and established, that From dials to To.
-	// Connections that To dials keep working.
+	// PortBlocked drops all traffic on connections that the host From dials to the host To, both
+	// new and established. Connections dialled in the opposite direction keep working.
 	PortBlocked bool
-	// Preface, if not empty, silences the connections, new and established, that From dials to To
-	// and whose first write starts with these bytes, at most 16. It cannot see through TLS.
+	// Preface, if not empty, is like PortBlocked, but affects only connections whose first write
+	// starts with these bytes. It may be up to 16 bytes long, and cannot match data that is
+	// encrypted with TLS.
 	Preface string
 	// Rate, if positive, limits the direction to this many bytes per second, packet headers
 	// included. The connections take turns, one packet each.
@@ -103,7 +105,8 @@ func (p *pipe) tooLarge(data []byte) bool {
 	return p.maxPacket > 0 && len(data) > p.maxPacket || p.maxSent > 0 && p.sent+len(data) > p.maxSent
 }
 
-// holdLocked keeps data back. A connection that makes no progress for userTimeout breaks.
+// holdLocked queues data that a size or rate limit prevents from being sent now. If the data is too
+// large for the link and is still held after userTimeout, the connection breaks.
 func (p *pipe) holdLocked(data []byte) {
 	p.held = append(p.held, data)
 	if len(p.held) > 1 {

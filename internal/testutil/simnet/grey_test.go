@@ -38,7 +38,8 @@ func withPair(t *testing.T, test func(*pair)) {
 	})
 }
 
-// dial returns a connection that has sent first and read its echo, or nil if that takes a second.
+// dial connects two hosts, sends the text passed as first, and reads its echo. It returns the
+// connection, or nil if this does not finish within a second.
 func (p *pair) dial(from, to, first string) net.Conn {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -62,7 +63,9 @@ func receives(c net.Conn, want string, within time.Duration) bool {
 }
 
 func TestSetGrey_SelectsConnections(t *testing.T) {
-	// Which connections work: dialled by a for "raft", by a for "call", and by b for "raft".
+	// working records which of three connections work: one that host a dials and starts with
+	// "raft", one that host a dials and starts with "call", and one that host b dials and starts
+	// with "raft".
 	type working [3]bool
 	for name, test := range map[string]struct {
 		grey     Grey

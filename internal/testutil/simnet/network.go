@@ -70,8 +70,8 @@ type Network struct {
 	throttles map[Direction]*throttle // guarded by mu: one for each direction with a Grey.Rate
 }
 
-// New returns an empty network. lines gives the quality of the link between two hosts when there is
-// no fault, and seed determines all random delays.
+// New returns an empty network. The seed determines all random delays. The function passed as lines
+// returns the quality of the link between two hosts when there is no fault.
 func New(seed uint64, lines func(a, b *Host) Link) *Network {
 	return &Network{
 		rand: rand.New(rand.NewPCG(seed, 0x6e65740a)), hosts: map[string]*Host{}, lines: lines, bad: map[string]Link{},

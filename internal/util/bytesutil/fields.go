@@ -5,14 +5,16 @@ import (
 	"fmt"
 )
 
-// Fields decodes values from the front of Left. After it encounters a truncated value, all methods
-// return zero values, so a decoder needs to check Err only once, at the end.
+// Fields decodes a sequence of binary values. Each method consumes one value from the front of the
+// slice Left. After a truncated value, all methods return zero values, so a decoder needs to check
+// Err only once, at the end.
 type Fields struct {
 	Left   []byte
 	cutOff string // describes the first truncated value; empty if there is none
 }
 
-// Fail records that the value described by what is truncated, and discards the remaining input.
+// Fail records that a value is truncated, and discards the remaining input. The argument describes
+// the value for the error message.
 func (f *Fields) Fail(what string) {
 	if f.cutOff == "" {
 		f.cutOff = what

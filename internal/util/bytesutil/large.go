@@ -60,8 +60,8 @@ func WriteLarge(h hash.Hash, data []byte) {
 // Castagnoli is the table for CRC-32C, the checksum used on disk and on the wire.
 var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// CRC32C returns the checksum sum updated with data, which it processes in chunks. Pass 0 to start
-// a new checksum.
+// CRC32C adds data to a running CRC-32C checksum and returns the result. It processes the data in
+// chunks. Pass 0 as sum to start a new checksum.
 func CRC32C(sum uint32, data []byte) uint32 {
 	for len(data) > chunkSize {
 		sum = crc32.Update(sum, Castagnoli, data[:chunkSize])

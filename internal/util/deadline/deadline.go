@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// alarmAfter is the time after which an alarm fires. New contexts use an alarm only during the
-// first half of that time.
+// alarmAfter is the time from the creation of a shared timer (an alarm) until it fires. After half
+// of that time, new contexts get a new alarm.
 const alarmAfter = 200 * time.Millisecond
 
 type alarm struct {
@@ -42,8 +42,8 @@ func (s *Source) WithTimeoutCause(parent context.Context, d time.Duration, cause
 	return c, c.release
 }
 
-// WithCancel is like context.WithCancel, but does not start the timer of a parent from
-// WithTimeoutCause. The caller must cancel the child before the parent.
+// WithCancel is like context.WithCancel, except that a parent created by Source.WithTimeoutCause
+// does not have to start its timer. The caller must cancel the child before the parent.
 func WithCancel(parent context.Context) (context.Context, context.CancelFunc) {
 	c, ok := parent.(*lazy)
 	if !ok {
@@ -129,8 +129,9 @@ func (c *lazy) Err() error {
 	return c.start().Err()
 }
 
-// Value delegates to the real context once c is no longer dormant. context.Cause and child contexts
-// find the real context through Value, and they call Err or Done first.
+// Value implements context.Context. While c is dormant and has no need for the real, timer-based
+// context, Value asks the parent. Afterwards it asks the real context. context.Cause and child
+// contexts rely on Value to find the real context. That works because they call Err or Done first.
 func (c *lazy) Value(key any) any {
 	if c.dormant() {
 		return c.parent.Value(key)

@@ -52,9 +52,11 @@ func ParseSpan(text string) (time.Duration, error) {
 
 var timePattern = regexp.MustCompile(`(?i)^(today|yesterday|\d{4}[-/]\d\d?[-/]\d\d?)?[- T_,]*(?:at )?(\d\d?(?::\d\d(?::\d\d(?:[.,]\d+)?)?)? ?[ap]m\b|\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?)? ?(.*)$`)
 
-// ParseTime reads a time as people write it: 2026-03-01 14:05, yesterday 2:05pm, 14:05 UTC, 10 minutes ago, or RFC 3339. Without
-// a zone, the time is in the zone of now; if that is time.Local, LocalZone is used. Without a date, it is the most recent
-// occurrence. A local time that occurred twice or never, because the clocks were changed, is rejected.
+// ParseTime reads a time as people write it: 2026-03-01 14:05, yesterday 2:05pm, 14:05 UTC, 10
+// minutes ago, or RFC 3339. The parameter now is the current time. If the text has no zone,
+// now.Location() is used, with LocalZone in place of time.Local. If the text has no date, it means
+// the most recent occurrence of that time of day. A local time that occurred twice or never,
+// because the clocks were changed, is rejected.
 func ParseTime(text string, now time.Time) (time.Time, error) {
 	wrong := fmt.Errorf("%q is no time such as 14:05, '2026-03-01 14:05', 'yesterday 9:30 UTC' or '10m ago'", text)
 	text = strings.Join(strings.Fields(text), " ")
@@ -99,7 +101,8 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	}
 }
 
-// firstOccurrence returns when the clocks of a zone first showed wall, or approximately when they skipped it.
+// firstOccurrence returns the first instant at which the clocks of a zone showed the given date and
+// time. If a clock change skipped that time, it returns an instant near the change.
 func firstOccurrence(wall time.Time, zone *time.Location) time.Time {
 	if found := instantsOf(wall, zone); len(found) > 0 {
 		return found[0]

@@ -43,8 +43,8 @@ func Span(d time.Duration) string {
 	}
 }
 
-// Plural formats a count with the singular or plural of the noun one, such as "1 entry" or "2
-// entries".
+// Plural formats a count with a noun, such as "1 entry" or "2 entries". The noun is passed in the
+// singular.
 func Plural[N int | uint64](n N, one string) string {
 	if n == 1 {
 		return "1 " + one

@@ -59,7 +59,8 @@ const (
 	posixOffset = `[-+]?(?:[01]?\d|2[0-4])(?::[0-5]?\d){0,2}`
 )
 
-// posixRule checks the names and offsets of a POSIX rule, where package time accepts more than the C library does.
+// posixRule matches a POSIX TZ rule with valid zone names and offsets. This check is needed because
+// package time accepts names and offsets that the C library rejects.
 var posixRule = regexp.MustCompile(`^` + posixName + posixOffset + `(?:` + posixName + `(?:` + posixOffset + `)?(?:,\S+)?)?$`)
 
 // zoneFromPOSIXRule returns the zone that a POSIX TZ rule describes, or nil if the rule is invalid. Package time evaluates
@@ -84,8 +85,9 @@ func zoneFromPOSIXRule(rule string) *time.Location {
 	return zone
 }
 
-// instantsOf returns the instants at which the clocks of a zone showed the date and time of wall, which is in UTC. Around
-// a change of the zone's offset there may be none, or two.
+// instantsOf returns the instants at which the clocks of a zone showed a given date and time. That
+// clock reading is passed as wall, a time.Time in UTC. Around a change of the zone's offset there
+// may be no such instant, or two.
 func instantsOf(wall time.Time, zone *time.Location) (instants []time.Time) {
 	for _, shift := range []time.Duration{-24 * time.Hour, 0, 24 * time.Hour} {
 		_, offset := wall.Add(shift).In(zone).Zone()
