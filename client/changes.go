@@ -42,8 +42,9 @@ type Change struct {
 	Author *command.Author
 }
 
-// Span selects the changes with From <= Index <= To, up to Limit of them. A field that is zero sets
-// no bound. The changes of one revision are never split, so a result can exceed Limit.
+// Span selects the changes whose revision is between From and To, inclusive. Limit is the maximum
+// number of changes. A field that is zero sets no bound. The changes of one revision are never
+// split, so a result can exceed Limit.
 type Span struct {
 	From, To uint64
 	Limit    int

@@ -139,8 +139,9 @@ func New(cfg Config) (*Client, error) {
 // socket's path in hexadecimal.
 const socketHost = ".unix"
 
-// withTLS precedes socketHost if the socket uses TLS. The dialer performs the handshake, because
-// net/http would verify the certificate against the synthetic host name.
+// withTLS is added to the synthetic host name of a Unix socket, before the socketHost suffix, if
+// the socket uses TLS. The dialer then performs the handshake itself, because net/http would verify
+// the certificate against the synthetic name.
 const withTLS = ".tls"
 
 // dialTo returns a dial function that connects to a Unix socket if the host name ends in
@@ -263,8 +264,8 @@ type request struct {
 	// write marks a request that could take effect twice if it were repeated. It fails over only if
 	// the failed attempt certainly had no effect.
 	write bool
-	// reads marks a request that reads the store. defaultMode marks a read without a consistency
-	// option, for which the client ensures monotonic reads.
+	// The field reads is set for a request that reads the store. defaultMode is set for a read
+	// without a consistency option, for which the client ensures monotonic reads.
 	reads, defaultMode bool
 	// largeResponse marks a request whose response is unbounded. It bypasses the multiplexed
 	// connections, where it would delay other requests.
@@ -326,8 +327,9 @@ func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error)
 	}
 }
 
-// decided reports whether err is a result from the state machine, which settles the outcome of all
-// attempts of an idempotent write. Any other rejection applies only to the latest attempt.
+// decided reports whether err is a result from the state machine. Such a result is final for an
+// idempotent write, even if the outcome of an earlier attempt was unknown. Any other rejection says
+// nothing about earlier attempts.
 func decided(err error) bool {
 	return err == nil || errors.Is(err, command.ErrKeyReused) || errors.Is(err, command.ErrInvalidSession)
 }
@@ -397,8 +399,8 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 }
 
 // sendOnce makes one attempt over plain HTTP. It returns an *Error if the response has an error
-// status. On failure, sent reports whether the server may have received the request. If dog is not
-// nil, it is reset as the request body is sent.
+// status. On failure, the result sent reports whether the server may have received the request. The
+// watchdog, if not nil, is reset whenever part of the request body is sent.
 func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
 	u := s.base
 	u.Path = r.path

@@ -101,9 +101,10 @@ const (
 	firstSeed
 )
 
-// failover calls try for each server in turn, starting with the current one. It stops when an
-// attempt succeeds, fails with a final error, or leaves the outcome of a write unknown. Later
-// requests start after the servers that failed.
+// failover attempts a request at each server in turn by calling the given function, starting with
+// the current server. It stops when an attempt succeeds, fails with an error that every server
+// would return, or leaves the outcome of a write unknown. Later requests start after the servers
+// that failed.
 func (c *Client) failover(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx) // Do not count this as a server's failure.
@@ -158,7 +159,8 @@ func (c *Client) failover(ctx context.Context, r request, try func(server) (sent
 	return &UnreachableError{Tries: unreached}
 }
 
-// skipServer makes the next server current, unless the current server is no longer s.
+// skipServer makes later requests start at the server after s. It does nothing if the client has
+// already moved on from s.
 func (c *Client) skipServer(s server) {
 	servers, at := *c.servers.Load(), c.current.Load()
 	if n := int64(len(servers)); servers[at%n].address == s.address {

@@ -16,8 +16,8 @@ import (
 // call therefore checks that the response has the form that a Holdfast node would send. Any other
 // response is called foreign: the request had no effect, and the client tries the next server.
 
-// foreignError returns the error for a response that cannot have come from a Holdfast node. what
-// briefly describes the response.
+// foreignError returns the error for a response that cannot have come from a Holdfast node. The
+// last argument briefly describes the response.
 func foreignError(s server, res *http.Response, what string) error {
 	e := &Error{
 		Address: s.address, Status: res.StatusCode, foreign: true,

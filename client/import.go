@@ -212,8 +212,8 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 		if err == nil && acked < len(b.ends) {
 			err = fmt.Errorf("the server acknowledged %d of %d records and named no error", acked-before, len(b.ends)-before)
 		}
-		// If all records are acknowledged, at most the summary line was lost, which leaves Awaited
-		// empty.
+		// Do not retry if all records are acknowledged, even after an error. Only the final summary
+		// line of the response can be missing then, in which case ImportResult.Awaited stays empty.
 		if err == nil || acked == len(b.ends) {
 			break
 		}
@@ -248,8 +248,9 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 	return nil
 }
 
-// try sends the records after the first *acked to the servers in turn. It calls acknowledge, which
-// updates *acked, with the number of records of the batch that are acknowledged.
+// try sends the unacknowledged records of a batch, and fails over between servers. acked points to
+// the number of records that are already acknowledged. Whenever a server reports progress, try
+// passes the new number to the callback, which must update *acked.
 func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge func(n int, index uint64)) error {
 	r := request{
 		method: http.MethodPut, path: m.path, query: m.waits.query, write: true,

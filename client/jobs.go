@@ -88,9 +88,9 @@ func (c *Client) EndJob(ctx context.Context, id string, force bool) error {
 	return err
 }
 
-// JobResults returns one page of a job's per-key results. Pass "" as after for the first page, and
-// the Next field of a page for the following one. It returns [command.ErrCompacted] if the node
-// that ran the job no longer has the results.
+// JobResults returns one page of a job's per-key results. The last argument selects the page: pass
+// "" for the first page, and the Next field of a page for the following one. It returns
+// [command.ErrCompacted] if the node that ran the job no longer has the results.
 func (c *Client) JobResults(ctx context.Context, id, after string) (command.JobResults, error) {
 	return withoutMeta(call[command.JobResults](ctx, c, request{method: http.MethodGet, path: jobsPath + "/" + id + "/results", query: param("after", after)}))
 }
@@ -139,8 +139,9 @@ func (c *Client) FollowJob(ctx context.Context, id string, f Follow) (command.Jo
 	}
 }
 
-// drainResults calls fn for all available results after *page, and updates *page to the last page
-// that it read. missed explains why some results are unavailable, and err is the error from fn.
+// drainResults calls fn for all available results that follow the given page, and updates *page to
+// the last page that it read. The first returned error explains why some results are unavailable.
+// The second is the error from fn.
 func (c *Client) drainResults(ctx context.Context, id string, page *command.JobResults, fn func(command.KeyResult) error) (missed, err error) {
 	for more := fn != nil; more; more = len(page.Results) > 0 {
 		next, missed := c.JobResults(ctx, id, page.Next)

@@ -80,17 +80,18 @@ func (c *Client) AcknowledgeLosses(ctx context.Context, name string) ([]command.
 // AckJournal reports to the cluster which revisions a journal has on disk. It is meant for programs
 // that write a journal, such as "holdfast journal".
 //
-// It returns the revision that writes with the [Journaled] option are waiting for. The call returns
-// as soon as the journal lacks that revision, and otherwise after one second.
+// It returns the revision that writes with the [Journaled] option are waiting for. The call blocks
+// for up to one second, and returns early if a write is waiting for a revision that the journal
+// does not have yet.
 func (c *Client) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
 	r := request{method: http.MethodPut, path: journalStatePath + name} // safe to repeat, so not marked as a write
 	res, _, err := callJSON[struct{ Wanted uint64 }](ctx, c, r, ack)
 	return res.Wanted, err
 }
 
-// JournalChanges returns the next revisions that follow the position after, encoded in the journal
-// format. It is meant for programs that write a journal. If no new revision appears within a
-// second, the page contains none.
+// JournalChanges returns a page of the revisions that follow the given position, encoded in the
+// journal format. It is meant for programs that write a journal. If no new revision appears within
+// a second, the page contains no revisions.
 //
 // It returns [command.ErrCompacted] if the cluster's history does not continue from that position.
 func (c *Client) JournalChanges(ctx context.Context, after command.Moment) (page []byte, err error) {

@@ -172,7 +172,8 @@ func (c *Client) writeKV(ctx context.Context, r request, key string) (bool, Meta
 }
 
 // keyPath appends a key or prefix to an API route. It rejects a leading slash, because the server
-// would drop it and access a different key. what names the argument in the error.
+// would drop it and access a different key. The error message refers to the key by the name passed
+// as what.
 func keyPath(route, what, key string) (string, error) {
 	if strings.HasPrefix(key, "/") {
 		return "", leadingSlashError(what, key)

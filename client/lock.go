@@ -150,9 +150,10 @@ func (l *Lock) tryAcquire(ctx context.Context, value []byte) (bool, error) {
 	return ok, err
 }
 
-// applyKeepingValue applies verb, which locks or unlocks the key, without changing the key's value
-// and flags. It returns false unless the key's current session equals holder. Both verbs overwrite
-// the value and flags, so it reads them first and retries if the key changes in between.
+// applyKeepingValue locks or unlocks the key, depending on verb, without changing the key's value
+// and flags. It returns false unless the key's current session equals holder. Locking and unlocking
+// both overwrite the value and flags, so applyKeepingValue reads them first and retries if the key
+// changes in between.
 func (l *Lock) applyKeepingValue(ctx context.Context, verb command.Verb, holder string) (bool, error) {
 	for {
 		rec, _, err := l.c.Get(ctx, l.Key, Consistent())
@@ -280,7 +281,8 @@ func (c *Client) Campaign(ctx context.Context, key, name string, o LockOptions, 
 		switch {
 		case ctx.Err() != nil:
 			if err == nil {
-				// Otherwise the session would be renewed, and hold the lock, until the process exits.
+				// The lock was acquired just as ctx was canceled, so release it. Otherwise its
+				// session would be renewed, and hold the lock, until the process exits.
 				_ = c.leadTerm(ctx, l, func(context.Context) error { return nil })
 			}
 			return context.Cause(ctx)

@@ -55,10 +55,10 @@ func (c *Client) fetch(ctx context.Context, s server, r request, buf []byte) (re
 	return res, sent, err
 }
 
-// tryMonotonic calls try to make one attempt of r, and records the revisions in the response. If a
-// default read returns an older state than the client has already seen, tryMonotonic repeats it as
-// a consistent read. If that state is also older, the cluster must have been rebuilt, and the
-// recorded revision is lowered to match.
+// tryMonotonic makes one attempt of r by calling the given function, and records the revisions in
+// the response. If a read without a consistency option returns an older state than the client has
+// already seen, tryMonotonic repeats it as a consistent read. If that state is also older, the
+// cluster must have been rebuilt, and the recorded revision is lowered to match.
 func (c *Client) tryMonotonic(r *request, try func() (Meta, error)) error {
 	revisions := func() (index, applied uint64, err error) {
 		meta, err := try()

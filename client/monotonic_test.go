@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// fakeReplica is a server whose replica is at revision own, while the leader is at revision leader.
-// Its only key exists at revision 20 and above.
+// fakeReplica is a server that may lag behind the leader. The field own is its revision, and the
+// field leader is the leader's revision. Its only key exists at revision 20 and above.
 type fakeReplica struct {
 	own     uint64
 	leader  *atomic.Uint64 // nil if the leader is unreachable

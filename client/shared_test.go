@@ -44,7 +44,7 @@ func (s *multiplexServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}).Serve(conn, bufio.NewReader(in))
 }
 
-// crowd writes from several goroutines until at least enough requests have used a multiplexed
+// crowd writes from several goroutines until the given number of requests have used a multiplexed
 // connection.
 func (s *multiplexServer) crowd(t *testing.T, c *Client, enough int64) {
 	t.Helper()

@@ -95,9 +95,9 @@ func (c *Client) Restore(ctx context.Context, file io.ReadSeeker) (Meta, error) 
 	return meta, err
 }
 
-// doLong sends a request that may take arbitrarily long, and passes the response to use. The
-// request has no timeout while the server responds to pings. It does not fail over after use has
-// received a node's response.
+// doLong sends a request that may take arbitrarily long, and passes the response to a callback. The
+// request has no timeout while the server responds to pings. It does not fail over once the
+// callback has received a node's response.
 func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.Response) error) error {
 	var used error
 	err := c.failover(ctx, r, func(s server) (bool, error) {

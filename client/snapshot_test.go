@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// alive returns a handler that responds to health checks and passes all other requests to archives.
+// alive returns a handler that responds to health checks and passes all other requests to the given
+// handler.
 func alive(archives http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthz" {

@@ -33,7 +33,8 @@ type TxnResult struct {
 	Errors  []TxnError
 }
 
-// TxnError describes why one operation of a transaction failed. What is the server's message.
+// TxnError describes why one operation of a transaction failed. The What field holds the server's
+// message.
 type TxnError struct {
 	OpIndex int // the operation's position in the transaction, starting at 0
 	What    string

@@ -54,9 +54,9 @@ type UndoOptions struct {
 
 	// DryRun reports the differences without changing anything.
 	DryRun bool
-	// Index is the Index of the plan from an earlier call, such as a dry run. Undo then makes only
-	// the changes in that plan, and skips those that were already made. Zero means the current
-	// revision.
+	// Index, if not zero, repeats the plan of an earlier call, such as a dry run. Set it to the
+	// Index field of that plan. Undo then makes only the changes in the plan, and skips those that
+	// were already made. Zero makes a new plan at the current revision.
 	Index uint64
 	// Force also overwrites later changes by other clients, which are otherwise reported as
 	// conflicts and left alone.
@@ -124,8 +124,10 @@ func (o *UndoOptions) selects() bool {
 	return o.Author != "" || o.FirstRevision > 0 || o.LastRevision > 0 || !o.Since.IsZero() || !o.Until.IsZero()
 }
 
-// asRange expresses Time, Revision and Change as a range. A selection must not be sent with the parameters at, rev or
-// change, or with a snapshot file: an older node would act on those alone, and undo everybody's changes.
+// asRange converts the Time, Revision or Change option to the equivalent range of changes. A
+// request that selects changes must not include the query parameters "at", "rev" or "change", or a
+// snapshot file. An older node would ignore the selection, act on those alone, and undo the changes
+// of all clients.
 func (o UndoOptions) asRange() (UndoOptions, error) {
 	starts := 0
 	for _, given := range []bool{!o.Time.IsZero(), o.Revision > 0, o.Change > 0, o.FirstRevision > 0, !o.Since.IsZero()} {

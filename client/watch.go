@@ -169,8 +169,8 @@ func (w *watcher) checkReady(ctx context.Context, s server) error {
 	return nil
 }
 
-// deliver decodes an event and passes it to fn. A non-nil ended stops the watch, whereas err only
-// stops the current stream.
+// deliver decodes an event and passes it to the watch's callback. If the first result is not nil,
+// the whole watch stops with that error. The second result stops only the current stream.
 func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 	if r.name == "compacted" {
 		var at struct{ Oldest, Index uint64 }
@@ -196,7 +196,7 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 }
 
 // rebuiltError returns the error for a watch whose position is not part of the server's history.
-// now describes the server's current state.
+// The last argument describes the server's current state for the error message.
 func (w *watcher) rebuiltError(s server, oldest uint64, now string) error {
 	return &Error{
 		Address: s.address, Code: command.ErrCompacted.Code, Oldest: oldest, Rebuilt: true, sentinel: command.ErrCompacted,
@@ -221,7 +221,8 @@ func notAnEvent(s server, err error) error {
 // eventReader parses a stream of server-sent events.
 type eventReader struct {
 	r *bufio.Reader
-	// id, name and data belong to the last event. id is kept if a later event has none.
+	// These fields and data describe the last event that was read. An event without an ID leaves
+	// the previous ID in place.
 	id, name string
 	data     []byte // valid until the next event
 	line     []byte

@@ -43,8 +43,8 @@ func putEvent(id string, index int) string {
 
 var errEnough = errors.New("enough")
 
-// until returns a callback that collects events in ids, and stops the watch at the event with the
-// ID last.
+// until returns a callback that appends the ID of each event to *ids, and stops the watch at the
+// event with the given ID.
 func until(last string, ids *[]string) func(Event) error {
 	return func(e Event) error {
 		*ids = append(*ids, e.ID+" "+string(e.Op))

@@ -53,8 +53,8 @@ const (
 	maxTokenName = 64
 )
 
-// WithAuthor returns a context that attributes the writes proposed with it to a. If a is nil, those
-// writes have no author, even if ctx has one.
+// WithAuthor returns a context that attributes the writes proposed with it to the given author. If
+// the author is nil, those writes have no author, even if ctx has one.
 func WithAuthor(ctx context.Context, a *Author) context.Context {
 	if a == nil {
 		return context.WithValue(ctx, contextKey[Author]{}, nil)
@@ -102,8 +102,8 @@ func (a *Author) Encode() []byte {
 	return b
 }
 
-// WithWritten returns the encoded author, which may be nil, with its Written field set. written is
-// in nanoseconds since 1970. If it is zero, the author is returned unchanged.
+// WithWritten sets the Written field in an encoded author, which may be nil, and returns the new
+// encoding. The time is in nanoseconds since 1970. If it is zero, the author is returned unchanged.
 func WithWritten(author []byte, written int64) []byte {
 	if written == 0 {
 		return author

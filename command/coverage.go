@@ -29,8 +29,9 @@ type Interval struct {
 	// skip revisions.
 	Follows     uint64 `json:",omitempty"`
 	First, Last Moment
-	// Until is the latest time at which Last is known to have been the current state. A journal that has stopped
-	// does not know what happened after its last change, so there Until is Last.Time.
+	// Until is the latest time at which the revision Last is known to have been the current state.
+	// For a journal that has stopped, Until equals Last.Time, because the journal does not know
+	// what happened after its last change.
 	Until time.Time `json:",omitzero"`
 	// Repaired is true if an operator has accepted the gap before the interval, by repairing the journal.
 	Repaired bool `json:",omitempty"`
@@ -114,8 +115,9 @@ func (s Selector) describe() string {
 type Searcher interface {
 	// MomentAt returns the Moment of a revision that lies within an interval.
 	MomentAt(interval int, revision uint64) (Moment, error)
-	// Crossings returns each revision of an interval that was made at or before t and whose successor was made after t.
-	// There are several if the clock has jumped. It returns none for an interval that it cannot read.
+	// Crossings returns the revisions of an interval that were current at time t: each was made at
+	// or before t, and its successor after t. There can be several if the clock has jumped. The
+	// result is empty if the interval cannot be read.
 	Crossings(interval int, t time.Time) ([]Crossing, error)
 }
 
@@ -172,14 +174,17 @@ func (c Coverage) search(i int, want Selector, in Searcher) (found Found, ok boo
 	return Narrowest(crossings), true, nil
 }
 
-// endsAt reports whether Last is known to have been the state at t.
+// endsAt reports whether the interval's last revision is known to have been the current state at
+// time t.
 func (i *Interval) endsAt(t time.Time) bool {
 	return t.Equal(i.Last.Time) && !i.Until.IsZero() || t.After(i.Last.Time) && t.Before(i.Until)
 }
 
-// rivals returns the final states of the other intervals that had a change during a period in
-// which, according to one of the choices, nothing changed. That happens after a rollback: the new
-// timeline looks idle for the whole time in which the old one was in use.
+// rivals finds further candidates for the state at time t after a rollback. Each of the given
+// choices claims that nothing changed during some period. If another interval began by t and made
+// its last change within that period, its final state is a candidate too. This happens because the
+// timeline created by a rollback looks idle for the whole time in which the old timeline was in
+// use.
 func (c Coverage) rivals(t time.Time, choices []choice) (rivals []choice) {
 	for i := range c {
 		end := c[i].Last.Time

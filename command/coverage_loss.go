@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// Lost returns the parts of before, an earlier coverage of the same source, that are missing from
-// c. c must not be empty. Parts that ended before retainedFrom have expired normally and do not
-// count.
+// Lost compares c with an earlier coverage of the same source, and returns the ranges that could be
+// restored then but are missing from c. c must not be empty. Ranges that ended before the time
+// retainedFrom have expired normally and do not count.
 //
-// The last interval of before was still growing, and is expected to extend up to the next interval
-// in c. So changes that were dropped from history before a journal had copied them count as lost
-// too.
+// The last interval of the earlier coverage was still growing, and is expected to extend up to the
+// next interval in c. So changes that were dropped from history before a journal had copied them
+// count as lost too.
 func (c Coverage) Lost(before Coverage, retainedFrom time.Time) (lost Coverage) {
 	for i, rest := range before {
 		if i == len(before)-1 {
@@ -37,7 +37,9 @@ func (c Coverage) Lost(before Coverage, retainedFrom time.Time) (lost Coverage) 
 	return slices.DeleteFunc(lost, func(gap Interval) bool { return gap.Until.Before(retainedFrom) })
 }
 
-// extend returns the last interval of an earlier coverage, with the end that it must have reached according to c.
+// extend returns the last interval of an earlier coverage, which was still growing at the time. It
+// moves the end of that interval forward to the last revision that its timeline must have reached,
+// judging by the newer coverage c.
 func (c Coverage) extend(before Coverage) Interval {
 	open := before[len(before)-1]
 	for i := range c {
@@ -75,9 +77,10 @@ type Loss struct {
 	Noticed time.Time
 }
 
-// SettingsOfCoverage is the prefix of the settings that hold a CoverageRecord for each journal,
-// under its name, and one for history. It is not under SettingsOfBackups, where released versions
-// would mistake a record for a second backup. A restore does not change these settings.
+// SettingsOfCoverage is the name prefix of the settings that hold a CoverageRecord. There is one
+// setting for each journal, under the journal's name, and one for history. The prefix is not under
+// SettingsOfBackups, because released versions would mistake a record there for a second backup. A
+// restore does not change these settings.
 const (
 	SettingsOfCoverage     = "coverage/"
 	SettingHistoryCoverage = SettingsOfCoverage + ".history" // no journal's name begins with a dot
@@ -112,7 +115,8 @@ func (r *CoverageRecord) Put(setting string, revision uint64) *SettingPut {
 }
 
 // Update replaces the record's coverage with c, which its source has just reported, and returns the
-// new losses. Repairing a journal acknowledges the gaps that the repair accepted.
+// ranges that were newly lost. A gap that an operator has accepted by repairing the journal counts
+// as acknowledged.
 func (r *CoverageRecord) Update(location string, c Coverage, retainedFrom, now time.Time) (lost Coverage) {
 	if r.Location == location {
 		lost = c.Lost(r.Coverage, retainedFrom)

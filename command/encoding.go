@@ -303,8 +303,8 @@ const (
 	resultOK  = 1 << 0
 	resultTxn = 1 << 1
 	resultErr = 1 << 2
-	// resultEntry means that the entry's index and term come last. Older versions leave them
-	// unread.
+	// resultEntry means that the encoded result ends with the index and term of the log entry.
+	// Older versions do not read these trailing bytes.
 	resultEntry = 1 << 3
 )
 

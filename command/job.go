@@ -98,9 +98,9 @@ type JobSpec struct {
 	// ID identifies the job. If it is empty, the cluster generates one.
 	ID   string
 	Kind JobKind
-	// Mode is the mode of a send job, ModeKeep by default. A compare job with a mode previews that
-	// send: it accepts the same fields as a send job, and reports each change that the send would
-	// make as OutcomeDifferent.
+	// Mode is the mode of a send job, ModeKeep by default. Setting it on a compare job turns that
+	// job into a preview of a send with this mode. The preview accepts the same fields as a send
+	// job, and reports each change that the send would make as OutcomeDifferent.
 	Mode SendMode `json:",omitempty"`
 	From Endpoint
 	To   []Endpoint // only a send job may have several targets
@@ -116,9 +116,10 @@ type JobSpec struct {
 
 	// Replace allows a mirror to take over a target that already has keys.
 	Replace bool `json:",omitempty"`
-	// Forward makes the target of a mirror forward writes to the owner of the keys, which is the
-	// source. Owner is the endpoint at which the target reaches the owner, and which it reports to
-	// clients. It defaults to From, or to the addresses that this cluster's voters advertise.
+	// Forward makes the target of a mirror forward writes to the source, which owns the keys. Owner
+	// is the address at which the target reaches the source, and the target also reports it to
+	// clients. Owner defaults to the From endpoint, or to the addresses that this cluster's voters
+	// advertise.
 	Forward bool     `json:",omitempty"`
 	Owner   Endpoint `json:",omitzero"`
 
@@ -162,7 +163,8 @@ type JobProgress struct {
 	State JobState
 	Node  string `json:",omitempty"`
 	// Run identifies the current run of the job. A new run starts after a pause or when another
-	// node takes over. It counts from zero, and counts the keys that earlier runs sent as equal.
+	// node takes over. Each run starts its counts at zero, so keys that an earlier run has sent are
+	// counted as already equal.
 	Run     string `json:",omitempty"`
 	Problem string `json:",omitempty"`
 	Counts  JobCounts

@@ -28,16 +28,16 @@ func ShortID(cluster string) string { return cluster[:min(len(cluster), 8)] }
 // from. The zero value selects the current revision.
 type BaseRequest struct {
 	Revision uint64
-	// Earliest selects the last restore or the start of the epoch, whichever is later, if it is
-	// still in history.
+	// Earliest selects the revision of the last restore or the first revision of the current epoch,
+	// whichever is later, provided that it is still in history.
 	Earliest bool
 }
 
 // Base describes the snapshot file that a journal starts from.
 type Base struct {
 	Moment
-	// Follows is the revision that preceded the base. The start of an epoch skips revisions, and a
-	// restore may.
+	// Follows is the revision that preceded the snapshot's revision. It is not always one less,
+	// because a site promotion skips revisions and a restore may do so too.
 	Follows uint64
 }
 
@@ -58,9 +58,10 @@ type Crossing struct {
 	Until time.Time
 }
 
-// Narrowest returns the crossing with the shortest duration. all must not be empty. When a clock
-// jumps, a long time appears to pass between two revisions, so the shortest crossing is the one
-// during which the clock ran normally.
+// Narrowest chooses among several revisions that were current at the same wall-clock time, which
+// happens when the clock has jumped. It returns the revision that was current for the shortest
+// time. A jump makes a long time appear to pass between two revisions, so the shortest period is
+// the one in which the clock ran normally. The slice must not be empty.
 func Narrowest(all []Crossing) (f Found) {
 	best := 0
 	for i := range all {
@@ -194,8 +195,9 @@ type BackupCheck struct {
 	Seconds  float64
 	Revision uint64
 	Keys     uint64
-	// Restored is false if the node has no key to decrypt the files. It has then verified only
-	// their checksums and their ends.
+	// Restored reports whether the trial restore succeeded. It is also false if the node has no key
+	// to decrypt the files. In that case the node has verified only the checksums and the ends of
+	// the files.
 	Restored bool
 	Problem  string `json:",omitempty"`
 }

@@ -70,7 +70,8 @@ func (c *Txn) op(i int) (TxnOp, bool) {
 	return c.Ops[i], true
 }
 
-// op describes a write of a transfer without its condition, which no verb can express.
+// op describes write i of the transfer as an unconditional set or delete. It omits the write's
+// condition, which no transaction verb can express.
 func (c *Transfer) op(i int) (TxnOp, bool) {
 	if i >= len(c.Writes) {
 		return TxnOp{}, false
@@ -99,8 +100,9 @@ func (*MirrorSet) op(int) (TxnOp, bool)      { return TxnOp{}, false }
 func (*Stage) op(int) (TxnOp, bool)          { return TxnOp{}, false }
 func (*Restore) op(int) (TxnOp, bool)        { return TxnOp{}, false }
 
-// WithRoot returns c as it applies to the whole store when it comes from a token with the given root
-// prefix: root is prepended to each key, and a new session belongs to root. It does not modify c.
+// WithRoot translates a command from a token that sees only the keys under a root prefix. In the
+// result, the root is prepended to each key, and a new session belongs to that root. WithRoot does
+// not modify c.
 func WithRoot(c Command, root string) Command { return c.withRoot(root) }
 
 func (c *Put) withRoot(root string) Command {

@@ -40,11 +40,14 @@ func (l Lockout) Name() string {
 type Enrollment struct {
 	// Automatic is true if the cluster's own CA issued the certificate.
 	Automatic bool
-	// Cleared is the time up to which lockouts do not apply to the certificate. The cluster's CA sets it to the time of
-	// the latest lockout that the issuing node had checked, so a renewal at a node that has not received a lockout yet
-	// does not escape it. For other certificates it is the start of their validity.
+	// Cleared decides which lockouts apply to the certificate: only lockouts made after this time
+	// do. The cluster's CA sets it to the time of the latest lockout that the issuing node had
+	// checked. So a host cannot escape a lockout by renewing its certificate at a node that has not
+	// received the lockout yet. For a certificate from another CA, Cleared is the start of its
+	// validity.
 	Cleared time.Time
-	// Predecessor is the member whose certificate was used to obtain this one for a different node ID.
+	// Predecessor is set if a node obtained this certificate by presenting the certificate of a
+	// member with a different node ID. It identifies that member.
 	Predecessor string
 	// Token is the ID of the join token with which the certificate was first obtained. Renewals
 	// keep it until the node is a member.
@@ -57,16 +60,19 @@ func (l Lockout) Covers(c Credential, e Enrollment) bool {
 	case c.Site != l.Site:
 		return false
 	case slices.Contains(l.Removed, c.Node) || slices.Contains(l.Removed, e.Predecessor):
-		// An ID is never reused, so the date does not matter. A rebuilt cluster has not permanently
-		// removed these IDs, and may have renewed their certificates before the restore brought the
-		// lockout back.
+		// The lockout removed this member, and IDs are never reused, so even a newer certificate is
+		// invalid. Such a certificate can exist in a rebuilt cluster, which does not know that the
+		// ID was removed and may have renewed the certificate before a restore brought the lockout
+		// back.
 		return true
 	case !e.Cleared.Before(l.Time):
 		return false
 	case l.Node == "" || c.Node == l.Node:
 		return true
 	}
-	// With a join token the host may have obtained certificates under any name, so only known members are exempt.
+	// The locked-out host may have used a join token to obtain certificates under any name. So the
+	// lockout also covers the site's other certificates from the cluster's CA, except those of the
+	// members in l.Kept.
 	return e.Automatic && !slices.Contains(l.Kept, c.Node) && !slices.Contains(l.Kept, e.Predecessor)
 }
 

@@ -13,7 +13,8 @@ type Fork struct {
 	Epoch uint64 `json:"epoch"`
 	Site  string `json:"site"`
 	// Index and Term identify the last log entry of the previous epoch that the new home site has.
-	// A node with no later entry holds no acknowledged write that the new home site lacks.
+	// If a node's log ends no later than this entry, the new home site has all of that node's
+	// acknowledged writes.
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
 	// Revision and Lineage describe the state after that entry. Begins is the first revision of the
@@ -21,8 +22,8 @@ type Fork struct {
 	Revision uint64  `json:"revision"`
 	Lineage  Lineage `json:"lineage"`
 	Begins   uint64  `json:"begins"`
-	// Committed is the last revision that the new home site knew to be committed by the old one.
-	// The histories of the two sites are equal up to this revision.
+	// Committed is the last revision that the new home site knew to be committed by the old home
+	// site. The histories of the two sites are equal up to this revision.
 	Committed uint64 `json:"committed"`
 	// At is the time of the promotion, by the wall clock of the new home site.
 	At time.Time `json:"at"`
@@ -44,8 +45,8 @@ func SameFork(a, b Fork) bool {
 	return a.Epoch == b.Epoch && a.Site == b.Site && a.Begins == b.Begins && a.Lineage == b.Lineage && a.At.Equal(b.At)
 }
 
-// ForkAfter returns the first fork after the given epoch, which is where the nodes that are still
-// in that epoch diverged from the others. ok is false if there is no such fork.
+// ForkAfter returns the first fork after the given epoch, and reports whether there is one. A node
+// that is still in the given epoch diverged from the rest of the cluster at that fork.
 func ForkAfter(forks []Fork, epoch uint64) (first Fork, ok bool) {
 	for _, f := range forks {
 		if f.Epoch > epoch && (!ok || f.Epoch < first.Epoch) {
@@ -67,10 +68,10 @@ func AllForks(state, learned []Fork) []Fork {
 	return all
 }
 
-// Parting returns the fork at which a node diverged from a home site. own holds the node's forks,
-// epoch is its epoch, and theirs holds the forks of the home site. The result is the first epoch
-// that the two began with different forks, or else the first fork after the node's epoch. ok is
-// false if they have not diverged.
+// Parting returns the fork at which a node diverged from a home site, and reports whether the two
+// have diverged. The arguments are the node's forks, the home site's forks and the node's epoch. If
+// the two began the same epoch with different forks, the result is for the earliest such epoch.
+// Otherwise it is the home site's first fork after the node's epoch.
 func Parting(own, theirs []Fork, epoch uint64) (at Fork, ok bool) {
 	for _, t := range theirs {
 		for _, o := range own {
@@ -108,9 +109,9 @@ type Promotion struct {
 	// Index and Term identify the last entry of that log.
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
-	// Sealed is true once the seed has all of that log. From then on the promotion will be
-	// completed, unless another site was promoted in the meantime. Until then, the node can still
-	// return to its old role.
+	// Sealed is true once the seed has the whole log of the member named in Source. From then on
+	// the promotion will be completed, unless another site was promoted in the meantime. While
+	// Sealed is false, the node can still return to its old role.
 	Sealed bool `json:"sealed,omitempty"`
 	// Committed has the same meaning as in Fork.
 	Committed uint64 `json:"committed,omitempty"`
@@ -136,7 +137,8 @@ type Standing struct {
 	// Unfit is the reason why a new home site cannot start from the member's data. It is empty if
 	// the data is eligible.
 	Unfit string
-	// MayOnlyLearn is true if the member has a learner's certificate, and so cannot be the seed.
+	// MayOnlyLearn is true if the member has a learner's certificate, and so cannot become the
+	// first voter of a new home site.
 	MayOnlyLearn bool `json:",omitempty"`
 }
 
@@ -149,8 +151,9 @@ type PromotionPlan struct {
 	// Seed is the node of the promoted site that becomes the only voter. Source is the node with
 	// the most recent data, from which the seed continues.
 	Seed, Source string
-	// Revision and Certified are copied from the Standing of the source. Writes that the old home
-	// site acknowledged after that time may be lost.
+	// Revision is the revision of the Source node. Certified is the time up to which that node is
+	// known to hold every acknowledged write. Writes that the old home site acknowledged after that
+	// time may be lost.
 	Revision  uint64
 	Certified time.Time
 	// Unreachable lists the members that did not respond. HomeReached lists the voters of the old

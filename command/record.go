@@ -116,17 +116,19 @@ type View interface {
 	// PrefixRevisionAt is like PrefixRevision, but reads the state at the given revision.
 	PrefixRevisionAt(prefix string, revision uint64) (uint64, error)
 	// ChangesAfter calls fn, in order, for each change of a key under prefix, until fn returns
-	// false. It starts after the given position and ends with the last change of revision to, or of
-	// the view's revision if that is lower. To start after a whole revision, use EndOf.
+	// false. It starts after the given position. It ends with the last change of the given
+	// revision, or of the view's revision if that is lower. To start after a whole revision, use
+	// EndOf.
 	ChangesAfter(prefix string, after Position, to uint64, fn func(Change) bool) error
-	// Given returns ErrCompacted if the revision is not part of this cluster's history, because a
-	// former home site assigned it and its changes were lost in a promotion.
+	// Given checks that a revision was not skipped by a site promotion. It returns ErrCompacted for
+	// a skipped revision, which only a former home site can have assigned, and whose changes are
+	// not part of this cluster's history.
 	Given(revision uint64) error
 	// Restored returns the revision at which a snapshot file was last restored, or 0 if none was.
 	Restored() uint64
-	// Reach returns the revision at which a scan of up to n revisions, starting after the given
-	// one, should end. The scan never crosses a gap in the revision numbers, because the skipped
-	// revisions were never assigned.
+	// Reach returns the last revision of a scan that starts after the given revision and covers up
+	// to n revisions. A site promotion leaves a gap of revision numbers that were never assigned.
+	// If the scan would cross such a gap, it ends before the gap.
 	Reach(after, n uint64) uint64
 	// KeyHistory calls fn for each change of key in history, newest first, until fn returns false.
 	// The last change is the one that was current at OldestRevision.
@@ -253,8 +255,8 @@ type ReadOptions struct {
 	// MayCome means that MinRevision may not exist on any node yet, so the node just waits for it
 	// instead of asking the leader.
 	MayCome bool
-	// Confirmed applies to ReadConsistent. It means that the node has already completed another
-	// consistent read that began after this one arrived, so the leader is not asked again.
+	// Confirmed lets a ReadConsistent read skip asking the leader. The caller sets it if the node
+	// has already completed another consistent read that began after this read arrived.
 	Confirmed bool
 }
 

@@ -15,9 +15,9 @@ const (
 	// SettingsOfSitePolicies holds each SitePolicy under its Site. An empty value marks a policy
 	// that was removed.
 	SettingsOfSitePolicies = SettingsOfSites + "policy/"
-	// SettingProofsRequired is created once all members of a cluster with ACLs forward the secrets
-	// of tokens. From then on, the leader no longer trusts a remote node's claim about a token
-	// without the secret.
+	// SettingProofsRequired names a setting that is created once all members of a cluster with ACLs
+	// send the client's token secret with forwarded requests. From then on, the leader accepts a
+	// remote node's claim about the client's token only if the secret comes with it.
 	SettingProofsRequired = SettingsOfSites + "proofs-required"
 )
 

@@ -191,10 +191,13 @@ type Link struct {
 	BytesSent   uint64
 	EntriesSent uint64 // entries that the peer has accepted from this node as leader
 	Paused      bool   // the peer has told this node, as leader, that its replication is paused
-	// Taken is the index of the last entry that the peer has accepted from this node as leader.
+	// Taken is the index of the last entry that the peer has accepted from this node while this
+	// node was the leader.
+	//
 	// Pace is the recent replication rate in bytes of entries per second, or 0 if it is unknown.
-	// UnderWay estimates, from that rate, how many bytes of the entries after Taken have already
-	// reached the peer.
+	//
+	// UnderWay is the number of bytes of later entries that have already reached the peer. It is an
+	// estimate based on Pace.
 	Taken          uint64
 	Pace, UnderWay float64
 	// TransferError is the reason why this node recently failed to connect to the peer for a state
@@ -233,14 +236,15 @@ type Replica struct {
 
 // LogPlace describes a member's position in the leader's log.
 type LogPlace struct {
-	// First is the index of the first entry in the log. Distance is the number of entries between
-	// that entry and the first entry that the member lacks. If it is negative, the log no longer
-	// has that entry, and the member needs a state transfer.
+	// First is the index of the first entry in the log. Distance is the number of entries from
+	// there to the next entry that the member needs. A negative Distance means that the log no
+	// longer has the needed entry, so the member needs a state transfer.
 	First    uint64
 	Distance int64
-	// Used is the member's lag as a fraction of the log's retention, by bytes or by time, whichever
-	// is greater. At 1 the member needs a state transfer. ExpiresIn is the estimated number of
-	// seconds until that happens, or -1 if it is not expected to happen.
+	// Used is the member's lag as a fraction of how much the log retains. It is measured both in
+	// bytes and in time, and the greater fraction counts. When it reaches 1, the member needs a
+	// state transfer. ExpiresIn is the estimated number of seconds until that happens, or -1 if it
+	// is not expected to happen.
 	Used      float64
 	ExpiresIn float64
 	// Warning is true if Used is 0.8 or more.

@@ -15,7 +15,8 @@ const SettingTLS = "tls"
 const (
 	TLSRequired = "required"
 	TLSOptional = "optional"
-	// TLSMoving has the same effect as no setting. It is used in a cluster that once required TLS.
+	// TLSMoving means that TLS is not required yet, but will be as soon as all members support it.
+	// It has the same effect as an absent setting, and is used in a cluster that once required TLS.
 	TLSMoving = "moving"
 )
 

@@ -15,9 +15,10 @@ type Traits struct {
 	// FromLearner allows the leader to accept the command from a node that has only a learner's
 	// certificate.
 	FromLearner bool
-	// Level is the command level that every member must have before the leader accepts the command,
-	// because an older member stops at an entry that it cannot decode. Every kind after
-	// KindMirrorSet must set it. The earlier kinds leave it 0, and their callers check the level.
+	// Level is the command level that every member must support before the leader accepts the
+	// command, because an older member stops at an entry that it cannot decode. Every command whose
+	// Kind is above KindMirrorSet must set Level. Older commands leave it 0, and the code that
+	// proposes them checks the level itself.
 	Level uint32
 
 	// Mirror is the ID of the one mirror whose keys the command may write. The keys of all other
@@ -126,13 +127,14 @@ func (c *SessionDestroy) traits() Traits {
 	return Traits{Right: RightEndSession, Growth: GrowsNothing, FromLearner: true, EndsSession: c.ID}
 }
 
-// traits does not let a learner set up a forwarding mirror, because such a mirror decides where the
-// tokens of clients are sent.
+// traits describes a MirrorSet. A learner may not set up a mirror that forwards writes, because
+// such a mirror decides where the tokens of clients are sent.
 func (c *MirrorSet) traits() Traits {
 	return Traits{Right: RightMirror, Growth: GrowsNothing, FromLearner: !c.Mirror.Forward, SetsMirror: c}
 }
 
-// traits lets a learner record only when tokens were last used and the outcomes of jobs.
+// traits describes a SettingsChange. A learner may change only two kinds of settings: the last use
+// of a token, and the outcome of a job.
 func (c *SettingsChange) traits() Traits {
 	others := slices.ContainsFunc(c.Changes, func(s SettingChange) bool {
 		return !strings.HasPrefix(s.Name, SettingsOfUses) && !strings.HasPrefix(s.Name, SettingsOfOutcomes)
@@ -144,8 +146,8 @@ func (c *SettingPut) traits() Traits {
 	return Traits{Right: RightOperator, Growth: GrowsNothing, Settings: []SettingChange{{Name: c.Name, Value: c.Value}}}
 }
 
-// traits exempts staged data from the quota, because a restore replaces the data and may be the way
-// to get back under the quota.
+// traits describes a Stage. The chunks of a snapshot file are exempt from the data quota, because a
+// restore replaces the data and may be the way to get back under the quota.
 func (c *Stage) traits() Traits {
 	if len(c.Data) > 0 {
 		return Traits{Right: RightOperator, Growth: GrowsDisk}

@@ -30,10 +30,13 @@ type TransferWrite struct {
 	// still equals Revision. A touch fails only if the key does not exist. It is ignored if Delete
 	// is set or the transfer belongs to a mirror.
 	Touch bool
-	// Revision has two meanings. Without a mirror, it is the ModifyRevision that the key must have,
-	// or 0 if the key must be absent; a key that is already in the desired state also passes. With
-	// a mirror, it is the revision at the source, and a new revision begins at the target wherever
-	// it changes from one write to the next.
+	// Revision has a different meaning depending on whether the transfer belongs to a mirror.
+	//
+	// Without a mirror, it is the write's condition: the ModifyRevision that the key must have, or
+	// 0 if the key must be absent. A key that is already in the desired state also passes.
+	//
+	// With a mirror, it is the revision of the change at the source. Consecutive writes with the
+	// same value share one revision at the target.
 	Revision uint64
 	// Written is the time of the original write in nanoseconds since 1970, or 0 if it is unknown.
 	Written int64

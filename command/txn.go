@@ -106,8 +106,9 @@ type TxnError struct {
 	What string
 }
 
-// Unchanged evaluates the condition of a check-and-set. It reports whether the key exists and was
-// last modified at index, or index is 0 and the key does not exist.
+// Unchanged evaluates the condition of a check-and-set with the given index. If the key exists, its
+// ModifyRevision, passed as modified, must equal the index. If the key does not exist, the index
+// must be 0.
 func Unchanged(index, modified uint64, exists bool) bool {
 	if !exists {
 		return index == 0
@@ -163,9 +164,9 @@ func (op *TxnOp) Check(rec *Record, exists bool) string {
 	return ""
 }
 
-// Run calls do for each operation in order, and collects the results. do returns either the
-// operation's records or the reason why it fails. Run continues after a failed operation, but stops
-// and returns the error if do returns one.
+// Run calls the given function for each operation in order, and collects the results. The function
+// returns either the operation's records or the reason why the operation fails. Run continues after
+// a failed operation. If the function returns an error, Run stops and returns that error.
 func (c *Txn) Run(do func(i int, op *TxnOp) (recs []Record, what string, err error)) (*TxnResult, error) {
 	t := &TxnResult{}
 	for i := range c.Ops {
@@ -199,7 +200,7 @@ func (c *Txn) Cost(v View) (int64, error) {
 }
 
 // Gives returns the number of records that the transaction would return if it ran on v, and the
-// total size of their keys and values. It stops counting once enough returns true.
+// total size of their keys and values. It stops counting once the callback returns true.
 func (c *Txn) Gives(v View, enough func(records, bytes uint64) bool) (records, bytes uint64, err error) {
 	for i := range c.Ops {
 		var n, size uint64
@@ -252,8 +253,8 @@ func (r viewReader) Scan(prefix string, fn func(Record) bool) error {
 	return r.v.Scan(prefix, "", fn)
 }
 
-// Read evaluates an operation that does not write. It returns the operation's records, or in what
-// the reason why it fails.
+// Read evaluates an operation that does not write. It returns the operation's records or, if the
+// operation fails, a string that gives the reason.
 func (op *TxnOp) Read(from TxnReader) (recs []Record, what string, err error) {
 	if op.Verb == VerbGetTree {
 		err = from.Scan(op.Key, func(rec Record) bool {

@@ -24,11 +24,12 @@ const (
 
 // UndoPlan identifies the two states that an undo compares.
 type UndoPlan struct {
-	// To is the point in time that the keys return to. Source is where that state is read from:
-	// "history", "backup", "archive" (a snapshot file) or "journal".
+	// To is the point in time that the keys are rolled back to. Source says where the state at that
+	// point is read from: "history", "backup", "archive" (a snapshot file) or "journal".
 	To     Found
 	Source string
-	// Index is the revision of the current state with which it is compared.
+	// Index is the revision that the undo treats as the current state, and compares with the
+	// earlier state.
 	Index uint64
 	// Selection is nil unless the undo selects changes by author or range.
 	Selection *UndoSelection `json:",omitempty"`

@@ -89,8 +89,9 @@ func newUUID() string {
 	return uuidOf(id, 4)
 }
 
-// uuidOrNew returns the ID or secret that the client has given, or a new UUID if given is empty.
-// what names the field in the error for a value that is not a UUID.
+// uuidOrNew returns the ID or secret that the client has supplied, or a new UUID if the client
+// supplied none. If the value is not a UUID, the error uses the argument what as the name of the
+// field.
 func uuidOrNew(what, given string) (string, error) {
 	switch {
 	case given == "":
@@ -101,7 +102,8 @@ func uuidOrNew(what, given string) (string, error) {
 	return given, nil
 }
 
-// decodeACLBody decodes the JSON body of an ACL request. what names the object in errors.
+// decodeACLBody decodes the JSON body of an ACL request. Error messages use the argument what as
+// the name of the object.
 func (x *exchange) decodeACLBody(what string, into any) error {
 	body, err := x.readBody(maxACLBody, what+" is too large", "split it")
 	if err != nil {
@@ -138,9 +140,9 @@ func notFound(what string, err error) error {
 // maxACLAttempts limits how often an ACL change is tried when it conflicts with concurrent changes.
 const maxACLAttempts = 5
 
-// changeACL calls change with the current state, proposes the resulting command, and returns the
-// revision of the write. It starts over if a concurrent write has invalidated the command. If
-// change returns a nil command, changeACL writes nothing and returns 0.
+// changeACL passes the current state to the function change, proposes the command that it returns,
+// and returns the revision of the write. It starts over if a concurrent write has invalidated the
+// command. If the function returns a nil command, changeACL writes nothing and returns 0.
 func (x *exchange) changeACL(store Store, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	for range maxACLAttempts {
 		var c *command.SettingsChange
@@ -172,8 +174,9 @@ func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChang
 	return x.replyValue(true)
 }
 
-// checkCAS returns a conflict if the request has a cas parameter that differs from at, the object's
-// current modify index.
+// checkCAS implements check-and-set for an ACL object. The argument is the object's current modify
+// index. checkCAS returns a conflict error if the request has a cas parameter with a different
+// value.
 func (x *exchange) checkCAS(at uint64) error {
 	index, err := x.q.number(paramCAS)
 	if err == nil && x.q.has(paramCAS) && index != at {

@@ -23,8 +23,9 @@ func checkACLName(what, name string) error {
 	return nil
 }
 
-// checkIDAndScope rejects a policy or role that names an unknown namespace or partition, or whose
-// ID in the body (given) differs from the ID in the path (id).
+// checkIDAndScope rejects a policy or role that names an unknown namespace or partition. It also
+// rejects a request whose body and path contain different IDs. The argument id comes from the path,
+// and the argument given from the body.
 func checkIDAndScope(what, id, given, namespace, partition string) error {
 	switch err := checkScope(namespace, partition); {
 	case err != nil:

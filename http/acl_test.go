@@ -378,8 +378,8 @@ func TestTokenClone_NeedsNoBody(t *testing.T) {
 	s.json(new(tokenReply), s.root, "PUT", "/v1/acl/token/"+accessor+"/clone", "")
 }
 
-// History shows accessors to all readers, so an accessor must not be the secret. The leader treats
-// an all-zero accessor as missing.
+// A token's accessor ID must differ from its secret, because history shows accessor IDs to all
+// readers. It must not be all zeros either, because the leader treats that value as a missing ID.
 func TestPutToken_RejectsAccessorEqualToSecretOrZero(t *testing.T) {
 	s := newGuarded(t)
 	id := newUUID()

@@ -252,11 +252,13 @@ func (x *exchange) replyToken(v command.View, t *acl.Token, secret string) (any,
 	return &r, errors.Join(err, r.addLastUse(v))
 }
 
-// bySecretHash precedes the SHA-256 hash of a secret where GET /v1/acl/token expects an accessor. It lets an operator
+// bySecretHash is a prefix for looking up a token by the SHA-256 hash of its secret. GET
+// /v1/acl/token accepts the prefix and the hash in place of an accessor ID. This lets an operator
 // identify a leaked secret without using it.
 const bySecretHash = "sha256:"
 
-// unexpiredToken returns the token that find returns for id. An expired token is not found, although it may still be stored.
+// unexpiredToken looks up a token by calling the function find with id. It reports an expired token
+// as not found, although the token may still be stored.
 func unexpiredToken(v command.View, find func(acl.Records, string) (*acl.Token, error), id string) (*acl.Token, error) {
 	t, err := find(v, id)
 	if err == nil && !t.Expires.IsZero() && !t.Expires.After(time.Now()) {

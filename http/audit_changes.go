@@ -47,7 +47,8 @@ func (x *exchange) settingChanges(c command.Command) (changes []auditChange) {
 			change.From = "<unknown>"
 		}
 		if strings.HasPrefix(s.Name, "acl/") {
-			// The names of ACL settings and the values of their indexes contain hashes of secrets.
+			// Keep hashes of token secrets out of the audit log. They occur in the names of ACL
+			// settings, and in the values of the settings that serve as lookup indexes.
 			kind, _, isRecord := acl.Describe(s.Name, nil)
 			if !isRecord {
 				continue

@@ -19,7 +19,8 @@ func (x *exchange) attachProof(rt *route) {
 		return
 	}
 	secret := x.secret()
-	// The leader treats a data write without a proof as anonymous.
+	// Without a secret, a write of keys or sessions needs no command.Proof. The leader treats a
+	// write that has none as anonymous.
 	if secret == "" && rt.rule == ruleData {
 		return
 	}
@@ -60,9 +61,11 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 	return &author, nil
 }
 
-// needsNoToken reports whether a forwarded request is exempt from the token check. This is the case
-// if a voter makes the request on its own behalf, or if it is part of a restore that a voter has
-// authorized. A restore is not checked again, because it replaces the token that started it.
+// needsNoToken reports whether a forwarded request is exempt from the token check. A request is
+// exempt if a voter makes it on its own behalf, or if it is part of a restore that a voter has
+// authorized. The leader does not check a restore again, because the restore replaces the token
+// that started it. While f.Lenient is set, some requests that older versions forward without a
+// client identity are exempt too.
 func needsNoToken(f *command.Forwarded) bool {
 	switch {
 	case f.Proof != nil:
@@ -114,8 +117,8 @@ func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*
 		f.Node, who.Accessor, f.Site)
 }
 
-// mayForward checks a forwarded request against the token who. It repeats the checks that the
-// forwarding node should have made.
+// mayForward returns an error unless the client's token allows a forwarded request. It repeats the
+// checks that the forwarding node should have made.
 func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.Forwarded) error {
 	if len(who.Sites) > 0 && !slices.Contains(who.Sites, f.Site) {
 		return command.ErrForbidden.With("token with AccessorID '%s' does not hold at site %s", who.Accessor, f.Site)
@@ -157,8 +160,8 @@ func changesOnlyJobs(c command.Command) bool {
 	})
 }
 
-// auditForwarded logs that the leader has rejected a forwarded request. who is nil if the token is
-// unknown.
+// auditForwarded logs that the leader has rejected a forwarded request. The identity is nil if the
+// client's token is unknown.
 func (s *Server) auditForwarded(f *command.Forwarded, who *acl.Identity) {
 	s.log.Warn("rejected a request that another node has let through", "via", f.Node, "site", f.Site)
 	if s.cfg.Audit == nil {

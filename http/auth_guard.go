@@ -28,10 +28,11 @@ type guard struct {
 	store Store
 	x     *exchange
 	found atomic.Pointer[acl.Identity]
-	// admitted is set to found after the token has passed the checks of its site and address
-	// bindings.
+	// admitted holds the same identity as the field found, but is set only after the token has
+	// passed the checks of its site and address restrictions.
 	admitted atomic.Pointer[acl.Identity]
-	// route is the rule of the request's route, once the token has passed it. It is checked again when tokens change.
+	// route is the permission that the request's route requires. It is set once the token has
+	// passed that check, so that the check can be repeated when tokens change.
 	route rule
 }
 
@@ -135,8 +136,8 @@ func (x *exchange) secret() string {
 	return x.q.get(paramToken)
 }
 
-// current reports whether the admitted identity is still valid, which means that its token has not
-// expired and no setting has changed since it was resolved.
+// current reports whether the identity in g.admitted is still valid. That is the case if its token
+// has not expired and no cluster setting has changed since the token was looked up.
 func (g *guard) current() bool {
 	who := g.admitted.Load()
 	return who != nil && who == g.identity() && who.Changed == g.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Expired(time.Now()))
@@ -292,8 +293,8 @@ func allowedWithRoot(access acl.Access, r acl.Resource) bool {
 	return r != acl.ACL && r != acl.Operator && (r != acl.Agent || access != acl.Write)
 }
 
-// deny returns a permission error in the wording that Consul's clients match. The hint names the
-// rule that decided, and the missing rule that would grant access.
+// deny returns a permission error in the wording that Consul's clients match. The error's hint
+// names the ACL rule that denied access, and suggests a rule that would grant it.
 func (g *guard) deny(permission, missing string, decided *acl.Rule, why string) error {
 	text, implicit := "token with AccessorID '"+g.identity().Accessor+"'", ""
 	if g.identity().Accessor == acl.Anonymous {
@@ -338,7 +339,8 @@ func (g *guard) Propose(ctx context.Context, c command.Command) (command.Result,
 	return g.store.Propose(command.WithAuthor(ctx, &a), c)
 }
 
-// mayPropose checks the token's access to each key of c, and then the right that c declares.
+// mayPropose returns an error unless the token may propose c. It checks the access to each key of
+// c, and then the additional permission that the command requires (see command.Traits).
 func (g *guard) mayPropose(ctx context.Context, c command.Command) error {
 	for op := range command.Ops(c) {
 		if err := g.mayOperate(&op); err != nil {
@@ -371,9 +373,9 @@ func (g *guard) mayPropose(ctx context.Context, c command.Command) error {
 	}
 }
 
-// mayOperate checks the token's access to one operation. A tree read needs access to the whole
-// prefix instead of being filtered, because the client would otherwise act on an incomplete
-// transaction result.
+// mayOperate checks the token's access to one operation of a transaction. Reading a prefix requires
+// access to all keys under it. The result is not filtered, because the client would then act on an
+// incomplete result.
 func (g *guard) mayOperate(op *command.TxnOp) error {
 	access := acl.Read
 	if op.Verb.Writes() {
@@ -471,8 +473,8 @@ func (g *guard) Read(ctx context.Context, o command.ReadOptions, fn func(command
 	return info, err
 }
 
-// readFuture is like read, for a revision that this node has not applied yet. It stops waiting if
-// the token is revoked.
+// readFuture is like guard.read, but for a read that must wait until this node has applied a
+// revision. It stops waiting if the token is revoked.
 func (g *guard) readFuture(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (info command.ReadInfo, err error) {
 	err = g.x.whileAuthorized(ctx, func(ctx context.Context) (err error) {
 		info, err = g.read(ctx, o, fn)

@@ -93,8 +93,9 @@ func TestRead_IsAuthorizedAgainAfterWaiting(t *testing.T) {
 	}
 }
 
-// A transaction reads the state before it is proposed, and ignores errors from that read. The
-// rejected token must still be rejected at the proposal.
+// The handler of a transaction reads the state before it proposes the transaction, and ignores
+// errors from that read. A token that was rejected during the read must be rejected again at the
+// proposal.
 func TestGuard_KeepsRejectingTokenWithinRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newGuarded(t)

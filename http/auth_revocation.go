@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// onRevocation calls revoked, on another goroutine, when the request's token expires, is deleted or no longer allows the
-// route. After stop has returned, revoked is not running and will not be called. The exchange must have a guard.
+// onRevocation runs a callback on another goroutine when the request's token expires, is deleted or
+// no longer allows the route. Once the returned stop function has returned, the callback is not
+// running and will not be called. The exchange must have a guard.
 func (x *exchange) onRevocation(revoked func(error)) (stop func()) {
 	stopped := make(chan struct{})
 	var watching sync.WaitGroup
@@ -34,8 +35,8 @@ func (x *exchange) onRevocation(revoked func(error)) (stop func()) {
 	return func() { close(stopped); watching.Wait() }
 }
 
-// whileAuthorized runs wait with a context that is canceled when the request's token is revoked. In that case it returns
-// the reason instead of the cancellation error.
+// whileAuthorized calls the given function with a context that is canceled when the request's token
+// is revoked. In that case it returns the authorization error instead of the cancellation error.
 func (x *exchange) whileAuthorized(ctx context.Context, wait func(context.Context) error) error {
 	if x.guard == nil {
 		return wait(ctx)

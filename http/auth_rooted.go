@@ -223,8 +223,9 @@ func (v rootedView) ChangeAt(at command.Position) (command.Change, error) {
 func (v rootedView) Session(id string) (command.Session, error)   { return v.view.Session(id) }
 func (v rootedView) Sessions(fn func(command.Session) bool) error { return v.view.Sessions(fn) }
 
-// appendUnderRoot appends an encoded event with root removed from its keys. A plain replacement is
-// safe, because the pattern cannot occur inside a JSON string, where quotes are escaped.
+// appendUnderRoot appends a JSON-encoded event to b, and removes the root prefix from the keys in
+// the event. It does so by replacing the bytes `"Key":"` followed by the root. That is safe,
+// because quotes inside a JSON string are escaped, so those bytes cannot occur there.
 func appendUnderRoot(b, event []byte, root string) []byte {
 	const name = `"Key":`
 	full := jsonenc.AppendString([]byte(name), root)

@@ -74,9 +74,9 @@ func (v guardedView) ChangeAt(at command.Position) (command.Change, error) {
 	return ch, nil
 }
 
-// scanReadable calls fn for each readable item under prefix that sorts after the key after. scan
-// performs the unfiltered scan. At an unreadable key, scanReadable restarts the scan after all keys
-// that the same ACL rule denies.
+// scanReadable calls fn for each item under prefix that the token may read, starting after the key
+// passed as after. The function scan performs the unfiltered scan. At an unreadable key,
+// scanReadable skips all keys that the same ACL rule denies, and restarts the scan after them.
 func scanReadable[T any](g *guard, prefix, after string, key func(T) string, scan func(after string, fn func(T) bool) error, fn func(T) bool) error {
 	allowed, uniform := g.identity().Uniform(acl.Read, acl.Key, prefix)
 	if uniform && allowed {

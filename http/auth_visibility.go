@@ -41,8 +41,8 @@ func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 		if v.Revision() != revision {
 			v = pastView{View: v, revision: revision}
 		}
-		// One key decides the result for all following keys under the same rule, so this loop needs
-		// one seek per rule.
+		// The first key that an ACL rule covers gives the result for all following keys under that
+		// rule, so this loop needs only one seek per rule.
 		hidden = false
 		for after, more := "", true; more; {
 			more = false
@@ -68,7 +68,8 @@ func (x *exchange) markHiddenKeys(prefix string, revision uint64) {
 	}
 }
 
-// markHiddenSessions marks the response as filtered if find yields a session that the client may not read.
+// markHiddenSessions marks the response as filtered if the given function yields a session that the
+// client may not read.
 func (x *exchange) markHiddenSessions(find func(command.View, func(command.Session) bool) error) {
 	g := x.guard
 	if g == nil || g.identity().DecideTree(acl.Read, acl.Session, "").Allowed {
@@ -111,8 +112,9 @@ func (x *exchange) checkExport(prefix string, revision uint64) error {
 	}
 }
 
-// seesEverything reports whether the client may read every key, directly or from a snapshot. Other clients get no
-// lineages, because a lineage is a hash that confirms a guessed value, and no diagnostics that can name a key.
+// seesEverything reports whether the client may read every key, directly or from a snapshot file.
+// Two things are hidden from all other clients: diagnostics that can name a key, and lineages. A
+// lineage is a hash of all changes, so a client could use it to confirm a guessed value.
 func (x *exchange) seesEverything() bool {
 	return x.guard == nil || x.root() == "" && (x.mayReadTree("") || x.guard.identity().May(acl.Write, acl.ACL, ""))
 }
@@ -134,8 +136,9 @@ func (x *exchange) visibleLineage(lineage string) string {
 	return hidden
 }
 
-// visibleSites returns sites without the lineages that the client may not see. Like the functions
-// below, it modifies a copy, because the node may share its values between requests.
+// visibleSites returns the sites without their lineage hashes, unless the client may see those
+// hashes. Like the functions below, it modifies a copy, because the node may share its values
+// between requests.
 func (x *exchange) visibleSites(sites []command.Site) []command.Site {
 	if x.seesEverything() {
 		return sites

@@ -154,8 +154,9 @@ func (s *Server) forgetJournal(x *exchange) error {
 	return s.removeJournal(x, name, command.SettingsOfJournals+name)
 }
 
-// removeJournal clears a journal's setting. It first forgets the journal's coverage, so that a
-// later journal with the same name does not report the gap as a loss.
+// removeJournal clears the cluster setting that registers a journal. It first discards the record
+// of which revisions the journal could restore. Otherwise a later journal with the same name would
+// report those revisions as lost.
 func (s *Server) removeJournal(x *exchange, name, setting string) error {
 	if err := s.cfg.Backups.ForgetCoverage(x.r.Context(), name); err != nil {
 		return err
@@ -196,8 +197,9 @@ func (s *Server) deleteBackup(x *exchange) error {
 	return s.removeJournal(x, command.BackupJournal, command.SettingBackup)
 }
 
-// acknowledgeLosses serves DELETE /v1/backup/losses/NAME. Without a name, it acknowledges the
-// coverage losses of all sources.
+// acknowledgeLosses serves DELETE /v1/backup/losses/NAME. It clears the alert about revisions that
+// can no longer be restored from the named source, which is a journal, the backup or history.
+// Without a name, it applies to all sources.
 func (s *Server) acknowledgeLosses(x *exchange) error {
 	losses, err := s.cfg.Backups.AcknowledgeLosses(x.r.Context(), x.pathArg())
 	losses = x.visibleLosses(losses)

@@ -20,7 +20,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// ChangeSource provides the changes that an undo selects from; package backup documents the methods.
+// ChangeSource provides past changes of keys, among which an undo request selects the changes to
+// revert. Package backup documents the methods.
 type ChangeSource interface {
 	ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error
 	SortChanges(ctx context.Context, log undo.Log) undo.Past
@@ -92,7 +93,8 @@ func (u *undoRun) begin() (err error) {
 	}
 	o := command.ReadOptions{Mode: command.ReadConsistent, MinRevision: index}
 	if x.r.Method == nethttp.MethodGet {
-		// A plan is linearizable or is for a fixed index, so a valid max_stale needs no further action.
+		// The max_stale parameter is validated but needs no further action. The plan of an undo is
+		// either read linearizably or computed for a fixed revision, so it is never stale.
 		asked, err := x.readOptions()
 		if err != nil {
 			return err
@@ -187,8 +189,8 @@ func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err err
 	if full := errors.Is(err, command.ErrDiskFull) || errors.Is(err, syscall.ENOSPC); !full || copied || u.selects() {
 		return err
 	}
-	// The disk has no room for the copy. An undo without a selection can instead read history
-	// directly, in key order.
+	// The disk has no room for a copy of the earlier state. An undo that reverts all changes under
+	// the prefix can instead read history directly, in key order.
 	r.Sparse, r.Past = false, undo.History(ctx, x.store, r.Prefix, r.To, r.Last > 0)
 	return u.run(ctx)
 }
@@ -210,7 +212,8 @@ func (u *undoRun) fromBackup(ctx context.Context, revision uint64, at time.Time)
 	})
 }
 
-// parsePoint reads at, rev or change, and returns the revision, or else the time, to go back to.
+// parsePoint parses the query parameter that names the state to go back to, which is one of "at",
+// "rev" and "change". It returns a time for "at", and a revision for the other two.
 func (u *undoRun) parsePoint() (revision uint64, at time.Time, err error) {
 	switch q := &u.x.q; q.given & set(paramAt, paramRev, paramChange) {
 	case set(paramAt):
@@ -238,10 +241,11 @@ func (u *undoRun) parseRevision(p param) (uint64, error) {
 	return revision, err
 }
 
-// parseSelection is parsePoint for an undo that selects changes.
+// parseSelection is like parsePoint, but for an undo that selects changes by author or by range.
 //
-// A selection is never combined with at, rev or change. A node that predates selections ignores their parameters, and
-// would undo everybody's changes. Without those three it rejects the request.
+// Such a request must not have the parameters "at", "rev" or "change". An older node ignores the
+// selection, and with one of these parameters it would undo the changes of all clients. Without
+// them, the older node rejects the request.
 func (u *undoRun) parseSelection() (revision uint64, since time.Time, err error) {
 	q := &u.x.q
 	first, badFirst := u.parseRevision(paramFirstRev)
@@ -268,7 +272,9 @@ func (u *undoRun) parseSelection() (revision uint64, since time.Time, err error)
 		revision = max(first-1, 1) // revision 1 creates the cluster, and changes no key
 	case !q.has(paramAuthor):
 		err = badRequest("Missing start of the range: give first_rev or since")
-	// Another node may have a longer history, and would undo more than the plan showed.
+	// A request that carries out an earlier plan must name the start of the range. This node may
+	// have a longer history than the node that made the plan, and would otherwise undo more than
+	// the plan showed.
 	case q.get(paramIndex) != "":
 		err = badRequest("Missing start of the range: with index, give the plan's Selection.First as first_rev")
 	default:
@@ -277,7 +283,8 @@ func (u *undoRun) parseSelection() (revision uint64, since time.Time, err error)
 	return revision, since, err
 }
 
-// findUntil ends the selection at the last revision that was made at or before the time in until.
+// findUntil converts the time in the "until" parameter to the last revision that was made at or
+// before that time, and ends the range of selected changes there.
 func (u *undoRun) findUntil(ctx context.Context) error {
 	until, err := u.x.parseTime(paramUntil)
 	if err != nil {
@@ -291,9 +298,9 @@ func (u *undoRun) findUntil(ctx context.Context) error {
 	return err
 }
 
-// restorePrefix is like undo, but the client uploads the earlier state. POST shows the plan, and
-// PUT executes it. The body is a snapshot file or, with a selection, a list of changes. A node that
-// predates selections rejects that list.
+// restorePrefix is like Server.undo, but the client uploads the earlier state. POST shows the plan,
+// and PUT executes it. The body is normally a snapshot file. If the request selects changes by
+// author or range, the body is a list of changes, which older nodes reject.
 func (s *Server) restorePrefix(x *exchange) error {
 	u, body := &undoRun{x: x, plan: command.UndoPlan{Source: "archive"}}, &snapshotBody{x: x}
 	err := u.begin()

@@ -34,8 +34,8 @@ type fakeNode struct {
 	floor    uint64            // history before this revision has not been received
 	restored uint64            // revision of the last snapshot restore
 	cluster  string
-	// left is the last revision kept from a lost home site, and began is the first revision after
-	// the promotion.
+	// These fields simulate a site promotion. The field left is the last revision that was kept
+	// from the lost home site, and the field began is the first revision after the promotion.
 	left, began uint64
 	sessions    []command.Session // sorted by ID
 	ended       uint64            // last revision that created or removed a session
@@ -287,7 +287,7 @@ func (n *fakeNode) Watch(t command.Target) (<-chan struct{}, func()) {
 	}
 }
 
-// wake fires the watches whose target matches concerned. The caller must hold mu.
+// wake fires each watch whose target the given function accepts. The caller must hold mu.
 func (n *fakeNode) wake(concerned func(command.Target) bool) {
 	for changed, t := range n.watching {
 		if concerned(t) {

@@ -30,7 +30,8 @@ type keyRead struct {
 	// index is the X-Consul-Index of the response.
 	index uint64
 	listing
-	// one and list are the method values readOne and readList, bound once per pooled exchange.
+	// These fields cache the method values readOne and readList, so that they are allocated only
+	// once per pooled exchange.
 	one, list func(command.View) error
 }
 

@@ -55,7 +55,9 @@ func (s *Server) putBulk(x *exchange) error {
 	release := context.AfterFunc(s.requests, cancel)
 	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, groups: make(chan []command.KV), ended: make(chan struct{})}
 	var unread error // the reader's error; valid once groups is closed
-	whole := false   // the body was read to its end; valid once read is closed
+	// whole reports whether the body was read to its end. It is valid once the channel below is
+	// closed.
+	whole := false
 	read := make(chan struct{})
 	go func() {
 		defer close(read)
@@ -236,8 +238,9 @@ func checkPair(p *pair, maxValue int64) error {
 	return nil
 }
 
-// run proposes the reader's records until all of them are committed or an error occurs. unread
-// points to the reader's error. No write is in flight when run returns.
+// run proposes the parsed records until all of them are committed or an error occurs. Its argument
+// points to the error of the goroutine that parses the body, which is valid once up.groups is
+// closed. No write is in flight when run returns.
 func (up *upload) run(unread *error) error {
 	up.next = newChunk()
 	defer func() {
@@ -262,8 +265,9 @@ func (up *upload) run(unread *error) error {
 		if up.next.full() {
 			in = nil // apply backpressure to the client
 		}
-		// An interrupted body also cancels the request's context. A cancellation therefore means a
-		// disconnect only after the body has been read in full.
+		// The request's context is canceled both when the client disconnects and when the body is
+		// interrupted. So treat a cancellation as a disconnect only after the whole body has been
+		// read.
 		var gone <-chan struct{}
 		if groups == nil && *unread == nil {
 			gone = up.x.r.Context().Done()

@@ -21,8 +21,8 @@ const (
 	// changesTime is how long a response may collect changes. The rest of viewLimit is left for
 	// finishing the current revision.
 	changesTime = viewLimit / 2
-	// changesStep is the number of revisions that are searched between checks of the clock. The
-	// check cannot depend on matches, because changes under a prefix may be rare.
+	// changesStep is the number of revisions that are searched between checks of the clock. It
+	// counts all revisions, not only the matching ones, because changes under a prefix may be rare.
 	changesStep = 64
 )
 
@@ -42,8 +42,8 @@ type changes struct {
 	err  error // set by a scan callback
 }
 
-// readChanges parses the from, to and limit parameters. The default range is all revisions, and the
-// default limit is limit.
+// readChanges parses the query parameters "from", "to" and "limit". By default the range covers all
+// revisions, and the limit is the value of the argument.
 func (x *exchange) readChanges(limit uint64) (c changes, err error) {
 	c = changes{x: x, to: math.MaxUint64, limit: limit}
 	if c.from, err = x.q.number(paramFrom); err != nil {
@@ -168,7 +168,9 @@ func (s *Server) getHistory(x *exchange) error {
 // first, in whole revisions.
 func (s *Server) getChanges(x *exchange) error {
 	prefix := x.pathArg()
-	if !x.mayReadTree(prefix) { // a hidden key may have been deleted, or may be written later
+	// Mark the response even if no unreadable key exists now, because such a key may have been
+	// deleted or may be written later.
+	if !x.mayReadTree(prefix) {
 		x.markFiltered()
 	}
 	if x.wantsFeed() {
@@ -242,10 +244,10 @@ func (c *changes) gather(v command.View, prefix string) error {
 	return err
 }
 
-// changesAfter calls fn, in order, for each change under prefix from the position after up to
-// revision to. It stops when fn returns false, which means that fn has not consumed that change. It
-// also stops between two revisions once changesTime has passed since began. It returns the position
-// up to which fn has consumed all changes.
+// changesAfter calls fn, in order, for each change under prefix. The scan starts after the given
+// position and ends with the given revision. It stops early if fn returns false, which means that
+// fn has not consumed that change. It also stops between two revisions once the read has run for
+// changesTime. It returns the position up to which fn has consumed all changes.
 func changesAfter(v command.View, prefix string, after command.Position, to uint64, began time.Time,
 	fn func(*command.Change) (bool, error),
 ) (reached command.Position, err error) {
@@ -278,8 +280,9 @@ func classifyChange(v command.View, ch *command.Change) (op string, before *comm
 		// The key is new. Its previous change is a delete, which may no longer be retained.
 		hasPrev = false
 	}
-	// The predecessors of the changes in the oldest revision may already be removed on some nodes
-	// but not on others. Ignore them, so that all nodes respond identically.
+	// For a change in the oldest retained revision, some nodes may already have removed the key's
+	// previous record while others have not. Ignore that record, so that all nodes respond
+	// identically.
 	known := !hasPrev || ch.At.Revision > v.OldestRevision()
 	if hasPrev && known {
 		if old, err = v.ChangeAt(ch.Prev); err != nil {

@@ -22,15 +22,15 @@ type listing struct {
 	// excluded any items.
 	limit uint64
 	more  bool
-	// from is the start of the current page. If hasNextPage is set, to is the start of the next
-	// page.
+	// These cursors mark the start of the current page and, if hasNextPage is set, the start of the
+	// next page.
 	from, to    cursor
 	hasNextPage bool
 	revision    uint64
 }
 
-// cursor is a position in a paged response. after is the last item written, and count is the number
-// of items written. In a transaction's response, op is the index of the operation at which to
+// cursor is a position in a paged response. It holds the last item written and the number of items
+// written. In the response to a transaction, it also holds the index of the operation at which to
 // continue.
 type cursor struct {
 	op    int
@@ -119,9 +119,9 @@ func (x *exchange) countRest(v command.View) error {
 	return v.ScanKeys(r.key, r.to.after, func(key string, _ uint64) bool { return item(key) })
 }
 
-// eachName calls fn for each key name under the prefix that sorts after last, until fn returns
-// false. If the request has a separator, keys are cut after the separator and each resulting folder
-// is reported once.
+// eachName calls fn for each key name under the prefix, starting after the given name, until fn
+// returns false. If the request has a separator, keys are cut after the separator and each
+// resulting folder is reported once.
 func (x *exchange) eachName(v command.View, last string, fn func(name string) bool) error {
 	prefix, separator := x.read.key, x.q.get(paramSeparator)
 	after, same := last, 0

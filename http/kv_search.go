@@ -85,8 +85,8 @@ func (s *Server) getSearch(x *exchange) error {
 		from := reached // a read may be evaluated twice
 		return x.pageAt(revision, func(v command.View) (err error) {
 			if then := v.(pastView); then.Revision() == revision {
-				// Use the current view, because a scan of a past revision also visits all deleted
-				// keys.
+				// The requested revision is still the current one, so scan the current state. That
+				// is cheaper than a scan of history, which also visits all deleted keys.
 				v = then.View
 			}
 			out := bytes.NewBuffer(x.out)
@@ -178,7 +178,7 @@ func (s *search) resumeAfter(key string) string {
 	return key
 }
 
-// page writes one page of matches, starting at the position at, followed by a progress line. It
+// page writes one page of matches, starting at the given position, followed by a progress line. It
 // returns the position for the next page.
 func (s *search) page(v command.View, at searchProgress, out *bytes.Buffer) (searchProgress, error) {
 	lines, began, last := json.NewEncoder(out), time.Now(), at.Scanned+searchPageKeys

@@ -140,7 +140,9 @@ func (t *txn) write() error {
 	}
 	defer release()
 	c, err := x.idempotent(&command.Txn{Ops: t.ops})
-	t.ops = nil // lets the values be collected while the write waits for sites or journals
+	// Drop this reference, so that the values can be garbage collected while the write waits for
+	// sites or journals.
+	t.ops = nil
 	var res command.Result
 	if err == nil {
 		res, err = x.propose(c)
@@ -338,7 +340,8 @@ func (t *txn) closeReply() {
 	}
 }
 
-// respond sends the page that is already built, and calls next to build each further page.
+// respond sends the page that is already built, and calls the given function to build each further
+// page.
 func (t *txn) respond(next func() error) error {
 	if t.x.read.hasNextPage {
 		return t.x.stream(next)

@@ -354,8 +354,8 @@ func (s stuck) Write(b []byte) (int, error) {
 	return s.ResponseWriter.Write(b)
 }
 
-// Large results stay in limited memory until their clients read them. Slow clients must not block
-// other transactions while that memory is not full.
+// A large result uses part of a shared memory budget until its client has read it. As long as that
+// budget is not used up, slow clients must not block other transactions.
 func TestTxn_SlowReadersDoNotBlockOthers(t *testing.T) {
 	n := nodeWithManyKeys()
 	n.propose = alwaysResult(command.Result{OK: true, Txn: &command.TxnResult{Records: []command.Record{{Key: "k"}}}})

@@ -122,7 +122,7 @@ func TestReadBarrier_CannotBeJoinedOnceStarted(t *testing.T) {
 	for _, c := range clients {
 		c.want("")
 	}
-	if confirmed.Load() < 2 { // the first read has no other to share a barrier with
+	if confirmed.Load() < 2 { // the first read is alone, so it shares no barrier
 		t.Errorf("%d of three reads had a barrier", confirmed.Load())
 	}
 }

@@ -57,7 +57,8 @@ type exchange struct {
 	object  *auditObject
 	changes []auditChange
 
-	// ownGuard is what guard points to, so that it is pooled too.
+	// ownGuard is the storage that the guard field points to. Keeping it in the pooled exchange
+	// saves an allocation.
 	ownGuard guard
 
 	memory bodyMemory
@@ -144,7 +145,8 @@ func handler(respond responder) gin.HandlerFunc {
 
 func (x *exchange) serve(rt route) error {
 	x.store = x.s.unguarded
-	// begin does this too, but streams and metrics do not call it.
+	// Close the connection if the server is stopping. exchange.begin does the same, but the
+	// handlers of streams and metrics do not call it.
 	if x.s.stopping.Err() != nil {
 		x.closeConnAfter()
 	}

@@ -37,13 +37,16 @@ var (
 	errNoUploadSlot = command.ErrBusy.With("this node already runs %d bulk uploads, and nothing was written", maxUploads)
 )
 
-// admission limits the memory that request bodies use.
+// admission limits the memory that request bodies use. It divides that memory into three pools:
+// shared, reserved and short.
 //
-// A body takes memory from shared as its bytes arrive, so a client cannot use up memory by only
-// declaring a length. Nothing waits for shared, because partly received bodies would wait for each
-// other forever. When shared is exhausted, a request stops reading and waits in line until reserved
-// has room for its whole body. A body that has arrived before it is counted waits for short instead,
-// so that clients that stall in the middle of large values cannot hold up ordinary writes.
+// A body takes memory from the shared pool as its bytes arrive, so a client cannot use up memory by
+// only declaring a length. No request waits for that pool, because partly received bodies would
+// wait for each other forever. When the shared pool is exhausted, a request stops reading and
+// queues until the reserved pool has room for its whole body.
+//
+// A small body that has already arrived completely queues for the short pool instead. That way,
+// clients that stall in the middle of large values cannot hold up ordinary writes.
 type admission struct {
 	shared, reserved, short, waiting, uploads *semaphore.Weighted
 	reservedBytes                             int64
@@ -58,16 +61,17 @@ func newAdmission(maxValue int64) admission {
 	}
 }
 
-// bodyMemory records the memory that admission has granted to one request. At most one of shared
-// and reserved is positive.
+// bodyMemory records the memory that admission has granted to one request. At most one of the
+// fields shared and reserved is positive.
 type bodyMemory struct {
 	shared, reserved int64
 	pool             *semaphore.Weighted // the semaphore that reserved was taken from
 	waited           bool
 }
 
-// admitBody accounts for a body buffer of size bytes, or returns command.ErrBusy. received is the
-// number of bytes that have arrived so far, and whole is an upper bound on the size of the body.
+// admitBody obtains memory for a body buffer of the given size, or returns command.ErrBusy. The
+// argument received is the number of bytes that have arrived so far, and the argument whole is an
+// upper bound on the size of the body.
 func (x *exchange) admitBody(received, size, whole int64) error {
 	a, m := &x.s.admission, &x.memory
 	if whole <= smallBody || m.reserved > 0 || size <= m.shared {
@@ -107,8 +111,8 @@ func (x *exchange) releaseBody() {
 	x.memory = bodyMemory{}
 }
 
-// waitFor acquires n units of sem. It returns the error busy after admissionTimeout, or
-// command.ErrStopping if the server stops first.
+// waitFor acquires n units of sem. It returns the given error if that takes longer than
+// admissionTimeout, or command.ErrStopping if the server stops first.
 func (x *exchange) waitFor(sem *semaphore.Weighted, n int64, busy error) error {
 	if sem.TryAcquire(n) {
 		return nil
@@ -125,8 +129,9 @@ func (x *exchange) waitFor(sem *semaphore.Weighted, n int64, busy error) error {
 	return busy
 }
 
-// checkClientWaits returns an error if the client has given up while its body waited unread. The
-// server sees a closed connection only after the end of the body.
+// checkClientWaits returns an error if the client has disconnected while its request was waiting
+// for memory. The server notices a closed connection only after it has read the whole body, so
+// checkClientWaits allows hangupGrace for that.
 func (x *exchange) checkClientWaits() error {
 	select {
 	case <-x.r.Context().Done():

@@ -127,10 +127,11 @@ func (x *exchange) admitRest(received, size, whole int64) error {
 	return err
 }
 
-// discardBody reads the rest of a rejected body, because most clients read no response until they have
-// sent the whole request. started says whether the handler has already read from the body. If it has
-// not, a body is left alone when the client is still waiting for 100 Continue or has declared more than
-// drainBytes. Unless the body was read to its end, the connection is closed after the response.
+// discardBody reads the rest of a rejected body, because most clients read no response until they
+// have sent the whole request. The argument says whether the handler has already read from the
+// body. A completely unread body is left alone if the client is still waiting for 100 Continue, or
+// has declared more than drainBytes. Unless the body was read to its end, the connection is closed
+// after the response.
 func (x *exchange) discardBody(started bool) {
 	skip := !started && (x.r.Header.Get("Expect") != "" || x.r.ContentLength > drainBytes)
 	if skip || !x.drain() {

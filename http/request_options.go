@@ -8,10 +8,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// An option that promises something, such as waiting, a condition or a point in time, either works
-// or is rejected. A route declares the options that it implements, and checkOptions rejects the
-// others before the handler runs. The following three sets determine how a parameter is treated on
-// a route that does not declare it. All other parameters are ignored there; the tests list them in
+// Some request options ask for a guarantee, such as waiting for replication, a condition on a
+// write, or a read at a point in time. The server must never silently ignore such an option. Each
+// route declares the options that it implements, and checkOptions rejects the others before the
+// handler runs.
+//
+// The following three sets list the parameters that are rejected on a route that does not declare
+// them. All other parameters are ignored on such a route. The tests list the ignored parameters in
 // paramsHarmless, so that every new parameter must be classified.
 var (
 	// paramsAlwaysChecked are rejected on every route that does not declare them.
@@ -19,8 +22,9 @@ var (
 		paramCAS, paramAcquire, paramRelease, paramAwait, paramJournaled, paramRev, paramAt, paramChange, paramFrom, paramTo,
 		paramLimit, paramAfter, paramStream, paramInit,
 	) | paramsOfSelection | paramsUnimplemented
-	// paramsCheckedOnReads are rejected on GET. Writes are linearizable and do not block, and Consul's clients send these
-	// parameters with them.
+	// paramsCheckedOnReads are rejected only on GET. Consul's clients also send these parameters
+	// with writes, where they can be ignored because writes are linearizable and are never blocking
+	// queries.
 	paramsCheckedOnReads = set(paramConsistent, paramMaxStale, paramMinIndex, paramIndex)
 	// paramsCheckedOnWrites are rejected on all methods except GET, because ignoring them would
 	// change the meaning of the write.
@@ -166,8 +170,8 @@ func (x *exchange) checkOptions(rt *route) error {
 	return unsupportedOption(rt, "header", name)
 }
 
-// onlyAwaitsNone reports whether the only await parameter is await=none. Every route that cannot
-// wait satisfies that option.
+// onlyAwaitsNone reports whether await=none is the only await parameter in the URL. That value asks
+// the server not to wait, so even a route that does not implement waiting can accept it.
 func onlyAwaitsNone(u *url.URL) bool {
 	values := u.Query()[paramNames[paramAwait]]
 	return len(values) == 1 && values[0] == "none"
@@ -199,8 +203,9 @@ func (x *exchange) readBarrier() error {
 	return err
 }
 
-// awaitIndex implements blocking queries for a route whose X-Consul-Index is the revision of the whole store. It returns
-// at once if that is above the request's index, and otherwise when t changes or the wait is over.
+// awaitIndex implements blocking queries for a route whose X-Consul-Index is the revision of the
+// whole store. It returns at once if the store's revision is above the request's index parameter.
+// Otherwise it returns when the watched data t changes or the wait time is over.
 func (x *exchange) awaitIndex(t command.Target, o command.ReadOptions) error {
 	index, err := x.q.index()
 	if err != nil || index == 0 || x.q.has(paramRev) {

@@ -23,9 +23,10 @@ const (
 	undoOptions  = waitingWrite + "index at rev change author first_rev last_rev since until "
 )
 
-// promisesOfRoutes lists, for every route, the options that it accepts among those that promise a
-// behavior. The route must reject all others. It must also read each listed option, except those
-// marked with ~, which need no action on that route.
+// promisesOfRoutes lists the options that each route accepts. It covers only options that ask for a
+// guarantee, such as a condition or a wait. A route must reject such an option unless it is listed
+// here. The route must also read each listed option, unless a ~ marks the option as needing no
+// action on that route.
 var promisesOfRoutes = map[string]string{
 	"GET /v1/kv/*key":    blockingRead + "rev limit ~after ~If-Match",
 	"PUT /v1/kv/*key":    waitingWrite + "cas flags acquire release If-Match If-None-Match Idempotency-Key",
@@ -315,8 +316,9 @@ func TestPutBulk_WaitsForJournals(t *testing.T) {
 	}
 }
 
-// paramsHarmless are ignored. They promise nothing (stale, wait), or only affect the form of a response, or only have a
-// meaning on their own routes.
+// paramsHarmless are the parameters that a route may ignore if it does not declare them. Each of
+// them either asks for no guarantee (stale, wait), affects only the form of a response, or has a
+// meaning only on its own routes.
 var paramsHarmless = paramsEverywhere | set(
 	paramStale, paramWait, paramRecurse, paramKeys, paramCount, paramRaw, paramQ, paramIn, paramMatch, paramSession,
 	paramStrict, paramID, paramAddress, paramSite, paramConfirm, paramForce, paramAccessor, paramPolicy, paramRole,

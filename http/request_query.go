@@ -185,9 +185,10 @@ func (q *query) get(p param) string {
 	return q.values[p]
 }
 
-// parse parses the query string raw and keeps the parameters in allowed. An invalid escape in one
-// of them is an error, because dropping the parameter could remove the condition of a write. For
-// the same reason, a condition or selection may not be repeated with a different value.
+// parse parses a query string and keeps only the allowed parameters. An invalid escape in an
+// allowed parameter is an error, because dropping the parameter could remove the condition of a
+// write. For the same reason, a parameter that sets a condition or selects changes may not be
+// repeated with a different value.
 func (q *query) parse(raw string, allowed params) error {
 	q.given, q.undeclared = 0, 0
 	for raw != "" {

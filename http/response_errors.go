@@ -155,8 +155,8 @@ func (p *problem) advise(hint string) *problem {
 	return &q
 }
 
-// explain converts err to a problem. known is false for an unexpected error, which the client sees
-// only as an internal error, so the caller should log the cause.
+// explain converts err to a problem. The second result is false for an unexpected error. The client
+// sees such an error only as an internal error, so the caller should log the cause.
 func explain(err error) (p *problem, known bool) {
 	if p, ok := errors.AsType[*problem](err); ok {
 		return p, true

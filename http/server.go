@@ -186,7 +186,8 @@ type Server struct {
 	limiter        *connlimit.Limiter
 	clients        clients
 	tokens         *acl.Resolver // nil if ACLs are off
-	// scopesByToken is set once all members keep idempotency keys per token.
+	// scopesByToken is set once all members run a version that gives each token its own namespace
+	// of idempotency keys.
 	scopesByToken atomic.Bool
 	owners        ownerLinks
 
@@ -206,7 +207,8 @@ type Server struct {
 	// is done.
 	requests context.Context
 	abandon  context.CancelFunc
-	// connections is canceled cancelGrace after requests, which gives the canceled requests time to
+	// connections is the context whose cancellation closes the connections. Shutdown cancels the
+	// requests first and this context cancelGrace later, which gives the canceled requests time to
 	// respond.
 	connections context.Context
 	disconnect  context.CancelFunc

@@ -79,7 +79,8 @@ type clients struct {
 
 type client struct {
 	open int
-	// tokens is the content of the rate limiter's token bucket at the time last.
+	// tokens is the number of tokens in the rate limiter's bucket, as of the time in the field
+	// last.
 	tokens float64
 	last   time.Time
 	conns  map[*countedConn]struct{} // open connections
@@ -167,7 +168,7 @@ func (access *Access) admits(address netip.Addr) bool {
 	return len(access.Allow) == 0 || within(access.Allow, address) || within(access.Proxies, address)
 }
 
-// countedConn is a connection that calls closed once when it is closed.
+// countedConn is a connection that runs a callback the first time it is closed.
 type countedConn struct {
 	net.Conn
 	once   sync.Once
@@ -194,8 +195,8 @@ func (c *countedConn) CloseWrite() error {
 	return net.ErrClosed
 }
 
-// burst sets the size of the token bucket. A client may make this much time's worth of requests at
-// once.
+// burst sets the size of the token bucket, as a duration. A client may make as many requests at
+// once as its rate limit allows in this time.
 const burst = time.Second
 
 // take charges one request to the token bucket of address. It returns 0 if the request is allowed,
@@ -226,11 +227,12 @@ func (c *clients) take(address netip.Addr, rate float64, now time.Time) (wait in
 	return 0
 }
 
-// maxRated limits the addresses that are kept only for their request rate. Behind a proxy there can
-// be any number of them.
+// maxRated limits the number of client addresses that have no connection of their own and are
+// tracked only for rate limiting. Behind a proxy there can be any number of such addresses.
 const maxRated = 1 << 16
 
-// evict forgets an arbitrary address without connections, which gives it a new burst. Called with mu held.
+// evict forgets an arbitrary client address that has no connections. That client's next request
+// starts with a full token bucket. The caller must hold mu.
 func (c *clients) evict() {
 	for a, one := range c.of {
 		if one.open == 0 {

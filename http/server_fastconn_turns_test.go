@@ -95,8 +95,9 @@ func TestLockstep_HandlesClientThatChangesBehavior(t *testing.T) {
 			c.send("GET /v1/kv/k?keys HTTP/1.1\r\nHost: h\r\n\r\n")
 			c.want(`["k"]`)
 		},
-		// A request that exactly fills the server's buffer hides the pipelined requests after it,
-		// and the socket fills up.
+		// The client pipelines many requests before it reads any response, so the socket fills up.
+		// Each request exactly fills the server's buffer, so the server cannot see that more
+		// requests follow.
 		"it reads late": func(c *turnTaker) {
 			request := strings.TrimSuffix(getRaw("large"), "\r\n") + "User-Agent: "
 			request += strings.Repeat("x", 4096-len(request)-4) + "\r\n\r\n"
@@ -110,7 +111,8 @@ func TestLockstep_HandlesClientThatChangesBehavior(t *testing.T) {
 	}
 }
 
-// The network poller reports the second request before the server starts to wait for it.
+// The second request arrives, and the network poller reports it, while the server is still handling
+// the first. The server must not wait for another notification before it reads the second request.
 func TestLockstep_ServesRequestThatArrivedEarly(t *testing.T) {
 	n := newFakeNode()
 	begun, proceed := make(chan struct{}, 2), make(chan struct{})

@@ -35,8 +35,8 @@ func (c *unreadConn) CloseWrite() error {
 	return nil
 }
 
-// handoff is a net.Listener that returns connections which were accepted elsewhere and sent to
-// conns. Accept fails after end is called.
+// handoff is a net.Listener for connections that were accepted elsewhere. Accept receives them from
+// the channel conns, and fails once the end function has been called.
 type handoff struct {
 	conns chan net.Conn
 	over  context.Context
@@ -50,7 +50,8 @@ func newHandoff() handoff {
 }
 
 func (h handoff) Accept() (net.Conn, error) {
-	// Check this first, so that a pending connection is left for the next receiver.
+	// Check for closing before the select, so that a closed listener never takes a pending
+	// connection away from the next receiver.
 	if h.over.Err() != nil {
 		return nil, net.ErrClosed
 	}

@@ -44,8 +44,8 @@ type Store interface {
 	// RenewSession restarts the TTL of a session and returns the session, or
 	// command.ErrSessionNotFound.
 	RenewSession(ctx context.Context, id string) (command.Session, error)
-	// NoteWaiter records that a client waits for the lock on key. The record is kept until linger has
-	// passed after the call of done.
+	// NoteWaiter records that a client waits for the lock on key. The caller calls the returned
+	// function when the wait ends, and passes the time for which the client should remain listed.
 	NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration))
 	// Waiters lists the clients that wait for locks, on all nodes that respond.
 	Waiters(ctx context.Context) command.Waiters
@@ -87,7 +87,7 @@ type Operator interface {
 	TransferLeader(ctx context.Context, to string) error
 	// RemovePeer permanently removes the member with the given ID or node address.
 	RemovePeer(ctx context.Context, id, address string) error
-	// PromoteSite returns the plan for making site the home site. It carries out the plan if confirm
-	// is the confirmation text of exactly that plan.
+	// PromoteSite returns the plan for making the given site the home site. It also carries out the
+	// plan if the confirm argument equals the plan's confirmation text.
 	PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error)
 }

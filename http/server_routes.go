@@ -23,8 +23,8 @@ type route struct {
 	method, path string
 	// params are the query parameters the handler may see.
 	params params
-	// rejected are the parameters that promise a behavior which the route does not implement.
-	// withOptions sets rejected and options.
+	// rejected are the parameters that this route rejects, because they ask for a guarantee that it
+	// does not implement. withOptions sets this field and the options field.
 	rejected params
 	options
 	handle handlerFunc
@@ -132,8 +132,9 @@ func routes() []route {
 	}))
 }
 
-// newEngine registers all routes with gin, and adds the handlers of the fast routes to fast, by
-// method. Redirects are off, because a client that follows one may turn its PUT into a GET.
+// newEngine registers all routes with gin. It also adds the handlers of the routes that fastconn
+// serves to the given map, by method. Redirects are off, because a client that follows one may turn
+// its PUT into a GET.
 func (s *Server) newEngine(fast map[string]fastconn.Handler) *gin.Engine {
 	gin.SetMode(gin.ReleaseMode)
 	e := gin.New()

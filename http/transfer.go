@@ -12,8 +12,8 @@ import (
 
 var kindTransfer = []string{transfer.ContentType}
 
-// Transfers returns a transfer.Server for a job that runs on this node. Each call to that server is
-// authorized with the current permissions of the token of the author a.
+// Transfers returns a transfer.Server through which a job on this node accesses this cluster. Each
+// call to that server is authorized with the current permissions of the given author's token.
 func (s *Server) Transfers(a command.Author) *transfer.Server {
 	t := &transfer.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots, Log: s.log}
 	if s.tokens != nil {

@@ -112,9 +112,9 @@ func (r *jobRequest) results() (any, error) {
 	return r.jobs.Results(r.ctx, r.by, r.id, r.x.q.get(paramAfter))
 }
 
-// checkReadable rejects a request for a job whose keys the token may not read, if usesKeys reports
-// that the request uses those keys. Without this check the job would fail later, with an error that
-// reveals its prefix.
+// checkReadable rejects a request about a job if the token may not read the job's keys. It applies
+// only if the function usesKeys reports that the request makes use of those keys. Without this
+// check the job would fail later, with an error that reveals its prefix.
 func (r *jobRequest) checkReadable(usesKeys func(*command.Job) bool) error {
 	if r.x.mayReadTree("") {
 		return nil

@@ -46,8 +46,8 @@ func (s *Server) deleteMirror(x *exchange) error {
 	return x.replyOrFail(true, err)
 }
 
-// mirrorOver returns the ID of a mirror that owns the key name or, if prefix is set, any key under
-// name. It returns "" if there is none.
+// mirrorOver returns the ID of a mirror that owns the given key, or "" if there is none. If prefix
+// is true, name is a key prefix, and a mirror that owns any key under it counts.
 func mirrorOver(all []transfer.Owned, name string, prefix bool) string {
 	for _, m := range all {
 		if m.Contains(name) || prefix && m.Overlaps(command.Scope{Prefix: name}) {

@@ -51,9 +51,10 @@ func forwardable(c command.Command) (w forwardedWrite, ok bool) {
 	return w, false
 }
 
-// forward sends a write that a mirror has rejected to the cluster that owns the mirror's keys. It
-// returns rejection if the mirror does not forward writes or the write cannot be forwarded. The
-// client's token must allow the write in both clusters.
+// forward handles a write that was rejected because its key is a read-only mirror. It sends the
+// write to the cluster that owns the key. It returns the original error if the mirror does not
+// forward writes or this write cannot be forwarded. The client's token must allow the write in both
+// clusters.
 func (x *exchange) forward(c command.Command, rejection error) error {
 	w, ok := forwardable(c)
 	once := headerValue(x.r.Header, "Idempotency-Key")
@@ -101,7 +102,8 @@ func (x *exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once strin
 	return reworded(command.ErrOutcomeUnknown, "the write was forwarded to the key's owner, and may or may not have happened: "+err.Error())
 }
 
-// maxOwnerLinks limits ownerLinks, which would otherwise keep the owners of all past mirrors.
+// maxOwnerLinks limits the size of the ownerLinks cache. Without a limit, the cache would keep a
+// link to every cluster that a write was ever forwarded to.
 const maxOwnerLinks = 256
 
 // ownerLinks caches the links to the clusters that writes are forwarded to.

@@ -11,8 +11,9 @@ import (
 const (
 	// defaultWait is how long a blocking query waits if it has no wait parameter.
 	defaultWait = 5 * time.Minute
-	// A random time of up to 1/jitterParts of the wait is added to it, so that clients that started
-	// together do not return together. Consul's clients time out soon after that.
+	// jitterParts limits the random jitter that is added to the wait time of a blocking query to
+	// 1/16 of that time. The jitter keeps clients that started together from returning together.
+	// Consul's clients time out soon after the longest possible wait.
 	jitterParts = 16
 	// initialBuffer is the initial capacity of a response buffer.
 	initialBuffer = 1 << 10
@@ -25,12 +26,14 @@ type pending struct {
 	revision uint64
 }
 
-// block is like Store.Read but implements blocking queries. evaluate reads the target t and sets
-// *index. If the request has an index parameter, block repeats the read until *index is above that
-// parameter or the wait ends. In both cases the last read supplies the response.
+// block is like Store.Read but implements blocking queries. The function evaluate reads the watched
+// data t, and stores the index of its result in *index. If the request has an index parameter,
+// block repeats the read until the result's index is above that parameter or the wait ends. In both
+// cases the last read supplies the response.
 //
-// evaluate may return early if x.knows(*index). Each attempt is a separate Read with the options o,
-// so a response after a wait has the same consistency as any other.
+// The function may skip building a result if x.knows reports that the client has already seen its
+// index. Each attempt is a separate Read with the options o, so a response after a wait has the
+// same consistency as any other.
 func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
 	if x.known, err = x.q.index(); err != nil {
 		return info, err
@@ -52,10 +55,14 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 		})
 		fill(&x.pending.revision, info.Revision)
 		if err == nil && x.knows(*index) && (lost || info.Oldest > x.pending.revision || info.Revision < x.known && x.neverIssued(x.known)) {
-			// Respond at once in two cases. The client's index may come from a different history,
-			// and waiting for it would hide the current data. Or history now starts after the first
-			// read, as it does when a snapshot file is restored, and the restore's changes may not
-			// show in the index.
+			// Stop waiting and respond at once, because the index cannot be trusted to show a
+			// change. There are two cases:
+			//
+			//   - The client's index comes from a different history, for example from before the
+			//     cluster was rebuilt. Waiting for that index would hide the current data.
+			//   - The oldest retained revision is now later than this query's first read, as
+			//     happens when a snapshot file is restored. The restore may have changed the data
+			//     without raising its index.
 			x.known = 0
 			info, err = x.store.Read(x.r.Context(), o, evaluate)
 		}
@@ -88,10 +95,10 @@ func (x *exchange) neverIssued(index uint64) (never bool) {
 // that the query must keep waiting.
 func (x *exchange) knows(index uint64) bool { return x.known > 0 && max(index, 1) <= x.known }
 
-// untilNewIndex calls read until it returns an index that the client has not seen. It calls read
-// again after each change of t, and one last time when the wait ends or the server stops. If
-// needsLeader is set, it also calls read when the leader is lost, so that the query fails instead
-// of waiting.
+// untilNewIndex repeats a read until it returns an index that the client has not seen. It repeats
+// the read after each change of the watched data t, and one last time when the wait ends or the
+// server stops. If needsLeader is set, it also repeats the read when the leader is lost, so that
+// the query fails instead of waiting.
 func (x *exchange) untilNewIndex(t command.Target, needsLeader bool, read func() (index uint64, err error)) error {
 	wait, err := x.q.waiting()
 	if err != nil {

@@ -38,13 +38,13 @@ type feed struct {
 	x      *exchange
 	prefix string
 	full   string // prefix, preceded by the token's root
-	// listing is set while the initial entries, as of pos, are being sent. listed is the last key
-	// sent.
+	// listing is set while the feed sends the initial listing, which is the state at the position
+	// pos. The field listed holds the last key sent.
 	listing bool
 	listed  string
 
-	// pos is the position up to which all changes have been sent. While waiting is set, the hub
-	// advances pos, and the hub's lock guards these fields.
+	// pos is the position up to which all changes have been sent. While the waiting flag is set,
+	// the feedHub advances pos, and the hub's lock guards these fields.
 	pos     command.Position
 	waiting bool
 	wake    chan struct{} // capacity 1; signals that there may be something to send
@@ -127,8 +127,9 @@ func (f *feed) checkHistoryIsHere(v command.View) (err error) {
 	return nil // other errors become an event or end the stream later
 }
 
-// parseStart sets the feed's start from the Last-Event-ID header or the from parameter. placed is
-// false if the request has neither, and the feed then starts at the current revision.
+// parseStart sets the feed's start from the Last-Event-ID header or the "from" parameter, and
+// reports whether the request has either. If it has neither, the feed starts at the current
+// revision.
 func (f *feed) parseStart() (placed bool, err error) {
 	q := &f.x.q
 	if q.has(paramTo) || q.has(paramLimit) {
@@ -272,8 +273,9 @@ func (f *feed) heartbeat(b []byte) []byte {
 	return append(b, '\n')
 }
 
-// gather appends about feedPiece bytes of the next events to b. caughtUp reports that there is
-// nothing more to send for now. If err is command.ErrCompacted, out holds the final event.
+// gather appends about feedPiece bytes of the next events to b and returns the extended buffer. It
+// also reports whether the feed has caught up, so that there is nothing more to send for now. If
+// the error is command.ErrCompacted, the buffer holds the feed's final event.
 func (f *feed) gather(b []byte) (out []byte, caughtUp bool, err error) {
 	if f.listing {
 		return f.gatherList(b)
@@ -307,8 +309,8 @@ func (f *feed) catchUp(b []byte) ([]byte, error) {
 }
 
 // gatherList appends the next entries of the initial listing, and the sync event after the last
-// entry. If this node has not applied the feed's revision, it waits up to heartbeatInterval and
-// then reports late.
+// entry. If this node has not applied the feed's revision, gatherList waits for up to
+// heartbeatInterval. The result late is true if that wait has timed out.
 func (f *feed) gatherList(b []byte) (out []byte, late bool, err error) {
 	at, listed, whole := f.pos.Revision, f.listed, false
 	o := command.ReadOptions{MinRevision: at, Wait: heartbeatInterval}
@@ -405,10 +407,11 @@ func appendFeedSync(b []byte, revision uint64) []byte {
 	return append(b, "}\n\n"...)
 }
 
-// appendFeedCompacted appends a compacted event. The event has an empty ID, because a client that
-// reconnects with its last ID would only get the same event again. lost means that the client's
-// position comes from a different history. The event then includes the current revision, which may
-// be below that position.
+// appendFeedCompacted appends a "compacted" event, which tells the client that the feed cannot
+// continue. The event has an empty ID, because a client that reconnects with its last ID would only
+// get the same event again. The argument lost is true if the client's position comes from a
+// different history. The event then includes the current revision, which may be below that
+// position.
 func appendFeedCompacted(b []byte, info *command.ReadInfo, lost bool) []byte {
 	b = append(b, "id:\nevent: compacted\ndata: {\"Oldest\":"...)
 	b = jsonenc.AppendUint(b, info.Oldest)

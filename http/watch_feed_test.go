@@ -458,8 +458,9 @@ func TestFeed_ReportsCompactedPosition(t *testing.T) {
 	})
 }
 
-// A node that has received the current state first lacks the changes that led to it. Existing feeds
-// are aborted, so that their clients resume elsewhere or later. New feeds work normally.
+// After a state transfer that sends the current state before its history, a node lacks the changes
+// that led to that state. Existing feeds are aborted, so that their clients resume elsewhere or
+// later. New feeds work normally.
 func TestFeed_HandlesStateTransferWithoutHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := liveNode(t)
@@ -698,7 +699,7 @@ func TestFeed_DisconnectsClientThatDoesNotRead(t *testing.T) {
 	until(t, "the other goes on", ended.Load)
 }
 
-// until polls holds until it returns true, and fails the test after ten seconds.
+// until polls a condition until it is true, and fails the test after ten seconds.
 func until(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); !holds(); time.Sleep(time.Millisecond) {

@@ -47,8 +47,8 @@ type feedHub struct {
 	prefixes map[string]int
 	wanted   *prefixSet
 	joins    uint64
-	// ring holds, oldest first, the events that feeds need from the changes after start and up to
-	// end.
+	// ring holds the encoded events that any feed needs, oldest first. It covers the changes after
+	// the position start, up to and including the position end.
 	ring       []feedEvent
 	bytes      int
 	start, end command.Position
@@ -65,8 +65,8 @@ func newFeedHub(s *Server) *feedHub {
 	return &feedHub{s: s, feeds: map[*feed]struct{}{}, prefixes: map[string]int{}}
 }
 
-// join registers a feed. applied is a revision that this node has applied, and is where the hub
-// starts if it is not running.
+// join registers a feed. If the hub is not running, it starts at the given revision, which this
+// node must have applied.
 func (h *feedHub) join(f *feed, applied uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -99,7 +99,7 @@ func (h *feedHub) leave(f *feed) {
 	}
 }
 
-// reset empties the ring, and makes the hub continue after the position end.
+// reset empties the ring, and makes the hub continue after the given position.
 func (h *feedHub) reset(end command.Position) {
 	h.ring, h.bytes, h.start, h.end = nil, 0, end, end
 }
@@ -112,7 +112,8 @@ func (h *feedHub) position(f *feed) command.Position {
 }
 
 // collect appends about feedPiece bytes of the feed's next events to b. If there are none, it marks
-// the feed as waiting. covered is false if the ring does not cover the feed's position.
+// the feed as waiting. The result covered is false if the hub's ring of recent events does not
+// include the feed's position.
 func (h *feedHub) collect(f *feed, b []byte) (out []byte, covered bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -264,7 +265,8 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 	return woken, nil
 }
 
-// wantedPrefixes returns the prefixes of the current feeds, and the number of joins so far.
+// wantedPrefixes returns the key prefixes of the current feeds. It also returns the number of feeds
+// that have joined so far, so that the caller can recognize feeds that join later.
 func (h *feedHub) wantedPrefixes() (wanted *prefixSet, joins uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -46,9 +46,9 @@ func (x *exchange) awaitsReplication() bool {
 	return x.q.has(paramJournaled) || x.q.has(paramAwait) && x.q.get(paramAwait) != "none"
 }
 
-// statusOf returns the status for a write, where happened is false if its condition failed.
-// Consul's clients expect 200 in both cases and read the body. Requests with a conditional header
-// or the strict parameter get an error status instead.
+// statusOf returns the HTTP status for a write. The argument is false if the write's condition
+// failed. Consul's clients expect 200 even then, and read the outcome from the body. Requests with
+// a conditional header or the strict parameter get an error status instead.
 func (x *exchange) statusOf(happened bool) int {
 	switch {
 	case happened:
@@ -61,9 +61,9 @@ func (x *exchange) statusOf(happened bool) int {
 	return nethttp.StatusOK
 }
 
-// propose proposes a write and sends its revision in a header. It waits until reads at this node
-// show the write, unless the request says otherwise, and until the sites and journals that the
-// request names have it.
+// propose proposes a write and sets a response header to its revision. Unless the request opts out,
+// it then waits until reads at this node show the write. It also waits until the write has reached
+// the sites and journals that the request names.
 func (x *exchange) propose(c command.Command) (command.Result, error) {
 	w, err := x.parseWaits()
 	if err != nil {

@@ -35,13 +35,14 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 	return once, nil
 }
 
-// storedIdempotencyKey returns the name under which the result of a request is stored. In a cluster
-// with tokens, each token has its own idempotency keys. The name depends on the token's secret, so
-// that a node without ACLs computes the same name.
+// storedIdempotencyKey converts a client's idempotency key to the name under which the result of
+// the request is stored. In a cluster with tokens, each token has its own namespace of idempotency
+// keys. The name is derived from the token's secret, so that a node without ACLs computes the same
+// name.
 //
-// Older versions separate the keys only by root prefix. The old name is used until all members are
-// upgraded, and for as long as a result is stored under it, so that a retry is recognized
-// throughout an upgrade.
+// Older versions derive the name only from the key and the token's root prefix. To recognize a
+// retry throughout an upgrade, this old name is used until all members are upgraded, and afterwards
+// if a result is still stored under it.
 func (x *exchange) storedIdempotencyKey(key string) string {
 	scoped := func(scope string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(scope+"\x00"+key))) }
 	stored, token := key, ""

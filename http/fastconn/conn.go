@@ -18,7 +18,7 @@ import (
 type conn struct {
 	s    *Server
 	conn net.Conn
-	// in[from:to] holds the bytes that have been read but not yet consumed.
+	// in is the read buffer. The bytes in[from:to] have been read but not yet consumed.
 	in       [maxHead]byte
 	from, to int
 	// busy is set when a request has arrived or Shutdown is closing the connection. The goroutine
@@ -66,9 +66,9 @@ func (c *conn) serve() {
 	}
 }
 
-// readHead reads the request line and headers of the next request. It returns incomplete if the
-// connection should be closed because it has failed or timed out, or because the server is shutting
-// down.
+// readHead reads the request line and headers of the next request. The result is the constant
+// incomplete if the caller should close the connection, because it has failed or timed out or
+// because the server is shutting down.
 func (c *conn) readHead() parseResult {
 	// Like net/http, treat the connection as idle until four bytes have arrived.
 	least, limit := 4, c.s.cfg.IdleTimeout
@@ -118,9 +118,9 @@ func (c *conn) readHead() parseResult {
 	}
 }
 
-// fill reads more bytes into c.in, with the deadline by. If the connection already has an earlier
-// deadline, fill keeps it until it expires, so that a busy connection does not set a deadline for
-// every request.
+// fill reads more bytes into the buffer c.in, and fails at the given deadline. If the connection
+// already has an earlier deadline, fill replaces it only after it has expired, so that a busy
+// connection does not set a deadline for every request.
 func (c *conn) fill(by time.Time) error {
 	if c.from > 0 {
 		c.to = copy(c.in[:], c.in[c.from:c.to])

@@ -12,9 +12,10 @@ import (
 // costs more than most requests.
 const HangupCheck = 100 * time.Millisecond
 
-// hangupCheck detects slow requests, and then watches for a disconnect. Its timer keeps firing
-// while the connection has requests, and starts a probe when it sees the same request twice. This
-// avoids starting and stopping a timer for every request.
+// hangupCheck detects a client that disconnects during a slow request. Its timer fires periodically
+// while the connection has requests. If the same request is active at two consecutive ticks, the
+// check starts a probe, which is a read from the connection that detects a disconnect. This avoids
+// starting and stopping a timer for every request.
 type hangupCheck struct {
 	timer *time.Timer   // created by the first request
 	ended chan struct{} // receives a value when a probe ends
@@ -43,8 +44,9 @@ func (c *conn) beginHangupCheck() {
 	h.armed = true
 }
 
-// beginProbe reports whether the current request has run long enough to need a probe. If not, it
-// restarts the timer as long as a request is active.
+// beginProbe reports whether the current request has run long enough that the connection should be
+// checked for a disconnect. If a request is active but has not run that long, beginProbe restarts
+// the timer.
 func (c *conn) beginProbe() bool {
 	h := &c.hangup
 	h.mu.Lock()

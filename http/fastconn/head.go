@@ -6,8 +6,9 @@ import (
 )
 
 const (
-	// maxHead and maxBody limit the head and the body of a supported request, in bytes. maxBody is
-	// below the amount of unread body that net/http discards to keep a connection open.
+	// maxHead and maxBody limit the head and the body of a supported request, in bytes. net/http
+	// keeps a connection open by discarding an unread body, but only up to a certain size. maxBody
+	// is below that size, so this package can do the same for every supported request.
 	maxHead = 4 << 10
 	maxBody = 64 << 10
 )
@@ -77,7 +78,7 @@ type keptField struct {
 
 // parse parses a request head at the start of b and returns its size. An unusual, ambiguous or
 // invalid line makes the request unsupported as soon as that line is complete. So whenever parse
-// returns incomplete, net/http would also wait for more input.
+// asks for more input, net/http would also wait for more.
 func (h *head) parse(s *Server, b []byte) (size int, v parseResult) {
 	*h = head{kept: h.kept[:0]}
 	line, rest, v := cutLine(b)

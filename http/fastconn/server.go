@@ -26,9 +26,10 @@ type Config struct {
 	// Handlers maps each method to its handler. GET, PUT and DELETE must all be present. Other
 	// methods are unsupported.
 	Handlers map[string]Handler
-	// Prepare, if set, is called before the handler with the status of the connection's previous
-	// response, or 0 for the first request. It is a cheap place to wait, because the request holds
-	// no buffers and little stack yet. Response.Prepared returns its result.
+	// Prepare, if set, is called before the handler. It receives the status of the connection's
+	// previous response, or 0 for the first request. Waiting in Prepare is cheap, because the
+	// request holds no buffers and little stack yet. The handler can get Prepare's result from
+	// Response.Prepared.
 	Prepare func(r *nethttp.Request, lastStatus int) any
 	// Prefix is the path prefix of all supported requests.
 	Prefix string
@@ -47,8 +48,8 @@ type Config struct {
 	// Foreign reports whether the bytes read so far belong to a protocol other than HTTP. The
 	// server then hands the connection off without waiting for a complete line.
 	Foreign func(read []byte) bool
-	// HandOff passes a connection to net/http. read holds the bytes of the next request that have
-	// already been read from it.
+	// HandOff passes a connection to net/http, together with the bytes of the next request that
+	// have already been read from the connection.
 	HandOff func(c net.Conn, read []byte)
 	Log     hclog.Logger
 }

@@ -17,10 +17,12 @@ import (
 )
 
 const (
-	// MaxGraceful is the number of rejected connections at a time whose request is read before the
-	// response is sent, so that the client matches the response to its request.
+	// MaxGraceful limits how many connections are rejected gracefully at the same time. A graceful
+	// rejection reads the client's request before it sends the response, so that the client matches
+	// the response to its request.
 	MaxGraceful = 16
-	// rejectTimeout limits both the wait for that request and the sending of the response.
+	// rejectTimeout limits both the wait for a rejected client's request and the sending of the
+	// response.
 	rejectTimeout = 200 * time.Millisecond
 )
 
@@ -45,7 +47,8 @@ func New(codeHeader string) *Limiter {
 	return &Limiter{Limit: clientLimit, codeHeader: codeHeader + "\r\n", graceful: make(chan struct{}, MaxGraceful)}
 }
 
-// reserved returns how many of limit descriptors are kept from clients.
+// reserved returns the number of file descriptors that clients may not use, given the descriptor
+// limit of the process.
 func reserved(limit uint64) uint64 { return min(max(limit/4, 100), 1024, limit/2) }
 
 // clientLimit reads the limit of the process on every call, because it can change at run time.
