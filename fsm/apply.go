@@ -10,7 +10,7 @@ import (
 //
 // A command that changes something creates exactly one revision (transferMirrored is the only
 // exception). A command that changes nothing creates none, and its result holds the revision at
-// which it was evaluated. a collects the records that a transaction returns.
+// which it was evaluated. The collector receives the records that a transaction returns.
 func applyAndStep(b *store.Batch, c command.Command, a *collector) (command.Result, error) {
 	res, err := applyCommand(b, c, a)
 	if err != nil {

@@ -6,9 +6,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// collector collects the records that a transaction returns. They are not part of the replicated
-// state, except when they are stored under an idempotency key. So a node collects them only if a
-// caller on that node waits for the result, and only within a memory budget.
+// collector collects the records that a transaction returns to its caller. These results are not
+// part of the replicated state, unless they are stored under an idempotency key. So a node collects
+// them only if a caller on that node waits for the result, and only within a memory budget.
 type collector struct {
 	// awaited reports whether a caller on this node waits for the write with the given ID. If it is
 	// nil, every write is awaited.
@@ -21,8 +21,9 @@ type collector struct {
 	wanted  bool
 	full    bool // the budget ran out, so records is incomplete
 	records []command.Record
-	// stores is true if the records are stored in the state. In stored, the value of each record is
-	// replaced by the index of the operation that returned it.
+	// The stores field is true if the command's result is stored under an idempotency key. The
+	// stored field then holds the records to store, with each value replaced by the index of the
+	// operation that returned it.
 	stores bool
 	stored []command.Record
 }
@@ -45,7 +46,8 @@ func (a *collector) add(op int, rec command.Record) (more bool) {
 		}
 	}
 	if a.stores {
-		if len(rec.Value) > 0 { // an empty value may be nil on one node and non-nil on another
+		// Test the length, because an empty value may be nil on one node and non-nil on another.
+		if len(rec.Value) > 0 {
 			rec.Value = binary.AppendUvarint(nil, uint64(op))
 		}
 		a.stored = append(a.stored, rec)

@@ -64,7 +64,7 @@ func deleteExpiring(b *store.Batch, space, name string) error {
 	return nil
 }
 
-// deleteExpired deletes expired items, oldest first, until most have been deleted.
+// deleteExpired deletes up to the given number of expired items, oldest first.
 func deleteExpired(b *store.Batch, space string, most int) error {
 	queue := space + "t/"
 	var names []string

@@ -55,8 +55,8 @@ func erase(b *store.Batch, key string) error {
 // removeTree deletes all keys that start with prefix, even if they are locked.
 func removeTree(b *store.Batch, prefix string) error { return eraseRange(b, prefix, "", "") }
 
-// eraseRange deletes the keys under prefix that sort strictly between after and before, even if
-// they are locked. An empty bound means no bound.
+// eraseRange deletes the keys under prefix that satisfy after < key < before, even if they are
+// locked. An empty string means that there is no bound on that side.
 func eraseRange(b *store.Batch, prefix, after, before string) error {
 	return b.DeleteRange(prefix, after, before, func(key, session string) error {
 		b.Delete(lockIndexKey(session, key))

@@ -214,7 +214,9 @@ func FuzzEntriesAtTheirLimits(f *testing.F) {
 			folder.KVs = append(folder.KVs, command.KV{Key: longKey(i), Value: make([]byte, 14<<10)})
 		}
 		do(&command.DeleteTree{}, &command.SessionCreate{Session: command.Session{ID: "s"}}, folder)
-		if kind >= byte(command.KindTxn) { // reads from the file copy their values, and reads from memory do not
+		// Flush the state so that reads come from the file. Those reads copy their values, and so
+		// use more memory than reads from the write buffer.
+		if kind >= byte(command.KindTxn) {
 			if err := s.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}

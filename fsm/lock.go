@@ -86,8 +86,8 @@ func inLockDelay(b *store.Batch, key string) (bool, error) {
 	return ok, err
 }
 
-// putLocked stores rec and updates the lock index to match. before is the session that held the key
-// until now, or empty.
+// putLocked stores rec and updates the lock index to match. The before argument is the session that
+// held the key until now, or "" if the key was unlocked.
 func putLocked(b *store.Batch, before string, rec *command.Record) error {
 	b.Put(*rec)
 	if rec.Session == before {

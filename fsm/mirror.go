@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// blockingMirror returns a mirror whose read-only keys c would change, or nil if there is none.
+// blockingMirror returns a mirror that forbids the command c, or nil if there is none. A mirror's
+// keys are read-only, so it forbids commands that would change them.
 func blockingMirror(b *store.Batch, c command.Command) (*command.Mirror, error) {
 	mirrors, err := b.Mirrors()
 	for i := range mirrors {
@@ -19,10 +20,13 @@ func blockingMirror(b *store.Batch, c command.Command) (*command.Mirror, error) 
 	return nil, err
 }
 
-// writesTo reports whether c would change keys of the mirror m without being a transfer of m.
+// writesTo reports whether the command c would change keys of the mirror m. The mirror's own
+// Transfer commands do not count.
 func writesTo(c command.Command, m *command.Mirror) bool {
 	if c.Kind() == command.KindOnce {
-		return false // A repeat gets its stored result. Otherwise the wrapped command is checked.
+		// A repeated request only gets its stored result, and writes nothing. On the first attempt,
+		// the wrapped command is checked separately.
+		return false
 	}
 	for op := range command.Ops(c) {
 		if op.Verb.Writes() && (m.Contains(op.Key) || op.Verb.IsTree() && m.Overlaps(command.Scope{Prefix: op.Key})) {

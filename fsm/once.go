@@ -92,8 +92,9 @@ func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) 
 	return res, nil
 }
 
-// returnedValue recovers the value of rec, a record that the transaction at revision returned after
-// the operations in before. ok is false if the value is no longer in history.
+// returnedValue recovers the value of rec, a record that a transaction returned. The transaction
+// ran at the given revision, and the slice before holds its operations that preceded the one that
+// returned rec. ok is false if the value is no longer in history.
 func returnedValue(b *store.Batch, before []command.TxnOp, rec *command.Record, revision uint64) (value []byte, ok bool, err error) {
 	if rec.ModifyRevision == revision {
 		// The transaction itself wrote the value. A later operation may have overwritten it, so

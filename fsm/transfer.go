@@ -74,7 +74,8 @@ func transferMirrored(b *store.Batch, c *command.Transfer) (command.Result, erro
 	return command.Result{OK: true}, err
 }
 
-// transferWriter applies writes, and records the time of each original write in the author.
+// transferWriter applies the writes of a Transfer command. It adds the time at which each value was
+// originally written to the author that is recorded with the change.
 type transferWriter struct {
 	b       *store.Batch
 	sender  []byte // the command's author

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// txn applies a transaction. It passes the records that the operations return to a.
+// txn applies a transaction. It passes the records that the operations return to the collector.
 func txn(b *store.Batch, c *command.Txn, a *collector) (res command.Result, err error) {
 	d := newDraft(b)
 	a.begin()
@@ -105,7 +105,8 @@ func (d *draft) scanBase(prefix string, fn func(command.Record) bool) error {
 			if i < 0 {
 				return fn(rec)
 			}
-			// Only a key that is not valid UTF-8 can sort after this and still be in the tree.
+			// Seek past the deleted tree. Only a key that is not valid UTF-8 can sort after the
+			// prefix plus "\xff" and still be in the tree.
 			after = max(d.trees[i]+"\xff", rec.Key)
 			jumped = true
 			return false
@@ -117,8 +118,8 @@ func (d *draft) scanBase(prefix string, fn func(command.Record) bool) error {
 	return nil
 }
 
-// do evaluates an operation and passes its records to give, until give returns false. If the
-// operation fails, what holds the reason.
+// The do method evaluates one operation. It passes each resulting record to the callback, until the
+// callback returns false. If the operation fails, the string result is the reason.
 func (d *draft) do(op *command.TxnOp, give func(command.Record) bool) (what string, err error) {
 	switch {
 	case op.Verb == command.VerbDeleteTree:

@@ -11,7 +11,9 @@ func TestAllocations(t *testing.T) {
 	// Use the in-memory log, because with a slow disk more background work is counted for each
 	// write. The log store's allocations have their own ceilings in its package.
 	allocs.Check(t, 1000, allocs.Ceilings{
-		"BenchmarkPropose/log=memory/clients=1":   70, // 4 are for mayWriteLater; 6 more if the state flushes meanwhile
+		// The single-client ceiling includes 4 allocations for mayWriteLater, and 6 for a flush of
+		// the state during the run.
+		"BenchmarkPropose/log=memory/clients=1":   70,
 		"BenchmarkPropose/log=memory/clients=128": 14,
 		"BenchmarkRead/stale":                     1,
 		"BenchmarkRead/default":                   5,

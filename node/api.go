@@ -18,8 +18,8 @@ func (n *Node) Fail(err error, fatal bool) { n.env.Fail(err, fatal) }
 // to [Node.Fatal].
 func (n *Node) Restart(reason string) { n.env.Restart(reason) }
 
-// Fatal returns a channel that delivers the error because of which the node must be stopped. A
-// [*Restart] error means that the node should then be started again. Any other error is final.
+// Fatal returns a channel that delivers an error when the node must be stopped. After a [*Restart]
+// error, the caller should start the node again. Any other error is final.
 func (n *Node) Fatal() <-chan error { return n.env.Fatal() }
 
 // Failure returns the first error that was passed to [Node.Fail], or nil if the node has not
@@ -46,11 +46,13 @@ func (n *Node) LastContact() (since time.Duration, ok bool) { return n.cluster.L
 // node at the home site.
 func (n *Node) RoundTrip() time.Duration { return n.cluster.RoundTrip() }
 
-// HoldsEntry reports whether the state is known to end with the given entry while the Raft log
-// starts after it. In that case the entries that follow it can be accepted without leaving a gap.
+// HoldsEntry reports whether the local state is known to end with the entry that has the given
+// index and term, and the Raft log starts after that entry. The node can then accept the following
+// entries without leaving a gap.
 //
-// HoldsEntry returns false if the log still has an entry at that index. If that entry is of another
-// term, earlier ones may conflict too, so Raft must replace the log from the first conflict.
+// HoldsEntry returns false if the log still has an entry at that index. If the log's entry has a
+// different term, earlier entries may conflict too, so Raft must replace the log from the first
+// conflict.
 func (n *Node) HoldsEntry(index, term uint64) bool { return n.localLog.HoldsEntry(index, term) }
 
 // View opens a view of this node's current state. It returns command.ErrDiverged while the state is
@@ -175,20 +177,20 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 	return n.writes.Propose(ctx, c)
 }
 
-// MayRunJobs reports whether the leader would let this node run a job. writes says whether the job
-// changes this cluster. A job cannot present the secret of its token, so with ACLs only voters and
-// spares may run a job that writes.
+// MayRunJobs reports whether the leader would let this node run a job. The writes argument is true
+// for a job that changes this cluster. A job cannot present the secret of its ACL token to the
+// leader, so when ACLs are enabled, only voters and spares may run such a job.
 func (n *Node) MayRunJobs(writes bool) bool { return n.authorizer.MayRunJobs(writes) }
 
 // Condition returns the status that this node reports to the peers that ping it: its term, whether
 // it is the leader, and the reason why it must not lead, if there is one.
 func (n *Node) Condition() peerproto.Condition { return n.detector.Condition() }
 
-// MayStand reports whether this node may start an election now. If so, it reserves the election for
-// itself, and rejects other voters' requests to reserve it. The transport calls MayStand for each
-// TimeoutNow message and drops the message if the result is false. Without this check,
-// hashicorp/raft would make even a learner a candidate, and would make a leader or a candidate
-// start a new election.
+// MayStand reports whether this node may start an election now. If it may, the node reserves the
+// current term for itself, and rejects other voters' requests to reserve that term. The transport
+// calls MayStand for each TimeoutNow message and drops the message if the result is false. Without
+// this check, hashicorp/raft would make even a learner a candidate, and would make a leader or a
+// candidate start a new election.
 func (n *Node) MayStand() bool { return n.detector.MayStand() }
 
 // TransferLeader transfers leadership to the voter with the given ID or name, or to the best
@@ -275,22 +277,25 @@ func (n *Node) RevokeJoinToken(ctx context.Context, id string) error {
 // proves nothing.
 func (n *Node) Check(peer command.Hello) error { return n.peers.Check(peer) }
 
-// Refused records that a peer has rejected this node's handshake, and why. If the peer remembers
-// more of this node than this node's disk does, the node accepts that its disk was rolled back and
-// marks itself as outdated. A voter does not accept that from a non-voter.
+// Refused records that a peer has rejected this node's handshake, and why. The peer may have seen
+// more starts or log entries from this node than this node's disk records. This node then concludes
+// that its disk was rolled back, and marks itself as outdated. A voter draws that conclusion only
+// if the peer is a voter too.
 func (n *Node) Refused(by command.Hello, reason error) { n.peers.Refused(by, reason) }
 
 // RefusedBecause returns the reason why a peer recently rejected this node's handshake, or "" if
 // none did.
 func (n *Node) RefusedBecause() string { return n.peers.RefusedBecause() }
 
-// NoteSecretReplaced records that none of the earlier CAs is trusted any more, so a member is not known to hold the
-// cluster secret until it connects again. The caller must then close all encrypted connections.
+// NoteSecretReplaced records that the cluster secret has been replaced, and that no earlier
+// certificate authority is trusted any more. Until a member connects again, this node does not know
+// whether the member holds the new secret. The caller must then close all encrypted connections.
 func (n *Node) NoteSecretReplaced() { n.peers.NoteSecretReplaced() }
 
-// Newer notifies this node of the epochs that another node knows. If one of them is later than this
-// node's epoch, Newer records that durably before it returns, and the node no longer votes, leads
-// or accepts writes.
+// Newer notifies this node of the epochs that another node knows. A new epoch begins each time a
+// site is promoted to be the home site. If any of the epochs is later than this node's own, Newer
+// stores that fact durably before it returns, and this node no longer votes, leads or accepts
+// writes.
 func (n *Node) Newer(forks []command.Fork) { n.fence.Newer(forks) }
 
 // PromoteSite makes site the new home site after the current one is permanently lost. One of its
@@ -316,8 +321,9 @@ func (n *Node) PromoteSite(ctx context.Context, site, confirm string, force bool
 }
 
 // Probe is like [Node.ReadIndex] with a lease, but makes a single attempt. It also sends this
-// node's status to the leader, and learns whether its state matches the leader's. staleness is the
-// age of this node's state, and is valid only if known is set.
+// node's status to the leader, and learns whether this node's state matches the leader's. The
+// staleness argument is the age of this node's state, and is ignored if the known argument is
+// false.
 func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
 	return n.prober.Probe(ctx, staleness, known)
 }
@@ -358,8 +364,9 @@ func (n *Node) RenewSession(ctx context.Context, id string) (command.Session, er
 	return n.sessions.RenewSession(ctx, id)
 }
 
-// NoteWaiter registers a client that is waiting for the lock on key. [Node.Waiters] lists the
-// client until done is called, and for the duration linger after that.
+// NoteWaiter registers a client that is waiting for the lock on key. The caller calls the returned
+// function when the client stops waiting. [Node.Waiters] lists the client until then, and afterward
+// for the duration that is passed to the function.
 func (n *Node) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
 	return n.sessions.NoteWaiter(key, w)
 }
@@ -410,15 +417,16 @@ func (n *Node) AskJobs(ctx context.Context, member string, question []byte) ([]b
 	return n.tasks.AskJobs(ctx, member, question)
 }
 
-// AckJournal reports a journal's progress to the leader, and returns the highest revision that a
-// writer has waited for. It is a long poll: it returns as soon as that revision is one that the
-// journal lacks, or else after a second.
+// AckJournal tells the leader how much history the named journal has stored. It returns the highest
+// revision that any writer has waited for the journals to store. The call is a long poll: it
+// returns as soon as a writer waits for a revision that this journal lacks, or else after a second.
 func (n *Node) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
 	return n.journals.AckJournal(ctx, name, ack)
 }
 
-// AwaitJournals waits until at least need of the named journals have revision on disk, or until
-// wait has passed. It returns the names of the journals that have the revision.
+// AwaitJournals waits until enough of the named journals have the given revision on disk, and
+// returns the names of the journals that have it. The need argument is the number of journals
+// required, and the wait argument is the timeout.
 func (n *Node) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
 	return n.journals.AwaitJournals(ctx, names, need, revision, wait)
 }

@@ -74,9 +74,10 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 	return n.retryWhileTakingOffice(ctx, func() ([]byte, error) { return n.answer(ctx, from, method, req) })
 }
 
-// retryWhileTakingOffice calls do, and calls it again while it returns command.ErrNotLeader only
-// because this node has just been elected and has not applied its term's first entry yet. Otherwise
-// the caller would search for a leader that it has already found.
+// retryWhileTakingOffice calls the function do, and retries it during the short time in which this
+// node has been elected but has not applied its term's first entry. The function returns
+// command.ErrNotLeader in that time. Passing the error on would make the remote caller search for a
+// leader that it has already found.
 func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, error)) ([]byte, error) {
 	for {
 		changed := n.cluster.changes()

@@ -38,7 +38,8 @@ func serve[T any](req []byte, fn func(T) ([]byte, error)) ([]byte, error) {
 	return fn(v)
 }
 
-// answerWith is like serve, and also encodes the result of do as JSON.
+// answerWith decodes the JSON request req, passes it to the function do, and encodes the function's
+// result as JSON.
 func answerWith[Q, A any](ctx context.Context, req []byte, do func(context.Context, Q) (A, error)) ([]byte, error) {
 	return serve(req, func(question Q) ([]byte, error) { return encodeResult(do(ctx, question)) })
 }
@@ -60,7 +61,8 @@ func askMember[T any](ctx context.Context, t Caller, id string, method uint8, re
 	return callJSON[T](id, req, func(b []byte) ([]byte, error) { return t.Call(ctx, id, method, b) })
 }
 
-// callJSON encodes req, passes it to call, and decodes the response. whom names the peer in errors.
+// callJSON encodes req as JSON, sends it with the function call, and decodes the response. The whom
+// argument is the peer's name for error messages.
 func callJSON[T any](whom string, req any, call func([]byte) ([]byte, error)) (answer T, err error) {
 	b, err := json.Marshal(req)
 	if err != nil {
@@ -75,8 +77,9 @@ func callJSON[T any](whom string, req any, call func([]byte) ([]byte, error)) (a
 	return answer, nil
 }
 
-// askLeader runs do on the leader. If another node leads, the request is sent with method, which
-// Node.answer must route to the same function through answerWith.
+// askLeader runs a request on the leader. If this node leads, it calls the function do directly.
+// Otherwise it sends the request to the leader under the given method number. Node.answer must
+// route that method to the same function, using answerWith.
 func askLeader[Q, A any](ctx context.Context, rt *router, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
 	return callJSON[A]("the leader", question, func(req []byte) ([]byte, error) {
 		return rt.atLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return answerWith(ctx, req, do) })

@@ -30,8 +30,9 @@ func (t Instant) Before(d time.Duration) Instant {
 // IsZero reports whether t was never set.
 func (t Instant) IsZero() bool { return t.Wall.IsZero() }
 
-// Age returns the time from t to now, according to whichever clock advanced more. This way a clock
-// that stopped or was set back cannot make data look fresher than it is.
+// Age returns the time elapsed between t and the later instant now. It compares the monotonic
+// readings and the wall clock readings, and returns the larger difference. A clock that stopped or
+// was set back therefore cannot make data look fresher than it is.
 func (t Instant) Age(now Instant) time.Duration {
 	return max(now.Steady-t.Steady, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)
 }

@@ -33,8 +33,8 @@ const (
 // started is the time at which the process started, on Go's clock.
 var started = time.Now()
 
-// suspended is one measurement of the offset from Go's clock to CLOCK_BOOTTIME. The offset, length,
-// grows by the time for which the host is suspended.
+// suspended is one measurement of the offset from Go's clock to CLOCK_BOOTTIME. The length field
+// holds the offset, which grows whenever the host is suspended.
 type suspended struct {
 	length     time.Duration
 	read       time.Duration // time of the measurement, since started

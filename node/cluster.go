@@ -50,8 +50,8 @@ type clusterView struct {
 // isLeader reports whether Raft is in the leader state. See leads for a stricter check.
 func (cv *clusterView) isLeader() bool { return cv.State() == raft.Leader }
 
-// leads reports whether this node is the leader in term and has applied the term's first command,
-// which means that its state has everything that earlier leaders committed.
+// leads reports whether this node is the leader in the given term and has applied the term's first
+// command. Its state then includes everything that earlier leaders committed.
 func (cv *clusterView) leads(term uint64) bool {
 	return term != 0 && cv.isLeader() && cv.CurrentTerm() == term && cv.fsm.Term() == term
 }

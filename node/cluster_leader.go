@@ -71,8 +71,8 @@ func (cv *clusterView) rememberLeader() {
 }
 
 // rememberedLeader returns the leader that a node at a remote site still follows, although Raft has
-// forgotten it. The leader sends a heartbeat only after the response to the last one, so over a long
-// link they come less often than Raft expects.
+// forgotten that leader. The leader sends each heartbeat only after the response to the previous
+// one, so over a long link heartbeats arrive less often than Raft expects.
 func (cv *clusterView) rememberedLeader() string {
 	last := cv.lastLeader.Load()
 	if last == nil || cv.RoundTrip() == 0 {

@@ -34,8 +34,8 @@ const (
 	shortestProbation = 2 * time.Second
 	longestProbation  = time.Minute
 	stallMemory       = 5 * time.Minute
-	// ledMemory is how long a node still tells another voter to take over, after Raft has stepped
-	// down because of a failed append.
+	// ledMemory is how long after losing leadership a node may still tell another voter to take
+	// over. It is needed because Raft steps down by itself when an append fails.
 	ledMemory = time.Second
 	// diskTransferInterval is the minimum time between two attempts to transfer leadership to a
 	// voter with a better disk. Without it, the voters would pass leadership around while all their
@@ -71,7 +71,8 @@ type diskMonitor struct {
 	now atomic.Pointer[command.Disk]
 	// ineligible is the reason why the disk keeps this node from leading, or nil if it does not.
 	ineligible atomic.Pointer[error]
-	// unsteady is set during the probation period after the disk has hung.
+	// unsteady is set while the disk is on probation: it responds again after a hang, but does not
+	// count as healthy yet.
 	unsteady atomic.Bool
 	// mute is set while this node must not send Raft messages as the leader; see Node.Muted.
 	mute atomic.Bool
@@ -222,8 +223,9 @@ func (dm *diskMonitor) diskRecovered(w *diskHistory, now time.Time) {
 	dm.cluster.notify()
 }
 
-// muteLeader mutes this node if it leads while its disk is down. It does not if the disks of all
-// other voters are down too, because none of them would be a better leader.
+// muteLeader suppresses this node's Raft messages if the node leads while its disk is down, so that
+// the followers elect another leader. It does not suppress them if the disks of all other voters
+// are down too, because none of those voters would be a better leader.
 func (dm *diskMonitor) muteLeader() {
 	dm.mute.Store(dm.cluster.isLeader() && dm.replaceable())
 }
@@ -334,9 +336,9 @@ func (dm *diskMonitor) betterDiskVoter(d command.Disk) string {
 	return ""
 }
 
-// anyBetterDisk reports whether another voter may have the space that this leader's disk d lacks,
-// so that a write should wait for a leadership transfer. A new leader assumes so until all voters
-// have had time to report.
+// anyBetterDisk reports whether another voter may have more disk space than this leader, whose disk
+// status is d. If so, a write should wait for a leadership transfer instead of failing. Shortly
+// after an election, a voter that has not reported yet is assumed to have space.
 func (dm *diskMonitor) anyBetterDisk(d command.Disk) bool {
 	if dm.betterDiskVoter(d) != "" {
 		return true

@@ -254,7 +254,7 @@ func TestBetterDiskVoter_AcceptsLaggingVoterOnlyIfDiskIsFull(t *testing.T) {
 	})
 }
 
-// This holds even if the disk fills up again soon after it has recovered.
+// Writes must succeed even if a disk fills up again soon after it has recovered.
 func TestDiskMonitor_WritesSucceedWhileOtherVotersHaveSpace(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)

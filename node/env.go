@@ -56,8 +56,9 @@ func (e *env) Fail(err error, fatal bool) {
 	}
 }
 
-// Restart is the error by which a node asks to be stopped and started again in the same process.
-// The node has recorded a change on disk, such as a new epoch, that takes effect only at startup.
+// Restart is the error that a node reports when it needs to be stopped and started again in the
+// same process. The node has recorded a change on disk, such as a new epoch, that takes effect only
+// at startup.
 type Restart struct {
 	Reason string
 	Err    error // the cause, if it was an error

@@ -67,8 +67,8 @@ func Probations(at ...time.Time) (all []time.Duration) {
 const WriteWait = writeWait
 
 // BetterDiskVoter returns the voter to which this leader would transfer leadership if its disk had
-// status d. It first records two reports from every other voter, with a healthy disk and a lag of
-// lacking entries.
+// status d. It first records two reports from every other voter. The reports show a healthy disk,
+// and a log that is behind by the number of entries given as lacking.
 func (n *Node) BetterDiskVoter(d command.Disk, lacking uint64) string {
 	others, _ := n.cluster.voters()
 	last := n.raft.LastIndex()

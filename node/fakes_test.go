@@ -41,8 +41,8 @@ type appliedTerm struct {
 
 func (f appliedTerm) Term() uint64 { return f.term }
 
-// testCluster returns the view of a node that is in the given Raft state in term 1, and has applied
-// the first entry of the term applied.
+// testCluster returns the clusterView of a node that is in the given Raft state in term 1. The
+// applied argument is the latest term whose first entry the node has applied.
 func testCluster(state raft.RaftState, applied uint64) *clusterView {
 	return &clusterView{env: testEnv(Config{}), raftState: fixedRaft{state: state}, fsm: appliedTerm{term: applied}}
 }

@@ -172,8 +172,8 @@ func TestProbe_DoesNotDelayElectionWhileWaiting(t *testing.T) {
 	})
 }
 
-// The former leader has conflicting entries at the new leader's commit index. So the entry that it
-// waits for is not in its log, and the new leader is dead.
+// The former leader's log has a conflicting entry at the new leader's commit index, and the new
+// leader is dead. A read on the former leader therefore waits for an entry that will not arrive.
 func TestAwait_DeadLeadersIndexDoesNotDelayElection(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, _ := gatedCluster(t, time.Hour)

@@ -714,8 +714,9 @@ func TestJoin_RejectsCloneOfLiveMember(t *testing.T) {
 		clone.start()
 		select {
 		case err := <-clone.n.Load().Fatal():
-			// The clone is rejected as a duplicate of a running member or, by a peer that remembers
-			// the original's last report, as a disk that was rolled back.
+			// The clone may be rejected for either of two reasons. It duplicates a running member.
+			// And to a peer that remembers the original's last report, it looks like a disk that
+			// was rolled back.
 			if !errors.Is(err, command.ErrNameInUse) && !errors.Is(err, command.ErrWentBack) {
 				t.Errorf("refused with %v", err)
 			}
@@ -987,8 +988,9 @@ func TestLearner_RemembersLastFreshTimeAcrossRestart(t *testing.T) {
 	})
 }
 
-// missTheLog stops m, commits the given number of writes, and calls between. It then makes the
-// other members trim their logs, and starts m again.
+// missTheLog makes m fall behind the other members' logs. It stops m, commits the given number of
+// writes, and calls the function between. It then makes the other members trim their logs, and
+// starts m again.
 func (c *cluster) missTheLog(m *member, writes int, between func()) {
 	t := c.t
 	t.Helper()
@@ -1146,8 +1148,8 @@ func TestStateTransfer_ResumesOverBreakingLink(t *testing.T) {
 	})
 }
 
-// overtaken is a transport that calls overtake when a state transfer starts, and counts the bytes
-// received.
+// overtaken is a transport that calls its overtake function when a state transfer starts, and
+// counts the bytes received.
 type overtaken struct {
 	node.Transport
 	overtake func()
@@ -1208,8 +1210,9 @@ func TestStateTransfer_KeepsLogBounded(t *testing.T) {
 	})
 }
 
-// checkSingleTransfer starts a new learner that needs a state transfer of about size bytes, and
-// calls meanwhile once the transfer has started. It checks that the data is not sent twice.
+// checkSingleTransfer starts a new learner that needs a state transfer of about the given size in
+// bytes, and checks that the data is not sent twice. It calls the function meanwhile once the
+// transfer has started.
 func checkSingleTransfer(t *testing.T, size int64, meanwhile func(c *cluster)) {
 	t.Helper()
 	c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
@@ -1348,8 +1351,8 @@ func TestCheck_RecordsRollbackAtFirstHandshake(t *testing.T) {
 	})
 }
 
-// The handshake of a process that has since exited has a lower start count than that of its
-// successor, and may be read later.
+// A peer may read the handshake of an exited process after the handshake of the restarted process.
+// The late handshake has a lower start count, but does not indicate a rollback.
 func TestCheck_DoesNotMistakeLateHandshakeForRollback(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -1510,8 +1513,8 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 	}
 }
 
-// A node that was rolled back reuses a start count. It must be rejected even if its peers have seen
-// none of the entries that it lost.
+// A node whose disk was rolled back reports a start count that it has used before. That alone must
+// get it rejected, even if its peers have seen none of the entries that it lost.
 func TestCheck_RejectsReusedStartCount(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		n := newCluster(t, nil).leader().n.Load()

@@ -13,8 +13,9 @@ import (
 // to be worth a log entry, and small enough for every node to drop the obsolete records at once.
 const (
 	compactionInterval = 2 * time.Second
-	// The leader compacts when that drops at least 1/compactionParts of the retained revisions, or
-	// when it has not compacted for 1/compactionAgeParts of the retention age.
+	// The leader compacts in two cases. The first is when compaction would drop at least
+	// 1/compactionParts of the retained revisions. The second is when 1/compactionAgeParts of the
+	// retention age has passed since the last compaction.
 	compactionParts    = 64
 	compactionAgeParts = 16
 )
@@ -65,7 +66,7 @@ func (cp *compactor) run() {
 }
 
 // compact proposes the compaction point that Config.History calls for, and reports whether it was
-// committed. Unless due is set, it skips a step that would drop too few revisions.
+// committed. If the due argument is false, compact skips a step that would drop too few revisions.
 func (cp *compactor) compact(due bool) (did bool, err error) {
 	start, err := cp.state.HistoryStart(cp.cfg.History)
 	if err != nil {

@@ -62,10 +62,11 @@ func (cp *compactor) reclaimLoop() {
 	})
 }
 
-// spaceWanted returns how many bytes of history to drop for the voters whose disks are full or
-// within half a reserve of being full, or 0 if there are none. least is the smallest amount that is
-// worth dropping. While puts are still accepted, that is the amount that would make a difference to
-// one of those voters.
+// spaceWanted returns two sizes in bytes. The first is how much history to drop for the voters
+// whose disks are full or within half a disk reserve of being full. It is 0 if there are no such
+// voters. The second is the smallest amount of history that is worth dropping. While the cluster
+// still accepts puts, an amount is worth dropping only if it would make a difference to one of
+// those voters.
 func (cp *compactor) spaceWanted() (want, least uint64) {
 	d := cp.disk.Disk()
 	least = math.MaxUint64
@@ -93,8 +94,9 @@ func (cp *compactor) spaceWanted() (want, least uint64) {
 	return want, least
 }
 
-// dropHistory moves the compaction point to free about want bytes. It does nothing if that would
-// free fewer than least bytes.
+// dropHistory moves the compaction point forward to free disk space. The want argument is the
+// approximate number of bytes to free. dropHistory does nothing if it would free fewer bytes than
+// the least argument.
 func (cp *compactor) dropHistory(want, least uint64) error {
 	start, bytes, err := cp.state.HistoryStartToFree(want)
 	if err != nil || bytes == 0 || bytes < least {
@@ -128,8 +130,8 @@ func (cp *compactor) dropHistory(want, least uint64) error {
 	return cp.recordHistoryLoss(first, start)
 }
 
-// recordHistoryLoss raises the alert for history that was dropped before the end of its retention
-// and that no journal has copied.
+// recordHistoryLoss raises an alert that history was lost: it was dropped before its retention
+// period ended, and no journal had copied it.
 func (cp *compactor) recordHistoryLoss(first command.Moment, start uint64) error {
 	v, err := cp.guard.View()
 	if err != nil {

@@ -119,8 +119,8 @@ func (fd *failureDetector) run() {
 	}
 }
 
-// observeTerm records Raft's current term and leader. It returns the term and the leader that was
-// seen in it. The leader is "" if none was seen, or if it is this node.
+// observeTerm records Raft's current term and leader, and returns both. The returned leader is ""
+// if this node has seen no leader in the term, or is the leader itself.
 func (fd *failureDetector) observeTerm() (term uint64, leader string) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
@@ -181,9 +181,9 @@ func (fd *failureDetector) wakeDetector() {
 	wake.TrySend(fd.wake, struct{}{})
 }
 
-// assessLeader returns this node's view of its current term. If the node considers the term
-// leaderless, why gives the reason. A node never considers a term leaderless if it is not a voter,
-// if it leads, or if its Raft instance has shut down.
+// assessLeader returns this node's view of its current term and, if it considers the term
+// leaderless, the reason. A node never considers a term leaderless if it is not a voter, if it
+// leads, or if its Raft instance has shut down.
 func (fd *failureDetector) assessLeader() (f leaderView, why string) {
 	f.Term, _ = fd.observeTerm()
 	if state := fd.cluster.State(); !fd.cluster.isVoter() || state != raft.Follower && state != raft.Candidate {
@@ -320,10 +320,11 @@ type pollResponse struct {
 	err error
 }
 
-// pollVoters sends this node's view to the other voters. It returns the views of all voters that
-// are in the same term, including this node, and the response with the highest later term that is
-// leaderless, if there is one. It waits for all responses, but for at most half a beat more once a
-// majority considers the term leaderless.
+// pollVoters sends this node's view of the term to the other voters, and collects their views. The
+// first result holds the views of all voters in the same term, including this node. If any voters
+// report a later term that is leaderless, the second result is the response with the highest such
+// term. pollVoters waits for all responses, except that once a majority considers the term
+// leaderless, it waits at most half a ping interval longer.
 func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int) (found map[string]leaderView, later pollResponse) {
 	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
 	defer cancel()
@@ -356,8 +357,8 @@ func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int
 }
 
 // answerAssessLeader serves methodAssessLeader. It records the sender's view and returns this
-// node's view. If the sender has newly lost its leader, the run loop is woken, and polls at once if
-// it has lost the leader too.
+// node's view. If the sender has just lost its leader, answerAssessLeader wakes the run loop, which
+// polls the voters at once if this node has lost the leader too.
 func (fd *failureDetector) answerAssessLeader(from string, theirs leaderView) (leaderView, error) {
 	if err := fd.checkVoter(from); err != nil {
 		return leaderView{}, err

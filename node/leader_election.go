@@ -39,8 +39,8 @@ func (p *electionPace) allows(now time.Time, beat time.Duration) bool {
 	return p.shortTerms == 0 || now.Sub(p.began) >= p.grace(beat)
 }
 
-// termReservation is a voter's promise, until a deadline, to let only one candidate force an
-// election from a term.
+// termReservation is a voter's promise to let only one candidate force the election that ends a
+// given term. The promise expires at a deadline.
 type termReservation struct {
 	term  uint64
 	to    string
@@ -155,10 +155,10 @@ func (fd *failureDetector) answerReserveTerm(from string, theirs leaderView) ([]
 	return []byte{0}, nil
 }
 
-// reserveTerm reserves the term of f for the voter id, for as long as a candidate waits for
-// responses. It returns false if that term is not the current one, or is reserved for another
-// voter. Reservations keep two voters from starting an election in the same term, which could split
-// the vote.
+// reserveTerm reserves f.Term for the voter with the given ID, so that only this voter may force an
+// election. The reservation lasts as long as a candidate waits for responses. reserveTerm returns
+// false if f.Term is not the current term, or is reserved for another voter. Reservations keep two
+// voters from starting an election in the same term, which could split the vote.
 func (fd *failureDetector) reserveTerm(id string, f leaderView) bool {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
@@ -179,8 +179,9 @@ func (fd *failureDetector) MayStand() bool {
 	return fd.reserveTerm(fd.id, leaderView{Term: term})
 }
 
-// releaseTerm cancels the reservation that this node made for itself. Another voter's log may have
-// grown longer in the meantime, and that voter then needs this node's reservation.
+// releaseTerm cancels this node's reservation of the term for its own candidacy. Another voter may
+// have become the better candidate because its log has grown, and this node must be free to reserve
+// the term for that voter.
 func (fd *failureDetector) releaseTerm(term uint64) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()

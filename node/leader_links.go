@@ -25,8 +25,9 @@ const (
 	linkChecks = 10
 	// linkLogDelay is the number of heartbeats that a fault must last before it is logged.
 	linkLogDelay = 2
-	// linkTransferMemory is how long a leadership transfer that was made to reach a voter delays
-	// the next transfer for the same voter.
+	// linkTransferMemory is how long this node remembers that it transferred leadership because it
+	// could not reach a voter. During that time, another transfer because of the same voter is
+	// delayed.
 	linkTransferMemory = 5 * time.Minute
 )
 
@@ -54,15 +55,17 @@ type linkWatch struct {
 	nextConnect  time.Time               // the earliest time for another connectToVoters
 	nextTransfer time.Time               // the earliest time for another transfer
 	transfers    map[string]linkTransfer // by the ID of the voter that was unreachable
-	// failedLeaders records, for each pair of a leader and a voter, when the leader last lost large
-	// messages to that voter. If the next leader loses them too, the earlier one does not get
-	// leadership back: small probes of an idle link do not prove that the link works under load.
+	// failedLeaders records, for each pair of a leader and a voter, when the leader's large
+	// messages to that voter were last lost. It keeps leadership from returning to that leader if
+	// the next leader has the same problem. The old leader's link may pass its probes again, but
+	// small probes of an idle link do not prove that the link works under load.
 	failedLeaders map[[2]string]time.Time
 	logged        map[[2]string]bool // faulty links that have been logged, by their two ends
 	lastLeader    string
 }
 
-// linkTransfer counts the recent leadership transfers that were made to reach one voter.
+// linkTransfer counts the recent leadership transfers that were made because the leader could not
+// reach one particular voter.
 type linkTransfer struct {
 	count int
 	last  time.Time
@@ -185,8 +188,9 @@ func (lw *linkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) 
 }
 
 // updateRoundTrip records the round-trip time to the last known leader, on a node outside the home
-// site. It uses the longest round trip to any node only if that one is unknown, because the other
-// nodes may have been measured only once, while they were starting.
+// site. If the time to the leader is unknown, it uses the longest round-trip time to any node. That
+// is only a fallback, because the other nodes may have been measured only once, while they were
+// starting.
 func (lw *linkWatcher) updateRoundTrip(w *linkWatch) {
 	w.lastLeader = cmp.Or(lw.cluster.leaderID(), w.lastLeader)
 	if !lw.cfg.Home {

@@ -29,8 +29,8 @@ func (m *member) hostName() string {
 	return name
 }
 
-// impair injects the fault g on the links from each member in from to each member in to, and heals
-// all other links.
+// impair injects the fault g on every link from a member of the first list to a member of the
+// second list, and heals all other links.
 func (c *cluster) impair(g simnet.Grey, from, to []*member) {
 	faults := map[simnet.Direction]simnet.Grey{}
 	for _, a := range from {
@@ -244,7 +244,9 @@ func TestLinks_LeadershipDoesNotReturnToALinkThatFailedUnderLoad(t *testing.T) {
 		term := first.n.Load().Raft().CurrentTerm()
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
-		for range 8 { // each round breaks the link from the current leader to lossy for five seconds
+		// Each round breaks the link from the current leader to the member named lossy for five
+		// seconds.
+		for range 8 {
 			c.impair(simnet.Grey{MaxPacket: 1400}, []*member{c.leader()}, []*member{lossy})
 			for range 5 {
 				<-tick.C

@@ -14,7 +14,8 @@ type preference struct {
 	// Config.LeaderHoldOff, and doubles each time a transfer fails or leadership soon returns to
 	// this node.
 	hold time.Duration
-	// If handed is set, handedAt is the monotonic time at which the last transfer started.
+	// handed is true once this node has started a transfer. handedAt is then the monotonic time at
+	// which the last transfer started.
 	handed   bool
 	handedAt time.Duration
 	done     chan error // receives the result of the running transfer; nil if there is none
@@ -40,8 +41,8 @@ func (p *preference) failed(holdOff time.Duration) {
 }
 
 // pick returns the voter that should get leadership now, or "" if none has been eligible for long
-// enough. better maps the IDs of the eligible voters with a higher priority than this node's to
-// their priorities.
+// enough. The map better holds the candidates, which are the eligible voters with a higher priority
+// than this node. It maps each voter's ID to its priority.
 func (p *preference) pick(now time.Duration, better map[string]int) (id string) {
 	for known := range p.eligibleSince {
 		if _, still := better[known]; !still {

@@ -7,8 +7,8 @@ import (
 
 const holdOff = 30 * time.Second
 
-// choose calls pick once per simulated second between from and to. It returns the first voter that
-// is picked, and the time of that call.
+// choose calls pick once per simulated second over the given time range. It returns the first voter
+// that is picked, and the time of that call.
 func (p *preference) choose(from, to time.Duration, better map[string]int) (id string, at time.Duration) {
 	for at = from; at <= to; at += time.Second {
 		if id = p.pick(at, better); id != "" {

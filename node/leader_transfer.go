@@ -137,9 +137,9 @@ func (ho *handover) StepDown(ctx context.Context) error {
 	return nil // another node has become the leader
 }
 
-// transferLeadership transfers leadership to the voter to, or to the best candidate if to is "",
-// and returns once that voter leads. No write fails because of the transfer: writes in flight
-// finish first, and new writes wait and then go to the new leader.
+// transferLeadership transfers leadership to the voter with the given ID, or to the best candidate
+// if the ID is empty, and returns once that voter leads. No write fails because of the transfer:
+// writes in flight finish first, and new writes wait and then go to the new leader.
 //
 // The target has one election timeout to take over, which a busy voter can miss. The transfer is
 // therefore retried until ctx is done, and writes are admitted between the attempts.
@@ -254,9 +254,9 @@ func (ho *handover) awaitLog(ctx context.Context, id string) error {
 	return nil
 }
 
-// awaitLeader waits until the leader after a transfer is known. It returns nil if that leader is
-// want, where "" means any node but this one. It returns command.ErrNotLeader if another voter won,
-// and command.ErrNoLeader if ctx is done first.
+// awaitLeader waits until the leader after a transfer is known. The want argument is the ID of the
+// expected leader, or "" to accept any other node. awaitLeader returns nil if the expected voter
+// won, command.ErrNotLeader if another voter won, and command.ErrNoLeader if ctx is done first.
 func (ho *handover) awaitLeader(ctx context.Context, want string) error {
 	for {
 		changed := ho.cluster.changes()

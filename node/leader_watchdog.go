@@ -135,9 +135,10 @@ func (wd *watchdog) checkProgress(term uint64) {
 		if r.Term != term {
 			r.Index = 0
 		}
-		// A request in flight may take a long time, so it counts as progress unless earlier
-		// requests were rejected repeatedly. A failing request counts too, because a restart does
-		// not help while requests are lost.
+		// The member does not count as stalled while a request to it is in flight, which may take a
+		// long time, unless it has repeatedly rejected earlier requests. Nor does it count as
+		// stalled while requests to it fail, because restarting the member does not help if
+		// requests are lost.
 		moves := r.Busy && r.Refusals < 3 || r.Failure != ""
 		if answers && s.Suffrage == raft.Voter && r.Failure != "" && r.Index <= commit {
 			losing = true
@@ -171,8 +172,8 @@ func (wd *watchdog) checkProgress(term uint64) {
 // for a leader whose requests are lost. Neither can be a member's ID.
 const applyStall, lossStall = "", " "
 
-// lossMemory is how long a node whose requests were lost is the last choice as a candidate in
-// forced elections.
+// lossMemory is how long a node stays the last choice in forced elections, after it has given up
+// leadership because its requests were lost.
 const lossMemory = time.Minute
 
 // lostMajority reports whether requests to so many voters are lost that the remaining voters are
@@ -261,9 +262,10 @@ func (wd *watchdog) isResponsive(id string, now time.Time) bool {
 	return now.Sub(link.LastContact) < wd.cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
 }
 
-// observe records the position of the subject id, and whether it is stalled there. Once the subject
-// has been stalled at the same term and index for the length of the timeout, observe calls step in
-// a new goroutine, with the number of the step counted from 1.
+// observe records the log position of a member or of the leader, and whether it is stalled there.
+// The id argument is its key in wd.stalls. Once a stall has lasted for the timeout at the same term
+// and index, observe calls the function step in a new goroutine. It passes the number of the
+// recovery step, starting at 1.
 func (wd *watchdog) observe(id string, term, index uint64, stalled bool, now time.Time, timeout time.Duration, step func(id string, step int)) {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()

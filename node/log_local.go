@@ -25,8 +25,9 @@ type localLog struct {
 	snapshots raft.SnapshotStore
 }
 
-// logEnds returns the entries that the state is known to end with: the last entry that it applied,
-// and the last entry of the Raft snapshot, which may be one that the state machine never saw.
+// logEnds returns the log positions at which the state is known to end. These are the last entry
+// that the state applied, and the last entry of the Raft snapshot. The two can differ, because Raft
+// does not pass every kind of entry to the state machine.
 func (ll *localLog) logEnds() ([]entry, error) {
 	index, term := ll.state.Applied()
 	all := []entry{{index, term}}
@@ -131,8 +132,8 @@ const (
 	replayBytes   = 4 << 20
 )
 
-// applyLog applies the local log's entries up to index to, bypassing Raft. It skips the entries
-// that the state already covers.
+// applyLog applies the local log's entries up to the given index, bypassing Raft. It skips the
+// entries that the state already covers.
 func (ll *localLog) applyLog(to uint64) error {
 	from, err := ll.lastHeldIndex()
 	if err != nil {
@@ -141,8 +142,8 @@ func (ll *localLog) applyLog(to uint64) error {
 	return Replay(ll.logStore, ll.fsm, from, to)
 }
 
-// Replay applies the log entries with an index in the range (after, to] to machine. The caller must
-// ensure that Raft applies no entries at the same time.
+// Replay applies to the state machine the log entries whose index satisfies after < index <= to.
+// The caller must ensure that Raft applies no entries at the same time.
 func Replay(log raft.LogStore, machine raft.BatchingFSM, after, to uint64) error {
 	var logs []*raft.Log
 	size := 0

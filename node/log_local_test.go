@@ -21,8 +21,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// replaceLog replaces a stopped member's log with entries of the given term, starting at index
-// from. No other member has those entries.
+// replaceLog replaces a stopped member's log with entries of the given term, starting at the given
+// index. No other member has those entries.
 func (m *member) replaceLog(from, term uint64, entries int) {
 	m.t.Helper()
 	disk, err := datadir.Open(m.dir, m.id, hclog.NewNullLogger())
@@ -49,9 +49,9 @@ func (m *member) replaceLog(from, term uint64, entries int) {
 	}
 }
 
-// abandoned stops a learner that is caught up, and gives it a log that starts with entries that its
-// leader never committed, as can happen after a state transfer. A later leader has different
-// entries at those indexes.
+// abandoned stops a learner that is caught up, and replaces its log. The new log starts with
+// entries that were never committed, as can happen after a state transfer. A later leader has
+// different entries at those indexes.
 func (c *cluster) abandoned(m *member, entries int) {
 	c.t.Helper()
 	c.awaitInSync()

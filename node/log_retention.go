@@ -80,8 +80,9 @@ func (r *retention) note(now time.Duration, last uint64) {
 	}
 }
 
-// within returns the number of entries up to last that were written in the last r.outage. ok is
-// false if this process has not been running long enough to know.
+// within returns the number of entries that were written during the most recent period of length
+// r.outage. The last argument is the log's last index. ok is false if this process has not been
+// running long enough to know.
 func (r *retention) within(now time.Duration, last uint64) (entries uint64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,7 +93,7 @@ func (r *retention) within(now time.Duration, last uint64) (entries uint64, ok b
 }
 
 // age returns an upper bound on how long an entry has been in the log. Entries from before this
-// process started count as written at the first mark.
+// process started count as written when the log's last index was first recorded.
 func (r *retention) age(now time.Duration, index uint64) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -119,9 +120,13 @@ func (r *retention) perSecond(now time.Duration, last uint64) float64 {
 	return 0
 }
 
-// place estimates how close a member is to needing entries that the log no longer has. held is the
-// member's last index, and progress is the number of entries that it receives per second. first and
-// last are the bounds of the log, and limit is the number of entries that the log may keep.
+// place estimates how close a member is to needing entries that the log no longer has. The
+// arguments are:
+//
+//   - held: the member's last index.
+//   - first, last: the bounds of the log.
+//   - progress: the number of entries that the member receives per second.
+//   - limit: the number of entries that the log may keep.
 func (r *retention) place(now time.Duration, held, last, first uint64, progress float64, limit uint64) command.LogPlace {
 	p := command.LogPlace{First: first, Distance: int64(held+1) - int64(first), ExpiresIn: -1}
 	lacks := last - min(held, last)

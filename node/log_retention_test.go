@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// grown returns a retention that has watched the log grow at a constant rate for the duration ran.
+// grown returns a retention that has watched the log grow at a constant rate. The ran argument says
+// for how long.
 func grown(outage, ran time.Duration, perSecond uint64) (r *retention, now time.Duration, last uint64) {
 	r = &retention{outage: outage}
 	for now = 0; now < ran; now += time.Second {
@@ -34,7 +35,8 @@ func TestRetention_KeepsEntriesWithinOutage(t *testing.T) {
 	}
 }
 
-// A member's position expires by size (counted in entries here) or by age, whichever comes first.
+// The log drops the entries that a member needs when it reaches either its size limit (counted in
+// entries here) or its age limit, whichever comes first.
 func TestRetention_EstimatesWhenMemberFallsBehindLog(t *testing.T) {
 	const perSecond, limit = 10, 36_000 // an hour's worth
 	long, now, last := grown(24*time.Hour, 3*time.Hour, perSecond)

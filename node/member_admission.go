@@ -42,8 +42,8 @@ type roster struct {
 type joined struct {
 	ClusterID string `json:"cluster_id"`
 	Epoch     uint64 `json:"epoch"`
-	// RefusedBy is set to the leader if the leader has detected that the requesting node's disk was
-	// rolled back.
+	// RefusedBy identifies the leader if the leader has detected that the requesting node's disk
+	// was rolled back. It is nil otherwise.
 	RefusedBy *command.Member `json:"refused_by,omitempty"`
 }
 

@@ -162,8 +162,9 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 	return st
 }
 
-// overdue returns the age of a member's report minus the round-trip time to the member. A distant
-// member's reports are further apart by that time.
+// overdue returns the age of a member's report minus the round-trip time to the member. The
+// subtraction allows for distant members, whose reports arrive less often because each takes a
+// round trip.
 func (hm *healthMonitor) overdue(id string, r reported) time.Duration {
 	return max(hm.cfg.Clock.Steady()-r.at-hm.transport.RoundTrip(id), 0)
 }

@@ -22,8 +22,8 @@ const dataKeptTimeout = 3 * time.Second
 type inquiry struct {
 	// Disk asks whether the responding node has its data and can write to its disk.
 	Disk bool `json:"disk,omitempty"`
-	// Without is the name of a member. It asks whether a majority of all voters has its data and
-	// can write, if that member is assumed not to.
+	// Without, if set, is the name of a member to leave out. It asks whether the other voters that
+	// have their data and can write still form a majority of all voters.
 	Without string `json:"without,omitempty"`
 }
 
@@ -68,8 +68,8 @@ func (pe *peers) answerPing(ctx context.Context, q inquiry) pong {
 	return p
 }
 
-// majorityHasData reports whether a majority of all voters has its data and can write, if the voter
-// with the given name is assumed not to.
+// majorityHasData reports whether the voters that have their data and can write form a majority of
+// all voters. The voter with the given name is counted as having lost its data.
 func (pe *peers) majorityHasData(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, dataKeptTimeout)
 	defer cancel()

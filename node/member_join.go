@@ -129,9 +129,8 @@ func (jn *joiner) joinStep() (done bool, err error) {
 }
 
 // identityLoop copies the cluster's epoch into this node's stored identity whenever the members
-// table changes. It runs separately from joiner.run, which can block for a long time, because a
-// voter does not count in the leader's quorum checks until it has stored the epoch of the formed
-// cluster.
+// table changes. A voter does not count in the leader's quorum checks until it has stored the
+// epoch. This loop therefore runs separately from joiner.run, which can block for a long time.
 func (jn *joiner) identityLoop() {
 	for {
 		changed, unwatch := jn.state.Watch(command.Target{Kind: command.TargetMembers})

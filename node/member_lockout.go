@@ -220,8 +220,8 @@ func planLockout(r command.LockoutRequest, home string, members []command.Member
 }
 
 // lockoutLimits returns messages for the operator about how the host could regain access despite
-// the lockout. gaps lists the ways that are known or likely to be open, and warnings lists those
-// that may be.
+// the lockout. The gaps result describes the ways that are known or likely to work. The warnings
+// result describes the ways that might work.
 func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, cluster command.Cluster, tlsSetting string) (gaps, warnings []string) {
 	tlsRequired := tlsSetting == command.TLSRequired
 	switch {
@@ -241,7 +241,8 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 	}
 	const replaceSecret = "Replace the secret on all other nodes, without keeping the old one."
 	unknown := len(targets) == 0
-	// The cluster keeps no record of the roles of former members, or of which site was its first home.
+	// A host that is no longer a member may have been a voter. The cluster cannot tell, because it
+	// keeps no record of the roles of former members, or of which site was its first home.
 	if len(l.Removed) == 0 && (l.Site == cluster.HomeSite || cluster.Epoch > 1) {
 		unknown = false
 		gaps = append(gaps, fmt.Sprintf("%s is not a member and may have been a voter, so it may hold the cluster secret and issue itself new certificates. %s "+

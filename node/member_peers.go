@@ -38,8 +38,11 @@ type peers struct {
 
 	refusal atomic.Pointer[refusal] // the most recent rejection of this node by a peer
 	// learnerCertificates has an entry for the ID of each member that has connected with TLS. The
-	// value is true if the member has only ever presented a learner's certificate, false if it has
-	// presented a voter's, or oldSecret.
+	// value is one of:
+	//
+	//   - true, if the member has only ever presented a learner's certificate.
+	//   - false, if it has presented a voter's certificate.
+	//   - oldSecret{}, if it has not connected since the cluster secret was replaced.
 	learnerCertificates sync.Map
 	recordMu            sync.Mutex // held while a peer's stored record is read and updated
 	seen                struct {
@@ -145,10 +148,10 @@ func (pe *peers) Check(peer command.Hello) error {
 	return err
 }
 
-// checkPeer checks a peer for a rolled-back disk, and stores its start count and index. If the peer
-// seems rolled back but its handshake may come from a process that has since exited, checkPeer
-// stores nothing and returns doubt as true. The caller sets sure once it has confirmed that the
-// handshake comes from the running process.
+// checkPeer checks whether a peer's disk was rolled back, and stores the peer's start count and
+// index. A late handshake from a process that has since exited can look like a rollback. In that
+// case checkPeer stores nothing and returns true. The caller then confirms that the handshake comes
+// from the running process, and calls checkPeer again with the sure argument set.
 func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error) {
 	pe.recordMu.Lock()
 	defer pe.recordMu.Unlock()

@@ -19,12 +19,14 @@ func (ro *roster) checkQuorumWithout(ctx context.Context, id string) error {
 }
 
 // majorityResponds returns nil if a majority of the voters responds now and is in this leader's
-// term. It evaluates the configuration that would result from adding the voter with and removing
-// the voter without. Either may be "". A voter whose disk has failed does not count, because it may
-// respond but cannot acknowledge entries.
+// term. It evaluates the configuration as it would be after a change. The argument named with is
+// the ID of a voter to add, and the argument named without is the ID of a voter to remove. Either
+// may be "". A voter whose disk has failed does not count, because it may respond but cannot
+// acknowledge entries.
 //
-// Without a majority it returns command.ErrNotLeader if a voter is in a later term, which means
-// that this node is about to be deposed, and command.ErrNoTarget otherwise.
+// If there is no such majority, the error is normally command.ErrNoTarget. It is
+// command.ErrNotLeader if a voter is in a later term, which means that this node is about to be
+// deposed.
 func (ro *roster) majorityResponds(ctx context.Context, with, without string) error {
 	ctx, cancel := context.WithTimeout(ctx, ro.cfg.RoundTimeout)
 	defer cancel()

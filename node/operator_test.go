@@ -362,7 +362,8 @@ func TestRemovePeer_RetriesAfterBrokenConnection(t *testing.T) {
 	})
 }
 
-// lateVoter is a transport that passes a voter's first responses to methodTerm through late.
+// lateVoter is a transport that lets a test alter one voter's first few responses to methodTerm.
+// Its late function replaces each of those responses.
 type lateVoter struct {
 	node.Transport
 	voter *atomic.Pointer[string]

@@ -98,8 +98,9 @@ type StateReader interface {
 	LineageAt(revision uint64) (command.Lineage, error)
 	// Moment identifies the state at a revision that is still in history.
 	Moment(revision uint64) (command.Moment, error)
-	// Backfilled reports whether the state has all retained history. Until it does, HistoryFrom
-	// returns the revision at which its history starts, and afterwards 0.
+	// Backfilled reports whether the state has all retained history, which may still be missing
+	// after a state transfer. While history is missing, HistoryFrom returns the revision at which
+	// the local history starts. Otherwise HistoryFrom returns 0.
 	Backfilled() bool
 	HistoryFrom() uint64
 
@@ -115,8 +116,8 @@ type CompactionState interface {
 	StateReader
 	// HistoryStart returns the compaction point that a retention policy calls for.
 	HistoryStart(keep command.Retention) (revision uint64, err error)
-	// HistoryStartToFree returns a compaction point that frees about want bytes, and the number of
-	// bytes that it does free.
+	// HistoryStartToFree returns a compaction point that would free about the wanted number of
+	// bytes, and the number of bytes that it would actually free.
 	HistoryStartToFree(want uint64) (revision, bytes uint64, err error)
 	// StagedRestore returns the restore whose chunks are in the state. id is empty if there is none.
 	StagedRestore() (id string, pieces uint64, err error)
@@ -141,8 +142,9 @@ type TransferState interface {
 	// CopyRequest returns a request for the data that this state lacks, or for all data if full is
 	// set. After an interrupted transfer, it requests the remainder.
 	CopyRequest(full bool) []byte
-	// DeltaRequest returns a request that the sender serves only if this state is far behind and a
-	// delta can catch it up. It returns nil if no such request applies.
+	// DeltaRequest returns a conditional request for a state transfer. The other member serves it
+	// only if this state is far behind and an incremental transfer (a delta) can catch it up.
+	// DeltaRequest returns nil if no such request applies.
 	DeltaRequest() []byte
 	// RoomForTransfer returns command.ErrDiskFull while no transfer should be requested, because the last
 	// one did not fit on the disk.
@@ -150,12 +152,14 @@ type TransferState interface {
 	// DeltaBytes estimates the size of a delta for a state that ends at the given revision and
 	// lineage. ok is false if no delta could be sent.
 	DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint64, ok bool, err error)
-	// WriteTransfer serves a request. It sends the changes since the requester's revision if history still
-	// has them, or the corrupt ranges that the request names, and otherwise everything. If w has a
-	// method CopyKind(kind string), WriteTransfer calls it with the kind that it chose.
+	// WriteTransfer writes to w the state transfer that the request asks for. That is the changes
+	// since the requester's revision if history still has them, or the corrupt ranges that the
+	// request names. Otherwise it is the whole state. If w has a method CopyKind(kind string),
+	// WriteTransfer calls it with the kind of transfer that it chose.
 	WriteTransfer(ctx context.Context, request []byte, w io.Writer) error
-	// ReceiveTransfer reads a transfer. A delta or a range is installed when it returns. A full transfer
-	// is staged until Raft restores a snapshot or InstallTransfer is called.
+	// ReceiveTransfer reads a state transfer. An incremental transfer, or a transfer that repairs
+	// corrupt ranges, is installed by the time ReceiveTransfer returns. A full transfer is only
+	// staged, until Raft restores a snapshot or InstallTransfer is called.
 	ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error)
 	// StagedTransfer returns the Raft index of the staged full transfer, or 0 if there is none.
 	StagedTransfer() (index uint64)
@@ -169,8 +173,9 @@ type TransferState interface {
 // RestoreState restores snapshot files.
 type RestoreState interface {
 	StateReader
-	// SpoolRestore reads and verifies a snapshot file, and then calls ready. It replaces the file's
-	// sessions and locks with the current ones, and passes the result and those locks to use.
+	// SpoolRestore reads and verifies a snapshot file, and then calls the function ready. Next it
+	// replaces the file's sessions and locks with the current ones. Finally it calls the function
+	// use with the modified file and those locks.
 	SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error
 	// BuildRestore builds the restored state from the staged chunks, before the restore's log entry
 	// is applied. If it returns the context's error, the work continues in the background.
@@ -282,8 +287,8 @@ type LinkMonitor interface {
 	Link(id string) command.Link
 	// RoundTrip is the same as in Caller.
 	RoundTrip(id string) time.Duration
-	// Watch pings a member once per beat until ctx is done, and calls tell whenever the member's
-	// liveness changes. tell must not block.
+	// Watch pings a member at the given interval until ctx is done. It calls the function tell,
+	// which must not block, whenever the member's liveness changes.
 	Watch(ctx context.Context, id string, beat time.Duration, tell func(peerproto.Liveness))
 	// MonitorLinks sets the members whose links are probed, and LinkProbes returns the results.
 	MonitorLinks(voters, others []string, period time.Duration)
@@ -306,14 +311,14 @@ type RaftControl interface {
 	InjectTerm(ctx context.Context, voter string, term uint64) error
 	// InjectCommit tells the local Raft instance that the leader has committed an index.
 	InjectCommit(leaderID string, term, index, indexTerm uint64)
-	// HoldResponses makes the transport call until before it passes on any acknowledgement of entries,
-	// from this node or from a peer. until blocks until this node's disk has the entries, and returns
-	// false if the acknowledgement must be dropped.
+	// HoldResponses installs a function that the transport calls before it passes on any
+	// acknowledgement of entries, from this node or from a peer. The function blocks until this
+	// node's disk has the entries, and returns false if the acknowledgement must be dropped.
 	HoldResponses(until func(index uint64, gone <-chan struct{}) bool)
 	// ReadEntriesFrom lets the transport add entries from log to the requests for distant members.
 	ReadEntriesFrom(log raft.LogStore)
-	// CloseStreams fails all Raft requests in flight, and CloseStreamsTo those between this node and
-	// one member.
+	// CloseStreams fails all Raft requests in flight. CloseStreamsTo fails only the requests
+	// between this node and one member.
 	CloseStreams()
 	CloseStreamsTo(id string)
 }

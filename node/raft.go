@@ -94,9 +94,9 @@ const abandonAfter = 2 * time.Second
 func (rr *raftRunner) shutdownRaft() error {
 	f := rr.Shutdown()
 	rr.raftLog.Stop()
-	// A replication call that the transport holds for an unreachable peer would block the shutdown.
-	// The leadership loop may turn that holding on again at any time, so release the calls
-	// repeatedly.
+	// While a peer is unreachable, the transport can hold back replication calls to it, and such a
+	// call would block the shutdown. The leadership loop may enable this behavior again at any
+	// time, so release the calls repeatedly.
 	done := make(chan error, 1)
 	go func() {
 		err := f.Error()
@@ -123,10 +123,10 @@ func (rr *raftRunner) stopRaft() error {
 	return rr.shutdownRaft()
 }
 
-// endWith makes a Raft future complete when ended is closed. hashicorp/raft leaves some futures
-// incomplete when it shuts down, so a goroutine that waits for one would leak. Its futures have a
-// ShutdownCh field for this purpose, but it sets the field in few of them. endWith uses reflection
-// because the field is exported but the types that have it are not.
+// endWith makes a Raft future complete when the given channel is closed. hashicorp/raft leaves some
+// futures incomplete when it shuts down, so a goroutine that waits for one would leak. Futures have
+// a ShutdownCh field for this purpose, but hashicorp/raft rarely sets it. endWith sets it by
+// reflection, because the field is exported but the types that have it are not.
 func endWith(f raft.Future, ended chan struct{}) {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {

@@ -18,9 +18,9 @@ func (rd *reader) Await(ctx context.Context, p ReadIndex) error {
 	return rd.verifier.checkWithLeader(ctx, p.Leader)
 }
 
-// indexWait represents a request that is waiting for an index on a follower. All writes of one
-// entry, and all reads of one round, wait for the same index, so only the first polls and the
-// others wait for it to finish.
+// indexWait represents a request that is waiting for an index on a follower. Many requests wait for
+// the same index, such as the writes that share a log entry, or the reads that share a leadership
+// confirmation. Only the first of them polls, and the others wait for it to finish.
 type indexWait struct {
 	index, term uint64
 	leader      string

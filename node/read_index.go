@@ -24,8 +24,8 @@ import (
 type leadershipProof struct {
 	term  uint64
 	began Instant
-	// by lists the voters that confirmed first, and allAsked is when a round last asked every
-	// voter.
+	// The field by lists the voters that were the first to confirm this node's leadership. The
+	// field allAsked is the time of the last round that asked every voter.
 	by       []string
 	allAsked Instant
 }
@@ -58,9 +58,9 @@ type reader struct {
 	indexWait     atomic.Pointer[indexWait] // the latest wait in awaitIndex, or nil once it has ended
 }
 
-// proveLeadership returns the result of a leadership round that started after the call or, with
-// lease, at most Config.Lease before it. It returns command.ErrNotLeader if this node's leadership
-// is not confirmed.
+// proveLeadership returns the result of a round in which a majority of the voters confirmed this
+// node's leadership. The round started after the call or, if lease is true, at most Config.Lease
+// before the call. proveLeadership returns command.ErrNotLeader if the leadership is not confirmed.
 func (rd *reader) proveLeadership(ctx context.Context, lease bool) (leadershipProof, error) {
 	if lease {
 		if c := rd.lastProof.Load(); c != nil && c.term == rd.cluster.CurrentTerm() && c.began.Age(Now(rd.cfg.Clock)) <= rd.cfg.Lease {
@@ -104,8 +104,9 @@ const (
 	askAllEvery = 20 * time.Millisecond
 )
 
-// gatherTerms blocks until need of the voters have confirmed c.term, and records them in c. It
-// returns command.ErrNotLeader if too many fail or if one is in a later term.
+// gatherTerms blocks until the needed number of voters have confirmed that they are in c.term, and
+// records those voters in c. It returns command.ErrNotLeader if too many requests fail or if a
+// voter is in a later term.
 func (rd *reader) gatherTerms(ctx context.Context, c *leadershipProof, voters []string, need int) error {
 	type answer struct {
 		from string
@@ -288,15 +289,15 @@ func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) 
 		if method == methodReadIndex {
 			return ReadIndex{}, nil, rd.fence.checkAhead(had, p)
 		}
-		// This node is ahead of the index. With a lease, the response may have come from a leader
-		// that was just replaced, so ask again without one.
+		// This node has applied more than the returned index. With a lease, the response may have
+		// come from a leader that was just replaced, so ask again without a lease.
 		p, _, err = rd.remoteIndex(parent, methodReadIndex, nil)
 		return p, rest, err
 	}
 	p.Leader = leader
-	// The round started at most age before the leader responded, and the leader responded after the
-	// request was sent. Subtracting age from the send time can therefore make AsOf too early, but
-	// never too late.
+	// The variable age is an upper bound on how long before its response the leader started
+	// confirming its leadership. The leader responded after the request was sent. Subtracting age
+	// from the send time can therefore make AsOf too early, but never too late.
 	p.AsOf = sent.Before(age)
 	return p, rest, nil
 }

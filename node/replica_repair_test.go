@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// faultyFSM replaces the bytes said with heard in every command that it applies, to simulate a bug
-// or a faulty CPU.
+// faultyFSM simulates a bug or a faulty CPU. In every command that it applies, it replaces the
+// bytes of its said field with those of its heard field.
 type faultyFSM struct {
 	node.FSM
 	said, heard []byte

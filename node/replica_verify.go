@@ -53,8 +53,9 @@ type verifier struct {
 
 	// diverged is the known difference from the leader's state, or nil.
 	diverged atomic.Pointer[divergence]
-	// voterStarts counts the voter starts that this node has seen, beginning at 1. verifiedAt is
-	// the value that it had when this node's state last matched the leader's. See checkWithLeader.
+	// voterStarts is 1 plus the number of times that this node has seen a voter start. verifiedAt
+	// is the value of voterStarts when this node's state last matched the leader's. If the two
+	// differ, checkWithLeader must compare the states again.
 	voterStarts, verifiedAt atomic.Uint64
 }
 
@@ -151,9 +152,9 @@ func (vf *verifier) compare(r Report) comparison {
 	return differs
 }
 
-// compareWithVoters returns the number of voters whose state is known to match this leader's at
-// revision (including the leader itself), the number whose state is known to differ at any
-// revision, and the total.
+// compareWithVoters returns three counts of voters. The first counts the voters whose state is
+// known to match this leader's at the given revision, including the leader itself. The second
+// counts the voters whose state is known to differ at any revision. The third counts all voters.
 func (vf *verifier) compareWithVoters(revision uint64) (same, different, all int) {
 	others, self := vf.cluster.voters()
 	same = self
@@ -259,8 +260,9 @@ func (vf *verifier) sameAt(ctx context.Context, leader string, revision uint64) 
 	return command.Lineage(theirs) == own, nil
 }
 
-// trustOwnState is called when this node becomes the leader. It clears a dispute that the voters
-// have not decided, because the others are now compared with this node.
+// trustOwnState is called when this node becomes the leader. If this node's state differed from the
+// previous leader's, but no majority had confirmed that it is wrong, trustOwnState forgets the
+// difference. From now on the other members are compared with this node.
 func (vf *verifier) trustOwnState() {
 	if vf.stateTrusted() {
 		vf.diverged.Store(nil)

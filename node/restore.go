@@ -26,9 +26,10 @@ const (
 	// does not respond. A large snapshot file keeps the nodes busy for longer than Config.Wait.
 	restoreTimeout = 5 * time.Minute
 
-	// buildTimePerChunk is added to Config.BuildPatience for each chunk, to get the time that a
-	// member has to build the restored state. A member may be unreachable for the added time, up to
-	// buildSilence.
+	// buildTimePerChunk scales the timeouts for building the restored state with the size of the
+	// snapshot file. A member gets Config.BuildPatience, plus buildTimePerChunk for each chunk, to
+	// finish the build. It may be unreachable for buildTimePerChunk per chunk, but never for longer
+	// than buildSilence.
 	buildTimePerChunk = 100 * time.Millisecond
 	buildSilence      = 10 * time.Second
 	// buildPollTimeout is how long one methodBuild request waits for the build to finish.
@@ -206,8 +207,8 @@ func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 }
 
 // awaitBuilt polls a member until it has built the restored state. It returns an error if the
-// member fails or is unreachable for longer than silence. A member that restarts in the meantime
-// starts its build over.
+// member fails, or is unreachable for longer than the given duration. A member that restarts in the
+// meantime starts its build over.
 func (rs *restorer) awaitBuilt(ctx context.Context, id string, req []byte, silence time.Duration) error {
 	heard := time.Now()
 	for {

@@ -18,11 +18,12 @@ import (
 // would come back, with no client to release it. So the node that runs the restore records which
 // ones end, and ends them again after the restore.
 
-// The previous holder may acquire such a lock again before this node has released it. Acquiring a
-// lock that the session already holds changes nothing, so the state does not show that. This node
-// therefore first appends a mark to the key's value. An acquisition after that overwrites the mark,
-// and an acquisition between the restore and the mark is seen by this node as it applies the log.
-// The lock is released only if neither has happened.
+// A lock that the restore has brought back may be acquired again by its previous holder before this
+// node has released it. The lock must then be kept. But the state does not show such an
+// acquisition, because acquiring a lock that the session already holds changes nothing. This node
+// therefore first appends a mark to the key's value. An acquisition after that overwrites the mark.
+// An acquisition between the restore and the mark is seen by this node as it applies the log. The
+// lock is released only if neither has happened.
 
 // endedLocks records the sessions and locks that have ended since a restore began on this node.
 type endedLocks struct {
@@ -95,7 +96,9 @@ func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.R
 		}
 		for op := range command.Ops(c) {
 			switch {
-			case c.Kind() == command.KindTransfer: // its writes are conditional, so success does not prove a delete
+			// The writes of a Transfer command are conditional, so its success does not prove that
+			// a key was deleted.
+			case c.Kind() == command.KindTransfer:
 			case op.Verb == command.VerbDeleteTree:
 				o.trees[op.Key] = index
 			case op.Verb == command.VerbUnlock, op.Verb.Deletes():
@@ -121,17 +124,17 @@ func (o *endedLocks) observeLocks(c command.Command) {
 	}
 }
 
-// mark registers the marked value that key is about to get, so that observeLocks recognizes the
-// write.
+// mark records the value that this node is about to write to key in order to mark it (see the top
+// of this file). observeLocks uses the value to recognize that write.
 func (rs *restorer) mark(o *endedLocks, key string, value []byte) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	o.marks[key] = value
 }
 
-// takenBefore waits until this node has applied the mark of key, and reports whether the lock was
-// acquired between the restore and the mark. It also returns true if a state transfer may have
-// hidden an acquisition.
+// takenBefore waits until this node has applied the write that marks key, and reports whether the
+// lock was acquired between the restore and that write. It also returns true if a state transfer
+// may have hidden an acquisition.
 func (rs *restorer) takenBefore(ctx context.Context, o *endedLocks, key string, applied uint64) (bool, error) {
 	for {
 		seen := o.seen.Wait()
@@ -149,7 +152,8 @@ func (rs *restorer) takenBefore(ctx context.Context, o *endedLocks, key string, 
 	}
 }
 
-// ended returns the locks and sessions in held that have ended since held was read.
+// ended returns the locks and sessions that the restore preserved, as listed in the held argument,
+// but that have ended since the list was made.
 func (rs *restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -201,8 +205,8 @@ func (rs *restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *c
 	if err != nil || now.Session != was.Session || !bytes.Equal(now.Value, was.Value) {
 		return err // the key has another holder, or was acquired with another value
 	}
-	// change writes the key if its modify revision is at, and returns the new revision. It returns
-	// 0 if the key was not written.
+	// change writes the key if it still has the given modify revision, and returns the new
+	// revision. It returns 0 if the key was not written.
 	change := func(at uint64, verb command.Verb, value []byte) (uint64, error) {
 		res, err := rs.proposeUntilDecided(ctx, &command.Txn{Ops: []command.TxnOp{
 			{Verb: command.VerbCheckIndex, Key: key, Index: at},

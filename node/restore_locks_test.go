@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// spoolHook is a state that calls meanwhile after a snapshot file has been spooled and before it is
-// staged.
+// spoolHook is a state that runs a test's callback during a restore, after the snapshot file has
+// been read and verified and before it is replicated.
 type spoolHook struct {
 	node.State
 	meanwhile func()

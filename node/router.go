@@ -26,9 +26,9 @@ type router struct {
 	deadlines deadline.Source
 }
 
-// withLeader calls do with the leader's ID. It waits while there is no leader, and retries if do
-// fails with an error that isRetryable accepts. It returns command.ErrNoLeader after Config.Wait,
-// and fails immediately if this node is paused or fenced.
+// withLeader calls the function do with the leader's ID. It waits while there is no leader, and
+// retries if the function returns a retryable error (see isRetryable). It returns
+// command.ErrNoLeader after Config.Wait, and fails immediately if this node is paused or fenced.
 func (rt *router) withLeader(ctx context.Context, do func(ctx context.Context, leader string) error) error {
 	return rt.withLeaderFor(ctx, 0, do)
 }
@@ -73,8 +73,9 @@ func (rt *router) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx 
 	}
 }
 
-// atLeader runs a request on the leader: by calling do if this node leads, and by sending method
-// otherwise. If it returns an error that isRetryable accepts, the request had no effect.
+// atLeader runs a request on the leader. If this node leads, it calls the given handler. Otherwise
+// it sends the request to the leader under the given method number. A retryable error (see
+// isRetryable) means that the request had no effect.
 func (rt *router) atLeader(ctx context.Context, method uint8, req []byte, do handler) (answer []byte, err error) {
 	err = rt.withLeader(ctx, func(ctx context.Context, leader string) error {
 		answer, err = rt.callOn(ctx, leader, method, req, do)
@@ -86,8 +87,8 @@ func (rt *router) atLeader(ctx context.Context, method uint8, req []byte, do han
 	return answer, err
 }
 
-// callOn runs a request on the member with the given ID: by calling do if that is this node, and by
-// sending method otherwise.
+// callOn runs a request on the member with the given ID. If that member is this node, it calls the
+// given handler. Otherwise it sends the request under the given method number.
 func (rt *router) callOn(ctx context.Context, id string, method uint8, req []byte, do handler) ([]byte, error) {
 	if id == rt.id {
 		return do(ctx, req)
@@ -130,7 +131,8 @@ type leaderContext struct {
 	end    context.CancelFunc // guarded by mu
 }
 
-// of returns a context that is canceled when of is called with a different leader.
+// The of method returns the context for requests to the given leader. The context is canceled when
+// the method is next called with a different leader.
 func (r *leaderContext) of(leader string) context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -158,7 +160,8 @@ func (rt *router) callLeader(ctx context.Context, leader string, method uint8, r
 	return answer, err
 }
 
-// followLeader cancels the calls of callLeader that wait for any other leader.
+// followLeader records a new leader, and cancels the callLeader requests that are still waiting for
+// a different one.
 func (rt *router) followLeader(leader string) { rt.leaderCtx.of(leader) }
 
 // askLeaderBriefly asks the leader once, decodes its response into answer, and reports whether that

@@ -33,8 +33,8 @@ type lockWaiter struct {
 	command.Waiter
 }
 
-// waiting is the state of one waiter. The waiter is listed while it has open requests, and
-// afterward up to the time until.
+// waiting is the state of one client that waits for a lock. The client is listed while it has open
+// requests, and afterward until the time in the until field.
 type waiting struct {
 	requests int
 	until    time.Duration

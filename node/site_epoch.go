@@ -102,8 +102,8 @@ func (pm *promotion) isSuperseded(ctx context.Context, members []command.Member)
 		_, err := pm.transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
 		var refusal interface{ OfPeer() bool }
 		refused := errors.As(err, &refusal) && !refusal.OfPeer()
-		// A learner's unconfirmed claim is enough to give up, which is safer than creating a second
-		// home site.
+		// A learner's report of a later epoch is unconfirmed, but accept it anyway. Abandoning the
+		// promotion is safer than creating a second home site.
 		if unconfirmed, ok := errors.AsType[*command.UnconfirmedError](err); ok {
 			err = unconfirmed.Claim
 		}

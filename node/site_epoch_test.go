@@ -82,7 +82,7 @@ func (c *cluster) loseHome() {
 	}
 }
 
-// promote requests the plan for promoting site from the member at, and confirms the plan.
+// promote asks the given member for the plan to promote a site, and confirms the plan.
 func promote(t *testing.T, at *member, site string) command.PromotionPlan {
 	t.Helper()
 	plan, err := at.n.Load().PromoteSite(t.Context(), site, "", false)
@@ -348,9 +348,9 @@ func TestFence_MemberSpreadsNewEpochBeforeItsStateTransfer(t *testing.T) {
 	})
 }
 
-// withStoppedSeed returns two learners of a cluster that has lost its home site. late has accepted
-// a promotion and was then stopped. first is still running, for the test to promote. The log of
-// late is no longer than that of first.
+// withStoppedSeed returns two learners of a cluster that has lost its home site. The learner named
+// late has accepted a promotion and was then stopped. The learner named first is still running, for
+// the test to promote. The running learner's log is at least as long as the stopped learner's.
 func withStoppedSeed(t *testing.T) (late, first *member) {
 	c, east, west := promotable(t)
 	rev := c.leader().mustPut("a", "1")

@@ -108,8 +108,9 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 	return nil
 }
 
-// fenceAfter calls decide while nothing else can fence this node. If decide succeeds, the node is
-// fenced for the reason why, and the caller must restart it.
+// fenceAfter calls the function decide, and keeps anything else from fencing this node during the
+// call. If the function succeeds, the node is fenced with the given error as the reason, and the
+// caller must restart the node.
 func (fc *fence) fenceAfter(why error, decide func() error) error {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -120,10 +121,10 @@ func (fc *fence) fenceAfter(why error, decide func() error) error {
 	return err
 }
 
-// checkAhead marks this node as outdated, and returns the resulting error. The caller has found
-// that the leader's commit index in p is lower than applied, an index that this node had applied
-// before it asked. The leader's commit index covers every entry that was ever committed, so this
-// node's state must come from a different history.
+// checkAhead marks this node as outdated because it is ahead of the leader, and returns the
+// resulting error. The caller has found that the leader's commit index, p.Index, is lower than the
+// index that this node had applied before it asked. The leader's commit index covers every entry
+// that was ever committed, so this node's state must come from a different history.
 func (fc *fence) checkAhead(applied uint64, p ReadIndex) error {
 	o := command.Outdated{Ahead: true, Why: fmt.Sprintf("%s has applied entry %d, and the cluster has come to entry %d", fc.cfg.Self.Name, applied, p.Index)}
 	fc.markOutdated(o)

@@ -42,8 +42,8 @@ func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []c
 }
 
 // LastCommon returns the last revision at which the local state equals the state of the member at
-// addr. All later local changes are unknown to that member. own is the last local revision, and at
-// returns the local lineage at a revision.
+// addr. All later local changes are unknown to that member. The own argument is the last local
+// revision, and the at argument is a function that returns the local lineage at a revision.
 //
 // A revision whose lineage is not available on both sides counts as different. Revisions up to
 // fork.Committed always count as equal.

@@ -182,8 +182,8 @@ type memberView struct {
 	lag     command.Lag
 }
 
-// viewOf returns the leader's view of a member. held is the last index that the member was known to
-// have applied before it reported to this leader.
+// viewOf returns the leader's view of a member. The held argument is the last index that the member
+// is known to have applied, from before its first report to this leader.
 func (re *reporter) viewOf(id string, held uint64) memberView {
 	v := memberView{link: re.transport.Link(id), applied: held, lag: command.Lag{Seconds: -1, ETA: -1}}
 	now := re.cfg.Clock.Steady()
@@ -229,8 +229,8 @@ func (v *memberView) state() string {
 	return "level"
 }
 
-// sites builds the topology from the members table, and returns it with the table's revision. It
-// calls others for each member except this node, to fill in that member's state.
+// sites builds the list of sites from the members table, and returns it with the table's revision.
+// For each member except this node, it calls the given function to fill in that member's state.
 func (re *reporter) sites(others func(command.Member, *command.Server)) ([]command.Site, uint64, error) {
 	view, err := re.state.View()
 	if err != nil {

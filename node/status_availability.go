@@ -47,8 +47,8 @@ type availability struct {
 	// rejecting is set while writes are rejected early; see awaitAvailability.
 	rejecting atomic.Bool
 	// lostWrite is the last large write that failed on its way to the leader. It is cleared when a
-	// write of at least that size succeeds. Probes cannot replace it, because some links fail only
-	// on messages that are larger than a probe.
+	// write of at least that size succeeds. Probes alone would miss such a failure, because some
+	// links fail only on messages that are larger than a probe.
 	lostWrite atomic.Pointer[lostWrite]
 
 	// logged is the kind of the last problem that was logged. Only updateAvailability uses it.
@@ -62,8 +62,10 @@ type availability struct {
 	awaited      []awaitedIndex
 	caughtUp     bool // whether an awaited index has been applied since the start
 
-	commit       uint64    // the commit index, while this node leads
-	stalledSince time.Time // since when commit has been stuck below the last index, or zero
+	commit uint64 // the commit index, while this node leads
+	// stalledSince is the time since which the commit index has been stuck below the log's last
+	// index. It is zero if commits are not stalled.
+	stalledSince time.Time
 }
 
 // lostWrite is a forwarded write that failed after its connection had broken.
@@ -140,9 +142,9 @@ func (av *availability) recordCommit(leads bool, commit, last uint64, now time.T
 	}
 }
 
-// results is a snapshot of the observations in availability. failing, behind and stalled are how
-// long probes have been failing, this node has been behind the leader, and commits have been
-// stalled.
+// results is a snapshot of the observations in availability. It includes three durations: how long
+// probes have been failing, how long this node has been behind the leader, and how long commits
+// have been stalled.
 type results struct {
 	failing, behind, stalled time.Duration
 	failure                  error

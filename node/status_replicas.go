@@ -51,8 +51,9 @@ func (re *reporter) replicas() ([]command.Replica, error) {
 	return all, nil
 }
 
-// describe fills in a learner's status. first is the first index in the leader's log. seen is the
-// last index that the learner was known to have applied before it reported to this leader.
+// describe fills in a learner's status. The first index of the leader's log is passed as first. The
+// seen argument is the last index that the learner is known to have applied, from before its first
+// report to this leader.
 func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	v := re.viewOf(r.ID, seen)
 	if !v.link.LastContact.IsZero() {
@@ -76,8 +77,8 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	r.Log = re.logKeeper.logPlace(v.applied, v.target, first, progress)
 }
 
-// catchUpSeconds estimates how many seconds a member needs to get from the index applied to the
-// index target. It returns -1 if there is no estimate.
+// catchUpSeconds estimates how many seconds a member needs to get from its applied index to the
+// target index. It returns -1 if there is no estimate.
 //
 // The estimate uses the link's throughput in bytes, because a member applies entries in bursts, and
 // entries vary widely in size. If too little has been sent to measure the throughput, it uses

@@ -44,9 +44,9 @@ type reports struct {
 type reported struct {
 	Report
 	at time.Duration // monotonic time of arrival
-	// equal is the highest revision at which the member's state matched the leader's. differs is
-	// the first revision reported since then at which it did not match. Each is 0 if there is no
-	// such revision.
+	// The equal field is the highest revision at which the member's state matched the leader's. The
+	// differs field is the first revision reported since then at which the states did not match.
+	// Each is 0 if there is no such revision.
 	equal, differs uint64
 	// leader is the leader's applied index when the report arrived, so that lag is computed from
 	// two positions at the same point in time.
@@ -54,9 +54,9 @@ type reported struct {
 	// perSecond is the number of entries per second that the member applied between its last two
 	// reports.
 	perSecond float64
-	// trails is true if the member's log still lacked entries that the leader had applied at the
-	// time of the previous report. This shows a backlog of a few large entries, which a count of
-	// entries would miss.
+	// trails is true if the member is more than one report behind: its log still lacks entries that
+	// the leader had already applied when the previous report arrived. This reveals a backlog of a
+	// few large entries, which a count of entries would miss.
 	trails bool
 }
 
@@ -104,7 +104,7 @@ func (rs *reports) all() map[string]reported {
 
 func (rs *reports) prune(gone func(id string) bool) { pruneMap(&rs.mu, rs.byID, gone) }
 
-// reportGrace is how long after its last report a member does not yet count as silent. Members
+// reportGrace is how long a member may go without reporting before it counts as silent. Members
 // report twice a second.
 const reportGrace = 700 * time.Millisecond
 

@@ -84,7 +84,8 @@ func (s *storm) awaitWrites() {
 	eventually(s.c.t, "writes go on", func() bool { return s.writes.Load() > before+100 || s.failed.Load() != nil })
 }
 
-// run calls fault with the current leader in each round, and then stops the clients.
+// run calls the function harm with the current leader once per round, to inject a fault. It then
+// stops the clients.
 func (s *storm) run(rounds int, harm func(round int, leader *member)) {
 	for i := range rounds {
 		s.awaitWrites()

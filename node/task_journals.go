@@ -141,7 +141,8 @@ func (jr *journalTracker) registerJournal(ctx context.Context, name string) erro
 	return err
 }
 
-// forgetRemoved drops the acknowledgements of the journals that known reports as unknown.
+// forgetRemoved drops the acknowledgements of journals that no longer exist. It uses the given
+// function to check their names.
 func (jr *journalTracker) forgetRemoved(known func(names []string) error) {
 	jr.mu.Lock()
 	names := slices.Collect(maps.Keys(jr.of))

@@ -151,8 +151,8 @@ func (tk *taskLeases) grantLease(id string, c taskClaim) (lent bool, err error) 
 	return lent, err
 }
 
-// hasHeldTask reports whether this leader has ever leased to member a task whose name starts with
-// prefix.
+// hasHeldTask reports whether this leader has ever granted the given member a lease on a task whose
+// name starts with prefix.
 func (tk *taskLeases) hasHeldTask(member, prefix string) (held bool) {
 	_ = tk.withLeases(func(_ time.Duration) { // a non-leader has granted no leases
 		for name, l := range tk.leases {

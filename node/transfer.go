@@ -296,8 +296,8 @@ func (tr *stateTransfer) fetchMissing(ctx context.Context, from string) error {
 	return tr.swapState()
 }
 
-// repairFailed reports whether a member responded to a request for corrupt ranges but no longer had
-// them. err is the result of that request.
+// repairFailed reports whether a member responded to a request for the ranges that are corrupt on
+// this node, but could not supply them. err is the result of that request.
 func (tr *stateTransfer) repairFailed(err error) bool {
 	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(tr.state.Damaged()) > 0
 }

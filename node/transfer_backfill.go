@@ -15,9 +15,9 @@ const (
 	backfillMaxPause = 10 * time.Second
 )
 
-// backfillLoop fetches the history that a state transfer left out so that this node could serve the
-// current state sooner. It is independent of Raft and blocks nothing else. It returns when the node
-// stops.
+// backfillLoop fetches missing history in the background, until the node stops. A state transfer
+// may leave out history so that this node can serve the current state sooner. The loop is
+// independent of Raft and blocks nothing else.
 func (tr *stateTransfer) backfillLoop() {
 	backoff, logged := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, ""
 	for backoff.Wait(tr.ctx) {

@@ -122,8 +122,9 @@ func (sc *shortcuts) seekShortcut(id string, r Report) {
 }
 
 func (sc *shortcuts) shortcut(id string, r Report) (entryRange, error) {
-	// To rescue a full disk, the transfer must be a full one, and must not include the records that
-	// compaction has yet to drop.
+	// A state transfer frees space on the member's disk only if it is a full transfer without
+	// obsolete records. So the member must be too far behind for a delta, and compaction on this
+	// node must have finished.
 	if sc.disk.transferRescues(r) && r.Revision < sc.state.OldestRevision() && !sc.state.Compacting() {
 		list, err := sc.snapshots.List()
 		if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {

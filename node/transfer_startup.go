@@ -12,9 +12,9 @@ import (
 )
 
 // repairAtStart fetches state transfers from the addresses in Config.Join, before Raft starts,
-// until repaired returns true. It first requests only the missing data, and then everything if that
-// was not enough. Any member will do as the source, because the local log has all later entries
-// that this node may have acknowledged.
+// until the given function reports that the state is repaired. It first requests only the missing
+// data, and then everything if that was not enough. Any member will do as the source, because the
+// local log has all later entries that this node may have acknowledged.
 func (tr *stateTransfer) repairAtStart(ctx context.Context, repaired func() bool) error {
 	for full := false; ; {
 		var problem error = errors.New("no --join address is given")

@@ -150,7 +150,7 @@ func TestStartupDelta_FallsBackToLog(t *testing.T) {
 	}
 }
 
-// endsIn returns a stream that reads the first MiB from r, and the rest from end.
+// endsIn returns a stream that reads the first MiB from r, and the rest from the second reader.
 func endsIn(r io.ReadCloser, end io.Reader) io.ReadCloser {
 	return struct {
 		io.Reader

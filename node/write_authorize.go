@@ -73,9 +73,9 @@ func (r *siteRules) restriction(site string) *command.SitePolicy {
 	return nil
 }
 
-// origin returns the author to record in the log for command c: a copy of a, which may be nil, with
-// the name and site of the node that received the command. It returns nil if no author needs to be
-// recorded.
+// origin returns the author to record in the log for command c, or nil if no author needs to be
+// recorded. The result is a copy of the given author, which may be nil. It also names the node that
+// received the command, and that node's site.
 func (r *siteRules) origin(a *command.Author, c command.Command, node, site string) *command.Author {
 	if a == nil && (len(r.policies) == 0 || !command.IsData(c)) {
 		return nil // authors take space, and prevent a downgrade to the first release

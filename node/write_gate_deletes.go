@@ -38,9 +38,9 @@ type deleteBudget struct {
 	logged    time.Time // when a rejected session expiry was last logged
 }
 
-// take reports whether there is space for a delete of need bytes, and reserves it if so. The caller
-// must then call done. The first delete of a round is admitted whatever its size; checkRoomToDelete
-// rejects those that are too large.
+// take reports whether there is space for a delete that needs the given number of bytes. If so, it
+// reserves the space, and the caller must later call the done method. The first delete of a round
+// is admitted whatever its size; checkRoomToDelete rejects deletes that are too large.
 func (b *deleteBudget) take(need, free, reserve uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -119,7 +119,8 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 	if w.Once != "" && treeKeys == 0 && !wg.deletes.takeResult(wg.disk.usableFree(), d.Reserve) {
 		return command.Result{}, errNoRoomForResults
 	}
-	need := 3 * uint64(len(w.Encoded)) // a key is in the log, in history and in a tombstone
+	// A deleted key is stored three times: in the log, in history and in a tombstone.
+	need := 3 * uint64(len(w.Encoded))
 	if treeKeys > 0 {
 		trees, err := wg.state.SpaceToDelete(deletedPrefixes(w.Trees))
 		if err != nil {
@@ -168,9 +169,9 @@ func deletedPrefixes(c command.Command) (prefixes []string) {
 	return prefixes
 }
 
-// checkRoomToDelete returns command.ErrDiskFull if recording one delete of need bytes would fill
-// the disks completely. advice tells the user how to make the delete smaller. If it is empty, the
-// delete is too small to need the check.
+// checkRoomToDelete returns command.ErrDiskFull if recording a delete that needs the given number
+// of bytes would fill the disks completely. The advice argument tells the user how to make the
+// delete smaller. Empty advice means that the delete is too small to need the check.
 func (wg *writeGate) checkRoomToDelete(need uint64, advice string) error {
 	if advice == "" {
 		return nil

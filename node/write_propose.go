@@ -99,8 +99,9 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	return res, err
 }
 
-// ownAuthor returns the encoded author for a command that this node proposes, or nil. If another
-// node is the leader, it replaces the author with the one that it has verified.
+// ownAuthor returns the encoded author for a command that this node proposes, or nil. If the
+// command is forwarded, the leader replaces this author with the author that it has verified
+// itself.
 func (pr *proposer) ownAuthor(ctx context.Context, c command.Command) []byte {
 	if pr.state.Level() < command.LevelTokens {
 		return nil // some member does not support authors

@@ -11,9 +11,9 @@ import (
 )
 
 // resolveOutcome determines the outcome of a write that was sent to a leader but got no response.
-// why is the command.ErrOutcomeUnknown of that attempt. It returns the result if the write was
-// applied, and command.ErrNotLeader if it never will be. If the outcome cannot be determined before
-// ctx is done, it returns why.
+// It returns the result if the write was applied, and command.ErrNotLeader if it never will be. If
+// the outcome cannot be determined before ctx is done, it returns the error passed as why, which is
+// the command.ErrOutcomeUnknown of the original attempt.
 func (pr *proposer) resolveOutcome(ctx context.Context, w *pending.Write, leader string, why error) (command.Result, error) {
 	// The timer keeps running when an entry is applied. Otherwise a constant stream of other writes
 	// would postpone the request to the leader forever.
@@ -67,9 +67,9 @@ func (pr *proposer) ask(ctx context.Context, w *pending.Write, leader string) {
 	}
 }
 
-// answerDecided serves methodDecided. It makes sure that a write that was sent to this leader has
-// either been applied or can never enter the log. It returns an index such that the write's entry,
-// if there is one, is at or below it.
+// answerDecided serves methodDecided. It ensures that a write that was sent to this leader has
+// either been applied or can never enter the log. The response holds a log index. If the write has
+// an entry, that entry is at or below the index.
 func (pr *proposer) answerDecided(ctx context.Context, req []byte) ([]byte, error) {
 	if len(req) != 24 {
 		return nil, command.ErrInvalidCommand.With("question of %d bytes", len(req))

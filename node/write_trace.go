@@ -35,8 +35,9 @@ const (
 // spanSize is the size of an encoded span context: the trace ID followed by the span ID.
 const spanSize = 16 + 8
 
-// writeTracer records the spans of traced writes. It matches traced entries with the times at which
-// they were applied, whichever is known first.
+// writeTracer records the spans of traced writes. To create an "apply" span, it needs both the
+// leader's notice that an entry is traced and the time at which the entry was applied. These can
+// arrive in either order.
 type writeTracer struct {
 	*env
 	state StateReader

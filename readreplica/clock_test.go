@@ -27,8 +27,9 @@ type pacedNode struct {
 
 func (n *pacedNode) Clock() node.Clock { return &n.clock }
 
-// movedClock is a clock with injected errors. Its monotonic reading lags true time by unseen, and
-// its wall-clock reading is offset by ahead. Both may be changed concurrently with reads.
+// movedClock is a clock with injected errors. The unseen field is how far its monotonic reading
+// lags true time, and the ahead field is the offset of its wall-clock reading. Both may be changed
+// concurrently with reads.
 type movedClock struct{ unseen, ahead atomic.Int64 }
 
 func (c *movedClock) Steady() time.Duration {

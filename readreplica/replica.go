@@ -28,10 +28,10 @@ type Config struct {
 	// ContactLimit is the time after the last successful probe at which the replica reports itself
 	// as cut off.
 	ContactLimit time.Duration
-	// Wait limits how long a read waits for this node to catch up with the leader. BoundedWait is
-	// the shorter limit for a read with max_stale, whose caller prefers a quick failure, and
-	// includes the time to find a leader. BoundedWait also limits how long a read waits for the
-	// repair of a corrupt record.
+	// Wait limits how long a read waits for this node to catch up with the leader. BoundedWait
+	// replaces Wait for a read with max_stale, whose caller prefers a quick failure. It is shorter,
+	// and includes the time to find a leader. BoundedWait also limits how long any read waits for
+	// the repair of a corrupt record.
 	Wait        time.Duration
 	BoundedWait time.Duration
 	// AskLeader makes a learner serve default reads as a voter does, by checking with the leader.
@@ -90,10 +90,12 @@ type Replica struct {
 	failed      atomic.Uint64 // consecutive failed probes
 	lastSuccess atomic.Int64  // on the monotonic clock; 0 if no probe has succeeded
 	waiting     atomic.Int64  // probe responses whose index is not applied yet
-	returning   atomic.Bool   // set until the first probe after a loss of contact is applied
-	// lastCatchUp is the node's catch-up record from the last time the replica was caught up. If
-	// the node's record differs from it, a state transfer has happened since and has recorded
-	// itself.
+	// returning is set when the first probe succeeds after a loss of contact with the leader. It is
+	// cleared once this node has applied that probe's index.
+	returning atomic.Bool
+	// lastCatchUp is the value that Node.CatchUp had when the replica was last caught up. A state
+	// transfer changes that value, so a difference shows that the replica has received a state
+	// transfer since.
 	lastCatchUp atomic.Pointer[command.CatchUp]
 
 	// resumed triggers an immediate probe. resumedAt is the time of the last Resume, on the
@@ -139,8 +141,9 @@ func (r *Replica) Resume(ctx context.Context) error {
 	return nil
 }
 
-// maxWaiting limits the probe responses that can wait for their index while the replica lags. It is
-// large enough for the freshness proof to advance throughout a long catch-up.
+// maxWaiting limits how many probe responses may be waiting for this node to apply their index
+// while the replica lags. It is large enough for the freshness proof to advance throughout a long
+// catch-up.
 const maxWaiting = 64
 
 // probe probes the leader once per interval, except while the replica is paused.
@@ -200,7 +203,9 @@ func (r *Replica) probeOnce() {
 	before := time.Duration(r.lastSuccess.Swap(int64(began)))
 	away := !known || before == 0 || began-before > r.contactLimit()
 	if r.waiting.Load() >= maxWaiting {
-		return // The probe has reported this replica's status, and enough proofs are pending.
+		// Drop this response, because enough responses are already waiting for their index. The
+		// probe was still useful for reporting this replica's status.
+		return
 	}
 	first := away && r.returning.CompareAndSwap(false, true)
 	had, _ := r.state.Applied()
@@ -219,8 +224,9 @@ func (r *Replica) probeOnce() {
 	})
 }
 
-// recordCatchUp is called whenever the replica is caught up. If it has just returned from a loss of
-// contact without a state transfer, recordCatchUp records byLog as the node's latest catch-up.
+// recordCatchUp is called whenever the replica is caught up. If the replica has just recovered from
+// a loss of contact without a state transfer, it must have caught up from the log. recordCatchUp
+// then stores byLog as the node's latest catch-up.
 func (r *Replica) recordCatchUp(returned bool, byLog command.CatchUp) {
 	by := r.node.CatchUp()
 	if before := r.lastCatchUp.Load(); returned && (before == nil && by.Kind == "" || before != nil && by == *before) {
@@ -262,8 +268,8 @@ func (r *Replica) Read(ctx context.Context, o command.ReadOptions, fn func(comma
 		if err := r.awaitRevision(ctx, o); err != nil {
 			return r.info(node.Instant{}, false), err
 		}
-		// A revision that the client has seen must be part of this cluster's history. A revision
-		// that it is only waiting for need not be.
+		// A minimum revision that the client has already seen must be part of this cluster's
+		// history. Skip that check if the client is only waiting for a future revision.
 		if !o.MayCome {
 			inner := fn
 			fn = func(v command.View) error {
@@ -336,7 +342,8 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 		}
 		return asOf, known, command.ErrTooStale.With("the age of this node's state is unknown and the leader cannot be asked")
 	case !known && r.state.LastCertified().IsZero():
-		// The replica has never been complete, so it may be anywhere in its initial catch-up.
+		// The replica has never been known to be up to date, so it may still be in its initial
+		// catch-up and lack any amount of data.
 		t, err := r.awaitReadIndex(ctx, true)
 		if err != nil {
 			return asOf, false, command.ErrNotReady.With("%v", err)
@@ -444,8 +451,8 @@ func (r *Replica) info(asOf node.Instant, known bool) command.ReadInfo {
 	return info
 }
 
-// provenSince reports whether there is a freshness proof from the monotonic time when or later. It
-// returns true if when is zero.
+// provenSince reports whether the freshness proof is at least as recent as the given monotonic
+// time. It returns true if that time is zero.
 func (r *Replica) provenSince(when time.Duration) bool {
 	t, ok := r.proof.get()
 	return when == 0 || ok && t.Steady >= when

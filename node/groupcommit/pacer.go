@@ -88,9 +88,10 @@ func (t *pacer) choose(latency time.Duration, contended bool) {
 	}
 }
 
-// expectWriters sets how many writes the next entry waits for under the serial policy. The target
-// is 15/16 of the queued writes plus the writes that just completed, whose clients are expected to
-// write again. It reports whether the queue is still below the target.
+// expectWriters sets how many writes the next entry waits for under the serial policy, and reports
+// whether fewer than that are queued. The clients of the writes that just completed are expected to
+// write again. So expectWriters adds those writes to the queued ones, and waits for 15/16 of the
+// sum.
 func (t *pacer) expectWriters(waiting, answered int) bool {
 	t.awaited = 0
 	if t.serial {

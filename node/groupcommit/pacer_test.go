@@ -14,7 +14,7 @@ import (
 )
 
 // contended simulates a Raft in which concurrent entries slow each other down. Each other entry in
-// flight adds the fraction share to an entry's duration.
+// flight lengthens an entry's duration by the fraction in the share field.
 type contended struct {
 	fakeApply
 	share float64
@@ -31,9 +31,9 @@ func (c *contended) propose(entry []byte) raft.ApplyFuture {
 	return c.answer(entry, takes)
 }
 
-// writers runs the given number of clients, each of which writes again about moment after its last
-// response. It returns the mean entry size and the mean write latency during the second half of the
-// run.
+// writers runs the given number of clients. Each client pauses after every response, for about the
+// duration passed as moment, and then writes again. The results are the mean entry size and the
+// mean write latency during the second half of the run.
 //
 // No two clients write at the same instant, so the result depends only on the seed and not on the
 // scheduler.

@@ -2,13 +2,15 @@ package groupcommit
 
 import "github.com/holdfast-db/holdfast/command"
 
-// maxRevoked limits both the IDs and the processes that a revokedSet remembers.
+// maxRevoked limits the number of write IDs that a revokedSet lists individually, and also the
+// number of processes for which it keeps a threshold.
 const maxRevoked = 1 << 14
 
-// revokedSet holds the IDs of the writes that Fence has promised to keep out for the rest of the
-// term. Such a write can arrive at any later time, so no ID is ever forgotten. Instead the oldest
-// IDs are merged into one threshold for each process. That also rejects the earlier writes of the
-// process, which is safe because a rejected write is reported as not written.
+// revokedSet holds the IDs of the writes that Fence has promised to reject for the rest of the
+// term. Such a write can arrive at any later time, so no ID is ever forgotten. To bound memory, the
+// oldest IDs are replaced by one threshold per sending process, and all writes of that process with
+// a lower sequence number are rejected. This may reject writes that were never fenced, which is
+// safe because a rejected write is reported as not written.
 type revokedSet struct {
 	ids   map[command.ID]struct{}
 	order []command.ID      // the keys of ids, oldest first

@@ -55,8 +55,8 @@ type hooks struct {
 	withhold func(index uint64) bool
 }
 
-// New returns a Log that writes to disk. room returns an error if the disk would reject an entry
-// now. The caller must call Run.
+// New returns a Log that writes to the given log store. The function room must return an error if
+// the disk would reject an entry now. The caller must call Run.
 func New(disk raft.LogStore, room func() error) *Log {
 	l := &Log{LogStore: disk, room: room, wake: make(chan struct{}, 1),
 		quit: make(chan struct{}), ended: make(chan struct{})}
@@ -64,9 +64,10 @@ func New(disk raft.LogStore, room func() error) *Log {
 	return l
 }
 
-// SetHooks installs two functions that need a running Raft instance. mayDefer is called on Raft's
-// main loop, and reports whether entries may be written in the background. withhold reports whether
-// GetLog should treat an entry as deleted. Until then, every write is synchronous.
+// SetHooks installs two functions that need a running Raft instance. The function mayDefer is
+// called on Raft's main loop, and reports whether entries may be written in the background. The
+// function withhold reports whether GetLog should treat an entry as deleted. Before SetHooks is
+// called, every write is synchronous.
 func (l *Log) SetHooks(mayDefer func() bool, withhold func(index uint64) bool) {
 	l.hooks.Store(&hooks{mayDefer, withhold})
 }
@@ -187,7 +188,7 @@ func (l *Log) IsWriting(index uint64) bool {
 }
 
 // WaitDurable blocks until the log is on disk up to index. It returns false if Stop is called or
-// gone is closed first.
+// the given channel is closed first.
 func (l *Log) WaitDurable(index uint64, gone <-chan struct{}) bool {
 	for index >= l.first.Load() {
 		l.mu.Lock()

@@ -63,7 +63,7 @@ func (m Map) Reach(id string) int { return len(m.Voters) - len(m.faults(id)) }
 func (m Map) Isolated(id string) bool { return m.Reach(id) < m.Majority() }
 
 // verified reports whether the probes in both directions of a link have succeeded throughout the
-// interval between from and until. If both times are zero, only the latest probes must have
+// given time interval. If both ends of the interval are zero, only the latest probes must have
 // succeeded.
 func (m Map) verified(a, b string, from, until time.Time) bool {
 	found := m.Between(a, b)
@@ -72,11 +72,12 @@ func (m Map) verified(a, b string, from, until time.Time) bool {
 	})
 }
 
-// AgainstLeader reports whether the voter self should try to replace leader, which has led since
-// the given time, and returns the fault that justifies it. Two conditions must hold. First, self
-// must have verified links to a majority that does not include the leader. Second, either the link
-// between self and the leader is faulty, or the leader cannot serve a majority. Faults that were
-// last seen before the leader's election may be over, and do not count.
+// AgainstLeader reports whether a voter should try to replace the leader, and returns the link
+// fault that justifies it. The self argument is the voter's ID, and the since argument is when the
+// leader was elected. Two conditions must hold. First, the voter must have verified links to a
+// majority that does not include the leader. Second, either the link between the voter and the
+// leader is faulty, or the leader cannot serve a majority. Faults that were last seen before the
+// leader's election may be over, and do not count.
 func (m Map) AgainstLeader(self, leader string, since time.Time) (peerproto.LinkProbe, bool) {
 	supporters := 1
 	for _, id := range m.Voters {
@@ -127,7 +128,7 @@ func (m Map) BetterLeader(leader string, candidates []string, margin time.Durati
 	return best, gained, avoided
 }
 
-// SurvivesWithout reports whether the other voters could elect a leader if the voter gone failed.
+// SurvivesWithout reports whether the other voters could elect a leader if the given voter failed.
 func (m Map) SurvivesWithout(gone string) bool {
 	return slices.ContainsFunc(m.Voters, func(id string) bool {
 		lost := 1

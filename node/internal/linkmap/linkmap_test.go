@@ -12,8 +12,8 @@ func second(s float64) time.Time {
 	return time.Unix(1000, 0).Add(time.Duration(s * float64(time.Second)))
 }
 
-// sound returns the results for a link whose probes have succeeded in both directions from second
-// since to second latest.
+// sound returns the results for a link whose probes have succeeded in both directions throughout
+// the given interval, which is in seconds.
 func sound(a, b string, since, latest float64) []peerproto.LinkProbe {
 	p := peerproto.LinkProbe{From: a, To: b, State: peerproto.LinkOK, Since: second(since), Latest: second(latest)}
 	q := p
@@ -21,8 +21,8 @@ func sound(a, b string, since, latest float64) []peerproto.LinkProbe {
 	return []peerproto.LinkProbe{p, q}
 }
 
-// failing returns the result for one direction of a link whose probes have failed from second since
-// to second latest.
+// failing returns the result for one direction of a link whose probes have failed throughout the
+// given interval, which is in seconds.
 func failing(from, to string, since, latest float64) []peerproto.LinkProbe {
 	return []peerproto.LinkProbe{{From: from, To: to, State: peerproto.LinkSendFails, Since: second(since), Latest: second(latest)}}
 }

@@ -8,7 +8,8 @@ import (
 
 func TestTracker_DeterminesOutcomeFromAppliedEntries(t *testing.T) {
 	const term = 5
-	// An event happens after the write was sent for that term, at applied index 10.
+	// An event is something that the tracker learns after the write was sent. The write was sent
+	// for the term above, when the applied index was 10.
 	type event func(tr *Tracker, w *Write)
 	entry := func(index, entryTerm, meant uint64, mine bool) event {
 		return func(tr *Tracker, w *Write) {

@@ -128,9 +128,9 @@ func newVoterPlan(c *autopilot.Config, s *autopilot.State) voterPlan {
 	return e
 }
 
-// CalculatePromotionsAndDemotions implements autopilot.Promoter. It returns at most one change. A
-// replacement is promoted before the voter that it replaces is demoted, so the quorum never grows
-// without gaining a voter that can respond.
+// CalculatePromotionsAndDemotions implements autopilot.Promoter. It returns at most one change. To
+// replace a voter, it first promotes the replacement and then demotes the old voter. Whenever the
+// quorum grows, the cluster therefore also gains a voter that can respond.
 func (Promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
 	e := newVoterPlan(c, s)
 	switch {
@@ -176,7 +176,8 @@ func (Promoter) FilterFailedServerRemovals(c *autopilot.Config, s *autopilot.Sta
 }
 
 // Removable reports whether a member has been dead for long enough to be removed. A voter or spare
-// may be removed only if enough voters remain. left is the number of voters without the member.
+// may be removed only if enough voters remain. The left argument is the number of voters that would
+// remain.
 func Removable(pilot *command.Autopilot, srv *autopilot.Server, left int) bool {
 	st, known := HealthOf(srv)
 	if !known {

@@ -175,8 +175,8 @@ func settles(t *testing.T, members []string) {
 			return
 		}
 		if live() < len(s.Voters)/2+1 {
-			// A learner's demotion may be requested even so. Package node checks the quorum before
-			// it makes the change.
+			// The promoter may ask to demote a learner even if that leaves no live majority.
+			// Package node checks the quorum before it makes the change.
 			if learner, _ := HealthOf(&s.Servers[last(c)].Server); learner.Role != command.RoleLearner {
 				t.Fatalf("%q: %+v leaves %d of %d voters", members, c, live(), len(s.Voters))
 			}
