@@ -77,8 +77,10 @@ type Conn struct {
 	answered uint32           // guarded by mu; the number of responses received
 	calls    map[uint32]*call // guarded by mu
 	long     map[uint32]bool  // guarded by mu; IDs of the responses that are arriving in chunks
-	heard    time.Time        // guarded by mu; time of the last frame, or of a request that ended an idle period
-	free     []*call          // guarded by mu; calls for reuse
+	// heard is when the last frame arrived or, if later, when a request was sent on the idle
+	// connection. It is guarded by mu.
+	heard time.Time
+	free  []*call // guarded by mu; calls for reuse
 }
 
 // call is a request that waits for its response.

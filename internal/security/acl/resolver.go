@@ -57,7 +57,9 @@ type identityCache struct {
 	mu       sync.RWMutex
 	bySecret map[[sha256.Size]byte]*Identity // by the hash of the secret, guarded by mu
 	byID     map[command.UUID]*Identity      // by accessor, guarded by mu
-	byName   map[string]*Identity            // by certificate names; a nil entry means no token was found locally; guarded by mu
+	// byName is keyed by the names in a client certificate. A nil entry means that the local state
+	// has no token for those names. It is guarded by mu.
+	byName map[string]*Identity
 }
 
 func (i *identityCache) get(find func() *Identity) *Identity {

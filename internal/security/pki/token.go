@@ -61,7 +61,9 @@ func (l Authorities) SignToken(t JoinToken) (string, error) {
 
 func (a *Authority) sign(text string, singleUse bool) string {
 	h := hmac.New(sha256.New, a.token)
-	if singleUse { // Earlier versions do not know single-use tokens, and would accept one any number of times. Sign these tokens differently, so that those versions reject them.
+	// Earlier versions do not know single-use tokens, and would accept one any number of times.
+	// Sign these tokens differently, so that those versions reject them.
+	if singleUse {
 		h.Write([]byte("single-use:"))
 	}
 	h.Write([]byte(text))
