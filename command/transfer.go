@@ -28,7 +28,7 @@ type TransferWrite struct {
 	Delete bool
 	// Touch gives the key a new revision without changing anything else, if its ModifyRevision
 	// still equals Revision. A touch fails only if the key does not exist. It is ignored if Delete
-	// is set or the transfer belongs to a mirror.
+	// is set. It must not be used with a mirror, where Revision is a revision of the source.
 	Touch bool
 	// Revision has a different meaning depending on whether the transfer belongs to a mirror.
 	//
