@@ -464,11 +464,11 @@ func (s *State) lockFlushed(ctx context.Context) error {
 
 // setAhead publishes a version that tells readers whether the file holds changes that they must not
 // see yet. The second argument becomes that version's Meta.Buried.
-func (s *State) setAhead(ahead bool, withDeleted uint64) {
+func (s *State) setAhead(ahead bool, buried uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := *s.current.Load()
-	n.ahead, n.meta.Buried = ahead, withDeleted
+	n.ahead, n.meta.Buried = ahead, buried
 	s.current.Store(&n)
 }
 

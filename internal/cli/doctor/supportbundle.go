@@ -50,7 +50,7 @@ func (e examination) writeBundle(w io.Writer) error {
 	}
 	files := []file{
 		{"doctor.txt", e.String()}, {"cluster.json", e.cluster}, {"host.json", e.host},
-		{"version.json", cliutil.VersionReport{cliutil.Version, cliutil.Commit, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}},
+		{"version.json", cliutil.VersionReport{Version: cliutil.Version, Commit: cliutil.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}},
 	}
 	if e.settings != nil {
 		files = append(files, file{"settings.json", publicSettings(e.settings)})
