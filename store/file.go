@@ -500,7 +500,7 @@ func sortByKey(pointers []keyPointer) {
 func putPointers(tx *writeTx, pointers []keyPointer, whole bool) error {
 	keys, tombs := tx.table(schema.BucketKeys), tx.table(schema.BucketTombs)
 	keys.FillPercent = 0.75
-	buried, err := tombs.HasRecords() // skip tombstone removal if there are none
+	withDeleted, err := tombs.HasRecords() // skip tombstone removal if there are none
 	if err != nil {
 		return err
 	}
@@ -508,13 +508,13 @@ func putPointers(tx *writeTx, pointers []keyPointer, whole bool) error {
 	for i := range pointers {
 		l := &pointers[i]
 		key, start := schema.BytesOf(l.key), len(encoded)
-		if buried && !whole {
+		if withDeleted && !whole {
 			if err := saveTombstone(tx, tombs, key); err != nil {
 				return err
 			}
 		}
 		encoded = l.Append(encoded, key)
-		if err := putPointer(keys, tombs, key, encoded[start:], l.Deleted, buried); err != nil {
+		if err := putPointer(keys, tombs, key, encoded[start:], l.Deleted, withDeleted); err != nil {
 			return err
 		}
 	}
@@ -524,14 +524,14 @@ func putPointers(tx *writeTx, pointers []keyPointer, whole bool) error {
 // putPointer stores the encoded pointer of a key. The bytes must not be modified before the commit.
 // If the caller knows that the key has no tombstone, it can set withDeleted to false to skip
 // removing one.
-func putPointer(keys, tombs *pages.WriteTable, key, pointer []byte, deleted, buried bool) (err error) {
+func putPointer(keys, tombs *pages.WriteTable, key, pointer []byte, deleted, withDeleted bool) (err error) {
 	switch {
 	case deleted:
 		if err = keys.Delete(key); err == nil {
 			err = tombs.Put(key, pointer)
 		}
 	default:
-		if err = keys.Put(key, pointer); err == nil && buried {
+		if err = keys.Put(key, pointer); err == nil && withDeleted {
 			err = tombs.Delete(key)
 		}
 	}
@@ -633,13 +633,13 @@ func (t *fileTx) get(table, key []byte) ([]byte, error) {
 func (t *fileTx) report(err error) error { return t.file.corruption.add(err) }
 
 // find returns the pointer of key. It finds deleted keys only if withDeleted is set.
-func (t *fileTx) find(key string, buried bool) (p schema.Pointer, ok bool, err error) {
+func (t *fileTx) find(key string, withDeleted bool) (p schema.Pointer, ok bool, err error) {
 	table, deleted := schema.BucketKeys, false
 	defer func() { err = t.report(corruptAt(table, schema.BytesOf(key), err)) }()
 	defer pages.Recover(debug.SetPanicOnFault(true), &err)
 	k := schema.BytesOf(key)
 	b, err := t.get(schema.BucketKeys, k)
-	if b == nil && err == nil && buried {
+	if b == nil && err == nil && withDeleted {
 		table, deleted = schema.BucketTombs, true
 		b, err = t.get(schema.BucketTombs, k)
 	}

@@ -245,8 +245,8 @@ func (o *overlay) isCompactedDelete(l located) bool { return l.deleted && l.at.R
 
 // find returns the last change of key. If withDeleted is set, it also finds a delete that has not
 // been compacted. Otherwise it may or may not find a delete.
-func (o *overlay) find(key string, buried bool) (l located, ok bool, err error) {
-	return o.locate(key, o.buffered(key), buried)
+func (o *overlay) find(key string, withDeleted bool) (l located, ok bool, err error) {
+	return o.locate(key, o.buffered(key), withDeleted)
 }
 
 // buffered returns the last change of key in the memtables, or nil.
@@ -259,7 +259,7 @@ func (o *overlay) buffered(key string) *schema.Change {
 }
 
 // locate is like find, for a caller that already has the result of buffered.
-func (o *overlay) locate(key string, buffered *schema.Change, buried bool) (l located, ok bool, err error) {
+func (o *overlay) locate(key string, buffered *schema.Change, withDeleted bool) (l located, ok bool, err error) {
 	if buffered != nil {
 		l, ok = inMemory(buffered), true
 	} else {
@@ -267,7 +267,7 @@ func (o *overlay) locate(key string, buffered *schema.Change, buried bool) (l lo
 		if err != nil {
 			return located{}, false, err
 		}
-		p, found, err := t.find(key, buried || o.limit > 0)
+		p, found, err := t.find(key, withDeleted || o.limit > 0)
 		if err != nil {
 			return located{}, false, err
 		}
@@ -451,7 +451,7 @@ func (s *source) located() (located, error) {
 // scan calls fn, in order, for each key under prefix, until fn returns false or an error. It skips
 // the keys up to and including the one passed as after. The key is valid only during the call.
 // Deleted keys are included if withDeleted is set.
-func (o *overlay) scan(prefix, after string, buried bool, fn func(key string, l located) (bool, error)) error {
+func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key string, l located) (bool, error)) error {
 	t, err := o.tx()
 	if err != nil {
 		return err
@@ -468,7 +468,7 @@ func (o *overlay) scan(prefix, after string, buried bool, fn func(key string, l 
 		return err
 	}
 	sources = append(sources, source{file: keys})
-	if buried || o.limit > 0 {
+	if withDeleted || o.limit > 0 {
 		tombs, err := t.cursor(schema.BucketTombs)
 		if err != nil {
 			return err
@@ -502,7 +502,7 @@ func (o *overlay) scan(prefix, after string, buried bool, fn func(key string, l 
 				return err
 			}
 		}
-		if ok && (buried || !l.deleted) && !o.isCompactedDelete(l) {
+		if ok && (withDeleted || !l.deleted) && !o.isCompactedDelete(l) {
 			if more, err := fn(key, l); err != nil || !more {
 				return err
 			}

@@ -94,9 +94,10 @@ func write(root string, plants []plant) (overlay string, err error) {
 // withImports adds the imports that the planted code needs and the original file lacks.
 func withImports(text string) string {
 	head, rest, _ := strings.Cut(text, "\nimport (\n")
+	code := regexp.MustCompile(`(?m)^\s*//.*$`).ReplaceAllString(rest, "")
 	add := ""
 	for _, name := range []string{"errors", "slices", "strings", "time"} {
-		if regexp.MustCompile(`\b`+name+`\.[A-Z]`).MatchString(rest) && !strings.Contains(text, "\t\""+name+"\"\n") {
+		if regexp.MustCompile(`\b`+name+`\.[A-Z]`).MatchString(code) && !strings.Contains(text, "\t\""+name+"\"\n") {
 			add += "\t\"" + name + "\"\n"
 		}
 	}
