@@ -103,8 +103,8 @@ const (
 
 // failover attempts a request at each server in turn by calling the given function, starting with
 // the current server. It stops when an attempt succeeds, fails with an error that every server
-// would return, or leaves the outcome of a write unknown. Later requests start after the servers
-// that failed.
+// would return, or leaves the outcome of a write unknown. The current server advances past each
+// server that fails, so later requests do not try that server first.
 func (c *Client) failover(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx) // Do not count this as a server's failure.

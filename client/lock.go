@@ -60,8 +60,8 @@ type Lock struct {
 	err        error // the result of Unlock
 }
 
-// ErrLockLost indicates that a lock was lost before it was unlocked. It matches the cause of
-// [Lock.Context] and the error from [Lock.Unlock].
+// ErrLockLost indicates that a lock was lost before it was unlocked. Use errors.Is to check for it
+// in the error from [Lock.Unlock], or in the result of context.Cause for [Lock.Context].
 var ErrLockLost = errors.New("lock was lost")
 
 // isTemporary reports whether a lock or session request that failed with err may succeed if it is

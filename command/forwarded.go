@@ -43,7 +43,8 @@ const (
 type Forwarded struct {
 	Action  Action
 	Command Command
-	// Author is the client according to the forwarding node, or nil if the node named none.
+	// Author is the identity of the original client, as reported by the forwarding node. It is nil
+	// if that node did not report one.
 	Author *Author
 	// Proof is nil if the forwarding node sent none.
 	Proof *Proof

@@ -38,7 +38,8 @@ func TestSystemClock_FollowsBootTimeMonotonically(t *testing.T) {
 	all.Wait()
 }
 
-// Steady detects a suspension by the wall clock, which keeps running while Go's clock stops.
+// While the host is suspended, Go's monotonic clock stops but the wall clock keeps running. Steady
+// uses that difference to notice the suspension.
 func TestSystemClock_CountsSuspendedTime(t *testing.T) {
 	before := SystemClock{}.Steady()
 	s := *lastSuspended.Load()

@@ -124,8 +124,9 @@ func (o *endedLocks) observeLocks(c command.Command) {
 	}
 }
 
-// mark records the value that this node is about to write to key in order to mark it (see the top
-// of this file). observeLocks uses the value to recognize that write.
+// mark registers a marker value that this node is about to write to key, so that observeLocks can
+// recognize that write when it is applied. The comment at the top of this file explains why a lock
+// is marked before it is released.
 func (rs *restorer) mark(o *endedLocks, key string, value []byte) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()

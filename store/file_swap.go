@@ -19,12 +19,13 @@ import (
 // InstallTransfer atomically and durably replaces the state with the staged full transfer. It waits for
 // the current batch. Open views continue to read the old state, and later views see the new one.
 //
-// If Raft has announced a snapshot (see Snapshots), the staged state must be at least at that
-// snapshot's index, and the snapshot's index, term and configuration are stored with it. Otherwise
-// the staged state must be at least at the applied index. If the current state has already reached
-// the announced index, for example through a delta, a staged state that is no newer is dropped and
-// only the index, term and configuration are adopted. Both states are prefixes of one history, and
-// reads must never go back.
+// Without a Raft snapshot, the staged state must be at least at the applied index.
+//
+// If Raft has announced a snapshot (see Snapshots), the staged state must be at least at the
+// snapshot's index, and it takes over the snapshot's index, term and configuration. The current
+// state may already have reached that index, for example through a delta. A staged state that is
+// no newer is then dropped, and the current state takes over those values instead. Both states are
+// prefixes of one history, and reads must never go back.
 //
 // force means that the current state is known to be wrong. The staged state then replaces it even
 // if it is older, which is the only case in which reads go back. Raft does not deliver applied

@@ -78,7 +78,8 @@ func TestPrefixSummary_MatchesScanAfterPageReuse(t *testing.T) {
 	}
 }
 
-// Members share the history with keys, and a member's ID may equal a key.
+// Changes to members and changes to keys are stored in the same history, and a member's ID may
+// equal a key.
 func TestLookback_IgnoresMemberWithSameName(t *testing.T) {
 	for _, removed := range []bool{false, true} {
 		s := openTestState(t, StateConfig{})

@@ -50,8 +50,8 @@ func jobMetrics(m *jobs.Manager) []http.Metric {
 	}
 }
 
-// journalAcked implements node.Config.JournalAcked. Like handleJobsCall, it is not called before
-// its service exists.
+// journalAcked implements node.Config.JournalAcked. The node calls it only after the backup
+// service has been created, so it needs no nil check.
 func (r *nodeRun) journalAcked(ctx context.Context, name string, ack *command.JournalAck) {
 	r.backups.Acknowledged(ctx, name, ack)
 }

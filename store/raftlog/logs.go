@@ -84,7 +84,7 @@ func bounds(log raft.LogStore) (first, last uint64, err error) {
 }
 
 // EntryTerm returns the term of the entry at index. ok is false if the entry is missing or
-// unreadable. An unreadable entry is not a permanent failure here, since Raft may never need it.
+// unreadable. An unreadable entry does not mark the log as failed, because Raft may never need it.
 func (l *Logs) EntryTerm(index uint64) (term uint64, ok bool) {
 	var e raft.Log
 	err := l.log.read(index, &e)
