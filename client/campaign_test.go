@@ -31,6 +31,8 @@ func TestCampaign_ReleasesALockWonAsItIsCanceled(t *testing.T) {
 		switch {
 		case r.URL.Path == "/v1/session/create":
 			_, _ = io.WriteString(w, `{"ID":"s"}`)
+		case r.URL.Path == "/v1/txn":
+			_, _ = io.WriteString(w, `{"Results":[]}`)
 		case r.Method == http.MethodPut:
 			destroyed.Store(destroyed.Load() || r.URL.Path == "/v1/session/destroy/s")
 			_, _ = io.WriteString(w, "true")
