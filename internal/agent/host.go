@@ -47,6 +47,9 @@ type Host struct {
 	// Serving, if set, is called when a run of the node starts serving requests. The function that
 	// it returns is called when that run stops.
 	Serving func(status func() command.NodeStatus) (ended func())
+	// Waiting, if set, is called with the reason when the node listens for clients but cannot
+	// finish its start yet, for example because no voter has issued its certificate.
+	Waiting func(reason string)
 }
 
 func (h *Host) listen(address string) (net.Listener, error) {

@@ -124,7 +124,7 @@ type nodeRun struct {
 	err     error    // the first error, which the run returns
 	closers []func() // in the order in which the components were created
 
-	clients  *http.StandIn
+	clients  *standIn
 	startup  *startup
 	outdated datadir.Identity // the stored identity; reset if its Outdated is set
 	// promoted is true if the stored identity records a promotion of this site to the home site,
@@ -185,7 +185,7 @@ func (r *nodeRun) listenForClients() error {
 		}
 		listeners = append(listeners, &tlsListener{l, conf, &r.recovery.clientCA})
 	}
-	r.clients = http.NewStandIn(merge(listeners))
+	r.clients = &standIn{StandIn: http.NewStandIn(merge(listeners)), waiting: r.host.Waiting}
 	r.closers = append(r.closers, func() { _ = r.clients.Close() })
 	r.startup = &startup{ctx: r.ctx, cfg: r.cfg, log: r.log, clients: r.clients}
 	if !r.startup.backOff(r.recovery) {

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -20,7 +19,7 @@ type startup struct {
 	ctx     context.Context
 	cfg     Config
 	log     hclog.Logger
-	clients *http.StandIn // nil until the client port is open
+	clients *standIn // nil until the client port is open
 }
 
 // stepFailed wraps the error of a startup step. A later start may succeed.

@@ -1,0 +1,20 @@
+package agent
+
+import (
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
+)
+
+// standIn responds to clients while the node starts, and tells the host why the start is delayed.
+type standIn struct {
+	*http.StandIn
+	waiting func(reason string) // Host.Waiting; may be nil
+}
+
+// SetStatus sets the reason why the node is not ready.
+func (s *standIn) SetStatus(disk command.Disk, reason string) {
+	s.StandIn.SetStatus(disk, reason)
+	if s.waiting != nil {
+		s.waiting(reason)
+	}
+}
