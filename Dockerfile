@@ -18,7 +18,9 @@ ARG GO_VERSION=1.26
 # Settings that both images share. They have no shell. The one binary is the server, the command line (`docker
 # exec NAME holdfast status`) and the health check.
 FROM scratch AS base
-ENV HOLDFAST_DATA_DIR=/data \
+# The data directory is only a default, which any data-dir setting replaces. The two addresses override a
+# configuration file, so change them with flags or variables.
+ENV HOLDFAST_DEFAULT_DATA_DIR=/data \
     HOLDFAST_HTTP=0.0.0.0:8500 \
     HOLDFAST_RAFT=0.0.0.0:8300
 EXPOSE 8500 8300

@@ -54,6 +54,10 @@ func (f agentFlags) check() (Config, error) {
 			"%s would be a %s outside the home site", c.Node, c.Role)
 	}
 
+	var err error
+	if c.DataDir, err = f.dataDir(); err != nil {
+		return c, err
+	}
 	if c.DataDir == "" {
 		return c, problem.New("give it with --data-dir or "+cliutil.EnvName("data-dir"), "the data directory is missing")
 	}
