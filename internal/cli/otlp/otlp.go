@@ -14,7 +14,9 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"go.opentelemetry.io/otel/attribute"
@@ -22,9 +24,20 @@ import (
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 )
 
+const (
+	tracesPath = "/v1/traces"
+	// maxAttempts limits the requests for one batch while the collector is overloaded.
+	maxAttempts = 5
+	// firstBackoff is the delay before the first retry. It doubles with each retry.
+	firstBackoff = 250 * time.Millisecond
+	// maxRetryAfter is the longest Retry-After that is worth holding up later batches for.
+	maxRetryAfter = 10 * time.Second
+)
+
 // Config selects the collector and the sampling ratio.
 type Config struct {
-	// Endpoint is the collector's URL. The path defaults to /v1/traces.
+	// Endpoint is the collector's URL. The path defaults to /v1/traces. Any other path is tried as
+	// given, and then with /v1/traces appended if the collector does not serve it.
 	Endpoint string
 	// Headers are sent with each export. The format is that of OTEL_EXPORTER_OTLP_HEADERS:
 	// name=value,name=value.
@@ -44,19 +57,22 @@ func (c Config) Check() error {
 func (c Config) exporter(log hclog.Logger) (*exporter, error) {
 	u, err := url.Parse(c.Endpoint)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return nil, errors.New("the endpoint is no http or https URL")
+		return nil, errors.New("the endpoint is not an http or https URL")
 	}
 	if u.Path == "" || u.Path == "/" {
-		u.Path = "/v1/traces"
+		u.Path = tracesPath
 	}
 	if !(c.Ratio >= 0 && c.Ratio <= 1) {
 		return nil, fmt.Errorf("the ratio %v is not between 0 and 1", c.Ratio)
 	}
 	e := &exporter{url: u.String(), header: http.Header{"Content-Type": {"application/json"}}, log: log}
+	if !strings.HasSuffix(u.Path, tracesPath) {
+		e.fallbackURL = u.JoinPath(tracesPath).String()
+	}
 	for pair := range strings.FieldsFuncSeq(c.Headers, func(r rune) bool { return r == ',' }) {
 		name, value, ok := strings.Cut(pair, "=")
 		if value, err = url.PathUnescape(value); !ok || err != nil {
-			return nil, errors.New("a header is not written as name=value")
+			return nil, errors.New("each header must have the form name=value")
 		}
 		e.header.Set(strings.TrimSpace(name), strings.TrimSpace(value))
 	}
@@ -86,10 +102,12 @@ var client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) er
 
 // exporter implements sdk.SpanExporter, whose calls never overlap.
 type exporter struct {
-	url     string
-	header  http.Header
-	log     hclog.Logger
-	failing bool
+	url string
+	// fallbackURL is url with /v1/traces appended. It is empty once either URL has worked.
+	fallbackURL string
+	header      http.Header
+	log         hclog.Logger
+	failing     bool
 }
 
 // ExportSpans logs when exports start and stop failing. It returns no error, because the SDK would
@@ -98,11 +116,11 @@ func (e *exporter) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) er
 	if len(spans) == 0 {
 		return nil
 	}
-	err := e.post(ctx, spans)
+	err := e.export(ctx, spans)
 	if err != nil && !e.failing {
-		e.log.Warn("spans are dropped until the collector takes them", "error", err)
+		e.log.Warn("cannot export traces; spans are dropped until the collector accepts them", "error", err)
 	} else if err == nil && e.failing {
-		e.log.Info("the collector takes spans again")
+		e.log.Info("the trace collector accepts spans again")
 	}
 	e.failing = err != nil
 	return nil
@@ -110,24 +128,101 @@ func (e *exporter) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) er
 
 func (*exporter) Shutdown(context.Context) error { return nil }
 
-func (e *exporter) post(ctx context.Context, spans []sdk.ReadOnlySpan) error {
+// export sends one batch, and retries after the statuses that OTLP defines as temporary.
+func (e *exporter) export(ctx context.Context, spans []sdk.ReadOnlySpan) error {
 	body, err := json.Marshal(encodeRequest(spans))
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url, bytes.NewReader(body))
+	for attempt := 1; ; attempt++ {
+		res, err := e.send(ctx, body)
+		if err != nil {
+			return err
+		}
+		if res.ok() {
+			return res.rejection(len(spans))
+		}
+		err = fmt.Errorf("the collector responded with %s", res.Status)
+		delay, retry := res.retryDelay(attempt)
+		if !retry {
+			return err
+		}
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// send posts body to the endpoint, or to the fallback URL if the endpoint turns out to be a base
+// URL. It remembers which of them works.
+func (e *exporter) send(ctx context.Context, body []byte) (response, error) {
+	target := e.url
+	res, err := e.post(ctx, target, body)
+	if err == nil && e.fallbackURL != "" && (res.StatusCode == http.StatusNotFound || res.StatusCode == http.StatusMethodNotAllowed) {
+		target = e.fallbackURL
+		res, err = e.post(ctx, target, body)
+	}
+	if err == nil && res.ok() {
+		e.url, e.fallbackURL = target, ""
+	}
+	return res, err
+}
+
+func (e *exporter) post(ctx context.Context, target string, body []byte) (response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target, bytes.NewReader(body))
 	if err != nil {
-		return err
+		return response{}, err
 	}
 	req.Header = e.header
 	res, err := client.Do(req)
 	if err != nil {
-		return errors.Unwrap(err) // drop the url.Error, which would quote the endpoint's credentials
+		return response{}, errors.Unwrap(err) // drop the url.Error, which would quote the endpoint's credentials
 	}
 	defer res.Body.Close()
-	_, _ = io.CopyN(io.Discard, res.Body, 64<<10) // so that the connection is reused
-	if res.StatusCode/100 != 2 {
-		return fmt.Errorf("it answers %s", res.Status)
+	content, _ := io.ReadAll(io.LimitReader(res.Body, 64<<10)) // the status is valid without the body
+	return response{res, content}, nil
+}
+
+// response is a response of the collector, with the content of its closed body.
+type response struct {
+	*http.Response
+	content []byte
+}
+
+func (r response) ok() bool { return r.StatusCode/100 == 2 }
+
+// rejection returns an error if a successful response reports rejected spans. OTLP forbids sending
+// those again.
+func (r response) rejection(sent int) error {
+	var body struct {
+		PartialSuccess struct {
+			RejectedSpans json.Number // a number or a string
+			ErrorMessage  string
+		}
+	}
+	_ = json.Unmarshal(r.content, &body) // any other body means that nothing was rejected
+	if n, _ := body.PartialSuccess.RejectedSpans.Int64(); n > 0 {
+		return fmt.Errorf("the collector rejected %d of %d spans: %.200q", n, sent, body.PartialSuccess.ErrorMessage)
 	}
 	return nil
+}
+
+// retryDelay reports whether to repeat a request after the given attempt has failed, and how long
+// to wait first.
+func (r response) retryDelay(attempt int) (delay time.Duration, retry bool) {
+	switch r.StatusCode {
+	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+	default:
+		return 0, false
+	}
+	delay = firstBackoff << (attempt - 1)
+	after := r.Header.Get("Retry-After")
+	if seconds, err := strconv.ParseUint(after, 10, 32); err == nil {
+		delay = time.Duration(seconds) * time.Second
+	} else if at, err := http.ParseTime(after); err == nil {
+		delay = time.Until(at)
+	}
+	return delay, attempt < maxAttempts && delay <= maxRetryAfter
 }
