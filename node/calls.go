@@ -100,7 +100,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		if method == methodPromote || method == methodClaim {
 			return nil, command.ErrLearnersCertificate(from.Name)
 		}
-		return nil, command.ErrWrongCertificate.With("that of %s is a learner's: ask a voter", from.Name)
+		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate: send the request to a voter", from.Name)
 	}
 	if err := n.authorizer.authorizeCall(ctx, from, method, req); err != nil {
 		return nil, err
@@ -192,6 +192,6 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodTail:
 		return answerWith(ctx, req, func(_ context.Context, t committedTail) (tailPage, error) { return n.localLog.answerTail(t) })
 	default:
-		return nil, fmt.Errorf("method %d is not known to this build", method)
+		return nil, fmt.Errorf("this version of holdfast does not support peer method %d", method)
 	}
 }

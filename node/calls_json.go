@@ -72,7 +72,7 @@ func callJSON[T any](whom string, req any, call func([]byte) ([]byte, error)) (a
 		return answer, err
 	}
 	if err := json.Unmarshal(b, &answer); err != nil {
-		return answer, fmt.Errorf("decode answer of %s: %w", whom, err)
+		return answer, fmt.Errorf("decode the response of %s: %w", whom, err)
 	}
 	return answer, nil
 }

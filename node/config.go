@@ -128,13 +128,13 @@ var DefaultHistory = command.Retention{Age: time.Hour, Changes: 1_000_000, Bytes
 
 func (c *Config) validate() error {
 	if c.Self.Role.MayVote() && !c.Home {
-		return command.ErrNotHome.With("%s is started as a %s of site %s, which is not said to be the home site", c.Self.Name, c.Self.Role, c.Self.Site)
+		return command.ErrNotHome.With("%s was started as a %s at site %s without --home", c.Self.Name, c.Self.Role, c.Self.Site)
 	}
 	if c.BootstrapExpect > 0 && c.Self.Role != command.RoleVoter {
-		return errors.New("only a voter can expect to form a cluster; drop --bootstrap-expect or start it with --role voter")
+		return errors.New("only voters can form a cluster; remove --bootstrap-expect, or start the node with --role voter")
 	}
 	if c.BootstrapExpect > 1 && len(c.Join) == 0 {
-		return fmt.Errorf("forming a cluster of %d voters needs their addresses; give --join", c.BootstrapExpect)
+		return fmt.Errorf("cannot form a cluster of %d voters without their addresses; list them in --join", c.BootstrapExpect)
 	}
 	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
 	c.CommitInterval = cmp.Or(c.CommitInterval, DefaultCommitInterval)

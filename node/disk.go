@@ -172,7 +172,7 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 			dm.forceTransfer()
 		}
 		if dm.ineligible.Load() == nil {
-			why := error(command.ErrNotLeader.With("its disk is %s: to %s takes %v by now", d.State, d.Call, d.Stalled.Round(time.Millisecond)))
+			why := error(command.ErrNotLeader.With("its disk is %s: an attempt to %s has been running for %v", d.State, d.Call, d.Stalled.Round(time.Millisecond)))
 			dm.ineligible.Store(&why)
 		}
 		if now.Sub(w.sought) > findLeaderPeriod {
@@ -201,7 +201,7 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 // are waiting to be proposed.
 func (dm *diskMonitor) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
 	w.setProbation(now)
-	dm.log.Error("the disk hangs", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
+	dm.log.Error("the disk is stalled", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
 	dm.group.RejectPending()
 }
 
@@ -219,7 +219,7 @@ func (w *diskHistory) setProbation(now time.Time) {
 func (dm *diskMonitor) diskRecovered(w *diskHistory, now time.Time) {
 	dm.unsteady.Store(true)
 	w.until = now.Add(w.probation)
-	dm.log.Warn("the disk answers again", "after", now.Sub(w.stalledAt).Round(time.Millisecond), "well again in", w.probation)
+	dm.log.Warn("the disk responds again", "after", now.Sub(w.stalledAt).Round(time.Millisecond), "probation", w.probation)
 	dm.cluster.notify()
 }
 
@@ -259,10 +259,10 @@ func (dm *diskMonitor) forceTransfer() {
 				close(logged)
 			}
 			if err != nil {
-				dm.log.Warn("another voter does not take over", "id", id, "error", err)
+				dm.log.Warn("another voter did not take over leadership", "id", id, "error", err)
 				continue
 			}
-			dm.log.Warn("leadership is passed on", "to", id)
+			dm.log.Warn("transferred leadership because of a disk fault", "to", id)
 			for began := time.Now(); time.Since(began) < electionWait; {
 				if dm.findLeader(); dm.cluster.hasLeaderHint() || pause(dm.ctx) != nil {
 					return
@@ -360,11 +360,11 @@ func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
 	if !dm.transferring.CompareAndSwap(false, true) {
 		return
 	}
-	dm.log.Warn("leadership goes to a voter whose disk is better", "to", to, "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
+	dm.log.Warn("transferring leadership to a voter with a healthier disk", "to", to, "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
 	dm.spawn(func() {
 		defer dm.transferring.Store(false)
 		if err := dm.handover.transferWithin(briefTransferTimeout, to); err != nil {
-			dm.log.Warn("leadership was not handed over", "to", to, "error", err)
+			dm.log.Warn("cannot transfer leadership", "to", to, "error", err)
 		}
 	})
 }
@@ -381,11 +381,11 @@ func (dm *diskMonitor) checkWrite(w groupcommit.Write) error {
 	case !w.Adds || d.State != command.DiskFull && !dm.lastQuorumFull.Load() || dm.gate.hasResultOf(w.Once):
 		return nil
 	case d.State != command.DiskFull:
-		return command.ErrDiskFull.With("too few voters have more free space than the %d MiB kept for votes, deletes and the state (--disk-reserve)", d.Reserve>>20)
+		return command.ErrDiskFull.With("too few voters have more than the reserved %d MiB of free space (--disk-reserve)", d.Reserve>>20)
 	case dm.transferring.Load(), dm.anyBetterDisk(d):
 		return command.ErrNotLeader.With("its disk is full")
 	default:
-		return command.ErrDiskFull.With("%s has %d MiB left, and keeps %d MiB for votes, deletes and the state (--disk-reserve); puts resume at %d to %d MiB",
+		return command.ErrDiskFull.With("%s has %d MiB free and reserves %d MiB (--disk-reserve); writes resume at %d to %d MiB",
 			dm.cfg.Self.Name, d.Free>>20, d.Reserve>>20, d.Reserve*9/8>>20, d.Reserve*11/8>>20)
 	}
 }
@@ -398,7 +398,7 @@ func (dm *diskMonitor) diskFailed(err error) {
 	dm.group.RejectPending()
 	dm.forceTransfer()
 	if err := dm.raft.shutdownRaft(); err != nil {
-		dm.log.Warn("Raft has not ended", "error", err)
+		dm.log.Warn("cannot shut down Raft", "error", err)
 	}
 }
 
@@ -406,7 +406,7 @@ func (dm *diskMonitor) diskFailed(err error) {
 // callers should not wait for Raft.
 func (dm *diskMonitor) raftStuck() error {
 	if d := dm.Disk(); d.State.Down() && d.Stalled > time.Second {
-		return fmt.Errorf("its disk hangs: to %s takes %v by now", d.Call, d.Stalled.Round(time.Millisecond))
+		return fmt.Errorf("its disk is stalled: an attempt to %s has been running for %v", d.Call, d.Stalled.Round(time.Millisecond))
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ func (e *env) Fail(err error, fatal bool) {
 	e.failMu.Lock()
 	if e.failure == nil {
 		e.failure = err
-		e.log.Error("this node takes part no longer", "error", err)
+		e.log.Error("this node has failed and no longer takes part in the cluster", "error", err)
 	}
 	e.failMu.Unlock()
 	if fatal {

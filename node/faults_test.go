@@ -567,8 +567,8 @@ func TestBootstrap_ReportsWhyClusterCannotForm(t *testing.T) {
 			all[i].start()
 		}
 		for name, parts := range map[string][]string{
-			"n1": {"1 of 3 first voters have met", "n2 was started with --bootstrap-expect 5, this node with 3", "n3 is at site east, this node at home", away},
-			"n2": {"1 of 5 first voters have met", "n1 was started with --bootstrap-expect 3"},
+			"n1": {"found 1 of 3 initial voters", "n2 was started with --bootstrap-expect 5, this node with 3", "n3 is at site east, this node at home", away},
+			"n2": {"found 1 of 5 initial voters", "n1 was started with --bootstrap-expect 3"},
 		} {
 			var said string
 			eventually(t, name+" says what is missing", func() bool {
@@ -612,7 +612,7 @@ func TestBootstrap_RejectsDuplicateVoterNames(t *testing.T) {
 			m.start()
 		}
 		eventually(t, "a says what is wrong", func() bool {
-			return strings.Contains(all[0].n.Load().Status().NotReadyBecause, "two first voters are called b")
+			return strings.Contains(all[0].n.Load().Status().NotReadyBecause, "two initial voters are named b")
 		})
 		if n := all[0].n.Load().Status(); n.Cluster.ID != "" {
 			t.Errorf("a cluster was formed: %+v", n)

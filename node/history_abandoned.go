@@ -50,6 +50,6 @@ func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) err
 	if err := cp.gate.submitOwn(&command.Stage{ID: id}); err != nil {
 		return err
 	}
-	cp.log.Warn("dropped the uploaded pieces of a restore that did not finish", "pieces", pieces, "idle", (now - w.changed).Round(time.Second))
+	cp.log.Warn("deleted the uploaded chunks of an unfinished restore", "pieces", pieces, "idle", (now - w.changed).Round(time.Second))
 	return nil
 }

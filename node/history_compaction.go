@@ -57,7 +57,7 @@ func (cp *compactor) run() {
 		case errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), errors.Is(err, command.ErrStopping):
 		case err.Error() != logged:
 			logged = err.Error()
-			cp.log.Warn("history is not compacted", "error", err)
+			cp.log.Warn("cannot compact history", "error", err)
 		}
 		if did {
 			moved = cp.cfg.Clock.Steady()

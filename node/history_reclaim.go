@@ -119,10 +119,10 @@ func (cp *compactor) dropHistory(want, least uint64) error {
 	if err := cp.gate.submitOwn(&command.Compact{Revision: start}); err != nil {
 		return err
 	}
-	cp.log.Warn("a voter's disk is full or nearly full: dropped history ahead of its retention to free the space of deleted and replaced values",
+	cp.log.Warn("compacted history early to free space, because a voter's disk is full or nearly full",
 		"oldest-revision-was", oldest, "oldest-revision", start, "mib", bytes>>20)
 	if len(late) > 0 {
-		cp.log.Error("journals may not have copied the dropped history; each that has not will start a new timeline", "journals", late)
+		cp.log.Error("some journals may not have stored the compacted history; those will start a new timeline", "journals", late)
 	}
 	if copied {
 		return nil

@@ -214,13 +214,13 @@ func (fd *failureDetector) whyLeaderless() string {
 	switch p := fd.liveness; {
 	case fd.leader == fd.id:
 	case fd.leader != "" && p.Refused:
-		return "the leader's connection is lost, and its port refuses new ones"
+		return "the connection to the leader was lost, and new connections are refused"
 	case fd.leader != "" && p.Replaced:
-		return "the leader's process was replaced by another"
+		return "the leader has restarted"
 	case fd.leader != "" && p.Missed >= silentBeats:
-		return "the leader is silent"
+		return "the leader does not respond"
 	case fd.leader != "" && p.Reported.Unfit != "":
-		return "the leader must not lead: " + p.Reported.Unfit
+		return "the leader is not eligible to lead: " + p.Reported.Unfit
 	case fd.leader != "" && p.Reported.Term == fd.term && !p.Reported.Leads:
 		return "the leader has stepped down"
 	case fd.leader != "" && fd.linkFault != "":
@@ -265,7 +265,7 @@ func (fd *failureDetector) enterTerm(mine leaderView, later pollResponse) {
 	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
 	defer cancel()
 	if err := fd.transport.InjectTerm(ctx, later.id, later.Term); err != nil {
-		fd.log.Warn("Raft did not enter a later term", "term", later.Term, "error", err)
+		fd.log.Warn("cannot advance Raft to a later term", "term", later.Term, "error", err)
 		return
 	}
 	fd.resetPolling()
@@ -382,7 +382,7 @@ func (fd *failureDetector) answerAssessLeader(from string, theirs leaderView) (l
 // checkVoter returns an error if the node with the given ID is not a voter.
 func (fd *failureDetector) checkVoter(id string) error {
 	if !fd.cluster.IsVoter(id) {
-		return errors.New("only voters may ask that, and " + id + " is none")
+		return errors.New("only voters may send this request, and " + id + " is not a voter")
 	}
 	return nil
 }

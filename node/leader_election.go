@@ -134,9 +134,9 @@ func (fd *failureDetector) forceElection(mine leaderView, why string, others []s
 	fd.lastStood = mine.Term
 	fd.forced++
 	fd.mu.Unlock()
-	fd.log.Warn("nobody leads: standing for election", "term", mine.Term, "because", why, "voters", yielded)
+	fd.log.Warn("starting an election", "term", mine.Term, "because", why, "voters", yielded)
 	if err := fd.transport.InjectTimeoutNow(ctx); err != nil {
-		fd.log.Warn("Raft did not stand for election", "error", err)
+		fd.log.Warn("cannot start an election", "error", err)
 	}
 	return true
 }

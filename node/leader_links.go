@@ -159,7 +159,7 @@ func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now tim
 	lw.log.Warn("transferring leadership to a voter with better links", "to", lw.cluster.nameOf(to), "because", fault.Describe(lw.cluster.nameOf).Problem)
 	lw.spawn(func() {
 		if err := lw.handover.transferWithin(briefTransferTimeout, to); err != nil {
-			lw.log.Warn("leadership was not transferred", "to", lw.cluster.nameOf(to), "error", err)
+			lw.log.Warn("cannot transfer leadership", "to", lw.cluster.nameOf(to), "error", err)
 		}
 	})
 }

@@ -74,7 +74,7 @@ func (ld *leaderLoop) prefer() {
 	case err := <-p.done:
 		p.done = nil
 		if err != nil {
-			ld.log.Info("the preferred leader did not take over", "error", err)
+			ld.log.Info("cannot transfer leadership to the preferred leader", "error", err)
 			p.failed(ld.cfg.LeaderHoldOff)
 		}
 	default:
@@ -92,7 +92,7 @@ func (ld *leaderLoop) prefer() {
 	if id == "" {
 		return
 	}
-	ld.log.Info("handing over to the preferred leader", "id", id, "priority", better[id])
+	ld.log.Info("transferring leadership to the preferred leader", "id", id, "priority", better[id])
 	done := make(chan error, 1)
 	p.handed, p.handedAt, p.done = true, now, done
 	ld.spawn(func() { done <- ld.handover.transferWithin(transferTimeout, id) })

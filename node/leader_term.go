@@ -113,5 +113,5 @@ func (ld *leaderLoop) endLeading() {
 	ld.reads.dropProof()
 	ld.transport.SetLeading(false)
 	ld.reports.clear()
-	ld.log.Info("no longer leading")
+	ld.log.Info("this node is no longer the leader")
 }

@@ -152,7 +152,7 @@ func (ho *handover) transferLeadership(ctx context.Context, to string) error {
 	case ho.transferring <- struct{}{}:
 		defer func() { <-ho.transferring }()
 	case <-ctx.Done():
-		return command.ErrNoTarget.With("another transfer is under way")
+		return command.ErrNoTarget.With("another leadership transfer is in progress")
 	case <-ho.ctx.Done():
 		return command.ErrStopping
 	}
@@ -169,10 +169,10 @@ func (ho *handover) transferLeadership(ctx context.Context, to string) error {
 		if err == nil {
 			return ho.awaitLeader(ctx, to)
 		}
-		ho.log.Info("leadership was not taken over, it is tried again", "by", target, "error", err)
+		ho.log.Info("leadership transfer failed; retrying", "by", target, "error", err)
 		declined[target] = true
 		if pause(ctx) != nil {
-			return command.ErrNoTarget.With("%s did not take over: %v", target, err)
+			return command.ErrNoTarget.With("%s did not take over leadership: %v", target, err)
 		}
 	}
 	return command.ErrNotLeader
@@ -249,7 +249,7 @@ func (ho *handover) awaitLog(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, ho.cfg.Heartbeat)
 	defer cancel()
 	if err := ho.transport.AwaitReplicated(ctx, id, ho.cluster.CurrentTerm(), ho.cluster.LastIndex()); err != nil {
-		return command.ErrPeer.With("it lacks entries: %v", err)
+		return command.ErrPeer.With("it has not caught up: %v", err)
 	}
 	return nil
 }
@@ -265,10 +265,10 @@ func (ho *handover) awaitLeader(ctx context.Context, want string) error {
 		case id == want, want == "" && id != ho.id:
 			return nil
 		default:
-			return command.ErrNotLeader.With("%s has won the election, not %s", id, cmp.Or(want, "another voter"))
+			return command.ErrNotLeader.With("%s won the election instead of %s", id, cmp.Or(want, "another voter"))
 		}
 		if !retry.SleepOr(ctx, retryInterval, changed) {
-			return command.ErrNoLeader.With("leadership was handed over, but no new leader is known yet")
+			return command.ErrNoLeader.With("the leader has stepped down, but no new leader is known yet")
 		}
 	}
 }
@@ -396,7 +396,7 @@ func (ho *handover) sendTimeoutNow(id string) error {
 	case err := <-done:
 		return err
 	case <-time.After(electionWait):
-		return command.ErrPeer.With("no answer")
+		return command.ErrPeer.With("no response")
 	}
 }
 
@@ -406,7 +406,7 @@ func (ho *handover) yieldLeadership(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, yieldTimeout)
 	defer cancel()
 	if err := ho.StepDown(bounded); err != nil {
-		return fmt.Errorf("hand leadership over: %w", err)
+		return fmt.Errorf("transfer leadership: %w", err)
 	}
 	return nil
 }

@@ -202,7 +202,7 @@ func (wd *watchdog) yieldForLoss(string, int) {
 		if links.Isolated(id) {
 			continue
 		}
-		wd.log.Warn("another voter is to lead, because replication from this node fails", "to", wd.cluster.nameOf(id), "error", wd.transport.Replication(id).Failure)
+		wd.log.Warn("transferring leadership because replication from this node fails", "to", wd.cluster.nameOf(id), "error", wd.transport.Replication(id).Failure)
 		now := time.Now()
 		wd.lostAt.Store(&now)
 		if wd.handover.sendTimeoutNow(id) == nil {
@@ -241,7 +241,7 @@ func (wd *watchdog) transferForApply(string, int) {
 	wd.applyStalled.Store(true)
 	defer wd.applyStalled.Store(false)
 	if err := wd.handover.transferWithin(briefTransferTimeout, to); err != nil {
-		wd.log.Warn("leadership was not transferred", "to", wd.cluster.nameOf(to), "error", err)
+		wd.log.Warn("cannot transfer leadership", "to", wd.cluster.nameOf(to), "error", err)
 	}
 }
 
@@ -316,23 +316,23 @@ func (wd *watchdog) unblockMember(id string, step int) {
 	var err error
 	switch step {
 	case 1:
-		log.Warn("a member answers but comes no further: its connections are made anew")
+		log.Warn("replication to a reachable member is stalled; reconnecting")
 		wd.transport.CloseStreamsTo(id)
 	case 2:
-		log.Warn("a member answers but comes no further: it is to start anew")
+		log.Warn("replication to a reachable member is stalled; asking it to restart")
 		_, err = wd.transport.Call(wd.ctx, id, methodRestart, nil)
 	default:
 		if !wd.mayYield(id) {
 			wd.transport.CloseStreamsTo(id)
 			return
 		}
-		log.Warn("a member answers but comes no further: another voter is to lead")
+		log.Warn("replication to a reachable member is stalled; transferring leadership")
 		ctx, cancel := context.WithTimeout(wd.ctx, wd.stallTimeout())
 		defer cancel()
 		err = wd.handover.StepDown(ctx)
 	}
 	if err != nil {
-		log.Warn("that was of no use", "error", err)
+		log.Warn("cannot resume stalled replication", "error", err)
 	}
 }
 
@@ -352,34 +352,34 @@ func (wd *watchdog) mayYield(id string) bool {
 func (wd *watchdog) unblockLeader(_ string, step int) {
 	others, _ := wd.cluster.voters()
 	if step == 1 {
-		wd.log.Error("nothing is committed though a majority answers: connections are made anew")
+		wd.log.Error("commits are stalled although a majority of the voters responds; reconnecting")
 		for _, id := range others {
 			wd.transport.CloseStreamsTo(id)
 		}
 		return
 	}
-	wd.log.Error("nothing is committed though a majority answers: another voter is to lead, and this node starts anew")
+	wd.log.Error("commits are stalled although a majority of the voters responds; transferring leadership and restarting")
 	for _, id := range wd.handover.transferCandidates() {
 		if wd.handover.sendTimeoutNow(id) == nil && pause(wd.ctx) == nil && !wd.cluster.isLeader() {
 			break
 		}
 	}
-	wd.Restart("it led and committed nothing")
+	wd.Restart("commits were stalled while this node was the leader")
 }
 
 // answerRestart serves methodRestart, which the leader sends when replication to this member is
 // stalled. The member fetches the missing data by state transfer, and then restarts.
 func (wd *watchdog) answerRestart(ctx context.Context, from string) error {
 	if from != wd.cluster.leaderID() {
-		return errors.New("only the leader may ask that")
+		return errors.New("only the leader may request a restart")
 	}
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	defer context.AfterFunc(wd.ctx, end)()
 	if err := wd.transfers.fetchMissing(ctx, from); err != nil {
-		return fmt.Errorf("take a copy before the start: %w", err)
+		return fmt.Errorf("state transfer before the restart: %w", err)
 	}
-	wd.Restart("the leader's log did not reach it")
+	wd.Restart("replication from the leader was stalled")
 	return nil
 }
 

@@ -105,7 +105,7 @@ func (ll *localLog) dropStaleLog() error {
 			return nil
 		}
 	}
-	ll.log.Info("dropping a log that the state has left behind", "log-last", last, "state", end.index)
+	ll.log.Info("discarding the Raft log because the state is newer", "log-last", last, "state", end.index)
 	return ll.logs.Reset()
 }
 
@@ -118,10 +118,10 @@ func (ll *localLog) dropLog(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, flushLimit)
 	defer cancel()
 	if err := ll.state.Flush(ctx); err != nil {
-		return fmt.Errorf("make the state durable: %w", err)
+		return fmt.Errorf("flush the state to disk: %w", err)
 	}
 	if err := ll.logs.Reset(); err != nil {
-		return fmt.Errorf("drop the log: %w", err)
+		return fmt.Errorf("discard the Raft log: %w", err)
 	}
 	return nil
 }

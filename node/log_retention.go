@@ -196,7 +196,7 @@ func (lk *logKeeper) setLogBudget() {
 	}
 	rc.SnapshotThreshold, rc.TrailingLogs = threshold, trailing
 	if err := lk.raft.ReloadConfig(rc); err != nil {
-		lk.log.Warn("log budget not set", "error", err)
+		lk.log.Warn("cannot set the retention of the Raft log", "error", err)
 	}
 }
 

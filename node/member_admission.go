@@ -74,7 +74,7 @@ func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		return joined{}, err
 	}
 	if cluster.ID == "" {
-		return joined{}, command.ErrNoLeader.With("the cluster is only just being formed")
+		return joined{}, command.ErrNoLeader.With("the cluster is still forming")
 	}
 	former, err := ro.admit(ctx, j, cluster, members)
 	if err != nil {
@@ -115,10 +115,10 @@ func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 		return "", command.ErrRemoved.With("%s", m.Name)
 	}
 	if j.Datacenter != cluster.Datacenter {
-		return "", command.ErrWrongCluster.With("its datacenter is %s, %s was started for %s", cluster.Datacenter, m.Name, j.Datacenter)
+		return "", command.ErrWrongCluster.With("the cluster's datacenter is %s, but %s was started with datacenter %s", cluster.Datacenter, m.Name, j.Datacenter)
 	}
 	if m.Role.MayVote() && m.Site != cluster.HomeSite {
-		return "", command.ErrNotHome.With("%s is at site %s, home is %s", m.Name, m.Site, cluster.HomeSite)
+		return "", command.ErrNotHome.With("%s is at site %s, but the home site is %s", m.Name, m.Site, cluster.HomeSite)
 	}
 	if err := ro.checkLevel(m, members); err != nil {
 		return "", err
@@ -135,7 +135,7 @@ func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 		cancel()
 		alive := err == nil && there.ID == old.ID && there.Incarnation != j.Incarnation
 		if old.ID == ro.id || alive {
-			return "", command.ErrNameInUse.With("%s runs at %s", old.Name, old.RaftAddr)
+			return "", command.ErrNameInUse.With("%s is already running at %s", old.Name, old.RaftAddr)
 		}
 		if old.ID != m.ID {
 			former = old.ID
@@ -157,7 +157,7 @@ func (ro *roster) checkLevel(m command.Member, members []command.Member) error {
 		needed = min(needed, used)
 	}
 	if m.Level < needed {
-		return command.ErrCommandLevel.With("%s knows level %d, the cluster is at %d", m.Name, m.Level, needed)
+		return command.ErrCommandLevel.With("%s supports protocol version %d, but the cluster requires version %d", m.Name, m.Level, needed)
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func (ro *roster) add(ctx context.Context, m command.Member, former string) erro
 		if err := ro.checkQuorumWithout(ctx, former); err != nil {
 			return err
 		}
-		ro.log.Info("replacing a member that is gone", "name", m.Name, "former", former, "now", m.ID)
+		ro.log.Info("replacing a member with a new node of the same name", "name", m.Name, "former", former, "now", m.ID)
 		if _, err := ro.writes.Propose(ctx, &command.MemberRemove{ID: former, Barred: true}); err != nil {
 			return err
 		}
@@ -201,9 +201,9 @@ func (ro *roster) answerJoin(ctx context.Context, from command.Hello, req []byte
 	return answerWith(ctx, req, func(ctx context.Context, j join) (joined, error) {
 		if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Name != from.Name || m.Site != from.Site || m.Role != command.RoleLearner) {
 			if m.ID == from.ID && m.Role != command.RoleLearner {
-				return joined{}, command.ErrWrongCertificate.With("that of %s is a learner's, and it would be a %s: give it the cluster's secret", from.Name, m.Role)
+				return joined{}, command.ErrWrongCertificate.With("%s has a learner's certificate and cannot join as a %s: give it the cluster secret", from.Name, m.Role)
 			}
-			return joined{}, command.ErrWrongCertificate.With("%s cannot ask for %s, a %s at site %s, to be let in: ask a voter", from.Name, m.Name, m.Role, m.Site)
+			return joined{}, command.ErrWrongCertificate.With("%s cannot forward the join request of %s, a %s at site %s: join through a voter", from.Name, m.Name, m.Role, m.Site)
 		}
 		return ro.handleJoin(ctx, j)
 	})

@@ -67,7 +67,7 @@ func (hm *healthMonitor) endPilot() {
 func (p *pilot) AutopilotConfig() *autopilot.Config {
 	pilot, err := p.hm.autopilot()
 	if err != nil {
-		p.hm.log.Debug("the setting of autopilot is not known", "error", err)
+		p.hm.log.Debug("cannot read the autopilot configuration", "error", err)
 		return nil
 	}
 	return &autopilot.Config{
@@ -86,7 +86,7 @@ func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 	cluster, members, err := p.hm.cluster.clusterTable()
 	pilot, err2 := p.hm.autopilot()
 	if err := errors.Join(err, err2); err != nil {
-		p.hm.log.Debug("the members are not known", "error", err)
+		p.hm.log.Debug("cannot read the list of members", "error", err)
 		return nil
 	}
 	known, term := make(map[raft.ServerID]*autopilot.Server, len(members)), p.hm.cluster.lastTerm()
@@ -147,17 +147,17 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 	case faulty && fault.State.LosesLargeMessages():
 		st.Reason, st.Degraded = fault.Describe(p.hm.cluster.nameOf).Problem, true
 	case st.Silent > reportGrace+pilot.LastContactThreshold:
-		st.Reason = fmt.Sprintf("its last report came %v ago", (p.hm.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
+		st.Reason = fmt.Sprintf("its last report was %v ago", (p.hm.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
 	case r.Degraded != "":
 		st.Reason, st.Degraded = r.Degraded, true
 	case faulty:
 		st.Reason, st.Degraded = fault.Describe(p.hm.cluster.nameOf).Problem, true
 	case r.LastTerm != term:
-		st.Reason = fmt.Sprintf("its log ends in term %d, the leader's in %d", r.LastTerm, term)
+		st.Reason = fmt.Sprintf("its log ends in term %d, but the leader is in term %d", r.LastTerm, term)
 	case r.Disk.Down():
 		st.Reason = fmt.Sprintf("its disk is %s", r.Disk)
 	case r.missing() > pilot.MaxTrailingLogs:
-		st.Reason = fmt.Sprintf("it lacks %d entries of the log", r.missing())
+		st.Reason = fmt.Sprintf("it is %d log entries behind the leader", r.missing())
 	}
 	return st
 }
@@ -215,7 +215,7 @@ func (p *pilot) RemoveFailedServer(srv *autopilot.Server) {
 		ctx, cancel := context.WithTimeout(p.ctx, p.hm.cfg.Wait)
 		defer cancel()
 		if err := p.removeDead(ctx, string(srv.ID)); err != nil {
-			p.hm.log.Warn("a dead member could not be removed", "name", srv.Name, "id", srv.ID, "error", err)
+			p.hm.log.Warn("cannot remove a dead member", "name", srv.Name, "id", srv.ID, "error", err)
 		}
 	})
 }
@@ -230,17 +230,17 @@ type pilotRaft struct {
 
 // AddVoter implements autopilot.Raft.
 func (r *pilotRaft) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
-	return r.do("give a vote to", id, func(ctx context.Context) error { return r.p.promote(ctx, string(id)) })
+	return r.do("promote", id, func(ctx context.Context) error { return r.p.promote(ctx, string(id)) })
 }
 
 // DemoteVoter implements autopilot.Raft.
 func (r *pilotRaft) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) raft.IndexFuture {
-	return r.do("take the vote of", id, func(ctx context.Context) error { return r.p.demote(ctx, string(id)) })
+	return r.do("demote", id, func(ctx context.Context) error { return r.p.demote(ctx, string(id)) })
 }
 
 // LeadershipTransferToServer implements autopilot.Raft.
 func (r *pilotRaft) LeadershipTransferToServer(id raft.ServerID, _ raft.ServerAddress) raft.Future {
-	return r.do("hand leadership to", id, func(ctx context.Context) error { return r.p.hm.handover.transferLeadership(ctx, string(id)) })
+	return r.do("transfer leadership to", id, func(ctx context.Context) error { return r.p.hm.handover.transferLeadership(ctx, string(id)) })
 }
 
 // AddNonvoter implements autopilot.Raft. It always fails, because members are added only on their
@@ -255,7 +255,7 @@ func (r *pilotRaft) RemoveServer(raft.ServerID, uint64, time.Duration) raft.Inde
 	return done{errNotAutopilots}
 }
 
-var errNotAutopilots = errors.New("autopilot neither adds nor removes servers of the configuration by itself")
+var errNotAutopilots = errors.New("autopilot may not add or remove Raft servers directly")
 
 func (r *pilotRaft) do(what string, id raft.ServerID, fn func(context.Context) error) raft.IndexFuture {
 	ctx, cancel := context.WithTimeout(r.p.ctx, r.p.hm.cfg.Wait)

@@ -41,7 +41,7 @@ func DataKept(ctx context.Context, cfg Config, t Caller) error {
 		switch {
 		case err != nil:
 		case p.Kept == nil && p.Leader == "", p.Kept != nil && !*p.Kept: // older versions do not set Kept
-			err = fmt.Errorf("%s knows of no majority of voters that has the data", addr)
+			err = fmt.Errorf("%s cannot confirm that a majority of the voters has the data", addr)
 		}
 		return err
 	})

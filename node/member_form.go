@@ -161,11 +161,11 @@ func (jn *joiner) discover(ctx context.Context) error {
 				problems = append(problems, err.Error())
 			}
 		case peer.Member.Name == jn.cfg.Self.Name:
-			return command.ErrNameInUse.With("%s runs at %s", peer.Member.Name, addr)
+			return command.ErrNameInUse.With("%s is already running at %s", peer.Member.Name, addr)
 		case peer.ClusterID != "" && promised != "" && peer.ClusterID != promised:
-			problems = append(problems, fmt.Sprintf("%s has promised to belong to cluster %s, another of the first voters to %s; empty the data directory of one of them", peer.Member.Name, peer.ClusterID, promised))
+			problems = append(problems, fmt.Sprintf("%s has agreed to form cluster %s, but another initial voter has agreed to form %s; empty the data directory of one of them", peer.Member.Name, peer.ClusterID, promised))
 		case jn.cfg.BootstrapExpect == 0:
-			problems = append(problems, fmt.Sprintf("%s is in no cluster yet", peer.Member.Name))
+			problems = append(problems, fmt.Sprintf("%s is not in a cluster yet", peer.Member.Name))
 		case peer.Expect == 0:
 			problems = append(problems, fmt.Sprintf("%s was started without --bootstrap-expect", peer.Member.Name))
 		case peer.Expect != jn.cfg.BootstrapExpect:
@@ -175,7 +175,7 @@ func (jn *joiner) discover(ctx context.Context) error {
 		default:
 			jn.firstVoters.add(peer.Met...)
 			if other, ok := sameName(candidates, peer.Member); ok {
-				problems = append(problems, fmt.Sprintf("two first voters are called %s, at %s and %s; give one another --node", other.Name, other.RaftAddr, peer.Member.RaftAddr))
+				problems = append(problems, fmt.Sprintf("two initial voters are named %s, at %s and %s; change --node on one of them", other.Name, other.RaftAddr, peer.Member.RaftAddr))
 				delete(candidates, other.ID)
 				continue
 			}
@@ -195,7 +195,7 @@ func (jn *joiner) discover(ctx context.Context) error {
 			names = append(names, m.Name)
 		}
 		slices.Sort(names)
-		about = fmt.Sprintf("%d of %d first voters have met: %s", len(candidates), jn.cfg.BootstrapExpect, strings.Join(names, ", "))
+		about = fmt.Sprintf("found %d of %d initial voters: %s", len(candidates), jn.cfg.BootstrapExpect, strings.Join(names, ", "))
 	}
 	return errors.New(strings.Join(append([]string{about}, problems...), "; "))
 }
@@ -239,7 +239,7 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 			continue
 		}
 		if _, err := jn.transport.Call(ctx, m.ID, methodPromise, req); err != nil {
-			return fmt.Errorf("%s did not promise to belong to the cluster: %v", m.Name, err) // not %w, so that the error never counts as permanent
+			return fmt.Errorf("%s did not agree to form the cluster: %v", m.Name, err) // not %w, so that the error never counts as permanent
 		}
 	}
 	jn.forming.init = &command.Init{
@@ -264,7 +264,7 @@ func (jn *joiner) accept(p promise) error {
 		return command.ErrWrongCluster.With("%s belongs to cluster %s", jn.cfg.Self.Name, id)
 	}
 	if !slices.ContainsFunc(p.Members, func(m command.Member) bool { return m.ID == jn.id }) {
-		return command.ErrWrongIdentity.With("%s was not meant", jn.cfg.Self.Name)
+		return command.ErrWrongIdentity.With("%s is not one of the initial voters", jn.cfg.Self.Name)
 	}
 	for _, m := range p.Members {
 		jn.transport.Learn(m.ID, m.RaftAddr)
@@ -282,6 +282,6 @@ func newClusterID() string {
 // the configuration yet, so there is no reason to wait for Raft's election timeout.
 func (jn *joiner) electFirstLeader(ctx context.Context) {
 	if err := jn.transport.InjectTimeoutNow(ctx); err != nil {
-		jn.log.Debug("the first election is left to Raft's timers", "error", err)
+		jn.log.Debug("cannot start the first election early; waiting for the election timeout", "error", err)
 	}
 }

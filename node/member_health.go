@@ -105,13 +105,13 @@ func (hm *healthMonitor) leaderHealth() (command.Health, error) {
 		s, ok := state.Servers[raft.ServerID(m.ID)]
 		if !ok {
 			// The member joined after autopilot's last assessment.
-			h.Healthy, m.StableSince, m.UnhealthyBecause = false, hm.cfg.Clock.Wall(), "it has only just become a member"
+			h.Healthy, m.StableSince, m.UnhealthyBecause = false, hm.cfg.Clock.Wall(), "it has only just joined"
 			continue
 		}
 		m.Healthy, m.StableSince = s.Health.Healthy, s.Health.StableSince
 		if !m.Healthy {
 			st, _ := promoter.HealthOf(&s.Server)
-			m.UnhealthyBecause = cmp.Or(st.Reason, "it is not known what it holds")
+			m.UnhealthyBecause = cmp.Or(st.Reason, "its replication progress is unknown")
 		}
 	}
 	return h, nil

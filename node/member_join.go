@@ -73,7 +73,7 @@ func (jn *joiner) run() {
 		case err != nil:
 			text := err.Error()
 			if text != logged {
-				jn.log.Info("not a member yet", "because", text)
+				jn.log.Info("waiting to join a cluster", "because", text)
 				logged = text
 			}
 			jn.outside.Store(&text)
@@ -136,7 +136,7 @@ func (jn *joiner) identityLoop() {
 		changed, unwatch := jn.state.Watch(command.Target{Kind: command.TargetMembers})
 		var again <-chan time.Time
 		if err := jn.recordIdentity(); err != nil {
-			jn.log.Warn("the cluster's epoch is not recorded yet", "error", err)
+			jn.log.Warn("cannot record the cluster's epoch; retrying", "error", err)
 			again = time.After(time.Second)
 		}
 		select {

@@ -169,7 +169,7 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 	if err := lo.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + l.Name(), Value: value}); err != nil {
 		return result, err
 	}
-	lo.log.Warn("locked out", "name", l.Name(), "members", l.Removed)
+	lo.log.Warn("locked out a node or site", "name", l.Name(), "members", l.Removed)
 	for _, m := range targets {
 		if _, err := lo.writes.Propose(ctx, &command.MemberRemove{ID: m.ID, Barred: true}); err != nil {
 			return result, err

@@ -63,7 +63,7 @@ func (pe *peers) rememberPeers() {
 		if r.Applied > p.LastIndex {
 			p.LastIndex = r.Applied
 			if err := pe.logs.SetPeer(id, p); err != nil {
-				pe.log.Warn("could not remember a peer", "id", id, "error", err)
+				pe.log.Warn("cannot record a peer's progress", "id", id, "error", err)
 			}
 		}
 	}
@@ -130,7 +130,7 @@ func (pe *peers) Check(peer command.Hello) error {
 	// The check writes to the disk. While the disk hangs, each connection attempt would leave a
 	// goroutine and a connection blocked.
 	if d := pe.disk.Disk(); d.State.Down() {
-		return fmt.Errorf("%s cannot be judged: the disk of %s is %s", peer.Name, pe.cfg.Self.Name, d.State)
+		return fmt.Errorf("cannot verify %s: the disk of %s is %s", peer.Name, pe.cfg.Self.Name, d.State)
 	}
 	doubt, err := pe.checkPeer(peer, false)
 	if !doubt {
@@ -140,9 +140,9 @@ func (pe *peers) Check(peer command.Hello) error {
 	// successor, and would then look like a rollback. Ask the peer which run is current.
 	switch now, err := pe.transport.Identify(pe.ctx, peer.RaftAddr); {
 	case err != nil:
-		return fmt.Errorf("%s cannot be judged: %w", peer.Name, err)
+		return fmt.Errorf("cannot verify %s: %w", peer.Name, err)
 	case now.Incarnation != peer.Incarnation:
-		return command.ErrPeer.With("%s has started again since", peer.Name)
+		return command.ErrPeer.With("%s has restarted since it connected", peer.Name)
 	}
 	_, err = pe.checkPeer(peer, true)
 	return err
@@ -169,15 +169,15 @@ func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 		if pe.mayReject(peer.ID) {
 			seen.WentBack = why
 			if err := pe.logs.SetPeer(peer.ID, seen); err != nil {
-				pe.log.Warn("it is not remembered that the disk of a peer went back", "peer", peer.Name, "error", err)
+				pe.log.Warn("cannot record that a peer's data directory was rolled back", "peer", peer.Name, "error", err)
 			}
 			return false, command.ErrWentBack.With("%s", why)
 		}
-		pe.log.Warn("the disk of a voter went back; that is for the voters to judge", "because", why)
+		pe.log.Warn("a voter's data directory was rolled back; the other voters decide whether to accept it", "because", why)
 		now.LastIndex = peer.Applied
 	}
 	if err := pe.logs.SetPeer(peer.ID, now); err != nil {
-		return false, fmt.Errorf("remember %s: %w", peer.Name, err)
+		return false, fmt.Errorf("record the progress of %s: %w", peer.Name, err)
 	}
 	if pe.cluster.IsVoter(peer.ID) {
 		pe.verifier.voterStarted()
@@ -204,10 +204,10 @@ func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 	case seen.WentBack != "":
 		return seen.WentBack
 	case peer.Starts < seen.Starts || peer.LastIndex < seen.LastIndex:
-		return fmt.Sprintf("%s was seen at start %d with entry %d, now it is at start %d with entry %d",
+		return fmt.Sprintf("%s was last seen with start count %d and log entry %d, but now has start count %d and log entry %d",
 			peer.Name, seen.Starts, seen.LastIndex, peer.Starts, peer.LastIndex)
 	case peer.Starts == seen.Starts && seen.Incarnation != "" && peer.Incarnation != seen.Incarnation:
-		return fmt.Sprintf("%s was seen at start %d, and this is another start %d: its disk is an older copy of what was started then",
+		return fmt.Sprintf("%s was already seen with start count %d, and another process now has start count %d: its data directory is an older copy",
 			peer.Name, seen.Starts, peer.Starts)
 	}
 	return ""
@@ -221,12 +221,12 @@ func (pe *peers) mayReject(id string) bool { return pe.cluster.isVoter() || !pe.
 
 // Refused implements [Node.Refused].
 func (pe *peers) Refused(by command.Hello, reason error) {
-	pe.refusal.Store(&refusal{fmt.Sprintf("%s at %s refuses this node: %v", by.Name, by.RaftAddr, reason), time.Now()})
+	pe.refusal.Store(&refusal{fmt.Sprintf("%s at %s rejects this node: %v", by.Name, by.RaftAddr, reason), time.Now()})
 	if !errors.Is(reason, command.ErrWentBack) {
 		return
 	}
 	if s, known := pe.cluster.server(by.ID); known && s.Suffrage != raft.Voter && pe.cluster.isVoter() {
-		pe.log.Warn("refused by a copy that remembers more than the voters", "by", by.Name, "because", reason)
+		pe.log.Warn("a non-voter rejected this node because it has seen newer data than the voters have", "by", by.Name, "because", reason)
 		return
 	}
 	pe.fence.markOutdated(outdatedBy(reason))
@@ -305,7 +305,7 @@ func (pe *peers) pingVoters(ctx context.Context) {
 	for _, id := range others {
 		all.Go(func() {
 			if err := pe.transport.Announce(ctx, id); err != nil {
-				pe.log.Debug("a voter was not told that this node is there", "id", id, "error", err)
+				pe.log.Debug("cannot announce this node to a voter", "id", id, "error", err)
 			}
 		})
 	}

@@ -52,7 +52,7 @@ func preflightOne(ctx context.Context, t Caller, addr string, me candidate, chec
 		return false, err
 	}
 	if peer.Member.ID != me.Member.ID && peer.Member.Name == me.Member.Name {
-		return false, command.ErrNameInUse.With("%s runs at %s", me.Member.Name, peer.Member.RaftAddr)
+		return false, command.ErrNameInUse.With("%s is already running at %s", me.Member.Name, peer.Member.RaftAddr)
 	}
 	if !peer.formed() {
 		return false, nil
@@ -70,7 +70,7 @@ const findCopyTimeout = 10 * time.Second
 func FindCopy(ctx context.Context, cfg Config, clusterID string, t Caller) error {
 	began := time.Now()
 	me := candidate{Member: cfg.Self, ClusterID: clusterID}
-	problem := errors.New("no address of another member is given")
+	problem := errors.New("no --join address is given")
 	for {
 		for _, addr := range cfg.otherAddresses() {
 			peer, err := greet(ctx, t, addr, me)

@@ -59,9 +59,9 @@ func (ro *roster) majorityResponds(ctx context.Context, with, without string) er
 	case later:
 		return command.ErrNotLeader
 	case with != "":
-		return command.ErrNoTarget.With("with %s, %d of %d voters answer, which is no majority", with, answer, voters)
+		return command.ErrNoTarget.With("with %s, only %d of %d voters respond, which is not a majority", with, answer, voters)
 	}
-	return command.ErrNoTarget.With("without %s, %d of %d voters answer, which is no majority", without, answer, voters)
+	return command.ErrNoTarget.With("without %s, only %d of %d voters respond, which is not a majority", without, answer, voters)
 }
 
 // awaitVoterTerm asks a voter for its term repeatedly, until the voter is in the given term or ctx

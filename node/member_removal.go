@@ -81,7 +81,7 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 	ro.awaitReport(ctx, m.ID, res.Revision)
 	err = ro.removeFormerMembers(ctx)
 	if err != nil && isRetryable(err) { // the next leader may finish the removal before a retry
-		err = command.ErrOutcomeUnknown.With("leadership was lost while %s was removed", m.Name)
+		err = command.ErrOutcomeUnknown.With("leadership was lost while %s was being removed", m.Name)
 	}
 	return err
 }
@@ -125,7 +125,7 @@ func (ro *roster) resumeRemovals() {
 	}
 	defer unlock()
 	if err := ro.removeFormerMembers(ctx); err != nil {
-		ro.log.Warn("a member that was removed is still in Raft's configuration", "error", err)
+		ro.log.Warn("a removed member is still in the Raft configuration", "error", err)
 	}
 }
 

@@ -214,7 +214,7 @@ func TestAutopilot_KeepsDeadVoterAndQuorumWithoutASpare(t *testing.T) {
 		}
 		eventually(t, "autopilot has seen who votes now", func() bool {
 			err := leader.n.Load().GiveVote(c.timeoutContext(), f[0].id.ID)
-			return errors.Is(err, command.ErrNoTarget) && strings.Contains(err.Error(), "not level")
+			return errors.Is(err, command.ErrNoTarget) && strings.Contains(err.Error(), "has not caught up")
 		})
 		refused("the leader's own vote is taken", leader.n.Load().TakeVote(c.timeoutContext(), leader.id.ID))
 		c.write("a", "1")
@@ -228,12 +228,12 @@ func TestAutopilot_RejectsPromotionThatWouldLoseQuorum(t *testing.T) {
 		e1 := c.add("e1", "east", command.RoleLearner)
 		c.healthy(s1)
 		leader := c.leader()
-		if err := leader.n.Load().GiveVote(c.timeoutContext(), e1.id.ID); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "never votes") {
+		if err := leader.n.Load().GiveVote(c.timeoutContext(), e1.id.ID); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "cannot become a voter") {
 			t.Errorf("to a learner of another site: %v", err)
 		}
 		c.followers()[0].stop()
 		s1.stop() // the leader considers it caught up until it misses a report
-		if err := leader.n.Load().GiveVote(c.timeoutContext(), s1.id.ID); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "2 of 4 voters answer") {
+		if err := leader.n.Load().GiveVote(c.timeoutContext(), s1.id.ID); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "only 2 of 4 voters respond") {
 			t.Errorf("to a spare that died: %v", err)
 		}
 		if got := leader.voters(); got != "n1 n2 n3" {

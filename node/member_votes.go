@@ -13,7 +13,7 @@ import (
 )
 
 // errOutdated means that the configuration has changed since autopilot made its decision.
-var errOutdated = errors.New("the configuration has changed meanwhile")
+var errOutdated = errors.New("the Raft configuration has changed in the meantime")
 
 // reconfigure makes one change to the Raft configuration for autopilot. It does so only if this
 // node still leads in the pilot's term, and the voters are still those on which autopilot based its
@@ -65,7 +65,7 @@ func (p *pilot) promote(ctx context.Context, id string) error {
 		if err := p.hm.roster.majorityResponds(ctx, id, ""); err != nil {
 			return nil, err
 		}
-		p.hm.log.Info("member has caught up and becomes a voter", "name", name, "id", id)
+		p.hm.log.Info("promoting a member to voter", "name", name, "id", id)
 		return p.hm.raft.AddVoter(s.ID, s.Address, index, p.hm.cfg.Wait), nil
 	})
 }
@@ -82,9 +82,9 @@ func (p *pilot) eligible(id string) (name string, err error) {
 	case i < 0:
 		return "", command.ErrNoTarget.With("%s is not a member", id)
 	case !members[i].Role.MayVote(), members[i].Site != cluster.HomeSite:
-		return "", command.ErrNoTarget.With("%s is a %s at site %s and never votes", members[i].Name, members[i].Role, members[i].Site)
+		return "", command.ErrNoTarget.With("%s is a %s at site %s and cannot become a voter", members[i].Name, members[i].Role, members[i].Site)
 	case !p.hm.reports.caughtUp(id):
-		return "", command.ErrNoTarget.With("%s is not level", members[i].Name)
+		return "", command.ErrNoTarget.With("%s has not caught up", members[i].Name)
 	}
 	return members[i].Name, nil
 }
@@ -96,12 +96,12 @@ func (p *pilot) demote(ctx context.Context, id string) error {
 			return nil, nil
 		}
 		if id == p.hm.id {
-			return nil, command.ErrNoTarget.With("%s leads", id)
+			return nil, command.ErrNoTarget.With("%s is the leader", id)
 		}
 		if err := p.hm.roster.checkQuorumWithout(ctx, id); err != nil {
 			return nil, err
 		}
-		p.hm.log.Info("member votes no longer", "id", id)
+		p.hm.log.Info("demoting a voter", "id", id)
 		return p.hm.raft.DemoteVoter(raft.ServerID(id), index, p.hm.cfg.Wait), nil
 	})
 }
@@ -128,7 +128,7 @@ func (p *pilot) removeDead(ctx context.Context, id string) error {
 		return err
 	}
 	st, _ := promoter.HealthOf(srv)
-	p.hm.log.Info("removing a member that has been dead for long", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
+	p.hm.log.Info("removing a dead member", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
 	if _, err := p.hm.writes.Propose(ctx, &command.MemberRemove{ID: id}); err != nil {
 		return err
 	}

@@ -141,7 +141,7 @@ func (rd *reader) gatherTerms(ctx context.Context, c *leadershipProof, voters []
 	}
 	for possible := len(voters); len(c.by) < need; {
 		if possible < need {
-			return command.ErrNotLeader.With("no majority of the voters confirms term %d", c.term)
+			return command.ErrNotLeader.With("a majority of the voters has not confirmed term %d", c.term)
 		}
 		select {
 		case <-hedge:
@@ -174,7 +174,7 @@ func (rd *reader) askTerm(ctx context.Context, id string, term uint64) error {
 	case err != nil:
 		return err
 	case rest != termAnswerTail(cluster, epoch, id):
-		return errors.New("the answer is of another server, cluster or epoch")
+		return errors.New("the response is from another node, cluster or epoch")
 	case theirs > term:
 		return errNewerTerm
 	case theirs < term:
@@ -196,7 +196,7 @@ func termAnswerTail(cluster string, epoch uint64, id string) string {
 
 func decodeTerm(b []byte) (term uint64, tail string, err error) {
 	if len(b) < 8 {
-		return 0, "", errors.New("term answer is cut off")
+		return 0, "", errors.New("term response is truncated")
 	}
 	return binary.BigEndian.Uint64(b), string(b[8:]), nil
 }
@@ -233,7 +233,7 @@ func (rd *reader) localIndex(ctx context.Context, lease bool) (ReadIndex, error)
 	p := ReadIndex{Leader: rd.id, AsOf: Now(rd.cfg.Clock)}
 	term := rd.fsm.Term()
 	if !rd.cluster.leads(term) {
-		return ReadIndex{}, command.ErrNotLeader.With("the term's first entry is not applied yet")
+		return ReadIndex{}, command.ErrNotLeader.With("the new leader has not applied its first entry yet")
 	}
 	// Use the commit index, not the applied index. A follower may already have applied an entry
 	// that this node's state machine is still working on, and served a read from it, and a later
@@ -324,7 +324,7 @@ func (rd *reader) answerIndex(ctx context.Context, from string, lease bool) ([]b
 
 func decodeReadIndex(b []byte) (p ReadIndex, age time.Duration, rest []byte, err error) {
 	if len(b) < 24 {
-		return ReadIndex{}, 0, nil, errors.New("index answer is cut off")
+		return ReadIndex{}, 0, nil, errors.New("read index response is truncated")
 	}
 	u := binary.BigEndian.Uint64
 	return ReadIndex{Index: u(b), LeaderTerm: u(b[8:])}, time.Duration(u(b[16:])), b[24:], nil

@@ -93,7 +93,7 @@ func (m stateMachine) Restore(r io.ReadCloser) error {
 	if err == nil && m.guard.cutsLog.Load() {
 		// Raft deletes its log, but still treats the deleted last entry as the end of the log, and
 		// rejects all entries that follow the snapshot. Only a restart resets that.
-		m.guard.Restart("a copy has taken the place of entries that were never committed")
+		m.guard.Restart("a state transfer has replaced uncommitted log entries")
 	}
 	return err
 }
@@ -126,7 +126,7 @@ type snapshotSink struct {
 // this node has all of the snapshot's data.
 func (s snapshotSink) Write(b []byte) (int, error) {
 	if committed := s.guard.cluster.CommitIndex(); s.index <= committed {
-		return 0, fmt.Errorf("%w: the copy ends with entry %d, and %d is committed here", raft.ErrNothingNewToSnapshot, s.index, committed)
+		return 0, fmt.Errorf("%w: the state transfer ends at entry %d, and this node has already committed entry %d", raft.ErrNothingNewToSnapshot, s.index, committed)
 	}
 	s.guard.cutsLog.Store(s.guard.cluster.LastIndex() > s.index)
 	return s.SnapshotSink.Write(b)
@@ -185,7 +185,7 @@ func (sg *stateGuard) stateError() error {
 		return err
 	}
 	if at := sg.verifier.Diverged(); at != 0 {
-		return command.ErrDiverged.With("from revision %d on", at)
+		return command.ErrDiverged.With("since revision %d", at)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func (ps *pauser) mayPause() error {
 		return nil // during startup, rely on the configured role
 	}
 	if ps.cluster.isVoter() {
-		return command.ErrNotLearner.With("%s votes", ps.cfg.Self.Name)
+		return command.ErrNotLearner.With("%s is a voter", ps.cfg.Self.Name)
 	}
 	return nil
 }
@@ -51,7 +51,7 @@ func (ps *pauser) initPause() {
 	if ps.mayPause() == nil && ps.identity.Paused() {
 		ps.on.Store(true)
 		ps.end()
-		ps.log.Warn("this copy is paused; it takes nothing from the leader until it is resumed")
+		ps.log.Warn("replication to this node is paused; run 'holdfast replica resume' to resume it")
 	}
 }
 
@@ -76,17 +76,17 @@ func (ps *pauser) setPaused(paused bool) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if err := ps.identity.SetPaused(paused); err != nil {
-		return fmt.Errorf("record that the copy is paused, or is not: %w", err)
+		return fmt.Errorf("record whether replication is paused: %w", err)
 	}
 	if ps.on.Swap(paused) == paused {
 		return nil
 	}
 	ps.end()
 	if paused {
-		ps.log.Info("this copy is paused")
+		ps.log.Info("paused replication to this node")
 	} else {
 		ps.syncCtx, ps.end = context.WithCancel(ps.ctx)
-		ps.log.Info("this copy is resumed")
+		ps.log.Info("resumed replication to this node")
 	}
 	ps.cluster.notify() // so that requests that wait for a leader fail now
 	return nil

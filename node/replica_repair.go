@@ -55,7 +55,7 @@ func (rp *repairer) run() {
 				break
 			}
 			delay := backoff.Next()
-			rp.log.Warn("contents are not repaired yet", "error", err, "again-in", delay)
+			rp.log.Warn("cannot repair the replica; retrying", "error", err, "again-in", delay)
 			if !retry.Sleep(rp.ctx, delay) {
 				return
 			}
@@ -76,7 +76,7 @@ func (rp *repairer) repair(ctx context.Context, full bool) error {
 	case d != nil:
 		return rp.repairDivergence(ctx, d)
 	case rp.verifier.outvoted():
-		rp.log.Error("contents differ from those of most voters: handing over")
+		rp.log.Error("this replica has diverged from a majority of the voters; transferring leadership")
 		return rp.handover.yieldLeadership(ctx)
 	case len(rp.state.Damaged()) > 0:
 		return rp.repairCorruption(ctx, full)
@@ -100,17 +100,17 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 	}
 	if !d.located {
 		if err := rp.verifier.findFirst(ctx, d, leader); err != nil {
-			rp.log.Warn("it cannot be told where the contents began to differ", "error", err)
+			rp.log.Warn("cannot find the revision at which the replica diverged", "error", err)
 		}
 		d.located = true
 		if !d.settled.Load() {
-			rp.log.Warn("contents differ from the leader's, and the voters have not decided whose are right", "from-revision", d.first.Load())
+			rp.log.Warn("this replica differs from the leader's; waiting for the voters to decide which is correct", "from-revision", d.first.Load())
 		}
 	}
 	if !d.settled.Load() {
 		return nil // the next probe brings a new comparison
 	}
-	rp.log.Warn("replacing contents that differ from the leader's", "from-revision", d.first.Load(), "leader", leader)
+	rp.log.Warn("replacing the diverged replica with the leader's", "from-revision", d.first.Load(), "leader", leader)
 	if err := rp.transfers.replaceState(ctx, leader); err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (rp *repairer) repairCorruption(ctx context.Context, full bool) error {
 	if err := rp.handover.yieldLeadership(ctx); err != nil {
 		return err
 	}
-	rp.log.Warn("replacing contents that are damaged")
+	rp.log.Warn("repairing corrupt data from another member")
 	for _, from := range rp.cluster.sources() {
 		if problem = rp.transfers.replaceState(ctx, from); problem == nil {
 			return nil

@@ -201,7 +201,7 @@ func (vf *verifier) applyComparison(r Report, v comparison) {
 		d = &divergence{}
 		d.first.Store(max(r.Revision, 1))
 		vf.diverged.Store(d)
-		vf.log.Error("contents differ from the leader's: no read is answered until they are replaced", "revision", r.Revision)
+		vf.log.Error("this replica has diverged from the leader's; reads fail until it is repaired", "revision", r.Revision)
 	}
 	d.settled.Store(v == differs)
 	vf.repairer.requestRepair()
@@ -210,7 +210,7 @@ func (vf *verifier) applyComparison(r Report, v comparison) {
 // answerLineage serves methodLineage.
 func (vf *verifier) answerLineage(req []byte) ([]byte, error) {
 	if len(req) != 8 {
-		return nil, errors.New("lineage request is cut off")
+		return nil, errors.New("lineage request is truncated")
 	}
 	l, err := vf.state.LineageAt(binary.BigEndian.Uint64(req))
 	return l[:], err
@@ -255,7 +255,7 @@ func (vf *verifier) sameAt(ctx context.Context, leader string, revision uint64) 
 		return false, err
 	}
 	if len(theirs) != len(own) {
-		return false, fmt.Errorf("lineage of %d bytes", len(theirs))
+		return false, fmt.Errorf("invalid lineage of %d bytes", len(theirs))
 	}
 	return command.Lineage(theirs) == own, nil
 }

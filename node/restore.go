@@ -186,7 +186,7 @@ func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 			}
 			mu.Unlock()
 			if err != nil && !errors.Is(inTime.Err(), context.Canceled) {
-				rs.log.Info("a member has not built the restored state ahead", "member", s.ID, "error", err)
+				rs.log.Info("a member could not prepare the restored state in advance", "member", s.ID, "error", err)
 			}
 		})
 	}
@@ -197,7 +197,7 @@ func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 		return err
 	}
 	if len(short) > 0 && len(built) <= all/2 {
-		return command.ErrDiskFull.With("%d of %d voters have the space to restore the archive", len(built), all)
+		return command.ErrDiskFull.With("only %d of %d voters have enough space to restore the snapshot file", len(built), all)
 	}
 	if slices.Contains(short, rs.cluster.leaderID()) {
 		// Otherwise all writes would wait for space on the leader.
@@ -256,7 +256,7 @@ func (rs *restorer) answerBuild(ctx context.Context, req []byte) ([]byte, error)
 // dropAbandonedRestore deletes them.
 func (rs *restorer) unstage(ctx context.Context, id string) {
 	if _, err := rs.writes.Propose(context.WithoutCancel(ctx), &command.Stage{ID: id}); err != nil {
-		rs.log.Debug("pieces of an archive are left until the next restore", "error", err)
+		rs.log.Debug("cannot delete the uploaded chunks of a snapshot file; the next restore deletes them", "error", err)
 	}
 }
 

@@ -193,7 +193,7 @@ func (rs *restorer) releaseAgain(ctx context.Context, o *endedLocks, held *comma
 		all = cmp.Or(all, err)
 	}
 	if all != nil {
-		return command.ErrOutcomeUnknown.With("the archive is restored, but locks that were given back meanwhile may be held again: %v", all)
+		return command.ErrOutcomeUnknown.With("the snapshot file was restored, but locks that were released during the restore may be held again: %v", all)
 	}
 	return nil
 }

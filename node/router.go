@@ -155,7 +155,7 @@ func (rt *router) callLeader(ctx context.Context, leader string, method uint8, r
 	defer context.AfterFunc(leading, cancel)()
 	answer, err := rt.transport.Call(short, leader, method, req)
 	if err != nil && leading.Err() != nil && ctx.Err() == nil {
-		return nil, command.ErrNotLeader.With("%s leads no longer", leader)
+		return nil, command.ErrNotLeader.With("%s is no longer the leader", leader)
 	}
 	return answer, err
 }

@@ -58,7 +58,7 @@ func (rt *router) callMember(ctx context.Context, id string, method uint8, req [
 func unwrapCall(ctx context.Context, wrapped []byte) (_ context.Context, method uint8, req []byte, err error) {
 	size, n := binary.Uvarint(wrapped[min(2, len(wrapped)):])
 	if n <= 0 || size > uint64(len(wrapped)-2-n) || !slices.Contains(onBehalfMethods, wrapped[0]) {
-		return ctx, 0, nil, command.ErrInvalidCommand.With("forwarded request of %d bytes", len(wrapped))
+		return ctx, 0, nil, command.ErrInvalidCommand.With("malformed forwarded request of %d bytes", len(wrapped))
 	}
 	flags, rest := wrapped[1], wrapped[2+n:]
 	proof := command.Proof{Secret: string(rest[:size]), Restore: flags&proofRestore != 0, Checked: flags&proofChecked != 0, Operator: flags&proofOperator != 0}

@@ -95,7 +95,7 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 				case <-closing:
 					continue
 				case <-ctx.Done():
-					return command.Session{}, command.ErrNotLeader.With("the session is about to end")
+					return command.Session{}, command.ErrNotLeader.With("the session is about to expire")
 				}
 			}
 		}

@@ -45,7 +45,7 @@ func (pm *promotion) answerClaim(c claim) error {
 		pm.claimed.until = 0
 	case c.Release:
 	case !mine && now < pm.claimed.until && c.Epoch <= held.Epoch:
-		return command.ErrPlanChanged.With("site %s is being made home by another order", held.Site)
+		return command.ErrPlanChanged.With("another promotion, of site %s, is in progress", held.Site)
 	default:
 		pm.claimed.by, pm.claimed.until = c, now+claimTTL
 	}

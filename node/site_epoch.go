@@ -33,13 +33,13 @@ func (pm *promotion) enterEpoch(ctx context.Context) error {
 		return pm.fence.followEpoch(ctx)
 	case !p.Sealed:
 		if err := pm.catchUpWith(ctx, *p); err != nil {
-			pm.log.Error("the promotion is given up: this node could not get what goes furthest", "from", p.Source, "error", err)
+			pm.log.Error("abandoning the promotion: cannot fetch the latest data from the most up-to-date member", "from", p.Source, "error", err)
 			return pm.identity.SetPromotion(nil)
 		}
 		if err := pm.sealPromotion(*p); err != nil {
 			return err
 		}
-		return &Restart{Reason: "it has all that the new home is to go on with"}
+		return &Restart{Reason: "this node has fetched the latest data for the new home site"}
 	default:
 		return pm.becomeHome(ctx, *p)
 	}
@@ -60,11 +60,11 @@ func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error 
 		return err
 	} else if cluster.Epoch < p.Epoch {
 		if pm.isSuperseded(ctx, members) {
-			pm.log.Error("the promotion is given up: another site has become home meanwhile", "epoch", p.Epoch)
+			pm.log.Error("abandoning the promotion: another site was promoted first", "epoch", p.Epoch)
 			if err := pm.identity.SetPromotion(nil); err != nil {
 				return err
 			}
-			return &Restart{Reason: "another site has become home meanwhile"}
+			return &Restart{Reason: "another site was promoted first"}
 		}
 		if err := pm.beginEpoch(ctx, p); err != nil {
 			return fmt.Errorf("begin epoch %d: %w", p.Epoch, err)
@@ -87,7 +87,7 @@ func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error 
 	if err := pm.identity.EnterEpoch(p.Epoch, true); err != nil {
 		return err
 	}
-	pm.log.Warn("this node is the seed of a new home", "site", pm.cfg.Self.Site, "epoch", p.Epoch, "revision", pm.state.Revision())
+	pm.log.Warn("promotion complete: this node is the seed of the new home site", "site", pm.cfg.Self.Site, "epoch", p.Epoch, "revision", pm.state.Revision())
 	return nil
 }
 
@@ -162,14 +162,14 @@ func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error
 		if errors.Is(err, command.ErrStaleEpoch) {
 			return err // the source has followed another promotion
 		}
-		pm.log.Warn("what goes furthest is not here yet", "from", p.Source, "error", err)
+		pm.log.Warn("cannot fetch the latest data from the most up-to-date member; retrying", "from", p.Source, "error", err)
 		if !retry.Sleep(ctx, time.Second) {
 			return err
 		}
 	}
 	index, term, err = pm.localLog.lastHeld()
 	if err == nil && (index != p.Index || term != p.Term) {
-		err = fmt.Errorf("%s ended with entry %d of term %d, now this log ends with %d of term %d", p.Source, p.Index, p.Term, index, term)
+		err = fmt.Errorf("the log of %s ended at entry %d of term %d, but this node's log ends at entry %d of term %d", p.Source, p.Index, p.Term, index, term)
 	}
 	return err
 }

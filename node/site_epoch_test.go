@@ -269,7 +269,7 @@ func TestFence_OneContactFencesAllOfOldHomeSite(t *testing.T) {
 			if v, err := m.read("late", command.ReadOptions{Mode: command.ReadStale}); v != "goes on" || err != nil {
 				t.Errorf("a stale read at %s: %q, %v", name, v, err)
 			}
-			if s := m.n.Load().Status(); s.Ready || !strings.Contains(s.NotReadyBecause, "another site has become home") {
+			if s := m.n.Load().Status(); s.Ready || !strings.Contains(s.NotReadyBecause, command.ErrFenced.Message) {
 				t.Errorf("%s says %+v", name, s)
 			}
 			if s := m.replica.ReplicaStatus(); s.Status != "fenced" || s.Running {

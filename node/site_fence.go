@@ -47,7 +47,7 @@ func (fc *fence) fencedOff() error {
 
 func (fc *fence) fencedBy(fork command.Fork) error {
 	_, epoch := fc.identity.Cluster()
-	return command.ErrFenced.With("%s is home since %s, in epoch %d; %s lives in epoch %d and holds what that home never saw",
+	return command.ErrFenced.With("%s has been the home site since %s (epoch %d); %s is still in epoch %d and has writes that the new home site never received",
 		fork.Site, fork.At.Format(time.RFC3339), fork.Epoch, fc.cfg.Self.Name, epoch)
 }
 
@@ -64,13 +64,13 @@ func (fc *fence) Newer(forks []command.Fork) {
 	p := &fencing{fc.fencedBy(fork)}
 	follows := err == nil && fork.Has(index, term)
 	if follows {
-		p.err = command.ErrStopping.With("it enters epoch %d, in which %s is home", fork.Epoch, fork.Site)
+		p.err = command.ErrStopping.With("it is switching to epoch %d, in which %s is the home site", fork.Epoch, fork.Site)
 	}
 	fc.fencedBecause.Store(p)
 	if err := fc.identity.SetForks(command.AllForks(forks, fc.identity.Forks())); err != nil {
-		fc.log.Error("it is not noted that another site has become home", "error", err)
+		fc.log.Error("cannot record that another site was promoted", "error", err)
 	}
-	fc.log.Warn("another site has become home", "site", fork.Site, "epoch", fork.Epoch, "own-epoch", epoch)
+	fc.log.Warn("another site was promoted to home site", "site", fork.Site, "epoch", fork.Epoch, "own-epoch", epoch)
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
 
@@ -104,7 +104,7 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 	if err := fc.identity.EnterEpoch(epoch, false); err != nil {
 		return err
 	}
-	fc.log.Warn("this node follows a new home", "site", fork.Site, "epoch", epoch)
+	fc.log.Warn("this node now follows the new home site", "site", fork.Site, "epoch", epoch)
 	return nil
 }
 
@@ -126,7 +126,7 @@ func (fc *fence) fenceAfter(why error, decide func() error) error {
 // index that this node had applied before it asked. The leader's commit index covers every entry
 // that was ever committed, so this node's state must come from a different history.
 func (fc *fence) checkAhead(applied uint64, p ReadIndex) error {
-	o := command.Outdated{Ahead: true, Why: fmt.Sprintf("%s has applied entry %d, and the cluster has come to entry %d", fc.cfg.Self.Name, applied, p.Index)}
+	o := command.Outdated{Ahead: true, Why: fmt.Sprintf("%s has applied entry %d, but the cluster has only reached entry %d", fc.cfg.Self.Name, applied, p.Index)}
 	fc.markOutdated(o)
 	return o.Err()
 }
@@ -141,7 +141,7 @@ func (fc *fence) markOutdated(o command.Outdated) {
 	}
 	fc.fencedBecause.Store(&fencing{o.Err()})
 	if err := fc.identity.SetOutdated(o); err != nil {
-		fc.log.Error("it is not noted that the data directory is outdated", "error", err)
+		fc.log.Error("cannot record that the data directory is outdated", "error", err)
 	}
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
@@ -170,7 +170,7 @@ func (fc *fence) run() {
 	}
 	if !errors.Is(fc.fencedOff(), command.ErrFenced) {
 		_ = fc.raft.shutdownRaft() // do not vote in the old epoch while stopping
-		fc.Restart("another site has become home, and this node enters its epoch")
+		fc.Restart("another site was promoted, and this node is switching to its epoch")
 		return
 	}
 	fc.fenceOff()
@@ -186,7 +186,7 @@ func (fc *fence) endOutdated() bool {
 	}
 	_ = fc.raft.shutdownRaft() // do not vote while stopping
 	fc.Fail(err, false)
-	fc.restart(&Restart{Reason: "it is to enter the cluster as a new member", Err: err})
+	fc.restart(&Restart{Reason: "this node must rejoin the cluster as a new member", Err: err})
 	return true
 }
 
@@ -205,7 +205,7 @@ const announceRetryDelay = time.Second
 func (fc *fence) announceFork() {
 	_, members, err := fc.cluster.clusterTable()
 	if err != nil {
-		fc.log.Warn("the other members are not told of the new home", "error", err)
+		fc.log.Warn("cannot tell the other members about the new home site", "error", err)
 		return
 	}
 	notified := map[string]bool{fc.id: true}

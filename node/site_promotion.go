@@ -81,7 +81,7 @@ func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 		return plan, err
 	}
 	if confirm != plan.Confirm {
-		return plan, command.ErrPlanChanged.With("it is %s now, %s was given", plan.Confirm, confirm)
+		return plan, command.ErrPlanChanged.With("the current plan's confirmation is %s, but %s was given", plan.Confirm, confirm)
 	}
 	pm.log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
 	if err := pm.sendPromotion(ctx, plan, request); err != nil {
@@ -120,9 +120,9 @@ func (pm *promotion) planPromotion(ctx context.Context, site string, force bool)
 	case cluster.ID == "":
 		return plan, request, command.ErrNotReady
 	case site == cluster.HomeSite:
-		return plan, request, command.ErrNoTarget.With("site %s is home", site)
+		return plan, request, command.ErrNoTarget.With("%s is already the home site", site)
 	case !slices.ContainsFunc(members, func(m command.Member) bool { return m.Site == site }):
-		return plan, request, command.ErrNoTarget.With("there is no site %q; there are %s", site, strings.Join(siteNames(members), ", "))
+		return plan, request, command.ErrNoTarget.With("there is no site %q; the sites are %s", site, strings.Join(siteNames(members), ", "))
 	}
 	plan.Members = pm.promotionStatuses(ctx, members)
 	if err := pm.fence.fencedOff(); err != nil {
@@ -201,11 +201,11 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 	case pm.guard.stateError() != nil:
 		s.Unfit = pm.guard.stateError().Error()
 	case len(pm.state.Damaged()) > 0:
-		s.Unfit = "contents are damaged"
+		s.Unfit = "its replica is corrupt"
 	case pm.pauser.Paused():
 		s.Unfit = "it is paused"
 	case s.Certified.IsZero():
-		s.Unfit = "it holds no complete copy"
+		s.Unfit = "its replica is not complete yet"
 	}
 	return s
 }
@@ -256,9 +256,9 @@ func checkHomeLost(p *command.PromotionPlan, force bool) error {
 	p.HomeReached = slices.Compact(p.HomeReached)
 	switch reached := len(p.HomeReached); {
 	case reached > voters/2:
-		return command.ErrHomeReachable.With("%s, a majority of its voters, can be reached", strings.Join(p.HomeReached, ", "))
+		return command.ErrHomeReachable.With("a majority of its voters is reachable (%s)", strings.Join(p.HomeReached, ", "))
 	case reached > 0 && !force:
-		return command.ErrHomeReachable.With("of its voters, %s can be reached: stop them, or force the promotion; what only they hold is set aside when they rejoin",
+		return command.ErrHomeReachable.With("some of its voters are reachable (%s): stop them, or force the promotion; writes that only they have are saved to a file when they rejoin",
 			strings.Join(p.HomeReached, ", "))
 	}
 	return nil
@@ -298,7 +298,7 @@ func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error)
 	case seed == nil && unfit != "":
 		return request, command.ErrNoTarget.With("no learner of site %s can be the seed: %s", p.Site, unfit)
 	case seed == nil:
-		return request, command.ErrNoTarget.With("no learner of site %s can be reached", p.Site)
+		return request, command.ErrNoTarget.With("no learner of site %s is reachable", p.Site)
 	case !further(source, seed):
 		source = seed
 	}
@@ -335,7 +335,7 @@ func (pm *promotion) beginPromotion(p command.Promotion) error {
 	why := command.ErrStopping.With("%s is becoming the home site", pm.cfg.Self.Site)
 	err := pm.fence.fenceAfter(why, func() error { return pm.storePromotion(p) })
 	if err == nil {
-		time.AfterFunc(restartGrace, func() { pm.Restart("it is to be the seed of a new home") })
+		time.AfterFunc(restartGrace, func() { pm.Restart("this node is becoming the seed of the new home site") })
 	}
 	return err
 }
@@ -350,11 +350,11 @@ func (pm *promotion) storePromotion(p command.Promotion) error {
 	case pm.fence.fencedOff() != nil:
 		return pm.fence.fencedOff()
 	case p.Epoch != epoch+1:
-		return command.ErrPlanChanged.With("%s lives in epoch %d, the order is for epoch %d", pm.cfg.Self.Name, epoch, p.Epoch)
+		return command.ErrPlanChanged.With("%s is in epoch %d, but the promotion is for epoch %d", pm.cfg.Self.Name, epoch, p.Epoch)
 	case pm.cluster.leaderID() != "":
-		return command.ErrHomeReachable.With("%s hears of a leader", pm.cfg.Self.Name)
+		return command.ErrHomeReachable.With("%s is still in contact with a leader", pm.cfg.Self.Name)
 	case p.Source == "" && (index != p.Index || term != p.Term):
-		return command.ErrPlanChanged.With("the log of %s ends with entry %d of term %d, the order is for %d of term %d", pm.cfg.Self.Name, index, term, p.Index, p.Term)
+		return command.ErrPlanChanged.With("the log of %s ends at entry %d of term %d, but the plan expects entry %d of term %d", pm.cfg.Self.Name, index, term, p.Index, p.Term)
 	}
 	if p.Source == "" {
 		return pm.sealPromotion(p)

@@ -33,10 +33,10 @@ func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []c
 	}
 	var o origins
 	if err := json.Unmarshal(b, &o); err != nil {
-		return nil, 0, fmt.Errorf("decode answer of %s: %w", addr, err)
+		return nil, 0, fmt.Errorf("decode the response of %s: %w", addr, err)
 	}
 	if o.ClusterID != clusterID {
-		return nil, 0, command.ErrWrongCluster.With("%s is in cluster %s, the data directory in %s", addr, o.ClusterID, clusterID)
+		return nil, 0, command.ErrWrongCluster.With("%s is in cluster %s, but the data directory belongs to cluster %s", addr, o.ClusterID, clusterID)
 	}
 	return o.Forks, o.Epoch, nil
 }

@@ -40,7 +40,7 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	n := assemble(cfg, parts)
 	if err := n.recovery.reconcileLog(ctx); errors.Is(err, command.ErrWentBack) {
 		n.fence.markOutdated(outdatedBy(err))
-		return nil, &Restart{Reason: "it is to enter the cluster as a new member", Err: err}
+		return nil, &Restart{Reason: "this node must rejoin the cluster as a new member", Err: err}
 	} else if err != nil {
 		return nil, err
 	}
@@ -92,11 +92,11 @@ func (rc *recovery) reconcileLog(ctx context.Context) error {
 	case marker > last && marker > holds:
 		// Neither the log nor the state reaches an entry that this node once applied. It may also
 		// have lost later entries that it acknowledged, and it cannot tell which.
-		return command.ErrWentBack.With("its state held entry %d, now it holds %d, and its log ends at %d", marker, holds, last)
+		return command.ErrWentBack.With("its state once reached entry %d, but now ends at entry %d, and its log ends at entry %d", marker, holds, last)
 	case last == 0:
 		return nil
 	case first > holds+1:
-		rc.log.Warn("the log begins above the state: taking a copy first", "log-first", first, "state", holds)
+		rc.log.Warn("entries are missing between the state and the Raft log; fetching a state transfer first", "log-first", first, "state", holds)
 		return rc.transfers.repairAtStart(ctx, func() bool {
 			holds, err := rc.localLog.lastHeldIndex()
 			return err == nil && holds+1 >= first
@@ -125,7 +125,7 @@ func (rc *recovery) replay(ctx context.Context) error {
 		err := rc.localLog.applyLog(to)
 		if errors.Is(err, command.ErrDamaged) {
 			// The node does not serve reads yet, so there is time to fetch the record from a peer.
-			rc.log.Error("a record that the log leads to is damaged", "error", err)
+			rc.log.Error("found a corrupt record while replaying the Raft log", "error", err)
 			if err = rc.transfers.repairAtStart(ctx, func() bool { return len(rc.state.Damaged()) == 0 }); err == nil {
 				continue
 			}
@@ -135,7 +135,7 @@ func (rc *recovery) replay(ctx context.Context) error {
 		}
 		break
 	}
-	rc.log.Info("replayed the log", "from", applied+1, "to", to, "took", time.Since(began))
+	rc.log.Info("replayed the Raft log", "from", applied+1, "to", to, "took", time.Since(began))
 	return nil
 }
 

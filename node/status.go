@@ -94,21 +94,21 @@ func (re *reporter) Status() command.NodeStatus {
 	links, now := re.cluster.links(), time.Now()
 	s.Degraded, s.FaultyLinks = re.availability.problem(links, now).text, re.cluster.describeLinks(links.Faulty(re.id))
 	if re.pauser.Paused() {
-		s.Degraded = "replication to it is paused"
+		s.Degraded = "replication to this node is paused"
 	}
 	switch failure := re.Failure(); {
 	case failure != nil:
 		s.NotReadyBecause = failure.Error()
 	case s.Disk.State == command.DiskStalled:
-		s.NotReadyBecause = fmt.Sprintf("the disk hangs: to %s takes %v by now", s.Disk.Call, s.Disk.Stalled.Round(time.Millisecond))
+		s.NotReadyBecause = fmt.Sprintf("the disk is stalled: an attempt to %s has been running for %v", s.Disk.Call, s.Disk.Stalled.Round(time.Millisecond))
 	case re.verifier.Diverged() != 0:
 		s.NotReadyBecause = re.guard.stateError().Error()
 	case re.watchdog.stalled(re.id) != 0:
-		s.NotReadyBecause = fmt.Sprintf("it leads and has committed nothing for %v though a majority answers", re.watchdog.stalled(re.id).Round(time.Second))
+		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds", re.watchdog.stalled(re.id).Round(time.Second))
 	case s.LeaderID == "" && s.Cluster.ID == "" && re.joiner.whyOutside() != "":
 		s.NotReadyBecause = "it belongs to no cluster yet: " + re.joiner.whyOutside()
 	case re.cluster.Learner() && re.state.LastCertified().IsZero():
-		s.NotReadyBecause = "no complete copy yet"
+		s.NotReadyBecause = "the replica is not complete yet"
 		if s.Degraded != "" {
 			s.NotReadyBecause += "; " + s.Degraded
 		}
@@ -119,9 +119,9 @@ func (re *reporter) Status() command.NodeStatus {
 	case s.LeaderID == "":
 		s.NotReadyBecause = "no known leader" + cmp.Or(re.peers.refused(), re.availability.because(links.Faulty(re.id)))
 	case s.Cluster.ID == "":
-		s.NotReadyBecause = "no complete copy yet"
+		s.NotReadyBecause = "the replica is not complete yet"
 	case !re.availability.results(now).caughtUp:
-		s.NotReadyBecause = "it has not caught up with the leader since it started"
+		s.NotReadyBecause = "this node has not caught up with the leader since it started"
 	default:
 		s.Ready = true
 	}

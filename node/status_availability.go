@@ -288,7 +288,7 @@ func (av *availability) silentLeader(links linkmap.Map, leader string, r results
 		cause = ""
 	}
 	if leader == av.id {
-		return fmt.Sprintf("it leads, but a majority of the voters has not confirmed that for %v%s", took, cmp.Or(av.because(faults), cause))
+		return fmt.Sprintf("this node is the leader, but a majority of the voters has not confirmed that for %v%s", took, cmp.Or(av.because(faults), cause))
 	}
 	if errors.Is(r.failure, context.DeadlineExceeded) {
 		cause = ": it does not respond in time"

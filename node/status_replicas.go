@@ -113,10 +113,10 @@ func (re *reporter) warn(warned map[string]bool) {
 	for _, r := range all {
 		switch {
 		case r.Log.Distance < 0 && !warned[r.ID]:
-			re.log.Warn("a learner lacks more than the log holds: it will take a delta, or a full copy",
+			re.log.Warn("a learner is further behind than the Raft log reaches; it will catch up by state transfer",
 				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "status", r.Status)
 		case r.Log.Warning && !warned[r.ID]:
-			re.log.Warn("a learner will soon lack more than the log keeps, and then take a delta or a full copy",
+			re.log.Warn("a learner will soon be further behind than the Raft log reaches, and will then need a state transfer",
 				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "used", r.Log.Used, "expected-in", time.Duration(r.Log.ExpiresIn*float64(time.Second)).Round(time.Second))
 		}
 		warned[r.ID] = r.Log.Warning || warned[r.ID] && r.Log.Used > logRearmFraction

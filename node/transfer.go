@@ -121,9 +121,9 @@ func (tr *stateTransfer) installStaged() {
 	switch err := tr.state.InstallTransfer(false); {
 	case err == nil:
 		index := tr.guard.stateReplaced()
-		tr.log.Info("a copy is in place whose sender did not wait for it", "index", index)
+		tr.log.Info("installed a state transfer after its sender had disconnected", "index", index)
 	case !errors.Is(err, command.ErrNotReady): // ErrNotReady: none is staged, or it is older than the state
-		tr.log.Warn("a copy that was taken cannot be put in place", "error", err)
+		tr.log.Warn("cannot install a received state transfer", "error", err)
 	}
 }
 
@@ -180,7 +180,7 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		if ctx.Err() != nil || !begun || tries == transferAttempts || command.Permanent(err) || errors.Is(err, command.ErrNotRepaired) {
 			return command.CatchUp{}, err
 		}
-		tr.log.Info("a copy broke off and is taken up again", "error", err, "bytes", got)
+		tr.log.Info("resuming an interrupted state transfer", "error", err, "bytes", got)
 		if !backoff.Wait(ctx) {
 			return command.CatchUp{}, ctx.Err()
 		}
@@ -191,7 +191,7 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 func (tr *stateTransfer) receiveOnce(ctx context.Context, req []byte, open opener) (command.CatchUp, uint64, error) {
 	r, err := open(ctx, req)
 	if err != nil {
-		return command.CatchUp{}, 0, fmt.Errorf("ask for a copy: %w", err)
+		return command.CatchUp{}, 0, fmt.Errorf("request a state transfer: %w", err)
 	}
 	defer r.Close()
 	counted := &countingReader{r: r}
@@ -253,7 +253,7 @@ func (tr *stateTransfer) swapState() error {
 	if err := tr.localLog.applyLog(had); err != nil {
 		// The state lacks entries that Raft considers applied, so the node must exit. The next
 		// start detects the gap and fetches another transfer.
-		err = fmt.Errorf("the copy cannot be brought to entry %d, which this node had applied: %w", had, err)
+		err = fmt.Errorf("cannot advance the transferred state to entry %d, which this node had already applied: %w", had, err)
 		tr.Fail(err, true)
 		return err
 	}
@@ -264,7 +264,7 @@ func (tr *stateTransfer) swapState() error {
 func (tr *stateTransfer) completed(c command.CatchUp, bytes uint64, began time.Duration) command.CatchUp {
 	c.Bytes, c.Seconds = bytes, (tr.cfg.Clock.Steady() - began).Seconds()
 	tr.CaughtUp(c)
-	tr.log.Info("took a copy", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", c.Seconds)
+	tr.log.Info("received a state transfer", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", c.Seconds)
 	return c
 }
 

@@ -27,7 +27,7 @@ func (tr *stateTransfer) backfillLoop() {
 			logged = ""
 		case tr.ctx.Err() == nil && !tr.pauser.Paused() && err.Error() != logged:
 			logged = err.Error()
-			tr.log.Info("the past is not here yet", "error", err)
+			tr.log.Info("cannot fetch older history yet; retrying", "error", err)
 		}
 	}
 }

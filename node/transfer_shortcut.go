@@ -116,7 +116,7 @@ func (sc *shortcuts) withholdEntry(index uint64) bool {
 func (sc *shortcuts) seekShortcut(id string, r Report) {
 	e, err := sc.shortcut(id, r)
 	if err != nil {
-		sc.log.Debug("cannot tell what a member lacks", "member", id, "error", err)
+		sc.log.Debug("cannot estimate how far a member is behind", "member", id, "error", err)
 	}
 	sc.set(id, e)
 }

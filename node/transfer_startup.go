@@ -28,15 +28,15 @@ func (tr *stateTransfer) repairAtStart(ctx context.Context, repaired func() bool
 			if repaired() {
 				return tr.localLog.dropStaleLog()
 			}
-			problem = fmt.Errorf("the copy of %s is not enough", addr)
+			problem = fmt.Errorf("the state transfer from %s did not repair the state", addr)
 		}
 		if repairFailed && !full {
 			full = true
 			continue
 		}
-		tr.log.Warn("no copy yet", "error", problem)
+		tr.log.Warn("cannot get a state transfer; retrying", "error", problem)
 		if !retry.Sleep(ctx, time.Second) {
-			return fmt.Errorf("no peer gave the copy that the state needs (%w); start a peer, or move the data directory away to join anew", problem)
+			return fmt.Errorf("no member sent the state transfer that this node needs (%w); start another member, or move the data directory away to join as a new member", problem)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func (tr *stateTransfer) startupDelta(ctx context.Context) error {
 			return r, err
 		})
 		if err != nil {
-			tr.log.Debug("there is no delta to begin with", "from", addr, "error", err)
+			tr.log.Debug("no incremental state transfer is available at startup", "from", addr, "error", err)
 			continue
 		}
 		tr.completed(c, bytes, began)

@@ -121,7 +121,7 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 		return command.ErrNotLeader.With("%v", wg.guard.stateError())
 	}
 	if w.Level > 0 && w.Level > wg.state.Level() {
-		return command.ErrCommandLevel.With("this write needs command level %d, and a member has only level %d", w.Level, wg.state.Level())
+		return command.ErrCommandLevel.With("this write requires protocol version %d, but a member supports only version %d", w.Level, wg.state.Level())
 	}
 	if err := wg.disk.checkWrite(w); err != nil {
 		return err

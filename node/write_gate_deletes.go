@@ -20,13 +20,13 @@ import (
 // One round of deletes may take 1/deleteRoundShare of the reserve.
 const deleteRoundShare = 16
 
-var errDeletesAhead = command.ErrDiskFull.With("the space of earlier deletes is still being reclaimed; repeat this one in a few seconds")
+var errDeletesAhead = command.ErrDiskFull.With("the space of earlier deletes is still being reclaimed; retry in a few seconds")
 
 // resultBytes is the approximate disk space for the stored result of a write with an idempotency
 // key. Dropping history does not free it.
 const resultBytes = 1 << 10
 
-var errNoRoomForResults = command.ErrDiskFull.With("there is no space to remember more results; repeat the delete without an idempotency key")
+var errNoRoomForResults = command.ErrDiskFull.With("there is no space to store more results; retry the delete without an idempotency key")
 
 // deleteBudget accounts for the disk space that deletes take.
 type deleteBudget struct {
@@ -191,7 +191,7 @@ func (wg *writeGate) expireSession(term uint64, id string) error {
 	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, &command.SessionDestroy{ID: id})}
 	_, err := wg.submitWithRoom(wg.ctx, w, 0)
 	if errors.Is(err, command.ErrDiskFull) && wg.deletes.shouldLogRejection(time.Now()) {
-		wg.log.Error("an expired session keeps its locks until there is space to end it", "session", id, "error", err)
+		wg.log.Error("an expired session keeps its locks until there is enough disk space to delete it", "session", id, "error", err)
 	}
 	return err
 }

@@ -153,14 +153,14 @@ func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 // forwarded write.
 func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if len(req) < 8 {
-		return nil, command.ErrInvalidCommand.With("proposal of %d bytes", len(req))
+		return nil, command.ErrInvalidCommand.With("truncated proposal of %d bytes", len(req))
 	}
 	w := groupcommit.Write{Term: binary.BigEndian.Uint64(req), Encoded: req[8:]}
 	// Validate the command before it can reach the log. An entry that cannot be applied would stop
 	// every node, and again after each restart.
 	p, rest, err := command.DecodeProposal(w.Encoded)
 	if err == nil && len(rest) > 0 {
-		err = fmt.Errorf("%d bytes too many", len(rest))
+		err = fmt.Errorf("%d unexpected trailing bytes", len(rest))
 	}
 	if err != nil {
 		return nil, command.ErrInvalidCommand.With("%v", err)
@@ -233,7 +233,7 @@ func (pr *proposer) hasPendingWrites() bool { return pr.pendingWrites.AnyWaiting
 
 func (pr *proposer) answerProposeTraced(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if len(req) < spanSize {
-		return nil, command.ErrInvalidCommand.With("proposal of %d bytes", len(req))
+		return nil, command.ErrInvalidCommand.With("truncated proposal of %d bytes", len(req))
 	}
 	return pr.answerPropose(trace.ContextWithSpanContext(ctx, decodeSpan(req)), from, req[spanSize:])
 }

@@ -72,7 +72,7 @@ func (pr *proposer) ask(ctx context.Context, w *pending.Write, leader string) {
 // an entry, that entry is at or below the index.
 func (pr *proposer) answerDecided(ctx context.Context, req []byte) ([]byte, error) {
 	if len(req) != 24 {
-		return nil, command.ErrInvalidCommand.With("question of %d bytes", len(req))
+		return nil, command.ErrInvalidCommand.With("malformed request of %d bytes", len(req))
 	}
 	u := binary.BigEndian.Uint64
 	if err := pr.group.Fence(ctx, u(req), command.ID{Run: u(req[8:]), Seq: u(req[16:])}); err != nil {

@@ -125,7 +125,7 @@ func (wt *writeTracer) announceTrace(parent trace.SpanContext, index uint64) {
 
 func (wt *writeTracer) answerTraceEntry(_ context.Context, req []byte) ([]byte, error) {
 	if len(req) != spanSize+8 {
-		return nil, command.ErrInvalidCommand.With("notice of %d bytes", len(req))
+		return nil, command.ErrInvalidCommand.With("malformed trace notice of %d bytes", len(req))
 	}
 	if wt.cfg.Tracer != nil {
 		wt.follow(wt.cfg.Tracer, tracedEntry{decodeSpan(req), binary.BigEndian.Uint64(req[spanSize:])})

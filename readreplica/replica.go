@@ -262,7 +262,7 @@ func (r *Replica) prove(t node.Instant) {
 //   - command.ErrPaused, immediately, if the read needs the leader and the replica is paused.
 func (r *Replica) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	if at := r.node.Diverged(); at != 0 {
-		return r.info(node.Instant{}, false), command.ErrDiverged.With("from revision %d on", at)
+		return r.info(node.Instant{}, false), command.ErrDiverged.With("since revision %d", at)
 	}
 	if o.MinRevision > 0 {
 		if err := r.awaitRevision(ctx, o); err != nil {
@@ -297,7 +297,7 @@ func (r *Replica) Read(ctx context.Context, o command.ReadOptions, fn func(comma
 		}
 		if o.MaxStale > 0 && (!known || info.Staleness > o.MaxStale) {
 			if fresh {
-				return info, command.ErrTooStale.With("the answer is %v old, max_stale is %v", info.Staleness, o.MaxStale)
+				return info, command.ErrTooStale.With("this node's state is %v old, and max_stale is %v", info.Staleness, o.MaxStale)
 			}
 			fresh = true
 			continue
@@ -338,9 +338,9 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 			return asOf, known, err
 		}
 		if known {
-			return asOf, known, command.ErrTooStale.With("this node's state is %v old and the leader cannot be asked", age(asOf, r.clock).Round(time.Millisecond))
+			return asOf, known, command.ErrTooStale.With("this node's state is %v old, and the leader is unreachable", age(asOf, r.clock).Round(time.Millisecond))
 		}
-		return asOf, known, command.ErrTooStale.With("the age of this node's state is unknown and the leader cannot be asked")
+		return asOf, known, command.ErrTooStale.With("the age of this node's state is unknown, and the leader is unreachable")
 	case !known && r.state.LastCertified().IsZero():
 		// The replica has never been known to be up to date, so it may still be in its initial
 		// catch-up and lack any amount of data.
@@ -378,7 +378,7 @@ func (r *Replica) awaitReadIndex(ctx context.Context, lease bool) (node.Instant,
 
 func (r *Replica) awaitRevision(ctx context.Context, o command.ReadOptions) error {
 	if has := r.state.Revision(); has < o.MinRevision && r.node.Paused() {
-		return command.ErrPaused.With("revision %d is asked for, it has %d", o.MinRevision, has)
+		return command.ErrPaused.With("the read needs revision %d, but this node is at revision %d", o.MinRevision, has)
 	}
 	wait := o.Wait
 	if wait <= 0 {
@@ -396,7 +396,7 @@ func (r *Replica) awaitRevision(ctx context.Context, o command.ReadOptions) erro
 			return ctx.Err()
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
-			return command.ErrRevisionNotReached.With("revision %d, this node has %d", o.MinRevision, r.state.Revision())
+			return command.ErrRevisionNotReached.With("the read needs revision %d, but this node is at revision %d", o.MinRevision, r.state.Revision())
 		}
 		return err
 	}

@@ -284,7 +284,7 @@ func (l *callLink) handleResponse(f frame) error {
 	case frameError:
 		w.err = decodePeerError(l.remote, f.body)
 	default:
-		w.err = outcomeUnknown(l.to, fmt.Errorf("answer of unknown kind %d", f.kind))
+		w.err = outcomeUnknown(l.to, fmt.Errorf("response of unknown kind %d", f.kind))
 	}
 	w.done <- struct{}{}
 	return nil

@@ -54,7 +54,7 @@ type frame struct {
 
 var (
 	errLinkGone   = errors.New("connection is closed")
-	errSilent     = errors.New("peer is silent")
+	errSilent     = errors.New("peer does not respond")
 	errIdle       = errors.New("connection was idle")
 	errTooLarge   = fmt.Errorf("message exceeds %d MiB", maxCall>>20)
 	errDisconnect = errors.New("connection lost")

@@ -61,7 +61,7 @@ func (l *servedLink) handleFrame(f frame) error {
 		return fmt.Errorf("frame of unknown kind %d", f.kind)
 	}
 	if len(f.body) < requestHeader-frameHeader {
-		return errors.New("request is cut short")
+		return errors.New("request is truncated")
 	}
 	j := job{l: l, id: f.id, method: f.method, req: f.body[4:]}
 	if ms := binary.BigEndian.Uint32(f.body); ms > 0 {
@@ -77,7 +77,7 @@ func (l *servedLink) handleFrame(f frame) error {
 	l.mu.Unlock()
 	if busy {
 		j.cancel()
-		l.respond(f.id, frameError, command.EncodeError(fmt.Errorf("more than %d calls at once", maxServed)))
+		l.respond(f.id, frameError, command.EncodeError(fmt.Errorf("more than %d concurrent calls", maxServed)))
 		return nil
 	}
 	// Prefer an idle worker, whose stack has already grown.

@@ -112,7 +112,7 @@ func (c Config) withDefaults() (Config, error) {
 		return c, errors.New("transport: Config.CopyRate or Config.WANRate is negative")
 	}
 	if c.DeadAfter < 2*c.PingInterval {
-		return c, fmt.Errorf("transport: DeadAfter %v is below twice PingInterval %v; one late ping would end a healthy connection",
+		return c, fmt.Errorf("transport: DeadAfter %v is less than twice PingInterval %v; one late ping would close a healthy connection",
 			c.DeadAfter, c.PingInterval)
 	}
 	return c, nil
@@ -125,7 +125,7 @@ func checkDialable(addr string) error {
 		return fmt.Errorf("advertised address %q: %w; give it as host:port", addr, err)
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() || port == "" || port == "0" {
-		return fmt.Errorf("address %s cannot be dialled by other nodes; advertise the host:port at which they reach this one", addr)
+		return fmt.Errorf("other nodes cannot connect to %s; advertise the host:port at which they can reach this node", addr)
 	}
 	return nil
 }

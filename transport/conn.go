@@ -91,7 +91,7 @@ func (c *conn) receive(b []byte) (int, error) {
 	}
 	n, err := c.in.read(c.Conn, b)
 	if errors.Is(err, errCorruptInTransit) {
-		c.t.log.Warn("bytes were changed on their way: the connection ends", "peer", c.remote.Name, "purpose", c.purpose, "address", c.RemoteAddr())
+		c.t.log.Warn("closing a connection because data was corrupted in transit", "peer", c.remote.Name, "purpose", c.purpose, "address", c.RemoteAddr())
 	}
 	return n, err
 }

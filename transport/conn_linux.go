@@ -38,7 +38,7 @@ func roundTrips(c *conn) (now, shortest time.Duration, ok bool) {
 	return time.Duration(info.Rtt) * time.Microsecond, time.Duration(info.Min_rtt) * time.Microsecond, true
 }
 
-var errNoSocket = errors.New("connection is no TCP socket")
+var errNoSocket = errors.New("connection is not a TCP socket")
 
 // control calls f with the file descriptor of c. It does nothing if c is not a TCP connection.
 func (c *conn) control(f func(fd int)) error {

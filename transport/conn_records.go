@@ -29,7 +29,7 @@ const (
 	initialRecordBuffer = 4 << 10
 )
 
-var errCorruptInTransit = errors.New("bytes were changed on their way")
+var errCorruptInTransit = errors.New("data was corrupted in transit")
 
 // recordSum returns the checksum of a record, given the checksum of the previous record.
 func recordSum(last uint32, length, b []byte) uint32 {

@@ -106,9 +106,9 @@ type RefusedError struct {
 // Error implements error.
 func (e *RefusedError) Error() string {
 	if e.ByPeer {
-		return fmt.Sprintf("refused by %s: %v", e.Peer, e.Err)
+		return fmt.Sprintf("rejected by %s: %v", e.Peer, e.Err)
 	}
-	return fmt.Sprintf("connection to %s given up: %v", e.Peer, e.Err)
+	return fmt.Sprintf("this node rejected %s: %v", e.Peer, e.Err)
 }
 
 // Unwrap returns the cause.
@@ -131,7 +131,7 @@ func (t *Transport) hello() command.Hello {
 func checkPeer(self, peer command.Hello, p purpose) error {
 	switch {
 	case peer.ID == "":
-		return errors.New("peer did not say its id")
+		return errors.New("peer did not send its ID")
 	case p == purposeCall && (self.ClusterID == "" || peer.ClusterID == ""):
 		return nil // one of the nodes is about to join
 	case self.ClusterID == "":
@@ -139,15 +139,15 @@ func checkPeer(self, peer command.Hello, p purpose) error {
 	case peer.ClusterID == "":
 		return command.ErrWrongCluster.With("%s is not in a cluster yet", peer.Name)
 	case self.ClusterID != peer.ClusterID:
-		return command.ErrWrongCluster.With("%s is in %s, %s in %s", self.Name, self.ClusterID, peer.Name, peer.ClusterID)
+		return command.ErrWrongCluster.With("%s is in cluster %s, and %s is in cluster %s", self.Name, self.ClusterID, peer.Name, peer.ClusterID)
 	case self.Epoch == 0 || peer.Epoch == 0:
 		return nil // the cluster is being formed; one node has only agreed to join it
 	case peer.Epoch < self.Epoch:
-		return command.ErrStaleEpoch.With("%s is at epoch %d, %s at %d", peer.Name, peer.Epoch, self.Name, self.Epoch)
+		return command.ErrStaleEpoch.With("%s is in epoch %d, and %s is in epoch %d", peer.Name, peer.Epoch, self.Name, self.Epoch)
 	case peer.Epoch > self.Epoch:
 		// Do not use ErrStaleEpoch here. The peer would conclude that its own epoch is the stale
 		// one.
-		return fmt.Errorf("%s is at epoch %d, before epoch %d of %s", self.Name, self.Epoch, peer.Epoch, peer.Name)
+		return fmt.Errorf("%s is in epoch %d, which is older than epoch %d of %s", self.Name, self.Epoch, peer.Epoch, peer.Name)
 	}
 	return nil
 }
@@ -167,10 +167,10 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 	for _, a := range mine.Forks {
 		for _, b := range theirs.Forks {
 			if a.Epoch == b.Epoch && !command.SameFork(a, b) {
-				err := fmt.Errorf("%s knows %s as the home of epoch %d, %s knows %s: two sites were promoted, each without the other; stop one of the two homes and rejoin its nodes",
+				err := fmt.Errorf("according to %s, %s is the home site of epoch %d, but according to %s it is %s: two sites were promoted independently; stop one of them and rejoin its nodes",
 					mine.Name, a.Site, a.Epoch, theirs.Name, b.Site)
 				if _, told := t.loggedForks.LoadOrStore(b.Site+b.At.String(), true); !told {
-					t.log.Error("another home is met", "error", err, a.Site, describeDivergence(mine.Hello, a), b.Site, describeDivergence(theirs.Hello, b))
+					t.log.Error("found a second home site", "error", err, a.Site, describeDivergence(mine.Hello, a), b.Site, describeDivergence(theirs.Hello, b))
 				}
 				return err
 			}
@@ -190,9 +190,9 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 // node whose revision is used.
 func describeDivergence(h command.Hello, f command.Fork) string {
 	if h.Revision < f.Begins {
-		return fmt.Sprintf("went on from revision %d", f.Revision)
+		return fmt.Sprintf("was promoted at revision %d", f.Revision)
 	}
-	return fmt.Sprintf("went on from revision %d, and has written %d revisions since, up to %d", f.Revision, h.Revision-f.Begins, h.Revision)
+	return fmt.Sprintf("was promoted at revision %d, and has since written %d revisions, up to revision %d", f.Revision, h.Revision-f.Begins, h.Revision)
 }
 
 // acceptHandshake runs the accepting side of the handshake. On success, c has its purpose set and
@@ -227,7 +227,7 @@ func (t *Transport) acceptHandshake(c *conn) error {
 	case forkErr != nil:
 		err = forkErr
 	case theirs.Want != "" && theirs.Want != mine.ID:
-		err = command.ErrWrongIdentity.With("%s was wanted, this is %s", theirs.Want, mine.ID)
+		err = command.ErrWrongIdentity.With("expected node %s, but this is node %s", theirs.Want, mine.ID)
 	default:
 		err = checkPeer(mine.Hello, theirs.Hello, p)
 	}
@@ -290,7 +290,7 @@ func (t *Transport) dial(ctx context.Context, p purpose, want, addr string) (*co
 	if err != nil {
 		c.Close()
 		if ctx.Err() != nil {
-			err = fmt.Errorf("no answer: %w", ctx.Err())
+			err = fmt.Errorf("no response: %w", ctx.Err())
 		}
 		return nil, dialError(want, addr, err)
 	}
@@ -336,7 +336,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string) (command.Hello, er
 	case forkErr != nil:
 		return command.Hello{}, &RefusedError{Peer: name, Err: forkErr}
 	case want != "" && theirs.ID != want:
-		return command.Hello{}, &RefusedError{Peer: name, Err: command.ErrWrongIdentity.With("%s was wanted, %s answered", want, theirs.ID)}
+		return command.Hello{}, &RefusedError{Peer: name, Err: command.ErrWrongIdentity.With("expected node %s, but node %s responded", want, theirs.ID)}
 	case errors.Is(own, command.ErrStaleEpoch):
 		return command.Hello{}, &RefusedError{Peer: name, Err: own}
 	case len(theirs.Refusal) > 0:
@@ -360,7 +360,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string) (command.Hello, er
 // dialPeer connects to the node with the given server ID, trying each of its known addresses.
 func (t *Transport) dialPeer(ctx context.Context, p purpose, id string) (c *conn, err error) {
 	peer := t.peer(id)
-	err = fmt.Errorf("no address of %s is known", id)
+	err = fmt.Errorf("the address of %s is unknown", id)
 	for _, addr := range t.addresses(id) {
 		if c, err = t.dial(ctx, p, id, addr); err == nil || ctx.Err() != nil {
 			break
@@ -432,18 +432,18 @@ func readGreeting(r io.Reader) (purpose, greeting, error) {
 		return 0, g, err
 	}
 	if string(pre[:len(magic)]) == "HTTP" {
-		return 0, g, errors.New("this is a port for clients: name the node's port for other nodes (--raft)")
+		return 0, g, errors.New("this is a client port (--http); use the node's peer port (--raft)")
 	}
 	if string(pre[:len(magic)]) != magic {
 		return 0, g, errors.New("not a Holdfast node")
 	}
 	rest := pre[len(magic):]
 	if rest[0] != protocolVersion {
-		return 0, g, fmt.Errorf("%w %d, this build version %d", errVersion, rest[0], protocolVersion)
+		return 0, g, fmt.Errorf("%w %d, but this node speaks version %d", errVersion, rest[0], protocolVersion)
 	}
 	n := binary.BigEndian.Uint32(rest[2:])
 	if n > maxGreeting {
-		return 0, g, fmt.Errorf("introduction of %d bytes is too long", n)
+		return 0, g, fmt.Errorf("handshake of %d bytes is too long", n)
 	}
 	whole := append(pre[:], make([]byte, n)...)
 	body := whole[prefaceSize:]
@@ -451,12 +451,12 @@ func readGreeting(r io.Reader) (purpose, greeting, error) {
 		return 0, g, err
 	}
 	if err := json.Unmarshal(body, &g); err != nil {
-		return 0, g, fmt.Errorf("introduction cannot be read: %w", err)
+		return 0, g, fmt.Errorf("invalid handshake: %w", err)
 	}
 	if g.Records || g.Sum != "" {
 		digits, sum := greetingSum(whole)
 		if g.Sum != string(digits) || g.Sum != fmt.Sprintf("%08x", sum) {
-			return 0, g, fmt.Errorf("introduction: %w", errCorruptInTransit)
+			return 0, g, fmt.Errorf("handshake: %w", errCorruptInTransit)
 		}
 		g.sum = sum
 	}

@@ -27,11 +27,11 @@ func verifyCertificate(c *conn, peer *command.Hello) error {
 	// The peer claims to use TLS, but this connection has no certificate. That happens if the peer
 	// obtained its certificate just after it opened the connection.
 	case credential == command.Credential{} && peer.TLS:
-		return command.ErrTLSRequired.With("%s has a certificate and does not show it", peer.Name)
+		return command.ErrTLSRequired.With("%s has a certificate but did not present it", peer.Name)
 	case credential == command.Credential{}:
 		return nil // a node without TLS, which is currently allowed
 	case !credential.Is(*peer):
-		return command.ErrWrongCertificate.With("%s at site %s shows that of %s at site %s", peer.ID, peer.Site, credential.Node, credential.Site)
+		return command.ErrWrongCertificate.With("%s at site %s presented the certificate of %s at site %s", peer.ID, peer.Site, credential.Node, credential.Site)
 	}
 	peer.MayOnlyLearn = !credential.Votes
 	return nil
@@ -40,7 +40,7 @@ func verifyCertificate(c *conn, peer *command.Hello) error {
 // learnerCertificateError returns the error for a peer that tries to act as a voter with a
 // learner's certificate.
 func learnerCertificateError(peer command.Hello) error {
-	return command.ErrWrongCertificate.With("that of %s is a learner's, and learners neither vote nor lead", peer.Name)
+	return command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot vote or lead", peer.Name)
 }
 
 // credentialOf returns the identity in the peer's certificate, or the zero value if nc does not

@@ -92,7 +92,7 @@ func TestHandshake_LogsDivergenceOfTwoHomesOnce(t *testing.T) {
 	n1.Close()
 	n2.Close()
 	for name, logged := range map[string]string{"n1": one.String(), "n2": two.String()} {
-		for _, want := range []string{`east="went on from revision 7, and has written 16 revisions since, up to 1016"`, `west="went on from revision 9, and has written 4 revisions since, up to 1004"`} {
+		for _, want := range []string{`east="was promoted at revision 7, and has since written 16 revisions, up to revision 1016"`, `west="was promoted at revision 9, and has since written 4 revisions, up to revision 1004"`} {
 			if strings.Count(logged, want) != 1 {
 				t.Errorf("%s does not say once: %s\n%s", name, want, logged)
 			}

@@ -163,7 +163,7 @@ func TestListen_ExplainsConfigurationErrors(t *testing.T) {
 		says   []string
 	}{
 		"port in use":        {func(c *Config) { c.Listen = taken }, []string{taken, "in use", "another address"}},
-		"foreign address":    {func(c *Config) { c.Listen = "192.0.2.1:8300" }, []string{"192.0.2.1:8300", "of this machine"}},
+		"foreign address":    {func(c *Config) { c.Listen = "192.0.2.1:8300" }, []string{"192.0.2.1:8300", "of this host"}},
 		"wildcard":           {func(c *Config) { c.Listen = "0.0.0.0:0" }, []string{"0.0.0.0", "advertise"}},
 		"advertised nowhere": {func(c *Config) { c.Advertise = "nonsense" }, []string{`"nonsense"`, "host:port"}},
 		"no hello":           {func(c *Config) { c.Node = nil }, []string{"Node"}},

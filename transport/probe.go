@@ -33,7 +33,7 @@ const (
 	maxProbe = 128 << 10
 )
 
-var errNoProbes = errors.New("the peer runs a version that does not answer probes")
+var errNoProbes = errors.New("the peer runs a version that does not support probes")
 
 // padding returns bytes that a compressing tunnel cannot shrink.
 var padding = sync.OnceValue(func() []byte {
@@ -124,7 +124,7 @@ func readProbe(r io.Reader) (m probeMessage, err error) {
 }
 
 func decodeReport(b []byte, now time.Time) (report []peerproto.LinkProbe, err error) {
-	cutOff := fmt.Errorf("%w: probe report is cut off", errMessage)
+	cutOff := fmt.Errorf("%w: probe report is truncated", errMessage)
 	for len(b) > 0 {
 		var p peerproto.LinkProbe
 		for _, id := range []*string{&p.From, &p.To} {

@@ -90,7 +90,7 @@ func (t *Transport) HoldResponses(until func(index uint64, gone <-chan struct{})
 
 // errLogEnded is the error for an AppendEntries response that is dropped because the local log did
 // not become durable.
-var errLogEnded = errors.New("this node's log ends before it has what the answer is about")
+var errLogEnded = errors.New("this node could not write the log entries to disk")
 
 // awaitDurable blocks until a response to AppendEntries may be passed on. See HoldResponses.
 func (t *Transport) awaitDurable(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, gone <-chan struct{}) error {
@@ -215,13 +215,13 @@ func (t *Transport) skipAhead(to string, args *raft.AppendEntriesRequest, resp *
 		return // Raft handles the original response
 	}
 	if lacked {
-		t.log.Info("peer has more than its log: replication skips that", "peer", to, "from", args.PrevLogEntry+1, "to", last)
+		t.log.Info("skipping log entries that a peer already has in its state", "peer", to, "from", args.PrevLogEntry+1, "to", last)
 	}
 	args.Entries = []*raft.Log{{Index: last, Term: term}}
 	*resp = response
 }
 
-var errMuted = errors.New("this node must not be heard as a leader now")
+var errMuted = errors.New("this node may not act as the leader now")
 
 // lastIndex returns the index up to which the peer's log matches the leader's once the peer has
 // accepted the given request.
@@ -411,7 +411,7 @@ func (rc *raftConn) receive(resp any, size int64) error {
 	}
 	n := binary.BigEndian.Uint32(h[:])
 	if n > keepScratch {
-		return fmt.Errorf("%w: answer of %d bytes", errMessage, n)
+		return fmt.Errorf("%w: response of %d bytes", errMessage, n)
 	}
 	body := make([]byte, n) // not reused, because resp refers to it
 	if _, err := io.ReadFull(rc.r, body); err != nil {
@@ -423,7 +423,7 @@ func (rc *raftConn) receive(resp any, size int64) error {
 	case raftError:
 		return remoteError(body) // may equal errPaused
 	}
-	return fmt.Errorf("%w: answer of kind %d", errMessage, h[4])
+	return fmt.Errorf("%w: response of kind %d", errMessage, h[4])
 }
 
 // exchange sends a request and waits for the response.
@@ -454,7 +454,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args
 			break
 		}
 		if !errors.Is(err, command.ErrPaused) {
-			return fmt.Errorf("prepare %s for a snapshot: %w", to, err)
+			return fmt.Errorf("prepare %s for a Raft snapshot: %w", to, err)
 		}
 		if err := t.waitUntilResumed(to, args.RPCHeader, args.Term); err != nil {
 			return err
@@ -467,7 +467,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args
 	defer rc.Close()
 	defer context.AfterFunc(ctx, func() { rc.Close() })()
 	if err := rc.install(args, resp, data); err != nil {
-		return fmt.Errorf("snapshot to %s: %w", to, err)
+		return fmt.Errorf("send a Raft snapshot to %s: %w", to, err)
 	}
 	return nil
 }

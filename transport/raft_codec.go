@@ -42,7 +42,7 @@ const (
 	maxRaftBody = 256 << 20
 )
 
-var errMessage = errors.New("raft message cannot be read")
+var errMessage = errors.New("invalid raft message")
 
 // finishFrame writes the frame header into the first raftHeader bytes of b. The last argument is
 // the number of additional body bytes that are not in b and are sent separately.

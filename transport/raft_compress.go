@@ -118,7 +118,7 @@ type decompressor struct{ zstd *zstd.Decoder }
 func (u *decompressor) decompress(body []byte) ([]byte, error) {
 	size, n := binary.Uvarint(body)
 	if n <= 0 || size > maxRaftBody {
-		return nil, fmt.Errorf("%w: packed request of %d bytes", errMessage, size)
+		return nil, fmt.Errorf("%w: compressed request of %d bytes", errMessage, size)
 	}
 	if u.zstd == nil {
 		d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
@@ -130,7 +130,7 @@ func (u *decompressor) decompress(body []byte) ([]byte, error) {
 	}
 	plain, err := u.zstd.DecodeAll(body[n:], make([]byte, 0, size))
 	if err != nil || uint64(len(plain)) != size {
-		return nil, fmt.Errorf("%w: packed request: %w", errMessage, err)
+		return nil, fmt.Errorf("%w: compressed request: %w", errMessage, err)
 	}
 	return plain, nil
 }

@@ -16,7 +16,7 @@ import (
 // raftReadBuffer is large enough to receive a typical burst of replication in one read.
 const raftReadBuffer = 64 << 10
 
-var errMayNotLead = errors.New("this node may not lead: it is no voter, is leaving, or its disk or its copy is unfit")
+var errMayNotLead = errors.New("this node may not lead: it is not a voter, it is stopping, or its disk or replica is unhealthy")
 
 // errPaused is the response to the leader's requests while Node.Paused returns true.
 const errPaused = remoteError("replication to this node is paused")
@@ -83,13 +83,13 @@ func (t *Transport) serveRaft(c *conn) error {
 			return err
 		}
 		if id := rpc.Command.(raft.WithRPCHeader).GetRPCHeader().ID; certified && string(id) != c.remote.ID {
-			return command.ErrWrongCertificate.With("%s sends a request of %s", c.remote.ID, id)
+			return command.ErrWrongCertificate.With("%s sent a request in the name of %s", c.remote.ID, id)
 		}
 		switch req := rpc.Command.(type) {
 		case *raft.AppendEntriesRequest:
 			for _, e := range req.Entries {
 				if err := command.CheckSeal(e.Data, e.Extensions); err != nil {
-					t.log.Warn("a changed log entry is not taken", "peer", c.remote.Name, "index", e.Index, "error", err)
+					t.log.Warn("rejected a corrupt log entry", "peer", c.remote.Name, "index", e.Index, "error", err)
 					return err
 				}
 			}
@@ -155,7 +155,7 @@ func (t *Transport) dispatch(c *conn, rpc raft.RPC, response <-chan raft.RPCResp
 	switch req := rpc.Command.(type) {
 	case *raft.TimeoutNowRequest:
 		if !t.cfg.Node.MayStand() {
-			t.log.Warn("told to lead, which this node may not: refused", "peer", c.remote.Name)
+			t.log.Warn("rejected a leadership transfer because this node is not eligible to lead", "peer", c.remote.Name)
 			return raft.RPCResponse{Error: errMayNotLead}, nil
 		}
 	case *raft.AppendEntriesRequest:

@@ -48,11 +48,11 @@ const (
 // passed its checksum.
 var (
 	// ErrCorrupt means that the stream is malformed or does not match its checksum.
-	ErrCorrupt = errors.New("copy stream is corrupt")
+	ErrCorrupt = errors.New("state transfer is corrupt")
 	// ErrCutOff means that the connection broke.
-	ErrCutOff = errors.New("copy stream was cut off")
+	ErrCutOff = errors.New("state transfer was interrupted")
 	// ErrIdle means that the transfer made no progress for Config.IdleTimeout.
-	ErrIdle = errors.New("copy stream was idle")
+	ErrIdle = errors.New("state transfer was idle")
 )
 
 // finishChunk fills in the header, which occupies the first chunkHeader bytes of chunk.
@@ -100,7 +100,7 @@ func (t *Transport) orStopping(err error) error {
 func (t *Transport) fetch(ctx context.Context, c *conn, req []byte) (io.ReadCloser, error) {
 	if len(req) > maxTransferRequest {
 		c.Close()
-		return nil, fmt.Errorf("copy request of %d bytes is too large", len(req))
+		return nil, fmt.Errorf("state transfer request of %d bytes is too large", len(req))
 	}
 	s := &transferReader{c: c, ctx: ctx, count: transferMeter{&c.peer.transfers.received, &t.transfers.received}}
 	s.count.begin()
@@ -170,7 +170,7 @@ func (s *transferReader) wrapError(err error) error {
 	case !errors.Is(err, ErrCorrupt):
 		err = wrapStreamError(s.c, s.total, err)
 	}
-	return fmt.Errorf("copy from %s: %w", s.c.remote.Name, err)
+	return fmt.Errorf("receive from %s: %w", s.c.remote.Name, err)
 }
 
 // wrapStreamError wraps a network error as ErrIdle (for a timeout) or ErrCutOff (for any other
@@ -201,7 +201,7 @@ func (s *transferReader) next() error {
 			continue
 		case chunkEnd:
 			if len(body) != endSize || binary.BigEndian.Uint64(body) != s.total {
-				return fmt.Errorf("%w: it ends after %d bytes and should have another length", ErrCorrupt, s.total)
+				return fmt.Errorf("%w: its length of %d bytes does not match the sender's", ErrCorrupt, s.total)
 			}
 			return io.EOF
 		case chunkError:
@@ -210,7 +210,7 @@ func (s *transferReader) next() error {
 			return fmt.Errorf("%w: chunk of unknown kind %d after %d bytes", ErrCorrupt, kind, s.total)
 		}
 		if len(s.chunk) == 0 {
-			return fmt.Errorf("%w: chunk of nothing after %d bytes", ErrCorrupt, s.total)
+			return fmt.Errorf("%w: empty chunk after %d bytes", ErrCorrupt, s.total)
 		}
 	}
 	s.total += uint64(len(s.chunk))

@@ -54,7 +54,7 @@ func (t *Transport) serveTransfer(c *conn) error {
 	}
 	n := binary.BigEndian.Uint32(h[:])
 	if n > maxTransferRequest {
-		return fmt.Errorf("copy request of %d bytes", n)
+		return fmt.Errorf("state transfer request of %d bytes is too large", n)
 	}
 	req := make([]byte, n)
 	if _, err := io.ReadFull(r, req); err != nil {
@@ -77,7 +77,7 @@ func (t *Transport) serveTransfer(c *conn) error {
 		return net.ErrClosed
 	}
 	if err := limitUnsent(c, maxUnsentBytes); err != nil {
-		t.log.Debug("copy connection keeps the system's buffer", "peer", c.remote.Name, "error", err)
+		t.log.Debug("cannot limit the send buffer of a state transfer", "peer", c.remote.Name, "error", err)
 	}
 	w.count.begin()
 	defer w.count.end()
@@ -186,7 +186,7 @@ func (w *transferWriter) send(chunk []byte, kind chunkKind) {
 }
 
 func (w *transferWriter) fail(err error) {
-	w.err = fmt.Errorf("copy to %s: %w", w.c.remote.Name, wrapStreamError(w.c, w.total, err))
+	w.err = fmt.Errorf("send to %s: %w", w.c.remote.Name, wrapStreamError(w.c, w.total, err))
 }
 
 // keepAlive calls tick periodically until the transfer is over. This keeps the receiver from timing

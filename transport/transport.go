@@ -99,9 +99,9 @@ func Listen(cfg Config) (*Transport, error) {
 	l, err := cfg.Listener(cfg.Listen)
 	if err != nil {
 		if errors.Is(err, syscall.EADDRINUSE) {
-			return nil, fmt.Errorf("node port %s is in use: %w; stop the process that holds it or choose another address", cfg.Listen, err)
+			return nil, fmt.Errorf("peer port %s is in use: %w; stop the process that uses it, or choose another address", cfg.Listen, err)
 		}
-		return nil, fmt.Errorf("node port %s: %w; choose an address of this machine", cfg.Listen, err)
+		return nil, fmt.Errorf("cannot listen on peer port %s: %w; choose an address of this host", cfg.Listen, err)
 	}
 	advertise := cfg.Advertise
 	if advertise == "" {
@@ -110,7 +110,7 @@ func Listen(cfg Config) (*Transport, error) {
 	if err := checkDialable(advertise); err != nil {
 		l.Close()
 		if cfg.Advertise == "" {
-			err = fmt.Errorf("node port %s: %w", cfg.Listen, err)
+			err = fmt.Errorf("peer port %s: %w", cfg.Listen, err)
 		}
 		return nil, err
 	}
@@ -217,7 +217,7 @@ func (t *Transport) accept() {
 func (t *Transport) serve(c *conn) {
 	defer c.Close()
 	if err := t.acceptHandshake(c); err != nil {
-		t.log.Debug("connection refused", "from", c.RemoteAddr(), "peer", c.remote.Name, "error", err)
+		t.log.Debug("rejected a connection", "from", c.RemoteAddr(), "peer", c.remote.Name, "error", err)
 		return
 	}
 	var err error
@@ -234,7 +234,7 @@ func (t *Transport) serve(c *conn) {
 		err = t.serveProbes(c)
 	}
 	if err != nil && t.ctx.Err() == nil {
-		t.log.Debug("connection ended", "from", c.RemoteAddr(), "peer", c.remote.Name, "purpose", c.purpose, "error", err)
+		t.log.Debug("connection closed", "from", c.RemoteAddr(), "peer", c.remote.Name, "purpose", c.purpose, "error", err)
 	}
 }
 

@@ -132,7 +132,7 @@ func (w *watch) keepConnected(ctx context.Context) {
 func (w *watch) dial(ctx context.Context) (c *conn, refused bool, err error) {
 	addrs := w.t.addresses(w.peer.id)
 	refused = len(addrs) > 0
-	err = fmt.Errorf("no address of %s is known", w.peer.id)
+	err = fmt.Errorf("the address of %s is unknown", w.peer.id)
 	for _, addr := range addrs {
 		if c, err = w.t.dial(ctx, purposeWatch, w.peer.id, addr); err == nil {
 			return c, false, nil
@@ -245,7 +245,7 @@ func readPong(r io.Reader) (stamp uint64, said peerproto.Condition, err error) {
 	said.Term, said.Leads = binary.BigEndian.Uint64(b[8:]), b[16] != 0
 	n := binary.BigEndian.Uint16(b[17:])
 	if n > maxReasonBytes {
-		return 0, said, fmt.Errorf("reason of %d bytes", n)
+		return 0, said, fmt.Errorf("reason of %d bytes is too long", n)
 	}
 	unfit := make([]byte, n)
 	if _, err := io.ReadFull(r, unfit); err != nil {

@@ -63,7 +63,7 @@ type nodeRanges struct {
 const rejectionLogPeriod = time.Minute
 
 // errRange reports that a peer's address is not allowed.
-var errRange = errors.New("the address is in no range of --allow-nodes")
+var errRange = errors.New("the address is not allowed by --allow-nodes")
 
 // admits reports whether a peer may have the address remote. It logs rejections.
 func (n *nodeRanges) admits(remote net.Addr) bool {
@@ -83,7 +83,7 @@ func (n *nodeRanges) admits(remote net.Addr) bool {
 	}
 	if time.Since(n.loggedAt[address]) > rejectionLogPeriod {
 		n.loggedAt[address] = time.Now()
-		n.log.Warn("connection refused: "+errRange.Error(), "address", address)
+		n.log.Warn("rejected a connection: "+errRange.Error(), "address", address)
 	}
 	return false
 }

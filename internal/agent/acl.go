@@ -38,7 +38,7 @@ func AllowBootstrap(dir string) error {
 		return err
 	}
 	if !ok {
-		return problem.New("give the --data-dir of the voter on this host", "%s is no node's data directory", dir)
+		return problem.New("set --data-dir to the data directory of the voter on this host", "%s is not a Holdfast data directory", dir)
 	}
 	if err := os.WriteFile(filepath.Join(dir, resetFile), []byte(id.Name+"\n"), 0o600); err != nil {
 		return problem.File(dir, err)
@@ -60,13 +60,13 @@ func (r *nodeRun) acl() *http.ACL {
 	a.Reset = func() (bool, error) {
 		_, err := os.Lstat(file)
 		if err == nil && !cfg.Role.MayVote() {
-			return false, errors.New("a reset counts on the host of a voter, and this node is a " + string(cfg.Role))
+			return false, errors.New("the ACL bootstrap can be reset only on a voter's host, and this node is a " + string(cfg.Role))
 		}
 		return err == nil, nil
 	}
 	a.Done = func() {
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			r.log.Error("a new first token was made, and another one may be: the wish cannot be removed", "error", err)
+			r.log.Error("cannot delete the ACL bootstrap reset file; anyone can bootstrap again until it is deleted", "error", err)
 		}
 	}
 	return a
@@ -88,7 +88,7 @@ func (r *nodeRun) requireProofs() {
 	ctx, cancel := context.WithTimeout(r.ctx, tokensPeriod)
 	defer cancel()
 	if res, err := r.node.Propose(ctx, &command.SettingPut{Name: command.SettingProofsRequired, Value: []byte("true"), CAS: true}); err == nil && res.OK {
-		r.log.Info("all members forward the secrets of tokens; from now on the leader requires them, and older versions cannot join")
+		r.log.Info("all members now forward token secrets, so the leader requires them and older versions can no longer join")
 	}
 }
 
@@ -115,9 +115,9 @@ func (r *nodeRun) watchACLBootstrap() {
 		case err != nil:
 			continue
 		case !r.cfg.ACL.Enabled && now > 0 && !r.unguarded.Swap(true):
-			r.log.Warn("this cluster has tokens, and this node lets everybody read: start it with --acl")
+			r.log.Warn("the cluster uses ACLs, but this node allows all reads; start it with --acl")
 		case r.cfg.ACL.Enabled && looked && known > 0 && now > known:
-			r.log.Warn("an operator has made a new first token on the host of a voter: it may do everything", "revision", now)
+			r.log.Warn("an operator has reset the ACL bootstrap and created a new management token", "revision", now)
 		}
 		known, looked = now, true
 	}

@@ -83,7 +83,7 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 				// The certificate was obtained with the certificate of a removed member, and its
 				// holder is not a member yet. A node that replaces the removed member is briefly in
 				// this state, so do not return ErrRemoved, which is final.
-				rejection = command.ErrWrongCertificate.With("the certificate of %s was obtained with that of %s, which was removed", c.Node, e.Predecessor)
+				rejection = command.ErrWrongCertificate.With("the certificate of %s was obtained with the certificate of %s, which was removed", c.Node, e.Predecessor)
 			}
 		}
 		return nil

@@ -45,7 +45,7 @@ func (a *clientCAs) read(file string, log hclog.Logger) {
 		}
 	}
 	if err != nil && a.problem == nil && a.trust != nil {
-		log.Warn("--client-ca is not usable; the previous CAs stay in force", "error", err)
+		log.Warn("cannot load --client-ca; keeping the previous CAs", "error", err)
 	}
 	a.problem = err
 }

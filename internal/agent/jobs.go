@@ -39,13 +39,13 @@ func jobMetrics(m *jobs.Manager) []http.Metric {
 	}
 	troubled := over(func(acc float64, p *command.JobProgress) float64 { return acc + oneIf(p.Problem != "") })
 	return []http.Metric{
-		{Name: "holdfast_jobs_running", Help: "Sends, mirrors and comparisons that this node runs.",
+		{Name: "holdfast_jobs_running", Help: "Number of send, mirror and comparison jobs running on this node.",
 			Value: over(func(acc float64, _ *command.JobProgress) float64 { return acc + 1 })},
 		{Name: "holdfast_jobs_troubled", Help: "Jobs on this node that are waiting, stalled or have rejected keys, plus the cluster's failed mirrors.",
 			Value: func() float64 { return troubled() + float64(m.FailedMirrors()) }},
 		{Name: "holdfast_mirror_lag_seconds", Help: "Largest lag of the mirrors that this node runs.",
 			Value: over(func(acc float64, p *command.JobProgress) float64 { return max(acc, p.Lag.Seconds) })},
-		{Name: "holdfast_mirror_lag_changes", Help: "Most changes that the target of one of them is known to lack.",
+		{Name: "holdfast_mirror_lag_changes", Help: "Largest number of changes by which a mirror on this node is known to lag.",
 			Value: over(func(acc float64, p *command.JobProgress) float64 { return max(acc, float64(p.Lag.Changes)) })},
 	}
 }

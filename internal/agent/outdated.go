@@ -33,15 +33,15 @@ func (s *startup) resetOutdated(old datadir.Identity, cfg node.Config, t node.Tr
 			err = s.discard(old, cfg, t)
 		}
 		if err == nil {
-			s.log.Warn("this node enters the cluster as a new member", "former", old.ID, "because", why)
+			s.log.Warn("rejoining the cluster as a new member", "former", old.ID, "because", why)
 			return true
 		}
 		if text := err.Error(); text != logged && s.ctx.Err() == nil {
 			logged = text
-			s.log.Error("this node takes part again, by itself and with a new copy, once most voters run without it; "+
-				"if the disks of all voters were put back, see \"All disks were put back\" in the manual", "because", why, "still", text)
+			s.log.Error("the data directory is outdated; this node will rejoin automatically once a majority of the voters is running without it; "+
+				"if the disks of all voters were rolled back, see the disaster recovery guide", "because", why, "still", text)
 		}
-		s.clients.SetStatus(command.Disk{}, fmt.Sprintf("%v (the node waits for most voters, to take a new copy; see \"All disks were put back\" in the manual if there are none)", why))
+		s.clients.SetStatus(command.Disk{}, fmt.Sprintf("%v (waiting for a majority of the voters in order to rejoin; if the disks of all voters were rolled back, see the disaster recovery guide)", why))
 		retry.Sleep(s.ctx, resetPause)
 	}
 	return false
@@ -79,7 +79,7 @@ func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.T
 		out := filepath.Join(s.cfg.DataDir, datadir.AsidePrefix+"of-another-past-"+time.Now().UTC().Format("20060102T150405Z")+".jsonl")
 		aside, err := state.SetAside(s.ctx, common, out)
 		if err == nil && aside.Changes > 0 {
-			s.log.Warn("what the cluster does not have is set aside", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", out)
+			s.log.Warn("saved changes that the cluster does not have to a file", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", out)
 		}
 		return err
 	}
@@ -120,4 +120,4 @@ func WithReplayedState(dir *datadir.Dir, id datadir.Identity, use func(*store.St
 	return use(state)
 }
 
-var errIncomplete = errors.New("what lies between is not here")
+var errIncomplete = errors.New("the entries in between are missing")

@@ -123,7 +123,7 @@ func withRestartHint(err error) error {
 	if !mayRecover(err) {
 		return err
 	}
-	return fmt.Errorf("%w (the node starts again by itself once its disk takes writes)", err)
+	return fmt.Errorf("%w (the node restarts automatically once its disk accepts writes)", err)
 }
 
 // diskMonitor watches the disk during one run.
@@ -159,7 +159,7 @@ func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 			failures = nil // the channel is closed now
 			backoff := k.recovery.failed(time.Now())
 			look = time.After(backoff)
-			k.log.Error("the disk has failed", "error", failure, "looked at again in", backoff, "starts again by itself", mayRecover(failure))
+			k.log.Error("the disk has failed", "error", failure, "next-check-in", backoff, "restarts-automatically", mayRecover(failure))
 			failed <- withRestartHint(failure)
 		case <-look:
 			if mayRecover(failure) && k.restartIfHealthy(ctx) {
@@ -172,7 +172,7 @@ func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 			look = time.After(minBackoff)
 		case now := <-tick.C:
 			if d := watched.Look(); k.hung(d, now) && k.mayAbandonData(ctx) {
-				return &diskLost{fmt.Errorf("to %s takes %v by now", d.Call, d.Stalled.Round(time.Second))}
+				return &diskLost{fmt.Errorf("an attempt to %s has been running for %v", d.Call, d.Stalled.Round(time.Second))}
 			}
 		}
 	}
@@ -189,7 +189,7 @@ func (k *diskMonitor) restartIfHealthy(ctx context.Context) bool {
 	case err := <-k.probing:
 		k.probing = nil
 		if err != nil {
-			k.log.Debug("the disk is not well yet", "error", err)
+			k.log.Debug("the disk has not recovered yet", "error", err)
 			return false
 		}
 	case <-time.After(probeLimit):
@@ -198,7 +198,7 @@ func (k *diskMonitor) restartIfHealthy(ctx context.Context) bool {
 		return false
 	}
 	k.recovery.starts.Add(1)
-	k.node.Restart("the disk takes writes again")
+	k.node.Restart("the disk accepts writes again")
 	return true
 }
 
@@ -222,7 +222,7 @@ func (k *diskMonitor) mayAbandonData(ctx context.Context) bool {
 	err := k.dataKept(ctx)
 	if err != nil && !k.warned {
 		k.warned = true
-		k.log.Warn("the standby directory is not entered, since this node's data may be needed", "error", err)
+		k.log.Warn("not switching to the standby directory, because the cluster may need this node's data", "error", err)
 	}
 	return k.recovery.mayAbandonData(err)
 }

@@ -45,7 +45,7 @@ const (
 // in this process when necessary, such as after a disk failure.
 func Run(ctx context.Context, cfg Config, host Host) error {
 	steps := &startup{ctx: ctx, cfg: cfg, log: newLogger(cfg, host, "")}
-	if err := steps.step("look at the standby directory", func() (err error) { cfg, err = selectDataDir(cfg, host); return err }); err != nil {
+	if err := steps.step("inspect the standby directory", func() (err error) { cfg, err = selectDataDir(cfg, host); return err }); err != nil {
 		return err
 	}
 	r := &recovery{}
@@ -66,7 +66,7 @@ func runAgain(ctx context.Context, cfg Config, host Host, r *recovery, run func(
 		case ctx.Err() != nil:
 			return nil
 		}
-		log.Warn("starting again", "because", err)
+		log.Warn("restarting the node", "because", err)
 		cfg = next
 	}
 }
@@ -177,7 +177,7 @@ func (r *nodeRun) listenForClients() error {
 	if r.cfg.HTTPS != "" {
 		conf, err := r.clientTLSConfig()
 		if err != nil {
-			return problem.New("check --client-ca", "clients cannot be checked: %w", err)
+			return problem.New("check --client-ca", "cannot verify client certificates: %w", err)
 		}
 		l, err := r.host.listen(r.cfg.HTTPS)
 		if err != nil {
@@ -197,7 +197,7 @@ func (r *nodeRun) listenForClients() error {
 // identify loads or creates the node's identity.
 func (r *nodeRun) identify() error {
 	a := r.info
-	if err := r.startup.step("look at the data directory", func() (err error) { a.identity, err = identify(r.cfg); return err }); err != nil {
+	if err := r.startup.step("inspect the data directory", func() (err error) { a.identity, err = identify(r.cfg); return err }); err != nil {
 		return err
 	}
 	r.outdated = a.identity
@@ -210,7 +210,7 @@ func (r *nodeRun) identify() error {
 	}
 	r.promoted = a.identity.Promoted || a.identity.Promotion != nil && a.identity.Promotion.Sealed
 	if r.promoted && r.cfg.Role != command.RoleVoter {
-		r.log.Warn("this node is a voter since its site became home: start it with --role voter --home from now on")
+		r.log.Warn("this node became a voter when its site was promoted; start it with --role voter --home from now on")
 		r.cfg.Role, r.cfg.Home, r.promoted = command.RoleVoter, true, false
 	}
 	a.self = selfOf(r.cfg, a.identity.ID)
@@ -221,7 +221,7 @@ func (r *nodeRun) listenForNodes() (err error) {
 	if r.transport, err = r.openTransport(); err != nil {
 		return err
 	}
-	r.closers = append(r.closers, func() { r.close("the node port", r.transport.Close) })
+	r.closers = append(r.closers, func() { r.close("the peer port", r.transport.Close) })
 	return nil
 }
 
@@ -281,7 +281,7 @@ func (r *nodeRun) openLogs() error {
 	if err := r.startup.step("open the Raft log", func() (err error) { r.logs, err = r.dir.OpenLogs(r.cfg.LogStore); return err }); err != nil {
 		return err
 	}
-	r.closers = append(r.closers, func() { r.close("the log", r.logs.Close) })
+	r.closers = append(r.closers, func() { r.close("the Raft log", r.logs.Close) })
 	return nil
 }
 
@@ -384,7 +384,7 @@ func (r *nodeRun) serve() {
 func (r *nodeRun) stop() {
 	bounded, cancel := context.WithTimeout(context.Background(), transferLimit)
 	if err := r.node.Leave(bounded); err != nil {
-		r.log.Warn("leadership was not handed over", "error", err)
+		r.log.Warn("cannot transfer leadership before stopping", "error", err)
 	}
 	cancel()
 	limit := requestsLimit
@@ -395,10 +395,10 @@ func (r *nodeRun) stop() {
 	}
 	bounded, cancel = context.WithTimeout(context.Background(), limit)
 	if err := r.api.Shutdown(bounded); err != nil {
-		r.log.Warn("some requests were cut off", "error", err)
+		r.log.Warn("some requests were interrupted by the shutdown", "error", err)
 	}
 	cancel()
-	r.close("the reading side", func() error { r.replica.Stop(); return nil })
+	r.close("the read path", func() error { r.replica.Stop(); return nil })
 	r.close("Raft", r.node.Stop)
 	r.cancel()
 	r.background.Wait()
@@ -460,15 +460,15 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 		return state, err
 	}
 	refusal := func(why error) error {
-		return problem.New("start another member, with its address in --join, or move the data directory away and let the node join anew",
-			"state in %s is damaged: %w; it cannot be had from elsewhere: %w", cfg.DataDir, err, why)
+		return problem.New("start another member and list its address in --join, or move the data directory away to join as a new member",
+			"the state in %s is corrupt: %w; it cannot be repaired from another member: %w", cfg.DataDir, err, why)
 	}
 	first, last, berr := logs.Bounds()
 	switch {
 	case berr != nil:
 		return nil, refusal(berr)
 	case last == 0:
-		return nil, refusal(errors.New("the log is empty, so what this node has acknowledged is lost"))
+		return nil, refusal(errors.New("the Raft log is empty, so the writes that this node acknowledged are lost"))
 	case first > 1:
 		if ferr := findCopy(); ferr != nil {
 			return nil, refusal(ferr)
@@ -478,7 +478,7 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 	if aerr != nil {
 		return nil, aerr
 	}
-	log.Error("the state is damaged: it is set aside, and its contents are taken from the log and other members", "error", err, "kept-as", kept)
+	log.Error("the state is corrupt; moved it aside, and rebuilding it from the Raft log and other members", "error", err, "kept-as", kept)
 	if state, err = open(); err != nil {
 		return nil, fmt.Errorf("open a new state: %w", err)
 	}
@@ -517,13 +517,13 @@ func identify(cfg Config) (datadir.Identity, error) {
 	case err != nil:
 		return id, err
 	case (!ok || id.ClusterID == "") && len(cfg.Join) == 0 && cfg.BootstrapExpect == 0:
-		return id, problem.New("give --join with the address of a member, or --bootstrap-expect on the first voters", "%s belongs to no cluster and cannot find one", cfg.Node)
+		return id, problem.New("set --join to the address of a member, or set --bootstrap-expect on the initial voters", "%s is not in a cluster and has no way to find one", cfg.Node)
 	case !ok:
 		return datadir.NewIdentity(cfg.Node, cfg.Site), nil
 	case id.Name != cfg.Node:
-		return id, problem.New("start it with --node "+id.Name+", or give another --data-dir", "data directory %s belongs to node %s, not %s", cfg.DataDir, id.Name, cfg.Node)
+		return id, problem.New("start it with --node "+id.Name+", or use another --data-dir", "data directory %s belongs to node %s, not %s", cfg.DataDir, id.Name, cfg.Node)
 	case id.Site != cfg.Site:
-		return id, problem.New("start it with --site "+id.Site+", or give another --data-dir", "data directory %s belongs to a node at site %s, not %s", cfg.DataDir, id.Site, cfg.Site)
+		return id, problem.New("start it with --site "+id.Site+", or use another --data-dir", "data directory %s belongs to a node at site %s, not %s", cfg.DataDir, id.Site, cfg.Site)
 	}
 	return id, nil
 }
@@ -554,5 +554,5 @@ func addressProblem(flag, address string, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return problem.New("stop the process that uses it, or choose another "+flag, "address %s is in use", address)
 	}
-	return problem.New("choose an address of this host with "+flag, "cannot listen at %s: %w", address, err)
+	return problem.New("choose an address of this host with "+flag, "cannot listen on %s: %w", address, err)
 }

@@ -43,7 +43,7 @@ func selectDataDir(cfg Config, host Host) (Config, error) {
 	if !used {
 		return cfg, nil
 	}
-	newLogger(cfg, host, "").Warn("this node lives in its standby directory; to go back, move that away and empty the other one",
+	newLogger(cfg, host, "").Warn("this node is using its standby directory; to switch back, move the standby directory away and empty the data directory",
 		"standby-data-dir", cfg.StandbyDir, "data-dir", cfg.DataDir)
 	cfg.DataDir, cfg.BootstrapExpect = cfg.StandbyDir, 0
 	return cfg, nil
@@ -108,9 +108,9 @@ func startFailed(d *disk.Disk, cfg Config, err error) error {
 	}
 	remedy := cmp.Or(disk.Remedy(failure), "check the disk and its free space")
 	if errors.Is(failure, command.ErrDamaged) {
-		remedy = "check the disk, move the directory away and let the node join anew"
+		remedy = "check the disk, then move the data directory away to join as a new member"
 	}
-	return stepFailed{problem.New(remedy, "the disk of %s fails: %w", cfg.DataDir, failure)}
+	return stepFailed{problem.New(remedy, "the disk of %s has failed: %w", cfg.DataDir, failure)}
 }
 
 // closeUnlessHung closes a component. While the disk is down, it gives up after closeLimit, and
@@ -130,7 +130,7 @@ func closeUnlessHung(disk *disk.Disk, log hclog.Logger, what string, close func(
 			return err
 		case <-tick.C:
 			if time.Since(began) > closeLimit && disk.Look().State.Down() {
-				log.Warn("left behind, since the disk hangs", "part", what)
+				log.Warn("cannot close a component because the disk is stalled", "part", what)
 				return nil
 			}
 		}

@@ -50,22 +50,22 @@ func (s *startup) step(what string, do func() error) error {
 		return err
 	case <-late.C:
 	}
-	s.log.Error("the disk hangs: the node cannot start", "call", what, "since", time.Since(began).Round(time.Millisecond))
+	s.log.Error("the node cannot start because the disk is stalled", "call", what, "since", time.Since(began).Round(time.Millisecond))
 	tick := time.NewTicker(diskPollPeriod)
 	defer tick.Stop()
 	for {
 		took := time.Since(began)
 		if s.clients != nil {
 			s.clients.SetStatus(command.Disk{State: command.DiskStalled, Call: what, Stalled: took},
-				fmt.Sprintf("the disk hangs: to %s takes %v by now", what, took.Round(time.Second)))
+				fmt.Sprintf("the disk is stalled: an attempt to %s has been running for %v", what, took.Round(time.Second)))
 		}
 		select {
 		case err := <-done:
-			s.log.Warn("the disk answers again", "after", time.Since(began).Round(time.Millisecond))
+			s.log.Warn("the disk responds again", "after", time.Since(began).Round(time.Millisecond))
 			return err
 		case <-tick.C:
 		case <-s.ctx.Done():
-			return fmt.Errorf("the disk hangs: to %s took %v", what, took.Round(time.Second))
+			return fmt.Errorf("the disk is stalled: an attempt to %s did not finish in %v", what, took.Round(time.Second))
 		}
 	}
 }
@@ -76,7 +76,7 @@ func (s *startup) backOff(r *recovery) bool {
 	if r.problem == nil {
 		return true
 	}
-	s.log.Error("the node cannot start, and tries again by itself", "in", r.backoff, "error", r.problem)
-	s.clients.SetStatus(command.Disk{State: command.DiskFailed}, fmt.Sprintf("%v (the node tries to start again by itself)", r.problem))
+	s.log.Error("the node cannot start; retrying", "in", r.backoff, "error", r.problem)
+	s.clients.SetStatus(command.Disk{State: command.DiskFailed}, fmt.Sprintf("%v (the node retries automatically)", r.problem))
 	return retry.Sleep(s.ctx, r.backoff)
 }

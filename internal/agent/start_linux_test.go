@@ -98,12 +98,12 @@ func TestRun_ReportsStalledDiskAtStartup(t *testing.T) {
 	ask := startSingleNode(t, disk, log)
 	within(t, 5*time.Second, "clients are told", func() bool {
 		status, why := ask("GET", "/readyz")
-		return status == nethttp.StatusServiceUnavailable && strings.Contains(why, "the disk hangs: to open the data directory takes")
+		return status == nethttp.StatusServiceUnavailable && strings.Contains(why, "the disk is stalled: an attempt to open the data directory has been running for")
 	})
 	if _, s := ask("GET", "/v1/replica/status"); !strings.Contains(s, `"Status":"stalled"`) {
 		t.Errorf("replica/status: %s", s)
 	}
-	if !log.has("the disk hangs") {
+	if !log.has("the disk is stalled") {
 		t.Error("the log does not say it")
 	}
 	disk.Heal()
@@ -120,7 +120,7 @@ func TestRun_RestartsAfterDiskFailure(t *testing.T) {
 	go write()
 	within(t, 5*time.Second, "it says what it does", func() bool {
 		_, why := ask("GET", "/readyz")
-		return strings.Contains(why, "input/output error") && strings.Contains(why, "starts again by itself")
+		return strings.Contains(why, "input/output error") && strings.Contains(why, "restarts automatically")
 	})
 	within(t, 15*time.Second, "a write after the failure", write)
 	if _, m := ask("GET", "/metrics"); !strings.Contains(m, "\nholdfast_disk_recoveries_total 1\n") {

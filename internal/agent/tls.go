@@ -97,7 +97,7 @@ func (r *nodeRun) obtainCertificate() error {
 	}
 	c.keeper = pki.New(keep)
 	if info, err := os.Stat(cfg.SecretFile); err == nil && pki.SecretExposed(info) {
-		c.log.Warn("others on this host may read the cluster's secret: make the file yours alone, with chmod 600", "file", cfg.SecretFile)
+		c.log.Warn("other users on this host can read the cluster secret; restrict the file with chmod 600", "file", cfg.SecretFile)
 	}
 	for logged := ""; ; {
 		err := c.keeper.Begin(r.ctx)
@@ -113,14 +113,14 @@ func (r *nodeRun) obtainCertificate() error {
 		if !c.joinedWithTLS && !c.required.Load() {
 			// The node is already a member of a cluster that may not use TLS yet, so it can
 			// continue without a certificate for now.
-			r.log.Warn("no certificate yet: the node goes on without", "because", err)
+			r.log.Warn("cannot get a certificate yet; continuing without one", "because", err)
 			break
 		}
 		if text := err.Error(); text != logged {
 			logged = text
-			r.log.Warn("no certificate yet: asking again", "because", err)
+			r.log.Warn("cannot get a certificate yet; retrying", "because", err)
 			if r.clients != nil {
-				r.clients.SetStatus(command.Disk{}, "the node waits for its certificate: "+text)
+				r.clients.SetStatus(command.Disk{}, "the node is waiting for its certificate: "+text)
 			}
 		}
 		if !retry.Sleep(r.ctx, enrollPause) {
@@ -137,11 +137,11 @@ func (r *nodeRun) obtainCertificate() error {
 func certificateRemedy(cfg *TLS) string {
 	switch {
 	case cfg.Mode == TLSFiles:
-		return "correct the files of --tls-cert, --tls-key and --tls-ca"
+		return "check the files in --tls-cert, --tls-key and --tls-ca"
 	case cfg.Secret != "" || cfg.SecretFile != "":
-		return "give it the secret that the other voters have"
+		return "give it the same cluster secret as the other voters"
 	}
-	return "make a token with holdfast operator join-token, and give it with --join-token"
+	return "create a join token with 'holdfast operator join-token', and pass it in --join-token"
 }
 
 // notifyChanged wakes syncTLSSetting.
@@ -324,10 +324,10 @@ func (r *nodeRun) syncTLSSetting() {
 			}
 			if required := setting == command.TLSRequired; setting != "" && required != c.required.Load() {
 				if err := c.setRequired(required); err != nil {
-					c.log.Warn("cannot note whether nodes need TLS", "error", err)
+					c.log.Warn("cannot record whether TLS between nodes is required", "error", err)
 					continue
 				}
-				c.log.Info("nodes without TLS", "refused", required)
+				c.log.Info("the TLS requirement between nodes has changed", "refused", required)
 			}
 		}
 		if next := r.nextTLSSetting(setting); next != setting && r.node.Status().State == "Leader" {
@@ -335,7 +335,7 @@ func (r *nodeRun) syncTLSSetting() {
 			_, err := r.node.Propose(ctx, &command.SettingPut{Name: command.SettingTLS, Value: []byte(next), CAS: true, Index: at})
 			cancel()
 			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-				r.log.Debug("what nodes need of TLS cannot be set yet", "error", err)
+				r.log.Debug("cannot set the TLS requirement between nodes yet", "error", err)
 			}
 		}
 	}
