@@ -19,16 +19,21 @@ import (
 )
 
 func newACL() *cobra.Command {
-	cmd := &cobra.Command{Use: "acl", Short: "Say who may do what: tokens, policies and roles"}
+	cmd := &cobra.Command{
+		Use:   "acl",
+		Short: "Manage ACL tokens, policies and roles",
+	}
 	return group(cmd, newACLBootstrap(), newACLReset(), newACLCan(), newACLToken(), newACLPolicy(), newACLRole())
 }
 
 func newACLBootstrap() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
-		Short: "Make the first token, which may do everything",
-		Long: `Make the first token of a cluster whose nodes run with --acl. It may do everything, and its secret is
-shown this once. Nobody can make a second one like this: see holdfast acl reset.`,
+		Short: "Create the first management token",
+		Long: `Create the first ACL token of a cluster whose nodes run with --acl. The token
+has every permission, and its secret is shown only once. A cluster can be
+bootstrapped only once; if you lose the token, see "holdfast acl reset".`,
+		Example: `  holdfast acl bootstrap`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		t, _, err := c.BootstrapACL(cmd.Context(), "")
@@ -43,13 +48,14 @@ func newACLReset() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "reset --data-dir DIR",
-		Short: "Let the first token be made once more, at this host's node",
-		Long: `Let the first token be made once more, for an operator who has lost all that may do everything. Run it
-on the host of a voter, with that node's data directory; then ask that node for a new token with
-holdfast acl bootstrap. All other tokens stay as they are, and every node writes to its log that
-this was done.`,
-		Example: `  holdfast acl reset --data-dir /var/lib/holdfast && holdfast acl bootstrap`,
-		Args:    cliutil.Args(0, 0),
+		Short: "Allow ACLs to be bootstrapped again",
+		Long: `Allow one more "holdfast acl bootstrap" after all management tokens are lost.
+Run this command on a voter's host with that voter's data directory, then send
+"holdfast acl bootstrap" to the same voter. Existing tokens stay valid, and
+every node logs the reset.`,
+		Example: `  holdfast acl reset --data-dir /var/lib/holdfast
+  holdfast acl bootstrap`,
+		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir == "" {
 				return problem.New("give that of the voter on this host", "--data-dir is missing")
@@ -69,14 +75,15 @@ func newACLCan() *cobra.Command {
 	resource := "key"
 	cmd := &cobra.Command{
 		Use:   "can TOKEN read|list|write NAME",
-		Short: "Say whether a token may do something, and which rule decides",
-		Long: `Say whether a token may do something, and which rule decides. TOKEN is an accessor, a secret, anonymous,
-or self for the token of --token. The exit status is 1 if it may not.`,
+		Short: "Check whether a token has a permission",
+		Long: `Check whether a token has a permission, and show the rule that decides it. TOKEN
+is an accessor ID, a secret, "anonymous", or "self" for the token that you are
+using. The exit status is 1 if the permission is denied.`,
 		Example: `  holdfast acl can self write app/colour
-  holdfast acl can 6a1253d2-1785-24fd-91c2-f8e78c745511 read app/ --resource key_prefix`,
+  holdfast acl can anonymous read app/ --resource key_prefix`,
 		Args: cliutil.Args(2, 3),
 	}
-	cmd.Flags().StringVar(&resource, "resource", resource, "what NAME is: key, key_prefix, session, agent, operator or acl")
+	cmd.Flags().StringVar(&resource, "resource", resource, "resource type of NAME: key, key_prefix, session, agent, operator or acl")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
@@ -103,12 +110,19 @@ or self for the token of --token. The exit status is 1 if it may not.`,
 }
 
 func newACLToken() *cobra.Command {
-	cmd := &cobra.Command{Use: "token", Short: "List, make, change and end tokens"}
+	cmd := &cobra.Command{
+		Use:   "token",
+		Short: "Manage ACL tokens",
+	}
 	return group(cmd, newTokenList(), newTokenRead(), newTokenCreate(), newTokenUpdate(), newTokenDelete())
 }
 
 func newTokenList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List all tokens"}
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List ACL tokens",
+		Example: `  holdfast acl token list`,
+	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Tokens(cmd.Context())
 		if err != nil {
@@ -161,8 +175,11 @@ func tokenRows(t *client.Token) [][]string {
 func newTokenRead() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "read ACCESSOR",
-		Short: "Show a token, or with self the own one",
-		Args:  cliutil.Args(1, 1),
+		Short: "Show an ACL token",
+		Long: `Show an ACL token, without its secret. Use "self" as ACCESSOR for the token that
+you are using.`,
+		Example: `  holdfast acl token read self`,
+		Args:    cliutil.Args(1, 1),
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
@@ -189,13 +206,13 @@ type tokenFlags struct {
 
 func (f *tokenFlags) add(cmd *cobra.Command) {
 	fs := cmd.Flags()
-	fs.StringVar(&f.description, "description", "", "what the token is for")
-	fs.StringSliceVar(&f.policies, "policy", nil, "name of a policy; several, separated by commas or repeated")
-	fs.StringSliceVar(&f.roles, "role", nil, "name of a role")
-	fs.StringSliceVar(&f.sites, "site", nil, "name of a site at whose nodes alone the token holds")
-	fs.StringSliceVar(&f.from, "from", nil, "address, or range such as 10.0.0.0/8, of clients for whom alone it holds")
-	fs.StringSliceVar(&f.certificates, "certificate", nil, "name in client certificates that stand for the token")
-	fs.DurationVar(&f.ttl, "ttl", 0, "how long it holds (default: until it is deleted)")
+	fs.StringVar(&f.description, "description", "", "description of the token")
+	fs.StringSliceVar(&f.policies, "policy", nil, "policies to attach, by name (comma-separated or repeated)")
+	fs.StringSliceVar(&f.roles, "role", nil, "roles to attach, by name (comma-separated or repeated)")
+	fs.StringSliceVar(&f.sites, "site", nil, "sites at which the token is valid (default: all)")
+	fs.StringSliceVar(&f.from, "from", nil, "client IP addresses or CIDR ranges from which the token is valid (default: all)")
+	fs.StringSliceVar(&f.certificates, "certificate", nil, "client certificate names that authenticate as this token")
+	fs.DurationVar(&f.ttl, "ttl", 0, "lifetime of the token (default: no expiry)")
 }
 
 // apply sets the fields of t whose flags are on the command line.
@@ -234,12 +251,16 @@ func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 func newTokenCreate() *cobra.Command {
 	var flags tokenFlags
 	cmd := &cobra.Command{
-		Use:     "create",
-		Short:   "Make a token; its secret is shown this once",
-		Example: `  holdfast acl token create --description "deploys of app" --policy app-write --ttl 24h`,
+		Use:   "create",
+		Short: "Create an ACL token",
+		Long:  `Create an ACL token. Its secret is shown only once.`,
+		Example: `  holdfast acl token create --description deploy --policy app-write --ttl 24h
+
+  # Create a token that is valid only at one site, from one network
+  holdfast acl token create --policy app-read --site east --from 10.2.0.0/16`,
 	}
 	flags.add(cmd)
-	cmd.Flags().StringVar(&flags.root, "root", "", "folder, such as team-a/, that the token sees as the whole store")
+	cmd.Flags().StringVar(&flags.root, "root", "", "key prefix, such as team-a/, that the token sees as the root of the store")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		return putToken(cmd, conn, c, &flags, "")
 	})
@@ -248,9 +269,11 @@ func newTokenCreate() *cobra.Command {
 func newTokenUpdate() *cobra.Command {
 	var flags tokenFlags
 	cmd := &cobra.Command{
-		Use:   "update ACCESSOR",
-		Short: "Change a token; what no flag names stays",
-		Args:  cliutil.Args(1, 1),
+		Use:     "update ACCESSOR",
+		Short:   "Update an ACL token",
+		Long:    `Update an ACL token. Only the settings that you specify are changed.`,
+		Example: `  holdfast acl token update 6a1253d2-1785-24fd-91c2-f8e78c745511 --role ops`,
+		Args:    cliutil.Args(1, 1),
 	}
 	flags.add(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
@@ -287,9 +310,10 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 func newTokenDelete() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:   "delete ACCESSOR",
-		Short: "End a token",
-		Args:  cliutil.Args(1, 1),
+		Use:     "delete ACCESSOR",
+		Short:   "Delete an ACL token",
+		Example: `  holdfast acl token delete 6a1253d2-1785-24fd-91c2-f8e78c745511`,
+		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {

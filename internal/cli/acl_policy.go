@@ -10,12 +10,19 @@ import (
 )
 
 func newACLPolicy() *cobra.Command {
-	cmd := &cobra.Command{Use: "policy", Short: "List, write and delete policies"}
+	cmd := &cobra.Command{
+		Use:   "policy",
+		Short: "Manage ACL policies",
+	}
 	return group(cmd, newPolicyList(), newPolicyRead(), newPolicyPut(), newPolicyDelete())
 }
 
 func newPolicyList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List all policies"}
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List ACL policies",
+		Example: `  holdfast acl policy list`,
+	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Policies(cmd.Context())
 		if err != nil {
@@ -31,9 +38,10 @@ func newPolicyList() *cobra.Command {
 
 func newPolicyRead() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "read NAME",
-		Short: "Print the rules of a policy",
-		Args:  cliutil.Args(1, 1),
+		Use:     "read NAME",
+		Short:   "Print the rules of a policy",
+		Example: `  holdfast acl policy read app-write`,
+		Args:    cliutil.Args(1, 1),
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		p, _, err := c.Policy(cmd.Context(), args[0])
@@ -49,14 +57,16 @@ func newPolicyPut() *cobra.Command {
 	var description string
 	cmd := &cobra.Command{
 		Use:   "put NAME FILE",
-		Short: "Make a policy of the rules in a file, or change it to them",
-		Long: `Make a policy of the rules in a file, or change it to them; - reads standard input. Rules are those of
-Consul, in HCL or JSON. The one with the longest name decides:
+		Short: "Create or update a policy from a rules file",
+		Long: `Create or update a policy from the rules in FILE, or from standard input if FILE
+is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 
   key_prefix "app/"        { policy = "write" }
   key_prefix "app/secret/" { policy = "deny" }
   session_prefix ""        { policy = "write" }
   operator = "read"`,
+		Example: `  holdfast acl policy put app-write app-write.hcl
+  echo 'operator = "read"' | holdfast acl policy put monitoring -`,
 		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rules, err := readRules(cmd, args[1])
@@ -88,7 +98,7 @@ Consul, in HCL or JSON. The one with the longest name decides:
 			return conn.Line(cmd, p, "%s policy %s", done, p.Name)
 		},
 	}
-	cmd.Flags().StringVar(&description, "description", "", "what the policy is for")
+	cmd.Flags().StringVar(&description, "description", "", "description of the policy")
 	conn.Add(cmd)
 	return cmd
 }
@@ -107,9 +117,11 @@ func findPolicy(cmd *cobra.Command, c *client.Client, name string) (p client.Pol
 func newPolicyDelete() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:   "delete NAME",
-		Short: "Delete a policy; tokens that had it go on without",
-		Args:  cliutil.Args(1, 1),
+		Use:     "delete NAME",
+		Short:   "Delete a policy",
+		Long:    `Delete a policy. Tokens that use it stay valid, but lose its permissions.`,
+		Example: `  holdfast acl policy delete app-write`,
+		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
@@ -129,12 +141,19 @@ func newPolicyDelete() *cobra.Command {
 }
 
 func newACLRole() *cobra.Command {
-	cmd := &cobra.Command{Use: "role", Short: "List, write and delete roles: policies under one name"}
+	cmd := &cobra.Command{
+		Use:   "role",
+		Short: "Manage ACL roles, which are named sets of policies",
+	}
 	return group(cmd, newRoleList(), newRolePut(), newRoleDelete())
 }
 
 func newRoleList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List all roles"}
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List ACL roles",
+		Example: `  holdfast acl role list`,
+	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Roles(cmd.Context())
 		if err != nil {
@@ -152,12 +171,13 @@ func newRolePut() *cobra.Command {
 	var description string
 	var policies []string
 	cmd := &cobra.Command{
-		Use:   "put NAME --policy NAME,...",
-		Short: "Make a role of some policies, or change it to them",
-		Args:  cliutil.Args(1, 1),
+		Use:     "put NAME --policy NAME,...",
+		Short:   "Create or update a role",
+		Example: `  holdfast acl role put ops --policy app-write,monitoring`,
+		Args:    cliutil.Args(1, 1),
 	}
-	cmd.Flags().StringVar(&description, "description", "", "what the role is for")
-	cmd.Flags().StringSliceVar(&policies, "policy", nil, "names of its policies")
+	cmd.Flags().StringVar(&description, "description", "", "description of the role")
+	cmd.Flags().StringSliceVar(&policies, "policy", nil, "policies of the role, by name (comma-separated or repeated)")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		all, _, err := c.Roles(cmd.Context(), client.Consistent())
 		if err != nil {
@@ -185,9 +205,11 @@ func newRolePut() *cobra.Command {
 func newRoleDelete() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:   "delete NAME",
-		Short: "Delete a role; tokens that had it go on without",
-		Args:  cliutil.Args(1, 1),
+		Use:     "delete NAME",
+		Short:   "Delete a role",
+		Long:    `Delete a role. Tokens that use it stay valid, but lose its permissions.`,
+		Example: `  holdfast acl role delete ops`,
+		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {

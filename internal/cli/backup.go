@@ -19,9 +19,12 @@ func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
 		Short: "Manage the cluster's continuous backup",
-		Long: `One learner, or a voter if there is none, writes every change to the backup within seconds,
-and runs a trial restore each night. Another node takes over if it fails. For a single
-snapshot file, see holdfast snapshot save.`,
+		Long: `Manage the cluster's continuous backup. One learner, or a voter if there is no
+learner, writes every change to the backup within seconds and runs a trial
+restore each night. Another node takes over if it fails. To save a single
+snapshot file instead, use "holdfast snapshot save".`,
+		Example: `  holdfast backup set --to s3://backups/holdfast
+  holdfast backup status`,
 	}
 	return group(cmd, newBackupSet(), newBackupStatus(), newBackupOff(), newBackupAcknowledge())
 }
@@ -47,12 +50,14 @@ func awaitBackup(ctx context.Context, c *client.Client, limit time.Duration, don
 func newBackupStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the backup's state, its last check, and what can be restored",
-		Long: `Show the backup's state, its last check, and which points in time can be restored from
-history, the backup and each journal.
+		Short: "Show the backup's state and coverage",
+		Long: `Show the backup's state, its last check, and which points in time can be
+restored from history, the backup and each journal.
 
-Exit status: 0 if the backup is up to date or there is none; 1 if it is failing or behind,
-its check has failed, or a loss of coverage has not been acknowledged; 2 if no node responds.`,
+Exit status: 0 if the backup is up to date or there is none; 1 if it is failing
+or behind, its check has failed, or a loss of coverage has not been
+acknowledged; 2 if no node responds.`,
+		Example: `  holdfast backup status`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		b, err := awaitBackup(cmd.Context(), c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Journal != nil })
@@ -71,15 +76,17 @@ func newBackupSet() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "set",
-		Short: "Start the backup, or change the settings that are given",
-		Long: `Start the backup, or change the settings that are given, and wait for a trial restore.
-After a failed check, holdfast backup set without flags checks again.
+		Short: "Start the backup or change its settings",
+		Long: `Start the backup or change its settings, and wait for a trial restore. Only the
+settings that you specify are changed. After a failed check, run the command
+without flags to check again.
 
-A location belongs to one writer of one cluster. Using a journal's location, shortening
---keep or ending the encryption is rejected unless you give --override.
+A location belongs to one writer of one cluster. Taking over a journal's
+location, shortening --keep or turning off encryption requires --override.
 
-Exit status: 0 if the backup is up to date, 1 if the settings were rejected or the backup has
-a problem, 2 if no node responds. With --wait 0, it only says that the settings are stored.`,
+Exit status: 0 if the backup is up to date, 1 if the settings were rejected or
+the backup has a problem, 2 if no node responds. With --wait 0, status 0 only
+means that the settings are stored.`,
 		Example: `  holdfast backup set --to 's3://backups/holdfast?region=eu-west-1' --keep 30d`,
 	}
 	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
@@ -122,14 +129,14 @@ a problem, 2 if no node responds. With --wait 0, it only says that the settings 
 		return backupProblem(&b)
 	})
 	flags := cmd.Flags()
-	flags.StringVar(&given.To, "to", "", locationHelp+", as the nodes reach it")
-	flags.StringVar(&given.Keep, "keep", "", "how long every point in time stays restorable (default 30d)")
-	flags.StringVar(&given.BaseEvery, "base-every", "", "time between full snapshots (default 24h)")
+	flags.StringVar(&given.To, "to", "", "location of the backup: "+locationHelp+"; the nodes must be able to reach it")
+	flags.StringVar(&given.Keep, "keep", "", "retention period for point-in-time recovery (default 30d)")
+	flags.StringVar(&given.BaseEvery, "base-every", "", "interval between base snapshots (default 24h)")
 	flags.StringVar(&given.CheckAt, "check-at", "", "time of the nightly trial restore, in UTC (default 03:00)")
-	flags.StringSliceVar(&given.Recipients, "recipient", nil, "public age keys to encrypt for")
-	flags.StringVar(&given.IdentityFile, "identity-file", "", "file on the nodes' hosts with a secret key, for the trial restore and for undo")
-	flags.BoolVar(&given.Override, "override", false, "take the location over from a journal, shorten its retention, or end its encryption")
-	flags.BoolVar(&yes, "yes", false, "do not ask for confirmation of --override at a terminal")
+	flags.StringSliceVar(&given.Recipients, "recipient", nil, "public age keys to encrypt the backup for")
+	flags.StringVar(&given.IdentityFile, "identity-file", "", "path on the nodes of the secret age key, used for trial restores and undo")
+	flags.BoolVar(&given.Override, "override", false, "allow taking over a journal's location, shortening retention or turning off encryption")
+	flags.BoolVar(&yes, "yes", false, "skip the confirmation prompt for --override")
 	flags.DurationVar(&wait, "wait", 20*time.Second, "how long to wait for the first trial restore")
 	return cmd
 }
@@ -151,7 +158,11 @@ func mergeBackupSettings(cmd *cobra.Command, current, given *command.BackupSetti
 
 func newBackupOff() *cobra.Command {
 	var yes bool
-	cmd := &cobra.Command{Use: "off", Short: "Stop the backup; its files stay"}
+	cmd := &cobra.Command{
+		Use:     "off",
+		Short:   "Stop the backup and keep its files",
+		Example: `  holdfast backup off`,
+	}
 	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		ctx := cmd.Context()
 		if cliutil.MustConfirm(cmd, yes) {
@@ -179,10 +190,13 @@ func newBackupOff() *cobra.Command {
 func newBackupAcknowledge() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "acknowledge [NAME]",
-		Short: "End the alert for points in time that can no longer be restored",
-		Long: `When history, the backup or a journal loses points in time before their retention ends, the
-cluster raises an alert that stays until you acknowledge it. NAME is "history", "backup" or
-the name of a journal; without it, all losses are acknowledged. The command lists them.`,
+		Short: "Clear the alert for lost backup coverage",
+		Long: `When history, the backup or a journal loses points in time before their
+retention ends, the cluster raises an alert that stays until you acknowledge it.
+NAME is "history", "backup" or the name of a journal. Without NAME, all losses
+are acknowledged. The command lists the losses that it acknowledges.`,
+		Example: `  holdfast backup acknowledge
+  holdfast backup acknowledge history`,
 		Args: cliutil.Args(0, 1),
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {

@@ -29,32 +29,45 @@ func newBench() *cobra.Command {
 	target, distribution, watchBy := string(bench.Holdfast), string(bench.Uniform), ""
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Put a load on a cluster and measure it",
-		Long: `Put a load on a cluster and print how many requests it answers and how long they take.
-The connections are spread over all of --http-addr; no other node is asked instead of one that fails.
+		Short: "Measure a cluster's throughput and latency",
+		Long: `Generate load and report throughput and latency. Connections are spread over all
+addresses in --http-addr, and do not fail over. Do not run a benchmark against
+data that you care about: every key under --prefix is written before the load
+starts, and stays afterwards. "holdfast kv delete --recurse bench/" removes
+them.
 
-Without --rate each connection sends its next request when it has the answer to the one before.
-That hides stalls, in which nobody asks. On Linux this loop runs as a batch job (SCHED_BATCH), so
-that it does not interrupt nodes on the same machine.
-With it requests are due at fixed moments, and each latency counts from the moment the request
-was due: a stall counts for all requests that were due meanwhile. Judge latency this way, well below
-the rate of the closed loop. Errors are in no latency; OUTCOME UNKNOWN are writes that may have happened.
+Without --rate, each connection sends a request as soon as the previous one
+completes (a closed loop). This measures peak throughput but hides stalls. On
+Linux the loop runs as SCHED_BATCH, so that it does not preempt nodes on the
+same machine.
 
---mix names what is asked, with weights: put; get, a read that names no mode; stale; consistent;
-and txn, a transaction that sets --txn-ops keys. With --watchers, clients wait for changes of a key
-each, and the row "watch" is how long after the acknowledgement of a write they were told of it,
-0 if before; blocking queries see only the last of several changes. Every write has another value.
-With --distribution zipf one key of 10,000 gets a tenth of all requests.
+With --rate, requests follow a fixed schedule and latency counts from the
+scheduled time, so a stall affects every request that was due during it. Use a
+rate well below the peak to measure latency. Failed requests are not included in
+latencies. OUTCOME UNKNOWN counts writes that may have been committed.
 
-All voters work for a write, so name them all in --cpu-of. Their time is process_cpu_seconds_total
-of their metrics, else that of the process behind the port on this machine.
+--mix sets the weight of each request type: put, get (a read in the default
+mode), stale, consistent, and txn (a transaction that sets --txn-ops keys).
+Every write has a different value. With --distribution zipf, the most popular of
+10,000 keys gets a tenth of all requests.
 
-The keys begin with --prefix. They are all written once before the load begins, and stay;
-holdfast kv delete --recurse bench/ removes them. Do not run it against data you care about.
+With --watchers, the "watch" row shows the delay between a write's
+acknowledgement and its notification, or 0 if the notification came first.
+Blocking queries see only the last of several changes.
 
---target drives Consul, etcd and rqlite by their own HTTP APIs with the same loads. With --client the
-requests of all connections go through one Go client, as those of the goroutines of a program do.
-For etcd that is its gRPC client, in the program peers/etcdclient beside this one: make peers builds it.`,
+Every voter spends CPU time on a write, so list them all in --cpu-of. CPU time
+is read from the metric process_cpu_seconds_total, or else from the local
+process that listens on the port.
+
+--target runs the same load against the HTTP API of Consul, etcd or rqlite. With
+--client, all requests share one Go client, like the goroutines of an
+application. For etcd this is its gRPC client, which needs the helper
+peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
+		Example: `  # Measure peak write throughput
+  holdfast bench --mix put --duration 30s
+
+  # Measure latency at a fixed rate
+  holdfast bench --mix put=10,get=90 --rate 2000`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			flags := cmd.Flags()
@@ -110,25 +123,25 @@ For etcd that is its gRPC client, in the program peers/etcdclient beside this on
 	}
 	conn.Add(cmd)
 	fs := cmd.Flags()
-	fs.StringVar(&target, "target", target, "what is driven: "+strings.Join(bench.Targets(), ", "))
-	fs.StringVar(&mix, "mix", "put", "what is asked, such as put=10,get=90, of "+strings.Join(bench.OpNames(), ", "))
+	fs.StringVar(&target, "target", target, "type of store to benchmark: "+strings.Join(bench.Targets(), ", "))
+	fs.StringVar(&mix, "mix", "put", "request types and weights, such as put=10,get=90; the types are "+strings.Join(bench.OpNames(), ", "))
 	fs.BoolVar(&library, "client", false, "send all requests through one Go client")
-	fs.IntVar(&cfg.TxnOps, "txn-ops", 4, "how many keys a transaction sets")
-	fs.IntVar(&cfg.Connections, "connections", 64, "connections, each with one request under way at a time")
-	fs.Float64Var(&cfg.Rate, "rate", 0, "requests per second of all connections, due at fixed moments")
-	fs.DurationVar(&cfg.Duration, "duration", 10*time.Second, "how long it is measured")
-	fs.IntVar(&cfg.Count, "count", 0, "measure so many requests instead")
-	fs.DurationVar(&cfg.WarmUp, "warm-up", time.Second, "how long there is load before it is measured")
-	fs.IntVar(&cfg.Keys, "keys", 10_000, "how many keys there are")
-	fs.StringVar(&cfg.Prefix, "prefix", "bench/", "what all keys begin with")
-	fs.StringVar(&distribution, "distribution", distribution, "how keys are chosen: "+strings.Join(bench.Distributions(), ", "))
-	fs.Var(&valueSize, "value-size", "size of a value")
+	fs.IntVar(&cfg.TxnOps, "txn-ops", 4, "number of keys that each transaction sets")
+	fs.IntVar(&cfg.Connections, "connections", 64, "number of connections, each with one request in flight")
+	fs.Float64Var(&cfg.Rate, "rate", 0, "total requests per second, on a fixed schedule (default: as fast as possible)")
+	fs.DurationVar(&cfg.Duration, "duration", 10*time.Second, "duration of the measurement")
+	fs.IntVar(&cfg.Count, "count", 0, "number of requests to measure, instead of --duration")
+	fs.DurationVar(&cfg.WarmUp, "warm-up", time.Second, "duration of the load before the measurement starts")
+	fs.IntVar(&cfg.Keys, "keys", 10_000, "number of distinct keys")
+	fs.StringVar(&cfg.Prefix, "prefix", "bench/", "prefix of the benchmark's keys")
+	fs.StringVar(&distribution, "distribution", distribution, "distribution of requests over keys: "+strings.Join(bench.Distributions(), ", "))
+	fs.Var(&valueSize, "value-size", "size of each value")
 	fs.BoolVar(&cfg.Fill, "fill", true, "write every key once before the load begins")
-	fs.Uint64Var(&cfg.Seed, "seed", 1, "fixes which requests each connection makes, in which order")
-	fs.DurationVar(&cfg.Timeout, "timeout", 10*time.Second, "how long a request may take")
-	fs.IntVar(&cfg.Watchers, "watchers", 0, "clients that wait for changes, each of one key, the most popular first")
-	fs.StringVar(&watchBy, "watch-by", "", "how: stream or query (default: stream where the target has it)")
-	fs.StringSliceVar(&cfg.CPUOf, "cpu-of", nil, "servers whose processor time counts (default: all of --http-addr)")
+	fs.Uint64Var(&cfg.Seed, "seed", 1, "random seed that determines each connection's requests")
+	fs.DurationVar(&cfg.Timeout, "timeout", 10*time.Second, "timeout for each request")
+	fs.IntVar(&cfg.Watchers, "watchers", 0, "number of clients that each watch one key, starting with the most popular")
+	fs.StringVar(&watchBy, "watch-by", "", "watch method: stream or query (default: stream if the target supports it)")
+	fs.StringSliceVar(&cfg.CPUOf, "cpu-of", nil, "addresses of the servers whose CPU time is measured (default: --http-addr)")
 	return cmd
 }
 

@@ -37,10 +37,13 @@ func newCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check DATA_DIR",
 		Short: "Check the data directory of a stopped node",
-		Long: `Read everything in the data directory of a node that does not run, verify each
-checksum and whether the parts fit together, and list what is wrong. Nothing is
-changed. Notes are no damage: the next start copes with them. Exit status: 0 all is
-well, 1 something is damaged, 2 it could not be checked.`,
+		Long: `Verify the checksums and consistency of a stopped node's data directory, and
+list any problems. Nothing is modified. Findings marked as notes are not
+corruption: the node handles them when it next starts.
+
+Exit status: 0 if there are no problems, 1 if data is corrupt, 2 if the
+directory could not be checked.`,
+		Example: `  holdfast check /var/lib/holdfast`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			return cliutil.WithStatus(exitUncheckable, cliutil.Args(1, 1)(cmd, args))
 		},

@@ -31,16 +31,19 @@ func newCompare() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "compare A B",
-		Short: "Find what differs between clusters, nodes and archives, and repair it",
-		Long: `Name each key in which two sides differ; the exit status is 1 if there is any.
-Nodes hash ranges of keys, so what is equal does not travel.
+		Short: "Compare or repair keys between clusters, nodes and files",
+		Long: `List the keys that differ between A and B. The exit status is 1 if any key
+differs. Nodes compare hashes of key ranges, so equal data is not transferred.
 
-A side is here (the nodes of --http-addr), another store, or a file: an archive, an
-export, or a snapshot of Consul or etcd. Two nodes of one cluster are read at the same
-revision. --token and --ca-file count for each side of Holdfast that has none of its own.
+Each side is "here" (the nodes in --http-addr), another store, or a file: a
+snapshot file, a key export, or a Consul or etcd snapshot. Two nodes of the same
+cluster are read at the same revision. --token and --ca-file apply to each
+Holdfast side that has no token or CA of its own.
 
 ` + endpointHelp,
 		Example: `  holdfast compare here https://other:8501 --prefix app/ --b-token-file token
+
+  # Make app/ in this cluster match a snapshot file
   holdfast compare monday.snap here --prefix app/ --repair a-to-b`,
 		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -86,9 +89,9 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
 	f.addDirect(cmd)
 	a.flags.add(cmd, "a")
 	b.flags.add(cmd, "b")
-	cmd.Flags().StringVar(&prefix, "prefix", "", "compare the keys under this, on each side that names no prefix")
-	cmd.Flags().StringVar(&repair, "repair", "", "a-to-b makes B as A is, deletes included; b-to-a the reverse")
-	cmd.Flags().BoolVar(&stale, "stale", false, "compare the nodes' own copies as they are, also without a leader")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to compare, for each side whose address has no prefix")
+	cmd.Flags().StringVar(&repair, "repair", "", "repair direction: a-to-b makes B match A, including deletions; b-to-a is the reverse")
+	cmd.Flags().BoolVar(&stale, "stale", false, "compare the nodes' local replicas, which works without a leader")
 	return cmd
 }
 

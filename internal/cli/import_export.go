@@ -11,10 +11,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-const migrateHelp = `Both sides are compared, one consistent state is copied, and then a job follows the
-changes. To switch, stop the writers and run holdfast jobs switch, which compares
-again and ends the job. With --once the keys are sent, compared, and not followed;
-the exit status is 1 if that comparison finds a key that --mode should have settled.
+const migrateHelp = `The command compares both sides, copies a consistent state, and starts a job
+that follows further changes. To switch over, stop the writers and run "holdfast
+jobs switch", which compares both sides again and ends the job.
+
+With --once, the keys are copied and compared, but changes are not followed. The
+exit status is then 1 if a difference remains that --mode should have resolved.
 
 ` + endpointHelp
 
@@ -30,7 +32,7 @@ func (f *migrateFlags) add(cmd *cobra.Command, side string) {
 	f.addMode(cmd)
 	f.addReplace(cmd)
 	f.side.add(cmd, side)
-	cmd.Flags().BoolVar(&f.once, "once", false, "copy once, by --mode, and do not follow changes")
+	cmd.Flags().BoolVar(&f.once, "once", false, "copy once according to --mode, and do not follow changes")
 }
 
 func newImport() *cobra.Command {
@@ -40,14 +42,15 @@ func newImport() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "import --from (STORE | FILE)",
-		Short: "Move in from Consul or etcd",
-		Long: `Bring the keys of a running Consul or etcd here, where they are read-only until you
-switch. What has no counterpart, such as services and leases, is listed. A file is
-what consul kv export, consul snapshot save or etcdctl snapshot save has written; it is
-read once, by this command.
+		Short: "Migrate keys from Consul or etcd",
+		Long: `Copy the keys of a running Consul or etcd cluster into this cluster, where they
+are read-only until you switch over. Data that Holdfast does not support, such
+as services and leases, is listed. --from can also be a file written by "consul
+kv export", "consul snapshot save" or "etcdctl snapshot save", which is copied
+once.
 
 ` + migrateHelp,
-		Example: `  holdfast import --from consul://consul:8500 --from-token-file token --id from-consul
+		Example: `  holdfast import --from consul://consul:8500 --id from-consul
   holdfast import --from etcd://etcd:2379 --from-prefix /config/ --prefix config/
   holdfast import --from backup.snap`,
 		Args: cliutil.Args(0, 0),
@@ -74,9 +77,9 @@ read once, by this command.
 		},
 	}
 	f.add(cmd, "from")
-	cmd.Flags().StringVar(&from, "from", "", "the store or file to import")
-	cmd.Flags().StringVar(&fromPrefix, "from-prefix", "", "import only the keys under this")
-	cmd.Flags().StringVar(&prefix, "prefix", "", "what takes the place of that prefix here (default: the same, without leading slashes)")
+	cmd.Flags().StringVar(&from, "from", "", "store or file to import from")
+	cmd.Flags().StringVar(&fromPrefix, "from-prefix", "", "key prefix to import from the source (default: all keys)")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix that replaces --from-prefix in this cluster (default: the same, without leading slashes)")
 	return cmd
 }
 
@@ -102,9 +105,12 @@ func newExport() *cobra.Command {
 		to []string
 	)
 	cmd := &cobra.Command{
-		Use:     "export [PREFIX] --to STORE",
-		Short:   "Move out to Consul or etcd",
-		Long:    "Bring keys to a running Consul or etcd. For a file, see holdfast kv export.\n\n" + migrateHelp,
+		Use:   "export [PREFIX] --to STORE",
+		Short: "Migrate keys to Consul or etcd",
+		Long: `Copy keys to a running Consul or etcd cluster. To export keys to a file, use
+"holdfast kv export".
+
+` + migrateHelp,
 		Example: `  holdfast export app/ --to etcd://etcd:2379//app/ --id to-etcd`,
 		Args:    cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -120,7 +126,7 @@ func newExport() *cobra.Command {
 		},
 	}
 	f.add(cmd, "to")
-	cmd.Flags().StringArrayVar(&to, "to", nil, "the `store` to export to")
+	cmd.Flags().StringArrayVar(&to, "to", nil, "`store` to export to")
 	return cmd
 }
 

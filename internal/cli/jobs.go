@@ -13,22 +13,27 @@ import (
 
 func newJobs() *cobra.Command {
 	cmd := newJobsList()
-	cmd.Use, cmd.Short = "jobs", "List, pause, resume and end sends and mirrors"
+	cmd.Use, cmd.Short = "jobs", "Manage send, mirror and migration jobs"
+	cmd.Example = "  holdfast jobs"
 	return group(cmd,
 		newJobsList(), newJobsResume(), newJobsEnd(),
-		jobCommand("show", "Show a job, and the keys about which there is something to say", showJob),
-		jobCommand("follow", "Print what a job does, key by key, until it is over", func(j *namedJob) error {
+		jobCommand("show", "Show a job and the keys that need attention", showJob),
+		jobCommand("follow", "Print a job's progress until it finishes", func(j *namedJob) error {
 			return j.report(false).follow(j.c, j.ID, nil)
 		}),
-		jobCommand("pause", "Stop a job until it is resumed", func(j *namedJob) error {
+		jobCommand("pause", "Pause a job", func(j *namedJob) error {
 			return j.printState(j.c.PauseJob(j.cmd.Context(), j.ID))
 		}),
-		jobCommand("switch", "End a mirror once both sides are equal, and make its target writable", switchJob),
+		jobCommand("switch", "Finish a mirror once in sync, and make its target writable", switchJob),
 	)
 }
 
 func newJobsList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List all jobs"}
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List all jobs",
+		Example: `  holdfast jobs list`,
+	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		jobs, err := c.Jobs(cmd.Context())
 		if err != nil {
@@ -61,9 +66,10 @@ type namedJob struct {
 func jobCommand(name, short string, do func(*namedJob) error) *cobra.Command {
 	j := &namedJob{}
 	j.cmd = &cobra.Command{
-		Use:   name + " ID",
-		Short: short,
-		Args:  cliutil.Args(1, 1),
+		Use:     name + " ID",
+		Short:   short,
+		Example: "  holdfast jobs " + name + " from-consul",
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if args[0] == "" || strings.Contains(args[0], "/") {
 				return command.ErrJobNotFound.With("%q", args[0])
@@ -119,7 +125,7 @@ func newJobsResume() *cobra.Command {
 		side    sideFlags
 		ownerCA string
 	)
-	cmd := jobCommand("resume", "Restart a job with your token, and optionally with new credentials or CAs for the other store", func(j *namedJob) (err error) {
+	cmd := jobCommand("resume", "Resume a paused or failed job", func(j *namedJob) (err error) {
 		if err := side.rejectUnused(j.cmd, append([]command.Endpoint{j.From}, j.To...)...); err != nil {
 			return err
 		}
@@ -138,6 +144,8 @@ func newJobsResume() *cobra.Command {
 		}
 		return j.printState(j.c.RenewJob(j.cmd.Context(), j.ID, renewed...))
 	})
+	cmd.Long = `Resume a paused or failed job, which then runs with your token. You can also
+give it new credentials or CA certificates for the other store.`
 	cmd.PreRunE = dropEmptyJobFlags
 	side.add(cmd, "remote")
 	cmd.Flags().StringVar(&ownerCA, "owner-ca-file", "", "`file` with the owner's new CA certificates, for a mirror that forwards writes")
@@ -146,7 +154,7 @@ func newJobsResume() *cobra.Command {
 
 func newJobsEnd() *cobra.Command {
 	var force, yes bool
-	cmd := jobCommand("end", "Stop a job and forget it; the target of a mirror becomes writable as it is", func(j *namedJob) error {
+	cmd := jobCommand("end", "Stop and delete a job", func(j *namedJob) error {
 		if j.Kind == command.JobMirror && j.State != command.JobDone && cliutil.MustConfirm(j.cmd, yes) {
 			effect := "make %v writable as it is"
 			if force {
@@ -161,7 +169,10 @@ func newJobsEnd() *cobra.Command {
 		}
 		return j.conn.Line(j.cmd, struct{ OK bool }{true}, "ended %s", j.ID)
 	})
-	cmd.Flags().BoolVar(&force, "force", false, "do not ask the target of a mirror, which stays read-only")
+	cmd.Long = `Stop and delete a job. The target of a mirror becomes writable in its current
+state, even if it is behind. To wait until it is in sync, use "holdfast jobs
+switch" instead.`
+	cmd.Flags().BoolVar(&force, "force", false, "end a mirror without contacting its target, which stays read-only")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return cmd
 }

@@ -14,9 +14,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-const endpointHelp = `Another store is SCHEME://HOST:PORT[,HOST:PORT...][/PREFIX]. The scheme is http or
-https for Holdfast, else consul, consul+https, etcd or etcd+https. Without a
-prefix keys keep their names; /. is the root. This cluster is here[/PREFIX].`
+const endpointHelp = `A store address has the form SCHEME://HOST:PORT[,HOST:PORT...][/PREFIX]. The
+scheme is http or https for Holdfast, consul or consul+https for Consul, and
+etcd or etcd+https for etcd. Without a prefix, keys keep their names; the prefix
+"/." means the root. Use here[/PREFIX] for this cluster.`
 
 // thisCluster is the store name that stands for the nodes in --http-addr.
 const thisCluster = "here"
@@ -97,13 +98,14 @@ type sideFlags struct {
 // add adds the flags to cmd. Their names start with side, such as "to" or "from".
 func (f *sideFlags) add(cmd *cobra.Command, side string) {
 	f.side = side
+	store := map[string]string{"a": "side A", "b": "side B", "from": "the source", "to": "the target", "remote": "the other store"}[side]
 	fs := cmd.Flags()
-	fs.StringArrayVar(&f.ca, side+"-ca-file", nil, "`file` with the CA certificates of that store's servers")
-	fs.StringArrayVar(&f.serverName, side+"-tls-server-name", nil, "`name` that the certificates of that store's servers must have, if not the host of the address")
-	fs.StringArrayVar(&f.token, side+"-token", nil, "`secret` of a token of that store; for etcd USER:PASSWORD")
-	fs.StringArrayVar(&f.tokenFile, side+"-token-file", nil, "`file` with that secret")
-	fs.StringArrayVar(&f.certificate, side+"-client-cert", nil, "`file` with a client certificate for that store")
-	fs.StringArrayVar(&f.key, side+"-client-key", nil, "`file` with its key")
+	fs.StringArrayVar(&f.ca, side+"-ca-file", nil, "`file` with the CA certificates of "+store)
+	fs.StringArrayVar(&f.serverName, side+"-tls-server-name", nil, "server `name` to expect in the certificates of "+store+" (default: the host in its address)")
+	fs.StringArrayVar(&f.token, side+"-token", nil, "token `secret` for "+store+", or USER:PASSWORD for etcd")
+	fs.StringArrayVar(&f.tokenFile, side+"-token-file", nil, "`file` with the token for "+store)
+	fs.StringArrayVar(&f.certificate, side+"-client-cert", nil, "`file` with the client certificate for "+store)
+	fs.StringArrayVar(&f.key, side+"-client-key", nil, "`file` with the private key of --"+side+"-client-cert")
 }
 
 // endpoints parses the addresses of stores, as parseEndpoint does, and adds their credentials.

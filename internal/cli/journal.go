@@ -69,15 +69,15 @@ type journalFlags struct {
 }
 
 func (f *journalFlags) addTimeline(cmd *cobra.Command) {
-	cmd.Flags().Var((*positiveFlag)(&f.timeline), "timeline", "timeline of the backup or journal to use, as holdfast journal verify lists them")
+	cmd.Flags().Var((*positiveFlag)(&f.timeline), "timeline", "timeline of the backup or journal to use, as listed by \"holdfast journal verify\"")
 }
 
 func (f *journalFlags) addIdentity(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.identityFile, "identity-file", "", "file with the secret age key of an encrypted journal")
+	cmd.Flags().StringVar(&f.identityFile, "identity-file", "", "file with the secret age key of an encrypted backup or journal")
 }
 
 func (f *journalFlags) addRecipients(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&f.recipients, "recipient", nil, "encrypt for these public age keys")
+	cmd.Flags().StringSliceVar(&f.recipients, "recipient", nil, "public age keys to encrypt the journal for")
 }
 
 // isSnapshotFile reports whether the location is a file or standard input, and so not a journal.
@@ -136,17 +136,20 @@ func newJournal() *cobra.Command {
 		cfg         = journal.Config{Interval: journal.DefaultInterval, BaseEvery: journal.DefaultBaseEvery}
 	)
 	cmd := &cobra.Command{
-		Use:   "journal --name NAME --to PLACE",
-		Short: "Keep every change of a cluster outside of it",
-		Long: `Follow a cluster into a directory or an object store until interrupted, so that holdfast
-restore can bring back any moment. It goes on where the files end, at whichever node of
---http-addr answers, and tells the cluster what is on disk: see holdfast journals.
+		Use:   "journal --name NAME --to LOCATION",
+		Short: "Record every change to a directory or object store",
+		Long: `Write every change of a cluster to a directory or an object store until
+interrupted, so that "holdfast restore" can restore any point in time. The
+writer resumes where the files end, uses any node in --http-addr that responds,
+and reports its progress to the cluster (see "holdfast journals").
 
-A location belongs to one journal of one cluster. Another name, a shorter --keep or the end
-of its encryption is rejected unless you give --override.
+A location belongs to one journal of one cluster. Changing the name, shortening
+--keep or turning off encryption requires --override.
 
-The writer does not start on a damaged journal. With --repair, the command lists the files
-that it would set aside, asks for confirmation, and exits.`,
+The writer does not start on a corrupt journal. With --repair, the command lists
+the files to quarantine, asks for confirmation, quarantines them and exits.`,
+		Example: `  holdfast journal --name offsite --to s3://backups/journal --keep 30d
+  holdfast journal --repair --to /srv/journal`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		switch {
@@ -190,14 +193,14 @@ that it would set aside, asks for confirmation, and exits.`,
 	files.addRecipients(cmd)
 	files.addIdentity(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&cfg.Name, "name", "", "name by which the cluster shows it, and writers wait for it")
-	flags.StringVar(&files.location, "to", "", locationHelp)
-	flags.Var((*spanFlag)(&cfg.Interval), "interval", "gather changes for so long, unless a writer waits")
-	flags.Var((*spanFlag)(&cfg.BaseEvery), "base-every", "time between archives of everything; a restore reads the changes since the last")
-	flags.Var((*spanFlag)(&cfg.Keep), "keep", "keep every moment for so long, such as 30d (default: for ever)")
-	flags.BoolVar(&repair, "repair", false, "set aside the files that are damaged or cannot be used")
-	flags.BoolVar(&override, "override", false, "take the location over from another journal, shorten its retention, or end its encryption")
-	flags.BoolVar(&yes, "yes", false, "do not ask for confirmation of --repair or --override")
+	flags.StringVar(&cfg.Name, "name", "", "name of the journal, as used by \"holdfast journals\" and --journaled")
+	flags.StringVar(&files.location, "to", "", "location of the journal: "+locationHelp)
+	flags.Var((*spanFlag)(&cfg.Interval), "interval", "interval between writes to the journal, unless a client is waiting for one")
+	flags.Var((*spanFlag)(&cfg.BaseEvery), "base-every", "interval between base snapshots; a restore replays the changes since the last one")
+	flags.Var((*spanFlag)(&cfg.Keep), "keep", "retention period, such as 30d (default: forever)")
+	flags.BoolVar(&repair, "repair", false, "quarantine corrupt and unusable files, then exit")
+	flags.BoolVar(&override, "override", false, "allow taking over another journal's location, shortening retention or turning off encryption")
+	flags.BoolVar(&yes, "yes", false, "skip the confirmation prompt for --repair or --override")
 	return group(cmd, newJournalVerify(), newJournalPrint(), newJournalRecover(), newJournalWrite(), newJournalKeygen(), newJournalForget())
 
 }
@@ -259,8 +262,11 @@ func checkCanClaim(cmd *cobra.Command, cfg *journal.Config, override, yes bool) 
 func newJournalKeygen() *cobra.Command {
 	return &cobra.Command{
 		Use:   "keygen FILE",
-		Short: "Write a secret age key to a new file, and print its public key",
-		Args:  cliutil.Args(1, 1),
+		Short: "Generate an encryption key for a backup or journal",
+		Long: `Write a new secret age key to FILE, and print its public key. Use the public key
+as --recipient to encrypt, and FILE as --identity-file to decrypt.`,
+		Example: `  holdfast journal keygen backup.key`,
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			secret, public, err := journal.NewKey()
 			if err != nil {
@@ -282,9 +288,10 @@ func newJournalKeygen() *cobra.Command {
 
 func newJournalForget() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "forget NAME",
-		Short: "Take a journal that runs no longer off the cluster's list",
-		Args:  cliutil.Args(1, 1),
+		Use:     "forget NAME",
+		Short:   "Remove a stopped journal from the cluster's list",
+		Example: `  holdfast journal forget offsite`,
+		Args:    cliutil.Args(1, 1),
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if err := c.ForgetJournal(cmd.Context(), args[0]); err != nil {
@@ -295,7 +302,11 @@ func newJournalForget() *cobra.Command {
 }
 
 func newJournals() *cobra.Command {
-	cmd := &cobra.Command{Use: "journals", Short: "List the journals, and how far each is behind"}
+	cmd := &cobra.Command{
+		Use:     "journals",
+		Short:   "List journals and their lag",
+		Example: `  holdfast journals`,
+	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, err := c.Journals(cmd.Context())
 		if err != nil {

@@ -30,13 +30,16 @@ func newJournalPrint() *cobra.Command {
 		asJSON               bool
 	)
 	cmd := &cobra.Command{
-		Use:   "print PLACE",
+		Use:   "print LOCATION",
 		Short: "List the changes in a journal",
-		Long: `List the changes of keys in a journal, the oldest first. Each timeline begins with the
-keys of its first base, which have no time. With --json each change is a line with its
-whole value, as holdfast journal write reads it, and a line with the Op "reset" says that
-the next base takes the place of all keys.`,
-		Args: cliutil.Args(1, 1),
+		Long: `List the key changes in a journal, oldest first. Each timeline starts with the
+keys of its first base snapshot, which have no timestamp.
+
+With --json, each change is one line that includes the full value, in the format
+that "holdfast journal write" reads. A line whose Op is "reset" means that the
+next base snapshot replaces all keys.`,
+		Example: `  holdfast journal print /srv/journal --prefix app/ --since '1h ago'`,
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			from, wrong := parseTimeFlag("--since", since)
 			to, err := parseTimeFlag("--until", until)
@@ -61,10 +64,10 @@ the next base takes the place of all keys.`,
 	files.addIdentity(cmd)
 	files.addTimeline(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&prefix, "prefix", "", "list only keys that begin with this")
-	flags.StringVar(&since, "since", "", "list only changes from this time on")
-	flags.StringVar(&until, "until", "", "list only changes up to this time")
-	flags.BoolVar(&asJSON, "json", false, "print a line of JSON for each")
+	flags.StringVar(&prefix, "prefix", "", "key prefix to list changes for")
+	flags.StringVar(&since, "since", "", "earliest time to list changes for")
+	flags.StringVar(&until, "until", "", "latest time to list changes for")
+	flags.BoolVar(&asJSON, "json", false, "print each change as a line of JSON")
 	return cmd
 }
 
@@ -134,18 +137,20 @@ func withKeyRemedy(err error) error {
 func newJournalWrite() *cobra.Command {
 	var files journalFlags
 	cmd := &cobra.Command{
-		Use:   "write PLACE [FILE]",
-		Short: "Make a new journal of changes in JSON",
-		Long: `Make a new journal of the changes in a file, or on standard input, as holdfast journal
-print --json writes them:
+		Use:   "write LOCATION [FILE]",
+		Short: "Create a journal from changes in JSON",
+		Long: `Create a journal from the changes in FILE or on standard input, in the format of
+"holdfast journal print --json":
 
-  {"Op":"put","KV":{"Key":"app/colour","Value":"Z3JlZW4="},"Time":"2026-03-01T14:05:00Z"}
-  {"Op":"delete","KV":{"Key":"app/colour"}}
+  {"Op":"put","KV":{"Key":"a","Value":"aGk="},"Time":"2026-03-01T14:05:00Z"}
+  {"Op":"delete","KV":{"Key":"a"}}
 
-Neighbours with the same Index become one revision; revisions are counted anew. A change
-without a Time has that of the one before, or is of 1970. The journal belongs to no cluster:
-it can be printed and restored, but not continued.`,
-		Args: cliutil.Args(1, 2),
+Consecutive changes with the same Index become one revision, and revisions are
+renumbered. A change without a Time gets the time of the previous change, or
+1970 if there is none. The new journal belongs to no cluster: you can print and
+restore it, but not continue it.`,
+		Example: `  holdfast journal write /srv/edited-journal changes.ndjson`,
+		Args:    cliutil.Args(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in, err := cliutil.OpenSource(cmd, append(args, "-")[1])
 			if err != nil {

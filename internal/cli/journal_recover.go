@@ -36,19 +36,22 @@ func newJournalRecover() *cobra.Command {
 	var f recovery
 	cmd := &cobra.Command{
 		Use:   "recover LOCATION",
-		Short: "Write the changes that a site promotion has lost to the cluster again",
-		Long: `After a site promotion, the backup or a journal may have writes that never reached the new
-home site. This command finds them, shows them, and writes them to the cluster as new changes.
+		Short: "Recover writes that were lost in a site promotion",
+		Long: `After a site promotion, the backup or a journal may have writes that never
+reached the new home site. This command finds them, shows them, and writes them
+to the cluster as new changes.
 
-Each key gets the last state that it had at the old home. A key that has also been changed
-at the new home is a conflict, and is kept unless you give --force. Locked keys are always
-kept. Keys are written one by one, so you can repeat the command to recover the rest.
-Changes to tokens and settings are named, but not recovered.
+Each key gets the last state that it had at the old home site. A key that has
+also been changed at the new home site is a conflict, and is kept unless you use
+--force. Locked keys are always kept. Keys are written one by one, so you can
+repeat the command to recover the rest. Changes to tokens and settings are
+listed, but not recovered.
 
-After a cluster's disks were rolled back, give the abandoned timeline as --timeline.
+After a cluster's disks were rolled back, specify the abandoned timeline with
+--timeline.
 
-Exit status: 0 if all is recovered, 1 if conflicts remain or the request was rejected, 2 if
-it was interrupted.`,
+Exit status: 0 if everything is recovered, 1 if conflicts remain or the request
+was rejected, 2 if the recovery was interrupted.`,
 		Example: "  holdfast journal recover /srv/journal --dry-run",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -61,10 +64,10 @@ it was interrupted.`,
 	f.files.addIdentity(cmd)
 	f.files.addTimeline(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&f.prefix, "prefix", "", "recover only the keys that begin with this prefix")
+	flags.StringVar(&f.prefix, "prefix", "", "key prefix to recover (default: all keys)")
 	flags.Var((*positiveFlag)(&f.after), "after-rev", "last revision of the timeline that the cluster still has (default: found from its history)")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "list the changes, and change nothing")
-	flags.BoolVar(&f.force, "force", false, "also overwrite keys that have been changed since")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "list the changes without applying them")
+	flags.BoolVar(&f.force, "force", false, "also overwrite keys that were changed at the new home site")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }

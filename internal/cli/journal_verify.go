@@ -20,11 +20,15 @@ func newJournalVerify() *cobra.Command {
 		asJSON bool
 	)
 	cmd := &cobra.Command{
-		Use:   "verify PLACE",
-		Short: "Read a whole journal, and say which moments it can restore",
-		Long: `Read a whole journal, and say which moments it can restore. No cluster is asked. Exit
-status: 0 it is whole, 1 it is broken or there is none, 2 it could not be read.`,
-		Args: cliutil.Args(1, 1),
+		Use:   "verify LOCATION",
+		Short: "Verify a backup or journal and show its coverage",
+		Long: `Read and verify a whole backup or journal, and show the points in time that it
+can restore. No cluster is needed.
+
+Exit status: 0 if it is intact, 1 if it is corrupt or missing, 2 if it could not
+be read.`,
+		Example: `  holdfast journal verify s3://backups/holdfast --identity-file backup.key`,
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			files.location = args[0]
 			r, v, err := verifyJournal(cmd.Context(), &files)
@@ -38,7 +42,7 @@ status: 0 it is whole, 1 it is broken or there is none, 2 it could not be read.`
 				err = printVerifyResult(cmd.OutOrStdout(), &v)
 			}
 			if len(v.Faults) > 0 {
-				return problem.New("holdfast journal --repair --to PLACE lists the files that it would set aside", "%w", command.ErrJournal)
+				return problem.New("holdfast journal --repair --to LOCATION lists the files that it would set aside", "%w", command.ErrJournal)
 			}
 			return err
 		},

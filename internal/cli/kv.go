@@ -57,9 +57,14 @@ func newKVGet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print the value of a key",
-		Long: `Print the value of a key and a newline; with --raw exactly its bytes.
-With --recurse print "key:value" for every key that starts with KEY, with --keys
-only the keys.`,
+		Long: `Print the value of a key, followed by a newline. With --recurse, print
+"key:value" for every key that starts with KEY. With --keys, print only the key
+names.`,
+		Example: `  holdfast kv get app/colour
+  holdfast kv get --recurse app/
+
+  # Read from the local replica if it is at most 5 seconds out of date
+  holdfast kv get --max-stale 5s app/colour`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if raw && (recurse || keys || conn.JSON) {
@@ -107,10 +112,10 @@ only the keys.`,
 	conn.Add(cmd)
 	reads.add(cmd)
 	reads.addRev(cmd)
-	cmd.Flags().BoolVar(&raw, "raw", false, "print exactly the bytes of the value")
+	cmd.Flags().BoolVar(&raw, "raw", false, "print the exact bytes of the value, without a newline")
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "print all keys that start with KEY, and their values")
-	cmd.Flags().BoolVar(&keys, "keys", false, "print all keys that start with KEY")
-	cmd.Flags().StringVar(&separator, "separator", "", "with --keys: cut keys after this behind the prefix, and print what is equal once")
+	cmd.Flags().BoolVar(&keys, "keys", false, "print only the names of the keys that start with KEY")
+	cmd.Flags().StringVar(&separator, "separator", "", "separator at which --keys truncates and groups names, such as /")
 	return cmd
 }
 
@@ -126,9 +131,12 @@ func newKVList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
 		Short: "List keys",
-		Long: `List the keys that start with PREFIX, one per line in ascending order; all keys
-without it. With --long print a table with flags, sizes and revisions, too; with --count only
-how many there are.`,
+		Long: `List the keys that start with PREFIX, or all keys, one per line in ascending
+order.`,
+		Example: `  holdfast kv list app/
+
+  # List only the top level
+  holdfast kv list --separator /`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if long && (keys || count || separator != "") {
@@ -157,10 +165,10 @@ how many there are.`,
 	conn.Add(cmd)
 	reads.add(cmd)
 	reads.addRev(cmd)
-	cmd.Flags().BoolVarP(&long, "long", "l", false, "print a table; with --json the whole records")
-	cmd.Flags().BoolVar(&keys, "keys", false, "print only keys, as without --long")
-	cmd.Flags().BoolVar(&count, "count", false, "print only how many there are")
-	cmd.Flags().StringVar(&separator, "separator", "", "cut keys after this behind the prefix, and print what is equal once")
+	cmd.Flags().BoolVarP(&long, "long", "l", false, "print a table with flags, sizes and revisions, or full records with --json")
+	cmd.Flags().BoolVar(&keys, "keys", false, "print only key names (the default)")
+	cmd.Flags().BoolVar(&count, "count", false, "print only the number of keys")
+	cmd.Flags().StringVar(&separator, "separator", "", "separator at which names are truncated and grouped, such as /")
 	return cmd
 }
 
@@ -227,10 +235,15 @@ func newKVPut() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
-		Short: "Set a key",
-		Long: `Set a key. VALUE is the value itself, @FILE for the contents of a file, or - for
-standard input. It is on the disks of a majority of the voters when the command
-returns.`,
+		Short: "Set the value of a key",
+		Long: `Set the value of a key. VALUE is the value itself, @FILE to read it from a file,
+or "-" to read it from standard input. When the command succeeds, the write is
+on disk at a majority of the voters.`,
+		Example: `  holdfast kv put app/colour green
+  holdfast kv put app/config @config.json
+
+  # Create the key only if it does not exist
+  holdfast kv put --cas 0 app/owner team-a`,
 		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts, err := journaled.options(cmd)
@@ -262,8 +275,8 @@ returns.`,
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	journaled.add(cmd)
-	cmd.Flags().Uint64Var(&cas, "cas", 0, "set it only if its ModifyIndex is this; 0: only if it does not exist")
-	cmd.Flags().Uint64Var(&flags, "flags", 0, "number to store beside the value")
+	cmd.Flags().Uint64Var(&cas, "cas", 0, "ModifyIndex that the key must have (check-and-set); 0 means that it must not exist")
+	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
 	return cmd
 }
 
@@ -278,9 +291,13 @@ func newKVDelete() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete KEY",
 		Short: "Delete a key, or all keys with a prefix",
-		Long: `Delete a key. It is no error if there is none. With --recurse delete all keys
-that start with KEY in one step. An empty KEY ("") is all of them, which wants --all, too.
-At a terminal, --recurse shows how many keys it would delete and asks for confirmation.`,
+		Long: `Delete a key. Deleting a key that does not exist is not an error.
+
+With --recurse, atomically delete all keys that start with KEY. In a terminal,
+the command first shows the number of keys and asks for confirmation. An empty
+KEY ("") matches every key, and also requires --all.`,
+		Example: `  holdfast kv delete app/colour
+  holdfast kv delete --recurse app/`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			conditional := cmd.Flags().Changed("cas")
@@ -347,8 +364,8 @@ At a terminal, --recurse shows how many keys it would delete and asks for confir
 	journaled.add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	cmd.Flags().BoolVar(&all, "all", false, "with --recurse \"\": delete all keys there are")
-	cmd.Flags().Uint64Var(&cas, "cas", 0, "delete it only if its ModifyIndex is this")
+	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key")
+	cmd.Flags().Uint64Var(&cas, "cas", 0, "ModifyIndex that the key must have (check-and-set)")
 	return cmd
 }
 

@@ -24,15 +24,18 @@ func newKVExport() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "export [PREFIX]",
-		Short: "Write many keys to a file",
-		Long: `Write all keys that start with PREFIX, or all keys, to standard output or a file,
-all as they are at one revision, or with --rev as they were at that one. The form is that of consul kv export, a JSON
-array, or with --format ndjson one JSON object per line; kv import reads both.
-The file of --output appears, or is replaced, only once it is complete; a device or a
-pipe of that name is written into.
+		Short: "Export keys as JSON",
+		Long: `Export the keys that start with PREFIX, or all keys, as of a single revision.
+The default format is a JSON array, as written by "consul kv export". --format
+ndjson writes one JSON object per line. "holdfast kv import" reads both.
 
-The export fails if the token may not read all of the keys. With --partial it
-contains only those that the token may read.`,
+The --output file is created or replaced only when the export is complete. A
+device or named pipe is written directly.
+
+The export fails if the token cannot read all of the keys. With --partial, it
+contains only the keys that the token can read.`,
+		Example: `  holdfast kv export app/ -o app.json
+  holdfast kv export app/ --rev 1200 --format ndjson`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if format != "json" && format != "ndjson" {
@@ -89,7 +92,7 @@ contains only those that the token may read.`,
 	reads.add(cmd)
 	reads.addRev(cmd)
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
-	cmd.Flags().StringVar(&format, "format", "json", "json or ndjson")
+	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
 	return cmd
 }

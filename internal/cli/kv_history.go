@@ -43,12 +43,15 @@ func newKVHistory() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "history KEY",
-		Short: "List the changes of a key",
-		Long: `List the changes of a key, the newest first, as far back as history is kept. Times
-are those of the leader's clock; with --json values are whole. BY is who asked, where that
-is known: with access control, or a --reason. To see the rest of the
-store as it was at one of the changes, give its index to --rev of kv get or kv list.`,
-		Args: cliutil.Args(1, 1),
+		Short: "List the changes to a key",
+		Long: `List the changes to a key that are still in history, newest first. Times come
+from the leader's clock. The BY column shows the author, if the write used an
+ACL token or --reason. Long values are shortened unless you use --json.
+
+To read other keys as of one of the changes, pass its index to "holdfast kv get
+--rev" or "holdfast kv list --rev".`,
+		Example: `  holdfast kv history app/colour --limit 10`,
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if span.Limit < 1 {
 				return problem.New("give 1 or more", "--limit %d shows nothing", span.Limit)
@@ -82,9 +85,9 @@ store as it was at one of the changes, give its index to --rev of kv get or kv l
 	}
 	conn.Add(cmd)
 	reads.add(cmd)
-	cmd.Flags().Uint64Var(&span.From, "from", 0, "list only changes from this index on")
-	cmd.Flags().Uint64Var(&span.To, "to", 0, "list only changes up to this index")
-	cmd.Flags().IntVar(&span.Limit, "limit", 100, "list no more than this many")
+	cmd.Flags().Uint64Var(&span.From, "from", 0, "first revision to list")
+	cmd.Flags().Uint64Var(&span.To, "to", 0, "last revision to list")
+	cmd.Flags().IntVar(&span.Limit, "limit", 100, "maximum number of changes to list")
 	return cmd
 }
 

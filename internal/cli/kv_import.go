@@ -41,17 +41,21 @@ func newKVImport() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
-		Short: "Set many keys from a file",
-		Long: `Set the keys of a file, or of standard input if FILE is - or absent. It holds
-what consul kv export writes, a JSON array, or one JSON object per line:
+		Short: "Import keys from a JSON export",
+		Long: `Import keys from FILE, or from standard input if FILE is "-" or omitted. The
+input is a JSON array, as written by "holdfast kv export" or "consul kv export",
+or one JSON object per line:
 
   {"key":"a/b","flags":0,"value":"aGVsbG8="}
 
-The value is base64, or null for an empty one. A record that lacks it and has fields that
-exports do not ends the import. Records that a lost leader or connection leaves
-unacknowledged are sent again until --timeout has passed without any progress.
-An import that failed can be repeated as a whole: records that are there already
-change nothing.`,
+The value is base64, or null for an empty value. A record with no value and an
+unknown field stops the import, because the field may be a misspelling.
+
+If the leader or the connection is lost, unacknowledged records are retried
+until --timeout passes without progress. It is safe to repeat a failed import:
+records that were already imported change nothing.`,
+		Example: `  holdfast kv import app.json
+  consul kv export app/ | holdfast kv import`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
@@ -108,9 +112,9 @@ change nothing.`,
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	journaled.add(cmd)
-	cmd.Flags().StringVar(&prefix, "prefix", "", "put this before every key")
-	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "give up after this long without progress")
-	cmd.Flags().Var(&batch, "batch", "send at most about this much per request")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
+	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
+	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd
 }
 

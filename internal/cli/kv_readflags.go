@@ -25,22 +25,22 @@ type readFlags struct {
 func (f *readFlags) add(cmd *cobra.Command) {
 	f.addMode(cmd)
 	fs := cmd.Flags()
-	fs.Uint64Var(&f.minIndex, "min-index", 0, "read a state that contains this revision")
-	fs.DurationVar(&f.wait, "wait", 0, "how long the node waits for --min-index or --rev (default 5s)")
-	fs.BoolVarP(&f.verbose, "verbose", "v", false, "say on standard error which node answered and how old the answer may be")
+	fs.Uint64Var(&f.minIndex, "min-index", 0, "minimum revision that the node must have applied before it responds")
+	fs.DurationVar(&f.wait, "wait", 0, "maximum time to wait for --min-index or --rev (default 5s)")
+	fs.BoolVarP(&f.verbose, "verbose", "v", false, "print the responding node and its staleness to standard error")
 }
 
 // addMode adds only the consistency flags, for commands that stream instead of reading once.
 func (f *readFlags) addMode(cmd *cobra.Command) {
 	fs := cmd.Flags()
-	fs.BoolVar(&f.stale, "stale", false, "read the copy of the node that is asked, whatever its age")
-	fs.BoolVar(&f.consistent, "consistent", false, "confirm with the leader first, at every node")
-	fs.DurationVar(&f.maxStale, "max-stale", 0, "read a copy at most this old")
+	fs.BoolVar(&f.stale, "stale", false, "read from the node's local replica, however stale it is")
+	fs.BoolVar(&f.consistent, "consistent", false, "confirm with the leader that the read is current, also on a learner")
+	fs.DurationVar(&f.maxStale, "max-stale", 0, "maximum staleness of a read from the node's local replica")
 }
 
 // addRev adds --rev, for commands that can also read history.
 func (f *readFlags) addRev(cmd *cobra.Command) {
-	cmd.Flags().Uint64Var(&f.rev, "rev", 0, "read the state exactly as it was at this revision")
+	cmd.Flags().Uint64Var(&f.rev, "rev", 0, "past revision to read from history")
 }
 
 // open validates the read flags, and returns a client and the options for its reads.

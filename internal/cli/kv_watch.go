@@ -31,14 +31,16 @@ func newKVWatch() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch [PREFIX]",
 		Short: "Print changes as they happen",
-		Long: `Print each change of a key that starts with PREFIX, or of any key, as it happens,
-until it is interrupted: one line per change, with --json one JSON object per line with whole
-values. When a node goes away it goes on at the next of --http-addr; no change is left out and
-none comes twice. A line's ID, given to --after, resumes behind it.
+		Long: `Print each change to a key that starts with PREFIX, or to any key, until
+interrupted. With --json, each line is a JSON object with the full value. If a
+node fails, the watch continues at the next address in --http-addr without
+missing or repeating a change. To resume later, pass a line's ID to --after.
 
-When the cluster has been built anew from an archive, put back to a backup, or has another
-home that lacks what was printed, a line on standard error says so, and what there is now
-follows as with --init.`,
+If the cluster was rebuilt from a snapshot file, rolled back to a backup, or
+moved to a home site that lacks changes already printed, the command reports
+this on standard error and prints the current keys, as with --init.`,
+		Example: `  holdfast kv watch app/
+  holdfast kv watch app/ --init --json`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if start.Init && start.From > 0 {
@@ -78,9 +80,9 @@ follows as with --init.`,
 	}
 	conn.Add(cmd)
 	reads.addMode(cmd)
-	cmd.Flags().Uint64Var(&start.From, "from", 0, "begin with the changes of this index (default: what comes from now on)")
-	cmd.Flags().BoolVar(&start.Init, "init", false, "begin with all keys there are, then a line that says sync")
-	cmd.Flags().StringVar(&start.After, "after", "", "go on behind the line with this ID")
+	cmd.Flags().Uint64Var(&start.From, "from", 0, "revision to start from (default: only new changes)")
+	cmd.Flags().BoolVar(&start.Init, "init", false, "print all current keys first, followed by a \"sync\" line")
+	cmd.Flags().StringVar(&start.After, "after", "", "ID of the last line received, to resume after it")
 	return cmd
 }
 

@@ -39,17 +39,22 @@ func newLock() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lock KEY -- COMMAND [ARG]...",
 		Short: "Run a command while holding a lock",
-		Long: `Wait for the lock of KEY, run COMMAND while holding it, and give it back. The key keeps
-its value and flags. If the lock is lost meanwhile, or this program is told to end, the
-command and all that it has started get SIGTERM; what is left 5 seconds after the loss, or
-the command's end, or when this program is told again, SIGKILL.
+		Long: `Acquire the lock on KEY, run COMMAND, and release the lock. The key keeps its
+value and flags.
 
-COMMAND finds HOLDFAST_LOCK_KEY, HOLDFAST_LOCK_SESSION and HOLDFAST_LOCK_FENCE in its
-environment. The last is a number that goes up with each holder, whatever becomes of
-the key: what the lock guards can refuse who comes with a lower one than it has seen.
+If the lock is lost or holdfast receives a termination signal, COMMAND and its
+child processes get SIGTERM. Any that remain get SIGKILL 5 seconds after the
+lock is lost or COMMAND exits, or on a second signal.
 
-Exit status: that of COMMAND; 128 and the signal's number when a signal ended it; 3
-when the lock was lost; 4 with --try when somebody else has it; 1 on other failures.`,
+COMMAND's environment has HOLDFAST_LOCK_KEY, HOLDFAST_LOCK_SESSION and
+HOLDFAST_LOCK_FENCE. The last is a fencing token, which increases with each
+holder even if the key is deleted. The protected resource can reject requests
+with a lower number than the highest that it has seen.
+
+Exit status: that of COMMAND, or 128 plus the signal number if a signal killed
+it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.`,
+		Example: `  holdfast lock locks/migrate -- ./migrate.sh
+  holdfast lock --try locks/report -- ./report.sh --daily`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
 				return problem.New("write: "+cmd.UseLine(), "%s needs a key, --, and a command", cmd.CommandPath())
@@ -85,9 +90,9 @@ when the lock was lost; 4 with --try when somebody else has it; 1 on other failu
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	cmd.Flags().DurationVar(&opts.TTL, "ttl", 15*time.Second, "how long, at least, nobody else gets the lock after this process has died")
-	cmd.Flags().DurationVar(&delay, "lock-delay", 15*time.Second, "how long nobody gets the lock after it was lost")
-	cmd.Flags().BoolVar(&opts.Try, "try", false, "do not wait when somebody else has the lock")
+	cmd.Flags().DurationVar(&opts.TTL, "ttl", 15*time.Second, "session TTL: the minimum time that the lock stays held if this process dies")
+	cmd.Flags().DurationVar(&delay, "lock-delay", 15*time.Second, "time during which a lost lock cannot be acquired again")
+	cmd.Flags().BoolVar(&opts.Try, "try", false, "exit instead of waiting if the lock is held")
 	return cmd
 }
 

@@ -24,15 +24,18 @@ func newMirror() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "mirror PREFIX (--to STORE | --from STORE)",
-		Short: "Keep a prefix equal in two clusters",
-		Long: `Keep the keys under a prefix of this cluster equal in another one, or with --from
-equal to another one's. Either way a node of this cluster connects, and another takes
-over when it fails. At the target the keys are read-only. The command returns when
-the first copy is complete; holdfast jobs shows the lag.
+		Short: "Replicate a prefix to or from another cluster",
+		Long: `Continuously replicate the keys under PREFIX to another cluster (--to) or from
+one (--from). In both cases a node of this cluster makes the connection, and
+another node takes over if it fails. The keys are read-only at the target. The
+command returns when the initial copy is complete; "holdfast jobs" shows the
+lag.
 
 ` + endpointHelp,
 		Example: `  holdfast mirror east/ --to http://n1:8500,n2:8500,n3:8500 --id east-to-home
-  holdfast mirror "" --except east/ --from http://n1:8500,n2:8500,n3:8500 --id from-home --forward`,
+
+  # Mirror all other keys back, and forward writes to their owner
+  holdfast mirror "" --except east/ --from http://n1:8500 --forward`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			here := []command.Endpoint{{Prefix: args[0]}}
@@ -70,11 +73,11 @@ the first copy is complete; holdfast jobs shows the lag.
 	toSide.add(cmd, "to")
 	fromSide.add(cmd, "from")
 	fs := cmd.Flags()
-	fs.StringArrayVar(&to, "to", nil, "the `store` that gets this cluster's keys")
-	fs.StringArrayVar(&from, "from", nil, "the `store` whose keys this cluster gets")
-	fs.BoolVar(&f.spec.Forward, "forward", false, "have the target send plain puts and deletes to the owner instead of refusing them")
-	fs.StringVar(&owner, "owner", "", "where the target and its clients reach the owner (default: --from, or what the voters advertise)")
-	fs.StringVar(&ownerCA, "owner-ca-file", "", "file with the owner's authorities, for --forward")
+	fs.StringArrayVar(&to, "to", nil, "`store` to mirror this cluster's keys to")
+	fs.StringArrayVar(&from, "from", nil, "`store` to mirror keys from")
+	fs.BoolVar(&f.spec.Forward, "forward", false, "make the target forward plain puts and deletes to the owner instead of rejecting them")
+	fs.StringVar(&owner, "owner", "", "address at which the target and its clients reach the owner (default: --from, or the voters' advertised addresses)")
+	fs.StringVar(&ownerCA, "owner-ca-file", "", "file with the owner's CA certificates, for --forward")
 	return cmd
 }
 
@@ -88,7 +91,11 @@ func parseOwner(text string) (command.Endpoint, error) {
 }
 
 func newMirrors() *cobra.Command {
-	cmd := &cobra.Command{Use: "mirrors", Short: "List the prefixes that other clusters own here"}
+	cmd := &cobra.Command{
+		Use:     "mirrors",
+		Short:   "List the prefixes mirrored into this cluster",
+		Example: `  holdfast mirrors`,
+	}
 	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		mirrors, err := c.Mirrors(cmd.Context())
 		if err != nil {
@@ -123,10 +130,12 @@ func newMirrorsRelease() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "release ID",
-		Short: "Make a mirror's keys this cluster's own, when their owner is lost",
-		Long: `Make the keys of a mirror writable here, as they are, without asking their owner.
-Should the owner come back, its job fails and writes nothing more.`,
-		Args: cliutil.Args(1, 1),
+		Short: "Make a mirrored prefix writable after its owner is lost",
+		Long: `Make a mirror's keys writable in this cluster in their current state, without
+contacting the cluster that owns them. If the owner comes back, its mirror job
+fails and writes nothing more.`,
+		Example: `  holdfast mirrors release east-to-home`,
+		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {

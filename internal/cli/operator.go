@@ -18,8 +18,9 @@ import (
 func newOperator() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "operator",
-		Short: "Look after the cluster",
-		Long:  "Look after the cluster: who leads, who belongs to it, and how its members do.",
+		Short: "Manage members, leadership and cluster security",
+		Long: `Manage the cluster's members, leadership, autopilot, TLS and join tokens, and
+promote a site after a disaster.`,
 	}
 	return group(cmd, newTransferLeader(), newPromoteSite(), newRemovePeer(), newLockout(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
 }
@@ -28,11 +29,13 @@ func newTransferLeader() *cobra.Command {
 	var to string
 	cmd := &cobra.Command{
 		Use:   "transfer-leader",
-		Short: "Hand leadership to another voter",
-		Long: `Hand leadership to another voter, the most complete one unless --id names one.
-Requests wait meanwhile and do not fail.`,
+		Short: "Transfer leadership to another voter",
+		Long: `Transfer leadership to the most up-to-date voter, or to the voter named by --id.
+Requests wait during the transfer instead of failing.`,
+		Example: `  holdfast operator transfer-leader
+  holdfast operator transfer-leader --id n2`,
 	}
-	cmd.Flags().StringVar(&to, "id", "", "ID or name of the voter that is to lead")
+	cmd.Flags().StringVar(&to, "id", "", "ID or name of the voter to transfer leadership to")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if _, err := c.TransferLeader(cmd.Context(), to); err != nil {
 			return err
@@ -55,11 +58,13 @@ func newRemovePeer() *cobra.Command {
 	var id string
 	cmd := &cobra.Command{
 		Use:   "remove-peer",
-		Short: "Take a member out of the cluster for good",
-		Long: `Take a member out of the cluster for good. If it runs it learns of it and ends. It
-cannot come back under its old identity; started with an empty data directory it
-is a new member. For a lost or stolen host, use "holdfast operator lockout add".`,
-		Args: cliutil.Args(0, 0),
+		Short: "Remove a member from the cluster permanently",
+		Long: `Remove a member from the cluster permanently. If the node is running, it shuts
+down. It cannot rejoin under its old identity, but can join as a new member with
+an empty data directory. For a lost or stolen host, use "holdfast operator
+lockout add".`,
+		Example: `  holdfast operator remove-peer --id n3`,
+		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if id == "" {
 				return problem.New("list-peers shows the IDs", "--id is missing")
@@ -83,15 +88,19 @@ is a new member. For a lost or stolen host, use "holdfast operator lockout add".
 			return conn.Line(cmd, struct{ Removed string }{id}, "removed %s", id)
 		},
 	}
-	cmd.Flags().StringVar(&id, "id", "", "ID or name of the member")
+	cmd.Flags().StringVar(&id, "id", "", "ID or name of the member to remove")
 	conn.Add(cmd)
 	return cmd
 }
 
 func newListPeers() *cobra.Command {
 	var stale bool
-	cmd := &cobra.Command{Use: "list-peers", Short: "List the servers of the Raft configuration"}
-	cmd.Flags().BoolVar(&stale, "stale", false, "as the node that is asked has it, which needs no leader")
+	cmd := &cobra.Command{
+		Use:     "list-peers",
+		Short:   "List the members in the Raft configuration",
+		Example: `  holdfast operator list-peers`,
+	}
+	cmd.Flags().BoolVar(&stale, "stale", false, "show the node's local view, which works without a leader")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		var opts []client.ReadOption
 		if stale {
@@ -120,7 +129,7 @@ func peerRows(peers []client.RaftServer) [][]string {
 func newAutopilot() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "autopilot",
-		Short: "How the members do, who votes, and the setting that decides it",
+		Short: "Show member health and configure autopilot",
 	}
 	return group(cmd, newAutopilotHealth(), newAutopilotState(), newAutopilotGet(), newAutopilotSet())
 }
@@ -131,7 +140,10 @@ var errUnhealthy = problem.New("see which", "not all members are healthy")
 func newAutopilotHealth() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
-		Short: "Show how the leader sees the members; exit status 1 when not all are healthy",
+		Short: "Show the health of each member",
+		Long: `Show the health of each member as the leader sees it. The exit status is 1 if
+any member is unhealthy.`,
+		Example: `  holdfast operator autopilot health`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		h, _, err := c.Health(cmd.Context())
@@ -157,7 +169,11 @@ func healthRows(h client.Health) [][]string {
 }
 
 func newAutopilotState() *cobra.Command {
-	cmd := &cobra.Command{Use: "state", Short: "Show who votes, who is meant to, and how each does"}
+	cmd := &cobra.Command{
+		Use:     "state",
+		Short:   "Show each member's voting status and health",
+		Example: `  holdfast operator autopilot state`,
+	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		st, _, err := c.AutopilotState(cmd.Context())
 		if err != nil {
@@ -182,7 +198,11 @@ func stateRows(st client.AutopilotState) [][]string {
 }
 
 func newAutopilotGet() *cobra.Command {
-	cmd := &cobra.Command{Use: "get-config", Short: "Show the setting"}
+	cmd := &cobra.Command{
+		Use:     "get-config",
+		Short:   "Show the autopilot configuration",
+		Example: `  holdfast operator autopilot get-config`,
+	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		a, _, err := c.Autopilot(cmd.Context())
 		if err != nil {
@@ -208,7 +228,13 @@ func writeAutopilot(cmd *cobra.Command, conn *cliutil.Conn, a client.Autopilot) 
 
 func newAutopilotSet() *cobra.Command {
 	var requested client.Autopilot
-	cmd := &cobra.Command{Use: "set-config", Short: "Change the setting; what is not given stays as it is"}
+	cmd := &cobra.Command{
+		Use:   "set-config",
+		Short: "Change the autopilot configuration",
+		Long: `Change the autopilot configuration. Only the settings that you specify are
+changed.`,
+		Example: `  holdfast operator autopilot set-config --dead-server-time 5m`,
+	}
 	fs := cmd.Flags()
 	// given maps each flag to a function that copies the flag's value into the configuration.
 	given := map[string]func(a *client.Autopilot){
@@ -222,14 +248,14 @@ func newAutopilotSet() *cobra.Command {
 		"voter-cleanup-time":        func(a *client.Autopilot) { a.VoterCleanupTime = requested.VoterCleanupTime },
 	}
 	duration := func(d *client.Duration, name, usage string) { fs.DurationVar((*time.Duration)(d), name, 0, usage) }
-	fs.BoolVar(&requested.CleanupDeadServers, "cleanup-dead-servers", false, "remove members that have been dead for long; one that comes back enters by itself")
-	duration(&requested.DeadServerTime, "dead-server-time", "how long after its last report a voter is dead and a spare takes its place")
-	duration(&requested.LastContactThreshold, "last-contact-threshold", "how long a healthy member may be silent, beyond the half second between its reports")
-	duration(&requested.LearnerCleanupTime, "learner-cleanup-time", "how long a learner has been dead when it is cleaned up")
-	fs.Uint64Var(&requested.MaxTrailingLogs, "max-trailing-logs", 0, "how many entries of the log a healthy member may lack")
-	fs.Uint64Var(&requested.MinQuorum, "min-quorum", 0, "clean up voters only while this many are left (0: three)")
-	duration(&requested.ServerStabilizationTime, "server-stabilization-time", "how long a member must have been healthy before it becomes a voter")
-	duration(&requested.VoterCleanupTime, "voter-cleanup-time", "how long a voter or spare has been dead when it is cleaned up")
+	fs.BoolVar(&requested.CleanupDeadServers, "cleanup-dead-servers", false, "remove long-dead members automatically; a removed node rejoins if it comes back")
+	duration(&requested.DeadServerTime, "dead-server-time", "time without a report after which a voter is dead and a spare replaces it")
+	duration(&requested.LastContactThreshold, "last-contact-threshold", "maximum time that a healthy member's half-second report may be overdue")
+	duration(&requested.LearnerCleanupTime, "learner-cleanup-time", "time after which a dead learner is removed")
+	fs.Uint64Var(&requested.MaxTrailingLogs, "max-trailing-logs", 0, "maximum number of Raft log entries that a healthy member may lag by")
+	fs.Uint64Var(&requested.MinQuorum, "min-quorum", 0, "minimum number of voters to keep when removing dead ones (0 means 3)")
+	duration(&requested.ServerStabilizationTime, "server-stabilization-time", "time that a member must be healthy before it becomes a voter")
+	duration(&requested.VoterCleanupTime, "voter-cleanup-time", "time after which a dead voter or spare is removed")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		a, _, err := c.Autopilot(cmd.Context())
 		if err != nil {

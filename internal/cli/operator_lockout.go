@@ -18,8 +18,9 @@ import (
 func newLockout() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lockout",
-		Short: "Lock a lost or stolen host, or a whole site, out of the cluster",
-		Long:  "Lock a lost or stolen host, or a whole site, out of the cluster, and list and lift lockouts.",
+		Short: "Lock a lost or stolen host or site out of the cluster",
+		Long: `Lock a lost or stolen host, or a whole site, out of the cluster, and list and
+lift lockouts.`,
 	}
 	return group(cmd, newLockoutAdd(), newLockoutList(), newLockoutLift())
 }
@@ -29,12 +30,14 @@ func newLockoutAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add [--node NAME] [--site NAME]",
 		Short: "Remove a host or a site and invalidate its credentials",
-		Long: `Remove a host or all hosts of a site from the cluster. Their connections close within
-seconds. Their certificates, and all join tokens created for the site so far, become invalid.
-A replacement can join with a join token or a certificate that is issued afterwards.
+		Long: `Remove a host or all hosts of a site from the cluster. Their connections close
+within seconds. Their certificates, and all join tokens created for the site so
+far, become invalid. A replacement can join with a join token or a certificate
+that is issued afterwards.
 
-Send the command to a voter. It fails if the host can still get in, for example because it
-held the cluster secret, and says what else to do. The lockout is in force even then.`,
+Send the command to a voter. If the host can still get in, for example because
+it held the cluster secret, the command fails and lists the remaining steps. The
+lockout takes effect even then.`,
 		Example: `  holdfast operator lockout add --node e1
   holdfast operator lockout add --site east`,
 	}
@@ -75,7 +78,11 @@ func describeLockout(r command.LockoutResult) string {
 }
 
 func newLockoutList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the lockouts that are in force"}
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List active lockouts",
+		Example: `  holdfast operator lockout list`,
+	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Lockouts(cmd.Context())
 		if err != nil {
@@ -93,10 +100,11 @@ func newLockoutLift() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lift SITE[/NODE]",
 		Short: "Lift a lockout",
-		Long: `Lift a lockout, which makes the certificates and join tokens from before it valid again.
-Removed members stay removed, and must join with an empty data directory. A replacement
-host does not need the lockout to be lifted.`,
-		Args: cliutil.Args(1, 1),
+		Long: `Lift a lockout, which makes the certificates and join tokens from before it
+valid again. Removed members stay removed, and must join with an empty data
+directory. A replacement host does not need the lockout to be lifted.`,
+		Example: `  holdfast operator lockout lift east/e1`,
+		Args:    cliutil.Args(1, 1),
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if _, err := c.LiftLockout(cmd.Context(), args[0]); err != nil {
@@ -109,9 +117,11 @@ host does not need the lockout to be lifted.`,
 func newJoinTokenList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the join tokens that the cluster knows",
-		Long: `List the join tokens that were created with --register or revoked, and the single-use tokens
-that were used. Other tokens are created without a server, so the cluster does not know them.`,
+		Short: "List known join tokens",
+		Long: `List the join tokens that were created with --register or revoked, and the
+single-use tokens that were used. Other tokens are created without a server, so
+the cluster does not know them.`,
+		Example: `  holdfast operator join-token list`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.JoinTokens(cmd.Context())
@@ -148,9 +158,11 @@ func newJoinTokenRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke ID|TOKEN",
 		Short: "Revoke a join token",
-		Long: `Revoke a join token, given by the ID that "join-token list" shows or by its full text.
-Nodes that have already joined with it stay members: see "holdfast operator lockout".`,
-		Args: cliutil.Args(1, 1),
+		Long: `Revoke a join token, given by the ID that "join-token list" shows or by its full
+text. Nodes that have already joined with it stay members: see "holdfast
+operator lockout".`,
+		Example: `  holdfast operator join-token revoke "$HOLDFAST_JOIN_TOKEN"`,
+		Args:    cliutil.Args(1, 1),
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		id := args[0]

@@ -25,24 +25,26 @@ func newPromoteSite() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "promote-site SITE",
-		Short: "Make another site the home, when the home site is lost for good",
-		Long: `Make another site the home, when the home site is lost for good. The data of the
-learner that goes furthest, wherever it is, becomes the beginning of a new home at
-SITE, in a new epoch of the cluster.
+		Short: "Promote a remote site after the home site is lost",
+		Long: `Make SITE the new home site after the home site is permanently lost. The new
+home site starts a new epoch with the data of the most up-to-date learner at any
+site.
 
-First it shows the plan: who can be reached, whose data it is, and what may be lost.
-Nothing happens before the text that the plan names is given, on a terminal or with
---confirm. It names what the plan would do, so it fits no other one.
+The command first shows a plan: which nodes are reachable, whose data is used,
+and which writes may be lost. Nothing changes until you enter the plan's
+confirmation text at the prompt or with --confirm. The text is valid only for
+that plan.
 
-An old home that still runs goes on, as long as no node of it reaches a node of the
-new one. From then on it takes no writes; what it wrote meanwhile is set aside by
-holdfast rejoin, which brings its nodes back.`,
-		Args: cliutil.Args(1, 1),
+If the old home site is still running, it accepts writes until one of its nodes
+contacts the new home site, and is then fenced. "holdfast rejoin" saves those
+writes to a file and prepares the old nodes to join again.`,
+		Example: `  holdfast operator promote-site east --http-addr e1:8500`,
+		Args:    cliutil.Args(1, 1),
 	}
 	fs := cmd.Flags()
-	fs.StringVar(&confirm, "confirm", "", "the text that confirms the plan")
-	fs.BoolVar(&force, "force", false, "go on though some voters of the home site are reached, as long as they are no majority")
-	fs.DurationVar(&wait, "wait", time.Minute, "how long to wait until the site is home; 0 does not wait")
+	fs.StringVar(&confirm, "confirm", "", "confirmation text shown by the plan")
+	fs.BoolVar(&force, "force", false, "promote even if a minority of the home site's voters is reachable")
+	fs.DurationVar(&wait, "wait", time.Minute, "maximum time to wait for the promotion to complete; 0 does not wait")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		var plan command.PromotionPlan
 		if confirm == "" {

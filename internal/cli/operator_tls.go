@@ -19,9 +19,13 @@ import (
 func newTLS() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tls [required|optional]",
-		Short: "Show or set whether nodes need TLS",
-		Long: `Show whether nodes without TLS are refused, or set it. A cluster that goes over to TLS requires it by
-itself once all members have it. To go back, make it optional, and start the nodes without --tls, one by one.`,
+		Short: "Show or set whether TLS is required between nodes",
+		Long: `Show or set whether the cluster rejects nodes that do not use TLS. When you
+migrate a cluster to TLS, it becomes required automatically once all members use
+it. To turn TLS off, make it optional and then restart the nodes one at a time
+without --tls.`,
+		Example: `  holdfast operator tls
+  holdfast operator tls optional`,
 		Args: cliutil.Args(0, 1),
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
@@ -44,14 +48,16 @@ itself once all members have it. To go back, make it optional, and start the nod
 func newTLSSecret() *cobra.Command {
 	return &cobra.Command{
 		Use:   "tls-secret",
-		Short: "Draw a secret for a cluster with TLS",
-		Long: `Draw a secret for a cluster with --tls auto. Give the same to each voter, in a file that only
-the node's user can read, or in HOLDFAST_TLS_SECRET. Who has it can make certificates of the
-cluster. Remote sites that may become home need it too.
+		Short: "Generate a cluster secret for --tls auto",
+		Long: `Generate the cluster secret for --tls auto. Give the same secret to every voter,
+either in a file that only the node's user can read or in HOLDFAST_TLS_SECRET.
+Remote sites that may be promoted need it too. Anyone who has the secret can
+issue certificates for the cluster.
 
-To replace it, put a new one in the first line of each of these files, above the old one, and
-take the old one out once all nodes have a certificate of the new one, and all HTTPS clients
-and mirrors have the new output of "holdfast operator ca".`,
+To rotate the secret, add a new one as the first line of each file, above the
+old one. Remove the old one when all nodes have certificates from the new
+secret, and all HTTPS clients and mirrors have the new output of "holdfast
+operator ca".`,
 		Example: `  holdfast operator tls-secret > /etc/holdfast/tls-secret`,
 		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -78,7 +84,7 @@ func printSecret(cmd *cobra.Command, secret string) error {
 type secretFlags struct{ file string }
 
 func (f *secretFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.file, "tls-secret-file", "", "file with the cluster's secret (else "+agentcmd.SecretVariable+")")
+	cmd.Flags().StringVar(&f.file, "tls-secret-file", "", "file with the cluster secret (default: the value of "+agentcmd.SecretVariable+")")
 }
 
 func (f *secretFlags) loadCAs() (pki.Authorities, error) {
@@ -108,12 +114,15 @@ func newJoinToken() *cobra.Command {
 	var hosts []string
 	cmd := &cobra.Command{
 		Use:   "join-token --site NAME [flags]",
-		Short: "Create, list and revoke the tokens with which nodes join",
-		Long: `Create a token with which a node that does not hold the cluster secret joins a cluster that
-uses --tls auto. The token names the node's site and role, and identifies the cluster's CA.
-Creating it needs the secret, and a server only with --register.`,
-		Example: `  holdfast operator join-token --site east --single-use --register --tls-secret-file /etc/holdfast/tls-secret
-  HOLDFAST_JOIN_TOKEN=hfjoin_... holdfast agent --tls auto --join 10.0.0.1:8300 --node e1 --data-dir /var/lib/holdfast`,
+		Short: "Create, list and revoke join tokens",
+		Long: `Create a join token, which lets a node without the cluster secret join a cluster
+that uses --tls auto. The token names the node's site and role, and identifies
+the cluster's CA. Pass it to the new node in HOLDFAST_JOIN_TOKEN.
+
+Creating a token requires the cluster secret. It requires a running cluster only
+with --register.`,
+		Example: `  holdfast operator join-token --site east --single-use --register \
+    --tls-secret-file /etc/holdfast/tls-secret`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -150,11 +159,11 @@ Creating it needs the secret, and a server only with --register.`,
 			return printSecret(cmd, token)
 		},
 	}
-	cmd.Flags().StringVar(&role, "role", string(command.RoleLearner), "what the node may become: voter or learner")
-	cmd.Flags().StringVar(&site, "site", "", "site of the node")
-	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is valid")
-	cmd.Flags().BoolVar(&singleUse, "single-use", false, "admit only one node with the token")
-	cmd.Flags().BoolVar(&register, "register", false, "record the token at the voter at --http-addr, so that it can be listed")
+	cmd.Flags().StringVar(&role, "role", string(command.RoleLearner), "role that the node may join with: voter or learner")
+	cmd.Flags().StringVar(&site, "site", "", "site of the joining node")
+	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "lifetime of the token")
+	cmd.Flags().BoolVar(&singleUse, "single-use", false, "allow only one node to join with the token")
+	cmd.Flags().BoolVar(&register, "register", false, "register the token with the voter at --http-addr, so that it can be listed")
 	cmd.Flags().StringSliceVar(&hosts, "allow-host", nil, "host names of other sites, such as a shared load balancer, that the node's certificate may have")
 	conn.Add(cmd)
 	cmd.AddCommand(newJoinTokenList(), newJoinTokenRevoke())
@@ -166,12 +175,12 @@ func newCA() *cobra.Command {
 	var secret secretFlags
 	cmd := &cobra.Command{
 		Use:   "ca",
-		Short: "Print the authorities of a cluster's certificates",
-		Long: `Print the certificates of the authorities that follow from the cluster's secret, in PEM, for the
---ca-file of clients. It needs no server.`,
-		Example: `  holdfast operator ca --tls-secret-file /etc/holdfast/tls-secret > ca.pem
-  curl --cacert ca.pem https://10.0.0.1:8501/v1/kv/app/colour?raw`,
-		Args: cliutil.Args(0, 0),
+		Short: "Print the cluster's CA certificates",
+		Long: `Print the CA certificates that are derived from the cluster secret, in PEM
+format. Clients use them with --ca-file, or curl with --cacert. No running
+cluster is needed.`,
+		Example: `  holdfast operator ca --tls-secret-file /etc/holdfast/tls-secret > ca.pem`,
+		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			authorities, err := secret.loadCAs()
 			if err != nil {

@@ -48,19 +48,20 @@ func newRejoin() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "rejoin --data-dir DIR --join ADDR",
-		Short: "Bring back a node that was left behind when another site became home",
-		Long: `Bring back a node that was left behind when another site became home. The node must
-not run, and ADDR is the node port of a member of the new home.
+		Short: "Prepare a node to rejoin after a site promotion",
+		Long: `Prepare a node that was left behind by a site promotion to join the new home
+site. Stop the node first. ADDR is the peer address of a member of the new home
+site.
 
-All changes in the data directory that the new home never saw are written to a file,
-one JSON object per line, in order: revision, at, op (put or delete), key, flags and
-value (base64). The directory is emptied only when that file is durable, and the node
-can then be started as a new member with --role learner:
+Changes that never reached the new home site are saved to a file in order, one
+JSON object per line, with the fields revision, at, op (put or delete), key,
+flags and value (base64). Once that file is safely on disk, the data directory
+is emptied, and you can start the node as a new learner.
 
-  holdfast agent --data-dir DIR --role learner --join ADDR ...
-
-What was set aside is for people to judge. A value that is still wanted can be set
-again; holdfast kv import takes the lines whose op is put.`,
+Review the saved changes. To apply those that you still want, pass their "put"
+lines to "holdfast kv import".`,
+		Example: `  holdfast rejoin --data-dir /var/lib/holdfast --join e1:8300
+  holdfast agent --data-dir /var/lib/holdfast --role learner --join e1:8300`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -92,9 +93,9 @@ again; holdfast kv import takes the lines whose op is put.`,
 		},
 	}
 	fs := cmd.Flags()
-	fs.StringVar(&dir, "data-dir", "", "data directory of the node, which must not run")
-	fs.StringVar(&join, "join", "", "node port of a member of the new home")
-	fs.StringVar(&out, "out", "", "file for what the new home never saw (default: set-aside-... in the data directory)")
+	fs.StringVar(&dir, "data-dir", "", "data directory of the stopped node")
+	fs.StringVar(&join, "join", "", "peer address of a member of the new home site")
+	fs.StringVar(&out, "out", "", "file for the unreplicated changes (default: set-aside-... in the data directory)")
 	agentcmd.AddTLSFlags(fs, &tlsMode, &secure)
 	fs.BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd

@@ -18,15 +18,18 @@ import (
 )
 
 func newReplica() *cobra.Command {
-	cmd := &cobra.Command{Use: "replica", Short: "Pause and resume a learner's copy, and see how it is"}
+	cmd := &cobra.Command{
+		Use:   "replica",
+		Short: "Inspect, pause and resume a learner's replication",
+	}
 	return group(cmd,
-		newReplicaAction("pause", "Stop the syncing of the learner that is asked",
-			`Stop the syncing of the learner that is asked. It goes on serving reads of what it
-has, which grow older, also after a restart, and refuses at once what needs the
-leader. resume starts the syncing again.`, (*client.Client).PauseReplica),
-		newReplicaAction("resume", "Start the syncing of a paused learner again",
-			`Start the syncing of the learner that is asked again. It takes what it missed from
-the log, or as a copy.`, (*client.Client).ResumeReplica),
+		newReplicaAction("pause", "Pause replication to a learner",
+			`Pause replication to the learner at --http-addr until you run "holdfast replica
+resume", even across restarts. The learner keeps serving increasingly stale
+reads, and immediately rejects requests that need the leader.`, (*client.Client).PauseReplica),
+		newReplicaAction("resume", "Resume replication to a paused learner",
+			`Resume replication to the learner at --http-addr. It catches up from the Raft
+log or by a state transfer.`, (*client.Client).ResumeReplica),
 		newReplicaStatus(),
 	)
 }
@@ -35,9 +38,10 @@ the log, or as a copy.`, (*client.Client).ResumeReplica),
 // resulting status.
 func newReplicaAction(use, short, long string, order func(*client.Client, context.Context) (command.ReplicaStatus, client.Meta, error)) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   use,
-		Short: short,
-		Long:  long,
+		Use:     use,
+		Short:   short,
+		Long:    long,
+		Example: "  holdfast replica " + use + " --http-addr e1:8500",
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if len(conn.Addresses) > 1 {
@@ -52,7 +56,11 @@ func newReplicaAction(use, short, long string, order func(*client.Client, contex
 }
 
 func newReplicaStatus() *cobra.Command {
-	cmd := &cobra.Command{Use: "status", Short: "Show how the copy of the node that is asked is"}
+	cmd := &cobra.Command{
+		Use:     "status",
+		Short:   "Show a node's replication status",
+		Example: `  holdfast replica status --http-addr e1:8500`,
+	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		s, _, err := c.ReplicaStatus(cmd.Context())
 		if err != nil {
@@ -66,10 +74,11 @@ func newReplicaStatus() *cobra.Command {
 func newReplicas() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replicas",
-		Short: "Show how the leader sees each learner",
-		Long: `Show how the leader sees each learner: how far behind it is, when it was last
-heard, what it was sent, and how much of the log that is kept for it is used up.
-Any node may be asked.`,
+		Short: "Show the replication status of all learners",
+		Long: `Show each learner as the leader sees it: its lag, its last contact, the data
+sent to it, and how much of the Raft log retained for it is used. You can send
+the command to any node.`,
+		Example: `  holdfast replicas`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Replicas(cmd.Context())

@@ -23,16 +23,18 @@ func newRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore --from LOCATION",
 		Short: "Restore a cluster or key prefix to a point in time",
-		Long: `Restore a new or running cluster from a backup, a journal or a snapshot file. Without
---at or --rev, the newest state in it is restored. A time that it does not cover, or that
-fits two of its timelines, is rejected with the choices listed.
+		Long: `Restore a new or running cluster from a backup, a journal or a snapshot file.
+Without --at or --rev, the newest state in it is restored. A time that it does
+not cover, or that fits two of its timelines, is rejected with the choices
+listed.
 
-A full restore replaces all keys, ACL tokens, policies, roles and settings in one step, and
-discards the cluster's history. Sessions and the keys that they hold stay as they are.
---dry-run lists every change.
+A full restore replaces all keys, ACL tokens, policies, roles and settings in
+one step, and discards the cluster's history. Sessions and the keys that they
+hold stay as they are. --dry-run lists every change.
 
-With --prefix, only the keys under it are restored, by ordinary transactions, and locked
-keys are kept. To keep what others have written since, use holdfast undo.`,
+With --prefix, only the keys under it are restored, by ordinary transactions,
+and locked keys are kept. To keep what others have written since, use holdfast
+undo.`,
 		Example: `  holdfast restore --from s3://backups/holdfast --at '2026-03-01 14:05' --dry-run
   holdfast restore --from /srv/journal --prefix app/ --rev 1200`,
 		Args: cliutil.Args(0, 0),
@@ -68,7 +70,7 @@ keys are kept. To keep what others have written since, use holdfast undo.`,
 	}
 	f.add(cmd, "at")
 	f.files.addTimeline(cmd)
-	cmd.Flags().StringVar(&prefix, "prefix", "", "restore only the keys that begin with this prefix")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to restore (default: the whole cluster)")
 	cmd.Flags().StringVarP(&f.output, "output", "o", "", "snapshot file to write, instead of changing a cluster")
 	return cmd
 }

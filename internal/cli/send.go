@@ -26,7 +26,7 @@ type jobFlags struct {
 func (f *jobFlags) add(cmd *cobra.Command) {
 	f.addDirect(cmd)
 	cmd.Flags().StringVar(&f.spec.ID, "id", "", "name of the job (default: a random one)")
-	cmd.Flags().BoolVarP(&f.detach, "detach", "d", false, "print the job's name, and do not wait")
+	cmd.Flags().BoolVarP(&f.detach, "detach", "d", false, "print the job's name and exit without waiting")
 }
 
 // addDirect adds the flags that also apply to commands that do the work themselves, without a job.
@@ -35,18 +35,18 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	f.conn.AddReason(cmd)
 	cmd.PreRunE = dropEmptyJobFlags
 	cmd.Flags().BoolVar(&f.yes, "yes", false, cliutil.YesHelp)
-	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be created, overwritten or deleted, and change nothing")
-	cmd.Flags().StringArrayVar(&f.except, "except", nil, "leave the keys under this `prefix` alone; may be repeated")
-	cmd.Flags().Var(&f.rate, "rate", "bytes per second, such as 10MiB (0: no limit)")
-	cmd.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "name only keys about which there is something to say")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be created, overwritten or deleted, without changing them")
+	cmd.Flags().StringArrayVar(&f.except, "except", nil, "key `prefix` to exclude (repeatable)")
+	cmd.Flags().Var(&f.rate, "rate", "bandwidth limit in bytes per second, such as 10MiB (0 means no limit)")
+	cmd.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "list only the keys that need attention")
 }
 
 func (f *jobFlags) addMode(cmd *cobra.Command) {
-	cmd.Flags().StringVar((*string)(&f.spec.Mode), "mode", "", "keep (the default), overwrite, repair or move")
+	cmd.Flags().StringVar((*string)(&f.spec.Mode), "mode", "", "copy mode: keep (the default), overwrite, repair or move")
 }
 
 func (f *jobFlags) addReplace(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.spec.Replace, "replace", false, "let the mirror overwrite and delete keys that the target has under its prefix")
+	cmd.Flags().BoolVar(&f.spec.Replace, "replace", false, "allow the mirror to overwrite and delete existing keys under the target's prefix")
 }
 
 // complete copies the flags into f.spec. The source of the job must already be set.
@@ -98,21 +98,22 @@ func newSend() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "send PREFIX --to STORE",
-		Short: "Send keys straight to other clusters",
-		Long: `Have a node send the keys under a prefix to other stores. Only what differs travels.
+		Short: "Copy keys to other clusters once",
+		Long: `Start a job in which a node copies the keys under PREFIX to other stores. Only
+differences are transferred. --mode selects what happens at the target:
 
-  keep       writes keys that the target lacks, and names those that differ
-  overwrite  also replaces those that differ
-  repair     also deletes those that the source lacks
-  move       as keep, then deletes here what all targets have
+  keep       write missing keys, and list the keys that differ
+  overwrite  also replace the keys that differ
+  repair     also delete the keys that the source does not have
+  move       like keep, then delete the source keys that all targets have
 
-At a terminal, overwrite, repair and move list their changes and ask first. The job
-continues if this command ends; see holdfast jobs. The exit status is 1 when keys were
-in conflict, refused or missing.
+In a terminal, overwrite, repair and move list their changes and ask for
+confirmation. The job continues if this command exits; see "holdfast jobs". The
+exit status is 1 if any key was in conflict, rejected or missing.
 
 ` + endpointHelp,
-		Example: `  holdfast send app/ --to https://other:8501/new/ --to-token-file token --to-ca-file ca.pem
-  holdfast send app/ --to http://east:8500 --to http://west:8500 --mode overwrite --first-rev 1200`,
+		Example: `  holdfast send app/ --to https://other:8501/new/ --to-token-file token
+  holdfast send app/ --to http://east:8500 --to http://west:8500 --mode overwrite`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			f.spec.Kind, f.spec.From.Prefix = command.JobSend, args[0]
@@ -145,11 +146,11 @@ in conflict, refused or missing.
 	f.addMode(cmd)
 	side.add(cmd, "to")
 	fs := cmd.Flags()
-	fs.StringArrayVar(&to, "to", nil, "a `store` to send to; may be repeated")
-	fs.StringVar(&list, "keys", "", "send only the keys in this `file`, one on each line; - is standard input")
-	fs.StringVar(&file, "file", "", "take the keys from this export, archive or snapshot; then this command sends them itself")
-	fs.Uint64Var(&f.spec.FirstRevision, "first-rev", 0, "send only keys that changed from this revision on; with overwrite, their deletes too")
-	fs.Uint64Var(&f.spec.LastRevision, "last-rev", 0, "send keys as they were at this revision")
+	fs.StringArrayVar(&to, "to", nil, "`store` to send to (repeatable)")
+	fs.StringVar(&list, "keys", "", "`file` that lists the keys to send, one per line; - is standard input")
+	fs.StringVar(&file, "file", "", "key export or snapshot file to send from; the command then sends the keys itself, without a job")
+	fs.Uint64Var(&f.spec.FirstRevision, "first-rev", 0, "first revision whose changed keys are sent; --mode overwrite also sends deletions")
+	fs.Uint64Var(&f.spec.LastRevision, "last-rev", 0, "revision at which the keys are read (default: the current one)")
 	return cmd
 }
 

@@ -14,7 +14,10 @@ import (
 )
 
 func newSession() *cobra.Command {
-	cmd := &cobra.Command{Use: "session", Short: "See and end the sessions that locks belong to"}
+	cmd := &cobra.Command{
+		Use:   "session",
+		Short: "List and destroy sessions",
+	}
 	return group(cmd, newSessionList(), newSessionDestroy())
 }
 
@@ -24,9 +27,10 @@ func newSessionList() *cobra.Command {
 		reads readFlags
 	)
 	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List all sessions",
-		Args:  cliutil.Args(0, 0),
+		Use:     "list",
+		Short:   "List all sessions",
+		Example: `  holdfast session list`,
+		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
@@ -70,10 +74,12 @@ func newSessionDestroy() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "destroy ID",
-		Short: "End a session",
-		Long: `End a session: the keys it holds are released, or deleted if it was made so, and
-cannot be locked for its lock-delay. It is no error if there is no such session.`,
-		Args: cliutil.Args(1, 1),
+		Short: "Destroy a session and release its locks",
+		Long: `Destroy a session. The keys that it holds are released, or deleted if the
+session's behaviour is "delete", and cannot be locked again until its lock-delay
+has passed. Destroying a session that does not exist is not an error.`,
+		Example: `  holdfast session destroy adf4238a-882b-9ddc-4a9d-5b6758e4159e`,
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "" {
 				return problem.New("session list shows the IDs", "the ID is empty")

@@ -16,9 +16,10 @@ import (
 func newSites() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sites",
-		Short: "Show the sites and their nodes",
-		Long: `Show the sites and their nodes, as the node that is asked knows them. Every node
-knows them, also one that is cut off.`,
+		Short: "List sites and their nodes",
+		Long: `List the sites and their nodes, as seen by the node that you connect to. Every
+node can respond, even while it is cut off.`,
+		Example: `  holdfast sites`,
 	}
 	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies())
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {

@@ -21,14 +21,16 @@ func newSitesSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set SITE",
 		Short: "Restrict what can be changed through a remote site",
-		Long: `Set the policy of a remote site, replacing the one that it has. SITE may be a pattern in
-which * matches any text. The leader enforces the policy, with or without ACLs, and a write
-that it forbids gets status 403. The home site is never restricted.
+		Long: `Set the policy of a remote site, replacing any existing policy. SITE may be a
+pattern in which * matches any text. The leader enforces the policy with or
+without ACLs, and rejects the writes that it forbids. The home site is never
+restricted.
 
-A policy with the site's own name wins over patterns, and a longer pattern over a shorter
-one. A restricted site cannot change settings, tokens, jobs or members.`,
+A policy with the site's own name takes precedence over patterns, and a longer
+pattern over a shorter one. A restricted site cannot change settings, tokens,
+jobs or members.`,
 		Example: `  holdfast sites set east --read-only
-  holdfast sites set 'shop-*' --write-prefix 'shops/{site}/' --write-prefix locks/`,
+  holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			policy.Site = args[0]
@@ -52,7 +54,7 @@ one. A restricted site cannot change settings, tokens, jobs or members.`,
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	cmd.Flags().BoolVar(&policy.ReadOnly, "read-only", false, "forbid all changes")
+	cmd.Flags().BoolVar(&policy.ReadOnly, "read-only", false, "reject all writes through the site")
 	cmd.Flags().StringArrayVar(&policy.WritePrefixes, "write-prefix", nil, "key prefix that the site may change; {site} stands for its name (repeatable)")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the patterns that match it")
 	return cmd
@@ -82,7 +84,11 @@ func newSitesUnset() *cobra.Command {
 }
 
 func newSitesPolicies() *cobra.Command {
-	cmd := &cobra.Command{Use: "policies", Short: "List the site policies, and the sites that each applies to"}
+	cmd := &cobra.Command{
+		Use:     "policies",
+		Short:   "List site policies and the sites that they apply to",
+		Example: `  holdfast sites policies`,
+	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		return printSitePolicies(cmd, conn, c)
 	})

@@ -23,9 +23,9 @@ import (
 func newSnapshot() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
-		Short: "Save, restore and look into archives of a cluster",
-		Long: `An archive holds all keys, sessions and settings of a cluster as they were at one
-revision, in one file. History, members and lock-delays are not in it.`,
+		Short: "Save, restore and inspect snapshot files",
+		Long: `A snapshot file contains all keys, sessions and settings of a cluster at one
+revision. It does not contain history, members or lock-delays.`,
 	}
 	return group(cmd, newSnapshotSave(), newSnapshotRestore(), newSnapshotInspect())
 }
@@ -42,14 +42,17 @@ func newSnapshotSave() *cobra.Command {
 	var stale bool
 	cmd := &cobra.Command{
 		Use:   "save FILE",
-		Short: "Write an archive of the cluster to a file",
-		Long: `Write an archive of the cluster to a file, and verify it on the way. Reads and
-writes go on meanwhile. The file appears, or is replaced, only once it is complete.
-With - the archive goes to standard output, and what is said of it to standard error.
-Exit status: 0 it is, 1 or 2 it is not.`,
-		Args: cliutil.Args(1, 1),
+		Short: "Save a snapshot of the cluster to a file",
+		Long: `Save a snapshot of the cluster to FILE, and verify it. The cluster keeps serving
+reads and writes. The file is created or replaced only when the snapshot is
+complete. If FILE is "-", the snapshot goes to standard output and messages go
+to standard error.
+
+Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
+		Example: `  holdfast snapshot save backup.snap`,
+		Args:    cliutil.Args(1, 1),
 	}
-	cmd.Flags().BoolVar(&stale, "stale", false, "archive the copy of the node that is asked, whatever its age; needs no leader")
+	cmd.Flags().BoolVar(&stale, "stale", false, "save the node's local replica, however stale it is; works without a leader")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		var opts []client.ReadOption
 		if stale {
@@ -95,17 +98,20 @@ func newSnapshotRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Replace the contents of a cluster with a snapshot file",
-		Long: `Replace all keys, ACL tokens, policies, roles and settings of a cluster with those of a
-snapshot file, on all nodes in one step. The cluster's history is discarded, so the restore
-can only be undone from a backup or journal. At a terminal the command lists the changes
-and asks for confirmation.
+		Long: `Replace all keys, ACL tokens, policies, roles and settings of a cluster with
+those of a snapshot file, on all nodes in one step. The cluster's history is
+discarded, so the restore can only be undone from a backup or journal. At a
+terminal the command lists the changes and asks for confirmation.
 
-The file is verified first, and nothing changes if anything fails. Sessions and the keys
-that they hold stay as they are; all other keys are unlocked. Keys keep their indexes, and
-the cluster's index continues above both. FILE may be - for standard input.
+The file is verified first, and nothing changes if anything fails. Sessions and
+the keys that they hold stay as they are; all other keys are unlocked. Keys keep
+their indexes, and the cluster's index continues above both. FILE may be - for
+standard input.
 
-Exit status: 0 if it is restored, 1 if it was rejected, 2 if no node could do it or the
-outcome is unknown.`,
+Exit status: 0 if it is restored, 1 if it was rejected, 2 if no node could do it
+or the outcome is unknown.`,
+		Example: `  holdfast snapshot restore backup.snap --dry-run
+  holdfast snapshot restore backup.snap`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, f, err := openSnapshotFile(cmd, args[0])
@@ -137,7 +143,7 @@ outcome is unknown.`,
 		},
 	}
 	conn.Add(cmd)
-	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change, and change nothing")
+	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&flags.yes, "yes", false, cliutil.YesHelp)
 	return cmd
 }
@@ -146,9 +152,12 @@ func newSnapshotInspect() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
-		Short: "Verify an archive and show what it holds",
-		Long: `Read a whole archive, verify it, and show what it holds. No cluster is asked. Exit
-status: 0 it can be restored, 1 it cannot, 2 the file could not be read.`,
+		Short: "Verify a snapshot file and summarise its contents",
+		Long: `Verify a whole snapshot file and summarise its contents. No cluster is needed.
+
+Exit status: 0 if the file can be restored, 1 if it is invalid, 2 if it could
+not be read.`,
+		Example: `  holdfast snapshot inspect backup.snap`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			return cliutil.WithStatus(exitUncheckable, cliutil.Args(1, 1)(cmd, args))
 		},

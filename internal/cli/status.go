@@ -43,13 +43,16 @@ func newStatus() *cobra.Command {
 	var ready bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show how a node is",
-		Long: `Show how the node that is asked is: its part in the cluster, how far its copy is,
-and how old that may be. With --ready print nothing and tell by the exit status
-whether it may serve: a voter that can get writes committed and read the current
-state, or a learner with a complete replica.`,
+		Short: "Show a node's role, health and staleness",
+		Long: `Show the role, revision, staleness and health of the node that you connect to.
+
+With --ready, the command only reports through its exit status whether the node
+is ready. A voter is ready if it can commit writes and read the current state. A
+learner is ready if it has a complete replica.`,
+		Example: `  holdfast status
+  holdfast status --ready --http-addr e1:8500`,
 	}
-	cmd.Flags().BoolVar(&ready, "ready", false, "only tell by the exit status whether the node may serve")
+	cmd.Flags().BoolVar(&ready, "ready", false, "report readiness through the exit status only")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if ready {
 			err := c.Ready(cmd.Context())

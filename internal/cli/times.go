@@ -36,8 +36,8 @@ type pointInTimeFlags struct {
 
 func (f *pointInTimeFlags) add(cmd *cobra.Command, flag string) {
 	f.flag = flag
-	cmd.Flags().StringVar(&f.text, flag, "", "the time to go back to, "+timeHelp)
-	cmd.Flags().Uint64Var(&f.revision, "rev", 0, "the revision to go back to")
+	cmd.Flags().StringVar(&f.text, flag, "", "point in time to return to, "+timeHelp)
+	cmd.Flags().Uint64Var(&f.revision, "rev", 0, "revision to return to")
 }
 
 // parse validates the flags and prints how it interpreted the time. It rejects a flag with an empty

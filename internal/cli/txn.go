@@ -29,15 +29,18 @@ func newTxn() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "txn FILE",
-		Short: "Carry out several operations in one step, all or none",
-		Long: `Carry out several operations in one step, all or none. FILE, or - for standard
-input, is a JSON array of operations as PUT /v1/txn takes it, with values in base64:
+		Short: "Run several operations as one atomic transaction",
+		Long: `Run a transaction: either all operations are applied, or none. FILE, or "-" for
+standard input, contains a JSON array of operations in Consul's transaction
+format, with base64 values:
 
   [{"KV": {"Verb": "cas", "Key": "a", "Index": 12, "Value": "bmV3"}},
    {"KV": {"Verb": "get", "Key": "b"}}]
 
-Exit status: 0 it was carried out, 1 it was not, 2 nobody could do it, or it is not known.`,
-		Args: cliutil.Args(1, 1),
+Exit status: 0 if the transaction was committed, 1 if it was rejected, 2 if the
+cluster is unavailable or the outcome is unknown.`,
+		Example: `  holdfast txn operations.json`,
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts, err := journaled.options(cmd)
 			if err != nil {

@@ -36,9 +36,9 @@ func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
 	f.conn.AddReason(cmd)
 	f.files.addIdentity(cmd)
 	f.when.add(cmd, timeFlag)
-	cmd.Flags().StringVar(&f.files.location, "from", "", "a journal or backup (a directory, or s3://bucket/prefix), or an archive")
-	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print all of the difference, and change nothing")
-	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask")
+	cmd.Flags().StringVar(&f.files.location, "from", "", "location of a backup or journal (a directory or s3://bucket/prefix), or a snapshot file")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list every change without applying it")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
 }
 
 func newUndo() *cobra.Command {
@@ -48,24 +48,25 @@ func newUndo() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "undo PREFIX",
-		Short: "Revert a key prefix to a point in time, or undo selected changes",
-		Long: `Revert the keys that begin with PREFIX ("" is all keys) while the cluster keeps serving.
-The command shows its plan and asks for confirmation. Old values come from history, from
-the cluster's backup if history is too short, or from --from.
+		Short: "Revert a key prefix or undo selected changes",
+		Long: `Revert the keys that begin with PREFIX ("" is all keys) while the cluster keeps
+serving. The command shows its plan and asks for confirmation. Old values come
+from history, from the cluster's backup if history is too short, or from --from.
 
---to and --rev go back to a point in time. Deleted keys are recreated. A value is
-overwritten or deleted only if your own token wrote it, or if the prefix has had just one
-change since.
+--to and --rev go back to a point in time. Deleted keys are recreated. A value
+is overwritten or deleted only if your own token wrote it, or if the prefix has
+had just one change since.
 
---change, --first-rev, --last-rev, --since, --until and --author select changes to undo,
-and a range can be combined with an author. Each key gets the value that it had before its
-first selected change, unless it has also had a change since then that is not selected.
+--change, --first-rev, --last-rev, --since, --until and --author select changes
+to undo, and a range can be combined with an author. Each key gets the value
+that it had before its first selected change, unless it has also had a change
+since then that is not selected.
 
-All other keys that differ are conflicts, and are kept unless you give --force. Locked
-keys are always kept.
+All other keys that differ are conflicts, and are kept unless you give --force.
+Locked keys are always kept.
 
-Exit status: 0 on success, 1 if conflicts remain or the request was rejected, 2 if the
-undo was interrupted or --journaled was not satisfied.`,
+Exit status: 0 on success, 1 if conflicts remain or the request was rejected, 2
+if the undo was interrupted or --journaled was not satisfied.`,
 		Example: `  holdfast undo app/ --to 14:05
   holdfast undo app/ --author deploy --since '30m ago'
   holdfast undo app/ --first-rev 120 --last-rev 180 --dry-run`,
@@ -103,7 +104,7 @@ undo was interrupted or --journaled was not satisfied.`,
 	fs.String("until", "", "undo the changes made up to this time (default: now)")
 	fs.StringVar(&o.Author, "author", "", "undo only this author's changes: a token's description or accessor ID, an IP address, or reason:TEXT")
 	fs.BoolVar(&o.Force, "force", false, "also overwrite keys that others have changed since")
-	fs.Uint64Var(&o.Index, "resume", 0, "index of an interrupted undo to continue, as its error message gave it")
+	fs.Uint64Var(&o.Index, "resume", 0, "index from the error message of an interrupted undo, to resume it")
 	return cmd
 }
 
