@@ -77,7 +77,7 @@ async function open() {
   fill($("main"), trouble, root);
   try {
     const route = current();
-    if (!views.has(route.view)) throw new Error("This link leads to no view.");
+    if (!views.has(route.view)) throw new Error("Page not found. Check the link.");
     const { show, ofKey } = views.get(route.view);
     const section = route.view in sections ? route.view : "keys";
     opened.folder = ofKey ? parentOf(route.key) : route.key;
@@ -94,9 +94,9 @@ async function open() {
 }
 
 const mayLeave = async () => !draft.unsaved?.() || dialog({
-  title: "Drop what you have typed?",
-  content: h("p", "It has not been saved."),
-  choices: [{ label: "Drop it", kind: "danger", run: () => true }],
+  title: "Discard your changes?",
+  content: h("p", "Your changes have not been saved."),
+  choices: [{ label: "Discard", kind: "danger", run: () => true }],
   cancel: "Keep editing",
 });
 
@@ -112,12 +112,12 @@ async function navigate() {
 
 function banner() {
   const { failure: error, node, staleness, freshAsOf, cutOff } = state;
-  if (error?.status === 403) return notice("bad", "This token is not accepted.", `${error.message} `, button("Log in again", changeUser));
-  if (error) return notice("bad", error.status ? `${error.message}.` : "This node does not answer.", "What you see may be out of date. The page keeps trying; every other node serves it too.");
+  if (error?.status === 403) return notice("bad", "The node rejected this token.", `${error.message} `, button("Log in again", changeUser));
+  if (error) return notice("bad", error.status ? `${error.message}.` : "This node is not responding.", "What you see may be out of date. The web UI keeps retrying. You can also open it on any other node.");
   if (!isOld()) return null;
   const age = staleness ? `up to ${span(staleness)} old` : ["as of ", moment(freshAsOf, "an unknown time")];
-  return notice("warn", [`${node} is ${cutOff ? "out of touch with" : "behind"} the leader: its data is `, h("span", { "aria-live": "off" }, age), "."],
-    cutOff && "You can read and search all of it, but not save. ", h("a", { href: link("sites") }, "See the cluster"));
+  return notice("warn", [`${node} is ${cutOff ? "cut off from" : "behind"} the leader: its data is `, h("span", { "aria-live": "off" }, age), "."],
+    cutOff && "You can read and search all keys, but you cannot save changes. ", h("a", { href: link("sites") }, "View cluster status"));
 }
 
 function showCopy() {

@@ -32,8 +32,8 @@ func TestWebUI_EverydayTasks(t *testing.T) {
 func edit(c cluster) {
 	p := c.editor().opens("keys/edit/").clicks("New key").types("Name of the new key", "a.json").types("Value", `{"a": }`)
 	p.step("reaches", "Review and save").clicks("Review and save").sees("not valid JSON").clicks("Cancel")
-	p.clicks("Cluster").sees("Drop what you have typed?").clicks("Keep editing")
-	p.types("Value", `{"a": 1}`).clicks("Review and save").types(reason, "Köln 日本").clicks("Save").sees("Why Köln 日本")
+	p.clicks("Cluster").sees("Discard your changes?").clicks("Keep editing")
+	p.types("Value", `{"a": 1}`).clicks("Review and save").types(reason, "Köln 日本").clicks("Save").sees("Reason Köln 日本")
 	c.has("edit/a.json", `{"a": 1}`)
 
 	c.put("edit/b.yaml?flags=18446744073709551615", "\uFEFFa: 1\r\nb: 2\r\n")
@@ -46,7 +46,7 @@ func edit(c cluster) {
 	p.opens("keys/edit/").sees("2 keys")
 	c.because(markup).put("edit/"+url.PathEscape(markup), markup, "edit/a%C2%A0b%20", "")
 	p.sees("4 keys", "U+00A0").finds(`document.querySelector("main .space")`)
-	p.clicks(markup).sees("Why " + markup).finds(`!document.querySelector("main img")`)
+	p.clicks(markup).sees("Reason " + markup).finds(`!document.querySelector("main img")`)
 
 	// Check the diff against the longest common subsequence, for all short strings over two
 	// letters.
@@ -65,11 +65,11 @@ func twoPeople(c cluster) {
 	onCall := c.as("on-call", writeAll).editor().opens("edit/two/k").types("Value", "by on-call")
 	releaser := c.as("releaser", writeAll).at("w1").editor().opens("edit/two/k").types("Value", "by releaser")
 	onCall.clicks("Review and save", "Save").sees("Edit value")
-	releaser.sees("has changed since you began").clicks("Review and save", "Save").sees("on-call wrote it", "What you began with first", "+ by on-call", "+ by releaser")
+	releaser.sees("has changed since you started editing").clicks("Review and save", "Save").sees("on-call wrote the key", "Original first", "+ by on-call", "+ by releaser")
 	c.has("two/k", "by on-call")
 
 	c.put("two/k", "third") // while the releaser's dialog is open
-	releaser.clicks("Overwrite with mine").sees("+ third").clicks("Merge by hand").sees("Their change")
+	releaser.clicks("Overwrite with mine").sees("+ third").clicks("Merge manually").sees("Their change")
 	releaser.types("Value", "third, by releaser").clicks("Review and save", "Save")
 	onCall.sees("third, by releaser").clicks("Delete…").sees("Delete 1 key")
 	c.put("two/k", "fourth")
@@ -104,15 +104,15 @@ func rearrange(c cluster) {
 	c.put("from/dir/large", large, "from/a?flags=18446744073709551615", "a", "from/b", "b", "to/dir/007", "taken")
 	p := c.editor().opens("keys/from/dir/").clicks("Next page").sees("129 ok").clicks("Previous page").sees("099 ok")
 	p.opens("keys/from/").clicks("Select from/a", "Select from/dir/", "Move or rename…")
-	p.types("Into the folder", "from/dir/x").clicks("Move").sees("cannot go into its own place")
-	p.types("Into the folder", "to").clicks("Move").sees("Moved 131 keys, and left 1 key")
+	p.types("Destination folder", "from/dir/x").clicks("Move").sees("cannot be copied or moved into itself")
+	p.types("Destination folder", "to").clicks("Move").sees("Moved 131 keys, and skipped 1 key")
 	c.has("to/dir/007", "taken", "to/dir/129", "ok", "to/dir/large", large)
 	c.answers("kv/from/?keys", `["from/b","from/dir/007"]`)
 	c.answers("kv/to/a?", `"Flags":18446744073709551615`)
 
-	p.opens("key/from/b").clicks("Copy…").types("New name, with its folders", "to/c").clicks("Copy").sees("to/c Download")
+	p.opens("key/from/b").clicks("Copy…").types("New name (full path)", "to/c").clicks("Copy").sees("to/c Download")
 	c.has("from/b", "b", "to/c", "b")
-	p.clicks("Delete…", "Delete 1 key", "Undo").misses("Putting back")
+	p.clicks("Delete…", "Delete 1 key", "Undo").misses("Restoring")
 	c.has("to/c", "b")
 	p.opens("keys/to/").clicks("Select to/a", "Select to/dir/", "Delete…", "Delete 132 keys").sees("Deleted 132 keys")
 	c.answers("kv/to/?keys", `["to/c"]`)
@@ -134,26 +134,26 @@ func past(c cluster) {
 
 	moment := time.Now().Truncate(time.Second).Add(time.Second) // the form accepts only whole seconds
 	p.finds(fmt.Sprint("Date.now() > ", moment.Add(time.Second).UnixMilli()))
-	p.clicks(fmt.Sprint("Put back revision ", versions[2].Index), "Save")
+	p.clicks(fmt.Sprint("Roll back to revision ", versions[2].Index), "Save")
 	c.has("past/k", "one")
 
 	p.opens("changes/past/").sees("changed past/k one")
 	c.fill("past/many/%02d", 30)
 	c.as("releaser", writeAll).put("past/new", "fresh")
-	p.sees("created past/new fresh", "left out").misses("many/29")
-	p.types("Who, from where or why", "releaser").clicks("Filter").misses("past/k").sees("past/new")
+	p.sees("created past/new fresh", "in this revision are not shown").misses("many/29")
+	p.types("Author, address or reason", "releaser").clicks("Filter").misses("past/k").sees("past/new")
 
-	p.opens("keys/past/").clicks("As it was…").chooses("Moment, in your time zone", moment.In(local).Format("2006-01-02T15:04:05")).clicks("Show")
-	p.sees("k three").misses("fresh").clicks("Go back to this…").sees("past/new")
-	p.clicks("Also undo what others have written", "Go back").sees("1 key ·")
+	p.opens("keys/past/").clicks("Point in time…").chooses("Date and time (your time zone)", moment.In(local).Format("2006-01-02T15:04:05")).clicks("Show")
+	p.sees("k three").misses("fresh").clicks("Roll back to this revision…").sees("past/new")
+	p.clicks("Also undo changes made by others", "Roll back").sees("1 key ·")
 	c.has("past/k", "three", "past/new", missing)
 }
 
 func keyboardAndSearch(c cluster) {
 	c.put("find/a/host", "DB.example", "find/b-db", "x", "find/c", "y")
 	p := c.reader().opens("keys/find/").sees("3 keys").presses("?").sees("Up one folder").presses(kb.Escape).misses("Up one folder")
-	p.presses("/").isAt("Search below this folder").types("Search below this folder", "db").presses(kb.Enter).sees("2 matches in 3 keys.")
-	p.presses(kb.ArrowDown + kb.ArrowDown + kb.ArrowUp).isAt("find/a/host").presses(kb.Enter).sees("First revision")
+	p.presses("/").isAt("Search in this folder").types("Search in this folder", "db").presses(kb.Enter).sees("2 matches in 3 keys.")
+	p.presses(kb.ArrowDown + kb.ArrowDown + kb.ArrowUp).isAt("find/a/host").presses(kb.Enter).sees("Created at revision")
 	p.finds(`document.querySelector("#tree [aria-current]")?.textContent === "host"`)
 	p.presses("t" + kb.ArrowLeft).isAt("a/").presses(kb.ArrowLeft).finds(`!document.querySelector("#tree [aria-current]")`)
 	p.opens("search/find/?q=db&in=values").sees("1 match in 3 keys.")
@@ -165,13 +165,13 @@ func keyboardAndSearch(c cluster) {
 func rights(c cluster) {
 	c.put("team/own/k", "ours", "team/shared", "v", "team/secret", "v")
 	team := c.as("Team", `key_prefix "team/own/" { policy = "write" } key "team/shared" { policy = "read" }`)
-	p := team.visitor(address(c.node)).sees("asks for a token").clicks("Log in").types("Token", "wrong").clicks("Log in").sees("No token has this secret")
+	p := team.visitor(address(c.node)).sees("requires an ACL token").clicks("Log in").types("Token", "wrong").clicks("Log in").sees("No token has this secret")
 	p.types("Token", team.token).clicks("Log in").misses("Log in")
 	p.opens("key/team/own/k").sees("ours").misses("Edit value").edits().sees("Edit value")
 	p.opens("keys/team/").sees("2 keys").misses("secret", "New key", "Delete")
 	p.types("Name begins with", "own/empty/").presses(kb.Enter).sees("New key")
 	p.opens("key/team/shared").sees("Download").misses("Edit value")
-	p.opens("jobs/").sees("may not see these")
+	p.opens("jobs/").sees("no permission to view jobs")
 	p.opens("sites/").sees("5 nodes at 3 sites").misses("Remove", "Pause")
 	p.opens("key/team/own/k").sees("ours").clicks("Team", "Log out").sees("Permission denied").misses("ours")
 }
@@ -180,5 +180,5 @@ func locks(c cluster) {
 	c.put("locks/deploy?acquire="+c.session("holder"), "")
 	c.at("w1").background("lock", "--ttl", "10m", "locks/deploy", "--", "sleep", "600")
 	p := c.editor().opens("locks/locks/").sees("locks/deploy holder holdfast lock", "127.0.0.1 at w1")
-	p.clicks("End holder", "End the session").sees("nobody").misses("holder")
+	p.clicks("Destroy holder", "Destroy session").sees("no waiters").misses("holder")
 }

@@ -38,7 +38,7 @@ func TestSave_SurvivesLeaderKill(t *testing.T) {
 	t.Cleanup(proxy.Close)
 	p := c.visitor(proxy.URL).edits().opens("edit/k").types("Value", "new").clicks("Review and save", "Save").sees("Edit value")
 	c.has("k", "new")
-	p.opens("sites/").sees(leader+" does not answer", "If one more voter fails")
+	p.opens("sites/").sees(leader+" is unreachable", "If one more voter fails")
 }
 
 func TestWebUI_WorksAtCutOffSite(t *testing.T) {
@@ -48,14 +48,14 @@ func TestWebUI_WorksAtCutOffSite(t *testing.T) {
 	c.at("e1").has("app/k", "old")
 	c.dev("cut", "east")
 	c.reader().opens("sites/").sees("Site east is cut off")
-	p := c.at("e1").editor().sees("e1 is out of touch with the leader: its data is up to")
+	p := c.at("e1").editor().sees("e1 is cut off from the leader: its data is up to")
 	for link, text := range map[string]string{
 		"keys/app/": "1 key", "history/app/k": "− older", "search/?q=old": "1 match", "changes/": "created app/k",
-		"locks/": "app/k holder", "sites/": "n1 unknown age unknown", "jobs/": "Only the leader knows",
+		"locks/": "app/k holder", "sites/": "n1 unknown staleness unknown", "jobs/": "This information comes from the leader",
 	} {
 		p.opensAtOnce(link).sees(text)
 	}
-	p.opensAtOnce("edit/app/k").types("Value", "new").clicks("Review and save").sees("this will be refused")
+	p.opensAtOnce("edit/app/k").types("Value", "new").clicks("Review and save").sees("This change will be rejected")
 	p.clicks("Save").sees("Waiting for the cluster", "No cluster leader")
 	c.dev("heal", "east")
 	p.misses("its data is up to").clicks("Save")
@@ -67,18 +67,18 @@ func TestWebUI_WorksAtCutOffSite(t *testing.T) {
 func TestClusterView_OperatorActions(t *testing.T) {
 	skipUnlessAll(t)
 	c := startCluster(t).at("e1")
-	p := c.editor().opens("sites/").sees("All is well", "at most")
+	p := c.editor().opens("sites/").sees("The cluster is healthy", "at most")
 	next := c.member("voter")
-	p.clicks("Hand over to "+next, "Hand over").sees(next + " leader")
-	p.clicks("Pause e1", "Pause").sees("e1 is paused").clicks("Resume e1", "Resume").sees("All is well")
-	p.clicks("Remove w1").sees("cannot come back").types("To confirm, type w1", "w1").clicks("Remove").sees("4 nodes at 2 sites")
+	p.clicks("Make leader "+next, "Transfer leadership").sees(next + " leader")
+	p.clicks("Pause e1", "Pause").sees("e1 is paused").clicks("Resume e1", "Resume").sees("The cluster is healthy")
+	p.clicks("Remove w1").sees("cannot rejoin").types("To confirm, type w1", "w1").clicks("Remove").sees("4 nodes at 2 sites")
 	for _, voter := range nodes[:3] {
 		c.dev("kill", voter)
 	}
-	p.sees("its data is up to").clicks("Make east home", "Show the plan").sees("May be lost")
+	p.sees("its data is up to").clicks("Promote east", "Show the plan").sees("May be lost")
 	text, err := chromedp.Run(p.tab, chromedp.Text(chromedp.CSS("dialog label code")))
 	check(t, err)
-	p.types("To confirm, type "+text, text).clicks("Make it home").sees("e1 leader")
+	p.types("To confirm, type "+text, text).clicks("Promote site").sees("e1 leader")
 	p.opens("changes/").sees("Since revision")
 	c.put("after", "v")
 	p.sees("created after")

@@ -24,9 +24,9 @@ func flagsInConflicts(c cluster) {
 
 	p.opens("edit/flags/k").types("Value", "again")
 	c.put("flags/k?flags=7", "mine")
-	p.clicks("Review and save", "Save").sees("Theirs, with flags 7").clicks("Merge by hand").sees("Their change")
+	p.clicks("Review and save", "Save").sees("Theirs, with flags 7").clicks("Merge manually").sees("Their change")
 	c.ask("DELETE", "kv/flags/k", "")
-	p.clicks("Review and save", "Save", "Merge by hand", "Review and save", "Save").sees("Edit value")
+	p.clicks("Review and save", "Save", "Merge manually", "Review and save", "Save").sees("Edit value")
 	c.answers("kv/flags/k?", `"Flags":7,`)
 }
 
@@ -50,7 +50,7 @@ func exportComesBack(c cluster) {
 	p := c.editor().opens("keys/round/")
 	export := p.downloads("Export", "round.json")
 	c.put(key, "spoilt")
-	p.clicks("Import…").uploads("round.json", "\uFEFF"+export).sees("The first key becomes round/ +").clicks("Import").sees("See it as it was before")
+	p.clicks("Import…").uploads("round.json", "\uFEFF"+export).sees("The first key becomes round/ +").clicks("Import").sees("View before the import")
 	c.answers("kv/round/?count", `"Keys":1,`)
 	c.answers("kv/"+key+"?", `"Flags":18446744073709551615,"Value":"AP8NCg=="`)
 }

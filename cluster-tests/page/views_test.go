@@ -60,23 +60,23 @@ func TestEveryView(t *testing.T) {
 
 	p.opens("edit/"+key).types("Value", strings.Replace(config, "2.5", "4", 1)).inspects("editor")
 	releaser.because("more for the weekend").put(key, strings.Replace(config, "replicas: 6", "replicas: 9", 1))
-	p.clicks("Review and save", "Save").sees("Yours is not saved").inspects("conflict").clicks("Keep theirs").sees("Edit value")
+	p.clicks("Review and save", "Save").sees("Your change was not saved").inspects("conflict").clicks("Keep theirs").sees("Edit value")
 
 	var versions []struct{ Index uint64 }
 	c.decode(&versions, "GET", "history/shop/catalog/database", "")
-	p.opens(fmt.Sprint("keys/shop/?rev=", versions[0].Index)).clicks("Go back to this…").sees("comes back").inspects("back").clicks("Cancel")
+	p.opens(fmt.Sprint("keys/shop/?rev=", versions[0].Index)).clicks("Roll back to this revision…").sees("shop/search/replicas restore").inspects("back").clicks("Cancel")
 
-	p.opens("jobs/").sees("keeps no backup", "No journals", "No jobs")
+	p.opens("jobs/").sees("No backup is configured", "No journals", "No jobs")
 	c.run("backup", "set", "--to", filepath.Join(c.dir, "backup"))
 	c.background("journal", "--name", "vault", "--to", filepath.Join(c.dir, "journal"))
 	c.ask("POST", "jobs", fmt.Sprintf(`{"ID": "to-staging", "Kind": "send", "From": {"Prefix": "shop/"},
 		"To": [{"Addresses": [%q], "Prefix": "staging/", "Credentials": {"Token": %q}}]}`, address("n2"), c.token))
-	p.sees("backup level", "vault level", "to-staging send done").inspects("jobs")
+	p.sees("backup in sync", "vault in sync", "to-staging send done").inspects("jobs")
 
-	p.opens("sites/").sees("All is well").finds(`document.querySelector(".chart path").getAttribute("d").split("L").length > 4`)
+	p.opens("sites/").sees("The cluster is healthy").finds(`document.querySelector(".chart path").getAttribute("d").split("L").length > 4`)
 	c.dev("cut", "west")
 	p.sees("Site west is cut off").finds(`document.querySelector(".chart.warn")`).inspects("cluster")
-	onCall.at("w1").reader().opensAtOnce("sites/").sees("reaches no leader", "its data is up to").clicks("Dark or light").inspects("cut-off")
+	onCall.at("w1").reader().opensAtOnce("sites/").sees("cannot reach a leader", "its data is up to").clicks("Switch theme").inspects("cut-off")
 }
 
 func (p person) inspects(view string) person {

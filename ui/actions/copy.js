@@ -54,7 +54,7 @@ function targetOf(entry, to, several) {
   const into = several || (!entry.Folder && /(^|\/)$/.test(to));
   const named = entry.Folder ? asFolder(to) : to;
   const target = checkName(into ? asFolder(to) + lastPart(entry.Key) : named);
-  if (entry.Folder ? target.startsWith(entry.Key) : target === entry.Key) throw new Error(`Choose another name: ${entry.Key} cannot go into its own place.`);
+  if (entry.Folder ? target.startsWith(entry.Key) : target === entry.Key) throw new Error(`Choose another name: ${entry.Key} cannot be copied or moved into itself.`);
   return target;
 }
 
@@ -84,10 +84,10 @@ export function copy(entries, { move = false, folder = "" } = {}) {
         }
       }
     } catch (error) {
-      throw Object.assign(error, done && { outcome: `${did} ${plural(done, "key")} before that; try again for the rest.` });
+      throw Object.assign(error, done && { outcome: `${did} ${plural(done, "key")} before the error. Try again for the remaining keys.` });
     }
     const summary = `${did} ${plural(done, "key")}`;
-    toast(left ? notice("warn", `${summary}, and left ${plural(left, "key")}`, "such as ", name(example), ": the new name is taken, or the key is locked or has just changed.") : summary);
+    toast(left ? notice("warn", `${summary}, and skipped ${plural(left, "key")}`, "such as ", name(example), ": the destination already exists, or the key is locked or has just changed.") : summary);
     return left ? undefined : targets[0];
   }
 
@@ -95,9 +95,9 @@ export function copy(entries, { move = false, folder = "" } = {}) {
     title: `${verb} ${several ? plural(entries.length, "entry", "entries") : entries[0].Key}`,
     writes: true,
     content: [
-      field(several ? "Into the folder" : "New name, with its folders", input({ name: "to", value: several ? folder : entries[0].Key, autofocus: true })),
-      h("p.muted", "Keys that exist are never overwritten. The history stays with the old name. ",
-        (several || entries[0].Folder) && `It goes in steps of up to ${keysAtOnce} keys: keep this tab open.`),
+      field(several ? "Destination folder" : "New name (full path)", input({ name: "to", value: several ? folder : entries[0].Key, autofocus: true })),
+      h("p.muted", "Existing keys are never overwritten. The history stays with the old name. ",
+        (several || entries[0].Folder) && `Keys are written in batches of up to ${keysAtOnce}, so keep this tab open.`),
       reasonField(),
     ],
     choices: [{ label: verb, run }],

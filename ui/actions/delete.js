@@ -24,10 +24,10 @@ export async function remove(entries, grown) {
     title: `Delete ${keys} (${size(total("Bytes"))})?`,
     writes: true,
     content: [
-      grown && notice("warn", "Nothing was deleted: keys have been added meanwhile.", "If you go on, any that still come are deleted too."),
+      grown && notice("warn", "Nothing was deleted: keys were added while this dialog was open.", "If you continue, any further new keys are deleted too."),
       h("ul.card.scrolls.entries", entries.map((e, i) =>
         h("li", icon(e.Folder ? "folder" : "key"), name(e.Key), h("span.muted.far", e.Folder ? plural(amounts[i].Keys, "key") : size(e.Bytes))))),
-      entries.some((e) => e.Locked) && notice("warn", "A session holds a lock here.", "It loses the lock, and undoing does not give it back."),
+      entries.some((e) => e.Locked) && notice("warn", "A selected key is locked by a session.", "Deleting the key releases the lock, and Undo does not restore the lock."),
       h("p.muted", "You can undo this for as long as the history is kept."),
       total("Keys") >= manyKeys && typed("delete"),
       reasonField(),
@@ -41,7 +41,7 @@ export async function remove(entries, grown) {
         if (!grown && now.some((amount, i) => amount.Keys > amounts[i].Keys)) return { now };
         const operations = entries.map(({ Key, Folder, ModifyIndex }) => (Folder ? { Verb: "delete-tree", Key } : { Verb: "delete-cas", Key, Index: ModifyIndex }));
         const done = await transact(operations, { reason, signal });
-        if (done.errors.length) throw new Error(`Nothing was deleted: ${entries[done.errors[0].OpIndex].Key} has changed meanwhile. Look at it first.`);
+        if (done.errors.length) throw new Error(`Nothing was deleted: ${entries[done.errors[0].OpIndex].Key} has changed since you selected it. Review the key and try again.`);
         return { now, revision: done.revision };
       },
     }],

@@ -32,10 +32,10 @@ async function upload({ file, under = "", reason, signal, say }) {
     say(`Imported ${plural(last.Done, "key")}…`);
   }
   if (last.Errors?.length !== 0) {
-    const { message = "The import broke off", hint } = last.Errors?.[0] ?? {};
-    throw Object.assign(new Error(message), { hint, outcome: `Written for certain: ${plural(last.Done, "key")}. The file can be imported again.` });
+    const { message = "The import was interrupted", hint } = last.Errors?.[0] ?? {};
+    throw Object.assign(new Error(message), { hint, outcome: `Imported at least ${plural(last.Done, "key")}. You can import the file again.` });
   }
-  toast(`Imported ${plural(last.Done, "key")}`, linkButton("See it as it was before", link("keys", under, { rev: before })));
+  toast(`Imported ${plural(last.Done, "key")}`, linkButton("View before the import", link("keys", under, { rev: before })));
 }
 
 /**
@@ -53,7 +53,7 @@ async function firstKey(file) {
 
 export function importFolder(prefix) {
   const example = h("p.muted", { role: "status" });
-  const under = select({ name: "under", onchange: choose }, { [prefix]: `Put ${prefix} before each name`, "": "As the file has them (an export has whole names)" }, prefix);
+  const under = select({ name: "under", onchange: choose }, { [prefix]: `Add the prefix ${prefix}`, "": "Keep the names in the file (an export has full paths)" }, prefix);
   let [first, chosen] = ["", false];
   const showExample = () => fill(example, first && ["The first key becomes ", name(under.value + first)]);
 
@@ -74,10 +74,10 @@ export function importFolder(prefix) {
     title: "Import keys",
     writes: true,
     content: [
-      field("File of an export, JSON or NDJSON", h("input", { type: "file", name: "file", required: true, onchange: look })),
-      prefix && field("Names", under),
+      field("Export file (JSON or NDJSON)", h("input", { type: "file", name: "file", required: true, onchange: look })),
+      prefix && field("Key names", under),
       example,
-      notice("info", "Keys of the same names are overwritten.", "Their history keeps what they were, and other keys stay."),
+      notice("info", "Existing keys with the same names are overwritten.", "Their old values stay in the history. Other keys are not changed."),
       reasonField("", false),
     ],
     choices: [{ label: "Import", run: upload }],

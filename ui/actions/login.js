@@ -13,7 +13,7 @@ export const logIn = () => dialog({
   title: "Log in",
   content: [
     field("Token", input({ name: "secret", type: "password", required: true, autofocus: true, pattern: "[ -~]+" })),
-    h("p.muted", "This tab keeps it until you close it. Links never contain it."),
+    h("p.muted", "Enter the secret of your ACL token. It is stored only until you close this tab, and never appears in links."),
   ],
   choices: [{
     label: "Log in",
@@ -30,7 +30,7 @@ export async function showAccount(mayLeave) {
   const names = (links) => links?.map((link) => link.Name).join(", ");
   const out = await dialog({
     title: Description || "Your token",
-    content: facts({ Accessor: AccessorID, Policies: names(Policies), Roles: names(Roles), "Sees only": Root, Ends: moment(ExpirationTime, "never") }),
+    content: facts({ "Accessor ID": AccessorID, Policies: names(Policies), Roles: names(Roles), "Root prefix": Root, Expires: moment(ExpirationTime, "never") }),
     choices: [{ label: "Log out", run: () => true }],
     cancel: "Close",
   });

@@ -17,27 +17,27 @@ function order({ label, kind, method, target, query, done, ...question }) {
 }
 
 export const handOver = ({ ID, Name }) => order({
-  title: `Hand leadership to ${Name}?`,
-  content: h("p", "Requests wait meanwhile and do not fail."),
-  label: "Hand over", method: "POST", target: "operator/raft/transfer-leader", query: { id: ID }, done: `${Name} leads now`, writes: true,
+  title: `Transfer leadership to ${Name}?`,
+  content: h("p", "Requests wait during the transfer and do not fail."),
+  label: "Transfer leadership", method: "POST", target: "operator/raft/transfer-leader", query: { id: ID }, done: `${Name} is now the leader`, writes: true,
 });
 
 export const pauseCopy = ({ Name }) => order({
-  title: `Stop the syncing of ${Name}?`,
-  content: h("p", "It goes on serving reads of what it has, which grow older, also after a restart, and refuses at once what needs the leader."),
+  title: `Pause replication to ${Name}?`,
+  content: h("p", "The node keeps serving stale reads from its replica, and rejects requests that need the leader. It stays paused after a restart."),
   label: "Pause", method: "PUT", target: "replica/pause", done: `Paused ${Name}`,
 });
 
 export const resumeCopy = ({ Name }) => order({
-  title: `Start the syncing of ${Name} again?`,
-  content: h("p", "It takes what it missed from the log, or as a copy."),
+  title: `Resume replication to ${Name}?`,
+  content: h("p", "The node catches up from the leader's log, or with a state transfer."),
   label: "Resume", method: "PUT", target: "replica/resume", done: `Resumed ${Name}`,
 });
 
 export const removeMember = ({ ID, Name }) => order({
-  title: `Take ${Name} out of the cluster for good?`,
+  title: `Permanently remove ${Name} from the cluster?`,
   content: [
-    notice("bad", "It cannot come back under its old identity.", "If it runs it learns of it and ends. Started with an empty data directory it is a new member."),
+    notice("bad", "The node cannot rejoin with its current identity.", "If it is running, it shuts down. To add it again as a new member, start it with an empty data directory."),
     typed(Name),
   ],
   label: "Remove", kind: "danger", method: "DELETE", target: "operator/raft/peer", query: { id: ID }, done: `Removed ${Name}`, writes: true,
@@ -45,18 +45,18 @@ export const removeMember = ({ ID, Name }) => order({
 
 function standing(m, plan) {
   if (!m.Reachable) return [m.Site, m.Name, "no"];
-  const notes = [m.Name === plan.Seed && "the seed", m.Name === plan.Source && "its data goes furthest", m.Unfit];
+  const notes = [m.Name === plan.Seed && "seed", m.Name === plan.Source && "has the newest data", m.Unfit];
   return [m.Site, m.Name, "yes", number(m.Revision), moment(m.Certified, "never"), m.CutOff, notes.filter(Boolean).join(", ")];
 }
 
 export async function promote(site) {
   const target = "operator/promote-site";
   const plan = await dialog({
-    title: `Make ${site} the home site?`,
+    title: `Promote ${site} to be the home site?`,
     content: [
-      notice("warn", "Only when the home site is lost for good.", "Be sure that it is not just cut off from you, and stop what may still run there."),
-      h("p", "First you see the plan: who can be reached, whose data it is, and what may be lost."),
-      h("label", h("input", { type: "checkbox", name: "force" }), " Go on though some voters of the home site are reached, as long as they are no majority"),
+      notice("warn", "Do this only if the home site is permanently lost.", "Make sure that it is not just cut off from you, and stop any nodes that still run there."),
+      h("p", "Nothing changes yet. The plan shows which nodes are reachable, which node's data will be used, and which writes may be lost."),
+      h("label", h("input", { type: "checkbox", name: "force" }), " Continue even if a minority of the home site's voters is reachable"),
     ],
     choices: [{
       label: "Show the plan",
@@ -65,17 +65,17 @@ export async function promote(site) {
   });
   if (!plan) return;
   await order({
-    title: `Site ${site} becomes home in place of site ${plan.HomeSite}`,
+    title: `Site ${site} will replace ${plan.HomeSite} as the home site`,
     wide: true,
     content: [
-      table("Members", ["Site", "Node", "Answers", "Revision", "Known fresh at", "Cut off for", "Note"], plan.Members.map((m) => standing(m, plan))),
-      h("p", `Epoch ${plan.Epoch} begins. ${plan.Seed} becomes the only voter and goes on with what ${plan.Source} holds: revision ${number(plan.Revision)} and what is in its log behind that.`),
-      notice("bad", "May be lost:", `every write that was acknowledged at ${plan.HomeSite} after `, moment(plan.Certified, "it began"), "."),
-      plan.HomeReached.length > 0 && notice("warn", "Voters of the old home that can be reached, and are overridden:", plan.HomeReached.join(", ")),
-      h("p", "If the old home still runs somewhere it goes on until its first contact with the new one. What it writes until then is not lost, but set aside: see ", h("code", "holdfast rejoin"), "."),
+      table("Members", ["Site", "Node", "Reachable", "Revision", "Last known in sync", "Cut off for", "Note"], plan.Members.map((m) => standing(m, plan))),
+      h("p", `Epoch ${plan.Epoch} begins. ${plan.Seed} becomes the only voter and continues with the data of ${plan.Source}: revision ${number(plan.Revision)}, plus any later entries in that node's log.`),
+      notice("bad", "May be lost:", `every write that was acknowledged at ${plan.HomeSite} after `, moment(plan.Certified, "the cluster was created"), "."),
+      plan.HomeReached.length > 0 && notice("warn", "These voters of the old home site are reachable, and will be overridden:", plan.HomeReached.join(", ")),
+      h("p", "If the old home site is still running, it accepts writes until it first contacts the new one. Those writes are not merged, but you can save them with ", h("code", "holdfast rejoin"), "."),
       typed(plan.Confirm),
     ],
-    label: "Make it home", kind: "danger", method: "POST", target, query: { site, force: plan.force, confirm: plan.Confirm },
-    done: notice("info", `${plan.Seed} is becoming the seed of the new home.`, "Start the site's other nodes with --role voter --home to make them voters."),
+    label: "Promote site", kind: "danger", method: "POST", target, query: { site, force: plan.force, confirm: plan.Confirm },
+    done: notice("info", `${plan.Seed} is becoming the seed (the first voter) of the new home site.`, "Start the site's other nodes with --role voter --home to make them voters."),
   });
 }

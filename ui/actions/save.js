@@ -28,8 +28,8 @@ export async function save({ key, base, bytes, flags, warning, reason }) {
     writes: true,
     content: [
       warning,
-      base?.Session && notice("warn", "A session holds the lock of this key.", "Saving changes the value under its holder."),
-      flags && flags !== (base?.Flags ?? "0") && h("p", `The flags become ${flags}.`),
+      base?.Session && notice("warn", "This key is locked by a session.", "Saving changes the value while the session still holds the lock."),
+      flags && flags !== (base?.Flags ?? "0") && h("p", `The flags will be set to ${flags}.`),
       h("div.card.scrolls", difference(fromBase64(base?.Value), bytes)),
       reasonField(reason),
     ],
@@ -50,20 +50,20 @@ function choose(key, base, mine, { theirs, change }, overwrite) {
   const original = base && readValue(base);
   const column = (title, content) => h("section.card.scrolls", h("h3.strip", title), content);
   return dialog({
-    title: `${key} has changed meanwhile`,
+    title: `${key} changed while you were editing`,
     wide: true,
     writes: true,
     content: [
-      notice("warn", "Yours is not saved.", `${author(change?.Author) || "Somebody"} ${theirs ? "wrote" : "deleted"} it on `,
+      notice("warn", "Your change was not saved.", `${author(change?.Author) || "Another client"} ${theirs ? "wrote" : "deleted"} the key on `,
         moment(change?.Time, "an unknown date"), change?.Author?.Reason ? `: ${change.Author.Reason}` : "."),
       h("div.versions",
-        column("What you began with", original ? original.show(original.likely) : h("p.empty", "There was no such key.")),
+        column("Original", original ? original.show(original.likely) : h("p.empty", "The key did not exist.")),
         column(["Theirs", theirs && theirs.Flags !== (base?.Flags ?? "0") && `, with flags ${theirs.Flags}`],
           theirs ? difference(before, fromBase64(theirs.Value)) : h("p.empty", "Deleted.")),
         column("Yours", difference(before, mine))),
     ],
     choices: [
-      { label: "Merge by hand", run: () => ({ theirs }) },
+      { label: "Merge manually", run: () => ({ theirs }) },
       { label: "Keep theirs", kind: "", run: () => ({ done: true }) },
       { label: "Overwrite with mine", kind: "danger", run: overwrite },
     ],

@@ -13,7 +13,7 @@ const stepsShown = 200;
 const tellEvery = 1000; // keys between progress updates
 const tries = 5;
 const byOthers = "changed by others";
-const effects = { create: ["comes back", "good"], revert: ["is set back", "info"], delete: ["is deleted", "bad"] };
+const effects = { create: ["restore", "good"], revert: ["roll back", "info"], delete: ["delete", "bad"] };
 
 /**
  * undo calls /v1/undo. It returns the first steps, the number of keys for each action, and the number of keys skipped
@@ -31,7 +31,7 @@ async function undo(prefix, options, progress) {
     if (line.Conflict === byOthers) found.ofOthers++;
     if (++found.keys % tellEvery === 0) progress(`${plural(found.keys, "key")}…`);
   }
-  throw new Error("The answer broke off. Another try does what is left.");
+  throw new Error("The response was interrupted. Try again to process the remaining keys.");
 }
 
 /**
@@ -61,8 +61,8 @@ async function undeleteKey(key, revision, reason) {
 }
 
 function report({ keys, left }) {
-  const done = `Put back ${plural(keys - left, "key")}`;
-  toast(left ? notice("warn", `${done}.`, `Left alone, since locked or changed by others: ${plural(left, "key")}.`) : done);
+  const done = `Rolled back ${plural(keys - left, "key")}`;
+  toast(left ? notice("warn", `${done}.`, `Skipped keys that are locked or were changed by others: ${plural(left, "key")}.`) : done);
 }
 
 /** undoDelete restores the entries that a revision deleted, except for keys that have been written since. */
@@ -70,7 +70,7 @@ export async function undoDelete(entries, revision) {
   const reason = `undo of revision ${revision}`;
   const progress = h("span", { "aria-live": "off" }, "…");
   const total = { keys: 0, left: 0 };
-  toast(["Putting back ", progress]);
+  toast(["Restoring ", progress]);
   for (const [i, { Key, Folder }] of entries.entries()) {
     try {
       const { keys, left } = Folder
@@ -95,9 +95,9 @@ export async function chooseMoment(prefix) {
     return { rev: (await get("revision", { at }, signal)).Revision, at };
   }
   const query = await dialog({
-    title: `${prefix || "All keys"} at an earlier moment`,
+    title: `View ${prefix || "all keys"} at a point in time`,
     content: [
-      field("Moment, in your time zone", input({ type: "datetime-local", name: "time", step: 1, value: local, required: true })),
+      field("Date and time (your time zone)", input({ type: "datetime-local", name: "time", step: 1, value: local, required: true })),
       field("Or a revision", input({ type: "number", name: "rev", min: 1 })),
     ],
     choices: [{ label: "Show", run }],
@@ -105,10 +105,10 @@ export async function chooseMoment(prefix) {
   if (query) go(link("keys", prefix, query));
 }
 
-const stepTable = (steps) => table("Difference", [["Key", "named"], ["Going back, it", "tight"], ["Now", "clipped.half"], ["Then", "clipped.half"], ["Last changed by", "aside"]],
+const stepTable = (steps) => table("Differences", [["Key", "named"], ["Action", "tight"], ["Current value", "clipped.half"], ["Earlier value", "clipped.half"], ["Last changed by", "aside"]],
   steps.map((s) => [
     h("a.item", { href: link("history", s.Key) }, name(s.Key)),
-    [s.Conflict && s.Conflict !== byOthers ? badge("stays") : badge(...effects[s.Action]), " ", s.Conflict && badge(s.Conflict, "warn")],
+    [s.Conflict && s.Conflict !== byOthers ? badge("skip") : badge(...effects[s.Action]), " ", s.Conflict && badge(s.Conflict, "warn")],
     s.Now && glimpse(s.Now.Value), s.Then && glimpse(s.Then.Value), author(s.Author),
   ]));
 
@@ -123,17 +123,17 @@ export async function goBack(prefix, rev, writable, viewEnds) {
   const offered = writable && plan.keys > 0;
   const run = ({ force, reason, signal, say }) => carryOut(prefix, { query: { ...query, force }, reason, signal }, say);
   const done = await dialog({
-    title: `${prefix || "All keys"} now, and at revision ${number(rev)}`,
+    title: `Changes to ${prefix || "all keys"} since revision ${number(rev)}`,
     wide: true,
     writes: offered,
-    content: plan.keys === 0 ? empty("Nothing differs") : [
-      h("p", `Since then ${number(plan.create)} deleted, ${number(plan.revert)} changed, ${number(plan.delete)} created.`, plan.keys > stepsShown && ` The first ${stepsShown}:`),
+    content: plan.keys === 0 ? empty("No differences") : [
+      h("p", `Keys since that revision: ${number(plan.create)} deleted, ${number(plan.revert)} changed, ${number(plan.delete)} created.`, plan.keys > stepsShown && ` The first ${stepsShown} are shown.`),
       stepTable(plan.steps),
       offered && plan.ofOthers > 0 && h("label", h("input", { type: "checkbox", name: "force", value: "true" }), " ",
-        h("span", "Also undo what others have written"), ` (${plural(plan.ofOthers, "key")}, left alone otherwise)`),
-      offered && reasonField(`back to revision ${rev}`),
+        h("span", "Also undo changes made by others"), ` (${plural(plan.ofOthers, "key")}, otherwise skipped)`),
+      offered && reasonField(`roll back to revision ${rev}`),
     ],
-    choices: offered ? [{ label: "Go back", kind: "danger", run }] : [],
+    choices: offered ? [{ label: "Roll back", kind: "danger", run }] : [],
     cancel: offered ? "Cancel" : "Close",
   });
   if (!done) return;

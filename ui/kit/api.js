@@ -6,7 +6,7 @@ import { pause } from "./dom.js";
 /** Refusal is the error for a failed request. Its status is 0 if there was no response. */
 export class Refusal extends Error {
   constructor(status, { error, message, hint, oldest }) {
-    super(message || `The node answered ${status}.`);
+    super(message || `The node responded with status ${status}.`);
     Object.assign(this, { status, code: error, hint, oldest });
   }
 }
@@ -21,7 +21,7 @@ export const escapeKey = (key) => key.split("/").map(encodeURIComponent).join("/
 
 /** checkName returns key, or throws if the browser or the node would normalize it to a different key. */
 export function checkName(key) {
-  if (/^\/|(^|\/)\.\.?(\/|$)/.test(key)) throw new Error(`The name ${key} begins with a slash, or has . or .. as a part.`);
+  if (/^\/|(^|\/)\.\.?(\/|$)/.test(key)) throw new Error(`The name ${key} is invalid: it must not begin with a slash, or have . or .. as a path segment.`);
   return key;
 }
 
@@ -54,7 +54,7 @@ export async function request(target, { query, headers, reason, secret = token.g
   try {
     reply = await fetch(`../v1/${target}${queryText(query)}`, { ...options, headers, cache: "no-store" });
   } catch (error) {
-    throw error.name === "AbortError" ? error : new Refusal(0, { message: "This node does not answer." });
+    throw error.name === "AbortError" ? error : new Refusal(0, { message: "This node is not responding." });
   }
   if (reply.ok || (reply.status === 404 && indexOf(reply)) || (reply.status === 409 && target === "txn")) return reply;
   throw new Refusal(reply.status, { ...await reply.json().catch(() => ({})), oldest: Number(reply.headers.get("X-Holdfast-Oldest")) });
@@ -101,7 +101,7 @@ export async function search(prefix, query, signal, progress) {
     else if (line.Done) return { ...line, matches };
     else progress?.({ ...line, matches });
   }
-  throw new Error("The answer broke off.");
+  throw new Error("The response was interrupted.");
 }
 
 const uncertain = ["outcome_unknown", "request_cancelled", "peer_failed", "internal"];
@@ -121,8 +121,8 @@ export async function write(target, options) {
       if (!(error instanceof Refusal)) throw error;
       const passes = error.status === 0 || error.status >= 500;
       mayHaveHappened ||= error.code ? uncertain.includes(error.code) : passes; // An error without a code is not from the node.
-      if (!mayHaveHappened) throw Object.assign(error, { outcome: "This write did not happen." });
-      if (!passes || Date.now() > until) throw Object.assign(error, { outcome: "It may have been written: look before you try again." });
+      if (!mayHaveHappened) throw Object.assign(error, { outcome: "Nothing was written." });
+      if (!passes || Date.now() > until) throw Object.assign(error, { outcome: "The write may have been applied. Check before you try again." });
     }
   }
 }

@@ -54,14 +54,14 @@ export function dialog({ title, content, choices = [], cancel = "Cancel", wide =
   document.body.append(box);
   box.showModal();
   return new Promise((resolve) => box.addEventListener("close", () => {
-    if (busy && writes) toast(notice("warn", "Stopped.", "What was already sent may still be carried out."));
+    if (busy && writes) toast(notice("warn", "Stopped.", "Changes that were already sent may still be applied."));
     work.abort();
     box.remove();
     resolve(result);
   }));
 }
 
-const cutOffWarning = () => notice("warn", `${state.node} is out of touch with the leader.`, "Unless that ends within seconds, this will be refused.");
+const cutOffWarning = () => notice("warn", `${state.node} is cut off from the leader.`, "This change will be rejected unless the node reconnects within a few seconds.");
 
 export const reasonField = (value, autofocus = true) => field("Reason, kept in the history (optional)", input({ name: "reason", maxlength: 256, value, autofocus }));
 

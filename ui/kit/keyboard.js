@@ -5,25 +5,25 @@ import { dialog } from "./dialog.js";
 import { $, h } from "./dom.js";
 
 const shortcuts = [
-  ["/", "Search below this folder"],
+  ["/", "Search in this folder"],
   ["↑ ↓", "Move in a list, or in the tree"],
-  ["→ ←", "Open and close a folder of the tree"],
+  ["→ ←", "Expand or collapse a folder in the tree"],
   ["Enter", "Open"],
   ["t", "Go to the tree"],
   ["u", "Up one folder"],
   ["x", "Select the row"],
   ["1 2 3 4 5", "Data, changes, cluster, locks, jobs"],
-  ["w", "Switch editing on and off"],
+  ["w", "Turn editing on or off"],
   ["n e", "New key; edit the value"],
   ["v h", "Value; history"],
-  ["Delete", "Delete the key, or what is selected"],
+  ["Delete", "Delete the key or the selection"],
   ["Ctrl+S", "Review and save"],
   ["Esc", "Close a dialog, leave a field"],
-  ["?", "This list"],
+  ["?", "Show this list"],
 ];
 
 export const listKeys = () => dialog({
-  title: "Keyboard",
+  title: "Keyboard shortcuts",
   cancel: "Close",
   content: h("dl.shortcuts", shortcuts.map(([keys, effect]) => [h("dt", keys.split(" ").map((key) => h("kbd", key))), h("dd", effect)])),
 });

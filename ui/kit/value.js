@@ -11,7 +11,7 @@ import { button } from "./parts.js";
 export const textPart = 32_768;
 const hexPart = 4096;
 
-export const kinds = { text: "Text", json: "JSON", yaml: "YAML", hex: "Hex", picture: "Picture" };
+export const kinds = { text: "Text", json: "JSON", yaml: "YAML", hex: "Hex", picture: "Image" };
 
 /** textOf decodes bytes as UTF-8 and keeps any byte order mark. It returns null if the bytes are not text. */
 export function textOf(bytes) {
@@ -109,7 +109,7 @@ export function readValue({ Key, Value }) {
     show(kind) {
       if (bytes.length === 0) return h("p.empty", "The value is empty.");
       // An img element runs no scripts and fetches nothing, whatever an SVG contains.
-      if (kind === "picture") return h("div.picture", h("img", { src: `data:image/${type};base64,${Value}`, alt: `The picture in ${Key}` }));
+      if (kind === "picture") return h("div.picture", h("img", { src: `data:image/${type};base64,${Value}`, alt: `The image in ${Key}` }));
       if (kind === "hex") return inParts(Math.ceil(bytes.length / hexPart), (i) => h("pre.hex", hexLines(bytes, i * hexPart, (i + 1) * hexPart).join("\n")));
       return inParts(Math.ceil(text.length / textPart), (i) => h("pre", coloured(kind, text.slice(cut(i), cut(i + 1)))));
     },

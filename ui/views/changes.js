@@ -53,11 +53,11 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       draw();
     };
     render(top, heading(["Changes ", paused || trouble ? badge("paused") : badge("live", "good")],
-      rows.length === kept ? `The newest ${kept}` : `Since revision ${number(from)}`,
-      !atOldest && rows.length < kept && linkButton("Look further back", link("changes", prefix, { ...query, reach: reach * 10 })),
-      button(paused ? "Go on" : "Pause", switchPause)));
-    render(list, trouble && failure(trouble), rows.length === 0 ? empty("No such changes yet", "They appear here as they happen.") :
-      table("Changes", [["When", "tight"], ["What", "tight"], ["Key", "named"], ["Value", "clipped"], ["Who", "aside"], ["Why", "aside"], ["Revision", "figure"]], rows.map(cells)));
+      rows.length === kept ? `The latest ${kept} changes` : `Since revision ${number(from)}`,
+      !atOldest && rows.length < kept && linkButton("Show older changes", link("changes", prefix, { ...query, reach: reach * 10 })),
+      button(paused ? "Resume" : "Pause", switchPause)));
+    render(list, trouble && failure(trouble), rows.length === 0 ? empty("No matching changes yet", "New changes appear here as they happen.") :
+      table("Changes", [["Time", "tight"], ["Change", "tight"], ["Key", "named"], ["Value", "clipped"], ["Author", "aside"], ["Reason", "aside"], ["Revision", "figure"]], rows.map(cells)));
   }
 
   /** follow reads one stream. It returns early if the next stream has to start at a different position. */
@@ -104,8 +104,8 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
     form(({ folder, ...filters }) => go(link("changes", folder, { ...filters, reach: query.reach })),
       input({ name: "folder", value: prefix, placeholder: "Folder", "aria-label": "Folder" }),
       input({ name: "text", value: text, placeholder: "Key contains", "aria-label": "Key contains" }),
-      input({ name: "who", value: who, placeholder: "Who, from where or why", "aria-label": "Who, from where or why" }),
-      select({ name: "kind", "aria-label": "Kind of change" }, { "": "All kinds", ...Object.fromEntries(Object.keys(tones).map((k) => [k, k])) }, kind),
+      input({ name: "who", value: who, placeholder: "Author, address or reason", "aria-label": "Author, address or reason" }),
+      select({ name: "kind", "aria-label": "Type of change" }, { "": "All types", ...Object.fromEntries(Object.keys(tones).map((k) => [k, k])) }, kind),
       h("button", "Filter")),
     list);
   draw();
@@ -129,7 +129,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
 const cells = (c) => [
   moment(c.Time),
   badge(kindOf(c), tones[kindOf(c)]),
-  [h("a.item", { href: link("history", c.KV.Key, { to: c.Index }) }, name(c.KV.Key)), c.crowded && h("small", "Any more of this revision are left out.")],
+  [h("a.item", { href: link("history", c.KV.Key, { to: c.Index }) }, name(c.KV.Key)), c.crowded && h("small", "Any further changes in this revision are not shown.")],
   c.Op !== "delete" && c.value.cloneNode(true),
   author(c.Author) || c.Author?.Address,
   c.Author?.Reason,

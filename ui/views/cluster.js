@@ -18,9 +18,9 @@ function toneOf(s) {
 }
 
 function ageOf(s) {
-  if (s.State === "leader") return "has the newest";
-  if (!(s.age >= 0)) return "age unknown";
-  return s.age < 1000 ? "under 1 s old" : `up to ${span(s.age)} old`;
+  if (s.State === "leader") return "up to date";
+  if (!(s.age >= 0)) return "staleness unknown";
+  return s.age < 1000 ? "under 1 s behind" : `up to ${span(s.age)} behind`;
 }
 
 /**
@@ -44,7 +44,7 @@ function lineTo({ Servers }, { led, self }) {
   if (Servers.every((s) => s.State === "unknown")) return ["", "unknown"];
   if (!led) return self?.State === "paused" ? ["warn", "paused"] : ["bad", "cut off"];
   if (Servers.every((s) => s.State === "unreachable")) return ["bad", "cut off"];
-  return Servers.some((s) => toneOf(s) === "good") ? ["good", "in step"] : ["warn", "behind"];
+  return Servers.some((s) => toneOf(s) === "good") ? ["good", "in sync"] : ["warn", "behind"];
 }
 
 function map(cluster, mayOperate) {
@@ -54,7 +54,7 @@ function map(cluster, mayOperate) {
     h("div", h("strong", s.Name), " ", h("span.muted", s.State), h("small", ageOf(s))));
   const place = (site, [tone, label]) => h("section.card.site",
     h("h2", site.Name, badge(label, tone), site.Name === state.site && h("small", "you are here"),
-      mayOperate && !cluster.led && cluster.self?.State !== "paused" && !site.Home && button("Make home…", () => promote(site.Name), { kind: "danger.far", "aria-label": `Make ${site.Name} home` })),
+      mayOperate && !cluster.led && cluster.self?.State !== "paused" && !site.Home && button("Promote…", () => promote(site.Name), { kind: "danger.far", "aria-label": `Promote ${site.Name}` })),
     h("ul", site.Servers.map(member)));
   const line = (site, i) => {
     const y = (100 * (i + 0.5)) / far.length;
@@ -70,7 +70,7 @@ function map(cluster, mayOperate) {
 function chart(times, ages) {
   const [width, height] = [180, 26];
   const worst = Math.max(-1, ...ages);
-  if (worst < 0) return h("span.muted", "no record");
+  if (worst < 0) return h("span.muted", "no data");
   const x = (time) => ((width * (time - times[0] + sampleSeconds)) / recorded(times)).toFixed(1);
   const y = (age) => (height - 1 - ((height - 2) * age) / Math.max(worst, silentAfter)).toFixed(1);
   const runs = [];
@@ -94,17 +94,17 @@ const recorded = (times) => times.at(-1) - times[0] + sampleSeconds;
 function members({ servers, self, led, lag }, mayOperate, mayPause) {
   const order = (label, action, s, kind) => button(`${label}…`, () => action(s), { kind, "aria-label": `${label} ${s.Name}` });
   const orders = (s) => h("div.actions",
-    mayOperate && led && s.State === "voter" && order("Hand over to", handOver, s),
+    mayOperate && led && s.State === "voter" && order("Make leader", handOver, s),
     mayPause && s === self && s.Role === "learner" && !s.Voter && (s.State === "paused" ? order("Resume", resumeCopy, s) : order("Pause", pauseCopy, s)),
     mayOperate && led && order("Remove", removeMember, s, "danger"));
-  const behind = ({ Entries, Bytes, Seconds }) => (Entries ? `${plural(Entries, "entry", "entries")}, ${size(Bytes)}` : Seconds >= 0 ? "nothing" : "unknown");
+  const behind = ({ Entries, Bytes, Seconds }) => (Entries ? `${plural(Entries, "entry", "entries")}, ${size(Bytes)}` : Seconds >= 0 ? "none" : "unknown");
   // Members advertise only their plain HTTP address. A UI that was loaded over TLS must not link there, because the
   // user's token would be sent unencrypted.
-  const address = (s) => (location.protocol === "http:" ? h("a.item", { href: `//${s.HTTP}/ui/${link("sites")}`, title: `The page of ${s.Name}` }, s.HTTP) : s.HTTP);
+  const address = (s) => (location.protocol === "http:" ? h("a.item", { href: `//${s.HTTP}/ui/${link("sites")}`, title: `Open the web UI of ${s.Name}` }, s.HTTP) : s.HTTP);
   const times = [...lag.Times, (lag.Times.at(-1) ?? 0) + sampleSeconds]; // the last sample is the current value
   const ages = ({ Name, age }) => [...(Object.hasOwn(lag.Staleness, Name) ? lag.Staleness[Name] : lag.Times.map(() => -1)), age >= 0 ? age : -1];
   return table("Members",
-    ["Node", "State", ["Revision", "figure"], "Lacks", `Age of the copy, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Orders", "figure"]],
+    ["Node", "State", ["Revision", "figure"], "Lag", `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
     servers.map((s) => [
       h("strong", { title: `Version ${s.Version}` }, s.Name), badge(s.State, toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
       chart(times, ages(s)),
@@ -116,9 +116,9 @@ function verdict(cluster) {
   const found = findings(cluster);
   if (found.length) return found.map((finding) => notice(...finding));
   const unheard = cluster.servers.filter((s) => toneOf(s) !== "good").map((s) => s.Name);
-  if (unheard.length) return notice("info", `No fresh news of ${unheard.join(", ")}.`, "That is usual for some seconds after a start or a change of leader.");
+  if (unheard.length) return notice("info", `No recent status from ${unheard.join(", ")}.`, "This is normal for a few seconds after a node starts or the leader changes.");
   const spare = spareVotes(cluster.servers.filter((s) => s.Voter));
-  return notice("good", "All is well.", `Every copy is in step, and ${spare ? plural(spare, "voter") : "no voter"} may fail without stopping writes.`);
+  return notice("good", "The cluster is healthy.", `All replicas are in sync. ${spare ? `Writes continue if ${plural(spare, "voter fails", "voters fail")}` : "Writes stop if a voter fails"}.`);
 }
 
 export default async function showCluster({ root, signal, live }) {
@@ -132,7 +132,7 @@ export default async function showCluster({ root, signal, live }) {
   function draw() {
     if (!known.sites) return;
     render(root,
-      heading("Cluster", `${plural(known.servers.length, "node")} at ${plural(known.sites.length, "site")}, as ${state.node} knows them`),
+      heading("Cluster", `${plural(known.servers.length, "node")} at ${plural(known.sites.length, "site")}, as reported by ${state.node}`),
       h("div.stack", verdict(known)),
       map(known, mayOperate),
       members(known, mayOperate, mayPause));

@@ -36,7 +36,7 @@ function withLineEnds(text, original) {
 function textBox(key) {
   const likeness = h("pre", { "aria-hidden": "true" });
   const area = h("textarea", { "aria-label": "Value", spellcheck: "false", autocapitalize: "off", oninput: paint, onscroll: follow });
-  const choice = select({ "aria-label": "Check as", onchange: paint }, { "": "Kind: by name and text", text: kinds.text, json: kinds.json, yaml: kinds.yaml });
+  const choice = select({ "aria-label": "Format", onchange: paint }, { "": "Detect format", text: kinds.text, json: kinds.json, yaml: kinds.yaml });
   const element = h("div.editor", likeness, area);
   const language = () => choice.value || languageOf(key(), area.value);
   let loaded;
@@ -61,7 +61,7 @@ function textBox(key) {
       const original = text?.slice(mark.length) ?? "";
       area.value = original;
       area.readOnly = text === null;
-      area.placeholder = text === null ? `${size(bytes.length)} that are no text. Upload a file to replace them.` : "";
+      area.placeholder = text === null ? `${size(bytes.length)} of binary data. Upload a file to replace the value.` : "";
       area.setSelectionRange(0, 0);
       loaded = { bytes, mark, original, text: area.value };
       paint();
@@ -75,7 +75,7 @@ async function warningFor(language, text) {
     const problem = await problemOf(language, text);
     return problem && notice("bad", `This is not valid ${kinds[language]}.`, problem);
   } catch (error) {
-    return notice("warn", `The ${kinds[language]} could not be checked.`, error.message);
+    return notice("warn", `The ${kinds[language]} could not be validated.`, error.message);
   }
 }
 
@@ -85,7 +85,7 @@ export default async function showEditor({ root, view, key: named, signal, live 
   let [[{ writable, mirror }], base] = await Promise.all([writeRights(["key", named]), isNew ? null : getKey(named, {}, signal)]);
   signal.throwIfAborted();
   if (!writable) {
-    fill(root, heading(crumbs(named)), mirrored(mirror) || empty(state.editing ? "Your token may not write here" : "Switch on Edit to change this", h("a", { href: back }, "Only look at it")));
+    fill(root, heading(crumbs(named)), mirrored(mirror) || empty(state.editing ? "Your token has no write permission here" : "Turn on Edit to make changes", h("a", { href: back }, "Back to the read-only view")));
     return;
   }
   const nameInput = input({ placeholder: "name, or folder/name", required: isNew });
@@ -100,7 +100,7 @@ export default async function showEditor({ root, view, key: named, signal, live 
   async function upload() {
     const [chosen] = file.files;
     file.value = "";
-    if (chosen.size > largestValue) return toast(notice("bad", `${chosen.name} is too large.`, `No node takes more than ${size(largestValue)}.`));
+    if (chosen.size > largestValue) return toast(notice("bad", `${chosen.name} is too large.`, `A value cannot be larger than ${size(largestValue)}.`));
     const bytes = new Uint8Array(await chosen.arrayBuffer());
     if (isNew) nameInput.value ||= chosen.name;
     uploaded = true;
@@ -117,7 +117,7 @@ export default async function showEditor({ root, view, key: named, signal, live 
       go(link("key", key()));
     } else if (outcome) {
       fill(news);
-      fill(theirChange, h("section.card.scrolls.short", h("h2.strip", "Their change: work in what is to stay"), difference(fromBase64(base?.Value), fromBase64(outcome.theirs?.Value))));
+      fill(theirChange, h("section.card.scrolls.short", h("h2.strip", "Their change: copy the parts that you want to keep into your version"), difference(fromBase64(base?.Value), fromBase64(outcome.theirs?.Value))));
       base = outcome.theirs;
       const shown = flags() ?? base?.Flags ?? flagsInput.value;
       Object.assign(flagsInput, { defaultValue: base?.Flags ?? "0", value: shown });
@@ -137,6 +137,6 @@ export default async function showEditor({ root, view, key: named, signal, live 
   if (isNew) return;
   live("data", async () => {
     const changed = (await getKey(named, {}, signal))?.ModifyIndex !== base?.ModifyIndex;
-    render(news, changed && notice("warn", "This key has changed since you began.", "You will see all versions before anything is overwritten."));
+    render(news, changed && notice("warn", "This key has changed since you started editing.", "You will see all versions before anything is overwritten."));
   });
 }

@@ -45,15 +45,15 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
     render(top,
       heading(crumbs(prefix, rev), amount && `${plural(amount.Keys, "key")} · ${size(amount.Bytes)}`,
         linkButton("Changes", link("changes", prefix)),
-        button("As it was…", async () => (await action("undo")).chooseMoment(prefix)),
+        button("Point in time…", async () => (await action("undo")).chooseMoment(prefix)),
         button("Export", async () => (await action("files")).exportFolder(prefix, rev)),
         mayAdd && !rev && [
           button("Import…", async () => (await action("files")).importFolder(prefix)),
           linkButton("New key", link("new", prefix), { kind: "primary", key: "n" }),
         ]),
       mirrored(shown.mirror),
-      rev && notice("info", ["As it was at ", at && [moment(at), ", "], `revision ${number(rev)}.`], h("a", { href: link("keys", prefix) }, "Show the present")));
-    render(tools, rev ? button(mayAll ? "Go back to this…" : "Compare with now", async () => (await action("undo")).goBack(prefix, rev, mayAll, signal), { kind: "primary" }) : changers());
+      rev && notice("info", ["Showing this folder as of ", at && [moment(at), ", "], `revision ${number(rev)}.`], h("a", { href: link("keys", prefix) }, "Show the current state")));
+    render(tools, rev ? button(mayAll ? "Roll back to this revision…" : "Compare with the current state", async () => (await action("undo")).goBack(prefix, rev, mayAll, signal), { kind: "primary" }) : changers());
     render(list, entries.length ? rows() : nothing(), pager());
   }
 
@@ -97,11 +97,11 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
     const { entries } = shown;
     const selectable = !rev && entries.some((e) => e.writable || e.mirror);
     return table("Contents of the folder",
-      [selectable && [checkbox("Select all on this page", entries), "tight"], ["Name", "named"], ["Value", "clipped"], ["Size", "figure.aside"], ["Changed", "aside"], state.guarded && ["By", "aside"]],
+      [selectable && [checkbox("Select all on this page", entries), "tight"], ["Name", "named"], ["Value", "clipped"], ["Size", "figure.aside"], ["Changed", "aside"], state.guarded && ["Author", "aside"]],
       entries.map((e) => [
         checkbox(`Select ${e.Key}`, [e]),
         h("a.item", { href: linkTo(e, rev) }, icon(e.Folder ? "folder" : "key"),
-          e.Key === prefix ? h("i", "the key of this very name") : name(e.Key.slice(prefix.length)), e.Locked && badge("locked", "warn")),
+          e.Key === prefix ? h("i", "(key with the folder's own name)") : name(e.Key.slice(prefix.length)), e.Locked && badge("locked", "warn")),
         e.Folder ? e.Keys && plural(e.Keys, "key") : excerpt(e),
         !(e.Folder && rev) && size(e.Bytes),
         !e.Folder && moment(e.Time, `revision ${number(e.ModifyIndex)}`),
@@ -110,9 +110,9 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
   }
 
   function nothing() {
-    if (state.guarded && !state.user) return empty("This cluster asks for a token", button("Log in", () => $("#account").click(), { kind: "primary" }));
-    return empty(state.guarded ? "No keys here that you may read" : "No keys here",
-      !rev && !shown.mayAdd && (state.editing ? "To open a folder in which you may write, type its name above with a / at the end." : "Switch on Edit to create or import some."));
+    if (state.guarded && !state.user) return empty("This cluster requires an ACL token", button("Log in", () => $("#account").click(), { kind: "primary" }));
+    return empty(state.guarded ? "No keys here that your token can read" : "No keys here",
+      !rev && !shown.mayAdd && (state.editing ? "To open a folder that your token can write to, type its name above with a / at the end." : "Turn on Edit to create or import keys."));
   }
 
   function pager() {

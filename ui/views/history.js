@@ -32,7 +32,7 @@ export default async function showHistory({ root, key, query, signal, live }) {
       changes.push(...await body(reply) ?? []);
       next = reply.headers.get("X-Holdfast-Next");
     }
-    if (changes.length === 0) return render(list, empty("No history", "There never was such a key, as far back as changes are kept."));
+    if (changes.length === 0) return render(list, empty("No history", "The retained history has no changes to this key."));
     const to = await versionAt(chosen.to || changes[0].Index, changes);
     const from = to && await versionAt(chosen.from || to.Index - 1, changes);
     const pair = { from: from?.Index, to: to?.Index };
@@ -51,26 +51,26 @@ export default async function showHistory({ root, key, query, signal, live }) {
   }
 
   async function putBack({ Index, KV }) {
-    const outcome = await save({ key, base: await getKey(key), bytes: fromBase64(KV.Value), flags: KV.Flags, reason: `back to revision ${Index}` });
+    const outcome = await save({ key, base: await getKey(key), bytes: fromBase64(KV.Value), flags: KV.Flags, reason: `roll back to revision ${Index}` });
     if (outcome && !outcome.done) go(link("edit", key));
   }
 
   function rows(changes, pair) {
     const side = (end, label, { Index }) => button(label, () => choose({ ...pair, [end]: Index }),
       { "aria-pressed": String(pair[end] === Index), "aria-label": `Compare ${end} revision ${Index}` });
-    return table("Versions", [["Compare", "tight"], ["When", "tight"], ["Revision", "tight"], "Who", "From", "Why", writable && ["Action", "figure"]], changes.map((c, i) => [
+    return table("Versions", [["Compare", "tight"], ["Time", "tight"], ["Revision", "tight"], "Author", "Address", "Reason", writable && ["Action", "figure"]], changes.map((c, i) => [
       [side("from", "from", c), " ", side("to", "to", c)],
-      h("a.item", { href: link("key", key, { rev: c.Index }) }, moment(c.Time, "long ago")),
-      [number(c.Index), " ", c.Op === "delete" ? badge("deleted", "bad") : i === 0 && badge("now", "good")],
+      h("a.item", { href: link("key", key, { rev: c.Index }) }, moment(c.Time, "unknown time")),
+      [number(c.Index), " ", c.Op === "delete" ? badge("deleted", "bad") : i === 0 && badge("current", "good")],
       author(c.Author) || "–", c.Author?.Address ?? "–", c.Author?.Reason,
-      i > 0 && c.Op !== "delete" && button("Put back…", () => putBack(c), { "aria-label": `Put back revision ${c.Index}` }),
+      i > 0 && c.Op !== "delete" && button("Roll back…", () => putBack(c), { "aria-label": `Roll back to revision ${c.Index}` }),
     ]));
   }
 }
 
 function comparison(from, to) {
-  if (!to) return empty("That version is no longer kept");
-  const title = from ? `From revision ${number(from.Index)} to ${number(to.Index)}` : `Revision ${number(to.Index)}, with nothing kept to compare it to`;
+  if (!to) return empty("That version is no longer in the history");
+  const title = from ? `From revision ${number(from.Index)} to ${number(to.Index)}` : `Revision ${number(to.Index)} (no earlier version in the history)`;
   return h("section.card",
     h("h2.strip", title, from && from.KV.Flags !== to.KV.Flags && badge(`flags ${from.KV.Flags} → ${to.KV.Flags}`)),
     difference(fromBase64(from?.KV.Value), fromBase64(to.KV.Value)));

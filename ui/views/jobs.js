@@ -9,9 +9,9 @@ import { ofBackup, ofJobs, ofJournals, sourceOf } from "./findings.js";
 
 const tones = { level: "good", done: "good", following: "good", running: "info", switching: "info", behind: "warn", waiting: "warn", silent: "bad", failing: "bad", failed: "bad" };
 
-const stateOf = ({ State }) => badge(State, tones[State]);
+const stateOf = ({ State }) => badge(State === "level" ? "in sync" : State, tones[State]);
 
-const startedBy = (what, command) => empty(what, h("code", command), " says how to set one up.");
+const startedBy = (what, command) => empty(what, "To set one up, see ", h("code", command), ".");
 
 function coverage(intervals = []) {
   return intervals.length > 0 && table("Restorable", ["Restorable from", "Since", "Until", ["Revisions", "figure"]],
@@ -21,51 +21,51 @@ function coverage(intervals = []) {
 const backup = (status) => h("div.stack", settings(status), coverage(status.Coverage));
 
 function settings({ Settings, Node, Site, Journal, Check }) {
-  if (!Settings) return startedBy("The cluster keeps no backup", "holdfast backup --help");
+  if (!Settings) return startedBy("No backup is configured", "holdfast backup --help");
   return h("div.card", h("div.strip", name(Settings.To), Journal && stateOf(Journal)), facts({
-    "Written by": Node ? `${Node} at ${Site}` : "nobody",
-    "Kept for": Settings.Keep,
-    "A base every": Settings.BaseEvery,
+    "Written by": Node ? `${Node} at ${Site}` : "no node",
+    Retention: Settings.Keep,
+    "Base snapshot interval": Settings.BaseEvery,
     Encrypted: Settings.Recipients ? "yes" : "no",
-    "Last trial": Check ? [moment(Check.Time), " ", Check.Problem ? badge("failed", "bad") : badge(Check.Restored ? "restored" : "checksums only", "good")] : "none yet",
+    "Last trial restore": Check ? [moment(Check.Time), " ", Check.Problem ? badge("failed", "bad") : badge(Check.Restored ? "restored" : "checksums only", "good")] : "none yet",
   }));
 }
 
 function journals(all) {
   if (all.length === 0) return startedBy("No journals", "holdfast journal --help");
-  const lacks = ({ Lag }) => (Lag < 0 ? "unknown" : Lag ? plural(Lag, "revision") : "nothing");
-  return table("Journals", ["Name", "State", ["Where", "aside"], "Reaches back to", "Lacks", ["Revision", "figure"], ["Size", "figure"]],
+  const lacks = ({ Lag }) => (Lag < 0 ? "unknown" : Lag ? plural(Lag, "revision") : "none");
+  return table("Journals", ["Name", "State", ["Location", "aside"], "Oldest point in time", "Lag", ["Revision", "figure"], ["Size", "figure"]],
     all.map((j) => [h("strong", j.Name), stateOf(j), j.Location, moment(j.Oldest), lacks(j), number(j.Durable.Revision), size(j.Bytes)]));
 }
 
 function jobs(all) {
   if (all.length === 0) return startedBy("No jobs", "holdfast mirror --help");
-  const end = ({ Addresses, Prefix }) => h("div", h("span.muted", `${Addresses?.join(",") ?? "here"}/`), name(Prefix));
+  const end = ({ Addresses, Prefix }) => h("div", h("span.muted", `${Addresses?.join(",") ?? "this cluster"}/`), name(Prefix));
   const keys = (counts) => Object.entries(counts).filter(([what, n]) => n && !what.endsWith("Bytes")).map(([what, n]) => `${number(n)} ${what.toLowerCase()}`).join(", ");
   return table("Jobs", ["Name", "Kind", "State", "From", "To", "Keys", ["Created", "aside"]], all.map((j) => [
     h("strong", j.ID), j.Kind, [stateOf(j), j.Lag?.Seconds > 0 && ` ${span(j.Lag.Seconds * 1000)} behind`], end(j.From), j.To.map(end), keys(j.Counts), moment(j.Created),
   ]));
 }
 
-const sections = [["Backups", "backup", backup, ofBackup], ["Journals", "journals", journals, ofJournals], ["Between clusters", "jobs", jobs, ofJobs]];
+const sections = [["Backups", "backup", backup, ofBackup], ["Journals", "journals", journals, ofJournals], ["Transfers and mirrors", "jobs", jobs, ofJobs]];
 
 export default async function showJobs({ root, signal, live }) {
   fill(root, heading("Jobs"));
-  if (!await mayRead("operator")) return root.append(empty("Your token may not see these", "It needs ", h("code", 'operator = "read"'), "."));
+  if (!await mayRead("operator")) return root.append(empty("Your token has no permission to view jobs", "It needs ", h("code", 'operator = "read"'), "."));
   const top = root.appendChild(h("div.stack"));
   const wrong = [];
   sections.forEach(([title, target, show, findings], i) => {
-    const place = h("div", h("p.muted", "Asking the leader…"));
+    const place = h("div", h("p.muted", "Loading from the leader…"));
     root.append(h("h2", title), place);
     live("pulse", async () => {
       try {
-        if (state.cutOff) throw new Error("Only the leader knows, and this node is out of touch with it.");
+        if (state.cutOff) throw new Error("This information comes from the leader, which this node cannot reach.");
         const answer = await get(target, {}, signal);
         wrong[i] = [...findings(answer)];
         render(place, show(answer));
       } catch (error) {
         wrong[i] = [];
-        render(place, empty("Not known now", error.message));
+        render(place, empty("Unavailable", error.message));
       }
       render(top, wrong.flat().map((finding) => notice(...finding)));
     });

@@ -25,11 +25,11 @@ export default function showKey({ root, key, query: { rev, as }, signal, live })
     fill(root,
       heading(crumbs(key, rev), null,
         record && button("Download", () => download(lastPart(key), value.bytes)),
-        writable && !rev && (record ? changers(record, value) : linkButton("Create it", link("edit", key), { kind: "primary", key: "e" }))),
+        writable && !rev && (record ? changers(record, value) : linkButton("Create key", link("edit", key), { kind: "primary", key: "e" }))),
       keyTabs(key, "key"),
       mirrored(mirror),
-      rev && notice("info", `As it was at revision ${number(rev)}.`, h("a", { href: link("key", key) }, "Show the present")),
-      record ? [about(record, changes?.[0]), card(value)] : empty("There is no such key", "If it was deleted, its history has what it held."));
+      rev && notice("info", `Showing this key as of revision ${number(rev)}.`, h("a", { href: link("key", key) }, "Show the current state")),
+      record ? [about(record, changes?.[0]), card(value)] : empty("Key not found", "If the key was deleted, its earlier values are on the History tab."));
   });
 
   function changers({ Key, ModifyIndex, Session }, { bytes }) {
@@ -62,11 +62,11 @@ export default function showKey({ root, key, query: { rev, as }, signal, live })
 
 const about = (record, change) => facts({
   Changed: change?.Time && moment(change.Time),
-  By: author(change?.Author),
-  From: change?.Author?.Address,
-  Why: change?.Author?.Reason,
+  Author: author(change?.Author),
+  Address: change?.Author?.Address,
+  Reason: change?.Author?.Reason,
   Revision: number(record.ModifyIndex),
-  "First revision": number(record.CreateIndex),
+  "Created at revision": number(record.CreateIndex),
   Flags: record.Flags !== "0" && record.Flags,
   Lock: record.Session && h("a", { href: link("locks", record.Key) }, "held by a session"),
 });

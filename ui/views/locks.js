@@ -12,11 +12,11 @@ const page = 200; // sessions
 const waitersShown = 10;
 
 const end = (s) => dialog({
-  title: `End the session ${s.Name || s.ID}?`,
+  title: `Destroy the session ${s.Name || s.ID}?`,
   writes: true,
-  content: notice("warn", s.Behavior === "delete" ? "The keys that it holds are deleted." : "Its locks are released.",
-    `Its owner may not notice at once, and go on working. Others can take the locks after ${span(s.LockDelay / 1e6)}.`),
-  choices: [{ label: "End the session", kind: "danger", run: ({ signal }) => write(`session/destroy/${encodeURIComponent(s.ID)}`, { signal }) }],
+  content: notice("warn", s.Behavior === "delete" ? "The keys that it has locked will be deleted." : "Its locks will be released.",
+    `The client that owns it may keep working until it notices. Other clients can acquire the locks after ${span(s.LockDelay / 1e6)}.`),
+  choices: [{ label: "Destroy session", kind: "danger", run: ({ signal }) => write(`session/destroy/${encodeURIComponent(s.ID)}`, { signal }) }],
 });
 
 export default function showLocks({ root, key: prefix, signal, live }) {
@@ -27,7 +27,7 @@ export default function showLocks({ root, key: prefix, signal, live }) {
     const mayEnd = await mayWrite(...sessions.map((s) => ["session", s.Node]));
     const names = new Map(all.map((s) => [s.ID, s.Name]));
     const called = (id) => names.get(id) || id.slice(0, 8);
-    const waiter = (w) => h("div", w.Session ? badge(called(w.Session), "warn") : badge("watches the key"), h("span.muted", ` ${w.Address} at ${w.Node}`));
+    const waiter = (w) => h("div", w.Session ? badge(called(w.Session), "warn") : badge("watching the key"), h("span.muted", ` ${w.Address} at ${w.Node}`));
     const waiters = (some) => [some.slice(0, waitersShown).map(waiter), some.length > waitersShown && `and ${number(some.length - waitersShown)} more`];
     const more = () => {
       limit += page;
@@ -35,18 +35,18 @@ export default function showLocks({ root, key: prefix, signal, live }) {
     };
     render(root,
       heading(["Locks", prefix && [" under ", name(prefix)]], `${More ? "The first " : ""}${plural(Locks.length, "lock")} · ${plural(all.length, "session")}`),
-      h("div", Partial && notice("info", "More may be waiting.", "Not every node has said who waits there.")),
-      Locks.length === 0 ? empty("No lock is held") : table("Locks", [["Key", "named"], "Held by", "Waiting, in no order"],
+      h("div", Partial && notice("info", "The list of waiters may be incomplete.", "Some nodes have not reported their waiting clients.")),
+      Locks.length === 0 ? empty("No locks are held") : table("Locks", [["Key", "named"], "Held by", "Waiters (unordered)"],
         Locks.sort((a, b) => a.Key.localeCompare(b.Key)).map((lock) => [
           h("a.item", { href: link("key", lock.Key) }, icon("lock"), name(lock.Key)),
           badge(called(lock.Session), "good"),
-          lock.Waiters.length ? waiters(lock.Waiters) : h("span.muted", "nobody"),
+          lock.Waiters.length ? waiters(lock.Waiters) : h("span.muted", "no waiters"),
         ])),
       h("h2", "Sessions"),
-      sessions.length === 0 ? empty("No sessions") : table("Sessions", ["Name", ["ID", "aside"], "Node", "TTL", "Lock delay", "At its end", mayEnd.includes(true) && ["Action", "figure"]],
+      sessions.length === 0 ? empty("No sessions") : table("Sessions", ["Name", ["ID", "aside"], "Node", "TTL", "Lock delay", "On expiry", mayEnd.includes(true) && ["Action", "figure"]],
         sessions.map((s, i) => [
           s.Name || "–", h("code", s.ID), s.Node, s.TTL || "none", span(s.LockDelay / 1e6), s.Behavior === "delete" ? "deletes its keys" : "releases its locks",
-          mayEnd[i] && button("End…", () => end(s), { kind: "danger", "aria-label": `End ${called(s.ID)}` }),
+          mayEnd[i] && button("Destroy…", () => end(s), { kind: "danger", "aria-label": `Destroy ${called(s.ID)}` }),
         ])),
       all.length > limit && h("div", button("More sessions", more)));
   });

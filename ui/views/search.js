@@ -13,11 +13,11 @@ export default async function showSearch({ root, key: prefix, query: { q, in: wh
   const [status, list] = [h("div.bar", { role: "status" }), h("div")];
   const stop = new AbortController();
   fill(root,
-    heading(crumbs(prefix, rev), ["Search in this folder and all below it", rev && `, as they were at revision ${number(rev)}`]),
+    heading(crumbs(prefix, rev), ["Search in this folder and its subfolders", rev && `, as of revision ${number(rev)}`]),
     form((values) => go(link("search", prefix, { ...values, rev })),
       input({ type: "search", name: "q", value: q, required: true, "aria-label": "Search for" }),
       select({ name: "in", "aria-label": "Search in" }, { "": "Names and values", keys: "Names", values: "Values" }, where),
-      select({ name: "match", "aria-label": "Match as" }, { "": "Any case", case: "Exact case", regexp: "Regular expression" }, match),
+      select({ name: "match", "aria-label": "Match as" }, { "": "Ignore case", case: "Match case", regexp: "Regular expression" }, match),
       h("button.primary", "Search")),
     status, list);
   if (!q) return;
