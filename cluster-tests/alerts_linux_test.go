@@ -48,6 +48,8 @@ var alertScenarios = []alertScenario{
 		once: func(w *monitoredCluster) { w.kill(w.node("n3")) }},
 	{name: "a majority dies", fires: []string{"NoLeader", "NodeNotReady", "RequestsFail"}, doctor: "no leader is known",
 		once: func(w *monitoredCluster) { w.kill(w.node("n2"), w.node("n3")) }, again: (*monitoredCluster).write},
+	{name: "all nodes die", fires: []string{"MetricsAbsent"},
+		once: func(w *monitoredCluster) { w.kill(w.nodes...) }},
 	{name: "leaders keep dying", fires: []string{"FrequentElections"},
 		again: func(w *monitoredCluster) {
 			for range 3 {
@@ -237,7 +239,7 @@ func TestAlertRules_EachHasAScenario(t *testing.T) {
 	}
 	for _, alert := range alerts {
 		if !slices.ContainsFunc(alertScenarios, func(s alertScenario) bool { return slices.Contains(s.fires, alert[1]) }) {
-			t.Errorf("no scene fires %s", alert[1])
+			t.Errorf("no scenario fires %s", alert[1])
 		}
 	}
 }

@@ -12,29 +12,30 @@ bin/tools/%: export CGO_ENABLED := 0
 kubernetes-test alerts-test examples-test: export CGO_ENABLED := 0
 kubernetes-test alerts-test examples-test: export GOFLAGS += -trimpath -vet=off -count=1
 
-packages: bin/tools/release ## bin/dist: tarballs, deb, rpm, images, SBOMs and checksums for PLATFORMS
+packages: bin/tools/release ## build tarballs, deb, rpm, images, SBOMs and checksums for PLATFORMS in bin/dist
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) $< -version $(RELEASE) -commit "$(COMMIT)" -out $(DIST) $(PLATFORMS)
 
-packages-test: ## packages built twice, installed, upgraded and purged; needs root and dpkg
+packages-test: ## test that the packages are reproducible, install, upgrade and purge; needs root and dpkg
 	go test -C deploy/tools/release -trimpath .
 	deploy/packages/test
 
-manifests: bin/tools/helm ## deploy/kubernetes, from the chart
+manifests: bin/tools/helm ## regenerate deploy/kubernetes from the Helm chart
 	deploy/helm/test --write
 
-chart-test: bin/tools/helm ## the chart against the API types of Kubernetes
+chart-test: bin/tools/helm ## validate the Helm chart against the Kubernetes API types
 	deploy/helm/test
 
-kubernetes-test: ## the pods of deploy/kubernetes as processes: upgraded, moved and emptied; needs root
+kubernetes-test: ## run the pods of deploy/kubernetes as processes, and upgrade, move and wipe them; needs root
 	go test -run '^TestKubernetes' -timeout 20m -v ./cluster-tests -kubernetes
 
-monitoring: ## rules, dashboards and the alerts' pages, from deploy/monitoring/source.yaml
+monitoring: ## regenerate the alert rules, dashboards and runbook from deploy/monitoring/source.yaml
 	go run ./deploy/monitoring
 
-alerts-test: ## each alert, fired by breaking a cluster; needs root and promtool
+alerts-test: ## break a cluster to check that each alert fires; needs root and promtool
+	promtool test rules deploy/monitoring/rules_test.yaml
 	go test -run '^TestAlerts' -timeout 30m -parallel 2 -v ./cluster-tests -alerts
 
-examples-test: build bin/tools/consul-template ## each example whose program is there
+examples-test: build bin/tools/consul-template ## run each example whose third-party program is installed
 	examples/test
 
 bin/tools/release: $(wildcard deploy/tools/release/*)

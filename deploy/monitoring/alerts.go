@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"os"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -13,9 +12,8 @@ import (
 type alert struct{ Name, Severity, Expr, For, Summary, Cause, Remedy string }
 
 const (
-	manualURL  = "https://github.com/holdfast-db/holdfast/blob/main/" + manualFile
-	madeFrom   = "Made from deploy/monitoring/source.yaml by `make monitoring`."
-	pagesBegin = "<!-- " + madeFrom + " -->\n"
+	runbookURL = "https://github.com/holdfast-db/holdfast/blob/main/" + runbookFile
+	madeFrom   = "Generated from deploy/monitoring/source.yaml by `make monitoring`."
 )
 
 func (s source) rules() ([]byte, error) {
@@ -26,7 +24,7 @@ func (s source) rules() ([]byte, error) {
 	for _, a := range s.Alerts {
 		rules = append(rules, object{
 			"alert": a.Name, "expr": a.Expr, "for": cmp.Or(a.For, "0s"), "labels": object{"severity": a.Severity},
-			"annotations": object{"summary": a.Summary, "runbook_url": manualURL + "#" + strings.ToLower(a.Name)},
+			"annotations": object{"summary": a.Summary, "runbook_url": runbookURL + "#" + strings.ToLower(a.Name)},
 		})
 	}
 	b := bytes.NewBufferString("# " + madeFrom + "\n")
@@ -36,23 +34,31 @@ func (s source) rules() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// manual returns the operations manual with the alert pages at its end regenerated.
-func (s source) manual() ([]byte, error) {
-	b, err := os.ReadFile(manualFile)
-	if err != nil {
-		return nil, err
-	}
-	b, pages, found := bytes.Cut(b, []byte(pagesBegin))
-	if !found || bytes.Contains(pages, []byte("\n## ")) {
-		return nil, fmt.Errorf("the last section of %s lacks the line %s", manualFile, pagesBegin)
-	}
-	b = append(b, pagesBegin...)
+const runbookIntro = `# Alerts
+
+This page is the runbook for the Prometheus alerts that ship with Holdfast. Each alert links to its section here.
+To install the rules and the Grafana dashboards, see [Monitor a cluster](../guides/monitor.md). The metrics are
+described in [Metrics](metrics.md).
+
+The rules assume that each cluster is one Prometheus job, and that the job has "holdfast" in its name.
+
+| Alert | Severity | Meaning |
+|---|---|---|
+`
+
+// runbook returns the manual's page about the alerts.
+func (s source) runbook() []byte {
+	b := fmt.Appendf(nil, "<!-- %s Do not edit. -->\n\n%s", madeFrom, runbookIntro)
 	for _, a := range s.Alerts {
-		when := "at once"
+		b = fmt.Appendf(b, "| [%s](#%s) | %s | %s |\n", a.Name, strings.ToLower(a.Name), a.Severity, a.Summary)
+	}
+	for _, a := range s.Alerts {
+		when := "immediately"
 		if a.For != "" {
 			when = "after " + a.For
 		}
-		b = fmt.Appendf(b, "\n### %s\n\n%s (%s, %s)\n\n- Cause: %s\n- Remedy: %s\n", a.Name, a.Summary, a.Severity, when, a.Cause, a.Remedy)
+		b = fmt.Appendf(b, "\n## %s\n\n%s\n\n- **Severity:** %s. The alert fires %s.\n- **Likely causes:** %s\n- **What to do:** %s\n\n```promql\n%s\n```\n",
+			a.Name, a.Summary, a.Severity, when, a.Cause, a.Remedy, a.Expr)
 	}
-	return b, nil
+	return b
 }

@@ -1,5 +1,5 @@
-// Command monitoring generates the Prometheus rules, the Grafana dashboards and the manual's alert
-// pages from source.yaml. `make monitoring` runs it in the repository's root.
+// Command monitoring generates the Prometheus rules, the Grafana dashboards and the alert runbook
+// from source.yaml. `make monitoring` runs it in the repository's root.
 package main
 
 import (
@@ -15,8 +15,8 @@ import (
 var sourceFile []byte
 
 const (
-	manualFile = "docs/OPERATIONS.md"
-	outputDir  = "deploy/helm/holdfast/monitoring/" // a chart can read only its own files
+	runbookFile = "docs/reference/alerts.md"
+	outputDir   = "deploy/helm/holdfast/monitoring/" // a chart can read only its own files
 )
 
 type source struct {
@@ -57,6 +57,6 @@ func generate() (files map[string][]byte, err error) {
 	if files[outputDir+"rules.yaml"], err = s.rules(); err != nil {
 		return nil, err
 	}
-	files[manualFile], err = s.manual()
-	return files, err
+	files[runbookFile] = s.runbook()
+	return files, nil
 }

@@ -1,4 +1,4 @@
-# Made from deploy/monitoring/source.yaml by `make monitoring`.
+# Generated from deploy/monitoring/source.yaml by `make monitoring`.
 groups:
   - name: holdfast
     rules:
@@ -10,208 +10,216 @@ groups:
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(holdfast_http_request_seconds_bucket{route=~"/v1/(kv.*|txn)", method!="GET"}[5m])))
       - alert: HoldfastNoLeader
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastnoleader
-          summary: No voter knows a leader, so writes fail.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastnoleader
+          summary: No voter knows of a leader, so writes fail.
         expr: max by (job) (holdfast_raft_known_leader and on (job, instance) holdfast_replica_status{mode!="learner"}) == 0
         for: 30s
         labels:
           severity: critical
+      - alert: HoldfastMetricsAbsent
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastmetricsabsent
+          summary: Prometheus has no metrics from any node of the cluster.
+        expr: (group by (job) (max_over_time(holdfast_ready[1d])) unless group by (job) (holdfast_ready)) or on () absent(holdfast_ready)
+        for: 2m
+        labels:
+          severity: critical
       - alert: HoldfastNodeDown
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastnodedown
-          summary: A node does not answer Prometheus.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastnodedown
+          summary: Prometheus cannot scrape a node.
         expr: up{job=~".*holdfast.*"} == 0
         for: 2m
         labels:
           severity: critical
       - alert: HoldfastVoterMissing
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastvotermissing
-          summary: Fewer voters work than the cluster has.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastvotermissing
+          summary: At least one voter is not working.
         expr: max by (job) (holdfast_raft_voters and holdfast_raft_leader == 1) > count by (job) (holdfast_replica_status{mode!="learner", status=~"level|catching-up"})
         for: 5m
         labels:
           severity: critical
       - alert: HoldfastNodeNotReady
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastnodenotready
-          summary: A node runs, but may not serve.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastnodenotready
+          summary: A node is running but is not ready to serve requests.
         expr: holdfast_ready == 0
         for: 5m
         labels:
           severity: warning
       - alert: HoldfastLinkFaulty
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastlinkfaulty
-          summary: A link between two nodes does not carry full-size messages.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastlinkfaulty
+          summary: A network link between two nodes does not deliver full-size messages.
         expr: max by (job, from, to) (holdfast_link_faulty)
         for: 5m
         labels:
           severity: warning
       - alert: HoldfastFrequentElections
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastfrequentelections
-          summary: Leaders change more often than a rolling restart explains.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastfrequentelections
+          summary: The leader changed more than six times in 15 minutes.
         expr: max by (job) (increase(holdfast_raft_leader_changes_total[15m])) > 6
         for: 0s
         labels:
           severity: warning
       - alert: HoldfastReplicationStalled
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastreplicationstalled
-          summary: The leader had to restart replication.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastreplicationstalled
+          summary: The leader had to restart replication to a member.
         expr: increase(holdfast_replication_unblocked_total[15m]) > 0
         for: 0s
         labels:
           severity: warning
       - alert: HoldfastCopyStale
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastcopystale
-          summary: A copy may be more than 30 s old.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastcopystale
+          summary: A node's replica may be more than 30 seconds out of date.
         expr: holdfast_replica_staleness_seconds > 30 or (holdfast_replica_running unless holdfast_replica_staleness_seconds)
         for: 2m
         labels:
           severity: warning
       - alert: HoldfastLearnerUnreachable
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastlearnerunreachable
-          summary: The leader does not hear from a learner.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastlearnerunreachable
+          summary: The leader cannot reach a learner.
         expr: max by (job, learner) (holdfast_learner_status{status="unreachable"})
         for: 5m
         labels:
           severity: warning
       - alert: HoldfastLearnerLosingLog
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastlearnerlosinglog
-          summary: A learner will soon need a copy instead of the log.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastlearnerlosinglog
+          summary: A learner is so far behind that it will soon need a state transfer.
         expr: max by (job, learner) (holdfast_learner_log_used_ratio) > 0.8
         for: 5m
         labels:
           severity: info
       - alert: HoldfastCopyWrong
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastcopywrong
-          summary: A copy is damaged or differs, and is not repaired.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastcopywrong
+          summary: A node's replica is corrupt or has diverged, and has not been repaired.
         expr: holdfast_replica_diverged + holdfast_damaged_ranges > 0
         for: 1m
         labels:
           severity: critical
       - alert: HoldfastDiskDown
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastdiskdown
-          summary: A disk has failed or hangs.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastdiskdown
+          summary: A node's disk has failed or is stalled.
         expr: holdfast_disk_failed + holdfast_disk_stalled > 0
         for: 1m
         labels:
           severity: critical
       - alert: HoldfastDiskSlow
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastdiskslow
-          summary: Appends to the log are slow.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastdiskslow
+          summary: A node's writes to its Raft log are slow.
         expr: holdfast_disk_slow == 1
         for: 5m
         labels:
           severity: warning
       - alert: HoldfastDiskFull
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastdiskfull
-          summary: A disk is full.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastdiskfull
+          summary: A node's disk is full.
         expr: holdfast_disk_full == 1
         for: 1m
         labels:
           severity: critical
       - alert: HoldfastDiskFilling
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastdiskfilling
-          summary: A disk has less than 1 GiB free, or will be full in two days.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastdiskfilling
+          summary: A node's disk has less than 1 GiB free, or will be full within two days.
         expr: holdfast_disk_free_bytes < 2^30 or (predict_linear(holdfast_disk_free_bytes[6h], 2 * 86400) < 0 and holdfast_disk_free_bytes offset 6h)
         for: 30m
         labels:
           severity: warning
       - alert: HoldfastRequestsFail
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastrequestsfail
-          summary: A node fails more than one request in twenty.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastrequestsfail
+          summary: More than 5% of a node's API requests fail with a server error.
         expr: instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05
         for: 5m
         labels:
           severity: warning
       - alert: HoldfastFileDescriptorsLow
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastfiledescriptorslow
-          summary: A node will soon refuse connections.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastfiledescriptorslow
+          summary: A node uses more than 60% of its file descriptors, and may soon reject connections.
         expr: process_open_fds / process_max_fds > 0.6 and on (job, instance) holdfast_ready
         for: 5m
         labels:
           severity: warning
       - alert: HoldfastCertificateExpiring
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastcertificateexpiring
-          summary: A node's certificate ends within a week.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastcertificateexpiring
+          summary: A node's TLS certificate expires within a week.
         expr: holdfast_tls_certificate_expires_timestamp_seconds - time() < 7 * 86400
         for: 15m
         labels:
           severity: critical
       - alert: HoldfastCertificateNotRenewed
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastcertificatenotrenewed
-          summary: A node cannot take up a new certificate.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastcertificatenotrenewed
+          summary: A node cannot load or obtain a new TLS certificate.
         expr: holdfast_tls_certificate_problem == 1
         for: 1h
         labels:
           severity: warning
       - alert: HoldfastClockSkew
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastclockskew
-          summary: A node's clock is more than 5 s from Prometheus'.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastclockskew
+          summary: A node's clock differs from the Prometheus server's by more than 5 seconds.
         expr: abs(holdfast_time_seconds - timestamp(holdfast_time_seconds)) > 5
         for: 10m
         labels:
           severity: warning
       - alert: HoldfastVersionsDiffer
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastversionsdiffer
-          summary: Nodes run different versions.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastversionsdiffer
+          summary: The nodes run different versions of Holdfast.
         expr: count by (job) (count by (job, version) (holdfast_node_info)) > 1
         for: 1h
         labels:
           severity: info
       - alert: HoldfastJournalBehind
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastjournalbehind
-          summary: A journal, or the backup, does not get the latest changes.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastjournalbehind
+          summary: A journal or the backup is not receiving the latest changes.
         expr: max by (job, journal) (holdfast_journal_level) == 0
         for: 10m
         labels:
           severity: warning
       - alert: HoldfastBackupCheckFailed
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastbackupcheckfailed
-          summary: The backup's trial restore has failed.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastbackupcheckfailed
+          summary: The trial restore of the backup failed.
         expr: max by (job) (holdfast_backup_check_failed) == 1
         for: 0s
         labels:
           severity: critical
       - alert: HoldfastCoverageLost
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastcoveragelost
-          summary: Points in time can no longer be restored, though their retention has not ended.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastcoveragelost
+          summary: Some points in time within the retention period can no longer be restored.
         expr: max by (job) (holdfast_coverage_losses) > 0
         for: 0s
         labels:
           severity: critical
       - alert: HoldfastBackupNotChecked
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastbackupnotchecked
-          summary: The backup has had no trial restore for a day.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastbackupnotchecked
+          summary: The backup has had no trial restore for more than a day.
         expr: time() - max by (job) (holdfast_backup_check_timestamp_seconds) > 26 * 3600
         for: 1h
         labels:
           severity: warning
       - alert: HoldfastJobTroubled
         annotations:
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastjobtroubled
-          summary: A transfer or mirror waits, or is five minutes behind.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastjobtroubled
+          summary: A transfer or mirror job is waiting, or lags by more than five minutes.
         expr: max by (job) (holdfast_jobs_troubled) > 0 or max by (job) (holdfast_mirror_lag_seconds) > 300
         for: 10m
         labels:
