@@ -1,6 +1,6 @@
 apiVersion: v2
 name: holdfast
-description: One site of a Holdfast cluster, a consistent key-value store with Consul's KV API
+description: Deploys one site of Holdfast, a Raft-based key-value store with a Consul-compatible API
 version: 0.1.0
 appVersion: 0.1.0-dev
 kubeVersion: ">=1.30.0-0"

@@ -1,11 +1,13 @@
-# Each Helm release is one site. Its pods, and therefore its nodes, are named RELEASE-SITE-0 and so on.
+# The name of the site. Each Helm release is one site. Its pods, and therefore its nodes, are named
+# RELEASE-SITE-0 and so on.
 site: home
-# Use voter at the home site, and learner at other sites.
+# The role of the nodes: voter at the home site, or learner (a read replica) at a remote site.
 role: voter
-# For voters, use 1, 3 or 5. Before you lower it, remove the last nodes with `holdfast operator remove-peer`.
+# The number of nodes. For voters, use 1, 3 or 5. Before you lower it, remove the highest-numbered nodes with
+# `holdfast operator remove-peer`.
 replicas: 3
-# The Raft addresses of the voters of an existing cluster. Learners need them. Voters without them form a new
-# cluster.
+# The peer addresses (HOST:8300) of the voters of an existing cluster. Required for learners. If the list is
+# empty, voters form a new cluster.
 join: []
 
 image:
@@ -18,16 +20,17 @@ image:
 # sites are in several Kubernetes clusters, give each site a domain that resolves in all of them.
 advertiseDomain: ""
 clusterDomain: cluster.local
-# Creates a LoadBalancer for the Raft port of each pod, with an external-dns annotation for
+# Creates a LoadBalancer for the peer port of each pod, with an external-dns annotation for
 # POD.advertiseDomain.
 nodeServices:
   enabled: false
   # Your cloud provider's annotations that keep the load balancer internal.
   annotations: {}
+  # The CIDR ranges that may connect to the load balancers.
   sourceRanges: []
 
 tls:
-  # auto (the cluster issues its own certificates), cert-manager, or none.
+  # The source of the TLS certificates: auto (the cluster issues its own certificates), cert-manager, or none.
   mode: auto
   # For auto: the name of your Secret, with the key "secret" for voters and "join-token" for learners.
   secretName: holdfast-tls
@@ -45,6 +48,7 @@ tls:
 settings:
   log-format: json
 
+# The persistent volume of each pod. An empty className selects the default StorageClass.
 storage:
   size: 10Gi
   className: ""
@@ -55,19 +59,22 @@ onePerHost: true
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# An existing ServiceAccount for the pods. Defaults to the namespace's default account. Holdfast does not call the
+# Kubernetes API, so the account's API token is not mounted.
+serviceAccountName: ""
 podAnnotations: {}
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
 monitoring:
-  # Resources for the Prometheus operator. The rules and dashboards cover all releases, so enable them in only
-  # one.
+  # Create a PodMonitor and a PrometheusRule for the Prometheus operator. The rules and dashboards cover all
+  # releases, so enable them in only one.
   podMonitor: false
   rules: false
   # The labels by which your Prometheus selects the monitor and the rules.
   labels: {}
-  # With ACLs: the name of a Secret whose key "token" holds a token with read access to agents.
+  # With ACLs: the name of a Secret whose key "token" holds an ACL token with agent read permission.
   tokenSecretName: ""
-  # A ConfigMap for Grafana's sidecar.
+  # Creates a ConfigMap with the dashboards, which Grafana's sidecar loads.
   dashboards: false

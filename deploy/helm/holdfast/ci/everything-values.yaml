@@ -10,6 +10,7 @@ onePerHost: false
 nodeSelector: {disk: ssd}
 tolerations: [{key: storage, operator: Exists}]
 priorityClassName: high
+serviceAccountName: backup-writer
 podAnnotations: {team: platform}
 extraEnv: [{name: GOMEMLIMIT, value: 1GiB}]
 extraVolumes: [{name: roots, configMap: {name: roots}}]

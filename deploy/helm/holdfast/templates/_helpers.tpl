@@ -1,7 +1,7 @@
 {{/* The name includes the site, because nodes are named after their pods and must be unique across all sites. */}}
 {{- define "holdfast.name" -}}
 {{- $name := printf "%s-%s" .Release.Name .Values.site -}}
-{{- if gt (len $name) 52 }}{{ fail "release and site may have 51 characters together" }}{{ end -}}
+{{- if gt (len $name) 52 }}{{ fail "the release name and the site name must have at most 51 characters in total" }}{{ end -}}
 {{- $name -}}
 {{- end -}}
 

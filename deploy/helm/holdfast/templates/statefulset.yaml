@@ -6,7 +6,7 @@
 {{- $secret := and $auto (or (eq .Values.role "voter") .Values.tls.learnersHaveSecret) -}}
 {{- $bundle := (.Values.tls.caBundle | default dict).configMapName -}}
 {{- if and $bundle (not $files) -}}
-{{- fail "tls.caBundle needs tls.mode cert-manager" -}}
+{{- fail "tls.caBundle requires tls.mode=cert-manager" -}}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -56,7 +56,7 @@ spec:
           labelSelector:
             matchLabels:
               {{- include "holdfast.labels" . | nindent 14 }}
-      {{- range $field, $value := set (pick .Values "nodeSelector" "tolerations" "priorityClassName") "imagePullSecrets" .Values.image.pullSecrets }}
+      {{- range $field, $value := set (pick .Values "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName") "imagePullSecrets" .Values.image.pullSecrets }}
       {{- if $value }}
       {{ $field }}: {{ toJson $value }}
       {{- end }}
