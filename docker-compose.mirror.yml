@@ -13,7 +13,6 @@
 
 x-image: &image
   image: ${HOLDFAST_IMAGE:-holdfast:local}
-  build: .
 
 # These containers each start a mirror job on the east cluster, and exit. Jobs are persistent, so on later
 # starts they report that the job already exists.
@@ -33,6 +32,8 @@ x-job: &job
 services:
   home:
     <<: *image
+    # Only this service builds the image, because parallel builds of one tag can fail with "already exists".
+    build: .
     container_name: ${HOLDFAST_PREFIX:-holdfast-mirror}-home
     restart: unless-stopped
     command:

@@ -22,7 +22,6 @@
 
 x-node: &node
   image: ${HOLDFAST_IMAGE:-holdfast:local}
-  build: .
   restart: unless-stopped
   environment:
     HOLDFAST_TLS: ${HOLDFAST_TLS:-off}
@@ -40,6 +39,8 @@ x-node: &node
 services:
   n1:
     <<: *node
+    # Only this service builds the image, because parallel builds of one tag can fail with "already exists".
+    build: .
     container_name: ${HOLDFAST_PREFIX:-holdfast}-n1
     command:
       - agent
