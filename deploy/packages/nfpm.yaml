@@ -10,9 +10,10 @@ maintainer: The Holdfast authors <holdfast-db@users.noreply.github.com>
 homepage: https://github.com/holdfast-db/holdfast
 license: Apache-2.0
 description: |-
-  consistent key-value store for a home site and remote sites
-  Voters at home replicate writes through Raft; learners at remote sites serve
-  a full copy, also while they are cut off. The API is Consul's KV dialect.
+  distributed key-value store with a Consul-compatible API
+  Holdfast replicates writes with Raft among the voters at a home site. Each
+  remote site has a full read replica, which keeps serving reads while the
+  site is cut off. Consul's KV clients work with it.
 recommends: [ca-certificates]
 contents:
   - {src: "${STAGE}/holdfast", dst: /usr/bin/holdfast, expand: true}
@@ -20,7 +21,10 @@ contents:
   - {src: "${STAGE}/holdfast.yaml", dst: /etc/holdfast/holdfast.yaml, type: config|noreplace, expand: true}
   - {src: "${STAGE}/man/*", dst: /usr/share/man/man1/, expand: true}
   - {src: "${STAGE}/monitoring/*", dst: /usr/share/holdfast/, expand: true}
-  - {src: "${STAGE}/docs/*", dst: /usr/share/doc/holdfast/, expand: true}
+  # The same layout as in the tarball, so that relative links work.
+  - {src: "${STAGE}/docs", dst: /usr/share/doc/holdfast/docs, type: tree, expand: true}
+  - {src: "${STAGE}/*.md", dst: /usr/share/doc/holdfast/, expand: true}
+  - {src: "${STAGE}/LICENSE", dst: /usr/share/doc/holdfast/LICENSE, expand: true}
   - {src: "${STAGE}/LICENSE", dst: /usr/share/doc/holdfast/copyright, expand: true}
   - {src: "${STAGE}/completion/holdfast.bash", dst: /usr/share/bash-completion/completions/holdfast, expand: true}
   - {src: "${STAGE}/completion/holdfast.fish", dst: /usr/share/fish/vendor_completions.d/holdfast.fish, expand: true}

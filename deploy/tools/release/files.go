@@ -27,7 +27,7 @@ type files []file
 func (all *files) add(folder, pattern string) error {
 	matches, _ := filepath.Glob(pattern)
 	if len(matches) == 0 {
-		return fmt.Errorf("there is no %s", pattern)
+		return fmt.Errorf("no file matches %s", pattern)
 	}
 	for _, match := range matches {
 		content, err := os.ReadFile(match)
@@ -74,5 +74,11 @@ func (all files) writeTree(dir string, date time.Time) error {
 			return err
 		}
 	}
-	return nil
+	// Packages record directories too, so their modes and times must not depend on the umask or the clock.
+	return filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.IsDir() {
+			return err
+		}
+		return errors.Join(os.Chmod(name, 0o755), os.Chtimes(name, date, date))
+	})
 }

@@ -30,8 +30,8 @@ type release struct {
 func main() {
 	log.SetFlags(0)
 	var r release
-	flag.StringVar(&r.version, "version", "", "of the release")
-	flag.StringVar(&r.commit, "commit", "", "that it is made from")
+	flag.StringVar(&r.version, "version", "", "version of the release")
+	flag.StringVar(&r.commit, "commit", "", "commit that the release is built from")
 	flag.StringVar(&r.out, "out", "", "directory for the results")
 	flag.Parse()
 	epoch, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64)
@@ -102,8 +102,8 @@ func (r *release) commonFiles() (all files, err error) {
 		return nil, err
 	}
 	err = errors.Join(
-		all.add("man", man+"/*"), all.add("docs", "docs/*.md"), all.add("monitoring", "deploy/helm/holdfast/monitoring/*"),
-		all.add("", "LICENSE"), all.add("", "README.md"), all.add("", "deploy/packages/holdfast.*"),
+		all.add("man", man+"/*"), all.addDocs(os.DirFS("."), r.commit), all.add("monitoring", "deploy/helm/holdfast/monitoring/*"),
+		all.add("", "deploy/packages/holdfast.*"),
 	)
 	return all, err
 }
