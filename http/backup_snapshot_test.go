@@ -73,7 +73,7 @@ func TestPutSnapshot_ReturnsRevisionOrError(t *testing.T) {
 		return 0, errors.Join(command.ErrArchive.With("no gzip"), err)
 	}
 	w = ask(t, s, "PUT", "/v1/snapshot", "bad archive", "Accept", "application/json")
-	want(t, w, 500, `{"error":"invalid_archive","message":"archive cannot be restored: no gzip","hint":"`+command.ErrArchive.Hint+`"}`)
+	want(t, w, 500, `{"error":"invalid_archive","message":"snapshot file cannot be restored: no gzip","hint":"`+command.ErrArchive.Hint+`"}`)
 
 	// An interrupted upload is reported as such, not as an invalid snapshot file.
 	n.restore = func(archive io.Reader) (uint64, error) {

@@ -108,10 +108,10 @@ func TestReadAtRevision_Returns503UntilHistoryIsReceived(t *testing.T) {
 	for _, target := range []string{
 		"/v1/kv/a/1?rev=3", "/v1/kv/a/1?raw&rev=3", "/v1/kv/a/?recurse&rev=3", "/v1/kv/?keys&rev=3", "/v1/bulk/?rev=3", "/v1/changes/?from=3", "/v1/changes/?stream&from=3",
 	} {
-		want(t, ask(t, s, "GET", target, nil), 503, "node does not have this part of history yet: revision 3, this node has all from 4 on")
+		want(t, ask(t, s, "GET", target, nil), 503, "node has not fetched this part of history yet: revision 3, this node has all from 4 on")
 	}
 	for _, id := range []string{"2", "3.0", "3@a%2F1"} {
-		want(t, ask(t, s, "GET", "/v1/changes/?stream", nil, "Last-Event-ID", id), 503, "node does not have this part of history yet: revision 3, this node has all from 4 on")
+		want(t, ask(t, s, "GET", "/v1/changes/?stream", nil, "Last-Event-ID", id), 503, "node has not fetched this part of history yet: revision 3, this node has all from 4 on")
 	}
 	if w := ask(t, s, "GET", "/v1/kv/a/1?rev=4", nil); w.Code != 200 {
 		t.Errorf("%d %s", w.Code, w.Body)
