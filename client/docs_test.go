@@ -8,15 +8,15 @@ import (
 	"testing"
 )
 
-// The Go programs in docs/API.md must compile as written.
+// The Go programs in docs/reference/go-client.md must compile as written.
 func TestAPIDocs_GoProgramsCompile(t *testing.T) {
-	manual, err := os.ReadFile("../docs/API.md")
+	manual, err := os.ReadFile("../docs/reference/go-client.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	programs := strings.Split(string(manual), "```go\n")[1:]
 	if len(programs) == 0 {
-		t.Fatal("there is none")
+		t.Fatal("the page has no Go program")
 	}
 	for _, text := range programs {
 		program, _, _ := strings.Cut(text, "```")

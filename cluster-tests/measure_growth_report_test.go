@@ -36,8 +36,8 @@ var growthMetrics = []metric{
 	{"megabytes", "MB/s", true, true},
 	{"p50", "p50 ms", false, true},
 	{"p99", "p99 ms", false, true},
-	{"cpu", "processor µs per operation", false, true},
-	{"told", "told per second", true, false},
+	{"cpu", "CPU µs per operation", false, true},
+	{"told", "events per second", true, false},
 	{"told-p50", "delay p50 ms", false, true},
 	{"told-p99", "delay p99 ms", false, true},
 }
@@ -121,16 +121,16 @@ func (g *growth) markdown() string {
 			}
 		}
 		if len(rests) > 0 {
-			fmt.Fprintf(&b, "\nAt rest all nodes together use, in ms of a processor per second: %s.\n", strings.Join(rests, ", "))
+			fmt.Fprintf(&b, "\nIdle CPU use of all nodes together, in ms per second: %s.\n", strings.Join(rests, ", "))
 		}
 		if len(d.Troubles) > 0 {
-			b.WriteString("\nIn no figure:\n\n")
+			b.WriteString("\nNot included in the results:\n\n")
 		}
 		for _, trouble := range d.Troubles {
 			fmt.Fprintf(&b, "- %s\n", trouble)
 		}
 		if len(metrics) > 0 {
-			fmt.Fprintf(&b, "\n![How cost grows with %s](%s)\n", d.Name, d.file())
+			fmt.Fprintf(&b, "\n![How cost grows with %s](%s)\n", d.Name, pictureLink+d.file())
 		}
 	}
 	return b.String()
@@ -207,16 +207,16 @@ func TestGrowthReport_HasARowForEachLoadAndPoint(t *testing.T) {
 	g := sampleGrowth(t)
 	text := g.markdown()
 	for _, want := range []string{
-		"how.\n\n**Values.** A note.\n\n| load | values | per second | MB/s | p50 ms | p99 ms | processor µs per operation |\n|---|--:|--:|--:|--:|--:|--:|\n" +
+		"how.\n\n**Values.** A note.\n\n| load | values | per second | MB/s | p50 ms | p99 ms | CPU µs per operation |\n|---|--:|--:|--:|--:|--:|--:|\n" +
 			"| writes, the leader | 1 KiB | 2,000 | 2.05 | 2.00 | 12.0 | 40.0 |\n" +
 			"|  | 16 KiB | 500 | 0.51 | 2.00 | 12.0 |  |\n" +
 			"| stale reads, a follower | 1 KiB | 20,000 | 20.5 | 2.00 | 12.0 | 40.0 |\n" +
 			"|  | 16 KiB |  |  |  |  |  |\n",
-		"\nAt rest all nodes together use, in ms of a processor per second: 70 at 1 KiB.\n\nIn no figure:\n\n- values 1 KiB, writes, the leader: 2 of 1002 requests failed: 503 busy\n",
-		"- values 16 KiB, writes, the leader: the processor time is not known: no meter\n",
-		"- values 16 KiB, stale reads, a follower: 7 of 7 requests failed: timeout\n- values 16 KiB, stale reads, a follower: not measured: no request was carried out\n",
-		"\n![How cost grows with values](growth-values.svg)\n",
-		"\n**Keys.** Nothing.\n\n| load | keys |\n|---|--:|\n\nIn no figure:\n\n- keys 10: not measured: the disk is full\n",
+		"\nIdle CPU use of all nodes together, in ms per second: 70 at 1 KiB.\n\nNot included in the results:\n\n- values 1 KiB, writes, the leader: 2 of 1002 requests failed: 503 busy\n",
+		"- values 16 KiB, writes, the leader: the CPU time is unknown: no meter\n",
+		"- values 16 KiB, stale reads, a follower: 7 of 7 requests failed: timeout\n- values 16 KiB, stale reads, a follower: not measured: no request succeeded\n",
+		"\n![How cost grows with values](../images/growth-values.svg)\n",
+		"\n**Keys.** Nothing.\n\n| load | keys |\n|---|--:|\n\nNot included in the results:\n\n- keys 10: not measured: the disk is full\n",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
@@ -253,11 +253,11 @@ func TestGrowthReport_IncludesWatcherResults(t *testing.T) {
 	}
 	text := g.markdown()
 	for _, want := range []string{
-		"| per second | p50 ms | p99 ms | told per second | delay p50 ms | delay p99 ms |\n",
+		"| per second | p50 ms | p99 ms | events per second | delay p50 ms | delay p99 ms |\n",
 		"| writes, streams | 1 | 50.0 | 2.00 | 3.00 | 0.00 |  |  |\n",
 		"|  | 2 | 50.0 | 2.00 | 3.00 | 25.0 | 1.00 | 7.00 |\n",
 		"- watchers 1, watchers: 3 of 3 requests failed: connection lost\n",
-		"- watchers 1: no watcher was told of anything\n",
+		"- watchers 1: no watcher received an event\n",
 		"- watchers 2: 4 requests were due and could not be sent\n",
 	} {
 		if !strings.Contains(text, want) {

@@ -74,28 +74,28 @@ func plain(n int) string { return grouped(fmt.Sprint(n)) }
 
 var growthDims = []growthDim{
 	{
-		name: "keys", note: "One cluster, filled further by bulk import.",
+		name: "keys", note: "One cluster is used, and keys are added by bulk import between measurements.",
 		points: []int{10_000, 100_000, 1_000_000, 5_000_000}, point: plain, loads: writesAndReads,
 		set: func(s *setting, n int) { s.keys = n },
 	},
 	{
-		name: "values", note: "A new cluster for each size; as many keys as take 64 MiB, if that is fewer: 4,096 at 16 KiB, 256 at 256 KiB.",
+		name: "values", note: "Each size gets a new cluster. The data is capped at 64 MiB, which is 4,096 keys at 16 KiB and 256 keys at 256 KiB.",
 		points: []int{64, 1 << 10, 16 << 10, 64 << 10, 256 << 10}, point: byteCount, loads: writesAndReads, fresh: true,
 		set: func(s *setting, n int) { s.value, s.keys = n, min(s.keys, mostFill/n) },
 	},
 	{
-		name: "connections", note: "Each has one request under way.",
+		name: "connections", note: "Each connection has one request in flight.",
 		points: []int{1, 4, 16, 64, 256, 1024}, point: plain, loads: writesAndReads,
 		set: func(s *setting, n int) { s.connections = n },
 	},
 	{
-		name: "learners", note: "Each is a process of its own on the same machine, and level with the voters before it is measured.",
+		name: "learners", note: "Each learner is a separate process on the same machine, and has caught up before the measurement starts.",
 		points: []int{0, 2, 10, 50}, point: plain, loads: writesAndReads,
 		set: func(s *setting, n int) { s.learners = n },
 	},
 	{
-		name: "watchers", note: "Each waits at the leader for changes of a key of its own, the most popular ones first, over a connection of its own; the popularity of keys follows Zipf's law. " +
-			"The delay is from the acknowledgement of a write to the moment a watcher knows of it, 0 if it did before.",
+		name: "watchers", note: "Each watcher has its own connection to the leader and watches a different key, starting with the most popular. Key popularity follows Zipf's law. " +
+			"The delay is the time from the acknowledgement of a write until the watcher receives it, or 0 if the watcher receives it first.",
 		points: []int{0, 1, 100, 1000, 10_000}, point: plain, loads: watchedWrites, zipf: true,
 		set: func(s *setting, n int) { s.watchers = n },
 	},
@@ -118,8 +118,8 @@ func TestMeasureGrowth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	result := &growth{Method: fmt.Sprintf("%d processors (load included), %s; load average before %s; rounds: %d, of %v for each load, medians. "+
-		"Unless it is what grows: three voters and %d learners, each a process of its own, %s keys, %d-byte values, %d connections in a closed loop, no watchers; processor time is that of all nodes",
+	result := &growth{Method: fmt.Sprintf("Measured on %d CPUs, shared with the load generator, with %s. The load average before the run was %s. Results are medians (rounds: %d, each %v per load). "+
+		"The baseline is three voters and %d learners in separate processes, %s keys, %d-byte values, %d connections in a closed loop, and no watchers. CPU time is the total of all nodes",
 		runtime.NumCPU(), runtime.Version(), loadAverage(), *growthRounds, *growthTime,
 		growthBase.learners, plain(growthBase.keys), growthBase.value, growthBase.connections)}
 	for round := range *growthRounds {
@@ -159,7 +159,7 @@ func growOn(t *testing.T, d *growthDim, points []int, seed uint64, result *dimRe
 	defer func() {
 		if why := heard.first(); why != "" {
 			for _, n := range points[measuring:] {
-				result.addProblem("%s %s: not measured, or not all of it: %s", d.name, d.point(n), why)
+				result.addProblem("%s %s: not measured completely: %s", d.name, d.point(n), why)
 			}
 		}
 	}()
@@ -214,7 +214,7 @@ func (g *growthTurn) point(n int, s setting) {
 	used, rests := g.rest(nodes)
 	g.t.Logf("%s %s: there after %.1f s; at rest the nodes use %.0f ms of a processor per second", g.dim.name, name, time.Since(began).Seconds(), used)
 	if !rests {
-		g.result.addProblem("%s %s: before the loads the nodes still used %.0f ms of a processor per second", g.dim.name, name, used)
+		g.result.addProblem("%s %s: the nodes still used %.0f ms of CPU time per second before the loads started", g.dim.name, name, used)
 	}
 	p := g.result.point(name, float64(n))
 	p.add(atRest, "idle", used)
@@ -285,7 +285,7 @@ func (g *growthTurn) load(p *pointResult, l growthLoad, s setting, nodes []*node
 	}
 	g.keep(p, l.name, what, res)
 	if s, ok := leader.status(); !ok || s.Mode != "leader" {
-		g.result.addProblem("%s: leadership moved meanwhile", what)
+		g.result.addProblem("%s: the leader changed during the measurement", what)
 	}
 }
 
@@ -311,7 +311,7 @@ func (g *growthTurn) keep(p *pointResult, load, what string, res *bench.Result) 
 	g.t.Logf("%s: %.0f/s, p50 %.2f ms, p99 %.2f ms, %d failed", what, o.PerSecond, o.Milliseconds.P50, o.Milliseconds.P99, failed)
 	p.add(load, "failed", float64(failed))
 	if o.Count == 0 {
-		g.result.addProblem("%s: not measured: no request was carried out", what)
+		g.result.addProblem("%s: not measured: no request succeeded", what)
 		return
 	}
 	p.add(load, "throughput", o.PerSecond)
@@ -323,7 +323,7 @@ func (g *growthTurn) keep(p *pointResult, load, what string, res *bench.Result) 
 	if used := res.Server.MicrosecondsPerOperation; used != nil {
 		p.add(load, "cpu", *used)
 	} else {
-		g.result.addProblem("%s: the processor time is not known: %s", what, strings.Join(res.Server.Problems, "; "))
+		g.result.addProblem("%s: the CPU time is unknown: %s", what, strings.Join(res.Server.Problems, "; "))
 	}
 	i := slices.IndexFunc(res.Operations, func(o bench.Operation) bool { return o.Name == watchedOp })
 	if i < 0 {
@@ -332,7 +332,7 @@ func (g *growthTurn) keep(p *pointResult, load, what string, res *bench.Result) 
 	told := res.Operations[i]
 	p.add(load, "told", told.PerSecond)
 	if told.Count == 0 {
-		g.result.addProblem("%s: no watcher was told of anything", what)
+		g.result.addProblem("%s: no watcher received an event", what)
 		return
 	}
 	p.add(load, "told-p50", told.Milliseconds.P50)

@@ -24,7 +24,7 @@ var metrics = []metric{
 	{"throughput", "Operations per second", true, true},
 	{"p50", "Median latency, ms", false, false},
 	{"p99", "99th percentile of latency, ms", false, true},
-	{"cpu", "Processor time of all nodes per operation, µs", false, true},
+	{"cpu", "CPU time of all nodes per operation, µs", false, true},
 	{interruption, "After kill -9, ms", false, false},
 }
 
@@ -86,13 +86,13 @@ func (c *comparison) markdown() string {
 	}
 	fmt.Fprintf(&b, "%s. %s.\n", strings.Join(names, ", "), c.Method)
 	for _, a := range c.Absent {
-		fmt.Fprintf(&b, "Left out: %s.\n", a)
+		fmt.Fprintf(&b, "Not measured: %s.\n", a)
 	}
 	names = nil
 	for _, s := range c.Systems {
 		names = append(names, s.Name)
 	}
-	fmt.Fprintf(&b, "Each cell: %s; in brackets %s to the best peer.\n", strings.Join(names, " · "), ownName)
+	fmt.Fprintf(&b, "Each cell lists %s. The number in brackets is %s's result divided by the best other result.\n", strings.Join(names, " · "), ownName)
 	var loads []metric
 	for _, m := range metrics {
 		if m.name != interruption && len(c.with(m)) > 0 {
@@ -102,7 +102,7 @@ func (c *comparison) markdown() string {
 	c.table(&b, loads)
 	for _, m := range loads {
 		if m.picture {
-			fmt.Fprintf(&b, "\n![%s](%s)\n", m.title, m.file())
+			fmt.Fprintf(&b, "\n![%s](%s)\n", m.title, pictureLink+m.file())
 		}
 	}
 	for _, m := range metrics {
@@ -111,7 +111,7 @@ func (c *comparison) markdown() string {
 		}
 	}
 	if len(c.Failures) > 0 {
-		fmt.Fprintf(&b, "\nRequests that failed, and are in no figure:\n\n")
+		fmt.Fprintf(&b, "\nThese requests failed, and are not included in the results:\n\n")
 	}
 	for _, f := range c.Failures {
 		fmt.Fprintf(&b, "- %s\n", f)
@@ -233,19 +233,19 @@ func TestComparison_ShowsMediansAndRatiosToBestPeer(t *testing.T) {
 	c.Failures = []string{"fast failed"}
 	text := c.markdown()
 	for _, want := range []string{
-		"Holdfast, fast v1, a<b. how.\nLeft out: gone: why.\n",
-		"Each cell: Holdfast · fast · a<b; in brackets Holdfast to the best peer.\n",
+		"Holdfast, fast v1, a<b. how.\nNot measured: gone: why.\n",
+		"Each cell lists Holdfast · fast · a<b. The number in brackets is Holdfast's result divided by the best other result.\n",
 		"| | Operations per second | 99th percentile of latency, ms |\n|---|--:|--:|\n",
 		"| writes | 2,000 · 4,000 · 1,000 (0.50) | 3.00 · 12.0 · 6.00 (0.50) |\n", // best means highest throughput or lowest latency
 		"| reads at a learner | 12,345,678 |  |\n",                                // no other system to compare with
-		"](peers-throughput.svg)\n", "](peers-p99.svg)\n",                         // only metrics with values have charts
-		"in no figure:\n\n- fast failed\n",
+		"](../images/peers-throughput.svg)\n", "](../images/peers-p99.svg)\n",     // only metrics with values have charts
+		"not included in the results:\n\n- fast failed\n",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	if strings.Contains(text, "peers-cpu.svg") || strings.Contains(text, "Processor time") {
+	if strings.Contains(text, "peers-cpu.svg") || strings.Contains(text, "CPU time") {
 		t.Errorf("nothing was measured of the processors:\n%s", text)
 	}
 	var back comparison
@@ -277,7 +277,7 @@ func TestComparison_DrawsABarForEachValue(t *testing.T) {
 	if want := []float64{headHeight, headHeight + barHeight, headHeight + 2*barHeight, headHeight + 2*barHeight + below}; !slices.Equal(tops, want) {
 		t.Errorf("bars at %v, want %v", tops, want)
 	}
-	for _, want := range []string{"Operations per second (more is better)", "a<b", "reads at a learner", "12,345,678"} {
+	for _, want := range []string{"Operations per second (higher is better)", "a<b", "reads at a learner", "12,345,678"} {
 		if !slices.Contains(words, want) {
 			t.Errorf("no %q in %q", want, words)
 		}

@@ -85,8 +85,8 @@ func (l peersLoad) row(w way) string {
 
 // Names of the rows that measure recovery after kill -9.
 const (
-	leaderKilled   = "the leader is killed: longest time without an acknowledged write"
-	followerKilled = "a killed follower is started: time until it answers a linearizable read"
+	leaderKilled   = "Longest time without an acknowledged write after the leader is killed"
+	followerKilled = "Time until a restarted follower serves a linearizable read"
 )
 
 // TestMeasurePeers puts the same loads on Holdfast and on the other products, and publishes the
@@ -113,7 +113,7 @@ func TestMeasurePeers(t *testing.T) {
 	for _, a := range absent {
 		t.Log("left out: ", a)
 	}
-	result := &comparison{Absent: absent, Method: fmt.Sprintf("%d processors (load included), %s; load average before %s; rounds: %d, of %v for each load, medians; %d-byte values, %d keys",
+	result := &comparison{Absent: absent, Method: fmt.Sprintf("Measured on %d CPUs, shared with the load generator, with %s. The load average before the run was %s. Results are medians (rounds: %d, each %v per load), with %d-byte values and %d keys",
 		runtime.NumCPU(), runtime.Version(), loadAverage(), *peersRounds, *peersTime, measureValue, measureKeys)}
 	for _, p := range all {
 		if p.name == "etcd" {

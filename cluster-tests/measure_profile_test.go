@@ -40,7 +40,7 @@ func TestMeasureProfile(t *testing.T) {
 		t.Skipf("perf cannot watch this machine; install linux-perf and run as root: %v %s", err, out)
 	}
 	var table strings.Builder
-	table.WriteString("| load | per second | kernel | idle | load, other programs | Go's scheduler and collector | checksums | bbolt, Raft | the nodes' other code |\n|---|" + strings.Repeat("--:|", 1+numCategories) + "\n")
+	table.WriteString("| load | per second | kernel | idle | load generator and other programs | Go scheduler and GC | checksums | bbolt, hashicorp/raft | other Holdfast code |\n|---|" + strings.Repeat("--:|", 1+numCategories) + "\n")
 	var largeRate float64
 	for _, large := range []bool{false, true} {
 		specs := threeSites[:len(voters)+1]
@@ -68,7 +68,7 @@ func TestMeasureProfile(t *testing.T) {
 		})
 	}
 	files := 2 * len(threeSites)
-	fmt.Fprintf(&table, "\nValues of 64 KiB go into five nodes at %.0f MB/s. Each is written to %d files, and so many plain files, synced after each MiB, take %.0f MB/s each.\n",
+	fmt.Fprintf(&table, "\nFive nodes store values of 64 KiB at %.0f MB/s. Each value is written to %d files. For comparison, the disk writes that many plain files, synced after each MiB, at %.0f MB/s each.\n",
 		largeRate/1e6, files, syncedWriteRate(t, files)/1e6)
 	publication{name: "profile", text: table.String()}.publish(t)
 }

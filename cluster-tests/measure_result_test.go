@@ -16,7 +16,14 @@ import (
 
 var (
 	measureOut  = flag.String("measure-out", "", "TestMeasurePeers, TestMeasureGrowth: write tables, figures and pictures to this `folder`")
-	measureDocs = flag.String("measure-docs", "", "TestMeasurePeers, TestMeasureGrowth: write the pictures to this `folder`, and the tables into its PERFORMANCE.md")
+	measureDocs = flag.String("measure-docs", "", "TestMeasurePeers, TestMeasureGrowth: update reference/performance.md and images/ in this docs `directory`")
+)
+
+// Locations in the docs directory.
+const (
+	performancePage = "reference/performance.md"
+	picturesDir     = "images"
+	pictureLink     = "../" + picturesDir + "/" // how performancePage links to picturesDir
 )
 
 // metric is a measured quantity that appears in tables and charts.
@@ -29,9 +36,9 @@ type metric struct {
 // better returns a caption that says whether higher or lower values are better.
 func (m metric) better() string {
 	if m.higher {
-		return "more is better"
+		return "higher is better"
 	}
-	return "less is better"
+	return "lower is better"
 }
 
 // measurement is one row of results, with values from one or more rounds for each series.
@@ -133,13 +140,17 @@ func (p publication) write(folder string) error {
 	if err := os.WriteFile(filepath.Join(folder, p.name+".json"), append(figures, '\n'), 0o644); err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(folder, p.name+".md"), []byte(p.text), 0o644); err != nil {
+	text := strings.ReplaceAll(p.text, "]("+pictureLink, "](") // here the pictures are next to the text
+	if err := os.WriteFile(filepath.Join(folder, p.name+".md"), []byte(text), 0o644); err != nil {
 		return err
 	}
 	return p.writePictures(folder)
 }
 
 func (p publication) writePictures(folder string) error {
+	if err := os.MkdirAll(folder, 0o755); err != nil {
+		return err
+	}
 	for file, picture := range p.pictures {
 		if err := os.WriteFile(filepath.Join(folder, file), picture, 0o644); err != nil {
 			return err
@@ -148,10 +159,10 @@ func (p publication) writePictures(folder string) error {
 	return nil
 }
 
-// document writes the pictures into the docs directory, and replaces the text between the
-// publication's markers in PERFORMANCE.md.
+// document writes the pictures into the docs directory's images/, and replaces the text between the
+// publication's markers in its performance page.
 func (p publication) document(folder string) error {
-	page := filepath.Join(folder, "PERFORMANCE.md")
+	page := filepath.Join(folder, performancePage)
 	b, err := os.ReadFile(page)
 	if err != nil {
 		return err
@@ -159,9 +170,9 @@ func (p publication) document(folder string) error {
 	before, rest, begins := strings.Cut(string(b), p.beginMark())
 	_, after, ends := strings.Cut(rest, endMark)
 	if !begins || !ends {
-		return fmt.Errorf("%s has no place for the result: it lacks the line %q or, behind it, %q", page, strings.TrimSpace(p.beginMark()), strings.TrimSpace(endMark))
+		return fmt.Errorf("%s has no place for the result: it lacks the line %q or, after it, %q", page, strings.TrimSpace(p.beginMark()), strings.TrimSpace(endMark))
 	}
-	if err := p.writePictures(folder); err != nil {
+	if err := p.writePictures(filepath.Join(folder, picturesDir)); err != nil {
 		return err
 	}
 	return os.WriteFile(page, []byte(before+p.beginMark()+"\n"+p.text+"\n"+endMark+after), 0o644)
@@ -175,7 +186,10 @@ const endMark = "<!-- to here -->\n"
 
 func TestPublication_ReplacesTextBetweenMarkers(t *testing.T) {
 	folder := t.TempDir()
-	page := filepath.Join(folder, "PERFORMANCE.md")
+	page := filepath.Join(folder, performancePage)
+	if err := os.Mkdir(filepath.Dir(page), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	one, other := publication{name: "one", pictures: map[string][]byte{"one.svg": []byte("drawn")}}, publication{name: "other"}
 	begins := "above\n" + other.beginMark() + "another's\n" + endMark + one.beginMark()
 	if err := os.WriteFile(page, []byte(begins+"old\n"+endMark+"below\n"), 0o644); err != nil {
@@ -190,7 +204,7 @@ func TestPublication_ReplacesTextBetweenMarkers(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	if got, _ := os.ReadFile(filepath.Join(folder, "one.svg")); string(got) != "drawn" {
+	if got, _ := os.ReadFile(filepath.Join(folder, "images", "one.svg")); string(got) != "drawn" {
 		t.Errorf("the picture is %q", got)
 	}
 	for _, unmarked := range []string{"no marks", endMark + one.beginMark(), other.beginMark() + endMark} {
@@ -205,27 +219,27 @@ func TestPublication_ReplacesTextBetweenMarkers(t *testing.T) {
 		}
 	}
 	// The real page, which the make targets update with DOCS=docs, must have the markers.
-	b, err := os.ReadFile("../docs/PERFORMANCE.md")
+	b, err := os.ReadFile("../docs/reference/performance.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, p := range []publication{(&comparison{}).publication(), (&growth{}).publication()} {
 		if strings.Count(string(b), p.beginMark()) != 1 {
-			t.Errorf("docs/PERFORMANCE.md has no place for the result of make bench-%s", p.name)
+			t.Errorf("docs/reference/performance.md has no place for the result of make bench-%s", p.name)
 		}
 	}
 	if places := strings.Count(string(b), "writes from here -->\n"); strings.Count(string(b), endMark) != places {
-		t.Errorf("docs/PERFORMANCE.md has %d places for results, and another number of ends", places)
+		t.Errorf("docs/reference/performance.md has %d places for results, and another number of ends", places)
 	}
 }
 
 func TestPublication_WritesAllFiles(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "new")
-	p := publication{name: "x", text: "text\n", figures: &measurement{Name: "m"}, pictures: map[string][]byte{"x.svg": []byte("drawn")}}
+	p := publication{name: "x", text: "![x](../images/x.svg)\n", figures: &measurement{Name: "m"}, pictures: map[string][]byte{"x.svg": []byte("drawn")}}
 	if err := p.write(folder); err != nil {
 		t.Fatal(err)
 	}
-	for file, want := range map[string]string{"x.md": "text\n", "x.json": "{\n  \"Name\": \"m\",\n  \"Of\": null\n}\n", "x.svg": "drawn"} {
+	for file, want := range map[string]string{"x.md": "![x](x.svg)\n", "x.json": "{\n  \"Name\": \"m\",\n  \"Of\": null\n}\n", "x.svg": "drawn"} {
 		if got, _ := os.ReadFile(filepath.Join(folder, file)); string(got) != want {
 			t.Errorf("%s is %q, want %q", file, got, want)
 		}
