@@ -40,64 +40,69 @@ SEED  ?= 0
 
 .PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-backup bench-security bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
 
-help: ## this list
+help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-build: ## bin/holdfast
+build: ## build bin/holdfast
 	$(GO_BUILD) -o bin/holdfast ./cmd/holdfast
 
-dev: build ## a three-site cluster on this machine; Ctrl-C ends it
+dev: build ## run a three-site cluster on this machine until Ctrl-C
 	bin/holdfast dev
 
 # Tests with real processes are idle half of the time, but need the CPUs at once otherwise. The simulation
 # runs beside them at low priority. Unit tests have real deadlines, so they run afterwards.
-test: ## everything but the compose file; within 15 minutes on two cores
+test: ## run all tests except those with Docker, within 15 minutes on two cores
 	nice $(MAKE) --no-print-directory sim-test & rest=$$!; \
 	clusters=0; $(MAKE) --no-print-directory cluster-test || clusters=$$?; \
 	wait $$rest && exit $$clusters
 	$(MAKE) --no-print-directory unit-test
 	$(MAKE) --no-print-directory page-test
 
-unit-test: ## the packages' own tests
+unit-test: ## run the tests of all packages
 	go test -timeout 15m -p 3 $(UNIT)
 
-sim-test: ## some hundred clusters in virtual time, each with other faults
+sim-test: ## run several hundred simulated clusters, each with different faults
 	go test -timeout 20m ./cluster-tests/sim
 	go test -timeout 20m -overlay "$$(go run ./cluster-tests/plant)" -tags $(GO_TAGS),planted -run TestPlanted ./cluster-tests/sim
 
-sim: ## SEEDS clusters in virtual time, from SEED on
+sim: ## run SEEDS simulated clusters, starting at SEED
 	go test -run '^TestSim' -count 1 -timeout 24h -v ./cluster-tests/sim -seeds $(SEEDS) -seed $(SEED) -length 60s | grep -v -e '^=== ' -e '--- PASS: TestSim/'
 
-cluster-test: ## real processes under kills, cuts and pauses
+cluster-test: ## run clusters of real processes under kills, partitions and pauses
 	go test -timeout 16m -parallel $(WAITERS) ./cluster-tests
 
 # Tests of the web UI in Chromium. They are a separate module, and build the binary themselves.
 PAGE_TEST = cd cluster-tests/page && CGO_ENABLED=0 TMPDIR=$(or $(TMPDIR),$(IN_MEMORY),/tmp) go test -trimpath -count 1 -timeout 30m
 .PHONY: page-test page-test-all pictures
-page-test: ## everyday work on the web page, in a browser
+page-test: ## test everyday tasks in the web UI with Chromium
 	$(PAGE_TEST)
 
-page-test-all: ## the same, and every view's looks, faults, the operator's orders, a million keys; with times
+page-test-all: ## also test every view, failures, operator actions and a million keys in the web UI
 	$(PAGE_TEST) -v -all -patience 10m
 
-pictures: ## the pictures of docs/PAGE.md
-	$(PAGE_TEST) -run '^TestEveryView$$' -all -pictures $(CURDIR)/docs/page
+pictures: ## take the screenshots in docs/images/ui
+	$(PAGE_TEST) -run '^TestEveryView$$' -all -pictures $(CURDIR)/docs/images/ui
 
 HOURS ?= 0
-jepsen: image-context ## every workload under every fault on real processes, in about an hour; HOURS=n goes on with new seeds
+jepsen: image-context ## run every workload under every fault on real processes (about an hour); HOURS=n continues with new seeds
 	if docker build -q --target prebuilt -t holdfast:jepsen -f Dockerfile bin/image; then export HOLDFAST_IMAGE=holdfast:jepsen; fi; \
 	go test -run '^TestJepsen$$' -count 1 -timeout 0 -v ./cluster-tests -runtime all -rounds 0 -hours $(HOURS) -report $(CURDIR)/bin/jepsen
 
-race: ## all tests under the race detector, the clusters' processes too
+race: ## run all tests with the race detector, including the clusters' processes
 	go test -race -parallel 2 -timeout 20m $(UNIT)
 	go test -race -timeout 10m ./cluster-tests/sim -seeds 20
 	go test -race -short -timeout 45m ./cluster-tests
 
-race-quick: ## the race detector where requests meet each other, in a few minutes
+race-quick: ## run the race detector on the most concurrent packages
 	go test -race -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
 	go test -race -timeout 10m ./cluster-tests/sim -seeds 20
 
-lint: ## gofmt, go vet, staticcheck
+.PHONY: docs
+docs: monitoring ## regenerate the reference pages, and check all links
+	UPDATE_DOCS=1 go test -count 1 -run '^TestReference_' ./command ./http ./internal/agent ./internal/cli/...
+	go test -count 1 ./docs
+
+lint: ## run gofmt, go vet and staticcheck
 	@unformatted=$$(gofmt -l .); \
 	if [ -n "$$unformatted" ]; then echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; fi
 	go vet ./...
@@ -105,53 +110,53 @@ lint: ## gofmt, go vet, staticcheck
 	go vet -C cluster-tests/peers/etcdclient .
 	go run $(STATICCHECK) ./...
 
-bench: ## throughput and latency of a three-voter cluster, as a table
+bench: ## measure the throughput and latency of three voters
 	go test -run '^TestMeasure$$' -count 1 -timeout 30m -v ./cluster-tests -measure
 
-bench-store: ## what the state costs as it grows to 5,000,000 keys: time, memory and disk, as tables
+bench-store: ## measure time, memory and disk as the store grows to 5,000,000 keys
 	go test -run '^TestMeasureStore$$' -count 1 -timeout 3h -v ./cluster-tests -measure
 
-bench-switchover: ## how long requests are held back while leadership is handed over, as a table
+bench-switchover: ## measure how long a leadership transfer delays requests
 	go test -run '^TestMeasureSwitchover$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 
-bench-feed: ## how soon streams of changes tell, and what idle ones cost
+bench-feed: ## measure the latency and the idle cost of change streams
 	go test -run '^TestMeasureFeed$$' -count 1 -timeout 30m -v ./cluster-tests -measure
 
-bench-watch: ## what waiting clients cost, and how soon they are woken, as tables
+bench-watch: ## measure the latency and the cost of blocking queries
 	go test -run '^TestMeasureWatch$$' -count 1 -timeout 30m -v ./cluster-tests -measure
 
-bench-backup: ## what journals cost writers, and how fast they restore
+bench-backup: ## measure the cost of journals and the speed of restores
 	go test -run '^TestMeasureBackup$$' -count 1 -timeout 30m -v ./cluster-tests -measure
 
 .PHONY: bench-send migrate-test
-bench-send: ## how fast keys go from one cluster to another, and what comparing them costs
+bench-send: ## measure copying and comparing between clusters
 	go test -run '^TestMeasureSend$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(SEND_FLAGS)
 
-migrate-test: bin/peers/etcd ## in from a real etcd and out to it; with Consul too, if it is in the PATH
+migrate-test: bin/peers/etcd ## import from and export to a real etcd, and Consul if it is in the PATH
 	go test -run '^TestMigrate' -count 1 -timeout 1h -v ./cluster-tests -migrate
 
-bench-security: ## what TLS and tokens cost, as a table
+bench-security: ## measure the cost of TLS and ACLs
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 
-bench-leader: peers ## how long no write is acknowledged when the leader goes, beside etcd and Consul
+bench-leader: peers ## measure the pause in writes when the leader fails, beside etcd and Consul
 	go test -run '^TestMeasureLeader$$' -count 1 -timeout 1h -v ./cluster-tests -measure
 
-# DOCS names the directory whose PERFORMANCE.md gets the results. The _FLAGS variables pass extra flags to the
+# DOCS names the directory whose reference/performance.md gets the results. The _FLAGS variables pass extra flags to the
 # benchmarks.
 DOCS         ?=
 PEERS_FLAGS  ?=
 GROWTH_FLAGS ?=
 MEASURED      = -measure-out $(CURDIR)/bin $(if $(DOCS),-measure-docs $(abspath $(DOCS)))
-bench-peers: peers ## throughput, latency and processor time beside etcd and Consul; DOCS=docs writes them into PERFORMANCE.md
+bench-peers: peers ## compare throughput, latency and CPU time with etcd and Consul; DOCS=docs updates the manual
 	go test -run '^TestMeasurePeers$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(MEASURED) $(PEERS_FLAGS)
 
-bench-profile: ## where the processors' time goes under those loads; needs perf and root; DOCS=docs writes it into PERFORMANCE.md
+bench-profile: ## profile those loads (needs perf and root); DOCS=docs updates the manual
 	go test -run '^TestMeasureProfile$$' -count 1 -timeout 20m -v ./cluster-tests -measure $(MEASURED)
 
-bench-growth: ## how cost grows with keys, values, connections, learners and watchers, in 15 minutes; DOCS=docs writes it into PERFORMANCE.md
+bench-growth: ## measure how cost grows with keys, values, connections, learners and watchers; DOCS=docs updates the manual
 	go test -run '^TestMeasureGrowth$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(MEASURED) $(GROWTH_FLAGS)
 
-peers: ## bin/peers: etcd, built from the Go module proxy; Consul is taken from the PATH
+peers: ## build etcd into bin/peers; Consul is taken from the PATH
 	@for peer in etcd etcdclient; do \
 		$(MAKE) --no-print-directory bin/peers/$$peer || echo "$$peer is left out: it cannot be built here"; \
 	done
@@ -163,15 +168,15 @@ bin/peers/etcd: cluster-tests/peers/etcd.mod cluster-tests/peers/etcd.sum
 bin/peers/etcdclient: $(wildcard cluster-tests/peers/etcdclient/* internal/devtools/bench/*.go)
 	cd cluster-tests/peers/etcdclient && go build -o $(CURDIR)/$@ .
 
-image-context: ## bin/image: what `docker build --target prebuilt` packs
+image-context: ## prepare bin/image for `docker build --target prebuilt`
 	rm -rf bin/image && mkdir -p bin/image/data
 	CGO_ENABLED=0 GOOS=linux $(GO_BUILD) -o bin/image/holdfast ./cmd/holdfast
 
-compose-test: image-context ## docker-compose.yml up, a site cut off and joined again, down
+compose-test: image-context ## test docker-compose.yml, including a site that is cut off
 	docker build -q --target prebuilt -t holdfast:compose-test -f Dockerfile bin/image
 	HOLDFAST_IMAGE=holdfast:compose-test go test -run '^TestCompose(Mirror)?$$' -count 1 -timeout 10m -v ./cluster-tests -compose
 
 include deploy/deploy.mk
 
-clean: ## what the other targets made
+clean: ## delete the files that other targets created
 	rm -rf bin holdfast-dev
