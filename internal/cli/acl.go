@@ -58,12 +58,12 @@ every node logs the reset.`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir == "" {
-				return problem.New("give that of the voter on this host", "--data-dir is missing")
+				return problem.New("specify the data directory of the voter on this host", "--data-dir is missing")
 			}
 			if err := agent.AllowBootstrap(dir); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), "the node of this directory, a voter, now makes one new first token: run holdfast acl bootstrap against it")
+			_, err := fmt.Fprintln(cmd.OutOrStdout(), "this voter now allows one more ACL bootstrap: run holdfast acl bootstrap against it")
 			return err
 		},
 	}
@@ -95,13 +95,13 @@ using. The exit status is 1 if the permission is denied.`,
 			return err
 		}
 		if len(answers) != 1 {
-			return errors.New("the node gave no answer")
+			return errors.New("the node's response contains no result")
 		}
 		a, answer := answers[0], "no"
 		if a.Allow {
 			answer = "yes"
 		}
-		why := cmp.Or(a.Why, "no rule is about it")
+		why := cmp.Or(a.Why, "no rule matches")
 		if err := conn.Line(cmd, a, "%s: %s", answer, why); err != nil || a.Allow {
 			return err
 		}
@@ -128,7 +128,7 @@ func newTokenList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		rows := [][]string{{"ACCESSOR", "DESCRIPTION", "POLICIES", "ROLES", "ROOT", "ENDS"}}
+		rows := [][]string{{"ACCESSOR", "DESCRIPTION", "POLICIES", "ROLES", "ROOT", "EXPIRES"}}
 		for _, t := range all {
 			rows = append(rows, []string{t.AccessorID, t.Description, linkNames(t.Policies), linkNames(t.Roles), t.Root, tokenExpiry(&t)})
 		}
@@ -167,8 +167,8 @@ func tokenRows(t *client.Token) [][]string {
 	return [][]string{
 		{"Accessor", t.AccessorID}, {"Secret", t.SecretID}, {"Description", t.Description},
 		{"Policies", linkNames(t.Policies)}, {"Roles", linkNames(t.Roles)},
-		{"Sites", cmp.Or(strings.Join(t.Sites, ", "), "all")}, {"Addresses", cmp.Or(strings.Join(t.Addresses, ", "), "all")}, {"Ends", tokenExpiry(t)},
-		{"Sees", cmp.Or(t.Root, "the whole store")}, {"Certificates", cmp.Or(strings.Join(t.Certificates, ", "), "none")}, {"Last used", used},
+		{"Sites", cmp.Or(strings.Join(t.Sites, ", "), "all")}, {"Addresses", cmp.Or(strings.Join(t.Addresses, ", "), "all")}, {"Expires", tokenExpiry(t)},
+		{"Root", cmp.Or(t.Root, "the whole store")}, {"Certificates", cmp.Or(strings.Join(t.Certificates, ", "), "none")}, {"Last used", used},
 	}
 }
 
@@ -219,7 +219,7 @@ func (f *tokenFlags) add(cmd *cobra.Command) {
 func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 	given := cmd.Flags().Changed
 	if given("ttl") && f.ttl <= 0 {
-		return problem.New("give a duration such as 24h", "--ttl %v is over already", f.ttl)
+		return problem.New("use a duration such as 24h", "--ttl must be positive, not %v", f.ttl)
 	}
 	if given("description") {
 		t.Description = f.description
@@ -328,7 +328,7 @@ func newTokenDelete() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "ended %s", accessor)
+		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted token %s", accessor)
 	})
 }
 
@@ -339,10 +339,10 @@ func readRules(cmd *cobra.Command, path string) (string, error) {
 		return "", err
 	}
 	if b, err = cliutil.WholeText(b); err != nil {
-		return "", problem.New(cliutil.SaveAsUTF8, "the rules cannot be read: %w", err)
+		return "", problem.New(cliutil.SaveAsUTF8, "cannot read the rules: %w", err)
 	}
 	if len(bytes.TrimSpace(b)) == 0 { // a failed command earlier in the pipeline leaves empty input
-		return "", problem.New("write {} for a policy that is to have none", "the input has no rules")
+		return "", problem.New("to create a policy without rules, use {}", "the input has no rules")
 	}
 	return string(b), nil
 }
@@ -353,7 +353,7 @@ func readRules(cmd *cobra.Command, path string) (string, error) {
 func resolveToken(ctx context.Context, conn *cliutil.Conn, c *client.Client, name string) (string, error) {
 	switch name = cliutil.TrimWord(name); name {
 	case "":
-		return "", problem.New("give its accessor, which holdfast acl token list shows, or self", "the name of the token is empty")
+		return "", problem.New("specify an accessor ID from holdfast acl token list, or self", "the token argument is empty")
 	case "anonymous":
 		return client.Anonymous, nil
 	case "self":

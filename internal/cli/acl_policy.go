@@ -91,9 +91,9 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 			for _, w := range p.Warnings {
 				_, _ = fmt.Fprintln(cmd.ErrOrStderr(), w)
 			}
-			done := "made"
+			done := "created"
 			if found {
-				done = "changed"
+				done = "updated"
 			}
 			return conn.Line(cmd, p, "%s policy %s", done, p.Name)
 		},
@@ -183,10 +183,10 @@ func newRolePut() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		r, done := client.Role{Name: args[0]}, "made"
+		r, done := client.Role{Name: args[0]}, "created"
 		for _, there := range all {
 			if there.Name == args[0] {
-				r, done = there, "changed"
+				r, done = there, "updated"
 			}
 		}
 		if cmd.Flags().Changed("description") {

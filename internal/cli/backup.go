@@ -97,15 +97,15 @@ means that the settings are stored.`,
 		}
 		s := mergeBackupSettings(cmd, b.Settings, &given)
 		if s.To == "" {
-			return problem.New("give "+locationHelp, "--to is missing")
+			return problem.New("specify "+locationHelp, "--to is missing")
 		}
 		if given.Override && b.Coverage == nil { // only older releases omit Coverage
-			return problem.New("upgrade the cluster first", "the node is too old for --override")
+			return problem.New("upgrade all nodes first", "the node's version does not support --override")
 		}
 		// The first attempt has no override, so that the operator sees what would be overridden.
 		if err = c.SetBackup(ctx, s); cliutil.ErrorCode(err) == "bad_request" && given.Override {
 			fmt.Fprintln(cmd.ErrOrStderr(), cliutil.Printable(err.Error()))
-			err = cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override that")
+			err = cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override this check")
 		}
 		if s.Override = given.Override; err == nil && s.Override {
 			err = c.SetBackup(ctx, s)
@@ -201,14 +201,14 @@ are acknowledged. The command lists the losses that it acknowledges.`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) > 0 && args[0] == "" {
-			return problem.New("leave it out to acknowledge all losses", "NAME is empty")
+			return problem.New("omit it to acknowledge all losses", "NAME is empty")
 		}
 		losses, err := c.AcknowledgeLosses(cmd.Context(), append(args, "")[0])
 		if err != nil {
 			return err
 		}
 		if len(losses) == 0 {
-			return conn.Line(cmd, losses, "there is no loss to acknowledge")
+			return conn.Line(cmd, losses, "there are no losses to acknowledge")
 		}
 		return conn.Table(cmd, losses, lossRows("ACKNOWLEDGED", losses))
 	})

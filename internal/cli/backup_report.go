@@ -19,15 +19,15 @@ func backupProblem(b *command.Backup) error {
 	const retries = "the cluster keeps trying with these settings"
 	switch j := b.Journal; {
 	case len(b.Losses) > 0:
-		return problem.New("find the cause and save a snapshot, then run holdfast backup acknowledge", "points in time can no longer be restored: %s", b.Losses[0].Describe())
+		return problem.New("find the cause and save a snapshot, then run holdfast backup acknowledge", "some points in time can no longer be restored: %s", b.Losses[0].Describe())
 	case b.Settings == nil:
 		return nil
 	case j != nil && j.Problem != "":
 		return problem.New(retries, "the backup has a problem: %s", j.Problem)
 	case b.Check != nil && b.Check.Problem != "":
-		return problem.New("once that is fixed, holdfast backup set checks again", "the backup has failed its check: %s", b.Check.Problem)
+		return problem.New("fix the cause, then run holdfast backup set to check again", "the backup failed its check: %s", b.Check.Problem)
 	case j == nil || j.State == "silent":
-		return problem.New(retries+"; see the nodes' logs", "no node reports that it writes the backup")
+		return problem.New(retries+"; see the nodes' logs", "no node is reporting progress on the backup")
 	case j.Lag < 0:
 		return problem.New(retries+"; a large first snapshot takes time, so run holdfast backup status later", "the current state has not been written to %s yet", b.Settings.To)
 	case j.State != "level":
@@ -42,7 +42,7 @@ func printBackup(cmd *cobra.Command, conn *cliutil.Conn, b *command.Backup) erro
 	}
 	w := bufio.NewWriter(cmd.OutOrStdout()) // keeps the first write error for Flush
 	if b.Settings == nil {
-		fmt.Fprintln(w, "no backup: holdfast backup set --to LOCATION starts one")
+		fmt.Fprintln(w, "no backup is configured; start one with holdfast backup set --to LOCATION")
 	} else {
 		_ = cliutil.Table(w, backupRows(b))
 	}
@@ -75,14 +75,14 @@ func lossRows(heading string, losses []command.Loss) [][]string {
 
 func backupRows(b *command.Backup) [][]string {
 	s := b.Settings
-	writer, state, encrypted, check := "no node at present", "starting", "no", "none yet"
+	writer, state, encrypted, check := "no node", "starting", "no", "none yet"
 	if b.Node != "" {
 		writer = b.Node + " at " + b.Site
 	}
 	if j := b.Journal; j != nil && j.Lag >= 0 {
-		state = fmt.Sprintf("%s at revision %d, lag %s; %s", j.State, j.Durable.Revision, journalLag(j), units.Bytes(j.Bytes))
+		state = fmt.Sprintf("%s at revision %d, lag %s; %s", displayState(j.State), j.Durable.Revision, journalLag(j), units.Bytes(j.Bytes))
 	} else if j != nil {
-		state = j.State
+		state = displayState(j.State)
 	}
 	if len(s.Recipients) > 0 {
 		encrypted = "for " + units.Plural(len(s.Recipients), "key")
@@ -92,12 +92,12 @@ func backupRows(b *command.Backup) [][]string {
 	case c.Problem != "":
 		check = formatTime(c.Time) + ": failed"
 	case c.Restored:
-		check = fmt.Sprintf("%s: restored %s of revision %d, equal to the cluster's", formatTime(c.Time), units.Plural(c.Keys, "key"), c.Revision)
+		check = fmt.Sprintf("%s: restored %s at revision %d, which match the cluster", formatTime(c.Time), units.Plural(c.Keys, "key"), c.Revision)
 	default:
-		check = formatTime(c.Time) + ": checksums are right; not restored, because there is no --identity-file"
+		check = formatTime(c.Time) + ": checksums are valid; no trial restore, because --identity-file is not set"
 	}
 	return [][]string{
-		{"Location", s.To}, {"Keeps", fmt.Sprintf("%s, with a base every %s", s.Keep, s.BaseEvery)}, {"Encrypted", encrypted},
+		{"Location", s.To}, {"Retention", fmt.Sprintf("%s, with a base snapshot every %s", s.Keep, s.BaseEvery)}, {"Encrypted", encrypted},
 		{"Written by", writer}, {"State", state}, {"Checked", "daily at " + s.CheckAt + " UTC"}, {"Last check", check},
 	}
 }

@@ -72,13 +72,13 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			flags := cmd.Flags()
 			if flags.Changed("count") && flags.Changed("duration") {
-				return problem.New("drop one of them", "--count and --duration both say when to end")
+				return problem.New("remove one of them", "--count and --duration cannot be used together")
 			}
 			if flags.Changed("count") && cfg.Count == 0 {
-				return problem.New("give 1 or more", "--count 0 measures nothing")
+				return problem.New("use 1 or more", "--count must be positive")
 			}
 			if flags.Changed("rate") && cfg.Rate == 0 {
-				return problem.New("give requests per second, or leave it out for as many as the servers answer", "--rate 0 asks for nothing")
+				return problem.New("specify requests per second, or omit it to run as fast as possible", "--rate must be positive")
 			}
 			if !slices.Contains(bench.Targets(), target) {
 				return unknownName("--target", target, bench.Targets())
@@ -116,7 +116,7 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 				err = printBench(cmd.OutOrStdout(), res)
 			}
 			if err == nil && !slices.ContainsFunc(res.Operations, func(o bench.Operation) bool { return o.Count > 0 }) && !res.Interrupted {
-				err = problem.New("see what went wrong above", "no request was carried out")
+				err = problem.New("see the errors above", "no request succeeded")
 			}
 			return err
 		},
@@ -146,7 +146,7 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 }
 
 func unknownName(flag, got string, known []string) error {
-	return problem.New(cliutil.DidYouMean(got, known, "", "give one of "+strings.Join(known, ", ")), "%s %q is not known", flag, got)
+	return problem.New(cliutil.DidYouMean(got, known, "", "use one of "+strings.Join(known, ", ")), "%s %q is unknown", flag, got)
 }
 
 // parseMix parses --mix, a list of request types with weights. The default weight is 1.
@@ -156,16 +156,16 @@ func parseMix(text string) (bench.Mix, error) {
 		name, weight, weighed := strings.Cut(strings.TrimSpace(part), "=")
 		op, known := bench.OpNamed(name)
 		if !known {
-			return nil, unknownName("--mix: the request", name, bench.OpNames())
+			return nil, unknownName("--mix: request type", name, bench.OpNames())
 		}
 		if _, twice := mix[op]; twice {
-			return nil, problem.New("give one weight", "--mix names %s twice", name)
+			return nil, problem.New("specify each request type once", "--mix names %s twice", name)
 		}
 		mix[op] = 1
 		if weighed {
 			n, err := strconv.ParseUint(weight, 10, 16)
 			if err != nil {
-				return nil, problem.New("give a whole number from 0 to 65535, as in put=10,get=90", "--mix: the weight %q of %s is not understood", weight, name)
+				return nil, problem.New("use a whole number from 0 to 65535, as in put=10,get=90", "--mix: invalid weight %q for %s", weight, name)
 			}
 			mix[op] = int(n)
 		}
@@ -203,7 +203,7 @@ func printBench(out io.Writer, res *bench.Result) error {
 	w := bufio.NewWriter(out) // keeps the first write error for Flush
 	loop := "closed loop"
 	if res.Rate > 0 {
-		loop = fmt.Sprintf("%g requests due per second", res.Rate)
+		loop = fmt.Sprintf("%g requests scheduled per second", res.Rate)
 	}
 	interrupted := ""
 	if res.Interrupted {
@@ -235,15 +235,15 @@ func printBench(out io.Writer, res *bench.Result) error {
 		_ = cliutil.Table(w, troubles)
 	}
 	if res.Unsent > 0 {
-		fmt.Fprintf(w, "\n%s were due and not sent, since all connections were busy; no latency has them\n", units.Plural(uint64(res.Unsent), "request"))
+		fmt.Fprintf(w, "\n%s could not be sent on schedule because all connections were busy; the latencies exclude them\n", units.Plural(uint64(res.Unsent), "request"))
 	}
-	fmt.Fprintf(w, "\nprocessor time per request: %s, this client %s\n", cpuTime("servers", res.Server), cpuTime("", res.Client))
+	fmt.Fprintf(w, "\nCPU time per request: %s, this client %s\n", cpuTime("servers", res.Server), cpuTime("", res.Client))
 	return w.Flush()
 }
 
 // cpuTime formats the CPU time per request.
 func cpuTime(whose string, c bench.CPU) string {
-	text := "not known"
+	text := "unknown"
 	if c.MicrosecondsPerOperation != nil {
 		text = fmt.Sprintf("%.1f µs", *c.MicrosecondsPerOperation)
 	} else if len(c.Problems) > 0 {

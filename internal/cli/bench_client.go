@@ -27,7 +27,7 @@ func benchByClient(ctx context.Context, f *cliutil.Conn, cfg bench.Config) (*ben
 		return bench.Run(ctx, cfg)
 	case bench.Etcd:
 		if cfg.TLS != nil || cfg.Token != "" {
-			return nil, problem.New("leave them out, or --client", "etcd's Go client gets no certificates and no token from here")
+			return nil, problem.New("remove the TLS and token flags, or remove --client", "--client does not support TLS or tokens for etcd")
 		}
 		self, err := os.Executable()
 		if err != nil {
@@ -35,11 +35,11 @@ func benchByClient(ctx context.Context, f *cliutil.Conn, cfg bench.Config) (*ben
 		}
 		program, err := exec.LookPath(filepath.Join(filepath.Dir(self), "peers", "etcdclient"))
 		if err != nil {
-			return nil, problem.New("build it with make peers", "etcd's Go client is a program of its own: %v", err)
+			return nil, problem.New("build it with make peers", "--client needs the etcdclient helper for etcd: %v", err)
 		}
 		return bench.RunIn(exec.CommandContext(ctx, program), cfg)
 	}
-	return nil, problem.New("leave --client out", "--client is for the Go clients of Holdfast and etcd")
+	return nil, problem.New("remove --client", "--client only supports the targets holdfast and etcd")
 }
 
 // benchClient adapts Holdfast's Go client to bench.Library.

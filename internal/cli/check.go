@@ -61,7 +61,7 @@ directory could not be checked.`,
 				return cliutil.WithStatus(exitUncheckable, err)
 			}
 			if !r.OK {
-				return problem.New("do what is listed for it", "data directory %s has %s", args[0], units.Plural(r.Problems, "problem"))
+				return problem.New("follow the steps listed above", "data directory %s has %s", args[0], units.Plural(r.Problems, "problem"))
 			}
 			return nil
 		},
@@ -119,7 +119,7 @@ func (r checkReport) print(w io.Writer) error {
 	if r.LogLast > 0 {
 		log = fmt.Sprintf("%s, entries %d to %d", r.LogStore, r.LogFirst, r.LogLast)
 	}
-	result := "all is well"
+	result := "no problems found"
 	if !r.OK {
 		result = units.Plural(r.Problems, "problem")
 	}

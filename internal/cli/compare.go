@@ -64,11 +64,11 @@ Holdfast side that has no token or CA of its own.
 			switch {
 			case repair == "":
 			case repair != "a-to-b" && repair != "b-to-a":
-				return problem.New("write --repair a-to-b to make B as A is, or b-to-a", "--repair %s names no direction", repair)
+				return problem.New("use --repair a-to-b to make B match A, or b-to-a for the reverse", "invalid --repair direction %s", repair)
 			case to.file != "":
 				return problem.New("repair in the other direction", "%s is a file, and cannot be repaired", to.file)
 			case stale:
-				return problem.New("drop one of them", "--repair needs the newest state, which contradicts --stale")
+				return problem.New("remove one of them", "--repair needs the current state, so it cannot be used with --stale")
 			default:
 				f.spec.Kind, f.spec.Mode = command.JobSend, command.ModeRepair
 			}

@@ -56,7 +56,7 @@ once.
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if from == "" {
-				return problem.New("name a store or a file, as in --from consul://host:8500", "--from is missing")
+				return problem.New("specify a store or a file, as in --from consul://host:8500", "--from is missing")
 			}
 			if err := f.setSource(cmd, from, fromPrefix); err != nil {
 				return err
@@ -115,7 +115,7 @@ func newExport() *cobra.Command {
 		Args:    cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if len(to) == 0 {
-				return problem.New("name a store, as in --to consul://host:8500; for a file write: holdfast kv export", "--to is missing")
+				return problem.New("specify a store, as in --to consul://host:8500, or use holdfast kv export to write a file", "--to is missing")
 			}
 			f.spec.Kind, f.spec.From.Prefix = command.JobSend, strings.Join(args, "")
 			f.spec.To, err = f.side.endpoints(f.spec.From.Prefix, to...)
@@ -135,7 +135,7 @@ func newExport() *cobra.Command {
 func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 	if !f.once {
 		if f.spec.Kind = command.JobMirror; f.spec.Mode != "" {
-			return problem.New("add --once, or use --replace", "--mode is for a copy that does not follow changes")
+			return problem.New("add --once, or use --replace", "--mode only applies to --once")
 		}
 	} else if f.spec.Replace {
 		return rejectGiven(cmd, "with --once, which copies by --mode", "replace")

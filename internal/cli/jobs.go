@@ -112,10 +112,10 @@ func switchJob(j *namedJob) error {
 		return err
 	}
 	r := j.report(true)
-	r.notice("waiting until the source is no longer written to, and both sides are equal")
+	r.notice("waiting for writes to the source to stop and for both sides to be equal")
 	err := r.follow(j.c, j.ID, nil)
 	if err == nil {
-		r.notice("both sides are equal, and %v can be written", j.To[0])
+		r.notice("both sides are equal, and %v is now writable", j.To[0])
 	}
 	return err
 }
@@ -156,7 +156,7 @@ func newJobsEnd() *cobra.Command {
 	var force, yes bool
 	cmd := jobCommand("end", "Stop and delete a job", func(j *namedJob) error {
 		if j.Kind == command.JobMirror && j.State != command.JobDone && cliutil.MustConfirm(j.cmd, yes) {
-			effect := "make %v writable as it is"
+			effect := "make %v writable in its current state"
 			if force {
 				effect = "leave %v read-only"
 			}
@@ -167,7 +167,7 @@ func newJobsEnd() *cobra.Command {
 		if err := j.c.EndJob(j.cmd.Context(), j.ID, force); err != nil {
 			return err
 		}
-		return j.conn.Line(j.cmd, struct{ OK bool }{true}, "ended %s", j.ID)
+		return j.conn.Line(j.cmd, struct{ OK bool }{true}, "deleted job %s", j.ID)
 	})
 	cmd.Long = `Stop and delete a job. The target of a mirror becomes writable in its current
 state, even if it is behind. To wait until it is in sync, use "holdfast jobs

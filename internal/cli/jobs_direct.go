@@ -148,7 +148,7 @@ func (d *directTask) retryRemote(ctx context.Context, do func() error) error {
 			return err
 		}
 		if !d.report.json && !d.waited.Swap(true) {
-			_, _ = fmt.Fprintln(d.report.cmd.ErrOrStderr(), "trying again for a minute:", cliutil.Printable(err.Error()))
+			_, _ = fmt.Fprintln(d.report.cmd.ErrOrStderr(), "retrying for up to a minute:", cliutil.Printable(err.Error()))
 		}
 		if !retry.Sleep(ctx, time.Second) {
 			return ctx.Err()
@@ -159,7 +159,7 @@ func (d *directTask) retryRemote(ctx context.Context, do func() error) error {
 // sendFile sends the keys of a file.
 func (f *jobFlags) sendFile(cmd *cobra.Command, path string) (err error) {
 	if s := &f.spec; f.detach || s.ID != "" || s.Mode == command.ModeMove || s.FirstRevision != 0 || s.LastRevision != 0 {
-		return problem.New("leave out --detach, --id, --mode move and revisions", "a file is sent by this command, as it is")
+		return problem.New("remove --detach, --id, --mode move, --first-rev and --last-rev", "a file is sent directly, without a job, and has no history")
 	}
 	if err := jobs.Complete(&f.spec); err != nil {
 		return err

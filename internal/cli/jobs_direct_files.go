@@ -34,7 +34,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 		return err
 	})
 	if err != nil {
-		return nil, problem.New("give an archive of Holdfast, a snapshot of Consul or etcd, or what kv export writes", "file %s cannot be read: %w", path, err)
+		return nil, problem.New("specify a Holdfast, Consul or etcd snapshot file, or the output of holdfast kv export", "cannot read file %s: %w", path, err)
 	}
 	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
 	return spool, nil

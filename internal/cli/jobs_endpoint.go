@@ -32,10 +32,10 @@ func parseEndpoint(text, same string) (e command.Endpoint, err error) {
 	}
 	hosts, path, _ := strings.Cut(rest, "/")
 	if strings.Contains(hosts, "@") {
-		return e, problem.New("give the token, or etcd's USER:PASSWORD, by its flag", "an address cannot have a user or password")
+		return e, problem.New("pass the token, or etcd's USER:PASSWORD, with a token flag", "a store address cannot contain a user or password")
 	}
 	if strings.Contains(rest, "?") {
-		return e, problem.New("leave it out, or write a question mark of the prefix as %3F", "an address cannot have a query")
+		return e, problem.New("remove it, or write a question mark in the prefix as %3F", "a store address cannot contain a query string")
 	}
 	switch system, secure := strings.CutSuffix(scheme, "+https"); command.System(system) {
 	case command.SystemConsul, command.SystemEtcd:
@@ -43,7 +43,7 @@ func parseEndpoint(text, same string) (e command.Endpoint, err error) {
 			scheme = "https"
 		}
 	}
-	wrong := problem.New("write it as https://a:8501,b:8501/prefix/, consul://host:8500 or etcd://host:2379", "%q is not the address of a store", text)
+	wrong := problem.New("use a form such as https://a:8501,b:8501/prefix/, consul://host:8500 or etcd://host:2379", "%q is not a valid store address", text)
 	for host := range strings.SplitSeq(hosts, ",") {
 		if hosts == thisCluster && !ok {
 			break
@@ -111,7 +111,7 @@ func (f *sideFlags) add(cmd *cobra.Command, side string) {
 // endpoints parses the addresses of stores, as parseEndpoint does, and adds their credentials.
 func (f *sideFlags) endpoints(same string, texts ...string) ([]command.Endpoint, error) {
 	if len(texts) == 0 {
-		return nil, problem.New("name the other store, as in --"+f.side+" https://other:8501", "--%s is missing", f.side)
+		return nil, problem.New("specify the other store, as in --"+f.side+" https://other:8501", "--%s is missing", f.side)
 	}
 	all := make([]command.Endpoint, len(texts))
 	for i, text := range texts {
@@ -129,7 +129,7 @@ func (f *sideFlags) endpoints(same string, texts ...string) ([]command.Endpoint,
 // fill sets the credentials and TLS settings of e, which is endpoint i of n.
 func (f *sideFlags) fill(e *command.Endpoint, i, n int) error {
 	if len(f.token) > 0 && len(f.tokenFile) > 0 {
-		return problem.New("give only one of them", "--%[1]s-token would override --%[1]s-token-file", f.side)
+		return problem.New("use only one of them", "--%[1]s-token would override --%[1]s-token-file", f.side)
 	}
 	for _, flag := range []struct {
 		name   string
@@ -142,7 +142,7 @@ func (f *sideFlags) fill(e *command.Endpoint, i, n int) error {
 		{"ca-file", f.ca, true, &e.CA}, {"tls-server-name", f.serverName, false, &e.ServerName},
 	} {
 		if len(flag.values) > 1 && len(flag.values) != n {
-			return problem.New("give it once for all, or once for each", "--%s-%s is given %d times for %d stores", f.side, flag.name, len(flag.values), n)
+			return problem.New("specify it once for all stores, or once for each", "--%s-%s is given %d times for %d stores", f.side, flag.name, len(flag.values), n)
 		}
 		if len(flag.values) == 0 {
 			continue
@@ -160,7 +160,7 @@ func (f *sideFlags) fill(e *command.Endpoint, i, n int) error {
 		*flag.into = value
 	}
 	if strings.ContainsFunc(e.Credentials.Token, unicode.IsControl) {
-		return problem.New("give the secret alone", "the token has several lines, or control characters")
+		return problem.New("specify only the secret", "the token contains line breaks or control characters")
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func withoutPrefix(prefix, flag string, keys []string) (names []string, err erro
 	for _, key := range keys {
 		name, ok := strings.CutPrefix(key, prefix)
 		if !ok {
-			return nil, problem.New("name keys in full, as the source has them", "%q in %s is not under %q", key, flag, prefix)
+			return nil, problem.New("use full key names, including the source prefix", "%q in %s is not under %q", key, flag, prefix)
 		}
 		names = append(names, name)
 	}

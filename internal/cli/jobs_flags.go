@@ -29,7 +29,7 @@ func dropEmptyJobFlags(cmd *cobra.Command, _ []string) (err error) {
 func rejectGiven(cmd *cobra.Command, why string, names ...string) error {
 	for _, name := range names {
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() != f.DefValue {
-			return problem.New("leave it out", "--%s has no effect %s", name, why)
+			return problem.New("remove it", "--%s has no effect %s", name, why)
 		}
 	}
 	return nil

@@ -95,7 +95,7 @@ func countsText(c command.JobCounts) string {
 		what string
 	}{
 		{c.Sent, "sent (" + units.Bytes(c.Bytes) + ")"}, {c.Deleted, "deleted"}, {c.Moved, "moved"}, {c.Equal, "equal"},
-		{c.Different, "different"}, {c.Conflicts, "in conflict"}, {c.Refused, "refused"}, {c.Missing, "missing"},
+		{c.Different, "different"}, {c.Conflicts, "in conflict"}, {c.Refused, "rejected"}, {c.Missing, "missing"},
 	} {
 		if count.n > 0 {
 			parts = append(parts, units.Count(count.n)+" "+count.what)
@@ -125,16 +125,16 @@ func (r *jobReport) summary(job command.Job) error {
 		for _, note := range job.Notes {
 			_, _ = fmt.Fprintln(r.out, cliutil.Printable(note))
 		}
-		_, _ = fmt.Fprintf(r.out, "%s: %s; %s, %s on the wire\n",
+		_, _ = fmt.Fprintf(r.out, "%s: %s; %s, %s transferred\n",
 			cmp.Or(r.heading, string(job.State)), countsText(job.Counts), formatSeconds(job.Seconds), units.Bytes(job.Counts.WireBytes))
 	}
 	switch err := r.out.Flush(); {
 	case err != nil:
 		return err
 	case job.State == command.JobFailed && r.temporary:
-		return problem.New("fix that, and run the command again", "%s", job.Problem)
+		return problem.New("fix the cause, and run the command again", "%s", job.Problem)
 	case job.State == command.JobFailed:
-		return problem.New("holdfast jobs resume "+job.ID+" tries again, holdfast jobs end "+job.ID+" forgets it", "%s", job.Problem)
+		return problem.New("retry with holdfast jobs resume "+job.ID+", or delete the job with holdfast jobs end "+job.ID, "%s", job.Problem)
 	case job.Counts.Unsettled() > 0:
 		return cliutil.ErrNo
 	}
@@ -149,13 +149,13 @@ func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) 
 		Missed: func(why error) { r.notice("not all keys are listed: %v", why) },
 		Until: func(job command.Job) bool {
 			if _ = r.out.Flush(); job.State == command.JobPaused {
-				job.Problem = "holdfast jobs resume " + id + " goes on"
+				job.Problem = "retry with holdfast jobs resume " + id
 			}
 			if job.Problem != problem && job.Problem != "" && !job.State.Over() {
 				r.notice("%s: %s", job.State, job.Problem)
 			}
 			if run != "" && job.Run != "" && job.Run != run {
-				r.notice("%s goes on with the job; what was sent before counts as equal", job.Node)
+				r.notice("%s has taken over the job; keys that were already sent count as equal", job.Node)
 			}
 			problem, run = job.Problem, cmp.Or(job.Run, run)
 			return until != nil && until(job)
@@ -166,7 +166,7 @@ func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) 
 	}
 	job, err := c.FollowJob(r.cmd.Context(), id, f)
 	if r.cmd.Context().Err() != nil && !r.temporary {
-		r.notice("the job goes on: holdfast jobs follow %[1]s shows it, holdfast jobs end %[1]s stops it", id)
+		r.notice("the job is still running: watch it with holdfast jobs follow %[1]s, or stop it with holdfast jobs end %[1]s", id)
 	}
 	if err != nil {
 		return cmp.Or(r.out.Flush(), err)

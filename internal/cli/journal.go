@@ -39,7 +39,7 @@ func (f *spanFlag) String() string {
 func (f *spanFlag) Set(text string) error {
 	d, err := units.ParseSpan(text)
 	if err != nil {
-		return errors.New("a time span such as 90m, 12h or 30d")
+		return errors.New("a duration such as 90m, 12h or 30d")
 	}
 	*f = spanFlag(d)
 	return nil
@@ -55,7 +55,7 @@ func (f *positiveFlag) String() string { return strconv.FormatUint(uint64(*f), 1
 func (f *positiveFlag) Set(text string) error {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || n == 0 {
-		return errors.New("a number from 1 on")
+		return errors.New("a positive whole number")
 	}
 	*f = positiveFlag(n)
 	return nil
@@ -89,7 +89,7 @@ func (f *journalFlags) isSnapshotFile() bool {
 func (f *journalFlags) locate() (journal.Store, error) {
 	s, err := journal.Locate(f.location)
 	if err != nil {
-		return nil, problem.New("give "+locationHelp, "the journal's place is not understood: %w", err)
+		return nil, problem.New("specify "+locationHelp, "invalid journal location: %w", err)
 	}
 	return s, nil
 }
@@ -99,12 +99,12 @@ func (f *journalFlags) locate() (journal.Store, error) {
 func (f *journalFlags) forWriting() (journal.Store, journal.Recipients, error) {
 	recipients, err := journal.ParseRecipients(f.recipients)
 	if err != nil {
-		return nil, nil, problem.New("holdfast journal keygen makes one", "--recipient: %w", err)
+		return nil, nil, problem.New("generate a key with holdfast journal keygen", "--recipient: %w", err)
 	}
 	s, err := f.locate()
 	if dir, ok := s.(journal.Dir); ok {
 		if err := dir.Make(); err != nil {
-			return nil, nil, problem.New("make or mount the directory above it, and check its permissions", "%w", err)
+			return nil, nil, problem.New("create or mount the parent directory, and check its permissions", "%w", err)
 		}
 	}
 	return s, recipients, err
@@ -121,7 +121,7 @@ func (f *journalFlags) open(ctx context.Context) (*journal.Reader, error) {
 	}
 	r, err := journal.Open(ctx, s, ids)
 	if err != nil {
-		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("check its place, and the permissions or credentials", "the journal cannot be read: %w", err))
+		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("check the location, and its permissions or credentials", "cannot read the journal: %w", err))
 	}
 	r.Timeline = f.timeline
 	return r, nil
@@ -156,7 +156,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		case cmd.Flags().NFlag() == 0:
 			return cmd.Help()
 		case files.location == "":
-			return problem.New("give "+locationHelp, "--to is missing")
+			return problem.New("specify "+locationHelp, "--to is missing")
 		case repair:
 			// The writer's other flags are accepted, so that --repair can be added to its command line.
 			if unused := givenFlags(cmd, "override", "json"); len(unused) > 0 {
@@ -166,7 +166,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		case yes && !override:
 			return problem.New("remove it", "--yes only applies to --repair and --override")
 		case command.CheckJournalName(cfg.Name) != nil || cfg.Name == command.BackupJournal:
-			return problem.New(`give 1 to 64 letters, digits, dots, dashes and underscores, other than "backup"`, "--name %q cannot name a journal", cfg.Name)
+			return problem.New("use 1 to 64 letters, digits, dots, dashes and underscores; the name \"backup\" is reserved", "--name %q is not a valid journal name", cfg.Name)
 		}
 		c, err := conn.Open()
 		if err != nil {
@@ -226,7 +226,7 @@ func checkCanFollow(ctx context.Context, c *client.Client, files *journalFlags, 
 	all, _ := c.Journals(ctx) // the token may not be allowed to list journals
 	for _, j := range all {
 		if j.Name == cfg.Name && j.SilentSeconds < 3 && j.Location != "" && j.Location != cfg.Store.String() {
-			return problem.New("give another --name", "a journal %s runs already, into %s", j.Name, j.Location)
+			return problem.New("use another --name", "a journal named %s is already writing to %s", j.Name, j.Location)
 		}
 	}
 	// The journal is new, so test the token with a position that belongs to no cluster.
@@ -256,7 +256,7 @@ func checkCanClaim(cmd *cobra.Command, cfg *journal.Config, override, yes bool) 
 		return problem.New(conflict.Remedy(), "%w", err)
 	}
 	fmt.Fprintln(cmd.ErrOrStderr(), cliutil.Printable(conflict.Reason))
-	return cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override that")
+	return cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override this check")
 }
 
 func newJournalKeygen() *cobra.Command {
@@ -297,7 +297,7 @@ func newJournalForget() *cobra.Command {
 		if err := c.ForgetJournal(cmd.Context(), args[0]); err != nil {
 			return err
 		}
-		return conn.Line(cmd, struct{ Forgotten string }{args[0]}, "forgot journal %s; its files stay", args[0])
+		return conn.Line(cmd, struct{ Forgotten string }{args[0]}, "removed journal %s from the list; its files are kept", args[0])
 	})
 }
 
@@ -313,11 +313,11 @@ func newJournals() *cobra.Command {
 			return err
 		}
 		if len(all) == 0 {
-			return conn.Line(cmd, all, "no journals: holdfast journal and holdfast backup set begin one")
+			return conn.Line(cmd, all, "no journals; start one with holdfast journal or holdfast backup set")
 		}
-		rows := [][]string{{"NAME", "STATE", "REVISION", "LAG", "BACK TO", "SIZE", "PLACE", "PROBLEM"}}
+		rows := [][]string{{"NAME", "STATE", "REVISION", "LAG", "OLDEST", "SIZE", "LOCATION", "PROBLEM"}}
 		for _, j := range all {
-			row := []string{j.Name, j.State, "", "", "", "", j.Location, j.Problem}
+			row := []string{j.Name, displayState(j.State), "", "", "", "", j.Location, j.Problem}
 			if j.Lag >= 0 {
 				copy(row[2:], []string{fmt.Sprint(j.Durable.Revision), journalLag(&j), formatTime(j.Oldest), units.Bytes(j.Bytes)})
 			}

@@ -127,9 +127,9 @@ func printChange(w io.Writer, ch client.Change, asJSON bool) error {
 
 func withKeyRemedy(err error) error {
 	if errors.Is(err, journal.ErrWrongKey) {
-		return problem.New("add the secret key that they were written for to that file", "%w", err)
+		return problem.New("add the secret key that the journal was encrypted for to the identity file", "%w", err)
 	} else if errors.Is(err, journal.ErrNoKey) {
-		return problem.New("give the file with their secret key as --identity-file", "%w", err)
+		return problem.New("specify the file with the secret key as --identity-file", "%w", err)
 	}
 	return err
 }
@@ -186,16 +186,16 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 				return
 			case err != nil:
 			case at.Year() < 1969 || at.Year() > 2200:
-				err = fmt.Errorf("its year is %d", at.Year())
+				err = fmt.Errorf("the year %d is out of range", at.Year())
 			case op == opReset:
 				line.KV = kvEntry{}
 			case op != client.OpPut && op != client.OpDelete:
-				err = fmt.Errorf("its Op is %q, not put, delete or reset", line.Op)
+				err = fmt.Errorf("Op is %q, but must be put, delete or reset", line.Op)
 			case !reachableKey(line.KV.Key):
-				err = fmt.Errorf("%.80q cannot be a key", line.KV.Key)
+				err = fmt.Errorf("%.80q is not a valid key", line.KV.Key)
 			}
 			if err != nil {
-				err = problem.New("holdfast journal write --help shows the form", "change %d: %w", n, err)
+				err = problem.New("see holdfast journal write --help for the format", "change %d: %w", n, err)
 			}
 			if !yield(command.Change{
 				At: command.Position{Revision: line.Index}, Deleted: op != client.OpPut, Wall: at,
@@ -216,7 +216,7 @@ func nextChange(lines *json.Decoder) (line kvChange, err error) {
 		return line, err
 	}
 	if !utf8.Valid(text) {
-		return line, errors.New("it is not UTF-8")
+		return line, errors.New("not valid UTF-8")
 	}
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()

@@ -118,17 +118,17 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "timeline %d has %s after revision %d, up to %s\n", span.Timeline.Number,
 			units.Plural(span.Last.Revision-fork.Revision, "revision"), fork.Revision, formatZoned(span.Last.Time))
 		if len(settings) > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: these were changed too, and are not recovered: %s\n", cliutil.Printable(strings.Join(settings, "; ")))
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: these also changed, and are not recovered: %s\n", cliutil.Printable(strings.Join(settings, "; ")))
 		}
 		if reached := r.Quarantined(span.Timeline); reached > span.Last.Revision {
-			incomplete = problem.New("they can only be recovered if the missing files are found, and the quarantine-* files get their names back",
-				"revisions %d to %d of timeline %d are not recovered, because a repair has set them aside", span.Last.Revision+1, reached, span.Timeline.Number)
+			incomplete = problem.New("to recover them, find the missing files and remove the prefix quarantine- from the quarantined files' names",
+				"revisions %d to %d of timeline %d are not recovered, because a repair quarantined them", span.Last.Revision+1, reached, span.Timeline.Number)
 		}
 	}
 	keys := slices.AppendSeq([]*lostKey{}, maps.Values(lost))
 	slices.SortFunc(keys, func(a, b *lostKey) int { return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key)) })
 	if len(keys) == 0 && f.prefix != "" {
-		return problem.New("check the prefix, or leave it out", "none of these revisions changes a key that begins with %q", f.prefix)
+		return problem.New("check the prefix, or omit it", "none of these revisions changes a key that begins with %q", f.prefix)
 	}
 	for _, k := range keys {
 		if err := k.compare(ctx, c, f.force); err != nil {
@@ -147,7 +147,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		}
 		for _, k := range keys {
 			if err := k.write(ctx, c); err != nil {
-				return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("run the same command to do the rest", "the recovery was interrupted at %q: %w", k.Key, err))
+				return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("run the same command again to finish", "the recovery was interrupted at %q: %w", k.Key, err))
 			}
 		}
 		writes, conflicts = countLost(keys)
@@ -159,7 +159,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if err := f.conn.Line(cmd, keys, "%s %s; %s", verb, units.Plural(writes, "key"), units.Plural(conflicts, "conflict")); err != nil || f.dryRun || conflicts == 0 {
 		return cmp.Or(err, incomplete)
 	}
-	return problem.New("--force overwrites the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
+	return problem.New("use --force to overwrite the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
 }
 
 // readLost finds the keys that the journal changed after the fork, and adds them to the map lost.

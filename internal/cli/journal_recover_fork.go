@@ -46,7 +46,7 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	}
 	switch {
 	case r.Timeline == 0 && (len(forks) == 0 || f.after > 0):
-		return nil, problem.New("after a rollback of disks, give the abandoned timeline as --timeline", "no timeline to recover from is known; %s has %s", f.files.location, coverage.Describe())
+		return nil, problem.New("if the disks were rolled back, specify the abandoned timeline with --timeline", "cannot tell which timeline to recover from; %s has %s", f.files.location, coverage.Describe())
 	case len(forks) == 0:
 		kept, err := lastKept(ctx, c, r, newest.Span)
 		if err != nil {
@@ -73,7 +73,7 @@ func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.C
 	r.Timeline = span.Timeline
 	switch {
 	case k.kept == 0:
-		return problem.New("give --timeline, and the last revision that the cluster has kept of it as --after-rev", "history no longer shows where the cluster left timeline %d", span.Timeline)
+		return problem.New("specify --timeline, and --after-rev with the last revision of it that the cluster still has", "history no longer shows where the cluster left timeline %d", span.Timeline)
 	case k.kept < span.First.Revision && (k.span == 0 || !beginsEpoch(span) || coverage[k.span-1].First.Epoch >= span.First.Epoch):
 		return problem.New(fmt.Sprintf("to return to the last state of that timeline, use holdfast restore --timeline %d; to recover only its later writes, give --timeline %[1]d --after-rev %d", span.Timeline, span.First.Revision),
 			"the cluster continues from revision %d, and lacks the restore or the missed changes with which timeline %d begins", k.kept, span.Timeline)

@@ -60,9 +60,9 @@ func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader,
 	case err != nil:
 		err = cliutil.WithStatus(exitUncheckable, err)
 	case r.Files == 0 && len(v.Faults) == 0:
-		err = problem.New("check the place", "%s holds no journal", files.location)
+		err = problem.New("check the location", "%s contains no journal", files.location)
 	case v.Sealed && files.identityFile != "":
-		err = cliutil.WithStatus(exitUncheckable, problem.New("put all keys that it was written for into the file", "%s does not open all of the journal", files.identityFile))
+		err = cliutil.WithStatus(exitUncheckable, problem.New("add every key that the journal was encrypted for to the file", "the keys in %s cannot decrypt the whole journal", files.identityFile))
 	default:
 		return r, v, nil
 	}
@@ -101,13 +101,13 @@ func printVerifyResult(w io.Writer, v *journal.VerifyResult) error {
 			fmt.Fprintln(w, "fault:", cliutil.Printable(fault))
 		}
 		if len(v.Faults) == 0 {
-			fmt.Fprintf(w, "whole: %s, %s\n", units.Plural(v.Left.Files, "file"), units.Bytes(v.Left.Bytes))
+			fmt.Fprintf(w, "intact: %s, %s\n", units.Plural(v.Left.Files, "file"), units.Bytes(v.Left.Bytes))
 		}
 		if v.Quarantined > 0 {
-			fmt.Fprintf(w, "note: a repair has set aside %s, named quarantine-*\n", units.Plural(v.Quarantined, "file"))
+			fmt.Fprintf(w, "note: a repair has quarantined %s, named quarantine-*\n", units.Plural(v.Quarantined, "file"))
 		}
 		if v.Sealed {
-			fmt.Fprintln(w, "encrypted: only checksums and the ends of files are verified; --identity-file reads what they hold")
+			fmt.Fprintln(w, "encrypted: only checksums and file endings were verified; use --identity-file to verify the contents")
 		}
 		return err
 	})
@@ -139,15 +139,15 @@ func repairJournal(cmd *cobra.Command, files *journalFlags, yes bool) error {
 		return err
 	}
 	for _, f := range v.Drop {
-		fmt.Fprintf(out, "would set aside the %s %s\n", f.Kind, cliutil.Printable(f.Name))
+		fmt.Fprintf(out, "would quarantine the %s %s\n", f.Kind, cliutil.Printable(f.Name))
 	}
-	fmt.Fprintln(out, "a file also looks missing if the store leaves it out of its listing; to undo a repair, remove the prefix quarantine- from the names")
-	if err := cliutil.Confirm(cmd, yes, fmt.Sprintf("set aside %s, and accept the gaps", units.Plural(len(v.Drop), "file"))); err != nil {
+	fmt.Fprintln(out, "a file can also appear missing because the store omits it from a listing; to undo a repair, remove the prefix quarantine- from the file names")
+	if err := cliutil.Confirm(cmd, yes, fmt.Sprintf("quarantine %s, and accept the gaps", units.Plural(len(v.Drop), "file"))); err != nil {
 		return err
 	}
 	if err := r.Repair(cmd.Context(), v); err != nil {
 		return cliutil.WithStatus(cliutil.ExitUnavailable, err)
 	}
-	_, err = fmt.Fprintln(out, "repaired; the files that were set aside are named quarantine-*, and its writer fetches what is missing if history still has it")
+	_, err = fmt.Fprintln(out, "repaired; quarantined files are named quarantine-*, and the journal's writer will fetch the missing changes if they are still in history")
 	return err
 }

@@ -68,7 +68,7 @@ names.`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if raw && (recurse || keys || conn.JSON) {
-				return problem.New("drop --raw, or the other", "--raw prints one value and does not go with --recurse, --keys or --json")
+				return problem.New("remove --raw or the other flag", "--raw prints one value, and cannot be used with --recurse, --keys or --json")
 			}
 			if separator != "" && !keys {
 				return problem.New("add --keys, or remove --separator", "--separator only applies to --keys")
@@ -95,9 +95,9 @@ names.`,
 			reads.report(cmd.ErrOrStderr(), meta)
 			switch w := cliutil.DataOutput(cmd); {
 			case err != nil && reads.rev > 0:
-				return problem.New("holdfast kv history KEY shows when it did", "key %q did not exist at revision %d: %w", args[0], reads.rev, err)
+				return problem.New("list its changes with holdfast kv history KEY", "key %q did not exist at revision %d: %w", args[0], reads.rev, err)
 			case err != nil:
-				return problem.New("holdfast kv list PREFIX shows what there is", "key %q does not exist: %w", args[0], err)
+				return problem.New("list the existing keys with holdfast kv list PREFIX", "key %q does not exist: %w", args[0], err)
 			case conn.JSON:
 				return cliutil.WriteJSON(cmd.OutOrStdout(), entryOf(rec))
 			case raw:
@@ -140,7 +140,7 @@ order.`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if long && (keys || count || separator != "") {
-				return problem.New("drop one of them", "--long shows whole records and does not go with --keys, --count or --separator")
+				return problem.New("remove one of them", "--long cannot be used with --keys, --count or --separator")
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
@@ -302,7 +302,7 @@ KEY ("") matches every key, and also requires --all.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			conditional := cmd.Flags().Changed("cas")
 			if recurse && conditional {
-				return problem.New("drop one of them", "--cas is about one key and does not go with --recurse")
+				return problem.New("remove one of them", "--cas applies to one key, and cannot be used with --recurse")
 			}
 			if all && !recurse {
 				return problem.New("add --recurse, or remove --all", "--all only applies to --recurse")
@@ -315,7 +315,7 @@ KEY ("") matches every key, and also requires --all.`,
 				return err
 			}
 			if recurse && strings.Trim(args[0], "/") == "" && !all {
-				return problem.New("add --all if that is meant", "%q is the beginning of all keys, and the store would be empty", args[0])
+				return problem.New("add --all if you intend to delete every key", "the prefix %q matches every key in the store", args[0])
 			}
 			c, err := conn.Open()
 			if err != nil {
@@ -325,7 +325,7 @@ KEY ("") matches every key, and also requires --all.`,
 				keys, _, uncounted := c.Count(cmd.Context(), args[0], client.Consistent())
 				question := fmt.Sprintf("delete all keys under %q", args[0])
 				if uncounted == nil {
-					question += fmt.Sprintf(" (%s at present)", units.Plural(keys, "key"))
+					question += fmt.Sprintf(" (currently %s)", units.Plural(keys, "key"))
 				}
 				if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes) || uncounted == nil && keys == 0, question); err != nil {
 					return err
@@ -375,7 +375,7 @@ func reportAbsent(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key s
 	report := writeReport{OK: true, Index: meta.Index, Absent: true}
 	folder := strings.TrimSuffix(key, "/") + "/"
 	if keys, _, err := c.Count(cmd.Context(), folder); err == nil && keys > 0 {
-		return conn.Line(cmd, report, "there was no key %s; holdfast kv delete --recurse %s deletes the folder", key, folder)
+		return conn.Line(cmd, report, "there was no key %s; to delete the keys under it, run holdfast kv delete --recurse %s", key, folder)
 	}
 	return conn.Line(cmd, report, "there was no key %s", key)
 }
@@ -388,7 +388,7 @@ func reportWrite(cmd *cobra.Command, conn cliutil.Conn, what, key string, ok boo
 			return err
 		}
 	}
-	return problem.New("read it again for its ModifyIndex", "%s was left as it is at index %d, --cas does not hold: %w", key, meta.Index, cliutil.ErrCondition)
+	return problem.New("read the key again to get its current ModifyIndex", "%s was not changed at index %d, because --cas does not match: %w", key, meta.Index, cliutil.ErrCondition)
 }
 
 // valueOf returns the value that an argument stands for: the argument itself, the contents of a

@@ -39,7 +39,7 @@ contains only the keys that the token can read.`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if format != "json" && format != "ndjson" {
-				return problem.New("give json or ndjson", "--format %q is not known", format)
+				return problem.New("use json or ndjson", "unknown --format %q", format)
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
@@ -50,7 +50,7 @@ contains only the keys that the token can read.`,
 			}
 			toFile := output != "" && output != "-"
 			if conn.JSON && !toFile {
-				return problem.New("drop --json, or name a file with --output", "--json prints a summary where the export goes")
+				return problem.New("remove --json, or specify a file with --output", "the --json summary and the export cannot both go to standard output")
 			}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {

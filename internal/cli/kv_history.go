@@ -54,7 +54,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if span.Limit < 1 {
-				return problem.New("give 1 or more", "--limit %d shows nothing", span.Limit)
+				return problem.New("use 1 or more", "--limit must be positive, not %d", span.Limit)
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
@@ -66,7 +66,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
 			if err != nil {
-				return problem.New("holdfast kv list PREFIX shows what there is", "key %q does not exist, and no change of it is kept: %w", args[0], err)
+				return problem.New("list the existing keys with holdfast kv list PREFIX", "key %q does not exist, and has no changes in history: %w", args[0], err)
 			}
 			list := make([]kvChange, len(changes))
 			rows := [][]string{{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}}

@@ -59,10 +59,10 @@ records that were already imported change nothing.`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
-				return problem.New("give a duration such as 60s", "--timeout %v is not a time to wait", timeout)
+				return problem.New("use a duration such as 60s", "--timeout must be positive, not %v", timeout)
 			}
 			if batch < 1 {
-				return problem.New("give a size such as 4MiB", "--batch %v is not a size", batch)
+				return problem.New("use a size such as 4MiB", "--batch must be positive, not %v", batch)
 			}
 			opts, err := journaled.options(cmd)
 			if err != nil {
@@ -121,12 +121,12 @@ records that were already imported change nothing.`,
 // stoppedImport returns an error that says where an import stopped, which records are imported, and
 // how to continue.
 func stoppedImport(err error, done client.ImportResult) error {
-	there := "nothing is imported"
+	there := "nothing was imported"
 	if done.Records > 0 {
-		there = fmt.Sprintf("what is before it, %s, is imported", units.Plural(done.Records, "record"))
+		there = fmt.Sprintf("imported %s before that", units.Plural(done.Records, "record"))
 	}
 	if at := new(client.ImportError); errors.As(err, &at) && at.Unsure > 0 { // sent but not acknowledged
-		there = fmt.Sprintf("%s are imported for certain, and up to %s more may be", units.Count(done.Records), units.Count(at.Unsure))
+		there = fmt.Sprintf("%s records were imported, and up to %s more may have been", units.Count(done.Records), units.Count(at.Unsure))
 	}
 	return problem.New(there+"; "+remedyOf(err), "the import stopped at %w", err)
 }
@@ -174,7 +174,7 @@ func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 			var syntax *json.SyntaxError
 			switch {
 			case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-				at.reason = "it ends in the middle"
+				at.reason = "unexpected end of input"
 			case errors.As(err, &syntax):
 				at.offset, at.reason = skipped+syntax.Offset-1, "not JSON: "+syntax.Error()
 			default:
@@ -217,7 +217,7 @@ func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 			return
 		}
 		if _, err := d.Token(); !errors.Is(err, io.EOF) {
-			yield(client.Pair{}, &formatError{offset: skipped + d.InputOffset(), reason: "something follows the array"})
+			yield(client.Pair{}, &formatError{offset: skipped + d.InputOffset(), reason: "unexpected data after the array"})
 		}
 	}
 }
@@ -243,9 +243,9 @@ func parsePair(raw []byte) (client.Pair, string) {
 	var kind *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, &kind) && kind.Field == "":
-		return p, "a " + kind.Value + " stands where a record should be"
+		return p, "expected a record, but found a JSON " + kind.Value
 	case errors.As(err, &kind):
-		return p, "the " + strings.ToLower(kind.Field) + " of the record is not what it should be: " + kind.Value
+		return p, "the " + strings.ToLower(kind.Field) + " of the record cannot be a JSON " + kind.Value
 	case err != nil: // a base64 error does not name its field
 		return p, "the value is not base64: " + err.Error()
 	case v.Key == nil:
@@ -256,12 +256,12 @@ func parsePair(raw []byte) (client.Pair, string) {
 		strict := json.NewDecoder(bytes.NewReader(raw))
 		strict.DisallowUnknownFields()
 		if err := strict.Decode(&v); err != nil {
-			return p, "the record has no value, and the " + strings.TrimPrefix(err.Error(), "json: ")
+			return p, "the record has no value, and has an " + strings.TrimPrefix(err.Error(), "json: ")
 		}
 	}
 	for what, name := range map[string]string{"namespace": v.Namespace, "partition": v.Partition} {
 		if name != "" && name != "default" {
-			return p, fmt.Sprintf("the record is of %s %q, and there is only one: leave it out, and use --prefix", what, name)
+			return p, fmt.Sprintf("the record belongs to %s %q, which Holdfast does not support: remove the field, and use --prefix instead", what, name)
 		}
 	}
 	return p, ""

@@ -30,7 +30,7 @@ func (f *journaledFlags) options(cmd *cobra.Command) ([]client.WriteOption, erro
 	case waits && f.journals == "":
 		return nil, problem.New("add --journaled, or remove --wait", "--wait only applies to --journaled")
 	case waits && f.wait <= 0:
-		return nil, problem.New("give a duration such as 5s", "--wait %v is not a time to wait", f.wait)
+		return nil, problem.New("use a duration such as 5s", "--wait must be positive, not %v", f.wait)
 	case f.journals == "":
 		return nil, nil
 	}
@@ -38,7 +38,7 @@ func (f *journaledFlags) options(cmd *cobra.Command) ([]client.WriteOption, erro
 	if count, rest, ok := strings.Cut(list, ":"); ok {
 		n, err := strconv.Atoi(count)
 		if err != nil || n < 1 {
-			return nil, problem.New("write a,b for both, or 2:a,b,c for any two", "--journaled %q does not begin with a number of journals", f.journals)
+			return nil, problem.New("use a,b for both journals, or 2:a,b,c for any two", "--journaled %q does not begin with a number of journals", f.journals)
 		}
 		need, list = n, rest
 	}
@@ -60,6 +60,6 @@ func (f *journaledFlags) check(a command.Awaited, index uint64) error {
 		return nil
 	}
 	unconfirmed := command.Error{Code: command.ErrRevisionNotReached.Code, Message: "confirmed by " + cmp.Or(a.Journaled, "no journal")}
-	return problem.New("check holdfast journals, and that the node is recent enough to wait for journals",
+	return problem.New("check holdfast journals, and that the node's version supports waiting for journals",
 		"the write is committed at index %d, but --journaled %s is not satisfied: %w", index, f.journals, &unconfirmed)
 }

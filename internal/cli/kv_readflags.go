@@ -57,13 +57,13 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 	bounded := cmd.Flags().Changed("max-stale")
 	switch {
 	case f.consistent && (f.stale || bounded):
-		return nil, problem.New("drop one of them", "--consistent contradicts --stale and --max-stale")
+		return nil, problem.New("remove one of them", "--consistent cannot be used with --stale or --max-stale")
 	case bounded && f.maxStale <= 0:
-		return nil, problem.New("give a duration such as 5s", "--max-stale %v is not a bound", f.maxStale)
+		return nil, problem.New("use a duration such as 5s", "--max-stale must be positive, not %v", f.maxStale)
 	case f.wait < 0:
-		return nil, problem.New("give a duration such as 5s", "--wait %v is negative", f.wait)
+		return nil, problem.New("use a duration such as 5s", "--wait %v is negative", f.wait)
 	case f.rev == 0 && cmd.Flags().Changed("rev"):
-		return nil, problem.New("give 1 or more, or leave --rev out for the newest state", "--rev 0 is not a revision")
+		return nil, problem.New("use 1 or more, or omit --rev to read the current state", "--rev 0 is not a revision")
 	}
 	// --wait is only an upper bound on the wait. So --wait=0 means not to wait at all, and using
 	// the flag on a read that never waits is not an error.
@@ -95,10 +95,10 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 // report warns about a filtered response, and with --verbose prints where the response came from and how old it is.
 func (f *readFlags) report(w io.Writer, m client.Meta) {
 	if m.Filtered {
-		_, _ = fmt.Fprintln(w, "warning: some results are left out because the token may not read them")
+		_, _ = fmt.Fprintln(w, "warning: some results are omitted because the token lacks permission to read them")
 	}
 	if f.verbose {
-		_, _ = fmt.Fprintf(w, "index %d, answered by %s at %s (%s) which has applied %d, %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, age(m))
+		_, _ = fmt.Fprintf(w, "index %d, served by %s at %s (%s), which has applied revision %d; %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, age(m))
 	}
 }
 
@@ -108,8 +108,8 @@ func age(m client.Meta) string {
 	case m.StalenessKnown:
 		return fmt.Sprintf("at most %v old", m.Staleness)
 	case m.FreshAsOf.IsZero():
-		return "of unknown age"
+		return "staleness unknown"
 	default:
-		return "certified last at " + m.FreshAsOf.Local().Format(time.DateTime)
+		return "last known to be current at " + m.FreshAsOf.Local().Format(time.DateTime)
 	}
 }

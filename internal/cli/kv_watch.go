@@ -44,7 +44,7 @@ this on standard error and prints the current keys, as with --init.`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if start.Init && start.From > 0 {
-				return problem.New("drop one of them", "--init begins with what there is now and does not go with --from")
+				return problem.New("remove one of them", "--init starts from the current state, and cannot be used with --from")
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
@@ -55,7 +55,7 @@ this on standard error and prints the current keys, as with --init.`,
 			// because the watch reports them too.
 			if token, _ := conn.Secret(); token != "" {
 				if _, meta, _ := c.Count(cmd.Context(), strings.Join(args, ""), client.Stale()); meta.Filtered {
-					fmt.Fprintln(cmd.ErrOrStderr(), "warning: changes of some keys are left out because the token may not read them")
+					fmt.Fprintln(cmd.ErrOrStderr(), "warning: changes to some keys are omitted because the token lacks permission to read them")
 				}
 			}
 			print := printEvent
@@ -73,7 +73,7 @@ this on standard error and prints the current keys, as with --init.`,
 				case !errors.As(err, &lost) || !lost.Rebuilt:
 					return err
 				}
-				_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: %v; what there is now follows\n", lost)
+				_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: %v; printing the current keys\n", lost)
 				start = client.Start{Init: true}
 			}
 		},

@@ -57,16 +57,16 @@ it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.
   holdfast lock --try locks/report -- ./report.sh --daily`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
-				return problem.New("write: "+cmd.UseLine(), "%s needs a key, --, and a command", cmd.CommandPath())
+				return problem.New("usage: "+cmd.UseLine(), "%s needs a key, --, and a command", cmd.CommandPath())
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if opts.TTL < 0 || delay < 0 {
-				return problem.New("give a duration such as 15s", "--ttl and --lock-delay must not be negative")
+				return problem.New("use a duration such as 15s", "--ttl and --lock-delay must not be negative")
 			}
 			if opts.TTL == 0 { // the client would replace 0 with its default
-				return problem.New("give a duration such as 15s", "--ttl 0 is not supported, because the lock would outlive this process")
+				return problem.New("use a duration such as 15s", "--ttl 0 is not supported, because the lock would outlive this process")
 			}
 			if cmd.Flags().Changed("lock-delay") {
 				opts.LockDelay = &delay
@@ -80,7 +80,7 @@ it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.
 			opts.Name = fmt.Sprintf("holdfast lock by pid %d at %s", os.Getpid(), host)
 			l, err := c.Lock(cmd.Context(), args[0], opts)
 			if errors.Is(err, client.ErrLockHeld) {
-				return cliutil.WithStatus(lockHeld, problem.New("try again later, or leave --try away to wait", "the lock of %s is held by somebody else", args[0]))
+				return cliutil.WithStatus(lockHeld, problem.New("try again later, or omit --try to wait", "the lock on %s is held by another session", args[0]))
 			}
 			if err != nil {
 				return cliutil.WithStatus(1, err) // other statuses are reserved for the child command
@@ -167,17 +167,17 @@ func runLocked(cmd *cobra.Command, l *client.Lock, line []string) error {
 	switch {
 	case errors.Is(uerr, client.ErrLockLost):
 		why := strings.TrimPrefix(uerr.Error(), client.ErrLockLost.Error())
-		return cliutil.WithStatus(lockLost, problem.New("what it did may not have been alone: check it", "the lock of %s was lost while the command ran%s", l.Key, why))
+		return cliutil.WithStatus(lockLost, problem.New("another holder may have run at the same time, so check the command's results", "the lock on %s was lost while the command was running%s", l.Key, why))
 	case errors.As(err, &ended):
 		status := ended.ExitCode()
 		if s, ok := ended.Sys().(syscall.WaitStatus); ok && s.Signaled() {
 			status = 128 + int(s.Signal())
 		}
-		return cliutil.WithStatus(status, problem.New("see what it printed", "%s ended with status %d", line[0], status))
+		return cliutil.WithStatus(status, problem.New("see its output", "%s exited with status %d", line[0], status))
 	case err != nil:
-		return problem.New("check the name of the command", "the command cannot be run: %w", err)
+		return problem.New("check the name of the command", "cannot run the command: %w", err)
 	case uerr != nil:
-		return fmt.Errorf("the command is done, but the lock is not given back and ends by itself: %w", uerr)
+		return fmt.Errorf("the command finished, but the lock could not be released and will expire instead: %w", uerr)
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ lag.
 			source := here
 			switch f.spec.Kind, f.spec.To = command.JobMirror, here; {
 			case len(to)+len(from) != 1:
-				return problem.New("give either --to or --from, once", "a mirror has one other store")
+				return problem.New("specify either --to or --from, once", "a mirror needs exactly one other store")
 			case ownerCA != "" && !f.spec.Forward:
 				return rejectGiven(cmd, "without --forward", "owner-ca-file")
 			case len(to) > 0:
@@ -85,7 +85,7 @@ lag.
 func parseOwner(text string) (command.Endpoint, error) {
 	e, err := parseEndpoint(text, "")
 	if err == nil && (e.Local() || namesPrefix(text)) {
-		err = problem.New("write it as https://a:8501,b:8501", "--owner takes addresses without a prefix, not %q", text)
+		err = problem.New("use a form such as https://a:8501,b:8501", "--owner takes addresses without a prefix, not %q", text)
 	}
 	return e, err
 }
@@ -147,7 +147,7 @@ fails and writes nothing more.`,
 		if err := c.ReleaseMirror(cmd.Context(), args[0]); err != nil {
 			return err
 		}
-		return conn.Line(cmd, struct{ OK bool }{true}, "released %s: its keys can be written here", args[0])
+		return conn.Line(cmd, struct{ OK bool }{true}, "released %s: its keys are now writable in this cluster", args[0])
 	})
 }
 
@@ -160,5 +160,5 @@ func confirmRelease(cmd *cobra.Command, c *client.Client, id string) error {
 	if i < 0 {
 		return command.ErrJobNotFound.With("%q", id)
 	}
-	return cliutil.Confirm(cmd, false, cliutil.Printable(fmt.Sprintf("stop the mirror from %v for good and make %q writable as it is", mirrors[i].Owner, mirrors[i].Prefix)))
+	return cliutil.Confirm(cmd, false, cliutil.Printable(fmt.Sprintf("stop the mirror from %v permanently and make %q writable in its current state", mirrors[i].Owner, mirrors[i].Prefix)))
 }

@@ -46,7 +46,7 @@ Requests wait during the transfer instead of failing.`,
 		}
 		for _, p := range peers {
 			if p.Leader {
-				return conn.Line(cmd, p, "%s leads now", p.Node)
+				return conn.Line(cmd, p, "%s is now the leader", p.Node)
 			}
 		}
 		return nil
@@ -67,7 +67,7 @@ lockout add".`,
 		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if id == "" {
-				return problem.New("list-peers shows the IDs", "--id is missing")
+				return problem.New("find the ID with holdfast operator list-peers", "--id is missing")
 			}
 			c, err := conn.Open()
 			if err != nil {
@@ -115,7 +115,7 @@ func newListPeers() *cobra.Command {
 }
 
 func peerRows(peers []client.RaftServer) [][]string {
-	rows := [][]string{{"NODE", "ID", "NODE PORT", "STATE", "VOTER", "LAST INDEX"}}
+	rows := [][]string{{"NODE", "ID", "PEER ADDRESS", "STATE", "VOTER", "LAST INDEX"}}
 	for _, p := range peers {
 		state := "follower"
 		if p.Leader {
@@ -135,7 +135,7 @@ func newAutopilot() *cobra.Command {
 }
 
 // errUnhealthy makes the command exit with status 1 after it has printed the table.
-var errUnhealthy = problem.New("see which", "not all members are healthy")
+var errUnhealthy = problem.New("see the REASON column", "not all members are healthy")
 
 func newAutopilotHealth() *cobra.Command {
 	cmd := &cobra.Command{
@@ -158,7 +158,7 @@ any member is unhealthy.`,
 }
 
 func healthRows(h client.Health) [][]string {
-	rows := [][]string{{"NODE", "ID", "NODE PORT", "HEALTHY", "SINCE", "VOTER", "LEADER", "LAST CONTACT", "LAST INDEX", "BECAUSE"}}
+	rows := [][]string{{"NODE", "ID", "PEER ADDRESS", "HEALTHY", "SINCE", "VOTER", "LEADER", "LAST CONTACT", "LAST INDEX", "REASON"}}
 	for _, s := range h.Servers {
 		rows = append(rows, []string{
 			s.Name, s.ID, s.Address, fmt.Sprint(s.Healthy), s.StableSince.Local().Format(time.DateTime),
@@ -188,7 +188,7 @@ func stateRows(st client.AutopilotState) [][]string {
 	servers := slices.SortedFunc(maps.Values(st.Servers), func(a, b client.ServerState) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.ID, b.ID))
 	})
-	rows := [][]string{{"NODE", "ID", "TYPE", "STATUS", "HEALTHY", "SINCE", "LAST CONTACT", "BECAUSE"}}
+	rows := [][]string{{"NODE", "ID", "TYPE", "STATUS", "HEALTHY", "SINCE", "LAST CONTACT", "REASON"}}
 	for _, s := range servers {
 		rows = append(rows, []string{
 			s.Name, s.ID, s.NodeType, s.Status, fmt.Sprint(s.Healthy), s.StableSince.Local().Format(time.DateTime), s.LastContact, s.UnhealthyBecause,
@@ -271,7 +271,7 @@ changed.`,
 			return err
 		}
 		if !ok {
-			return problem.New("try again", "somebody else has changed the setting meanwhile")
+			return problem.New("try again", "another client changed the configuration at the same time")
 		}
 		return writeAutopilot(cmd, conn, a)
 	})

@@ -46,7 +46,7 @@ lockout takes effect even then.`,
 	cmd.Flags().BoolVar(&r.Force, "force", false, "record the lockout even if no member matches, such as after remove-peer; requires --site")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if r.Node == "" && r.Site == "" {
-			return problem.New("give --node NAME or --site NAME", "the host or site to lock out is missing")
+			return problem.New("specify --node NAME or --site NAME", "the host or site to lock out is missing")
 		}
 		result, _, err := c.LockOut(cmd.Context(), r)
 		if err != nil {
@@ -149,7 +149,7 @@ func joinTokenState(t command.JoinTokenRecord) string {
 	case time.Now().After(t.Expires):
 		return "expired"
 	case t.SingleUse:
-		return "valid once"
+		return "valid for one use"
 	}
 	return "valid"
 }

@@ -75,24 +75,24 @@ writes to a file and prepares the old nodes to join again.`,
 
 func promoted(p *command.PromotionPlan, done bool) string {
 	if done {
-		return fmt.Sprintf("site %s is home now, in epoch %d; start its other nodes with --role voter --home to make them voters", p.Site, p.Epoch)
+		return fmt.Sprintf("site %s is now the home site, in epoch %d; start its other nodes with --role voter --home to make them voters", p.Site, p.Epoch)
 	}
-	return fmt.Sprintf("%s is becoming the seed of the new home; holdfast sites shows when site %s is home", p.Seed, p.Site)
+	return fmt.Sprintf("%s is becoming the seed of the new home site; run holdfast sites to see when site %s has been promoted", p.Seed, p.Site)
 }
 
 // printPlan prints a promotion plan for the operator to confirm.
 func printPlan(w io.Writer, p *command.PromotionPlan) error {
-	rows := [][]string{{"SITE", "NODE", "ANSWERS", "LAST ENTRY", "REVISION", "KNOWN FRESH AT", "CUT OFF FOR", "NOTE"}}
+	rows := [][]string{{"SITE", "NODE", "REACHABLE", "LAST ENTRY", "REVISION", "LAST KNOWN CURRENT", "CUT OFF FOR", "NOTE"}}
 	for _, s := range p.Members {
 		row := []string{s.Site, s.Name, "no", "", "", "", "", ""}
 		if s.Reachable {
 			row = []string{s.Site, s.Name, "yes", fmt.Sprintf("%d of term %d", s.LastIndex, s.LastTerm), fmt.Sprint(s.Revision), formatTime(s.Certified), s.CutOff, s.Unfit}
 		}
 		if s.Name == p.Seed {
-			row[7] = "the seed"
+			row[7] = "seed"
 		}
 		if s.Name == p.Source {
-			row[7] = strings.TrimPrefix(row[7]+", its data goes furthest", ", ")
+			row[7] = strings.TrimPrefix(row[7]+", most up to date", ", ")
 		}
 		rows = append(rows, row)
 	}
@@ -100,23 +100,25 @@ func printPlan(w io.Writer, p *command.PromotionPlan) error {
 		return err
 	}
 	text := fmt.Sprintf(`
-Site %s becomes home in place of site %s, and epoch %d begins. %s becomes the only
-voter and goes on with what %s holds: revision %d and what is in its log behind that.
+Site %s replaces site %s as the home site, and epoch %d begins.
+%s becomes the only voter, and starts from the data of %s:
+revision %d and any later entries in its Raft log.
 
 May be lost: every write that was acknowledged at %s after %s.
 `, p.Site, p.HomeSite, p.Epoch, p.Seed, p.Source, p.Revision, p.HomeSite, formatTime(p.Certified))
-	text += `That includes lockouts, join token revocations and site policies. Repeat any that were made
-after that time as soon as the promotion is complete: until then, a locked-out host can get in.
-The backup or a journal may have some of these writes. Keep its files: after the promotion,
-holdfast journal recover LOCATION writes them to the new home.
+	text += `That includes lockouts, join token revocations and site policies. Repeat any
+that were made after that time as soon as the promotion is complete: until then,
+a locked-out host can get in. The backup or a journal may have some of these
+writes. Keep its files: after the promotion, holdfast journal recover LOCATION
+writes them to the new home site.
 `
 	if len(p.HomeReached) > 0 {
-		text += fmt.Sprintf("Voters of the old home that can be reached, and are overridden: %s.\n", strings.Join(p.HomeReached, ", "))
+		text += fmt.Sprintf("These voters of the old home site are reachable, and are overridden: %s.\n", strings.Join(p.HomeReached, ", "))
 	}
-	text += fmt.Sprintf(`If the old home still runs somewhere it goes on until its first contact with the new
-one. What it writes until then is not lost, but set aside: see holdfast rejoin.
+	text += fmt.Sprintf(`If the old home site is still running, it accepts writes until it first contacts
+the new one. holdfast rejoin saves those writes to a file.
 
-To do it, confirm with the text %s
+To proceed, confirm with the text %s
 `, p.Confirm)
 	_, err := io.WriteString(w, text)
 	return err
@@ -133,7 +135,7 @@ func askConfirmation(cmd *cobra.Command, p *command.PromotionPlan) (string, erro
 	}
 	line, err := bufio.NewReader(cliutil.CancelableReader(cmd.Context(), cmd.InOrStdin())).ReadString('\n')
 	if line = strings.TrimSpace(line); err == nil && line != p.Confirm {
-		return "", problem.New("give the text that the plan names", "not confirmed; nothing was done")
+		return "", problem.New("enter the confirmation text shown in the plan", "not confirmed; nothing was changed")
 	}
 	return line, err
 }
@@ -150,7 +152,7 @@ func awaitHome(ctx context.Context, c *client.Client, site string, wait time.Dur
 			}
 		}
 		if !retry.Sleep(ctx, 200*time.Millisecond) {
-			return problem.New("look at holdfast sites, and at the log of the seed, which goes on with it", "site %s is not home after %v", site, wait)
+			return problem.New("the promotion continues, so check holdfast sites and the seed's log", "site %s has not become the home site after %v", site, wait)
 		}
 	}
 }

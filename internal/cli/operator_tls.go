@@ -31,7 +31,7 @@ without --tls.`,
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) == 1 {
 			if args[0] != command.TLSRequired && args[0] != command.TLSOptional {
-				return problem.New("write required or optional", "TLS cannot be %q", args[0])
+				return problem.New("use required or optional", "invalid TLS setting %q", args[0])
 			}
 			if _, err := c.RequireTLS(cmd.Context(), args[0] == command.TLSRequired); err != nil {
 				return err
@@ -92,15 +92,15 @@ func (f *secretFlags) loadCAs() (pki.Authorities, error) {
 	if f.file != "" {
 		var err error
 		if b, err = os.ReadFile(f.file); err != nil {
-			return nil, problem.New("run it on a host of a voter, as a user who may read the file", "the secret cannot be read: %w", err)
+			return nil, problem.New("run the command on a voter's host, as a user who can read the file", "cannot read the cluster secret: %w", err)
 		}
 	}
 	if len(b) == 0 {
-		return nil, problem.New("give --tls-secret-file or "+agentcmd.SecretVariable+", on a host of a voter", "the cluster's secret is missing")
+		return nil, problem.New("set --tls-secret-file or "+agentcmd.SecretVariable+" on a voter's host", "the cluster secret is missing")
 	}
 	list, err := pki.ParseSecrets(b)
 	if err != nil {
-		return nil, problem.New("give the file that the voters are started with", "the secret is not usable: %w", err)
+		return nil, problem.New("use the same file as the voters", "the cluster secret is invalid: %w", err)
 	}
 	return list, nil
 }
@@ -127,9 +127,9 @@ with --register.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case site == "" || !agentcmd.NamePattern.MatchString(site):
-				return problem.New("name the site of the new node", "--site %q is not a name", site)
+				return problem.New("specify the site of the new node", "--site %q is not a valid site name", site)
 			case ttl < time.Minute || ttl > 30*24*time.Hour:
-				return problem.New("give 1m to 720h", "--ttl %v is out of range", ttl)
+				return problem.New("use a duration from 1m to 720h", "--ttl %v is out of range", ttl)
 			}
 			authorities, err := secret.loadCAs()
 			if err != nil {
@@ -137,7 +137,7 @@ with --register.`,
 			}
 			token, err := authorities.SignToken(pki.JoinToken{Role: command.Role(role), Site: site, Expires: time.Now().Add(ttl), SingleUse: singleUse, Hosts: hosts})
 			if err != nil {
-				return problem.New("give voter or learner", "%w", err)
+				return problem.New("use voter or learner", "%w", err)
 			}
 			parsed, err := pki.ParseToken(token)
 			if err != nil {

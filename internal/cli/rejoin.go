@@ -66,9 +66,9 @@ lines to "holdfast kv import".`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case dir == "":
-				return problem.New("name the data directory of the node", "--data-dir is missing")
+				return problem.New("specify the node's data directory", "--data-dir is missing")
 			case join == "":
-				return problem.New("give the node port of a member of the new home", "--join is missing")
+				return problem.New("specify the peer address of a member of the new home site", "--join is missing")
 			}
 			if err := agentcmd.CheckTLSFlags(tlsMode, &secure); err != nil {
 				return err
@@ -78,7 +78,7 @@ lines to "holdfast kv import".`,
 				return err
 			}
 			if done {
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is empty now: what an earlier rejoin had begun is done\n", dir)
+				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is now empty: finished an earlier rejoin that was interrupted\n", dir)
 				return err
 			}
 			r, err := rejoin(cmd.Context(), dir, join, out, secure)
@@ -103,16 +103,16 @@ lines to "holdfast kv import".`,
 
 func (r *rejoinReport) text(dir, join string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "site %s is home, in epoch %d; %s ended at revision %d, and is equal to the new home up to revision %d\n", r.Home, r.Epoch, r.Node, r.Revision, r.Common)
+	fmt.Fprintf(&b, "site %s is the home site, in epoch %d; %s stopped at revision %d, and matches the new home site up to revision %d\n", r.Home, r.Epoch, r.Node, r.Revision, r.Common)
 	if r.File == "" {
-		b.WriteString("nothing had to be set aside\n")
+		b.WriteString("there are no unreplicated changes to save\n")
 	} else {
-		fmt.Fprintf(&b, "set aside: %s of %s, revisions %d to %d, in %s\n", units.Plural(r.Changes, "change"), units.Plural(r.Keys, "key"), r.First, r.Last, r.File)
+		fmt.Fprintf(&b, "saved %s to %s, revisions %d to %d, in %s\n", units.Plural(r.Changes, "change"), units.Plural(r.Keys, "key"), r.First, r.Last, r.File)
 	}
 	if r.Compacted > 0 {
-		fmt.Fprintf(&b, "history before revision %d had been dropped: of the changes before it there is the last of each key, and no delete\n", r.Compacted)
+		fmt.Fprintf(&b, "history before revision %d was compacted: for earlier revisions, the file has only the last change to each key, and no deletions\n", r.Compacted)
 	}
-	fmt.Fprintf(&b, "%s is empty now; start the node with --role learner --join %s, and without --home\n", dir, join)
+	fmt.Fprintf(&b, "%s is now empty; start the node with --role learner --join %s, and without --home\n", dir, join)
 	return b.String()
 }
 
@@ -124,7 +124,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	case err != nil:
 		return r, err
 	case !ok || id.ClusterID == "" || id.LogStore == "":
-		return r, problem.New("start the node with --role learner", "%s belongs to no cluster: there is nothing to bring back", path)
+		return r, problem.New("start the node with --role learner", "%s belongs to no cluster, so it does not need to rejoin", path)
 	}
 	ctx, cancel := context.WithTimeout(ctx, rejoinLimit)
 	defer cancel()
@@ -135,11 +135,11 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	defer tr.Close()
 	theirs, epoch, err := node.FindForks(ctx, tr, join, id.ClusterID)
 	if err != nil {
-		return r, problem.New("give --join a node of the new home that runs", "%s does not tell where the new home began: %w", join, err)
+		return r, problem.New("set --join to a running node of the new home site", "cannot find out from %s where the new epoch began: %w", join, err)
 	}
 	never := func() error {
-		return problem.New("start the node as it was; or give --join a node of the new home",
-			"nothing was changed: %s lives in epoch %d, as the data directory does: no other site has become home", join, epoch)
+		return problem.New("start the node as before, or set --join to a node of the new home site",
+			"nothing was changed: %s and the data directory are both in epoch %d, so no other site has been promoted", join, epoch)
 	}
 	if len(theirs) == 0 {
 		return r, never()
@@ -159,7 +159,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		}
 		r = rejoinReport{Node: id.Name, Home: fork.Site, Epoch: fork.Epoch, Revision: state.Revision()}
 		if r.Common, err = node.LastCommon(ctx, tr, join, fork, r.Revision, state.LineageAt); err != nil {
-			return fmt.Errorf("ask %s: %w", join, err)
+			return fmt.Errorf("query %s: %w", join, err)
 		}
 		if r.Common == r.Revision {
 			return nil
@@ -198,10 +198,10 @@ func unreplicatedFile(dir, out string, fork command.Fork) (string, error) {
 		return "", err
 	}
 	if rel, err := filepath.Rel(dir, full); err == nil && filepath.IsLocal(rel) && !strings.HasPrefix(rel, datadir.AsidePrefix) {
-		return "", problem.New("give a path outside it", "--out %s lies in the data directory, which is to be emptied", out)
+		return "", problem.New("use a path outside it", "--out %s is inside the data directory, which will be emptied", out)
 	}
 	if _, err := os.Lstat(out); err == nil {
-		return "", problem.New("give another --out", "%s exists already", out)
+		return "", problem.New("use another path for --out", "%s already exists", out)
 	}
 	return out, nil
 }

@@ -45,13 +45,13 @@ func newReplicaAction(use, short, long string, order func(*client.Client, contex
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if len(conn.Addresses) > 1 {
-			return problem.New("give the address of the learner with --http-addr", "it is not clear which of %d nodes is meant", len(conn.Addresses))
+			return problem.New("specify only the learner's address with --http-addr", "this command applies to one node, but %d addresses were given", len(conn.Addresses))
 		}
 		s, meta, err := order(c, cmd.Context())
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, s, "the copy at %s is %s, at revision %d", meta.Address, s.Status, s.Applied)
+		return conn.Line(cmd, s, "the replica at %s is %s, at revision %d", meta.Address, displayState(s.Status), s.Applied)
 	})
 }
 
@@ -96,9 +96,9 @@ func replicasRows(all []command.Replica) [][]string {
 		if r.RemoteAddress != "" {
 			address = net.JoinHostPort(r.RemoteAddress, strconv.Itoa(r.RemotePort))
 		}
-		status := r.Status
+		status := displayState(r.Status)
 		if r.HistoryFrom > 0 {
-			status += ", past to come"
+			status += ", fetching history"
 		}
 		rows = append(rows, []string{
 			r.Name, r.Site, status, lagOf(r.Lag), secondsOrUnknown(r.Lag.Seconds), formatTimestamp(r.LastSeenTimestamp), r.LastRequest, address,
@@ -132,11 +132,11 @@ func formatTimestamp(timestamp string) string {
 
 func logUsed(p command.LogPlace) string {
 	if p.Distance < 0 {
-		return "beyond it: needs a copy"
+		return "exceeded, needs a state transfer"
 	}
 	text := fmt.Sprintf("%.0f%%", p.Used*100)
 	if p.Warning && p.ExpiresIn >= 0 {
-		text += ", needs a copy in " + formatSeconds(p.ExpiresIn)
+		text += ", needs a state transfer in " + formatSeconds(p.ExpiresIn)
 	}
 	return text
 }

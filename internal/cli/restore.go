@@ -40,14 +40,14 @@ undo.`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.files.location == "" {
-				return problem.New("give "+locationHelp, "--from is missing")
+				return problem.New("specify "+locationHelp, "--from is missing")
 			}
 			var folder *string
 			if cmd.Flags().Changed("prefix") {
 				folder = &prefix
 			}
 			if folder != nil && prefix == "" {
-				return problem.New("leave it out to restore everything", "--prefix is empty")
+				return problem.New("omit it to restore everything", "--prefix is empty")
 			}
 			c, err := f.conn.Open()
 			if err = cmp.Or(err, f.when.parse(cmd)); err != nil {
@@ -96,7 +96,7 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 	return f.conn.Line(cmd, struct {
 		snapshotFile
 		Index uint64 // the cluster's index after the restore
-	}{a, meta.Index}, "restored %s of index %d, now index %d", units.Plural(a.Keys, "key"), a.Revision, meta.Index)
+	}{a, meta.Index}, "restored %s from index %d; the cluster is now at index %d", units.Plural(a.Keys, "key"), a.Revision, meta.Index)
 }
 
 // restoreAll replaces the contents of a cluster, and tells the operator what needs attention afterwards.
@@ -111,7 +111,7 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) (cl
 	note := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "note:", text) }
 	note("tokens and settings were restored along with the keys, and history was discarded")
 	if unknown == nil && backup.Settings == nil {
-		note("this cluster has no backup, because a restore does not bring one back; start one with holdfast backup set --to LOCATION")
+		note("this cluster has no backup, because backup settings are not restored; start one with holdfast backup set --to LOCATION")
 	}
 	if _, _, err := c.Token(ctx, "self"); invalid == nil && errors.Is(err, command.ErrForbidden) {
 		note("the token that you used did not exist at the restored point in time, and no longer works; use one that did")

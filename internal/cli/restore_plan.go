@@ -57,7 +57,7 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 	if err != nil || f.dryRun {
 		return err
 	}
-	return cliutil.Confirm(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including whatever is written after this list", meta.Address))
+	return cliutil.Confirm(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including any writes made since this list was printed", meta.Address))
 }
 
 // historyWarning describes what a full restore does to history, and whether the restore can be

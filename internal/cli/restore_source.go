@@ -52,7 +52,7 @@ func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer
 	}
 	defer r.Close()
 	if r.HoldErr != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the journal's writer cannot be told of this restore, and may delete files that expire meanwhile: %v\n", r.HoldErr)
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot notify the journal's writer of this restore, so it may delete files that expire in the meantime: %v\n", r.HoldErr)
 	}
 	source := "the journal"
 	if r.Spans[0].Timeline != r.Spans[len(r.Spans)-1].Timeline {
@@ -69,7 +69,7 @@ func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer
 	}
 	if info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{}); err == nil {
 		for _, damage := range r.Skipped {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: other files were used in place of a damaged one: %v\n", damage)
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: skipped a corrupt file and used others instead: %v\n", damage)
 		}
 	}
 	return info, err
@@ -136,7 +136,7 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 // fromSnapshotFile copies the selected records of a snapshot file, which may be encrypted.
 func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	if f.when.given() || f.files.timeline > 0 {
-		return info, problem.New("give the location of a backup or journal, or do not name a point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
+		return info, problem.New("specify the location of a backup or journal, or omit the point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
 	}
 	ids, err := journal.ReadIdentities(f.files.identityFile)
 	if err != nil {
@@ -172,11 +172,11 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 func withScratchFile(write func(io.Writer) error, use func(*io.SectionReader) error) error {
 	file, err := store.Scratch{}.Create()
 	if err != nil {
-		return problem.New("name a directory with space in TMPDIR", "%w", err)
+		return problem.New("set TMPDIR to a writable directory with free space", "%w", err)
 	}
 	defer file.Close()
 	if err := write(file); errors.Is(err, syscall.ENOSPC) {
-		return problem.New("name a directory with more space in TMPDIR", "%w", err)
+		return problem.New("set TMPDIR to a directory with more free space", "%w", err)
 	} else if err != nil {
 		return withKeyRemedy(err)
 	}

@@ -52,12 +52,12 @@ func (f *jobFlags) addReplace(cmd *cobra.Command) {
 // complete copies the flags into f.spec. The source of the job must already be set.
 func (f *jobFlags) complete() (err error) {
 	if f.dryRun && f.detach {
-		return problem.New("leave one of them out", "--dry-run starts no job, so --detach has no effect")
+		return problem.New("remove one of them", "--dry-run starts no job, so --detach has no effect")
 	}
 	f.spec.Rate, f.spec.Reason = int64(f.rate), f.conn.Reason
 	for _, prefix := range f.except {
 		if strings.HasSuffix(prefix, "*") { // it would exclude nothing
-			return problem.New("leave the star out", "--except takes a prefix, and %q is a pattern", prefix)
+			return problem.New("remove the *", "--except takes a prefix, and %q is a pattern", prefix)
 		}
 	}
 	f.spec.Except, err = withoutPrefix(f.spec.From.Prefix, "--except", f.except)
@@ -84,7 +84,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	r := newJobReport(cmd, &f.conn, &job.JobSpec, f.quiet)
 	err = r.follow(c, job.ID, func(j command.Job) bool { return j.State == command.JobFollowing })
 	if job.Kind == command.JobMirror && (err == nil || err == cliutil.ErrNo) {
-		r.notice("the job %[1]s passes changes on; holdfast jobs switch %[1]s ends that with both sides equal", job.ID)
+		r.notice("job %[1]s keeps replicating changes; to finish it with both sides equal, run holdfast jobs switch %[1]s", job.ID)
 	}
 	return err
 }
@@ -175,7 +175,7 @@ func readKeyList(cmd *cobra.Command, path, prefix string) ([]string, error) {
 		return nil, problem.File(path, err)
 	}
 	if len(keys) == 0 {
-		return nil, problem.New("leave --keys out to send all", "%s names no key", path)
+		return nil, problem.New("omit --keys to send all keys", "%s lists no keys", path)
 	}
 	return withoutPrefix(prefix, "--keys", keys)
 }

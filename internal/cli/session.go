@@ -82,7 +82,7 @@ has passed. Destroying a session that does not exist is not an error.`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "" {
-				return problem.New("session list shows the IDs", "the ID is empty")
+				return problem.New("find the ID with holdfast session list", "the session ID is empty")
 			}
 			opts, err := journaled.options(cmd)
 			if err != nil {
@@ -105,9 +105,9 @@ has passed. Destroying a session that does not exist is not an error.`,
 			existed := !errors.Is(absent, command.ErrSessionNotFound)
 			report := destroyReport{writeReport{OK: true, Index: meta.Index}, existed}
 			if !existed {
-				return conn.Line(cmd, report, "there was no session %s; holdfast session list shows those there are", args[0])
+				return conn.Line(cmd, report, "there was no session %s; list the sessions with holdfast session list", args[0])
 			}
-			return conn.Line(cmd, report, "ended %s at index %d", args[0], meta.Index)
+			return conn.Line(cmd, report, "destroyed session %s at index %d", args[0], meta.Index)
 		},
 	}
 	conn.Add(cmd)

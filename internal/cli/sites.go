@@ -32,7 +32,7 @@ node can respond, even while it is cut off.`,
 }
 
 func siteRows(sites []command.Site) [][]string {
-	rows := [][]string{{"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG", "LAST CONTACT", "HTTP", "NODE PORT", "VERSION"}}
+	rows := [][]string{{"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG", "LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION"}}
 	for _, site := range sites {
 		name := site.Name
 		if site.Home {
@@ -53,9 +53,9 @@ func siteRows(sites []command.Site) [][]string {
 // commit writes or read the current state.
 func serverState(s command.Server) string {
 	if s.Degraded != "" {
-		return s.State + " (degraded)"
+		return displayState(s.State) + " (degraded)"
 	}
-	return s.State
+	return displayState(s.State)
 }
 
 // shortLineage returns a prefix of a lineage that is long enough to tell two lineages apart.
@@ -90,10 +90,10 @@ func serverLag(s command.Server) string {
 func describeLag(l command.Lag, more ...string) string {
 	parts := append([]string{units.Plural(l.Entries, "entry"), units.Bytes(l.Bytes)}, more...)
 	if l.Stalled > 0 {
-		parts = append(parts, "no further for "+formatSeconds(l.Stalled))
+		parts = append(parts, "stalled for "+formatSeconds(l.Stalled))
 	}
 	if l.ETA > 0 {
-		parts = append(parts, "level in "+formatSeconds(l.ETA))
+		parts = append(parts, "in sync in "+formatSeconds(l.ETA))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -35,7 +35,7 @@ jobs or members.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			policy.Site = args[0]
 			if err := policy.Validate(); err != nil {
-				return problem.New("give a site and one of --read-only, --write-prefix and --unrestricted", "%w", err)
+				return problem.New("specify a site and one of --read-only, --write-prefix and --unrestricted", "%w", err)
 			}
 			c, err := conn.Open()
 			if err != nil {
@@ -114,7 +114,7 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 				names = append(names, site.Name)
 			}
 		}
-		rows = append(rows, []string{all[i].Site, all[i].Describe(""), cmp.Or(strings.Join(names, ", "), "no site at present")})
+		rows = append(rows, []string{all[i].Site, all[i].Describe(""), cmp.Or(strings.Join(names, ", "), "no current site")})
 	}
 	return conn.Table(cmd, all, rows)
 }

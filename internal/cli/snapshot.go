@@ -138,7 +138,7 @@ or the outcome is unknown.`,
 				snapshotReport
 				Index   uint64 // the cluster's index after the restore
 				Seconds float64
-			}{r, meta.Index, took.Seconds()}, "restored %s of index %d, now index %d, in %s",
+			}{r, meta.Index, took.Seconds()}, "restored %s from index %d; the cluster is now at index %d (took %s)",
 				units.Plural(r.Keys, "key"), r.Revision, meta.Index, units.Span(took))
 		},
 	}

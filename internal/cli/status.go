@@ -123,7 +123,7 @@ func (r nodeReport) versionLine() string {
 	if len(r.HeldBackBy) == 0 {
 		return r.Version
 	}
-	return fmt.Sprintf("%s (the cluster is on level %d until %s are upgraded)", r.Version, r.Level, strings.Join(r.HeldBackBy, ", "))
+	return fmt.Sprintf("%s (the cluster uses protocol version %d until these nodes are upgraded: %s)", r.Version, r.Level, strings.Join(r.HeldBackBy, ", "))
 }
 
 // levelOf returns the highest command level that all members support. If some members support a
@@ -163,7 +163,7 @@ func (r nodeReport) stalledRows() [][]string {
 	if len(r.Stalled) == 0 {
 		return nil
 	}
-	return [][]string{{"Stands still", strings.Join(r.Stalled, ", ") + "; the leader restarts replication, see its log"}}
+	return [][]string{{"Stalled", strings.Join(r.Stalled, ", ") + "; the leader is restarting replication, see its log"}}
 }
 
 func (r nodeReport) print(w io.Writer) error {
@@ -196,7 +196,7 @@ func (r nodeReport) print(w io.Writer) error {
 // roleRows, replicaRows and problemRows return the table rows for a replica's role, its progress
 // and its problems.
 func roleRows(s command.ReplicaStatus) [][]string {
-	return [][]string{{"Part", s.Mode}, {"Status", s.Status}}
+	return [][]string{{"Role", s.Mode}, {"Status", displayState(s.Status)}}
 }
 
 func replicaRows(s command.ReplicaStatus) [][]string {
@@ -205,7 +205,7 @@ func replicaRows(s command.ReplicaStatus) [][]string {
 	case s.Staleness >= 0:
 		staleness = "at most " + (time.Duration(s.Staleness) * time.Millisecond).String()
 	case s.FreshAsOf != "":
-		staleness = "unknown, certified last at " + s.FreshAsOf
+		staleness = "unknown, last known to be current at " + s.FreshAsOf
 	}
 	probe := "never"
 	if at := s.SecondsSinceLastSuccess; at >= 0 {
@@ -230,7 +230,7 @@ func replicaRows(s command.ReplicaStatus) [][]string {
 		{"Last catch-up", catchUp},
 	}
 	if from := s.HistoryFrom; from > 0 {
-		rows = append(rows, []string{"History", fmt.Sprintf("from revision %d on; what was before is on its way", from)})
+		rows = append(rows, []string{"History", fmt.Sprintf("from revision %d; earlier history is still being fetched", from)})
 	}
 	return rows
 }
@@ -243,12 +243,12 @@ func tlsRows(s *command.TLSState) (rows [][]string) {
 	if s.Name == "" {
 		return [][]string{{"Certificate", "none yet: " + s.Problem}}
 	}
-	rows = append(rows, []string{"Certificate", fmt.Sprintf("%s, for %d days", s.Name, int(time.Until(s.Expires).Hours()/24))})
+	rows = append(rows, []string{"Certificate", fmt.Sprintf("%s, expires in %d days", s.Name, int(time.Until(s.Expires).Hours()/24))})
 	if s.Problem != "" {
 		rows = append(rows, []string{"Not renewed", s.Problem})
 	}
 	for _, host := range s.Refused {
-		rows = append(rows, []string{"Refused", "the node at " + host + " speaks no TLS: start it with --tls"})
+		rows = append(rows, []string{"Rejected", "the node at " + host + " does not use TLS: start it with --tls"})
 	}
 	return rows
 }
@@ -261,16 +261,16 @@ func problemRows(s command.ReplicaStatus) (rows [][]string) {
 		rows = append(rows, []string{"Faulty link", l.Problem})
 	}
 	if s.Unguarded {
-		rows = append(rows, []string{"Access", "everybody: this cluster has tokens, and the node runs without --acl"})
+		rows = append(rows, []string{"Access", "unrestricted: the cluster has ACL tokens, but this node runs without --acl"})
 	}
 	if s.Refused != "" {
-		rows = append(rows, []string{"Refused", s.Refused})
+		rows = append(rows, []string{"Rejected", s.Refused})
 	}
 	if at := s.Diverged; at > 0 {
-		rows = append(rows, []string{"Diverged", fmt.Sprintf("from revision %d on", at)})
+		rows = append(rows, []string{"Diverged", fmt.Sprintf("since revision %d", at)})
 	}
 	for _, d := range s.Damaged {
-		rows = append(rows, []string{"Damaged", fmt.Sprintf("%s from %s to %s, found at %s: %s", d.Table, d.From, d.To, d.Found.Local().Format(time.DateTime), d.Problem)})
+		rows = append(rows, []string{"Corrupt", fmt.Sprintf("%s from %s to %s, found at %s: %s", d.Table, d.From, d.To, d.Found.Local().Format(time.DateTime), d.Problem)})
 	}
 	return rows
 }

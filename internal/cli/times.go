@@ -47,11 +47,11 @@ func (f *pointInTimeFlags) parse(cmd *cobra.Command) (err error) {
 	switch f.time, err = parseTimeFlag("--"+f.flag, f.text); {
 	case err != nil:
 	case byTime && byRevision:
-		err = problem.New("drop one of them", "--%s and --rev both name a moment", f.flag)
+		err = problem.New("remove one of them", "--%s and --rev cannot be used together", f.flag)
 	case (byTime || byRevision) && !f.given():
-		err = problem.New("give a time, or a revision from 1 on", "the moment is empty")
+		err = problem.New("specify a time, or a revision of 1 or more", "the point in time is empty")
 	case f.time.After(time.Now()):
-		err = problem.New("check the date, or add the zone", "%s is still to come", formatZoned(f.time))
+		err = problem.New("check the date, or add a time zone", "%s is in the future", formatZoned(f.time))
 	case byTime:
 		err = printParsedTime(cmd, f.text, f.time)
 	}
@@ -62,15 +62,15 @@ func (f *pointInTimeFlags) given() bool { return f.text != "" || f.revision > 0 
 
 // printPointInTime prints the revision and time that were selected, and their source.
 func printPointInTime(cmd *cobra.Command, found command.Found, source string) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "back to revision %d of %s, from %s\n", found.Revision, formatZoned(found.Time), source)
+	fmt.Fprintf(cmd.ErrOrStderr(), "using revision %d of %s, from %s\n", found.Revision, formatZoned(found.Time), source)
 	if len(found.Also) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed that time after revisions %v; --rev chooses one of them\n", found.Also)
+		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed that time after revisions %v; use --rev to choose one\n", found.Also)
 	}
 }
 
 // printParsedTime tells the user that text was interpreted as t.
 func printParsedTime(cmd *cobra.Command, text string, t time.Time) error {
-	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "%q is taken as %s\n", text, t.Format("Mon 2006-01-02 15:04:05 MST (UTC-07:00)"))
+	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "%q is interpreted as %s\n", text, t.Format("Mon 2006-01-02 15:04:05 MST (UTC-07:00)"))
 	return err
 }
 

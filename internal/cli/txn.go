@@ -85,22 +85,22 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 	}
 	text, err := cliutil.WholeText(file)
 	if err != nil {
-		return nil, problem.New(cliutil.SaveAsUTF8, "the operations cannot be read: %w", err)
+		return nil, problem.New(cliutil.SaveAsUTF8, "cannot read the operations: %w", err)
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := cliutil.DecodeOnly(d, &wire); err != nil {
-		return nil, problem.New("see holdfast txn --help for the form", "the operations cannot be read: %w", err)
+		return nil, problem.New("see holdfast txn --help for the format", "cannot read the operations: %w", err)
 	}
 	ops := make([]client.TxnOp, len(wire))
 	for i, w := range wire {
 		if w.KV == nil {
-			return nil, problem.New("see holdfast txn --help for the form", "operation %d has no KV", i)
+			return nil, problem.New("see holdfast txn --help for the format", "operation %d has no KV field", i)
 		}
 		verb, ok := command.VerbNamed(w.KV.Verb)
 		if !ok {
 			known := command.VerbNames()
-			return nil, problem.New(cliutil.DidYouMean(w.KV.Verb, known, "", "the verbs are "+strings.Join(known, ", ")), "operation %d has the verb %q", i, w.KV.Verb)
+			return nil, problem.New(cliutil.DidYouMean(w.KV.Verb, known, "", "the verbs are "+strings.Join(known, ", ")), "operation %d has the unknown verb %q", i, w.KV.Verb)
 		}
 		ops[i] = client.TxnOp{Verb: verb, Key: w.KV.Key, Value: w.KV.Value, Flags: w.KV.Flags, Index: w.KV.Index, Session: w.KV.Session}
 	}
@@ -114,7 +114,7 @@ func reportTxn(cmd *cobra.Command, conn cliutil.Conn, ops []client.TxnOp, res cl
 	case conn.JSON:
 		err = cliutil.WriteJSON(w, txnReport{OK: res.OK, Results: entriesOf(res.Records), Errors: res.Errors})
 	case res.OK:
-		if _, err = fmt.Fprintf(w, "%s carried out at index %d\n", units.Plural(len(ops), "operation"), meta.Index); err == nil && len(res.Records) > 0 {
+		if _, err = fmt.Fprintf(w, "%s committed at index %d\n", units.Plural(len(ops), "operation"), meta.Index); err == nil && len(res.Records) > 0 {
 			rows := [][]string{{"KEY", "INDEX", "FLAGS", "VALUE"}}
 			for _, r := range res.Records {
 				rows = append(rows, []string{r.Key, fmt.Sprint(r.ModifyRevision), fmt.Sprint(r.Flags), excerpt(r.Value)})
@@ -133,7 +133,7 @@ func reportTxn(cmd *cobra.Command, conn cliutil.Conn, ops []client.TxnOp, res cl
 		err = cliutil.Table(w, rows)
 	}
 	if err == nil && !res.OK {
-		err = problem.New("put right what is listed", "%s cannot be done: %w", units.Plural(len(res.Errors), "operation"), cliutil.ErrTxn)
+		err = problem.New("fix the errors listed above", "%s failed: %w", units.Plural(len(res.Errors), "operation"), cliutil.ErrTxn)
 	}
 	return err
 }

@@ -134,7 +134,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 		if !f.conn.JSON {
-			fmt.Fprintf(cmd.OutOrStdout(), "done: %s as they were, now index %d\n", units.Plural(sum.Changes(), "key"), max(sum.Index, plan.Index))
+			fmt.Fprintf(cmd.OutOrStdout(), "done: reverted %s; the cluster is now at index %d\n", units.Plural(sum.Changes(), "key"), max(sum.Index, plan.Index))
 		}
 	}
 	if f.conn.JSON {
@@ -144,7 +144,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		err = f.journaled.check(sum.Awaited, max(sum.Index, plan.Index))
 	}
 	if err == nil && !f.dryRun && sum.Conflicts > 0 {
-		err = problem.New("undo --force overwrites what is not locked", "kept %s", units.Plural(sum.Conflicts, "conflict"))
+		err = problem.New("use holdfast undo --force to overwrite the keys that are not locked", "kept %s", units.Plural(sum.Conflicts, "conflict"))
 	}
 	return err
 }
@@ -197,9 +197,9 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 			return err
 		}
 		if hidden > 0 {
-			fmt.Fprintf(w, "and %s more: --dry-run lists all\n", units.Count(uint64(hidden)))
+			fmt.Fprintf(w, "and %s more; use --dry-run to list them all\n", units.Count(uint64(hidden)))
 		}
-		_, err := fmt.Fprintf(w, "%s to bring back, %s to revert, %s to delete, %s\n", units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
+		_, err := fmt.Fprintf(w, "%s to recreate, %s to revert, %s to delete, %s\n", units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
 		return err
 	})
 	return plan, sum, err
@@ -253,7 +253,7 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 	} else if f.when.text != "" { // "10m ago" would mean another time later
 		again += fmt.Sprintf(" and --%s %s", f.when.flag, f.when.time.Format(time.RFC3339Nano))
 	}
-	if again += " to do the rest"; outOfSpace(cause) {
+	if again += " to finish"; outOfSpace(cause) {
 		again = "free some space, then " + again
 	}
 	if plan.Source != "history" {
@@ -269,7 +269,7 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 	case errors.Is(err, command.ErrCompacted):
 		return fmt.Sprintf("revision %d is no longer in history, so the rest needs a backup, or --from with a journal or snapshot file", revision)
 	case errors.Is(cause, command.ErrDiskFull):
-		return fmt.Sprintf("a full disk makes the cluster drop history, so save the old values now with holdfast kv export %q --rev %d -o FILE, then free some space and undo again", prefix, revision)
+		return fmt.Sprintf("a full disk makes the cluster compact its history, so save the old values now with holdfast kv export %q --rev %d -o FILE, then free some space and undo again", prefix, revision)
 	}
 	return fmt.Sprintf("%s, while revision %d is still in history", again, revision)
 }

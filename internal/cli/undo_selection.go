@@ -36,19 +36,19 @@ func selectsChanges(cmd *cobra.Command) bool {
 func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err error) {
 	for _, name := range []string{"change", "first-rev", "last-rev", "resume"} {
 		if n, _ := cmd.Flags().GetUint64(name); n == 0 && cmd.Flags().Changed(name) {
-			return problem.New("give 1 or more", "--%s 0 is not a revision", name)
+			return problem.New("use 1 or more", "--%s 0 is not a revision", name)
 		}
 	}
 	starts, ends := givenFlags(cmd, "to", "rev", "change", "first-rev", "since"), givenFlags(cmd, "change", "last-rev", "until")
 	switch {
 	case len(starts) > 1:
-		return problem.New("remove one of them", "%s and %s both say where the undo starts", starts[0], starts[1])
+		return problem.New("remove one of them", "%s and %s both set the start of the undo", starts[0], starts[1])
 	case len(ends) > 1:
-		return problem.New("remove one of them", "%s and %s both say where the range ends", ends[0], ends[1])
+		return problem.New("remove one of them", "%s and %s both set the end of the range", ends[0], ends[1])
 	case len(starts) == 0 && len(ends) > 0 && o.Author == "":
 		return problem.New("add --first-rev or --since", "%s needs the start of the range", ends[0])
 	case len(starts) == 0 && o.Author == "" && f.files.location == "":
-		return problem.New("give --to with a time "+timeHelp+", or --rev, --change, --first-rev, --since or --author", "no flag says what to undo")
+		return problem.New("specify --to with a time "+timeHelp+", or --rev, --change, --first-rev, --since or --author", "nothing is selected to undo")
 	case o.LastRevision > 0 && o.LastRevision < o.FirstRevision:
 		return problem.New("swap them", "--last-rev is below --first-rev")
 	case f.files.timeline > 0 && f.files.location == "":
@@ -75,7 +75,7 @@ func pastTime(cmd *cobra.Command, flag string) (time.Time, error) {
 	switch {
 	case err != nil || t.IsZero():
 	case t.After(time.Now()):
-		err = problem.New("check the date, or add the zone", "--%s %s is in the future", flag, formatZoned(t))
+		err = problem.New("check the date, or add a time zone", "--%s %s is in the future", flag, formatZoned(t))
 	default:
 		err = printParsedTime(cmd, text, t)
 	}
@@ -98,7 +98,7 @@ func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 // in the range are written to a temporary file and uploaded.
 func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
 	if f.files.isSnapshotFile() {
-		return problem.New("give the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.location)
+		return problem.New("specify the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.location)
 	}
 	upload := client.UndoOptions{Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor}
 	return withScratchFile(func(w io.Writer) (err error) {
