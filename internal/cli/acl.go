@@ -132,7 +132,7 @@ func newTokenList() *cobra.Command {
 		for _, t := range all {
 			rows = append(rows, []string{t.AccessorID, t.Description, linkNames(t.Policies), linkNames(t.Roles), t.Root, tokenExpiry(&t)})
 		}
-		return conn.Table(cmd, all, rows)
+		return wideTable(cmd, conn, all, rows, 0)
 	})
 }
 

@@ -45,13 +45,13 @@ func TestACL_TokensAreIsolated(t *testing.T) {
 		if b, err := os.ReadFile(file); err != nil || !strings.Contains(string(b), "vault/pin") {
 			t.Errorf("the file has %s, %v", b, err)
 		}
-		if r := cli(t, "", "kv", "export", "--partial", "--token", team); r.status != 0 || !strings.Contains(r.out, "a/colour") || !strings.Contains(r.err, "left out") {
+		if r := cli(t, "", "kv", "export", "--partial", "--token", team); r.status != 0 || !strings.Contains(r.out, "a/colour") || !strings.Contains(r.err, "results are omitted") {
 			t.Errorf("%+v", r)
 		}
 	})
 	t.Run("a bound token is deleted by its secret", func(t *testing.T) {
 		leaked := tokenFrom(t, "acl", "token", "create", "--site=east")
-		cli(t, "", "acl", "token", "delete", leaked.SecretID).wantOutput(t, "ended "+leaked.AccessorID+"\n")
+		cli(t, "", "acl", "token", "delete", leaked.SecretID).wantOutput(t, "deleted token "+leaked.AccessorID+"\n")
 	})
 	t.Run("each token has its own idempotency keys", func(t *testing.T) {
 		for key, token := range map[string]string{"a/order": team, "b/order": management} {

@@ -75,7 +75,7 @@ func TestACL_TokenCommands(t *testing.T) {
 	root := tokenFrom(t, "acl", "bootstrap").SecretID
 	t.Setenv("CONSUL_HTTP_TOKEN", root)
 	const rule = `key_prefix "a/" { policy = "write" }`
-	cli(t, rule, "acl", "policy", "put", "a", "-").wantOutput(t, "made policy a\n")
+	cli(t, rule, "acl", "policy", "put", "a", "-").wantOutput(t, "created policy a\n")
 	team := tokenFrom(t, "acl", "token", "create", "--policy=a")
 
 	t.Run("an unset variable names no token", func(t *testing.T) {
@@ -85,7 +85,7 @@ func TestACL_TokenCommands(t *testing.T) {
 	t.Run("a secret names its token and stays out of the audit log", func(t *testing.T) {
 		leaked := tokenFrom(t, "acl", "token", "create", "--policy=a")
 		cli(t, "", "acl", "can", leaked.SecretID, "write", "a/x").wantOutput(t, "yes: "+rule+"\n")
-		cli(t, "", "acl", "token", "delete", leaked.SecretID).wantOutput(t, "ended "+leaked.AccessorID+"\n")
+		cli(t, "", "acl", "token", "delete", leaked.SecretID).wantOutput(t, "deleted token "+leaked.AccessorID+"\n")
 		if b, err := os.ReadFile(audit); err != nil || strings.Contains(string(b), leaked.SecretID) {
 			t.Errorf("%v\n%s", err, b)
 		}

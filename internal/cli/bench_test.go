@@ -11,18 +11,18 @@ import (
 
 func TestBench_RejectsInvalidFlags(t *testing.T) {
 	for args, parts := range map[string][]string{
-		"--mix put=10,gt=90":          {`"gt" is not known`, "did you mean get?"},
-		"--mix put=10,frobnicate":     {`"frobnicate" is not known`, "give one of put, get, stale, consistent, txn"},
-		"--mix put=x":                 {`the weight "x" of put`, "put=10,get=90"},
-		"--mix put=-1":                {`the weight "-1" of put`, "put=10,get=90"},
+		"--mix put=10,gt=90":          {`"gt" is unknown`, "did you mean get?"},
+		"--mix put=10,frobnicate":     {`"frobnicate" is unknown`, "use one of put, get, stale, consistent, txn"},
+		"--mix put=x":                 {`invalid weight "x" for put`, "put=10,get=90"},
+		"--mix put=-1":                {`invalid weight "-1" for put`, "put=10,get=90"},
 		"--mix put,put":               {"names put twice"},
 		"--mix put=0":                 {"--mix asks for nothing"},
 		"--target ectd":               {`--target "ectd"`, "did you mean etcd?"},
 		"--distribution zpf":          {`--distribution "zpf"`, "did you mean zipf?"},
-		"--rate 0":                    {"--rate 0 asks for nothing", "requests per second"},
+		"--rate 0":                    {"--rate must be positive", "requests per second"},
 		"--rate abc":                  {`--rate="abc"`, "give a number"},
-		"--count 5 --duration 3s":     {"--count and --duration", "drop one"},
-		"--count 0":                   {"--count 0 measures nothing"},
+		"--count 5 --duration 3s":     {"--count and --duration", "cannot be used together"},
+		"--count 0":                   {"--count must be positive"},
 		"--watchers 1 --mix get":      {"--watchers wait for changes", "add put to --mix"},
 		"--http-addr 127.0.0.1:1":     {"no server answers at 127.0.0.1:1: connection refused", "--http-addr"},
 		"--http-addr ftp://127.0.0.1": {`"ftp://127.0.0.1" is not a server address`, "host:port"},
@@ -63,7 +63,7 @@ func TestPrintBench(t *testing.T) {
 		Server: bench.CPU{MicrosecondsPerOperation: &each}, Client: bench.CPU{MicrosecondsPerOperation: &own},
 	})
 	want := `holdfast at a:1, b:1
-64 connections, 2000 requests due per second, 10.0s measured; 10,000 keys (uniform), values of 256 B, seed 1
+64 connections, 2000 requests scheduled per second, 10.0s measured; 10,000 keys (uniform), values of 256 B, seed 1
 
 REQUEST  PER SECOND  COUNT   MEAN MS  P50   P90   P99   P99.9  MAX   ERRORS  OUTCOME UNKNOWN
 get      1,800       18,000  0.70     0.60  1.00  12.3  100    1234  0       0
@@ -73,9 +73,9 @@ REQUEST  ERROR            COUNT
 put      500 no_leader    8
 put      connection lost  2
 
-7 requests were due and not sent, since all connections were busy; no latency has them
+7 requests could not be sent on schedule because all connections were busy; the latencies exclude them
 
-processor time per request: servers 112.3 µs, this client 9.1 µs
+CPU time per request: servers 112.3 µs, this client 9.1 µs
 `
 	if err != nil || b.String() != want {
 		t.Errorf("%v\n%s", err, b.String())

@@ -58,7 +58,7 @@ func TestCheck_ExitStatus(t *testing.T) {
 	}
 	want(2, "", "is in use by process", dir)
 	stop()
-	want(0, "all is well", "", dir)
+	want(0, "no problems found", "", dir)
 	want(2, "", "holds no data of a node", t.TempDir())
 	want(2, "", "needs 1 argument")
 	want(2, "", "has no flag --all", dir, "--all")

@@ -187,7 +187,7 @@ func TestRoot_RejectsUnknownWordsWithSuggestion(t *testing.T) {
 		"kv get a --max-stale 5":        {`--max-stale="5"`, "a duration such as 5s"},
 		"kv get a --max-stale":          {"--max-stale has no value"},
 		"kv get a --max-stale -1s":      {"--max-stale"},
-		"kv get a --stale --consistent": {"--consistent contradicts --stale"},
+		"kv get a --stale --consistent": {"--consistent cannot be used with --stale"},
 		"kv get a --raw --keys":         {"--raw"},
 		"kv delete a --recurse --cas 1": {"--cas"},
 		"kv get a --http-addr ftp://x":  {"ftp://x", "--http-addr"},

@@ -39,7 +39,7 @@ func newJobsList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.Table(cmd, jobs, jobRows(jobs...))
+		return wideTable(cmd, conn, jobs, jobRows(jobs...), 0)
 	})
 }
 
@@ -100,7 +100,7 @@ func (j *namedJob) printState(now command.Job, err error) error {
 
 func showJob(j *namedJob) error {
 	if !j.conn.JSON {
-		if err := cliutil.Table(j.cmd.OutOrStdout(), jobRows(j.Job)); err != nil {
+		if err := wideTable(j.cmd, &j.conn, nil, jobRows(j.Job), 0); err != nil {
 			return err
 		}
 	}

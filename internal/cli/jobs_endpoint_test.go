@@ -26,14 +26,14 @@ func TestTransferCommands_RejectInvalidJobs(t *testing.T) {
 	for args, want := range map[string]string{
 		"send a/":                                       "--to is missing",
 		"send a/ --to here/b --except x/":               `"x/" in --except is not under "a/"`,
-		"send a/ --to here/b --keys -":                  "names no key",
+		"send a/ --to here/b --keys -":                  "lists no keys",
 		"send a/ --to here/b --to-token 1 --to-token 2": "2 times for 1",
-		"send a/ --to here/b --file - --mode move":      "a file is sent by this command",
+		"send a/ --to here/b --file - --mode move":      "a file is sent directly",
 		"send a/ --to here/b --file - --mode merge":     "there are keep, overwrite",
 		"send a/ --to here/b --file - --mode repair":    "it is empty",
 		"mirror a/ --to here/b --from here/c":           "one other store",
 		"compare here backup.snap --repair a-to-b":      "cannot be repaired",
-		"compare here here/b --repair yes":              "names no direction",
+		"compare here here/b --repair yes":              "invalid --repair direction",
 		"import --from here/b --mode overwrite":         "--once",
 		"export app/":                                   "holdfast kv export",
 	} {

@@ -149,7 +149,7 @@ func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) 
 		Missed: func(why error) { r.notice("not all keys are listed: %v", why) },
 		Until: func(job command.Job) bool {
 			if _ = r.out.Flush(); job.State == command.JobPaused {
-				job.Problem = "retry with holdfast jobs resume " + id
+				job.Problem = "continue with holdfast jobs resume " + id
 			}
 			if job.Problem != problem && job.Problem != "" && !job.State.Over() {
 				r.notice("%s: %s", job.State, job.Problem)

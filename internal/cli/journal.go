@@ -323,7 +323,7 @@ func newJournals() *cobra.Command {
 			}
 			rows = append(rows, row)
 		}
-		return conn.Table(cmd, all, rows)
+		return wideTable(cmd, conn, all, rows, 0)
 	})
 }
 

@@ -221,7 +221,7 @@ func nextChange(lines *json.Decoder) (line kvChange, err error) {
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()
 	err = strict.Decode(&line)
-	return line, err
+	return line, plainJSONError(err)
 }
 
 // reachableKey reports whether key can be addressed through the HTTP API.

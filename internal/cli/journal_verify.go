@@ -42,7 +42,7 @@ be read.`,
 				err = printVerifyResult(cmd.OutOrStdout(), &v)
 			}
 			if len(v.Faults) > 0 {
-				return problem.New("holdfast journal --repair --to LOCATION lists the files that it would set aside", "%w", command.ErrJournal)
+				return problem.New("run holdfast journal --repair --to LOCATION to list the files to quarantine", "%w", command.ErrJournal)
 			}
 			return err
 		},

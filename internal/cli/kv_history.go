@@ -54,7 +54,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if span.Limit < 1 {
-				return problem.New("use 1 or more", "--limit must be positive, not %d", span.Limit)
+				return problem.New("use 1 or more", "--limit %d is not a positive number", span.Limit)
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {

@@ -45,7 +45,7 @@ func TestKV_RevReadsHistory(t *testing.T) {
 	cli(t, "", "kv", "get", "a", "--rev", "0").wantError(t, "--rev 0 is not a revision")
 
 	serveFixed(t, 404, headers, "")
-	cli(t, "", "kv", "get", "a", "--rev", "7").wantError(t, `key "a" did not exist at revision 7`, `holdfast kv history KEY shows when it did`)
+	cli(t, "", "kv", "get", "a", "--rev", "7").wantError(t, `key "a" did not exist at revision 7`, `list its changes with holdfast kv history KEY`)
 	serveFixed(t, 410, nil, `{"error":"compacted","message":"revision has been compacted: revision 7, the oldest kept is 9","hint":"read at a newer revision"}`)
 	cli(t, "", "kv", "list", "--rev", "7").wantError(t, "the oldest kept is 9; read at a newer revision")
 }
@@ -82,5 +82,5 @@ func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 	cli(t, "", "kv", "history", "a", "--limit", "0").wantError(t, "--limit 0")
 
 	serveFixed(t, 404, map[string]string{"X-Consul-Index": "9"}, "")
-	cli(t, "", "kv", "history", "a").wantError(t, `key "a" does not exist, and no change of it is kept`)
+	cli(t, "", "kv", "history", "a").wantError(t, `key "a" does not exist, and has no changes in history`)
 }

@@ -59,7 +59,7 @@ records that were already imported change nothing.`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
-				return problem.New("use a duration such as 60s", "--timeout must be positive, not %v", timeout)
+				return problem.New("use a duration such as 60s", "--timeout %v is not a positive duration", timeout)
 			}
 			if batch < 1 {
 				return problem.New("use a size such as 4MiB", "--batch must be positive, not %v", batch)
@@ -68,7 +68,8 @@ records that were already imported change nothing.`,
 			if err != nil {
 				return err
 			}
-			in, err := cliutil.OpenSource(cmd, cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-"))
+			path := cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-")
+			in, err := cliutil.OpenSource(cmd, path)
 			if err != nil {
 				return err
 			}
@@ -77,7 +78,8 @@ records that were already imported change nothing.`,
 			if err != nil {
 				return err
 			}
-			counted := &countingReader{r: in}
+			recorded := &headRecorder{r: in}
+			counted := &countingReader{r: recorded}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			var last client.ImportResult
 			state := func(waiting string) cliutil.ProgressState {
@@ -93,6 +95,9 @@ records that were already imported change nothing.`,
 				Retrying:   func(err error, _ time.Duration) { p.Show(state(err.Error())) },
 			})
 			p.Clear()
+			if _, malformed := errors.AsType[*formatError](err); malformed {
+				return wrongFile(stoppedImport(err, done), path, recorded.head, exportKind)
+			}
 			if err != nil {
 				return stoppedImport(err, done)
 			}

@@ -195,13 +195,13 @@ func TestKV_PutGetDelete(t *testing.T) {
 	}
 
 	cli(t, "", "kv", "put", "a/x", "two", "--cas", "1").wantOutput(t, "set a/x at index 4\n")
-	cli(t, "", "kv", "put", "a/x", "three", "--cas", "1").wantError(t, "a/x was left as it is at index 4", "--cas")
+	cli(t, "", "kv", "put", "a/x", "three", "--cas", "1").wantError(t, "a/x was not changed at index 4", "--cas")
 	cli(t, "", "kv", "put", "new", "v", "--cas", "0").wantOutput(t, "set new at index 5\n")
-	cli(t, "", "kv", "delete", "a/x", "--cas", "1").wantError(t, "a/x was left")
+	cli(t, "", "kv", "delete", "a/x", "--cas", "1").wantError(t, "a/x was not changed")
 	cli(t, "", "kv", "delete", "a/x", "--json").wantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 6\n}\n")
-	cli(t, "", "kv", "delete", "", "--recurse").wantError(t, "the store would be empty", "add --all")
+	cli(t, "", "kv", "delete", "", "--recurse").wantError(t, "matches every key in the store", "add --all")
 	cli(t, "", "kv", "delete", "nothing").wantOutput(t, "there was no key nothing\n")
-	cli(t, "", "kv", "delete", "a").wantOutput(t, "there was no key a; holdfast kv delete --recurse a/ deletes the folder\n")
+	cli(t, "", "kv", "delete", "a").wantOutput(t, "there was no key a; to delete the keys under it, run holdfast kv delete --recurse a/\n")
 	cli(t, "", "kv", "delete", "", "--recurse", "--all").wantOutput(t, "deleted all keys under \"\" at index 9\n")
 	cli(t, "", "kv", "list").wantOutput(t, "")
 }
@@ -232,7 +232,7 @@ func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 	cli(t, "", "--json", "version", "--json=false").wantOutput(t, cli(t, "", "version").out)
 	cli(t, "", "--token", "x", "dev", "heal", "east").wantError(t, "holdfast dev heal has no flag --token")
 	t.Setenv("HOLDFAST_HTTP_ADDR", address)
-	if r := cli(t, "", "kv", "get", "k", "-v"); r.out != "v\n" || !strings.Contains(r.err, "answered by e1 at east") || !strings.Contains(r.err, "at most 30ms old") {
+	if r := cli(t, "", "kv", "get", "k", "-v"); r.out != "v\n" || !strings.Contains(r.err, "served by e1 at east") || !strings.Contains(r.err, "at most 30ms old") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -337,20 +337,20 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 		}
 		return ""
 	}
-	cli(t, twoRecords, "kv", "import").wantError(t, "stopped at record 2 (b)", "is too large", "what is before it, 1 record, is imported", "split it")
+	cli(t, twoRecords, "kv", "import").wantError(t, "stopped at record 2 (b)", "is too large", "imported 1 record before that", "split it")
 
 	for name, c := range map[string]struct{ input, want string }{
-		"cut off":   {twoRecords[:60], "in the middle"},
-		"no end":    {twoRecords[:len(twoRecords)-1], "in the middle"},
+		"cut off":   {twoRecords[:60], "unexpected end of input"},
+		"no end":    {twoRecords[:len(twoRecords)-1], "unexpected end of input"},
 		"trailer":   {twoRecords + "x", "byte"},
 		"no JSON":   {`{"key":"a"}{nonsense`, "byte 12"},
 		"no key":    {`{"key":"a"}{"value":"eA=="}`, "record 2: byte 11 of the input: the record has no key"},
-		"misspelt":  {`[{"key":"a","vlaue":"eA=="}]`, `record 1 (a): byte 1 of the input: the record has no value, and the unknown field "vlaue"`},
-		"no text":   {`{"key":"a","value":5}`, "the value of the record is not what it should be: number"},
-		"elsewhere": {`{"key":"a","value":"","namespace":"team"}`, `the record is of namespace "team"`},
+		"misspelt":  {`[{"key":"a","vlaue":"eA=="}]`, `record 1 (a): byte 1 of the input: the record has no value, and has an unknown field "vlaue"`},
+		"no text":   {`{"key":"a","value":5}`, "the value of the record cannot be a JSON number"},
+		"elsewhere": {`{"key":"a","value":"","namespace":"team"}`, `the record belongs to namespace "team"`},
 		"no base64": {`{"key":"a","value":"?"}`, "not base64"},
 		"no number": {`{"key":"a","flags":-1}`, "flags"},
-		"no record": {`["a"]`, "a string stands where a record should be"},
+		"no record": {`["a"]`, "expected a record, but found a JSON string"},
 		"not UTF-8": {"{\"key\":\"a\xff\"}", "UTF-8"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -369,7 +369,7 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 func TestKVImport_GivesUpAfterTimeout(t *testing.T) {
 	n := newFakeNode(t)
 	n.bulk = func(int, int) string { return `{"error":"no_leader","message":"No cluster leader","hint":"wait"}` }
-	cli(t, twoRecords, "kv", "import", "--timeout", "200ms").wantError(t, "No cluster leader", "nothing is imported; wait, and import the file again")
+	cli(t, twoRecords, "kv", "import", "--timeout", "200ms").wantError(t, "No cluster leader", "nothing was imported; wait, and import the file again")
 	if n.requests < 2 {
 		t.Errorf("%d tries", n.requests)
 	}
@@ -412,11 +412,11 @@ func TestReplica_ListPauseAndResume(t *testing.T) {
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
 	cli(t, "", "replicas").wantOutput(t, ""+
-		"NODE  SITE  STATUS       LAG                             AGE      LAST SEEN  LAST REQUEST  ADDRESS  ENTRIES  SENT     FULL  DELTAS  LOG USED\n"+
-		"e1    east  paused       3 entries, 99 B, level in 2.0s  unknown  never      probe         [::1]:9  1,200    2.0 KiB  1     2       85%, needs a copy in 1m0s\n"+
-		"w1    west  unreachable  none                            1.5s     never      -             -        0        0 B      0     0       beyond it: needs a copy\n")
+		"NODE  SITE  STATUS       LAG                               AGE      LAST SEEN  LAST REQUEST  ADDRESS  ENTRIES  SENT     FULL  DELTAS  LOG USED\n"+
+		"e1    east  paused       3 entries, 99 B, in sync in 2.0s  unknown  never      probe         [::1]:9  1,200    2.0 KiB  1     2       85%, needs a state transfer in 1m0s\n"+
+		"w1    west  unreachable  none                              1.5s     never      -             -        0        0 B      0     0       exceeded, needs a state transfer\n")
 	for _, order := range []string{"pause", "resume"} {
-		cli(t, "", "replica", order).wantOutput(t, "the copy at "+s.URL+" is paused, at revision 7\n")
+		cli(t, "", "replica", order).wantOutput(t, "the replica at "+s.URL+" is paused, at revision 7\n")
 	}
 	if !slices.Equal(orders, []string{"PUT /v1/replica/pause", "PUT /v1/replica/resume"}) {
 		t.Errorf("%q", orders)
@@ -425,10 +425,10 @@ func TestReplica_ListPauseAndResume(t *testing.T) {
 	if r := cli(t, "", "replica", "status", "--json"); json.Unmarshal([]byte(r.out), &status) != nil || status.Status != "paused" {
 		t.Errorf("%+v", r)
 	}
-	if r := cli(t, "", "replica", "status"); !strings.HasPrefix(r.out, "Running        false\nPart           learner\nStatus         paused\n") {
+	if r := cli(t, "", "replica", "status"); !strings.HasPrefix(r.out, "Running        false\nRole           learner\nStatus         paused\n") {
 		t.Errorf("%+v", r)
 	}
-	cli(t, "", "replica", "pause", "--http-addr", "a:1,b:2").wantError(t, "2 nodes", "--http-addr")
+	cli(t, "", "replica", "pause", "--http-addr", "a:1,b:2").wantError(t, "2 addresses", "--http-addr")
 }
 
 func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
@@ -458,13 +458,13 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", "127.0.0.1:1,"+s.URL)
 	cli(t, "", "sites").wantOutput(t, ""+
-		"SITE         NODE  ROLE     STATE        DISK     REVISION  LINEAGE       LAG                                          LAST CONTACT  HTTP    NODE PORT  VERSION\n"+
-		"home (home)  n1    voter    leader       slow     9         001122334455  none                                         0s            h:8500  h:8300     1.0.0\n"+
-		"east         e1    learner  catching-up  unknown  7         -             1,200 entries, 2.0 KiB, 1.5s, level in 2.0s  3ms           e:8500  e:8300     1.0.0\n"+
-		"east         e2    learner  learner      unknown  7         -             unknown                                      0s            f:8500  f:8300     1.0.0\n")
+		"SITE         NODE  ROLE     STATE        DISK     REVISION  LINEAGE       LAG                                            LAST CONTACT  CLIENT ADDRESS  PEER ADDRESS  VERSION\n"+
+		"home (home)  n1    voter    leader       slow     9         001122334455  none                                           0s            h:8500          h:8300        1.0.0\n"+
+		"east         e1    learner  catching-up  unknown  7         -             1,200 entries, 2.0 KiB, 1.5s, in sync in 2.0s  3ms           e:8500          e:8300        1.0.0\n"+
+		"east         e2    learner  learner      unknown  7         -             unknown                                        0s            f:8500          f:8300        1.0.0\n")
 	cli(t, "", "status").wantOutput(t, ""+
 		"Node           e1 at east ("+s.URL+")\n"+
-		"Part           learner\n"+
+		"Role           learner\n"+
 		"Status         cut-off\n"+
 		"Ready          yes\n"+
 		"Leader         n1 (h:8300)\n"+
@@ -491,7 +491,7 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	replica = string(bad)
-	if r := cli(t, "", "status"); !strings.HasSuffix(r.out, "Diverged       from revision 12 on\nDamaged        keys from a to b, found at 2026-01-02 03:04:05: checksum\n") {
+	if r := cli(t, "", "status"); !strings.HasSuffix(r.out, "Diverged       since revision 12\nCorrupt        keys from a to b, found at 2026-01-02 03:04:05: checksum\n") {
 		t.Errorf("%+v", r)
 	}
 }

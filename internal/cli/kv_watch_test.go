@@ -47,7 +47,7 @@ func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
 	if got := strings.Join(ids, " "); got != "5@a%2Fb 5 6.0 7.2" {
 		t.Errorf("the ids are %s", got)
 	}
-	cli(t, "", "kv", "watch", "--init", "--from", "3").wantError(t, "--init begins with what there is now")
+	cli(t, "", "kv", "watch", "--init", "--from", "3").wantError(t, "--init starts from the current state")
 }
 
 func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
@@ -67,7 +67,7 @@ func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 	if r.out != "9  -  put     a = one\n2  -  put     a = one\n3  -  sync\n" || len(asked) != 2 || asked[1] != "/v1/changes/?init=" {
 		t.Errorf("asked for %q:\n%s", asked, r.out)
 	}
-	if first, _, _ := strings.Cut(r.err, "\n"); first != "holdfast: revision 9.0 is of another past: the cluster is at revision 3; what there is now follows" {
+	if first, _, _ := strings.Cut(r.err, "\n"); first != "holdfast: revision 9.0 is of another past: the cluster is at revision 3; printing the current keys" {
 		t.Errorf("it says %s", r.err)
 	}
 }

@@ -105,13 +105,13 @@ func newMirrors() *cobra.Command {
 		for _, m := range mirrors {
 			rows = append(rows, mirrorRow(&m))
 		}
-		return conn.Table(cmd, mirrors, rows)
+		return wideTable(cmd, conn, mirrors, rows, 0)
 	})
 	return group(cmd, newMirrorsRelease())
 }
 
 func mirrorRow(m *command.MirrorStatus) []string {
-	writes, revision, updated := "refused", fmt.Sprint(m.Revision), ""
+	writes, revision, updated := "rejected", fmt.Sprint(m.Revision), ""
 	if m.Forward {
 		writes = "forwarded"
 	}

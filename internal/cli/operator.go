@@ -110,7 +110,7 @@ func newListPeers() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.Table(cmd, peers, peerRows(peers))
+		return wideTable(cmd, conn, peers, peerRows(peers), 0)
 	})
 }
 
@@ -150,7 +150,7 @@ any member is unhealthy.`,
 		if err != nil {
 			return err
 		}
-		if err := conn.Table(cmd, h, healthRows(h)); err != nil || h.Healthy {
+		if err := wideTable(cmd, conn, h, healthRows(h), 0); err != nil || h.Healthy {
 			return err
 		}
 		return errUnhealthy
@@ -179,7 +179,7 @@ func newAutopilotState() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.Table(cmd, st, stateRows(st))
+		return wideTable(cmd, conn, st, stateRows(st), 0)
 	})
 }
 

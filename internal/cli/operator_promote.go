@@ -96,7 +96,7 @@ func printPlan(w io.Writer, p *command.PromotionPlan) error {
 		}
 		rows = append(rows, row)
 	}
-	if err := cliutil.Table(w, rows); err != nil {
+	if err := fitTable(w, rows, 1, terminalWidth(w)); err != nil {
 		return err
 	}
 	text := fmt.Sprintf(`

@@ -47,7 +47,7 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 		}
 	}
 	setCluster(member.ClusterID, 1)
-	rejoin().wantError(t, "no other site has become home")
+	rejoin().wantError(t, "no other site has been promoted")
 	cli(t, "", "rejoin", "--data-dir", path, "--join", "127.0.0.1:1").wantError(t, "connection refused")
 	if _, err := os.Stat(filepath.Join(path, "state.db")); err != nil {
 		t.Error(err)

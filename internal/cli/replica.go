@@ -85,7 +85,7 @@ the command to any node.`,
 		if err != nil {
 			return err
 		}
-		return conn.Table(cmd, all, replicasRows(all))
+		return wideTable(cmd, conn, all, replicasRows(all), 0)
 	})
 }
 

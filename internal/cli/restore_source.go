@@ -147,7 +147,8 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 		return info, err
 	}
 	defer in.Close()
-	plain, err := ids.Decrypt(in)
+	recorded := &headRecorder{r: in}
+	plain, err := ids.Decrypt(recorded)
 	if err != nil {
 		return info, err
 	}
@@ -162,6 +163,9 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 			return err
 		})
 	})
+	if errors.Is(err, command.ErrArchive) {
+		return info, notASnapshot(err, f.files.location, recorded.head)
+	}
 	if err == nil {
 		printPointInTime(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
 	}

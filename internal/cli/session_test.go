@@ -20,7 +20,7 @@ func TestSessionDestroy_ReportsWhetherSessionExisted(t *testing.T) {
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	cli(t, "", "session", "destroy", "there").wantOutput(t, "ended there at index 7\n")
-	cli(t, "", "session", "destroy", "typo").wantOutput(t, "there was no session typo; holdfast session list shows those there are\n")
+	cli(t, "", "session", "destroy", "there").wantOutput(t, "destroyed session there at index 7\n")
+	cli(t, "", "session", "destroy", "typo").wantOutput(t, "there was no session typo; list the sessions with holdfast session list\n")
 	cli(t, "", "session", "destroy", "typo", "--json").wantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 7,\n  \"Existed\": false\n}\n")
 }

@@ -27,7 +27,7 @@ node can respond, even while it is cut off.`,
 		if err != nil {
 			return err
 		}
-		return conn.Table(cmd, sites, siteRows(sites))
+		return wideTable(cmd, conn, sites, siteRows(sites), 1)
 	})
 }
 

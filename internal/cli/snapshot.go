@@ -59,19 +59,19 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			opts = append(opts, client.Stale())
 		}
 		r := snapshotReport{File: args[0]}
-		p := cliutil.NewProgress(cmd.ErrOrStderr())
+		p := &progressReader{w: cmd.ErrOrStderr(), begin: time.Now()}
 		messages, err := cliutil.WriteOutput(cmd, r.File, func(w io.Writer) error {
 			archive, _, err := c.Snapshot(cmd.Context(), opts...)
 			if err != nil {
 				return err
 			}
 			defer func() { _ = archive.Close() }()
-			counted := &countingReader{r: io.TeeReader(archive, w)}
-			r.SnapshotInfo, r.Meta, err = store.CheckSnapshot(progressReader{counted, p}, "")
-			r.Size = uint64(counted.n.Load())
+			p.r = io.TeeReader(archive, w)
+			r.SnapshotInfo, r.Meta, err = store.CheckSnapshot(p, "")
+			r.Size = p.bytes
 			return err
 		})
-		p.Clear()
+		p.clear()
 		if err != nil {
 			return err
 		}
@@ -80,16 +80,40 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 	})
 }
 
-// progressReader shows the number of bytes that have been read through it.
+// progressReader shows the number of bytes read from r, if w is a terminal. Unlike
+// cliutil.Progress it shows no record count, which is only known at the end of a snapshot.
 type progressReader struct {
-	*countingReader
-	p *cliutil.Progress
+	r            io.Reader
+	w            io.Writer
+	bytes        uint64
+	begin, shown time.Time
 }
 
-func (r progressReader) Read(b []byte) (int, error) {
-	n, err := r.countingReader.Read(b)
-	r.p.Show(cliutil.ProgressState{Bytes: uint64(r.n.Load())})
+func (p *progressReader) Read(b []byte) (int, error) {
+	n, err := p.r.Read(b)
+	p.bytes += uint64(n)
+	if time.Since(p.shown) >= 100*time.Millisecond {
+		p.shown = time.Now()
+		p.draw(snapshotProgress(p.bytes, time.Since(p.begin)))
+	}
 	return n, err
+}
+
+func (p *progressReader) clear() { p.draw("") }
+
+func (p *progressReader) draw(line string) {
+	if cliutil.IsTerminal(p.w) {
+		cliutil.DrawStatusLine(p.w, line)
+	}
+}
+
+// snapshotProgress formats the progress line of snapshot save.
+func snapshotProgress(bytes uint64, elapsed time.Duration) string {
+	line := units.Bytes(bytes)
+	if s := elapsed.Seconds(); s >= 0.5 {
+		line += "  " + units.Bytes(uint64(float64(bytes)/s)) + "/s"
+	}
+	return line
 }
 
 func newSnapshotRestore() *cobra.Command {
@@ -212,7 +236,8 @@ func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.
 		if _, sealed := journal.Identities(nil).Decrypt(io.NewSectionReader(f, 0, info.Size())); errors.Is(sealed, journal.ErrNoKey) {
 			return r, nil, problem.New("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))
 		}
-		return r, nil, fmt.Errorf("%s: %w", path, err)
+		head, _ := io.ReadAll(io.NewSectionReader(f, 0, headSize)) // only used to improve the message
+		return r, nil, notASnapshot(fmt.Errorf("%s: %w", path, err), path, head)
 	}
 	return r, f, nil
 }

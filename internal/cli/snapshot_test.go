@@ -75,7 +75,7 @@ func TestSnapshot_SaveInspectRestore(t *testing.T) {
 	if r := cli(t, "", "snapshot", "inspect", file); r.status != 0 || !strings.Contains(r.out, "Keys        1 (2 B)") {
 		t.Errorf("%+v", r)
 	}
-	if r := cli(t, "", "snapshot", "restore", file); r.status != 0 || !strings.HasPrefix(r.out, "restored 1 key of index 1, now index 7") || restored != string(content) {
+	if r := cli(t, "", "snapshot", "restore", file); r.status != 0 || !strings.HasPrefix(r.out, "restored 1 key from index 1; the cluster is now at index 7") || restored != string(content) {
 		t.Errorf("%+v, %d bytes were sent", r, len(restored))
 	}
 }

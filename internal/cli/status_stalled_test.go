@@ -15,7 +15,7 @@ func TestStatus_NamesStalledMember(t *testing.T) {
 	}
 	var out strings.Builder
 	err := nodeReport{Stalled: stalledIn(sites)}.print(&out)
-	if text := strings.Join(strings.Fields(out.String()), " "); err != nil || !strings.Contains(text, "Stands still n3;") {
+	if text := strings.Join(strings.Fields(out.String()), " "); err != nil || !strings.Contains(text, "Stalled n3;") {
 		t.Errorf("%s, %v", text, err)
 	}
 }

@@ -1,9 +1,111 @@
 package cli
 
+import (
+	"bytes"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/termsafe"
+)
+
+// columnGap is the number of spaces that cliutil.Table puts between columns.
+const columnGap = 2
+
 // displayState returns the text that people read for the state of a replica or journal.
 func displayState(state string) string {
 	if state == "level" {
 		return "in sync"
 	}
 	return state
+}
+
+// wideTable is like conn.Table for a table that may be wider than the terminal. The first row holds
+// the headings, and the column with index key identifies a row.
+func wideTable(cmd *cobra.Command, conn *cliutil.Conn, v any, rows [][]string, key int) error {
+	if conn.JSON {
+		return conn.Table(cmd, v, rows)
+	}
+	return fitTable(cmd.OutOrStdout(), rows, key, terminalWidth(cmd.OutOrStdout()))
+}
+
+// terminalWidth returns the number of columns of the terminal w, or 0 if w is not a terminal.
+func terminalWidth(w io.Writer) int {
+	if f, ok := termsafe.Unwrap(w).(*os.File); ok {
+		if width, _, err := term.GetSize(int(f.Fd())); err == nil {
+			return width
+		}
+	}
+	return 0
+}
+
+// fitTable prints a table within width columns, or without a limit if width is 0. A table that is
+// too wide loses its empty columns, and is split into several tables that each repeat the key
+// column. A cell that is still too wide continues on the next line.
+func fitTable(w io.Writer, rows [][]string, key, width int) error {
+	widths, total := make([]int, len(rows[0])), -columnGap
+	for c := range widths {
+		for _, row := range rows {
+			widths[c] = max(widths[c], utf8.RuneCountInString(row[c]))
+		}
+		total += widths[c] + columnGap
+	}
+	if width <= 0 || total <= width {
+		return cliutil.Table(w, rows)
+	}
+	parts, used := [][]int{{key}}, widths[key]
+	for c := range widths {
+		empty := len(rows) > 1 && !slices.ContainsFunc(rows[1:], func(row []string) bool { return row[c] != "" })
+		if c == key || empty {
+			continue
+		}
+		if len(parts[len(parts)-1]) > 1 && used+columnGap+widths[c] > width {
+			parts, used = append(parts, []int{key}), widths[key]
+		}
+		parts[len(parts)-1] = append(parts[len(parts)-1], c)
+		used += columnGap + widths[c]
+	}
+	slices.Sort(parts[0]) // the first table keeps the key column in its usual place
+	var out bytes.Buffer
+	for i, columns := range parts {
+		if i > 0 {
+			out.WriteByte('\n')
+		}
+		part := make([][]string, len(rows))
+		for r, row := range rows {
+			for _, c := range columns {
+				part[r] = append(part[r], row[c])
+			}
+		}
+		var table strings.Builder
+		_ = cliutil.Table(&table, part) // a strings.Builder cannot fail
+		for line := range strings.Lines(table.String()) {
+			wrapLine(&out, strings.TrimSuffix(line, "\n"), min(widths[key]+columnGap, width/2), width)
+		}
+	}
+	_, err := out.WriteTo(w)
+	return err
+}
+
+// wrapLine writes line in pieces of at most width characters, broken at spaces where possible. All
+// pieces but the first are indented.
+func wrapLine(out *bytes.Buffer, line string, indent, width int) {
+	for rest := []rune(line); len(rest) > width; rest = []rune(line) {
+		cut := width
+		for cut > indent && rest[cut] != ' ' {
+			cut--
+		}
+		if cut == indent {
+			cut = width
+		}
+		out.WriteString(strings.TrimRight(string(rest[:cut]), " ") + "\n")
+		line = strings.Repeat(" ", indent) + strings.TrimLeft(string(rest[cut:]), " ")
+	}
+	out.WriteString(line + "\n")
 }

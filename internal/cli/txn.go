@@ -52,7 +52,7 @@ cluster is unavailable or the outcome is unknown.`,
 			}
 			ops, err := parseTxn(file)
 			if err != nil {
-				return err
+				return wrongFile(err, args[0], file)
 			}
 			c, err := conn.Open()
 			if err != nil {
@@ -89,7 +89,7 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
-	if err := cliutil.DecodeOnly(d, &wire); err != nil {
+	if err := plainJSONError(cliutil.DecodeOnly(d, &wire)); err != nil {
 		return nil, problem.New("see holdfast txn --help for the format", "cannot read the operations: %w", err)
 	}
 	ops := make([]client.TxnOp, len(wire))

@@ -60,8 +60,8 @@ func TestUndo_AdvisesResumeOnlyIfItCanWork(t *testing.T) {
 
 func TestUndo_RejectsContradictoryFlags(t *testing.T) {
 	for flags, want := range map[string]string{
-		"--rev=3 --first-rev=4":      "both say where the undo starts",
-		"--change=3 --last-rev=4":    "both say where the range ends",
+		"--rev=3 --first-rev=4":      "both set the start of the undo",
+		"--change=3 --last-rev=4":    "both set the end of the range",
 		"--last-rev=4":               "needs the start of the range",
 		"--first-rev=5 --last-rev=4": "--last-rev is below --first-rev",
 		"--rev=3 --change=0":         "--change 0 is not a revision",
