@@ -181,7 +181,7 @@ func TestAgent_KeepsUnrecoverableCorruptState(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = agentcmd.Run(t.Context(), l.cfg)
-	if err == nil || !strings.Contains(err.Error(), "is damaged") || !strings.Contains(err.Error(), "no --join address is given") {
+	if err == nil || !strings.Contains(err.Error(), "stored record is corrupt") || !strings.Contains(err.Error(), "no --join address is given") {
 		t.Errorf("it ends with %v", err)
 	}
 	after, err := os.ReadFile(filepath.Join(l.cfg.DataDir, "state.db"))

@@ -242,7 +242,7 @@ func TestExplain_ReturnsOneLine(t *testing.T) {
 		want string
 	}{
 		{errors.New("disk\nis\n full"), "disk is full"},
-		{fmt.Errorf("join: %w", command.ErrNameInUse.With("n1")), "join: node name is in use: n1; choose another --node"},
+		{fmt.Errorf("join: %w", command.ErrNameInUse.With("n1")), "join: node name is in use: n1; choose a different name with --node"},
 		{errors.New("port is taken; choose another"), "port is taken; choose another"},
 		{fmt.Errorf("start: %w", problem.New("mend it", "it is %s", "broken")), "start: it is broken; mend it"},
 		{context.Canceled, "interrupted"},

@@ -51,7 +51,7 @@ once.
 
 ` + migrateHelp,
 		Example: `  holdfast import --from consul://consul:8500 --id from-consul
-  holdfast import --from etcd://etcd:2379 --from-prefix /config/ --prefix config/
+  holdfast import --from etcd://etcd:2379 --from-prefix /app/ --prefix app/
   holdfast import --from backup.snap`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

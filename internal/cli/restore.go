@@ -35,7 +35,7 @@ hold stay as they are. --dry-run lists every change.
 With --prefix, only the keys under it are restored, by ordinary transactions,
 and locked keys are kept. To keep what others have written since, use holdfast
 undo.`,
-		Example: `  holdfast restore --from s3://backups/holdfast --at '2026-03-01 14:05' --dry-run
+		Example: `  holdfast restore --from s3://backups/prod --at '2026-03-01 14:05' --dry-run
   holdfast restore --from /srv/journal --prefix app/ --rev 1200`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -113,7 +113,7 @@ exit status is 1 if any key was in conflict, rejected or missing.
 
 ` + endpointHelp,
 		Example: `  holdfast send app/ --to https://other:8501/new/ --to-token-file token
-  holdfast send app/ --to http://east:8500 --to http://west:8500 --mode overwrite`,
+  holdfast send app/ --to http://e1:8500 --to http://w1:8500 --mode overwrite`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			f.spec.Kind, f.spec.From.Prefix = command.JobSend, args[0]

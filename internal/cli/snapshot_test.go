@@ -89,7 +89,7 @@ func TestSnapshot_TruncatedFileIsNeitherSavedNorSent(t *testing.T) {
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	cli(t, "", "snapshot", "save", file).wantError(t, "archive cannot be restored")
+	cli(t, "", "snapshot", "save", file).wantError(t, "snapshot file cannot be restored")
 	if b, err := os.ReadFile(file); err != nil || !bytes.Equal(b, content) {
 		t.Errorf("a failed save left %d bytes, %v", len(b), err)
 	}
@@ -101,7 +101,7 @@ func TestSnapshot_TruncatedFileIsNeitherSavedNorSent(t *testing.T) {
 		t.Fatal(err)
 	}
 	asked = 0
-	cli(t, "", "snapshot", "restore", bad).wantError(t, bad, "archive cannot be restored", "whole and unchanged")
+	cli(t, "", "snapshot", "restore", bad).wantError(t, bad, "snapshot file cannot be restored", "complete, unmodified snapshot file")
 	if asked != 0 {
 		t.Error("a damaged archive was sent")
 	}
