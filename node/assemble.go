@@ -185,6 +185,10 @@ func (n *Node) assembleStatus(e *env, p Parts) {
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, pauser: &n.pauser,
 		disk: &n.disk, joiner: &n.joiner, peers: &n.peers,
 	}
+	n.events = eventLog{
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,
+		availability: &n.availability,
+	}
 	n.prober = prober{
 		env: e, state: p.State, cluster: &n.cluster, disk: &n.disk, verifier: &n.verifier, reads: &n.reads,
 		availability: &n.availability,

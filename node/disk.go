@@ -259,10 +259,10 @@ func (dm *diskMonitor) forceTransfer() {
 				close(logged)
 			}
 			if err != nil {
-				dm.log.Warn("another voter did not take over leadership", "id", id, "error", err)
+				dm.log.Warn("another voter did not take over leadership", "name", dm.cluster.nameOf(id), "id", id, "error", err)
 				continue
 			}
-			dm.log.Warn("transferred leadership because of a disk fault", "to", id)
+			dm.log.Warn("transferred leadership because of a disk fault", "to", dm.cluster.nameOf(id))
 			for began := time.Now(); time.Since(began) < electionWait; {
 				if dm.findLeader(); dm.cluster.hasLeaderHint() || pause(dm.ctx) != nil {
 					return
@@ -360,11 +360,11 @@ func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
 	if !dm.transferring.CompareAndSwap(false, true) {
 		return
 	}
-	dm.log.Warn("transferring leadership to a voter with a healthier disk", "to", to, "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
+	dm.log.Warn("transferring leadership to a voter with a healthier disk", "to", dm.cluster.nameOf(to), "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
 	dm.spawn(func() {
 		defer dm.transferring.Store(false)
 		if err := dm.handover.transferWithin(briefTransferTimeout, to); err != nil {
-			dm.log.Warn("cannot transfer leadership", "to", to, "error", err)
+			dm.log.Warn("cannot transfer leadership", "to", dm.cluster.nameOf(to), "error", err)
 		}
 	})
 }

@@ -567,7 +567,7 @@ func TestBootstrap_ReportsWhyClusterCannotForm(t *testing.T) {
 			all[i].start()
 		}
 		for name, parts := range map[string][]string{
-			"n1": {"found 1 of 3 initial voters", "n2 was started with --bootstrap-expect 5, this node with 3", "n3 is at site east, this node at home", away},
+			"n1": {"the cluster has not formed yet: found 1 of 3 initial voters", "n2 was started with --bootstrap-expect 5, this node with 3", "n3 is at site east, this node at home", away},
 			"n2": {"found 1 of 5 initial voters", "n1 was started with --bootstrap-expect 3"},
 		} {
 			var said string

@@ -226,7 +226,7 @@ func (fd *failureDetector) whyLeaderless() string {
 	case fd.leader != "" && fd.linkFault != "":
 		return fd.linkFault
 	case fd.leaderlessBeats >= timeout:
-		return "no leader is known"
+		return noLeaderKnown
 	}
 	return ""
 }

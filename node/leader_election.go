@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -38,6 +40,10 @@ func (p *electionPace) grace(beat time.Duration) time.Duration {
 func (p *electionPace) allows(now time.Time, beat time.Duration) bool {
 	return p.shortTerms == 0 || now.Sub(p.began) >= p.grace(beat)
 }
+
+// noLeaderKnown is the reason for an election that no failure of a leader has caused, such as the
+// first one after a start.
+const noLeaderKnown = "no leader is known"
 
 // termReservation is a voter's promise to let only one candidate force the election that ends a
 // given term. The promise expires at a deadline.
@@ -134,7 +140,11 @@ func (fd *failureDetector) forceElection(mine leaderView, why string, others []s
 	fd.lastStood = mine.Term
 	fd.forced++
 	fd.mu.Unlock()
-	fd.log.Warn("starting an election", "term", mine.Term, "because", why, "voters", yielded)
+	level := hclog.Warn
+	if why == noLeaderKnown {
+		level = hclog.Info
+	}
+	fd.log.Log(level, "starting an election", "term", mine.Term, "because", why, "voters", yielded)
 	if err := fd.transport.InjectTimeoutNow(ctx); err != nil {
 		fd.log.Warn("cannot start an election", "error", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
@@ -60,7 +61,8 @@ type linkWatch struct {
 	// the next leader has the same problem. The old leader's link may pass its probes again, but
 	// small probes of an idle link do not prove that the link works under load.
 	failedLeaders map[[2]string]time.Time
-	logged        map[[2]string]bool // faulty links that have been logged, by their two ends
+	logged        map[[2]string]bool      // faulty links that have been logged, by their two ends
+	explained     map[[2]string]time.Time // when loggedAsEvent was last true for a faulty link
 	lastLeader    string
 }
 
@@ -76,7 +78,7 @@ func (lw *linkWatcher) run() {
 	tick := time.NewTicker(lw.cfg.Heartbeat / linkChecks)
 	defer tick.Stop()
 	defer lw.transport.MonitorLinks(nil, nil, lw.cfg.Heartbeat)
-	w := linkWatch{transfers: map[string]linkTransfer{}, failedLeaders: map[[2]string]time.Time{}, logged: map[[2]string]bool{}}
+	w := linkWatch{transfers: map[string]linkTransfer{}, failedLeaders: map[[2]string]time.Time{}, logged: map[[2]string]bool{}, explained: map[[2]string]time.Time{}}
 	for {
 		now, links := time.Now(), lw.cluster.links()
 		lw.updateRoundTrip(&w)
@@ -170,12 +172,16 @@ func (lw *linkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) 
 	for _, p := range links.Faulty(lw.id) {
 		ends := [2]string{min(p.From, p.To), max(p.From, p.To)}
 		current[ends] = true
-		if !w.logged[ends] && now.Sub(p.Since) > linkLogDelay*lw.cfg.Heartbeat {
+		if lw.loggedAsEvent(p, now) {
+			w.explained[ends] = now
+		}
+		if delay := linkLogDelay * lw.cfg.Heartbeat; !w.logged[ends] && now.Sub(p.Since) > delay && now.Sub(w.explained[ends]) > delay {
 			w.logged[ends] = true
 			l := p.Describe(lw.cluster.nameOf)
 			lw.log.Warn("a link is faulty", "from", l.From, "to", l.To, "problem", l.Problem)
 		}
 	}
+	maps.DeleteFunc(w.explained, func(ends [2]string, _ time.Time) bool { return !current[ends] })
 	for ends := range w.logged {
 		if current[ends] {
 			continue
@@ -185,6 +191,18 @@ func (lw *linkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) 
 			lw.log.Info("a link works again", "between", lw.cluster.nameOf(ends[0]), "and", lw.cluster.nameOf(ends[1]))
 		}
 	}
+}
+
+// loggedAsEvent reports whether eventLog covers a link fault, as a lost member, a lost quorum or a
+// cut-off site. That is so if the other end is completely silent, except on a voter that follows a
+// leader.
+func (lw *linkWatcher) loggedAsEvent(p peerproto.LinkProbe, now time.Time) bool {
+	other := p.To
+	if other == lw.id {
+		other = p.From
+	}
+	follows := lw.cluster.isVoter() && lw.cluster.KnowsLeader() && !lw.cluster.isLeader()
+	return !follows && now.Sub(lw.transport.Link(other).LastContact) > linkLogDelay*lw.cfg.Heartbeat
 }
 
 // updateRoundTrip records the round-trip time to the last known leader, on a node outside the home

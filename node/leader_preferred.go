@@ -92,7 +92,7 @@ func (ld *leaderLoop) prefer() {
 	if id == "" {
 		return
 	}
-	ld.log.Info("transferring leadership to the preferred leader", "id", id, "priority", better[id])
+	ld.log.Info("transferring leadership to the preferred leader", "name", ld.cluster.nameOf(id), "id", id, "priority", better[id])
 	done := make(chan error, 1)
 	p.handed, p.handedAt, p.done = true, now, done
 	ld.spawn(func() { done <- ld.handover.transferWithin(transferTimeout, id) })

@@ -100,7 +100,6 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 	ld.timers.Begin(term)
 	ld.health.beginPilot(term)
 	ld.preference.begin(ld.cfg.Clock.Steady(), ld.cfg.LeaderHoldOff)
-	ld.log.Info("leading", "term", term)
 	return true
 }
 

@@ -81,6 +81,7 @@ func (ho *handover) answerTransfer(ctx context.Context, to []byte) ([]byte, erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
+	ho.log.Info("transferring leadership at an operator's request", "to", cmp.Or(ho.cluster.nameOf(target), "any voter"))
 	return nil, ho.transferLeadership(ctx, target)
 }
 
@@ -169,10 +170,12 @@ func (ho *handover) transferLeadership(ctx context.Context, to string) error {
 		if err == nil {
 			return ho.awaitLeader(ctx, to)
 		}
-		ho.log.Info("leadership transfer failed; retrying", "by", target, "error", err)
+		if !declined[target] {
+			ho.log.Info("leadership transfer failed; retrying", "by", ho.cluster.nameOf(target), "error", err)
+		}
 		declined[target] = true
 		if pause(ctx) != nil {
-			return command.ErrNoTarget.With("%s did not take over leadership: %v", target, err)
+			return command.ErrNoTarget.With("%s did not take over leadership: %v", ho.cluster.nameOf(target), err)
 		}
 	}
 	return command.ErrNotLeader

@@ -192,6 +192,7 @@ func (ro *roster) add(ctx context.Context, m command.Member, former string) erro
 	if _, ok := ro.cluster.server(m.ID); ok {
 		return nil
 	}
+	ro.log.Info("adding a member", "name", m.Name, "site", m.Site, "role", m.Role, "id", m.ID)
 	return raftError(ro.raft.wait(ro.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, ro.cfg.Wait)))
 }
 

@@ -267,7 +267,7 @@ func (r *pilotRaft) do(what string, id raft.ServerID, fn func(context.Context) e
 	case r.p.ctx.Err() != nil, errors.Is(err, errOutdated), errors.Is(err, command.ErrNotLeader):
 	case r.logged != err.Error(): // autopilot retries often, so log each error only once
 		r.logged = err.Error()
-		r.p.hm.log.Warn("autopilot could not "+what+" a member", "id", id, "error", err)
+		r.p.hm.log.Warn("autopilot could not "+what+" a member", "name", r.p.hm.cluster.nameOf(string(id)), "id", id, "error", err)
 	}
 	return done{err}
 }

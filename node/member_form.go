@@ -131,7 +131,7 @@ func (jn *joiner) discover(ctx context.Context) error {
 	candidates := map[string]command.Member{jn.id: jn.cfg.Self}
 	promised, _ := jn.identity.Cluster() // the cluster that this node or a candidate has promised to join
 	var problems []string                // why the nodes at the configured addresses cannot be used
-	me := jn.self()
+	me, formed := jn.self(), false
 	for i, addr := range slices.Concat(jn.cfg.Join, me.Met) {
 		given := i < len(jn.cfg.Join)
 		if addr == jn.cfg.Self.RaftAddr || !given && slices.Contains(jn.cfg.Join, addr) {
@@ -155,6 +155,7 @@ func (jn *joiner) discover(ctx context.Context) error {
 		jn.transport.Learn(peer.Member.ID, peer.Member.RaftAddr)
 		switch {
 		case peer.formed():
+			formed = true
 			if err := jn.joinAt(ctx, addr); err == nil || permanent(err) {
 				return err
 			} else {
@@ -188,14 +189,16 @@ func (jn *joiner) discover(ctx context.Context) error {
 	if jn.self().Expect > 0 && len(candidates) == jn.cfg.BootstrapExpect {
 		return jn.formCluster(ctx, promised, candidates)
 	}
-	about := "no cluster found yet"
-	if jn.cfg.BootstrapExpect > 0 {
+	about := jn.cfg.Self.Name + " has not found a cluster to join"
+	if formed {
+		about = jn.cfg.Self.Name + " cannot join the cluster yet"
+	} else if jn.cfg.BootstrapExpect > 0 {
 		var names []string
 		for _, m := range candidates {
 			names = append(names, m.Name)
 		}
 		slices.Sort(names)
-		about = fmt.Sprintf("found %d of %d initial voters: %s", len(candidates), jn.cfg.BootstrapExpect, strings.Join(names, ", "))
+		about = fmt.Sprintf("the cluster has not formed yet: found %d of %d initial voters (%s)", len(candidates), jn.cfg.BootstrapExpect, strings.Join(names, ", "))
 	}
 	return errors.New(strings.Join(append([]string{about}, problems...), "; "))
 }
@@ -220,7 +223,7 @@ func sameName(among map[string]command.Member, m command.Member) (command.Member
 func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[string]command.Member) error {
 	members := slices.SortedFunc(maps.Values(candidates), func(a, b command.Member) int { return strings.Compare(a.ID, b.ID) })
 	if members[0].ID != jn.id {
-		return fmt.Errorf("waiting for %s to form the cluster", members[0].Name)
+		return fmt.Errorf("%s has not formed the cluster yet", members[0].Name)
 	}
 	jn.forming.Lock()
 	defer jn.forming.Unlock()

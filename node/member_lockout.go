@@ -120,7 +120,10 @@ func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (res
 	case !slices.ContainsFunc(lockouts, func(l command.Lockout) bool { return l.Name() == c.Lift }):
 		return result, command.ErrNoTarget.With("there is no lockout named %q", c.Lift)
 	}
-	return result, lo.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + c.Lift, Delete: true})
+	if err = lo.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + c.Lift, Delete: true}); err == nil {
+		lo.log.Info("lifted a lockout", "name", c.Lift)
+	}
+	return result, err
 }
 
 func (lo *lockouts) changeSettings(ctx context.Context, changes ...command.SettingChange) error {
@@ -319,5 +322,16 @@ func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 	if err != nil {
 		return err
 	}
-	return lo.changeSettings(ctx, append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + t.ID, Value: value})...)
+	if err := lo.changeSettings(ctx, append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + t.ID, Value: value})...); err != nil {
+		return err
+	}
+	switch {
+	case t.Revoked:
+		lo.log.Info("revoked a join token", "id", t.ID, "site", record.Site)
+	case t.UsedBy != "":
+		lo.log.Info("a node has used a join token", "id", t.ID, "site", record.Site, "node", t.UsedBy)
+	default:
+		lo.log.Info("recorded a join token", "id", t.ID, "site", record.Site, "expires", record.Expires)
+	}
+	return nil
 }

@@ -101,7 +101,7 @@ func (p *pilot) demote(ctx context.Context, id string) error {
 		if err := p.hm.roster.checkQuorumWithout(ctx, id); err != nil {
 			return nil, err
 		}
-		p.hm.log.Info("demoting a voter", "id", id)
+		p.hm.log.Info("demoting a voter", "name", p.hm.cluster.nameOf(id), "id", id)
 		return p.hm.raft.DemoteVoter(raft.ServerID(id), index, p.hm.cfg.Wait), nil
 	})
 }

@@ -66,6 +66,7 @@ type Node struct {
 	availability availability
 	prober       prober
 	reporter     reporter
+	events       eventLog
 	traffic      traffic
 }
 
@@ -91,6 +92,7 @@ func (n *Node) Start() {
 		n.logKeeper.budgetLoop,
 		n.logKeeper.trimLoop,
 		n.reporter.warnLoop,
+		n.events.run,
 		n.repairer.run,
 		n.transfers.backfillLoop,
 		n.fence.run,

@@ -59,7 +59,7 @@ func (rt *router) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx 
 		case <-ctx.Done():
 			if errors.Is(context.Cause(ctx), command.ErrNoLeader) {
 				if p := rt.availability.currentProblem(); p.kind != noProblem {
-					return command.ErrNoLeader.With("%s", p.text)
+					return p.err()
 				}
 				if last != nil && !errors.Is(last, command.ErrNotLeader) {
 					return command.ErrNoLeader.With("%v", last)
@@ -155,7 +155,7 @@ func (rt *router) callLeader(ctx context.Context, leader string, method uint8, r
 	defer context.AfterFunc(leading, cancel)()
 	answer, err := rt.transport.Call(short, leader, method, req)
 	if err != nil && leading.Err() != nil && ctx.Err() == nil {
-		return nil, command.ErrNotLeader.With("%s is no longer the leader", leader)
+		return nil, command.ErrNotLeader.With("%s is no longer the leader", rt.cluster.nameOf(leader))
 	}
 	return answer, err
 }

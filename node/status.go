@@ -106,7 +106,7 @@ func (re *reporter) Status() command.NodeStatus {
 	case re.watchdog.stalled(re.id) != 0:
 		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds", re.watchdog.stalled(re.id).Round(time.Second))
 	case s.LeaderID == "" && s.Cluster.ID == "" && re.joiner.whyOutside() != "":
-		s.NotReadyBecause = "it belongs to no cluster yet: " + re.joiner.whyOutside()
+		s.NotReadyBecause = re.joiner.whyOutside()
 	case re.cluster.Learner() && re.state.LastCertified().IsZero():
 		s.NotReadyBecause = "the replica is not complete yet"
 		if s.Degraded != "" {
@@ -280,6 +280,10 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 				s.State = "paused"
 			}
 		} else {
+			// A new leader has no reports yet, and other nodes never get any.
+			if at := re.transport.Link(m.ID).LastContact; !at.IsZero() {
+				s.LastContact = time.Since(at).Round(time.Millisecond).String()
+			}
 			others(m, &s)
 		}
 		if s.Leader {

@@ -51,9 +51,6 @@ type availability struct {
 	// links fail only on messages that are larger than a probe.
 	lostWrite atomic.Pointer[lostWrite]
 
-	// logged is the kind of the last problem that was logged. Only updateAvailability uses it.
-	logged problemKind
-
 	mu           sync.Mutex // guards the fields below
 	failingSince time.Time  // start of the first of the failed freshness probes; zero after a success
 	failure      error      // the error of the last probe
@@ -183,7 +180,10 @@ type problemKind uint8
 
 const (
 	noProblem problemKind = iota
-	problemNoLeader
+	problemNotJoined
+	problemCutOff   // a node at a remote site reaches no voter
+	problemNoQuorum // the node reaches fewer than a majority of the voters
+	problemNoLeader // the leader is unknown or silent for another reason
 	problemNoCommits
 	problemLink
 	problemBehind
@@ -191,11 +191,21 @@ const (
 
 // problem describes why a node is degraded.
 type problem struct {
-	kind problemKind
-	text string
+	kind   problemKind
+	text   string
+	remedy string        // advice for a client whose request has failed; may be empty
+	lasted time.Duration // how long the problem has lasted, if that is known
 	// rejectWrites is set if writes have been failing for so long that new writes should fail early
 	// instead of waiting.
 	rejectWrites bool
+}
+
+// err returns the error for a request that has failed because of the problem.
+func (p problem) err() error {
+	if p.remedy == "" {
+		return command.ErrNoLeader.With("%s", p.text)
+	}
+	return command.ErrNoLeader.With("%s; %s", p.text, p.remedy)
 }
 
 // problem returns the reason why this node is degraded. Its kind is noProblem if the node is
@@ -206,13 +216,20 @@ func (av *availability) problem(links linkmap.Map, now time.Time) problem {
 	}
 	r, leader := av.results(now), av.cluster.leaderID()
 	if stall := av.commitStall(links, r); stall != "" {
-		return problem{problemNoCommits, stall, true}
+		return problem{kind: problemNoCommits, text: stall, lasted: r.stalled, rejectWrites: true}
 	}
 	if r.leaderSays != "" && leader != av.id {
-		return problem{problemNoCommits, r.leaderSays, true}
+		return problem{kind: problemNoCommits, text: r.leaderSays, rejectWrites: true}
 	}
 	if r.failure != nil && av.silentFor(av.cluster.remoteTimeout(silentLeaderLimit*av.cfg.Heartbeat, 2), now) {
-		return problem{problemNoLeader, av.silentLeader(links, leader, r), r.failing > av.cluster.remoteTimeout(av.cfg.Wait, 6)}
+		p := problem{kind: problemNoLeader}
+		if leader == "" {
+			p = av.leaderless(links, r)
+		} else {
+			p.text = av.silentLeader(links, leader, r)
+		}
+		p.lasted, p.rejectWrites = r.failing, r.failing > av.cluster.remoteTimeout(av.cfg.Wait, 6)
+		return p
 	}
 	if faults := largeMessageFaults(links, av.id, leader); len(faults) > 0 {
 		return problem{kind: problemLink, text: "large writes cannot be committed" + av.because(faults)}
@@ -222,7 +239,7 @@ func (av *availability) problem(links linkmap.Map, now time.Time) problem {
 			av.cfg.Self.Name, av.cluster.nameOf(lost.leader), lost.bytes>>10)}
 	}
 	if r.behind > av.cluster.remoteTimeout(behindLimit*av.cfg.Heartbeat, 2) {
-		return problem{kind: problemBehind, text: fmt.Sprintf("its replica is at least %v behind the leader%s", r.behind.Truncate(time.Second), av.whyBehind(links, leader))}
+		return problem{kind: problemBehind, text: fmt.Sprintf("this node's replica is at least %v behind the leader%s", r.behind.Truncate(time.Second), av.whyBehind(links, leader))}
 	}
 	return problem{}
 }
@@ -272,17 +289,41 @@ func (av *availability) commitStall(links linkmap.Map, r results) string {
 	return fmt.Sprintf("the leader %s has committed nothing for %v: %s", av.cfg.Self.Name, r.stalled.Truncate(time.Second), strings.Join(causes, "; "))
 }
 
-// silentLeader returns a message that explains why freshness probes fail.
+// leaderless explains why this node knows no leader.
+func (av *availability) leaderless(links linkmap.Map, r results) problem {
+	if why := av.joiner.whyOutside(); why != "" && len(links.Voters) == 0 {
+		return problem{kind: problemNotJoined, text: why}
+	}
+	name, took, faults := av.cfg.Self.Name, r.failing.Truncate(time.Second), links.Faulty(av.id)
+	noLeader := fmt.Sprintf("%s has had no leader for %v", name, took)
+	answered := slices.ContainsFunc(links.Probes, func(p peerproto.LinkProbe) bool {
+		return time.Since(p.Latest) < r.failing && (p.State == peerproto.LinkOK || p.State.LosesLargeMessages())
+	})
+	switch rejected, voter := av.peers.refused(), av.cluster.isVoter(); {
+	case rejected != "":
+		return problem{kind: problemNoLeader, text: noLeader + rejected}
+	case !voter && !av.cfg.Home && !answered:
+		return problem{
+			kind:   problemCutOff,
+			text:   fmt.Sprintf("%s has been cut off from the home site for %v%s", name, took, av.because(faults[:min(1, len(faults))])),
+			remedy: "check the link to the home site, and that the voters are running",
+		}
+	case len(faults) > 0 && links.Isolated(av.id):
+		return problem{
+			kind:   problemNoQuorum,
+			text:   fmt.Sprintf("%s and reaches only %d of %d voters%s", noLeader, links.Reach(av.id), len(links.Voters), av.because(faults)),
+			remedy: "start the missing voters, or repair the network between them",
+		}
+	case !voter && answered && len(faults) == 0:
+		return problem{kind: problemNoLeader, text: fmt.Sprintf("%s: the voters are reachable, so either they have no leader, or the leader cannot connect to %s at %s",
+			noLeader, name, av.cfg.Self.RaftAddr)}
+	}
+	return problem{kind: problemNoLeader, text: noLeader + cmp.Or(av.because(faults), av.outOfSpace())}
+}
+
+// silentLeader returns a message that explains why freshness probes to a known leader fail.
 func (av *availability) silentLeader(links linkmap.Map, leader string, r results) string {
 	took, faults := r.failing.Truncate(time.Second), links.Faulty(av.id)
-	if leader == "" {
-		recent := func(p peerproto.LinkProbe) bool { return time.Since(p.Latest) < r.failing }
-		if len(faults) == 0 && slices.ContainsFunc(links.Probes, recent) && !av.cluster.isVoter() {
-			return fmt.Sprintf("no known leader for %v: the voters can be reached from here, so they have no leader, or it cannot connect to %s at %s",
-				took, av.cfg.Self.Name, av.cfg.Self.RaftAddr)
-		}
-		return fmt.Sprintf("no known leader for %v%s", took, cmp.Or(av.peers.refused(), av.because(faults), av.outOfSpace()))
-	}
 	cause := ": " + r.failure.Error()
 	if r.failure == error(command.ErrNotLeader) { // the leader has only just become known
 		cause = ""
@@ -334,21 +375,10 @@ func (av *availability) because(faults []peerproto.LinkProbe) string {
 	return text
 }
 
-// updateAvailability records the leader's progress, and logs when the node becomes degraded and
-// when it recovers.
+// updateAvailability records the leader's progress, and decides whether writes are rejected early.
 func (av *availability) updateAvailability(links linkmap.Map, now time.Time) {
 	av.recordCommit(av.cluster.isLeader(), av.cluster.CommitIndex(), av.cluster.LastIndex(), now)
-	p := av.problem(links, now)
-	av.rejecting.Store(p.rejectWrites)
-	switch {
-	case p.kind == av.logged, av.joiner.whyOutside() != "" && len(links.Voters) == 0: // joiner has already logged that the node is not a member yet
-		return
-	case p.kind != noProblem:
-		av.log.Warn("this node is degraded", "because", p.text)
-	case !av.pauser.Paused() && av.Failure() == nil:
-		av.log.Info("this node is no longer degraded")
-	}
-	av.logged = p.kind
+	av.rejecting.Store(av.problem(links, now).rejectWrites)
 }
 
 // awaitAvailability returns nil at once, unless writes at this node have been failing for a long
@@ -365,7 +395,7 @@ func (av *availability) awaitAvailability(ctx context.Context) error {
 		}
 		if now := time.Now(); now.After(until) {
 			if p := av.problem(av.cluster.links(), now); p.rejectWrites {
-				return command.ErrNoLeader.With("%s", p.text)
+				return p.err()
 			}
 			break
 		}

@@ -53,7 +53,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		return command.Result{}, err
 	}
 	if err := pr.availability.awaitAvailability(ctx); err != nil {
-		return command.Result{}, err
+		return command.Result{}, notWritten(err)
 	}
 	var (
 		tracked *pending.Write
@@ -96,7 +96,16 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		return err
 	})
 	pr.availability.recordWrite(len(w.Encoded), lost, err)
-	return res, err
+	return res, notWritten(err)
+}
+
+// notWritten adds to a command.ErrNoLeader with a known cause that the write had no effect. It
+// returns other errors unchanged.
+func notWritten(err error) error {
+	if e, ok := err.(*command.Error); ok && e.Code == command.ErrNoLeader.Code && e.Detail != "" {
+		return e.With("nothing was written, because %s", e.Detail)
+	}
+	return err
 }
 
 // ownAuthor returns the encoded author for a command that this node proposes, or nil. If the

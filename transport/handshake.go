@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"os"
 	"strings"
 	"time"
 
@@ -126,6 +128,10 @@ func (t *Transport) hello() command.Hello {
 	return h
 }
 
+// errNotJoined rejects a connection that needs both nodes to be members. It is a normal step of a
+// join: the leader begins to replicate before the new member has recorded the cluster's ID.
+var errNotJoined = errors.New("has not joined a cluster yet")
+
 // checkPeer returns an error unless the peer's cluster ID and epoch are compatible with this node's
 // for a connection with purpose p.
 func checkPeer(self, peer command.Hello, p purpose) error {
@@ -135,9 +141,9 @@ func checkPeer(self, peer command.Hello, p purpose) error {
 	case p == purposeCall && (self.ClusterID == "" || peer.ClusterID == ""):
 		return nil // one of the nodes is about to join
 	case self.ClusterID == "":
-		return command.ErrWrongCluster.With("%s is not in a cluster yet", self.Name)
+		return fmt.Errorf("%s %w", self.Name, errNotJoined)
 	case peer.ClusterID == "":
-		return command.ErrWrongCluster.With("%s is not in a cluster yet", peer.Name)
+		return fmt.Errorf("%s %w", peer.Name, errNotJoined)
 	case self.ClusterID != peer.ClusterID:
 		return command.ErrWrongCluster.With("%s is in cluster %s, and %s is in cluster %s", self.Name, self.ClusterID, peer.Name, peer.ClusterID)
 	case self.Epoch == 0 || peer.Epoch == 0:
@@ -302,6 +308,11 @@ func (t *Transport) dial(ctx context.Context, p purpose, want, addr string) (*co
 }
 
 func dialError(want, addr string, err error) error {
+	if op, ok := err.(*net.OpError); ok && op.Op == "dial" && op.Addr != nil && op.Addr.String() == addr {
+		if call, ok := op.Err.(*os.SyscallError); ok {
+			err = call.Err // the wrappers would only repeat the address and the word "connect"
+		}
+	}
 	if want == "" {
 		return fmt.Errorf("connect to %s: %w", addr, err)
 	}
@@ -339,6 +350,9 @@ func (t *Transport) dialHandshake(c *conn, want, addr string) (command.Hello, er
 		return command.Hello{}, &RefusedError{Peer: name, Err: command.ErrWrongIdentity.With("expected node %s, but node %s responded", want, theirs.ID)}
 	case errors.Is(own, command.ErrStaleEpoch):
 		return command.Hello{}, &RefusedError{Peer: name, Err: own}
+	case errors.Is(own, errNotJoined):
+		// The peer rejects the connection too. Older versions do so with command.ErrWrongCluster.
+		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: own}
 	case len(theirs.Refusal) > 0:
 		reason := decodePeerError(theirs.Hello, theirs.Refusal)
 		t.cfg.Node.Refused(theirs.Hello, reason)

@@ -215,7 +215,7 @@ func (t *Transport) skipAhead(to string, args *raft.AppendEntriesRequest, resp *
 		return // Raft handles the original response
 	}
 	if lacked {
-		t.log.Info("skipping log entries that a peer already has in its state", "peer", to, "from", args.PrevLogEntry+1, "to", last)
+		t.log.Debug("skipping log entries that a peer already has in its state", "peer", to, "from", args.PrevLogEntry+1, "to", last)
 	}
 	args.Entries = []*raft.Log{{Index: last, Term: term}}
 	*resp = response

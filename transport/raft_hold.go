@@ -82,7 +82,7 @@ func (t *Transport) hold(to string, err error, try func(context.Context) error) 
 		return err
 	}
 	began := time.Now()
-	t.log.Info("suspending replication to an unreachable peer", "peer", to, "error", err)
+	t.log.Debug("suspending replication to an unreachable peer", "peer", to, "error", err)
 	back := p.reconnected.Wait()
 	for {
 		pause := minHoldDelay + rand.N(maxHoldDelay-minHoldDelay)
@@ -99,7 +99,7 @@ func (t *Transport) hold(to string, err error, try func(context.Context) error) 
 		err = try(ctx)
 		if err == nil || isRemote(err) {
 			p.behind.Store(true)
-			t.log.Info("resuming replication to a peer that is reachable again", "peer", to, "after", time.Since(began))
+			t.log.Debug("resuming replication to a peer that is reachable again", "peer", to, "after", time.Since(began))
 			return err
 		}
 	}
@@ -114,7 +114,7 @@ func (t *Transport) waitUntilResumed(to string, header raft.RPCHeader, term uint
 	ctx, cancel, leads := t.lead.contextFor(p)
 	defer cancel()
 	if leads && !p.paused.Swap(true) {
-		t.log.Info("suspending replication to a paused peer", "peer", to)
+		t.log.Debug("suspending replication to a paused peer", "peer", to)
 	}
 	for leads {
 		back := p.reconnected.Wait() // before the request, so that no reconnect is missed
@@ -125,7 +125,7 @@ func (t *Transport) waitUntilResumed(to string, header raft.RPCHeader, term uint
 				p.behind.Store(true)
 			}
 			if p.paused.Swap(false) && err == nil {
-				t.log.Info("resuming replication to a peer that is no longer paused", "peer", to)
+				t.log.Debug("resuming replication to a peer that is no longer paused", "peer", to)
 			}
 			return nil
 		}

@@ -91,8 +91,8 @@ func (l *Loggers) SetLevel(level hclog.Level) {
 }
 
 // newLogger returns the node's logger if part is empty, and otherwise the logger for
-// hashicorp/raft. That logger drops the errors that Raft logs for every heartbeat to an unreachable
-// or paused peer, because the transport reports those once. It also limits other repeated warnings.
+// hashicorp/raft (see raftLogger). That logger drops the lines that Raft logs for every heartbeat to
+// an unreachable or paused peer, even at debug level. It also limits repeated errors.
 func newLogger(cfg Config, host Host, part string) hclog.Logger {
 	if l := host.Loggers; l != nil && part == "" {
 		return l.Node
@@ -107,6 +107,7 @@ func newLogger(cfg Config, host Host, part string) hclog.Logger {
 			hclog.ExcludeByPrefix("failed to pipeline appendEntries").Exclude,
 			new(repeatFilter).exclude,
 		}.Exclude
+		return raftLogger{hclog.New(o)}
 	}
 	return hclog.New(o)
 }

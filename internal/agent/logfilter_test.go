@@ -9,7 +9,29 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 )
+
+func TestRaftLogger_KeepsOnlyErrorsThatNothingElseReports(t *testing.T) {
+	var out bytes.Buffer
+	loggers := NewLoggers(Config{Node: "n1", LogLevel: hclog.Info}, Host{Log: &out})
+	logAll := func() string {
+		out.Reset()
+		loggers.Raft.Info("entering follower state")
+		loggers.Raft.Warn("heartbeat timeout reached, starting election")
+		loggers.Raft.Error("failed to make requestVote RPC", "error", errors.New("connection refused"))
+		loggers.Raft.Error("failed to get log", "index", 7, "error", raft.ErrLogNotFound)
+		loggers.Raft.Error("failed to get log", "index", 8, "error", errors.New("input/output error"))
+		return out.String()
+	}
+	if got := logAll(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "[ERROR] n1.raft: failed to get log: index=8") {
+		t.Errorf("at info level:\n%s", got)
+	}
+	loggers.SetLevel(hclog.Debug)
+	if got := logAll(); strings.Count(got, "[DEBUG]") != 4 {
+		t.Errorf("at debug level:\n%s", got)
+	}
+}
 
 func TestRepeatFilter_LimitsIdenticalWarnings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -1,0 +1,261 @@
+package node
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// startupGrace is the number of heartbeat timeouts for which a node that has just started may wait
+// for its first leader without a warning. The nodes of a cluster rarely start at the same time.
+const startupGrace = 30
+
+// eventLog logs the changes that an operator needs in order to follow an incident: who leads, when
+// writes begin to fail and when they work again, and which members and sites the leader has lost.
+// It compares successive observations, so each change is logged once.
+type eventLog struct {
+	*env
+	state        StateReader
+	transport    LinkMonitor
+	cluster      *clusterView
+	pauser       interface{ Paused() bool }
+	availability interface{ currentProblem() problem }
+
+	// Only the goroutine of run uses the fields below.
+	began, last time.Time // of the first and the latest observation
+	leader      namedLeader
+	problem     problemKind // the last problem that was logged
+	since       time.Time   // when the first of the current problems began
+	waiting     bool        // whether the wait for the first leader has been logged
+	members     map[string]*memberContact
+	lostSites   map[string]time.Time // the last contact with each lost site
+}
+
+// namedLeader is the leader of a term.
+type namedLeader struct {
+	name string
+	term uint64
+}
+
+// observation is what this node knows about the cluster at one point in time.
+type observation struct {
+	at      time.Time
+	leader  namedLeader // zero if the leader or its name is unknown
+	problem problem
+	// inactive is set if the node is paused or has failed. Such a node has no problem, but has not
+	// recovered either.
+	inactive bool
+	members  []memberLink // the other members, if this node is the leader
+}
+
+// memberLink is the leader's link to a member.
+type memberLink struct {
+	command.Member
+	heard   time.Time     // when data last arrived from the member
+	timeout time.Duration // the silence after which the member counts as lost
+	paused  bool
+}
+
+// memberContact is what eventLog remembers about a member while this node leads.
+type memberContact struct {
+	// heard is the last contact, or the time from which a contact could be expected if that is later.
+	heard        time.Time
+	lost, paused bool
+}
+
+// run logs events until the node stops.
+func (ev *eventLog) run() {
+	tick := time.NewTicker(ev.cfg.Heartbeat / 4)
+	defer tick.Stop()
+	for {
+		changed := ev.cluster.changes()
+		ev.record(ev.observe())
+		select {
+		case <-changed:
+		case <-tick.C:
+		case <-ev.ctx.Done():
+			return
+		}
+	}
+}
+
+func (ev *eventLog) observe() observation {
+	o := observation{at: time.Now(), problem: ev.availability.currentProblem(), inactive: ev.pauser.Paused() || ev.Failure() != nil}
+	term, leader := ev.cluster.raftTerm()
+	for _, m := range ev.state.Members() {
+		if m.ID == leader {
+			o.leader = namedLeader{m.Name, term}
+		} else if leader == ev.id {
+			link := ev.transport.Link(m.ID)
+			o.members = append(o.members, memberLink{m, link.LastContact, command.SilentAfter + 2*ev.transport.RoundTrip(m.ID), link.Paused})
+		}
+	}
+	return o
+}
+
+// record logs how o differs from the earlier observations.
+func (ev *eventLog) record(o observation) {
+	if ev.began.IsZero() {
+		ev.began, ev.members, ev.lostSites = o.at, map[string]*memberContact{}, map[string]time.Time{}
+	}
+	// If this process was suspended, the silence of the members says nothing about them.
+	suspended := o.at.Sub(ev.last) > command.SilentAfter/2+ev.cfg.Heartbeat/4
+	ev.last = o.at
+	ev.recordLeader(o.leader)
+	ev.recordProblem(o)
+	ev.recordMembers(o, suspended)
+}
+
+func (ev *eventLog) recordLeader(leader namedLeader) {
+	if leader.name == "" || leader == ev.leader {
+		return
+	}
+	fields := []any{"leader", leader.name, "term", leader.term}
+	if ev.leader.name != "" && ev.leader.name != leader.name {
+		fields = append(fields, "previous", ev.leader.name)
+	}
+	if ev.leader = leader; leader.name == ev.cfg.Self.Name {
+		ev.log.Info("this node is now the leader", fields...)
+	} else {
+		ev.log.Info("following a new leader", fields...)
+	}
+}
+
+// problemEvent holds the messages for the beginning and the end of a problem.
+type problemEvent struct {
+	level        hclog.Level
+	begins, ends string
+}
+
+func (k problemKind) event() problemEvent {
+	switch k {
+	case problemNoQuorum:
+		return problemEvent{hclog.Error, "quorum lost; writes fail until a majority of the voters is reachable", "quorum regained; writes succeed again"}
+	case problemNoLeader:
+		return problemEvent{hclog.Error, "no leader is reachable; writes to this node fail", "a leader is reachable; writes succeed again"}
+	case problemNoCommits:
+		return problemEvent{hclog.Error, "the leader cannot commit; writes fail", "the leader commits again; writes succeed"}
+	case problemCutOff:
+		return problemEvent{hclog.Warn, "this node is cut off from the home site; writes to it fail, and its reads may be stale", "this node is connected to the home site again"}
+	}
+	return problemEvent{hclog.Warn, "this node is degraded", "this node is no longer degraded"}
+}
+
+func (ev *eventLog) recordProblem(o observation) {
+	p := o.problem
+	switch {
+	case p.kind == ev.problem, p.kind == problemNotJoined: // the joiner logs why the node has not joined
+		return
+	case p.kind == problemNoLeader && (ev.problem == problemNoQuorum || ev.problem == problemCutOff):
+		return // a usual step of the recovery: the voters respond before a leader does
+	case p.kind == noProblem:
+		if !o.inactive {
+			ev.log.Info(ev.problem.event().ends, "leader", ev.leader.name, "after", o.at.Sub(ev.since).Round(time.Second))
+		}
+	case ev.leader.name == "" && o.at.Sub(ev.began) < startupGrace*ev.cfg.Heartbeat:
+		if !ev.waiting {
+			ev.waiting = true
+			ev.log.Info("waiting for a leader", "because", p.text)
+		}
+		return
+	default:
+		if ev.problem == noProblem {
+			ev.since = o.at.Add(-p.lasted)
+		}
+		e := p.kind.event()
+		ev.log.Log(e.level, e.begins, "because", p.text)
+	}
+	ev.problem = p.kind
+}
+
+func (ev *eventLog) recordMembers(o observation, suspended bool) {
+	known, sites := ev.members, map[string][]memberLink{}
+	ev.members = make(map[string]*memberContact, len(o.members))
+	for _, m := range o.members {
+		c := known[m.ID]
+		if c == nil {
+			c = &memberContact{heard: o.at}
+		} else if _, siteLost := ev.lostSites[m.Site]; suspended && !c.lost && !siteLost {
+			c.heard = o.at
+		}
+		ev.members[m.ID], sites[m.Site] = c, append(sites[m.Site], m)
+	}
+	maps.DeleteFunc(ev.lostSites, func(site string, _ time.Time) bool { return sites[site] == nil })
+	for _, site := range slices.Sorted(maps.Keys(sites)) {
+		if site == ev.cfg.Self.Site || !ev.recordSite(site, sites[site], o.at) {
+			for _, m := range sites[site] {
+				ev.recordMember(m, o.at)
+			}
+		}
+	}
+}
+
+// silence returns how long the leader has been waiting to hear from a member.
+func (ev *eventLog) silence(m memberLink, now time.Time) time.Duration {
+	return min(now.Sub(m.heard), now.Sub(ev.members[m.ID].heard))
+}
+
+// recordSite logs the loss and the return of a whole remote site, and reports whether it is lost.
+func (ev *eventLog) recordSite(site string, members []memberLink, now time.Time) (lost bool) {
+	if since, lost := ev.lostSites[site]; lost {
+		if !slices.ContainsFunc(members, func(m memberLink) bool { return m.heard.After(ev.members[m.ID].heard) }) {
+			return true
+		}
+		ev.log.Info("regained contact with a site", "site", site, "after", now.Sub(since).Round(time.Second))
+		delete(ev.lostSites, site)
+		for _, m := range members {
+			c := ev.members[m.ID]
+			c.heard, c.lost = now, false // each member gets time to reconnect
+		}
+		return false
+	}
+	// The members of a site were last heard at slightly different times. Once one of them has timed
+	// out, half the timeout is enough for the others, so that a cut link is logged as one event.
+	var names []string
+	shortest := ev.silence(members[0], now)
+	for _, m := range members {
+		silence := ev.silence(m, now)
+		if silence <= m.timeout/2 {
+			return false
+		}
+		lost = lost || silence > m.timeout && !ev.members[m.ID].lost
+		names, shortest = append(names, m.Name), min(shortest, silence)
+	}
+	if lost {
+		slices.Sort(names)
+		ev.log.Warn("lost contact with a site", "site", site, "members", strings.Join(names, ","))
+		ev.lostSites[site] = now.Add(-shortest)
+		for _, m := range members {
+			ev.members[m.ID].heard = now
+		}
+	}
+	return lost
+}
+
+func (ev *eventLog) recordMember(m memberLink, now time.Time) {
+	c := ev.members[m.ID]
+	switch lost := ev.silence(m, now) > m.timeout; {
+	case lost && !c.lost:
+		c.lost = true
+		ev.log.Warn("lost contact with a member", "name", m.Name, "site", m.Site, "role", m.Role)
+	case !lost && c.lost:
+		c.lost = false
+		ev.log.Info("regained contact with a member", "name", m.Name, "site", m.Site, "after", now.Sub(c.heard).Round(time.Second))
+	}
+	if m.heard.After(c.heard) {
+		c.heard = m.heard
+	}
+	if m.paused == c.paused {
+		return
+	}
+	if c.paused = m.paused; m.paused {
+		ev.log.Info("replication to a learner is paused", "name", m.Name, "site", m.Site)
+	} else if !c.lost {
+		ev.log.Info("replication to a learner is no longer paused", "name", m.Name, "site", m.Site)
+	}
+}
