@@ -14,7 +14,7 @@ say() { printf '== %s\n' "$*"; }
 # need exits with status 77 unless the given programs are installed.
 need() {
 	for program; do
-		command -v "$program" >/dev/null || { echo "left out: $program is not installed"; exit 77; }
+		command -v "$program" >/dev/null || { echo "skipped: $program is not installed"; exit 77; }
 	done
 }
 
@@ -53,7 +53,7 @@ start_cluster() {
 	cp "$(dirname "$0")"/* "$work"
 	cd "$work"
 	trap finish EXIT
-	say "three voters at home, learners in the east and the west"
+	say "starting a cluster with three voters at the home site, and learners at the sites east and west"
 	background cluster holdfast dev --http-port "$PORT" --raft-port $((PORT + 10))
 	expect '^e1 ' holdfast dev status >/dev/null
 	for node in "$N1" "$N2" "$EAST"; do expect '^Ready +yes' holdfast status --http-addr "$node" >/dev/null; done

@@ -22,8 +22,8 @@ import (
 )
 
 func main() {
-	nodes := flag.String("holdfast", client.DefaultAddress, "addresses of nodes, separated by commas")
-	listen := flag.String("listen", "127.0.0.1:8080", "address of this instance")
+	nodes := flag.String("holdfast", client.DefaultAddress, "comma-separated addresses of Holdfast nodes")
+	listen := flag.String("listen", "127.0.0.1:8080", "address that this instance listens on")
 	flag.Parse()
 	c, err := client.New(client.Config{Addresses: strings.Split(*nodes, ",")})
 	if err != nil {
@@ -62,7 +62,7 @@ func (s *service) lead(ctx context.Context) error {
 func (s *service) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	settings := s.settings.values.Load()
 	if settings == nil {
-		http.Error(w, "no settings yet", http.StatusServiceUnavailable)
+		http.Error(w, "the settings have not been loaded from Holdfast yet", http.StatusServiceUnavailable)
 		return
 	}
 	_ = json.NewEncoder(w).Encode(map[string]any{"leading": s.leading.Load(), "settings": settings})
