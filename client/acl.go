@@ -129,7 +129,7 @@ func (c *Client) TokenBySecret(ctx context.Context, secret string, opts ...ReadO
 
 // ErrChanged is returned by [Client.PutToken], [Client.PutPolicy] and [Client.PutRole] if the
 // stored object was modified after the given ModifyIndex.
-var ErrChanged = errors.New("it was changed since it was read")
+var ErrChanged = errors.New("the object was modified after it was read")
 
 // PutToken creates an ACL token if t.AccessorID is empty, and otherwise updates the token with that
 // ID. It returns the stored token, which includes SecretID only if the token is new.

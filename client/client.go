@@ -95,7 +95,7 @@ type server struct {
 // an error only if an address or cfg.Reason is invalid.
 func New(cfg Config) (*Client, error) {
 	if err := command.CheckReason(cfg.Reason); err != nil {
-		return nil, fmt.Errorf("the reason cannot be sent: %w", err)
+		return nil, fmt.Errorf("invalid reason: %w", err)
 	}
 	if len(cfg.Addresses) == 0 {
 		cfg.Addresses = []string{DefaultAddress}
@@ -183,7 +183,7 @@ func parseServer(address string) (server, error) {
 	}
 	if port := u.Port(); port != "" {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return server{}, fmt.Errorf("%q is not a server address: port %s is out of range, which is 1 to 65535", address, port)
+			return server{}, fmt.Errorf("%q is not a server address: port %s is not between 1 and 65535", address, port)
 		}
 	}
 	return server{address: strings.TrimSpace(address), base: url.URL{Scheme: u.Scheme, Host: u.Host}}, nil
@@ -385,7 +385,7 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		meta := res.meta
 		if err := decode(meta, res.Body, v); err != nil {
 			if meta.fromNode() { // The node may have executed the request.
-				return true, fmt.Errorf("read the answer: %w", err)
+				return true, fmt.Errorf("read the response: %w", err)
 			}
 			return true, foreignError(s, res.Response(), err.Error())
 		}
@@ -461,7 +461,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	}
 	// Nodes send HTML only to browsers.
 	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && !parseMeta(s, res.Header).fromNode() {
-		err = foreignError(s, res, "a page")
+		err = foreignError(s, res, "an HTML page")
 		_ = res.Body.Close()
 		return nil, true, err
 	}

@@ -87,7 +87,7 @@ func (e *UnreachableError) Error() string {
 		}
 		each = append(each, fmt.Sprintf("%s (%v)", t.Address, reason))
 	}
-	return "no node of Holdfast answers: " + strings.Join(each, ", ")
+	return "no Holdfast node responded: " + strings.Join(each, ", ")
 }
 
 // Unwrap returns the errors of the individual attempts.
@@ -189,15 +189,15 @@ func sentinelOf(code string) error {
 func leadingSlashError(what, key string) error {
 	return &Error{
 		Code:    "invalid_key",
-		Message: fmt.Sprintf("%s %q begins with a slash, which the HTTP API drops", what, key),
-		Hint:    "leave the slash away",
+		Message: fmt.Sprintf("%s %q must not begin with a slash", what, key),
+		Hint:    "remove the leading slash",
 	}
 }
 
 // cutOffError returns the error for a response stream that ended early.
 func cutOffError(s server, what string, cause error) error {
 	return &Error{
-		Address: s.address, Code: codeCutOff, Message: fmt.Sprintf("the %s was cut off: %v", what, cause), Hint: "ask again",
+		Address: s.address, Code: codeCutOff, Message: fmt.Sprintf("the %s was interrupted: %v", what, cause), Hint: "retry the request",
 		sentinel: cause,
 	}
 }
@@ -207,7 +207,7 @@ func outcomeUnknownError(s server, cause error) error {
 	return &Error{
 		Address:  s.address,
 		Code:     command.ErrOutcomeUnknown.Code,
-		Message:  fmt.Sprintf("%s did not answer (%v): the write may or may not have happened", s.address, cause),
+		Message:  fmt.Sprintf("%s did not respond (%v): the write may or may not have happened", s.address, cause),
 		Hint:     command.ErrOutcomeUnknown.Hint,
 		sentinel: lostResponse{sentinel: command.ErrOutcomeUnknown, cause: cause},
 	}

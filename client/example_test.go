@@ -172,7 +172,7 @@ func ExampleClient_Lock() {
 		log.Fatal(err)
 	}
 	// Output:
-	// lock is held by somebody else
+	// lock is held by another session
 	// true <nil>
 }
 

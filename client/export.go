@@ -67,7 +67,7 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 func readPairs(s server, res *http.Response, r io.Reader, fn func(Pair) error) error {
 	d := json.NewDecoder(r)
 	if t, err := d.Token(); isUnexpectedJSON(err) || err == nil && t != json.Delim('[') {
-		return foreignError(s, res, "no array")
+		return foreignError(s, res, "not a JSON array")
 	} else if err != nil {
 		return unexpectedEOF(err)
 	}
@@ -85,7 +85,7 @@ func readPairs(s server, res *http.Response, r io.Reader, fn func(Pair) error) e
 }
 
 // errStalled is the cause with which a watchdog cancels a stalled stream.
-var errStalled = errors.New("nothing was transferred for too long")
+var errStalled = errors.New("timed out because no data was transferred")
 
 // watchdog implements an idle timeout: it cancels a context unless it is reset regularly.
 type watchdog struct {

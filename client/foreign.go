@@ -21,15 +21,15 @@ import (
 func foreignError(s server, res *http.Response, what string) error {
 	e := &Error{
 		Address: s.address, Status: res.StatusCode, foreign: true,
-		Message: "another web server: " + res.Status,
-		Hint:    "name the address of a node's API",
+		Message: "not a Holdfast node: it responded with " + res.Status,
+		Hint:    "use the address of a node's client port",
 	}
 	switch {
 	// A node's HTTPS port also sends this text.
 	case strings.Contains(what, "HTTP request to an HTTPS server"):
-		e.Message, e.Hint = "it speaks TLS", "write https:// before the address"
+		e.Message, e.Hint = "the server requires TLS", "put https:// before the address"
 		if strings.HasPrefix(s.address, "unix://") {
-			e.Hint = "write https+" + s.address
+			e.Hint = "use https+" + s.address
 		}
 	case !strings.HasSuffix(res.Status, what):
 		e.Message += fmt.Sprintf(", %.80s", what)
@@ -69,7 +69,7 @@ func decode(meta Meta, body []byte, v any) error {
 	switch v := v.(type) {
 	case nil:
 		if len(body) > 0 {
-			return fmt.Errorf("%.40q instead of nothing", body)
+			return fmt.Errorf("got %.40q, expected an empty body", body)
 		}
 		return nil
 	case *bool:
@@ -82,7 +82,7 @@ func decode(meta Meta, body []byte, v any) error {
 		return nil
 	case exactText:
 		if string(bytes.TrimSpace(body)) != string(v) {
-			return fmt.Errorf("%.40q instead of %q", body, v)
+			return fmt.Errorf("got %.40q, expected %q", body, v)
 		}
 		return nil
 	}
@@ -95,7 +95,7 @@ func decode(meta Meta, body []byte, v any) error {
 	err := json.Unmarshal(body, v)
 	into := reflect.ValueOf(v).Elem()
 	if err == nil && into.Kind() == reflect.Struct && into.IsZero() && !meta.fromNode() {
-		err = errors.New("no field is known")
+		err = errors.New("no known JSON field")
 	}
 	if err != nil {
 		into.SetZero() // Leave v clean for the next server's response.

@@ -93,7 +93,7 @@ func TestForeignServer_IsDetectedByEveryCall(t *testing.T) {
 			cancel()
 			var unreachable *UnreachableError
 			var apiErr *Error
-			if !errors.As(err, &unreachable) || !errors.As(err, &apiErr) || apiErr.Status == 0 || !strings.Contains(err.Error(), "no node of Holdfast") {
+			if !errors.As(err, &unreachable) || !errors.As(err, &apiErr) || apiErr.Status == 0 || !strings.Contains(err.Error(), "no Holdfast node responded") {
 				t.Errorf("%s for an answer to %s: %v", what, name, err)
 			}
 		}

@@ -210,7 +210,7 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 		}
 		err := m.try(ctx, b, &acked, acknowledge)
 		if err == nil && acked < len(b.ends) {
-			err = fmt.Errorf("the server acknowledged %d of %d records and named no error", acked-before, len(b.ends)-before)
+			err = fmt.Errorf("the server acknowledged only %d of %d records, but reported no error", acked-before, len(b.ends)-before)
 		}
 		// Do not retry if all records are acknowledged, even after an error. Only the final summary
 		// line of the response can be missing then, in which case ImportResult.Awaited stays empty.
@@ -290,10 +290,10 @@ func readProgress(s server, res *http.Response, r io.Reader, awaited *command.Aw
 		}
 		err := d.Decode(&line)
 		if first && (isUnexpectedJSON(err) || err == nil && line.Done == nil) {
-			return foreignError(s, res, "no progress of an import")
+			return foreignError(s, res, "not an import progress report")
 		}
 		if err != nil {
-			return fmt.Errorf("the answer was cut off: %w", unexpectedEOF(err))
+			return fmt.Errorf("the response was interrupted: %w", unexpectedEOF(err))
 		}
 		if line.Done != nil {
 			acknowledge(int(*line.Done), line.Index)
@@ -311,7 +311,7 @@ func readProgress(s server, res *http.Response, r io.Reader, awaited *command.Aw
 func bulkError(s server, raw json.RawMessage) error {
 	var each []json.RawMessage
 	if err := json.Unmarshal(raw, &each); err != nil {
-		return fmt.Errorf("%s sent errors of an unknown form: %w", s.address, err)
+		return fmt.Errorf("%s sent errors in an unknown format: %w", s.address, err)
 	}
 	if len(each) == 0 {
 		return nil

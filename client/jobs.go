@@ -156,7 +156,7 @@ func (c *Client) drainResults(ctx context.Context, id string, page *command.JobR
 		}
 	}
 	if page.Omitted > 0 {
-		missed = fmt.Errorf("the node had no room for %d of them", page.Omitted)
+		missed = fmt.Errorf("the node had no room to keep %d of the results", page.Omitted)
 	}
 	return missed, nil
 }

@@ -127,7 +127,7 @@ func (c *Client) JournalBase(ctx context.Context, want command.BaseRequest, begi
 	return c.doLong(ctx, r, func(s server, res *http.Response) error {
 		var base command.Base
 		if err := json.Unmarshal([]byte(res.Header.Get("X-Holdfast-Base")), &base); err != nil {
-			return foreignError(s, res, "no base")
+			return foreignError(s, res, "no valid X-Holdfast-Base header")
 		}
 		_, err := io.Copy(begin(base), res.Body)
 		return err

@@ -110,7 +110,7 @@ func (n *keyCount) UnmarshalJSON(b []byte) error {
 	}
 	var size struct{ Keys *uint64 }
 	if err := json.Unmarshal(b, &size); err != nil || size.Keys == nil {
-		return errors.New("no number of keys")
+		return errors.New("no key count")
 	}
 	*n = keyCount(*size.Keys)
 	return nil

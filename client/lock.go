@@ -34,7 +34,7 @@ type LockOptions struct {
 
 // ErrLockHeld is returned by [Client.Lock] if LockOptions.Try is set and another session holds the
 // lock, or the lock delay of the previous holder has not passed.
-var ErrLockHeld = errors.New("lock is held by somebody else")
+var ErrLockHeld = errors.New("lock is held by another session")
 
 // Lock is a distributed lock that was acquired with [Client.Lock]. Key is the locked key, and
 // Session is the ID of the session that holds it. Its methods are safe for concurrent use.
@@ -143,8 +143,8 @@ func (l *Lock) tryAcquire(ctx context.Context, value []byte) (bool, error) {
 	if hasCode(err, codeTooLarge) {
 		return false, &Error{
 			Code:    codeTooLarge,
-			Message: fmt.Sprintf("what key %s holds is too large to be kept while the key is locked", l.Key),
-			Hint:    "lock a key of its own, such as " + l.Key + "/.lock",
+			Message: fmt.Sprintf("the value of key %s is too large to preserve while the key is locked", l.Key),
+			Hint:    "lock a separate key, such as " + l.Key + "/.lock",
 		}
 	}
 	return ok, err

@@ -120,7 +120,7 @@ func TestLock_PreservesValueAndFlags(t *testing.T) {
 	if _, _, err := c.Put(ctx, key, make([]byte, 450_000), client.Flags(9)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Lock(ctx, key, client.LockOptions{}); err == nil || !strings.Contains(err.Error(), "too large to be kept") {
+	if _, err := c.Lock(ctx, key, client.LockOptions{}); err == nil || !strings.Contains(err.Error(), "too large to preserve") {
 		t.Errorf("a large value: %v", err)
 	}
 	holds("after that", string(make([]byte, 450_000)))

@@ -175,7 +175,7 @@ type ServerHealth struct {
 func (c *Client) Health(ctx context.Context) (Health, Meta, error) {
 	v, meta, err := call[Health](ctx, c, request{method: http.MethodGet, path: "/v1/operator/autopilot/health", acceptStatus: http.StatusTooManyRequests})
 	if err != nil {
-		err = fmt.Errorf("health of the servers: %w", err)
+		err = fmt.Errorf("get cluster health: %w", err)
 	}
 	return v, meta, err
 }

@@ -88,7 +88,7 @@ func (c *Client) Restore(ctx context.Context, file io.ReadSeeker) (Meta, error) 
 	var meta Meta
 	err := c.doLong(ctx, r, func(s server, res *http.Response) error {
 		if meta = parseMeta(s, res.Header); meta.Index == 0 {
-			return foreignError(s, res, "no index")
+			return foreignError(s, res, "no X-Consul-Index header")
 		}
 		return nil
 	})

@@ -80,11 +80,11 @@ func (t TLS) Config() (*tls.Config, error) {
 			c.RootCAs = x509.NewCertPool()
 		}
 		if !c.RootCAs.AppendCertsFromPEM(b) {
-			return nil, fmt.Errorf("%s holds no certificate", t.CAFile)
+			return nil, fmt.Errorf("%s contains no PEM certificate", t.CAFile)
 		}
 	}
 	if (t.CertFile == "") != (t.KeyFile == "") {
-		return nil, errors.New("a client certificate needs both its file and that of its key")
+		return nil, errors.New("a client certificate needs both a certificate file and a key file")
 	}
 	if t.CertFile != "" {
 		pair, err := tls.LoadX509KeyPair(t.CertFile, t.KeyFile)
@@ -120,7 +120,7 @@ func loadCAPath(dir string) (*x509.CertPool, error) {
 		found = pool.AppendCertsFromPEM(b) || found
 	}
 	if !found {
-		return nil, fmt.Errorf("%s holds no certificates", dir)
+		return nil, fmt.Errorf("%s contains no PEM certificates", dir)
 	}
 	return pool, nil
 }

@@ -92,7 +92,7 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 			}
 			switch err := lines.Decode(&line); {
 			case err != nil && o.DryRun:
-				return cutOffError(s, "difference", err)
+				return cutOffError(s, "list of differences", err)
 			case err != nil:
 				return outcomeUnknownError(s, err)
 			case line.Summary != nil:
@@ -111,7 +111,7 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 		}
 	})
 	if old := new(Error); o.selects() && errors.As(err, &old) && (old.Message == selectionUnknown || old.Code == command.ErrArchive.Code) {
-		old.Message, old.Hint = "this node is too old to select changes by author or range", "upgrade it, or use a node that is upgraded"
+		old.Message, old.Hint = "this node is too old to select changes by author or range", "upgrade the node, or use a node that has been upgraded"
 	}
 	return plan, sum, err
 }
@@ -139,7 +139,7 @@ func (o UndoOptions) asRange() (UndoOptions, error) {
 	case o.Archive != nil:
 		return o, errors.New("changes cannot be selected from a snapshot file")
 	case starts > 1, o.Change > 0 && (o.LastRevision > 0 || !o.Until.IsZero()):
-		return o, errors.New("the range of changes is given twice")
+		return o, errors.New("the range of changes is specified in more than one way")
 	case !o.Time.IsZero():
 		o.Since = o.Time
 	case o.Revision > 0:

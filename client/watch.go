@@ -119,7 +119,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 	w.request.defaultMode = false                             // Reconnects resume after the last event, so they need no monotonic read check.
 	if id := res.Header.Get("X-Holdfast-Cluster"); id != "" { // Older nodes omit this header.
 		if w.cluster != "" && w.cluster != id {
-			w.ended = w.rebuiltError(s, 0, "this is another cluster")
+			w.ended = w.rebuiltError(s, 0, "this is a different cluster")
 			return nil
 		}
 		w.cluster = id
@@ -131,7 +131,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		w.connected = w.connected || r.begun
 		if err != nil {
 			if err == errNoEvents {
-				return foreignError(s, res, "no stream of events")
+				return foreignError(s, res, "not an event stream")
 			}
 			return dog.cause(unexpectedEOF(err))
 		}
@@ -182,8 +182,8 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 		}
 		return &Error{
 			Address: s.address, Code: command.ErrCompacted.Code, Oldest: at.Oldest, sentinel: command.ErrCompacted,
-			Message: fmt.Sprintf("%s: what follows %s, the oldest kept is %d", command.ErrCompacted.Message, w.position(), at.Oldest),
-			Hint:    "begin again with what there is now",
+			Message: fmt.Sprintf("%s: cannot resume from %s, because the oldest retained revision is %d", command.ErrCompacted.Message, w.position(), at.Oldest),
+			Hint:    "restart the watch from the current state",
 		}, nil
 	}
 	var wire wireChange
@@ -200,22 +200,22 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 func (w *watcher) rebuiltError(s server, oldest uint64, now string) error {
 	return &Error{
 		Address: s.address, Code: command.ErrCompacted.Code, Oldest: oldest, Rebuilt: true, sentinel: command.ErrCompacted,
-		Message: fmt.Sprintf("%s is of another past: %s", w.position(), now),
-		Hint:    "the cluster was built anew, put back to a backup, or has another home; begin again with what there is now",
+		Message: fmt.Sprintf("%s is not part of this cluster's history: %s", w.position(), now),
+		Hint:    "the cluster was rebuilt or rolled back to a backup, or another site was promoted; restart the watch from the current state",
 	}
 }
 
 // position describes the watch's position for error messages.
 func (w *watcher) position() string {
 	if w.request.lastEventID == "" {
-		return "the beginning asked for"
+		return "the requested start"
 	}
 	at, _, _ := strings.Cut(w.request.lastEventID, "@")
 	return "revision " + at
 }
 
 func notAnEvent(s server, err error) error {
-	return fmt.Errorf("%s sent something that is not an event of Holdfast: %w", s.address, err)
+	return fmt.Errorf("%s sent an invalid event: %w", s.address, err)
 }
 
 // eventReader parses a stream of server-sent events.

@@ -60,7 +60,7 @@ func TestPublicSurface_KeepsReleasedNames(t *testing.T) {
 // surface returns a sorted list of all names in the public interface.
 func surface(t *testing.T, root, bin string) []string {
 	t.Helper()
-	all := slices.Concat(routes(t, filepath.Join(root, "docs/openapi.json")), metricNames(t, filepath.Join(root, "docs/OPERATIONS.md")),
+	all := slices.Concat(routes(t, filepath.Join(root, "docs/openapi.json")), metricNames(t, root),
 		commandFlags(t, bin), exportedNames(t, filepath.Join(root, "client")))
 	slices.Sort(all)
 	return slices.Compact(all)
@@ -102,9 +102,13 @@ func routes(t *testing.T, file string) (names []string) {
 
 var metricName = regexp.MustCompile("`(holdfast_[a-z0-9_]+)`")
 
-// metricNames returns the metrics that docs/OPERATIONS.md lists.
-func metricNames(t *testing.T, manual string) (names []string) {
-	b, err := os.ReadFile(manual)
+// metricNames returns the metrics that the manual of the source tree at root lists. The released
+// sources list them in docs/OPERATIONS.md.
+func metricNames(t *testing.T, root string) (names []string) {
+	b, err := os.ReadFile(filepath.Join(root, "docs/reference/metrics.md"))
+	if os.IsNotExist(err) {
+		b, err = os.ReadFile(filepath.Join(root, "docs/OPERATIONS.md"))
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

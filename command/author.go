@@ -36,11 +36,11 @@ type Author struct {
 func CheckReason(reason string) error {
 	switch {
 	case len(reason) > MaxReason:
-		return fmt.Errorf("it has %d bytes, %d are allowed", len(reason), MaxReason)
+		return fmt.Errorf("it is %d bytes long, and the limit is %d", len(reason), MaxReason)
 	case !utf8.ValidString(reason) || strings.ContainsFunc(reason, func(r rune) bool {
 		return unicode.IsControl(r) || unicode.In(r, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
 	}):
-		return errors.New("it is to be text in UTF-8, on one line")
+		return errors.New("it must be a single line of UTF-8 text")
 	}
 	return nil
 }

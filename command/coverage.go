@@ -204,11 +204,11 @@ func (c Coverage) ambiguous(want Selector, choices []choice) error {
 	for _, o := range choices {
 		format := "%s, revision %d, written %s"
 		if want.Revision == 0 && o.Time.After(want.Time) { // the interval could not be searched
-			format = "%s, which goes on to revision %d, written %s"
+			format = "%s, which continues to revision %d, written %s"
 		}
 		texts = append(texts, fmt.Sprintf(format, c[o.interval].Label(), o.Revision, messageTime(o.Time)))
 	}
-	err := ErrNoMoment.With("%s fits more than one timeline, because the cluster was rolled back or another site was promoted. The choices are: %s",
+	err := ErrNoMoment.With("%s matches more than one timeline, because the cluster was rolled back or another site was promoted. The choices are: %s",
 		want.describe(), strings.Join(texts, "; "))
 	err.Hint = "choose a timeline of a backup or journal with --from and --timeline, or a revision of history with --rev"
 	return err
@@ -219,7 +219,7 @@ func (c Coverage) notCovered(want Selector) error {
 		if end := &c[i]; (want.Timeline == 0 || end.Timeline == want.Timeline) && want.Time.After(end.Last.Time) {
 			err := ErrNoMoment.With("%s is after the end of %s, and the cluster may have changed in between. Restorable: %s",
 				want.describe(), end.Label(), c.Describe())
-			err.Hint = fmt.Sprintf("to use the last state before that time that is known, give --rev %d", end.Last.Revision)
+			err.Hint = fmt.Sprintf("to use the last known state before that time, pass --rev %d", end.Last.Revision)
 			return err
 		}
 	}

@@ -97,7 +97,7 @@ func DecodeEntry(b []byte) (Entry, error) {
 		return Entry{}, fmt.Errorf("entry of %d bytes is shorter than its header", len(b))
 	}
 	if b[0] != entryVersion {
-		return Entry{}, fmt.Errorf("entry version %d is not known to this build", b[0])
+		return Entry{}, fmt.Errorf("entry version %d is not supported by this version of Holdfast", b[0])
 	}
 	e := Entry{
 		Term:  binary.BigEndian.Uint64(b[1:]),
@@ -173,7 +173,7 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		case PutAcquire, PutRelease:
 			v.Session = body.string()
 		default:
-			return nil, nil, fmt.Errorf("put mode %d is not known to this build", v.Mode)
+			return nil, nil, fmt.Errorf("put mode %d is not supported by this version of Holdfast", v.Mode)
 		}
 		v.Key, v.Value = body.string(), body.Bytes()
 		c = v
@@ -230,13 +230,13 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		}
 		c = v
 	default:
-		return nil, nil, fmt.Errorf("command kind %d is not known to this build", kind)
+		return nil, nil, fmt.Errorf("command kind %d is not supported by this version of Holdfast", kind)
 	}
 	if body.Err() != nil {
 		return nil, nil, fmt.Errorf("command kind %d: %w", kind, body.Err())
 	}
 	if len(body.Left) > 0 {
-		return nil, nil, fmt.Errorf("command kind %d: %d bytes too many", kind, len(body.Left))
+		return nil, nil, fmt.Errorf("command kind %d: %d unexpected trailing bytes", kind, len(body.Left))
 	}
 	return c, r.Left, nil
 }

@@ -132,7 +132,7 @@ func CheckJournalName(name string) error {
 		ok = ok && ('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-' || r == '_' || r == '.')
 	}
 	if !ok {
-		return ErrUnknownJournal.With("%.80q is no name: one has 1 to 64 letters, digits, dots, dashes and underscores", name)
+		return ErrUnknownJournal.With("%.80q is not a valid name: use 1 to 64 letters, digits, dots, dashes and underscores", name)
 	}
 	return nil
 }

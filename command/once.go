@@ -49,7 +49,7 @@ func decodeOnce(body *reader) (*Once, error) {
 		return nil, body.Err()
 	}
 	if len(body.Left) > 0 && Kind(body.Left[0]) == KindOnce {
-		return nil, fmt.Errorf("a command to be done once holds another one")
+		return nil, fmt.Errorf("a command with an idempotency key contains another such command")
 	}
 	var err error
 	c.Command, body.Left, err = Decode(body.Left)

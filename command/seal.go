@@ -22,7 +22,7 @@ const (
 )
 
 // ErrUnsealed means that the data of a log entry differs from the data that was proposed.
-var ErrUnsealed = errors.New("a log entry was changed since it was proposed")
+var ErrUnsealed = errors.New("a Raft log entry was modified after it was proposed")
 
 // Seal returns the checksum to store in the Extensions field of a log entry with the given data.
 func Seal(data []byte) []byte {

@@ -51,7 +51,7 @@ func (p *SitePolicy) Validate() error {
 	}):
 		return fmt.Errorf("%.80q is not a site name or pattern: use letters, digits, dots, dashes, underscores and *", p.Site)
 	case kinds != 1:
-		return errors.New("a policy is either read-only, or has write prefixes, or is unrestricted")
+		return errors.New("a policy must have exactly one of read-only, write prefixes and unrestricted")
 	}
 	for _, prefix := range p.WritePrefixes {
 		switch literal := strings.ReplaceAll(prefix, sitePlaceholder, ""); {
@@ -62,7 +62,7 @@ func (p *SitePolicy) Validate() error {
 		case strings.ContainsAny(literal, "{}"):
 			return fmt.Errorf("the write prefix %q has a placeholder other than %s", prefix, sitePlaceholder)
 		case strings.Contains(literal, "*"):
-			return fmt.Errorf("the write prefix %q has a *, but prefixes are matched literally", prefix)
+			return fmt.Errorf("the write prefix %q contains *, but prefixes are matched literally", prefix)
 		}
 	}
 	return nil

@@ -41,7 +41,7 @@ func (c Credential) Is(h Hello) bool {
 // ErrLearnersCertificate returns the error for a node that cannot take part in promoting its site
 // because it has a learner's certificate.
 func ErrLearnersCertificate(node string) error {
-	return ErrWrongCertificate.With("that of %s is a learner's: a site that is to become home needs the cluster's secret, in --tls-secret-file", node)
+	return ErrWrongCertificate.With("%s has a learner's certificate: to promote its site, start it with the cluster's secret in --tls-secret-file", node)
 }
 
 // ErrOfAnotherSite returns the error for a node that tries to use the name of m, a member at

@@ -302,7 +302,7 @@ func decodeTxn(body *reader) (*Txn, error) {
 	for range n {
 		op := TxnOp{Verb: Verb(body.Byte()), Flags: body.Uvarint(), Index: body.Uvarint(), Session: body.string(), Key: body.string(), Value: body.Bytes()}
 		if body.Err() == nil && (op.Verb == 0 || op.Verb >= verbEnd) {
-			return nil, fmt.Errorf("transaction verb %d is not known to this build", op.Verb)
+			return nil, fmt.Errorf("transaction verb %d is not supported by this version of Holdfast", op.Verb)
 		}
 		c.Ops = append(c.Ops, op)
 	}

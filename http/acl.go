@@ -26,7 +26,7 @@ const (
 
 // errACLDisabled has the text that Consul's clients match to detect that ACLs are off.
 var errACLDisabled = &problem{
-	status: nethttp.StatusUnauthorized, code: codeACLDisabled, text: "ACL support disabled", hint: "start the nodes with --acl",
+	status: nethttp.StatusUnauthorized, code: codeACLDisabled, text: "ACL support disabled", hint: "start every node with --acl to enable ACLs",
 }
 
 // maxACLBody is the maximum request body for a token, policy or role. It leaves room for the
@@ -105,7 +105,7 @@ func uuidOrNew(what, given string) (string, error) {
 // decodeACLBody decodes the JSON body of an ACL request. Error messages use the argument what as
 // the name of the object.
 func (x *exchange) decodeACLBody(what string, into any) error {
-	body, err := x.readBody(maxACLBody, what+" is too large", "split it")
+	body, err := x.readBody(maxACLBody, what+" is too large", "split it into smaller objects")
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (x *exchange) decodeACLBody(what string, into any) error {
 	}
 	var r struct{ Description string }
 	if decode(body, &r) == nil && len(r.Description) > maxDescription {
-		return tooLarge(what+": Description is too long ("+sizesOf(int64(len(r.Description)), maxDescription)+")", "shorten it")
+		return tooLarge(what+": Description is too long ("+sizesOf(int64(len(r.Description)), maxDescription)+")", "shorten the description")
 	}
 	return nil
 }
@@ -134,7 +134,7 @@ func notFound(what string, err error) error {
 	if !errors.Is(err, acl.ErrNotFound) {
 		return err
 	}
-	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: "Requested " + what + " does not exist: " + acl.ErrNotFound.Error(), hint: "GET /v1/acl/tokens, policies and roles list what there is"}
+	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: "Requested " + what + " does not exist: " + acl.ErrNotFound.Error(), hint: "list what exists with holdfast acl token list, policy list or role list"}
 }
 
 // maxACLAttempts limits how often an ACL change is tried when it conflicts with concurrent changes.
@@ -163,7 +163,7 @@ func (x *exchange) changeACL(store Store, change func(v command.View) (*command.
 			return res.Revision, err
 		}
 	}
-	return 0, command.ErrBusy.With("others change tokens and policies all the time")
+	return 0, command.ErrBusy.With("the change kept conflicting with concurrent changes to tokens and policies")
 }
 
 // deleteACL runs a deletion with changeACL and responds with true.
@@ -180,7 +180,7 @@ func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChang
 func (x *exchange) checkCAS(at uint64) error {
 	index, err := x.q.number(paramCAS)
 	if err == nil && x.q.has(paramCAS) && index != at {
-		err = &problem{status: nethttp.StatusConflict, code: codeChanged, text: "It was changed since", hint: "read it again, and repeat the change"}
+		err = &problem{status: nethttp.StatusConflict, code: codeChanged, text: "The object was modified after the given index", hint: "read it again and retry the change"}
 	}
 	return err
 }
@@ -190,7 +190,7 @@ func checkTokenSupport(v command.View) error {
 	members, err := v.Members()
 	for i := range members {
 		if m := &members[i]; m.Level < command.LevelTokens {
-			return command.ErrCommandLevel.With("%s knows no tokens: its version is %s", m.Name, m.Version)
+			return command.ErrCommandLevel.With("%s runs version %s, which does not support ACL tokens", m.Name, m.Version)
 		}
 	}
 	return err
@@ -245,7 +245,7 @@ func (s *Server) bootstrapACL(x *exchange) error {
 	again := false
 	if s.cfg.ACL.Reset != nil {
 		if again, err = s.cfg.ACL.Reset(); err != nil {
-			return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: "Permission denied: " + err.Error(), hint: "reset and ask a voter"}
+			return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: "Permission denied: " + err.Error(), hint: "run holdfast acl reset on a voter's host, and send the request to a voter"}
 		}
 	}
 	at, err := x.changeACL(s.unguarded, func(v command.View) (*command.SettingsChange, error) {
@@ -254,7 +254,7 @@ func (s *Server) bootstrapACL(x *exchange) error {
 			err = &problem{
 				status: nethttp.StatusForbidden, code: codeForbidden,
 				text: fmt.Sprintf("Permission denied: ACL bootstrap no longer allowed (reset index: %d)", before),
-				hint: "holdfast acl reset, on the host of a voter, allows it once more",
+				hint: "to bootstrap again, run holdfast acl reset on a voter's host",
 			}
 		}
 		return acl.Bootstrap(before, t), err
@@ -319,10 +319,10 @@ func (s *Server) authorizeAll(x *exchange) error {
 		r, prefix, known := acl.ResourceNamed(a.Resource)
 		access, ok := acl.AccessNamed(a.Access)
 		if !ok {
-			return badRequest(fmt.Sprintf("Invalid access %q: it is read, list or write", a.Access))
+			return badRequest(fmt.Sprintf("Invalid access %q: must be read, list or write", a.Access))
 		}
 		if !known && !acl.IsConsulOnly(a.Resource) {
-			return badRequest(fmt.Sprintf("Invalid resource %q: it is key, key_prefix, session, agent, operator or acl", a.Resource))
+			return badRequest(fmt.Sprintf("Invalid resource %q: must be key, key_prefix, session, agent, operator or acl", a.Resource))
 		}
 		if !known {
 			// The resource exists only in Consul, so access is denied.
@@ -338,7 +338,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 				// The token's keys are relative to its root, as in its other requests.
 				a.Segment = root + a.Segment
 			case r == acl.Key && !strings.HasPrefix(a.Segment, root), !allowedWithRoot(access, r):
-				a.Why = "the token sees only " + root
+				a.Why = "the token is restricted to the prefix " + root
 				continue
 			}
 		}

@@ -120,14 +120,14 @@ func (s *Server) putPolicy(x *exchange) error {
 	var notes []string
 	if err == nil {
 		if _, notes, err = acl.Parse(r.Rules); err != nil {
-			err = badRequest("Invalid Policy: " + err.Error()).advise(`rules are like key_prefix "app/" { policy = "write" }`)
+			err = badRequest("Invalid Policy: " + err.Error()).advise(`a rule looks like this: key_prefix "app/" { policy = "write" }`)
 		}
 	}
 	if err == nil {
 		err = checkIDAndScope("Policy", id, r.ID, r.Namespace, r.Partition)
 	}
 	if err == nil && acl.IsBuiltin(id) {
-		err = &problem{status: nethttp.StatusBadRequest, code: codeBadRequest, text: "Changing the builtin policies is not permitted", hint: "make one of your own"}
+		err = &problem{status: nethttp.StatusBadRequest, code: codeBadRequest, text: "Changing the builtin policies is not permitted", hint: "create a new policy instead"}
 	}
 	if err != nil {
 		return err
@@ -167,7 +167,7 @@ func (s *Server) putPolicy(x *exchange) error {
 	reply := policyReplyOf(p)
 	reply.Warnings = notes
 	if !p.AppliesIn(s.cfg.Datacenter) {
-		reply.Warnings = append(notes, fmt.Sprintf("the policy is for the datacenters %q, and does nothing in %s", p.Datacenters, s.cfg.Datacenter))
+		reply.Warnings = append(notes, fmt.Sprintf("the policy applies only to the datacenters %q, so it has no effect in %s", p.Datacenters, s.cfg.Datacenter))
 	}
 	return x.replyValue(reply)
 }

@@ -114,7 +114,7 @@ func TestToken_ReadsAndWritesFollowItsRules(t *testing.T) {
 	}
 	// A JSON error has the deciding rule in its hint.
 	w := ask(t, s, "GET", "/v1/kv/app/secret/a", nil, "X-Consul-Token", team, "Accept", "application/json")
-	if hint := `decided by key_prefix \"app/secret/\" { policy = \"deny\" }; this would allow it: key \"app/secret/a\" { policy = \"read\" }`; !strings.Contains(w.Body.String(), hint) {
+	if hint := `decided by key_prefix \"app/secret/\" { policy = \"deny\" }; this rule would allow it: key \"app/secret/a\" { policy = \"read\" }`; !strings.Contains(w.Body.String(), hint) {
 		t.Errorf("the reason: %s", w.Body)
 	}
 	if status, reply := do("GET", "/v1/acl/token/self", ""); status != 200 || !strings.Contains(reply, team) {
@@ -179,8 +179,8 @@ func TestToken_EnforcesSiteAndAddressBindings(t *testing.T) {
 	}
 	for body, rejection := range map[string]string{
 		`"Sites": ["home", "east"], "Addresses": ["10.1.0.0/16", "127.0.0.1"]`: "",
-		`"Sites": ["east"]`:            "does not hold at site home",
-		`"Addresses": ["10.2.0.0/16"]`: "does not hold from 10.1.2.3",
+		`"Sites": ["east"]`:            "is not valid at site home",
+		`"Addresses": ["10.2.0.0/16"]`: "is not valid from 10.1.2.3",
 	} {
 		var token tokenReply
 		s.json(&token, s.root, "PUT", "/v1/acl/token", `{"Policies": [{"Name": "global-management"}], `+body+`}`)
@@ -190,7 +190,7 @@ func TestToken_EnforcesSiteAndAddressBindings(t *testing.T) {
 			}
 		}
 	}
-	want(t, ask(t, s, "PUT", "/v1/acl/token", `{"Addresses": ["somewhere"]}`, "X-Consul-Token", s.root), 400, `Invalid Addresses: "somewhere" is no range like 10.0.0.0/8`)
+	want(t, ask(t, s, "PUT", "/v1/acl/token", `{"Addresses": ["somewhere"]}`, "X-Consul-Token", s.root), 400, `Invalid Addresses: "somewhere" is not an IP address or a CIDR range such as 10.0.0.0/8`)
 }
 
 func TestToken_StopsWorkingWhenDeletedOrExpired(t *testing.T) {
@@ -290,7 +290,7 @@ func TestACLRoutes_ManageTokensPoliciesAndRoles(t *testing.T) {
 		}
 	}
 	s.n.level = 2
-	if w := ask(t, s, "PUT", "/v1/acl/token", "{}", "X-Consul-Token", s.root); w.Code != 500 || !strings.Contains(w.Body.String(), "n1 knows no tokens") {
+	if w := ask(t, s, "PUT", "/v1/acl/token", "{}", "X-Consul-Token", s.root); w.Code != 500 || !strings.Contains(w.Body.String(), "which does not support ACL tokens") {
 		t.Errorf("with a member that knows no tokens: %d %s", w.Code, w.Body)
 	}
 }

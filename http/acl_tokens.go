@@ -77,7 +77,7 @@ func parseRanges(text []string) (list []netip.Prefix, err error) {
 	for _, s := range text {
 		p, err := ParseRange(s)
 		if err != nil {
-			return nil, badRequest(fmt.Sprintf("Invalid Addresses: %q is no range like 10.0.0.0/8", s))
+			return nil, badRequest(fmt.Sprintf("Invalid Addresses: %q is not an IP address or a CIDR range such as 10.0.0.0/8", s))
 		}
 		list = append(list, p)
 	}
@@ -128,7 +128,7 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 		return err
 	}
 	if r.Rules != "" {
-		return badRequest("Invalid token: a token cannot have Rules").advise("put the rules in a policy, and name it in Policies")
+		return badRequest("Invalid token: a token cannot have Rules").advise("put the rules in a policy, and add that policy to the token")
 	}
 	if slices.Contains(r.Sites, "") {
 		return badRequest("Invalid Sites: a site name is empty")
@@ -159,14 +159,14 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	case r.ExpirationTTL != 0 && r.ExpirationTime != nil:
 		return badRequest("Invalid token: only one of ExpirationTTL and ExpirationTime may be given")
 	case t.Accessor == acl.Anonymous && (r.ExpirationTTL != 0 || r.ExpirationTime != nil):
-		return badRequest("Invalid token: the anonymous token cannot end").advise("take its policies away instead")
+		return badRequest("Invalid token: the anonymous token cannot expire").advise("remove its policies instead")
 	case r.ExpirationTTL != 0:
 		t.Expires = now.Add(time.Duration(r.ExpirationTTL))
 	case r.ExpirationTime != nil:
 		t.Expires = r.ExpirationTime.UTC()
 	}
 	if !t.Expires.IsZero() && !t.Expires.After(now) {
-		return badRequest("Invalid token: it would have ended at " + t.Expires.Format(time.RFC3339))
+		return badRequest("Invalid token: the expiration time is in the past: " + t.Expires.Format(time.RFC3339))
 	}
 	return nil
 }
@@ -177,9 +177,9 @@ func (r *tokenRequest) applyRoot(t *acl.Token) error {
 	case r.Root == "" || r.Root == t.Root:
 		return nil
 	case t.Modify > 0:
-		return badRequest(fmt.Sprintf("Invalid Root: the token has %q, and keeps it", t.Root))
+		return badRequest(fmt.Sprintf("Invalid Root: the token's root prefix is %q, and cannot be changed", t.Root))
 	case !strings.HasSuffix(r.Root, "/") || r.Root[0] == '/' || checkKey(r.Root) != nil:
-		return badRequest(fmt.Sprintf("Invalid Root: %q is no folder like team-a/", r.Root))
+		return badRequest(fmt.Sprintf("Invalid Root: %q must be a key prefix that ends with a slash, such as team-a/", r.Root))
 	}
 	t.Root = r.Root
 	return nil
@@ -193,10 +193,10 @@ func (r *tokenRequest) applyCertificates(v command.View, t *acl.Token) error {
 	}
 	for _, name := range r.Certificates {
 		if name == "" || len(name) > maxCertificateName {
-			return badRequest(fmt.Sprintf("Invalid Certificates: a name has 1 to %d bytes", maxCertificateName))
+			return badRequest(fmt.Sprintf("Invalid Certificates: each name must be 1 to %d bytes long", maxCertificateName))
 		}
 		if other, err := acl.TokenByCertificate(v, []string{name}); err == nil && other.Accessor != t.Accessor {
-			return badRequest(fmt.Sprintf("Invalid Certificates: %q stands for the token %s", name, other.Accessor))
+			return badRequest(fmt.Sprintf("Invalid Certificates: %q is already mapped to token %s", name, other.Accessor))
 		} else if err != nil && !errors.Is(err, acl.ErrNotFound) {
 			return err
 		}
@@ -212,7 +212,7 @@ const useReportInterval = time.Minute
 func (s *Server) reportUsesLoop() {
 	for retry.Sleep(s.stopping, useReportInterval) {
 		if err := s.reportUses(s.stopping); err != nil {
-			s.log.Debug("the cluster was not told of the use of tokens", "error", err)
+			s.log.Debug("cannot record when tokens were last used", "error", err)
 		}
 	}
 }

@@ -88,7 +88,7 @@ func (s *Server) writeAudit(entry any) {
 		_, err = s.cfg.Audit.Write(append(termsafe.Append(nil, line), '\n'))
 	}
 	if err != nil {
-		s.log.Error("the audit log cannot be written", "error", err)
+		s.log.Error("cannot write the audit log", "error", err)
 	}
 }
 

@@ -113,7 +113,7 @@ func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*
 	if err != nil || f.Voter || f.Lenient || len(who.Certificates) > 0 && slices.Contains(who.Sites, f.Site) {
 		return who, err
 	}
-	return nil, command.ErrForbidden.With("%s has not shown the secret of the token with AccessorID '%s'; to write with a client certificate at site %s, bind its token to that site",
+	return nil, command.ErrForbidden.With("%s did not forward the secret of the token with AccessorID '%s'; to write with a client certificate at site %s, bind its token to that site",
 		f.Node, who.Accessor, f.Site)
 }
 
@@ -121,10 +121,10 @@ func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*
 // checks that the forwarding node should have made.
 func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.Forwarded) error {
 	if len(who.Sites) > 0 && !slices.Contains(who.Sites, f.Site) {
-		return command.ErrForbidden.With("token with AccessorID '%s' does not hold at site %s", who.Accessor, f.Site)
+		return command.ErrForbidden.With("token with AccessorID '%s' is not valid at site %s", who.Accessor, f.Site)
 	}
 	if len(who.Addresses) > 0 && f.Action == command.ActionWrite && command.IsData(f.Command) && (f.Author == nil || !within(who.Addresses, f.Author.Address)) {
-		return command.ErrForbidden.With("token with AccessorID '%s' is bound to addresses, and %s has not reported one of them for the client; does it run with --acl?", who.Accessor, f.Node)
+		return command.ErrForbidden.With("token with AccessorID '%s' is bound to addresses, and %s did not report one of them as the client's address; check that the node runs with --acl", who.Accessor, f.Node)
 	}
 	for key := range command.NamedKeys(f.Command) {
 		if !strings.HasPrefix(key, who.Root) {
@@ -163,7 +163,7 @@ func changesOnlyJobs(c command.Command) bool {
 // auditForwarded logs that the leader has rejected a forwarded request. The identity is nil if the
 // client's token is unknown.
 func (s *Server) auditForwarded(f *command.Forwarded, who *acl.Identity) {
-	s.log.Warn("rejected a request that another node has let through", "via", f.Node, "site", f.Site)
+	s.log.Warn("rejected an unauthorized request that another node forwarded", "via", f.Node, "site", f.Site)
 	if s.cfg.Audit == nil {
 		return
 	}

@@ -29,7 +29,7 @@ func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
 		"the secret, for another key":    {forwarded{Command: other, Proof: shown}, `'key:write' on "prod/db"`},
 		"a weak secret, a strong author": {forwarded{Command: other, Proof: shown, Author: by(admin.AccessorID)}, `'key:write' on "prod/db"`},
 		"an unknown secret":              {forwarded{Command: own, Proof: &command.Proof{Secret: "guess"}}, "ACL not found"},
-		"only the accessor":              {forwarded{Command: own, Author: by(accessor)}, "has not shown the secret"},
+		"only the accessor":              {forwarded{Command: own, Author: by(accessor)}, "did not forward the secret"},
 		"the accessor, from a voter":     {forwarded{Command: own, Author: by(accessor), Voter: true}, ""},
 		"the accessor, in an upgrade":    {forwarded{Command: own, Author: by(accessor), Lenient: true}, ""},
 		"no token":                       {forwarded{Command: own}, "anonymous"},

@@ -156,21 +156,21 @@ func (g *guard) identify() error {
 	}
 	who, err := g.x.s.tokens.Resolve(ctx, secret, names)
 	if errors.Is(err, acl.ErrNotFound) {
-		p := &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: err.Error(), hint: "no token has this secret, or it has ended"}
+		p := &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: err.Error(), hint: "the token does not exist, has expired or was deleted"}
 		var first uint64
 		if _, err := g.store.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 			first, err = acl.Bootstrapped(v)
 			return err
 		}); err == nil && first == 0 {
 			p.text = "ACL system must be bootstrapped before making any requests that require authorization: " + p.text
-			p.hint = "holdfast acl bootstrap makes the first token"
+			p.hint = "run holdfast acl bootstrap to create the first token"
 		}
 		return p
 	}
 	if errors.Is(err, command.ErrNoLeader) {
 		return &problem{
 			status: nethttp.StatusInternalServerError, code: command.ErrNoLeader.Code,
-			text: command.ErrNoLeader.Message + ": this node does not know the token, and can ask nobody", hint: "check the token; one that was made lately is known here once the site is back",
+			text: command.ErrNoLeader.Message + ": this node does not know the token, and cannot reach the leader to look it up", hint: "check the token; a recently created token works here once this node can reach the leader again",
 		}
 	}
 	if err != nil {
@@ -210,7 +210,7 @@ func (g *guard) checkBindings(t *acl.Token) error {
 	reject := func(what string, where any) error {
 		return &problem{
 			status: nethttp.StatusForbidden, code: codeForbidden,
-			text: fmt.Sprintf("Permission denied: token with AccessorID '%s' does not hold %s", t.Accessor, what), hint: fmt.Sprintf("it is bound to %v", where),
+			text: fmt.Sprintf("Permission denied: token with AccessorID '%s' is not valid %s", t.Accessor, what), hint: fmt.Sprintf("the token is bound to %v", where),
 		}
 	}
 	if len(t.Sites) > 0 {
@@ -261,7 +261,7 @@ func (x *exchange) watchToken() (tokenWatch, error) {
 
 func (g *guard) need(access acl.Access, r acl.Resource, name string) error {
 	if root := g.identity().Root; root != "" && !allowedWithRoot(access, r) {
-		return g.deny(fmt.Sprintf("%v:%v'", r, access), "", nil, "it sees only "+root)
+		return g.deny(fmt.Sprintf("%v:%v'", r, access), "", nil, "the token is restricted to the prefix "+root)
 	}
 	return g.enforce(g.identity().Decide(access, r, name), access, r, name, "")
 }
@@ -303,9 +303,9 @@ func (g *guard) deny(permission, missing string, decided *acl.Rule, why string) 
 	if decided != nil {
 		why = "decided by " + decided.String()
 	}
-	fill(&why, "no rule is about it")
+	fill(&why, "no rule matches")
 	if missing != "" {
-		why += "; this would allow it: " + missing
+		why += "; this rule would allow it: " + missing
 	}
 	return &problem{
 		status: nethttp.StatusForbidden, code: codeForbidden,
@@ -395,7 +395,7 @@ func (g *guard) mayUseSession(ctx context.Context, id string) error {
 	case err != nil:
 		return err
 	case foreign:
-		return command.ErrSessionNotFound.With("this token has none of the id")
+		return command.ErrSessionNotFound.With("no session with that ID belongs to this token")
 	case node == "":
 		return nil
 	}

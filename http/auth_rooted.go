@@ -26,7 +26,7 @@ type rooted struct {
 func (n rooted) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	c = command.WithRoot(c, n.root)
 	if err := command.Validate(c); err != nil {
-		return command.Result{}, badRequest("Invalid key: with " + n.root + ", which this token's keys begin with, it is too long")
+		return command.Result{}, badRequest("Invalid key: it is too long once the token's root prefix " + n.root + " is added")
 	}
 	res, err := n.store.Propose(ctx, c)
 	if res.Txn != nil {

@@ -71,7 +71,7 @@ func backupRoutes() []route {
 func (s *Server) getJournalChanges(x *exchange) error {
 	var after command.Moment
 	if _, err := fmt.Sscan(strings.ReplaceAll(x.q.get(paramAfter), "-", " "), &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
-		return badRequest("Invalid after: it is not CLUSTER-EPOCH-REVISION-LINEAGE").advise("holdfast journal is the client of this path")
+		return badRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").advise("this endpoint is meant for the holdfast journal command")
 	}
 	page, err := s.cfg.Backups.JournalChanges(x.r.Context(), after)
 	// The call may have blocked, so check the token again.
@@ -123,7 +123,7 @@ func (s *Server) getJournals(x *exchange) error {
 func (x *exchange) namedJournal() (string, error) {
 	name := x.pathArg()
 	if name == command.BackupJournal {
-		return "", badRequest(`The journal "backup" is the cluster's own`).advise("/v1/backup sets it up and ends it")
+		return "", badRequest(`The journal name "backup" is reserved for the cluster's own backup`).advise("manage the backup with holdfast backup, or choose another name")
 	}
 	return name, command.CheckJournalName(name)
 }
@@ -161,7 +161,7 @@ func (s *Server) removeJournal(x *exchange, name, setting string) error {
 	if err := s.cfg.Backups.ForgetCoverage(x.r.Context(), name); err != nil {
 		return err
 	}
-	x.logAction("removing a journal; its files stay", "journal", name)
+	x.logAction("removing a journal; its files are kept", "journal", name)
 	return x.proposeAndReply(&command.SettingPut{Name: setting}, "")
 }
 
@@ -186,7 +186,7 @@ func (s *Server) putBackup(x *exchange) error {
 		return err
 	}
 	if err := s.cfg.Backups.CheckSettings(x.r.Context(), &settings); err != nil {
-		return badRequest("Invalid backup: " + err.Error()).advise("holdfast backup set --help explains the settings")
+		return badRequest("Invalid backup: " + err.Error()).advise("see holdfast backup set --help for the settings")
 	}
 	value, _ := json.Marshal(settings)
 	x.logAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)

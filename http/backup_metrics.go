@@ -48,20 +48,20 @@ func oneIf(is bool) float64 {
 }
 
 var journalMetrics = []nodeMetric{
-	ofJournals("journal_level", "1 while a journal follows within 10 s and has no problem.", func(j *command.Journal) float64 { return oneIf(j.State == "level") }),
-	ofJournals("journal_lag_revisions", "Revisions that a journal does not have on disk.", func(j *command.Journal) float64 { return float64(j.Lag) }),
-	ofJournals("journal_lag_seconds", "Age of the first revision that a journal lacks.", func(j *command.Journal) float64 { return j.LagSeconds }),
-	ofJournals("journal_silent_seconds", "Time since this leader has heard from a journal.", func(j *command.Journal) float64 { return j.SilentSeconds }),
-	ofJournals("journal_size_bytes", "Size of a journal's files.", func(j *command.Journal) float64 { return float64(j.Bytes) }),
-	ofCoverage("coverage_start_timestamp_seconds", "Earliest point in time that a source can restore (Unix time).", func(c command.Coverage) float64 { return float64(c[0].First.Time.Unix()) }),
-	ofCoverage("coverage_end_timestamp_seconds", "Latest point in time that a source is known to restore (Unix time).", func(c command.Coverage) float64 { return float64(c[len(c)-1].Until.Unix()) }),
-	optional("coverage_losses", "Intervals that can no longer be restored before their retention has ended, and that no operator has acknowledged.", func(s *scrape) float64 {
+	ofJournals("journal_level", "1 while the journal is within 10 seconds of the cluster and reports no problem. Leader only.", func(j *command.Journal) float64 { return oneIf(j.State == "level") }),
+	ofJournals("journal_lag_revisions", "Number of revisions that the journal has not yet written to disk. Leader only.", func(j *command.Journal) float64 { return float64(j.Lag) }),
+	ofJournals("journal_lag_seconds", "Age of the oldest revision that the journal has not yet written to disk. Leader only.", func(j *command.Journal) float64 { return j.LagSeconds }),
+	ofJournals("journal_silent_seconds", "Time since the journal last reported to the leader. Leader only.", func(j *command.Journal) float64 { return j.SilentSeconds }),
+	ofJournals("journal_size_bytes", "Total size of the journal's files. Leader only.", func(j *command.Journal) float64 { return float64(j.Bytes) }),
+	ofCoverage("coverage_start_timestamp_seconds", "Earliest point in time that the source can restore (Unix time). Leader only.", func(c command.Coverage) float64 { return float64(c[0].First.Time.Unix()) }),
+	ofCoverage("coverage_end_timestamp_seconds", "Latest point in time that the source is known to be able to restore (Unix time). Leader only.", func(c command.Coverage) float64 { return float64(c[len(c)-1].Until.Unix()) }),
+	optional("coverage_losses", "Number of unacknowledged intervals that became unrestorable before their retention expired. Leader only.", func(s *scrape) float64 {
 		if s.backup.Coverage == nil {
 			return -1
 		}
 		return float64(len(s.backup.Losses))
 	}),
-	ofBackupCheck("backup_check_timestamp_seconds", "When the backup was checked last (Unix time), 0 when never.", func(c *command.BackupCheck) float64 { return float64(c.Time.Unix()) }),
-	ofBackupCheck("backup_check_failed", "1 if the last check of the backup has found a problem.", func(c *command.BackupCheck) float64 { return oneIf(c.Problem != "") }),
-	ofBackupCheck("backup_check_restored", "1 if the last check has restored the backup; without its key only checksums are verified.", func(c *command.BackupCheck) float64 { return oneIf(c.Restored) }),
+	ofBackupCheck("backup_check_timestamp_seconds", "Time of the last backup check (Unix time), or 0 before the first check. Leader only.", func(c *command.BackupCheck) float64 { return float64(c.Time.Unix()) }),
+	ofBackupCheck("backup_check_failed", "1 if the last backup check found a problem. Leader only.", func(c *command.BackupCheck) float64 { return oneIf(c.Problem != "") }),
+	ofBackupCheck("backup_check_restored", "1 if the last backup check restored the backup, and 0 if it could only verify checksums because it had no decryption key. Leader only.", func(c *command.BackupCheck) float64 { return oneIf(c.Restored) }),
 }

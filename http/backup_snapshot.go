@@ -36,7 +36,7 @@ func (s *Server) getSnapshot(x *exchange) error {
 	case err == nil:
 		return nil
 	case x.w.Written():
-		x.log().Debug("archive broke off", "revision", info.Revision, "error", err)
+		x.log().Debug("snapshot download was interrupted", "revision", info.Revision, "error", err)
 		// Closing the connection is the only way to signal that the body is incomplete.
 		panic(nethttp.ErrAbortHandler)
 	default:

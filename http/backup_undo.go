@@ -167,7 +167,7 @@ func (u *undoRun) selects() bool { return u.x.q.given&paramsOfSelection != 0 }
 func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err error) {
 	x, r := u.x, &u.req
 	if found.Revision > r.Index && x.q.get(paramIndex) != "" {
-		return command.ErrNoMoment.With("that time is at revision %d, after the plan's index %d", found.Revision, r.Index)
+		return command.ErrNoMoment.With("that time corresponds to revision %d, which is after the plan's index %d", found.Revision, r.Index)
 	}
 	u.plan, r.To, r.Index = command.UndoPlan{To: found, Source: "history"}, found.Revision, max(r.Index, found.Revision)
 	if r.Last == 0 && !r.Force {
@@ -222,12 +222,12 @@ func (u *undoRun) parsePoint() (revision uint64, at time.Time, err error) {
 		revision, err = u.parseRevision(paramRev)
 	case set(paramChange):
 		if u.req.Last, err = u.parseRevision(paramChange); u.req.Last == 1 {
-			err = command.ErrNoMoment.With("nothing was before revision 1")
+			err = command.ErrNoMoment.With("there is no state before revision 1")
 		}
 		revision = u.req.Last - 1
 	default:
 		err = badRequest("Give one of at, rev and change, or select changes with first_rev, since or author").
-			advise("at=2026-03-01T14:05:00Z or rev=N goes back to then; change=N undoes that revision")
+			advise("at=2026-03-01T14:05:00Z or rev=N reverts to that point in time; change=N undoes only that revision")
 	}
 	return revision, at, err
 }
@@ -236,7 +236,7 @@ func (u *undoRun) parsePoint() (revision uint64, at time.Time, err error) {
 func (u *undoRun) parseRevision(p param) (uint64, error) {
 	revision, err := u.x.q.positiveNumber(p)
 	if err == nil && revision > u.req.Index {
-		return 0, command.ErrNoMoment.With("revision %d is still to come: the cluster is at %d", revision, u.req.Index)
+		return 0, command.ErrNoMoment.With("revision %d does not exist yet: the cluster is at revision %d", revision, u.req.Index)
 	}
 	return revision, err
 }

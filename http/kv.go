@@ -200,7 +200,7 @@ func (x *exchange) checkListingLimits(n int, began time.Time) error {
 		return &problem{
 			status: nethttp.StatusInternalServerError, code: codeReplyTooLarge,
 			text: "Listing took longer than " + viewLimit.String(),
-			hint: "ask for a longer prefix, or stream all of it from /v1/bulk/",
+			hint: "list a narrower prefix, or export the keys with holdfast kv export",
 		}
 	}
 	return x.r.Context().Err()
@@ -209,8 +209,8 @@ func (x *exchange) checkListingLimits(n int, began time.Time) error {
 func (x *exchange) replyTooLarge() error {
 	return &problem{
 		status: nethttp.StatusBadRequest, code: codeReplyTooLarge,
-		text: "Reply is larger than " + strconv.FormatInt(x.s.cfg.MaxReply, 10) + " bytes",
-		hint: "ask for a longer prefix, or stream all of it from /v1/bulk/",
+		text: "Response is larger than " + strconv.FormatInt(x.s.cfg.MaxReply, 10) + " bytes",
+		hint: "list a narrower prefix, or export the keys with holdfast kv export",
 	}
 }
 
@@ -264,7 +264,7 @@ func (x *exchange) putParams(put *command.Put) (err error) {
 		return badRequest("Conflicting flags: only one of cas, acquire, release, If-Match and If-None-Match may be given")
 	}
 	if put.Session == "" && (put.Mode == command.PutAcquire || put.Mode == command.PutRelease) {
-		return badRequest("missing session").advise("PUT /v1/session/create gives the id of a session to lock with")
+		return badRequest("missing session").advise("create a session first, and pass its ID to acquire or release the lock")
 	}
 	return nil
 }

@@ -174,7 +174,7 @@ func (up *upload) read(prefix string) error {
 		p, err := rr.next()
 		if err == nil {
 			if p.Key == "" {
-				err = errMissingKey.advise("give the record a key")
+				err = errMissingKey.advise("add a key to the record")
 			} else {
 				p.Key = up.x.keyOf(prefix + p.Key)
 				if err = checkPair(&p, cfg.MaxValue); err == nil && up.x.guard != nil {
@@ -445,7 +445,7 @@ func (s *Server) getBulk(x *exchange) error {
 		return nil
 	}
 	if x.w.Written() {
-		x.log().Debug("export broke off", "prefix", prefix, "revision", revision, "error", err)
+		x.log().Debug("export was interrupted", "prefix", prefix, "revision", revision, "error", err)
 		// Closing the connection is the only way to signal that the body is incomplete.
 		panic(nethttp.ErrAbortHandler)
 	}

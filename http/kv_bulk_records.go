@@ -103,13 +103,13 @@ func (rr *recordReader) next() (p pair, err error) {
 	}
 	p.Value = noValue
 	if err := decode(object, &p); err != nil {
-		return pair{}, badRequest("it is not a record: " + err.Error())
+		return pair{}, badRequest("cannot decode the record: " + err.Error())
 	}
 	if !p.hasValue() {
 		// A record may omit an empty value. But if it has an unknown field, the value may be
 		// misspelled, and accepting the record would erase the key's value.
 		if name, found := unknownField(object, pairFields); found {
-			return p, badRequest("it has no value, and the unknown field " + strconv.Quote(name)).advise("a record has key, flags and value")
+			return p, badRequest("the record has no value, and has the unknown field " + strconv.Quote(name)).advise("the fields of a record are key, flags and value")
 		}
 		p.Value = nil
 	}
@@ -123,13 +123,13 @@ func (rr *recordReader) object() ([]byte, error) {
 		switch {
 		case err == io.EOF:
 			if rr.array && !rr.closed {
-				return nil, badRequest("the input ended inside its array")
+				return nil, badRequest("the input ends before the array is closed")
 			}
 			return nil, io.EOF
 		case err != nil:
 			return nil, err
 		case rr.closed:
-			return nil, badRequest("the input goes on after its array")
+			return nil, badRequest("unexpected data after the end of the array")
 		case !rr.begun && rr.marked < len(byteOrderMark) && c == byteOrderMark[rr.marked]:
 			rr.marked++
 			rr.start++
@@ -209,10 +209,10 @@ func (rr *recordReader) readObject() ([]byte, error) {
 			}
 		}
 		if i > rr.max {
-			return nil, tooLarge("it is too large (more than "+strconv.Itoa(rr.max)+" bytes of JSON)", hintMaxValue)
+			return nil, tooLarge("the record is too large (more than "+strconv.Itoa(rr.max)+" bytes of JSON)", hintMaxValue)
 		}
 		if err := rr.fill(); err == io.EOF {
-			return nil, badRequest("the input ended inside it")
+			return nil, badRequest("the input ends in the middle of the record")
 		} else if err != nil {
 			return nil, err
 		}

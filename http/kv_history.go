@@ -185,7 +185,7 @@ func (s *Server) getChanges(x *exchange) error {
 		err = badRequest("Invalid init: it only applies to a stream").advise("add stream, or remove init")
 	}
 	if err == nil && c.from == 0 {
-		err = badRequest("Invalid from: say at which index to begin, from 1 on")
+		err = badRequest("Invalid from: give the first index to return, which must be 1 or more")
 	}
 	if err == nil {
 		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
@@ -205,7 +205,7 @@ func (s *Server) getChanges(x *exchange) error {
 			return err
 		})
 		if err == nil && c.from-1 > info.Revision && x.neverIssued(c.from-1) {
-			err = command.ErrCompacted.With("revision %d was never given by this cluster, which is at %d: it was built anew, or put back to a backup", c.from-1, info.Revision)
+			err = command.ErrCompacted.With("revision %d does not exist in this cluster, which is at revision %d: the cluster was rebuilt or rolled back to a backup", c.from-1, info.Revision)
 		}
 		if err != nil {
 			return x.failRead(&info, err)

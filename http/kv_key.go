@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-var errMissingKey = badRequest("Missing key name").advise("name a key, as in /v1/kv/app/colour; GET lists all keys with ?keys, all entries with ?recurse")
+var errMissingKey = badRequest("Missing key name").advise("add a key to the path, as in /v1/kv/app/colour, or list everything with ?keys or ?recurse")
 
 // pathArg returns the decoded part of the path after the route's fixed prefix, without leading
 // slashes. It is a key, a name or an ID, depending on the route.
@@ -55,7 +55,7 @@ func checkKey(key string) error {
 	for i := 0; i <= len(key); i++ {
 		if i == len(key) || key[i] == '/' {
 			if s := key[segment:i]; s == "." || s == ".." {
-				return badRequest("Invalid key: the segment " + strconv.Quote(s) + " is not allowed, since HTTP tools rewrite it")
+				return badRequest("Invalid key: the segment " + strconv.Quote(s) + " is not allowed, because HTTP clients and proxies rewrite it")
 			}
 			segment = i + 1
 			continue

@@ -126,7 +126,7 @@ func (x *exchange) readSearch() (s search, err error) {
 		inKeys: in == "" || in == "keys", inValues: in == "" || in == "values",
 	}
 	if !s.inKeys && !s.inValues {
-		return s, badRequest("Invalid in: it is keys or values").advise("leave it out to search both")
+		return s, badRequest("Invalid in: must be keys or values").advise("omit it to search both")
 	}
 	if s.limit, err = x.q.positiveNumber(paramLimit); err != nil {
 		return s, err
@@ -144,9 +144,9 @@ func compilePattern(text, match string) (*regexp.Regexp, error) {
 	}[cmp.Or(match, "text")]
 	switch {
 	case !known:
-		return nil, badRequest("Invalid match: it is text, case or regexp")
+		return nil, badRequest("Invalid match: must be text, case or regexp")
 	case len(text) > maxPattern:
-		return nil, badRequest("Invalid q: it is too long (" + sizesOf(int64(len(text)), maxPattern) + ")").advise("search for a part of it")
+		return nil, badRequest("Invalid q: it is too long (" + sizesOf(int64(len(text)), maxPattern) + ")").advise("search for a shorter text")
 	case text == "":
 		return nil, nil
 	}
@@ -155,7 +155,7 @@ func compilePattern(text, match string) (*regexp.Regexp, error) {
 		return nil, badRequest("Invalid q: " + err.Error())
 	}
 	if program, err := syntax.Compile(parsed.Simplify()); err != nil || len(program.Inst) > maxProgram {
-		return nil, badRequest("Invalid q: the expression is too complex").advise("use + or * in place of large counts")
+		return nil, badRequest("Invalid q: the expression is too complex").advise("use + or * instead of large repeat counts")
 	}
 	return regexp.Compile(expression)
 }

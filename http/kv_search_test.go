@@ -117,7 +117,7 @@ func TestPostYAML_ReportsSyntaxErrors(t *testing.T) {
 		"":                             "",
 		"\uFEFFa: &x [1]\r\nb: *x\r\n": "",
 		"a: 1\n---\na: b: c":           "line 3: mapping values are not allowed in this context",
-		"a:\n  b: 1\n  b: 2":           `line 3: the key \"b\" is there twice`,
+		"a:\n  b: 1\n  b: 2":           `line 3: duplicate key \"b\"`,
 	} {
 		want(t, ask(t, s, "POST", "/v1/syntax/yaml", text), 200, `{"Problem":"`+problem+`"}`)
 	}

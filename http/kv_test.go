@@ -686,7 +686,7 @@ func TestRouter_HandlesUnknownMethodsAndPaths(t *testing.T) {
 		}
 	}
 	want(t, ask(t, s, "GET", "/v1/kvx", nil), 404, "Invalid path: /v1/kvx")
-	want(t, ask(t, s, "GET", "/kv/a", nil), 404, "Invalid path: /kv/a (paths of the API begin with /v1/)")
+	want(t, ask(t, s, "GET", "/kv/a", nil), 404, "Invalid path: /kv/a (API paths start with /v1/)")
 	_, base := listen(t, s)
 	res, err := nethttp.Head(base + "/v1/kv/a?raw")
 	if err != nil || res.StatusCode != 200 || res.ContentLength != 1 || res.Header.Get("X-Consul-Index") != "1" {

@@ -54,7 +54,7 @@ type txn struct {
 
 // putTxn serves PUT /v1/txn.
 func (s *Server) putTxn(x *exchange) error {
-	body, err := x.readBody(maxTxnBody, "Transaction is too large", "split it, or write large values one by one")
+	body, err := x.readBody(maxTxnBody, "Transaction is too large", "split the transaction, or write large values separately")
 	t := txn{x: x}
 	if err == nil {
 		err = t.decode(body)
@@ -79,7 +79,7 @@ func (t *txn) decode(body []byte) error {
 		return badRequest("Failed to parse body: " + err.Error())
 	}
 	if len(elements) > maxTxnOps {
-		return tooLarge("Transaction contains too many operations ("+strconv.Itoa(len(elements))+" > "+strconv.Itoa(maxTxnOps)+")", "split it")
+		return tooLarge("Transaction contains too many operations ("+strconv.Itoa(len(elements))+" > "+strconv.Itoa(maxTxnOps)+")", "split the transaction")
 	}
 	for i := range elements {
 		if err := t.add(i, &elements[i]); err != nil {

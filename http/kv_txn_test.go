@@ -170,7 +170,7 @@ func TestTxn_LimitsResultSize(t *testing.T) {
 		t.Errorf("%d, %d bytes", w.Code, w.Body.Len())
 	}
 	w := ask(t, s, "PUT", "/v1/txn", "["+tree+","+tree+"]")
-	if w.Code != 400 || !strings.HasPrefix(w.Body.String(), "Reply is larger than 1048576 bytes") {
+	if w.Code != 400 || !strings.HasPrefix(w.Body.String(), "Response is larger than 1048576 bytes") {
 		t.Errorf("%d %.100q", w.Code, w.Body)
 	}
 }
@@ -227,7 +227,7 @@ func TestTxn_MalformedBodyProposesNothing(t *testing.T) {
 		op(`"Value":"MQ"`):                 "Failed to parse body: value of operation 0: ",
 		op(`"Value":"_-=="`):               "Failed to parse body: value of operation 0: ",
 		op(`"Session":true`):               "Failed to parse body: ",
-		op(`"Session":"` + "\xff" + `"`):   "Failed to parse body: it is not valid UTF-8",
+		op(`"Session":"` + "\xff" + `"`):   "Failed to parse body: the body is not valid UTF-8",
 		op(`"Namespace":"other"`):          `Invalid Namespace: "other" does not exist here`,
 		op(`"Partition":"other"`):          `Invalid Partition: "other" does not exist here`,
 		op(`"Key":"a/../b"`):               `Invalid key: the segment ".." is not allowed`,

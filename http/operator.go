@@ -73,7 +73,7 @@ func (s *Server) transferLeader(x *exchange) error {
 func (s *Server) promoteSite(x *exchange) error {
 	site := x.q.get(paramSite)
 	if site == "" {
-		return badRequest("Must specify ?site with the site that is to become home")
+		return badRequest("Must specify ?site with the site to promote")
 	}
 	force, err := x.q.boolean(paramForce)
 	force = force || err != nil // any value that does not mean false counts
@@ -83,6 +83,7 @@ func (s *Server) promoteSite(x *exchange) error {
 	}
 	if x.q.get(paramConfirm) != "" {
 		x.noteChange("home site", plan.HomeSite, plan.Site)
+		x.logAction("an operator confirmed the promotion of a site", "site", plan.Site)
 	}
 	plan.Unreachable, plan.HomeReached = orNone(plan.Unreachable), orNone(plan.HomeReached)
 	for i := range plan.Members {

@@ -56,9 +56,9 @@ func (a *autopilot) check() error {
 	const shortestDead = duration(time.Second)
 	switch {
 	case a.LastContactThreshold < 0 || a.ServerStabilizationTime < 0:
-		return errors.New("a duration is negative")
+		return errors.New("durations must not be negative")
 	case min(a.DeadServerTime, a.VoterCleanupTime, a.LearnerCleanupTime) < shortestDead:
-		return errors.New("DeadServerTime, VoterCleanupTime and LearnerCleanupTime are at least 1s")
+		return errors.New("DeadServerTime, VoterCleanupTime and LearnerCleanupTime must be at least 1s")
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func readAutopilot(v command.View) (*autopilot, error) {
 const maxSettingBody = 64 << 10
 
 func (s *Server) putAutopilot(x *exchange) error {
-	body, err := x.readBody(maxSettingBody, "Autopilot configuration is too large", "send only the fields that GET lists")
+	body, err := x.readBody(maxSettingBody, "Autopilot configuration is too large", "send only the documented fields")
 	if err != nil {
 		return err
 	}

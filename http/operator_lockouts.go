@@ -87,7 +87,7 @@ func putJoinToken(l Lockouts, x *exchange) (any, error) {
 	}
 	switch {
 	case !admissionName.MatchString(t.ID) || !admissionName.MatchString(t.Site) || t.Expires.IsZero() || t.Role != command.RoleVoter && t.Role != command.RoleLearner:
-		return nil, badRequest("ID, Site, Role and Expires must be those of the join token")
+		return nil, badRequest("ID, Site, Role and Expires must be set to the values of the join token")
 	case t.UsedBy != "" || t.UsedKey != "":
 		return nil, badRequest("UsedBy and UsedKey are read-only")
 	}

@@ -62,7 +62,7 @@ func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
 		return badRequest("Invalid site policy: its Site differs from the name in the path")
 	}
 	if err := p.Validate(); err != nil {
-		return badRequest("Invalid site policy: " + err.Error()).advise("holdfast sites set --help has examples")
+		return badRequest("Invalid site policy: " + err.Error()).advise("see holdfast sites set --help for examples")
 	}
 	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		if p.Site == v.Cluster().HomeSite {
@@ -71,7 +71,7 @@ func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
 		members, err := v.Members()
 		for _, m := range members {
 			if m.Level < command.LevelSites {
-				return command.ErrCommandLevel.With("%s does not know site policies: its version is %s", m.Name, m.Version)
+				return command.ErrCommandLevel.With("%s runs version %s, which does not support site policies", m.Name, m.Version)
 			}
 		}
 		return err
@@ -84,7 +84,7 @@ func (s *Server) deleteSitePolicy(x *exchange) error {
 	name := x.pathArg()
 	all, err := x.readSitePolicies(command.ReadOptions{Mode: command.ReadConsistent})
 	if err == nil && !slices.ContainsFunc(all, func(p command.SitePolicy) bool { return p.Site == name }) {
-		missing := &problem{status: nethttp.StatusNotFound, code: "unknown_site", text: "No site policy has that name", hint: "holdfast sites policies lists them"}
+		missing := &problem{status: nethttp.StatusNotFound, code: "unknown_site", text: "No site policy has that name", hint: "list the policies with holdfast sites policies"}
 		if p := all.For(name); p != nil {
 			missing.hint = "the pattern " + p.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
 		}

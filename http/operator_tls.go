@@ -28,7 +28,7 @@ func (s *Server) putTLS(x *exchange) error {
 		return badRequest("TLS setting decoding failed: " + err.Error())
 	}
 	if setting.Nodes != command.TLSRequired && setting.Nodes != command.TLSOptional {
-		return badRequest(`Nodes is neither "required" nor "optional"`)
+		return badRequest(`Nodes must be "required" or "optional"`)
 	}
 	return x.proposeAndReply(&command.SettingPut{Name: command.SettingTLS, Value: []byte(setting.Nodes)}, "")
 }

@@ -17,13 +17,13 @@ func (x *exchange) readOptions() (o command.ReadOptions, err error) {
 		v := x.q.get(paramMaxStale)
 		// No read can satisfy a bound of zero. Reject it rather than treat it as no bound.
 		if o.MaxStale, err = time.ParseDuration(v); err != nil || o.MaxStale <= 0 {
-			return o, badRequest("Invalid max_stale: " + strconv.Quote(v) + " is not a duration above zero, like 5s")
+			return o, badRequest("Invalid max_stale: " + strconv.Quote(v) + " is not a positive duration like 5s")
 		}
 		stale = true
 	}
 	switch {
 	case stale && consistent:
-		return o, badRequest("Cannot specify ?stale with ?consistent, conflicting semantics.").advise("?consistent is for the newest data, ?stale for the nearest; leave one out")
+		return o, badRequest("Cannot specify ?stale with ?consistent, conflicting semantics.").advise("use ?consistent for the latest data, or ?stale for this node's local data")
 	case stale:
 		o.Mode = command.ReadStale
 	case consistent:

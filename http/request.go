@@ -106,8 +106,10 @@ func (s *Server) responder(rt route) responder {
 			s.metrics.inFlight.Add(-1)
 			p := recover()
 			whole = p == nil || x.recoverPanic(p)
-			if r.Method == nethttp.MethodDelete {
-				x.logDelete(&rt)
+			if rt.action != "" {
+				x.logOperation(rt.action)
+			} else if rt.fast && r.Method == nethttp.MethodDelete {
+				x.logPrefixDelete()
 			}
 			if s.cfg.Audit != nil {
 				x.audit(&rt)

@@ -34,7 +34,7 @@ const (
 
 var (
 	errNoBodyMemory = command.ErrBusy.With("this node has no memory left for request bodies, and nothing was written")
-	errNoUploadSlot = command.ErrBusy.With("this node already runs %d bulk uploads, and nothing was written", maxUploads)
+	errNoUploadSlot = command.ErrBusy.With("this node is already running %d bulk uploads, and nothing was written", maxUploads)
 )
 
 // admission limits the memory that request bodies use. It divides that memory into three pools:

@@ -160,10 +160,10 @@ func (x *exchange) brokenBody(err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return &problem{
 			status: nethttp.StatusRequestTimeout, code: codeStalled,
-			text: "Request body stalled: no progress for " + x.s.cfg.BodyTimeout.String(), hint: "send it again",
+			text: "Request body stalled: no progress for " + x.s.cfg.BodyTimeout.String(), hint: "retry the request",
 		}
 	}
-	return badRequest("Request body ended early: " + err.Error()).advise("send it again, whole")
+	return badRequest("Request body ended early: " + err.Error()).advise("retry the request with the complete body")
 }
 
 // drain discards the rest of the body, within the limits drainBytes, drainPause and drainTotal. It

@@ -16,7 +16,7 @@ import (
 // file.
 var byteOrderMark = []byte("\uFEFF")
 
-var errUTF16 = errors.New("it seems to be UTF-16: send it as UTF-8")
+var errUTF16 = errors.New("the body appears to be UTF-16; send it as UTF-8")
 
 // seemsUTF16 reports whether b starts with a UTF-16 byte order mark, or with an ASCII character in
 // UTF-16.
@@ -46,7 +46,7 @@ func decodeStrictly(body []byte, into any) error {
 		return clientError(err)
 	}
 	if _, err := dec.Token(); err != io.EOF {
-		return errors.New("it goes on after its end")
+		return errors.New("unexpected data after the JSON value")
 	}
 	return nil
 }
@@ -58,9 +58,9 @@ func checkText(body []byte) error {
 	case seemsUTF16(body):
 		return errUTF16
 	case !utf8.Valid(body):
-		return errors.New("it is not valid UTF-8")
+		return errors.New("the body is not valid UTF-8")
 	case hasLoneSurrogate(body):
-		return errors.New(`it has one half of a pair of \u escapes without the other`)
+		return errors.New(`a \u escape is an unpaired UTF-16 surrogate`)
 	}
 	return nil
 }
@@ -107,15 +107,15 @@ func clientError(err error) error {
 	case err == nil:
 		return nil
 	case err == io.EOF:
-		return errors.New("it is empty")
+		return errors.New("the body is empty")
 	case errors.As(err, &kind):
 		where := strings.TrimPrefix(kind.Field, ".")
 		if where != "" {
 			where += ": "
 		}
-		return errors.New(where + kind.Value + " where " + jsonTypeName(kind.Type) + " is needed")
+		return errors.New(where + kind.Value + " where " + jsonTypeName(kind.Type) + " is expected")
 	case err == io.ErrUnexpectedEOF || errors.As(err, &syntax) && strings.HasPrefix(syntax.Error(), "unexpected end"):
-		return errors.New("it ends too early")
+		return errors.New("the JSON is incomplete")
 	case syntax != nil:
 		return errors.New(syntax.Error() + " (byte " + strconv.FormatInt(syntax.Offset, 10) + ")")
 	}

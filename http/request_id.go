@@ -46,5 +46,5 @@ func (x *exchange) log() hclog.Logger {
 }
 
 func (x *exchange) logResponse() {
-	x.log().Trace("request answered", "method", x.r.Method, "path", x.loggablePath(), "status", x.w.Status(), "took", time.Since(x.start))
+	x.log().Trace("request completed", "method", x.r.Method, "path", x.loggablePath(), "status", x.w.Status(), "took", time.Since(x.start))
 }

@@ -191,7 +191,7 @@ func unsupportedParam(rt *route, p param) error {
 func unsupportedOption(rt *route, kind, name string) *problem {
 	path, _ := rt.base()
 	return badRequest("Unsupported " + kind + " " + strconv.Quote(name) + ": " + rt.method + " " + path + " does not implement it").
-		advise("remove it; GET /v1/openapi.json lists the options of each route")
+		advise("remove it; /v1/openapi.json lists the options of each endpoint")
 }
 
 // readBarrier waits until this node's state satisfies the consistency that the request asks for, if it asks for any.

@@ -258,7 +258,7 @@ const maxWait = 10 * time.Minute
 func (q *query) index() (index uint64, err error) {
 	if v := q.get(paramIndex); v != "" {
 		if index, err = strconv.ParseUint(v, 10, 64); err != nil {
-			return 0, badRequest("Invalid index").advise("give the X-Consul-Index of an earlier reply")
+			return 0, badRequest("Invalid index").advise("use the X-Consul-Index of an earlier response")
 		}
 	}
 	return index, nil
@@ -272,7 +272,7 @@ func (q *query) waiting() (wait time.Duration, err error) {
 	}
 	if v := q.get(paramWait); v != "" {
 		if wait, err = time.ParseDuration(v); err != nil {
-			return 0, badRequest("Invalid wait time").advise("give a duration with its unit, like 30s or 5m")
+			return 0, badRequest("Invalid wait time").advise("give a duration with a unit, such as 30s or 5m")
 		}
 	}
 	return min(max(wait, 0), maxWait), nil
@@ -318,7 +318,7 @@ func foreignScope(parameter, value string) error {
 	return &problem{
 		status: nethttp.StatusBadRequest, code: codeBadRequest,
 		text: "Invalid " + parameter + ": " + strconv.Quote(value) + " does not exist here",
-		hint: `leave it out or say "default"; use a key prefix to keep data apart`,
+		hint: `omit it or use "default"; use key prefixes to separate data`,
 	}
 }
 

@@ -122,18 +122,18 @@ var errorTable = map[string]errorRow{
 // errInternal is the response to an unexpected failure. It hides the cause from the client.
 var errInternal = &problem{
 	status: nethttp.StatusInternalServerError, code: codeInternal,
-	text: "Internal error", hint: "the cause is in the log of this node",
+	text: "Internal error", hint: "check this node's log for the cause",
 }
 
 var errNoDatacenter = &problem{
 	status: nethttp.StatusInternalServerError, code: codeNoDatacenter,
-	text: "No path to datacenter", hint: "a cluster has one datacenter: leave dc out",
+	text: "No path to datacenter", hint: "a cluster has only one datacenter; omit the datacenter, or use the cluster's own",
 }
 
 // badRequest returns a problem with status 400 and a generic hint. Use advise to set a more
 // specific hint.
 func badRequest(text string) *problem {
-	return &problem{status: nethttp.StatusBadRequest, code: codeBadRequest, text: text, hint: "GET /v1/openapi.json describes all requests"}
+	return &problem{status: nethttp.StatusBadRequest, code: codeBadRequest, text: text, hint: "see /v1/openapi.json for the format of each request"}
 }
 
 // tooLarge returns a problem with status 413, for a request or a part of one that exceeds a size
@@ -165,7 +165,7 @@ func explain(err error) (p *problem, known bool) {
 		if r, ok := errorTable[e.Code]; ok {
 			p = &problem{status: r.status, code: e.Code, text: e.Error(), hint: e.Hint}
 			if e.Code == command.ErrWrongCertificate.Code { // the error's own hint is for a node that tries to join
-				p.hint = "use a node that has a voter's certificate"
+				p.hint = "send the request to a node that has a voter's certificate"
 			}
 			switch {
 			case r.bare:
@@ -182,7 +182,7 @@ func explain(err error) (p *problem, known bool) {
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return &problem{
 			status: nethttp.StatusInternalServerError, code: codeCancelled,
-			text: "Request was cancelled", hint: "a write may or may not have happened",
+			text: "Request was cancelled", hint: "if the request was a write, it may or may not have happened",
 		}, true
 	}
 	return errInternal, false

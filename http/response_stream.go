@@ -35,7 +35,7 @@ func (x *exchange) stream(next func() error) error {
 		}
 		x.read.from = x.read.to
 		if err := next(); err != nil {
-			x.log().Debug("long answer broke off", "path", x.r.URL.Path, "error", err)
+			x.log().Debug("streaming response was interrupted", "path", x.r.URL.Path, "error", err)
 			panic(nethttp.ErrAbortHandler)
 		}
 	}

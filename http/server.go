@@ -290,7 +290,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 		BaseContext: s.requests, ConnContext: withConn, Foreign: otherProtocol,
 		HandOff: func(c net.Conn, read []byte) {
 			if otherProtocol(read) {
-				s.limiter.Reject(c, connlimit.Rejection{Status: nethttp.StatusBadRequest, Text: "this is a port for clients, and speaks plain HTTP: nodes are reached at --raft, and clients with TLS at --https"})
+				s.limiter.Reject(c, connlimit.Rejection{Status: nethttp.StatusBadRequest, Text: "this is the client port, which serves plain HTTP: nodes must connect to the peer port (--raft), and TLS clients to --https"})
 				return
 			}
 			select {

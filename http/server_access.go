@@ -95,7 +95,7 @@ func (s *Server) admit(conn net.Conn) (net.Conn, *connlimit.Rejection) {
 		return conn, nil
 	}
 	if !access.admits(address) {
-		return nil, &connlimit.Rejection{Status: nethttp.StatusForbidden, Text: fmt.Sprintf("%s may not use this node: it is in no range of --allow-clients", address)}
+		return nil, &connlimit.Rejection{Status: nethttp.StatusForbidden, Text: fmt.Sprintf("%s is not allowed to use this node: the address is not in --allow-clients", address)}
 	}
 	c := &s.clients
 	c.mu.Lock()
@@ -103,9 +103,9 @@ func (s *Server) admit(conn net.Conn) (net.Conn, *connlimit.Rejection) {
 	one := c.of[address]
 	switch {
 	case access.Connections > 0 && c.open >= access.Connections:
-		return nil, &connlimit.Rejection{Status: nethttp.StatusServiceUnavailable, Text: fmt.Sprintf("too many connections: %d are open, and --max-connections allows no more; ask another node", c.open)}
+		return nil, &connlimit.Rejection{Status: nethttp.StatusServiceUnavailable, Text: fmt.Sprintf("too many connections: %d are open, which is the limit (--max-connections); try another node", c.open)}
 	case access.PerAddress > 0 && one != nil && one.open >= access.PerAddress:
-		return nil, &connlimit.Rejection{Status: nethttp.StatusTooManyRequests, Text: fmt.Sprintf("too many connections of %s: %d are open, and --max-connections-per-address allows no more; close some, or use them again", address, one.open)}
+		return nil, &connlimit.Rejection{Status: nethttp.StatusTooManyRequests, Text: fmt.Sprintf("too many connections from %s: %d are open, which is the limit (--max-connections-per-address); close or reuse connections", address, one.open)}
 	}
 	if one == nil {
 		one = &client{}
@@ -299,7 +299,7 @@ func (x *exchange) checkAccess() *problem {
 		if address, local := access.clientAddress(x.r); !local {
 			if wait := x.s.clients.take(address, access.Rate, x.start); wait > 0 {
 				x.setHeader("Retry-After", fmt.Sprint(wait))
-				return &problem{status: nethttp.StatusTooManyRequests, code: codeTooMany, text: fmt.Sprintf("%s asks too often", address), hint: fmt.Sprintf("--rate-per-address allows %g requests per second", access.Rate)}
+				return &problem{status: nethttp.StatusTooManyRequests, code: codeTooMany, text: fmt.Sprintf("too many requests from %s", address), hint: fmt.Sprintf("--rate-per-address allows %g requests per second", access.Rate)}
 			}
 		}
 	}
@@ -315,7 +315,7 @@ func (x *exchange) checkAddress(access *Access) *problem {
 	if local || within(access.Allow, address) {
 		return nil
 	}
-	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("%s may not use this node", address), hint: "--allow-clients has the ranges that may"}
+	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("%s is not allowed to use this node", address), hint: "add the address to the node's --allow-clients"}
 }
 
 // checkOrigin rejects writes from web pages other than this node's web UI. Any page can make a
@@ -329,11 +329,11 @@ func (x *exchange) checkOrigin(access *Access) *problem {
 	}
 	page, err := url.Parse(origin[0])
 	if err != nil || page.Host == "" || !strings.EqualFold(page.Host, x.r.Host) {
-		return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("a page of %s may not write here", origin[0]), hint: "use the node's own page, or a client that is no browser"}
+		return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("cross-origin writes from %s are not allowed", origin[0]), hint: "use the node's own web UI, or a client other than a browser"}
 	}
 	host := strings.ToLower(strings.TrimSuffix(page.Hostname(), "."))
 	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" || strings.HasSuffix(host, ".localhost") || slices.Contains(access.Names, host) {
 		return nil
 	}
-	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("%s is not known as a name of this node", host), hint: "open the page at the node's address, or start the node with --http-names " + host}
+	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("%s is not a known host name of this node", host), hint: "open the web UI at the node's IP address, or start the node with --http-names " + host}
 }

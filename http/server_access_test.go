@@ -43,7 +43,7 @@ func TestAccess_LimitsConnectionsInTotalAndPerAddress(t *testing.T) {
 			open = append(open, c)
 		}
 	}
-	admit("192.0.2.1:1", "no range of --allow-clients")
+	admit("192.0.2.1:1", "not in --allow-clients")
 	for range 3 {
 		admit("10.0.0.1:1", "")
 	}
@@ -51,7 +51,7 @@ func TestAccess_LimitsConnectionsInTotalAndPerAddress(t *testing.T) {
 	admit("[::ffff:10.0.0.1]:2", "--max-connections-per-address")
 	admit("10.0.0.2:1", "")
 	admit("[fd00::1]:1", "")
-	admit("10.0.0.3:1", "--max-connections allows no more")
+	admit("10.0.0.3:1", "the limit (--max-connections)")
 	for range 10 { // local clients are exempt from the limits
 		admit("127.0.0.1:1", "")
 		admit("[::1]:1", "")

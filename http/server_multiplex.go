@@ -17,7 +17,7 @@ func (s *Server) getMultiplex(x *exchange) error {
 		h["Upgrade"] = []string{multiplex.Protocol}
 		return &problem{
 			status: nethttp.StatusUpgradeRequired, code: codeBadRequest,
-			text: "This path is for connections that are to be upgraded", hint: "use Holdfast's Go client, or ask the other paths",
+			text: "This endpoint requires a connection upgrade", hint: "it is meant for Holdfast's Go client; other clients use the ordinary endpoints",
 		}
 	}
 	taker, ok := x.w.(nethttp.Hijacker)

@@ -35,6 +35,8 @@ type route struct {
 	// routine is set for routes that a program calls every second. The audit log records only their
 	// denied requests.
 	routine bool
+	// action is the message that is logged after a successful request, if any. newEngine sets it.
+	action string
 }
 
 // base returns the part of the route's path before its trailing wildcard, and reports whether there
@@ -143,6 +145,7 @@ func (s *Server) newEngine(fast map[string]fastconn.Handler) *gin.Engine {
 	e.HandleMethodNotAllowed = true
 	s.keyResponders = map[string]responder{}
 	for _, rt := range routes() {
+		rt.action = operatorActions[rt.method+" "+rt.path]
 		respond := s.responder(rt)
 		e.Handle(rt.method, rt.path, handler(respond))
 		if rt.fast {
@@ -162,11 +165,11 @@ func (s *Server) newEngine(fast map[string]fastconn.Handler) *gin.Engine {
 func (s *Server) noRoute(x *exchange) error {
 	text := "Invalid path: " + x.r.URL.Path
 	if !strings.HasPrefix(x.r.URL.Path, "/v1/") {
-		text += " (paths of the API begin with /v1/)"
+		text += " (API paths start with /v1/)"
 	}
 	return &problem{
 		status: nethttp.StatusNotFound, code: codeUnknownPath,
-		text: text, hint: "GET /v1/openapi.json lists all paths",
+		text: text, hint: "see /v1/openapi.json for all paths",
 	}
 }
 

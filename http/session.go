@@ -114,7 +114,7 @@ func uuidOf(id command.UUID, version byte) string {
 
 // readSession parses the optional body of a request to create a session.
 func (x *exchange) readSession() (command.Session, error) {
-	body, err := x.readBody(maxSessionBody, "Session is too large", "shorten its name or its checks")
+	body, err := x.readBody(maxSessionBody, "Session is too large", "shorten the session's name or its list of checks")
 	if err != nil {
 		return command.Session{}, err
 	}
@@ -139,16 +139,16 @@ func (r *sessionRequest) session(ttlMin time.Duration) (command.Session, error) 
 	}
 	fill(&v.Behavior, command.BehaviorRelease)
 	if v.Behavior != command.BehaviorRelease && v.Behavior != command.BehaviorDelete {
-		return v, badSession("Invalid Behavior setting '"+string(v.Behavior)+"'", "give release or delete")
+		return v, badSession("Invalid Behavior setting '"+string(v.Behavior)+"'", "use release or delete")
 	}
 	if v.TTL != "" {
 		ttl, err := time.ParseDuration(v.TTL)
 		if err != nil {
-			return v, badSession("Invalid Session TTL '"+v.TTL+"': "+err.Error(), "give a duration like 30s")
+			return v, badSession("Invalid Session TTL '"+v.TTL+"': "+err.Error(), "use a duration such as 30s")
 		}
 		if ttl != 0 && (ttl < ttlMin || ttl > maxSessionTTL) {
 			return v, badSession(fmt.Sprintf("Invalid Session TTL '%s', must be between %v and %v", v.TTL, ttlMin, maxSessionTTL),
-				"the lower bound is --session-ttl-min")
+				"the minimum is set by --session-ttl-min on the node")
 		}
 	}
 	switch {
@@ -180,7 +180,7 @@ func (x *exchange) sessionOf() (string, error) {
 	id := x.pathArg()
 	switch {
 	case id == "":
-		return "", badRequest("Missing session").advise("put the id of a session behind the path; GET /v1/session/list lists them")
+		return "", badRequest("Missing session").advise("add a session ID to the path; GET /v1/session/list lists the sessions")
 	case len(id) > maxSessionID:
 		return "", badRequest("Session id is too long (" + sizesOf(int64(len(id)), maxSessionID) + ")")
 	}

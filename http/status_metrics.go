@@ -25,25 +25,57 @@ type metrics struct {
 	handler  nethttp.Handler
 }
 
+// The metrics of the HTTP server itself.
+var (
+	requestSeconds = prometheus.HistogramOpts{
+		Name:    "holdfast_http_request_seconds",
+		Help:    "Duration of HTTP requests, from receiving the headers to the end of the response.",
+		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30},
+	}
+	requestLabels    = []string{"route", "method", "code"}
+	requestsInFlight = prometheus.GaugeOpts{
+		Name: "holdfast_http_requests_in_flight", Help: "Number of HTTP requests in progress.",
+	}
+	refusedConnections = prometheus.CounterOpts{
+		Name: "holdfast_http_refused_connections_total", Help: "Client connections rejected to reserve file descriptors for the disk and for other nodes.",
+	}
+)
+
+// MetricInfo describes a metric, without its value.
+type MetricInfo struct {
+	Name, Type, Help string
+	Labels           []string
+}
+
+// DescribeMetrics lists every holdfast_ metric that a server can export if Config.Metrics is
+// others. It includes those that are absent from a scrape until they have a value.
+func DescribeMetrics(others []Metric) []MetricInfo {
+	typeName := map[bool]string{false: "gauge", true: "counter"}
+	all := []MetricInfo{
+		{requestSeconds.Name, "histogram", requestSeconds.Help, requestLabels},
+		{requestsInFlight.Name, "gauge", requestsInFlight.Help, nil},
+		{refusedConnections.Name, "counter", refusedConnections.Help, nil},
+	}
+	for _, m := range slices.Concat(nodeMetrics, journalMetrics) {
+		all = append(all, MetricInfo{"holdfast_" + m.name, typeName[m.kind == prometheus.CounterValue], m.help, m.labels})
+	}
+	for _, m := range others {
+		all = append(all, MetricInfo{m.Name, typeName[m.Counter], m.Help, nil})
+	}
+	return all
+}
+
 func newMetrics(others []Metric, n StatusSource, b Backups) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
-		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name:    "holdfast_http_request_seconds",
-			Help:    "Time from the headers of a request to the end of its reply.",
-			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30},
-		}, []string{"route", "method", "code"}),
+		requests: prometheus.NewHistogramVec(requestSeconds, requestLabels),
 	}
 	m.registry.MustRegister(
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		m.requests,
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "holdfast_http_requests_in_flight", Help: "Requests that are being answered.",
-		}, func() float64 { return float64(m.inFlight.Load()) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "holdfast_http_refused_connections_total", Help: "Connections refused to keep file descriptors for the disk and other nodes.",
-		}, func() float64 { return float64(m.refused.Load()) }),
+		prometheus.NewGaugeFunc(requestsInFlight, func() float64 { return float64(m.inFlight.Load()) }),
+		prometheus.NewCounterFunc(refusedConnections, func() float64 { return float64(m.refused.Load()) }),
 		newNodeCollector(n, b),
 	)
 	for _, o := range others {
@@ -150,55 +182,55 @@ func perLearner(name, help string, value func(command.Replica) float64) nodeMetr
 
 // nodeMetrics are all metrics of the node.
 var nodeMetrics = []nodeMetric{
-	{"node_info", "Constant 1; who this node is.", []string{"node", "id", "site", "cluster", "version"}, prometheus.GaugeValue,
+	{"node_info", "Always 1. The labels identify this node.", []string{"node", "id", "site", "cluster", "version"}, prometheus.GaugeValue,
 		func(s *scrape, put func(float64, ...string)) {
 			put(1, s.node.Name, s.node.ID, s.node.Site, s.node.Cluster.ID, s.node.Version)
 		}},
-	flag("raft_leader", "1 on the node that leads.", func(s *scrape) bool { return s.node.State == "Leader" }),
-	flag("raft_known_leader", "1 when this node knows a leader.", func(s *scrape) bool { return s.node.Leader != "" || s.node.LeaderID != "" }),
-	flag("ready", "1 when this node may serve.", func(s *scrape) bool { return s.node.Ready }),
-	flag("degraded", "1 while this node cannot get writes committed or read the current state.", func(s *scrape) bool { return s.node.Degraded != "" }),
-	{"link_faulty", "1 for each link of this node that does not carry full-size messages.", []string{"from", "to"}, prometheus.GaugeValue,
+	flag("raft_leader", "1 if this node is the leader.", func(s *scrape) bool { return s.node.State == "Leader" }),
+	flag("raft_known_leader", "1 if this node knows of a leader.", func(s *scrape) bool { return s.node.Leader != "" || s.node.LeaderID != "" }),
+	flag("ready", "1 if this node is ready to serve requests, as reported by /readyz.", func(s *scrape) bool { return s.node.Ready }),
+	flag("degraded", "1 while this node cannot commit writes or read the current state.", func(s *scrape) bool { return s.node.Degraded != "" }),
+	{"link_faulty", "1 for each link to or from this node that fails to carry full-size messages.", []string{"from", "to"}, prometheus.GaugeValue,
 		func(s *scrape, put func(float64, ...string)) {
 			for _, l := range s.node.FaultyLinks {
 				put(1, l.From, l.To)
 			}
 		}},
-	optional("start_time_seconds", "When this node started, in seconds since 1970.", func(s *scrape) float64 {
+	optional("start_time_seconds", "Time at which this node started (Unix time).", func(s *scrape) float64 {
 		if s.node.Started.IsZero() {
 			return -1
 		}
 		return float64(s.node.Started.UnixMilli()) / 1000
 	}),
-	gauge("time_seconds", "This node's wall clock, in seconds since 1970.", func(*scrape) float64 { return float64(time.Now().UnixMilli()) / 1000 }),
-	gauge("revision", "Revision of this node's state.", func(s *scrape) float64 { return float64(s.node.Revision) }),
-	gauge("raft_term", "Raft's current term.", func(s *scrape) float64 { return float64(s.node.Term) }),
+	gauge("time_seconds", "This node's wall clock (Unix time).", func(*scrape) float64 { return float64(time.Now().UnixMilli()) / 1000 }),
+	gauge("revision", "Latest revision that this node has applied.", func(s *scrape) float64 { return float64(s.node.Revision) }),
+	gauge("raft_term", "Current Raft term.", func(s *scrape) float64 { return float64(s.node.Term) }),
 	gauge("raft_last_index", "Raft index of the last entry in the log.", func(s *scrape) float64 { return float64(s.node.LastIndex) }),
 	gauge("raft_commit_index", "Highest Raft index known to be committed.", func(s *scrape) float64 { return float64(s.node.CommitIndex) }),
-	gauge("raft_applied_index", "Raft index of the last entry the state machine applied.", func(s *scrape) float64 { return float64(s.node.AppliedIndex) }),
-	gauge("raft_last_contact_seconds", "Time since this node heard from the leader; 0 on it.", func(s *scrape) float64 { return s.node.LastContact.Seconds() }),
-	gauge("raft_voters", "Voters in the latest configuration.", func(s *scrape) float64 { return float64(len(s.node.VoterRaftAddrs)) }),
-	counter("raft_leader_changes_total", "Leaders this node has seen follow one another since it started.", func(s *scrape) uint64 { return s.node.LeaderChanges }),
-	counter("raft_elections_forced_total", "How often this node had itself elected because the voters found the leader gone.", func(s *scrape) uint64 { return s.node.ElectionsForced }),
+	gauge("raft_applied_index", "Raft index of the last entry that the state machine applied.", func(s *scrape) float64 { return float64(s.node.AppliedIndex) }),
+	gauge("raft_last_contact_seconds", "Time since this node last heard from the leader, or 0 on the leader.", func(s *scrape) float64 { return s.node.LastContact.Seconds() }),
+	gauge("raft_voters", "Number of voters in the latest Raft configuration, including dead ones.", func(s *scrape) float64 { return float64(len(s.node.VoterRaftAddrs)) }),
+	counter("raft_leader_changes_total", "Leader changes that this node has seen since it started.", func(s *scrape) uint64 { return s.node.LeaderChanges }),
+	counter("raft_elections_forced_total", "Elections that this node started early because the voters detected that the leader had failed.", func(s *scrape) uint64 { return s.node.ElectionsForced }),
 
-	flag("replica_running", "1 while this copy is kept in step.", func(s *scrape) bool { return s.replica.Running }),
-	{"replica_status", "1 for the status this copy is in.", []string{"mode", "status"}, prometheus.GaugeValue,
+	flag("replica_running", "1 while replication to this node is running.", func(s *scrape) bool { return s.replica.Running }),
+	{"replica_status", "1 for the current mode and status of this replica.", []string{"mode", "status"}, prometheus.GaugeValue,
 		func(s *scrape, put func(float64, ...string)) { put(1, s.replica.Mode, s.replica.Status) }},
-	gauge("replica_failed_requests", "Consecutive failed freshness probes.", func(s *scrape) float64 { return float64(s.replica.FailedRequests) }),
-	optional("replica_staleness_seconds", "Upper bound of the age of local answers; absent while unknown.", func(s *scrape) float64 { return float64(s.replica.Staleness) / 1000 }),
-	optional("replica_last_success_seconds", "Time since the last successful freshness probe; absent when there was none.", func(s *scrape) float64 { return float64(s.replica.SecondsSinceLastSuccess) }),
-	lastCatchUp("replica_last_catch_up_records", "Records moved by the last catch-up.", func(c command.CatchUp) float64 { return float64(c.Records) }),
-	lastCatchUp("replica_last_catch_up_bytes", "Bytes moved by the last catch-up.", func(c command.CatchUp) float64 { return float64(c.Bytes) }),
-	lastCatchUp("replica_last_catch_up_seconds", "Time taken by the last catch-up.", func(c command.CatchUp) float64 { return c.Seconds }),
-	flag("replica_diverged", "1 while this copy's contents are known to differ from the leader's.", func(s *scrape) bool { return s.replica.Diverged > 0 }),
-	gauge("damaged_ranges", "Parts of the stored state found bad and not repaired yet.", func(s *scrape) float64 { return float64(len(s.replica.Damaged)) }),
+	gauge("replica_failed_requests", "Number of consecutive failed attempts to obtain a freshness proof.", func(s *scrape) float64 { return float64(s.replica.FailedRequests) }),
+	optional("replica_staleness_seconds", "Upper bound on the age of the data that this node serves. Absent while unknown.", func(s *scrape) float64 { return float64(s.replica.Staleness) / 1000 }),
+	optional("replica_last_success_seconds", "Time since this node last obtained a freshness proof. Absent if it never has.", func(s *scrape) float64 { return float64(s.replica.SecondsSinceLastSuccess) }),
+	lastCatchUp("replica_last_catch_up_records", "Records transferred the last time that this node caught up.", func(c command.CatchUp) float64 { return float64(c.Records) }),
+	lastCatchUp("replica_last_catch_up_bytes", "Bytes transferred the last time that this node caught up.", func(c command.CatchUp) float64 { return float64(c.Bytes) }),
+	lastCatchUp("replica_last_catch_up_seconds", "Time that this node took the last time that it caught up.", func(c command.CatchUp) float64 { return c.Seconds }),
+	flag("replica_diverged", "1 while this replica is known to have diverged from the leader.", func(s *scrape) bool { return s.replica.Diverged > 0 }),
+	gauge("damaged_ranges", "Number of corrupt ranges of stored data that have not been repaired yet.", func(s *scrape) float64 { return float64(len(s.replica.Damaged)) }),
 
-	perLearner("learner_lag_entries", "On the leader: log entries a learner lacks.", func(r command.Replica) float64 { return float64(r.Lag.Entries) }),
-	perLearner("learner_lag_bytes", "On the leader: about how many bytes of log a learner lacks.", func(r command.Replica) float64 { return float64(r.Lag.Bytes) }),
-	perLearner("learner_lag_seconds", "On the leader: upper bound of the age of a learner's copy; absent while unknown.", func(r command.Replica) float64 { return r.Lag.Seconds }),
-	perLearner("learner_log_used_ratio", "On the leader: which part of what the log keeps a learner lacks; at 1 it needs a copy.", func(r command.Replica) float64 { return r.Log.Used }),
-	perLearner("learner_log_expires_seconds", "On the leader: when a learner is expected to lack more than the log keeps; absent when it is not.", func(r command.Replica) float64 { return r.Log.ExpiresIn }),
-	{"learner_status", "On the leader: 1 for the status a learner is in.", []string{"learner", "site", "status"}, prometheus.GaugeValue,
+	perLearner("learner_lag_entries", "Number of Raft log entries that the learner is behind. Leader only.", func(r command.Replica) float64 { return float64(r.Lag.Entries) }),
+	perLearner("learner_lag_bytes", "Approximate size of the Raft log entries that the learner is behind. Leader only.", func(r command.Replica) float64 { return float64(r.Lag.Bytes) }),
+	perLearner("learner_lag_seconds", "Upper bound on the age of the learner's replica. Absent while unknown. Leader only.", func(r command.Replica) float64 { return r.Lag.Seconds }),
+	perLearner("learner_log_used_ratio", "The learner's lag as a fraction of the retained Raft log. At 1 the learner needs a state transfer. Leader only.", func(r command.Replica) float64 { return r.Log.Used }),
+	perLearner("learner_log_expires_seconds", "Estimated time until the learner's lag exceeds the retained Raft log. Absent if that is not expected. Leader only.", func(r command.Replica) float64 { return r.Log.ExpiresIn }),
+	{"learner_status", "1 for the current status of the learner. Leader only.", []string{"learner", "site", "status"}, prometheus.GaugeValue,
 		func(s *scrape, put func(float64, ...string)) {
 			for _, r := range s.learners {
 				put(1, r.Name, r.Site, r.Status)

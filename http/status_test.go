@@ -142,7 +142,7 @@ func TestReplicas_AppearInListAndLeaderMetrics(t *testing.T) {
 		t.Error("a follower speaks for learners")
 	}
 	n.operatorErr = command.ErrPaused
-	want(t, ask(t, s, "GET", "/v1/replicas", nil), 503, "this copy is paused")
+	want(t, ask(t, s, "GET", "/v1/replicas", nil), 503, "replication to this node is paused")
 }
 
 func TestProbes_ReportHealthAndReadiness(t *testing.T) {

@@ -20,7 +20,7 @@ func (s *Server) Transfers(a command.Author) *transfer.Server {
 		t.Who = func(ctx context.Context) (*acl.Identity, error) {
 			who, err := s.tokens.ResolveAccessor(ctx, a.Accessor)
 			if errors.Is(err, acl.ErrNotFound) {
-				err = command.ErrForbidden.With("the token that made the job has ended: resume the job with another")
+				err = command.ErrForbidden.With("the token that created the job has expired or was deleted: resume the job with another token")
 			}
 			return who, err
 		}
@@ -48,7 +48,7 @@ func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
 // postTransfer serves POST /v1/transfer, which is called by the jobs of other clusters and by
 // holdfast compare.
 func (s *Server) postTransfer(x *exchange) error {
-	body, err := x.readBody(transfer.MaxRequest+s.cfg.MaxValue, "Transfer is too large", "send less at once")
+	body, err := x.readBody(transfer.MaxRequest+s.cfg.MaxValue, "Transfer is too large", "send fewer keys per request")
 	if err != nil {
 		return err
 	}

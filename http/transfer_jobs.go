@@ -160,7 +160,7 @@ func (r *jobRequest) create() (any, error) {
 		return nil, err
 	}
 	if spec.Keys != nil && len(spec.Keys) == 0 {
-		return nil, badRequest("Invalid job: its list of keys is empty").advise("leave Keys out to send all")
+		return nil, badRequest("Invalid job: its list of keys is empty").advise("omit the list to send all keys")
 	}
 	job, err := r.jobs.Create(r.ctx, r.by, spec)
 	r.x.object = &auditObject{ID: job.ID, Name: fmt.Sprintf("%s from %v to %v", job.Kind, job.From, job.To)}

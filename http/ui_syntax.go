@@ -15,7 +15,7 @@ import (
 // postYAML serves POST /v1/syntax/yaml. It reports the first syntax error in the body, and stores
 // nothing. The web UI uses it to check a value before saving, because browsers have no YAML parser.
 func (s *Server) postYAML(x *exchange) error {
-	text, err := x.readBody(command.DefaultMaxValue, "Text is too large to be checked", "check it with a tool of your own")
+	text, err := x.readBody(command.DefaultMaxValue, "Text is too large to be checked", "validate it with another tool")
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func yamlProblem(text []byte) string {
 			return strings.TrimPrefix(err.Error(), "yaml: ")
 		}
 		if key := repeatedKey(&document); key != nil {
-			return fmt.Sprintf("line %d: the key %.80q is there twice", key.Line, key.Value)
+			return fmt.Sprintf("line %d: duplicate key %.80q", key.Line, key.Value)
 		}
 	}
 }

@@ -107,7 +107,7 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	s.feeds.join(f, applied)
 	defer s.feeds.leave(f)
 	if err := f.run(); err != nil {
-		x.log().Debug("feed broke off", "prefix", prefix, "error", err)
+		x.log().Debug("change stream was interrupted", "prefix", prefix, "error", err)
 		panic(nethttp.ErrAbortHandler)
 	}
 	return nil
@@ -133,7 +133,7 @@ func (f *feed) checkHistoryIsHere(v command.View) (err error) {
 func (f *feed) parseStart() (placed bool, err error) {
 	q := &f.x.q
 	if q.has(paramTo) || q.has(paramLimit) {
-		return false, badRequest("Invalid to or limit: a stream has no end")
+		return false, badRequest("Invalid to or limit: they cannot be used with a stream")
 	}
 	from, err := q.positiveNumber(paramFrom)
 	if err != nil {
@@ -145,7 +145,7 @@ func (f *feed) parseStart() (placed bool, err error) {
 	f.listing = q.has(paramInit)
 	switch {
 	case from > 0 && f.listing:
-		return false, badRequest("Cannot specify ?from with ?init: the list is that of now")
+		return false, badRequest("Cannot specify ?from with ?init, which starts from the current state")
 	case from > 0:
 		f.pos = command.EndOf(from - 1)
 		return true, nil
@@ -155,7 +155,7 @@ func (f *feed) parseStart() (placed bool, err error) {
 
 // resume positions the feed after the event with the given ID.
 func (f *feed) resume(id string) (err error) {
-	wrong := badRequest("Invalid Last-Event-ID: " + strconv.Quote(id) + " is not the id of an event")
+	wrong := badRequest("Invalid Last-Event-ID: " + strconv.Quote(id) + " is not an event ID")
 	revision, key, listing := strings.Cut(id, "@")
 	revision, k, inside := strings.Cut(revision, ".")
 	n, err := strconv.ParseUint(revision, 10, 64)

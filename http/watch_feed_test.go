@@ -213,7 +213,7 @@ func TestFeed_RejectsPositionNeverIssued(t *testing.T) {
 			}
 		}
 		w := ask(t, s, "GET", "/v1/changes/a/?from="+ahead, "")
-		if w.Code != 410 || !strings.Contains(w.Body.String(), strconv.FormatUint(n.revision+1, 10)+" was never given") {
+		if w.Code != 410 || !strings.Contains(w.Body.String(), strconv.FormatUint(n.revision+1, 10)+" does not exist in this cluster") {
 			t.Errorf("a list: %d %s", w.Code, w.Body)
 		}
 	})
@@ -628,8 +628,8 @@ func TestFeed_RejectsInvalidRequests(t *testing.T) {
 		"?stream&from=0":             "Invalid from",
 		"?stream&from=x":             "Invalid from",
 		"?stream&from=3&init":        "Cannot specify ?from with ?init",
-		"?stream&from=3&to=4":        "a stream has no end",
-		"?stream&limit=4":            "a stream has no end",
+		"?stream&from=3&to=4":        "they cannot be used with a stream",
+		"?stream&limit=4":            "they cannot be used with a stream",
 		"?stream&consistent&stale":   "conflicting semantics",
 		"a/../b?stream":              "Invalid key",
 		"?stream&min_index=99x&init": "Invalid min_index",

@@ -139,7 +139,7 @@ func (x *exchange) awaitInHeaders(w waits, revision uint64) {
 		h := x.w.Header()
 		h["X-Holdfast-Journaled"] = []string{a.Journaled}
 		if have := len(strings.FieldsFunc(a.Journaled, func(r rune) bool { return r == ',' })); have < j.need {
-			h["X-Holdfast-Journal-Timeout"] = []string{fmt.Sprintf("%v; the write is committed, and on the disks of %d of the %d journals needed", j.wait, have, j.need)}
+			h["X-Holdfast-Journal-Timeout"] = []string{fmt.Sprintf("%v; the write is committed, and is on the disks of %d of the %d required journals", j.wait, have, j.need)}
 		}
 	}
 }

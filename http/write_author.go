@@ -17,7 +17,7 @@ const headerReason = "X-Holdfast-Reason"
 func (x *exchange) author(who *acl.Identity) (command.Author, error) {
 	a := command.Author{Reason: strings.TrimSpace(headerValue(x.r.Header, headerReason))}
 	if err := command.CheckReason(a.Reason); err != nil {
-		return a, badRequest("Invalid " + headerReason + ": " + err.Error()).advise("shorten it, or name a ticket")
+		return a, badRequest("Invalid " + headerReason + ": " + err.Error()).advise("use a short single-line reason, such as a ticket number")
 	}
 	a.Address, _ = x.s.cfg.Access().clientAddress(x.r)
 	if who != nil {

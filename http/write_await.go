@@ -42,7 +42,7 @@ func (x *exchange) parseAwait() (a awaitedSites, err error) {
 	}
 	site, ok := strings.CutPrefix(v, "site:")
 	if !ok || site == "" {
-		return a, badRequest("Invalid await: " + strconv.Quote(v) + " is neither none, all, nor site: and a name")
+		return a, badRequest("Invalid await: " + strconv.Quote(v) + " must be none, all or site:NAME")
 	}
 	a.site = site
 	_, err = x.s.appliedAt(x.r.Context(), site)
@@ -110,7 +110,7 @@ func (s *Server) awaitSite(ctx context.Context, site string, revision uint64, wa
 		select {
 		case <-look.C:
 		case <-late.C:
-			return a, command.ErrRevisionNotReached.With("revision %d, the servers of %s have %d", revision, a.name(), a.Applied)
+			return a, command.ErrRevisionNotReached.With("waited for revision %d, but the nodes of %s are at %d", revision, a.name(), a.Applied)
 		case <-ctx.Done():
 			return a, ctx.Err()
 		case <-s.stopping.Done():
@@ -148,7 +148,7 @@ func (s *Server) appliedAt(ctx context.Context, site string) (siteApplied, error
 	if len(a.Servers) == 0 {
 		return a, &problem{
 			status: nethttp.StatusNotFound, code: codeUnknownSite,
-			text: "No such site: " + strconv.Quote(site), hint: "GET /v1/sites lists all sites",
+			text: "No such site: " + strconv.Quote(site), hint: "list the sites with holdfast sites",
 		}
 	}
 	return a, nil

@@ -22,7 +22,7 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 		return c, nil
 	}
 	if len(keys) > 1 {
-		return nil, badRequest("Invalid Idempotency-Key: it may be given once only")
+		return nil, badRequest("Invalid Idempotency-Key: the header must be given only once")
 	}
 	key := keys[0]
 	if key == "" || len(key) > command.MaxOnceKey || !printable(key) {

@@ -36,7 +36,7 @@ func (x *exchange) parseJournaled() (a awaitedJournals, err error) {
 		a.need, _ = strconv.Atoi(count)
 	}
 	if a.need < 1 || a.need > len(a.names) {
-		return a, badRequest("Invalid journaled: " + strconv.Quote(x.q.get(paramJournaled))).advise("write vault,offsite for both, or 2:a,b,c for any two")
+		return a, badRequest("Invalid journaled: " + strconv.Quote(x.q.get(paramJournaled))).advise("use vault,offsite to wait for both journals, or 2:a,b,c to wait for any two of three")
 	}
 	if a.wait, err = x.siteWait(); err != nil {
 		return a, err

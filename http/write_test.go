@@ -337,7 +337,7 @@ func TestGetApplied_WaitsForSiteRevision(t *testing.T) {
 
 		began := time.Now()
 		w := ask(t, s, "GET", "/v1/sites/east/applied?index=4&wait=2s", nil)
-		want(t, w, 504, "revision was not reached in time: revision 4, the servers of site east have 3")
+		want(t, w, 504, "revision was not reached in time: waited for revision 4, but the nodes of site east are at 3")
 		wantHeaders(t, w, "X-Holdfast-Node", "n1", "X-Consul-KnownLeader", "true")
 		if took := time.Since(began); took != 2*time.Second {
 			t.Errorf("answered after %v", took)

@@ -1,0 +1,161 @@
+package http
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const errorsIntro = `<!-- Generated from the code by http/response_errors_reference_test.go. Run "make docs" to regenerate. -->
+
+# Error codes
+
+The body of an error response is plain text, as Consul's clients expect. If the request has the header
+~Accept: application/json~, the body is a JSON object with a code, a message and a hint that suggests a remedy:
+
+~~~json
+{"error":"compacted","message":"revision has been compacted","hint":"read at a newer revision"}
+~~~
+
+Codes are stable, so programs should match the code. Messages and hints may change, and a message is often followed by
+details. A node that is at a connection limit or cannot start always responds in plain text, and sends the code in the
+~X-Holdfast-Error~ header.
+
+## Did my write happen?
+
+- After ~outcome_unknown~, ~request_cancelled~, ~peer_failed~ and ~internal~, the write **may have happened**. Read the
+  key before you retry, or send writes with an ~Idempotency-Key~ header, which makes a retry safe (see the
+  [HTTP API](api.md)).
+- After ~not_answered~, the transaction **was applied**. Read the keys again to get its result.
+- After any other error, nothing was written. The exceptions are a bulk import and an undo, which write in batches and
+  report how far they got.
+
+## Codes
+
+| Code | Status | Message | What to do | Written? |
+|---|---|---|---|---|
+`
+
+const errorsOutro = `
+Consul's lock clients retry only on status 500, so all leadership errors use it. For compatibility with Consul, an
+invalid field of a session (~bad_request~) also gets 500. So does a listing of keys or sessions that takes too long
+(~reply_too_large~).
+
+## Responses without a code
+
+| Status | Body | Meaning |
+|---|---|---|
+| 404 | empty | The key does not exist, or the prefix has no keys. |
+| 409 | ~false~ | The condition of a write with ~?strict~ failed. |
+| 409 | ~{"Results":null,"Errors":[...]}~ | The transaction failed, and nothing was written. |
+| 412 | ~false~ | The ~If-Match~ or ~If-None-Match~ condition failed. |
+| 431 | plain text | The request line or the headers exceed 64 KiB. |
+
+The Go client adds two codes of its own: ~invalid_key~ for a key that begins with a slash, and ~cut_off~ for a response
+that was interrupted.
+
+## Common errors
+
+### no_leader
+
+The cluster has no leader, this node cannot reach the leader (for example because its site is cut off), or the leader
+cannot commit writes. The hint and ~/readyz~ name the cause. A request waits 7 seconds for a leader before it fails. If
+the problem has already lasted for a while, a write waits only 1 second. See
+[Troubleshooting](../guides/troubleshoot.md).
+
+### outcome_unknown
+
+This error is rare. After a change of leader, a node normally finds out what happened to a write, and retries it if it
+was not applied. It gives up only if it fails itself, or cannot reach a majority of the voters for 7 seconds. If the
+message mentions free space, the leader's disk has no room even for deletes.
+
+### behind
+
+There is a leader, but after 7 seconds this node had not yet applied the revision that the read needs.
+
+### busy
+
+The leader's write queue is full, the write timed out in that queue, or this node has no memory left for request
+bodies. The message says which.
+
+### compacted
+
+The revision is no longer retained, was written by a home site that has since been lost, or never existed in this
+cluster. Read at the revision in the ~X-Holdfast-Oldest~ header or later. A client that follows changes must start again
+from the current state.
+`
+
+// errorDoc is one row of the table of error codes.
+type errorDoc struct{ code, status, message, remedy string }
+
+// ownErrorDocs describes the codes that this package defines. Most have many different messages.
+var ownErrorDocs = []errorDoc{
+	{codeBadRequest, "400", "names the invalid part of the request", "correct the request"},
+	{codeReplyTooLarge, "400", "Response is larger than the limit", "list a narrower prefix, or export the keys"},
+	{codeACLDisabled, "401", errACLDisabled.text, errACLDisabled.hint},
+	{codeUnknownPath, "404", "Invalid path", "see /v1/openapi.json for all paths"},
+	{codeUnknownSite, "404", "No such site, or no such site policy", "list the sites with holdfast sites"},
+	{codeMethodNotAllowed, "405", "method not allowed", "use one of the methods in the hint"},
+	{codeStalled, "408", "Request body stalled (no progress for 30 seconds)", "retry the request"},
+	{codeChanged, "409", "The object was modified after the given index", "read it again and retry the change"},
+	{codeTooLarge, "413", "names what is too large", "stay within the [limits](limits.md)"},
+	{codeTooMany, "429", "too many requests", "wait for the time in Retry-After, or raise --rate-per-address"},
+	{codeTooManyConns, "429, 503", "too many connections from one address (429) or in total (503)", "reuse connections, or try another node"},
+	{codeCancelled, "500", "Request was cancelled", "read the key before you retry a write"},
+	{codeNoDatacenter, "500", errNoDatacenter.text, errNoDatacenter.hint},
+	{codeInternal, "500", errInternal.text, errInternal.hint},
+}
+
+// writtenAfter lists the codes after which a write may have taken effect.
+var writtenAfter = map[string]string{
+	command.ErrOutcomeUnknown.Code: "**maybe**", command.ErrPeer.Code: "**maybe**", codeCancelled: "**maybe**", codeInternal: "**maybe**",
+	command.ErrNotAnswered.Code: "**yes**",
+}
+
+func TestReference_Errors(t *testing.T) {
+	rows := slices.Clone(ownErrorDocs)
+	for code, row := range errorTable {
+		p, _ := explain(command.DecodeError(command.EncodeError(&command.Error{Code: code})))
+		rows = append(rows, errorDoc{code, fmt.Sprint(row.status), p.text, cmp.Or(p.hint, "check the key or prefix")})
+	}
+	slices.SortFunc(rows, func(a, b errorDoc) int { return strings.Compare(a.code, b.code) })
+
+	sources, _ := filepath.Glob("*.go")
+	declared := regexp.MustCompile(`(?m)^\s*(?:const )?code[A-Z]\w*\s+= "([a-z_]+)"`)
+	for _, name := range sources {
+		source, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range declared.FindAllStringSubmatch(string(source), -1) {
+			if !slices.ContainsFunc(rows, func(r errorDoc) bool { return r.code == m[1] }) {
+				t.Errorf("code %s of %s is missing from ownErrorDocs", m[1], name)
+			}
+		}
+	}
+
+	var page strings.Builder
+	page.WriteString(errorsIntro)
+	for _, r := range rows {
+		fmt.Fprintf(&page, "| ~%s~ | %s | %s | %s | %s |\n", r.code, r.status, r.message, r.remedy, cmp.Or(writtenAfter[r.code], "no"))
+	}
+	page.WriteString(errorsOutro)
+
+	const file = "../docs/reference/errors.md"
+	want := strings.ReplaceAll(page.String(), "~", "`") // a raw string cannot contain backticks
+	if os.Getenv("UPDATE_DOCS") == "1" {
+		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := os.ReadFile(file); err != nil || string(got) != want {
+		t.Errorf("%s is out of date; run make docs (read error: %v)", file, err)
+	}
+}
