@@ -64,12 +64,13 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	defer func() { _, _ = safeOut.Flush(), safeErrs.Flush() }()
 	out, errs = safeOut, safeErrs
 	root := newRoot(run)
-	root.SetArgs(args)
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errs)
-	cmd, err := root, longWithOneDash(root, args)
+	addBuiltins(root)
+	cmd, normalized, err := normalizeArgs(root, args)
 	if err == nil {
+		root.SetArgs(append([]string{}, normalized...)) // cobra would replace nil with os.Args
 		cmd, err = root.ExecuteContextC(context.WithValue(ctx, agentcmd.ArgsKey{}, args))
 	}
 	if err == nil {

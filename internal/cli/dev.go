@@ -31,19 +31,20 @@ func newDev() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a cluster of three sites on this machine",
-		Long: `Run a cluster of three sites on this machine until Ctrl-C: the voters n1, n2 and
-n3 in the site home, the learner e1 in east and w1 in west, each a process of its
-own. Print where they are, then what happens.
+		Short: "Run a three-site trial cluster on this machine",
+		Long: `Run a trial cluster on this machine until you press Ctrl-C. It has five nodes,
+each in its own process: the voters n1, n2 and n3 at the site home, the learner
+e1 at east, and the learner w1 at west. The command prints their addresses and
+the address of the web UI, and then reports events such as elections.
 
-Break it and mend it from another terminal with dev cut, heal, kill and start.
-The data of every node is in --dir, ./holdfast-dev by default, and is used again by
-the next run; the logs beside it begin anew. A node that ends is reported and
-stays down until dev start.`,
+To simulate failures, run dev cut, heal, kill and start in another terminal. A
+node that exits stays down until you run dev start.
+
+The next run reuses the data in --dir, and overwrites the logs there.`,
 		Example: `  holdfast dev
-  holdfast dev cut east      from another terminal: the link to the site is cut
-  holdfast dev kill n1       kill -9
-  holdfast dev start n1
+
+  # In another terminal, cut off a site and reconnect it
+  holdfast dev cut east
   holdfast dev heal east`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg.Dir = dir
@@ -51,19 +52,19 @@ stays down until dev start.`,
 			return runDev(cmd, cfg)
 		},
 	}
-	cmd.PersistentFlags().StringVar(&dir, "dir", defaultDevDir, "directory of the cluster")
+	cmd.PersistentFlags().StringVar(&dir, "dir", defaultDevDir, "`directory` for the cluster's data and logs")
 	fs := cmd.Flags()
-	fs.IntVar(&cfg.HTTPPort, "http-port", defaultHTTPPort, "first of five ports for clients")
-	fs.IntVar(&cfg.RaftPort, "raft-port", defaultRaftPort, "first of five ports for traffic between nodes")
-	fs.StringVar(&cfg.LogStore, "log-store", "wal", "how the nodes keep the Raft log: wal or boltdb")
-	fs.StringVar(&cfg.LogLevel, "log-level", "info", "of the nodes' logs: trace, debug, info, warn or error")
-	fs.BoolVar(&cfg.ACL, "acl", false, "judge requests by their tokens, and make a first one")
-	fs.BoolVar(&cfg.TLS, "tls", false, "encrypt all connections; clients with TLS are served 100 ports above the others")
+	fs.IntVar(&cfg.HTTPPort, "http-port", defaultHTTPPort, "first of five consecutive client ports")
+	fs.IntVar(&cfg.RaftPort, "raft-port", defaultRaftPort, "first of five consecutive peer ports")
+	fs.StringVar(&cfg.LogStore, "log-store", "wal", "storage format of the nodes' Raft logs: wal or boltdb")
+	fs.StringVar(&cfg.LogLevel, "log-level", "info", "log level of the nodes: trace, debug, info, warn or error")
+	fs.BoolVar(&cfg.ACL, "acl", false, "enable ACLs and create a management token")
+	fs.BoolVar(&cfg.TLS, "tls", false, "enable TLS; each node's HTTPS port is its client port plus 100")
 	return group(cmd,
-		devAction(&dir, "cut", "SITE", "Cut a site off from the others", "All traffic between the site's nodes and the others stops, silently."),
-		devAction(&dir, "heal", "SITE", "Let a site be reached again", "Undo dev cut."),
-		devAction(&dir, "kill", "NODE", "Kill a node (SIGKILL)", "The node's process ends at once, without any chance to tidy up."),
-		devAction(&dir, "start", "NODE", "Start a node that has ended", "The node starts with the data it had."),
+		devAction(&dir, "cut", "SITE", "Cut a site off from the other sites", "Silently drop all traffic between the site's nodes and the other nodes."),
+		devAction(&dir, "heal", "SITE", "Reconnect a site that was cut off", "Restore the link that holdfast dev cut has cut."),
+		devAction(&dir, "kill", "NODE", "Kill a node with SIGKILL", "Kill the node's process immediately, as in a crash."),
+		devAction(&dir, "start", "NODE", "Restart a node that has exited", "Start the node again with its existing data."),
 		newDevStatus(&dir),
 	)
 }
@@ -71,10 +72,11 @@ stays down until dev start.`,
 // devAction returns a subcommand that sends a request to the running dev cluster.
 func devAction(dir *string, do, what, short, long string) *cobra.Command {
 	return &cobra.Command{
-		Use:   do + " " + what,
-		Short: short,
-		Long:  long,
-		Args:  cliutil.Args(1, 1),
+		Use:     do + " " + what,
+		Short:   short,
+		Long:    long,
+		Example: "  holdfast dev " + do + " " + map[string]string{"SITE": "east", "NODE": "n1"}[what],
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			done, err := devcluster.Do(*dir, do, args[0])
 			if err != nil {
@@ -89,9 +91,10 @@ func devAction(dir *string, do, what, short, long string) *cobra.Command {
 func newDevStatus(dir *string) *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:   "status",
-		Short: "Show the nodes and their processes",
-		Args:  cliutil.Args(0, 0),
+		Use:     "status",
+		Short:   "Show the nodes and their processes",
+		Example: "  holdfast dev status",
+		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			nodes, err := devcluster.Nodes(*dir)
 			if err != nil {
@@ -103,12 +106,12 @@ func newDevStatus(dir *string) *cobra.Command {
 			return cliutil.Table(cmd.OutOrStdout(), devRows(nodes))
 		},
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the output as JSON")
 	return cmd
 }
 
 func devRows(nodes []devcluster.NodeState) [][]string {
-	rows := [][]string{{"NODE", "SITE", "ROLE", "STATE", "URL", "NODE PORT", "PID"}}
+	rows := [][]string{{"NODE", "SITE", "ROLE", "STATE", "URL", "PEER ADDRESS", "PID"}}
 	for _, n := range nodes {
 		pid := ""
 		if n.PID > 0 {
@@ -121,7 +124,7 @@ func devRows(nodes []devcluster.NodeState) [][]string {
 
 func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 	if cfg.Binary, err = os.Executable(); err != nil {
-		return fmt.Errorf("find this program's file: %w", err)
+		return fmt.Errorf("cannot find the holdfast binary: %w", err)
 	}
 	cfg.Env = agentEnv()
 	out := &devOutput{w: cmd.OutOrStdout()}
@@ -152,13 +155,14 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 	for _, err := range unready {
 		out.event(cliutil.Explain(err))
 	}
+	out.print("Web UI: %s/ui/\n", cluster.Nodes()[0].URL)
 	if ca := cluster.CAFile(); ca != "" {
-		out.print("Nodes speak TLS. For clients: curl --cacert %s https://127.0.0.1:%d/v1/kv/?keys\n", ca, cfg.HTTPPort+100)
+		out.print("TLS is enabled. To connect: curl --cacert %s https://127.0.0.1:%d/v1/kv/?keys\n", ca, cfg.HTTPPort+100)
 	}
 	if file := cluster.TokenFile(); file != "" {
-		out.print("Requests need a token. One that may do everything: export CONSUL_HTTP_TOKEN=$(cat %s)\n", file)
+		out.print("ACLs are enabled. To use the management token: export CONSUL_HTTP_TOKEN=$(cat %s)\n", file)
 	}
-	out.print("Ctrl-C stops the cluster. From another terminal%s: holdfast dev cut east, heal east, kill n1, start n1, status.\n", dirHint(cluster.Dir()))
+	out.print("Press Ctrl-C to stop the cluster. To simulate a failure, use another terminal%s:\n  holdfast dev cut east    (undo: holdfast dev heal east)\n  holdfast dev kill n1     (undo: holdfast dev start n1)\n", dirHint(cluster.Dir()))
 	<-ctx.Done()
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 func newMan() *cobra.Command {
 	return &cobra.Command{
 		Use:     "man DIR",
-		Short:   "Write a man page for each command",
+		Short:   "Generate a man page for each command",
 		Example: "  holdfast man /usr/local/share/man/man1",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -47,7 +47,10 @@ func helpAsMarkdown(cmd *cobra.Command) {
 		}
 	}
 	cmd.Long = strings.Join(paragraphs, "\n\n")
-	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { f.Usage = markdownEscapes.Replace(f.Usage) })
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		_, usage := pflag.UnquoteUsage(f)
+		f.Usage = markdownEscapes.Replace(usage)
+	})
 	for _, sub := range cmd.Commands() {
 		helpAsMarkdown(sub)
 	}

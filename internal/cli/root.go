@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -18,14 +17,16 @@ import (
 func newRoot(run agentcmd.Runner) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "holdfast",
-		Short: "A key-value store for one home site and many remote ones",
-		Long: `Holdfast is a consistent key-value store for an organisation with a home site
-and remote sites. Voters at home take the writes; learners at remote sites hold
-a full copy and go on serving it when the link to home is cut.
+		Short: "A key-value store for one home site and many remote sites",
+		Long: `Holdfast is a consistent key-value store with a Consul-compatible API. Voters at
+the home site commit the writes. Learners at remote sites hold a full replica,
+and keep serving reads when the link to the home site is down.
 
-Flags that say how to reach a node, and those of agent and dev, can also be
-given in the environment: --http-addr as HOLDFAST_HTTP_ADDR, --data-dir as
-HOLDFAST_DATA_DIR, and so on.`,
+To try it, run holdfast dev.
+
+The connection flags and --json work in any position. You can also set them in
+the environment, for example --http-addr as HOLDFAST_HTTP_ADDR and --token as
+HOLDFAST_TOKEN.`,
 		SilenceErrors:      true,
 		SilenceUsage:       true,
 		DisableSuggestions: true,
@@ -35,6 +36,7 @@ HOLDFAST_DATA_DIR, and so on.`,
 	new(cliutil.Conn).Add(root)
 	root.Version = cliutil.Version // enables --version
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
+	root.SetHelpFunc(printHelp)
 	return group(root,
 		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), newExport(),
 		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), newMan(), newMirror(), newMirrors(),
@@ -79,7 +81,7 @@ func warnAboutZone(cmd *cobra.Command) {
 // get K", to the subcommand. The subcommand's own flags take precedence.
 func inherit(cmd *cobra.Command) error {
 	root := cmd.Root()
-	if cmd == root {
+	if cmd == root || onlyGroups(cmd) || cmd.Name() == "help" {
 		return nil
 	}
 	var first error
@@ -88,7 +90,7 @@ func inherit(cmd *cobra.Command) error {
 		switch {
 		case first != nil || !f.Changed:
 		case own == nil:
-			first = problem.New("leave it away", "%s has no flag --%s", cmd.CommandPath(), f.Name)
+			first = problem.New("remove the flag", "%s has no flag --%s", cmd.CommandPath(), f.Name)
 		case !own.Changed:
 			if list, ok := f.Value.(pflag.SliceValue); ok {
 				own.Changed = true
@@ -113,9 +115,16 @@ func group(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
 	}
 	if cmd.RunE == nil {
 		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+		cmd.Annotations = map[string]string{onlyGroupsKey: "true"}
 	}
 	return cmd
 }
+
+// onlyGroupsKey is the annotation of the commands for which onlyGroups is true.
+const onlyGroupsKey = "holdfast_only_groups"
+
+// onlyGroups reports whether cmd does nothing but list its subcommands.
+func onlyGroups(cmd *cobra.Command) bool { return cmd.Annotations[onlyGroupsKey] != "" }
 
 // synonyms maps command names from other tools to the equivalent names in Holdfast.
 var synonyms = map[string][]string{
@@ -146,7 +155,7 @@ func wrongSubcommand(cmd *cobra.Command, got string) error {
 	words, other := synonyms[got]
 	for _, name := range append([]string{got}, words...) {
 		if c := commandNamed(cmd, name); c != nil {
-			return problem.New("write: "+c.UseLine(), "%s has no command %q", cmd.CommandPath(), got)
+			return problem.New("usage: "+c.UseLine(), "%s has no command %q", cmd.CommandPath(), got)
 		}
 	}
 	var known []string
@@ -157,28 +166,8 @@ func wrongSubcommand(cmd *cobra.Command, got string) error {
 			known = append(known, c.Name())
 		}
 	}
-	return problem.New(cliutil.DidYouMean(got, known, "", fmt.Sprintf("%s --help lists what there is", cmd.CommandPath())),
+	return problem.New(cliutil.DidYouMean(got, known, "", fmt.Sprintf("%s --help lists the commands", cmd.CommandPath())),
 		"%s has no command %q", cmd.CommandPath(), got)
-}
-
-// longWithOneDash rejects a long flag with a single dash. For example, pflag would parse -output as
-// -o with the value "utput".
-func longWithOneDash(root *cobra.Command, args []string) error {
-	cmd, _, err := root.Find(args)
-	if err != nil {
-		return nil // cobra reports the error when it parses the command line
-	}
-	for _, arg := range args {
-		if arg == "--" {
-			break
-		}
-		name, ok := strings.CutPrefix(arg, "-")
-		name, _, _ = strings.Cut(name, "=")
-		if ok && len(name) > 1 && (cmd.Flags().Lookup(name) != nil || root.Flags().Lookup(name) != nil) {
-			return problem.New("write --"+name, "%s has no flag -%s", cmd.CommandPath(), name)
-		}
-	}
-	return nil
 }
 
 // withClient adds the connection flags to cmd, and makes it call run with an open client. It

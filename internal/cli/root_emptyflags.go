@@ -15,7 +15,7 @@ import (
 func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if err == nil && f.Changed && isEmpty(f) && needsValue(cmd, f.Name) {
-			err = problem.New("give it a value, or leave it out", "--%s is empty", f.Name)
+			err = problem.New("set a value, or remove the flag", "--%s is empty", f.Name)
 		}
 	})
 	return err

@@ -25,7 +25,7 @@ func (f *agentFlags) checkAccess(a *agent.Access) (err error) {
 		a.Clients.Names[i] = strings.ToLower(strings.TrimSpace(name))
 	}
 	if c := &a.Clients; c.Connections < 0 || c.PerAddress < 0 || c.Rate < 0 {
-		return problem.New("give 0 for no limit", "a limit of connections or requests is negative")
+		return problem.New("use 0 for no limit", "--max-connections, --max-connections-per-address and --rate-per-address cannot be negative")
 	}
 	return nil
 }
@@ -39,7 +39,7 @@ func parseRanges(flag string, given []string) (ranges []netip.Prefix, err error)
 		}
 		p, err := http.ParseRange(text)
 		if err != nil {
-			return nil, problem.New("give ranges such as 10.0.0.0/8, or addresses", "%s %q is no range of addresses", flag, text)
+			return nil, problem.New("use CIDR ranges such as 10.0.0.0/8, or single addresses", "%s %q is not an address range", flag, text)
 		}
 		ranges = append(ranges, p)
 	}

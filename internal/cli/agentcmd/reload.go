@@ -40,7 +40,7 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 		select {
 		case <-time.After(configPeriod):
 		case <-reload:
-			log.Info("reading the settings again", "file", cfg.ConfigFile)
+			log.Info("reloading the configuration", "file", cfg.ConfigFile)
 			seen = fileStamp{}
 		case <-ctx.Done():
 			return
@@ -52,21 +52,21 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 		seen = now
 		next, _, err := ReadConfig(ctx, args)
 		if err != nil {
-			log.Warn("the settings have changed and are wrong: those before stay in force", "error", err)
+			log.Warn("the new configuration is invalid; keeping the previous one", "error", err)
 			continue
 		}
 		if access := next.Access; !reflect.DeepEqual(access, *live.Load()) {
 			live.Store(&access)
-			log.Info("who may talk to this node has changed")
+			log.Info("applied new access settings")
 		}
 		if next.LogLevel != cfg.LogLevel {
 			cfg.LogLevel = next.LogLevel
 			loggers.SetLevel(cfg.LogLevel)
-			log.Info("the level of the log has changed", "level", cfg.LogLevel)
+			log.Info("changed the log level", "level", cfg.LogLevel)
 		}
 		next.Access = cfg.Access
 		if !reflect.DeepEqual(next, cfg) {
-			log.Warn("settings have changed that wait for the next start")
+			log.Warn("some changed settings take effect only after a restart")
 		}
 	}
 }

@@ -27,7 +27,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	if os.Getenv("NOTIFY_SOCKET") != "" {
 		systemd := &notifier{ctx: ctx}
-		host.Serving = systemd.serving
+		host.Serving, host.Waiting = systemd.serving, systemd.waiting
 		go systemd.run()
 	}
 	if cfg.FaultSwitch != "" {

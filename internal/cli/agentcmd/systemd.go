@@ -22,12 +22,15 @@ const statusPeriod = 5 * time.Second
 // notifier reports the node's status to systemd; see sd_notify(3).
 //
 // A node counts as started once it serves requests, with or without a leader, because the first
-// voter must not wait for the second one to be installed. The watchdog is fed as long as the node
+// voter must not wait for the second one to be installed. So does a node that responds only with
+// the reason why it cannot start yet, or the host's boot would wait for a voter. The watchdog
+// is fed as long as the node
 // can report its status, healthy or not. A restart would bring back neither a quorum nor a disk,
 // and would interrupt stale reads.
 type notifier struct {
 	ctx    context.Context                           // cancelled when the process should stop
 	status atomic.Pointer[func() command.NodeStatus] // nil while the node starts or restarts
+	delay  atomic.Pointer[string]                    // why the start is delayed; nil if it is not
 }
 
 // notify sends lines to systemd. It ignores errors, because systemd handles a silent service
@@ -37,6 +40,7 @@ func notify(lines ...string) { _, _ = daemon.SdNotify(false, strings.Join(lines,
 // serving implements agent.Host.Serving.
 func (n *notifier) serving(status func() command.NodeStatus) (ended func()) {
 	n.status.Store(&status)
+	n.delay.Store(nil)
 	notify(daemon.SdNotifyReady, n.statusLine())
 	return func() {
 		n.status.Store(nil)
@@ -46,9 +50,19 @@ func (n *notifier) serving(status func() command.NodeStatus) (ended func()) {
 	}
 }
 
+// waiting implements agent.Host.Waiting.
+func (n *notifier) waiting(reason string) {
+	if last := n.delay.Swap(&reason); last == nil || *last != reason {
+		notify(daemon.SdNotifyReady, n.statusLine())
+	}
+}
+
 func (n *notifier) statusLine() string {
 	status := n.status.Load()
 	if status == nil {
+		if reason := n.delay.Load(); reason != nil {
+			return "STATUS=not ready: " + cliutil.Printable(*reason)
+		}
 		return "STATUS=starting"
 	}
 	s := (*status)()

@@ -15,12 +15,12 @@ const SecretVariable = "HOLDFAST_TLS_SECRET"
 
 // AddTLSFlags adds the flags that select the source of a node's certificate.
 func AddTLSFlags(fs *pflag.FlagSet, mode *string, t *agent.TLS) {
-	fs.StringVar(mode, "tls", string(agent.TLSOff), "encrypt connections: auto (the cluster makes its certificates), files (yours), or off")
-	fs.StringVar(&t.SecretFile, "tls-secret-file", "", "file with the cluster's secret, for --tls auto on hosts that may vote")
-	fs.StringVar(&t.JoinToken, "join-token", "", "what a new node without the secret enters with, for --tls auto")
-	fs.StringVar(&t.CertFile, "tls-cert", "", "file with the certificate of this node, for --tls files")
-	fs.StringVar(&t.KeyFile, "tls-key", "", "file with its key")
-	fs.StringVar(&t.CAFile, "tls-ca", "", "file with the authorities that other nodes have certificates of")
+	fs.StringVar(mode, "tls", string(agent.TLSOff), "TLS `mode`: auto (the cluster issues the certificates), files (you provide them) or off")
+	fs.StringVar(&t.SecretFile, "tls-secret-file", "", "`file` with the cluster secret, for voters and spares with --tls auto")
+	fs.StringVar(&t.JoinToken, "join-token", "", "join `token` with which a new node that lacks the cluster secret gets its certificate, for --tls auto")
+	fs.StringVar(&t.CertFile, "tls-cert", "", "`file` with this node's certificate, for --tls files")
+	fs.StringVar(&t.KeyFile, "tls-key", "", "`file` with this node's private key, for --tls files")
+	fs.StringVar(&t.CAFile, "tls-ca", "", "`file` with the CA certificates that verify other nodes, for --tls files")
 }
 
 // CheckTLSFlags validates the flags of AddTLSFlags, and completes t.
@@ -30,15 +30,15 @@ func CheckTLSFlags(mode string, t *agent.TLS) error {
 	auto := t.SecretFile != "" || t.JoinToken != ""
 	switch {
 	case t.Mode != agent.TLSOff && t.Mode != agent.TLSAuto && t.Mode != agent.TLSFiles:
-		return problem.New("give auto, files or off", "--tls %q is not known", mode)
+		return problem.New("use auto, files or off", "--tls %q is not valid", mode)
 	case t.Mode == agent.TLSOff && (files || auto):
-		return problem.New("add --tls auto, or --tls files", "certificates or secrets are given, but TLS is off")
+		return problem.New("add --tls auto, or --tls files", "a certificate, secret or join token is set, but TLS is off")
 	case t.Mode == agent.TLSAuto && files:
-		return problem.New("use --tls files", "--tls auto takes no certificate from files")
+		return problem.New("use --tls files", "--tls auto does not use certificate files")
 	case t.Mode == agent.TLSFiles && auto:
-		return problem.New("use --tls auto", "--tls files takes neither a secret nor a join token")
+		return problem.New("use --tls auto", "--tls files does not use a cluster secret or a join token")
 	case t.Mode == agent.TLSFiles && (t.CertFile == "" || t.KeyFile == "" || t.CAFile == ""):
-		return problem.New("give all three", "--tls files needs --tls-cert, --tls-key and --tls-ca")
+		return problem.New("set all three", "--tls files needs --tls-cert, --tls-key and --tls-ca")
 	}
 	return nil
 }
@@ -51,11 +51,11 @@ func (c *Config) checkTLS(mode string) error {
 	}
 	switch {
 	case t.Mode == agent.TLSOff && c.HTTPS != "":
-		return problem.New("add --tls auto, or --tls files", "--https needs a certificate, and TLS is off")
+		return problem.New("add --tls auto, or --tls files", "--https needs a certificate, but TLS is off")
 	case t.ClientCAFile != "" && c.HTTPS == "":
-		return problem.New("add --https", "--client-ca is for clients that speak TLS, and there is no port for them")
+		return problem.New("add --https", "--client-ca applies only to the HTTPS port, which is not set")
 	case t.Mode == agent.TLSAuto && c.BootstrapExpect > 0 && t.SecretFile == "" && t.Secret == "":
-		return problem.New("make one with 'holdfast operator tls-secret', and give the same to each voter", "the first voters need the cluster's secret, in --tls-secret-file or %s", SecretVariable)
+		return problem.New("create one with holdfast operator tls-secret, and copy it to every voter", "the first voters need the cluster secret, in --tls-secret-file or %s", SecretVariable)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func (c *Config) checkTracing() error {
 	}
 	c.Tracing.Headers = os.Getenv(otlpHeadersVariable)
 	if err := c.Tracing.Check(); err != nil {
-		return problem.New("check --otlp-endpoint, such as http://localhost:4318, --trace-ratio and "+otlpHeadersVariable, "traces cannot be sent: %w", err)
+		return problem.New("check --otlp-endpoint (such as http://localhost:4318), --trace-ratio and "+otlpHeadersVariable, "invalid tracing settings: %w", err)
 	}
 	return nil
 }

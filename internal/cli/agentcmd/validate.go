@@ -35,11 +35,11 @@ func (f agentFlags) check() (Config, error) {
 
 	for _, name := range []struct{ flag, value string }{{"node", c.Node}, {"site", c.Site}, {"datacenter", c.Datacenter}} {
 		if name.value == "" {
-			return c, problem.New(fmt.Sprintf("give it with --%s or %s", name.flag, cliutil.EnvName(name.flag)), "the name of the %s is missing", name.flag)
+			return c, problem.New(fmt.Sprintf("set it with --%s or %s", name.flag, cliutil.EnvName(name.flag)), "the name of the %s is missing", name.flag)
 		}
 		if !NamePattern.MatchString(name.value) {
 			return c, problem.New("use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit",
-				"--%s %q is not a name", name.flag, name.value)
+				"--%s %q is not a valid name", name.flag, name.value)
 		}
 	}
 	c.Role = cmp.Or(command.Role(f.role), command.RoleLearner)
@@ -48,7 +48,7 @@ func (f agentFlags) check() (Config, error) {
 	}
 	switch {
 	case !c.Role.MayVote() && c.Role != command.RoleLearner:
-		return c, problem.New("give voter, spare or learner", "--role %q is not known", f.role)
+		return c, problem.New("use voter, spare or learner", "--role %q is not valid", f.role)
 	case c.Role.MayVote() && !c.Home:
 		return c, problem.New(fmt.Sprintf("start it with --role learner, or with --home if %s is the home site", c.Site),
 			"%s would be a %s outside the home site", c.Node, c.Role)
@@ -59,11 +59,11 @@ func (f agentFlags) check() (Config, error) {
 		return c, err
 	}
 	if c.DataDir == "" {
-		return c, problem.New("give it with --data-dir or "+cliutil.EnvName("data-dir"), "the data directory is missing")
+		return c, problem.New("set it with --data-dir or "+cliutil.EnvName("data-dir"), "the data directory is missing")
 	}
 	abs, err := filepath.Abs(c.DataDir)
 	if err != nil {
-		return c, problem.New("give an absolute path", "--data-dir %s cannot be resolved: %w", c.DataDir, err)
+		return c, problem.New("use an absolute path", "--data-dir %s cannot be resolved: %w", c.DataDir, err)
 	}
 	c.DataDir = abs
 
@@ -71,32 +71,32 @@ func (f agentFlags) check() (Config, error) {
 		return c, err
 	}
 	if f.aclDefault != "" && !c.ACL.Enabled {
-		return c, problem.New("add --acl", "--acl-default says what tokens may do, and nobody asks for them")
+		return c, problem.New("add --acl", "--acl-default has no effect while ACLs are disabled")
 	}
 	if f.aclDefault != "" && f.aclDefault != "deny" && f.aclDefault != "allow" {
-		return c, problem.New("give deny or allow", "--acl-default %q is not known", f.aclDefault)
+		return c, problem.New("use deny or allow", "--acl-default %q is not valid", f.aclDefault)
 	}
 	c.ACL.Allow = f.aclDefault == "allow"
 	if c.AuditLog != "" {
 		if c.AuditLog, err = filepath.Abs(c.AuditLog); err != nil {
-			return c, problem.New("give an absolute path", "--audit-log %s cannot be resolved: %w", c.AuditLog, err)
+			return c, problem.New("use an absolute path", "--audit-log %s cannot be resolved: %w", c.AuditLog, err)
 		}
 		if isDir(c.AuditLog) {
 			return c, problem.New("name a file in it, such as "+filepath.Join(c.AuditLog, "audit.log"), "--audit-log %s is a directory", c.AuditLog)
 		}
 		if dir := filepath.Dir(c.AuditLog); !isDir(dir) {
-			return c, problem.New("make the directory, or name another file", "--audit-log: there is no directory %s", dir)
+			return c, problem.New("create the directory, or choose another file", "--audit-log: there is no directory %s", dir)
 		}
 	}
 	switch {
 	case c.BootstrapExpect != 0 && c.BootstrapExpect != 1 && c.BootstrapExpect != 3 && c.BootstrapExpect != 5:
-		return c, problem.New("give 1, 3 or 5", "--bootstrap-expect %d is not a number of voters", c.BootstrapExpect)
+		return c, problem.New("use 1, 3 or 5", "--bootstrap-expect %d is not a supported number of voters", c.BootstrapExpect)
 	case c.BootstrapExpect > 0 && c.Role != command.RoleVoter:
-		return c, problem.New("drop it, or start the node with --home --role voter", "%s is a %s and cannot form a cluster with --bootstrap-expect", c.Node, c.Role)
+		return c, problem.New("remove that flag, or start the node with --home --role voter", "%s is a %s and cannot form a cluster with --bootstrap-expect", c.Node, c.Role)
 	case c.BootstrapExpect == 1 && len(c.Join) > 0:
-		return c, problem.New("drop --join to form a cluster of one, or --bootstrap-expect to join one", "%s would join a cluster and form one of its own", c.Node)
+		return c, problem.New("remove --join to form a single-node cluster, or remove --bootstrap-expect to join a cluster", "%s cannot both join a cluster and form its own", c.Node)
 	case c.BootstrapExpect > 1 && len(c.Join) == 0:
-		return c, problem.New("give the addresses of the other voters with --join", "%s cannot find the other %d voters of --bootstrap-expect", c.Node, c.BootstrapExpect-1)
+		return c, problem.New("list the addresses of the other voters in --join", "%s cannot find the other %d voters of --bootstrap-expect", c.Node, c.BootstrapExpect-1)
 	}
 
 	c.MaxValue, c.MaxDataSize, c.OnceBytes = int(f.maxValue), uint64(f.maxDataSize), int64(f.onceBytes)
@@ -110,19 +110,19 @@ func (f agentFlags) check() (Config, error) {
 		inRange("--leader-priority", c.LeaderPriority, 0, maxLeaderPriority),
 		atLeast("--leader-hold-off", c.LeaderHoldOff, minLeaderHoldOff),
 		inRange("--max-value", f.maxValue, minMaxValue, maxMaxValue),
-		require(c.History.Age >= 0 && f.historyBytes >= minHistoryBytes, fmt.Sprintf("give an age from 0 on and at least %v", cliutil.ByteSize(minHistoryBytes)),
+		require(c.History.Age >= 0 && f.historyBytes >= minHistoryBytes, fmt.Sprintf("use an age of 0 or more and a size of at least %v", cliutil.ByteSize(minHistoryBytes)),
 			"--history-age %v with --history-bytes %v is out of range", c.History.Age, f.historyBytes),
 		oneOf("--default-read", f.defaultRead, "stale", "leader"),
 		inRange("--session-ttl-min", c.SessionTTLMin, minSessionTTLMin, maxSessionTTLMin),
 		inRange("--idempotency-retention", c.OnceRetention, minOnceRetention, maxOnceRetention),
 		inRange("--idempotency-bytes", f.onceBytes, minOnceBytes, maxOnceBytes),
 		atLeast("--log-retention-outage", c.LogOutage, minLogOutage),
-		require(c.ScrubPeriod == 0 || c.ScrubPeriod >= time.Minute, "give 1m or more, or 0 to switch it off", "--scrub-period %v is out of range", c.ScrubPeriod),
+		require(c.ScrubPeriod == 0 || c.ScrubPeriod >= time.Minute, "use 1m or more, or 0 to disable scrubbing", "--scrub-period %v is out of range", c.ScrubPeriod),
 		c.checkDisk(),
 		inRange("--disk-reserve", f.diskReserve, minDiskReserve, maxDiskReserve),
 		c.checkTracing(),
-		require(c.TimerSlack >= 0 && c.TimerSlack <= maxTimerSlack, fmt.Sprintf("give 0 to %v", maxTimerSlack), "--timer-slack %v is out of range", c.TimerSlack),
-		require(c.LogLevel != hclog.NoLevel, "give trace, debug, info, warn or error", "--log-level %q is not known", f.logLevel),
+		require(c.TimerSlack >= 0 && c.TimerSlack <= maxTimerSlack, fmt.Sprintf("use 0 to %v", maxTimerSlack), "--timer-slack %v is out of range", c.TimerSlack),
+		require(c.LogLevel != hclog.NoLevel, "use trace, debug, info, warn or error", "--log-level %q is not valid", f.logLevel),
 		oneOf("--log-format", f.logFormat, "text", "json"),
 	)
 	return c, err
@@ -137,22 +137,22 @@ func require(ok bool, remedy, format string, args ...any) error {
 }
 
 func inRange[T cmp.Ordered](flag string, value, least, most T) error {
-	return require(least <= value && value <= most, fmt.Sprintf("give %v to %v", least, most), "%s %v is out of range", flag, value)
+	return require(least <= value && value <= most, fmt.Sprintf("use %v to %v", least, most), "%s %v is out of range", flag, value)
 }
 
 func atLeast(flag string, value, least time.Duration) error {
-	return require(value >= least, fmt.Sprintf("give %v or more", least), "%s %v is out of range", flag, value)
+	return require(value >= least, fmt.Sprintf("use %v or more", least), "%s %v is out of range", flag, value)
 }
 
 func oneOf(flag, value string, choices ...string) error {
-	return require(slices.Contains(choices, value), "give "+strings.Join(choices, " or "), "%s %q is not known", flag, value)
+	return require(slices.Contains(choices, value), "use "+strings.Join(choices, " or "), "%s %q is not valid", flag, value)
 }
 
 // checkDisk validates the disk's time limits and the standby directory. The caller validates
 // --disk-reserve.
 func (c *Config) checkDisk() error {
 	limit := func(flag string, value, least time.Duration) error {
-		return require(value >= least, fmt.Sprintf("give at least %v", least), "%s %v is out of range", flag, value)
+		return require(value >= least, fmt.Sprintf("use at least %v", least), "%s %v is out of range", flag, value)
 	}
 	err := cmp.Or(
 		limit("--disk-stall-limit", c.Disk.Stall, minStallLimit),
@@ -165,11 +165,11 @@ func (c *Config) checkDisk() error {
 	abs, err := filepath.Abs(c.StandbyDir)
 	switch {
 	case err != nil:
-		return problem.New("give an absolute path", "--standby-data-dir %s cannot be resolved: %w", c.StandbyDir, err)
+		return problem.New("use an absolute path", "--standby-data-dir %s cannot be resolved: %w", c.StandbyDir, err)
 	case abs == c.DataDir:
-		return problem.New("give a directory on another disk", "--standby-data-dir and --data-dir are both %s", abs)
+		return problem.New("use a directory on another disk", "--standby-data-dir and --data-dir are both %s", abs)
 	case len(c.Join) == 0:
-		return problem.New("give --join with the addresses of members", "%s could not enter the cluster again from --standby-data-dir", c.Node)
+		return problem.New("list the addresses of members in --join", "%s needs --join to rejoin the cluster from --standby-data-dir", c.Node)
 	}
 	c.StandbyDir = abs
 	return nil
@@ -190,7 +190,7 @@ func (c *Config) checkAddresses() error {
 	}
 	switch {
 	case c.HTTP == "" && c.HTTPS == "":
-		return problem.New("give --https, or leave --http out", "clients could not reach this node: --http and --https are both empty")
+		return problem.New("set --https, or remove the empty --http", "clients could not reach this node: --http and --https are both empty")
 	case c.HTTP == c.Raft:
 		return problem.New("choose another port for one of them", "--http and --raft are both %s", c.HTTP)
 	case c.HTTPS == c.Raft:
@@ -200,7 +200,7 @@ func (c *Config) checkAddresses() error {
 	}
 	if c.AdvertiseRaft == "" {
 		if anyHost(c.Raft) {
-			return problem.New("give the address other nodes reach it at with --advertise-raft", "--raft %s listens at every address and names none", c.Raft)
+			return problem.New("set --advertise-raft to the address at which other nodes reach this node", "--raft %s listens on all interfaces, so this node's address is unknown", c.Raft)
 		}
 		c.AdvertiseRaft = c.Raft
 	}
@@ -248,16 +248,16 @@ func (c *Config) ClientAddress() string {
 func checkAddress(flag, address string, dial bool) error {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return problem.New("give host:port", "%s %q is not an address", flag, address)
+		return problem.New("use host:port", "%s %q is not an address", flag, address)
 	}
 	switch n, err := strconv.ParseUint(port, 10, 16); {
 	case errors.Is(err, strconv.ErrRange), err == nil && n == 0:
-		return problem.New("give a port from 1 to 65535", "%s %q is not an address: port %s is out of range", flag, address, port)
+		return problem.New("use a port from 1 to 65535", "%s %q is not an address: port %s is out of range", flag, address, port)
 	case err != nil:
-		return problem.New("give a port from 1 to 65535", "%s %q has no usable port", flag, address)
+		return problem.New("use a port from 1 to 65535", "%s %q has no usable port", flag, address)
 	}
 	if dial && anyHost(address) {
-		return problem.New("give the address that others reach", "%s %q names no host", flag, address)
+		return problem.New("use an address that other hosts can reach", "%s %q does not name a specific host", flag, address)
 	}
 	return nil
 }

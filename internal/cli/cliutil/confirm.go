@@ -13,7 +13,7 @@ import (
 )
 
 // YesHelp is the help text of --yes on commands that use MustConfirm.
-const YesHelp = "do not ask for confirmation at a terminal"
+const YesHelp = "skip the confirmation prompt"
 
 // MustConfirm reports whether a destructive command has to ask for confirmation. It is for commands
 // that scripts may run without --yes.
@@ -38,5 +38,5 @@ func Confirm(cmd *cobra.Command, yes bool, to string) error {
 			return nil
 		}
 	}
-	return problem.New("give --yes to "+to, "nothing was changed")
+	return problem.New("use --yes to "+to, "nothing was changed")
 }

@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -31,20 +32,21 @@ type Conn struct {
 
 // Add adds the connection flags and --json to cmd.
 func (f *Conn) Add(cmd *cobra.Command) {
-	fs := cmd.Flags()
-	fs.StringSliceVar(&f.Addresses, "http-addr", []string{client.DefaultAddress}, "addresses of nodes, separated by commas; the next is asked when one cannot serve a request")
-	fs.StringVar(&f.Token, "token", "", "token to send with each request")
-	fs.StringVar(&f.TLS.CAFile, "ca-file", "", "file with the authorities of servers at https addresses")
-	fs.StringVar(&f.TLS.CAPath, "ca-path", "", "directory of such files")
-	fs.StringVar(&f.TLS.CertFile, "client-cert", "", "file with a client certificate")
-	fs.StringVar(&f.TLS.KeyFile, "client-key", "", "file with its key")
-	fs.StringVar(&f.TLS.ServerName, "tls-server-name", "", "name that servers' certificates must have, if not the host of the address")
-	fs.BoolVar(&f.JSON, "json", false, "print JSON")
+	InSection(cmd.Flags(), ConnectionFlags, func(fs *pflag.FlagSet) {
+		fs.StringSliceVar(&f.Addresses, "http-addr", []string{client.DefaultAddress}, "comma-separated `addresses` of nodes, tried in order until one can serve the request")
+		fs.StringVar(&f.Token, "token", "", "ACL token to send with each request")
+		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify https:// addresses")
+		fs.StringVar(&f.TLS.CAPath, "ca-path", "", "`directory` with the CA certificates that verify https:// addresses")
+		fs.StringVar(&f.TLS.CertFile, "client-cert", "", "`file` with the client certificate, for mTLS")
+		fs.StringVar(&f.TLS.KeyFile, "client-key", "", "`file` with the private key of the client certificate")
+		fs.StringVar(&f.TLS.ServerName, "tls-server-name", "", "`name` to expect in the server's certificate (default: the host in the address)")
+	})
+	cmd.Flags().BoolVar(&f.JSON, "json", false, "print the output as JSON")
 }
 
 // AddReason adds the --reason flag, for commands that change keys.
 func (f *Conn) AddReason(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.Reason, "reason", "", "why, such as a ticket; history keeps it with each change")
+	cmd.Flags().StringVar(&f.Reason, "reason", "", "reason for the change, such as a ticket number; stored in the history")
 }
 
 // Open returns a client for the configured addresses.
@@ -58,7 +60,7 @@ func (f *Conn) Open() (*client.Client, error) {
 		return nil, err
 	}
 	if err := command.CheckReason(f.Reason); err != nil {
-		return nil, problem.New("name a ticket, or write a shorter line", "--reason cannot be kept: %w", err)
+		return nil, problem.New("use one short line, such as a ticket number", "invalid --reason: %w", err)
 	}
 	c, err := client.New(client.Config{Addresses: addresses, Token: token, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout})
 	if err != nil {
@@ -77,7 +79,7 @@ func (f *Conn) Secret() (token string, err error) {
 		}
 	}
 	if token = TrimWord(token); strings.ContainsFunc(token, unicode.IsControl) {
-		return "", problem.New("give the secret alone", "the token has several lines, or control characters")
+		return "", problem.New("pass only the token's secret ID", "the token contains line breaks or control characters")
 	}
 	return token, nil
 }
@@ -117,7 +119,7 @@ func (f *Conn) Secure() (*tls.Config, []string, error) {
 	}
 	conf, err := t.Config()
 	if err != nil {
-		return nil, nil, problem.New("check --ca-file, --client-cert and --client-key, or Consul's variables for them", "TLS cannot be set up: %w", err)
+		return nil, nil, problem.New("check --ca-file, --client-cert and --client-key, or the equivalent CONSUL_ variables", "cannot set up TLS: %w", err)
 	}
 	return conf, addresses, nil
 }

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -27,21 +29,7 @@ func Explain(err error) string {
 			line += "; " + remedy
 		}
 	}
-	return strings.Join(strings.Fields(line), " ")
-}
-
-// Remedy returns advice for an error from the cluster, or "" if there is none.
-func Remedy(err error) string {
-	if e, ok := errors.AsType[*client.UnreachableError](err); ok {
-		return unreachableRemedy(e)
-	}
-	if e, ok := errors.AsType[*client.Error](err); ok {
-		return e.Hint
-	}
-	if e, ok := errors.AsType[*command.Error](err); ok {
-		return e.Hint
-	}
-	return ""
+	return Plain(strings.Join(strings.Fields(line), " "))
 }
 
 // unreachableRemedy returns advice for the case that no server responded. It is specific if one of
@@ -52,24 +40,24 @@ func unreachableRemedy(err *client.UnreachableError) string {
 		var alert *net.OpError
 		switch {
 		case errors.As(t.Err, &named) && named.Hint != "":
-			return named.Hint + ", with --http-addr"
+			return named.Hint + " (see --http-addr)"
 		case errors.As(t.Err, new(x509.UnknownAuthorityError)):
-			return "name the file of its authority with --ca-file; on a host that has the cluster's secret, holdfast operator ca prints it"
+			return "pass the CA certificate with --ca-file; holdfast operator ca prints it on a host that has the cluster secret"
 		case errors.As(t.Err, new(x509.HostnameError)):
-			return "use a name that the certificate has, in --http-addr or with --tls-server-name"
+			return "use a name from the certificate in --http-addr or --tls-server-name"
 		case errors.As(t.Err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate"):
-			return "it wants a valid certificate of the authority in its --client-ca: give one with --client-cert and --client-key"
+			return "the node requires a client certificate from a CA in its --client-ca: pass one with --client-cert and --client-key"
 		case errors.Is(t.Err, http.ErrSchemeMismatch):
-			return "it speaks no TLS: write http:// before the address"
+			return "this port does not use TLS: write http:// before the address"
 		}
 		if bare := !strings.Contains(t.Address, "://"); bare && !strings.Contains(strings.Trim(t.Address, "[]"), ":") {
-			return fmt.Sprintf("name a port: nodes listen on 8500 unless told otherwise, as in --http-addr %s:8500", t.Address)
+			return fmt.Sprintf("add the client port (8500 by default), as in --http-addr %s:8500", t.Address)
 		}
 		if errors.Is(t.Err, syscall.ECONNRESET) || errors.Is(t.Err, io.EOF) {
-			return fmt.Sprintf("%s may be a node's port for other nodes, or want TLS: name that of --http with --http-addr, or write https:// before it", t.Address)
+			return fmt.Sprintf("%s may be a peer port or require TLS: set --http-addr to the client port, or write https:// before the address", t.Address)
 		}
 	}
-	return "start a node, or name one that runs with --http-addr or HOLDFAST_HTTP_ADDR"
+	return "start a node, or set --http-addr or HOLDFAST_HTTP_ADDR to the address of a running node"
 }
 
 // statusError is an error with an explicit exit status.
@@ -94,7 +82,7 @@ const ExitUnavailable = 2
 
 // rejectionCodes are the error codes of definite rejections, which any node would repeat. They have
 // exit status 1. All other codes mean that a node cannot serve the request now, or that the outcome
-// of a write is unknown. docs/CLI.md lists both groups.
+// of a write is unknown.
 var rejectionCodes = map[string]bool{
 	CodeCondition: true, CodeFailed: true, "invalid_key": true, "acl_disabled": true, "changed": true, "forbidden": true,
 
@@ -124,6 +112,13 @@ func ExitStatus(err error) int {
 		return 1
 	}
 	return ExitUnavailable
+}
+
+// Codes returns the error codes that have the given exit status, in alphabetical order.
+func Codes(status int) []string {
+	codes := slices.AppendSeq([]string{CodeUnreachable, CodeInterrupted, CodeCondition, CodeFailed}, maps.Keys(adviceByCode))
+	slices.Sort(codes)
+	return slices.DeleteFunc(codes, func(code string) bool { return ExitStatus(&client.Error{Code: code}) != status })
 }
 
 // ErrorReport is the JSON form of a failure. Code is stable across releases.
@@ -214,4 +209,4 @@ var ErrNo = errors.New("no")
 var ErrCondition = errors.New("the key is at another revision")
 
 // ErrTxn reports that a transaction was rolled back.
-var ErrTxn = errors.New("transaction was not carried out")
+var ErrTxn = errors.New("the transaction was rolled back")

@@ -36,7 +36,7 @@ func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 		return cmd.ErrOrStderr(), Buffered(DataOutput(cmd), write)
 	}
 	if path == "" {
-		return stdout, problem.New("name a file, or - for standard output", "the name of the file is empty")
+		return stdout, problem.New("name a file, or - for standard output", "the file name is empty")
 	}
 	there, err := os.Stat(path)
 	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
@@ -180,7 +180,7 @@ func DecodeOnly(d *json.Decoder, into any) error {
 	}
 	end := d.InputOffset()
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return fmt.Errorf("something follows the end at byte %d", end)
+		return fmt.Errorf("unexpected data after the JSON value that ends at byte %d", end)
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func OpenSource(cmd *cobra.Command, path string) (*Source, error) {
 			s.Reader, s.file, s.Size = f, f, fi.Size()
 			return s, nil
 		case err == nil && term.IsTerminal(int(f.Fd())):
-			_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "holdfast reads from the terminal, up to Ctrl-D on a line of its own")
+			_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "reading from the terminal; press Ctrl-D on an empty line to finish")
 		case err != nil:
 			err = problem.File(path, err)
 		}
@@ -293,7 +293,7 @@ func SpoolToFile(cmd *cobra.Command, path string) (*os.File, error) {
 		if cmd.Context().Err() != nil {
 			return nil, context.Cause(cmd.Context())
 		}
-		return nil, problem.New("see that there is space in "+os.TempDir()+", or set TMPDIR", "%s cannot be kept while it is read: %w", path, err)
+		return nil, problem.New("free some space in "+os.TempDir()+", or set TMPDIR", "cannot copy %s to a temporary file: %w", path, err)
 	}
 	return f, nil
 }

@@ -1,9 +1,11 @@
 package cliutil
 
 import (
+	"encoding/csv"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,9 +21,9 @@ func Args(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
-			return problem.New("write: "+cmd.UseLine(), "%s needs %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
+			return problem.New("usage: "+cmd.UseLine(), "%s needs %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
 		case len(args) > most:
-			return problem.New("write: "+cmd.UseLine(), "%s takes %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
+			return problem.New("usage: "+cmd.UseLine(), "%s takes %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
 		}
 		return nil
 	}
@@ -31,7 +33,7 @@ func arguments(least, most int) string {
 	s := fmt.Sprint(most, " arguments")
 	switch {
 	case most == 0:
-		s = "no argument"
+		s = "no arguments"
 	case most == 1:
 		s = "1 argument"
 	}
@@ -43,10 +45,6 @@ func arguments(least, most int) string {
 
 // ExplainFlag converts an error from pflag to an error with a cause and a remedy.
 func ExplainFlag(cmd *cobra.Command, err error) error {
-	help := cmd.CommandPath() + " --help lists them"
-	if strings.Contains(cmd.Use, " ") {
-		help += "; write -- before arguments that begin with a dash"
-	}
 	var (
 		unknown *pflag.NotExistError
 		invalid *pflag.InvalidValueError
@@ -54,18 +52,59 @@ func ExplainFlag(cmd *cobra.Command, err error) error {
 	)
 	switch {
 	case errors.As(err, &unknown):
-		name := unknown.GetSpecifiedName()
-		if len(name) == 1 {
-			return problem.New(help, "%s has no flag -%s", cmd.CommandPath(), name)
-		}
-		return problem.New(DidYouMean(name, flagNames(cmd), "--", help), "%s has no flag --%s", cmd.CommandPath(), name)
+		return UnknownFlag(cmd, unknown.GetSpecifiedName(), unknown.GetSpecifiedShortnames() == "")
 	case errors.As(err, &invalid):
 		return badValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), invalid.Unwrap())
 	case errors.As(err, &missing):
-		return problem.New("give one", "--%s has no value", missing.GetFlag().Name)
+		return problem.New("add a value after the flag", "--%s has no value", missing.GetFlag().Name)
 	default:
-		return problem.New(help, "%v", err)
+		return problem.New(flagHelp(cmd), "%v", err)
 	}
+}
+
+func flagHelp(cmd *cobra.Command) string {
+	help := cmd.CommandPath() + " --help lists the flags"
+	if takesArguments := cmd.Name() != "agent" && strings.Contains(cmd.Use, " "); takesArguments {
+		help += "; write -- before arguments that begin with a dash"
+	}
+	return help
+}
+
+// consulAgentFlags holds the advice for flags of "consul agent" that holdfast agent lacks.
+var consulAgentFlags = map[string]string{
+	"dev":         "for a trial cluster, run holdfast dev",
+	"server":      "use --home to start a voter",
+	"bootstrap":   "use --bootstrap-expect 1",
+	"bind":        "use --raft HOST:PORT",
+	"client":      "use --http HOST:PORT",
+	"advertise":   "use --advertise-raft HOST:PORT",
+	"retry-join":  "use --join, which retries until it succeeds",
+	"config-file": "use --config",
+	"config-dir":  "use --config with a single file",
+	"ui":          "remove the flag, because the web UI is always enabled",
+}
+
+// UnknownFlag returns the error for a flag that cmd does not have, with a suggestion if there is
+// one. long reports whether the user wrote the name with two dashes.
+func UnknownFlag(cmd *cobra.Command, name string, long bool) error {
+	remedy, dashes := flagHelp(cmd), "-"
+	if long {
+		dashes = "--"
+	}
+	known := flagNames(cmd)
+	if cmd.HasSubCommands() {
+		known = append(known, flagNames(cmd.Root())...)
+	}
+	switch {
+	case len(name) == 1:
+	case cmd.Name() == "agent" && consulAgentFlags[name] != "":
+		remedy = consulAgentFlags[name]
+	case !long && (slices.Contains(known, name) || cmd.Flag(name) != nil || name == "help" || name == "version" && !cmd.HasParent()):
+		remedy = "write --" + name + ", with two dashes"
+	default:
+		remedy = DidYouMean(name, known, "--", remedy)
+	}
+	return problem.New(remedy, "%s has no flag %s%s", cmd.CommandPath(), dashes, name)
 }
 
 func flagNames(cmd *cobra.Command) []string {
@@ -89,9 +128,15 @@ func badValue(source, value string, f *pflag.Flag, err error) error {
 		"duration": "a duration such as 5s or 2m30s",
 	}[f.Value.Type()]
 	if what == "" {
-		what = err.Error()
+		if errors.As(err, new(*strconv.NumError)) {
+			what = "a whole number"
+		} else if errors.As(err, new(*csv.ParseError)) {
+			what = "a comma-separated list without stray quotes"
+		} else {
+			what = err.Error()
+		}
 	}
-	return problem.New("give "+strings.TrimPrefix(what, "it must be "), "%s=%q is not understood", source, value)
+	return problem.New("use "+strings.TrimPrefix(what, "it must be "), "%s=%q is not valid", source, value)
 }
 
 // ByteSize is a flag value that counts bytes, such as 65536, 64KiB, 64K or 1MiB.

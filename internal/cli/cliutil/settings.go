@@ -87,21 +87,21 @@ func decodeDotenv(text []byte, into any) error {
 func readConfigFile(cmd *cobra.Command, path string) (map[string]any, error) {
 	b, err := os.ReadFile(path)
 	if pe, ok := errors.AsType[*os.PathError](err); ok {
-		return nil, problem.New("check --config", "configuration file %s cannot be read: %w", path, pe.Err)
+		return nil, problem.New("check --config", "cannot read configuration file %s: %w", path, pe.Err)
 	}
 	kind := strings.TrimPrefix(strings.ToLower(filepath.Ext(path)), ".")
 	if decoders[kind] == nil {
-		return nil, problem.New("name it .yaml, .toml or .json, for what it holds", "the format of configuration file %s is not known", path)
+		return nil, problem.New("use the extension .yaml, .toml or .json", "cannot tell the format of configuration file %s", path)
 	}
 	if err == nil {
 		b, err = asWritten(kind, b)
 	}
 	if err != nil {
-		return nil, problem.New("correct the file", "configuration file %s is damaged: %w", path, err)
+		return nil, problem.New("correct the file", "cannot parse configuration file %s: %w", path, err)
 	}
 	file := map[string]any{}
 	if err := decoders[kind](b, &file); err != nil {
-		return nil, problem.New("correct the file", "configuration file %s is damaged: While parsing config: %w", path, err)
+		return nil, problem.New("correct the file", "cannot parse configuration file %s: %w", path, err)
 	}
 	for key, value := range file {
 		if lower := strings.ToLower(key); lower != key {
@@ -120,7 +120,7 @@ func readConfigFile(cmd *cobra.Command, path string) (map[string]any, error) {
 	slices.Sort(keys)
 	for _, key := range keys {
 		if f := cmd.Flags().Lookup(key); f == nil || !IsSetting(cmd, f) {
-			return nil, problem.New(DidYouMean(key, known, "", cmd.CommandPath()+" --help lists the flags, and each is a key"),
+			return nil, problem.New(DidYouMean(key, known, "", cmd.CommandPath()+" --help lists the flags, whose names are the valid keys"),
 				"configuration file %s has an unknown key %q", path, key)
 		}
 	}
@@ -203,10 +203,10 @@ func setFlag(cmd *cobra.Command, f *pflag.Flag, source string, value any) error 
 	}
 	switch value.(type) {
 	case []any, map[string]any:
-		return problem.New("give a single value", "%s holds more than one value", source)
+		return problem.New("use a single value", "%s holds more than one value", source)
 	}
 	if _, ok := value.(float64); ok && f.Value.Type() == "string" {
-		return problem.New("put it in quotes", "%s is a number, and a name is meant", source)
+		return problem.New("put it in quotes", "%s must be a string, not a number", source)
 	}
 	text := fmt.Sprint(value)
 	if f.Value.Type() == "duration" {

@@ -58,18 +58,18 @@ func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 func (b Backups) diagnose(r reporter) {
 	const status = "fix the problem that holdfast backup status shows"
 	for i := range b.Losses {
-		r.add(Critical, "backups", "find the cause and save a snapshot, then run holdfast backup acknowledge", "can no longer be restored: %s", b.Losses[i].Describe())
+		r.add(Critical, "backups", "find the cause and save a snapshot, then run holdfast backup acknowledge", "lost backup coverage: %s", b.Losses[i].Describe())
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.Journals)) {
 		if state := b.Journals[name]; state != "level" {
-			r.add(Warning, "backups", "fix the problem that holdfast journals shows", "the journal %s is %s", name, state)
+			r.add(Warning, "backups", "fix the problem that holdfast journals shows", "journal %s is %s", name, state)
 		}
 	}
 	switch {
 	case b.Unexamined != "":
-		r.add(Note, "backups", "ask while there is a leader, with a --token that may read the operator's", "backups are not examined: %s", b.Unexamined)
+		r.add(Note, "backups", "run doctor again when there is a leader, with a --token that has operator read permission", "cannot check the backups: %s", b.Unexamined)
 	case !b.Set && len(b.Journals) == 0:
-		r.add(Note, "backups", "holdfast backup set --to PLACE, unless you save snapshots", "there is neither a backup nor a journal; restorable: %s", cmp.Or(b.Coverage.Describe(), "only history"))
+		r.add(Note, "backups", "run holdfast backup set --to LOCATION, unless you save snapshot files regularly", "no backup or journal is configured; restorable: %s", cmp.Or(b.Coverage.Describe(), "only history"))
 	case !b.Set:
 	case b.Failed:
 		r.add(Critical, "backups", status, "the backup's trial restore has failed")
@@ -78,6 +78,6 @@ func (b Backups) diagnose(r reporter) {
 	case time.Since(b.Checked) > maxCheckAge:
 		r.add(Warning, "backups", status, "the backup has not been checked for %s", units.Span(time.Since(b.Checked)))
 	case !b.Restored:
-		r.add(Note, "backups", "holdfast backup set --identity-file FILE", "without its key, only the backup's checksums are verified")
+		r.add(Note, "backups", "run holdfast backup set --identity-file FILE to enable trial restores", "the cluster has no key to decrypt the backup, so it verifies only the checksums")
 	}
 }

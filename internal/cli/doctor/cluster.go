@@ -24,7 +24,10 @@ const (
 
 func (c Cluster) diagnose(r reporter) {
 	if len(c.Sites) == 0 {
-		r.add(Critical, "members", "start a node, or check --http-addr and --token", "no node has said who is in the cluster")
+		if slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.denied }) {
+			return // the cluster may be healthy, and the node's own finding names the cause
+		}
+		r.add(Critical, "members", "start a node, or check --http-addr and --token", "cannot get the list of members from any node")
 		return
 	}
 	c.Backups.diagnose(r)
@@ -37,16 +40,16 @@ func (c Cluster) diagnose(r reporter) {
 			voters, severity = voters+1, Critical
 		}
 		if s.State == "unreachable" {
-			r.at(s.Name).add(severity, "members", "start it, or open the way to "+s.Address, "the leader does not hear from this %s", s.Role)
+			r.at(s.Name).add(severity, "members", "start the node, or check that the leader can reach "+s.Address, "the leader cannot reach this %s", s.Role)
 		} else if s.Lag.Stalled > 0 {
-			r.at(s.Name).add(severity, "lag", "read the leader's log", "it answers, but its log has not advanced for %.0f s", s.Lag.Stalled)
+			r.at(s.Name).add(severity, "lag", "read the leader's log", "the node responds, but its Raft log has not advanced for %.0f s", s.Lag.Stalled)
 		}
 	}
 	if !hasLeader(c.Sites) {
-		r.add(Critical, "quorum", "bring a majority of the voters back, or mend the line to them", "no leader is known: writes fail")
+		r.add(Critical, "quorum", "start a majority of the voters, or repair the link to them", "no leader is known, so writes fail")
 	}
 	if voters < 3 || voters%2 == 0 {
-		r.add(Note, "quorum", "run three or five", "of %s, %d may fail", units.Plural(voters, "voter"), (voters-1)/2)
+		r.add(Note, "quorum", "run three or five voters", "with %s, the cluster tolerates the loss of %d", units.Plural(voters, "voter"), (voters-1)/2)
 	}
 	if len(versions) > 1 {
 		var each []string
@@ -60,40 +63,42 @@ func (c Cluster) diagnose(r reporter) {
 		if first.ClusterID == "" {
 			first = n
 		} else if n.ClusterID != "" && n.ClusterID != first.ClusterID {
-			r.at(n.Name).add(Critical, "members", "check --http-addr, and its --join and --bootstrap-expect", "it is of another cluster than %s", first.Name)
+			r.at(n.Name).add(Critical, "members", "check --http-addr, and the node's --join and --bootstrap-expect", "the node belongs to a different cluster than %s", first.Name)
 		}
 	}
 	if first.ClusterID != "" && !slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Replica.TLS != nil }) {
-		r.add(Note, "certificates", "start the nodes with --tls auto", "nodes talk in plain text")
+		r.add(Note, "certificates", "start the nodes with --tls auto", "traffic between nodes is not encrypted")
 	}
 }
 
 func (n Node) diagnose(r reporter) {
-	if n.Unexamined != "" {
-		r.add(Warning, "ports", "start it; if it runs, name its address in --http-addr, with a --token that may read it", "not examined: %s", n.Unexamined)
+	if n.denied {
+		r.add(Warning, "access", "set --token or HOLDFAST_TOKEN to a token that has agent read and operator read permission", "doctor is not allowed to inspect this node: %s", n.Unexamined)
+	} else if n.Unexamined != "" {
+		r.add(Warning, "ports", "start the node; if it is running, add its address to --http-addr and use a --token that has agent read permission", "cannot check the node: %s", n.Unexamined)
 	}
 	if n.NotReady != "" {
-		r.add(Critical, "copies", "mend what stands above, or read its log", "not ready: %s", n.NotReady)
+		r.add(Critical, "copies", "fix the findings above, or read the node's log", "not ready: %s", n.NotReady)
 	}
 	for _, l := range n.Replica.FaultyLinks {
-		r.add(Warning, "links", fmt.Sprintf("check the network between %s and %s, and that both nodes run", l.From, l.To), "%s", l.Problem)
+		r.add(Warning, "links", fmt.Sprintf("check the network between %s and %s, and that both nodes are running", l.From, l.To), "%s", l.Problem)
 	}
 	if s := n.Replica; s.Degraded != "" && n.NotReady == "" && s.Status != "paused" {
-		r.add(Warning, "links", "repair the cause; until then it serves stale reads", "it is degraded: %s", s.Degraded)
+		r.add(Warning, "links", "fix the cause; until then the node serves stale reads", "the node is degraded: %s", s.Degraded)
 	}
 	if n.ClockOffset.Abs() > maxClockOffset {
-		r.add(Warning, "clocks", "run NTP on both: certificates and tokens end by the clock", "its clock differs from this host's by %v", n.ClockOffset.Round(time.Second))
+		r.add(Warning, "clocks", "run NTP on both hosts, because the expiry of certificates and tokens depends on the clock", "the node's clock differs from this host's by %v", n.ClockOffset.Round(time.Second))
 	}
 	if n.Replica.Unguarded {
-		r.add(Critical, "access", "start it with --acl", "the cluster has tokens, and this node lets everybody in")
+		r.add(Critical, "access", "restart the node with --acl", "the cluster uses ACLs, but this node accepts every request")
 	}
 	if n.Replica.Refused != "" && n.Replica.Status != "level" { // a new node briefly rejects the leader
-		r.add(Critical, "members", "read its log", "another node refuses it: %s", n.Replica.Refused)
+		r.add(Critical, "members", "read the node's log", "another node rejects this node: %s", n.Replica.Refused)
 	}
 	if tls := n.Replica.TLS; tls != nil {
 		diagnoseExpiry(r, tls.Expires)
 		if tls.Problem != "" {
-			r.add(Warning, "certificates", "check its secret, join token or files", "its certificate is not renewed: %s", tls.Problem)
+			r.add(Warning, "certificates", "check the node's cluster secret, join token or certificate files", "cannot renew the certificate: %s", tls.Problem)
 		}
 	}
 	n.diagnoseDisk(r)
@@ -102,13 +107,13 @@ func (n Node) diagnose(r reporter) {
 }
 
 func diagnoseExpiry(r reporter, expires time.Time) {
-	const remedy = "replace the files, or with --tls auto let the node reach a voter"
+	const remedy = "replace the certificate files; with --tls auto, make sure that the node can reach a voter"
 	switch left := time.Until(expires); {
 	case expires.IsZero():
 	case left <= 0:
-		r.add(Critical, "certificates", remedy, "the certificate ended on %s", expires.Format(time.DateOnly))
+		r.add(Critical, "certificates", remedy, "the certificate expired on %s", expires.Format(time.DateOnly))
 	case left < minCertificateLife:
-		r.add(Warning, "certificates", remedy, "the certificate ends in %.0f hours", left.Hours())
+		r.add(Warning, "certificates", remedy, "the certificate expires in %.0f hours", left.Hours())
 	}
 }
 
@@ -118,37 +123,37 @@ func (n Node) diagnoseDisk(r reporter) {
 	free, known := n.gauges["holdfast_disk_free_bytes"]
 	switch state := n.Replica.Disk; {
 	case state.Down():
-		r.add(Critical, "disks", "read the kernel's log; if it stays so, replace the disk and start the node empty", "its disk has %s", state)
+		r.add(Critical, "disks", "read the kernel log; if the disk does not recover, replace it and start the node with an empty data directory", "the disk has %s", state)
 	case state == command.DiskFull:
-		r.add(Critical, "disks", moreSpace, "its disk is full: %s are free", units.Bytes(uint64(free)))
+		r.add(Critical, "disks", moreSpace, "the disk is full: %s are free", units.Bytes(uint64(free)))
 	case state == command.DiskSlow:
-		r.add(Warning, "disks", "give it a faster disk, or one of its own", "an append to its log takes %.0f ms", 1000*n.gauges["holdfast_disk_append_seconds"])
+		r.add(Warning, "disks", "move the data directory to a faster or dedicated disk", "the disk is slow: an append to the Raft log takes %.0f ms", 1000*n.gauges["holdfast_disk_append_seconds"])
 	case known && free < max(minFreeBytes, n.gauges["holdfast_store_file_bytes"]):
-		r.add(Warning, "disks", moreSpace, "%s are free: little for the log and a second state file", units.Bytes(uint64(free)))
+		r.add(Warning, "disks", moreSpace, "only %s are free, which may be too little for the Raft log and a state transfer", units.Bytes(uint64(free)))
 	}
 }
 
 func (n Node) diagnoseReplica(r reporter) {
 	switch s, age := n.Replica, time.Duration(n.Replica.Staleness)*time.Millisecond; {
 	case s.Diverged > 0:
-		r.add(Critical, "copies", "it takes a new copy by itself; keep its log and report it", "its copy differs from the leader's since revision %d", s.Diverged)
+		r.add(Critical, "copies", "the node repairs itself with a full state transfer; keep its log and report the bug", "the replica has diverged from the leader's at revision %d", s.Diverged)
 	case len(s.Damaged) > 0:
-		r.add(Critical, "copies", "let it reach another member, and check its disk", "its copy has %s", units.Plural(len(s.Damaged), "damaged range"))
+		r.add(Critical, "copies", "make sure that the node can reach another member to repair it, and check the disk", "the replica has %s", units.Plural(len(s.Damaged), "corrupt range"))
 	case s.Status == "paused":
-		r.add(Warning, "lag", "holdfast replica resume --http-addr "+n.Address, "its copy is paused")
+		r.add(Warning, "lag", "run holdfast replica resume --http-addr "+n.Address, "replication is paused")
 	case s.Status == "cut-off":
-		r.add(Warning, "lag", "mend its line to the voters", "it is cut off from the leader")
+		r.add(Warning, "lag", "repair the link to the voters", "the node is cut off from the leader")
 	case age > maxStaleness:
-		r.add(Warning, "lag", "check its line, --wan-rate and --catchup-rate", "its copy may be %s old", units.Span(age))
+		r.add(Warning, "lag", "check the link, --wan-rate and --catchup-rate", "the replica may be up to %s stale", units.Span(age))
 	}
 }
 
 func (n Node) diagnoseLimits(r reporter) {
 	open, most := n.gauges["process_open_fds"], n.gauges["process_max_fds"]
 	if most > 0 && (most < minOpenFiles || open > maxOpenFilesUsed*most) {
-		r.add(Warning, "limits", "raise LimitNOFILE (ulimit -n)", "it may open %.0f files and connections, and has %.0f open", most, open)
+		r.add(Warning, "limits", "raise LimitNOFILE (ulimit -n)", "the limit on open files and connections is %.0f, and %.0f are open", most, open)
 	}
 	if space := n.gauges["process_virtual_memory_max_bytes"]; space > 0 && space < minAddressSpace {
-		r.add(Warning, "limits", "leave LimitAS (ulimit -v) unlimited", "it has only %s of address space to map its state", units.Bytes(uint64(space)))
+		r.add(Warning, "limits", "set LimitAS (ulimit -v) to unlimited", "the node has only %s of address space to map its state file", units.Bytes(uint64(space)))
 	}
 }

@@ -37,8 +37,8 @@ type doctorFlags struct {
 
 func (f *doctorFlags) add(cmd *cobra.Command) {
 	f.Conn.Add(cmd)
-	cmd.Flags().StringVar(&f.agentConfig, "agent-config", "", "settings file of the node on this host, to check its disk, ports and files too")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long each node may take to respond to one request")
+	cmd.Flags().StringVar(&f.agentConfig, "agent-config", "", "configuration `file` of the node on this host; also checks the host's disk, ports and certificates")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "timeout for each request to a node")
 }
 
 // NewCommand returns the doctor command.
@@ -46,12 +46,16 @@ func NewCommand() *cobra.Command {
 	var f doctorFlags
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Look at this host and the cluster, and say what to mend first",
-		Long: `Ask every member about its clock, disk, limits, certificate, version, lag, jobs
-and backups, and list what is wrong with its remedy, the most urgent first. With
---agent-config check this host too, whether its node runs or not. Nothing is
-changed. The exit status is 1 when there is more than notes.`,
-		Example: "  holdfast doctor --agent-config /etc/holdfast/holdfast.yaml",
+		Short: "Diagnose problems with the cluster and this host",
+		Long: `Check the clock, disk, limits, certificate, version and lag of every member, and
+the cluster's jobs and backups. Each problem is listed with its remedy, the most
+urgent first. Nothing is changed.
+
+With --agent-config, also check this host, whether or not its node is running.
+With ACLs, the token needs agent read and operator read permission.
+
+The exit status is 1 if there is a warning or a critical finding.`,
+		Example: "  holdfast doctor\n  holdfast doctor --agent-config /etc/holdfast/holdfast.yaml",
 		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			e, err := f.examine(cmd)
@@ -75,7 +79,7 @@ changed. The exit status is 1 when there is more than notes.`,
 
 func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	if f.timeout <= 0 {
-		return e, problem.New("give a duration such as 10s", "--timeout %v leaves no time", f.timeout)
+		return e, problem.New("use a duration such as 10s", "--timeout %v is not positive", f.timeout)
 	}
 	var local *Settings
 	if f.agentConfig != "" {
@@ -121,9 +125,9 @@ func checkMemberAddress(address string, given []string, hasToken bool) error {
 	case encrypted(address) || slices.Contains(given, address):
 		return nil
 	case slices.ContainsFunc(given, encrypted):
-		return errors.New("it advertises a port without TLS")
+		return errors.New("the node advertises a port without TLS")
 	case hasToken && remote(address) && !slices.ContainsFunc(given, remote):
-		return errors.New("it advertises a port without TLS, so the token was not sent; name its address with --http-addr to examine it")
+		return errors.New("the node advertises a port without TLS, so the token was not sent; add its address to --http-addr to check it")
 	}
 	return nil
 }
@@ -158,14 +162,14 @@ func (e examination) String() string {
 	for i, f := range e.findings {
 		fmt.Fprintf(&b, "%2d. %-8s  %s: %s\n%14s%s\n", i+1, f.Severity, cliutil.Printable(f.Where), cliutil.Printable(f.Problem), "-> ", cliutil.Printable(f.Remedy))
 	}
-	examined, result := 0, "begin with 1"
+	examined, result := 0, "start with finding 1"
 	for _, n := range e.cluster.Nodes {
 		if n.Unexamined == "" {
 			examined++
 		}
 	}
 	if e.healthy() {
-		result = "nothing to mend"
+		result = "no problems found"
 	}
 	fmt.Fprintf(&b, "examined %d of %s: %s\n", examined, units.Plural(len(e.cluster.Nodes), "node"), result)
 	return b.String()

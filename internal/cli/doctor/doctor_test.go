@@ -35,6 +35,7 @@ func TestDiagnose(t *testing.T) {
 		{func() { h = Host{Node: "n1", InUse: []string{":8500"}} }, ""},
 		{func() { h = Host{Node: "n4", InUse: []string{":8500"}} }, "critical ports host, warning disks host, warning limits host"},
 		{func() { h = Host{Unsynchronized: true, FileSystem: "NFS"} }, "warning disks host, note clocks host"},
+		{func() { c = Cluster{Nodes: []Node{{Name: "n1", Unexamined: "Permission denied", denied: true}}} }, "warning access n1"},
 		{func() { c = Cluster{} }, "critical members cluster"},
 		{func() { c.Sites[0].Servers[1].State = "unreachable" }, "critical members n2"},
 		{func() { c.Sites[0].Servers[1].Version = "2" }, "warning versions cluster"},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // Cluster holds the information collected from the nodes. It contains no keys, values or secrets.
@@ -37,6 +38,7 @@ type Node struct {
 	// Metrics is the node's unparsed response to /metrics.
 	Metrics string `json:"-"`
 
+	denied bool               // the node rejected the token
 	gauges map[string]float64 // the gauges without labels
 	sites  []command.Site
 }
@@ -57,7 +59,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		for i := range nodes {
 			g.Go(func() error {
 				if err := nodes[i].fetch(ctx, dial, timeout); err != nil {
-					nodes[i].Unexamined = err.Error()
+					nodes[i].Unexamined, nodes[i].denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
 				}
 				return nil
 			})
@@ -88,10 +90,10 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		defer cancel()
 		c.Backups = Backups{}
 		if err := c.Backups.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
-			c.Backups.Unexamined = err.Error()
+			c.Backups.Unexamined = cliutil.Plain(err.Error())
 		}
 		if err := c.Jobs.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
-			c.Jobs.Unexamined = err.Error()
+			c.Jobs.Unexamined = cliutil.Plain(err.Error())
 		}
 	}
 	return c
@@ -142,7 +144,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) erro
 	}
 	if n.Name != "" && n.Name != self.Config.NodeName { // such as when all nodes advertise a loopback address
 		*n = Node{Name: n.Name, Address: n.Address}
-		return errors.New(self.Config.NodeName + " answers at its address")
+		return errors.New(self.Config.NodeName + " responds at this node's address")
 	}
 	n.Name, n.ClusterID = self.Config.NodeName, self.Meta["holdfast-cluster"]
 	n.sites, _, err = c.Sites(next())

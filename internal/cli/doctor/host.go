@@ -125,11 +125,11 @@ func (h *Host) examinePorts(ctx context.Context, s *Settings, timeout time.Durat
 
 func (h Host) diagnose(r reporter, c Cluster) {
 	if h.BadSettings {
-		r.add(Critical, "settings", "holdfast agent --validate --config FILE says why; first export the node's variables, such as those in holdfast.env",
+		r.add(Critical, "settings", "export the node's variables, such as those in holdfast.env, then run holdfast agent --validate --config FILE to see the reason",
 			"a node would not start with these settings and this shell's variables")
 	}
 	if h.Unsynchronized {
-		r.add(Note, "clocks", "run chrony or systemd-timesyncd", "nothing keeps the clock right")
+		r.add(Note, "clocks", "run chrony or systemd-timesyncd", "the clock is not synchronised")
 	}
 	if h.FileSystem != "" {
 		r.add(Warning, "disks", "put data-dir on a local disk or a block volume", "the data directory is on %s", h.FileSystem)
@@ -138,16 +138,16 @@ func (h Host) diagnose(r reporter, c Cluster) {
 		r.add(Warning, "disks", "check data-dir, or run doctor as the node's user", "%s", h.DiskError)
 	}
 	for _, file := range h.Exposed {
-		r.add(Warning, "certificates", "chmod o-r "+file, "everybody may read %s", file)
+		r.add(Warning, "certificates", "chmod o-r "+file, "all users can read %s", file)
 	}
 	for _, failure := range h.CredentialErrors {
-		r.add(Critical, "certificates", "put the right files there, or run doctor as the node's user", "%s", failure)
+		r.add(Critical, "certificates", "install the correct files, or run doctor as the node's user", "%s", failure)
 	}
 	for _, failure := range h.CannotListen {
 		r.add(Critical, "ports", "choose an address of this host", "%s", failure)
 	}
 	for _, failure := range h.CannotReach {
-		r.add(Warning, "ports", "start that node, open the firewall, or correct join", "%s", failure)
+		r.add(Warning, "ports", "start that node, open the firewall, or correct the join setting", "%s", failure)
 	}
 	if h.Node == "" || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == h.Node && n.Unexamined == "" }) {
 		// Skip the remaining checks if there is no node on this host, or if the node is running. A
@@ -155,13 +155,13 @@ func (h Host) diagnose(r reporter, c Cluster) {
 		return
 	}
 	for _, address := range h.InUse {
-		r.add(Critical, "ports", "stop what listens there, unless it is the node, or choose another port", "%s is in use, and %s has not answered", address, h.Node)
+		r.add(Critical, "ports", "if another program listens there, stop it or choose another port", "%s is in use, and %s has not responded", address, h.Node)
 	}
 	if h.DiskError == "" && h.FreeBytes < minFreeBytes {
 		r.add(Warning, "disks", moreSpace, "only %s are free", units.Bytes(h.FreeBytes))
 	}
 	if h.OpenFiles < minOpenFiles {
-		r.add(Warning, "limits", "raise ulimit -n", "a node started from here may open only %d files and connections", h.OpenFiles)
+		r.add(Warning, "limits", "raise ulimit -n", "a node started from this shell can open only %d files and connections", h.OpenFiles)
 	}
 	diagnoseExpiry(r, h.CertificateExpires)
 }

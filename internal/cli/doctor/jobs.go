@@ -48,16 +48,16 @@ func (j *Jobs) fetch(ctx context.Context, dial Dial, address string) error {
 
 func (j Jobs) diagnose(r reporter) {
 	if j.Unexamined != "" {
-		r.add(Note, "jobs", "ask with a --token that may read the operator's", "jobs are not examined: %s", j.Unexamined)
+		r.add(Note, "jobs", "use a --token that has operator read permission", "cannot check the jobs: %s", j.Unexamined)
 	}
 	for _, job := range j.All {
 		switch lag := time.Duration(job.LagSeconds) * time.Second; {
 		case job.State == command.JobFailed:
-			r.add(Warning, "jobs", "fix the problem that holdfast jobs shows and resume the job, or end it", "the %s job %s has failed", job.Kind, job.ID)
+			r.add(Warning, "jobs", "fix the problem that holdfast jobs shows and resume the job, or stop it with holdfast jobs end", "the %s job %s has failed", job.Kind, job.ID)
 		case job.State == command.JobWaiting:
 			r.add(Warning, "jobs", "fix the problem that holdfast jobs shows", "the %s job %s cannot continue", job.Kind, job.ID)
 		case job.Troubled:
-			r.add(Warning, "jobs", "run holdfast jobs show "+job.ID, "the %s job %s is stalled, or its target refuses keys", job.Kind, job.ID)
+			r.add(Warning, "jobs", "run holdfast jobs show "+job.ID, "the %s job %s is stalled, or its target rejects keys", job.Kind, job.ID)
 		case lag > mirrorLagLimit:
 			r.add(Warning, "jobs", "run holdfast jobs show "+job.ID, "the target of mirror %s is up to %v behind", job.ID, lag)
 		case job.State == command.JobPaused && job.Kind == command.JobMirror:

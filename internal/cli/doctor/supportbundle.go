@@ -20,13 +20,15 @@ func NewSupportBundleCommand() *cobra.Command {
 	var f doctorFlags
 	cmd := &cobra.Command{
 		Use:   "support-bundle FILE",
-		Short: "Save what doctor sees as a zip file, without secrets or values",
-		Long: `Save doctor's findings, the members, each node's status and metrics, and with
---agent-config this host's settings, as a zip file. It names nodes, sites,
-addresses and files. Keys, values and tokens are never asked for, and of the
-settings only those are shown that cannot hold a secret. Logs are left out,
-since they name keys.`,
-		Args: cliutil.Args(1, 1),
+		Short: "Save diagnostics to a zip file, without secrets or values",
+		Long: `Save the findings of holdfast doctor, the list of members, and each node's status
+and metrics to a zip file. With --agent-config, add this host's settings.
+
+The file contains the names of nodes, sites, addresses and files. It contains no
+keys, values or tokens, and no setting that could hold a secret. Logs are left
+out, because they contain key names.`,
+		Example: "  holdfast support-bundle bundle.zip",
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			e, err := f.examine(cmd)
 			if err != nil {

@@ -209,7 +209,7 @@ func (c *Cluster) exited(n Node, p *process) {
 		wake.TrySend(c.failed, fmt.Sprintf("%s %s", n.Name, p.describeExit()))
 		return
 	}
-	c.announceLocked("%s (pid %d) %s; holdfast dev start %s brings it back", n.Name, p.pid, p.describeExit(), n.Name)
+	c.announceLocked("%s (pid %d) %s; restart it with holdfast dev start %s", n.Name, p.pid, p.describeExit(), n.Name)
 }
 
 // AwaitReady waits until all nodes are ready and have found a leader, or until ctx is cancelled. It
@@ -290,7 +290,7 @@ func (c *Cluster) handleRequest(r request) (response reply, err error) {
 	case "start":
 		response.Text, err = c.StartNode(r.What)
 	default:
-		err = problem.New("use the same version of holdfast for both", "the dev cluster does not know %q", r.Do)
+		err = problem.New("use the same version of holdfast in both terminals", "the dev cluster does not support %q", r.Do)
 	}
 	return response, err
 }
@@ -327,7 +327,7 @@ func (c *Cluster) setCut(site string, cut bool) (string, error) {
 		}
 	}
 	if !slices.Contains(sites, site) {
-		return "", problem.New("give one of "+strings.Join(sites, ", "), "there is no site %q", site)
+		return "", problem.New("use one of "+strings.Join(sites, ", "), "there is no site %q", site)
 	}
 	c.mu.Lock()
 	was := c.cut[site]
@@ -346,14 +346,14 @@ func (c *Cluster) setCut(site string, cut bool) (string, error) {
 		}
 	}
 	if len(failed) > 0 {
-		return "", problem.New("repeat it, or kill and start the node", "not every node could be told: %s", strings.Join(failed, ", "))
+		return "", problem.New("try again, or kill and restart the node", "cannot apply the change to every node: %s", strings.Join(failed, ", "))
 	}
 	text := fmt.Sprintf("%s is cut off from the other sites", site)
 	switch {
 	case cut && was:
-		text = fmt.Sprintf("%s was cut off already", site)
+		text = fmt.Sprintf("%s is already cut off", site)
 	case !cut && was:
-		text = fmt.Sprintf("%s can be reached again", site)
+		text = fmt.Sprintf("%s is reconnected", site)
 	case !cut:
 		text = fmt.Sprintf("%s was not cut off", site)
 	}
@@ -426,7 +426,7 @@ func (c *Cluster) find(name string) (Node, *process, error) {
 		}
 		names = append(names, n.Name)
 	}
-	return Node{}, nil, problem.New("give one of "+strings.Join(names, ", "), "there is no node %q", name)
+	return Node{}, nil, problem.New("use one of "+strings.Join(names, ", "), "there is no node %q", name)
 }
 
 // Kill sends SIGKILL to a node's process, and waits for it to exit.
@@ -440,7 +440,7 @@ func (c *Cluster) Kill(name string) (string, error) {
 		return "", err
 	}
 	if p == nil || !p.running() {
-		return "", problem.New("start it with holdfast dev start "+n.Name, "%s does not run", n.Name)
+		return "", problem.New("start it with holdfast dev start "+n.Name, "%s is not running", n.Name)
 	}
 	c.mu.Lock()
 	c.killed[n.Name] = true
@@ -449,7 +449,7 @@ func (c *Cluster) Kill(name string) (string, error) {
 		return "", fmt.Errorf("kill %s (pid %d): %w", n.Name, p.pid, err)
 	}
 	<-p.done
-	return fmt.Sprintf("%s (pid %d) is killed", n.Name, p.pid), nil
+	return fmt.Sprintf("%s (pid %d) was killed", n.Name, p.pid), nil
 }
 
 // StartNode restarts a node that has exited, with its existing data, and returns once the node
@@ -464,7 +464,7 @@ func (c *Cluster) StartNode(name string) (string, error) {
 		return "", err
 	}
 	if p != nil && p.running() {
-		return "", problem.New("kill it first with holdfast dev kill "+n.Name, "%s runs already (pid %d)", n.Name, p.pid)
+		return "", problem.New("kill it first with holdfast dev kill "+n.Name, "%s is already running (pid %d)", n.Name, p.pid)
 	}
 	if err := c.start(n); err != nil {
 		return "", err
@@ -479,7 +479,7 @@ func (c *Cluster) StartNode(name string) (string, error) {
 		// Any response means that the node is up, even "not ready".
 		var nowhere *client.UnreachableError
 		if err := c.clients[n.Name].Ready(ctx); err == nil || (ctx.Err() == nil && !errors.As(err, &nowhere)) {
-			text := fmt.Sprintf("%s runs again (pid %d)", n.Name, p.pid)
+			text := fmt.Sprintf("%s is running again (pid %d)", n.Name, p.pid)
 			c.announce("%s", text)
 			return text, nil
 		}
@@ -487,7 +487,7 @@ func (c *Cluster) StartNode(name string) (string, error) {
 		case <-p.done:
 			return "", problem.New("see "+c.cfg.log(n), "%s %s", n.Name, p.describeExit())
 		case <-ctx.Done():
-			return "", problem.New("see "+c.cfg.log(n), "%s (pid %d) runs but does not answer after %v", n.Name, p.pid, upWait)
+			return "", problem.New("see "+c.cfg.log(n), "%s (pid %d) is running but has not responded after %v", n.Name, p.pid, upWait)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

@@ -118,7 +118,7 @@ const maxSocketPath = 103 - len("/control.sock")
 func absDir(dir string) (string, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
-		return "", problem.New("give an absolute path", "--dir %s cannot be resolved: %w", dir, err)
+		return "", problem.New("use an absolute path", "--dir %s cannot be resolved: %w", dir, err)
 	}
 	if len(abs) > maxSocketPath {
 		return "", problem.New(fmt.Sprintf("choose a --dir of at most %d bytes", maxSocketPath), "the path %s is too long for the sockets in it", abs)
@@ -190,7 +190,7 @@ func checkEmpty(dir string) error {
 	case err != nil:
 		return problem.File(dir, err)
 	case len(entries) > 0:
-		return problem.New("choose an empty --dir", "%s holds other things than a dev cluster", dir)
+		return problem.New("choose an empty --dir", "%s is not empty and does not hold a dev cluster", dir)
 	}
 	return nil
 }
@@ -221,7 +221,7 @@ func (c *Config) takePorts(f *os.File) error {
 		return nil
 	}
 	if err := json.Unmarshal(b, &last); err != nil {
-		return problem.New("remove the directory, or choose another --dir", "%s is damaged: %w", f.Name(), err)
+		return problem.New("remove the directory, or choose another --dir", "%s is corrupt: %w", f.Name(), err)
 	}
 	if !c.HTTPPortChosen {
 		c.HTTPPort = last.HTTPPort
@@ -231,7 +231,7 @@ func (c *Config) takePorts(f *os.File) error {
 	}
 	if c.RaftPort != last.RaftPort {
 		return problem.New(fmt.Sprintf("use --raft-port %d, or another --dir", last.RaftPort),
-			"the nodes in %s know each other by ports from %d on", c.Dir, last.RaftPort)
+			"the cluster in %s was created with peer ports starting at %d", c.Dir, last.RaftPort)
 	}
 	return nil
 }
@@ -245,11 +245,11 @@ func (c *Config) checkPorts() error {
 		port int
 	}{{"--http-port", c.HTTPPort}, {"--raft-port", c.RaftPort}} {
 		if first.port < 1 || first.port+last > 65535 {
-			return problem.New(fmt.Sprintf("give 1 to %d", 65535-last), "%s %d leaves no room for %d ports", first.flag, first.port, len(nodes))
+			return problem.New(fmt.Sprintf("use 1 to %d", 65535-last), "%s %d leaves no room for %d ports", first.flag, first.port, len(nodes))
 		}
 	}
 	if d := c.HTTPPort - c.RaftPort; d <= last && d >= -last {
-		return problem.New("keep them five apart", "the five ports from --http-port %d and from --raft-port %d overlap", c.HTTPPort, c.RaftPort)
+		return problem.New("choose ports that are at least five apart", "the five ports from --http-port %d and from --raft-port %d overlap", c.HTTPPort, c.RaftPort)
 	}
 	var held []net.Listener
 	defer func() {
@@ -258,7 +258,7 @@ func (c *Config) checkPorts() error {
 		}
 	}()
 	for _, n := range nodes {
-		for _, a := range []struct{ address, use, flag string }{{n.HTTP, "clients", "--http-port"}, {n.HTTPS, "clients with TLS", "--http-port"}, {n.Raft, "other nodes", "--raft-port"}} {
+		for _, a := range []struct{ address, use, flag string }{{n.HTTP, "clients", "--http-port"}, {n.HTTPS, "HTTPS clients", "--http-port"}, {n.Raft, "other nodes", "--raft-port"}} {
 			if a.address == "" {
 				continue
 			}
@@ -269,7 +269,7 @@ func (c *Config) checkPorts() error {
 					"port %s, where %s would listen for %s, is in use", port, n.Name, a.use)
 			}
 			if err != nil {
-				return problem.New("choose other ports with "+a.flag, "%s cannot listen at %s: %w", n.Name, a.address, err)
+				return problem.New("choose other ports with "+a.flag, "%s cannot listen on %s: %w", n.Name, a.address, err)
 			}
 			held = append(held, l)
 		}
@@ -281,7 +281,7 @@ func (c *Config) checkPorts() error {
 func lockFile(f *os.File, dir string) error {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return problem.New("stop it, or choose another --dir", "another holdfast dev runs the cluster in %s", dir)
+		return problem.New("stop it, or choose another --dir", "another holdfast dev is running the cluster in %s", dir)
 	}
 	if err != nil {
 		return problem.File(f.Name(), err)

@@ -69,18 +69,18 @@ func call(dir string, r request) (reply, error) {
 	}
 	c, err := net.DialTimeout("unix", controlSocket(abs), 2*time.Second)
 	if err != nil {
-		return reply{}, problem.New("start one with holdfast dev, or name its --dir", "no dev cluster runs in %s", abs)
+		return reply{}, problem.New("start one with holdfast dev, or pass its directory with --dir", "no dev cluster is running in %s", abs)
 	}
 	defer func() { _ = c.Close() }()
 	if err := c.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
 		return reply{}, err
 	}
 	if err := json.NewEncoder(c).Encode(r); err != nil {
-		return reply{}, fmt.Errorf("ask the dev cluster: %w", err)
+		return reply{}, fmt.Errorf("cannot send the request to the dev cluster: %w", err)
 	}
 	var response reply
 	if err := json.NewDecoder(c).Decode(&response); err != nil {
-		return reply{}, fmt.Errorf("the dev cluster in %s did not answer: %w", abs, err)
+		return reply{}, fmt.Errorf("the dev cluster in %s did not respond: %w", abs, err)
 	}
 	if response.Cause != "" {
 		return response, problem.New(response.Remedy, "%s", response.Cause)
@@ -101,7 +101,7 @@ func serveControl(path string, do func(request) (reply, error)) (*controlServer,
 	}
 	l, err := net.Listen("unix", path)
 	if err != nil {
-		return nil, problem.New("choose another --dir", "socket %s cannot be served: %w", path, err)
+		return nil, problem.New("choose another --dir", "cannot listen on socket %s: %w", path, err)
 	}
 	s := &controlServer{l: l}
 	s.running.Go(func() {

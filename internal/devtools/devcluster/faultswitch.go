@@ -42,7 +42,7 @@ func ServeFaultSwitch(path string, setCut func([]string)) (io.Closer, error) {
 	}
 	l, err := net.Listen("unix", path)
 	if err != nil {
-		return nil, problem.New("choose another --fault-switch", "fault switch %s cannot be served: %w", path, err)
+		return nil, problem.New("choose another --fault-switch", "cannot listen on fault switch %s: %w", path, err)
 	}
 	s := &faultSwitch{l: l, setCut: setCut, conns: map[net.Conn]struct{}{}}
 	// Read the initial request from its file only after the socket is listening, so that no request
@@ -52,11 +52,11 @@ func ServeFaultSwitch(path string, setCut func([]string)) (io.Closer, error) {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
 		_ = l.Close()
-		return nil, fmt.Errorf("read the initial order of the fault switch: %w", err)
+		return nil, fmt.Errorf("cannot read the initial state of the fault switch: %w", err)
 	default:
 		if a := s.handleRequest(b); !a.OK {
 			_ = l.Close()
-			return nil, problem.New("remove the file", "%s holds no order: %s", initialCut(path), a.Error)
+			return nil, problem.New("remove the file", "%s is not a valid fault switch request: %s", initialCut(path), a.Error)
 		}
 	}
 	s.running.Go(s.accept)
@@ -114,7 +114,7 @@ func (s *faultSwitch) handleRequest(line []byte) switchResponse {
 		return switchResponse{Error: err.Error()}
 	}
 	if order.Cut == nil {
-		return switchResponse{Error: `no "cut" in it`}
+		return switchResponse{Error: `the field "cut" is missing`}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,7 +150,7 @@ func removeDeadSocket(path string) error {
 	}
 	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
 		_ = c.Close()
-		return problem.New("stop that process, or choose another path", "another process serves socket %s", path)
+		return problem.New("stop that process, or choose another path", "another process is listening on socket %s", path)
 	}
 	return os.Remove(path)
 }

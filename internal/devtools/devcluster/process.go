@@ -67,7 +67,7 @@ func (s *spawner) spawn(binary string, args, env []string, log string, ended fun
 	started := make(chan error)
 	s.work <- func() { started <- cmd.Start() }
 	if err := <-started; err != nil {
-		return nil, problem.New("check the program file", "%s cannot be started: %w", binary, err)
+		return nil, problem.New("check that the binary exists and is executable", "cannot start %s: %w", binary, err)
 	}
 	p := &process{pid: cmd.Process.Pid, cmd: cmd, stdin: stdin, log: log, done: make(chan struct{})}
 	go func() { // runs until the process exits

@@ -30,7 +30,7 @@ func (c *Config) prepareTLS() error {
 	}
 	authorities, err := pki.ParseSecrets(secret)
 	if err != nil {
-		return problem.New("remove the file", "%s is damaged: %w", c.secretFile(), err)
+		return problem.New("remove the file", "%s is corrupt: %w", c.secretFile(), err)
 	}
 	if err := os.WriteFile(c.CAFile(), pki.EncodeCertificates(authorities.Roots()), 0o644); err != nil {
 		return problem.File(c.CAFile(), err)

@@ -61,13 +61,13 @@ func (w *watcher) observe(node string, s observation, now time.Time) {
 		n.failedPolls++
 		if n.failedPolls == maxFailedPolls && before.status.Running {
 			n.silent = true
-			w.announce("%s does not answer: %v", node, s.err)
+			w.announce("%s is not responding: %v", node, s.err)
 			w.leaderLost(node, now)
 		}
 		return
 	}
 	if n.silent {
-		w.announce("%s answers again", node)
+		w.announce("%s is responding again", node)
 	}
 	n.observation, n.failedPolls, n.silent = s, 0, false
 	n.status.Running = true
@@ -82,10 +82,10 @@ func (w *watcher) observe(node string, s observation, now time.Time) {
 
 	is := s.status.Status
 	if is == "failed" && before.status.Status != "failed" {
-		w.announce("%s has failed and no longer votes or leads; its log says why", node)
+		w.announce("%s has failed and no longer votes or leads; see its log for the reason", node)
 	}
 	if is == "fenced" && before.status.Status != "fenced" {
-		w.announce("%s is fenced: another site has become home, and it no longer votes or leads", node)
+		w.announce("%s is fenced because another site was promoted, and no longer votes or leads", node)
 	}
 	if s.status.Mode == "learner" {
 		w.observeReplica(node, n, is, before.status.LastCatchUp)
@@ -101,20 +101,20 @@ func (w *watcher) observeReplica(node string, n *watched, is string, lastBefore 
 		switch {
 		case n.cutOff:
 		case n.hadContact:
-			w.announce("%s (%s) is cut off, and goes on serving its copy", node, site)
+			w.announce("%s (%s) is cut off, and keeps serving reads from its replica", node, site)
 			n.cutOff = true
 		case n.cutOffPolls >= maxCutOffPolls:
-			w.announce("%s (%s) starts without contact to a leader, and serves the copy it has", node, site)
+			w.announce("%s (%s) started without contact to a leader, and serves reads from its replica", node, site)
 			n.cutOff = true
 		}
 	case "catching-up":
 		if n.cutOff && n.cutOffPolls > 0 {
-			w.announce("%s (%s) has contact again, and catches up", node, site)
+			w.announce("%s (%s) has reconnected, and is catching up", node, site)
 		}
 		n.hadContact, n.cutOffPolls = true, 0
 	case "level":
 		if n.cutOff {
-			w.announce("%s (%s) is level again%s", node, site, caughtUp(n.status.LastCatchUp, lastBefore))
+			w.announce("%s (%s) is in sync again%s", node, site, caughtUp(n.status.LastCatchUp, lastBefore))
 		}
 		n.hadContact, n.cutOff, n.cutOffPolls = true, false, 0
 	}
@@ -137,11 +137,11 @@ func (w *watcher) exited(node string, now time.Time) {
 func (w *watcher) leaderElected(node string, now time.Time) {
 	switch {
 	case w.former == "":
-		w.announce("%s leads", node)
+		w.announce("%s is the leader", node)
 	case w.leader != "":
-		w.announce("%s leads, taking over from %s", node, w.leader)
+		w.announce("%s is the leader, taking over from %s", node, w.leader)
 	default:
-		w.announce("%s leads, %s after %s was lost", node, units.Span(now.Sub(w.leftAt)), w.former)
+		w.announce("%s is the leader, %s after %s was lost", node, units.Span(now.Sub(w.leftAt)), w.former)
 	}
 	w.leader, w.former = node, node
 }

@@ -1,0 +1,137 @@
+package cliutil
+
+import (
+	"encoding/json"
+	"errors"
+	"regexp"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	checkHelp    = "check the arguments and flags against the command's --help"
+	checkOutcome = "check whether the write took effect before you repeat it"
+	otherNode    = "use another node with --http-addr"
+)
+
+// adviceByCode holds the command line's advice for each error code. The hints that servers send
+// are written for HTTP clients, and may name routes, query parameters or headers.
+var adviceByCode = map[string]string{
+	"acl_disabled":           "start the nodes with --acl to enable ACLs",
+	"ahead":                  otherNode + " while this node replaces its replica",
+	"answer_too_large":       "read fewer keys in a transaction that also writes",
+	"bad_request":            checkHelp,
+	"behind":                 otherNode + ", or read with --stale",
+	"broken_journal":         "run holdfast journal verify to list the affected files, and holdfast journal --repair to set them aside",
+	"busy":                   "retry later with fewer concurrent writes; if this continues, run holdfast doctor",
+	"changed":                "another client changed it first, so run the command again",
+	"command_level":          "upgrade the node's binary",
+	"compacted":              "use a newer revision, or restore the older one from a backup",
+	"cut_off":                "run the command again",
+	"damaged":                otherNode + ", and run holdfast doctor",
+	"data_full":              "delete keys, or raise --max-data-size on every voter",
+	"disk_full":              "delete keys, or free or add disk space on the voters",
+	"diverged":               otherNode + " while this node repairs its replica",
+	"fenced":                 "use a node at the new home site; to bring this node back, stop it and run holdfast rejoin",
+	"forbidden":              "holdfast acl can shows the token's permissions, and holdfast sites policies shows each site's restrictions",
+	"history_away":           otherNode + ", or try again when this node has received the history",
+	"home_reachable":         "promote a site only if the home site's voters are lost; to move the leader, run holdfast operator transfer-leader",
+	"idempotency_full":       "retry later, or raise --idempotency-bytes on every node",
+	"idempotency_key_reused": "run the command again",
+	"internal":               "see the node's log for the cause",
+	"invalid_archive":        "check the file with holdfast snapshot inspect, and run only one restore at a time",
+	"invalid_command":        "this is a bug in Holdfast; please report it",
+	"invalid_job":            "holdfast jobs and holdfast mirrors list the existing jobs and mirrors",
+	"invalid_key":            "remove the leading slash",
+	"invalid_session":        "the session may have expired; holdfast session list shows the current sessions",
+	"job_not_found":          "holdfast jobs and holdfast mirrors list them",
+	"method_not_allowed":     "check that the node's version supports this command; holdfast sites shows the versions",
+	"mirrored":               "write to the cluster that owns the keys; holdfast mirrors shows the owner",
+	"name_in_use":            "choose another --node",
+	"no_datacenter":          "use the datacenter name that the nodes were started with",
+	"no_leader":              "check that a majority of the voters is running and reachable from this node; holdfast doctor can find the cause",
+	"no_moment":              "choose a time or revision within the coverage that holdfast backup status shows",
+	"no_target":              "holdfast operator autopilot health lists the members and their health",
+	"not_answered":           "read the keys again to get the results",
+	"not_found":              "holdfast kv list shows the existing keys",
+	"not_home":               "start the node with --role learner and without --home",
+	"not_leader":             "set --http-addr to the leader, which holdfast status shows",
+	"not_learner":            "set --http-addr to a learner, because pausing a voter would endanger the quorum",
+	"not_ready":              "wait until the node is ready, or " + otherNode,
+	"outcome_unknown":        checkOutcome,
+	"paused":                 "run holdfast replica resume, read with --stale, or " + otherNode,
+	"peer_failed":            "see the leader's log for the cause",
+	"plan_changed":           "run the command again, review the new plan, and confirm it",
+	"remote_failed":          "check the other store's address and CA certificate, and that the node that runs the job can reach it",
+	"removed":                "start the node with an empty --data-dir to join again",
+	"reply_too_large":        "use a longer prefix, or export the keys with holdfast kv export",
+	"request_cancelled":      checkOutcome,
+	"request_stalled":        "check the network, and run the command again",
+	"revision_not_reached":   "raise --wait, or check the node's lag with holdfast replicas",
+	"session_not_found":      "the session may have expired; holdfast session list shows the current sessions",
+	"stale_epoch":            "another site was promoted, so stop the node and run holdfast rejoin",
+	"stopping":               otherNode,
+	"tls_required":           "start the node with --tls auto or --tls files",
+	"too_large":              "send less data at once; --max-value on the nodes limits the size of a value",
+	"too_many_connections":   "close idle connections, or raise --max-connections or --max-connections-per-address on the node",
+	"too_many_requests":      "retry later, or raise --rate-per-address on the node",
+	"too_stale":              "raise --max-stale, or repair the node's link to the leader",
+	"unknown_journal":        "holdfast journals lists the journals",
+	"unknown_path":           "check that the node's version supports this command; holdfast sites shows the versions",
+	"unknown_site":           "holdfast sites lists the sites",
+	"went_back":              "the node rejoins as a new member once a majority of the voters runs without it; or move its data directory away and start it again",
+	"wrong_certificate":      "give the node its own certificate; see holdfast operator join-token",
+	"wrong_cluster":          "check --join, or use an empty --data-dir to join this cluster as a new member",
+	"wrong_identity":         "check the nodes' --advertise-raft addresses",
+}
+
+// noTokenAdvice is the advice for a request that was denied because it had no token.
+const noTokenAdvice = "no token was given: set HOLDFAST_TOKEN or --token; on a new cluster, run holdfast acl bootstrap to create the first token"
+
+// httpTerms matches the parts of a hint that make sense only to an HTTP client: routes, methods,
+// headers and query parameters.
+var httpTerms = regexp.MustCompile(`/v1/|\b(GET|PUT|POST|DELETE)\b|\bX-[A-Z]|Idempotency-Key|(^|[ (])\?[a-z]|(^|[ (])[a-z_]+=\S|` +
+	`\b(max_stale|min_index|first_rev|last_rev|openapi)\b|percent-encode|query parameter|\bheader\b`)
+
+// advice returns the remedy for an error with the given code, message and hint. It keeps a hint
+// that is specific to this failure, such as the ACL rule that is missing, unless it is about HTTP.
+func advice(code, message, hint string) string {
+	general, known := adviceByCode[code]
+	forHTTP := httpTerms.MatchString(hint)
+	switch {
+	case code == command.ErrForbidden.Code && strings.Contains(message, "anonymous token lacks"):
+		return noTokenAdvice
+	case code == command.ErrForbidden.Code && strings.Contains(hint, "--partial"):
+		return "use a token that can read all the keys, or export only the readable ones with holdfast kv export --partial"
+	case code == command.ErrForbidden.Code && forHTTP && strings.Contains(message, "does not exist"):
+		return "holdfast acl token list, holdfast acl policy list and holdfast acl role list show what exists"
+	case forHTTP, known && (hint == "" || hint == defaultHint(code)):
+		return general
+	}
+	return hint
+}
+
+// defaultHint returns the hint of the error in package command that has the given code, or "".
+func defaultHint(code string) string {
+	encoded, _ := json.Marshal(map[string]string{"code": code}) // a map of strings always marshals
+	if e, ok := errors.AsType[*command.Error](command.DecodeError(encoded)); ok {
+		return e.Hint
+	}
+	return ""
+}
+
+// Remedy returns advice for an error from the cluster, or "" if there is none.
+func Remedy(err error) string {
+	if e, ok := errors.AsType[*client.UnreachableError](err); ok {
+		return unreachableRemedy(e)
+	}
+	if e, ok := errors.AsType[*client.Error](err); ok {
+		return advice(e.Code, e.Message, e.Hint)
+	}
+	if e, ok := errors.AsType[*command.Error](err); ok {
+		return advice(e.Code, e.Message, e.Hint)
+	}
+	return ""
+}
