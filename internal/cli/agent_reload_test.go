@@ -58,7 +58,7 @@ func TestAgent_ReloadsAccessRulesFromConfigFile(t *testing.T) {
 		}
 		write("log-format: json\n")
 		eventually(t, "all may", func() bool { return allowed() == "" })
-		eventually(t, "it says what waits for a start", func() bool { return strings.Contains(*said.Load(), "wait for the next start") })
+		eventually(t, "it says what waits for a start", func() bool { return strings.Contains(*said.Load(), "take effect only after a restart") })
 		return nil
 	}, "", "agent", "--config", file)
 	if r.status != 0 {

@@ -135,7 +135,7 @@ func TestDev_RunsACluster(t *testing.T) {
 	httpPort, raftPort := fivePorts(t), fivePorts(t)
 	ports := []string{"--http-port", strconv.Itoa(httpPort), "--raft-port", strconv.Itoa(raftPort)}
 	d := startDev(t, dir, ports...)
-	d.awaitOutput("Ctrl-C stops")
+	d.awaitOutput("Press Ctrl-C to stop")
 
 	// The table names every node with its address and process.
 	nodes := d.nodes()
@@ -153,7 +153,7 @@ func TestDev_RunsACluster(t *testing.T) {
 	}
 
 	// A second dev command on the same directory is rejected, whatever its ports.
-	cli(t, "", "dev", "--dir", dir).wantError(t, "another holdfast dev runs the cluster in "+dir, "--dir")
+	cli(t, "", "dev", "--dir", dir).wantError(t, "another holdfast dev is running the cluster in "+dir, "--dir")
 	// In another directory it is rejected because the ports are in use, and leaves no files behind.
 	other := filepath.Join(filepath.Dir(dir), "other")
 	cli(t, "", append([]string{"dev", "--dir", other}, ports...)...).wantError(t, fmt.Sprintf("port %d, where n1 would listen for clients, is in use", httpPort), "--http-port")
@@ -163,37 +163,37 @@ func TestDev_RunsACluster(t *testing.T) {
 
 	// A cut applies to all nodes, including nodes that start later.
 	d.run("cut", "east").wantOutput(t, "east is cut off from the other sites\n")
-	d.awaitOutput("e1 (east) is cut off, and goes on serving its copy")
-	d.run("cut", "east").wantOutput(t, "east was cut off already\n")
+	d.awaitOutput("e1 (east) is cut off, and keeps serving reads from its replica")
+	d.run("cut", "east").wantOutput(t, "east is already cut off\n")
 	d.run("cut", "mars").wantError(t, `no site "mars"`, "home, east, west")
-	d.run("kill", "e1").wantOutput(t, fmt.Sprintf("e1 (pid %d) is killed\n", nodes["e1"].PID))
-	d.awaitOutput(fmt.Sprintf("e1 (pid %d) was ended by signal killed; holdfast dev start e1 brings it back", nodes["e1"].PID))
+	d.run("kill", "e1").wantOutput(t, fmt.Sprintf("e1 (pid %d) was killed\n", nodes["e1"].PID))
+	d.awaitOutput(fmt.Sprintf("e1 (pid %d) was ended by signal killed; restart it with holdfast dev start e1", nodes["e1"].PID))
 	if alive(nodes["e1"].PID) || d.nodes()["e1"].PID != 0 {
 		t.Error("e1 still runs")
 	}
-	d.run("kill", "e1").wantError(t, "e1 does not run", "dev start e1")
-	if r := d.run("start", "e1"); r.status != 0 || !strings.HasPrefix(r.out, "e1 runs again (pid ") {
+	d.run("kill", "e1").wantError(t, "e1 is not running", "dev start e1")
+	if r := d.run("start", "e1"); r.status != 0 || !strings.HasPrefix(r.out, "e1 is running again (pid ") {
 		t.Errorf("%+v", r)
 	}
-	d.awaitOutput("e1 (east) starts without contact to a leader, and serves the copy it has")
-	d.run("start", "e1").wantError(t, "e1 runs already")
+	d.awaitOutput("e1 (east) started without contact to a leader, and serves reads from its replica")
+	d.run("start", "e1").wantError(t, "e1 is already running")
 	d.run("start", "x9").wantError(t, `no node "x9"`)
-	d.run("heal", "east").wantOutput(t, "east can be reached again\n")
-	d.awaitOutput("e1 (east) is level again")
+	d.run("heal", "east").wantOutput(t, "east is reconnected\n")
+	d.awaitOutput("e1 (east) is in sync again")
 	d.run("heal", "east").wantOutput(t, "east was not cut off\n")
 
 	// A leader change is reported. A node that exits by itself stays down.
 	if err := os.WriteFile(filepath.Join(dir, "leader"), []byte("n2"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d.awaitOutput("n2 leads, ")
+	d.awaitOutput("n2 is the leader, ")
 	if err := os.WriteFile(filepath.Join(dir, "n3.fails"), []byte("disk is gone; replace it"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	d.run("kill", "n3")
 	d.run("start", "n3").wantError(t, "n3 ended: disk is gone; replace it")
 
-	// Ctrl-C stops all nodes.
+	// Press Ctrl-C to stop all nodes.
 	nodes = d.nodes()
 	if err := d.cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
@@ -213,7 +213,7 @@ func TestDev_RunsACluster(t *testing.T) {
 			t.Errorf("%s was not stopped by a signal it could catch: %q, %v", name, log, err)
 		}
 	}
-	d.run("status").wantError(t, "no dev cluster runs in "+dir)
+	d.run("status").wantError(t, "no dev cluster is running in "+dir)
 
 	// The next run reuses the ports of this one, and rejects different node ports.
 	cli(t, "", "dev", "--dir", dir, "--raft-port", strconv.Itoa(raftPort+100)).wantError(t, fmt.Sprintf("--raft-port %d", raftPort))
@@ -258,7 +258,7 @@ func TestDevCluster_RunsThroughItsAPI(t *testing.T) {
 			t.Errorf("%s: process %d did not run, or still does", n.Name, n.PID)
 		}
 	}
-	if !strings.Contains(news.String(), "east can be reached again\n") {
+	if !strings.Contains(news.String(), "east is reconnected\n") {
 		t.Errorf("the news are %q", news.String())
 	}
 	if _, err := cluster.Cut("east"); err == nil || !strings.Contains(err.Error(), "stopping") {
@@ -268,7 +268,7 @@ func TestDevCluster_RunsThroughItsAPI(t *testing.T) {
 
 func TestDev_NodesExitWhenItIsKilled(t *testing.T) {
 	d := startDev(t, shortDir(t), "--http-port", strconv.Itoa(fivePorts(t)), "--raft-port", strconv.Itoa(fivePorts(t)))
-	d.awaitOutput("Ctrl-C stops")
+	d.awaitOutput("Press Ctrl-C to stop")
 	nodes := d.nodes()
 	if err := d.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
@@ -311,10 +311,10 @@ func TestDev_RejectsInvalidFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	for args, parts := range map[string][]string{
-		"--http-port 0":                        {"--http-port 0", "5 ports", "give 1 to 65531"},
+		"--http-port 0":                        {"--http-port 0", "5 ports", "use 1 to 65531"},
 		"--raft-port 65535":                    {"--raft-port 65535"},
 		"--http-port 9000 --raft-port 9003":    {"overlap"},
-		"--dir " + full:                        {full, "other things than a dev cluster"},
+		"--dir " + full:                        {full, "is not empty and does not hold a dev cluster"},
 		"--dir " + strings.Repeat("/long", 30): {"too long"},
 	} {
 		if !strings.Contains(args, "--dir") {

@@ -2,15 +2,19 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -19,64 +23,91 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-// codesIn returns the backquoted error codes in file between the texts from and to.
-func codesIn(t *testing.T, file, from, to string) (codes []string) {
+// sourceCodes returns the error codes that the server and the client define.
+func sourceCodes(t *testing.T) (codes []string) {
 	t.Helper()
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
+	definition := regexp.MustCompile(`(?:sentinel\(|\b[cC]ode\w*\s*[=:]\s*)"([a-z_]+)"`)
+	for _, dir := range []string{"command", "http", "client"} {
+		files, err := filepath.Glob("../../" + dir + "/*.go")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
+			source, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, m := range definition.FindAllSubmatch(source, -1) {
+				codes = append(codes, string(m[1]))
+			}
+		}
 	}
-	_, text, found := strings.Cut(string(b), from)
-	text, _, ends := strings.Cut(text, to)
-	if !found || !ends {
-		t.Fatalf("%s has nothing from %q to %q", file, from, to)
-	}
-	for _, m := range regexp.MustCompile("`([a-z]+(_[a-z]+)*)`").FindAllStringSubmatch(text, -1) {
-		codes = append(codes, m[1])
+	if len(codes) < 60 {
+		t.Fatalf("only %d codes were found", len(codes))
 	}
 	return codes
 }
 
-// Every error code has the exit status that docs/CLI.md lists for it.
-func TestExitStatus_MatchesTheManual(t *testing.T) {
-	const cli = "../../docs/CLI.md"
-	status := map[string]int{}
-	for n, codes := range map[int][]string{
-		1:                       codesIn(t, cli, "Codes of status 1:", "Codes of status 2:"),
-		cliutil.ExitUnavailable: codesIn(t, cli, "Codes of status 2:", "\n\n"),
+// Scripts depend on the exit status of each error code.
+func TestExitStatus_IsStableForEveryCode(t *testing.T) {
+	known := append(sourceCodes(t), cliutil.CodeUnreachable, cliutil.CodeInterrupted, cliutil.CodeCondition, cliutil.CodeFailed)
+	for status, list := range map[int]string{
+		1: `acl_disabled answer_too_large bad_request broken_journal changed command_level compacted condition_failed failed forbidden
+			home_reachable idempotency_key_reused invalid_archive invalid_command invalid_job invalid_key invalid_session job_not_found
+			method_not_allowed mirrored name_in_use no_datacenter no_moment no_target not_found not_home not_learner plan_changed removed
+			reply_too_large session_not_found stale_epoch tls_required too_large unknown_journal unknown_path unknown_site went_back
+			wrong_certificate wrong_cluster wrong_identity`,
+		cliutil.ExitUnavailable: `ahead behind busy cut_off damaged data_full disk_full diverged fenced history_away idempotency_full internal
+			interrupted no_leader not_answered not_leader not_ready outcome_unknown paused peer_failed remote_failed request_cancelled
+			request_stalled revision_not_reached stopping too_many_connections too_many_requests too_stale unreachable`,
 	} {
-		for _, code := range codes {
-			if status[code] != 0 {
-				t.Errorf("%s is listed twice", code)
+		got, want := cliutil.Codes(status), strings.Fields(list)
+		if !slices.Equal(got, want) {
+			t.Errorf("status %d has the codes\n%q, want\n%q", status, got, want)
+		}
+		for _, code := range got {
+			if !slices.Contains(known, code) {
+				t.Errorf("the code %s is not defined anywhere", code)
 			}
-			status[code] = n
 		}
 	}
-	known := []string{cliutil.CodeUnreachable, cliutil.CodeInterrupted, cliutil.CodeCondition, cliutil.CodeFailed}
-	source, err := os.ReadFile("../../command/errors.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range regexp.MustCompile(`sentinel\("([a-z_]+)"`).FindAllSubmatch(source, -1) {
-		known = append(known, string(m[1]))
-	}
-	for _, code := range codesIn(t, "../../docs/API.md", "| status | codes |", "\n\n") {
-		if code != "false" && code != "strict" {
-			known = append(known, code)
+}
+
+func TestRemedy_ReplacesHTTPHintsForEveryCode(t *testing.T) {
+	for _, code := range sourceCodes(t) {
+		for _, hint := range []string{"", "GET /v1/openapi.json describes all requests", "read with ?stale", "send the X-Consul-Index of a response"} {
+			if got := cliutil.Remedy(&client.Error{Code: code, Hint: hint}); got == "" || got == hint || strings.Contains(got, "/v1/") {
+				t.Errorf("%s with the hint %q has the advice %q", code, hint, got)
+			}
 		}
 	}
-	if len(known) < 50 {
-		t.Fatalf("only %d codes are known", len(known))
-	}
-	for _, code := range known {
-		want := status[code]
-		if got := cliutil.ExitStatus(&client.Error{Code: code}); got != want {
-			t.Errorf("%s ends with status %d, and the manual says %d", code, got, want)
-		}
-	}
-	for code := range status {
-		if !slices.Contains(known, code) && !slices.Contains([]string{"cut_off", "invalid_key"}, code) {
-			t.Errorf("the manual lists %s, which there is not", code)
+}
+
+func TestExplain_UsesTheTermsOfTheCommandLine(t *testing.T) {
+	decode := func(text string, into any) error { return json.Unmarshal([]byte(text), into) }
+	type record struct{ Flags uint64 }
+	_, notNumber := strconv.Atoi("x")
+	const rule = `this would allow it: key "a" { policy = "write" }`
+	for _, c := range []struct {
+		err  error
+		want string
+	}{
+		{decode(`{"Flags":"x"}`, new(record)), "unexpected JSON string in the field Flags (expected a whole number, 0 or more)"},
+		{decode(`{}`, new([]record)), "unexpected JSON object (expected an array)"},
+		{decode(`[]`, new(map[string]any)), "unexpected JSON array (expected an object)"},
+		{decode(`1`, new(record)), "unexpected JSON number"},
+		{notNumber, `"x" is not a valid number`},
+		{&url.Error{Op: "Get", URL: "http://a:1/v1/kv/a", Err: context.DeadlineExceeded}, "timed out"},
+		{&client.Error{Code: "forbidden", Message: "Permission denied", Hint: rule}, "Permission denied; " + rule},
+		{
+			&client.Error{Code: "forbidden", Hint: rule, Message: "Permission denied: anonymous token lacks permission 'agent:read'. " +
+				"The anonymous token is used implicitly when a request does not specify a token."},
+			"Permission denied: anonymous token lacks permission 'agent:read'; no token was given: set HOLDFAST_TOKEN or --token; " +
+				"on a new cluster, run holdfast acl bootstrap to create the first token",
+		},
+	} {
+		if got := cliutil.Explain(c.err); got != c.want {
+			t.Errorf("got  %q\nwant %q", got, c.want)
 		}
 	}
 }
@@ -118,7 +149,7 @@ func TestRemedy_MatchesTheServerAtTheAddress(t *testing.T) {
 		"https://" + at(secure): {"unknown authority", "--ca-file", "holdfast operator ca"},
 		at(secure):              {"speaks TLS", "write https:// before the address"},
 		"https://" + at(plain):  {"write http:// before the address"},
-		at(plain):               {"no node of Holdfast answers", "404 Not Found", "with --http-addr"},
+		at(plain):               {"no node of Holdfast answers", "404 Not Found", "(see --http-addr)"},
 		"127.0.0.1:99999":       {"port 99999 is out of range"},
 	} {
 		for _, args := range [][]string{{"kv", "get", "a"}, {"kv", "put", "a", "b"}, {"kv", "import"}, {"status"}} {

@@ -37,19 +37,19 @@ func TestWatcher_ReportsEvents(t *testing.T) {
 		want  []string
 	}{
 		"nothing new":         {many(5, level), nil},
-		"first leader":        {[]look{follows("n2"), leads("n1"), leads("n1")}, []string{"n1 leads"}},
-		"failover":            {[]look{leads("n1"), follows("n1"), follows("n2"), leads("n2")}, []string{"n1 leads", "n2 leads, 200ms after n1 was lost"}},
-		"new before old":      {[]look{leads("n1"), leads("n2"), leads("n1"), follows("n1")}, []string{"n1 leads", "n2 leads, taking over from n1"}},
-		"cut and back":        {[]look{level, cut, cut, back, caught}, []string{"e1 (east) is cut off, and goes on serving its copy", "e1 (east) has contact again, and catches up", "e1 (east) is level again, by log: 2 records, 2.0 KiB"}},
+		"first leader":        {[]look{follows("n2"), leads("n1"), leads("n1")}, []string{"n1 is the leader"}},
+		"failover":            {[]look{leads("n1"), follows("n1"), follows("n2"), leads("n2")}, []string{"n1 is the leader", "n2 is the leader, 200ms after n1 was lost"}},
+		"new before old":      {[]look{leads("n1"), leads("n2"), leads("n1"), follows("n1")}, []string{"n1 is the leader", "n2 is the leader, taking over from n1"}},
+		"cut and back":        {[]look{level, cut, cut, back, caught}, []string{"e1 (east) is cut off, and keeps serving reads from its replica", "e1 (east) has reconnected, and is catching up", "e1 (east) is in sync again, by log: 2 records, 2.0 KiB"}},
 		"short silence":       {append([]look{level}, many(maxFailedPolls-1, look{"e1", silent})...), nil},
-		"silence":             {append(append([]look{level}, many(maxFailedPolls+2, look{"e1", silent})...), level), []string{"e1 does not answer: timeout", "e1 answers again"}},
+		"silence":             {append(append([]look{level}, many(maxFailedPolls+2, look{"e1", silent})...), level), []string{"e1 is not responding: timeout", "e1 is responding again"}},
 		"silence at start":    {many(50, look{"e1", silent}), nil},
-		"a start while cut":   {append(many(maxCutOffPolls+3, cut), back, back, level), []string{"e1 (east) starts without contact to a leader, and serves the copy it has", "e1 (east) has contact again, and catches up", "e1 (east) is level again"}},
+		"a start while cut":   {append(many(maxCutOffPolls+3, cut), back, back, level), []string{"e1 (east) started without contact to a leader, and serves reads from its replica", "e1 (east) has reconnected, and is catching up", "e1 (east) is in sync again"}},
 		"an ordinary start":   {append(many(maxCutOffPolls-1, cut), back, level), nil},
 		"ordinary catch-up":   {[]look{level, back, level}, nil},
 		"a voter in election": {[]look{follows("n2"), {"n2", see("voter", "cut-off")}, follows("n2")}, nil},
-		"fenced":              {[]look{follows("n2"), {"n2", see("voter", "fenced")}, {"n2", see("voter", "fenced")}}, []string{"n2 is fenced: another site has become home, and it no longer votes or leads"}},
-		"failed":              {[]look{follows("n2"), {"n2", see("voter", "failed")}, {"n2", see("voter", "failed")}}, []string{"n2 has failed and no longer votes or leads; its log says why"}},
+		"fenced":              {[]look{follows("n2"), {"n2", see("voter", "fenced")}, {"n2", see("voter", "fenced")}}, []string{"n2 is fenced because another site was promoted, and no longer votes or leads"}},
+		"failed":              {[]look{follows("n2"), {"n2", see("voter", "failed")}, {"n2", see("voter", "failed")}}, []string{"n2 has failed and no longer votes or leads; see its log for the reason"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var news []string
