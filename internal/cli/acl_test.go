@@ -106,7 +106,7 @@ func TestACL_TokenCommands(t *testing.T) {
 	})
 	t.Run("a token from a file of Windows", func(t *testing.T) {
 		cli(t, "", "kv", "put", "b", "1", "--token", "\ufeff"+team.SecretID+"\r").wantError(t, team.AccessorID)
-		cli(t, "", "kv", "get", "b", "--token", "two\nlines").wantError(t, "the token has")
+		cli(t, "", "kv", "get", "b", "--token", "two\nlines").wantError(t, "the token contains line breaks")
 	})
 	t.Run("a policy of another datacenter gives nothing", func(t *testing.T) {
 		for dc, status := range map[string]int{"dc1": 0, "dc2": 1} {

@@ -20,7 +20,7 @@ func TestBench_RejectsInvalidFlags(t *testing.T) {
 		"--target ectd":               {`--target "ectd"`, "did you mean etcd?"},
 		"--distribution zpf":          {`--distribution "zpf"`, "did you mean zipf?"},
 		"--rate 0":                    {"--rate must be positive", "requests per second"},
-		"--rate abc":                  {`--rate="abc"`, "give a number"},
+		"--rate abc":                  {`--rate="abc"`, "use a number"},
 		"--count 5 --duration 3s":     {"--count and --duration", "cannot be used together"},
 		"--count 0":                   {"--count must be positive"},
 		"--watchers 1 --mix get":      {"--watchers wait for changes", "add put to --mix"},

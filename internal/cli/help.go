@@ -34,6 +34,7 @@ var commandGroups = []struct {
 // addBuiltins adds cobra's help and completion commands. The output of root must already be set,
 // because the completion commands capture it.
 func addBuiltins(root *cobra.Command) {
+	root.Flags().BoolP("version", "v", false, "show the version and exit") // cobra handles it
 	root.InitDefaultHelpCmd()
 	help := subcommand(root, "help")
 	help.Use, help.Short, help.Long, help.Example = "help [COMMAND]", "Show the help for a command", "", "  holdfast help kv put"
@@ -209,7 +210,13 @@ func columns(rows [][2]string, nameWidth, width int) string {
 			b.WriteString("  " + row[0] + "\n")
 			first = indent
 		}
-		b.WriteString(wrap(strings.Fields(row[1]), first, indent, "", width))
+		for line := range strings.Lines(wrap(strings.Fields(row[1]), first, indent, "", width)) {
+			// A word that does not fit in the column, such as a URL, extends to the left.
+			if excess := utf8.RuneCountInString(line) - 1 - width; excess > 0 && strings.HasPrefix(line, indent) {
+				line = line[min(excess, len(indent)):]
+			}
+			b.WriteString(line)
+		}
 	}
 	return b.String()
 }

@@ -47,7 +47,7 @@ func TestKV_RevReadsHistory(t *testing.T) {
 	serveFixed(t, 404, headers, "")
 	cli(t, "", "kv", "get", "a", "--rev", "7").wantError(t, `key "a" did not exist at revision 7`, `list its changes with holdfast kv history KEY`)
 	serveFixed(t, 410, nil, `{"error":"compacted","message":"revision has been compacted: revision 7, the oldest kept is 9","hint":"read at a newer revision"}`)
-	cli(t, "", "kv", "list", "--rev", "7").wantError(t, "the oldest kept is 9; read at a newer revision")
+	cli(t, "", "kv", "list", "--rev", "7").wantError(t, "the oldest kept is 9; use a newer revision")
 }
 
 func TestKVHistory_PrintsTableAndJSON(t *testing.T) {

@@ -542,7 +542,7 @@ func TestExitStatus_DistinguishesFailures(t *testing.T) {
 			t.Errorf("%s --json: %+v, %v", c.args, r, err)
 		}
 	}
-	if r := cli(t, "", "sites", "--http-addr", "localhost"); !strings.Contains(r.err, "name a port") {
+	if r := cli(t, "", "sites", "--http-addr", "localhost"); !strings.Contains(r.err, "add the client port") {
 		t.Errorf("an address without a port: %+v", r)
 	}
 }

@@ -26,7 +26,7 @@ import (
 // sourceCodes returns the error codes that the server and the client define.
 func sourceCodes(t *testing.T) (codes []string) {
 	t.Helper()
-	definition := regexp.MustCompile(`(?:sentinel\(|\b[cC]ode\w*\s*[=:]\s*)"([a-z_]+)"`)
+	definition := regexp.MustCompile(`(?:sentinel\(|\b[cC]ode\w*\s*[=:]\s*)"([a-z_]*[a-z])"`)
 	for _, dir := range []string{"command", "http", "client"} {
 		files, err := filepath.Glob("../../" + dir + "/*.go")
 		if err != nil {

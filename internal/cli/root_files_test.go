@@ -229,7 +229,7 @@ func TestTextInput_RejectsInvalidUTF8AndTrailingData(t *testing.T) {
 	newFakeNode(t)
 	cli(t, "[\n{\"KV\":{\"Verb\":\"set\",\"Key\":\"caf\xe9\"}}]", "txn", "-").wantError(t, "line 2 is not UTF-8")
 	cli(t, "key \"caf\xe9\" { policy = \"deny\" }", "acl", "policy", "put", "p", "-").wantError(t, "line 1 is not UTF-8")
-	cli(t, strings.Repeat(`[{"KV":{"Verb":"set","Key":"a"}}]`, 2), "txn", "-").wantError(t, "something follows")
+	cli(t, strings.Repeat(`[{"KV":{"Verb":"set","Key":"a"}}]`, 2), "txn", "-").wantError(t, "unexpected data after")
 
 }
 

@@ -34,7 +34,7 @@ func TestApplySettings_ReadsConfigFiles(t *testing.T) {
 		{"c.yaml", "other:", `unknown key "other"`},
 		{"c.toml", "[Node]\nName = 'a'", `unknown key "node.name"`},
 		{"c.json", `{"node": {}}`, "more than one value"},
-		{"c.hcl", `node = "a"`, "is not known"},
+		{"c.hcl", `node = "a"`, "cannot tell the format"},
 	} {
 		path := filepath.Join(t.TempDir(), c.name)
 		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
