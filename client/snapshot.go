@@ -78,13 +78,13 @@ func (s *snapshotReader) Close() error {
 // unlocked. On success, Meta.Index is the revision of the restore.
 //
 // Restore blocks until the restore is complete. It has no timeout as long as the server responds to
-// health checks, so use ctx to limit it. It fails over to another server, and reads file again from
+// health checks, so use ctx to limit it. It fails over to another server, and rereads the file from
 // the start, only if the failed attempt certainly had no effect.
 //
 // It returns [command.ErrArchive] if the file was rejected and nothing has changed, and
 // [command.ErrOutcomeUnknown] if the restore may have happened.
-func (c *Client) Restore(ctx context.Context, file io.ReadSeeker) (Meta, error) {
-	r := request{method: http.MethodPut, path: "/v1/snapshot", stream: file, contentType: "application/x-gzip", write: true}
+func (c *Client) Restore(ctx context.Context, archive io.ReadSeeker) (Meta, error) {
+	r := request{method: http.MethodPut, path: "/v1/snapshot", stream: archive, contentType: "application/x-gzip", write: true}
 	var meta Meta
 	err := c.doLong(ctx, r, func(s server, res *http.Response) error {
 		if meta = parseMeta(s, res.Header); meta.Index == 0 {

@@ -51,11 +51,15 @@ func TestPublicSurface_KeepsReleasedNames(t *testing.T) {
 		t.Fatalf("only %d names are known of the release", len(released))
 	}
 	for _, name := range released {
-		if _, there := slices.BinarySearch(now, name); !there {
-			t.Errorf("gone since the first release: %s", name)
+		if _, there := slices.BinarySearch(now, name); !there && !methodOfUnexported.MatchString(name) {
+			t.Errorf("released name no longer exists: %s", name)
 		}
 	}
 }
+
+// methodOfUnexported matches a method of an unexported type. Programs cannot name such a type, so
+// it may be renamed.
+var methodOfUnexported = regexp.MustCompile(`^client func \(\w+ \*?[a-z]`)
 
 // surface returns a sorted list of all names in the public interface.
 func surface(t *testing.T, root, bin string) []string {
