@@ -49,8 +49,8 @@ type CheckStats struct {
 }
 
 const (
-	hintState  = "start the node: it repairs its state from another node; if it cannot, move the directory away and let the node join anew"
-	hintRejoin = "move the directory away and let the node join anew"
+	hintState  = "start the node, which repairs its replica from another node; if that fails, move the directory away so that the node joins as a new member"
+	hintRejoin = "move the directory away so that the node joins as a new member"
 )
 
 // Check reads the whole data directory of a stopped node and calls report for each finding, file by
@@ -121,7 +121,7 @@ func (c *checker) add(p Problem) {
 func (c *checker) failed(p Problem, err error) {
 	if errors.Is(err, fs.ErrPermission) {
 		if c.err == nil {
-			c.err = &datadir.Error{Path: c.dir, Cause: "has a " + p.File + " that cannot be read", Remedy: "check it as a user who may read it", Err: err}
+			c.err = &datadir.Error{Path: c.dir, Cause: "has a " + p.File + " that cannot be read", Remedy: "run the check as a user who can read it", Err: err}
 		}
 		return
 	}
@@ -138,7 +138,7 @@ func describe(err error) string {
 }
 
 func (c *checker) identity() error {
-	hint := "put the file back from a copy, or " + hintRejoin
+	hint := "restore the file from a copy, or " + hintRejoin
 	id, err := datadir.ReadIdentity(c.dir)
 	switch {
 	case err != nil:
@@ -150,12 +150,12 @@ func (c *checker) identity() error {
 			c.id.LogStore = raftlog.Bolt
 		}
 	case id.Format > datadir.IdentityFormat:
-		return &datadir.Error{Path: c.dir, Cause: fmt.Sprintf("was written by a newer release: its format is %d, this build knows up to %d", id.Format, datadir.IdentityFormat),
+		return &datadir.Error{Path: c.dir, Cause: fmt.Sprintf("was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, datadir.IdentityFormat),
 			Remedy: "check it with that release"}
 	default:
 		c.id = id
 		if id.LogStore != "" && id.LogStore != raftlog.WAL && id.LogStore != raftlog.Bolt {
-			c.add(Problem{File: datadir.IdentityFile, What: fmt.Sprintf("its log store %q is not known", id.LogStore), Hint: hint})
+			c.add(Problem{File: datadir.IdentityFile, What: fmt.Sprintf("its log store %q is unknown", id.LogStore), Hint: hint})
 		}
 	}
 	c.stats.ID, c.stats.LogStore = c.id.ID, c.id.LogStore
@@ -179,7 +179,7 @@ func (c *checker) marker() {
 		p.What = "has no valid slot"
 		c.add(p)
 	case bad > 0:
-		c.add(Problem{File: datadir.MarkerFile, Note: true, What: "one of its two slots is not valid, as a write that was cut short leaves it; the other one counts"})
+		c.add(Problem{File: datadir.MarkerFile, Note: true, What: "one of its two slots is invalid, which is normal after an interrupted write; the other slot is used"})
 	}
 }
 
@@ -242,7 +242,7 @@ func (c *checker) compareParts() {
 	}
 	if s.LogLast > 0 && s.LogLast < s.RaftIndex {
 		c.add(Problem{File: kind, At: fmt.Sprintf("log index %d", s.LogLast+1), Note: true,
-			What: fmt.Sprintf("the log ends at %d, the state stands for %d", s.LogLast, s.RaftIndex)})
+			What: fmt.Sprintf("the log ends at %d, but the state is at %d", s.LogLast, s.RaftIndex)})
 	}
 	if end := max(s.LogLast, s.RaftIndex, c.deltaIndex); c.slotOK && c.slot.Index > end {
 		c.add(Problem{File: datadir.MarkerFile, At: fmt.Sprintf("log index %d", end+1), Hint: hintRejoin,
@@ -257,19 +257,19 @@ func (c *checker) leftovers() {
 		what := ""
 		switch {
 		case name == datadir.IncomingDir:
-			what = "a copy from another node that was not finished; a start removes it"
+			what = "an unfinished state transfer; the next start removes it"
 		case name == datadir.DeltaFile:
-			what = "what came from another node and may not be in the state file; a start puts it there"
+			what = "an incremental state transfer that may not be in the state file yet; the next start applies it"
 		case name == datadir.RewriteFile:
-			what = "a new state file that was not finished; a start removes it"
+			what = "an unfinished rewrite of the state file; the next start removes it"
 		case name == datadir.ScratchDir:
-			what = "what archives were restored from; a start removes it"
+			what = "temporary files from restoring a snapshot; the next start removes them"
 		case name == datadir.IdentityTmpFile, name == raftlog.StableFile+".tmp", name == raftlog.BoltFile+".tmp":
-			what = "a file that was not finished; a start makes it anew when it needs it"
+			what = "an unfinished file; the next start recreates it if needed"
 		case strings.HasPrefix(name, datadir.CorruptStatePrefix):
-			what = "a damaged state that a start has set aside; remove it when nobody wants to look at it"
+			what = "a corrupt state file that was moved aside at startup; delete it when you no longer need it for diagnosis"
 		case c.stats.ID != "" && c.id.LogStore != "" && name == raftlog.PathOf(raftlog.Other(c.id.LogStore)):
-			what = fmt.Sprintf("a log that does not count, as the log store is %s; a start removes it", c.id.LogStore)
+			what = fmt.Sprintf("an unused Raft log, because the log store is %s; the next start removes it", c.id.LogStore)
 		}
 		if what != "" {
 			c.add(Problem{File: name, What: what, Note: true})

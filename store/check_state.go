@@ -111,7 +111,7 @@ func (s *stateCheck) meta(tx *bbolt.Tx) error {
 	b := tx.Bucket(schema.BucketMeta)
 	if b == nil {
 		s.empty = true
-		s.add(Problem{File: datadir.StateFile, What: "is empty: it was not finished", Note: true})
+		s.add(Problem{File: datadir.StateFile, What: "is empty, because its creation was interrupted", Note: true})
 		return nil
 	}
 	var err error
@@ -156,7 +156,7 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 			continue
 		}
 		if !s.last.Less(at) {
-			s.bad(schema.BucketHistory, revisionText(at), "it stands behind revision %d.%d", s.last.Rev, s.last.K)
+			s.bad(schema.BucketHistory, revisionText(at), "it is stored out of order, after revision %d.%d", s.last.Rev, s.last.K)
 		}
 		s.last = at
 		var c schema.Change
@@ -177,11 +177,11 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 	switch end := s.open.rev; {
 	case s.m.Revision == 0:
 	case end != s.m.Revision:
-		s.bad(schema.BucketHistory, fmt.Sprintf("revision %d", s.m.Revision), "history ends at revision %d before it, the state stands at this one", end)
+		s.bad(schema.BucketHistory, fmt.Sprintf("revision %d", s.m.Revision), "this is the current revision, but history ends at revision %d", end)
 	case s.linked && s.lineage != command.Lineage(s.m.Lineage):
-		s.bad(schema.BucketMeta, fmt.Sprintf("revision %d", end), "the state has another lineage than its history")
+		s.bad(schema.BucketMeta, fmt.Sprintf("revision %d", end), "the lineage of the state differs from that of its history")
 	case s.counted && (s.changes != s.m.Changes || s.bytes != s.m.ChangeBytes):
-		s.bad(schema.BucketMeta, fmt.Sprintf("revision %d", end), "history comes to %d changes of %d bytes, the state counts %d of %d",
+		s.bad(schema.BucketMeta, fmt.Sprintf("revision %d", end), "history contains %d changes (%d bytes), but the metadata records %d (%d bytes)",
 			s.changes, s.bytes, s.m.Changes, s.m.ChangeBytes)
 	}
 	return nil
@@ -193,7 +193,7 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 func (s *stateCheck) link(at schema.Position, enc []byte, c *schema.Change, ok bool) {
 	starts := s.next.K > 0 && (at == schema.Position{Rev: s.next.Rev + 1} || at == schema.Position{Rev: s.next.Rev + epochGap}) || s.next.K == 0 && at == s.next
 	if !starts && at != s.next {
-		s.bad(schema.BucketHistory, revisionText(s.next), "history goes on at revision %d.%d", at.Rev, at.K)
+		s.bad(schema.BucketHistory, revisionText(s.next), "it is missing; history continues at revision %d.%d", at.Rev, at.K)
 		s.open.bad = true
 		s.closeRevision()
 		s.open, s.linked, s.counted = openRevision{rev: at.Rev, bad: true}, false, false
@@ -221,7 +221,7 @@ func (s *stateCheck) begin(rev uint64, c *schema.Change, ok bool) {
 	}
 	h := c.Header()
 	if s.counted && (h.Changes != s.changes || h.Bytes != s.bytes) {
-		s.bad(schema.BucketHistory, fmt.Sprintf("revision %d", rev), "it counts %d changes of %d bytes before it, there are %d of %d",
+		s.bad(schema.BucketHistory, fmt.Sprintf("revision %d", rev), "it records %d earlier changes (%d bytes), but there are %d (%d bytes)",
 			h.Changes, h.Bytes, s.changes, s.bytes)
 	}
 	s.open.lineage, s.changes, s.bytes, s.counted = h.Lineage, h.Changes, h.Bytes, true
@@ -271,7 +271,7 @@ func (s *stateCheck) follow(c *schema.Change) {
 		return // already reported by history
 	}
 	if p.Table != c.Table || p.Rec.Key != c.Rec.Key {
-		s.bad(schema.BucketHistory, revisionText(c.At), "it follows revision %d.%d, which is of %q, not %q", c.Prev.Rev, c.Prev.K, p.Rec.Key, c.Rec.Key)
+		s.bad(schema.BucketHistory, revisionText(c.At), "it follows revision %d.%d, which belongs to key %q, not %q", c.Prev.Rev, c.Prev.K, p.Rec.Key, c.Rec.Key)
 	}
 	if c.At.Rev <= s.m.Revision {
 		s.addToBalance(&p, -1)
@@ -372,13 +372,13 @@ func (s *stateCheck) pointer(tx *bbolt.Tx, key []byte) (at schema.Position, ok b
 func (s *stateCheck) checkPointer(table, key, pointer []byte, deleted bool) (c schema.Change, ok bool) {
 	p, err := schema.DecodePointer(key, pointer)
 	if err != nil {
-		s.bad(table, keyText(key), "the checksum of its pointer")
+		s.bad(table, keyText(key), "its pointer does not match its checksum")
 		return c, false
 	}
 	at := p.At
 	enc := s.records.get(at)
 	if enc == nil {
-		s.bad(table, keyText(key), "it leads to revision %d.%d, which is missing", at.Rev, at.K)
+		s.bad(table, keyText(key), "it points to revision %d.%d, which is missing", at.Rev, at.K)
 		return c, false
 	}
 	if c.Decode(at, enc, "") != nil {
@@ -386,11 +386,11 @@ func (s *stateCheck) checkPointer(table, key, pointer []byte, deleted bool) (c s
 	}
 	switch {
 	case c.Table != schema.TableKV || c.Rec.Key != string(key):
-		s.bad(table, keyText(key), "it leads to revision %d.%d, which is of %q", at.Rev, at.K, c.Rec.Key)
+		s.bad(table, keyText(key), "it points to revision %d.%d, which belongs to key %q", at.Rev, at.K, c.Rec.Key)
 	case c.Deleted != deleted:
-		s.bad(table, keyText(key), "it leads to revision %d.%d, which belongs in the other table of keys", at.Rev, at.K)
+		s.bad(table, keyText(key), "it points to revision %d.%d, which belongs in the other key table", at.Rev, at.K)
 	case c.Pointer() != p:
-		s.bad(table, keyText(key), "what its pointer says of revision %d.%d is not so", at.Rev, at.K)
+		s.bad(table, keyText(key), "its pointer does not match revision %d.%d", at.Rev, at.K)
 	default:
 		return c, true
 	}
@@ -405,7 +405,7 @@ func (s *stateCheck) compare(tx *bbolt.Tx) error {
 	s.stats.Keys, s.stats.DataBytes = s.keys, s.dataBytes
 	if s.partialFlush > 0 {
 		s.add(Problem{File: datadir.StateFile, Table: string(schema.BucketHistory), At: fmt.Sprintf("revision %d", s.m.Revision+1), Note: true,
-			What: fmt.Sprintf("%d changes are from a write that was cut short; a start takes them back", s.partialFlush)})
+			What: fmt.Sprintf("%d changes are from an interrupted write; the next start rolls them back", s.partialFlush)})
 	}
 	s.records = historyLookup{tx.Bucket(schema.BucketHistory).Cursor()}
 	for _, m := range s.members {
@@ -416,7 +416,7 @@ func (s *stateCheck) compare(tx *bbolt.Tx) error {
 	}
 	if s.local.Records != s.stats.Records {
 		s.add(Problem{File: datadir.StateFile, Table: string(schema.BucketHistory), Hint: hintState,
-			What: fmt.Sprintf("there are %d records, the file counts %d", s.stats.Records, s.local.Records)})
+			What: fmt.Sprintf("there are %d records, but the metadata records %d", s.stats.Records, s.local.Records)})
 	}
 	if s.incomplete {
 		return nil
@@ -425,7 +425,7 @@ func (s *stateCheck) compare(tx *bbolt.Tx) error {
 		s.checkPointers(tx)
 	}
 	if s.keys != s.m.Keys || s.dataBytes != s.m.DataBytes {
-		s.bad(schema.BucketKeys, "", "there are %d keys with %d bytes of data, the state counts %d with %d", s.keys, s.dataBytes, s.m.Keys, s.m.DataBytes)
+		s.bad(schema.BucketKeys, "", "there are %d keys (%d bytes of data), but the metadata records %d (%d bytes)", s.keys, s.dataBytes, s.m.Keys, s.m.DataBytes)
 	}
 	return nil
 }
@@ -450,12 +450,12 @@ func (s *stateCheck) checkPointers(tx *bbolt.Tx) {
 		now, ok := s.pointer(tx, schema.BytesOf(c.Rec.Key))
 		switch {
 		case !ok && s.records.get(c.Prev) == nil: // report each key only once
-			s.bad(schema.BucketKeys, keyText(schema.BytesOf(c.Rec.Key)), "it is missing, though history has changes of it from revision %d.%d on", at.Rev, at.K)
+			s.bad(schema.BucketKeys, keyText(schema.BytesOf(c.Rec.Key)), "it is missing, although history has changes to it from revision %d.%d", at.Rev, at.K)
 		case ok && now == c.Prev:
-			s.bad(schema.BucketKeys, keyText(schema.BytesOf(c.Rec.Key)), "it leads to revision %d.%d, but was changed at %d.%d", now.Rev, now.K, at.Rev, at.K)
+			s.bad(schema.BucketKeys, keyText(schema.BytesOf(c.Rec.Key)), "it points to revision %d.%d, but was changed at %d.%d", now.Rev, now.K, at.Rev, at.K)
 		}
 	}
 	if !s.incomplete {
-		s.bad(schema.BucketKeys, "", "some keys do not lead to their last change")
+		s.bad(schema.BucketKeys, "", "some keys do not point to their latest change")
 	}
 }

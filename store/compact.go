@@ -240,7 +240,7 @@ func (c *compactor) step() {
 		// The file keeps its obsolete records until the corruption is repaired or the disk has
 		// space.
 		if c.lastErr == nil || c.lastErr.Error() != err.Error() {
-			c.s.log.Warn("history is not compacted", "error", err)
+			c.s.log.Warn("cannot compact history", "error", err)
 		}
 		c.lastErr = err
 		c.next = time.Now().Add(compactRetry)

@@ -124,7 +124,7 @@ func openStateFile(path string, reserve int64) (_ *stateFile, m schema.Meta, mem
 	if errors.Is(err, unix.ENOMEM) {
 		// Do not retry with a smaller mapping. When a file outgrows its mapping, bbolt unmaps it
 		// before it maps a larger one, and if that fails nothing can be read any more.
-		err = fmt.Errorf("it takes %d GiB of address space, though no memory: %w", reserve>>30, err)
+		err = fmt.Errorf("cannot reserve %d GiB of virtual address space (not physical memory): %w", reserve>>30, err)
 	}
 	if err != nil {
 		return nil, schema.Meta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
@@ -246,14 +246,14 @@ func (t *fileTx) checkHead(m schema.Meta) error {
 		return err
 	}
 	if enc == nil {
-		return command.ErrDamaged.With("history lacks revision %d, at which the state stands", m.Revision)
+		return command.ErrDamaged.With("the current revision, %d, is missing from history", m.Revision)
 	}
 	var c schema.Change
 	if err := c.Decode(first, enc, ""); err != nil {
 		return err
 	}
 	if c.Lineage() != command.Lineage(m.Lineage) {
-		return command.ErrDamaged.With("lineage of revision %d", m.Revision)
+		return command.ErrDamaged.With("lineage mismatch at revision %d", m.Revision)
 	}
 	return nil
 }
@@ -371,7 +371,7 @@ func dirtyPages(tx *writeTx) int {
 // one.
 func (f *stateFile) checkTxID(tx int64) error {
 	if committed := f.committed.Load(); tx < committed {
-		return command.ErrDamaged.With("the header of the state file: it is at transaction %d, %d was written", tx, committed)
+		return command.ErrDamaged.With("the state file's header is at transaction %d, but transaction %d was written", tx, committed)
 	}
 	return nil
 }

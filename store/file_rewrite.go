@@ -52,7 +52,7 @@ func (s *State) runRewriter() {
 			continue // readers will report any problem with the file
 		}
 		if err := s.rewrite(); err != nil && !errors.Is(err, command.ErrStopping) {
-			s.log.Warn("state file is not made smaller", "error", err)
+			s.log.Warn("cannot shrink the state file", "error", err)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func (s *State) rewriteDue() (bool, error) {
 // An error leaves the old file in place, and a crash leaves one of the two files.
 func (s *State) rewrite() (err error) {
 	if !s.transfers.rewriting.TryLock() {
-		return errors.New("the state file is being rewritten already")
+		return errors.New("the state file is already being rewritten")
 	}
 	defer s.transfers.rewriting.Unlock()
 	compaction, release := s.holdCompaction()
@@ -102,7 +102,7 @@ func (s *State) rewrite() (err error) {
 	if err := s.rebuild(context.Background(), old, b, schema.Position{}); err != nil {
 		return err
 	}
-	s.log.Info("state file made smaller", "took", time.Since(start))
+	s.log.Info("shrank the state file", "took", time.Since(start))
 	return nil
 }
 
@@ -182,7 +182,7 @@ func (s *State) finishRewrite(old *stateFile, b *builder, from schema.Position) 
 	case ver.file != old:
 		return errReplaced
 	case ver.immutable != nil || ver.ahead:
-		return errors.New("the state file is unfinished")
+		return errors.New("the state file has an unfinished write")
 	}
 	m := s.durable.Load().meta
 	b.limiter = rateLimiter{}

@@ -45,7 +45,7 @@ func (s *State) InstallTransfer(force bool) error {
 	s.transfers.mu.Lock()
 	defer s.transfers.mu.Unlock()
 	if err := s.swapCopy(force); err != nil {
-		return fmt.Errorf("swap in copy: %w", err)
+		return fmt.Errorf("install state transfer: %w", err)
 	}
 	return nil
 }
@@ -88,11 +88,11 @@ func (s *State) swapCopy(force bool) error {
 	}
 	staged, created := s.transfers.staged, s.transfers.announced
 	if staged == nil {
-		return command.ErrNotReady.With("no copy is staged")
+		return command.ErrNotReady.With("no state transfer is ready to install")
 	}
 	m, now := *staged, s.current.Load()
 	if now.meta.Cluster.ID != "" && m.Cluster.ID != now.meta.Cluster.ID {
-		return command.ErrWrongCluster.With("the copy is of %q, this state of %q", m.Cluster.ID, now.meta.Cluster.ID)
+		return command.ErrWrongCluster.With("the state transfer is from cluster %q, but this replica belongs to cluster %q", m.Cluster.ID, now.meta.Cluster.ID)
 	}
 	need := now.meta.Applied
 	switch {
@@ -103,7 +103,7 @@ func (s *State) swapCopy(force bool) error {
 		m.Raise(created.Index, created.Term, raft.EncodeConfiguration(created.Configuration), created.ConfigurationIndex)
 	}
 	if staged.RaftIndex < need {
-		return command.ErrNotReady.With("the staged copy stands for index %d, %d is needed", staged.RaftIndex, need)
+		return command.ErrNotReady.With("the received state transfer reaches index %d, but index %d is needed", staged.RaftIndex, need)
 	}
 
 	subdir := filepath.Join(s.cfg.Dir, datadir.IncomingDir)
@@ -196,7 +196,7 @@ func (s *State) retireLater(f, next *stateFile) {
 	f.corruption.retire()
 	s.transfers.retiring.Go(func() {
 		if err := f.retire(); err != nil {
-			s.log.Warn("close replaced state file", "error", err)
+			s.log.Warn("cannot close the replaced state file", "error", err)
 		}
 	})
 }

@@ -34,9 +34,9 @@ func (s *State) ChangesAfter(after command.Moment) (page []byte, err error) {
 	case err != nil:
 		return nil, err
 	case own.Lineage != after.Lineage:
-		return nil, command.ErrCompacted.With("revision %d is another one here: the cluster was put back", after.Revision)
+		return nil, command.ErrCompacted.With("revision %d belongs to a different history, because the cluster was rolled back", after.Revision)
 	case m.NextRevision(after.Revision) != after.Revision+1:
-		return nil, command.ErrCompacted.With("another site became home after revision %d", after.Revision)
+		return nil, command.ErrCompacted.With("another site was promoted to home site after revision %d", after.Revision)
 	case after.Revision == m.Revision:
 		return nil, nil
 	}

@@ -120,6 +120,6 @@ func (c *continuity) gap(at schema.Position) error {
 	from, to := schema.Position{Rev: c.at.Rev, K: c.at.K + 1}.Bytes(), at.Bytes()
 	return &pages.CorruptionError{
 		Table: string(schema.BucketHistory), From: from[:], To: to[:],
-		Problem: fmt.Sprintf("history lacks what follows revision %d.%d and comes before %d.%d", c.at.Rev, c.at.K, at.Rev, at.K),
+		Problem: fmt.Sprintf("history has a gap between revisions %d.%d and %d.%d", c.at.Rev, c.at.K, at.Rev, at.K),
 	}
 }

@@ -60,9 +60,9 @@ func (b *Batch) Away(rev uint64) bool { return rev >= b.oldest && rev < b.floor 
 func (v *View) checkReadable(rev uint64) error {
 	switch {
 	case rev > v.version.meta.Revision:
-		return command.ErrRevisionNotReached.With("revision %d, this node has %d", rev, v.version.meta.Revision)
+		return command.ErrRevisionNotReached.With("requested revision %d, but this node is at revision %d", rev, v.version.meta.Revision)
 	case rev < v.version.meta.Oldest:
-		return command.ErrCompacted.With("revision %d, the oldest kept is %d", rev, v.version.meta.Oldest)
+		return command.ErrCompacted.With("requested revision %d, but the oldest retained revision is %d", rev, v.version.meta.Oldest)
 	}
 	if rev < v.floor {
 		return v.errNotBackfilled(rev)
@@ -71,7 +71,7 @@ func (v *View) checkReadable(rev uint64) error {
 }
 
 func (v *View) errNotBackfilled(rev uint64) error {
-	return command.ErrHistoryAway.With("revision %d, this node has all from %d on", rev, v.floor)
+	return command.ErrHistoryAway.With("requested revision %d, but this node only has history from revision %d", rev, v.floor)
 }
 
 // ScanAt is like Scan, but reads the state at revision rev. Its errors are those of GetAt.
@@ -108,7 +108,7 @@ func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.C
 			ahead.Note(c.Enc)
 		}
 		if c.Deleted || c.Table != schema.TableKV {
-			return false, v.badPointer(key, "it leads to a delete")
+			return false, v.badPointer(key, "it points to a deletion")
 		}
 		if c.At.Rev != wallOf || wall == 0 {
 			wallOf = c.At.Rev
@@ -208,7 +208,7 @@ func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn
 		return err
 	}
 	if from.Rev == v.version.meta.Restored.Revision {
-		return command.ErrCompacted.With("an archive was restored at revision %d, and what that changed is not kept", from.Rev)
+		return command.ErrCompacted.With("a snapshot was restored at revision %d, and history does not record what the restore changed", from.Rev)
 	}
 	var wall int64
 	if from.K > 0 {
@@ -286,7 +286,7 @@ func (v *View) ChangeAt(at command.Position) (command.Change, error) {
 		case !ok && p.Rev >= v.version.meta.Oldest:
 			return command.Change{}, v.errNotBackfilled(p.Rev)
 		case !ok:
-			return command.Change{}, command.ErrCompacted.With("revision %d, the oldest kept is %d", p.Rev, v.version.meta.Oldest)
+			return command.Change{}, command.ErrCompacted.With("requested revision %d, but the oldest retained revision is %d", p.Rev, v.version.meta.Oldest)
 		}
 	} else if err := v.load(p, "", &c); err != nil {
 		return command.Change{}, err

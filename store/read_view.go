@@ -346,7 +346,7 @@ func (o *overlay) peek(key string, l located) (command.Record, error) {
 		return command.Record{}, err
 	}
 	if c.Deleted || c.Table != schema.TableKV {
-		return command.Record{}, o.badPointer(key, "it leads to a delete")
+		return command.Record{}, o.badPointer(key, "it points to a deletion")
 	}
 	return c.Rec, nil
 }

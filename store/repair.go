@@ -88,7 +88,7 @@ func (c *transferSender) repair(req *repairRequest) error {
 			return err
 		}
 		if c.out.bytes > maxRepairBytes {
-			return command.ErrNotReady.With("the damaged ranges hold more than a repair brings")
+			return command.ErrNotReady.With("the corrupt ranges are too large for a partial repair")
 		}
 	}
 	ver := c.s.current.Load()
@@ -172,7 +172,7 @@ func (t *repairSink) buffer() []byte { return nil }
 
 func (t *repairSink) grow(page []byte) error {
 	if t.size += len(page); t.size > 2*maxRepairBytes {
-		return command.ErrDamaged.With("copy: a repair of more than %d bytes", 2*maxRepairBytes)
+		return command.ErrDamaged.With("state transfer: the repair exceeds %d bytes", 2*maxRepairBytes)
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (s *State) putRanges(file *stateFile, h *transferHeader, req *repairRequest
 	defer s.flushing.Unlock()
 	ver, m := s.current.Load(), &s.durable.Load().meta
 	if ver.file != file || m.Revision != h.Revision || m.Lineage != h.Lineage {
-		return nil, command.ErrNotReady.With("the file has moved on from revision %d to %d; ask again", h.Revision, m.Revision)
+		return nil, command.ErrNotReady.With("the state file advanced from revision %d to %d during the repair; try again", h.Revision, m.Revision)
 	}
 	if ver.immutable != nil && ver.file != s.unwritable.Load() && s.Err() == nil {
 		return nil, disk.ErrNoSpace // a partial flush is waiting for space

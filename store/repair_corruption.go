@@ -76,7 +76,7 @@ func (d *corruptionList) announce(r *corruptRange) {
 		return
 	}
 	p := r.public()
-	d.log.Error("found damage in the state file", "table", p.Table, "from", p.From, "to", p.To, "problem", p.Problem)
+	d.log.Error("found corruption in the state file", "table", p.Table, "from", p.From, "to", p.To, "problem", p.Problem)
 	wake.TrySend(d.notify, struct{}{})
 }
 

@@ -50,10 +50,10 @@ func (s *State) runScrub() {
 		case errors.Is(err, command.ErrStopping):
 			return
 		case err != nil:
-			s.log.Warn("scrub of the state file ended early", "error", err)
+			s.log.Warn("background integrity check of the state file stopped early", "error", err)
 		default:
 			s.scrubbed.Store(time.Now().UnixNano())
-			s.log.Debug("state file scrubbed", "took", time.Since(began))
+			s.log.Debug("background integrity check of the state file finished", "took", time.Since(began))
 		}
 		if !retry.Sleep(s.ctx, max(time.Second, s.cfg.ScrubPeriod-time.Since(began))) {
 			return
@@ -193,11 +193,11 @@ func (t *fileTx) checkPointer(key, pointer []byte, deleted bool, oldest uint64) 
 	case err != nil:
 		return nil // change has reported it
 	case !ok:
-		return t.report(corruptChange(at, command.ErrDamaged.With("history has no revision %d.%d, which key %q leads to", at.Rev, at.K, key)))
+		return t.report(corruptChange(at, command.ErrDamaged.With("history has no revision %d.%d, which key %q points to", at.Rev, at.K, key)))
 	case c.Deleted != deleted:
-		return command.ErrDamaged.With("pointer of key %q leads to a change of the other kind", key)
+		return command.ErrDamaged.With("pointer of key %q and its change disagree on whether the key is deleted", key)
 	case c.Pointer() != p:
-		return command.ErrDamaged.With("pointer of key %q does not say what its change does", key)
+		return command.ErrDamaged.With("pointer of key %q does not match its change", key)
 	}
 	return nil
 }
@@ -251,7 +251,7 @@ func (s *State) scrubCount() error {
 			}
 		}
 		if err == nil && n != m.Keys {
-			err = &pages.CorruptionError{Table: string(schema.BucketKeys), Problem: fmt.Sprintf("%d keys are found of %d", n, m.Keys)}
+			err = &pages.CorruptionError{Table: string(schema.BucketKeys), Problem: fmt.Sprintf("found %d keys, expected %d", n, m.Keys)}
 		}
 		return t.report(corruptFile(err))
 	})

@@ -68,7 +68,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 	// file has been read.
 	if err := s.withSnapshotWriter(ctx, command.BaseRequest{Revision: at.Revision}, func(a *snapshotWriter, _ schema.Meta, own command.Base) error {
 		if own.Lineage != at.Lineage {
-			return command.ErrJournal.With("its lineage at revision %d is not the cluster's", at.Revision)
+			return command.ErrJournal.With("its lineage at revision %d differs from the cluster's", at.Revision)
 		}
 		if err := a.findReplaced(); err != nil {
 			return err
@@ -93,7 +93,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 		_, err := readSnapshot(contextReader{ctx, snapshot}, snapshotVisitor{
 			begin: func(info *SnapshotInfo) error {
 				if keys = info.Keys; 2*info.Bytes+256*info.Keys > uint64(scratch.Room) {
-					return command.ErrDiskFull.With("there is no space for a second state")
+					return command.ErrDiskFull.With("there is not enough disk space for a trial restore")
 				}
 				return r.begin(info)
 			},
@@ -111,7 +111,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 	}
 	r.out.discard()
 	if string(want.Sum(nil)) != string(got.Sum(nil)) {
-		return keys, command.ErrJournal.With("at revision %d it holds other records than the cluster", at.Revision)
+		return keys, command.ErrJournal.With("its records at revision %d differ from the cluster's", at.Revision)
 	}
 	return keys, nil
 }

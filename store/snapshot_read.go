@@ -93,7 +93,7 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooledSnapsho
 	a.info, a.meta, err = checkSnapshot(io.TeeReader(limited, io.MultiWriter(spool, sum)), subdir, a.totals.add)
 	switch {
 	case limited.N == 0:
-		return command.ErrDiskFull.With("this node has no space for the archive: it can spare %d MiB", room>>20)
+		return command.ErrDiskFull.With("this node does not have enough disk space for the snapshot file: %d MiB are available", room>>20)
 	case errors.Is(err, command.ErrArchive):
 		_, _ = io.Copy(io.Discard, limited) // most clients read the response only after sending
 		return err

@@ -108,7 +108,7 @@ func (s *State) Archive(ctx context.Context, begin func(revision uint64) io.Writ
 		ver := s.current.Load()
 		a := &snapshotWriter{ctx: ctx, revision: ver.meta.Revision, source: pageSource{view: s.view, origin: ver.file.origin}, withTimes: true}
 		if err := a.write(&ver.meta, func(revision uint64) io.Writer { return hold.writer(begin(revision)) }); err != nil {
-			return fmt.Errorf("archive revision %d: %w", a.revision, err)
+			return fmt.Errorf("write snapshot of revision %d: %w", a.revision, err)
 		}
 		return nil
 	})

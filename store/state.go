@@ -165,7 +165,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadir.IncomingDir)); err != nil {
-		return nil, fmt.Errorf("remove unfinished copy: %w", err)
+		return nil, fmt.Errorf("remove unfinished state transfer: %w", err)
 	}
 	if err := pages.RemoveFile(filepath.Join(cfg.Dir, datadir.RewriteFile)); err != nil {
 		return nil, fmt.Errorf("remove unfinished rewrite: %w", err)
@@ -227,7 +227,7 @@ func (s *State) openMarker(m schema.Meta) error {
 		s.startedClean = last.Clean || last.Boot == boot
 	}
 	if !s.startedClean {
-		s.log.Warn("the machine stopped without warning: reads of this node may be older than ones it answered before",
+		s.log.Warn("the host was not shut down cleanly: until this node catches up, its reads may return older data than before",
 			"known-index", s.started)
 	}
 	return nil
@@ -269,7 +269,7 @@ func (s *State) Close() error {
 	if errors.Is(err, command.ErrDamaged) {
 		// The Raft log still has the changes that could not be flushed, and the next start handles
 		// the corruption.
-		s.log.Warn("the state is closed as the file has it", "error", err)
+		s.log.Warn("closing the state file without the latest changes, which remain in the Raft log", "error", err)
 		return nil
 	}
 	if err != nil {
@@ -308,7 +308,7 @@ func (s *State) Err() error {
 // such error.
 func (s *State) failWith(err error) error {
 	if s.failure.CompareAndSwap(nil, &err) {
-		s.log.Error("state cannot be written any more", "error", err)
+		s.log.Error("the state file can no longer be written", "error", err)
 		s.cfg.Disk.Fail(err)
 		s.mu.Lock()
 		s.progress.Notify()

@@ -47,7 +47,7 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 	}
 	f := e.Fork
 	if b.meta.RaftIndex > f.Index || b.Applied() > f.Index {
-		return fmt.Errorf("the state is at entry %d, behind the last of the log, %d", max(b.meta.RaftIndex, b.Applied()), f.Index)
+		return fmt.Errorf("the state is at entry %d, after the last entry of the log, %d", max(b.meta.RaftIndex, b.Applied()), f.Index)
 	}
 	f.Revision, f.Lineage, f.Begins = b.Revision(), command.Lineage(b.meta.Lineage), b.Revision()+epochGap*(f.Epoch-b.Cluster().Epoch)
 	stamp, _ := b.Stamp()

@@ -101,7 +101,7 @@ func (k *raftSnapshotSink) Write(p []byte) (int, error) {
 		return 0, errors.New("snapshot has been closed")
 	}
 	if len(k.got)+len(p) > len(raftSnapshotDescriptor) {
-		return 0, errors.New("snapshot is not of this kind: the peers run incompatible builds")
+		return 0, errors.New("unrecognised Raft snapshot: the nodes run incompatible versions")
 	}
 	k.got = append(k.got, p...)
 	return len(p), nil
@@ -117,7 +117,7 @@ func (k *raftSnapshotSink) Close() error {
 	if len(k.got) == 0 {
 		k.err = k.s.flushRaftSnapshot(k.meta)
 	} else if string(k.got) != raftSnapshotDescriptor {
-		k.err = errors.New("snapshot is not of this kind: the peers run incompatible builds")
+		k.err = errors.New("unrecognised Raft snapshot: the nodes run incompatible versions")
 	} else {
 		k.s.transfers.mu.Lock()
 		k.s.transfers.announced = &k.meta

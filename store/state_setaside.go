@@ -52,7 +52,7 @@ const asidePage = 1024
 // if there are no changes or if an error occurs, and an existing file is never replaced.
 func (s *State) SetAside(ctx context.Context, after uint64, path string) (a Aside, err error) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-		return a, fmt.Errorf("set changes aside: %s exists already", path)
+		return a, fmt.Errorf("set changes aside: %s already exists", path)
 	}
 	// Each attempt uses a new name, so remove the partial files of attempts that were killed.
 	stale, _ := fs.Glob(os.DirFS(s.cfg.Dir), datadir.AsidePrefix+"*.part") // the pattern is valid

@@ -325,13 +325,13 @@ func (c *transferReader) frame(buf []byte) (kind byte, payload []byte, err error
 	}
 	n := binary.BigEndian.Uint32(head[1:])
 	if n > maxFrameSize {
-		return 0, nil, command.ErrDamaged.With("copy: frame of %d bytes", n)
+		return 0, nil, command.ErrDamaged.With("state transfer: a frame of %d bytes is too large", n)
 	}
 	if payload, err = c.read(buf[:0], int(n)); err != nil {
 		return 0, nil, err
 	}
 	if binary.BigEndian.Uint32(head[5:]) != frameSum(head[:5], payload) {
-		return 0, nil, command.ErrDamaged.With("copy: checksum of a frame")
+		return 0, nil, command.ErrDamaged.With("state transfer: a frame does not match its checksum")
 	}
 	return head[0], payload, nil
 }
@@ -342,17 +342,17 @@ func (c *transferReader) header() (h transferHeader, err error) {
 		return h, err
 	}
 	if string(magic) != transferMagic {
-		return h, errors.New("the stream is not a copy this build understands")
+		return h, errors.New("the stream is not a state transfer that this version supports")
 	}
 	kind, payload, err := c.frame(nil)
 	switch {
 	case err != nil:
 		return h, err
 	case kind != frameHeader:
-		return h, command.ErrDamaged.With("copy: it begins with frame %q", kind)
+		return h, command.ErrDamaged.With("state transfer: it starts with frame %q instead of a header", kind)
 	}
 	if err := json.Unmarshal(payload, &h); err != nil {
-		return h, command.ErrDamaged.With("copy: header: %v", err)
+		return h, command.ErrDamaged.With("state transfer: invalid header: %v", err)
 	}
 	return h, schema.CheckFormat(h.Format)
 }
@@ -383,16 +383,16 @@ func (c *transferReader) body(to pageSink) (state *transferState, err error) {
 		case kind == frameState && state == nil:
 			state = &transferState{}
 			if err := json.Unmarshal(payload, state); err != nil {
-				return nil, command.ErrDamaged.With("copy: state: %v", err)
+				return nil, command.ErrDamaged.With("state transfer: invalid state: %v", err)
 			}
 		case kind == frameEnd && state != nil:
 			if len(payload) != endFrameSize || binary.BigEndian.Uint64(payload) != c.records ||
 				binary.BigEndian.Uint64(payload[8:]) != c.keys || binary.BigEndian.Uint64(payload[16:]) != before {
-				return nil, command.ErrDamaged.With("copy: it is not as long as it says")
+				return nil, command.ErrDamaged.With("state transfer: its length does not match its end frame")
 			}
 			return state, nil
 		default:
-			err = command.ErrDamaged.With("copy: unexpected frame %q", kind)
+			err = command.ErrDamaged.With("state transfer: unexpected frame %q", kind)
 		}
 		if err != nil {
 			return nil, err

@@ -105,7 +105,7 @@ func (s *State) backfill(ctx context.Context, open opener) error {
 	if err := s.rebuild(ctx, old, b, schema.Position{Rev: floor + 1}); err != nil {
 		return err
 	}
-	s.log.Info("all of history is here", "up-to", floor, "took", time.Since(began))
+	s.log.Info("finished fetching older history", "up-to", floor, "took", time.Since(began))
 	return nil
 }
 
@@ -142,7 +142,7 @@ func (s *State) fetchPast(ctx context.Context, floor revisionMark, open opener) 
 		if (revisionMark{b.next.Rev, schema.Digest(b.lineage)}) == floor {
 			return b, nil
 		}
-		err = command.ErrDiverged.With("the history that came does not lead to revision %d as it is here", floor.rev)
+		err = command.ErrDiverged.With("the received history does not match this node's revision %d", floor.rev)
 	case err == in.streamErr, errors.Is(err, command.ErrDiskFull):
 		s.transfers.past = b
 		return nil, err
@@ -179,7 +179,7 @@ func (s *State) requestPast(ctx context.Context, floor revisionMark, partial *bu
 	in := &pastReader{s.newTransferReader(ctx, r), r}
 	h, err := in.header()
 	if err == nil && (h.Kind != command.CopyFull || !h.Resumed || (revisionMark{h.Revision, h.Lineage}) != floor) {
-		err = command.ErrNotReady.With("the other node does not know the past of revision %d", floor.rev)
+		err = command.ErrNotReady.With("the other node does not have the history before revision %d", floor.rev)
 	}
 	if err != nil {
 		_ = r.Close()
@@ -236,7 +236,7 @@ func (p pastSink) history(page []byte) error {
 func (s *State) checkRoom(bytes int64) error {
 	room, err := disk.Free(s.cfg.Dir)
 	if err == nil && int64(room) < bytes+2*int64(s.cfg.Disk.Reserve()) {
-		err = command.ErrDiskFull.With("there is no room for the past")
+		err = command.ErrDiskFull.With("there is not enough disk space for older history")
 	}
 	return err
 }

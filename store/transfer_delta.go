@@ -165,7 +165,7 @@ func (sp *spool) history(page []byte) error {
 			_, _ = sp.sum.Write(sp.through.lineage[:])
 			_, _ = sp.sum.Write(binary.BigEndian.AppendUint64(nil, p.Rev))
 		case p != sp.next:
-			return command.ErrDamaged.With("copy: revision %d.%d where %d.%d belongs", p.Rev, p.K, sp.next.Rev, sp.next.K)
+			return command.ErrDamaged.With("state transfer: got revision %d.%d, expected %d.%d", p.Rev, p.K, sp.next.Rev, sp.next.K)
 		}
 		bytesutil.WriteLarge(sp.sum, c.Body())
 		sp.next = schema.Position{Rev: p.Rev, K: p.K + 1}
@@ -192,7 +192,9 @@ func (sp *spool) history(page []byte) error {
 	return err
 }
 
-func (sp *spool) pointers([]byte) error { return command.ErrDamaged.With("copy: pointers in a delta") }
+func (sp *spool) pointers([]byte) error {
+	return command.ErrDamaged.With("state transfer: unexpected key pointers in an incremental transfer")
+}
 
 // closeRevision verifies the lineage of the open revision, which ends at offset size.
 func (sp *spool) closeRevision(size int64) error {
@@ -202,7 +204,7 @@ func (sp *spool) closeRevision(size int64) error {
 	var sum [sha256.Size]byte
 	sp.sum.Sum(sum[:0])
 	if sp.open.lineage != schema.Digest(sum[:len(schema.Digest{})]) {
-		return command.ErrDiverged.With("revision %d does not follow from what this node has", sp.open.rev)
+		return command.ErrDiverged.With("revision %d does not continue this node's history", sp.open.rev)
 	}
 	sp.through, sp.throughSize = sp.open, size
 	return nil
@@ -237,7 +239,7 @@ func (sp *spool) complete(m *schema.Meta) error {
 		return err
 	}
 	if sp.through != (revisionMark{m.Revision, m.Lineage}) {
-		return command.ErrDamaged.With("copy: it leads to revision %d, its state is of %d", sp.through.rev, m.Revision)
+		return command.ErrDamaged.With("state transfer: its changes end at revision %d, but its state is at revision %d", sp.through.rev, m.Revision)
 	}
 	return sp.w.Flush()
 }
@@ -378,9 +380,9 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *transferState)
 	own := revisionMark{now.Revision, now.Lineage}
 	switch {
 	case m.Cluster.ID != now.Cluster.ID:
-		return command.ErrWrongCluster.With("the copy is of %q, this state of %q", m.Cluster.ID, now.Cluster.ID)
+		return command.ErrWrongCluster.With("the state transfer is from cluster %q, but this replica belongs to cluster %q", m.Cluster.ID, now.Cluster.ID)
 	case own.rev < sp.from.rev, own.rev == sp.from.rev && own != sp.from, m.Applied <= now.Applied && m.Revision > now.Revision:
-		return command.ErrDiverged.With("the copy leads from revision %d to %d and index %d, this state is at %d and %d",
+		return command.ErrDiverged.With("the state transfer goes from revision %d to revision %d (index %d), but this replica is at revision %d (index %d)",
 			sp.from.rev, m.Revision, m.Applied, now.Revision, now.Applied)
 	case m.Applied < now.Applied, m.Applied == now.Applied && m.RaftIndex <= now.RaftIndex:
 		return nil // the state has caught up through the log
@@ -436,7 +438,7 @@ func (s *State) putDelta(ver *stateVersion, sp *spool, own revisionMark, state *
 	err := s.writeDelta(ver.file, sp, own, state, m)
 	if err != nil && s.Err() == nil && !s.isClosed() { // otherwise the next start rolls it back
 		if terr := pages.Guard(func() error { return ver.file.rollBack(*now) }); terr != nil {
-			return s.failWith(fmt.Errorf("take back a delta: %w", terr))
+			return s.failWith(fmt.Errorf("roll back incremental state transfer: %w", terr))
 		}
 		s.setAhead(false, now.Buried)
 	}
@@ -482,7 +484,7 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 		}
 		err := s.retryWhileFull(fn)
 		if err != nil && !errors.Is(err, command.ErrDamaged) && !errors.Is(err, command.ErrStopping) {
-			err = s.failWith(fmt.Errorf("apply delta: %w", err))
+			err = s.failWith(fmt.Errorf("apply incremental state transfer: %w", err))
 		}
 		return err
 	}
@@ -541,5 +543,5 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 }
 
 func errUnknownRevision(own revisionMark) error {
-	return command.ErrDiverged.With("this state's revision %d is not that of the copy", own.rev)
+	return command.ErrDiverged.With("revision %d of this replica differs from that of the state transfer", own.rev)
 }

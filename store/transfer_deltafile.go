@@ -48,14 +48,14 @@ func (s *State) saveDelta(ctx context.Context, own revisionMark, l *memtable, st
 		err = f.Sync()
 	}
 	if err := cmp.Or(err, f.Close()); err != nil {
-		return fmt.Errorf("keep a delta: %w", err)
+		return fmt.Errorf("save incremental state transfer: %w", err)
 	}
 	// Do not use atomicfile.Commit, because only a failure of the directory sync fails the store.
 	if err := os.Rename(path, filepath.Join(s.cfg.Dir, datadir.DeltaFile)); err != nil {
 		return err
 	}
 	if err := atomicfile.Sync(s.cfg.Dir); err != nil { // the next start may or may not find the file
-		return s.failWith(fmt.Errorf("keep a delta: %w", err))
+		return s.failWith(fmt.Errorf("save incremental state transfer: %w", err))
 	}
 	return nil
 }
@@ -79,9 +79,9 @@ func (s *State) loadSavedDelta() error {
 	}
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		err = command.ErrDamaged.With("it is cut short")
+		err = command.ErrDamaged.With("it is truncated")
 	case errors.Is(err, command.ErrDiverged), errors.Is(err, command.ErrWrongCluster):
-		s.log.Warn("a delta that was kept does not belong to the state", "error", err)
+		s.log.Warn("discarding a saved incremental state transfer that does not match this replica", "error", err)
 		err = nil
 	}
 	if err == nil && s.transfers.savedDelta.Load() == nil { // the state file has the changes, or never will
@@ -89,7 +89,7 @@ func (s *State) loadSavedDelta() error {
 	}
 	if err != nil {
 		s.dropIncoming()
-		return fmt.Errorf("take in the delta kept in %s: %w", datadir.DeltaFile, err)
+		return fmt.Errorf("apply the incremental state transfer saved in %s: %w", datadir.DeltaFile, err)
 	}
 	s.started = max(s.started, s.appliedIndex())
 	return nil
@@ -103,7 +103,7 @@ func (s *State) dropSavedDelta(seq uint64) {
 	}
 	s.transfers.savedDelta.Store(nil)
 	if err := os.Remove(filepath.Join(s.cfg.Dir, datadir.DeltaFile)); err != nil {
-		s.log.Warn("remove a delta that the state file holds", "error", err) // the next start removes it
+		s.log.Warn("cannot remove an incremental state transfer that was already applied", "error", err) // the next start removes it
 	}
 }
 

@@ -36,7 +36,7 @@ import (
 //   - command.ErrDiskFull if the transfer does not fit on the disk.
 func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats, error) {
 	if !s.transfers.receiving.TryLock() {
-		return TransferStats{}, errors.New("receive copy: another copy is being received")
+		return TransferStats{}, errors.New("receive state transfer: another transfer is in progress")
 	}
 	defer s.transfers.receiving.Unlock()
 	began := time.Now()
@@ -51,7 +51,7 @@ func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats
 		s.dropIncoming() // Close skips this while a transfer is running
 	}
 	if err != nil {
-		return TransferStats{}, fmt.Errorf("receive copy: %w", err)
+		return TransferStats{}, fmt.Errorf("receive state transfer: %w", err)
 	}
 	return stats, nil
 }
@@ -72,7 +72,7 @@ func (s *State) receiveCopy(ctx context.Context, r io.Reader) (stats TransferSta
 	case command.CopyRange:
 		m, err = s.receiveRange(in, &h)
 	default:
-		err = fmt.Errorf("the stream is a copy of kind %q, which this build does not know", h.Kind)
+		err = fmt.Errorf("this version does not support state transfers of kind %q", h.Kind)
 	}
 	if err != nil {
 		return stats, err
@@ -126,7 +126,7 @@ func (s *State) takePartial(h *transferHeader) (*builder, error) {
 				_ = b.close()
 			}
 			s.dropIncoming()
-			return nil, errors.New("the stream goes on with another copy")
+			return nil, errors.New("the stream resumes a different state transfer")
 		}
 		b.addSource(&h.Compaction)
 		return b, nil
@@ -170,7 +170,7 @@ func (s *State) dropIncoming() {
 	}
 	s.transfers.partial, s.transfers.spool, s.transfers.staged = nil, nil, nil
 	if err := os.RemoveAll(filepath.Join(s.cfg.Dir, datadir.IncomingDir)); err != nil {
-		s.log.Warn("remove unfinished copy", "error", err) // OpenState removes it too
+		s.log.Warn("cannot remove an unfinished state transfer", "error", err) // OpenState removes it too
 	}
 }
 
@@ -196,7 +196,7 @@ type spaceFailure struct {
 // to report.
 func (s *State) recordSpaceFailure(cause error, took time.Duration) error {
 	u := &spaceFailure{free: s.cfg.Disk.Free(), until: time.Now().Add(min(max(noSpacePauseFactor*took, spaceRetry), maxNoSpacePause))}
-	u.err = command.ErrDiskFull.With("a copy does not fit into %d MiB; free some space, or enlarge the disk: %v", u.free>>20, cause)
+	u.err = command.ErrDiskFull.With("the state transfer does not fit into %d MiB; free some space, or enlarge the disk: %v", u.free>>20, cause)
 	if s.transfers.noSpace.Swap(u) == nil {
 		s.log.Error("this node cannot catch up", "error", u.err)
 	}

@@ -58,7 +58,7 @@ func (s *State) WriteTransfer(ctx context.Context, request []byte, w io.Writer) 
 	var req transferRequest
 	if len(request) > 0 {
 		if err := json.Unmarshal(request, &req); err != nil {
-			return fmt.Errorf("write copy: decode request: %w", err)
+			return fmt.Errorf("send state transfer: decode request: %w", err)
 		}
 	}
 	if err := s.holdForStream(ctx, func(hold *streamHold) error {
@@ -70,7 +70,7 @@ func (s *State) WriteTransfer(ctx context.Context, request []byte, w io.Writer) 
 		}
 		return err
 	}); err != nil {
-		return fmt.Errorf("write copy: %w", err)
+		return fmt.Errorf("send state transfer: %w", err)
 	}
 	return nil
 }
@@ -82,11 +82,11 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 	m := &ver.meta
 	switch {
 	case req.Format > schema.Format:
-		return fmt.Errorf("the asker's state format %d is newer than this build knows; use a newer holdfast", req.Format)
+		return fmt.Errorf("the requesting node uses state format %d, which is newer than this version supports; upgrade this node", req.Format)
 	case req.Cluster != "" && m.Cluster.ID != "" && req.Cluster != m.Cluster.ID:
-		return command.ErrWrongCluster.With("the request is of %q, this state of %q", req.Cluster, m.Cluster.ID)
+		return command.ErrWrongCluster.With("the request is from cluster %q, but this replica belongs to cluster %q", req.Cluster, m.Cluster.ID)
 	case !req.Full && (req.Revision > m.Revision || req.Applied > m.Applied):
-		return command.ErrNotReady.With("this node is at revision %d and index %d, the asker at %d and %d",
+		return command.ErrNotReady.With("this node is at revision %d (index %d), behind the requesting node at revision %d (index %d)",
 			m.Revision, m.Applied, req.Revision, req.Applied)
 	}
 	if floor := ver.file.floor(m.Oldest); floor > m.Oldest {
@@ -95,7 +95,7 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 		} else if ok && req.Repair == nil && (req.Resume == nil || !req.Resume.Past) {
 			return send.delta(req)
 		}
-		return command.ErrHistoryAway.With("of this node only what follows revision %d can be had", floor)
+		return command.ErrHistoryAway.With("this node only has the history after revision %d", floor)
 	}
 	if r := req.Resume; r != nil {
 		if ok, err := s.canResume(r, m, compaction); err != nil {
@@ -103,7 +103,7 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 		} else if ok {
 			return send.full(r)
 		} else if r.Past {
-			return command.ErrNotReady.With("this node does not know the past of revision %d", r.Anchor)
+			return command.ErrNotReady.With("this node does not have the history before revision %d", r.Anchor)
 		}
 	}
 	if req.Repair != nil && !req.Full {
@@ -118,7 +118,7 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 		return send.delta(req)
 	}
 	if req.Most > 0 {
-		return command.ErrNotReady.With("there is no delta of the size that is asked for")
+		return command.ErrNotReady.With("no incremental state transfer is possible within the requested size")
 	}
 	if req.Present {
 		if send.currentOnly, err = s.shouldOmitPast(); err != nil {

@@ -146,7 +146,7 @@ func (s *State) flushOnce() error {
 	}
 	if ver := s.current.Load(); ver.immutable != nil {
 		if ver.file == s.unwritable.Load() {
-			return command.ErrDamaged.With("the flush before met it")
+			return command.ErrDamaged.With("an earlier flush found corruption")
 		}
 		// The previous flush ran out of space and gave up when the store was closed. The Raft log
 		// still has the missing changes.
@@ -187,9 +187,9 @@ func (s *State) flushOnce() error {
 	return nil
 }
 
-var errReplaced = errors.New("the state was replaced meanwhile")
+var errReplaced = errors.New("the state file was replaced during the operation")
 
-var errUnflushed = errors.New("the last changes are not in the state file, for want of space; the next start applies them from the log")
+var errUnflushed = errors.New("the disk is too full to write the latest changes to the state file; the next start applies them from the Raft log")
 
 // writeMemtable writes a frozen memtable to the file, and retries while the disk is full. Meanwhile
 // new changes accumulate in memory up to twice the buffer limit, and then applying blocks.

@@ -53,15 +53,15 @@ func (s *State) retryForSpace(pause, write func() error) error {
 		switch {
 		case err == nil:
 			if logged {
-				s.log.Info("there is space again: the state is written")
+				s.log.Info("resumed writing the state file")
 			}
 			return nil
 		case !disk.Full(err) && !atomicfile.Scarce(err):
 			return err
 		case !logged:
-			why := "the disk is full: the state waits for space"
+			why := "the disk is full: waiting for free space to write the state file"
 			if atomicfile.Scarce(err) {
-				why = "the process lacks descriptors or memory: the state waits"
+				why = "out of file descriptors or memory: waiting to write the state file"
 			}
 			s.log.Error(why, "error", err)
 			logged = true

@@ -38,12 +38,12 @@ func (s *Service) checkNightly(ctx context.Context, p *backupConfig, w *journal.
 			continue
 		}
 		if c.Seconds = time.Since(began).Seconds(); err == nil {
-			s.log.Info("the backup is checked", "revision", c.Revision, "keys", c.Keys, "restored", c.Restored)
+			s.log.Info("backup check passed", "revision", c.Revision, "keys", c.Keys, "restored", c.Restored)
 			last.Store(c)
 			backoff.Reset()
 			continue
 		}
-		s.log.Error("the backup has failed its check", "error", err)
+		s.log.Error("backup check failed", "error", err)
 		c.Problem = err.Error()
 		last.Store(c)
 		backoff.Wait(ctx)

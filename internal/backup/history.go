@@ -45,7 +45,7 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	last := p.Span.Last
 	switch {
 	case p.Cluster != s.cluster():
-		return command.ErrJournal.With("it is of cluster %s", p.Cluster)
+		return command.ErrJournal.With("the backup belongs to cluster %s", p.Cluster)
 	case selected > last.Revision && !s.historyContinues(last):
 		return command.ErrNoMoment.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier", last.Revision, last.Time.Format(time.RFC3339))
 	}
@@ -107,7 +107,7 @@ func (s *Service) openBackup(ctx context.Context) (*journal.Reader, error) {
 		return nil, err
 	}
 	if settings == nil {
-		return nil, s.withOtherSources(ctx, command.ErrNoMoment.With("history begins later, and the cluster keeps no backup"))
+		return nil, s.withOtherSources(ctx, command.ErrNoMoment.With("the retained history does not go back that far, and the cluster has no backup"))
 	}
 	p, err := parseSettings(settings)
 	if err != nil {
@@ -123,7 +123,7 @@ func wrapReadError(err error) error {
 	if _, coded := errors.AsType[*command.Error](err); err == nil || coded {
 		return err
 	}
-	return command.ErrNoMoment.With("history begins later, and this node cannot read the backup: %v", err)
+	return command.ErrNoMoment.With("the retained history does not go back that far, and this node cannot read the backup: %v", err)
 }
 
 // PastOfSnapshot returns the records under prefix in a snapshot file, sorted by key. The returned

@@ -75,7 +75,7 @@ func (s *Service) writeBackup(ctx context.Context, settings *command.BackupSetti
 	if p.Cluster = s.cluster(); settings.Override {
 		p.Override = settings.Updated.Format(time.RFC3339Nano)
 	}
-	s.log.Info("this node writes the backup", "to", settings.To)
+	s.log.Info("this node is now writing the backup", "to", settings.To)
 	w := journal.NewWriter(p.Config)
 	var checked atomic.Pointer[command.BackupCheck]
 	stop := start(ctx, w.Run, func(ctx context.Context) { s.checkNightly(ctx, &p, w, &checked) })
@@ -92,7 +92,7 @@ func (s *Service) writeBackup(ctx context.Context, settings *command.BackupSetti
 		if ack, stuck := w.Status(); !stuck || ack.Durable.Revision != durable {
 			lastProgress, durable = time.Now(), ack.Durable.Revision
 		} else if time.Since(lastProgress) > stuckTimeout && len(s.state.Members()) > 1 {
-			s.log.Warn("this node leaves the backup to others", "because", ack.Problem)
+			s.log.Warn("backup is making no progress on this node; letting another node write it", "because", ack.Problem)
 			stop()
 			retry.Sleep(ctx, yieldPeriod)
 			return

@@ -45,7 +45,7 @@ func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.
 	lost := record.Update(ack.Location, now, ack.RetainedFrom, s.now())
 	res, err := s.Propose(ctx, record.Put(setting, revision))
 	if err == nil && res.OK && len(lost) > 0 {
-		s.log.Error("points in time can no longer be restored, though their retention has not ended; the alert stays until holdfast backup acknowledge",
+		s.log.Error("some points in time within the retention period can no longer be restored; the alert stays active until you run holdfast backup acknowledge",
 			"lost", lost.Describe(), "location", ack.Location)
 	}
 	return err

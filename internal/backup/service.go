@@ -70,7 +70,7 @@ func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]b
 	case command.ShortID(own.ID) != after.Cluster:
 		return nil, otherCluster(after.Cluster, command.ShortID(own.ID))
 	case own.Epoch < after.Epoch:
-		return nil, command.ErrFenced.With("the journal is of epoch %d, this node of %d", after.Epoch, own.Epoch)
+		return nil, command.ErrFenced.With("the journal is at epoch %d, but this node is at epoch %d", after.Epoch, own.Epoch)
 	}
 	poll, cancel := context.WithTimeout(ctx, time.Second)
 	_ = s.state.WaitRevision(poll, after.Revision+1) // a timeout is not an error
@@ -89,7 +89,7 @@ func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]b
 	}
 	page, err := s.state.ChangesAfter(after)
 	if errors.Is(err, command.ErrRevisionNotReached) {
-		err = command.ErrCompacted.With("the cluster was put back to before revision %d", after.Revision)
+		err = command.ErrCompacted.With("the cluster was rolled back to before revision %d", after.Revision)
 	}
 	return page, err
 }
@@ -100,7 +100,7 @@ func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]b
 func otherCluster(theirs, ours string) error {
 	return &command.Error{
 		Code: command.ErrJournal.Code, Message: "the location belongs to another cluster",
-		Detail: fmt.Sprintf("it has the files of cluster %s, and this is cluster %s: each cluster needs a place of its own", theirs, ours),
+		Detail: fmt.Sprintf("it contains the files of cluster %s, but this is cluster %s: each cluster needs its own location", theirs, ours),
 		Hint:   "choose a new, empty location; the files in this one can still be restored",
 	}
 }

@@ -26,25 +26,25 @@ type backupConfig struct {
 func parseSettings(s *command.BackupSettings) (p backupConfig, err error) {
 	p.Name = command.BackupJournal
 	wrong := func(what string, err error) (backupConfig, error) { return p, fmt.Errorf("%s: %w", what, err) }
-	relative := errors.New("a path on the nodes' hosts must begin with /")
+	relative := errors.New("the path must be absolute, because it is used on the nodes' hosts")
 	if p.Store, err = journal.Locate(s.To); err != nil {
-		return wrong("its place", err)
+		return wrong("invalid location", err)
 	}
 	if dir, ok := p.Store.(journal.Dir); ok && !filepath.IsAbs(string(dir)) {
-		return wrong("its place", relative)
+		return wrong("invalid location", relative)
 	}
 	if p.identityFile = s.IdentityFile; s.IdentityFile != "" && !filepath.IsAbs(s.IdentityFile) {
-		return wrong("the identity file", relative)
+		return wrong("invalid identity file", relative)
 	}
 	if p.BaseEvery, err = units.ParseSpan(s.BaseEvery); err != nil {
-		return wrong("the time between bases", err)
+		return wrong("invalid interval between base snapshots", err)
 	}
 	if p.Keep, err = units.ParseSpan(s.Keep); err != nil {
-		return wrong("the time to keep", err)
+		return wrong("invalid retention period", err)
 	}
 	at, err := time.Parse("15:04", s.CheckAt)
 	if err != nil {
-		return wrong("the time of the check", fmt.Errorf("%q is no time of day such as 03:00", s.CheckAt))
+		return wrong("invalid time for the daily check", fmt.Errorf("%q is not a time of day such as 03:00", s.CheckAt))
 	}
 	p.checkAt = time.Duration(at.Hour())*time.Hour + time.Duration(at.Minute())*time.Minute
 	p.Recipients, err = journal.ParseRecipients(s.Recipients)

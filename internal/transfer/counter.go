@@ -95,17 +95,17 @@ func (to recipient) write(ctx context.Context, b Batch) (Applied, error) {
 		case reason != "":
 			r.Outcome, r.Detail = command.OutcomeRefused, reason
 		case rejected && to.source:
-			r.Outcome, r.Detail = command.OutcomeConflict, "changed at the source meanwhile, and stays there"
+			r.Outcome, r.Detail = command.OutcomeConflict, "kept at the source, because it changed there during the move"
 		case rejected:
-			r.Outcome, r.Detail = command.OutcomeConflict, "changed at the target meanwhile"
+			r.Outcome, r.Detail = command.OutcomeConflict, "changed at the target during the transfer"
 		case to.source:
 			r.Outcome = command.OutcomeMoved
 		case it.Deleted:
 			r.Outcome = command.OutcomeDeleted
 		case it.Flags != 0 && to.noFlags:
-			r.Detail = fmt.Sprintf("without its flags, %d", it.Flags)
+			r.Detail = fmt.Sprintf("copied without its flags (%d)", it.Flags)
 		case it.Held:
-			r.Detail = "without its session or lease"
+			r.Detail = "copied without its session or lease"
 		}
 		to.tally.add(r, it.bytes())
 	}

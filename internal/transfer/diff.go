@@ -60,7 +60,7 @@ type differ struct {
 	found func([]pair) error
 }
 
-var errBadPage = command.ErrRemote.With("its answer does not fit the question")
+var errBadPage = command.ErrRemote.With("the response does not match the request")
 
 // all compares all keys.
 func (d *differ) all(ctx context.Context) error {

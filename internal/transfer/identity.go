@@ -25,9 +25,9 @@ func (known Identities) check(from Info, to ...Info) error {
 	for i, then := range known {
 		switch {
 		case now[i].Cluster != then.Cluster:
-			return command.ErrInvalidJob.With("the %s is another cluster than when the job was made: %s, not %s", side, now[i].Cluster, then.Cluster)
+			return command.ErrInvalidJob.With("the %s is not the cluster that the job was created for: it is %s, expected %s", side, now[i].Cluster, then.Cluster)
 		case now[i].Prefix != then.Prefix:
-			return command.ErrInvalidJob.With("the %s's token has another root than when the job was made: it leads to %q, not %q", side, now[i].Prefix, then.Prefix)
+			return command.ErrInvalidJob.With("the root of the %s's token has changed since the job was created: the prefix now resolves to %q, expected %q", side, now[i].Prefix, then.Prefix)
 		}
 		side = "target"
 	}

@@ -63,7 +63,7 @@ type Link struct {
 func NewLink(e command.Endpoint, n Network) (*Link, error) {
 	for _, a := range e.Addresses {
 		if u, err := url.Parse(a); err != nil || u.Hostname() == "" || a != "http://"+u.Host && a != "https://"+u.Host {
-			return nil, command.ErrInvalidJob.With("an address must be http://host:port or https://host:port, and nothing more")
+			return nil, command.ErrInvalidJob.With("an address must be http://host:port or https://host:port, without a path, query or credentials")
 		}
 	}
 	conf, err := tlsConfig(&e, n.TLS)
@@ -124,7 +124,7 @@ func tlsConfig(e *command.Endpoint, base *tls.Config) (*tls.Config, error) {
 	conf.ServerName = cmp.Or(e.ServerName, conf.ServerName)
 	if e.CA != "" {
 		if conf.RootCAs = x509.NewCertPool(); !conf.RootCAs.AppendCertsFromPEM([]byte(e.CA)) {
-			return nil, errors.New("its authority is no certificate in PEM")
+			return nil, errors.New("its CA is not a PEM certificate")
 		}
 	}
 	if c := e.Credentials; c.Certificate != "" || c.Key != "" {
@@ -236,7 +236,7 @@ func (l *Link) Call(ctx context.Context, r *Request) (*Reply, error) {
 }
 
 // ErrNoTransfers matches the error of a call to a release of Holdfast that has no transfer endpoint.
-var ErrNoTransfers = errors.New("its version does not support transfers: upgrade it, or name it as consul://")
+var ErrNoTransfers = errors.New("its version does not support transfers: upgrade it, or use a consul:// address for it")
 
 // unsupported is a command.ErrRemote that also matches ErrNoTransfers.
 type unsupported struct{ error }
@@ -250,7 +250,7 @@ func (u unsupported) Unwrap() []error { return []error{u.error, ErrNoTransfers} 
 func (l *Link) ResponseError(res *http.Response) error {
 	var said struct{ Error, Message string }
 	if json.NewDecoder(io.LimitReader(res.Body, 64<<10)).Decode(&said) != nil || said.Error == "" {
-		return l.Failed(errors.New("it answers " + res.Status + ", and not as a node of Holdfast would"))
+		return l.Failed(errors.New("it responded with " + res.Status + " and does not appear to be a Holdfast node"))
 	}
 	detail := func(e *command.Error) string {
 		return "at " + l.Endpoint.String() + ": " + strings.TrimPrefix(said.Message, e.Message+": ")

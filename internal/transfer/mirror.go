@@ -61,7 +61,7 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 	}
 	if !replace {
 		if it, err := firstItem(ctx, target); it != nil {
-			return command.ErrInvalidJob.With("the target has keys under its prefix, such as %q, which a mirror overwrites or deletes: allow that with --replace", it.Key)
+			return command.ErrInvalidJob.With("the target already has keys under its prefix, such as %q, and the mirror would overwrite or delete them: use --replace to allow this", it.Key)
 		} else if err != nil {
 			return err
 		}
@@ -128,14 +128,14 @@ type Mirror struct {
 }
 
 var (
-	errReleased = command.ErrInvalidJob.With("the mirror was released at its target")
+	errReleased = command.ErrInvalidJob.With("the mirror was released at its target, so it can no longer write there")
 	// errSourceInconsistent restarts a resync in which two reads of the source disagreed.
 	errSourceInconsistent = errors.New("two reads of the source disagree")
 	// errSourceRebuilt stops a mirror whose source appears to have been rebuilt from scratch, so
 	// that the mirror does not empty its target. The identity check cannot catch this case, because
 	// a rebuilt Consul or etcd cluster can have the same identity as before.
 	errSourceRebuilt = command.ErrInvalidJob.With("the source has gone back to an earlier revision and has no keys under the prefix, so it may have been rebuilt, and nothing was deleted at the target: " +
-		"restore the source and resume the job, or end the job and delete the target's keys if the source is meant to be empty")
+		"restore the source and resume the job, or remove the job and delete the target's keys if the source is meant to be empty")
 )
 
 // Run mirrors the source until ctx is done or a permanent error occurs. If Switch is set, it also
@@ -156,7 +156,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 		case errors.Is(err, ErrNoHistory):
 			m.needsResync, pause = true, min(max(m.resyncTook, restartPause), longestRestartPause)
 		case errors.Is(err, command.ErrCompacted):
-			m.requestResync("the source's history does not lead on from what the target has (%v)", err)
+			m.requestResync("the source's history does not continue from the target's position (%v)", err)
 		case err == errReleased && m.Switch: // an earlier run released it, but stopped before reporting that
 			return m.compare(ctx)
 		default:
@@ -233,7 +233,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	own := m.toInfo.Mirrors[i]
 	if !slices.Equal(own.Cursor, m.stored) {
 		if own.Cursor == nil && m.cursor.At.Revision != 0 {
-			m.requestResync("the target was interrupted or has gone back, and may have lost writes")
+			m.requestResync("the target was interrupted or rolled back, and may have lost writes")
 		}
 		m.adopt(own.Cursor)
 	}
@@ -241,7 +241,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 		return err
 	}
 	if own.OwnerCluster != "" && own.OwnerCluster != m.fromInfo.Cluster {
-		return command.ErrInvalidJob.With("the source is another cluster than when the mirror was made: %s, not %s", m.fromInfo.Cluster, own.OwnerCluster)
+		return command.ErrInvalidJob.With("the source is not the cluster that the mirror was created for: it is %s, expected %s", m.fromInfo.Cluster, own.OwnerCluster)
 	}
 	if err := cmp.Or(m.Known.check(m.fromInfo, m.toInfo), checkCircle(&m.fromInfo, &m.toInfo)); err != nil {
 		return err
@@ -320,7 +320,7 @@ func (m *Mirror) verifySource(ctx context.Context) error {
 	defer to.Close()
 	d := differ{from: from, to: to, equality: m.equality(), tally: &Counter{}, found: func(pairs []pair) error {
 		if len(pairs) > 0 {
-			return command.ErrCompacted.With("at revision %d it differs from the target in %q, so it may have been restored", from.At.Revision, pairs[0].key())
+			return command.ErrCompacted.With("at revision %d the source differs from the target in key %q, so it may have been restored", from.At.Revision, pairs[0].key())
 		}
 		return ctx.Err()
 	}}
@@ -395,7 +395,7 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	if n := m.Counter.Counts().Different; n > 0 {
-		m.requestResync("%d differed at the switch; is the source still written to?", n)
+		m.requestResync("%d keys differed at the switchover; check whether clients still write to the source", n)
 		return false, nil
 	}
 	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID) })

@@ -141,7 +141,7 @@ func (q *Query) split(t table) (p Page, err error) {
 // part's worth of keys from each range, even if t has many more there.
 func (q *Query) match(t table) (p Page, err error) {
 	if len(q.Match) > pageParts {
-		return p, command.ErrInvalidJob.With("%d parts in one query, %d are allowed", len(q.Match), pageParts)
+		return p, command.ErrInvalidJob.With("the query has %d parts, but the limit is %d", len(q.Match), pageParts)
 	}
 	h, r := partHash{hash: sha256.New(), noFlags: q.NoFlags}, Range{Before: q.From}
 	for _, theirs := range q.Match {

@@ -79,7 +79,7 @@ func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error
 
 func (c *call) authorize(ctx context.Context) (err error) {
 	if len(c.scope.Except) > MaxExcept || slices.Contains(c.scope.Except, "") {
-		return command.ErrInvalidJob.With("up to %d prefixes can be left out, and not the empty one", MaxExcept)
+		return command.ErrInvalidJob.With("at most %d prefixes can be excluded, and none of them may be empty", MaxExcept)
 	}
 	if c.Who != nil {
 		if c.who, err = c.Who(ctx); err != nil {
@@ -88,10 +88,10 @@ func (c *call) authorize(ctx context.Context) (err error) {
 		c.scope.Prefix = c.who.Root + c.scope.Prefix
 	}
 	if err := c.CheckKey(c.scope.Prefix); err != nil {
-		return command.ErrInvalidJob.With("prefix: %v", err)
+		return command.ErrInvalidJob.With("invalid prefix: %v", err)
 	}
 	if strings.HasPrefix(c.scope.Prefix, "/") {
-		return command.ErrInvalidJob.With("the prefix %q begins with a slash, which keys do not", c.scope.Prefix)
+		return command.ErrInvalidJob.With("the prefix %q starts with a slash, but keys never do: remove the slash", c.scope.Prefix)
 	}
 	return c.requireAccess(acl.Read, c.scope)
 }
@@ -115,7 +115,7 @@ func (c *call) requireAccess(access acl.Access, scope command.Scope) error {
 	if d.Allowed {
 		return nil
 	}
-	why := "no rule is about them"
+	why := "no rule matches them"
 	if d.Rule != nil {
 		why = "decided by " + d.Rule.String()
 	}
@@ -125,7 +125,7 @@ func (c *call) requireAccess(access acl.Access, scope command.Scope) error {
 // Forbidden returns a command.ErrForbidden with a hint for users of transfer jobs.
 func Forbidden(format string, args ...any) error {
 	err := command.ErrForbidden.With(format, args...)
-	err.Hint = "use a token that may, or leave those keys out with --except"
+	err.Hint = "use a token that has this permission, or exclude those keys with --except"
 	return err
 }
 
@@ -133,7 +133,7 @@ func Forbidden(format string, args ...any) error {
 func (c *call) view(ctx context.Context, o command.ReadOptions, fn func(command.View) error) error {
 	_, err := c.Node.Read(ctx, o, func(v command.View) error {
 		if id := v.Cluster().ID; c.cluster != "" && c.cluster != id {
-			return command.ErrInvalidJob.With("another cluster answers than at first: %s, not %s", id, c.cluster)
+			return command.ErrInvalidJob.With("a different cluster now responds at this address: %s, expected %s", id, c.cluster)
 		}
 		return fn(v)
 	})
@@ -182,7 +182,7 @@ func CheckLevel(v command.View) error {
 	members, err := v.Members()
 	for _, m := range members {
 		if m.Level < command.LevelMirrors {
-			return command.ErrCommandLevel.With("%s knows no jobs and mirrors: its version is %s", m.Name, m.Version)
+			return command.ErrCommandLevel.With("%s runs version %s, which does not support jobs and mirrors", m.Name, m.Version)
 		}
 	}
 	return err

@@ -29,13 +29,13 @@ const (
 func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, fn func(command.View) error) error {
 	err := c.view(ctx, o, func(v command.View) error {
 		if at.Revision > v.Revision() {
-			return command.ErrCompacted.With("revision %d was never given by this cluster, which is at %d", at.Revision, v.Revision())
+			return command.ErrCompacted.With("revision %d does not exist in this cluster, which is at revision %d", at.Revision, v.Revision())
 		}
 		if len(at.Lineage) > 0 {
 			if lineage, err := v.LineageAt(at.Revision); err != nil {
 				return err
 			} else if !bytes.Equal(blindLineage(lineage), at.Lineage) && !bytes.Equal(lineage[:], at.Lineage) {
-				return command.ErrCompacted.With("revision %d is of another past: the cluster was put back to a backup", at.Revision)
+				return command.ErrCompacted.With("revision %d belongs to a different history, because the cluster was restored from a backup", at.Revision)
 			}
 		}
 		return fn(v)

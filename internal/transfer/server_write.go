@@ -115,11 +115,11 @@ func (c *call) rejectReason(key string, it *Item) string {
 	case key == "":
 		return "the key of the prefix itself would have no name at the target; delete it or empty its value at the source"
 	case c.scope.Excepts(it.Key):
-		return "the key is among those left out"
+		return "the key is under an excluded prefix"
 	case it.Size > c.MaxValue || !it.loaded():
 		return fmt.Sprintf("the value is too large: %d bytes, and --max-value is %d", it.Size, c.MaxValue)
 	case c.who != nil && !c.who.May(acl.Write, acl.Key, key):
-		return fmt.Sprintf("token %s may not write it", c.who.Accessor)
+		return fmt.Sprintf("token %s may not write this key", c.who.Accessor)
 	}
 	return ""
 }
@@ -148,18 +148,18 @@ func (c *call) setMirror(ctx context.Context, set command.MirrorSet) error {
 		return err
 	}
 	if m.Forward && c.who != nil && (c.who.Root != "" || !c.who.May(acl.Write, acl.Operator, "")) {
-		return Forbidden(`token %s needs operator = "write" to have clients' writes and tokens forwarded`, c.who.Accessor)
+		return Forbidden(`token %s needs operator = "write" to set up a mirror that forwards clients' writes and tokens`, c.who.Accessor)
 	}
 	if b, _ := json.Marshal(m); len(b) > maxMirror || command.Validate(&set) != nil || m.Forward && m.Owner.Local() {
-		return command.ErrInvalidJob.With("a mirror has an ID and an owner, in up to %d bytes with its authorities", maxMirror)
+		return command.ErrInvalidJob.With("a mirror needs an ID and an owner, and its definition must not exceed %d bytes, including CA certificates", maxMirror)
 	}
 	if _, err := c.propose(ctx, &set); err != nil {
 		return err
 	}
 	if set.Release {
-		c.log("mirror released, its keys are writable", "mirror", m.ID)
+		c.log("mirror released; its keys are now writable", "mirror", m.ID)
 	} else {
-		c.log("mirror took ownership, its keys are read-only", "mirror", m.ID, "owner", m.Owner.String())
+		c.log("mirror took ownership; its keys are now read-only", "mirror", m.ID, "owner", m.Owner.String())
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func indexKey(key string) []byte { return []byte("/" + key) }
 
 func (s *Spool) add(it Item) error {
 	if len(it.Key) >= bbolt.MaxKeySize {
-		return command.ErrInvalidJob.With("the key that begins %q has %d bytes: leave it out with --except", it.Key[:100], len(it.Key))
+		return command.ErrInvalidJob.With("the key that starts with %q is too long (%d bytes): exclude it with --except", it.Key[:100], len(it.Key))
 	}
 	p := indexEntry{key: strings.Clone(it.Key), offset: s.size}
 	if !it.Deleted {
@@ -217,5 +217,5 @@ func (s *Spool) Changes(context.Context, ChangeQuery) (Changes, error) {
 
 // Apply implements Store.
 func (s *Spool) Apply(context.Context, Batch) (Applied, error) {
-	return Applied{}, command.ErrInvalidJob.With("a file cannot be written to")
+	return Applied{}, command.ErrInvalidJob.With("a file cannot be the target of a transfer")
 }

@@ -125,7 +125,7 @@ func (t *Task) Send(ctx context.Context) error {
 
 func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) (err error) {
 	if first := t.Spec.FirstRevision; first > from.At.Revision+1 {
-		return command.ErrInvalidJob.With("revision %d was never given by the source, which is at %d", first, from.At.Revision)
+		return command.ErrInvalidJob.With("revision %d does not exist at the source, which is at revision %d", first, from.At.Revision)
 	}
 	mode := t.effectiveMode()
 	if mode == command.ModeMove { // touchCopies needs target revisions from after the snapshot

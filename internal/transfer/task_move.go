@@ -44,9 +44,9 @@ func (t *Task) safeToDelete(ctx context.Context, items []Item, targets []*Snapsh
 			switch {
 			case p.from == nil || !p.same(toInfo[i].NoFlags):
 			case !p.same(false):
-				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "its flags would be lost, so it stays at the source"}, 0)
+				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "kept at the source, because its flags would be lost"}, 0)
 			case p.from.Held:
-				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "locked at the source, and stays there"}, 0)
+				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "kept at the source, because it is locked there"}, 0)
 			default:
 				copies = append(copies, p)
 			}
@@ -111,4 +111,4 @@ func firstBatch(pairs []pair) []pair {
 	return pairs[:n]
 }
 
-const lostAtTarget = "deleted at the target meanwhile, and stays at the source"
+const lostAtTarget = "kept at the source, because it was deleted at the target during the move"

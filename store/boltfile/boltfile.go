@@ -101,7 +101,7 @@ func CheckMetas(path string) error {
 		if _, ok, err := p.ReadMeta(i * p.PageSize); err != nil {
 			return err
 		} else if !ok {
-			return errors.New("one of its two headers is damaged: its last write may be lost")
+			return errors.New("one of its two headers is corrupt, so its last write may be lost")
 		}
 	}
 	return nil
@@ -182,7 +182,7 @@ func (p *File) readHeader() error {
 		return errors.New("has no valid header")
 	}
 	if p.Pages > uint64(p.Size)/uint64(p.PageSize) {
-		return fmt.Errorf("is cut short: it has %d bytes of at least %d", p.Size, p.Pages*uint64(p.PageSize))
+		return fmt.Errorf("is truncated: it has %d bytes, expected at least %d", p.Size, p.Pages*uint64(p.PageSize))
 	}
 	return nil
 }
@@ -218,7 +218,7 @@ func ParseMeta(page []byte) (m Meta, ok bool) {
 }
 
 // ErrPage reports a malformed page.
-var ErrPage = errors.New("has a damaged page")
+var ErrPage = errors.New("has a corrupt page")
 
 // Get returns the value of key in a top-level bucket, or nil if the bucket or key does not exist.
 func (p *File) Get(bucket, key string) ([]byte, error) {

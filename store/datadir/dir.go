@@ -142,7 +142,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	}
 	if err := syncOrReload(path); err != nil {
 		_ = Unlock(lock)
-		return nil, &Error{Path: path, Cause: "cannot be read as the disk has it", Remedy: "check the disk", Err: err}
+		return nil, &Error{Path: path, Cause: "cannot be synced or reread from disk", Remedy: "check the disk", Err: err}
 	}
 	// Inspect again, because another process could have changed the directory before we locked it.
 	found, ok, err = Inspect(path)
@@ -165,7 +165,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	}
 	if err != nil {
 		_ = Unlock(lock)
-		return nil, &Error{Path: path, Cause: "cannot record this start", Remedy: "check the disk and its free space", Err: err}
+		return nil, &Error{Path: path, Cause: "cannot be updated at startup", Remedy: "check the disk and its free space", Err: err}
 	}
 	return d, nil
 }
@@ -173,14 +173,14 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 // sameNode returns an error unless id matches the identity that was found in the directory.
 func sameNode(path string, found Identity, ok bool, id Identity) error {
 	if id.ID == "" {
-		return &Error{Path: path, Cause: "was opened without an identity", Remedy: "make one with NewIdentity"}
+		return &Error{Path: path, Cause: "was opened without an identity", Remedy: "create one with NewIdentity"}
 	}
 	if ok && found.ID != id.ID {
 		return &Error{Path: path, Cause: fmt.Sprintf("belongs to node %s, not to %s", found.ID, id.ID),
 			Remedy: "choose another --data-dir, or start it as the node it belongs to"}
 	}
 	if !ok && id.Starts > 0 { // the directory existed when id was read from it
-		return &Error{Path: path, Cause: "is away: it held the data of node " + id.ID, Remedy: "check the storage it lies on"}
+		return &Error{Path: path, Cause: "has disappeared: it held the data of node " + id.ID, Remedy: "check that its volume is mounted"}
 	}
 	return nil
 }
@@ -219,14 +219,14 @@ func makeDir(path string) error {
 func lockDir(path string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(path, LockFile), os.O_RDWR|os.O_CREATE, FileMode)
 	if err != nil {
-		return nil, &Error{Path: path, Cause: "cannot be locked", Remedy: "give this user the right to write it", Err: err}
+		return nil, &Error{Path: path, Cause: "cannot be locked", Remedy: "give this user write permission", Err: err}
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		defer f.Close()
 		if !errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, &Error{Path: path, Cause: "cannot be locked", Remedy: "choose a file system with file locks", Err: err}
+			return nil, &Error{Path: path, Cause: "cannot be locked", Remedy: "use a file system that supports file locks", Err: err}
 		}
-		return nil, &Error{Path: path, Cause: "is in use by " + lockHolder(f), Remedy: "stop it, or choose another --data-dir"}
+		return nil, &Error{Path: path, Cause: "is in use by " + lockHolder(f), Remedy: "stop that process, or choose another --data-dir"}
 	}
 	if err := f.Truncate(0); err == nil {
 		fmt.Fprintln(f, os.Getpid()) // informational only, so errors are ignored
@@ -243,7 +243,7 @@ func LockShared(dir string) (*os.File, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, &Error{Path: dir, Cause: "cannot be locked", Remedy: "check it as a user who may read it", Err: err}
+		return nil, &Error{Path: dir, Cause: "cannot be locked", Remedy: "run the command as a user who can read it", Err: err}
 	}
 	err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
 	if err == nil {
@@ -251,7 +251,7 @@ func LockShared(dir string) (*os.File, error) {
 	}
 	defer f.Close()
 	if !errors.Is(err, unix.EWOULDBLOCK) {
-		return nil, &Error{Path: dir, Cause: "cannot be locked", Remedy: "check it where the file system has file locks", Err: err}
+		return nil, &Error{Path: dir, Cause: "cannot be locked", Remedy: "use a file system that supports file locks", Err: err}
 	}
 	return nil, &Error{Path: dir, Cause: "is in use by " + lockHolder(f), Remedy: "stop the node first"}
 }
@@ -290,7 +290,7 @@ func (d *Dir) OpenLogs(kind string) (*raftlog.Logs, error) {
 	case d.closed:
 		return nil, os.ErrClosed
 	case d.logs != nil:
-		return nil, fmt.Errorf("the logs of %s are open already", d.path)
+		return nil, fmt.Errorf("the Raft log in %s is already open", d.path)
 	}
 	l, err := raftlog.Open(raftlog.Config{
 		Dir: d.path, Node: d.id.ID, Kind: kind, Recorded: d.id.LogStore, SegmentBytes: d.SegmentBytes, Disk: d.disk, Log: d.log, Step: d.step,
@@ -306,7 +306,7 @@ func (d *Dir) OpenLogs(kind string) (*raftlog.Logs, error) {
 		},
 	})
 	if part, ok := errors.AsType[*raftlog.PartError](err); ok {
-		remedy := "check the disk; if the file is damaged, move the directory away and let the node join anew"
+		remedy := "check the disk; if the file is corrupt, move the directory away so that the node joins as a new member"
 		if errors.Is(err, fs.ErrPermission) {
 			remedy = chownRemedy(d.path)
 		}
@@ -328,7 +328,7 @@ func (d *Dir) CheckUsable() error {
 		return err
 	}
 	if !ok || found.ID != d.Identity().ID {
-		return &Error{Path: d.path, Cause: "does not hold the data of this node", Remedy: "put it back"}
+		return &Error{Path: d.path, Cause: "no longer contains this node's data", Remedy: "restore or remount the original directory"}
 	}
 	return d.disk.TryWrite()
 }
@@ -355,11 +355,11 @@ func (d *Dir) SetCluster(clusterID string, epoch uint64) error {
 	id := d.id
 	switch {
 	case clusterID == "":
-		return errors.New("set cluster: the cluster has no id")
+		return errors.New("set cluster: the cluster ID is empty")
 	case id.ClusterID != "" && id.ClusterID != clusterID:
 		return command.ErrWrongCluster.With("data directory %s belongs to cluster %s, not to %s", d.path, id.ClusterID, clusterID)
 	case epoch < id.Epoch:
-		return command.ErrStaleEpoch.With("data directory %s has met epoch %d, not %d", d.path, id.Epoch, epoch)
+		return command.ErrStaleEpoch.With("data directory %s has already seen epoch %d, which is newer than epoch %d", d.path, id.Epoch, epoch)
 	case id.ClusterID == clusterID && id.Epoch == epoch:
 		return nil
 	}
@@ -379,12 +379,12 @@ func (d *Dir) SetPaused(paused bool) error {
 	if d.Identity().Paused == paused {
 		return nil
 	}
-	return d.change("whether it is paused", func(id *Identity) { id.Paused = paused })
+	return d.change("the paused state", func(id *Identity) { id.Paused = paused })
 }
 
 // SetOutdated durably records that the directory no longer belongs to a member of the cluster.
 func (d *Dir) SetOutdated(o command.Outdated) error {
-	return d.change("that it is outdated", func(id *Identity) { id.Outdated = &o })
+	return d.change("the outdated state", func(id *Identity) { id.Outdated = &o })
 }
 
 // SetPromotion durably records an operator's request that this node become the first voter of a new

@@ -116,7 +116,7 @@ func decodeIdentity(b []byte) (Identity, error) {
 		return Identity{}, err
 	}
 	if id.ID == "" {
-		return Identity{}, errors.New("names no node")
+		return Identity{}, errors.New("contains no node ID")
 	}
 	return id, nil
 }

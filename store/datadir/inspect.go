@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-const copyRemedy = "copy it again as a whole from a stopped node, or start with an empty --data-dir and let the node join anew"
+const copyRemedy = "copy the whole directory again from the stopped node, or start with an empty --data-dir so that the node joins as a new member"
 
 // Inspect examines a data directory without creating, changing or locking anything. ok is false if
 // the directory is missing or empty and can be created.
@@ -48,25 +48,25 @@ func inspectOnce(path string) (Identity, bool, error) {
 		return Identity{}, false, &Error{Path: path, Cause: fmt.Sprintf(cause, args...), Remedy: remedy, Err: err}
 	}
 	if path == "" {
-		return Identity{}, false, errors.New("no data directory is given; name one with --data-dir")
+		return Identity{}, false, errors.New("no data directory given; set one with --data-dir")
 	}
 	fi, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return Identity{}, false, creatable(path)
 	case errors.Is(err, unix.ENOTDIR):
-		return fail(nil, "choose another --data-dir", "lies under a file")
+		return fail(nil, "choose another --data-dir", "has a parent that is not a directory")
 	case err != nil:
-		return fail(err, "check its permissions", "cannot be looked at")
+		return fail(err, "check its permissions", "cannot be accessed")
 	case !fi.IsDir():
 		return fail(nil, "choose another --data-dir", "is not a directory")
 	}
 	if err := mayWrite(path); err != nil {
-		return fail(err, addOtherDirRemedy(path, "give this user the right to write it"), "cannot be written")
+		return fail(err, addOtherDirRemedy(path, "give this user write permission"), "is not writable")
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		return fail(err, addOtherDirRemedy(path, "give this user the right to read it"), "cannot be read")
+		return fail(err, addOtherDirRemedy(path, "give this user read permission"), "cannot be read")
 	}
 
 	if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == IdentityFile }) {
@@ -85,9 +85,9 @@ func inspectOnce(path string) (Identity, bool, error) {
 		}
 		switch {
 		case len(ours) > 0:
-			return fail(nil, copyRemedy, "holds %s but no %s: it was copied only in part", strings.Join(ours, ", "), IdentityFile)
+			return fail(nil, copyRemedy, "contains %s but no %s, so it is an incomplete copy", strings.Join(ours, ", "), IdentityFile)
 		case len(others) > 0:
-			return fail(nil, "choose an empty or new --data-dir", "is not empty and not Holdfast's: it holds %s", shortList(others))
+			return fail(nil, "choose an empty or new --data-dir", "is not empty and does not belong to Holdfast: it contains %s", shortList(others))
 		}
 		return Identity{}, false, nil
 	}
@@ -95,21 +95,21 @@ func inspectOnce(path string) (Identity, bool, error) {
 	id, err := ReadIdentity(path)
 	switch {
 	case errors.Is(err, fs.ErrPermission), disk.Remedy(err) != "":
-		return fail(err, "give this user the right to read it", "has an %s that cannot be read", IdentityFile)
+		return fail(err, "give this user read permission", "has an %s that cannot be read", IdentityFile)
 	case err != nil:
-		return fail(err, "put the file back from a copy, or start with an empty --data-dir and let the node join anew", "has a damaged %s", IdentityFile)
+		return fail(err, "restore the file from a copy, or start with an empty --data-dir so that the node joins as a new member", "has a corrupt %s", IdentityFile)
 	case id.Format > IdentityFormat:
-		return fail(nil, "start the newer release again", "was written by a newer release: its format is %d, this build knows up to %d", id.Format, IdentityFormat)
+		return fail(nil, "run the newer release instead", "was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, IdentityFormat)
 	}
 	if id.Emptied {
-		return fail(nil, "run holdfast rejoin again, which completes it", "is being made that of a new member")
+		return fail(nil, "run holdfast rejoin again to complete it", "was only partly reset, because a rejoin was interrupted")
 	}
 	if part, err := missingPart(path, id); errors.Is(err, fs.ErrPermission) {
-		return fail(err, chownRemedy(path), "has a %s that this user may not use", part)
+		return fail(err, chownRemedy(path), "has a %s that this user cannot access", part)
 	} else if remedy := disk.Remedy(err); remedy != "" {
 		return fail(err, remedy, "has a %s that cannot be read", part)
 	} else if err != nil {
-		return fail(nil, copyRemedy, "is not complete: %s %s", part, DescribeError(err))
+		return fail(nil, copyRemedy, "is incomplete: %s %s", part, DescribeError(err))
 	}
 	return id, true, nil
 }
@@ -127,7 +127,7 @@ func addOtherDirRemedy(path, remedy string) string {
 // chownRemedy returns the remedy for files that belong to another user, as happens after a start as
 // root.
 func chownRemedy(path string) string {
-	return fmt.Sprintf("give them to this user: chown -R %d:%d %s", os.Getuid(), os.Getgid(), path)
+	return fmt.Sprintf("make this user the owner of the files: chown -R %d:%d %s", os.Getuid(), os.Getgid(), path)
 }
 
 // missingPart returns the name of the first required file that is missing, truncated or
@@ -158,7 +158,7 @@ func missingPart(path string, id Identity) (part string, err error) {
 	case raftlog.WAL, raftlog.Bolt:
 		return raftlog.PathOf(id.LogStore), raftlog.Inspect(path, id.LogStore)
 	}
-	return "its log store", fmt.Errorf("%q is not known", id.LogStore)
+	return "its log store", fmt.Errorf("%q is unknown", id.LogStore)
 }
 
 // DescribeError returns a short phrase for err that can follow a file name in a message.
@@ -182,7 +182,7 @@ func creatable(path string) error {
 		case errors.Is(err, fs.ErrNotExist) && p != filepath.Dir(p):
 			continue
 		case errors.Is(err, unix.ENOTDIR), err == nil && !fi.IsDir():
-			return &Error{Path: path, Cause: "lies under a file", Remedy: "choose another --data-dir"}
+			return &Error{Path: path, Cause: "has a parent that is not a directory", Remedy: "choose another --data-dir"}
 		case err == nil:
 			err = mayWrite(p)
 		}
@@ -213,9 +213,9 @@ func List(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, &Error{Path: dir, Cause: "does not exist", Remedy: "name the --data-dir of a node"}
+		return nil, &Error{Path: dir, Cause: "does not exist", Remedy: "specify a node's data directory"}
 	case err != nil:
-		return nil, &Error{Path: dir, Cause: "cannot be read", Remedy: "name the --data-dir of a node, as a user who may read it", Err: err}
+		return nil, &Error{Path: dir, Cause: "cannot be read", Remedy: "specify a node's data directory, and run as a user who can read it", Err: err}
 	}
 	var names []string
 	ours := false
@@ -227,7 +227,7 @@ func List(dir string) ([]string, error) {
 		}
 	}
 	if !ours {
-		return nil, &Error{Path: dir, Cause: "holds no data of a node", Remedy: "name the --data-dir of a node"}
+		return nil, &Error{Path: dir, Cause: "contains no Holdfast data", Remedy: "specify a node's data directory"}
 	}
 	return names, nil
 }

@@ -26,7 +26,7 @@ func (d *Dir) SetStateAside() (path string, err error) {
 	}
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("set the state in %s aside: %w", d.path, err)
+			err = fmt.Errorf("move the state file in %s aside: %w", d.path, err)
 		}
 	}()
 	old, err := filepath.Glob(filepath.Join(d.path, CorruptStatePrefix+"*"))
@@ -65,7 +65,7 @@ const AsidePrefix = "set-aside-"
 // certificates and the files that were set aside. The state and the logs must be closed first.
 // After a crash during Empty, the node cannot start until FinishEmpty has finished the job.
 func (d *Dir) Empty() error {
-	if err := d.change("that it is emptied", func(id *Identity) { id.Emptied = true }); err != nil {
+	if err := d.change("the start of the reset", func(id *Identity) { id.Emptied = true }); err != nil {
 		return err
 	}
 	if err := empty(d.path); err != nil {

@@ -111,7 +111,7 @@ func evictUnsynced(path string) error {
 		}
 		defer f.Close()
 		if err := evictFromCache(f); err != nil {
-			return fmt.Errorf("read %s anew from the disk: %w", filepath.Base(name), err)
+			return fmt.Errorf("reread %s from disk: %w", filepath.Base(name), err)
 		}
 		return nil
 	})

@@ -34,7 +34,7 @@ func evictFromCache(f *os.File) error {
 		case err != nil || !held:
 			return err
 		case tries == 20:
-			return errors.New("the system still holds it in memory")
+			return errors.New("the operating system did not evict it from the page cache")
 		}
 		time.Sleep(5 * time.Millisecond) // a page may be busy, for example being read
 	}

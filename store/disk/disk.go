@@ -259,7 +259,7 @@ func (d *Disk) CheckSpace() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%d MiB left of the %d MiB kept for votes: %w", free>>20, floor>>20, ErrNoSpace)
+	return fmt.Errorf("only %d MiB free, and %d MiB are reserved for elections: %w", free>>20, floor>>20, ErrNoSpace)
 }
 
 // Reserve returns Limits.Reserve, the free space that non-urgent writes must leave.
@@ -324,12 +324,12 @@ func (d *Disk) measure() (uint64, error) {
 	switch full := d.full.Load(); {
 	case !full && usable < limits.Reserve:
 		if d.full.CompareAndSwap(false, true) {
-			d.log.Error("the disk is full: writes that add data are refused while this node leads",
+			d.log.Error("the disk is full: writes that add data are rejected while this node is the leader",
 				"free", mib(free), "reserve", mib(limits.Reserve))
 		}
 	case full && usable >= limits.recoverAt():
 		if d.full.CompareAndSwap(true, false) {
-			d.log.Info("there is space on the disk again", "free", mib(free))
+			d.log.Info("the disk has free space again", "free", mib(free))
 		}
 	}
 	return free, nil
@@ -394,7 +394,7 @@ func (d *Disk) Check() {
 		return
 	}
 	if err := makeBallast(path, limits.ballast()); err != nil {
-		d.log.Debug("the ballast could not be made", "error", err)
+		d.log.Debug("cannot create the ballast file that reserves disk space", "error", err)
 		return
 	}
 	d.ballast.Store(true)
@@ -412,11 +412,11 @@ func (d *Disk) ReleaseBallast() bool {
 		return false
 	}
 	if err := os.Remove(filepath.Join(d.path, BallastName)); err != nil {
-		d.log.Warn("the ballast could not be given up", "error", err)
+		d.log.Warn("cannot delete the ballast file that reserves disk space", "error", err)
 		return false
 	}
 	d.ballast.Store(false)
-	d.log.Error("the disk is full: the ballast is given up, for votes, deletes and the next flush")
+	d.log.Error("the disk is full: deleted the ballast file to make room for elections, deletes and the next flush")
 	return true
 }
 

@@ -25,12 +25,12 @@ var remedies = []struct {
 	remedy string
 	errs   []unix.Errno
 }{
-	{"mount its file system for writing, and check the disk if the system has made that read-only", []unix.Errno{unix.EROFS}},
+	{"mount its file system read-write, and check the disk if the system remounted it read-only", []unix.Errno{unix.EROFS}},
 	{"check the disk", []unix.Errno{unix.EIO, unix.ENXIO, unix.ENODEV, unix.ESTALE, unix.EBADMSG}},
 	{"free space on its disk, or enlarge it", []unix.Errno{unix.ENOSPC, unix.EDQUOT}},
-	{"raise the limit of open files (ulimit -n, LimitNOFILE= of systemd)", []unix.Errno{unix.EMFILE}},
-	{"raise the system's limit of open files (sysctl fs.file-max)", []unix.Errno{unix.ENFILE}},
-	{"lift the limit of address space (ulimit -v, LimitAS= of systemd), or free memory", []unix.Errno{unix.ENOMEM}},
+	{"raise the open file limit (ulimit -n, or LimitNOFILE= in systemd)", []unix.Errno{unix.EMFILE}},
+	{"raise the system-wide open file limit (sysctl fs.file-max)", []unix.Errno{unix.ENFILE}},
+	{"raise the address space limit (ulimit -v, or LimitAS= in systemd), or free memory", []unix.Errno{unix.ENOMEM}},
 }
 
 // Remedy returns advice for an error that is caused by the machine rather than by the file being

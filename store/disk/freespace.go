@@ -8,7 +8,7 @@ import (
 
 // ErrNoSpace reports that an entry was not stored because the disk is nearly full. No file was
 // modified.
-var ErrNoSpace = errors.New("too little free space for the Raft log; free some, or enlarge the disk")
+var ErrNoSpace = errors.New("not enough disk space for the Raft log; free some space, or enlarge the disk")
 
 // Full reports whether err was caused by a full disk or an exceeded quota.
 func Full(err error) bool {

@@ -15,7 +15,7 @@ import (
 // ErrMoved reports that the data directory was removed, renamed or hidden by a mount while its
 // files were open. Later writes go to files that are unreachable under their paths, and would be
 // lost when the process exits.
-var ErrMoved = errors.New("it was removed, renamed, or something is mounted over it")
+var ErrMoved = errors.New("it was removed, renamed or hidden by a mount")
 
 // watchedPaths records the files and directories in use under a data directory, so that Disk can
 // detect when a path no longer refers to the same file.
@@ -71,7 +71,7 @@ func (d *Disk) pathsMoved() error {
 	if d.missed = path; err == nil || !again {
 		return nil
 	}
-	return fmt.Errorf("%s is not what this node has open: %w", path, err)
+	return fmt.Errorf("%s is no longer the file or directory that this node opened: %w", path, err)
 }
 
 // displaced returns a watched path that no longer refers to its file, and the reason. If there are

@@ -126,7 +126,7 @@ func knownNames(tx *bbolt.Tx, table string, names ...string) error {
 	}
 	return b.ForEach(func(k, _ []byte) error {
 		if !slices.Contains(names, string(k)) {
-			return fmt.Errorf("the name of a value, %q, is not known", k)
+			return fmt.Errorf("it contains the unknown key %q", k)
 		}
 		return nil
 	})
@@ -150,14 +150,14 @@ func (c *logChecker) entry(index uint64, l *raft.Log, err error) {
 		c.report(Finding{File: c.file, At: fmt.Sprintf("log index %d", index), Err: err})
 		return
 	case l.Index != index:
-		c.at(index, fmt.Sprintf("entry %d stands in its place", l.Index))
+		c.at(index, fmt.Sprintf("found entry %d instead", l.Index))
 		return
 	case l.Type > raft.LogConfiguration:
-		c.at(index, fmt.Sprintf("its type %d is not known", l.Type))
+		c.at(index, fmt.Sprintf("the entry has the unknown type %d", l.Type))
 	case l.Term < c.highest:
-		c.at(index, fmt.Sprintf("it is of term %d, an entry before it of term %d", l.Term, c.highest))
+		c.at(index, fmt.Sprintf("the entry has term %d, but an earlier entry has term %d", l.Term, c.highest))
 	case c.term > 0 && l.Term > c.term:
-		c.at(index, fmt.Sprintf("it is of term %d, the node's current term is %d", l.Term, c.term))
+		c.at(index, fmt.Sprintf("the entry has term %d, but the node's current term is %d", l.Term, c.term))
 	}
 	c.highest = max(c.highest, l.Term)
 }
@@ -167,7 +167,7 @@ func (c *logChecker) entry(index uint64, l *raft.Log, err error) {
 func (c *logChecker) gap(before, after uint64) {
 	if c.file == BoltFile && after <= c.applied+1 {
 		c.report(Finding{File: c.file, At: fmt.Sprintf("log index %d", before+1), Note: true,
-			What: fmt.Sprintf("entries up to %d are not there; they are in the state", after-1)})
+			What: fmt.Sprintf("entries up to %d are not in the log, but are already in the state file", after-1)})
 		return
 	}
 	c.at(before+1, fmt.Sprintf("entries up to %d are missing", after-1))
@@ -200,17 +200,17 @@ func (c *logChecker) wal() {
 	// its re-encoding.
 	state := table.state
 	if again, err := json.Marshal(state); err != nil || !bytes.Equal(table.raw, again) {
-		c.failed(tableName, errors.New("its list of segments is damaged"))
+		c.failed(tableName, errors.New("its list of segments is corrupt"))
 		return
 	}
 	files := segment.NewFiler(dir, readOnlyFS{walfs.New()})
 	for i, s := range state.Segments {
 		if s.SealTime.IsZero() != (i == len(state.Segments)-1) {
-			c.report(Finding{File: tableName, What: "it does not have exactly one segment that takes entries, at the end"})
+			c.report(Finding{File: tableName, What: "it must list exactly one open segment, as the last one"})
 		}
 		c.file = filepath.Join(WALDir, segment.FileName(s))
 		if s.ID >= state.NextSegmentID {
-			c.report(Finding{File: tableName, What: fmt.Sprintf("segment %d is in use, the next one is to be %d", s.ID, state.NextSegmentID)})
+			c.report(Finding{File: tableName, What: fmt.Sprintf("segment %d is in use, but the next segment ID is %d", s.ID, state.NextSegmentID)})
 		}
 		if err := boltfile.Guard(c.file, func() error { return c.segment(files, s) }); err != nil {
 			c.failed(c.file, err)
@@ -284,7 +284,7 @@ func (c *logChecker) checkTail(s types.SegmentInfo, tail types.SegmentWriter) er
 			return err
 		case b != 0:
 			c.report(Finding{File: c.file, Note: true, At: fmt.Sprintf("log index %d", max(tail.LastIndex()+1, s.MinIndex)),
-				What: "the log ends here, but bytes follow: a write that a crash cut short, or an entry that is damaged"})
+				What: "the log ends here, but more bytes follow: either a crash interrupted a write, or an entry is corrupt"})
 			return nil
 		}
 	}

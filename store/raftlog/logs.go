@@ -245,7 +245,7 @@ func (s *logStore) GetLog(index uint64, log *raft.Log) error {
 	}
 	if upTo := s.stored.Load(); upTo != nil && errors.Is(err, command.ErrDamaged) && index <= (*upTo)() {
 		if s.lastLogged.Swap(index) != index {
-			s.log.Warn("an old entry of the Raft log is damaged: it counts as dropped, since the state holds it", "error", err)
+			s.log.Warn("ignoring a corrupt Raft log entry that is already in the state file", "error", err)
 		}
 		return raft.ErrLogNotFound
 	}
@@ -261,7 +261,7 @@ func (s *logStore) read(index uint64, log *raft.Log) error {
 	err := s.db.GetLog(index, log)
 	done()
 	if err == nil && log.Index != index {
-		err = command.ErrDamaged.With("entry %d stands in its place", log.Index)
+		err = command.ErrDamaged.With("found entry %d instead", log.Index)
 	}
 	if err == nil {
 		err = command.CheckSeal(log.Data, log.Extensions)
@@ -296,7 +296,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	defer s.disk.Timed("append to the Raft log", entryBytes(logs))()
 	if err := s.disk.CheckSpace(); err != nil {
 		if s.truncated.Load() {
-			err = s.failure.Fail(fmt.Errorf("append entry %d in the place of others: %w", logs[0].Index, err))
+			err = s.failure.Fail(fmt.Errorf("append entry %d after truncating the log: %w", logs[0].Index, err))
 		}
 		return err
 	}

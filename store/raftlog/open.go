@@ -52,11 +52,11 @@ func (e *PartError) Unwrap() error { return e.Err }
 // complete.
 func Open(c Config) (*Logs, error) {
 	if c.Kind != WAL && c.Kind != Bolt {
-		return nil, fmt.Errorf("log store %q is not known; choose %s or %s", c.Kind, WAL, Bolt)
+		return nil, fmt.Errorf("unknown log store %q; choose %s or %s", c.Kind, WAL, Bolt)
 	}
 	if from := c.Recorded; from != "" && from != c.Kind {
 		if err := c.convert(from); err != nil {
-			return nil, fmt.Errorf("convert the Raft log from %s to %s: %w; the log is still in %s: start with --log-store %s, or mend the cause",
+			return nil, fmt.Errorf("convert the Raft log from %s to %s: %w; the log is still in %s: start with --log-store %s, or fix the cause",
 				from, c.Kind, err, c.Recorded, c.Recorded)
 		}
 	}

@@ -163,7 +163,7 @@ func (r *stableRecord) decode(b []byte) error {
 // checkOwner returns an error if the record names an owner other than node.
 func (r *stableRecord) checkOwner(node string) error {
 	if r.Node != "" && r.Node != node {
-		return fmt.Errorf("belongs to node %s, and its own is missing", r.Node)
+		return fmt.Errorf("belongs to node %s, not to this node", r.Node)
 	}
 	return nil
 }
@@ -229,7 +229,9 @@ func (s *stableStore) write(what string, fn func(r *stableRecord)) error {
 	return nil
 }
 
-func unknownStable(key []byte) error { return fmt.Errorf("the stable store has no place for %q", key) }
+func unknownStable(key []byte) error {
+	return fmt.Errorf("the stable store does not support key %q", key)
+}
 
 // Set implements raft.StableStore.
 func (s *stableStore) Set(key, val []byte) error {
@@ -258,7 +260,7 @@ func (s *stableStore) SetUint64(key []byte, val uint64) error {
 		if now := s.term(); val == now {
 			return nil
 		} else if val < now {
-			return fmt.Errorf("the term is %d already, and would go back to %d", now, val) // Raft panics on this error
+			return fmt.Errorf("the term cannot go back from %d to %d", now, val) // Raft panics on this error
 		}
 		s.changing.Lock()
 		defer s.changing.Unlock()
@@ -327,7 +329,7 @@ func (s *stableStore) setPeer(id string, v peerproto.PeerSeen) error {
 	if s.stored.Load().Peers[id] == v {
 		return nil // avoids blocking on a stalled disk
 	}
-	return s.write("what was seen of a peer", func(r *stableRecord) {
+	return s.write("the last known state of a peer", func(r *stableRecord) {
 		peers := maps.Clone(r.Peers)
 		if peers == nil {
 			peers = map[string]peerproto.PeerSeen{}

@@ -248,7 +248,7 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 	}
 	m.files.newest.id, m.files.newest.limit = longer.ID, longer.SizeLimit
 	if err := m.files.copySegment(longer, tail); err != nil {
-		return state, fmt.Errorf("mend full segment: %w", err)
+		return state, fmt.Errorf("repair full segment: %w", err)
 	}
 	state.NextSegmentID++
 	*last = longer
@@ -397,7 +397,7 @@ func walEnd(b io.ReaderAt, tail types.SegmentWriter) (int64, error) {
 	}
 	o, ok := tail.(segmentOffsets)
 	if !ok {
-		return 0, errors.New("raft-wal does not say where an entry is")
+		return 0, errors.New("raft-wal does not expose entry offsets")
 	}
 	off, err := o.OffsetForFrame(last)
 	if err != nil {
@@ -447,7 +447,7 @@ func checkTornWrite(path string, tail types.SegmentWriter) error {
 	}
 	for at := 0; at+walFrameHeader <= len(rest); at += walFrameHeader {
 		if rest[at] == segment.FrameCommit && completeWrite(rest[at+walFrameHeader:]) {
-			return command.ErrDamaged.With("entry %d cannot be read, and whole ones follow", tail.LastIndex()+1)
+			return command.ErrDamaged.With("entry %d cannot be read, but intact entries follow it", tail.LastIndex()+1)
 		}
 	}
 	return nil
@@ -567,7 +567,7 @@ func (t *walTail) markInUse() error {
 	if err := boltfile.Guard(metadb.FileName, func() error {
 		return t.meta.SetStable([]byte(walInUse), binary.BigEndian.AppendUint64(nil, t.id))
 	}); err != nil {
-		return fmt.Errorf("note segment in use: %w", err)
+		return fmt.Errorf("mark segment as in use: %w", err)
 	}
 	t.marked = true
 	return nil
@@ -617,10 +617,10 @@ func checkWAL(dir string) error {
 	}
 	table, err := readSegmentTable(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("lacks %s, its table of segments", metadb.FileName)
+		return fmt.Errorf("is missing its segment table, %s", metadb.FileName)
 	}
 	if err != nil {
-		return fmt.Errorf("has a bad table of segments: %s %w", metadb.FileName, disk.Plain(err))
+		return fmt.Errorf("has an invalid segment table: %s %w", metadb.FileName, disk.Plain(err))
 	}
 	for _, s := range table.state.Segments {
 		open := s.SealTime.IsZero()
@@ -638,7 +638,7 @@ func checkWALSegment(dir string, s types.SegmentInfo) error {
 	name := segment.FileName(s)
 	f, err := os.Open(filepath.Join(dir, name))
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("lacks segment %s", name)
+		return fmt.Errorf("is missing segment %s", name)
 	}
 	if err != nil {
 		return err
@@ -658,7 +658,7 @@ func checkWALSegment(dir string, s types.SegmentInfo) error {
 		}
 	}
 	if fi.Size() < least {
-		return fmt.Errorf("has a segment cut short: %s has %d bytes of at least %d", name, fi.Size(), least)
+		return fmt.Errorf("has a truncated segment: %s has %d bytes, expected at least %d", name, fi.Size(), least)
 	}
 	var head [walFileHeader]byte
 	if _, err := io.ReadFull(f, head[:]); err != nil {
@@ -666,7 +666,7 @@ func checkWALSegment(dir string, s types.SegmentInfo) error {
 	}
 	if binary.LittleEndian.Uint32(head[:]) != walMagic ||
 		binary.LittleEndian.Uint64(head[8:]) != s.BaseIndex || binary.LittleEndian.Uint64(head[16:]) != s.ID {
-		return fmt.Errorf("has a segment with another's content: %s", name)
+		return fmt.Errorf("has a segment whose header does not match its name: %s", name)
 	}
 	return nil
 }

@@ -128,7 +128,7 @@ func (s *segmentWriter) Append(entries []types.LogEntry) error {
 	offsets := *s.entries.Load()
 	for _, e := range entries {
 		if want := s.info.BaseIndex + uint64(len(offsets)); e.Index != want {
-			return fmt.Errorf("entry %d where %d belongs in the segment", e.Index, want)
+			return fmt.Errorf("got entry %d, but the segment expects entry %d", e.Index, want)
 		}
 		// This may share the array with concurrent readers, but it only writes beyond the length
 		// that they see.

@@ -54,7 +54,7 @@ func (f *File) replayBase(ctx context.Context, from Store, ids Identities, fn fu
 			}
 		}
 		if info, err = store.ReplaySnapshot(r, fn); err == nil && info.Revision != f.To.Revision {
-			err = f.corruptError("it is an archive of revision %d", info.Revision)
+			err = f.corruptError("it is a snapshot of revision %d, which does not match its name", info.Revision)
 		}
 		return err
 	})

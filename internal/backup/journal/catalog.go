@@ -211,7 +211,7 @@ func (c *Catalog) separateForeign() {
 	c.files = slices.DeleteFunc(c.files, func(f File) bool {
 		if f.To.Cluster != own {
 			c.foreign = append(c.foreign, f)
-			c.fault("%s is of another cluster than %s", f.Name, own)
+			c.fault("%s belongs to a cluster other than %s", f.Name, own)
 		}
 		return f.To.Cluster != own
 	})

@@ -53,7 +53,7 @@ func (w *Writer) claim(ctx context.Context, v *locationState, cluster string) er
 	if w.mayOverride(v.manifest) {
 		m.Overrides = append(slices.Clone(m.Overrides[max(0, len(m.Overrides)+1-keptOverrides):]), w.cfg.Override)
 		if conflict := v.checkPolicy(w.cfg.Store, w.cfg.Policy(cluster)); conflict != nil {
-			w.cfg.Log.Warn("overriding the owner or policy of the location, as the operator has ordered", "conflict", conflict)
+			w.cfg.Log.Warn("overriding the location's owner or policy at the operator's request", "conflict", conflict)
 		}
 	}
 	if v.manifest != nil && bytes.Equal(m.encode(), v.manifest.encode()) {

@@ -26,7 +26,7 @@ func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[comm
 	if c, err := List(ctx, to); err != nil {
 		return last, err
 	} else if len(c.files) > 0 || c.has(manifestName) {
-		return last, fmt.Errorf("%s holds a journal already", to)
+		return last, fmt.Errorf("%s already contains a journal", to)
 	}
 	c := &composer{to: to, recipients: r, keys: map[string]composedKey{}}
 	defer func() {
@@ -47,7 +47,7 @@ func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[comm
 		revision = append(revision, ch)
 	}
 	if len(revision) == 0 {
-		return last, errors.New("there is no change to write")
+		return last, errors.New("there are no changes to write")
 	}
 	if err := c.add(ctx, revision); err != nil {
 		return last, err

@@ -39,11 +39,11 @@ func (r *Reader) Newest() (Point, error) {
 	} else if missing != "" && (r.Timeline == 0 || r.manifest.End.Timeline == s.Timeline) {
 		err = command.ErrJournal.With("%s", missing)
 	} else if r.manifestErr != nil {
-		err = command.ErrJournal.With("without its manifest, it is not known whether the last files are missing: %v", r.manifestErr)
+		err = command.ErrJournal.With("cannot tell whether the newest files are missing, because the manifest is unreadable: %v", r.manifestErr)
 	} else {
 		return p, nil
 	}
-	err.Hint = fmt.Sprintf("the files that are there reach revision %d, which --rev selects; %s", s.Last.Revision, err.Hint)
+	err.Hint = fmt.Sprintf("the available files reach revision %d, which you can select with --rev; %s", s.Last.Revision, err.Hint)
 	return p, err
 }
 
@@ -52,7 +52,7 @@ func (r *Reader) empty() error {
 	if missing := r.missingEnd(); missing != "" {
 		return cmp.Or(r.Err(), error(command.ErrJournal.With("%s", missing)))
 	}
-	return cmp.Or(r.Err(), error(command.ErrNoMoment.With("%s holds no journal", r.store)))
+	return cmp.Or(r.Err(), error(command.ErrNoMoment.With("%s contains no journal", r.store)))
 }
 
 // ConfirmEnd tells the reader that the journal's last revision was still the cluster's state at t.

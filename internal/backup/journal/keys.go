@@ -35,7 +35,7 @@ func ParseRecipients(keys []string) (all Recipients, err error) {
 	for i, key := range keys {
 		r, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(key)))
 		if err != nil || len(r) != 1 || strings.Contains(key, "#") {
-			return nil, fmt.Errorf("recipient %d is no public age key: those begin with age1", i+1)
+			return nil, fmt.Errorf("recipient %d is not an age public key, which starts with age1", i+1)
 		}
 		all = append(all, r[0])
 	}
@@ -64,7 +64,7 @@ func ReadIdentities(path string) (Identities, error) {
 	}
 	all, err := age.ParseIdentities(strings.NewReader(lines.String()))
 	if err != nil {
-		return nil, fmt.Errorf("%s is no file of secret age keys: its lines begin with AGE-SECRET-KEY- or #", path)
+		return nil, fmt.Errorf("%s is not an age identity file: every line must start with AGE-SECRET-KEY- or #", path)
 	}
 	return all, nil
 }

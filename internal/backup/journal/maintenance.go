@@ -228,7 +228,7 @@ func (w *Writer) deleteRedundant(ctx context.Context, c *Catalog, abandoned []Fi
 	drop, unread := w.duplicates(ctx, c)
 	for _, f := range append(drop, abandoned...) {
 		if err := w.deleteAll(ctx, c, []File{f}); errors.Is(err, fs.ErrPermission) {
-			w.cfg.Log.Warn("the location refuses deletes, so small files are no longer merged", "error", err)
+			w.cfg.Log.Warn("the location rejects deletes, so small files are no longer merged", "error", err)
 			w.undeletable = f.Name
 			break
 		} else if err != nil {

@@ -57,7 +57,7 @@ func (e *End) after(o *End) bool {
 func (m *Manifest) keep() time.Duration { return time.Duration(m.KeepSeconds * float64(time.Second)) }
 
 // errBadManifest means that the manifest could be read but is not valid.
-var errBadManifest = errors.New(manifestName + " is damaged")
+var errBadManifest = errors.New(manifestName + " is corrupt")
 
 // badManifest is an errBadManifest that carries the number of bytes that were read.
 type badManifest int64
@@ -118,7 +118,7 @@ func readLocation(ctx context.Context, s Store, expected ...string) (v locationS
 			return v, nil
 		case attempt < 3 && retry.Sleep(ctx, 200*time.Millisecond):
 		case unlisted != "":
-			return v, fmt.Errorf("the listing of %s is incomplete: it lacks %s, which is there", s, unlisted)
+			return v, fmt.Errorf("the listing of %s is incomplete: it omits %s, which exists", s, unlisted)
 		default:
 			v.manifestErr = fmt.Errorf("%s lists %s, but does not return it", s, manifestName)
 			return v, nil
@@ -181,7 +181,7 @@ func (e *ConflictError) Error() string { return e.Reason }
 // Remedy returns advice on how the operator can resolve the conflict.
 func (e *ConflictError) Remedy() string {
 	if e.Overridable {
-		return "change the settings or choose another location; if this is intended, give --override"
+		return "change the settings or choose another location; if this is intended, use --override"
 	}
 	return "choose a new, empty location; the files in this one can still be restored"
 }
@@ -199,12 +199,12 @@ type Policy struct {
 // Weakens lists the ways in which p protects the data less than an earlier policy did.
 func (p Policy) Weakens(was Policy) (reasons []string) {
 	if was.Encrypted && !p.Encrypted {
-		reasons = append(reasons, "it is encrypted, and would go on in readable form")
+		reasons = append(reasons, "it is encrypted, but new files would be unencrypted")
 	}
 	if p.Keep != 0 && was.Keep == 0 {
-		reasons = append(reasons, fmt.Sprintf("it keeps everything, and what is older than %s would be deleted", retention(p.Keep)))
+		reasons = append(reasons, fmt.Sprintf("it keeps everything, but data older than %s would be deleted", retention(p.Keep)))
 	} else if p.Keep != 0 && p.Keep < was.Keep {
-		reasons = append(reasons, fmt.Sprintf("it keeps %s, and what is older than %s would be deleted", retention(was.Keep), retention(p.Keep)))
+		reasons = append(reasons, fmt.Sprintf("it keeps %s, but data older than %s would be deleted", retention(was.Keep), retention(p.Keep)))
 	}
 	return reasons
 }
@@ -235,10 +235,10 @@ func (v *locationState) checkPolicy(s Store, p Policy) error {
 		return &ConflictError{s.String() + " " + fmt.Sprintf(format, args...), overridable}
 	}
 	if len(v.files) > 0 && p.Cluster != "" && v.files[0].To.Cluster != p.Cluster {
-		return conflict(false, "belongs to cluster %s, and this is cluster %s: each cluster needs a place of its own", v.files[0].To.Cluster, p.Cluster)
+		return conflict(false, "belongs to cluster %s, but this is cluster %s: each cluster needs its own location", v.files[0].To.Cluster, p.Cluster)
 	}
 	if errors.Is(v.manifestErr, errBadManifest) {
-		return conflict(true, "has a damaged %s, so its owner and retention are not known", manifestName)
+		return conflict(true, "has a corrupt %s, so its owner and retention are unknown", manifestName)
 	} else if v.manifestErr != nil {
 		return v.manifestErr
 	}
@@ -247,7 +247,7 @@ func (v *locationState) checkPolicy(s Store, p Policy) error {
 		was = Policy{Keep: m.keep(), Encrypted: len(m.Recipients) > 0}
 		switch {
 		case m.Format > manifestFormat:
-			return conflict(false, "is written by a later version of Holdfast")
+			return conflict(false, "was written by a newer version of Holdfast")
 		case p.Cluster != "" && m.Cluster != p.Cluster:
 			reasons = append(reasons, fmt.Sprintf("cluster %s has claimed it", m.Cluster))
 		case m.Writer == command.BackupJournal && p.Writer != m.Writer:

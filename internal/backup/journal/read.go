@@ -37,7 +37,7 @@ func (f *File) read(ctx context.Context, from Store, use func(io.Reader) error) 
 	case again != sum:
 		return fmt.Errorf("read %s: %w", f.Name, errMisread)
 	}
-	return f.corruptError("it does not have the checksum in its name")
+	return f.corruptError("its contents do not match the checksum in its name")
 }
 
 // readOnce passes the file's contents to the callback use, and returns their checksum and the

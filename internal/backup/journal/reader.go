@@ -113,7 +113,7 @@ func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.Moment, thro
 			return f.Kind == kindSegment && f.Timeline == s.Timeline && f.From <= at.Revision && at.Revision < f.To.Revision
 		})
 		if i < 0 || files[i].Name == gone {
-			return at, command.ErrJournal.With("the file with revision %d has gone", at.Revision+1)
+			return at, command.ErrJournal.With("the file that contains revision %d no longer exists", at.Revision+1)
 		}
 		f := &files[i]
 		files = files[i+1:]
@@ -170,7 +170,7 @@ func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *st
 		return s.Timeline == p.Span.Timeline && s.First().Revision <= p.Revision && through <= s.Last.Revision
 	})
 	if i < 0 {
-		return store.SnapshotInfo{}, command.ErrJournal.With("no intact files lead to revision %d", through)
+		return store.SnapshotInfo{}, command.ErrJournal.With("revision %d cannot be restored from the intact files", through)
 	}
 	take, base := store.Under(prefix, fn), r.Spans[i].base(p.Revision)
 	info, err := base.replayBase(ctx, r.store, r.ids, take)

@@ -40,7 +40,7 @@ func (w *Writer) refetch(ctx context.Context, c *Catalog) (wrote bool, err error
 		} else if err != nil {
 			return wrote, err
 		}
-		w.cfg.Log.Warn("files were missing, and have been fetched from history again", "timeline", gap.next.Timeline.Number, "through-revision", gap.through)
+		w.cfg.Log.Warn("rewrote missing journal files from the cluster's history", "timeline", gap.next.Timeline.Number, "through-revision", gap.through)
 		wrote = true
 	}
 	return wrote, nil

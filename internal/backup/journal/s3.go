@@ -44,10 +44,10 @@ func locateBucket(location string) (Store, error) {
 	const credentialsHint = "credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the profile that ?profile= names"
 	u, err := url.Parse(location)
 	if err != nil || u.User != nil || u.Fragment != "" {
-		return nil, errors.New("it is not s3://bucket/prefix; " + credentialsHint)
+		return nil, errors.New("the location must have the form s3://bucket/prefix; " + credentialsHint)
 	}
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil || u.Port() != "" {
-		return nil, errors.New("s3:// is not followed by the name of a bucket; a server goes into ?endpoint=")
+		return nil, errors.New("s3:// must be followed by a bucket name; to set the server, use ?endpoint=")
 	}
 	q, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
@@ -55,16 +55,16 @@ func locateBucket(location string) (Store, error) {
 	}
 	for name := range q {
 		if !slices.Contains([]string{"endpoint", "region", "profile", "iam"}, name) {
-			return nil, fmt.Errorf("%q is none of endpoint, region, profile and iam; %s", name, credentialsHint)
+			return nil, fmt.Errorf("unknown parameter %q: use endpoint, region, profile or iam; %s", name, credentialsHint)
 		}
 		if name != "iam" && q.Get(name) == "" { // the default would select another server or account
-			return nil, fmt.Errorf("its %s is empty", name)
+			return nil, fmt.Errorf("the %s parameter is empty", name)
 		}
 	}
 	named := cmp.Or(q.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
 	endpoint, err := url.Parse(cmp.Or(named, "https://s3.amazonaws.com"))
 	if err != nil || endpoint.User != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || strings.Trim(endpoint.Path, "/") != "" {
-		return nil, errors.New("its endpoint is not https://host:port")
+		return nil, errors.New("the endpoint parameter must have the form https://host:port")
 	}
 	provider, err := providerOf(q)
 	if err != nil {
@@ -98,9 +98,9 @@ func providerOf(q url.Values) (credentials.Provider, error) {
 	iam, err := strconv.ParseBool(cmp.Or(q.Get("iam"), strconv.FormatBool(q.Has("iam"))))
 	switch {
 	case err != nil:
-		return nil, errors.New("its iam is neither true nor false")
+		return nil, errors.New("the iam parameter must be true or false")
 	case iam && q.Has("profile"):
-		return nil, errors.New("it has both iam and a profile: credentials come from one of them")
+		return nil, errors.New("the iam and profile parameters cannot be combined: choose one source of credentials")
 	case iam:
 		return &credentials.IAM{}, nil
 	case q.Has("profile"):
@@ -144,9 +144,9 @@ func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReade
 	}
 	info, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
 	if err == nil && info.Size != contents.Size() {
-		err = errors.New("it has another size")
+		err = errors.New("the stored object has the wrong size")
 	}
-	return b.wrapError("find what was just written to", err)
+	return b.wrapError("verify the upload to", err)
 }
 
 // Create implements creator. If the store does not support conditional writes, Create overwrites

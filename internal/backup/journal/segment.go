@@ -119,20 +119,20 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (al
 	}
 	rest, ok := bytes.CutPrefix(data.Bytes(), []byte(segmentMagic))
 	if !ok { // not reported as corruption, or a repair would quarantine an intact file
-		return nil, fmt.Errorf("%s is of a later format than this build knows", f.Name)
+		return nil, fmt.Errorf("%s has a newer format than this version of Holdfast supports", f.Name)
 	}
 	end := func(b []byte) command.Moment {
 		return command.Moment{Revision: binary.BigEndian.Uint64(b), Lineage: hex.EncodeToString(b[8:endSize])}
 	}
 	for len(rest) > 0 {
 		if len(rest) < blockHead || int(binary.BigEndian.Uint32(rest[2*endSize:])) > len(rest)-blockHead {
-			return nil, f.corruptError("it ends within a block")
+			return nil, f.corruptError("it is truncated in the middle of a block")
 		}
 		size := blockHead + int(binary.BigEndian.Uint32(rest[2*endSize:]))
 		all, rest = append(all, block{end(rest), end(rest[endSize:]), rest[blockHead:size]}), rest[size:]
 	}
 	if len(all) == 0 || all[len(all)-1].to.Lineage != f.To.Lineage {
-		return nil, f.corruptError("it does not end where its name says")
+		return nil, f.corruptError("it does not end at the position in its name")
 	}
 	return all, nil
 }
@@ -141,7 +141,7 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (al
 // given point.
 func (b *block) follows(f *File, at command.Moment) error {
 	if b.from.Revision > at.Revision || b.from.Revision == at.Revision && b.from.Lineage != at.Lineage {
-		return f.corruptError("it does not go on from revision %d of the files before it", at.Revision)
+		return f.corruptError("it does not continue from revision %d of the preceding files", at.Revision)
 	}
 	return nil
 }

@@ -114,9 +114,9 @@ func (w *Writer) recordResult(ctx context.Context, p part, err error) {
 	case ctx.Err() != nil || text == w.problems[p]:
 		return
 	case err != nil:
-		w.cfg.Log.Warn("the journal has a problem, and tries again", "error", err)
+		w.cfg.Log.Warn("journal operation failed; retrying", "error", err)
 	default:
-		w.cfg.Log.Info("the problem is over", "was", w.problems[p])
+		w.cfg.Log.Info("journal recovered", "was", w.problems[p])
 	}
 	w.problems[p] = text
 }

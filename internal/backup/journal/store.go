@@ -54,7 +54,7 @@ type Object struct {
 func Locate(location string) (Store, error) {
 	switch scheme, rest, ok := strings.Cut(location, "://"); {
 	case location == "":
-		return nil, errors.New("it is empty")
+		return nil, errors.New("the location is empty")
 	case !ok:
 		return Dir(location), nil
 	case strings.EqualFold(scheme, "file"):
@@ -62,7 +62,7 @@ func Locate(location string) (Store, error) {
 	case strings.EqualFold(scheme, "s3"):
 		return locateBucket(location)
 	default:
-		return nil, fmt.Errorf("%s:// is not known: it is a directory or s3://bucket/prefix", scheme)
+		return nil, fmt.Errorf("unsupported scheme %s://: use a directory or s3://bucket/prefix", scheme)
 	}
 }
 

@@ -105,7 +105,7 @@ func (r *Reader) verifySpan(ctx context.Context, s *Span, done map[string]bool, 
 			return err
 		}
 		if i+1 < len(s.Bases) && at.Revision == end.Revision && at.Lineage != end.Lineage {
-			return &fileError{s.Bases[i+1], s.Bases[i+1].corruptError("the files before it lead to another revision %d", end.Revision)}
+			return &fileError{s.Bases[i+1], s.Bases[i+1].corruptError("it does not match the preceding files at revision %d", end.Revision)}
 		}
 		done[base.Name+end.Lineage] = true
 	}

@@ -137,7 +137,7 @@ func (w *Writer) Rebase() { w.wantsBase.Store(true) }
 
 // errReload means that the files are not as the writer left them. The writer must read the location
 // again before it continues.
-var errReload = errors.New("the journal has changed under its writer")
+var errReload = errors.New("the journal's files changed unexpectedly while it was being written")
 
 // Run follows the cluster until ctx is done. It retries after every failure, and reports failures
 // to the cluster.
@@ -208,7 +208,7 @@ func (w *Writer) resume(ctx context.Context) error {
 		}
 		return err
 	}
-	w.cfg.Log.Warn("the cluster does not go on from the journal's end: a new timeline begins", "because", err)
+	w.cfg.Log.Warn("starting a new timeline, because the cluster's history does not continue from the end of the journal", "because", err)
 	return w.beginTimeline(ctx, &v)
 }
 
@@ -218,7 +218,7 @@ func (w *Writer) beginTimeline(ctx context.Context, c *locationState) error {
 		t := Timeline{Epoch: base.Epoch, Number: 1, Start: base.Revision}
 		for _, f := range c.files {
 			if f.To.Cluster != base.Cluster || f.Timeline.Epoch > base.Epoch {
-				return t, command.ErrJournal.With("it is of cluster %s in epoch %d, and this is %s in epoch %d", f.To.Cluster, f.Timeline.Epoch, base.Cluster, base.Epoch)
+				return t, command.ErrJournal.With("the journal belongs to cluster %s in epoch %d, but this is cluster %s in epoch %d", f.To.Cluster, f.Timeline.Epoch, base.Cluster, base.Epoch)
 			}
 			t.Number = max(t.Number, f.Timeline.Number+1)
 		}
@@ -266,7 +266,7 @@ func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place fu
 	}
 	if err == nil {
 		w.update(func(*command.JournalAck) { w.lastBase = f.Name })
-		w.cfg.Log.Info("base written", "revision", f.To.Revision, "bytes", f.Size, "to", w.cfg.Store.String())
+		w.cfg.Log.Info("wrote a base snapshot", "revision", f.To.Revision, "bytes", f.Size, "to", w.cfg.Store.String())
 	}
 	return err
 }

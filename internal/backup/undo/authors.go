@@ -23,9 +23,9 @@ func (e *NoMatchError) Error() string {
 	case e.req.To >= e.req.Last:
 		return fmt.Sprintf("the selected range is empty: it would start after revision %d and end at revision %d", e.req.To, e.req.Last)
 	case len(e.others.names) == 0 && !e.others.unrecorded:
-		return "there is no change " + where
+		return "there are no changes " + where
 	}
-	return fmt.Sprintf("there is no change by %q %s; %s", e.req.Author, where, &e.others)
+	return fmt.Sprintf("there are no changes by %q %s; %s", e.req.Author, where, &e.others)
 }
 
 // maxListedAuthors limits the length of a NoMatchError's message.

@@ -149,7 +149,7 @@ func (c *Conn) sendRequest(request []byte, deadline time.Time) error {
 	}
 }
 
-var errBadResponse = errors.New("answer not understood")
+var errBadResponse = errors.New("malformed response")
 
 func (c *Conn) readHead() error {
 	c.head = head{length: -1}
@@ -204,7 +204,7 @@ func (c *Conn) readLine() ([]byte, error) {
 	line, err := c.in.ReadSlice('\n')
 	switch {
 	case errors.Is(err, bufio.ErrBufferFull):
-		return nil, fmt.Errorf("%w: a line of the head is longer than %d bytes", errBadResponse, c.in.Size())
+		return nil, fmt.Errorf("%w: a header line is longer than %d bytes", errBadResponse, c.in.Size())
 	case errors.Is(err, io.EOF) && len(line) > 0:
 		return nil, io.ErrUnexpectedEOF
 	case err != nil:
@@ -261,7 +261,7 @@ func failureOf(err error) string {
 	case errors.As(err, &refused):
 		return refused.failure
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return "no answer in time"
+		return "response timeout"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "connection refused"
 	case errors.Is(err, errBadResponse):
@@ -269,9 +269,9 @@ func failureOf(err error) string {
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		if op.Timeout() {
-			return "no connection in time"
+			return "connection timeout"
 		}
-		return "no connection"
+		return "connection failed"
 	}
 	return "connection lost"
 }

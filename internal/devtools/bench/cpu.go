@@ -133,13 +133,13 @@ func processTime(pid int) (time.Duration, error) {
 	// The second field is the program name in parentheses, which may contain any character.
 	f := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
 	if len(f) < 13 {
-		return 0, fmt.Errorf("/proc/%d/stat is not understood", pid)
+		return 0, fmt.Errorf("cannot parse /proc/%d/stat", pid)
 	}
 	var ticks int64
 	for _, field := range f[11:13] { // user time and system time
 		n, err := strconv.ParseInt(string(field), 10, 64)
 		if err != nil {
-			return 0, fmt.Errorf("/proc/%d/stat is not understood", pid)
+			return 0, fmt.Errorf("cannot parse /proc/%d/stat", pid)
 		}
 		ticks += n
 	}
@@ -149,7 +149,7 @@ func processTime(pid int) (time.Duration, error) {
 // tick is the unit of CPU times in /proc. The kernel's USER_HZ is 100 on all supported platforms.
 const tick = time.Second / 100
 
-var errNotLocal = errors.New("its process is not to be found on this machine")
+var errNotLocal = errors.New("its process was not found on this machine")
 
 // processAt returns the ID of the local process that listens on host:port.
 func processAt(host string) (int, error) {

@@ -213,7 +213,7 @@ func (r *run) startWatchers(ctx context.Context, all *sync.WaitGroup) error {
 			select {
 			case err := <-ready:
 				if err != nil {
-					return problem.New("see why the server refuses it", "changes cannot be watched: %w", err)
+					return problem.New("check why the server rejects the request", "cannot watch for changes: %w", err)
 				}
 			case <-ctx.Done():
 				return ctx.Err()

@@ -243,7 +243,7 @@ func (m mark) put(value []byte, seed uint64) {
 	base64.RawURLEncoding.Encode(value[:8], b[2:]) // a mark has 48 bits
 }
 
-var errNoMark = errors.New("value without a mark")
+var errNoMark = errors.New("value was not written by the benchmark")
 
 // markOf decodes the mark of a value. For a value that this run did not write, it returns an
 // arbitrary mark or an error.

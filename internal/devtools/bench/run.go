@@ -69,55 +69,55 @@ type Config struct {
 func (cfg *Config) check() error {
 	p, known := products[cfg.Target]
 	if !known {
-		return problem.New("give one of "+strings.Join(Targets(), ", "), "--target %q is not known", cfg.Target)
+		return problem.New("use one of "+strings.Join(Targets(), ", "), "unknown --target %q", cfg.Target)
 	}
 	switch {
 	case cfg.Connections < 1 || cfg.Connections > maxConnections:
-		return problem.New(fmt.Sprintf("give 1 to %d", maxConnections), "--connections %d is out of range", cfg.Connections)
+		return problem.New(fmt.Sprintf("use a value from 1 to %d", maxConnections), "--connections %d is out of range", cfg.Connections)
 	case cfg.Rate < 0 || math.IsNaN(cfg.Rate) || math.IsInf(cfg.Rate, 0):
-		return problem.New("give requests per second, or leave it out for as many as the servers answer", "--rate %v is no rate", cfg.Rate)
+		return problem.New("use a number of requests per second, or omit the flag for no limit", "--rate %v is not a valid rate", cfg.Rate)
 	case cfg.Keys < 1 || cfg.Keys > maxKeys:
-		return problem.New(fmt.Sprintf("give 1 to %d", maxKeys), "--keys %d is out of range", cfg.Keys)
+		return problem.New(fmt.Sprintf("use a value from 1 to %d", maxKeys), "--keys %d is out of range", cfg.Keys)
 	case cfg.ValueSize < minValueSize:
-		return problem.New("give 8 or more", "--value-size %d leaves no room for what tells one write from another", cfg.ValueSize)
+		return problem.New("use 8 or more", "--value-size %d is too small to hold the marker that identifies each write", cfg.ValueSize)
 	case cfg.Mix[Txn] > 0 && (cfg.TxnOps < 1 || cfg.TxnOps > min(p.largestTxn, cfg.Keys)):
-		return problem.New(fmt.Sprintf("give 1 to %d", min(p.largestTxn, cfg.Keys)), "--txn-ops %d is out of range for %s and %d keys", cfg.TxnOps, cfg.Target, cfg.Keys)
+		return problem.New(fmt.Sprintf("use a value from 1 to %d", min(p.largestTxn, cfg.Keys)), "--txn-ops %d is out of range for %s and %d keys", cfg.TxnOps, cfg.Target, cfg.Keys)
 	case !slices.Contains(Distributions(), string(cfg.Distribution)):
-		return problem.New("give one of "+strings.Join(Distributions(), ", "), "--distribution %q is not known", cfg.Distribution)
+		return problem.New("use one of "+strings.Join(Distributions(), ", "), "unknown --distribution %q", cfg.Distribution)
 	case cfg.WarmUp < 0:
-		return problem.New("give a duration such as 1s, or 0s for none", "--warm-up %v is negative", cfg.WarmUp)
+		return problem.New("use a duration such as 1s, or 0s for no warm-up", "--warm-up %v is negative", cfg.WarmUp)
 	case cfg.Timeout <= 0:
-		return problem.New("give a duration such as 10s", "--timeout %v is not a time to wait", cfg.Timeout)
+		return problem.New("use a duration such as 10s", "--timeout %v is not positive", cfg.Timeout)
 	case cfg.Count < 0:
-		return problem.New("give 1 or more", "--count %d is negative", cfg.Count)
+		return problem.New("use 1 or more", "--count %d is negative", cfg.Count)
 	case cfg.Count == 0 && cfg.Duration <= 0:
-		return problem.New("give a duration such as 10s", "--duration %v measures nothing", cfg.Duration)
+		return problem.New("use a duration such as 10s", "--duration %v is not positive", cfg.Duration)
 	case strings.Trim(cfg.Prefix, keyLetters) != "" || strings.HasPrefix(cfg.Prefix, "/"):
-		return problem.New("use letters, digits and - _ . /, and begin with another one than /", "--prefix %q is not one that all targets can have", cfg.Prefix)
+		return problem.New("use only letters, digits and - _ . /, and do not start with /", "--prefix %q is not valid for all targets", cfg.Prefix)
 	case cfg.Library != nil && cfg.Mix[Txn] > 0:
-		return problem.New("leave txn out of --mix", "transactions are not measured through a client library")
+		return problem.New("remove txn from --mix", "transactions cannot be measured through a client library")
 	case cfg.Watchers < 0 || cfg.Watchers > maxConnections:
-		return problem.New(fmt.Sprintf("give 0 to %d", maxConnections), "--watchers %d is out of range", cfg.Watchers)
+		return problem.New(fmt.Sprintf("use a value from 0 to %d", maxConnections), "--watchers %d is out of range", cfg.Watchers)
 	}
 	weights := 0
 	for _, weight := range cfg.Mix {
 		weights += weight
 	}
 	if weights < 1 {
-		return problem.New("give at least one kind of requests a weight above 0", "--mix asks for nothing")
+		return problem.New("give at least one request type a weight above 0", "--mix selects no requests")
 	}
 	if cfg.Watchers > 0 {
 		if len(p.watches) == 0 {
-			return problem.New("leave --watchers out", "%s has nothing to wait for changes with", cfg.Target)
+			return problem.New("omit --watchers", "%s does not support watches", cfg.Target)
 		}
 		if cfg.WatchBy == "" {
 			cfg.WatchBy = p.watches[0]
 		}
 		if !slices.Contains(p.watches, cfg.WatchBy) {
-			return problem.New(fmt.Sprintf("leave --watch-by out, or give %s", p.watches[0]), "%s has no watches by %q", cfg.Target, cfg.WatchBy)
+			return problem.New(fmt.Sprintf("omit --watch-by, or use %s", p.watches[0]), "%s does not support --watch-by %q", cfg.Target, cfg.WatchBy)
 		}
 		if cfg.Mix[Put]+cfg.Mix[Txn] == 0 {
-			return problem.New("add put to --mix", "--watchers wait for changes, and --mix makes none")
+			return problem.New("add put to --mix", "--watchers needs writes to watch, but --mix has none")
 		}
 	}
 	return nil
@@ -195,7 +195,7 @@ func (r *run) addresses(given []string) (list []address, err error) {
 	for _, g := range given {
 		a, err := parseAddress(g, r.product.port)
 		if err != nil {
-			return nil, problem.New("give host:port or http(s)://host:port", "%w", err)
+			return nil, problem.New("use host:port or http(s)://host:port", "%w", err)
 		}
 		a.conf = r.cfg.TLS
 		list = append(list, a)
@@ -208,7 +208,7 @@ func (r *run) checkServer(a address) error {
 	deadline := time.Now().Add(r.cfg.Timeout)
 	c, err := dial(a, deadline)
 	if err != nil {
-		return problem.New("start it, or name one that runs with --http-addr", "no server answers at %s: %s", a.given, failureOf(err))
+		return problem.New("start the server, or set --http-addr to a running one", "no server responds at %s: %s", a.given, failureOf(err))
 	}
 	defer func() { _ = c.Close() }()
 	var m message
@@ -220,7 +220,7 @@ func (r *run) checkServer(a address) error {
 		err = &responseError{describeFailure(c.head.status, c.body)}
 	}
 	if err != nil {
-		return problem.New("check --http-addr and --target", "what answers at %s is not %s: GET %s: %w", a.given, r.cfg.Target, r.product.hello, err)
+		return problem.New("check --http-addr and --target", "the server at %s is not %s: GET %s: %w", a.given, r.cfg.Target, r.product.hello, err)
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (r *run) prepare(ctx context.Context) error {
 	if setup := p.dialect.setup(); setup != nil {
 		defer p.close()
 		if v := p.send(ctx, setup, &request{op: Put}, r.cfg.Timeout); v.failure != "" {
-			return problem.New("see why the server refuses it", "%s cannot be prepared: %s", r.cfg.Target, v.failure)
+			return problem.New("check why the server rejects the request", "cannot prepare %s for the benchmark: %s", r.cfg.Target, v.failure)
 		}
 	}
 	if !r.cfg.Fill {
@@ -256,7 +256,7 @@ func (r *run) prepare(ctx context.Context) error {
 					return
 				}
 				if v := p.do(ctx, s.put(n), r.cfg.Timeout); v.failure != "" && ctx.Err() == nil {
-					stop(problem.New("see why the server refuses it, or leave them as they are with --fill=false", "%d keys cannot be written before the load begins: %s: %s", r.cfg.Keys, p.at.given, v.failure))
+					stop(problem.New("check why the server rejects the writes, or skip them with --fill=false", "cannot write the %d initial keys: %s: %s", r.cfg.Keys, p.at.given, v.failure))
 				}
 			}
 		})

@@ -314,7 +314,7 @@ func (d *etcdDialect) classify(r *request, status int, body []byte) outcome {
 	case !r.op.writes() && !bytes.Contains(body, []byte(`"kvs"`)):
 		return outcome{failure: noSuchKey}
 	case r.op == Txn && !bytes.Contains(body, []byte(`"succeeded":true`)):
-		return outcome{failure: "transaction refused"}
+		return outcome{failure: "transaction rejected"}
 	}
 	return outcome{}
 }

@@ -19,7 +19,7 @@ import (
 var (
 	// ErrNotGranted means that the server did not accept the upgrade. The connection has been
 	// closed.
-	ErrNotGranted = errors.New("the connection is not upgraded")
+	ErrNotGranted = errors.New("the server did not upgrade the connection")
 	// ErrElsewhere means that the request had no effect, and that the caller should send it by
 	// plain HTTP.
 	ErrElsewhere = errors.New("the request needs a connection of its own")
@@ -62,7 +62,7 @@ func ReadAnswer(res *http.Response) (Answer, error) {
 	defer func() { _ = res.Body.Close() }()
 	body, err := io.ReadAll(res.Body)
 	if err != nil {
-		return Answer{}, fmt.Errorf("read the answer: %w", err)
+		return Answer{}, fmt.Errorf("read the response: %w", err)
 	}
 	return Answer{Status: res.StatusCode, Fields: FieldsOf(res.Header), Body: body}, nil
 }
@@ -314,7 +314,7 @@ func (c *call) decode() (a Answer, err error) {
 	f := bytesutil.Fields{Left: c.answer}
 	a.Status, a.Fields = int(f.Uvarint()), Fields(f.Bytes())
 	if err := f.Err(); err != nil {
-		return Answer{}, fmt.Errorf("the answer is %w", err)
+		return Answer{}, fmt.Errorf("malformed response: %w", err)
 	}
 	if a.Body = f.Left; c.chunks != nil {
 		a.Body = append(c.chunks, f.Left...)

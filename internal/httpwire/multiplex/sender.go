@@ -137,7 +137,7 @@ func readFrame(r *bufio.Reader, room []byte) (id uint32, kind byte, payload []by
 	}
 	size, id, kind := binary.BigEndian.Uint32(head), binary.BigEndian.Uint32(head[4:]), head[8]
 	if size < frameHead-4 || size > maxFrame {
-		return 0, 0, nil, errors.New("a frame of an impossible size")
+		return 0, 0, nil, errors.New("invalid frame size")
 	}
 	_, _ = r.Discard(frameHead) // cannot fail, because the bytes are buffered
 	n := int(size - (frameHead - 4))

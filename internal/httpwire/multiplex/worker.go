@@ -186,7 +186,7 @@ func (w *worker) parse(payload []byte) error {
 	method, target := methodOf(f.Bytes()), string(f.Bytes())
 	fields := Fields(f.Bytes())
 	if f.Failed() || len(f.Left) > MaxBody || len(target) == 0 || target[0] != '/' {
-		return errors.New("a request that is none")
+		return errors.New("malformed request")
 	}
 	r := w.r
 	r.Method, r.RequestURI, r.Header, r.Pattern = method, target, w.s.Base.Header, ""
@@ -207,7 +207,7 @@ func (w *worker) parse(payload []byte) error {
 			case "Content-Type", "Idempotency-Key":
 				r.Header[name] = []string{value}
 			default: // only the header of the connection may identify the client
-				return errors.New("a field that only the connection may have")
+				return errors.New("the request has a header that is only allowed on the connection")
 			}
 		}
 	}

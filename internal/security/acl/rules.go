@@ -124,24 +124,24 @@ func parseStored(text string) ([]Rule, error) {
 // parse reads HCL version 1, as Consul does. Version 2 requires line breaks that many policies lack.
 func parse(text string) (p *policyParser, err error) {
 	if len(text) > MaxPolicySize {
-		return nil, fmt.Errorf("rules of %d bytes: at most %d are taken", len(text), MaxPolicySize)
+		return nil, fmt.Errorf("the rules are %d bytes long, but the limit is %d", len(text), MaxPolicySize)
 	}
 	// Ignore a byte order mark and Windows line endings.
 	text = strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n")
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
 		// The hcl package accepts truncated JSON, so validate it first.
 		if err := json.Unmarshal([]byte(text), new(any)); err != nil {
-			return nil, fmt.Errorf("the JSON is not whole, or wrong: %w", err)
+			return nil, fmt.Errorf("the JSON is truncated or invalid: %w", err)
 		}
 		text = jsonString.ReplaceAllStringFunc(text, plainEscapes)
 	}
 	if nestingDepth(text) > maxDepth {
-		return nil, fmt.Errorf("blocks lie in more than %d others", maxDepth)
+		return nil, fmt.Errorf("blocks are nested more than %d levels deep", maxDepth)
 	}
 	// The hcl package panics on some escapes that its scanner accepts, such as \400.
 	defer func() {
 		if cause := recover(); cause != nil {
-			p, err = nil, fmt.Errorf("the rules cannot be read: %v", cause)
+			p, err = nil, fmt.Errorf("cannot parse the rules: %v", cause)
 		}
 	}()
 	file, err := hcl.ParseString(text)
@@ -153,7 +153,7 @@ func parse(text string) (p *policyParser, err error) {
 	}
 	list, ok := file.Node.(*ast.ObjectList)
 	if !ok {
-		return nil, errors.New(`rules are blocks, like key_prefix "app/" { policy = "read" }`)
+		return nil, errors.New(`rules must be blocks, such as key_prefix "app/" { policy = "read" }`)
 	}
 	p = &policyParser{}
 	if err := p.list(nil, list); err != nil {
@@ -231,7 +231,7 @@ func (p *policyParser) list(names []string, list *ast.ObjectList) error {
 		for _, key := range item.Keys {
 			name, ok := key.Token.Value().(string)
 			if !ok {
-				return errorAt(key.Pos(), "%s is no name", key.Token.Text)
+				return errorAt(key.Pos(), "%s is not a valid name", key.Token.Text)
 			}
 			if len(all) != 1 { // keywords are case-insensitive, but the name of a key, session or agent is not
 				name = strings.ToLower(name)
@@ -315,7 +315,7 @@ func (p *policyParser) attribute(names []string, value ast.Node) (*Rule, error) 
 	rule.Name = names[1]
 	at := value.Pos()
 	if strings.Contains(rule.Name, "*") {
-		p.notes = append(p.notes, errorAt(at, `"*" in %q is matched literally and is no wildcard; to match a prefix, use %v_prefix without it`, rule.Name, r).Error())
+		p.notes = append(p.notes, errorAt(at, `"*" in %q is matched literally, not as a wildcard; to match a prefix, use %v_prefix without the "*"`, rule.Name, r).Error())
 	}
 	switch name := strings.TrimLeft(rule.Name, "/"); {
 	case r != Key || name == rule.Name:
@@ -353,7 +353,7 @@ var enterpriseBlocks = []string{"namespace", "namespace_prefix", "partition", "p
 func (p *policyParser) item(names []string, value ast.Node) error {
 	at := value.Pos()
 	if slices.Contains(consulOnlyResources, names[0]) {
-		p.notes = append(p.notes, errorAt(at, "Holdfast has no %s, and the rule does nothing", names[0]).Error())
+		p.notes = append(p.notes, errorAt(at, "Holdfast has no %s resource, so the rule has no effect", names[0]).Error())
 		return nil
 	}
 	r, _, known := ResourceNamed(names[0])
@@ -361,12 +361,12 @@ func (p *policyParser) item(names []string, value ast.Node) error {
 	case slices.Contains(enterpriseBlocks, names[0]):
 		return errorAt(at, "%s blocks are a Consul Enterprise feature, and Holdfast has only one namespace and one partition; move the rules that apply out of the block", names[0])
 	case !known:
-		return errorAt(at, "%s is nothing that rules are about", names[0])
+		return errorAt(at, "unknown resource type %s", names[0])
 	case isAssignment(r, names):
 		_, err := accessOf(value, r) // fails, because the value is a block or a list
 		return err
 	case !r.named() || len(names) > 2:
-		return errorAt(at, "%s is no part of a rule about %s", names[len(names)-1], names[0])
+		return errorAt(at, "%s is not a valid field in a rule for %s", names[len(names)-1], names[0])
 	}
 	switch value := value.(type) {
 	case *ast.ObjectType:
@@ -382,7 +382,7 @@ func (p *policyParser) item(names []string, value ast.Node) error {
 		}
 		return nil
 	}
-	return errorAt(at, `a rule about %s is written as %s "NAME" { policy = "read" }`, names[0], names[0])
+	return errorAt(at, `a rule for %s must be written as %s "NAME" { policy = "read" }`, names[0], names[0])
 }
 
 // ResourceNamed returns the resource type for a keyword such as "key" or "key_prefix". prefix
@@ -425,7 +425,7 @@ func accessOf(value ast.Node, r Resource) (Access, error) {
 	if r == Key {
 		kinds = `"read", "list", "write" or "deny"`
 	}
-	return None, errorAt(value.Pos(), "a rule about %v gives %s", r, kinds)
+	return None, errorAt(value.Pos(), "the policy of a rule for %v must be %s", r, kinds)
 }
 
 // errorAt formats an error and prefixes it with the line number, if known. JSON input has no line

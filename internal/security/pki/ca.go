@@ -62,7 +62,7 @@ var caCache sync.Map
 // short.
 func NewAuthority(secret string) (*Authority, error) {
 	if len(secret) < minSecret {
-		return nil, fmt.Errorf("the secret has %d characters, and needs %d: make one with 'holdfast operator tls-secret'", len(secret), minSecret)
+		return nil, fmt.Errorf("the cluster secret has %d characters, but needs at least %d: generate one with 'holdfast operator tls-secret'", len(secret), minSecret)
 	}
 	if a, ok := caCache.Load(secret); ok {
 		return a.(*Authority), nil
@@ -176,7 +176,7 @@ func ParseSecrets(b []byte) (Authorities, error) {
 		list = append(list, a)
 	}
 	if len(list) == 0 {
-		return nil, errors.New("there is no secret in it")
+		return nil, errors.New("it contains no cluster secret")
 	}
 	return list, nil
 }

@@ -30,7 +30,7 @@ type Credentials struct {
 func newCredentials(chain [][]byte, key crypto.PrivateKey, trust *Trust, now time.Time) (*Credentials, error) {
 	c := &Credentials{Certificate: tls.Certificate{Certificate: chain, PrivateKey: key}, Trust: trust}
 	if len(chain) == 0 {
-		return nil, errors.New("there is no certificate")
+		return nil, errors.New("no certificate found")
 	}
 	parsed, err := parseDER(chain)
 	if err != nil {
@@ -40,7 +40,7 @@ func newCredentials(chain [][]byte, key crypto.PrivateKey, trust *Trust, now tim
 	c.Certificate.Leaf = leaf
 	if public, ok := leaf.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); ok {
 		if signer, ok := key.(crypto.Signer); !ok || !public.Equal(signer.Public()) {
-			return nil, errors.New("the key is not that of the certificate")
+			return nil, errors.New("the private key does not match the certificate")
 		}
 	}
 	if c.Name, err = NameOf(leaf); err != nil {
@@ -84,11 +84,11 @@ func explain(leaf *x509.Certificate, err error) error {
 	var unknown x509.UnknownAuthorityError
 	switch {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Errorf("the certificate of %s is valid from %s to %s only", subjectName(leaf), leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
+		return fmt.Errorf("the certificate of %s has expired or is not yet valid: it is valid from %s to %s", subjectName(leaf), leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
 	case errors.As(err, &unknown):
-		return fmt.Errorf("the certificate of %s is of an authority that is not trusted: %s", subjectName(leaf), leaf.Issuer)
+		return fmt.Errorf("the certificate of %s was issued by an untrusted CA: %s", subjectName(leaf), leaf.Issuer)
 	}
-	return fmt.Errorf("the certificate of %s: %w", subjectName(leaf), err)
+	return fmt.Errorf("cannot verify the certificate of %s: %w", subjectName(leaf), err)
 }
 
 func subjectName(leaf *x509.Certificate) string {
@@ -107,7 +107,7 @@ func parseCertificates(b []byte) ([]*x509.Certificate, error) {
 		}
 	}
 	if len(ders) == 0 {
-		return nil, errors.New("there is no certificate in it")
+		return nil, errors.New("it contains no PEM certificate")
 	}
 	return parseDER(ders)
 }

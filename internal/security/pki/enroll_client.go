@@ -51,7 +51,7 @@ type enrollResponse struct {
 }
 
 // errRejected means that no certificate can be obtained, and that retrying will not help.
-var errRejected = errors.New("there is none to be had")
+var errRejected = errors.New("cannot obtain a certificate")
 
 // enrolledSource obtains credentials from a node that has the cluster secret. It authenticates with
 // a join token the first time, and with its current certificate after that. It stores the
@@ -93,7 +93,7 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	}
 	if s.stored == nil || !s.stored.Certificate.Leaf.Equal(s.have.Certificate.Leaf) {
 		if err := writeCredentials(s.cfg.KeptFile, s.have, starting); err != nil {
-			return s.have, fmt.Errorf("it would be lost at a restart: %w", err)
+			return s.have, fmt.Errorf("cannot save the certificate, so it would be lost at a restart: %w", err)
 		}
 		s.stored = s.have
 	}
@@ -112,9 +112,9 @@ func (s *enrolledSource) restore(now time.Time) (err error) {
 	case s.have != nil || s.cfg.Token != "":
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%w: start it with --join-token, or with --tls-secret-file where the secret may be", errRejected)
+		return fmt.Errorf("%w: start the node with --join-token, or with --tls-secret-file if this host may hold the cluster secret", errRejected)
 	}
-	return fmt.Errorf("%w: %w: start it with a new --join-token", errRejected, err)
+	return fmt.Errorf("%w: %w: start the node with a new --join-token", errRejected, err)
 }
 
 // renew asks each member in turn for a certificate, and returns the first suitable one. During a CA
@@ -123,11 +123,11 @@ func (s *enrolledSource) restore(now time.Time) (err error) {
 // offer with the same set of CAs is also used only as a fallback.
 func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
 	var best *Credentials
-	last := errors.New("no address of a member is known: give one with --join")
+	last := errors.New("no member address is known: set one with --join")
 	for _, address := range s.cfg.Members() {
 		next, err := s.ask(ctx, address, now)
 		if err != nil {
-			if last = fmt.Errorf("ask %s for a certificate: %w", address, err); errors.Is(err, errRejected) || ctx.Err() != nil {
+			if last = fmt.Errorf("request a certificate from %s: %w", address, err); errors.Is(err, errRejected) || ctx.Err() != nil {
 				break
 			}
 			continue
@@ -154,7 +154,7 @@ func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time)
 	before := s.have != nil && now.Before(s.have.Expires())
 	switch {
 	case s.cfg.Token == "" && !before:
-		return nil, fmt.Errorf("%w: the one it had ended at %s: start it with a new --join-token", errRejected, s.have.Expires().Format(time.RFC3339))
+		return nil, fmt.Errorf("%w: the previous one expired at %s: start the node with a new --join-token", errRejected, s.have.Expires().Format(time.RFC3339))
 	case s.cfg.Token == "" || !before:
 		return s.enroll(ctx, address, now, before)
 	}
@@ -170,7 +170,7 @@ func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time)
 	if own {
 		return nil, fmt.Errorf("%w; with the join token: %w", err, other)
 	}
-	return nil, fmt.Errorf("with the join token: %w; with the certificate before: %w", err, other)
+	return nil, fmt.Errorf("with the join token: %w; with the previous certificate: %w", err, other)
 }
 
 // enroll sends one certificate request to the node at address. It authenticates with the current
@@ -205,7 +205,7 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 		return nil, err
 	}
 	if issuer, err := NameOf(conn.ConnectionState().PeerCertificates[0]); err != nil || issuer.Role != command.RoleVoter {
-		return nil, errors.New("it is no voter, and may neither see a token nor name authorities")
+		return nil, errors.New("that node is not a voter, so it is not trusted to receive a join token or to provide CA certificates")
 	}
 	if s.key == nil {
 		if s.key, err = newKey(); err != nil {
@@ -267,7 +267,7 @@ type limited struct {
 
 func (l *limited) Read(b []byte) (int, error) {
 	if l.left <= 0 {
-		return 0, errors.New("too long")
+		return 0, errors.New("the enrolment message is too long")
 	}
 	n, err := l.Conn.Read(b[:min(len(b), l.left)])
 	l.left -= n

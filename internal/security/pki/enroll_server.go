@@ -52,12 +52,12 @@ func (k *Keeper) Enroll(ctx context.Context, conn *tls.Conn, admission Admission
 	if err != nil {
 		response = &enrollResponse{Refusal: err.Error(), Elsewhere: errors.Is(err, errNoSecret) || errors.Is(err, ErrTryElsewhere)}
 	} else {
-		k.cfg.Log.Info("a certificate was made", "for", name, "address", conn.RemoteAddr())
+		k.cfg.Log.Info("issued a node certificate", "for", name, "address", conn.RemoteAddr())
 	}
 	return errors.Join(err, json.NewEncoder(conn).Encode(response))
 }
 
-var errNoSecret = errors.New("this node has no secret to make one with")
+var errNoSecret = errors.New("this node cannot issue certificates, because it does not have the cluster secret")
 
 func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest, admission Admission) (name Name, response *enrollResponse, err error) {
 	s, ok := k.source.(*secretSource)
@@ -90,7 +90,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 			return name, nil, err
 		}
 		if token.Site != name.Site || token.Role != name.Role && name.Role != command.RoleLearner {
-			return name, nil, fmt.Errorf("the join token is for a %s at site %s, and %s would be a %s at %s", token.Role, token.Site, name.Node, name.Role, name.Site)
+			return name, nil, fmt.Errorf("the join token is for a %s at site %s, but %s is joining as a %s at site %s", token.Role, token.Site, name.Node, name.Role, name.Site)
 		}
 		enrollment.Token, granted = token.ID, token.Hosts
 	} else {
@@ -147,7 +147,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 // always allowed, even if another member shares it.
 func (k *Keeper) checkNames(name Name, hosts []string, from net.Addr) error {
 	if slices.ContainsFunc(hosts, func(host string) bool { return strings.Contains(host, "*") }) {
-		return errors.New("a certificate of a node has no wildcards")
+		return errors.New("a node certificate cannot contain wildcard host names")
 	}
 	if k.cfg.Cluster == nil {
 		return nil
@@ -180,7 +180,7 @@ func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, admission Admission
 		return had, err
 	}
 	if had.Site != name.Site || had.Role != name.Role && name.Role != command.RoleLearner || nameOfID(had.Node) != nameOfID(name.Node) {
-		return had, fmt.Errorf("who has the certificate of %s gets none for %s", had, name)
+		return had, fmt.Errorf("the certificate of %s cannot be used to request a certificate for %s", had, name)
 	}
 	return had, admission.CheckNode(had.Credential(), EnrollmentOf(cs.PeerCertificates[0]))
 }

@@ -166,7 +166,7 @@ func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 		k.reserveHosts(next.Name, next.Certificate.Leaf)
 		k.current.Store(next)
 		k.cfg.Last.Store(next)
-		k.cfg.Log.Info("certificate in force", "name", next.Name, "until", next.Expires().UTC().Format(time.RFC3339), "authority", Fingerprint(next.Authorities[0]))
+		k.cfg.Log.Info("loaded the node certificate", "name", next.Name, "until", next.Expires().UTC().Format(time.RFC3339), "authority", Fingerprint(next.Authorities[0]))
 		if k.cfg.Changed != nil {
 			k.cfg.Changed()
 		}
@@ -175,9 +175,9 @@ func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 	if err != nil {
 		problem = err.Error()
 	} else if c := k.Current(); c != nil && time.Until(c.Expires()) < warnBefore && time.Now().After(c.renewAt()) {
-		problem = "it ends soon, and no newer one is there"
+		problem = "the certificate expires soon, and no newer one is available"
 	}
-	warning := "the certificate is not renewed, the one before stays in force"
+	warning := "cannot renew the node certificate; still using the previous one"
 	if c := k.Current(); problem == "" && c != nil && k.cfg.ServesHTTPS {
 		if err := checkServesHTTPS(c); err != nil {
 			warning, problem = "the certificate is not usable for --https", err.Error()
@@ -215,7 +215,7 @@ func (k *Keeper) State() command.TLSState {
 func (k *Keeper) verify(cs tls.ConnectionState) error {
 	c := k.Current()
 	if len(cs.PeerCertificates) == 0 {
-		return errors.New("the other side shows no certificate")
+		return errors.New("the peer presented no certificate")
 	}
 	leaf := cs.PeerCertificates[0]
 	err := c.verify(cs.PeerCertificates, time.Now())

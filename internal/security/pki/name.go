@@ -50,7 +50,7 @@ func (n Name) Credential() command.Credential {
 }
 
 // errNameless is the error for a certificate that has no holdfast URI.
-var errNameless = errors.New("the certificate names no node: it needs a URI like holdfast://SITE/ROLE/NODE among its subject alternative names, ROLE being voter or learner")
+var errNameless = errors.New("the certificate does not identify a node: its subject alternative names must include a URI of the form holdfast://SITE/ROLE/NODE, where ROLE is voter or learner")
 
 // NameOf returns the node identity in a certificate.
 func NameOf(cert *x509.Certificate) (Name, error) {
@@ -66,7 +66,7 @@ func parseName(u *url.URL) (Name, error) {
 	role, node, ok := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
 	n := Name{Site: cmp.Or(u.Host, u.Query().Get("site")), Role: command.Role(role), Node: node}
 	if !ok || n.Site == "" || n.Node == "" || strings.Contains(node, "/") || n.Role != command.RoleVoter && n.Role != command.RoleLearner {
-		return Name{}, fmt.Errorf("the certificate's name %s is not of the form holdfast://SITE/ROLE/NODE, ROLE being voter or learner", u)
+		return Name{}, fmt.Errorf("the certificate's name %s is not of the form holdfast://SITE/ROLE/NODE, where ROLE is voter or learner", u)
 	}
 	return n, nil
 }

@@ -128,10 +128,10 @@ func (s *fileSource) readFiles(now time.Time) (*Credentials, error) {
 		return nil, fmt.Errorf("%s: %w", s.cfg.CertFile, err)
 	}
 	if n := have.Name; n.Site != s.cfg.Site || n.Node != s.cfg.ID && n.Node != s.cfg.Name {
-		return nil, fmt.Errorf("%s is the certificate of %s, and this node is %s at %s", s.cfg.CertFile, n, s.cfg.Name, s.cfg.Site)
+		return nil, fmt.Errorf("%s is the certificate of %s, but this node is %s at site %s", s.cfg.CertFile, n, s.cfg.Name, s.cfg.Site)
 	}
 	if s.cfg.Role.MayVote() && !have.Name.Credential().Votes {
-		return nil, fmt.Errorf("%s is the certificate of a learner, and %s may vote", s.cfg.CertFile, s.cfg.Name)
+		return nil, fmt.Errorf("%s is a learner's certificate, but %s can become a voter and needs a voter's certificate", s.cfg.CertFile, s.cfg.Name)
 	}
 	s.read, s.have = read, have
 	return have, nil

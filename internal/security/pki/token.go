@@ -48,7 +48,7 @@ func (l Authorities) NewToken(role command.Role, site string, expires time.Time)
 // SignToken sets the Authority, ID and Issued fields of t, and returns the token's text.
 func (l Authorities) SignToken(t JoinToken) (string, error) {
 	if t.Role != command.RoleVoter && t.Role != command.RoleLearner {
-		return "", fmt.Errorf("a certificate is for a voter or a learner, not for a %q", t.Role)
+		return "", fmt.Errorf("the role must be voter or learner, not %q", t.Role)
 	}
 	t.Authority, t.ID, t.Issued, t.Expires = Fingerprint(l[0].Cert), rand.Text()[:10], time.Now().UTC(), t.Expires.UTC().Truncate(time.Second)
 	body, err := json.Marshal(t)
@@ -70,7 +70,7 @@ func (a *Authority) sign(text string, singleUse bool) string {
 	return base64.RawURLEncoding.EncodeToString(h.Sum(nil)[:16])
 }
 
-var errToken = errors.New("that is no join token: make one with 'holdfast operator join-token'")
+var errToken = errors.New("the join token is malformed: create one with 'holdfast operator join-token'")
 
 // ParseToken decodes a join token without verifying its signature or expiry.
 func ParseToken(text string) (t JoinToken, err error) {
@@ -97,10 +97,10 @@ func (l Authorities) Accept(text string, now time.Time) (JoinToken, error) {
 	for _, a := range l {
 		if hmac.Equal([]byte(a.sign(encoded, t.SingleUse)), []byte(signature)) {
 			if now.After(t.Expires) {
-				return t, fmt.Errorf("the join token ended at %s: make a new one", t.Expires.Format(time.RFC3339))
+				return t, fmt.Errorf("the join token expired at %s: create a new one with 'holdfast operator join-token'", t.Expires.Format(time.RFC3339))
 			}
 			return t, nil
 		}
 	}
-	return t, errors.New("the join token is not of this cluster")
+	return t, errors.New("the join token was not issued by this cluster")
 }

@@ -45,7 +45,7 @@ func (n *Network) Recheck() {
 			}
 		}
 		if c.rejected = false; err != nil {
-			n.cfg.Log.Warn("closing a node connection", "peer", c.credential.Node, "address", c.RemoteAddr(), "reason", err)
+			n.cfg.Log.Warn("closing a peer connection", "peer", c.credential.Node, "address", c.RemoteAddr(), "reason", err)
 			_ = c.Close()
 		}
 		return true

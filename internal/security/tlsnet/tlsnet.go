@@ -86,13 +86,13 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 	_ = raw.Close()
 	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && string(header.RecordHeader[:4]) == "HTTP" {
-		return nil, fmt.Errorf("%s is a port for clients: name the node's port for other nodes (--raft)", address)
+		return nil, fmt.Errorf("%s is a client port: use the node's peer port (--raft)", address)
 	}
 	if ctx.Err() != nil || !speaksNoTLS(err) {
-		return nil, fmt.Errorf("TLS with %s: %w", address, err)
+		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
 	}
 	if !n.cfg.Plain() {
-		return nil, fmt.Errorf("%s speaks no TLS, and this cluster does: start it with --tls; but a cluster that is still without takes a new node only without --tls", address)
+		return nil, fmt.Errorf("%s does not use TLS, but this node requires it: start that node with --tls, or, to join a cluster that does not use TLS yet, start this node without --tls", address)
 	}
 	return n.cfg.Dialer(ctx, address)
 }
@@ -177,7 +177,7 @@ func (g *handshakeListener) accept() {
 			defer func() { <-g.slots }()
 			c, err := g.n.receive(g.ctx, raw)
 			if err != nil && g.ctx.Err() == nil {
-				g.n.cfg.Log.Warn("connection refused", "from", raw.RemoteAddr(), "error", err)
+				g.n.cfg.Log.Warn("rejected a peer connection", "from", raw.RemoteAddr(), "error", err)
 			}
 			if c == nil {
 				_ = raw.Close()
@@ -220,7 +220,7 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		c := &plainConn{Conn: begun}
 		if !n.cfg.Plain() {
 			n.recordRejection(raw.RemoteAddr())
-			c.rejection = command.ErrTLSRequired.With("it speaks no TLS, and this cluster does: start it with --tls")
+			c.rejection = command.ErrTLSRequired.With("the connecting node does not use TLS, but this cluster requires it: start that node with --tls")
 		}
 		return c, nil
 	}
@@ -257,7 +257,7 @@ func (n *Network) recordRejection(from net.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if time.Since(n.rejected[host]) > rejectionTTL {
-		n.cfg.Log.Warn("a node speaks no TLS, and this cluster needs it: it is refused", "address", host)
+		n.cfg.Log.Warn("rejected a node that does not use TLS, which this cluster requires", "address", host)
 	}
 	n.rejected[host] = time.Now()
 	maps.DeleteFunc(n.rejected, func(_ string, at time.Time) bool { return time.Since(at) > rejectionTTL })

@@ -112,9 +112,9 @@ func (c *consul) read(ctx context.Context, key, query string, use func(*json.Dec
 	case res.StatusCode != http.StatusOK && res.StatusCode != http.StatusNotFound:
 		err = c.failure(res, responseText(res))
 	case noIndex != nil: // do not mistake a proxy's 404 for an empty store
-		err = c.link.Failed(errors.New("it answers " + res.Status + ", and not as Consul would"))
+		err = c.link.Failed(errors.New("it responded with " + res.Status + " and does not appear to be Consul"))
 	case isFiltered(res):
-		err = transfer.Forbidden("at %v: Consul hides some of the keys from the token", c.link.Endpoint)
+		err = transfer.Forbidden("at %v: Consul's ACLs hide some of the keys from the token", c.link.Endpoint)
 	case res.StatusCode == http.StatusOK && use != nil:
 		err = use(json.NewDecoder(res.Body))
 	default:
@@ -144,7 +144,7 @@ func (c *consul) probe(ctx context.Context) (index uint64, h http.Header, err er
 func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
 	info := transfer.Info{Cluster: "consul at " + c.link.Addresses[0], Scope: c.names.Scope, MinWait: consulWait}
 	if !validInPath(c.names.Prefix) {
-		return info, command.ErrInvalidJob.With("the prefix %q cannot be asked of Consul: it has an empty segment, or one of dots", c.names.Prefix)
+		return info, command.ErrInvalidJob.With("Consul cannot list the prefix %q, because it has an empty, \".\" or \"..\" path segment", c.names.Prefix)
 	}
 	index, h, err := c.probe(ctx)
 	info.Index, info.Interruptions = index, c.link.Interruptions()
@@ -250,7 +250,7 @@ func eachListed[E any](link *transfer.Link, d *json.Decoder, fn func(E) error) e
 		}
 	}
 	if _, err := d.Token(); err != nil {
-		return link.Failed(fmt.Errorf("the listing was cut off: %w", err))
+		return link.Failed(fmt.Errorf("the listing is truncated: %w", err))
 	}
 	return nil
 }
@@ -391,7 +391,7 @@ func (c *consul) request(items []transfer.Item, conditional bool) (path string, 
 	for _, it := range items {
 		o := op{Verb: "set", Key: c.names.toForeign(it.Key), Value: it.Value, Flags: it.Flags}
 		if !utf8.ValidString(o.Key) || o.Key == "" {
-			return "", nil, rejection("Consul takes only text as a key")
+			return "", nil, rejection("Consul only accepts keys that are non-empty UTF-8 text")
 		}
 		switch {
 		case conditional && it.Deleted:
@@ -405,7 +405,7 @@ func (c *consul) request(items []transfer.Item, conditional bool) (path string, 
 	}
 	if o := ops[0].KV; len(o.Value) > txnBytes { // such a value is always the only item
 		if !validInPath(o.Key) {
-			return "", nil, rejection("Consul takes such a key only in a transaction, for which the value is too large")
+			return "", nil, rejection("Consul only accepts this key name in a transaction, and the value is too large for one")
 		}
 		path = fmt.Sprintf("%s?flags=%d", escapedPath("/v1/kv/"+o.Key), o.Flags)
 		if conditional {
@@ -463,7 +463,7 @@ func (c *consul) list(ctx context.Context, path string, into any) error {
 	switch res.StatusCode {
 	case http.StatusOK:
 		if isFiltered(res) {
-			return errors.New("the token may not read all of them")
+			return errors.New("the token is not authorized to read all of them")
 		}
 		return json.NewDecoder(res.Body).Decode(into)
 	case http.StatusNotFound, http.StatusUnauthorized:

@@ -53,7 +53,7 @@ func IsConsulSnapshot(r io.Reader) bool {
 func seek(files *tar.Reader, name string) error {
 	for {
 		if h, err := files.Next(); err != nil {
-			return fmt.Errorf("look for %s: %w", name, err)
+			return fmt.Errorf("cannot find %s: %w", name, err)
 		} else if h.Name == name {
 			return nil
 		}

@@ -83,7 +83,7 @@ func (e *etcd) checkHeader(h etcdHeader) error {
 		return e.link.Failed(errors.New("the response has no revision, so it does not come from etcd"))
 	}
 	if !e.cluster.CompareAndSwap(0, h.Cluster) && e.cluster.Load() != h.Cluster {
-		return command.ErrInvalidJob.With("another cluster answers than at first: etcd %x, not %x", h.Cluster, e.cluster.Load())
+		return command.ErrInvalidJob.With("a different cluster now responds at this address: etcd %x, expected %x", h.Cluster, e.cluster.Load())
 	}
 	return nil
 }

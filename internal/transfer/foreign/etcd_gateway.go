@@ -130,7 +130,7 @@ func (e *etcd) failure(message string) error {
 	case has("has been compacted"), has("future revision"):
 		return command.ErrCompacted.With("at %v: %s", e.link.Endpoint, message)
 	case has("authentication failed"), has("user name is empty"):
-		return transfer.Forbidden("at %v: %s; etcd's token is USER:PASSWORD", e.link.Endpoint, message)
+		return transfer.Forbidden("at %v: %s; for etcd, give the token as USER:PASSWORD", e.link.Endpoint, message)
 	case has("permission denied"):
 		return denied{transfer.Forbidden("at %v: %s", e.link.Endpoint, message), rejection(message)}
 	case has("too large"), has("larger than max"), has("too many operations"), has("key is not provided"):

@@ -54,7 +54,7 @@ func ReadEtcdSnapshot(f *os.File, add func(transfer.Item) error) (leftBehind []s
 		}
 		changes := tx.Bucket([]byte("key"))
 		if changes == nil {
-			return errors.New("it has no keys of etcd")
+			return errors.New("it contains no etcd key data")
 		}
 		return changes.ForEach(func(revision, record []byte) error {
 			kv, err := decodeEtcdKV(record)
@@ -76,7 +76,7 @@ func checkEtcdSum(f *os.File) error {
 	}
 	size := stat.Size() - sha256.Size
 	if size%512 != 0 {
-		return errors.New("it has no checksum: it is cut off, or was not made by etcdctl snapshot save")
+		return errors.New("it has no checksum: it is truncated, or was not created by etcdctl snapshot save")
 	}
 	sum, said := sha256.New(), make([]byte, sha256.Size)
 	if _, err := io.Copy(sum, io.NewSectionReader(f, 0, size)); err != nil {

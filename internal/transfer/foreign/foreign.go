@@ -37,7 +37,7 @@ func Open(link *transfer.Link, names Names, dir string) (Store, error) {
 	case command.SystemEtcd:
 		return &etcd{link: link, names: names, dir: dir}, nil
 	}
-	return nil, command.ErrInvalidJob.With("the system %q is not known: there are consul and etcd", link.System)
+	return nil, command.ErrInvalidJob.With("unknown system %q: use consul or etcd", link.System)
 }
 
 // highWater tracks the highest revision that a store has reported.
@@ -149,10 +149,10 @@ func (l leftovers) unknown(kind string, err error) {
 func (l leftovers) lines() (lines []string) {
 	for _, kind := range slices.Sorted(maps.Keys(l)) {
 		o := l[kind]
-		line := fmt.Sprintf("%s stay behind: %d", kind, o.count)
+		line := fmt.Sprintf("%s are not copied: %d", kind, o.count)
 		switch {
 		case o.err != nil:
-			line = fmt.Sprintf("%s stay behind, and cannot be listed: %v", kind, o.err)
+			line = fmt.Sprintf("%s are not copied, and cannot be listed: %v", kind, o.err)
 		case len(o.names) == o.count:
 			line += " (" + strings.Join(o.names, ", ") + ")"
 		case len(o.names) > 0:

@@ -146,10 +146,10 @@ func (m *Manager) runWithLease(ctx context.Context, rec *record, claimed time.Ti
 func (m *Manager) storeOutcome(ctx context.Context, r *run) {
 	p := r.progress()
 	if p.State == command.JobFailed {
-		m.Log.Error("job has failed", "job", r.record.Spec.ID, "error", p.Problem)
+		m.Log.Error("job failed", "job", r.record.Spec.ID, "error", p.Problem)
 	} else {
 		c := p.Counts
-		m.logJob("job done", r.record, "sent", c.Sent, "deleted", c.Deleted, "moved", c.Moved, "unsettled", c.Unsettled())
+		m.logJob("job finished", r.record, "sent", c.Sent, "deleted", c.Deleted, "moved", c.Moved, "unsettled", c.Unsettled())
 	}
 	for {
 		now, err := m.record(ctx, r.record.Spec.ID)

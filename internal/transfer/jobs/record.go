@@ -130,7 +130,7 @@ func (r *record) removal() []command.SettingChange {
 	}
 }
 
-var errChanged = command.ErrInvalidJob.With("it was changed or has ended at the same moment: look at it again")
+var errChanged = command.ErrInvalidJob.With("the job was changed or removed at the same time: check its state and try again")
 
 func (m *Manager) change(ctx context.Context, changes ...command.SettingChange) error {
 	res, err := m.Node.Propose(ctx, &command.SettingsChange{Changes: changes})

@@ -31,7 +31,7 @@ func (m *Manager) renew(ctx context.Context, r *record, renewed []command.JobRen
 		}
 	}
 	if len(renewed) != 1 && len(renewed) != others {
-		return command.ErrInvalidJob.With("%d credentials for %d other stores", len(renewed), others)
+		return command.ErrInvalidJob.With("got %d sets of credentials, but the job uses %d other stores", len(renewed), others)
 	}
 	if ca := renewed[0].OwnerCA; ca != "" && !r.Spec.Forward {
 		return command.ErrInvalidJob.With("only a mirror that forwards writes uses the owner's CA")
@@ -72,7 +72,7 @@ func (m *Manager) updateOwner(ctx context.Context, r *record) error {
 	}
 	i := slices.IndexFunc(info.Mirrors, func(o transfer.Owned) bool { return o.ID == r.Mirror })
 	if i < 0 {
-		return command.ErrInvalidJob.With("the mirror was released at its target")
+		return command.ErrInvalidJob.With("the mirror was released at its target, so it can no longer write there")
 	}
 	mirror := info.Mirrors[i].Mirror
 	mirror.Owner.CA, mirror.Owner.ServerName = owner.CA, owner.ServerName

@@ -125,7 +125,7 @@ func (m *Manager) prepareNew(ctx context.Context, r *record) error {
 		return err
 	}
 	if slices.ContainsFunc(all, func(o *record) bool { return o.Spec.ID == r.Spec.ID }) {
-		return command.ErrInvalidJob.With("there is a job %s already", r.Spec.ID)
+		return command.ErrInvalidJob.With("job %s already exists", r.Spec.ID)
 	}
 	count := len(all)
 	done := slices.DeleteFunc(all, func(o *record) bool { return o.outcome.State != command.JobDone })
@@ -135,7 +135,7 @@ func (m *Manager) prepareNew(ctx context.Context, r *record) error {
 		}
 	}
 	if count >= maxJobs {
-		return command.ErrInvalidJob.With("the cluster has %d jobs, which is the limit: end some", count)
+		return command.ErrInvalidJob.With("the cluster has reached the limit of %d jobs: remove jobs that are no longer needed", count)
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func (m *Manager) update(ctx context.Context, id string, edit func(*record) (com
 		return command.Job{}, err
 	}
 	if r.outcome.State == command.JobDone && r.Spec.Kind == command.JobMirror {
-		return command.Job{}, command.ErrInvalidJob.With("the mirror %s has been switched", id)
+		return command.Job{}, command.ErrInvalidJob.With("mirror %s has already been switched over", id)
 	}
 	if err := m.mayChange(ctx, id); err != nil {
 		return command.Job{}, err
@@ -213,7 +213,7 @@ func (m *Manager) Pause(ctx context.Context, id string) (command.Job, error) {
 		jobs, err := m.withProgress(ctx, r)
 		p := jobs[0].JobProgress
 		if p.State.Over() {
-			return p, command.ErrInvalidJob.With("%s is %s", id, p.State)
+			return p, command.ErrInvalidJob.With("job %s cannot be paused because its state is %s", id, p.State)
 		}
 		r.Paused, p.State, p.Problem, p.Lag = true, command.JobPaused, "", nil
 		return p, err
@@ -243,7 +243,7 @@ func (m *Manager) Resume(ctx context.Context, by command.Author, id string, rene
 func (m *Manager) Switch(ctx context.Context, id string) (command.Job, error) {
 	return m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
 		if r.Paused, r.Switch = false, true; r.Spec.Kind != command.JobMirror {
-			err = command.ErrInvalidJob.With("%s is no mirror", id)
+			err = command.ErrInvalidJob.With("job %s is not a mirror", id)
 		}
 		return p, err
 	})
@@ -267,7 +267,7 @@ func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon
 			err = transfer.AsTarget(t.To[0], r.Mirror).Release(ctx, r.Mirror)
 		}
 		if err != nil {
-			return command.ErrRemote.With("the target cannot be released, and --force would leave it read-only: %v", err)
+			return command.ErrRemote.With("cannot release the target (--force removes the job anyway, but leaves the target's keys read-only): %v", err)
 		}
 	}
 	if err := m.change(ctx, r.removal()...); err != nil {

@@ -28,7 +28,7 @@ const (
 	resultsTimeout = 10 * time.Second
 )
 
-var errResultsGone = command.ErrCompacted.With("the node that ran the job no longer has its results; holdfast compare names what differs now")
+var errResultsGone = command.ErrCompacted.With("the node that ran the job no longer has its results; run holdfast compare to list the current differences")
 
 // resultLog stores the results of a run as JSON lines in an unlinked file, so that clients can read
 // them at their own pace.
@@ -133,9 +133,9 @@ func (m *Manager) Results(ctx context.Context, by command.Author, id, after stri
 	case errors.Is(err, command.ErrCompacted):
 		return nil, errResultsGone
 	case err != nil:
-		return nil, command.ErrPeer.With("%s has the job's results: %v", job.Node, err)
+		return nil, command.ErrPeer.With("cannot fetch the job's results from %s: %v", job.Node, err)
 	case !json.Valid(page):
-		return nil, command.ErrInvalidJob.With("%q is not the Next of a page", after)
+		return nil, command.ErrInvalidJob.With("invalid page cursor %q: use the Next value of the previous page", after)
 	default:
 		return page, nil
 	}

@@ -208,7 +208,7 @@ func (r *run) fail(err error, first bool) {
 	}
 	if r.failing++; r.failing == 1 {
 		r.since = time.Now()
-		r.m.Log.Warn("job waits, and keeps trying", "job", r.record.Spec.ID, "error", err)
+		r.m.Log.Warn("job cannot make progress; retrying", "job", r.record.Spec.ID, "error", err)
 	}
 }
 
@@ -233,7 +233,7 @@ func (r *run) stuck() (time.Time, error) {
 }
 
 var (
-	errIncomplete = errors.New("the target refuses some keys, which holdfast jobs show names; they are tried again every minute")
+	errIncomplete = errors.New("the target rejects some keys, which are retried every minute; holdfast jobs show lists them")
 	errStalled    = fmt.Errorf("the mirror is stalled: it has made no confirmed progress for %v or more; check that the source and the target respond", transfer.StallTimeout)
 )
 

@@ -26,34 +26,34 @@ func Complete(s *command.JobSpec) error {
 	reject := command.ErrInvalidJob.With
 	switch {
 	case !validID.MatchString(s.ID):
-		return reject("an ID has up to 64 letters, digits, dots, dashes and underscores")
+		return reject("a job ID must consist of 1 to 64 letters, digits, dots, dashes and underscores")
 	case !send && !mirror && s.Kind != command.JobCompare:
-		return reject("the kind %q is not known: there are send, mirror and compare", s.Kind)
+		return reject("unknown job kind %q: use send, mirror or compare", s.Kind)
 	case send && !slices.Contains(modes, s.Mode):
-		return reject("the mode %q is not known: there are keep, overwrite, repair and move", s.Mode)
+		return reject("unknown mode %q: use keep, overwrite, repair or move", s.Mode)
 	case len(s.To) == 0 || len(s.To) > MaxTargets || len(s.To) > 1 && !send:
-		return reject("a job has one target, a send up to %d", MaxTargets)
+		return reject("a job has one target, except for a send, which can have up to %d", MaxTargets)
 	case !send && (s.Mode != "" || len(s.Keys) > 0 || ranged):
-		return reject("only a send has a mode, a list of keys, or revisions")
+		return reject("only a send has a mode, a list of keys or a revision range")
 	case !mirror && (s.Replace || s.Forward || !s.Owner.Local()):
-		return reject("only a mirror replaces, forwards, or has an owner")
+		return reject("only a mirror can replace the target's keys, forward writes or have an owner")
 	case len(s.Keys) > 0 && s.FirstRevision != 0:
-		return reject("keys are chosen by a list or by revisions, not by both")
+		return reject("select keys either with a list or with a revision range, not both")
 	case s.LastRevision != 0 && s.FirstRevision > s.LastRevision:
-		return reject("the first revision is after the last")
+		return reject("the first revision of the range is greater than the last")
 	case ranged && s.From.System != "":
-		return reject("only a send from Holdfast has revisions")
+		return reject("a revision range can only be used when the source is a Holdfast cluster")
 	case s.Forward && (s.From.System != "" || s.To[0].System != ""):
-		return reject("writes are forwarded only between clusters of Holdfast")
+		return reject("writes can only be forwarded between Holdfast clusters")
 	case s.Rate != 0 && s.Rate < transfer.MinRate:
 		return reject("the rate must be %d bytes per second or more", transfer.MinRate)
 	case slices.ContainsFunc(endpoints(s), func(e *command.Endpoint) bool { return e.Local() && e.System != "" }):
-		return reject("another system needs an address")
+		return reject("a Consul or etcd endpoint needs an address")
 	case !s.From.Local() && (len(s.To) > 1 || !s.To[0].Local()):
-		return reject("this cluster must be the source, or the only target")
+		return reject("the cluster that runs the job must be either the source or the only target")
 	}
 	if err := command.CheckReason(s.Reason); err != nil {
-		return reject("the reason cannot be kept: %v", err)
+		return reject("invalid reason: %v", err)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ func File(path string, err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pe.Err
 	}
-	return New("check the path and its permissions", "file %s cannot be used: %w", path, err)
+	return New("check the path and its permissions", "cannot use file %s: %w", path, err)
 }
 
 // Error returns the cause and the remedy on one line.

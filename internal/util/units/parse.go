@@ -27,7 +27,7 @@ var (
 // ParseSpan parses a positive duration in an informal notation, such as "90s", "1h 30m" or "30
 // days".
 func ParseSpan(text string) (time.Duration, error) {
-	wrong := fmt.Errorf("%q is no time span such as 90m, 12h or 30d", text)
+	wrong := fmt.Errorf("%q is not a duration such as 90m, 12h or 30d", text)
 	var sum float64
 	for rest := strings.ToLower(strings.TrimSpace(text)); rest != ""; {
 		m := spanPart.FindStringSubmatch(rest)
@@ -58,7 +58,7 @@ var timePattern = regexp.MustCompile(`(?i)^(today|yesterday|\d{4}[-/]\d\d?[-/]\d
 // the most recent occurrence of that time of day. A local time that occurred twice or never,
 // because the clocks were changed, is rejected.
 func ParseTime(text string, now time.Time) (time.Time, error) {
-	wrong := fmt.Errorf("%q is no time such as 14:05, '2026-03-01 14:05', 'yesterday 9:30 UTC' or '10m ago'", text)
+	wrong := fmt.Errorf("%q is not a time such as 14:05, '2026-03-01 14:05', 'yesterday 9:30 UTC' or '10m ago'", text)
 	text = strings.Join(strings.Fields(text), " ")
 	if strings.EqualFold(text, "now") {
 		return now, nil
@@ -133,7 +133,7 @@ func parseZone(text string, now time.Time) (*time.Location, error) {
 		if err == nil {
 			now = now.In(local)
 		} else if text == "" {
-			return nil, fmt.Errorf("a time without a zone cannot be read, because %w", err)
+			return nil, fmt.Errorf("cannot interpret a time without a time zone, because %w", err)
 		}
 	}
 	switch upper {
@@ -154,5 +154,5 @@ func parseZone(text string, now time.Time) (*time.Location, error) {
 	if zone, err := time.LoadLocation(text); err == nil && strings.Contains(text, "/") {
 		return zone, nil
 	}
-	return nil, fmt.Errorf("%q is no zone such as UTC, +01:00 or Europe/Berlin", text)
+	return nil, fmt.Errorf("%q is not a time zone such as UTC, +01:00 or Europe/Berlin", text)
 }

@@ -109,7 +109,7 @@ func (s *Checksums) reset(v *View, m *boltfile.Meta) error {
 	}
 	t := newSumTable(m.Pages)
 	if err := t.markUsed(m, list); err != nil {
-		return v.corrupt(m.Freelist, "is not the list of free pages")
+		return v.corrupt(m.Freelist, "is not a valid list of free pages")
 	}
 	for id := uint64(2); id < m.Pages && m.Pages <= eagerSumPages; id++ {
 		t.sums[id] = pageSum(v.data[id*v.size : (id+1)*v.size])
@@ -236,7 +236,7 @@ func (s *Checksums) applyTx(v *View, m *boltfile.Meta) error {
 	}
 	free, err := boltfile.FreePages(list)
 	if err != nil {
-		return v.corrupt(m.Freelist, "is not the list of free pages")
+		return v.corrupt(m.Freelist, "is not a valid list of free pages")
 	}
 	t := s.grow(m.Pages)
 	s.wrote = s.wrote[:0]
@@ -260,7 +260,7 @@ func (s *Checksums) applyTx(v *View, m *boltfile.Meta) error {
 	s.tx.Store(v.TxID)
 	s.behind = false
 	if bad != 0 {
-		return v.corrupt(bad, "was not what had been written there, and was written on")
+		return v.corrupt(bad, "was already corrupt when it was updated")
 	}
 	return nil
 }
@@ -284,7 +284,7 @@ func (s *Checksums) addTree(t *sumTable, v *View, id uint64, tables bool, depth 
 		return nil
 	}
 	if id < 2 || id*v.size >= uint64(len(v.data)) || depth > boltfile.MaxDepth {
-		return v.corrupt(id, "is led to, and is none")
+		return v.corrupt(id, "is referenced, but does not exist")
 	}
 	s.addPage(t, v, id)
 	page := v.data[id*v.size : (id+v.span(id))*v.size]

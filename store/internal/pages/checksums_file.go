@@ -339,7 +339,7 @@ func (s *Checksums) Load(path string, made bool) error {
 	case k.TxID+1 == p.TxID && other.TxID == k.TxID && other.Sum == k.last:
 		m, s.behind = other, true // Update records the missing transaction
 	case k.isSuperseded(p.Sum, other.Sum):
-		return command.ErrDamaged.With("the state file is as it was before: at transaction %d, and %d was written", p.TxID, k.TxID)
+		return command.ErrDamaged.With("the state file has reverted to transaction %d, but transaction %d was written", p.TxID, k.TxID)
 	default:
 		return nil
 	}
@@ -351,7 +351,7 @@ func (s *Checksums) Load(path string, made bool) error {
 		if s.behind {
 			return nil // the old freelist page was free, and has been reused since
 		}
-		err = command.ErrDamaged.With("the list of free pages of the state file")
+		err = command.ErrDamaged.With("the state file's list of free pages is invalid")
 	}
 	return err
 }
@@ -377,7 +377,7 @@ func VerifyFile(path string) error {
 		t, size := s.table.Load(), uint64(p.PageSize)
 		for id := range min(p.Pages, uint64(len(t.sums))) {
 			if sum := t.sum(id); sum != 0 && t.used.has(id) && sum != pageSum(data[id*size:(id+1)*size]) {
-				return fmt.Errorf("page %d is not what was written there", id)
+				return fmt.Errorf("page %d does not match its checksum", id)
 			}
 		}
 		return nil

@@ -33,7 +33,7 @@ func (v *View) parseNode(page []byte, id uint64) (p node, err error) {
 	p.page = page
 	flags := boltfile.ByteOrder.Uint16(p.page[8:])
 	if flags != boltfile.LeafPage && flags != boltfile.BranchPage {
-		return p, v.corrupt(id, "is no part of a table")
+		return p, v.corrupt(id, "is not part of a table")
 	}
 	p.leaf, p.n = flags == boltfile.LeafPage, int(boltfile.ByteOrder.Uint16(p.page[10:]))
 	return p, nil
@@ -139,7 +139,7 @@ func (v *View) lookUp(root uint64, key []byte, page func(id uint64) ([]byte, err
 		}
 		return nil, nil
 	}
-	return nil, v.corrupt(root, "leads to itself")
+	return nil, v.corrupt(root, "is part of a reference cycle")
 }
 
 // findTable returns the root page of the named table. ok is false if the table does not exist. The
@@ -160,7 +160,7 @@ func (v *View) findTable(name []byte) (root uint64, ok bool, err error) {
 		}
 		e, err := boltfile.ElementAt(p.page, true, p.at)
 		if err != nil || !e.Bucket || len(e.Value) < boltfile.BucketHeader {
-			return 0, false, command.ErrDamaged.With("table %s", name)
+			return 0, false, command.ErrDamaged.With("table %s is invalid", name)
 		}
 		return boltfile.ByteOrder.Uint64(e.Value), true, nil
 	}
@@ -192,7 +192,7 @@ func (v *View) verifyTree(root uint64, depth int) error {
 		return err
 	}
 	if depth > boltfile.MaxDepth {
-		return v.corrupt(root, "leads to itself")
+		return v.corrupt(root, "is part of a reference cycle")
 	}
 	for i := range p.n {
 		if err := v.verifyTree(p.child(i), depth+1); err != nil {
@@ -214,7 +214,7 @@ type pageCursor struct {
 // push descends to page id.
 func (c *pageCursor) push(id uint64) (*node, error) {
 	if len(c.path) > boltfile.MaxDepth {
-		return nil, c.view.corrupt(id, "leads to itself")
+		return nil, c.view.corrupt(id, "is part of a reference cycle")
 	}
 	p, err := c.view.node(id)
 	if err != nil {

@@ -89,7 +89,7 @@ func (v *View) summarize(id uint64, of func(k, v []byte) (Summary, error), from,
 		return sum, err
 	}
 	if depth > boltfile.MaxDepth {
-		return sum, v.corrupt(id, "leads to itself")
+		return sum, v.corrupt(id, "is part of a reference cycle")
 	}
 	if from != nil {
 		p.search(from)

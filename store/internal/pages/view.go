@@ -44,7 +44,7 @@ func (v *View) Size() int { return len(v.data) }
 func (v *View) page(id uint64) ([]byte, error) {
 	from := id * v.size
 	if id < 2 || from >= uint64(len(v.data)) {
-		return nil, v.corrupt(id, "is asked for, and is none")
+		return nil, v.corrupt(id, "is referenced, but does not exist")
 	}
 	if err := v.check(id); err != nil {
 		return nil, err
@@ -66,11 +66,11 @@ func (v *View) check(id uint64) error {
 	for i, n := uint64(0), uint64(1); i < n; i++ {
 		from := (id + i) * v.size
 		if from >= uint64(len(v.data)) {
-			return v.corrupt(id, "runs on beyond the end")
+			return v.corrupt(id, "extends beyond the end of the file")
 		}
 		page := v.data[from : from+v.size]
 		if !v.sums.matches(v.TxID, id+i, page) || i == 0 && boltfile.ByteOrder.Uint64(page) != id {
-			return v.corrupt(id+i, "is not what was written there")
+			return v.corrupt(id+i, "does not match its checksum")
 		}
 		n = v.span(id) // trustworthy now that the first page is verified
 	}
@@ -104,7 +104,7 @@ func (v *View) header() (m boltfile.Meta, ok bool) {
 func (v *View) freelist(m *boltfile.Meta) ([]byte, error) {
 	last := uint64(len(v.data)) / v.size
 	if m.Freelist < 2 || m.Freelist >= last || m.Freelist+v.span(m.Freelist) > last {
-		return nil, v.corrupt(m.Freelist, "is not the list of free pages")
+		return nil, v.corrupt(m.Freelist, "is not a valid list of free pages")
 	}
 	return v.data[m.Freelist*v.size : (m.Freelist+v.span(m.Freelist))*v.size], nil
 }

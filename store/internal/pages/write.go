@@ -154,7 +154,7 @@ func (t *WriteTable) verifyPath(key []byte, beside bool) error {
 	left, right := uint64(0), uint64(0) // sibling pages; 0 if there is none
 	for id, depth := t.root, 0; ; depth++ {
 		if depth > boltfile.MaxDepth {
-			return t.view.corrupt(id, "leads to itself")
+			return t.view.corrupt(id, "is part of a reference cycle")
 		}
 		p, err := t.view.node(id)
 		if err != nil {

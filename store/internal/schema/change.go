@@ -251,7 +251,7 @@ func (c *Change) Decode(at Position, enc []byte, key string) error {
 	}
 	switch {
 	case f.Failed() || len(f.Left) > 0:
-		return command.ErrDamaged.With("fields of revision %d.%d", at.Rev, at.K)
+		return command.ErrDamaged.With("invalid fields in revision %d.%d", at.Rev, at.K)
 	case op != opSet && op != opDelete || c.Table > TableCluster:
 		return command.ErrDamaged.With("kind %#x of revision %d.%d is not known", kind, at.Rev, at.K)
 	case key != "" && c.Rec.Key != key:
@@ -263,7 +263,7 @@ func (c *Change) Decode(at Position, enc []byte, key string) error {
 // VerifyChange verifies the checksum of an encoded change.
 func VerifyChange(at Position, enc []byte) error {
 	if len(enc) <= 4 || binary.BigEndian.Uint32(enc) != changeSum(at, enc[4:]) {
-		return command.ErrDamaged.With("checksum of revision %d.%d", at.Rev, at.K)
+		return command.ErrDamaged.With("checksum mismatch in revision %d.%d", at.Rev, at.K)
 	}
 	return nil
 }
@@ -329,7 +329,7 @@ func AppendChange(page []byte, at Position, enc []byte) []byte {
 func EachChange(page []byte, fn func(at Position, enc []byte) error) error {
 	for len(page) > 0 {
 		if len(page) < ChangeHeadSize {
-			return command.ErrDamaged.With("copy: page of history ends within a header")
+			return command.ErrDamaged.With("state transfer: a page of history ends within a header")
 		}
 		at, err := DecodePosition(page[:PositionSize])
 		if err != nil {
@@ -338,7 +338,7 @@ func EachChange(page []byte, fn func(at Position, enc []byte) error) error {
 		n := binary.BigEndian.Uint32(page[PositionSize:])
 		page = page[ChangeHeadSize:]
 		if uint64(n) > uint64(len(page)) {
-			return command.ErrDamaged.With("copy: page of history ends within revision %d.%d", at.Rev, at.K)
+			return command.ErrDamaged.With("state transfer: a page of history ends within revision %d.%d", at.Rev, at.K)
 		}
 		if err := fn(at, page[:n:n]); err != nil {
 			return err

@@ -148,7 +148,7 @@ func (m *Meta) Reach(after, n uint64) uint64 {
 func (m *Meta) CheckRevision(rev uint64) error {
 	for i := range m.Forks {
 		if f := &m.Forks[i]; rev > f.Revision && rev < f.Begins {
-			return command.ErrCompacted.With("revision %d was given by a home that %s took the place of; history went on from %d to %d", rev, f.Site, f.Revision, f.Begins)
+			return command.ErrCompacted.With("revision %d was assigned by the former home site before %s was promoted; history continues from revision %d to %d", rev, f.Site, f.Revision, f.Begins)
 		}
 	}
 	return nil

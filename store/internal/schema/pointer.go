@@ -77,7 +77,7 @@ func (p *Pointer) Append(dst, key []byte) []byte {
 func DecodePointer(key, b []byte) (p Pointer, err error) {
 	n := len(b) - 4
 	if n < 0 || binary.BigEndian.Uint32(b[n:]) != pointerSum(key, b[:n]) {
-		return Pointer{}, command.ErrDamaged.With("pointer of key %q", key)
+		return Pointer{}, command.ErrDamaged.With("checksum mismatch in the pointer of key %q", key)
 	}
 	f := bytesutil.Fields{Left: b[:n]}
 	p.At = Position{Rev: f.Uvarint(), K: uint32(f.Uvarint())}
@@ -91,7 +91,7 @@ func DecodePointer(key, b []byte) (p Pointer, err error) {
 		}
 	}
 	if f.Failed() || len(f.Left) > 0 {
-		return Pointer{}, command.ErrDamaged.With("fields of the pointer of key %q", key)
+		return Pointer{}, command.ErrDamaged.With("invalid fields in the pointer of key %q", key)
 	}
 	return p, nil
 }

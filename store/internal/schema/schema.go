@@ -30,9 +30,9 @@ const ExtendedFormat = 4
 func CheckFormat(format int) error {
 	switch {
 	case format > Format:
-		return fmt.Errorf("state format %d is newer than this build, which knows %d; use a newer holdfast", format, Format)
+		return fmt.Errorf("state format %d is newer than this version supports (format %d); use a newer holdfast", format, Format)
 	case format < Format:
-		return fmt.Errorf("state format %d is older than this build reads, which is %d; move the data directory away and let the node join anew", format, Format)
+		return fmt.Errorf("state format %d is older than this version supports (format %d); move the data directory away so that the node joins as a new member", format, Format)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func MustJSON(v any) []byte {
 // DecodeJSON verifies and decodes the output of EncodeJSON. what is the record's name in errors.
 func DecodeJSON(what string, b []byte, v any) error {
 	if len(b) < 4 || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) {
-		return command.ErrDamaged.With("checksum of the %s record", what)
+		return command.ErrDamaged.With("checksum mismatch in the %s record", what)
 	}
 	if err := json.Unmarshal(b[4:], v); err != nil {
 		return command.ErrDamaged.With("%s record: %v", what, err)
