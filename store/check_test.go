@@ -143,7 +143,7 @@ func TestCheck_RejectsUnusableDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused(filepath.Join(dir, "none"), "does not exist")
-	refused(t.TempDir(), "holds no data of a node")
+	refused(t.TempDir(), "contains no Holdfast data")
 	refused(filepath.Join(dir, datadir.MarkerFile), "cannot be read")
 }
 
@@ -423,7 +423,7 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 			p, err := schema.DecodePointer(k, tx.Bucket(schema.BucketKeys).Get(k))
 			p.Sum++
 			return errors.Join(err, tx.Bucket(schema.BucketKeys).Put(k, p.Append(nil, k)))
-		}, "what its pointer says"},
+		}, "its pointer does not match revision"},
 		"a key that is missing": {func(tx *bbolt.Tx) error {
 			k, _, _ := last(tx)
 			return tx.Bucket(schema.BucketKeys).Delete(k)
@@ -431,7 +431,7 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 		"a key that is held to be deleted": {func(tx *bbolt.Tx) error {
 			k, at, _ := last(tx)
 			return errors.Join(tx.Bucket(schema.BucketKeys).Delete(k), tx.Bucket(schema.BucketTombs).Put(k, pointerTo(tx, at)))
-		}, "belongs in the other table"},
+		}, "belongs in the other key table"},
 		"a change that is missing": {func(tx *bbolt.Tx) error {
 			_, at, _ := last(tx)
 			p := at.Bytes()
@@ -446,9 +446,9 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 			ch.Seal(ch.Lineage())
 			return tx.Bucket(schema.BucketHistory).Put(p[:], enc)
 		}, "lineage"},
-		"a count of keys":     {inMeta(func(m *schema.Meta) { m.Keys++ }), "the state counts"},
-		"a count of bytes":    {inMeta(func(m *schema.Meta) { m.DataBytes++ }), "the state counts"},
-		"a count of changes":  {inMeta(func(m *schema.Meta) { m.Changes++ }), "the state counts"},
+		"a count of keys":     {inMeta(func(m *schema.Meta) { m.Keys++ }), "bytes of data), but the metadata records"},
+		"a count of bytes":    {inMeta(func(m *schema.Meta) { m.DataBytes++ }), "bytes of data), but the metadata records"},
+		"a count of changes":  {inMeta(func(m *schema.Meta) { m.Changes++ }), "bytes), but the metadata records"},
 		"another lineage":     {inMeta(func(m *schema.Meta) { m.Lineage[0]++ }), "lineage"},
 		"another revision":    {inMeta(func(m *schema.Meta) { m.Revision++ }), "history ends"},
 		"a log behind a hole": {inMeta(func(m *schema.Meta) { m.RaftIndex, m.Applied = 10, 10 }), "the log begins at 21"},
@@ -459,7 +459,7 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 			}
 			l.Records++
 			return putLocal(tx, l)
-		}, "the file counts"},
+		}, "records, but the metadata records"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := stoppedNode(t, raftlog.WAL, 4)

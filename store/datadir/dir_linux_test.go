@@ -43,9 +43,9 @@ func TestOpen_RejectsDirectoryWithoutPermissions(t *testing.T) {
 		spoil func(dir string) (path string)
 		cause string
 	}{
-		{"no right to write", func(d string) string { os.Chmod(d, 0o555); return d }, "cannot be written"},
-		{"no right to read", func(d string) string { os.Chmod(d, 0o333); return d }, "cannot be written"},
-		{"no right to look", func(d string) string { os.Chmod(d, 0); return filepath.Join(d, "x") }, "cannot be looked at: permission denied"},
+		{"no right to write", func(d string) string { os.Chmod(d, 0o555); return d }, "is not writable"},
+		{"no right to read", func(d string) string { os.Chmod(d, 0o333); return d }, "is not writable"},
+		{"no right to look", func(d string) string { os.Chmod(d, 0); return filepath.Join(d, "x") }, "cannot be accessed: permission denied"},
 		{"no right to create", func(d string) string { os.Chmod(d, 0o555); return filepath.Join(d, "a", "b") }, "cannot be created in "},
 		{"no right to read the identity", func(d string) string {
 			os.Chmod(d, 0o777)
@@ -87,7 +87,7 @@ func TestOpen_RejectsDirectoryWithoutPermissions(t *testing.T) {
 func wantRemedyInPlace(t *testing.T, err error, cause, remedy string) {
 	t.Helper()
 	storetest.WantOneLine(t, err, cause)
-	if s := err.Error(); !strings.Contains(s, remedy) || strings.Contains(s, "--data-dir") || strings.Contains(s, "join anew") {
+	if s := err.Error(); !strings.Contains(s, remedy) || strings.Contains(s, "--data-dir") || strings.Contains(s, "joins as a new member") {
 		t.Errorf("%q: want the remedy %q, and no other directory", s, remedy)
 	}
 }
@@ -110,11 +110,11 @@ func TestOpen_AdvisesRemountingReadOnlyDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, err = Inspect(dir)
-	wantRemedyInPlace(t, err, "read-only file system", "mount its file system for writing")
+	wantRemedyInPlace(t, err, "read-only file system", "mount its file system read-write")
 	_, err = Open(dir, id, nil)
-	wantRemedyInPlace(t, err, "read-only file system", "mount its file system for writing")
+	wantRemedyInPlace(t, err, "read-only file system", "mount its file system read-write")
 	_, _, err = Inspect(filepath.Join(dir, "new"))
-	wantRemedyInPlace(t, err, "read-only file system", "mount its file system for writing")
+	wantRemedyInPlace(t, err, "read-only file system", "mount its file system read-write")
 }
 
 // A file that gives an I/O error is neither missing nor known to be corrupt.
@@ -154,7 +154,7 @@ func TestInspect_SuggestsOtherDirectoryOnlyWithoutNodeData(t *testing.T) {
 	storetest.Write(t, filepath.Join(base, IdentityFile), nil)
 	asNobody(t, func() {
 		_, _, err := Inspect(base)
-		wantRemedyInPlace(t, err, "cannot be written", "give this user the right to write it")
+		wantRemedyInPlace(t, err, "is not writable", "give this user write permission")
 	})
 }
 

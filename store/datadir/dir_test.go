@@ -138,20 +138,20 @@ func TestOpen_RejectsBadDirectoryAndChangesNothing(t *testing.T) {
 		spoil func(t testing.TB, dir string) (path string)
 		cause string
 	}{
-		{"no path is given", "", func(testing.TB, string) string { return "" }, "no data directory is given"},
+		{"no path is given", "", func(testing.TB, string) string { return "" }, "no data directory given"},
 		{"it is a file", "", func(t testing.TB, d string) string { storetest.Write(t, d, nil); return d }, "is not a directory"},
-		{"it lies under a file", "", func(t testing.TB, d string) string { storetest.Write(t, d, nil); return in(d, "x") }, "lies under a file"},
-		{"it lies deep under a file", "", func(t testing.TB, d string) string { storetest.Write(t, d, nil); return in(d, "x", "y") }, "lies under a file"},
+		{"it lies under a file", "", func(t testing.TB, d string) string { storetest.Write(t, d, nil); return in(d, "x") }, "has a parent that is not a directory"},
+		{"it lies deep under a file", "", func(t testing.TB, d string) string { storetest.Write(t, d, nil); return in(d, "x", "y") }, "has a parent that is not a directory"},
 		{"it is somebody else's", "", func(t testing.TB, d string) string {
 			os.Mkdir(d, 0o700)
 			storetest.Write(t, in(d, "thesis.tex"), []byte("x"))
 			return d
-		}, "not Holdfast's: it holds thesis.tex"},
+		}, "does not belong to Holdfast: it contains thesis.tex"},
 
-		{"the identity was not copied", raftlog.WAL, func(t testing.TB, d string) string { storetest.Remove(t, in(d, IdentityFile)); return d }, "no identity.json: it was copied only in part"},
+		{"the identity was not copied", raftlog.WAL, func(t testing.TB, d string) string { storetest.Remove(t, in(d, IdentityFile)); return d }, "no identity.json, so it is an incomplete copy"},
 		{"only the state was copied", "", func(t testing.TB, d string) string { os.Mkdir(d, 0o700); testStateFile(t, d); return d }, "holds state.db but no identity.json"},
-		{"the identity is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, IdentityFile), 40); return d }, "has a damaged identity.json"},
-		{"the identity is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, IdentityFile), 0); return d }, "has a damaged identity.json"},
+		{"the identity is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, IdentityFile), 40); return d }, "has a corrupt identity.json"},
+		{"the identity is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, IdentityFile), 0); return d }, "has a corrupt identity.json"},
 		{"the identity was edited", raftlog.WAL, func(t testing.TB, d string) string {
 			b, _ := os.ReadFile(in(d, IdentityFile))
 			storetest.Write(t, in(d, IdentityFile), bytes.Replace(b, []byte(`"home"`), []byte(`"away"`), 1))
@@ -160,14 +160,14 @@ func TestOpen_RejectsBadDirectoryAndChangesNothing(t *testing.T) {
 		{"a newer release wrote it", raftlog.WAL, func(t testing.TB, d string) string {
 			rewriteIdentity(t, d, func(id *Identity) { id.Format = 7 })
 			return d
-		}, "its format is 7, this build knows up to 1"},
+		}, "it has format 7, and this version supports up to format 1"},
 		{"the log store is unknown", raftlog.WAL, func(t testing.TB, d string) string {
 			rewriteIdentity(t, d, func(id *Identity) { id.LogStore = "tape" })
 			return d
-		}, `log store "tape" is not known`},
+		}, `log store "tape" is unknown`},
 
 		{"the state was not copied", raftlog.WAL, func(t testing.TB, d string) string { storetest.Remove(t, in(d, StateFile)); return d }, "state.db is missing"},
-		{"the state is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, StateFile), 40<<10); return d }, "state.db is cut short: it has 40960 bytes of at least"},
+		{"the state is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, StateFile), 40<<10); return d }, "state.db is truncated: it has 40960 bytes, expected at least"},
 		{"the state is cut in its header", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, StateFile), 50); return d }, "state.db has no valid header"},
 		{"the state is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, StateFile), 0); return d }, "state.db is empty"},
 		{"the state is a directory", raftlog.WAL, func(t testing.TB, d string) string {
@@ -178,7 +178,7 @@ func TestOpen_RejectsBadDirectoryAndChangesNothing(t *testing.T) {
 		{"the marker was not copied", raftlog.WAL, func(t testing.TB, d string) string { storetest.Remove(t, in(d, MarkerFile)); return d }, "marker is missing"},
 		{"the marker is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, MarkerFile), 0); return d }, "marker is empty"},
 		{"the votes were not copied", raftlog.WAL, func(t testing.TB, d string) string { storetest.Remove(t, in(d, raftlog.StableFile)); return d }, "stable.db is missing"},
-		{"the votes are cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, raftlog.StableFile), 8<<10); return d }, "stable.db is cut short"},
+		{"the votes are cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, raftlog.StableFile), 8<<10); return d }, "stable.db is truncated"},
 		{"the votes are another node's", raftlog.WAL, func(t testing.TB, d string) string {
 			b, err := os.ReadFile(in(wholeDir(t, raftlog.WAL), raftlog.StableFile))
 			if err != nil {
@@ -197,28 +197,28 @@ func TestOpen_RejectsBadDirectoryAndChangesNothing(t *testing.T) {
 		{"the wal lacks its table", raftlog.WAL, func(t testing.TB, d string) string {
 			storetest.Remove(t, in(d, raftlog.WALDir, metadb.FileName))
 			return d
-		}, "log lacks wal-meta.db"},
-		{"the wal's table is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, raftlog.WALDir, metadb.FileName), 8<<10); return d }, "wal-meta.db is cut short"},
-		{"the wal lacks its first segment", raftlog.WAL, func(t testing.TB, d string) string { storetest.Remove(t, segments(t, d)[0]); return d }, "log lacks segment 00000000000000000001-"},
+		}, "log is missing its segment table, wal-meta.db"},
+		{"the wal's table is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, raftlog.WALDir, metadb.FileName), 8<<10); return d }, "wal-meta.db is truncated"},
+		{"the wal lacks its first segment", raftlog.WAL, func(t testing.TB, d string) string { storetest.Remove(t, segments(t, d)[0]); return d }, "log is missing segment 00000000000000000001-"},
 		{"the wal lacks its last segment", raftlog.WAL, func(t testing.TB, d string) string {
 			s := segments(t, d)
 			storetest.Remove(t, s[len(s)-1])
 			return d
-		}, "log lacks segment"},
-		{"the wal's first segment is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, segments(t, d)[0], 30<<10); return d }, "log has a segment cut short"},
+		}, "log is missing segment"},
+		{"the wal's first segment is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, segments(t, d)[0], 30<<10); return d }, "log has a truncated segment"},
 		{"the wal's last segment is cut short", raftlog.WAL, func(t testing.TB, d string) string {
 			s := segments(t, d)
 			cut(t, s[len(s)-1], 30<<10)
 			return d
-		}, "log has a segment cut short"},
+		}, "log has a truncated segment"},
 		{"a wal segment is another's", raftlog.WAL, func(t testing.TB, d string) string {
 			s := segments(t, d)
 			b, _ := os.ReadFile(s[1])
 			storetest.Write(t, s[0], b)
 			return d
-		}, "log has a segment with another's content"},
+		}, "log has a segment whose header does not match its name"},
 		{"the boltdb log was not copied", raftlog.Bolt, func(t testing.TB, d string) string { storetest.Remove(t, in(d, raftlog.BoltFile)); return d }, "log.db is missing"},
-		{"the boltdb log is cut short", raftlog.Bolt, func(t testing.TB, d string) string { cut(t, in(d, raftlog.BoltFile), 100<<10); return d }, "log.db is cut short"},
+		{"the boltdb log is cut short", raftlog.Bolt, func(t testing.TB, d string) string { cut(t, in(d, raftlog.BoltFile), 100<<10); return d }, "log.db is truncated"},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -486,7 +486,7 @@ func TestOpen_DoesNotRecreateVanishedDirectory(t *testing.T) {
 	if err := os.Rename(path, path+".away"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(path, id, nil); err == nil || !strings.Contains(err.Error(), "is away") {
+	if _, err := Open(path, id, nil); err == nil || !strings.Contains(err.Error(), "has disappeared") {
 		t.Errorf("it is opened: %v", err)
 	}
 	if _, err := os.Stat(path); err == nil {
@@ -533,7 +533,7 @@ func TestEmpty_MustFinishBeforeDirectoryIsUsed(t *testing.T) {
 	}
 
 	path, d = newDir()
-	if err := d.change("that it is emptied", func(id *Identity) { id.Emptied = true }); err != nil {
+	if err := d.change("the start of the reset", func(id *Identity) { id.Emptied = true }); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Close(); err != nil {
@@ -555,7 +555,7 @@ func TestEmpty_MustFinishBeforeDirectoryIsUsed(t *testing.T) {
 	// EmptyOutdated finishes the job only if the node itself started it.
 	for _, outdated := range []*command.Outdated{nil, {Why: "it went back"}} {
 		path, d = newDir()
-		if err := d.change("that it is emptied", func(id *Identity) { id.Emptied, id.Outdated = true, outdated }); err != nil {
+		if err := d.change("the start of the reset", func(id *Identity) { id.Emptied, id.Outdated = true, outdated }); err != nil {
 			t.Fatal(err)
 		}
 		if err := errors.Join(d.Close(), EmptyOutdated(path)); err != nil {

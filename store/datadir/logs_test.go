@@ -203,7 +203,7 @@ func TestOpenLogs_RejectsUnknownStore(t *testing.T) {
 	d := openTestDir(t, path)
 	before := storetest.Tree(t, path)
 	_, err := d.OpenLogs("tape")
-	storetest.WantOneLine(t, err, `log store "tape" is not known`)
+	storetest.WantOneLine(t, err, `unknown log store "tape"`)
 	if storetest.Tree(t, path) != before {
 		t.Error("the directory was changed")
 	}

@@ -28,7 +28,7 @@ func TestManifest_RejectsAnotherWriterOrAWeakerPolicy(t *testing.T) {
 		"longer retention":  {journal.Config{Name: "vault", Recipients: sealed}, ""},
 		"another name":      {journal.Config{Name: "second", Keep: time.Hour, Recipients: sealed}, `belongs to the journal "vault"`},
 		"shorter retention": {journal.Config{Name: "vault", Keep: time.Minute, Recipients: sealed}, "would be deleted"},
-		"no encryption":     {journal.Config{Name: "vault", Keep: time.Hour}, "readable form"},
+		"no encryption":     {journal.Config{Name: "vault", Keep: time.Hour}, "new files would be unencrypted"},
 		"overridden":        {journal.Config{Name: "second", Keep: time.Minute, Override: "id"}, ""},
 	} {
 		runFixture(t, func(t *testing.T, s *fixture) {

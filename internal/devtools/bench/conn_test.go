@@ -60,11 +60,11 @@ func TestConn_RejectsMalformedResponses(t *testing.T) {
 		"half a body":            {"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ntr", "connection lost"},
 		"half a chunk":           {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nab", "connection lost"},
 		"no last chunk":          {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n", "connection lost"},
-		"another protocol":       {"SSH-2.0-OpenSSH_9.9\r\n\r\n", "answer not understood"},
-		"no status":              {"HTTP/1.1 abc OK\r\n\r\n", "answer not understood"},
-		"a length that is none":  {"HTTP/1.1 200 OK\r\nContent-Length: 1x\r\n\r\n", "answer not understood"},
-		"a length below 0":       {"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n", "answer not understood"},
-		"a field without an end": {"HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 5000) + "\r\n\r\n", "answer not understood"},
+		"another protocol":       {"SSH-2.0-OpenSSH_9.9\r\n\r\n", "malformed response"},
+		"no status":              {"HTTP/1.1 abc OK\r\n\r\n", "malformed response"},
+		"a length that is none":  {"HTTP/1.1 200 OK\r\nContent-Length: 1x\r\n\r\n", "malformed response"},
+		"a length below 0":       {"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n", "malformed response"},
+		"a field without an end": {"HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 5000) + "\r\n\r\n", "malformed response"},
 	} {
 		got := respondingWith(c.text, 1000)
 		if err := got.get(); err == nil || failureOf(err) != c.want {
@@ -98,7 +98,7 @@ func TestConn_ReportsTimeout(t *testing.T) {
 	defer func() { _ = near.Close(); _ = far.Close() }()
 	go func() { _, _ = io.Copy(io.Discard, far) }()
 	_, err := newConn(near).Do([]byte("GET / HTTP/1.1\r\n\r\n"), time.Now().Add(10*time.Millisecond))
-	if err == nil || failureOf(err) != "no answer in time" {
+	if err == nil || failureOf(err) != "response timeout" {
 		t.Error(err)
 	}
 	if got := failureOf(errors.Join(&responseError{"503 no"})); got != "503 no" {

@@ -46,8 +46,8 @@ func TestNewAuthority_IsDeterministic(t *testing.T) {
 
 func TestParseSecrets_ChecksLengthAndIgnoresFormatting(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                       "no secret",
-		"# only a remark\n\n":    "no secret",
+		"":                       "no cluster secret",
+		"# only a remark\n\n":    "no cluster secret",
 		"swordfish":              "has 9 characters",
 		secret + "\r\nshort\r\n": "has 5 characters",
 	} {
@@ -91,11 +91,11 @@ func TestJoinToken_AcceptedOnlyIfGenuineAndUnexpired(t *testing.T) {
 		at   time.Time
 		want string
 	}{
-		"late":    {here, text, now.Add(2 * time.Hour), "ended at"},
-		"foreign": {authorities(t, other), text, now, "not of this cluster"},
+		"late":    {here, text, now.Add(2 * time.Hour), "expired at"},
+		"foreign": {authorities(t, other), text, now, "not issued by this cluster"},
 		"changed": {here, strings.Replace(text, ".", "A.", 1), now, "join token"},
-		"cut":     {here, text[:40], now, "no join token"},
-		"empty":   {here, "", now, "no join token"},
+		"cut":     {here, text[:40], now, "join token is malformed"},
+		"empty":   {here, "", now, "join token is malformed"},
 	} {
 		if _, err := c.by.Accept(c.text, c.at); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", what, err, c.want)
