@@ -175,7 +175,7 @@ func TestRewrite_YieldsToSwapAndDelta(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		if err := to.rewrite(); err != nil && !strings.Contains(err.Error(), "replaced meanwhile") {
+		if err := to.rewrite(); err != nil && !strings.Contains(err.Error(), "replaced during the operation") {
 			t.Error(err)
 		}
 		copying.Wait()

@@ -149,7 +149,7 @@ func TestOpen_RejectsBadDirectoryAndChangesNothing(t *testing.T) {
 		}, "does not belong to Holdfast: it contains thesis.tex"},
 
 		{"the identity was not copied", raftlog.WAL, func(t testing.TB, d string) string { storetest.Remove(t, in(d, IdentityFile)); return d }, "no identity.json, so it is an incomplete copy"},
-		{"only the state was copied", "", func(t testing.TB, d string) string { os.Mkdir(d, 0o700); testStateFile(t, d); return d }, "holds state.db but no identity.json"},
+		{"only the state was copied", "", func(t testing.TB, d string) string { os.Mkdir(d, 0o700); testStateFile(t, d); return d }, "contains state.db but no identity.json"},
 		{"the identity is cut short", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, IdentityFile), 40); return d }, "has a corrupt identity.json"},
 		{"the identity is empty", raftlog.WAL, func(t testing.TB, d string) string { cut(t, in(d, IdentityFile), 0); return d }, "has a corrupt identity.json"},
 		{"the identity was edited", raftlog.WAL, func(t testing.TB, d string) string {

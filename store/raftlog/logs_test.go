@@ -542,7 +542,7 @@ func TestBoltLog_DetectsFlippedBitInEntry(t *testing.T) {
 		}
 		write(t, name, b)
 		_, err := d.OpenLogs(Bolt)
-		wantError(t, err, "read entry 1 of the boltdb log: stored record is damaged")
+		wantError(t, err, "read entry 1 of the boltdb log: stored record is corrupt")
 	}
 	write(t, name, whole)
 	l = openTestLogs(t, d, Bolt)

@@ -66,14 +66,14 @@ func TestParse_RejectsInvalidRulesWithLineNumber(t *testing.T) {
 		`key "a" { policy = "read" sentinel { } }`:      "line 1: sentinel is not a valid field in a rule for key",
 		`operator = true`:                               `line 1: the policy of a rule for operator must be`,
 		`operator "x" { policy = "read" }`:              "line 1: x is not a valid field in a rule for operator",
-		strings.Repeat("#", MaxPolicySize+1):            "at most",
+		strings.Repeat("#", MaxPolicySize+1):            "but the limit is",
 		`{"key_prefix": {"": {"policy": "write"},`:      "the JSON is truncated or invalid",
 		strings.Repeat("a{", 100_000):                   "more than 8 levels deep",
 		"# {{{{{{{{{\nkey \"{{{{{{{{{\" { }":            "has no policy",
 		`[1]`:                                           "",
 		"key_prefix \"a\" {\n policy = 7\n}":            "line 2: the policy of a rule for key must be",
 		`key_prefix = "read"`:                           "line 1: a rule for key_prefix must be written",
-		`{"key": {"a": {"policy": "read"}}, "ky": "x"}`: "ky is nothing",
+		`{"key": {"a": {"policy": "read"}}, "ky": "x"}`: "unknown resource type ky",
 	} {
 		if _, _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60q: %v, want %q", text, err, want)

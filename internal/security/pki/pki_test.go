@@ -219,12 +219,12 @@ func TestKeeper_ReloadsOnlyValidFiles(t *testing.T) {
 		kept[name] = b
 	}
 	for what, spoil := range map[string]func(){
-		"private key does not match": func() { write(authorities(t, secret), home); os.WriteFile(file("key"), kept["key"], 0o600) },
-		"not trusted":                func() { write(authorities(t, other), home); os.WriteFile(file("ca"), kept["ca"], 0o600) },
-		"no certificate":             func() { os.WriteFile(file("ca"), []byte("nothing"), 0o600) },
-		"no such file":               func() { os.Remove(file("key")) },
-		"this node is n1 at home":    func() { write(authorities(t, secret), Name{Site: "home", Role: command.RoleVoter, Node: "n2"}) },
-		"holdfast://SITE/ROLE/NODE":  func() { write(authorities(t, secret), Name{Site: "home", Role: "king", Node: "n1"}) },
+		"private key does not match":   func() { write(authorities(t, secret), home); os.WriteFile(file("key"), kept["key"], 0o600) },
+		"untrusted CA":                 func() { write(authorities(t, other), home); os.WriteFile(file("ca"), kept["ca"], 0o600) },
+		"no PEM certificate":           func() { os.WriteFile(file("ca"), []byte("nothing"), 0o600) },
+		"no such file":                 func() { os.Remove(file("key")) },
+		"this node is n1 at site home": func() { write(authorities(t, secret), Name{Site: "home", Role: command.RoleVoter, Node: "n2"}) },
+		"holdfast://SITE/ROLE/NODE":    func() { write(authorities(t, secret), Name{Site: "home", Role: "king", Node: "n1"}) },
 	} {
 		spoil()
 		if err := k.refresh(t.Context(), false); err == nil || !strings.Contains(err.Error(), what) {

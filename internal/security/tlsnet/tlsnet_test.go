@@ -164,7 +164,7 @@ func TestNetwork_AuthenticatesNodesWithSameSecret(t *testing.T) {
 			w.Errorf("the end is %v", err)
 		}
 		n3 := w.node("n3", "home", &pki.Config{Secret: other})
-		if _, _, err := w.connect(n3, n1, "n1:1"); err == nil || !strings.Contains(err.Error(), "not trusted") {
+		if _, _, err := w.connect(n3, n1, "n1:1"); err == nil || !strings.Contains(err.Error(), "untrusted CA") {
 			w.Errorf("a node of another secret: %v", err)
 		}
 	})

@@ -70,8 +70,8 @@ func consulSnapshot(t *testing.T, spoil func([]byte) []byte) []byte {
 func TestReadConsulSnapshot_ReadsKeysAndRejectsCorruption(t *testing.T) {
 	whole, keys := consulSnapshot(t, bytes.Clone), state{}
 	left, err := ReadConsulSnapshot(bytes.NewReader(whole), keys.add)
-	const want = `map[a:"\x00\xff" 18446744073709551615 true folder/:"" 0 false] [ACL tokens stay behind: 1 ` +
-		`keys in other namespaces stay behind: 2 (default/staging/a, eu/default/a) services stay behind: 1 (web)] <nil>`
+	const want = `map[a:"\x00\xff" 18446744073709551615 true folder/:"" 0 false] [ACL tokens are not copied: 1 ` +
+		`keys in other namespaces are not copied: 2 (default/staging/a, eu/default/a) services are not copied: 1 (web)] <nil>`
 	if got := fmt.Sprint(keys, left, err); got != want || !IsConsulSnapshot(bytes.NewReader(whole)) {
 		t.Error(got)
 	}
