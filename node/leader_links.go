@@ -201,8 +201,12 @@ func (lw *linkWatcher) loggedAsEvent(p peerproto.LinkProbe, now time.Time) bool 
 	if other == lw.id {
 		other = p.From
 	}
+	heard, up := lw.transport.Link(other).LastContact, now.Sub(lw.cluster.startTime())
+	if up < lw.cfg.Heartbeat || heard.IsZero() && up < startupGrace*lw.cfg.Heartbeat {
+		return true // one of the two ends was still starting
+	}
 	follows := lw.cluster.isVoter() && lw.cluster.KnowsLeader() && !lw.cluster.isLeader()
-	return !follows && now.Sub(lw.transport.Link(other).LastContact) > linkLogDelay*lw.cfg.Heartbeat
+	return !follows && now.Sub(heard) > linkLogDelay*lw.cfg.Heartbeat
 }
 
 // updateRoundTrip records the round-trip time to the last known leader, on a node outside the home

@@ -12,7 +12,7 @@ import (
 )
 
 // startupGrace is the number of heartbeat timeouts for which a node that has just started may wait
-// for its first leader without a warning. The nodes of a cluster rarely start at the same time.
+// for a leader and for other members without a warning. The nodes of a cluster rarely start at the same time.
 const startupGrace = 30
 
 // eventLog logs the changes that an operator needs in order to follow an incident: who leads, when
@@ -31,6 +31,8 @@ type eventLog struct {
 	leader      namedLeader
 	problem     problemKind // the last problem that was logged
 	since       time.Time   // when the first of the current problems began
+	observed    problemKind // the problem of the latest observation
+	changed     time.Time   // when observed or leader last changed
 	waiting     bool        // whether the wait for the first leader has been logged
 	members     map[string]*memberContact
 	lostSites   map[string]time.Time // the last contact with each lost site
@@ -101,7 +103,10 @@ func (ev *eventLog) observe() observation {
 // record logs how o differs from the earlier observations.
 func (ev *eventLog) record(o observation) {
 	if ev.began.IsZero() {
-		ev.began, ev.members, ev.lostSites = o.at, map[string]*memberContact{}, map[string]time.Time{}
+		ev.began = o.at
+	}
+	if ev.lostSites == nil {
+		ev.lostSites = map[string]time.Time{}
 	}
 	// If this process was suspended, the silence of the members says nothing about them.
 	suspended := o.at.Sub(ev.last) > command.SilentAfter/2+ev.cfg.Heartbeat/4
@@ -111,10 +116,16 @@ func (ev *eventLog) record(o observation) {
 	ev.recordMembers(o, suspended)
 }
 
+// starting reports whether this node started so recently that others may still be starting.
+func (ev *eventLog) starting(now time.Time) bool {
+	return now.Sub(ev.began) < startupGrace*ev.cfg.Heartbeat
+}
+
 func (ev *eventLog) recordLeader(leader namedLeader) {
 	if leader.name == "" || leader == ev.leader {
 		return
 	}
+	ev.changed = ev.last
 	fields := []any{"leader", leader.name, "term", leader.term}
 	if ev.leader.name != "" && ev.leader.name != leader.name {
 		fields = append(fields, "previous", ev.leader.name)
@@ -148,6 +159,9 @@ func (k problemKind) event() problemEvent {
 
 func (ev *eventLog) recordProblem(o observation) {
 	p := o.problem
+	if p.kind != ev.observed {
+		ev.observed, ev.changed = p.kind, o.at
+	}
 	switch {
 	case p.kind == ev.problem, p.kind == problemNotJoined: // the joiner logs why the node has not joined
 		return
@@ -157,7 +171,9 @@ func (ev *eventLog) recordProblem(o observation) {
 		if !o.inactive {
 			ev.log.Info(ev.problem.event().ends, "leader", ev.leader.name, "after", o.at.Sub(ev.since).Round(time.Second))
 		}
-	case ev.leader.name == "" && o.at.Sub(ev.began) < startupGrace*ev.cfg.Heartbeat:
+	case o.at.Sub(ev.changed) < ev.cfg.Heartbeat:
+		return // the first probe to a new leader may be about to succeed
+	case ev.leader.name == "" && ev.starting(o.at):
 		if !ev.waiting {
 			ev.waiting = true
 			ev.log.Info("waiting for a leader", "because", p.text)
@@ -197,6 +213,9 @@ func (ev *eventLog) recordMembers(o observation, suspended bool) {
 
 // silence returns how long the leader has been waiting to hear from a member.
 func (ev *eventLog) silence(m memberLink, now time.Time) time.Duration {
+	if m.heard.IsZero() && ev.starting(now) {
+		return 0
+	}
 	return min(now.Sub(m.heard), now.Sub(ev.members[m.ID].heard))
 }
 

@@ -79,7 +79,7 @@ func TestEventLog_LogsEachOutageOnce(t *testing.T) {
 			s.now.problem = problem{kind: problemNoLeader}
 			s.expect(time.Second)
 			s.now.problem = problem{}
-			s.expect(time.Minute, lines[1]+": leader=n2 after=1m4s")
+			s.expect(time.Minute, lines[1]+": leader=n2 after=1m3s")
 		}
 	}
 }
@@ -95,11 +95,23 @@ func TestEventLog_WarnsOnlyLateAfterAStart(t *testing.T) {
 	s.expect(time.Minute, "[ERROR] quorum lost; writes fail until a majority of the voters is reachable: because=cause")
 }
 
+func TestEventLog_StaggeredStartHasNoWarnings(t *testing.T) {
+	s := newEventScript(t, "home/n3")
+	s.silent["n3"] = true
+	s.now.problem = problem{kind: problemNoLeader, text: "cause"}
+	s.expect(10*time.Second, "[INFO] waiting for a leader: because=cause")
+	s.now.leader = namedLeader{"n1", 2} // no probe has succeeded yet
+	s.expect(500*time.Millisecond, "[INFO] this node is now the leader: leader=n1 term=2")
+	s.now.problem = problem{}
+	s.expect(10 * time.Second)
+	s.expect(time.Minute, "[WARN] lost contact with a member: name=n3 site=home role=learner")
+}
+
 func TestEventLog_DoesNotCallAPauseARecovery(t *testing.T) {
 	s := newEventScript(t)
 	s.expect(time.Minute)
 	s.now.problem = problem{kind: problemBehind, text: "cause"}
-	s.expect(time.Second, "[WARN] this node is degraded: because=cause")
+	s.expect(2*time.Second, "[WARN] this node is degraded: because=cause")
 	s.now.problem, s.now.inactive = problem{}, true
 	s.expect(time.Minute)
 }
@@ -130,6 +142,7 @@ func TestEventLog_LogsLostSiteAsOneEvent(t *testing.T) {
 
 func TestEventLog_GivesMembersTimeToRespond(t *testing.T) {
 	s := newEventScript(t, "east/e1")
+	s.ev.began = s.now.at.Add(-time.Hour)
 	s.silent["e1"] = true // it has just joined, or this node has just been elected
 	s.expect(command.SilentAfter)
 	s.silent["e1"] = false

@@ -383,7 +383,9 @@ func (r *nodeRun) serve() {
 // those requests, and then stops Raft. closeParts closes the disk afterwards.
 func (r *nodeRun) stop() {
 	bounded, cancel := context.WithTimeout(context.Background(), transferLimit)
-	if err := r.node.Leave(bounded); err != nil {
+	if err := r.node.Leave(bounded); errors.Is(err, command.ErrNoLeader) {
+		r.log.Info("no other voter has taken over leadership") // as when the whole cluster stops
+	} else if err != nil {
 		r.log.Warn("cannot transfer leadership before stopping", "error", err)
 	}
 	cancel()
