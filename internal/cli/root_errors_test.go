@@ -147,10 +147,10 @@ func TestRemedy_MatchesTheServerAtTheAddress(t *testing.T) {
 	at := func(s *httptest.Server) string { return s.Listener.Addr().String() }
 	for address, parts := range map[string][]string{
 		"https://" + at(secure): {"unknown authority", "--ca-file", "holdfast operator ca"},
-		at(secure):              {"speaks TLS", "write https:// before the address"},
+		at(secure):              {"the server requires TLS", "put https:// before the address"},
 		"https://" + at(plain):  {"write http:// before the address"},
-		at(plain):               {"no node of Holdfast answers", "404 Not Found", "(see --http-addr)"},
-		"127.0.0.1:99999":       {"port 99999 is out of range"},
+		at(plain):               {"no Holdfast node responded", "404 Not Found", "(see --http-addr)"},
+		"127.0.0.1:99999":       {"port 99999 is not between 1 and 65535"},
 	} {
 		for _, args := range [][]string{{"kv", "get", "a"}, {"kv", "put", "a", "b"}, {"kv", "import"}, {"status"}} {
 			cli(t, `{"key":"a","value":""}`, append(args, "--http-addr", address)...).wantError(t, parts...)
