@@ -165,7 +165,7 @@ func keyboardAndSearch(c cluster) {
 func rights(c cluster) {
 	c.put("team/own/k", "ours", "team/shared", "v", "team/secret", "v")
 	team := c.as("Team", `key_prefix "team/own/" { policy = "write" } key "team/shared" { policy = "read" }`)
-	p := team.visitor(address(c.node)).sees("requires an ACL token").clicks("Log in").types("Token", "wrong").clicks("Log in").sees("No token has this secret")
+	p := team.visitor(address(c.node)).sees("requires an ACL token").clicks("Log in").types("Token", "wrong").clicks("Log in").sees("The token does not exist")
 	p.types("Token", team.token).clicks("Log in").misses("Log in")
 	p.opens("key/team/own/k").sees("ours").misses("Edit value").edits().sees("Edit value")
 	p.opens("keys/team/").sees("2 keys").misses("secret", "New key", "Delete")
