@@ -44,7 +44,7 @@ type monitoredCluster struct {
 func (w *monitoredCluster) write() { put(w.n1, "k", time.Now().String(), "") }
 
 var alertScenarios = []alertScenario{
-	{name: "a voter dies", fires: []string{"NodeDown", "VoterMissing", "LinkFaulty"}, doctor: "n3: the leader does not hear",
+	{name: "a voter dies", fires: []string{"NodeDown", "VoterMissing", "LinkFaulty"}, doctor: "n3: the leader cannot reach",
 		once: func(w *monitoredCluster) { w.kill(w.node("n3")) }},
 	{name: "a majority dies", fires: []string{"NoLeader", "NodeNotReady", "RequestsFail"}, doctor: "no leader is known",
 		once: func(w *monitoredCluster) { w.kill(w.node("n2"), w.node("n3")) }, again: (*monitoredCluster).write},
@@ -60,7 +60,7 @@ var alertScenarios = []alertScenario{
 				w.waitInSync(time.Minute)
 			}
 		}},
-	{name: "a site is cut off", fires: []string{"CopyStale", "LearnerUnreachable", "LearnerLosingLog"}, doctor: "e1: it is cut off",
+	{name: "a site is cut off", fires: []string{"CopyStale", "LearnerUnreachable", "LearnerLosingLog"}, doctor: "e1: the node is cut off",
 		flags: []string{"--log-retention-outage", "1m"},
 		once: func(w *monitoredCluster) {
 			w.cutOff("east")
@@ -68,7 +68,7 @@ var alertScenarios = []alertScenario{
 				w.write()
 			}
 		}},
-	{name: "a record rots where nobody can mend it", fires: []string{"CopyWrong"}, doctor: "damaged range",
+	{name: "a record rots where nobody can mend it", fires: []string{"CopyWrong"}, doctor: "corrupt range",
 		once: func(w *monitoredCluster) {
 			const rots = "to be found on disk"
 			w.wait(time.Minute, "a write succeeds", func() bool { return put(w.n1, "rots", rots, "").ok })
@@ -80,13 +80,13 @@ var alertScenarios = []alertScenario{
 			w.e1.corruptValue(w.t.(*testing.T), rots)
 		},
 		again: func(w *monitoredCluster) { read(w.e1, "rots", "stale") }},
-	{name: "a disk fails", fires: []string{"DiskDown"}, doctor: "e1: its disk has failed",
+	{name: "a disk fails", fires: []string{"DiskDown"}, doctor: "e1: the disk has failed",
 		once: func(w *monitoredCluster) { failDisk(w.disk, faultfs.Fault{}) }, again: (*monitoredCluster).write},
-	{name: "a disk is slow", fires: []string{"DiskSlow"}, doctor: "e1: an append to its log takes",
+	{name: "a disk is slow", fires: []string{"DiskSlow"}, doctor: "e1: the disk is slow: an append to the Raft log takes",
 		once: func(w *monitoredCluster) { failDisk(w.disk, faultfs.Fault{Delay: 600 * time.Millisecond}) }, again: (*monitoredCluster).write},
-	{name: "a disk fills", fires: []string{"DiskFull", "DiskFilling"}, doctor: "e1: its disk is full",
+	{name: "a disk fills", fires: []string{"DiskFull", "DiskFilling"}, doctor: "e1: the disk is full",
 		once: func(w *monitoredCluster) { w.disk.SetFree(64 << 20) }},
-	{name: "a client leaves streams open", fires: []string{"FileDescriptorsLow"}, doctor: "e1: it may open",
+	{name: "a client leaves streams open", fires: []string{"FileDescriptorsLow"}, doctor: "e1: the limit on open files and connections is",
 		once: func(w *monitoredCluster) {
 			w.must(unix.Prlimit(w.e1.proc.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 1000, Max: 1000}, nil))
 			for range 620 {
@@ -96,11 +96,11 @@ var alertScenarios = []alertScenario{
 				fmt.Fprintf(conn, "GET /v1/changes/?stream HTTP/1.1\r\nHost: %s\r\n\r\n", w.e1.http)
 			}
 		}},
-	{name: "certificates are left to end", fires: []string{"CertificateExpiring", "CertificateNotRenewed"}, doctor: "the certificate ends in",
+	{name: "certificates are left to end", fires: []string{"CertificateExpiring", "CertificateNotRenewed"}, doctor: "the certificate expires in",
 		once: func(w *monitoredCluster) { w.issueCertificates(48 * time.Hour); w.writeFile("tls/e1/tls.key", "") }},
-	{name: "a clock jumps", fires: []string{"ClockSkew"}, doctor: "e1: its clock differs",
+	{name: "a clock jumps", fires: []string{"ClockSkew"}, doctor: "e1: the node's clock differs",
 		once: func(w *monitoredCluster) { w.e1.clock.Jump(time.Hour) }},
-	{name: "the backup's volume is not mounted", fires: []string{"JournalBehind", "BackupNotChecked"}, doctor: "the journal backup is",
+	{name: "the backup's volume is not mounted", fires: []string{"JournalBehind", "BackupNotChecked"}, doctor: "journal backup is",
 		once: func(w *monitoredCluster) { w.setBackup("volume/backup") }},
 	{name: "the backup's key is lost", fires: []string{"BackupCheckFailed"}, doctor: "trial restore has failed",
 		once: func(w *monitoredCluster) {
