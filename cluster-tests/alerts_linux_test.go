@@ -110,7 +110,7 @@ var alertScenarios = []alertScenario{
 			w.must(err)
 			w.setBackup("backup", "--recipient", regexp.MustCompile(`age1\w+`).FindString(said), "--identity-file", filepath.Join(w.dir, "other"))
 		}},
-	{name: "the backup's files are deleted", fires: []string{"CoverageLost"}, doctor: "can no longer be restored",
+	{name: "the backup's files are deleted", fires: []string{"CoverageLost"}, doctor: "lost backup coverage: ",
 		once: func(w *monitoredCluster) {
 			w.expect(w.n1, true, "", "backup", "set", "--to", filepath.Join(w.dir, "emptied"), "--wait", "1m")
 			w.expect(w.n1, true, "", "kv", "put", "a", "1", "--journaled", "backup")
