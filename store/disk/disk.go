@@ -165,7 +165,7 @@ func (d *Disk) TryWrite() error {
 	}
 	path := filepath.Join(d.path, ProbeName)
 	defer os.Remove(path)
-	defer d.Begin("see whether it takes writes", Background)()
+	defer d.Begin("write a probe file", Background)()
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, fileMode)
 	if err != nil {
 		return err
@@ -373,7 +373,7 @@ func (d *Disk) StopWatching() {
 // Check verifies that the watched paths are still in place, measures the free space, and creates
 // the ballast file if it is missing and there is room for it.
 func (d *Disk) Check() {
-	defer d.Begin("look at the free space", Background)()
+	defer d.Begin("check the free space", Background)()
 	d.ballastMu.Lock()
 	defer d.ballastMu.Unlock()
 	failed := d.failure.Err() != nil
