@@ -94,7 +94,7 @@ func TestACL_TokenCommands(t *testing.T) {
 		cli(t, "", "acl", "can", team.AccessorID, "write", "/a/x").wantOutput(t, "yes: "+rule+"\n")
 	})
 	t.Run("the anonymous token does not end", func(t *testing.T) {
-		cli(t, "", "acl", "token", "update", "anonymous", "--ttl=1h").wantError(t, "cannot end")
+		cli(t, "", "acl", "token", "update", "anonymous", "--ttl=1h").wantError(t, "cannot expire")
 	})
 	t.Run("the file counts before the variable", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "token")
@@ -111,7 +111,7 @@ func TestACL_TokenCommands(t *testing.T) {
 	t.Run("a policy of another datacenter gives nothing", func(t *testing.T) {
 		for dc, status := range map[string]int{"dc1": 0, "dc2": 1} {
 			l.request("PUT", "/v1/acl/policy?token="+root, `{"Name": "`+dc+`", "Datacenters": ["`+dc+`"]}`)
-			if r := cli(t, rule, "acl", "policy", "put", dc, "-"); strings.Count(r.err, "does nothing") != status {
+			if r := cli(t, rule, "acl", "policy", "put", dc, "-"); strings.Count(r.err, "has no effect") != status {
 				t.Errorf("%s: %+v", dc, r)
 			}
 			if r := cli(t, "", "kv", "put", "a/x", "1", "--token", tokenFrom(t, "acl", "token", "create", "--policy", dc).SecretID); r.status != status {

@@ -191,7 +191,7 @@ func TestRoot_RejectsUnknownWordsWithSuggestion(t *testing.T) {
 		"kv get a --raw --keys":         {"--raw"},
 		"kv delete a --recurse --cas 1": {"--cas"},
 		"kv get a --http-addr ftp://x":  {"ftp://x", "--http-addr"},
-		"kv get /a":                     {"begins with a slash", "; "},
+		"kv get /a":                     {"must not begin with a slash", "; "},
 	} {
 		t.Run(args, func(t *testing.T) { cli(t, "", strings.Fields(args)...).wantError(t, parts...) })
 	}

@@ -293,7 +293,7 @@ func TestKVExport_KeepsOldFileOnFailure(t *testing.T) {
 	if err := os.WriteFile(file, []byte("before"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if r := cli(t, "", "kv", "export", "-o", file, "--http-addr", s.URL); r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, "cut off") {
+	if r := cli(t, "", "kv", "export", "-o", file, "--http-addr", s.URL); r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, "the export was interrupted") {
 		t.Errorf("%+v", r)
 	}
 	entries, err := os.ReadDir(dir)

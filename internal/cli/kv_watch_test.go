@@ -25,7 +25,7 @@ func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
 		t.Errorf("asked for %s:\n%s", *asked, r.out)
 	}
 	// A compacted revision is an error, and the message includes the remedy.
-	if r.status != 1 || !strings.Contains(r.err, "revision has been compacted: what follows revision 7.2, the oldest kept is 9; ") {
+	if r.status != 1 || !strings.Contains(r.err, "revision has been compacted: cannot resume from revision 7.2, because the oldest retained revision is 9; ") {
 		t.Errorf("%d %s", r.status, r.err)
 	}
 
@@ -67,7 +67,7 @@ func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 	if r.out != "9  -  put     a = one\n2  -  put     a = one\n3  -  sync\n" || len(asked) != 2 || asked[1] != "/v1/changes/?init=" {
 		t.Errorf("asked for %q:\n%s", asked, r.out)
 	}
-	if first, _, _ := strings.Cut(r.err, "\n"); first != "holdfast: revision 9.0 is of another past: the cluster is at revision 3; printing the current keys" {
+	if first, _, _ := strings.Cut(r.err, "\n"); first != "holdfast: revision 9.0 is not part of this cluster's history: the cluster is at revision 3; printing the current keys" {
 		t.Errorf("it says %s", r.err)
 	}
 }

@@ -132,7 +132,7 @@ func TestExitStatus_IsTwoWithoutDefiniteResponse(t *testing.T) {
 // A truncated response is not a definite result, so it has exit status 2.
 func TestKVExport_ExitsWithTwoWhenTruncated(t *testing.T) {
 	serveFixed(t, http.StatusOK, nil, `[{"key":"a","flags":0,"value":""},`)
-	if r := cli(t, "", "kv", "export"); r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, "the export was cut off") {
+	if r := cli(t, "", "kv", "export"); r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, "the export was interrupted") {
 		t.Errorf("%+v", r)
 	}
 }
