@@ -59,7 +59,7 @@ func TestCheck_ExitStatus(t *testing.T) {
 	want(2, "", "is in use by process", dir)
 	stop()
 	want(0, "no problems found", "", dir)
-	want(2, "", "holds no data of a node", t.TempDir())
+	want(2, "", "contains no Holdfast data", t.TempDir())
 	want(2, "", "needs 1 argument")
 	want(2, "", "has no flag --all", dir, "--all")
 
@@ -71,7 +71,7 @@ func TestCheck_ExitStatus(t *testing.T) {
 	if err := os.WriteFile(state, []byte(strings.ReplaceAll(string(b), "needle", "noodle")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	want(1, "checksum of revision 1.0", "has 1 problem; ", dir)
+	want(1, "checksum mismatch in revision 1.0", "has 1 problem; ", dir)
 	var report checkReport
 	if err := json.Unmarshal([]byte(want(1, "", "", dir, "--json").out), &report); err != nil {
 		t.Fatal(err)

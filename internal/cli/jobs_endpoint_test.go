@@ -29,7 +29,7 @@ func TestTransferCommands_RejectInvalidJobs(t *testing.T) {
 		"send a/ --to here/b --keys -":                  "lists no keys",
 		"send a/ --to here/b --to-token 1 --to-token 2": "2 times for 1",
 		"send a/ --to here/b --file - --mode move":      "a file is sent directly",
-		"send a/ --to here/b --file - --mode merge":     "there are keep, overwrite",
+		"send a/ --to here/b --file - --mode merge":     "use keep, overwrite",
 		"send a/ --to here/b --file - --mode repair":    "it is empty",
 		"mirror a/ --to here/b --from here/c":           "one other store",
 		"compare here backup.snap --repair a-to-b":      "cannot be repaired",

@@ -17,7 +17,7 @@ func TestBackupCommands_RejectAmbiguousInput(t *testing.T) {
 	cli(t, "", "undo", "a/", "--rev=1", "--from=").wantError(t, "--from is empty")
 	cli(t, "", "journal", "--name=v", "--to", dir, "--recipient=").wantError(t, "--recipient is empty")
 	cli(t, "", "journal", "write", dir, "--recipient=").wantError(t, "--recipient is empty")
-	cli(t, "", "journal", "verify", "s3://bucket/a?region=&endpoint="+node.URL).wantError(t, "region is empty")
+	cli(t, "", "journal", "verify", "s3://bucket/a?region=&endpoint="+node.URL).wantError(t, "the region parameter is empty")
 	cli(t, `{"Op":"put","KV":{"Key":"caf`+"\xe9"+`"}}`, "journal", "write", dir).wantError(t, "change 1", "UTF-8")
 	// A journal's token needs the right to read changes, but not the right to list journals.
 	cli(t, "", "journal", "--name=v", "--to", dir).wantError(t, "/v1/journal/changes")

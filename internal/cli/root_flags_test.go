@@ -220,7 +220,7 @@ func TestJournaled_FailsUnlessTheNodeConfirms(t *testing.T) {
 func TestTZ_InvalidZoneIsNeverTakenForUTC(t *testing.T) {
 	newStubNode(t, nil)
 	t.Setenv("TZ", "Europe/Berln")
-	if r := cli(t, "", "undo", "a", "--to", "14:05", "--yes"); r.status != 1 || !strings.Contains(r.err, "a time without a zone cannot be read") {
+	if r := cli(t, "", "undo", "a", "--to", "14:05", "--yes"); r.status != 1 || !strings.Contains(r.err, "cannot interpret a time without a time zone") {
 		t.Errorf("reading a time: %+v", r)
 	}
 	if r := cli(t, "", "kv", "history", "a"); r.status != 0 || !strings.Contains(r.err, "times are shown in UTC") {
