@@ -34,6 +34,8 @@ type Config struct {
 	TimerSlack time.Duration
 	// Tracing configures the export of traces, which is off if it has no endpoint.
 	Tracing otlp.Config
+	// ignoredDataDir is the data-dir of the configuration file, if the node does not use it.
+	ignoredDataDir string
 }
 
 // Default and maximum of --timer-slack. They are 1/50 and 1/5 of the shortest interval at which
@@ -131,7 +133,9 @@ override variables, and variables override the file.`,
       --http 10.1.0.1:8500 --raft 10.1.0.1:8300 --join 10.0.0.1:8300`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			ignored := f.chooseDataDir(cmd)
 			cfg, err := f.check()
+			cfg.ignoredDataDir = ignored
 			if err != nil || f.validate {
 				return err
 			}

@@ -4,8 +4,9 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/spf13/cobra"
+
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // defaultDataDirVariable names the environment variable with the data directory of a node that has
@@ -13,21 +14,17 @@ import (
 // overrides the configuration file.
 const defaultDataDirVariable = "HOLDFAST_DEFAULT_DATA_DIR"
 
-// dataDir returns the configured data directory, or else the default one.
+// chooseDataDir applies the default data directory.
 //
-// Older images ignored the data-dir in a configuration file. A node that is upgraded from one must
-// not start with an empty directory while its data is in the default one.
-func (f agentFlags) dataDir() (string, error) {
+// Older images ignored the data-dir in a configuration file. A node that is upgraded from one has its
+// data in the default directory, and keeps using it. ignored is then the directory in the file.
+func (f *agentFlags) chooseDataDir(cmd *cobra.Command) (ignored string) {
 	fallback := os.Getenv(defaultDataDirVariable)
-	if f.DataDir == "" {
-		return fallback, nil
+	upgraded := fallback != "" && cliutil.SetByFile(cmd, "data-dir") && holdsNode(fallback) && !holdsNode(f.DataDir)
+	if f.DataDir == "" || upgraded {
+		ignored, f.DataDir = f.DataDir, fallback
 	}
-	hasFile := f.config != "" || os.Getenv(cliutil.EnvName("config")) != ""
-	if hasFile && fallback != "" && holdsNode(fallback) && !holdsNode(f.DataDir) {
-		return "", problem.New("move the contents of "+fallback+" to "+f.DataDir+", or set data-dir to "+fallback,
-			"the data directory %s is new, but the default directory %s holds a node's data", f.DataDir, fallback)
-	}
-	return f.DataDir, nil
+	return ignored
 }
 
 // holdsNode reports whether dir has the identity file of a node.

@@ -3,7 +3,6 @@ package agentcmd
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -38,9 +37,8 @@ func TestReadConfig_UsesDefaultDataDirOnlyWithoutASetting(t *testing.T) {
 
 	// An older image ignored the file's data-dir, and left the node's data in the default directory.
 	create(image)
-	if _, err := dataDir("--config", file); err == nil || !strings.Contains(err.Error(), image+" holds a node's data") {
-		t.Errorf("the node would start without its data: %v", err)
-	}
+	want(image, "--config", file)
+	want(own, "--config", file, "--data-dir", own)
 	want(own, "--data-dir", own)
 	create(own)
 	want(own, "--config", file)

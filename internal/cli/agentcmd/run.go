@@ -18,6 +18,10 @@ func Run(ctx context.Context, cfg Config) error {
 	raiseMaxProcs()
 	var host agent.Host
 	host.Loggers = agent.NewLoggers(cfg.Config, host)
+	if cfg.ignoredDataDir != "" {
+		host.Loggers.Node.Warn("ignoring data-dir in the configuration file, because this node's data is in the default directory; stop the node and move the data to use it",
+			"configured", cfg.ignoredDataDir, "using", cfg.DataDir)
+	}
 	if cfg.Tracing.Endpoint != "" {
 		stop, err := startTracing(cfg, &host)
 		if err != nil {

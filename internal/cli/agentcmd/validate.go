@@ -55,9 +55,6 @@ func (f agentFlags) check() (Config, error) {
 	}
 
 	var err error
-	if c.DataDir, err = f.dataDir(); err != nil {
-		return c, err
-	}
 	if c.DataDir == "" {
 		return c, problem.New("set it with --data-dir or "+cliutil.EnvName("data-dir"), "the data directory is missing")
 	}

@@ -62,6 +62,7 @@ func ApplySettings(cmd *cobra.Command) (err error) {
 			err = setFlag(cmd, f, EnvName(f.Name), value)
 		} else if value := file[f.Name]; value != nil {
 			err = setFlag(cmd, f, f.Name+" in "+path, value)
+			_ = cmd.Flags().SetAnnotation(f.Name, fromFile, nil) // the flag exists
 		}
 	})
 	return err
@@ -219,4 +220,13 @@ func setFlag(cmd *cobra.Command, f *pflag.Flag, source string, value any) error 
 		return badValue(source, text, f, err)
 	}
 	return nil
+}
+
+// fromFile is the annotation of a flag whose value came from the configuration file.
+const fromFile = "from-file"
+
+// SetByFile reports whether ApplySettings took a flag's value from the configuration file.
+func SetByFile(cmd *cobra.Command, name string) bool {
+	_, ok := cmd.Flags().Lookup(name).Annotations[fromFile]
+	return ok
 }
