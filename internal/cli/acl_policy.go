@@ -32,7 +32,7 @@ func newPolicyList() *cobra.Command {
 		for _, p := range all {
 			rows = append(rows, []string{p.Name, p.ID, p.Description})
 		}
-		return conn.Table(cmd, all, rows)
+		return wideTable(cmd, conn, all, rows, 0)
 	})
 }
 
@@ -163,7 +163,7 @@ func newRoleList() *cobra.Command {
 		for _, r := range all {
 			rows = append(rows, []string{r.Name, r.ID, linkNames(r.Policies), r.Description})
 		}
-		return conn.Table(cmd, all, rows)
+		return wideTable(cmd, conn, all, rows, 0)
 	})
 }
 

@@ -52,7 +52,7 @@ func printBackup(cmd *cobra.Command, conn *cliutil.Conn, b *command.Backup) erro
 			rows = append(rows, intervalRow(&b.Coverage[i]))
 		}
 		fmt.Fprintln(w)
-		_ = cliutil.Table(w, rows)
+		_ = fitTable(w, rows, 0, terminalWidth(w))
 	}
 	if len(b.Losses) > 0 {
 		fmt.Fprintln(w)

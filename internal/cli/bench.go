@@ -229,7 +229,7 @@ func printBench(out io.Writer, res *bench.Result) error {
 			units.Count(uint64(failed)), units.Count(uint64(o.OutcomeUnknown)),
 		})
 	}
-	_ = cliutil.Table(w, rows)
+	_ = fitTable(w, rows, 0, terminalWidth(w))
 	if len(troubles) > 1 {
 		fmt.Fprintln(w)
 		_ = cliutil.Table(w, troubles)

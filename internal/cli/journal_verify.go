@@ -93,7 +93,7 @@ func printVerifyResult(w io.Writer, v *journal.VerifyResult) error {
 		})
 	}
 	return cliutil.Buffered(w, func(w io.Writer) error {
-		err := cliutil.Table(w, rows)
+		err := fitTable(w, rows, 0, terminalWidth(w))
 		for _, note := range timelineNotes(coverage) {
 			fmt.Fprintln(w, "note:", note)
 		}

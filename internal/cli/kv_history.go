@@ -80,7 +80,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 					rows[i+1] = append(rows[i+1], authorLine(ch.Author))
 				}
 			}
-			return conn.Table(cmd, list, rows)
+			return wideTable(cmd, &conn, list, rows, 0)
 		},
 	}
 	conn.Add(cmd)

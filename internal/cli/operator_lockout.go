@@ -92,7 +92,7 @@ func newLockoutList() *cobra.Command {
 		for _, l := range all {
 			rows = append(rows, []string{l.Name(), formatTime(l.Time), strings.Join(l.Removed, ", ")})
 		}
-		return conn.Table(cmd, all, rows)
+		return wideTable(cmd, conn, all, rows, 0)
 	})
 }
 
@@ -132,7 +132,7 @@ the cluster does not know them.`,
 		for _, t := range all {
 			rows = append(rows, []string{t.ID, t.Site, string(t.Role), formatTime(t.Expires), joinTokenState(t)})
 		}
-		if err := conn.Table(cmd, all, rows); err != nil || conn.JSON {
+		if err := wideTable(cmd, conn, all, rows, 0); err != nil || conn.JSON {
 			return err
 		}
 		_, err = fmt.Fprintln(cmd.ErrOrStderr(), "Valid tokens that were created without --register are not listed.")

@@ -41,7 +41,7 @@ func newSessionList() *cobra.Command {
 				return err
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
-			return conn.Table(cmd, sessions, sessionRows(sessions))
+			return wideTable(cmd, &conn, sessions, sessionRows(sessions), 0)
 		},
 	}
 	conn.Add(cmd)

@@ -63,7 +63,7 @@ func shortLineage(lineage string) string { return lineage[:min(12, len(lineage))
 
 // appliedRevision formats the revision that a server has applied, if it is known.
 func appliedRevision(s command.Server) string {
-	if s.LastContact == "never" {
+	if s.Lineage == "" {
 		return "unknown"
 	}
 	return fmt.Sprint(s.Applied)

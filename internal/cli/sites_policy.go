@@ -116,5 +116,5 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 		}
 		rows = append(rows, []string{all[i].Site, all[i].Describe(""), cmp.Or(strings.Join(names, ", "), "no current site")})
 	}
-	return conn.Table(cmd, all, rows)
+	return wideTable(cmd, conn, all, rows, 0)
 }
