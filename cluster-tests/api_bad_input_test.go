@@ -137,7 +137,7 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 
 		// Configuration files.
 		{name: "a configuration file that is not there", args: spoil("--config", "/nowhere/holdfast.yaml"), says: []string{"/nowhere/holdfast.yaml", "--config"}},
-		{name: "a damaged configuration file", args: config("c.json", `{"log-level": `), says: []string{"c.json", "damaged"}},
+		{name: "a damaged configuration file", args: config("c.json", `{"log-level": `), says: []string{"c.json", "cannot parse"}},
 		{name: "an unknown key in YAML", args: config("c.yaml", "log-levle: debug\n"), says: []string{"c.yaml", "log-levle", "did you mean log-level"}},
 		{name: "an unknown key in TOML", args: config("c.toml", "raft_multiplyer = 2\n"), says: []string{"c.toml", "raft_multiplyer", "did you mean raft-multiplier"}},
 		{name: "an unknown key in JSON", args: config("c.json", `{"sitte": "east"}`), says: []string{"c.json", "sitte", "did you mean site"}},
@@ -178,15 +178,15 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 			}
 			return fresh(t, dir, "--data-dir", dir)
 		}},
-		{name: "a copy without its identity", args: copyOf(remove("identity.json")), says: []string{"identity.json", "in part", "empty --data-dir"}},
+		{name: "a copy without its identity", args: copyOf(remove("identity.json")), says: []string{"identity.json", "incomplete copy", "empty --data-dir"}},
 		{name: "a copy without its state", args: copyOf(remove("state.db")), says: []string{"state.db", "missing", "empty --data-dir"}},
 		{name: "a copy without its votes", args: copyOf(remove("stable.db")), says: []string{"stable.db", "missing", "empty --data-dir"}},
 		{name: "a copy without its log", args: copyOf(remove("log")), says: []string{"log", "missing", "empty --data-dir"}},
 		// The end of the state file is unused room for growth, so the cut must be near the start to
 		// lose data.
 		{name: "a copy with the beginning of its state", args: copyOf(cutShort("state.db", 12<<10)), says: []string{"state.db", "empty --data-dir"}},
-		{name: "a copy with half of its identity", args: copyOf(cutShort("identity.json", 100)), says: []string{"identity.json", "damaged"}},
-		{name: "a data directory of a newer release", args: copyOf(makeNewer), says: []string{"newer release", "format is 1000"}},
+		{name: "a copy with half of its identity", args: copyOf(cutShort("identity.json", 100)), says: []string{"identity.json", "corrupt"}},
+		{name: "a data directory of a newer release", args: copyOf(makeNewer), says: []string{"newer release", "has format 1000"}},
 		{name: "a data directory of another node", args: with(whole, "--node", "x9"), says: []string{"w1", "x9", "--node"}},
 		{name: "a data directory from another site", args: with(whole, "--site", "north"), says: []string{"west", "north", "--site"}},
 		{name: "a data directory in use", says: []string{"in use"}, watch: filepath.Join(e1.data, "identity.json"), args: func(t *testing.T, dir string) []string {

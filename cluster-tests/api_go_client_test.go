@@ -170,7 +170,7 @@ func TestCLI_LockTxnAndOperatorCommands(t *testing.T) {
 		}
 	}
 	out("of locks/a", "lock", "locks/a", "--", "sh", "-c", "echo fence $HOLDFAST_LOCK_FENCE of $HOLDFAST_LOCK_KEY")
-	fails("ended with status 7", "lock", "locks/a", "--", "sh", "-c", "exit 7")
+	fails("exited with status 7", "lock", "locks/a", "--", "sh", "-c", "exit 7")
 	fails("needs a key, --, and a command", "lock", "locks/a", "true")
 	// A held lock cannot be taken by a second client, and is lost when its session is destroyed.
 	holder := make(chan string, 1)
@@ -185,12 +185,12 @@ func TestCLI_LockTxnAndOperatorCommands(t *testing.T) {
 		session = rec.Session
 		return err == nil && session != ""
 	})
-	fails("held by somebody else", "lock", "--try", "locks/b", "--", "true")
+	fails("held by another session", "lock", "--try", "locks/b", "--", "true")
 	out(session, "session", "list")
-	out("ended", "session", "destroy", session)
+	out("destroyed session "+session, "session", "destroy", session)
 	select {
 	case stderr := <-holder:
-		if !strings.Contains(stderr, "was lost while the command ran") {
+		if !strings.Contains(stderr, "was lost while the command was running") {
 			t.Error(stderr)
 		}
 	case <-time.After(30 * time.Second):
@@ -204,13 +204,13 @@ func TestCLI_LockTxnAndOperatorCommands(t *testing.T) {
 		}
 	}
 	write(`[{"KV":{"Verb":"set","Key":"t/a","Value":"MQ=="}},{"KV":{"Verb":"get","Key":"t/a"}}]`)
-	out("2 operations carried out", "txn", file)
+	out("2 operations committed", "txn", file)
 	write(`[{"KV":{"Verb":"set","Key":"t/b"}},{"KV":{"Verb":"check-not-exists","Key":"t/a"}}]`)
-	fails("1 operation cannot be done", "txn", file)
+	fails("1 operation failed", "txn", file)
 	write(`[{"KV":{"Verb":"sett","Key":"t/b"}}]`)
 	fails("did you mean set?", "txn", file)
 	out("n2", "operator", "list-peers")
-	out("leads now", "operator", "transfer-leader")
+	out("is now the leader", "operator", "transfer-leader")
 	out("max-trailing-logs", "operator", "autopilot", "get-config")
 	out("300", "operator", "autopilot", "set-config", "--max-trailing-logs", "300")
 	c.wait(20*time.Second, "all members are healthy", func() bool {

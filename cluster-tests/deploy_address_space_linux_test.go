@@ -27,7 +27,7 @@ func TestAgent_ReportsTooLowAddressSpaceLimit(t *testing.T) {
 		t.Errorf("ended with %v, want exit status 1", err)
 	}
 	cause, remedy, _ := strings.Cut(string(out), "; ")
-	if !strings.Contains(cause, "64 GiB of address space") || !strings.Contains(remedy, "ulimit -v") || strings.Count(string(out), "\n") != 1 {
+	if !strings.Contains(cause, "64 GiB of virtual address space") || !strings.Contains(remedy, "ulimit -v") || strings.Count(string(out), "\n") != 1 {
 		t.Errorf("%q: want one line with what is needed, and the limit", out)
 	}
 }

@@ -125,6 +125,7 @@ func (k *kubelet) schedule(pods ...*node) {
 		for _, arg := range container.Args {
 			n.args = append(n.args, inPod.Replace(arg))
 		}
+		n.args = append(n.args, "--log-level", "debug") // shows the state changes of hashicorp/raft
 		for _, v := range container.Env {
 			if s := v.From.Secret; s != nil {
 				k.env = append(k.env, v.Name+"="+k.data[s.Name][s.Key])

@@ -41,11 +41,11 @@ func TestAgent_NotifiesSystemdAndReloadsConfig(t *testing.T) {
 	hears("WATCHDOG=1\nSTATUS=not ready")
 
 	c.must(os.WriteFile(config, []byte("log-level: trace"), 0o600))
-	c.awaitLog(n, "the level of the log has changed")
+	c.awaitLog(n, "changed the log level")
 	c.wait(time.Minute, "it answers", func() bool { _, ok := n.status(); return ok })
-	c.awaitLog(n, "request answered")
+	c.awaitLog(n, "request completed")
 	c.must(n.signal(syscall.SIGUSR1, func() {}))
-	c.awaitLog(n, "reading the settings again")
+	c.awaitLog(n, "reloading the configuration")
 
 	c.stop(n)
 	hears("STOPPING=1")

@@ -139,7 +139,7 @@ func TestCorruptLogEntry_LeaderFallsBackToStateTransfer(t *testing.T) {
 	c.waitInSync(30 * time.Second)
 	log, err := os.ReadFile(leader.log)
 	c.must(err)
-	if !strings.Contains(string(log), "counts as dropped") {
+	if !strings.Contains(string(log), "ignoring a corrupt Raft log entry") {
 		t.Error("the leader has not met the entry")
 	}
 }

@@ -210,7 +210,7 @@ func (s *diskCluster) applyRemedy(n *node) {
 	if n.running() {
 		_, why := n.ready()
 		s.t.Logf("%s takes no part: %s", n, why)
-		if !strings.Contains(why, "damaged") {
+		if !strings.Contains(why, "corrupt") {
 			s.t.Errorf("%s does not say why it takes no part: %q", n, why)
 		}
 		s.kill(n)
@@ -220,7 +220,7 @@ func (s *diskCluster) applyRemedy(n *node) {
 	n.exitExpected = true
 	last := lastLines(n.log, 1)
 	s.t.Logf("%s refused: %s", n, last)
-	if code := n.state.ExitCode(); code != 1 || !strings.HasPrefix(last, "holdfast: ") || !strings.Contains(last, "; ") || !strings.Contains(last, "anew") {
+	if code := n.state.ExitCode(); code != 1 || !strings.HasPrefix(last, "holdfast: ") || !strings.Contains(last, "; ") || !strings.Contains(last, "as a new member") {
 		s.t.Errorf("%s ended with status %d and %q, which is no remedy", n, code, last)
 	}
 	s.restartEmpty(n)

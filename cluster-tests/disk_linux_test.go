@@ -89,7 +89,7 @@ func TestHangingDisk_LeaderIsReplaced(t *testing.T) {
 		}
 		next := c.waitLeader(others...)
 		c.awaitMemberState(next, leader, "stalled")
-		if ok, why := leader.ready(); ok || !strings.Contains(why, "disk hangs") {
+		if ok, why := leader.ready(); ok || !strings.Contains(why, "disk is stalled") {
 			t.Errorf("%s says %v, %q", leader, ok, why)
 		}
 		if w := put(leader, "through the node that hangs", fmt.Sprint(round), ""); !w.ok {
@@ -336,7 +336,7 @@ func TestFullDisk_FollowerCatchesUpWhenSpaceReturns(t *testing.T) {
 	c.kill(n3)
 	c.start(n3)
 	c.must(n3.awaitExit(10 * time.Second))
-	if last := lastLines(n3.log, 1); !strings.Contains(last, "cannot record this start: no space left on device; free space on its disk") {
+	if last := lastLines(n3.log, 1); !strings.Contains(last, "cannot be updated at startup: no space left on device; free space on its disk") {
 		t.Errorf("n3 ended with %q", last)
 	}
 	give()

@@ -47,7 +47,8 @@ func TestFailover_OneFaultyLinkMovesLeadershipOnce(t *testing.T) {
 
 func TestFailover_TriggeredByLinkLossButNotPacketLoss(t *testing.T) {
 	l := newLab(t, voters)
-	c := startCluster(t, voters, inLab(l))
+	// hashicorp/raft logs at debug level why a leader steps down.
+	c := startCluster(t, voters, inLab(l), withFlags("--log-level", "debug"))
 	length := 5 * time.Second
 	if *longFlag {
 		length = 5 * time.Minute

@@ -37,7 +37,7 @@ type crowdRequest struct {
 	body         []byte
 }
 
-// crowdRequests returns a request for each limit in docs/MANUAL.md that a client can reach.
+// crowdRequests returns a request for each limit in docs/reference/limits.md that a client can reach.
 func crowdRequests() []crowdRequest {
 	txn := func(ops int, kv map[string]any, last ...map[string]any) []byte {
 		var all []map[string]any

@@ -95,8 +95,8 @@ func withFlags(flags ...string) option {
 
 // shortLog retains so little of the Raft log that a node that was down needs a state transfer. It
 // selects boltdb because the default log store keeps whole files of 64 MiB regardless of the
-// retention.
-var shortLog = []string{"--log-retention", "64KiB", "--log-store", "boltdb"}
+// retention. It sets the debug level because truncateLog waits for a line of hashicorp/raft.
+var shortLog = []string{"--log-retention", "64KiB", "--log-level", "debug", "--log-store", "boltdb"}
 
 var (
 	loneVoter  = []spec{{"n1", "home", true, command.RoleVoter}}
@@ -438,7 +438,7 @@ func measureClusterMemory(t *testing.T, r *report, keys int) {
 	r.columns("keys", "phase", "node", "most MiB", "last MiB")
 	// Use the short retention, but with the default log store. Four nodes and the load share the
 	// CPUs, so the Raft timeouts are raised to keep the leader stable.
-	c, leader := startVoters(t, andLearner(voters), withFlags(append(shortLog[:2:2], "--raft-multiplier", "5")...))
+	c, leader := startVoters(t, andLearner(voters), withFlags(append(shortLog[:4:4], "--raft-multiplier", "5")...))
 	follower := without(c.voters(), leader)[0]
 	lm, fm := c.watchMemory(leader), c.watchMemory(follower)
 	row := func(phase, node string, m *memory) {

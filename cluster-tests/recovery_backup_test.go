@@ -38,7 +38,7 @@ func TestBackup_RecoversFromAccidentalDelete(t *testing.T) {
 	run := c.expect
 	vault, key := dir+"/vault", dir+"/key"
 	public := run(n, true, "age1", "journal", "keygen", key)
-	run(n, true, "equal to the cluster's", "backup", "set", "--to", dir+"/backup", "--keep", "7 days", "--wait", "1m")
+	run(n, true, "which match the cluster", "backup", "set", "--to", dir+"/backup", "--keep", "7 days", "--wait", "1m")
 	kill := startJournal(c, n, "vault", "--to", vault, "--recipient", public)
 	for _, key := range []string{"app/a", "app/b", "web/c"} {
 		run(n, true, "", "kv", "put", key, "good")
@@ -55,7 +55,7 @@ func TestBackup_RecoversFromAccidentalDelete(t *testing.T) {
 	if lag, _ := n.metric(`holdfast_journal_lag_revisions{journal="vault"}`); lag == "" || lag == "0" {
 		t.Errorf("the lag of a journal that was killed is %q", lag)
 	}
-	run(n, false, "readable form", "journal", "--name", "vault", "--to", vault)
+	run(n, false, "would be unencrypted", "journal", "--name", "vault", "--to", vault)
 	kill = startJournal(c, n, "vault", "--to", vault, "--recipient", public)
 
 	run(n, false, "nothing was changed", "undo", "app/", "--to", then)
@@ -66,7 +66,7 @@ func TestBackup_RecoversFromAccidentalDelete(t *testing.T) {
 	run(n, true, "1 to revert", "restore", "--from", vault, "--identity-file", key, "--at", then, "--prefix", "app/", "--yes")
 	run(other, true, "restored 3 keys", "restore", "--from", dir+"/backup", "--at", then, "--yes")
 	run(other, true, "no backup", "backup", "status")
-	run(other, false, "a place of its own", "journal", "--name", "vault", "--to", vault, "--recipient", public)
+	run(other, false, "needs its own location", "journal", "--name", "vault", "--to", vault, "--recipient", public)
 	if exported(t, c, n) != good || exported(t, c, other) != good {
 		t.Fatal("the clusters are not as the first one was")
 	}
@@ -87,9 +87,9 @@ func TestBackup_RecoversFromAccidentalDelete(t *testing.T) {
 	kill()
 	segments, _ := filepath.Glob(vault + "/*.segment.age")
 	c.must(os.Truncate(segments[len(segments)-1], 20))
-	run(n, false, "broken", "journal", "--name", "vault", "--to", vault, "--recipient", public)
-	run(n, false, "would set aside the segment", "journal", "--repair", "--to", vault)
+	run(n, false, "corrupt or incomplete", "journal", "--name", "vault", "--to", vault, "--recipient", public)
+	run(n, false, "would quarantine the segment", "journal", "--repair", "--to", vault)
 	run(n, false, "checksum", "journal", "verify", vault)
 	run(n, true, "repaired", "journal", "--repair", "--to", vault, "--yes")
-	run(n, true, "whole", "journal", "verify", vault, "--identity-file", key)
+	run(n, true, "intact:", "journal", "verify", vault, "--identity-file", key)
 }

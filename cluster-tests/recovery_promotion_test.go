@@ -30,10 +30,10 @@ func (c *cluster) promote(at *node, site string) command.PromotionPlan {
 	if plan.Started || plan.Confirm == "" {
 		c.t.Fatalf("the plan is %+v", plan)
 	}
-	if _, errs, err := c.run(10*time.Second, at, "operator", "promote-site", site, "--confirm", plan.Confirm+"0"); err == nil || !strings.Contains(errs, "does not fit the plan") {
+	if _, errs, err := c.run(10*time.Second, at, "operator", "promote-site", site, "--confirm", plan.Confirm+"0"); err == nil || !strings.Contains(errs, "does not match the current plan") {
 		c.t.Errorf("a wrong confirmation: %v, %s", err, errs)
 	}
-	if out, errs, err := c.run(60*time.Second, at, "operator", "promote-site", site, "--confirm", plan.Confirm); err != nil || !strings.Contains(out, "is home now") {
+	if out, errs, err := c.run(60*time.Second, at, "operator", "promote-site", site, "--confirm", plan.Confirm); err != nil || !strings.Contains(out, "is now the home site") {
 		c.t.Fatalf("promote %s: %v\n%s%s", site, err, out, errs)
 	}
 	return plan
@@ -100,7 +100,7 @@ func TestPromoteSite_FencesOldHomeWhichThenRejoins(t *testing.T) {
 		}
 	}
 	c.waitInSync(10 * time.Second)
-	for site, want := range map[string]string{"east": "is not lost", "nowhere": "there is no site"} {
+	for site, want := range map[string]string{"east": "is still reachable", "nowhere": "there is no site"} {
 		if _, errs, err := c.run(10*time.Second, e1, "operator", "promote-site", site); err == nil || !strings.Contains(errs, want) {
 			t.Errorf("promote %s: %v, %s; want %q", site, err, errs, want)
 		}
@@ -130,7 +130,7 @@ func TestPromoteSite_FencesOldHomeWhichThenRejoins(t *testing.T) {
 	for _, n := range old {
 		c.wait(20*time.Second, n.name+" is fenced", func() bool {
 			code, body, err := get(context.Background(), n, "/readyz")
-			return err == nil && code == http.StatusServiceUnavailable && strings.Contains(string(body), "another site has become home")
+			return err == nil && code == http.StatusServiceUnavailable && strings.Contains(string(body), "fenced because another site was promoted")
 		})
 		if w := put(n, "late/7", "refused", ""); w.ok || w.status != http.StatusInternalServerError {
 			t.Errorf("put at %s: %+v", n, w)

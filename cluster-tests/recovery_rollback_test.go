@@ -82,7 +82,7 @@ func TestDiskRollback_OfAllNodesRequiresRebuild(t *testing.T) {
 	for _, n := range c.nodes[:2] {
 		c.wait(30*time.Second, n.name+" names the way out", func() bool {
 			ok, why := n.ready()
-			return !ok && strings.Contains(why, "older than what peers have seen") && strings.Contains(why, `"All disks were put back"`)
+			return !ok && strings.Contains(why, "older than what peers have seen") && strings.Contains(why, "if the disks of all voters were rolled back, see the disaster recovery guide")
 		})
 	}
 	if !last.running() {

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// The recovery tests follow docs/RECOVERY.md step by step.
+// The recovery tests follow docs/guides/disaster-recovery.md step by step.
 
 // expect runs a CLI command against a node and returns its standard output. The command must
 // succeed if ok is true and fail otherwise, and its output must contain the string want. If not,
@@ -79,12 +79,12 @@ func TestRecovery_RebuildsALostClusterWithTLSAndACLs(t *testing.T) {
 	admin := lost.secretOf("", "acl", "bootstrap")
 	reader := lost.secretOf(admin, "acl", "token", "create", "--description", "dashboards", "--policy", "builtin/global-read-only")
 	public := lost.expect(lost.voter, true, "age1", "journal", "keygen", key)
-	lost.as(admin, true, "equal to the cluster's", "backup", "set", "--to", old, "--recipient", public, "--identity-file", key, "--wait", "1m")
+	lost.as(admin, true, "which match the cluster", "backup", "set", "--to", old, "--recipient", public, "--identity-file", key, "--wait", "1m")
 	lost.as(admin, true, "", "kv", "put", "app/colour", "green", "--journaled", "backup")
 	lost.kill(lost.nodes...)
 
 	c := startSecuredCluster(t)
-	c.expect(c.voter, true, "whole", "journal", "verify", old, "--identity-file", key)
+	c.expect(c.voter, true, "intact:", "journal", "verify", old, "--identity-file", key)
 	temporary := c.secretOf("", "acl", "bootstrap")
 	c.as(temporary, false, "--rev", "restore", "--from", old, "--identity-file", key, "--at", time.Now().Format(time.RFC3339Nano), "--yes")
 	plan := c.as(temporary, true, "app/colour", "restore", "--from", old, "--identity-file", key, "--dry-run")
@@ -99,7 +99,7 @@ func TestRecovery_RebuildsALostClusterWithTLSAndACLs(t *testing.T) {
 	c.as(reader, false, "", "kv", "put", "app/colour", "red")
 
 	c.as(admin, false, "belongs to cluster", "backup", "set", "--to", old, "--recipient", public, "--override")
-	c.as(admin, true, "equal to the cluster's", "backup", "set", "--to", dir+"/new", "--recipient", public, "--identity-file", key, "--wait", "1m")
+	c.as(admin, true, "which match the cluster", "backup", "set", "--to", dir+"/new", "--recipient", public, "--identity-file", key, "--wait", "1m")
 	c.as(admin, true, "", "kv", "put", "app/size", "12", "--journaled", "backup")
 	c.as(admin, true, "saved 2 keys", "restore", "--from", dir+"/new", "--identity-file", key, "-o", dir+"/new.snap")
 	bases, _ := filepath.Glob(dir + "/new/*.base.age")
@@ -193,7 +193,7 @@ func TestBackup_ALossOfCoverageStaysUntilItIsAcknowledged(t *testing.T) {
 	c, location := startCluster(t, threeSites[:1]), t.TempDir()
 	n := c.nodes[0]
 	c.expect(n, false, "no such file", "backup", "set", "--to", location+"/not/mounted")
-	c.expect(n, true, "equal to the cluster's", "backup", "set", "--to", location, "--wait", "1m")
+	c.expect(n, true, "which match the cluster", "backup", "set", "--to", location, "--wait", "1m")
 	c.expect(n, false, "would be deleted", "backup", "set", "--keep", "1d")
 	c.expect(n, true, "1d", "backup", "set", "--keep", "1d", "--override", "--wait", "1m")
 	c.expect(n, false, "belongs to the cluster's backup", "journal", "--name", "second", "--to", location+"/.")
@@ -205,10 +205,10 @@ func TestBackup_ALossOfCoverageStaysUntilItIsAcknowledged(t *testing.T) {
 	c.expectSoon(n, false, "can no longer be restored", "backup", "status")
 	c.stop(n)
 	c.start(n)
-	c.expectSoon(n, false, "can no longer be restored", "doctor")
+	c.expectSoon(n, false, "lost backup coverage", "doctor")
 	if losses, _ := n.metric("holdfast_coverage_losses"); losses != "1" {
 		t.Errorf("holdfast_coverage_losses is %q", losses)
 	}
 	c.expect(n, true, "backup timeline 1", "backup", "acknowledge")
-	c.expectSoon(n, true, "level", "backup", "status")
+	c.expectSoon(n, true, "in sync", "backup", "status")
 }

@@ -136,7 +136,7 @@ func TestACL_EnforcedAtEverySite(t *testing.T) {
 	})
 	_, err = manage.TokenDelete(lost.AccessorID, nil)
 	c.must(err)
-	if errs := <-locked; !strings.Contains(errs, "lock of team/deploy was lost") || !strings.Contains(errs, "ACL not found") {
+	if errs := <-locked; !strings.Contains(errs, "lock on team/deploy was lost") || !strings.Contains(errs, "ACL not found") {
 		t.Errorf("without its token, holdfast lock says %s", errs)
 	}
 	_, err = manage.TokenDelete(team.AccessorID, nil)

@@ -105,7 +105,7 @@ func startWithSecret(t *testing.T) (c *cluster, operator func(args ...string) st
 
 func joinWith(token string) []string { return []string{"--tls", "auto", "--join-token", token} }
 
-// This test follows "A host was stolen" in docs/SECURITY.md.
+// This test follows "A host was stolen" in docs/guides/stolen-host.md.
 func TestRunbook_AHostWasStolen(t *testing.T) {
 	t.Parallel()
 	c, operator, secret := startWithSecret(t)
@@ -151,7 +151,7 @@ func TestRunbook_AHostWasStolen(t *testing.T) {
 		return strings.Contains(out, pki.Fingerprint(authorities[0].Cert))
 	})
 	again := c.startRemote("e4", nil, withSecret...)
-	c.soon("the old secret is rejected", func() bool { return strings.Contains(lastLines(again.log, 50), "not trusted") })
+	c.soon("the old secret is rejected", func() bool { return strings.Contains(lastLines(again.log, 50), "untrusted CA") })
 	neighbor.kill()
 	c.expectAdmitted(c.startRemote("e2", nil, append(newToken("--single-use"), "--data-dir", neighbor.data)...))
 
@@ -250,7 +250,7 @@ func TestJoinToken_SingleUseListAndRevoke(t *testing.T) {
 	}
 }
 
-// This test follows "Rotate the CA" in docs/TLS.md.
+// This test follows "Rotate the CA" in docs/guides/enable-tls.md.
 func TestCARotation_KeepsHTTPSClientsWorking(t *testing.T) {
 	t.Parallel()
 	var secret string

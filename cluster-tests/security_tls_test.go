@@ -108,13 +108,13 @@ func TestTLS_CanBeEnabledAndDisabledOnRunningCluster(t *testing.T) {
 		for _, n := range c.others(stranger) {
 			ours, err := os.ReadFile(n.log)
 			c.must(err)
-			if strings.Contains(string(ours), "speaks no TLS") && strings.Contains(string(theirs), "speak TLS") {
+			if strings.Contains(string(ours), "does not use TLS") && strings.Contains(string(theirs), "requires TLS between nodes") {
 				return true
 			}
 		}
 		return false
 	})
-	for about, n := range map[string]*node{"speaks no TLS": leader, "speak TLS": stranger} {
+	for about, n := range map[string]*node{"does not use TLS": leader, "requires TLS between nodes": stranger} {
 		c.soon(fmt.Sprintf("the status of %s says %q", n, about), func() bool {
 			out, err := exec.Command(c.bin, "status", "--http-addr", n.http).CombinedOutput()
 			return err == nil && strings.Contains(string(out), about)

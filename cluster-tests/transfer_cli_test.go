@@ -71,7 +71,7 @@ func TestCLI_SendCompareAndMirror(t *testing.T) {
 	a.expectStatus(1, "mirror app/ --id m --to "+other+access, "--replace")
 	a.expectStatus(0, "mirror app/ --id m --replace --to "+other+access, "following")
 	b.expectStatus(1, "kv put new/a 2", "belongs to http://"+a.nodes[0].http+"/app/")
-	b.expectStatus(0, "mirrors", `"new/"`, "refused")
+	b.expectStatus(0, "mirrors", `"new/"`, "rejected")
 	a.expectStatus(0, "jobs pause m", "m is paused")
 	a.expectStatus(0, "kv delete app/a")
 	a.expectStatus(0, "jobs switch m", "1 equal")

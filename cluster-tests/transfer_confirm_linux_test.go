@@ -77,6 +77,6 @@ func TestTransferCommands_ConfirmAndLogDestructiveChanges(t *testing.T) {
 	id := strings.Fields(strings.Split(c.expectStatus(0, "mirrors"), "\n")[1])[0]
 	c.runWithTerminal("n", false, "mirrors release "+id, `"d/"`, "nothing was changed")
 	c.expectStatus(1, "kv put d/k 1")
-	c.runWithTerminal("y", true, "jobs end m", "ended m")
+	c.runWithTerminal("y", true, "jobs end m", "deleted job m")
 	c.awaitLog(c.nodes[0], "mirror released")
 }

@@ -85,7 +85,7 @@ func TestMigrateConsul(t *testing.T) {
 	if out, err := exec.Command("consul", "snapshot", "save", "-http-addr", consul.addresses()[1], snapshot).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	c.expectStatus(0, "import --from-prefix there/ --prefix out/ --from "+snapshot, "8 equal", "services stay behind")
+	c.expectStatus(0, "import --from-prefix there/ --prefix out/ --from "+snapshot, "8 equal", "services are not copied")
 }
 
 func TestMigrateEtcd(t *testing.T) {
@@ -111,7 +111,7 @@ func TestMigrateEtcd(t *testing.T) {
 	}
 	ask("lease/grant", object{"ID": 7, "TTL": 3600})
 	ask("kv/put", object{"key": []byte("/e/\xff"), "value": []byte("1"), "lease": 7})
-	c.expectStatus(0, "import --id e --from "+store+"//e", "/e/%FF  without its session or lease", "leases stay behind: 1 (0000000000000007)")
+	c.expectStatus(0, "import --id e --from "+store+"//e", "/e/%FF  copied without its session or lease", "leases are not copied: 1 (0000000000000007)")
 
 	t.Log("each change arrives, in order")
 	for i := range 50 {
@@ -133,5 +133,5 @@ func TestMigrateEtcd(t *testing.T) {
 	c.expectStatus(1, "compare here "+store+" --b-token root:wrong", "USER:PASSWORD")
 	c.expectStatus(0, "jobs resume e --remote-token root:a:b")
 	has("e/k", "")
-	c.expectStatus(0, "jobs switch e", "1 equal", "users stay behind: 1 (root)")
+	c.expectStatus(0, "jobs switch e", "1 equal", "users are not copied: 1 (root)")
 }

@@ -20,14 +20,14 @@ import (
 
 var surfaceFlag = flag.String("surface", "", "have TestPublicSurface_KeepsReleasedNames print the surface of the sources in that directory, built as $HOLDFAST_BINARY")
 
-// releasedSurface is the file that lists the public interface of the first release. To print such a
-// list, run:
+// releasedSurface is the file that lists the public interface of the release at command level 2.
+// To print such a list, run:
 //
 //	go test -run TestPublicSurface_KeepsReleasedNames -v ./cluster-tests -surface DIR
 const releasedSurface = "testdata/released-surface.txt"
 
-// Programs written against the first release must keep working, so no flag, route, parameter,
-// metric or exported name of the client may disappear.
+// Programs written against the release at command level 2 must keep working, so no flag, route,
+// parameter, metric or exported name of the client may disappear.
 func TestPublicSurface_KeepsReleasedNames(t *testing.T) {
 	root := ".."
 	if *surfaceFlag != "" {
@@ -51,10 +51,27 @@ func TestPublicSurface_KeepsReleasedNames(t *testing.T) {
 		t.Fatalf("only %d names are known of the release", len(released))
 	}
 	for _, name := range released {
-		if _, there := slices.BinarySearch(now, name); !there && !methodOfUnexported.MatchString(name) {
+		if !hasName(now, name) && !methodOfUnexported.MatchString(name) {
 			t.Errorf("released name no longer exists: %s", name)
 		}
 	}
+}
+
+// placeholders maps the type of a flag, which the released help printed, to the words that the help
+// now prints for values of that type.
+var placeholders = map[string][]string{
+	"string":  {"address", "directory", "file", "format", "level", "mode", "name", "role"},
+	"strings": {"addresses", "list"},
+	"uint":    {"int"},
+	"float":   {"number"},
+}
+
+// hasName reports whether the sorted list now contains a released name.
+func hasName(now []string, name string) bool {
+	has := func(name string) bool { _, there := slices.BinarySearch(now, name); return there }
+	last := strings.LastIndex(name, " ") + 1
+	return has(name) || strings.HasPrefix(name, "flag ") &&
+		slices.ContainsFunc(placeholders[name[last:]], func(word string) bool { return has(name[:last] + word) })
 }
 
 // methodOfUnexported matches a method of an unexported type. Programs cannot name such a type, so
@@ -124,7 +141,7 @@ func metricNames(t *testing.T, root string) (names []string) {
 
 var (
 	helpCommand = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) +\S`)
-	helpFlag    = regexp.MustCompile(`(?m)^ +(?:-[a-zA-Z], )?--([a-z0-9-]+)( [a-zA-Z]+)?  `)
+	helpFlag    = regexp.MustCompile(`(?m)^ {2,6}(?:-[a-zA-Z], )?--([a-z0-9-]+)( [a-zA-Z]+)?(?:  |$)`)
 )
 
 // commandFlags returns a command, its subcommands and their flags, parsed from the output of
@@ -136,12 +153,17 @@ func commandFlags(t *testing.T, bin string, command ...string) (names []string) 
 	}
 	help := string(out)
 	name := strings.Join(append([]string{"holdfast"}, command...), " ")
-	names = append(names, "command "+name)
+	names = append(names, "command "+name, "flag "+name+" --help") // the help does not list --help, but it just worked
 	for _, f := range helpFlag.FindAllStringSubmatch(help, -1) {
 		names = append(names, "flag "+name+" --"+f[1]+f[2])
 	}
-	if _, commands, ok := strings.Cut(help, "Available Commands:\n"); ok {
-		commands, _, _ = strings.Cut(commands, "\n\n")
+	// Subcommands are listed after the usage, under one heading or several.
+	_, help, _ = strings.Cut(help, "Usage:\n")
+	for section := range strings.SplitSeq(help, "\n\n") {
+		heading, commands, _ := strings.Cut(section, "\n")
+		if strings.HasPrefix(heading, " ") || heading == "Examples:" || heading == "Aliases:" {
+			continue
+		}
 		for _, c := range helpCommand.FindAllStringSubmatch(commands, -1) {
 			if c[1] != "help" && c[1] != "completion" {
 				names = append(names, commandFlags(t, bin, append(slices.Clone(command), c[1])...)...)

@@ -15,10 +15,10 @@ import (
 	"time"
 )
 
-// firstRelease is the commit of the first release.
+// firstRelease is the commit of the release at command level 2.
 const firstRelease = "cfe687c"
 
-// released builds the binary of the first release from the Git history, and returns its path.
+// released builds the binary of the release at command level 2 from the Git history, and returns its path.
 var released = sync.OnceValues(func() (string, error) { return buildRelease(firstRelease) })
 
 // secondRelease is the commit of the release that introduced ACLs.
@@ -51,13 +51,13 @@ func (c *cluster) upgrade(n *node, program string) {
 	c.waitHealthy(n)
 }
 
-// A running cluster of the first release is upgraded node by node, with the leader last, and single
-// nodes are downgraded along the way. Clients of the other nodes notice nothing, and no data is
-// lost.
+// A running cluster of the release at command level 2 is upgraded node by node, with the leader last,
+// and single nodes are downgraded along the way. Clients of the other nodes notice nothing, and no
+// data is lost.
 func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 	t.Parallel()
 	if out, err := exec.Command("git", "cat-file", "-e", firstRelease+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("this checkout has no history back to the first release, %s: %v %s", firstRelease, err, out)
+		t.Skipf("this checkout has no history back to the release at command level 2, %s: %v %s", firstRelease, err, out)
 	}
 	old, err := released()
 	if err != nil {

@@ -21,7 +21,7 @@ type Grey struct {
 	// before the fault.
 	OldConnsDead bool
 	// PortBlocked drops all traffic on the connections that a Pair's From member opens to the
-	// node-to-node port of its To member.
+	// peer port of its To member.
 	PortBlocked bool
 	// Kind drops all traffic on the connections of this kind that a Pair's From member opens to its
 	// To member.
@@ -112,7 +112,7 @@ func greyFailures() []greyFailure {
 		{name: "mtu", what: "packets above a size are lost", draw: func(r *rand.Rand) Grey { return Grey{MaxPacket: 900 + r.IntN(500)} }},
 		{name: "new", what: "new connections are blocked; established ones work", draw: always(Grey{NewConnsBlocked: true})},
 		{name: "established", what: "established connections are silently dead; new ones work", draw: always(Grey{OldConnsDead: true})},
-		{name: "port", what: "connections to the node port are blocked; those dialled the other way work", draw: always(Grey{PortBlocked: true})},
+		{name: "port", what: "connections to the peer port are blocked; those dialled the other way work", draw: always(Grey{PortBlocked: true})},
 		{name: "trickle", what: "the link carries 300 to 3,000 bytes per second", draw: func(r *rand.Rand) Grey { return Grey{Rate: 300 + r.IntN(2700)} }},
 	}
 	for _, k := range ConnKinds {

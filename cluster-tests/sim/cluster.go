@@ -49,7 +49,7 @@ type member struct {
 	log         *os.File
 	// images counts the node's data directories. After each kill, the node continues in a new copy.
 	images int
-	moves  int  // number of times that the node port has changed
+	moves  int  // number of times that the peer port has changed
 	run    *run // the current run, or nil if the node is stopped
 }
 

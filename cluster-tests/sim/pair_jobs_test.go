@@ -77,7 +77,7 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 		b.awaitKeys("k=1 old=1")
 		a.mustJob(a.kv.ResumeJob(a.ctx, "m"))
 		b.awaitKeys("k=4")
-		comparedSince("the oldest kept")
+		comparedSince("the oldest retained revision")
 
 		t.Log("each side restores an archive from before the mirror")
 		a.must(a.Restore(a.ctx, sourceSnapshot))
@@ -96,7 +96,7 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 		a.write("other=1 k=5 k=6")
 		a.net.Block(nil)
 		b.awaitKeys("k=6 old=1 other=1")
-		comparedSince("another past")
+		comparedSince("is not part of this cluster's history")
 	})
 }
 
@@ -178,7 +178,7 @@ func TestPairJobs_ReportValuesTooLargeForTarget(t *testing.T) {
 		a.begin(move)
 		a.wantResults("s", false, "refused large the value is too large: 5 bytes")
 		a.awaitKeys("m/large=12345 m/small=1 s/large=12345")
-		a.awaitJob("m", in(command.JobFollowing, "refuses"))
+		a.awaitJob("m", in(command.JobFollowing, "rejects some keys"))
 		a.wantResults("m", true, "refused large")
 		b.awaitKeys("m/small=1 s/small=1")
 		b.restart(func(m *member) { m.cfg.MaxValue = 5 })
@@ -250,7 +250,7 @@ func TestPairMirror_KeepsKeysWhenResumedWithWrongCredentials(t *testing.T) {
 		_, err = a.kv.ResumeJob(a.ctx, "m", command.Credentials{Key: "no key"})
 		wantError(t, err, command.ErrInvalidJob, "PEM")
 		a.mustJob(a.kv.ResumeJob(a.ctx, "m", command.Credentials{Token: rooted.SecretID}))
-		a.awaitJob("m", in(command.JobFailed, "another root"))
+		a.awaitJob("m", in(command.JobFailed, "token has changed since the job was created"))
 		a.awaitKeys("m/k=1")
 	})
 }
@@ -268,7 +268,7 @@ func TestPairJobs_AuthorizeOnBothSidesAndStopOnRevocation(t *testing.T) {
 		wantError(t, err, command.ErrForbidden, `key_prefix "s/secret/"`)
 		spec.Except = []string{"secret/"}
 		a.mustJob(a.as(cond.SecretID).StartJob(a.ctx, spec))
-		a.wantResults("s", false, "refused fixed token "+there.AccessorID+" may not write it")
+		a.wantResults("s", false, "refused fixed token "+there.AccessorID+" may not write this key")
 		_, err = a.as(ours(`key_prefix "s/" { policy = "deny" }`).SecretID).JobResults(a.ctx, "s", "")
 		wantError(t, err, command.ErrForbidden, "all keys of job s")
 		spec.ID, spec.Kind, spec.Replace = "m", command.JobMirror, true
@@ -295,7 +295,7 @@ func TestPairJobs_AuthorizeOnBothSidesAndStopOnRevocation(t *testing.T) {
 		_, err = a.kv.DeleteToken(a.ctx, cond.AccessorID)
 		a.must(err)
 		a.write("m/k=2")
-		a.awaitJob("m", in(command.JobWaiting, "the token that made the job has ended"))
+		a.awaitJob("m", in(command.JobWaiting, "the token that created the job has expired or was deleted"))
 		b.awaitKeys("m/k=1 s/k=1")
 		a.mustJob(a.kv.ResumeJob(a.ctx, "m"))
 		b.awaitKeys("m/k=2 s/k=1")

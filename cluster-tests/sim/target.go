@@ -269,7 +269,7 @@ func (c *Cluster) RollBackDisk(_ context.Context, name string) error {
 	}))
 }
 
-// Move implements fault.Memberships by changing the member's node port.
+// Move implements fault.Memberships by changing the member's peer port.
 func (c *Cluster) Move(ctx context.Context, name string) error {
 	m := c.member(name)
 	if err := c.stop(m); err != nil {

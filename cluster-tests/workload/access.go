@@ -13,7 +13,7 @@ import (
 // ReadMode is the consistency mode of a read.
 type ReadMode string
 
-// The read modes. The section "Consistency" in docs/API.md describes their guarantees.
+// The read modes. docs/concepts/consistency.md describes their guarantees.
 const (
 	Consistent ReadMode = "consistent"
 	// Default is a read without a mode parameter, sent to a voter.

@@ -5,8 +5,8 @@
 // against processes, containers, and simulated clusters with an in-memory network. A checker sees
 // only the history: the requests, their responses, and their times.
 //
-// The guarantees that the checkers enforce are described in docs/API.md and in the comment on each
-// workload type.
+// The guarantees that the checkers enforce are described in docs/concepts/consistency.md and in the
+// comment on each workload type.
 package workload
 
 import (
