@@ -63,7 +63,7 @@ func TestUndo_RevertsABadDeployFromEachSource(t *testing.T) {
 
 			undo(false, `"reason:deploy", "reason:oncall"`, "app/", "--since", since, "--author", "reason:deplyo", "--yes")
 			undo(false, `no key begins with "ap/"`, "ap/", "--to", since, "--yes")
-			undo(false, `no change under "ap/"`, "ap/", "--since", since, "--yes")
+			undo(false, `no changes under "ap/"`, "ap/", "--since", since, "--yes")
 			undo(false, "no such journal", "app/", "--since", since, "--journaled", "typo", "--yes")
 			undo(true, "1 to revert, 1 to delete, 1 conflict", "app/", "--since", since, "--until", until, "--dry-run")
 			undo(true, "2 to revert, 2 to delete, 0 conflicts", "app/", "--first-rev", fmt.Sprint(first), "--last-rev", fmt.Sprint(last), "--dry-run")
