@@ -242,7 +242,7 @@ func TestACLRoutes_ManageTokensPoliciesAndRoles(t *testing.T) {
 	for body, reply := range map[string]string{
 		`{"Name": "one"}`:                      `Invalid Policy: A Policy with Name "one" already exists`,
 		`{"Name": "a b"}`:                      `Invalid Policy: invalid Name "a b". Only alphanumeric characters, '-' and '_' are allowed, up to 256 of them`,
-		`{"Name": "two", "Rules": "keys = 1"}`: "Invalid Policy: line 1: keys is nothing that rules are about",
+		`{"Name": "two", "Rules": "keys = 1"}`: "Invalid Policy: line 1: unknown resource type keys",
 	} {
 		want(t, ask(t, s, "PUT", "/v1/acl/policy", body, "X-Consul-Token", s.root), 400, reply)
 	}
