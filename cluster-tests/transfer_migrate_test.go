@@ -73,7 +73,7 @@ func TestImportExport_UsesConsulAPI(t *testing.T) {
 	c.expectStatus(0, "kv put app/a @"+c.fileWith("large", strings.Repeat("x", 500<<10)))
 	c.expectStatus(0, "kv put app/b 1 --flags 8")
 	c.expectStatus(0, "kv put app/line%0A 1")
-	c.expectStatus(1, "export --once --mode overwrite --to "+store, "refused   app/line%0A", "after: 2 equal, 1 different")
+	c.expectStatus(1, "export --once --mode overwrite --to "+store, "rejected  app/line%0A", "after: 2 equal, 1 different")
 	c.expectStatus(1, "send app/ --mode move --to consul://"+c.nodes[0].http, "the same cluster")
 }
 

@@ -186,7 +186,7 @@ func (s *Server) putBackup(x *exchange) error {
 		return err
 	}
 	if err := s.cfg.Backups.CheckSettings(x.r.Context(), &settings); err != nil {
-		return badRequest("Invalid backup: " + err.Error()).advise("see holdfast backup set --help for the settings")
+		return badRequest("invalid backup settings: " + err.Error()).advise("see holdfast backup set --help for the settings")
 	}
 	value, _ := json.Marshal(settings)
 	x.logAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)

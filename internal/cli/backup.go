@@ -56,7 +56,8 @@ restored from history, the backup and each journal.
 
 Exit status: 0 if the backup is up to date or there is none; 1 if it is failing
 or behind, its check has failed, or a loss of coverage has not been
-acknowledged; 2 if no node responds.`,
+acknowledged; 2 if no node responds. To check that a backup is configured, test
+that Settings is not null in the output of --json.`,
 		Example: `  holdfast backup status`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
@@ -165,10 +166,10 @@ func newBackupOff() *cobra.Command {
 	}
 	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		ctx := cmd.Context()
+		before, err := c.Backup(ctx) // without a prompt, this only improves the message
 		if cliutil.MustConfirm(cmd, yes) {
-			b, err := c.Backup(ctx)
-			if err == nil && b.Settings != nil {
-				err = cliutil.Confirm(cmd, false, cliutil.Printable(fmt.Sprintf("stop the backup to %s, so that later changes are not backed up", b.Settings.To)))
+			if err == nil && before.Settings != nil {
+				err = cliutil.Confirm(cmd, false, cliutil.Printable(fmt.Sprintf("stop the backup to %s, so that later changes are not backed up", before.Settings.To)))
 			}
 			if err != nil {
 				return err
@@ -180,6 +181,9 @@ func newBackupOff() *cobra.Command {
 		b, err := c.Backup(ctx)
 		if err != nil {
 			return err
+		}
+		if before.Settings != nil && b.Settings == nil {
+			return conn.Line(cmd, &b, "stopped the backup; its files remain in %s", before.Settings.To)
 		}
 		return printBackup(cmd, conn, &b)
 	})

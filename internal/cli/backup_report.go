@@ -19,7 +19,11 @@ func backupProblem(b *command.Backup) error {
 	const retries = "the cluster keeps trying with these settings"
 	switch j := b.Journal; {
 	case len(b.Losses) > 0:
-		return problem.New("find the cause and save a snapshot, then run holdfast backup acknowledge", "some points in time can no longer be restored: %s", b.Losses[0].Describe())
+		lost := b.Losses[0].Describe()
+		if more := len(b.Losses) - 1; more > 0 {
+			lost += fmt.Sprintf(", and %d more", more)
+		}
+		return problem.New("find the cause and save a snapshot, then run holdfast backup acknowledge", "some points in time can no longer be restored: %s", lost)
 	case b.Settings == nil:
 		return nil
 	case j != nil && j.Problem != "":
@@ -76,11 +80,15 @@ func lossRows(heading string, losses []command.Loss) [][]string {
 func backupRows(b *command.Backup) [][]string {
 	s := b.Settings
 	writer, state, encrypted, check := "no node", "starting", "no", "none yet"
+	size := "unknown"
 	if b.Node != "" {
 		writer = b.Node + " at " + b.Site
 	}
 	if j := b.Journal; j != nil && j.Lag >= 0 {
-		state = fmt.Sprintf("%s at revision %d, lag %s; %s", displayState(j.State), j.Durable.Revision, journalLag(j), units.Bytes(j.Bytes))
+		state, size = fmt.Sprintf("%s at revision %d", displayState(j.State), j.Durable.Revision), units.Bytes(j.Bytes)
+		if j.Lag > 0 {
+			state += fmt.Sprintf(", with %s (%s) still to write", units.Plural(uint64(j.Lag), "revision"), formatSeconds(j.LagSeconds))
+		}
 	} else if j != nil {
 		state = displayState(j.State)
 	}
@@ -98,6 +106,6 @@ func backupRows(b *command.Backup) [][]string {
 	}
 	return [][]string{
 		{"Location", s.To}, {"Retention", fmt.Sprintf("%s, with a base snapshot every %s", s.Keep, s.BaseEvery)}, {"Encrypted", encrypted},
-		{"Written by", writer}, {"State", state}, {"Checked", "daily at " + s.CheckAt + " UTC"}, {"Last check", check},
+		{"Written by", writer}, {"State", state}, {"Size", size}, {"Checked", "daily at " + s.CheckAt + " UTC"}, {"Last check", check},
 	}
 }

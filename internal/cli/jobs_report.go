@@ -57,7 +57,11 @@ func (r *jobReport) result(k command.KeyResult) error {
 	if k.Key = r.spec.From.Prefix + k.Key; r.json {
 		return json.NewEncoder(r.out).Encode(k)
 	}
-	line := fmt.Sprintf("%-9s %s", k.Outcome, k.Key)
+	outcome := string(k.Outcome)
+	if k.Outcome == command.OutcomeRefused {
+		outcome = "rejected" // as in the summary
+	}
+	line := fmt.Sprintf("%-9s %s", outcome, k.Key)
 	if len(r.spec.To) > 1 && k.Outcome != command.OutcomeMoved && k.Detail != transfer.WouldMove {
 		line += "  at " + r.spec.To[k.Target].String()
 	}

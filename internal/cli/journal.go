@@ -121,7 +121,7 @@ func (f *journalFlags) open(ctx context.Context) (*journal.Reader, error) {
 	}
 	r, err := journal.Open(ctx, s, ids)
 	if err != nil {
-		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("check the location, and its permissions or credentials", "cannot read the journal: %w", err))
+		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("check the location, and its permissions or credentials", "cannot read the backup or journal: %w", err))
 	}
 	r.Timeline = f.timeline
 	return r, nil

@@ -53,7 +53,10 @@ unknown field stops the import, because the field may be a misspelling.
 
 If the leader or the connection is lost, unacknowledged records are retried
 until --timeout passes without progress. It is safe to repeat a failed import:
-records that were already imported change nothing.`,
+records that were already imported change nothing.
+
+--prefix is added in front of each full key. To replace a prefix instead, use
+"holdfast send OLD/ --file FILE --to here/NEW/".`,
 		Example: `  holdfast kv import app.json
   consul kv export app/ | holdfast kv import`,
 		Args: cliutil.Args(0, 1),

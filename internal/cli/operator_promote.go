@@ -88,6 +88,9 @@ func printPlan(w io.Writer, p *command.PromotionPlan) error {
 		if s.Reachable {
 			row = []string{s.Site, s.Name, "yes", fmt.Sprintf("%d of term %d", s.LastIndex, s.LastTerm), fmt.Sprint(s.Revision), formatTime(s.Certified), s.CutOff, s.Unfit}
 		}
+		if row[6] == "never" { // the member has not heard from a leader since it started
+			row[6] = "since its start"
+		}
 		if s.Name == p.Seed {
 			row[7] = "seed"
 		}
@@ -102,7 +105,8 @@ func printPlan(w io.Writer, p *command.PromotionPlan) error {
 	text := fmt.Sprintf(`
 Site %s replaces site %s as the home site, and epoch %d begins.
 %s becomes the only voter, and starts from the data of %s:
-revision %d and any later entries in its Raft log.
+revision %d and any later writes that it has received. Revision numbers then
+jump ahead by about 4 billion, so that none is used twice.
 
 May be lost: every write that was acknowledged at %s after %s.
 `, p.Site, p.HomeSite, p.Epoch, p.Seed, p.Source, p.Revision, p.HomeSite, formatTime(p.Certified))

@@ -59,6 +59,12 @@ undo.`,
 					return problem.New("check the prefix with holdfast journal print", "no key begins with %q at revision %d", prefix, a.Revision)
 				case f.output != "" && f.dryRun:
 					return f.conn.Line(cmd, a, "would save %s at index %d to %s", units.Plural(a.Keys, "key"), a.Revision, f.output)
+				case f.output != "" && folder != nil:
+					if err := f.save(cmd, a, f.output); err != nil {
+						return err
+					}
+					fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %q; a full restore of it deletes all other keys\n", prefix)
+					return nil
 				case f.output != "":
 					return f.save(cmd, a, f.output)
 				case folder != nil:
@@ -72,6 +78,7 @@ undo.`,
 	f.files.addTimeline(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to restore (default: the whole cluster)")
 	cmd.Flags().StringVarP(&f.output, "output", "o", "", "snapshot file to write, instead of changing a cluster")
+	adviseOnFlag(cmd, "to", "use --at for a point in time, or --output to write a snapshot file")
 	return cmd
 }
 
@@ -111,7 +118,7 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) (cl
 	note := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "note:", text) }
 	note("tokens and settings were restored along with the keys, and history was discarded")
 	if unknown == nil && backup.Settings == nil {
-		note("this cluster has no backup, because backup settings are not restored; start one with holdfast backup set --to LOCATION")
+		note("this cluster has no backup; start one with holdfast backup set --to LOCATION")
 	}
 	if _, _, err := c.Token(ctx, "self"); invalid == nil && errors.Is(err, command.ErrForbidden) {
 		note("the token that you used did not exist at the restored point in time, and no longer works; use one that did")

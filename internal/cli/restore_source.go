@@ -96,7 +96,11 @@ func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journ
 		if err == nil {
 			return r, p, nil
 		}
+		empty := len(r.Spans) == 0
 		r.Close()
+		if empty && errors.Is(err, command.ErrNoMoment) {
+			return nil, p, problem.New("check --from", "%w", &rewordedError{f.files.location + " contains no backup or journal", err})
+		}
 		if !behind || time.Since(began) > catchUpLimit || time.Since(f.when.time) > 2*catchUpLimit {
 			return nil, p, err
 		}
@@ -164,7 +168,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 		})
 	})
 	if errors.Is(err, command.ErrArchive) {
-		return info, notASnapshot(err, f.files.location, recorded.head)
+		return info, explainBadSnapshot(err, f.files.location, recorded.head)
 	}
 	if err == nil {
 		printPointInTime(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")

@@ -2,10 +2,12 @@ package cli
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -60,6 +62,11 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		}
 		r := snapshotReport{File: args[0]}
 		p := &progressReader{w: cmd.ErrOrStderr(), begin: time.Now()}
+		previous, statErr := os.Stat(r.File)
+		replaced := ""
+		if r.File != "-" && statErr == nil && previous.Mode().IsRegular() && previous.Size() > 0 {
+			replaced = ", replacing the previous file"
+		}
 		messages, err := cliutil.WriteOutput(cmd, r.File, func(w io.Writer) error {
 			archive, _, err := c.Snapshot(cmd.Context(), opts...)
 			if err != nil {
@@ -72,11 +79,14 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			return err
 		})
 		p.clear()
+		if errors.Is(err, command.ErrArchive) {
+			return problem.New("run the command again", "the node sent an incomplete or invalid snapshot: %w", err)
+		}
 		if err != nil {
 			return err
 		}
-		return conn.LineTo(messages, r, "saved %s and %s at index %d to %s (%s)",
-			units.Plural(r.Keys, "key"), units.Plural(r.Sessions, "session"), r.Revision, r.File, units.Bytes(r.Size))
+		return conn.LineTo(messages, r, "saved %s and %s at index %d to %s (%s)%s",
+			units.Plural(r.Keys, "key"), units.Plural(r.Sessions, "session"), r.Revision, r.File, units.Bytes(r.Size), replaced)
 	})
 }
 
@@ -124,8 +134,13 @@ func newSnapshotRestore() *cobra.Command {
 		Short: "Replace the contents of a cluster with a snapshot file",
 		Long: `Replace all keys, ACL tokens, policies, roles and settings of a cluster with
 those of a snapshot file, on all nodes in one step. The cluster's history is
-discarded, so the restore can only be undone from a backup or journal. At a
-terminal the command lists the changes and asks for confirmation.
+discarded, so the restore can only be undone from a backup or journal.
+
+At a terminal the command lists the changes and asks for confirmation. Without a
+terminal, as in a script, it restores at once, even without --yes.
+
+Keys that are not in the file are deleted. To restore only one prefix, or a file
+that holds only one prefix, use "holdfast restore --from FILE --prefix PREFIX".
 
 The file is verified first, and nothing changes if anything fails. Sessions and
 the keys that they hold stay as they are; all other keys are unlocked. Keys keep
@@ -169,6 +184,7 @@ or the outcome is unknown.`,
 	conn.Add(cmd)
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&flags.yes, "yes", false, cliutil.YesHelp)
+	adviseOnFlag(cmd, "prefix", "this command replaces all keys; to restore one prefix, use holdfast restore --from FILE --prefix PREFIX")
 	return cmd
 }
 
@@ -197,12 +213,16 @@ not be read.`,
 			if asJSON {
 				return cliutil.WithStatus(exitUncheckable, cliutil.WriteJSON(cmd.OutOrStdout(), r))
 			}
+			index := fmt.Sprint(r.Revision)
+			if r.Meta.Index > 0 { // a file that was built from a backup has no Raft position
+				index += fmt.Sprintf(" (Raft index %d, term %d)", r.Meta.Index, r.Meta.Term)
+			}
 			return cliutil.WithStatus(exitUncheckable, cliutil.Table(cmd.OutOrStdout(), [][]string{
 				{"File", fmt.Sprintf("%s (%s)", r.File, units.Bytes(r.Size))},
 				{"Cluster", r.Cluster},
 				{"Datacenter", r.Datacenter},
-				{"Index", fmt.Sprintf("%d (Raft index %d, term %d)", r.Revision, r.Meta.Index, r.Meta.Term)},
-				{"Written", r.Wall.Local().Format(time.RFC3339)},
+				{"Index", index},
+				{"As of", r.Wall.Local().Format(time.RFC3339)},
 				{"Keys", fmt.Sprintf("%s (%s)", units.Count(r.Keys), units.Bytes(r.Bytes))},
 				{"Sessions", units.Count(r.Sessions)},
 				{"Settings", units.Count(r.Settings)},
@@ -214,6 +234,42 @@ not be read.`,
 		return cliutil.WithStatus(exitUncheckable, cliutil.ExplainFlag(cmd, err))
 	})
 	return cmd
+}
+
+// explainBadSnapshot says what is wrong with the file at path, which starts with head and failed
+// verification with err. The text of err itself must not change, because replicas may store it.
+func explainBadSnapshot(err error, path string, head []byte) error {
+	invalid, ok := errors.AsType[*command.Error](err)
+	kind := kindOf(head)
+	if !ok || !errors.Is(err, command.ErrArchive) || !slices.Contains([]fileKind{{}, snapshotKind, gzipKind, encryptedKind}, kind) {
+		return notASnapshot(err, path, head)
+	}
+	if path == "-" {
+		path = "standard input"
+	}
+	const gzipMagic = "\x1f\x8b"
+	is, remedy := "is not a valid snapshot file: "+invalid.Detail, "use another copy, or save a new one with holdfast snapshot save"
+	switch {
+	case len(head) == 0:
+		is = "is empty"
+	case kind != encryptedKind && !bytes.HasPrefix(head, []byte(gzipMagic)):
+		is, remedy = "is not a Holdfast snapshot file", "use a file that holdfast snapshot save has written"
+	case invalid.Detail == "it is cut short":
+		is = "is truncated"
+	case invalid.Hint != command.ErrArchive.Hint:
+		remedy = invalid.Hint
+	}
+	return problem.New(remedy, "%w", &rewordedError{path + " " + is, err})
+}
+
+// adviseOnFlag sets the advice for a flag that cmd does not have, but that users expect of it.
+func adviseOnFlag(cmd *cobra.Command, name, remedy string) {
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if err.Error() == "unknown flag: --"+name {
+			return problem.New(remedy, "%s has no flag --%s", cmd.CommandPath(), name)
+		}
+		return cliutil.ExplainFlag(cmd, err)
+	})
 }
 
 // openSnapshotFile opens a snapshot file, or standard input for "-", and verifies all of its
@@ -237,7 +293,7 @@ func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.
 			return r, nil, problem.New("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))
 		}
 		head, _ := io.ReadAll(io.NewSectionReader(f, 0, headSize)) // only used to improve the message
-		return r, nil, notASnapshot(fmt.Errorf("%s: %w", path, err), path, head)
+		return r, nil, explainBadSnapshot(fmt.Errorf("%s: %w", path, err), path, head)
 	}
 	return r, f, nil
 }

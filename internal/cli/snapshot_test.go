@@ -101,7 +101,7 @@ func TestSnapshot_TruncatedFileIsNeitherSavedNorSent(t *testing.T) {
 		t.Fatal(err)
 	}
 	asked = 0
-	cli(t, "", "snapshot", "restore", bad).wantError(t, bad, "snapshot file cannot be restored", "complete, unmodified snapshot file")
+	cli(t, "", "snapshot", "restore", bad).wantError(t, bad+" is truncated", "use another copy")
 	if asked != 0 {
 		t.Error("a damaged archive was sent")
 	}

@@ -55,7 +55,8 @@ from history, from the cluster's backup if history is too short, or from --from.
 
 --to and --rev go back to a point in time. Deleted keys are recreated. A value
 is overwritten or deleted only if your own token wrote it, or if the prefix has
-had just one change since.
+had just one change since. Without ACLs there are no tokens, so going back over
+several writes needs --force.
 
 --change, --first-rev, --last-rev, --since, --until and --author select changes
 to undo, and a range can be combined with an author. Each key gets the value
@@ -115,6 +116,11 @@ const shownSteps = 100
 // undo shows the plan, asks for confirmation, and then executes exactly that plan.
 func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
 	plan, sum, err := f.showPlan(cmd, c, prefix, o)
+	if o.Change > 0 && errors.Is(err, command.ErrNoMoment) {
+		cause := strings.TrimPrefix(err.Error(), command.ErrNoMoment.Message+": ")
+		return problem.New("holdfast kv history KEY lists the changes of a key, and holdfast backup status shows which revisions are kept",
+			"cannot undo change %d: %w", o.Change, &rewordedError{cause, err})
+	}
 	if err != nil {
 		return err
 	}
@@ -292,8 +298,11 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 		return strconv.Quote(excerpt(text))
 	}
 	what, notes := string(s.Action), []string{}
-	if s.Conflict != "" {
-		what, notes = "CONFLICT", append(notes, "kept, "+s.Conflict+";")
+	if reason := s.Conflict; reason != "" {
+		if reason == command.ConflictOthers && s.Author == nil { // it may well be the user's own write
+			reason = "changed by an unknown author"
+		}
+		what, notes = "CONFLICT", append(notes, "kept, "+reason+";")
 	}
 	if s.Index > 0 {
 		notes = append(notes, fmt.Sprint("change ", s.Index))

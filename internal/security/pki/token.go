@@ -70,7 +70,7 @@ func (a *Authority) sign(text string, singleUse bool) string {
 	return base64.RawURLEncoding.EncodeToString(h.Sum(nil)[:16])
 }
 
-var errToken = errors.New("the join token is malformed: create one with 'holdfast operator join-token'")
+var errToken = errors.New("the join token is malformed")
 
 // ParseToken decodes a join token without verifying its signature or expiry.
 func ParseToken(text string) (t JoinToken, err error) {

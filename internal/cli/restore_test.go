@@ -1,0 +1,85 @@
+package cli
+
+import (
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestRestore_DiagnosesABadSnapshotFile(t *testing.T) {
+	newFakeNode(t)
+	path, good := newSnapshotFile(t)
+	for content, want := range map[string]string{
+		"":                           " is empty",
+		"hello":                      " is not a Holdfast snapshot file",
+		strings.Repeat("hello", 100): " is not a Holdfast snapshot file",
+		string(good[:len(good)/2]):   " is truncated",
+	} {
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, args := range [][]string{{"snapshot", "inspect"}, {"snapshot", "restore"}, {"restore", "--from"}} {
+			r := cli(t, "", append(args, path)...)
+			if r.wantError(t, path+want); r.status != 1 || strings.Contains(r.err, "one restore") {
+				t.Errorf("%q: %+v", args, r)
+			}
+		}
+	}
+}
+
+func TestRestore_AdvisesOnCommonMistakes(t *testing.T) {
+	newFakeNode(t)
+	path, _ := newSnapshotFile(t)
+	cli(t, "", "snapshot", "restore", path, "--prefix", "a").wantError(t, "holdfast restore --from FILE --prefix PREFIX")
+	cli(t, "", "restore", "--from", path, "--to", "14:05").wantError(t, "use --at")
+	cli(t, "", "restore", "--from", t.TempDir()).wantError(t, "contains no backup or journal; check --from")
+	r := cli(t, "", "restore", "--from", path, "--prefix", "a", "-o", filepath.Join(t.TempDir(), "p.snap"))
+	if r.status != 0 || !strings.Contains(r.err, `holdfast restore --from FILE --prefix "a"`) {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestUndo_DoesNotBlameOthersForAnUnknownAuthor(t *testing.T) {
+	var out strings.Builder
+	err := new(undoFlags).printStep(&out, command.UndoStep{Key: "a", Conflict: command.ConflictOthers})
+	if err != nil || !strings.Contains(out.String(), "kept, changed by an unknown author") {
+		t.Errorf("%q, %v", &out, err)
+	}
+}
+
+func TestUndo_NamesTheChangeThatDoesNotExist(t *testing.T) {
+	newStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
+		http.Error(w, `{"error":"no_moment","message":"cannot restore that point in time: revision 99 does not exist yet"}`, http.StatusNotFound)
+		return true
+	})
+	cli(t, "", "undo", "a/", "--change=99").wantError(t, "cannot undo change 99: revision 99 does not exist yet", "kv history")
+}
+
+func TestBackupOff_SaysWhereTheFilesRemain(t *testing.T) {
+	status := `{"Settings":{"To":"/srv/backup"}}`
+	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodGet {
+			status = `{}`
+			_, _ = io.WriteString(w, "true")
+		} else {
+			_, _ = io.WriteString(w, status)
+		}
+		return true
+	})
+	if r := cli(t, "", "backup", "off"); r.status != 0 || r.out != "stopped the backup; its files remain in /srv/backup\n" {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestPrintPlan_RestartedMemberIsCutOff(t *testing.T) {
+	var out strings.Builder
+	plan := command.PromotionPlan{Members: []command.Standing{{Name: "e1", Reachable: true, CutOff: "never"}}}
+	if err := printPlan(&out, &plan); err != nil || !strings.Contains(out.String(), "since its start") {
+		t.Errorf("%q, %v", &out, err)
+	}
+}
