@@ -155,7 +155,9 @@ func (t *Transport) dispatch(c *conn, rpc raft.RPC, response <-chan raft.RPCResp
 	switch req := rpc.Command.(type) {
 	case *raft.TimeoutNowRequest:
 		if !t.cfg.Node.MayStand() {
-			t.log.Warn("rejected a leadership transfer because this node is not eligible to lead", "peer", c.remote.Name)
+			// This is routine when all nodes shut down together. A fault that makes the node
+			// ineligible is logged as a warning where it is detected.
+			t.log.Info("rejected a leadership transfer because this node is not eligible to lead", "peer", c.remote.Name)
 			return raft.RPCResponse{Error: errMayNotLead}, nil
 		}
 	case *raft.AppendEntriesRequest:

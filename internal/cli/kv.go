@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -179,6 +180,9 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads re
 			return err
 		}
 		reads.report(cmd.ErrOrStderr(), meta)
+		if n == 0 {
+			warnIfTokenMissing(cmd, conn, c, prefix)
+		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
 		return err
 	}
@@ -187,6 +191,9 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads re
 		return err
 	}
 	reads.report(cmd.ErrOrStderr(), meta)
+	if len(keys) == 0 {
+		warnIfTokenMissing(cmd, conn, c, prefix)
+	}
 	if count {
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), len(keys))
 		return err
@@ -213,6 +220,9 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 		return err
 	}
 	reads.report(cmd.ErrOrStderr(), meta)
+	if len(records) == 0 {
+		warnIfTokenMissing(cmd, conn, c, prefix)
+	}
 	if conn.JSON {
 		return cliutil.WriteJSON(cmd.OutOrStdout(), entriesOf(records))
 	}
@@ -269,13 +279,16 @@ on disk at a majority of the voters.`,
 			if err != nil {
 				return err
 			}
-			return reportWrite(cmd, conn, fmt.Sprintf("set %s", args[0]), args[0], ok, meta)
+			if !ok {
+				return reportMismatch(cmd, conn, c, args[0], cas, meta)
+			}
+			return reportWrite(cmd, conn, fmt.Sprintf("set %s", args[0]), meta)
 		},
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	journaled.add(cmd)
-	cmd.Flags().Uint64Var(&cas, "cas", 0, "ModifyIndex that the key must have (check-and-set); 0 means that it must not exist")
+	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
 	return cmd
 }
@@ -340,7 +353,7 @@ KEY ("") matches every key, and also requires --all.`,
 				if uncounted == nil && keys == 0 {
 					return conn.Line(cmd, writeReport{OK: true, Index: meta.Index, Absent: true}, "there were no keys under %q", args[0])
 				}
-				return reportWrite(cmd, conn, fmt.Sprintf("deleted all keys under %q", args[0]), args[0], true, meta)
+				return reportWrite(cmd, conn, fmt.Sprintf("deleted all keys under %q", args[0]), meta)
 			}
 			if conditional {
 				opts = append(opts, client.CAS(cas))
@@ -353,10 +366,13 @@ KEY ("") matches every key, and also requires --all.`,
 			if err != nil {
 				return err
 			}
-			if ok && errors.Is(absent, command.ErrKeyNotFound) {
+			if !ok {
+				return reportMismatch(cmd, conn, c, args[0], cas, meta)
+			}
+			if errors.Is(absent, command.ErrKeyNotFound) {
 				return reportAbsent(cmd, conn, c, args[0], meta)
 			}
-			return reportWrite(cmd, conn, fmt.Sprintf("deleted %s", args[0]), args[0], ok, meta)
+			return reportWrite(cmd, conn, fmt.Sprintf("deleted %s", args[0]), meta)
 		},
 	}
 	conn.Add(cmd)
@@ -365,7 +381,7 @@ KEY ("") matches every key, and also requires --all.`,
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key")
-	cmd.Flags().Uint64Var(&cas, "cas", 0, "ModifyIndex that the key must have (check-and-set)")
+	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set")
 	return cmd
 }
 
@@ -380,15 +396,32 @@ func reportAbsent(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key s
 	return conn.Line(cmd, report, "there was no key %s", key)
 }
 
-// reportWrite prints the result of a write. A failed condition makes the command fail, so that
-// scripts notice it.
-func reportWrite(cmd *cobra.Command, conn cliutil.Conn, what, key string, ok bool, meta client.Meta) error {
-	if ok || conn.JSON {
-		if err := conn.Line(cmd, writeReport{OK: ok, Index: meta.Index}, "%s at index %d", what, meta.Index); err != nil || ok {
+// reportWrite prints the result of a successful write.
+func reportWrite(cmd *cobra.Command, conn cliutil.Conn, what string, meta client.Meta) error {
+	return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "%s at index %d", what, meta.Index)
+}
+
+// reportMismatch returns the error for a write whose --cas did not match. The response does not say
+// why, so it reads the key.
+func reportMismatch(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key string, cas uint64, meta client.Meta) error {
+	if conn.JSON {
+		if err := cliutil.WriteJSON(cmd.OutOrStdout(), writeReport{Index: meta.Index}); err != nil {
 			return err
 		}
 	}
-	return problem.New("read the key again to get its current ModifyIndex", "%s was not changed at index %d, because --cas does not match: %w", key, meta.Index, cliutil.ErrCondition)
+	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	defer cancel()
+	why, remedy := "", "read the key again with holdfast kv get --json, and pass its ModifyIndex to --cas"
+	switch rec, _, err := c.Get(ctx, key, client.Consistent()); {
+	case errors.Is(err, command.ErrKeyNotFound) && cas != 0:
+		why, remedy = ": the key does not exist", "check its name, or create it with holdfast kv put --cas 0"
+	case err != nil || rec.ModifyRevision == cas: // the read does not explain the mismatch
+	case cas == 0:
+		why = fmt.Sprintf(": the key already exists, at revision %d", rec.ModifyRevision)
+	default:
+		why = fmt.Sprintf(": the key is at revision %d, not %d", rec.ModifyRevision, cas)
+	}
+	return problem.New(remedy, "%s was not changed, because %w%s", key, cliutil.ErrCondition, why)
 }
 
 // valueOf returns the value that an argument stands for: the argument itself, the contents of a

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"time"
@@ -111,5 +112,23 @@ func age(m client.Meta) string {
 		return "staleness unknown"
 	default:
 		return "last known to be current at " + m.FreshAsOf.Local().Format(time.DateTime)
+	}
+}
+
+// adviceTimeout limits a request that only improves a message.
+const adviceTimeout = 2 * time.Second
+
+// warnIfTokenMissing warns if no token was given and ACLs hide keys under prefix from such clients.
+// A node never tells them that it has filtered a response, so the store would seem to be empty.
+// The check depends only on the rules, and does not reveal whether any keys exist.
+func warnIfTokenMissing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string) {
+	if token, _ := conn.Secret(); token != "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	defer cancel()
+	decisions, _, err := c.Authorize(ctx, "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
+	if err == nil && len(decisions) == 1 && decisions[0].Resource == "key_prefix" && !decisions[0].Allow {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: no token was given, so ACLs may hide keys; set --token or HOLDFAST_TOKEN")
 	}
 }

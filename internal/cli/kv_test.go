@@ -195,7 +195,9 @@ func TestKV_PutGetDelete(t *testing.T) {
 	}
 
 	cli(t, "", "kv", "put", "a/x", "two", "--cas", "1").wantOutput(t, "set a/x at index 4\n")
-	cli(t, "", "kv", "put", "a/x", "three", "--cas", "1").wantError(t, "a/x was not changed at index 4", "--cas")
+	cli(t, "", "kv", "put", "a/x", "three", "--cas", "1").wantError(t, "a/x was not changed, because --cas does not match: the key is at revision 4, not 1")
+	cli(t, "", "kv", "put", "a/x", "three", "--cas", "0").wantError(t, "the key already exists, at revision 4")
+	cli(t, "", "kv", "put", "nokey", "three", "--cas", "3").wantError(t, "the key does not exist", "--cas 0")
 	cli(t, "", "kv", "put", "new", "v", "--cas", "0").wantOutput(t, "set new at index 5\n")
 	cli(t, "", "kv", "delete", "a/x", "--cas", "1").wantError(t, "a/x was not changed")
 	cli(t, "", "kv", "delete", "a/x", "--json").wantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 6\n}\n")
@@ -437,7 +439,7 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/v1/sites":
-			_, _ = io.WriteString(w, `[{"Name":"home","Home":true,"Servers":[{"ID":"n1-0","Name":"n1","Role":"voter","State":"leader","Disk":"slow","Address":"h:8300","HTTP":"h:8500","Applied":9,"Lineage":"00112233445566778899aabbccddeeff","LastContact":"0s","Version":"1.0.0"}]},
+			_, _ = io.WriteString(w, `[{"Name":"home","Home":true,"Leader":true,"Servers":[{"ID":"n1-0","Name":"n1","Role":"voter","State":"leader","Disk":"slow","Address":"h:8300","HTTP":"h:8500","Applied":9,"Lineage":"00112233445566778899aabbccddeeff","LastContact":"0s","Version":"1.0.0"}]},
 				{"Name":"east","Servers":[{"ID":"e1-0","Name":"e1","Role":"learner","State":"catching-up","Address":"e:8300","HTTP":"e:8500","Applied":7,"LastContact":"3ms","Version":"1.0.0","Lag":{"Entries":1200,"Bytes":2048,"Seconds":1.5,"ETA":2}},
 				{"ID":"e2-0","Name":"e2","Role":"learner","State":"learner","Address":"f:8300","HTTP":"f:8500","Applied":7,"LastContact":"0s","Version":"1.0.0","Lag":{"Seconds":-1,"ETA":-1}}]}]`)
 		case "/v1/replica/status":

@@ -50,9 +50,9 @@ this on standard error and prints the current keys, as with --init.`,
 			if err != nil {
 				return err
 			}
-			// Warn if ACLs hide some of the keys. Skip the check without a token, because the node
-			// never tells anonymous clients that results are filtered. Errors are ignored here,
-			// because the watch reports them too.
+			// Warn if ACLs hide some of the keys. Errors are ignored here, because the watch
+			// reports them too.
+			warnIfTokenMissing(cmd, conn, c, strings.Join(args, ""))
 			if token, _ := conn.Secret(); token != "" {
 				if _, meta, _ := c.Count(cmd.Context(), strings.Join(args, ""), client.Stale()); meta.Filtered {
 					fmt.Fprintln(cmd.ErrOrStderr(), "warning: changes to some keys are omitted because the token lacks permission to read them")

@@ -57,6 +57,10 @@ func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 	}
 	var asked []string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/internal/acl/authorize" {
+			http.Error(w, "ACL support disabled", http.StatusUnauthorized)
+			return
+		}
 		asked = append(asked, r.URL.RequestURI())
 		_, _ = io.WriteString(w, streams[0])
 		streams = streams[1:]

@@ -2,8 +2,12 @@ package cli
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -27,8 +31,48 @@ node can respond, even while it is cut off.`,
 		if err != nil {
 			return err
 		}
+		if !slices.ContainsFunc(sites, func(s command.Site) bool { return s.Leader }) {
+			explainNoLeader(cmd, conn, c, sites)
+		}
 		return wideTable(cmd, conn, sites, siteRows(sites), 1)
 	})
+}
+
+// explainNoLeader warns that the node knows no leader, or no members at all. For the table, it also
+// fills in the states that only a leader reports.
+func explainNoLeader(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, sites []command.Site) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	defer cancel()
+	if len(sites) == 0 {
+		why := ""
+		if e, ok := errors.AsType[*client.Error](c.Ready(ctx)); ok {
+			why = ": " + cliutil.Plain(e.Message)
+		}
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this node is not a member of a cluster yet%s\n", why)
+		return
+	}
+	fmt.Fprintln(cmd.ErrOrStderr(), "warning: this node knows no leader, so the list shows only its own view; run holdfast doctor to find the cause")
+	if !conn.JSON {
+		status, _, _ := c.ReplicaStatus(ctx) // without it, the states stay unknown
+		markReachability(sites, status.FaultyLinks)
+	}
+}
+
+// markReachability replaces the state "unknown" with "reachable" or "unreachable" where the
+// responding node's own contacts and faulty links show which applies.
+func markReachability(sites []command.Site, faulty []command.FaultyLink) {
+	for _, site := range sites {
+		for i := range site.Servers {
+			s := &site.Servers[i]
+			switch since, err := time.ParseDuration(s.LastContact); {
+			case s.State != "unknown":
+			case err == nil && since < command.SilentAfter:
+				s.State = "reachable"
+			case slices.ContainsFunc(faulty, func(l command.FaultyLink) bool { return l.To == s.Name }):
+				s.State = "unreachable"
+			}
+		}
+	}
 }
 
 func siteRows(sites []command.Site) [][]string {

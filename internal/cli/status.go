@@ -37,6 +37,8 @@ type nodeReport struct {
 	// Stalled lists the members that respond to the leader but whose replication makes no progress.
 	Stalled []string `json:",omitempty"`
 	Replica command.ReplicaStatus
+
+	joining bool // the node knows no members yet
 }
 
 func newStatus() *cobra.Command {
@@ -46,13 +48,13 @@ func newStatus() *cobra.Command {
 		Short: "Show a node's role, health and staleness",
 		Long: `Show the role, revision, staleness and health of the node that you connect to.
 
-With --ready, the command only reports through its exit status whether the node
-is ready. A voter is ready if it can commit writes and read the current state. A
-learner is ready if it has a complete replica.`,
+With --ready, the command prints nothing if the node is ready, and otherwise
+fails with the reason. A voter is ready if it can commit writes and read the
+current state. A learner is ready if it has a complete replica.`,
 		Example: `  holdfast status
   holdfast status --ready --http-addr e1:8500`,
 	}
-	cmd.Flags().BoolVar(&ready, "ready", false, "report readiness through the exit status only")
+	cmd.Flags().BoolVar(&ready, "ready", false, "only check readiness; fail with the reason if the node is not ready")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if ready {
 			err := c.Ready(cmd.Context())
@@ -104,7 +106,7 @@ func fetchNodeReport(ctx context.Context, c *client.Client, conn cliutil.Conn) (
 		return r, err
 	}
 	r.Level, r.HeldBackBy = levelOf(sites)
-	r.Stalled = stalledIn(sites)
+	r.Stalled, r.joining = stalledIn(sites), len(sites) == 0
 	var named *client.Error
 	switch err := c.Ready(ctx); {
 	case err == nil:
@@ -180,6 +182,10 @@ func (r nodeReport) print(w io.Writer) error {
 	}
 	if !r.Ready && r.NotReadyBecause == r.Replica.Degraded {
 		r.Replica.Degraded = "" // do not print the reason twice
+	}
+	if r.joining && r.Replica.Running {
+		// Until it is a member, even a voter reports that it is a learner, and that it is cut off.
+		r.Replica.Mode, r.Replica.Status = "none yet", "joining"
 	}
 	return cliutil.Table(w, slices.Concat(
 		[][]string{{"Node", fmt.Sprintf("%s at %s (%s)", r.Node, r.Site, r.Address)}},

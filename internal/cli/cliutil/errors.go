@@ -206,7 +206,7 @@ func editDistance(a, b string) int {
 var ErrNo = errors.New("no")
 
 // ErrCondition reports that a check-and-set write found another revision.
-var ErrCondition = errors.New("the key is at another revision")
+var ErrCondition = errors.New("--cas does not match")
 
 // ErrTxn reports that a transaction was rolled back.
 var ErrTxn = errors.New("the transaction was rolled back")

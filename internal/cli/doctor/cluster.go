@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -27,6 +28,12 @@ func (c Cluster) diagnose(r reporter) {
 		if slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.denied }) {
 			return // the cluster may be healthy, and the node's own finding names the cause
 		}
+		if waiting := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return !c.isJoining(n) }); len(waiting) > 0 {
+			for _, n := range waiting {
+				r.at(cmp.Or(n.Name, n.Address)).add(Critical, "members", "start the other voters, and check --join and --bootstrap-expect", "the node is not a member of a cluster yet: %s", n.NotReady)
+			}
+			return
+		}
 		r.add(Critical, "members", "start a node, or check --http-addr and --token", "cannot get the list of members from any node")
 		return
 	}
@@ -39,13 +46,19 @@ func (c Cluster) diagnose(r reporter) {
 		if s.Voter {
 			voters, severity = voters+1, Critical
 		}
-		if s.State == "unreachable" {
+		if s.State == "unreachable" && s.Voter {
+			r.at(s.Name).add(severity, "members", "start the node, or check that the leader can reach "+s.Address+`; if its disk is lost, see "Replace a node or its disk" in the manual`,
+				"the leader cannot reach this %s%s", s.Role, c.toleranceWarning())
+		} else if s.State == "unreachable" {
 			r.at(s.Name).add(severity, "members", "start the node, or check that the leader can reach "+s.Address, "the leader cannot reach this %s", s.Role)
 		} else if s.Lag.Stalled > 0 {
 			r.at(s.Name).add(severity, "lag", "read the leader's log", "the node responds, but its Raft log has not advanced for %.0f s", s.Lag.Stalled)
 		}
 	}
-	if !hasLeader(c.Sites) {
+	if down, lost := c.lostQuorum(); lost {
+		r.add(Critical, "quorum", "start these voters; if they are running, repair the network link to them",
+			"no leader is known, so writes fail: %d of %s cannot be reached (%s)", len(down), units.Plural(voters, "voter"), strings.Join(down, ", "))
+	} else if !hasLeader(c.Sites) {
 		r.add(Critical, "quorum", "start a majority of the voters, or repair the link to them", "no leader is known, so writes fail")
 	}
 	if voters < 3 || voters%2 == 0 {

@@ -39,6 +39,7 @@ type Node struct {
 	Metrics string `json:"-"`
 
 	denied bool               // the node rejected the token
+	silent bool               // the node did not respond at all
 	gauges map[string]float64 // the gauges without labels
 	sites  []command.Site
 }
@@ -127,6 +128,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) erro
 	if refusal, ok := errors.AsType[*client.Error](err); ok {
 		n.NotReady = refusal.Message
 	} else if err != nil {
+		n.silent = true
 		return err
 	}
 	if n.Replica, _, err = c.ReplicaStatus(next()); err != nil {
