@@ -40,8 +40,18 @@ bootstrapped only once; if you lose the token, see "holdfast acl reset".`,
 		if err != nil {
 			return err
 		}
-		return conn.Table(cmd, t, tokenRows(&t))
+		return printNewToken(cmd, conn, t)
 	})
+}
+
+// printNewToken prints a token that was just created. In a terminal, it adds a reminder to save the
+// secret.
+func printNewToken(cmd *cobra.Command, conn *cliutil.Conn, t client.Token) error {
+	err := conn.Table(cmd, t, tokenRows(&t))
+	if err == nil && !conn.JSON && cliutil.IsTerminal(cmd.OutOrStdout()) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "Save the Secret now, because it is shown only once. Pass it, not the Accessor, as --token or HOLDFAST_TOKEN.")
+	}
+	return err
 }
 
 func newACLReset() *cobra.Command {
@@ -302,6 +312,9 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 		}
 		if err != nil {
 			return err
+		}
+		if accessor == "" {
+			return printNewToken(cmd, conn, t)
 		}
 		return conn.Table(cmd, t, tokenRows(&t))
 	}

@@ -2,9 +2,12 @@ package cli
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestKVList_WarnsWithoutToken(t *testing.T) {
@@ -55,4 +58,38 @@ func TestCLI_DescribesVoterThatWaitsForPeers(t *testing.T) {
 	if r := cli(t, "", "doctor"); r.status != 1 || !strings.Contains(r.out, " 1. critical  n1: the node is not a member of a cluster yet") {
 		t.Errorf("doctor: %+v", r)
 	}
+}
+
+func TestCLI_HintsForConsulUsers(t *testing.T) {
+	cli(t, "", "kv", "get", "a", "--detailed").wantError(t, "use --json")
+	cli(t, "", "operator", "raft", "list-peers").wantError(t, "use holdfast sites")
+	t.Setenv("CONSUL_HTTP_ADDR", "127.0.0.1:1")
+	err := &client.UnreachableError{Tries: []client.Try{{Address: client.DefaultAddress, Err: syscall.ECONNREFUSED}}}
+	if got := cliutil.Explain(err); !strings.Contains(got, "CONSUL_HTTP_ADDR is not used") {
+		t.Error(got)
+	}
+}
+
+func TestCLI_ExplainsCommonMistakes(t *testing.T) {
+	l, management := startBootstrapped(t)
+	if r := cli(t, "", "acl", "token", "create"); r.status != 0 || r.err != "" {
+		t.Errorf("acl token create must print no reminder to a script: %+v", r)
+	}
+	if r := cli(t, "", "sites", "set", "hme", "--read-only"); r.status != 0 || r.err != "warning: no site is named hme; did you mean home?\n" {
+		t.Errorf("sites set: %+v", r)
+	}
+	c, err := client.New(client.Config{Addresses: []string{l.cfg.HTTP}, Token: management})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	held, err := c.Lock(t.Context(), "locks/a", client.LockOptions{Name: "nightly"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = held.Unlock(t.Context()) }()
+	if r := cli(t, "", "lock", "--try", "locks/a", "--", "true"); r.status != lockHeld || !strings.Contains(r.err, `another session ("nightly")`) {
+		t.Errorf("lock --try: %+v", r)
+	}
+	cli(t, "", "lock", "locks/b", "--", "./nope.sh").wantError(t, "./nope.sh was not found")
 }

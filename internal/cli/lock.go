@@ -37,7 +37,7 @@ func newLock() *cobra.Command {
 		delay time.Duration
 	)
 	cmd := &cobra.Command{
-		Use:   "lock KEY -- COMMAND [ARG]...",
+		Use:   "lock [flags] KEY -- COMMAND [ARG]...",
 		Short: "Run a command while holding a lock",
 		Long: `Acquire the lock on KEY, run COMMAND, and release the lock. The key keeps its
 value and flags.
@@ -80,7 +80,7 @@ it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.
 			opts.Name = fmt.Sprintf("holdfast lock by pid %d at %s", os.Getpid(), host)
 			l, err := c.Lock(cmd.Context(), args[0], opts)
 			if errors.Is(err, client.ErrLockHeld) {
-				return cliutil.WithStatus(lockHeld, problem.New("try again later, or omit --try to wait", "the lock on %s is held by another session", args[0]))
+				return cliutil.WithStatus(lockHeld, problem.New("try again later, or omit --try to wait", "the lock on %s is held by another session%s", args[0], lockHolder(cmd.Context(), c, args[0])))
 			}
 			if err != nil {
 				return cliutil.WithStatus(1, err) // other statuses are reserved for the child command
@@ -94,6 +94,22 @@ it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.
 	cmd.Flags().DurationVar(&delay, "lock-delay", 15*time.Second, "time during which a lost lock cannot be acquired again")
 	cmd.Flags().BoolVar(&opts.Try, "try", false, "exit instead of waiting if the lock is held")
 	return cmd
+}
+
+// lockHolder returns the name of the session that holds key, in parentheses after a space. It
+// returns "" if the name cannot be read.
+func lockHolder(ctx context.Context, c *client.Client, key string) string {
+	ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
+	defer cancel()
+	rec, _, err := c.Get(ctx, key)
+	if err != nil || rec.Session == "" {
+		return ""
+	}
+	s, _, err := c.Session(ctx, rec.Session)
+	if err != nil || s.Name == "" {
+		return ""
+	}
+	return fmt.Sprintf(" (%q)", s.Name)
 }
 
 // trapSignals catches the signals that would otherwise terminate this process and leave the child
@@ -174,6 +190,8 @@ func runLocked(cmd *cobra.Command, l *client.Lock, line []string) error {
 			status = 128 + int(s.Signal())
 		}
 		return cliutil.WithStatus(status, problem.New("see its output", "%s exited with status %d", line[0], status))
+	case errors.Is(err, os.ErrNotExist), errors.Is(err, exec.ErrNotFound):
+		return problem.New("check the name of the command", "cannot run the command: %s was not found", line[0])
 	case err != nil:
 		return problem.New("check the name of the command", "cannot run the command: %w", err)
 	case uerr != nil:

@@ -152,6 +152,9 @@ func commandNamed(cmd *cobra.Command, name string) *cobra.Command {
 }
 
 func wrongSubcommand(cmd *cobra.Command, got string) error {
+	if got == "raft" && cmd.Name() == "operator" { // Consul's "operator raft list-peers"
+		return problem.New("use holdfast sites to list the members", "%s has no command %q", cmd.CommandPath(), got)
+	}
 	words, other := synonyms[got]
 	for _, name := range append([]string{got}, words...) {
 		if c := commandNamed(cmd, name); c != nil {

@@ -50,7 +50,7 @@ func newSessionList() *cobra.Command {
 }
 
 func sessionRows(sessions []client.Session) [][]string {
-	rows := [][]string{{"ID", "NAME", "NODE", "TTL", "BEHAVIOR", "LOCK DELAY", "CREATED AT"}}
+	rows := [][]string{{"ID", "NAME", "NODE", "TTL", "BEHAVIOR", "LOCK DELAY", "REVISION"}}
 	for _, s := range sessions {
 		ttl, delay := cmp.Or(s.TTL, "none"), "0s"
 		if s.LockDelay != nil {

@@ -49,6 +49,11 @@ jobs or members.`,
 					fmt.Fprintf(cmd.ErrOrStderr(), "warning: with %q, a site can also write the keys of a site whose name begins with its own; end it with a slash\n", prefix)
 				}
 			}
+			if sites, _, err := c.Sites(cmd.Context()); err == nil {
+				if warning := unknownSiteWarning(policy.Site, sites); warning != "" {
+					fmt.Fprintln(cmd.ErrOrStderr(), warning)
+				}
+			}
 			return printSitePolicies(cmd, &conn, c)
 		},
 	}
@@ -58,6 +63,21 @@ jobs or members.`,
 	cmd.Flags().StringArrayVar(&policy.WritePrefixes, "write-prefix", nil, "key prefix that the site may change; {site} stands for its name (repeatable)")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the patterns that match it")
 	return cmd
+}
+
+// unknownSiteWarning returns a warning if name is neither a pattern nor one of the sites.
+func unknownSiteWarning(name string, sites []command.Site) string {
+	if strings.Contains(name, "*") {
+		return ""
+	}
+	var known []string
+	for _, site := range sites {
+		if site.Name == name {
+			return ""
+		}
+		known = append(known, site.Name)
+	}
+	return fmt.Sprintf("warning: no site is named %s; %s", name, cliutil.DidYouMean(name, known, "", "the policy will apply when such a site joins"))
 }
 
 func newSitesUnset() *cobra.Command {

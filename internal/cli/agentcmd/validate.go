@@ -89,7 +89,7 @@ func (f agentFlags) check() (Config, error) {
 	case c.BootstrapExpect != 0 && c.BootstrapExpect != 1 && c.BootstrapExpect != 3 && c.BootstrapExpect != 5:
 		return c, problem.New("use 1, 3 or 5", "--bootstrap-expect %d is not a supported number of voters", c.BootstrapExpect)
 	case c.BootstrapExpect > 0 && c.Role != command.RoleVoter:
-		return c, problem.New("remove that flag, or start the node with --home --role voter", "%s is a %s and cannot form a cluster with --bootstrap-expect", c.Node, c.Role)
+		return c, problem.New("start a voter with --home (home: true in a configuration file) and no other --role, or remove --bootstrap-expect", "%s is a %s and cannot form a cluster with --bootstrap-expect", c.Node, c.Role)
 	case c.BootstrapExpect == 1 && len(c.Join) > 0:
 		return c, problem.New("remove --join to form a single-node cluster, or remove --bootstrap-expect to join a cluster", "%s cannot both join a cluster and form its own", c.Node)
 	case c.BootstrapExpect > 1 && len(c.Join) == 0:

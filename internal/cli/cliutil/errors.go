@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -56,6 +57,9 @@ func unreachableRemedy(err *client.UnreachableError) string {
 		if errors.Is(t.Err, syscall.ECONNRESET) || errors.Is(t.Err, io.EOF) {
 			return fmt.Sprintf("%s may be a peer port or require TLS: set --http-addr to the client port, or write https:// before the address", t.Address)
 		}
+	}
+	if os.Getenv("CONSUL_HTTP_ADDR") != "" && len(err.Tries) > 0 && err.Tries[0].Address == client.DefaultAddress {
+		return "CONSUL_HTTP_ADDR is not used: set --http-addr or HOLDFAST_HTTP_ADDR to the address of a running node"
 	}
 	return "start a node, or set --http-addr or HOLDFAST_HTTP_ADDR to the address of a running node"
 }

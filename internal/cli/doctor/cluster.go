@@ -103,7 +103,7 @@ func (n Node) diagnose(r reporter) {
 		r.add(Warning, "clocks", "run NTP on both hosts, because the expiry of certificates and tokens depends on the clock", "the node's clock differs from this host's by %v", n.ClockOffset.Round(time.Second))
 	}
 	if n.Replica.Unguarded {
-		r.add(Critical, "access", "restart the node with --acl", "the cluster uses ACLs, but this node accepts every request")
+		r.add(Critical, "access", "restart the node with --acl", "the cluster uses ACLs, but this node allows all reads")
 	}
 	if n.Replica.Refused != "" && n.Replica.Status != "level" { // a new node briefly rejects the leader
 		r.add(Critical, "members", "read the node's log", "another node rejects this node: %s", n.Replica.Refused)
