@@ -53,7 +53,12 @@ once.
 		Example: `  holdfast import --from consul://consul:8500 --id from-consul
   holdfast import --from etcd://etcd:2379 --from-prefix /app/ --prefix app/
   holdfast import --from backup.snap`,
-		Args: cliutil.Args(0, 0),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return problem.New("name the source with --from, or import a key export with holdfast kv import FILE", "%s takes no arguments, got %d", cmd.CommandPath(), len(args))
+			}
+			return nil
+		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if from == "" {
 				return problem.New("specify a store or a file, as in --from consul://host:8500", "--from is missing")

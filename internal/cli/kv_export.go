@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"io"
 	"strings"
 
@@ -82,6 +83,9 @@ contains only the keys that the token can read.`,
 			reads.report(cmd.ErrOrStderr(), meta)
 			if !toFile {
 				return nil
+			}
+			if prefix := strings.Join(args, ""); seen.Records == 0 && prefix != "" && !conn.JSON {
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: found no key that begins with %q\n", prefix)
 			}
 			report := importReport{Records: seen.Records, Bytes: seen.Bytes, Index: meta.Index, Seconds: p.Elapsed().Seconds()}
 			return conn.LineTo(messages, report, "exported %s (%s) at index %d to %s in %s",

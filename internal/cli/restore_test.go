@@ -83,3 +83,12 @@ func TestPrintPlan_RestartedMemberIsCutOff(t *testing.T) {
 		t.Errorf("%q, %v", &out, err)
 	}
 }
+
+func TestImportExport_AdviseOnCommonMistakes(t *testing.T) {
+	newFakeNode(t)
+	cli(t, "", "import", "keys.json").wantError(t, "takes no arguments", "holdfast kv import FILE")
+	r := cli(t, "", "kv", "export", "typo/", "-o", filepath.Join(t.TempDir(), "keys.json"))
+	if r.status != 0 || !strings.Contains(r.err, `no key that begins with "typo/"`) {
+		t.Errorf("%+v", r)
+	}
+}

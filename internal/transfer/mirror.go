@@ -45,6 +45,13 @@ type Target interface {
 	Release(ctx context.Context, id string) error
 }
 
+// targetMirrored returns the error for a job whose target already belongs to the mirror m.
+func targetMirrored(m *command.Mirror) error {
+	err := m.Refusal()
+	err.Hint = "the target is already a mirror, so choose another target prefix, or end that mirror first"
+	return err
+}
+
 // Establish assigns the target's keys to the mirror m. Unless replace is true, the target must be
 // empty.
 func Establish(ctx context.Context, m command.Mirror, source Store, target Target, replace bool) error {
@@ -57,11 +64,11 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 		return err
 	}
 	if i := slices.IndexFunc(to[0].Mirrors, func(o Owned) bool { return o.ID != m.ID }); i >= 0 {
-		return to[0].Mirrors[i].Refusal()
+		return targetMirrored(&to[0].Mirrors[i].Mirror)
 	}
 	if !replace {
 		if it, err := firstItem(ctx, target); it != nil {
-			return command.ErrInvalidJob.With("the target already has keys under its prefix, such as %q, and the mirror would overwrite or delete them: use --replace to allow this", it.Key)
+			return command.ErrInvalidJob.With("the target already has keys under its prefix, such as %q, and the mirror would overwrite or delete them: use --replace to allow this", to[0].Scope.Prefix+it.Key)
 		} else if err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -132,6 +133,24 @@ func TestEstablish_RejectsCyclesButAllowsChains(t *testing.T) {
 			if err := Establish(t.Context(), command.Mirror{ID: fmt.Sprint(i)}, back.from, back.to, true); !errors.Is(err, back.want) {
 				t.Errorf("%v to %v: %v, want %v", back.from.Scope, back.to.Scope, err, back.want)
 			}
+		}
+	})
+}
+
+func TestEstablish_ExplainsWhyTheTargetIsUnavailable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, "a"), newNode(t, "b")
+		b.put("app/k=1")
+		establish := func(id string, replace bool) *command.Error {
+			e, _ := errors.AsType[*command.Error](Establish(t.Context(), command.Mirror{ID: id}, a.under("app/"), b.under("app/"), replace))
+			return e
+		}
+		if e := establish("first", false); e == nil || !strings.Contains(e.Detail, `such as "app/k"`) {
+			t.Errorf("a mirror over keys: %v", e)
+		}
+		must(t, Establish(t.Context(), command.Mirror{ID: "first"}, a.under("app/"), b.under("app/"), true))
+		if e := establish("second", true); e == nil || !strings.Contains(e.Hint, "already a mirror") {
+			t.Errorf("a second mirror: %#v", e)
 		}
 	})
 }

@@ -48,7 +48,7 @@ func (t *Task) Check(ctx context.Context) (from Info, to []Info, err error) {
 		case slices.ContainsFunc(to[:i], to[i].overlaps):
 			return from, nil, command.ErrInvalidJob.With("two targets are the same cluster, and overlap at %q", to[i].Scope.Prefix)
 		case len(to[i].Mirrors) > 0:
-			return from, nil, to[i].Mirrors[0].Refusal()
+			return from, nil, targetMirrored(&to[i].Mirrors[0].Mirror)
 		}
 	}
 	return from, to, t.Known.check(from, to...)

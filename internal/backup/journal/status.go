@@ -114,7 +114,7 @@ func (w *Writer) recordResult(ctx context.Context, p part, err error) {
 	case ctx.Err() != nil || text == w.problems[p]:
 		return
 	case err != nil:
-		w.cfg.Log.Warn("journal operation failed; retrying", "error", err)
+		w.cfg.Log.Warn("cannot update the backup or journal; retrying", "error", err)
 	default:
 		w.cfg.Log.Info("journal recovered", "was", w.problems[p])
 	}

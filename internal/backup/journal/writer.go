@@ -208,7 +208,7 @@ func (w *Writer) resume(ctx context.Context) error {
 		}
 		return err
 	}
-	w.cfg.Log.Warn("starting a new timeline, because the cluster's history does not continue from the end of the journal", "because", err)
+	w.cfg.Log.Warn("starting a new timeline, because the cluster was restored or its history no longer reaches the last backed-up revision", "because", err)
 	return w.beginTimeline(ctx, &v)
 }
 

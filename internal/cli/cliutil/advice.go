@@ -107,6 +107,8 @@ func advice(code, message, hint string) string {
 		return "use a token that can read all the keys, or export only the readable ones with holdfast kv export --partial"
 	case code == command.ErrForbidden.Code && forHTTP && strings.Contains(message, "does not exist"):
 		return "holdfast acl token list, holdfast acl policy list and holdfast acl role list show what exists"
+	case code == command.ErrInvalidJob.Code && strings.Contains(message, "use --replace"):
+		return "" // the message has the remedy
 	case forHTTP, known && (hint == "" || hint == defaultHint(code)):
 		return general
 	}

@@ -18,6 +18,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -127,7 +128,11 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 	for _, address := range s.cfg.Members() {
 		next, err := s.ask(ctx, address, now)
 		if err != nil {
-			if last = fmt.Errorf("request a certificate from %s: %w", address, err); errors.Is(err, errRejected) || ctx.Err() != nil {
+			if errors.Is(err, errRejected) {
+				last = fmt.Errorf("%w (asked %s)", err, address)
+				break
+			}
+			if last = fmt.Errorf("request a certificate from %s: %w", address, err); ctx.Err() != nil {
 				break
 			}
 			continue
@@ -232,7 +237,7 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 		return nil, errors.New(response.Refusal)
 	}
 	if response.Refusal != "" {
-		return nil, fmt.Errorf("%w: %s", errRejected, response.Refusal)
+		return nil, fmt.Errorf("%w: %s", errRejected, strings.TrimPrefix(response.Refusal, command.ErrWrongCertificate.Message+": "))
 	}
 	authorities, err := parseDER(response.Authorities)
 	if err != nil {
