@@ -156,7 +156,7 @@ func (g *guard) identify() error {
 	}
 	who, err := g.x.s.tokens.Resolve(ctx, secret, names)
 	if errors.Is(err, acl.ErrNotFound) {
-		p := &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: err.Error(), hint: "the token does not exist, has expired or was deleted"}
+		p := &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: err.Error(), hint: "the token does not exist, has expired or was deleted; check that you sent its secret, not its accessor ID"}
 		var first uint64
 		if _, err := g.store.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 			first, err = acl.Bootstrapped(v)

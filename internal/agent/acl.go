@@ -88,7 +88,7 @@ func (r *nodeRun) requireProofs() {
 	ctx, cancel := context.WithTimeout(r.ctx, tokensPeriod)
 	defer cancel()
 	if res, err := r.node.Propose(ctx, &command.SettingPut{Name: command.SettingProofsRequired, Value: []byte("true"), CAS: true}); err == nil && res.OK {
-		r.log.Info("all members now forward token secrets, so the leader requires them and older versions can no longer join")
+		r.log.Info("the leader now verifies the ACL token of every forwarded request, so older versions can no longer join")
 	}
 }
 

@@ -63,6 +63,7 @@ func TestCLI_DescribesVoterThatWaitsForPeers(t *testing.T) {
 func TestCLI_HintsForConsulUsers(t *testing.T) {
 	cli(t, "", "kv", "get", "a", "--detailed").wantError(t, "use --json")
 	cli(t, "", "operator", "raft", "list-peers").wantError(t, "use holdfast sites")
+	cli(t, "", "acl", "policy", "create", "-name", "x").wantError(t, `no command "create"`, "holdfast acl policy put")
 	t.Setenv("CONSUL_HTTP_ADDR", "127.0.0.1:1")
 	err := &client.UnreachableError{Tries: []client.Try{{Address: client.DefaultAddress, Err: syscall.ECONNREFUSED}}}
 	if got := cliutil.Explain(err); !strings.Contains(got, "CONSUL_HTTP_ADDR is not used") {
@@ -92,4 +93,10 @@ func TestCLI_ExplainsCommonMistakes(t *testing.T) {
 		t.Errorf("lock --try: %+v", r)
 	}
 	cli(t, "", "lock", "locks/b", "--", "./nope.sh").wantError(t, "./nope.sh was not found")
+}
+
+func TestReplicasRows_LagOfUnreachableLearnerIsUnknown(t *testing.T) {
+	if row := replicasRows([]command.Replica{{Name: "e1", Status: "unreachable"}})[1]; row[3] != "unknown" {
+		t.Errorf("%q", row)
+	}
 }

@@ -161,7 +161,11 @@ command. A flag overrides its environment variable. Flags that change the meanin
 	for _, section := range flagSections(root) {
 		for _, f := range section.Flags {
 			syntax, usage := flagSyntax(f)
-			b.WriteString(tableRow(code(syntax), code(cliutil.EnvName(f.Name)), code(flagDefault(f)), markdown(usage)))
+			variable := code(cliutil.EnvName(f.Name))
+			if f.Name == "version" {
+				variable = ""
+			}
+			b.WriteString(tableRow(code(syntax), variable, code(flagDefault(f)), markdown(usage)))
 		}
 	}
 	b.WriteString(ticks(`

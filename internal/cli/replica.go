@@ -77,7 +77,11 @@ func newReplicas() *cobra.Command {
 		Short: "Show the replication status of all learners",
 		Long: `Show each learner as the leader sees it: its lag, its last contact, the data
 sent to it, and how much of the Raft log retained for it is used. You can send
-the command to any node.`,
+the command to any node.
+
+AGE is the maximum staleness of the replica. ADDRESS is the remote end of the
+learner's newest connection. ENTRIES and SENT count the log entries and bytes
+sent to it. FULL and DELTAS count its full and incremental state transfers.`,
 		Example: `  holdfast replicas`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
@@ -100,8 +104,12 @@ func replicasRows(all []command.Replica) [][]string {
 		if r.HistoryFrom > 0 {
 			status += ", fetching history"
 		}
+		lag := lagOf(r.Lag)
+		if r.Status == "unreachable" && r.Lag.Entries == 0 {
+			lag = "unknown"
+		}
 		rows = append(rows, []string{
-			r.Name, r.Site, status, lagOf(r.Lag), secondsOrUnknown(r.Lag.Seconds), formatTimestamp(r.LastSeenTimestamp), r.LastRequest, address,
+			r.Name, r.Site, status, lag, secondsOrUnknown(r.Lag.Seconds), formatTimestamp(r.LastSeenTimestamp), r.LastRequest, address,
 			units.Count(r.TransferredEntries), units.Bytes(r.TransferredBytes), units.Count(r.SnapshotsSent), units.Count(r.DeltasSent), logUsed(r.Log),
 		})
 	}
