@@ -416,7 +416,7 @@ func TestReplica_ListPauseAndResume(t *testing.T) {
 	cli(t, "", "replicas").wantOutput(t, ""+
 		"NODE  SITE  STATUS       LAG                               AGE      LAST SEEN  LAST REQUEST  ADDRESS  ENTRIES  SENT     FULL  DELTAS  LOG USED\n"+
 		"e1    east  paused       3 entries, 99 B, in sync in 2.0s  unknown  never      probe         [::1]:9  1,200    2.0 KiB  1     2       85%, needs a state transfer in 1m0s\n"+
-		"w1    west  unreachable  none                              1.5s     never      -             -        0        0 B      0     0       exceeded, needs a state transfer\n")
+		"w1    west  unreachable  unknown                           1.5s     never      -             -        0        0 B      0     0       exceeded, needs a state transfer\n")
 	for _, order := range []string{"pause", "resume"} {
 		cli(t, "", "replica", order).wantOutput(t, "the replica at "+s.URL+" is paused, at revision 7\n")
 	}
