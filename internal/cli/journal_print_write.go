@@ -190,7 +190,7 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 			case op == opReset:
 				line.KV = kvEntry{}
 			case op != client.OpPut && op != client.OpDelete:
-				err = fmt.Errorf("Op is %q, but must be put, delete or reset", line.Op)
+				err = fmt.Errorf("the field Op is %q, but must be put, delete or reset", line.Op)
 			case !reachableKey(line.KV.Key):
 				err = fmt.Errorf("%.80q is not a valid key", line.KV.Key)
 			}
