@@ -25,7 +25,7 @@ var operatorActions = map[string]string{
 	"PUT /v1/operator/tls":                     "changed whether TLS between nodes is required",
 	"PUT " + lockoutsPath:                      "an operator added a lockout",
 	"DELETE " + lockoutsPath + "/*name":        "lifted a lockout",
-	"PUT " + joinTokensPath:                    "registered or revoked a join token",
+	"PUT " + joinTokensPath:                    loggedElsewhere,
 	"DELETE " + joinTokensPath + "/*id":        "revoked a join token",
 	"PUT " + jobsPath + "/:id/pause":           "paused a job",
 	"PUT " + jobsPath + "/:id/switch":          "started switching a mirror over to its target",

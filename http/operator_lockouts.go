@@ -91,7 +91,15 @@ func putJoinToken(l Lockouts, x *exchange) (any, error) {
 	case t.UsedBy != "" || t.UsedKey != "":
 		return nil, badRequest("UsedBy and UsedKey are read-only")
 	}
-	return true, l.RecordJoinToken(x.r.Context(), t)
+	if err := l.RecordJoinToken(x.r.Context(), t); err != nil {
+		return true, err
+	}
+	message := "registered a join token"
+	if t.Revoked {
+		message = "revoked a join token"
+	}
+	x.logAction(message, "path", x.r.URL.Path, "id", t.ID)
+	return true, nil
 }
 
 func deleteJoinToken(l Lockouts, x *exchange) (any, error) {

@@ -105,7 +105,7 @@ func (ll *localLog) dropStaleLog() error {
 			return nil
 		}
 	}
-	ll.log.Info("discarding the Raft log because the state is newer", "log-last", last, "state", end.index)
+	ll.log.Debug("discarding the Raft log because the state is newer", "log-last", last, "state", end.index)
 	return ll.logs.Reset()
 }
 

@@ -200,7 +200,7 @@ func (jn *joiner) discover(ctx context.Context) error {
 		slices.Sort(names)
 		about = fmt.Sprintf("the cluster has not formed yet: found %d of %d initial voters (%s)", len(candidates), jn.cfg.BootstrapExpect, strings.Join(names, ", "))
 	}
-	return errors.New(strings.Join(append([]string{about}, problems...), "; "))
+	return errors.New(strings.Join(append([]string{about}, slices.Compact(problems)...), "; "))
 }
 
 // sameName returns a member that has the same name as m but a different ID.

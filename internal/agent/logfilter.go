@@ -18,6 +18,9 @@ import (
 // write to the Raft log, keep their level.
 type raftLogger struct{ hclog.Logger }
 
+// With implements hclog.Logger. Raft derives a logger in this way to report on a snapshot restore.
+func (l raftLogger) With(args ...any) hclog.Logger { return raftLogger{l.Logger.With(args...)} }
+
 // Info implements hclog.Logger.
 func (l raftLogger) Info(msg string, args ...any) { l.Debug(msg, args...) }
 

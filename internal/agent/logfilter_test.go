@@ -18,6 +18,7 @@ func TestRaftLogger_KeepsOnlyErrorsThatNothingElseReports(t *testing.T) {
 	logAll := func() string {
 		out.Reset()
 		loggers.Raft.Info("entering follower state")
+		loggers.Raft.With("id", "incoming-4-16").Info("snapshot restore progress")
 		loggers.Raft.Warn("heartbeat timeout reached, starting election")
 		loggers.Raft.Error("failed to make requestVote RPC", "error", errors.New("connection refused"))
 		loggers.Raft.Error("failed to get log", "index", 7, "error", raft.ErrLogNotFound)
@@ -28,7 +29,7 @@ func TestRaftLogger_KeepsOnlyErrorsThatNothingElseReports(t *testing.T) {
 		t.Errorf("at info level:\n%s", got)
 	}
 	loggers.SetLevel(hclog.Debug)
-	if got := logAll(); strings.Count(got, "[DEBUG]") != 4 {
+	if got := logAll(); strings.Count(got, "[DEBUG]") != 5 {
 		t.Errorf("at debug level:\n%s", got)
 	}
 }

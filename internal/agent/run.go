@@ -519,7 +519,7 @@ func identify(cfg Config) (datadir.Identity, error) {
 	case err != nil:
 		return id, err
 	case (!ok || id.ClusterID == "") && len(cfg.Join) == 0 && cfg.BootstrapExpect == 0:
-		return id, problem.New("set --join to the address of a member, or set --bootstrap-expect on the initial voters", "%s is not in a cluster and has no way to find one", cfg.Node)
+		return id, problem.New("set --join to the address of a member, or set --bootstrap-expect on the initial voters (1 for a single node)", "%s is not in a cluster and has no way to find one", cfg.Node)
 	case !ok:
 		return datadir.NewIdentity(cfg.Node, cfg.Site), nil
 	case id.Name != cfg.Node:

@@ -141,7 +141,7 @@ func certificateRemedy(cfg *TLS) string {
 	case cfg.Secret != "" || cfg.SecretFile != "":
 		return "give it the same cluster secret as the other voters"
 	}
-	return "create a join token with 'holdfast operator join-token', and pass it in --join-token"
+	return "create a join token with 'holdfast operator join-token', and pass it in HOLDFAST_JOIN_TOKEN"
 }
 
 // notifyChanged wakes syncTLSSetting.
@@ -327,7 +327,11 @@ func (r *nodeRun) syncTLSSetting() {
 					c.log.Warn("cannot record whether TLS between nodes is required", "error", err)
 					continue
 				}
-				c.log.Info("the TLS requirement between nodes has changed", "refused", required)
+				message := "connections without TLS are now accepted from other nodes"
+				if required {
+					message = "TLS between nodes is now required, so connections without it are rejected"
+				}
+				c.log.Info(message, "refused", required)
 			}
 		}
 		if next := r.nextTLSSetting(setting); next != setting && r.node.Status().State == "Leader" {

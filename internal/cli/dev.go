@@ -117,7 +117,7 @@ func devRows(nodes []devcluster.NodeState) [][]string {
 		if n.PID > 0 {
 			pid = strconv.Itoa(n.PID)
 		}
-		rows = append(rows, []string{n.Name, n.Site, string(n.Role), n.State, n.URL, n.Raft, pid})
+		rows = append(rows, []string{n.Name, n.Site, string(n.Role), displayState(n.State), n.URL, n.Raft, pid})
 	}
 	return rows
 }

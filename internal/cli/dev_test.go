@@ -167,7 +167,7 @@ func TestDev_RunsACluster(t *testing.T) {
 	d.run("cut", "east").wantOutput(t, "east is already cut off\n")
 	d.run("cut", "mars").wantError(t, `no site "mars"`, "home, east, west")
 	d.run("kill", "e1").wantOutput(t, fmt.Sprintf("e1 (pid %d) was killed\n", nodes["e1"].PID))
-	d.awaitOutput(fmt.Sprintf("e1 (pid %d) was ended by signal killed; restart it with holdfast dev start e1", nodes["e1"].PID))
+	d.awaitOutput(fmt.Sprintf("e1 (pid %d) was killed; restart it with holdfast dev start e1", nodes["e1"].PID))
 	if alive(nodes["e1"].PID) || d.nodes()["e1"].PID != 0 {
 		t.Error("e1 still runs")
 	}

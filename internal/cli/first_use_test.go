@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,11 +16,33 @@ func TestKVList_WarnsWithoutToken(t *testing.T) {
 	cli(t, "", "kv", "put", "app/a", "1")
 	cli(t, "", "kv", "list", "none/").wantOutput(t, "")
 	t.Setenv("CONSUL_HTTP_TOKEN", "")
-	for line, out := range map[string]string{"kv list app/": "", "kv list --count app/": "0\n", "kv get --recurse app/": ""} {
+	for line, out := range map[string]string{"kv list app/": "", "kv list --count app/": "0\n", "kv get --recurse app/": "", "kv export --partial app/": "[]\n"} {
 		if r := cli(t, "", strings.Fields(line)...); r.status != 0 || r.out != out || !strings.Contains(r.err, "warning: no token was given") {
 			t.Errorf("%s: %+v", line, r)
 		}
 	}
+}
+
+func TestRestore_WarnsBeforeDeletingMostKeys(t *testing.T) {
+	startBootstrapped(t)
+	file := filepath.Join(t.TempDir(), "app.snap")
+	cli(t, "", "kv", "put", "app/a", "1")
+	cli(t, "", "snapshot", "save", file)
+	cli(t, "", "kv", "put", "other/a", "1")
+	if r := cli(t, "", "snapshot", "restore", file, "--dry-run"); r.status != 0 || r.err != "" {
+		t.Errorf("half of the keys: %+v", r)
+	}
+	cli(t, "", "kv", "put", "other/b", "1")
+	for _, args := range [][]string{{"snapshot", "restore", file, "--dry-run"}, {"restore", "--from", file, "--dry-run"}} {
+		if r := cli(t, "", args...); r.status != 0 || !strings.Contains(r.err, "would delete most of the cluster's keys (2 keys)") {
+			t.Errorf("%v: %+v", args, r)
+		}
+	}
+}
+
+func TestACLTokenCreate_PointsToPolicyList(t *testing.T) {
+	startBootstrapped(t)
+	cli(t, "", "acl", "token", "create", "--policy", "taem").wantError(t, "holdfast acl policy list")
 }
 
 func TestMarkReachability(t *testing.T) {

@@ -81,6 +81,9 @@ contains only the keys that the token can read.`,
 				return err
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
+			if partial { // otherwise the node rejects an incomplete export
+				warnIfTokenMissing(cmd, conn, c, strings.Join(args, ""))
+			}
 			if !toFile {
 				return nil
 			}

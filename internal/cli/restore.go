@@ -92,7 +92,7 @@ func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, path string) error 
 
 func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
 	if f.dryRun || !f.yes {
-		if err := f.confirmRestore(cmd, c, a.file); err != nil || f.dryRun {
+		if err := f.confirmRestore(cmd, c, a.file, a.Keys); err != nil || f.dryRun {
 			return err
 		}
 	}

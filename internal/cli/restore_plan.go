@@ -27,7 +27,8 @@ type settingChange struct {
 }
 
 // confirmRestore shows everything that a full restore would change. Unless this is a dry run, it then asks for confirmation.
-func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader) error {
+// keys is the number of keys in the snapshot file.
+func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, keys uint64) error {
 	fromStart := func() *io.SectionReader { return io.NewSectionReader(archive, 0, archive.Size()) }
 	plan, sum, err := f.showPlan(cmd, c, "", client.UndoOptions{Archive: fromStart(), Force: true})
 	if err != nil {
@@ -53,6 +54,12 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 			_, err := fmt.Fprintln(w, historyWarning(cmd.Context(), c))
 			return err
 		})
+	}
+	// A file that holds one prefix looks like a full one. The keys that survive are those of the file
+	// that need not be recreated.
+	if surviving := keys - min(keys, sum.Created); err == nil && sum.Deleted > surviving {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this restore would delete most of the cluster's keys (%s); if you want to restore only one prefix, "+
+			"or the file holds only one, use holdfast restore --from FILE --prefix PREFIX\n", units.Plural(sum.Deleted, "key"))
 	}
 	if err != nil || f.dryRun {
 		return err

@@ -22,7 +22,10 @@ func newSites() *cobra.Command {
 		Use:   "sites",
 		Short: "List sites and their nodes",
 		Long: `List the sites and their nodes, as seen by the node that you connect to. Every
-node can respond, even while it is cut off.`,
+node can respond, even while it is cut off.
+
+"(home)" after a site's name marks the home site. ROLE says whether a node votes,
+and STATE what it is doing now. With ACLs, any valid token may list the sites.`,
 		Example: `  holdfast sites`,
 	}
 	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies())

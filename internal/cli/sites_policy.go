@@ -26,6 +26,9 @@ pattern in which * matches any text. The leader enforces the policy with or
 without ACLs, and rejects the writes that it forbids. The home site is never
 restricted.
 
+Only TLS between nodes proves which site a node is at. Without it, a policy
+prevents mistakes, but an intruder can claim to be at another site.
+
 A policy with the site's own name takes precedence over patterns, and a longer
 pattern over a shorter one. A restricted site cannot change settings, tokens,
 jobs or members.`,

@@ -163,7 +163,7 @@ or the outcome is unknown.`,
 				return err
 			}
 			if flags.dryRun || cliutil.MustConfirm(cmd, flags.yes) {
-				if err := flags.confirmRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size))); err != nil || flags.dryRun {
+				if err := flags.confirmRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), r.Keys); err != nil || flags.dryRun {
 					return err
 				}
 			}

@@ -48,6 +48,12 @@ func newStatus() *cobra.Command {
 		Short: "Show a node's role, health and staleness",
 		Long: `Show the role, revision, staleness and health of the node that you connect to.
 
+"Staleness" is an upper bound on how out of date the node's replica may be, so
+even the leader shows a small value. "Last probe" is when the node last
+confirmed that its replica was current. "Faulty link" names a peer that the node
+cannot reach properly, either because of the network or because it is stopped.
+For a site's write policy, see "holdfast sites policies".
+
 With --ready, the command prints nothing if the node is ready, and otherwise
 fails with the reason. A voter is ready if it can commit writes and read the
 current state. A learner is ready if it has a complete replica.`,

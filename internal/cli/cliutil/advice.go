@@ -107,6 +107,10 @@ func advice(code, message, hint string) string {
 		return "use a token that can read all the keys, or export only the readable ones with holdfast kv export --partial"
 	case code == command.ErrForbidden.Code && forHTTP && strings.Contains(message, "does not exist"):
 		return "holdfast acl token list, holdfast acl policy list and holdfast acl role list show what exists"
+	case strings.Contains(message, "No such ACL policy"):
+		return "holdfast acl policy list shows the existing policies"
+	case strings.Contains(message, "No such ACL role"):
+		return "holdfast acl role list shows the existing roles"
 	case code == command.ErrInvalidJob.Code && strings.Contains(message, "use --replace"):
 		return "" // the message has the remedy
 	case forHTTP, known && (hint == "" || hint == defaultHint(code)):

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -69,7 +68,7 @@ func (b Backups) diagnose(r reporter) {
 	case b.Unexamined != "":
 		r.add(Note, "backups", "run doctor again when there is a leader, with a --token that has operator read permission", "cannot check the backups: %s", b.Unexamined)
 	case !b.Set && len(b.Journals) == 0:
-		r.add(Note, "backups", "run holdfast backup set --to LOCATION, unless you save snapshot files regularly", "no backup or journal is configured; restorable: %s", cmp.Or(b.Coverage.Describe(), "only history"))
+		r.add(Note, "backups", "run holdfast backup set --to LOCATION, unless you save snapshot files regularly", "no backup or journal is configured")
 	case !b.Set:
 	case b.Failed:
 		r.add(Critical, "backups", status, "the backup's trial restore has failed")

@@ -34,7 +34,7 @@ func (c Cluster) diagnose(r reporter) {
 			}
 			return
 		}
-		r.add(Critical, "members", "start a node, or check --http-addr and --token", "cannot get the list of members from any node")
+		r.add(Critical, "members", "start a node, or check --http-addr and --token; this is expected before the cluster's first start", "cannot get the list of members from any node")
 		return
 	}
 	c.Backups.diagnose(r)
@@ -56,13 +56,15 @@ func (c Cluster) diagnose(r reporter) {
 		}
 	}
 	if down, lost := c.lostQuorum(); lost {
-		r.add(Critical, "quorum", "start these voters; if they are running, repair the network link to them",
+		r.add(Critical, "quorum", "start these voters; if they are running, repair the network link to them; if the home site is lost for good, see holdfast operator promote-site --help",
 			"no leader is known, so writes fail: %d of %s cannot be reached (%s)", len(down), units.Plural(voters, "voter"), strings.Join(down, ", "))
 	} else if !hasLeader(c.Sites) {
 		r.add(Critical, "quorum", "start a majority of the voters, or repair the link to them", "no leader is known, so writes fail")
 	}
-	if voters < 3 || voters%2 == 0 {
-		r.add(Note, "quorum", "run three or five voters", "with %s, the cluster tolerates the loss of %d", units.Plural(voters, "voter"), (voters-1)/2)
+	if voters < 3 {
+		r.add(Note, "quorum", "run three or five voters", "with %s, the cluster cannot survive the loss of a voter", units.Plural(voters, "voter"))
+	} else if voters%2 == 0 {
+		r.add(Note, "quorum", "run three or five voters", "with %d voters, the cluster tolerates the loss of only %d, as it would with %d", voters, (voters-1)/2, voters-1)
 	}
 	if len(versions) > 1 {
 		var each []string

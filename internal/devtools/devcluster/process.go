@@ -103,6 +103,9 @@ func (p *process) describeExit() string {
 		return "ended with status 0"
 	case errors.As(p.err, &exit):
 		if ws, ok := exit.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
+			if ws.Signal() == syscall.SIGKILL {
+				return "was killed"
+			}
 			return "was ended by signal " + ws.Signal().String()
 		}
 		if words := lastError(p.log); words != "" {
