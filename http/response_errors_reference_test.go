@@ -33,11 +33,33 @@ details. A node that is at a connection limit or cannot start always responds in
 - After ~outcome_unknown~, ~request_cancelled~, ~peer_failed~ and ~internal~, the write **may have happened**. Read the
   key before you retry, or send writes with an ~Idempotency-Key~ header, which makes a retry safe (see the
   [HTTP API](api.md)).
+- After ~remote_failed~, the other store of a job or mirror **may have been changed**. Check ~holdfast jobs~.
 - After ~not_answered~, the transaction **was applied**. Read the keys again to get its result.
-- After any other error, nothing was written. The exceptions are a bulk import and an undo, which write in batches and
-  report how far they got.
+- After ~revision_not_reached~ from a CLI command with ~--journaled~, the write **was committed**, but the journals have
+  not confirmed it. Do not repeat the write; check ~holdfast journals~. Otherwise, this code comes from a read or from a
+  wait for an earlier revision, which write nothing.
+- After ~compacted~ or ~history_away~ in response to a transaction that you repeated with the same ~Idempotency-Key~,
+  the first attempt **was applied**, but the node no longer has the values that it returned.
+- After any other code in the table below, a single write or transaction wrote nothing. That says nothing about an
+  earlier attempt whose outcome was unknown.
+
+Operations that take several steps can fail with **any** code after they have written something:
+
+| Operation | What may remain after an error |
+|---|---|
+| an import, an undo, a restore of a prefix, ~journal recover~ | the batches or keys that were already written |
+| a job or a mirror | the keys that were already copied, deleted or made read-only |
+| ~holdfast lock~, or ~Lock~ in the Go client | the session and its lock, until the session expires |
+
+A restore of the whole cluster is atomic. If it fails with ~outcome_unknown~, it may have replaced all the data.
+
+In the HTTP API, a write whose [wait for sites or journals](api.md#waiting-for-replication) times out is not an error.
+The write is committed, and the response has the header ~X-Holdfast-Await: timeout~. A write that gets no response at
+all may have happened.
 
 ## Codes
+
+The last column applies to a single write or transaction. [Did my write happen?](#did-my-write-happen) has the details.
 
 | Code | Status | Message | What to do | Written? |
 |---|---|---|---|---|
@@ -58,8 +80,21 @@ invalid field of a session (~bad_request~) also gets 500. So does a listing of k
 | 412 | ~false~ | The ~If-Match~ or ~If-None-Match~ condition failed. |
 | 431 | plain text | The request line or the headers exceed 64 KiB. |
 
-The Go client adds two codes of its own: ~invalid_key~ for a key that begins with a slash, and ~cut_off~ for a response
-that was interrupted.
+## Codes of the Go client and the CLI
+
+The CLI prints the code of an error only with ~--json~. It uses the codes of the HTTP API, and these:
+
+| Code | From | Meaning | Written? |
+|---|---|---|---|
+| ~condition_failed~ | CLI | The condition of a write or transaction failed. | no |
+| ~cut_off~ | Go client, CLI | The response was interrupted. | **maybe** |
+| ~failed~ | CLI | The failure has no other code; read the message. | **maybe** |
+| ~interrupted~ | CLI | The command was interrupted, for example with Ctrl-C. | **maybe** |
+| ~invalid_key~ | Go client, CLI | The key begins with a slash. | no |
+| ~unreachable~ | CLI | No node could be reached. | no |
+
+If a write was sent and its response was lost, both report ~outcome_unknown~. The exceptions for
+[operations with several steps](#did-my-write-happen) apply to these codes too.
 
 ## Common errors
 
@@ -117,6 +152,16 @@ var ownErrorDocs = []errorDoc{
 var writtenAfter = map[string]string{
 	command.ErrOutcomeUnknown.Code: "**maybe**", command.ErrPeer.Code: "**maybe**", codeCancelled: "**maybe**", codeInternal: "**maybe**",
 	command.ErrNotAnswered.Code: "**yes**",
+
+	// The CLI reports an unsatisfied --journaled with this code.
+	command.ErrRevisionNotReached.Code: "**yes** with --journaled; otherwise no",
+
+	// The state machine returns these if it cannot rebuild the result of a repeated transaction.
+	command.ErrCompacted.Code:   "no, **unless** a transaction was repeated",
+	command.ErrHistoryAway.Code: "no, **unless** a transaction was repeated",
+
+	// Only jobs and mirrors use another store, and its response may have been lost.
+	command.ErrRemote.Code: "**maybe**, at the other store",
 }
 
 func TestReference_Errors(t *testing.T) {
