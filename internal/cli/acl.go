@@ -324,7 +324,7 @@ func newTokenDelete() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:     "delete ACCESSOR",
-		Short:   "Delete an ACL token",
+		Short:   "Delete (revoke) an ACL token",
 		Example: `  holdfast acl token delete 6a1253d2-1785-24fd-91c2-f8e78c745511`,
 		Args:    cliutil.Args(1, 1),
 	}

@@ -37,8 +37,11 @@ format, with base64 values:
   [{"KV": {"Verb": "cas", "Key": "a", "Index": 12, "Value": "bmV3"}},
    {"KV": {"Verb": "get", "Key": "b"}}]
 
+The results show no value for a key that an operation has written.
+
 Exit status: 0 if the transaction was committed, 1 if it was rejected, 2 if the
-cluster is unavailable or the outcome is unknown.`,
+cluster is unavailable, the outcome is unknown, or the transaction was committed
+but --journaled was not satisfied.`,
 		Example: `  holdfast txn operations.json`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -35,7 +35,7 @@ func (f *Conn) Add(cmd *cobra.Command) {
 	InSection(cmd.Flags(), ConnectionFlags, func(fs *pflag.FlagSet) {
 		fs.StringSliceVar(&f.Addresses, "http-addr", []string{client.DefaultAddress}, "comma-separated `addresses` of nodes, tried in order until one can serve the request")
 		fs.StringVar(&f.Token, "token", "", "ACL token to send with each request")
-		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify https:// addresses")
+		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify https:// addresses; does not turn on TLS")
 		fs.StringVar(&f.TLS.CAPath, "ca-path", "", "`directory` with the CA certificates that verify https:// addresses")
 		fs.StringVar(&f.TLS.CertFile, "client-cert", "", "`file` with the client certificate, for mTLS")
 		fs.StringVar(&f.TLS.KeyFile, "client-key", "", "`file` with the private key of the client certificate")
