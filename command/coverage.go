@@ -223,5 +223,11 @@ func (c Coverage) notCovered(want Selector) error {
 			return err
 		}
 	}
+	if len(c) > 0 && want.Revision == 0 && want.Timeline == 0 {
+		oldest := slices.MinFunc(c, func(a, b Interval) int { return a.First.Time.Compare(b.First.Time) })
+		if want.Time.Before(oldest.First.Time) {
+			return ErrNoMoment.With("%s is before the oldest restorable time, %s", want.describe(), messageTime(oldest.First.Time))
+		}
+	}
 	return ErrNoMoment.With("%s is not covered. Restorable: %s", want.describe(), c.Describe())
 }

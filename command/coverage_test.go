@@ -51,7 +51,8 @@ func TestCoverageFind_RejectsUncoveredOrAmbiguousSelectors(t *testing.T) {
 		want   Selector
 		result string
 	}{
-		{Selector{Time: minute(1)}, "is not covered"},
+		{Selector{Time: minute(1)}, "is before the oldest restorable time, 2026-03-01T00:05:00Z"},
+		{Selector{Time: minute(7), Timeline: 2}, "is not covered"},
 		{Selector{Time: minute(7)}, "1@5"},
 		{Selector{Time: minute(15)}, "2@10"},
 		{Selector{Time: minute(25)}, "timeline 1, revision 3, written 2026-03-01T00:20:00Z; timeline 2, revision 2"},

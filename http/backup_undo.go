@@ -380,7 +380,7 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 	if none, ok := errors.AsType[*undo.NoMatchError](err); ok {
 		return &problem{
 			status: nethttp.StatusNotFound, code: command.ErrKeyNotFound.Code,
-			text: "Nothing to undo: " + none.Error(), hint: "check the prefix and the selection against the history of a key",
+			text: "nothing to undo: " + none.Error(), hint: "check the prefix and the selection against the history of a key",
 		}
 	}
 	return err

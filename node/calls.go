@@ -100,7 +100,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		if method == methodPromote || method == methodClaim {
 			return nil, command.ErrLearnersCertificate(from.Name)
 		}
-		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate: send the request to a voter", from.Name)
+		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate", from.Name)
 	}
 	if err := n.authorizer.authorizeCall(ctx, from, method, req); err != nil {
 		return nil, err

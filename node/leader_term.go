@@ -30,13 +30,15 @@ type leaderLoop struct {
 	handover interface {
 		eligibleVoters() []transferCandidate
 		transferWithin(timeout time.Duration, to string) error
+		transfers() (running bool, finished uint64)
 	}
 	health interface {
 		beginPilot(term uint64)
 		endPilot()
 	}
 
-	preference preference
+	preference      preference
+	transfersBefore uint64 // the number of leadership transfers that had finished when the term began
 }
 
 // run calls beginLeading and endLeading as this node gains and loses leadership, until the node
@@ -80,6 +82,7 @@ func (ld *leaderLoop) run() {
 // command is applied. It then starts the work that only the leader does. It returns false if
 // leadership was lost in the meantime.
 func (ld *leaderLoop) beginLeading(term uint64) bool {
+	_, ld.transfersBefore = ld.handover.transfers()
 	ld.transport.SetLeading(true)
 	ld.reports.clear() // a late report from an earlier term would make a live member look dead
 	ld.verifier.trustOwnState()
@@ -112,5 +115,15 @@ func (ld *leaderLoop) endLeading() {
 	ld.reads.dropProof()
 	ld.transport.SetLeading(false)
 	ld.reports.clear()
-	ld.log.Info("this node is no longer the leader")
+	const event = "this node is no longer the leader"
+	switch running, finished := ld.handover.transfers(); {
+	case running || finished != ld.transfersBefore:
+		ld.log.Info(event, "because", "it is transferring leadership")
+	case ld.ctx.Err() != nil:
+		ld.log.Info(event, "because", "it is stopping")
+	case ld.Failure() != nil:
+		ld.log.Warn(event, "because", "it has failed")
+	default:
+		ld.log.Warn(event, "because", "a majority of the voters no longer follows it, or it cannot write its Raft log")
+	}
 }

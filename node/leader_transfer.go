@@ -181,6 +181,12 @@ func (ho *handover) transferLeadership(ctx context.Context, to string) error {
 	return command.ErrNotLeader
 }
 
+// transfers reports whether a leadership transfer is in progress, and how many have succeeded.
+func (ho *handover) transfers() (running bool, finished uint64) {
+	running = len(ho.transferring) > 0 // read first, because a transfer is counted before it ends
+	return running, ho.transferCount.Load()
+}
+
 // transferTo makes one attempt to transfer leadership to target. If it returns an error, this node
 // is still the leader and accepts writes again.
 func (ho *handover) transferTo(ctx context.Context, target string) error {

@@ -331,7 +331,7 @@ func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 	case t.UsedBy != "":
 		lo.log.Info("a node has used a join token", "id", t.ID, "site", record.Site, "node", t.UsedBy)
 	default:
-		lo.log.Info("recorded a join token", "id", t.ID, "site", record.Site, "expires", record.Expires)
+		lo.log.Info("recorded a join token", "id", t.ID, "site", record.Site, "expires", record.Expires.Format(time.RFC3339))
 	}
 	return nil
 }

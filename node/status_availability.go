@@ -193,19 +193,16 @@ const (
 type problem struct {
 	kind   problemKind
 	text   string
-	remedy string        // advice for a client whose request has failed; may be empty
 	lasted time.Duration // how long the problem has lasted, if that is known
 	// rejectWrites is set if writes have been failing for so long that new writes should fail early
 	// instead of waiting.
 	rejectWrites bool
 }
 
-// err returns the error for a request that has failed because of the problem.
+// err returns the error for a request that has failed because of the problem. The error's hint has
+// the remedy.
 func (p problem) err() error {
-	if p.remedy == "" {
-		return command.ErrNoLeader.With("%s", p.text)
-	}
-	return command.ErrNoLeader.With("%s; %s", p.text, p.remedy)
+	return command.ErrNoLeader.With("%s", p.text)
 }
 
 // problem returns the reason why this node is degraded. Its kind is noProblem if the node is
@@ -304,15 +301,13 @@ func (av *availability) leaderless(links linkmap.Map, r results) problem {
 		return problem{kind: problemNoLeader, text: noLeader + rejected}
 	case !voter && !av.cfg.Home && !answered:
 		return problem{
-			kind:   problemCutOff,
-			text:   fmt.Sprintf("%s has been cut off from the home site for %v%s", name, took, av.because(faults[:min(1, len(faults))])),
-			remedy: "check the link to the home site, and that the voters are running",
+			kind: problemCutOff,
+			text: fmt.Sprintf("%s has been cut off from the home site for %v%s", name, took, av.because(faults[:min(1, len(faults))])),
 		}
 	case len(faults) > 0 && links.Isolated(av.id):
 		return problem{
-			kind:   problemNoQuorum,
-			text:   fmt.Sprintf("%s and reaches only %d of %d voters%s", noLeader, links.Reach(av.id), len(links.Voters), av.because(faults)),
-			remedy: "start the missing voters, or repair the network between them",
+			kind: problemNoQuorum,
+			text: fmt.Sprintf("%s and reaches only %d of %d voters%s", noLeader, links.Reach(av.id), len(links.Voters), av.because(faults)),
 		}
 	case !voter && answered && len(faults) == 0:
 		return problem{kind: problemNoLeader, text: fmt.Sprintf("%s: the voters are reachable, so either they have no leader, or the leader cannot connect to %s at %s",

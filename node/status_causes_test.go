@@ -25,7 +25,7 @@ func TestPropose_SaysThatTheSiteIsCutOff(t *testing.T) {
 		c.awaitInSync()
 		e1.cutFrom(c.others(e1)...)
 		e1.waitForReason(degraded, "e1 has been cut off")
-		e1.writeFailsWith(t, `^No cluster leader: nothing was written, because e1 has been cut off from the home site for \d+s.*; check the link`)
+		e1.writeFailsWith(t, `^No cluster leader: nothing was written, because e1 has been cut off from the home site for \d+s[^;]*$`)
 		e1.heal()
 	})
 }
@@ -43,7 +43,7 @@ func TestPropose_SaysThatTheQuorumIsLost(t *testing.T) {
 		}
 		for _, m := range []*member{last, e1} {
 			m.waitForReason(degraded, "reaches only 1 of 3 voters")
-			m.writeFailsWith(t, `^No cluster leader: nothing was written, because \w+ has had no leader for \d+s and reaches only 1 of 3 voters.*; start the missing voters`)
+			m.writeFailsWith(t, `^No cluster leader: nothing was written, because \w+ has had no leader for \d+s and reaches only 1 of 3 voters: .*cannot connect to [^;]*$`)
 		}
 	})
 }

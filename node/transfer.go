@@ -264,7 +264,7 @@ func (tr *stateTransfer) swapState() error {
 func (tr *stateTransfer) completed(c command.CatchUp, bytes uint64, began time.Duration) command.CatchUp {
 	c.Bytes, c.Seconds = bytes, (tr.cfg.Clock.Steady() - began).Seconds()
 	tr.CaughtUp(c)
-	tr.log.Info("received a state transfer", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", c.Seconds)
+	tr.log.Info("received a state transfer", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", fmt.Sprintf("%.3f", c.Seconds))
 	return c
 }
 

@@ -180,7 +180,7 @@ func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req [
 	}
 	author, err := pr.authorizer.authorize(ctx, from, command.Forwarded{Command: c, Author: command.DecodeAuthor(p.Author)})
 	if from.MayOnlyLearn && !command.TraitsOf(c).FromLearner && err == nil {
-		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot change the cluster's settings: send the request to a voter", from.Name)
+		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot restore a snapshot file or change the cluster's settings", from.Name)
 	}
 	if errors.Is(err, command.ErrForbidden) && command.ProofOf(ctx) == nil && pr.authorizer.requiresProofs() {
 		return nil, err // see callMember

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -372,7 +373,7 @@ func (r *nodeRun) serve() {
 
 	select {
 	case <-r.ctx.Done():
-		r.log.Info("stopping", "cause", context.Cause(r.ctx))
+		r.log.Info("stopping", "cause", stopCause(r.ctx))
 	case r.err = <-r.node.Fatal():
 	case r.err = <-diskLost:
 	case r.err = <-served:
@@ -557,4 +558,10 @@ func addressProblem(flag, address string, err error) error {
 		return problem.New("stop the process that uses it, or choose another "+flag, "address %s is in use", address)
 	}
 	return problem.New("choose an address of this host with "+flag, "cannot listen on %s: %w", address, err)
+}
+
+// stopCause returns the reason why ctx is done. It gives a signal its usual name, where package
+// signal uses a description.
+func stopCause(ctx context.Context) string {
+	return strings.NewReplacer("terminated signal", "SIGTERM", "interrupt signal", "SIGINT", "hangup signal", "SIGHUP").Replace(context.Cause(ctx).Error())
 }

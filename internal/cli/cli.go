@@ -18,6 +18,7 @@ import (
 	"os/signal"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -82,9 +83,18 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	if wantsJSON(cmd, args) {
 		_ = json.NewEncoder(errs).Encode(cliutil.NewErrorReport(err))
 	} else {
-		_, _ = fmt.Fprintln(errs, "holdfast:", cliutil.Explain(err))
+		_, _ = fmt.Fprintln(errs, "holdfast:", withoutProgramName(cliutil.Explain(err)))
 	}
 	return cliutil.ExitStatus(err)
+}
+
+// withoutProgramName removes "holdfast" from the start of a message about a command, because the
+// line that reports an error already starts with it.
+func withoutProgramName(message string) string {
+	if rest, ok := strings.CutPrefix(message, "holdfast has no "); ok {
+		return "there is no " + rest
+	}
+	return strings.TrimPrefix(message, "holdfast ")
 }
 
 // wantsJSON reports whether errors should be printed as JSON. It also works if the command line is

@@ -166,15 +166,18 @@ func TestRoot_RejectsUnknownWordsWithSuggestion(t *testing.T) {
 	for args, parts := range map[string][]string{
 		"agnet":                         {`no command "agnet"`, "did you mean agent?"},
 		"frobnicate":                    {`no command "frobnicate"`, "holdfast --help"},
-		"kv gett k":                     {`holdfast kv has no command "gett"`, "did you mean get?"},
+		"kv gett k":                     {`holdfast: kv has no command "gett"`, "did you mean get?"},
+		"help nonsense":                 {`holdfast: there is no command "nonsense"`, "holdfast --help"},
+		"help kv gett":                  {`holdfast: kv has no command "gett"`, "did you mean get?"},
+		"acl token revoke a":            {"; use holdfast acl token delete"},
 		"dev ctu east":                  {"did you mean cut?"},
 		"kv get k --stal":               {"no flag --stal", "did you mean --stale?"},
 		"kv get k -q":                   {"no flag -q"},
-		"kv set a b":                    {`no command "set"`, "usage: holdfast kv put KEY VALUE"},
-		"kv rm a":                       {"usage: holdfast kv delete KEY"},
-		"session rm a":                  {"usage: holdfast session destroy ID"},
-		"get a":                         {"usage: holdfast kv get KEY"},
-		"put a b":                       {"usage: holdfast kv put KEY VALUE"},
+		"kv set a b":                    {`no command "set"`, "; use holdfast kv put KEY VALUE"},
+		"kv rm a":                       {"; use holdfast kv delete KEY"},
+		"session rm a":                  {"; use holdfast session destroy ID"},
+		"get a":                         {"; use holdfast kv get KEY"},
+		"put a b":                       {"; use holdfast kv put KEY VALUE"},
 		"session set a":                 {"holdfast session --help"},
 		"kv put k -Xmx512m":             {"no flag -X", "write -- before arguments that begin with a dash"},
 		"kv put k -5":                   {"no flag -5", "write -- before"},
@@ -227,7 +230,7 @@ func TestHelp_ExitsWithZero(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
-	if r := cli(t, "", "version"); r.status != 0 || !strings.HasPrefix(r.out, "holdfast "+cliutil.Version) {
+	if r := cli(t, "", "version"); r.status != 0 || !strings.HasPrefix(r.out, "holdfast "+cliutil.Version+" (protocol version ") {
 		t.Errorf("%+v", r)
 	}
 	var v cliutil.VersionReport

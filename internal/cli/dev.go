@@ -157,10 +157,10 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 	}
 	out.print("Web UI: %s/ui/\n", cluster.Nodes()[0].URL)
 	if ca := cluster.CAFile(); ca != "" {
-		out.print("TLS is enabled. To connect: curl --cacert %s https://127.0.0.1:%d/v1/kv/?keys\n", ca, cfg.HTTPPort+100)
+		out.print("TLS is enabled. To use it: export HOLDFAST_HTTP_ADDR=https://127.0.0.1:%d HOLDFAST_CA_FILE=%s\n", cfg.HTTPPort+100, ca)
 	}
 	if file := cluster.TokenFile(); file != "" {
-		out.print("ACLs are enabled. To use the management token: export CONSUL_HTTP_TOKEN=$(cat %s)\n", file)
+		out.print("ACLs are enabled. To use the management token: export HOLDFAST_TOKEN=$(cat %s)\n", file)
 	}
 	out.print("Press Ctrl-C to stop the cluster. To simulate a failure, use another terminal%s:\n  holdfast dev cut east    (undo: holdfast dev heal east)\n  holdfast dev kill n1     (undo: holdfast dev start n1)\n", dirHint(cluster.Dir()))
 	<-ctx.Done()

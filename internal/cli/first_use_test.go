@@ -123,3 +123,13 @@ func TestReplicasRows_LagOfUnreachableLearnerIsUnknown(t *testing.T) {
 		t.Errorf("%q", row)
 	}
 }
+
+func TestTxn_NamesTheOperationWhoseValueIsNotBase64(t *testing.T) {
+	const ops = `[{"KV":{"Verb":"set","Key":"a","Value":null}},{"KV":{"Verb":"set","Key":"b","Value":"hello"}}]`
+	cli(t, ops, "txn", "-").wantError(t, "operation 1 has a Value that is not a base64 string")
+}
+
+func TestTransferLeader_SaysThatTheTargetAlreadyLeads(t *testing.T) {
+	serveFixed(t, 200, nil, `{"Success":true,"Servers":[{"ID":"n3-00","Node":"n3","Leader":true}]}`)
+	cli(t, "", "operator", "transfer-leader", "--id", "n3").wantOutput(t, "n3 is already the leader\n")
+}

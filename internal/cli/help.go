@@ -38,6 +38,12 @@ func addBuiltins(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	help := subcommand(root, "help")
 	help.Use, help.Short, help.Long, help.Example = "help [COMMAND]", "Show the help for a command", "", "  holdfast help kv put"
+	help.Args = func(_ *cobra.Command, args []string) error {
+		if cmd, rest, err := root.Find(args); err == nil && len(rest) > 0 && cmd.HasSubCommands() {
+			return wrongSubcommand(cmd, rest[0])
+		}
+		return nil
+	}
 
 	root.InitDefaultCompletionCmd()
 	completion := group(subcommand(root, "completion"))

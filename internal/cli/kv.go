@@ -96,9 +96,9 @@ names.`,
 			reads.report(cmd.ErrOrStderr(), meta)
 			switch w := cliutil.DataOutput(cmd); {
 			case err != nil && reads.rev > 0:
-				return problem.New("list its changes with holdfast kv history KEY", "key %q did not exist at revision %d: %w", args[0], reads.rev, err)
+				return problem.New("list its changes with holdfast kv history KEY", "%w", &rewordedError{fmt.Sprintf("key %q did not exist at revision %d", args[0], reads.rev), err})
 			case err != nil:
-				return problem.New("list the existing keys with holdfast kv list PREFIX", "key %q does not exist: %w", args[0], err)
+				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", &rewordedError{fmt.Sprintf("key %q does not exist", args[0]), err})
 			case conn.JSON:
 				return cliutil.WriteJSON(cmd.OutOrStdout(), entryOf(rec))
 			case raw:

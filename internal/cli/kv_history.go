@@ -66,7 +66,8 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
 			if err != nil {
-				return problem.New("list the existing keys with holdfast kv list PREFIX", "key %q does not exist, and has no changes in history: %w", args[0], err)
+				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w",
+					&rewordedError{fmt.Sprintf("key %q does not exist, and has no changes in history", args[0]), err})
 			}
 			list := make([]kvChange, len(changes))
 			rows := [][]string{{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}}
@@ -109,12 +110,19 @@ func authorLine(a *command.Author) string {
 	if a == nil {
 		return "-"
 	}
-	who := cmp.Or(a.Token, a.Accessor.String())
+	var known []string
+	if token := cmp.Or(a.Token, a.Accessor.String()); token != "" {
+		known = append(known, token)
+	}
 	if a.Address.IsValid() {
-		who = strings.TrimSpace(who + " " + a.Address.String())
+		known = append(known, a.Address.String())
 	}
 	if a.Node != "" {
-		who = strings.TrimSpace(who + " via " + a.Node + " at " + a.Site)
+		known = append(known, "via "+a.Node+" at "+a.Site)
+	}
+	who := strings.Join(known, "")
+	if len(known) > 1 {
+		who = known[0] + " (" + strings.Join(known[1:], ", ") + ")"
 	}
 	if a.Reason != "" {
 		who += ": " + a.Reason

@@ -6,9 +6,12 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // serveFixed starts a server that sends the same response to every request. It stores the URI of
@@ -83,4 +86,17 @@ func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 
 	serveFixed(t, 404, map[string]string{"X-Consul-Index": "9"}, "")
 	cli(t, "", "kv", "history", "a").wantError(t, `key "a" does not exist, and has no changes in history`)
+}
+
+func TestAuthorLine_SeparatesTheFields(t *testing.T) {
+	address := netip.MustParseAddr("10.0.0.1")
+	for want, author := range map[string]command.Author{
+		"deploys (10.0.0.1, via n1 at home)": {Token: "deploys", Address: address, Node: "n1", Site: "home"},
+		"10.0.0.1 (via n1 at home): T-1":     {Address: address, Node: "n1", Site: "home", Reason: "T-1"},
+		"deploys":                            {Token: "deploys"},
+	} {
+		if got := authorLine(&author); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }

@@ -232,7 +232,7 @@ func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 	cli(t, "", "--http-addr", address, "kv", "get", "k").wantOutput(t, "v\n")
 	cli(t, "", "--http-addr", "127.0.0.1:2", "kv", "get", "k", "--http-addr", address).wantOutput(t, "v\n")
 	cli(t, "", "--json", "version", "--json=false").wantOutput(t, cli(t, "", "version").out)
-	cli(t, "", "--token", "x", "dev", "heal", "east").wantError(t, "holdfast dev heal has no flag --token")
+	cli(t, "", "--token", "x", "dev", "heal", "east").wantError(t, "holdfast: dev heal has no flag --token")
 	t.Setenv("HOLDFAST_HTTP_ADDR", address)
 	if r := cli(t, "", "kv", "get", "k", "-v"); r.out != "v\n" || !strings.Contains(r.err, "served by e1 at east") || !strings.Contains(r.err, "at most 30ms old") {
 		t.Errorf("%+v", r)

@@ -37,6 +37,10 @@ Requests wait during the transfer instead of failing.`,
 	}
 	cmd.Flags().StringVar(&to, "id", "", "ID or name of the voter to transfer leadership to")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+		var before []client.RaftServer
+		if to != "" {
+			before, _, _ = c.RaftConfiguration(cmd.Context(), client.Stale()) // only used to word the result
+		}
 		if _, err := c.TransferLeader(cmd.Context(), to); err != nil {
 			return err
 		}
@@ -45,6 +49,9 @@ Requests wait during the transfer instead of failing.`,
 			return err
 		}
 		for _, p := range peers {
+			if p.Leader && slices.ContainsFunc(before, func(b client.RaftServer) bool { return b.Leader && b.ID == p.ID }) {
+				return conn.Line(cmd, p, "%s is already the leader", p.Node)
+			}
 			if p.Leader {
 				return conn.Line(cmd, p, "%s is now the leader", p.Node)
 			}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -130,7 +131,7 @@ func onlyGroups(cmd *cobra.Command) bool { return cmd.Annotations[onlyGroupsKey]
 var synonyms = map[string][]string{
 	"set": {"put"}, "write": {"put"}, "add": {"put"}, "create": {"put"},
 	"read": {"get"}, "cat": {"get"}, "show": {"get"},
-	"rm": {"delete", "destroy"}, "remove": {"delete", "destroy"}, "del": {"delete", "destroy"}, "unset": {"delete"},
+	"rm": {"delete", "destroy"}, "remove": {"delete", "destroy"}, "del": {"delete", "destroy"}, "unset": {"delete"}, "revoke": {"delete"},
 	"ls": {"list"}, "keys": {"list"}, "members": {"sites"}, "nodes": {"sites"}, "info": {"status"},
 	"backup": {"save"}, "dump": {"export"}, "server": {"agent"}, "start": {"agent"},
 }
@@ -158,7 +159,7 @@ func wrongSubcommand(cmd *cobra.Command, got string) error {
 	words, other := synonyms[got]
 	for _, name := range append([]string{got}, words...) {
 		if c := commandNamed(cmd, name); c != nil {
-			return problem.New("usage: "+c.UseLine(), "%s has no command %q", cmd.CommandPath(), got)
+			return problem.New("use "+strings.TrimSuffix(c.UseLine(), " [flags]"), "%s has no command %q", cmd.CommandPath(), got)
 		}
 	}
 	var known []string

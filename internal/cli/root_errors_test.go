@@ -103,7 +103,7 @@ func TestExplain_UsesTheTermsOfTheCommandLine(t *testing.T) {
 			&client.Error{Code: "forbidden", Hint: rule, Message: "Permission denied: anonymous token lacks permission 'agent:read'. " +
 				"The anonymous token is used implicitly when a request does not specify a token."},
 			"Permission denied: anonymous token lacks permission 'agent:read'; no token was given: set HOLDFAST_TOKEN or --token; " +
-				"on a new cluster, run holdfast acl bootstrap to create the first token",
+				"if the cluster has no tokens yet, run holdfast acl bootstrap to create the first one",
 		},
 	} {
 		if got := cliutil.Explain(c.err); got != c.want {

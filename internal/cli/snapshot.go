@@ -225,7 +225,7 @@ not be read.`,
 				{"As of", r.Wall.Local().Format(time.RFC3339)},
 				{"Keys", fmt.Sprintf("%s (%s)", units.Count(r.Keys), units.Bytes(r.Bytes))},
 				{"Sessions", units.Count(r.Sessions)},
-				{"Settings", units.Count(r.Settings)},
+				{"Settings", units.Count(r.Settings) + " (including any ACL tokens, policies and roles)"},
 			}))
 		},
 	}

@@ -82,7 +82,7 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 	var wire []struct {
 		KV *struct {
 			Verb, Key, Session string
-			Value              []byte
+			Value              json.RawMessage
 			Flags, Index       uint64
 		}
 	}
@@ -105,7 +105,11 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 			known := command.VerbNames()
 			return nil, problem.New(cliutil.DidYouMean(w.KV.Verb, known, "", "the verbs are "+strings.Join(known, ", ")), "operation %d has the unknown verb %q", i, w.KV.Verb)
 		}
-		ops[i] = client.TxnOp{Verb: verb, Key: w.KV.Key, Value: w.KV.Value, Flags: w.KV.Flags, Index: w.KV.Index, Session: w.KV.Session}
+		var value []byte
+		if w.KV.Value != nil && json.Unmarshal(w.KV.Value, &value) != nil {
+			return nil, problem.New("encode the value, for example with the base64 command", "operation %d has a Value that is not a base64 string", i)
+		}
+		ops[i] = client.TxnOp{Verb: verb, Key: w.KV.Key, Value: value, Flags: w.KV.Flags, Index: w.KV.Index, Session: w.KV.Session}
 	}
 	return ops, nil
 }

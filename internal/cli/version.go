@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -33,7 +34,7 @@ func newVersion() *cobra.Command {
 			if v.Commit != "" {
 				from = fmt.Sprintf(", commit %.12s", v.Commit)
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "holdfast %s (%s, %s%s)\n", v.Version, v.Go, v.Platform, from)
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "holdfast %s (protocol version %d, %s, %s%s)\n", v.Version, command.Level, v.Go, v.Platform, from)
 			return err
 		},
 	}

@@ -2,6 +2,7 @@ package peerproto
 
 import (
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -65,7 +66,10 @@ func (p LinkProbe) Describe(name func(id string) string) command.FaultyLink {
 		l.Problem += " for Raft traffic"
 	}
 	if p.Detail != "" {
-		l.Problem += " (" + p.Detail + ")"
+		l.Problem += " (" + dialPrefix.ReplaceAllString(p.Detail, "") + ")"
 	}
 	return l
 }
+
+// dialPrefix matches the start of a dial error, up to the address. It only repeats the peer, by its ID.
+var dialPrefix = regexp.MustCompile(`^connect to \S+ at `)

@@ -88,7 +88,7 @@ var adviceByCode = map[string]string{
 }
 
 // noTokenAdvice is the advice for a request that was denied because it had no token.
-const noTokenAdvice = "no token was given: set HOLDFAST_TOKEN or --token; on a new cluster, run holdfast acl bootstrap to create the first token"
+const noTokenAdvice = "no token was given: set HOLDFAST_TOKEN or --token; if the cluster has no tokens yet, run holdfast acl bootstrap to create the first one"
 
 // httpTerms matches the parts of a hint that make sense only to an HTTP client: routes, methods,
 // headers and query parameters.

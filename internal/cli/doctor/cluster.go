@@ -99,7 +99,11 @@ func (n Node) diagnose(r reporter) {
 		r.add(Warning, "links", fmt.Sprintf("check the network between %s and %s, and that both nodes are running", l.From, l.To), "%s", l.Problem)
 	}
 	if s := n.Replica; s.Degraded != "" && n.NotReady == "" && s.Status != "paused" {
-		r.add(Warning, "links", "fix the cause; until then the node serves stale reads", "the node is degraded: %s", s.Degraded)
+		remedy := "read the node's log"
+		if len(s.FaultyLinks) > 0 {
+			remedy = "repair the link, or start the nodes that are down"
+		}
+		r.add(Warning, "links", remedy+"; meanwhile, the node serves stale reads", "the node is degraded: %s", s.Degraded)
 	}
 	if n.ClockOffset.Abs() > maxClockOffset {
 		r.add(Warning, "clocks", "run NTP on both hosts, because the expiry of certificates and tokens depends on the clock", "the node's clock differs from this host's by %v", n.ClockOffset.Round(time.Second))

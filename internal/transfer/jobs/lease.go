@@ -149,7 +149,7 @@ func (m *Manager) storeOutcome(ctx context.Context, r *run) {
 		m.Log.Error("job failed", "job", r.record.Spec.ID, "error", p.Problem)
 	} else {
 		c := p.Counts
-		m.logJob("job finished", r.record, "sent", c.Sent, "deleted", c.Deleted, "moved", c.Moved, "unsettled", c.Unsettled())
+		m.logJob("job finished", r.record, "equal", c.Equal, "sent", c.Sent, "deleted", c.Deleted, "moved", c.Moved, "unsettled", c.Unsettled())
 	}
 	for {
 		now, err := m.record(ctx, r.record.Spec.ID)
