@@ -96,7 +96,7 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 		a.write("other=1 k=5 k=6")
 		a.net.Block(nil)
 		b.awaitKeys("k=6 old=1 other=1")
-		comparedSince("is not part of this cluster's history")
+		comparedSince("belongs to a different history")
 	})
 }
 
