@@ -62,7 +62,6 @@ func TestPublicSurface_KeepsReleasedNames(t *testing.T) {
 var placeholders = map[string][]string{
 	"string":  {"address", "directory", "file", "format", "level", "mode", "name", "role"},
 	"strings": {"addresses", "list"},
-	"uint":    {"int"},
 	"float":   {"number"},
 }
 

@@ -181,7 +181,7 @@ func flagSections(cmd *cobra.Command) []cliutil.Section {
 // flagSyntax returns a flag as the user writes it, such as "-o, --output file", and its help.
 func flagSyntax(f *pflag.Flag) (syntax, usage string) {
 	value, usage := pflag.UnquoteUsage(f)
-	if plain, ok := map[string]string{"uint": "int", "float": "number", "stringArray": "string", "strings": "list"}[value]; ok {
+	if plain, ok := map[string]string{"float": "number", "stringArray": "string", "strings": "list"}[value]; ok {
 		value = plain
 	}
 	syntax = strings.TrimSpace("--" + f.Name + " " + value)
