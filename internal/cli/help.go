@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -11,10 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"golang.org/x/term"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
 // commandGroups arranges the top-level commands in the help and in the reference.
@@ -72,12 +71,8 @@ const (
 
 // helpWidth returns the width of the terminal that w writes to, or else that in $COLUMNS.
 func helpWidth(w io.Writer) int {
-	width, _ := strconv.Atoi(os.Getenv("COLUMNS"))
-	if f, ok := termsafe.Unwrap(w).(*os.File); ok {
-		if columns, _, err := term.GetSize(int(f.Fd())); err == nil && columns > 0 {
-			width = columns
-		}
-	}
+	fromEnvironment, _ := strconv.Atoi(os.Getenv("COLUMNS"))
+	width := cmp.Or(terminalWidth(w), fromEnvironment)
 	if width <= 0 {
 		return defaultHelpWidth
 	}
@@ -225,29 +220,6 @@ func columns(rows [][2]string, nameWidth, width int) string {
 		}
 	}
 	return b.String()
-}
-
-// wrap fills lines with words. The first line begins with first and the others with indent. Each
-// line but the last ends with continued. A word that is too long for a line is not broken.
-func wrap(words []string, first, indent, continued string, width int) string {
-	var b strings.Builder
-	line := first
-	for i, word := range words {
-		room := width
-		if i < len(words)-1 {
-			room -= len(continued)
-		}
-		switch {
-		case i == 0:
-			line += word
-		case utf8.RuneCountInString(line+" "+word) > room:
-			b.WriteString(line + continued + "\n")
-			line = indent + word
-		default:
-			line += " " + word
-		}
-	}
-	return b.String() + line + "\n"
 }
 
 func indentOf(line string) string { return line[:len(line)-len(strings.TrimLeft(line, " \t"))] }

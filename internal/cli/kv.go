@@ -152,14 +152,7 @@ order.`,
 				return printKeys(cmd, conn, c, reads, prefix, separator, count, opts)
 			}
 			return printRecords(cmd, conn, c, reads, prefix, opts, func(w io.Writer, records []command.Record) error {
-				rows := [][]string{{"KEY", "FLAGS", "SIZE", "CREATED", "MODIFIED", "SESSION"}}
-				for _, r := range records {
-					rows = append(rows, []string{
-						r.Key, fmt.Sprint(r.Flags), units.Bytes(uint64(len(r.Value))),
-						fmt.Sprint(r.CreateRevision), fmt.Sprint(r.ModifyRevision), r.Session,
-					})
-				}
-				return cliutil.Table(w, rows)
+				return printRecordTable(w, records, terminalWidth(cmd.OutOrStdout()))
 			})
 		},
 	}
@@ -171,6 +164,18 @@ order.`,
 	cmd.Flags().BoolVar(&count, "count", false, "print only the number of keys")
 	cmd.Flags().StringVar(&separator, "separator", "", "separator at which names are truncated and grouped, such as /")
 	return cmd
+}
+
+// printRecordTable prints the table of kv list --long within width columns. See fitTable.
+func printRecordTable(w io.Writer, records []command.Record, width int) error {
+	rows := [][]string{{"KEY", "FLAGS", "SIZE", "CREATED", "MODIFIED", "SESSION"}}
+	for _, r := range records {
+		rows = append(rows, []string{
+			r.Key, fmt.Sprint(r.Flags), units.Bytes(uint64(len(r.Value))),
+			fmt.Sprint(r.CreateRevision), fmt.Sprint(r.ModifyRevision), r.Session,
+		})
+	}
+	return fitTable(w, rows, 0, width)
 }
 
 func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads readFlags, prefix, separator string, count bool, opts []client.ReadOption) error {

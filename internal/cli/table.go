@@ -3,16 +3,13 @@ package cli
 import (
 	"bytes"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
 // columnGap is the number of spaces that cliutil.Table puts between columns.
@@ -33,16 +30,6 @@ func wideTable(cmd *cobra.Command, conn *cliutil.Conn, v any, rows [][]string, k
 		return conn.Table(cmd, v, rows)
 	}
 	return fitTable(cmd.OutOrStdout(), rows, key, terminalWidth(cmd.OutOrStdout()))
-}
-
-// terminalWidth returns the number of columns of the terminal w, or 0 if w is not a terminal.
-func terminalWidth(w io.Writer) int {
-	if f, ok := termsafe.Unwrap(w).(*os.File); ok {
-		if width, _, err := term.GetSize(int(f.Fd())); err == nil {
-			return width
-		}
-	}
-	return 0
 }
 
 // fitTable prints a table within width columns, or without a limit if width is 0. A table that is
@@ -73,6 +60,7 @@ func fitTable(w io.Writer, rows [][]string, key, width int) error {
 	}
 	slices.Sort(parts[0]) // the first table keeps the key column in its usual place
 	var out bytes.Buffer
+	indent := strings.Repeat(" ", min(widths[key]+columnGap, width/2))
 	for i, columns := range parts {
 		if i > 0 {
 			out.WriteByte('\n')
@@ -86,26 +74,22 @@ func fitTable(w io.Writer, rows [][]string, key, width int) error {
 		var table strings.Builder
 		_ = cliutil.Table(&table, part) // a strings.Builder cannot fail
 		for line := range strings.Lines(table.String()) {
-			wrapLine(&out, strings.TrimSuffix(line, "\n"), min(widths[key]+columnGap, width/2), width)
+			writeRow(&out, strings.TrimSuffix(line, "\n"), indent, width)
 		}
 	}
 	_, err := out.WriteTo(w)
 	return err
 }
 
-// wrapLine writes line in pieces of at most width characters, broken at spaces where possible. All
-// pieces but the first are indented.
-func wrapLine(out *bytes.Buffer, line string, indent, width int) {
-	for rest := []rune(line); len(rest) > width; rest = []rune(line) {
-		cut := width
-		for cut > indent && rest[cut] != ' ' {
-			cut--
+// writeRow writes a row of a table in lines of at most width characters. It keeps the spacing
+// between the columns, and breaks a word that is too long for a line.
+func writeRow(out *bytes.Buffer, row, indent string, width int) {
+	for line := range strings.Lines(wrap(strings.Split(row, " "), "", indent, "", width)) {
+		rest := []rune(strings.TrimRight(line, " \n"))
+		for len(rest) > width {
+			out.WriteString(string(rest[:width]) + "\n")
+			rest = append([]rune(indent), rest[width:]...)
 		}
-		if cut == indent {
-			cut = width
-		}
-		out.WriteString(strings.TrimRight(string(rest[:cut]), " ") + "\n")
-		line = strings.Repeat(" ", indent) + strings.TrimLeft(string(rest[cut:]), " ")
+		out.WriteString(string(rest) + "\n")
 	}
-	out.WriteString(line + "\n")
 }

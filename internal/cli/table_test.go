@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 func TestFitTable_SplitsOnlyWhatIsTooWide(t *testing.T) {
@@ -54,5 +56,27 @@ func TestDisplayState_CallsLevelInSync(t *testing.T) {
 func TestSnapshotProgress_CountsOnlyBytes(t *testing.T) {
 	if got := snapshotProgress(3<<20, 2*time.Second); got != "3.0 MiB  1.5 MiB/s" {
 		t.Error(got)
+	}
+}
+
+func TestFitTable_BreaksALongWordWithoutLosingText(t *testing.T) {
+	var out strings.Builder
+	err := fitTable(&out, [][]string{{"ID", "URL"}, {"a", "http://example/é/long"}}, 0, 12)
+	if want := "ID  URL\na\n    http://e\n    xample/é\n    /long\n"; err != nil || out.String() != want {
+		t.Errorf("%v\n%s", err, &out)
+	}
+}
+
+func TestPrintRecordTable_FitsTheWidth(t *testing.T) {
+	records := []command.Record{{Key: "service/web/leader", CreateRevision: 3, ModifyRevision: 4, Session: "adf4238a-882b-9ddc-4a9d-5b6758e4159e"}}
+	const want = `KEY                 FLAGS  SIZE  CREATED  MODIFIED
+service/web/leader  0      0 B   3        4
+
+KEY                 SESSION
+service/web/leader  adf4238a-882b-9ddc-4a9d-5b6758e4159e
+`
+	var out strings.Builder
+	if err := printRecordTable(&out, records, 80); err != nil || out.String() != want {
+		t.Errorf("%v\n%s", err, &out)
 	}
 }
