@@ -234,7 +234,7 @@ func TestVersion(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	var v cliutil.VersionReport
-	if r := cli(t, "", "version", "--json"); json.Unmarshal([]byte(r.out), &v) != nil || v.Version != cliutil.Version || v.Go == "" {
+	if r := cli(t, "", "version", "--json"); json.Unmarshal([]byte(r.out), &v) != nil || v.Version != cliutil.Version || v.Go == "" || v.Level != command.Level {
 		t.Errorf("%+v", r)
 	}
 }

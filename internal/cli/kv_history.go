@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -48,6 +50,11 @@ func newKVHistory() *cobra.Command {
 from the leader's clock. The BY column shows the author, if the write used an
 ACL token or --reason. Long values are shortened unless you use --json.
 
+The table shows when a lock was acquired or released, and the LOCK column names
+the session. History does not record whether a session released its lock or
+ended, so the column gives both causes if both are possible. With --json, Op is
+always put or delete, as in the HTTP API.
+
 To read other keys as of one of the changes, pass its index to "holdfast kv get
 --rev" or "holdfast kv list --rev".`,
 		Example: `  holdfast kv history app/colour --limit 10`,
@@ -70,18 +77,14 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 					&rewordedError{fmt.Sprintf("key %q does not exist, and has no changes in history", args[0]), err})
 			}
 			list := make([]kvChange, len(changes))
-			rows := [][]string{{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}}
 			for i, ch := range changes {
 				list[i] = changeOf(ch)
-				rows = append(rows, historyRow(ch))
 			}
-			if slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Author != nil }) {
-				rows[0] = append(rows[0], "BY")
-				for i, ch := range changes {
-					rows[i+1] = append(rows[i+1], authorLine(ch.Author))
-				}
+			if conn.JSON {
+				return cliutil.WriteJSON(cmd.OutOrStdout(), list)
 			}
-			return wideTable(cmd, &conn, list, rows, 0)
+			linkChanges(cmd.Context(), c, args[0], changes, opts)
+			return wideTable(cmd, &conn, list, historyRows(changes), 0)
 		},
 	}
 	conn.Add(cmd)
@@ -90,6 +93,67 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 	cmd.Flags().Uint64Var(&span.To, "to", 0, "last revision to list")
 	cmd.Flags().IntVar(&span.Limit, "limit", 100, "maximum number of changes to list")
 	return cmd
+}
+
+// linkChanges sets Prev in the changes to key, which are listed newest first. The predecessor of the
+// oldest change takes another request, which is made only if a lock may be involved. If that
+// request fails, Prev stays nil.
+func linkChanges(ctx context.Context, c *client.Client, key string, changes []client.Change, opts []client.ReadOption) {
+	for i := range changes {
+		ch, older := &changes[i], changes[i+1:]
+		mayBeLocked := ch.Op == client.OpDelete || ch.Record.LockIndex > 0 && ch.Record.CreateRevision < ch.Index
+		if len(older) == 0 && mayBeLocked {
+			older, _, _ = c.History(ctx, key, client.Span{To: ch.Index - 1, Limit: 1}, opts...)
+		}
+		if len(older) > 0 && older[0].Op != client.OpDelete {
+			ch.Prev = &older[0].Record
+		}
+	}
+}
+
+// describeLock returns the type of a change, including OpLock and OpUnlock, and a note on what
+// happened to the key's lock. The note is empty if no lock was involved.
+func describeLock(ch client.Change) (op client.Op, note string) {
+	was, is := ch.Prev, &ch.Record
+	if ch.Op != client.OpDelete && is.CreateRevision == ch.Index {
+		was = new(command.Record)
+	}
+	switch {
+	case is.Session != "" && was != nil && is.LockIndex > was.LockIndex:
+		return client.OpLock, fmt.Sprintf("session %.8s acquired it", is.Session)
+	case is.Session != "":
+		return ch.Op, fmt.Sprintf("session %.8s holds it", is.Session)
+	case was == nil || was.Session == "":
+		return ch.Op, ""
+	case ch.Op == client.OpDelete:
+		return ch.Op, fmt.Sprintf("session %.8s ended, or a client deleted its key", was.Session)
+	case is.Flags != was.Flags || !bytes.Equal(is.Value, was.Value): // the end of a session changes neither
+		return client.OpUnlock, fmt.Sprintf("session %.8s released it", was.Session)
+	}
+	return client.OpUnlock, fmt.Sprintf("session %.8s ended or released it", was.Session)
+}
+
+// historyRows returns the table of changes. It has the columns LOCK and BY only if they are needed.
+func historyRows(changes []client.Change) [][]string {
+	locks := slices.ContainsFunc(changes, func(ch client.Change) bool { _, note := describeLock(ch); return note != "" })
+	authors := slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Author != nil })
+	var rows [][]string
+	add := func(row []string, lock, author string) {
+		if locks {
+			row = append(row, lock)
+		}
+		if authors {
+			row = append(row, author)
+		}
+		rows = append(rows, row)
+	}
+	add([]string{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}, "LOCK", "BY")
+	for _, ch := range changes {
+		op, note := describeLock(ch)
+		ch.Op = op
+		add(historyRow(ch), note, authorLine(ch.Author))
+	}
+	return rows
 }
 
 func historyRow(ch client.Change) []string {

@@ -100,3 +100,36 @@ func TestAuthorLine_SeparatesTheFields(t *testing.T) {
 		}
 	}
 }
+
+func TestKVHistory_ShowsLocks(t *testing.T) {
+	put := func(index, lockIndex int, session, value string) string {
+		return fmt.Sprintf(`{"Index":%d,"Op":"put","KV":{"Key":"a","Value":%q,"LockIndex":%d,"Session":%q,"CreateIndex":2,"ModifyIndex":%[1]d}}`,
+			index, value, lockIndex, session)
+	}
+	const x, y = "eA==", "eQ=="
+	changes := []string{
+		`{"Index":8,"Op":"delete","KV":{"Key":"a","ModifyIndex":8}}`,
+		put(7, 3, "c", y), put(6, 2, "", y), put(5, 2, "b", x), put(4, 1, "", x), put(3, 1, "a", x), put(2, 1, "a", y),
+	}
+	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		list := changes
+		if q := r.URL.Query(); q.Get("to") == "3" {
+			list = changes[5:6]
+		} else if q.Get("from") == "4" {
+			list = changes[:5]
+		}
+		fmt.Fprintf(w, "[%s]", strings.Join(list, ","))
+		return true
+	})
+	const fromFour = `INDEX  TIME  CHANGE  FLAGS  SIZE  VALUE  LOCK
+8      -     delete  -      -     -      session c ended, or a client deleted its key
+7      -     lock    0      1 B   y      session c acquired it
+6      -     unlock  0      1 B   y      session b released it
+5      -     lock    0      1 B   x      session b acquired it
+4      -     unlock  0      1 B   x      session a ended or released it
+`
+	cli(t, "", "kv", "history", "a", "--from", "4").wantOutput(t, fromFour)
+	cli(t, "", "kv", "history", "a").wantOutput(t, fromFour+
+		"3      -     put     0      1 B   x      session a holds it\n"+
+		"2      -     lock    0      1 B   y      session a acquired it\n")
+}

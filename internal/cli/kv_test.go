@@ -460,10 +460,10 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", "127.0.0.1:1,"+s.URL)
 	cli(t, "", "sites").wantOutput(t, ""+
-		"SITE         NODE  ROLE     STATE        DISK     REVISION  LINEAGE       LAG                                            LAST CONTACT  CLIENT ADDRESS  PEER ADDRESS  VERSION\n"+
-		"home (home)  n1    voter    leader       slow     9         001122334455  none                                           0s            h:8500          h:8300        1.0.0\n"+
-		"east         e1    learner  catching-up  unknown  7         -             1,200 entries, 2.0 KiB, 1.5s, in sync in 2.0s  3ms           e:8500          e:8300        1.0.0\n"+
-		"east         e2    learner  learner      unknown  7         -             unknown                                        0s            f:8500          f:8300        1.0.0\n")
+		"SITE         NODE  ROLE     STATE        DISK     REVISION  LINEAGE       LAG                                            LAST CONTACT  CLIENT ADDRESS  PEER ADDRESS  VERSION  PROTOCOL\n"+
+		"home (home)  n1    voter    leader       slow     9         001122334455  none                                           0s            h:8500          h:8300        1.0.0    unknown\n"+
+		"east         e1    learner  catching-up  unknown  7         -             1,200 entries, 2.0 KiB, 1.5s, in sync in 2.0s  3ms           e:8500          e:8300        1.0.0    unknown\n"+
+		"east         e2    learner  learner      unknown  7         -             unknown                                        0s            f:8500          f:8300        1.0.0    unknown\n")
 	cli(t, "", "status").wantOutput(t, ""+
 		"Node           e1 at east ("+s.URL+")\n"+
 		"Role           learner\n"+

@@ -25,7 +25,8 @@ func newSites() *cobra.Command {
 node can respond, even while it is cut off.
 
 "(home)" after a site's name marks the home site. ROLE says whether a node votes,
-and STATE what it is doing now. With ACLs, any valid token may list the sites.`,
+and STATE what it is doing now. PROTOCOL is the protocol version of its binary
+(Level in JSON). With ACLs, any valid token may list the sites.`,
 		Example: `  holdfast sites`,
 	}
 	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies())
@@ -79,7 +80,7 @@ func markReachability(sites []command.Site, faulty []command.FaultyLink) {
 }
 
 func siteRows(sites []command.Site) [][]string {
-	rows := [][]string{{"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG", "LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION"}}
+	rows := [][]string{{"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG", "LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION", "PROTOCOL"}}
 	for _, site := range sites {
 		name := site.Name
 		if site.Home {
@@ -89,7 +90,7 @@ func siteRows(sites []command.Site) [][]string {
 		}
 		for _, s := range site.Servers {
 			rows = append(rows, []string{
-				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version,
+				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version, protocolVersion(s),
 			})
 		}
 	}
@@ -103,6 +104,14 @@ func serverState(s command.Server) string {
 		return displayState(s.State) + " (degraded)"
 	}
 	return displayState(s.State)
+}
+
+// protocolVersion formats a server's command level, which older nodes do not report.
+func protocolVersion(s command.Server) string {
+	if s.Level == 0 {
+		return "unknown"
+	}
+	return fmt.Sprint(s.Level)
 }
 
 // shortLineage returns a prefix of a lineage that is long enough to tell two lineages apart.

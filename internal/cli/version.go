@@ -2,31 +2,23 @@ package cli
 
 import (
 	"fmt"
-	"runtime"
-	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func newVersion() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:     "version",
-		Short:   "Show the version of this binary",
+		Use:   "version",
+		Short: "Show the version of this binary",
+		Long: `Show the version and the protocol version (Level in JSON) of this binary.
+"holdfast sites" shows those of the nodes.`,
 		Example: "  holdfast version",
 		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			v := cliutil.VersionReport{Version: cliutil.Version, Commit: cliutil.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
-			if info, ok := debug.ReadBuildInfo(); ok && cliutil.Commit == "" {
-				for _, s := range info.Settings {
-					if s.Key == "vcs.revision" {
-						v.Commit = s.Value
-					}
-				}
-			}
+			v := cliutil.NewVersionReport()
 			if asJSON {
 				return cliutil.WriteJSON(cmd.OutOrStdout(), v)
 			}
@@ -34,7 +26,7 @@ func newVersion() *cobra.Command {
 			if v.Commit != "" {
 				from = fmt.Sprintf(", commit %.12s", v.Commit)
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "holdfast %s (protocol version %d, %s, %s%s)\n", v.Version, command.Level, v.Go, v.Platform, from)
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "holdfast %s (protocol version %d, %s, %s%s)\n", v.Version, v.Level, v.Go, v.Platform, from)
 			return err
 		},
 	}

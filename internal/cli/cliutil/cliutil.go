@@ -3,10 +3,32 @@
 // of errors to messages and exit statuses.
 package cliutil
 
+import (
+	"runtime"
+	"runtime/debug"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
 // Version and Commit identify this build. Package main sets them before any command runs.
 var Version, Commit string
 
 // VersionReport is the JSON form of a build's version.
 type VersionReport struct {
 	Version, Commit, Go, Platform string
+	// Level is the protocol version.
+	Level uint32
+}
+
+// NewVersionReport returns the version of this build.
+func NewVersionReport() VersionReport {
+	v := VersionReport{Version: Version, Commit: Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, Level: command.Level}
+	if info, ok := debug.ReadBuildInfo(); ok && Commit == "" {
+		for _, s := range info.Settings {
+			if s.Key == "vcs.revision" {
+				v.Commit = s.Value
+			}
+		}
+	}
+	return v
 }

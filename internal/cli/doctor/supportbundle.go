@@ -4,7 +4,6 @@ import (
 	"archive/zip"
 	"fmt"
 	"io"
-	"runtime"
 	"slices"
 	"time"
 
@@ -52,7 +51,7 @@ func (e examination) writeBundle(w io.Writer) error {
 	}
 	files := []file{
 		{"doctor.txt", e.String()}, {"cluster.json", e.cluster}, {"host.json", e.host},
-		{"version.json", cliutil.VersionReport{Version: cliutil.Version, Commit: cliutil.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}},
+		{"version.json", cliutil.NewVersionReport()},
 	}
 	if e.settings != nil {
 		files = append(files, file{"settings.json", publicSettings(e.settings)})
