@@ -80,6 +80,7 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	if errors.Is(err, cliutil.ErrNo) {
 		return 1
 	}
+	err = suggestStale(cmd, err)
 	if wantsJSON(cmd, args) {
 		_ = json.NewEncoder(errs).Encode(cliutil.NewErrorReport(err))
 	} else {

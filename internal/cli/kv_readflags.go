@@ -2,13 +2,16 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -113,6 +116,21 @@ func age(m client.Meta) string {
 	default:
 		return "last known to be current at " + m.FreshAsOf.Local().Format(time.DateTime)
 	}
+}
+
+// suggestStale adds advice to err if cmd failed for lack of a leader and could have read with
+// --stale. It returns other errors unchanged.
+func suggestStale(cmd *cobra.Command, err error) error {
+	stale, noFlag := cmd.Flags().GetBool("stale")
+	// A stale read fails too if the node needs the leader to look up the token.
+	if noFlag != nil || stale || !errors.Is(err, command.ErrNoLeader) || strings.Contains(err.Error(), "does not know the token") {
+		return err
+	}
+	how := "add --stale"
+	if consistent, _ := cmd.Flags().GetBool("consistent"); consistent {
+		how = "use --stale instead of --consistent"
+	}
+	return problem.New("to read this node's replica, which may be out of date, "+how, "%w", &rewordedError{cliutil.Explain(err), err})
 }
 
 // adviceTimeout limits a request that only improves a message.

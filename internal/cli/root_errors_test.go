@@ -103,7 +103,7 @@ func TestExplain_UsesTheTermsOfTheCommandLine(t *testing.T) {
 			&client.Error{Code: "forbidden", Hint: rule, Message: "Permission denied: anonymous token lacks permission 'agent:read'. " +
 				"The anonymous token is used implicitly when a request does not specify a token."},
 			"Permission denied: anonymous token lacks permission 'agent:read'; no token was given: set HOLDFAST_TOKEN or --token; " +
-				"if the cluster has no tokens yet, run holdfast acl bootstrap to create the first one",
+				"a cluster gets its first token once, from holdfast acl bootstrap, and all others from holdfast acl token create",
 		},
 	} {
 		if got := cliutil.Explain(c.err); got != c.want {
@@ -155,5 +155,27 @@ func TestRemedy_MatchesTheServerAtTheAddress(t *testing.T) {
 		for _, args := range [][]string{{"kv", "get", "a"}, {"kv", "put", "a", "b"}, {"kv", "import"}, {"status"}} {
 			cli(t, `{"key":"a","value":""}`, append(args, "--http-addr", address)...).wantError(t, parts...)
 		}
+	}
+}
+
+func TestKV_SuggestsStaleWithoutALeader(t *testing.T) {
+	serveFixed(t, http.StatusInternalServerError, nil, `{"error":"no_leader","message":"No cluster leader"}`)
+	cli(t, "", "kv", "get", "a").wantError(t, "majority of the voters", "add --stale")
+	cli(t, "", "kv", "get", "a", "--consistent").wantError(t, "use --stale instead of --consistent")
+	if r := cli(t, "", "kv", "list", "--json"); r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, `"no_leader"`) || !strings.Contains(r.err, "add --stale") {
+		t.Errorf("%+v", r)
+	}
+	for _, args := range [][]string{{"kv", "put", "a", "b"}, {"kv", "get", "a", "--stale"}} {
+		if r := cli(t, "", args...); r.status != cliutil.ExitUnavailable || strings.Contains(r.err, "--stale") {
+			t.Errorf("%q: %+v", args, r)
+		}
+	}
+}
+
+func TestRemedy_SaysThatTheSiteIsCutOff(t *testing.T) {
+	const cause = "nothing was written, because e1 has been cut off from the home site for 9s"
+	got := cliutil.Remedy(&client.Error{Code: command.ErrNoLeader.Code, Hint: cause + "; " + command.ErrNoLeader.Hint})
+	if !strings.HasPrefix(got, cause+"; this site is cut off") || strings.Contains(got, "majority") {
+		t.Error(got)
 	}
 }

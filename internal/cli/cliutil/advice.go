@@ -87,8 +87,12 @@ var adviceByCode = map[string]string{
 	"wrong_identity":         "check the nodes' --advertise-raft addresses",
 }
 
-// noTokenAdvice is the advice for a request that was denied because it had no token.
-const noTokenAdvice = "no token was given: set HOLDFAST_TOKEN or --token; if the cluster has no tokens yet, run holdfast acl bootstrap to create the first one"
+// noTokenAdvice is the advice for a request that was denied because it had no token. The denial
+// does not show whether the cluster has been bootstrapped, so the advice covers both cases.
+const noTokenAdvice = "no token was given: set HOLDFAST_TOKEN or --token; a cluster gets its first token once, from holdfast acl bootstrap, and all others from holdfast acl token create"
+
+// cutOffAdvice is the advice for a request that needs the leader, at a site that is cut off.
+const cutOffAdvice = "this site is cut off, so repair its link to the home site, or set --http-addr to a node at the home site"
 
 // httpTerms matches the parts of a hint that make sense only to an HTTP client: routes, methods,
 // headers and query parameters.
@@ -107,6 +111,8 @@ func advice(code, message, hint string) string {
 		return "use a token that can read all the keys, or export only the readable ones with holdfast kv export --partial"
 	case code == command.ErrForbidden.Code && forHTTP && strings.Contains(message, "does not exist"):
 		return "holdfast acl token list, holdfast acl policy list and holdfast acl role list show what exists"
+	case code == command.ErrNoLeader.Code && strings.Contains(hint, "cut off from the home site"):
+		return strings.TrimSuffix(hint, "; "+command.ErrNoLeader.Hint) + "; " + cutOffAdvice
 	case strings.Contains(message, "No such ACL policy"):
 		return "holdfast acl policy list shows the existing policies"
 	case strings.Contains(message, "No such ACL role"):
