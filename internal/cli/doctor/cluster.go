@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -46,15 +45,19 @@ func (c Cluster) diagnose(r reporter) {
 		if s.Voter {
 			voters, severity = voters+1, Critical
 		}
+		if c.isCutOff(s.Name) {
+			continue // diagnoseCutOff reports it
+		}
 		if s.State == "unreachable" && s.Voter {
 			r.at(s.Name).add(severity, "members", "start the node, or check that the leader can reach "+s.Address+`; if its disk is lost, see "Replace a node or its disk" in the manual`,
-				"the leader cannot reach this %s%s", s.Role, c.toleranceWarning())
+				"the leader cannot reach this %s%s%s", s.Role, c.toleranceWarning(), c.linkCause(s.Name))
 		} else if s.State == "unreachable" {
-			r.at(s.Name).add(severity, "members", "start the node, or check that the leader can reach "+s.Address, "the leader cannot reach this %s", s.Role)
+			r.at(s.Name).add(severity, "members", "start the node, or check that the leader can reach "+s.Address, "the leader cannot reach this %s%s", s.Role, c.linkCause(s.Name))
 		} else if s.Lag.Stalled > 0 {
 			r.at(s.Name).add(severity, "lag", "read the leader's log", "the node responds, but its Raft log has not advanced for %.0f s", s.Lag.Stalled)
 		}
 	}
+	c.diagnoseCutOff(r)
 	if down, lost := c.lostQuorum(); lost {
 		r.add(Critical, "quorum", "start these voters; if they are running, repair the network link to them; if the home site is lost for good, see holdfast operator promote-site --help",
 			"no leader is known, so writes fail: %d of %s cannot be reached (%s)", len(down), units.Plural(voters, "voter"), strings.Join(down, ", "))
@@ -92,19 +95,7 @@ func (n Node) diagnose(r reporter) {
 	} else if n.Unexamined != "" {
 		r.add(Warning, "ports", "start the node; if it is running, add its address to --http-addr and use a --token that has agent read permission", "cannot check the node: %s", n.Unexamined)
 	}
-	if n.NotReady != "" {
-		r.add(Critical, "copies", "fix the findings above, or read the node's log", "not ready: %s", n.NotReady)
-	}
-	for _, l := range n.Replica.FaultyLinks {
-		r.add(Warning, "links", fmt.Sprintf("check the network between %s and %s, and that both nodes are running", l.From, l.To), "%s", l.Problem)
-	}
-	if s := n.Replica; s.Degraded != "" && n.NotReady == "" && s.Status != "paused" {
-		remedy := "read the node's log"
-		if len(s.FaultyLinks) > 0 {
-			remedy = "repair the link, or start the nodes that are down"
-		}
-		r.add(Warning, "links", remedy+"; meanwhile, the node serves stale reads", "the node is degraded: %s", s.Degraded)
-	}
+	n.diagnoseAvailability(r)
 	if n.ClockOffset.Abs() > maxClockOffset {
 		r.add(Warning, "clocks", "run NTP on both hosts, because the expiry of certificates and tokens depends on the clock", "the node's clock differs from this host's by %v", n.ClockOffset.Round(time.Second))
 	}

@@ -30,7 +30,7 @@ var Checks = []string{"settings", "disks", "certificates", "ports", "links", "li
 type Finding struct {
 	Severity Severity
 	Check    string // one of Checks
-	Where    string // a node's name or address, "host" or "cluster"
+	Where    string // the names or addresses of nodes, "host" or "cluster"
 	Problem  string
 	Remedy   string
 }

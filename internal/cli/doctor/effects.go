@@ -52,7 +52,7 @@ func (c Cluster) toleranceWarning() string {
 }
 
 // withoutEffects returns the nodes without the symptoms whose cause Cluster.diagnose reports: a
-// member that is down, a lost quorum, or a cluster that has not formed.
+// member that is down, unreachable or cut off, a lost quorum, or a cluster that has not formed.
 func (c Cluster) withoutEffects() (nodes []Node) {
 	down, lost := c.lostQuorum()
 	if !lost {
@@ -60,7 +60,7 @@ func (c Cluster) withoutEffects() (nodes []Node) {
 	}
 	servers := c.servers()
 	for _, s := range servers {
-		if s.State == "unreachable" && slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.isAt(s) && n.silent }) {
+		if s.State == "unreachable" || c.isCutOff(s.Name) {
 			down = append(down, s.Name)
 		}
 	}
@@ -68,11 +68,12 @@ func (c Cluster) withoutEffects() (nodes []Node) {
 		if n.silent && slices.ContainsFunc(servers, func(s command.Server) bool { return n.isAt(s) && slices.Contains(down, s.Name) }) {
 			continue
 		}
+		isolated := slices.Contains(down, n.Name) && (c.isCutOff(n.Name) || slices.ContainsFunc(n.Replica.FaultyLinks, n.blames))
 		n.Replica.FaultyLinks = slices.DeleteFunc(slices.Clone(n.Replica.FaultyLinks), func(l command.FaultyLink) bool {
 			return slices.Contains(down, l.From) || slices.Contains(down, l.To)
 		})
 		// A node that has stopped for a reason of its own gives that reason in NotReady.
-		if (lost && n.Replica.Running) || c.isJoining(n) {
+		if (lost && n.Replica.Running) || c.isJoining(n) || isolated {
 			n.NotReady, n.Replica.Degraded, n.Replica.Staleness = "", "", 0
 			if n.Replica.Status == "cut-off" {
 				n.Replica.Status = ""
@@ -80,5 +81,6 @@ func (c Cluster) withoutEffects() (nodes []Node) {
 		}
 		nodes = append(nodes, n)
 	}
+	dropRepeatedLinks(nodes)
 	return nodes
 }
