@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -209,9 +211,16 @@ not be read.`,
 			if err != nil {
 				return cliutil.WithStatus(exitUncheckable, err)
 			}
-			_ = f.Close()
+			defer func() { _ = f.Close() }()
+			counts, err := countSettings(io.NewSectionReader(f, 0, int64(r.Size)))
+			if err != nil {
+				return cliutil.WithStatus(exitUncheckable, err)
+			}
 			if asJSON {
-				return cliutil.WithStatus(exitUncheckable, cliutil.WriteJSON(cmd.OutOrStdout(), r))
+				return cliutil.WithStatus(exitUncheckable, cliutil.WriteJSON(cmd.OutOrStdout(), struct {
+					snapshotReport
+					settingCounts
+				}{r, counts}))
 			}
 			index := fmt.Sprint(r.Revision)
 			if r.Meta.Index > 0 { // a file that was built from a backup has no Raft position
@@ -225,7 +234,10 @@ not be read.`,
 				{"As of", r.Wall.Local().Format(time.RFC3339)},
 				{"Keys", fmt.Sprintf("%s (%s)", units.Count(r.Keys), units.Bytes(r.Bytes))},
 				{"Sessions", units.Count(r.Sessions)},
-				{"Settings", units.Count(r.Settings) + " (including any ACL tokens, policies and roles)"},
+				{"Tokens", units.Count(counts.Tokens)},
+				{"Policies", units.Count(counts.Policies)},
+				{"Roles", units.Count(counts.Roles)},
+				{"Settings", units.Count(counts.OtherSettings)},
 			}))
 		},
 	}
@@ -234,6 +246,34 @@ not be read.`,
 		return cliutil.WithStatus(exitUncheckable, cliutil.ExplainFlag(cmd, err))
 	})
 	return cmd
+}
+
+// settingCounts breaks down store.SnapshotInfo.Settings. It omits the internal records of the ACL
+// system, such as its indexes.
+type settingCounts struct {
+	Tokens, Policies, Roles, OtherSettings uint64
+}
+
+// countSettings counts the settings in a snapshot file by their kind.
+func countSettings(archive io.Reader) (n settingCounts, err error) {
+	_, err = store.ReplaySnapshot(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
+		name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings)
+		if !ok {
+			return nil
+		}
+		switch kind, _, _ := acl.Describe(name, c.Record.Value); {
+		case kind == "token":
+			n.Tokens++
+		case kind == "policy":
+			n.Policies++
+		case kind == "role":
+			n.Roles++
+		case !strings.HasPrefix(name, command.SettingsOfTokens):
+			n.OtherSettings++
+		}
+		return nil
+	})
+	return n, err
 }
 
 // explainBadSnapshot says what is wrong with the file at path, which starts with head and failed

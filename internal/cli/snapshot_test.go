@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// newSnapshotFile writes a snapshot file that holds one key.
-func newSnapshotFile(t *testing.T) (path string, content []byte) {
+// newSnapshotFile writes a snapshot file that holds one key and the named settings.
+func newSnapshotFile(t *testing.T, settings ...string) (path string, content []byte) {
 	t.Helper()
 	s, err := store.OpenState(store.StateConfig{Dir: t.TempDir(), MaxData: 1 << 28})
 	if err != nil {
@@ -27,6 +27,9 @@ func newSnapshotFile(t *testing.T) (path string, content []byte) {
 	b.Entry(1, 1, 0, time.Unix(1700000000, 0))
 	b.SetCluster(command.Cluster{ID: "c1", Datacenter: "dc1"})
 	b.Put(command.Record{Key: "a", Value: []byte("1"), CreateRevision: 1})
+	for _, name := range settings {
+		b.Put(command.Record{Key: store.SpaceSettings + name, Value: []byte("{}"), CreateRevision: 1})
+	}
 	b.Step()
 	if err := b.Publish(); err != nil {
 		t.Fatal(err)
@@ -112,5 +115,17 @@ func TestSnapshot_TruncatedFileIsNeitherSavedNorSent(t *testing.T) {
 	}
 	if r := cli(t, "", "snapshot", "inspect"); r.status != 2 {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestSnapshotInspect_CountsACLRecordsSeparately(t *testing.T) {
+	file, _ := newSnapshotFile(t, "acl/token/a", "acl/token/b", "acl/token/c", "acl/policy/a", "acl/policy/b", "acl/role/a", "acl/use/a", "sites/policy/east")
+	if r := cli(t, "", "snapshot", "inspect", file); !strings.HasSuffix(r.out, "Tokens      3\nPolicies    2\nRoles       1\nSettings    1\n") {
+		t.Errorf("%+v", r)
+	}
+	var got struct{ Settings, Tokens, Policies int }
+	r := cli(t, "", "snapshot", "inspect", "--json", file)
+	if err := json.Unmarshal([]byte(r.out), &got); err != nil || got.Settings != 8 || got.Tokens != 3 || got.Policies != 2 {
+		t.Errorf("%+v, %v", r, err)
 	}
 }
