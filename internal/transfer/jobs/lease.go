@@ -141,16 +141,23 @@ func (m *Manager) runWithLease(ctx context.Context, rec *record, claimed time.Ti
 	}
 }
 
+// logOutcome logs how a run ended. A job starts a new run, with new counts, whenever it is resumed,
+// switched over or taken over by another node.
+func (m *Manager) logOutcome(r *run, p command.JobProgress) {
+	if p.State == command.JobFailed {
+		m.Log.Error("job failed", "job", r.record.Spec.ID, "error", p.Problem)
+		return
+	}
+	c := p.Counts
+	m.logJob("job finished; the counts cover only its last run", r.record, "run_started", r.began.UTC().Format(time.RFC3339),
+		"equal", c.Equal, "sent", c.Sent, "deleted", c.Deleted, "moved", c.Moved, "unsettled", c.Unsettled())
+}
+
 // storeOutcome stores the outcome of a finished run, unless an operator has changed the job since
 // the run started. It retries until it succeeds or ctx is done.
 func (m *Manager) storeOutcome(ctx context.Context, r *run) {
 	p := r.progress()
-	if p.State == command.JobFailed {
-		m.Log.Error("job failed", "job", r.record.Spec.ID, "error", p.Problem)
-	} else {
-		c := p.Counts
-		m.logJob("job finished", r.record, "equal", c.Equal, "sent", c.Sent, "deleted", c.Deleted, "moved", c.Moved, "unsettled", c.Unsettled())
-	}
+	m.logOutcome(r, p)
 	for {
 		now, err := m.record(ctx, r.record.Spec.ID)
 		if err == nil && now.Order == r.record.Order && now.runnable() {

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,5 +28,16 @@ func TestRun_MakesNoCallsAfterItsTokenIsDeleted(t *testing.T) {
 	})
 	if err == nil {
 		t.Error("the call succeeded")
+	}
+}
+
+func TestLogOutcome_SaysWhatTheCountsCover(t *testing.T) {
+	var log strings.Builder
+	m := &Manager{Config: Config{Log: hclog.New(&hclog.LoggerOptions{Output: &log})}}
+	r := &run{record: &record{}, began: time.Date(2026, 3, 1, 14, 5, 0, 0, time.UTC)}
+	r.record.Spec.Kind = command.JobMirror
+	m.logOutcome(r, command.JobProgress{State: command.JobDone})
+	if got := log.String(); !strings.Contains(got, "the counts cover only its last run") || !strings.Contains(got, "2026-03-01T14:05:00Z") {
+		t.Error(got)
 	}
 }
