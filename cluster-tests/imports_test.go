@@ -76,6 +76,8 @@ var importMap = []rule{
 		"store/internal/pages", "store/internal/schema", "store/raftlog",
 	},
 		"it owns the state on disk, and knows nothing about the network"},
+	{"store/subset", []string{"command", "internal/util/bytesutil"},
+		"it stores an edge's replica, which shares no format with a member's state"},
 	{"fsm", []string{"command", "store"},
 		"it must be deterministic, so no clock, setting or peer may reach it"},
 	{"transport", []string{

@@ -6,7 +6,10 @@ package command
 //
 // The level of a cluster is the lowest level of its members. The cluster rejects a joining node
 // with a lower level, and no node proposes a command that needs a higher one.
-const Level = 4
+const Level = 5
+
+// LevelEdges is the lowest command level that supports edges and the subsets of sites.
+const LevelEdges = 5
 
 // LevelSites is the lowest command level at which the leader enforces restrictions on remote sites.
 const LevelSites = 4

@@ -180,6 +180,12 @@ var (
 	// ErrNotLearner means that a request that applies only to learners was sent to a voter. Nothing
 	// was changed.
 	ErrNotLearner = sentinel("not_learner", "only a learner can be paused", "send the request to a learner; pausing a voter could cost the cluster its quorum")
+	// ErrOutsideSubset means that a request to an edge reads keys or sessions that its site does not
+	// hold. Nothing is known about whether they exist.
+	ErrOutsideSubset = sentinel("outside_subset", "this edge does not hold the requested data",
+		"send the request to a voter or a learner, or add the prefix to the site with holdfast sites set")
+	// ErrNotOnEdge means that an edge received a request that only members serve. Nothing was changed.
+	ErrNotOnEdge = sentinel("not_on_edge", "an edge does not serve this request", "send the request to a voter or a learner")
 	// ErrNotReady means that this node does not have a complete state yet.
 	ErrNotReady = sentinel("not_ready", "node is not ready", "wait until the node has joined the cluster and caught up, or try another node")
 

@@ -39,6 +39,9 @@ const (
 	RoleLearner Role = "learner"
 	// RoleSpare is a learner at the home site that replaces a dead voter.
 	RoleSpare Role = "spare"
+	// RoleEdge is a replica of a subset of the keys. It is not a member, and follows another node
+	// over a connection that it opens itself.
+	RoleEdge Role = "edge"
 )
 
 // MayVote reports whether members with this role can become voters. Such members must be at the
@@ -258,6 +261,9 @@ type ReadOptions struct {
 	// Confirmed lets a ReadConsistent read skip asking the leader. The caller sets it if the node
 	// has already completed another consistent read that began after this read arrived.
 	Confirmed bool
+	// Held lets an edge serve a listing that reaches beyond its subset, with only the keys that it
+	// holds. Members hold all keys, so it has no effect on them.
+	Held bool
 }
 
 // ReadInfo describes which node served a read, and how fresh the result is.

@@ -24,8 +24,11 @@ const (
 // sitePlaceholder stands for the name of the site in a prefix of a SitePolicy.
 const sitePlaceholder = "{site}"
 
-// SitePolicy restricts what can be changed through the nodes of a remote site. The leader enforces it. The home site is
-// never restricted.
+// MaxSubsetPrefixes is the maximum number of SitePolicy.Prefixes.
+const MaxSubsetPrefixes = 256
+
+// SitePolicy restricts what can be changed through the nodes of a remote site, and which keys its edges hold. The
+// leader enforces the former, and the node that feeds an edge the latter. The home site is never restricted.
 type SitePolicy struct {
 	// Site is the name of a site, or a pattern in which * matches any text.
 	Site string
@@ -33,6 +36,10 @@ type SitePolicy struct {
 	ReadOnly bool `json:",omitempty"`
 	// WritePrefixes are the only key prefixes that the site may change. In each, {site} stands for the site's name.
 	WritePrefixes []string `json:",omitempty"`
+	// Prefixes are the only key prefixes that the site's edges hold and may read, with {site} as in WritePrefixes. Unless
+	// ReadOnly or WritePrefixes is set, they are also the only prefixes that the site may change. A site with such a
+	// policy can have only edges, because members hold all keys.
+	Prefixes []string `json:",omitempty"`
 	// Unrestricted exempts the site from the patterns that match it.
 	Unrestricted bool `json:",omitempty"`
 }
@@ -50,30 +57,37 @@ func (p *SitePolicy) Validate() error {
 		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-_.*", r))
 	}):
 		return fmt.Errorf("%.80q is not a site name or pattern: use letters, digits, dots, dashes, underscores and *", p.Site)
-	case kinds != 1:
-		return errors.New("a policy must have exactly one of read-only, write prefixes and unrestricted")
+	case kinds > 1, kinds == 0 && len(p.Prefixes) == 0:
+		return errors.New("a policy must have prefixes, or exactly one of read-only, write prefixes and unrestricted")
+	case p.Unrestricted && len(p.Prefixes) > 0:
+		return errors.New("an unrestricted site cannot be limited to prefixes")
+	case len(p.Prefixes) > MaxSubsetPrefixes:
+		return fmt.Errorf("it has %d prefixes, and the limit is %d", len(p.Prefixes), MaxSubsetPrefixes)
 	}
-	for _, prefix := range p.WritePrefixes {
+	for _, prefix := range slices.Concat(p.WritePrefixes, p.Prefixes) {
 		switch literal := strings.ReplaceAll(prefix, sitePlaceholder, ""); {
 		case prefix == "":
-			return errors.New("a write prefix is empty, which would allow all keys")
+			return errors.New("a prefix is empty, which would allow all keys")
 		case len(prefix) > MaxKey || prefix[0] == '/' || prefix[0] < ' ':
 			return fmt.Errorf("no key can begin with %.80q", prefix)
 		case strings.ContainsAny(literal, "{}"):
-			return fmt.Errorf("the write prefix %q has a placeholder other than %s", prefix, sitePlaceholder)
+			return fmt.Errorf("the prefix %q has a placeholder other than %s", prefix, sitePlaceholder)
 		case strings.Contains(literal, "*"):
-			return fmt.Errorf("the write prefix %q contains *, but prefixes are matched literally", prefix)
+			return fmt.Errorf("the prefix %q contains *, but prefixes are matched literally", prefix)
 		}
 	}
 	return nil
 }
 
 // Matches reports whether the policy's name or pattern matches a site.
-func (p *SitePolicy) Matches(site string) bool {
-	parts := strings.Split(p.Site, "*")
+func (p *SitePolicy) Matches(site string) bool { return MatchSite(p.Site, site) }
+
+// MatchSite reports whether a site matches a name, or a pattern in which * matches any text.
+func MatchSite(pattern, site string) bool {
+	parts := strings.Split(pattern, "*")
 	rest, ok := strings.CutPrefix(site, parts[0])
 	if len(parts) == 1 {
-		return site == p.Site
+		return site == pattern
 	}
 	for _, part := range parts[1 : len(parts)-1] {
 		var found bool
@@ -85,21 +99,43 @@ func (p *SitePolicy) Matches(site string) bool {
 
 // AllowsPrefix reports whether a site may change all keys that begin with a prefix, which may be a whole key.
 func (p *SitePolicy) AllowsPrefix(site, prefix string) bool {
-	return p.Unrestricted || slices.ContainsFunc(p.WritePrefixes, func(allowed string) bool {
+	writable := p.WritePrefixes
+	if len(writable) == 0 && !p.ReadOnly {
+		writable = p.Prefixes
+	}
+	return p.Unrestricted || slices.ContainsFunc(writable, func(allowed string) bool {
 		return strings.HasPrefix(prefix, strings.ReplaceAll(allowed, sitePlaceholder, site))
 	})
+}
+
+// Subset returns the keys that the edges of a site hold under this policy, which may be nil.
+func (p *SitePolicy) Subset(site string) Subset {
+	if p == nil || len(p.Prefixes) == 0 {
+		return AllKeys()
+	}
+	prefixes := make([]string, len(p.Prefixes))
+	for i, prefix := range p.Prefixes {
+		prefixes[i] = strings.ReplaceAll(prefix, sitePlaceholder, site)
+	}
+	return NewSubset(prefixes...)
 }
 
 // Describe returns a short description of what the policy allows. If site is not empty, it replaces
 // {site}.
 func (p *SitePolicy) Describe(site string) string {
+	var parts []string
+	if len(p.Prefixes) > 0 {
+		parts = append(parts, "holds only "+strings.Join(p.Prefixes, ", "))
+	}
 	switch {
 	case p.ReadOnly:
-		return "read-only"
+		parts = append(parts, "read-only")
 	case p.Unrestricted:
-		return "unrestricted"
+		parts = append(parts, "unrestricted")
+	case len(p.WritePrefixes) > 0:
+		parts = append(parts, "writes only under "+strings.Join(p.WritePrefixes, ", "))
 	}
-	text := "writes only under " + strings.Join(p.WritePrefixes, ", ")
+	text := strings.Join(parts, "; ")
 	if site == "" {
 		return text
 	}

@@ -122,7 +122,7 @@ type ReplicaStatus struct {
 	// Running is true if the replica follows the leader whenever the leader is reachable. It is
 	// false if replication is paused or the node no longer takes part in the cluster.
 	Running bool
-	// Mode is "voter", "learner" or "leader".
+	// Mode is "voter", "learner", "leader" or "edge".
 	Mode string
 	// Status is "level" (caught up), "catching-up", "cut-off", "starting", "paused", "diverged",
 	// "damaged", "stalled" (its disk does not respond), "fenced" (another site was promoted to home
@@ -164,6 +164,24 @@ type ReplicaStatus struct {
 	FaultyLinks []FaultyLink `json:",omitempty"`
 	// TLS is the status of the node's certificate, or nil if it has none.
 	TLS *TLSState `json:",omitempty"`
+	// Edge is set if the node is an edge.
+	Edge *EdgeState `json:",omitempty"`
+}
+
+// EdgeState is the part of a ReplicaStatus that only an edge has.
+type EdgeState struct {
+	// Subset holds the prefixes that the edge serves now. A single empty prefix means all keys.
+	Subset Subset
+	// Fetching holds the prefixes of the site's policy that the edge does not serve yet.
+	Fetching []string `json:",omitempty"`
+	// Path names the nodes through which changes arrive, from the edge's upstream to a member. It is
+	// empty while the edge has no connection to a member.
+	Path []string
+	// Feeds names the edges that are connected to this one.
+	Feeds []string `json:",omitempty"`
+	// Verified is when the data was last found equal to the upstream's. It is zero if the data has
+	// not been compared since the edge started.
+	Verified time.Time `json:",omitzero"`
 }
 
 // CatchUp describes how a member last caught up with the leader.

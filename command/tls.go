@@ -28,6 +28,8 @@ type Credential struct {
 	Site, Node string
 	// Votes is true if the node may vote and lead. Otherwise it may only be a learner.
 	Votes bool
+	// Edge is true if the node may only be an edge, and not a member of any kind.
+	Edge bool
 }
 
 // Is reports whether the credential belongs to the node that sent h. Members are identified by

@@ -104,6 +104,8 @@ var errorTable = map[string]errorRow{
 	command.ErrBehind.Code:             {status: nethttp.StatusInternalServerError},
 	command.ErrNotReady.Code:           {status: nethttp.StatusServiceUnavailable},
 	command.ErrPaused.Code:             {status: nethttp.StatusServiceUnavailable},
+	command.ErrOutsideSubset.Code:      {status: nethttp.StatusMisdirectedRequest},
+	command.ErrNotOnEdge.Code:          {status: nethttp.StatusMisdirectedRequest},
 	command.ErrNotLearner.Code:         {status: nethttp.StatusConflict},
 
 	command.ErrWrongCluster.Code:     {status: nethttp.StatusInternalServerError},

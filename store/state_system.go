@@ -165,7 +165,7 @@ func (s *State) Level() uint32 {
 func (s *State) LevelUsed() (uint32, error) {
 	// This fails to compile when command.Level is raised. Add a check for the new level below, or a
 	// member could be downgraded to a version that cannot read the state.
-	const _ = uint(command.LevelSites - command.Level)
+	const _ = uint(command.LevelEdges - command.Level)
 	v, err := s.View()
 	if err != nil {
 		return 0, err

@@ -1,0 +1,117 @@
+package command
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+)
+
+// SettingsOfEdges is the prefix of the settings that hold each EdgeRecord under its Name.
+const SettingsOfEdges = SettingsOfSites + "edge/"
+
+// EdgeRecord is the cluster's record of an edge. An edge is not a member, so the record is a
+// setting. It changes only when the edge first connects, changes its address or version, or is
+// removed.
+type EdgeRecord struct {
+	// ID consists of the name and a random part that is generated with the data directory. It is
+	// empty if the edge was removed.
+	ID string `json:",omitempty"`
+	// Name is unique among all members and edges.
+	Name string
+	Site string
+	// Address is the host:port at which the other edges of the site reach this one, and HTTP is the
+	// host:port for clients. Neither has to be reachable from outside the site.
+	Address string `json:",omitempty"`
+	HTTP    string `json:",omitempty"`
+	Version string `json:",omitempty"`
+	// Barred holds the IDs of the removed edges that had this name. They cannot connect again.
+	Barred []string `json:",omitempty"`
+}
+
+// SameAs reports whether both records describe the same edge in the same way. It ignores Barred.
+func (r EdgeRecord) SameAs(o EdgeRecord) bool {
+	return r.ID == o.ID && r.Name == o.Name && r.Site == o.Site && r.Address == o.Address && r.HTTP == o.HTTP && r.Version == o.Version
+}
+
+// ReadEdge returns the record for a name, including that of a removed edge. It returns the zero
+// value if no edge ever had the name.
+func ReadEdge(v View, name string) (r EdgeRecord, err error) {
+	value, _, err := v.Setting(SettingsOfEdges + name)
+	if err == nil && len(value) > 0 {
+		if err = json.Unmarshal(value, &r); err != nil {
+			err = fmt.Errorf("decode the record of edge %s: %w", name, err)
+		}
+	}
+	return r, err
+}
+
+// ReadEdges returns the records of all edges that have not been removed, ordered by name.
+func ReadEdges(v View) ([]EdgeRecord, error) {
+	all, err := decodeSettingsUnder[EdgeRecord](v, SettingsOfEdges)
+	return slices.DeleteFunc(all, func(r EdgeRecord) bool { return r.ID == "" }), err
+}
+
+// EdgeOrigin names the edge that received a request from a client. The member that serves the edge
+// has verified the site, and passes the origin to the leader, which authorizes the request for
+// that site.
+type EdgeOrigin struct{ Node, Site string }
+
+// WithEdge returns a context whose requests to the leader are made on behalf of an edge.
+func WithEdge(ctx context.Context, o EdgeOrigin) context.Context {
+	return &valueContext[EdgeOrigin]{ctx, o}
+}
+
+// EdgeIn returns the edge on whose behalf ctx makes requests, or nil.
+func EdgeIn(ctx context.Context) *EdgeOrigin { return valueIn[EdgeOrigin](ctx) }
+
+// The states of an edge.
+const (
+	// EdgeLevel means that the edge is connected and has caught up.
+	EdgeLevel = "level"
+	// EdgeCatchingUp means that the edge is connected, and is fetching changes or its subset.
+	EdgeCatchingUp = "catching-up"
+	// EdgeUnreachable means that no member has a connection from the edge, directly or through
+	// other edges.
+	EdgeUnreachable = "unreachable"
+)
+
+// EdgeReport is what a member knows about an edge that it feeds or has fed, directly or through
+// other edges.
+type EdgeReport struct {
+	ID string
+	// State is EdgeLevel, EdgeCatchingUp or EdgeUnreachable.
+	State string
+	// Upstream is the name of the node that feeds the edge, or that last fed it. It is a member or
+	// another edge of the same site.
+	Upstream string `json:",omitempty"`
+	// Applied is a revision up to which the edge has every change that concerns it. It is 0 if no
+	// such revision is known.
+	Applied uint64
+	// LastContact is the number of seconds since a member last heard from the edge, or -1 if no
+	// running member has.
+	LastContact float64
+	// Staleness is an upper bound on the age of the edge's data in seconds, or -1 if it is unknown.
+	Staleness float64
+	// Problem describes a fault that the edge has reported, such as a disk that it cannot write.
+	Problem string `json:",omitempty"`
+}
+
+// Edge is the status of one edge, as /v1/edges returns it.
+type Edge struct {
+	Name, Site string
+	// Address, HTTP and Version are those of the edge's EdgeRecord.
+	Address, HTTP, Version string
+	EdgeReport
+}
+
+// Edges is the status of the edges of some or all sites.
+type Edges struct {
+	// Edges is ordered by site and name.
+	Edges []Edge
+	// Revision is the revision of the node that has collected the reports.
+	Revision uint64
+	// Silent lists the members that could not be asked. The edges that they feed appear as
+	// unreachable, although they may be up to date.
+	Silent []string `json:",omitempty"`
+}

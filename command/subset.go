@@ -1,0 +1,75 @@
+package command
+
+import (
+	"slices"
+	"strings"
+)
+
+// Subset is the set of keys that an edge holds: all keys that begin with one of its prefixes. The
+// prefixes are sorted, and none begins with another. The nil Subset has no keys.
+type Subset []string
+
+// AllKeys returns the subset that has every key.
+func AllKeys() Subset { return Subset{""} }
+
+// NewSubset returns the subset of the keys that begin with any of the prefixes.
+func NewSubset(prefixes ...string) (s Subset) {
+	for _, p := range slices.Sorted(slices.Values(prefixes)) {
+		if len(s) == 0 || !strings.HasPrefix(p, s[len(s)-1]) {
+			s = append(s, p)
+		}
+	}
+	return s
+}
+
+// Covers reports whether the subset has all keys that begin with prefix, which may be a whole key.
+func (s Subset) Covers(prefix string) bool {
+	i, found := slices.BinarySearch(s, prefix)
+	return found || i > 0 && strings.HasPrefix(prefix, s[i-1])
+}
+
+// Intersect returns the subset of the keys that are in both s and o.
+func (s Subset) Intersect(o Subset) Subset {
+	var both []string
+	for _, p := range slices.Concat(s, o) {
+		if s.Covers(p) && o.Covers(p) {
+			both = append(both, p)
+		}
+	}
+	return NewSubset(both...)
+}
+
+// String describes the subset for people.
+func (s Subset) String() string {
+	switch {
+	case len(s) == 0:
+		return "no keys"
+	case s[0] == "":
+		return "all keys"
+	}
+	return strings.Join(s, ", ")
+}
+
+// Versions selects the versions of keys that a replica needs in order to serve every revision from
+// Oldest to Revision. For each key, these are its changes at those revisions. Unless the key has a
+// change at exactly Oldest, they also include its last change before Oldest, if that is not a
+// delete.
+//
+// A scan yields them by ascending key, and the versions of one key from the newest to the oldest.
+type Versions struct {
+	Oldest, Revision uint64
+	// Prefix limits the scan to the keys that begin with it.
+	Prefix string
+	// From is the first key to consider. To, unless it is empty, is the key before which the scan
+	// ends.
+	From, To string
+	// Below, unless it is zero, is a version of the key From that an earlier scan has yielded. The
+	// scan continues after it.
+	Below Position
+}
+
+// After returns the selection that continues a scan after the version c.
+func (s Versions) After(c *Change) Versions {
+	s.From, s.Below = c.Record.Key, c.At
+	return s
+}

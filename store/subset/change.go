@@ -1,0 +1,69 @@
+package subset
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// AppendChange appends the encoding of c to b. The replica's file and the protocol between an edge
+// and its upstream both use it:
+//
+//	key | revision | k | previous revision | previous k | wall | author | deleted (1)
+//	[ created | flags | lock index | session | value ]   unless deleted
+//
+// Numbers are varints, and strings are a uvarint length followed by the bytes.
+func AppendChange(b []byte, c *command.Change) []byte {
+	b = AppendText(b, c.Record.Key)
+	b = AppendPosition(AppendPosition(b, c.At), c.Prev)
+	var wall int64
+	if !c.Wall.IsZero() {
+		wall = c.Wall.UnixNano()
+	}
+	b = AppendText(binary.AppendVarint(b, wall), c.Author)
+	if c.Deleted {
+		return append(b, 1)
+	}
+	r := &c.Record
+	b = append(b, 0)
+	for _, n := range [...]uint64{r.CreateRevision, r.Flags, r.LockIndex} {
+		b = binary.AppendUvarint(b, n)
+	}
+	return AppendText(AppendText(b, r.Session), r.Value)
+}
+
+// DecodeChange reads a change that AppendChange has encoded. Its value and author share memory with
+// f. The caller must check f for failure.
+func DecodeChange(f *bytesutil.Fields) (c command.Change) {
+	r := &c.Record
+	r.Key, c.At, c.Prev = string(f.Bytes()), DecodePosition(f), DecodePosition(f)
+	r.ModifyRevision = c.At.Revision
+	if wall := f.Varint(); wall != 0 {
+		c.Wall = time.Unix(0, wall)
+	}
+	if author := f.Bytes(); len(author) > 0 {
+		c.Author = author
+	}
+	if c.Deleted = f.Byte() != 0; !c.Deleted {
+		r.CreateRevision, r.Flags, r.LockIndex = f.Uvarint(), f.Uvarint(), f.Uvarint()
+		r.Session, r.Value = string(f.Bytes()), f.Bytes()
+	}
+	return c
+}
+
+// AppendPosition appends the encoding of p to b.
+func AppendPosition(b []byte, p command.Position) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, p.Revision), uint64(p.K))
+}
+
+// DecodePosition reads a position that AppendPosition has encoded.
+func DecodePosition(f *bytesutil.Fields) command.Position {
+	return command.Position{Revision: f.Uvarint(), K: uint32(f.Uvarint())}
+}
+
+// AppendText appends the length of v as a uvarint, followed by v.
+func AppendText[T string | []byte](b []byte, v T) []byte {
+	return bytesutil.AppendLarge(binary.AppendUvarint(b, uint64(len(v))), v)
+}
