@@ -109,6 +109,11 @@ type Config struct {
 	Lockouts Lockouts
 	Dial     func(ctx context.Context, address string) (net.Conn, error)
 
+	// Edges serves the routes that list and remove edges. If it is nil, the cluster has no edges.
+	Edges EdgeRegistry
+	// Edge is set if the node is an edge, and is nil on members.
+	Edge EdgeNode
+
 	// OpenAPI is the description served at /v1/openapi.json.
 	OpenAPI []byte
 	// Metrics are exported at /metrics in addition to the metrics of the API and the node.

@@ -91,3 +91,20 @@ type Operator interface {
 	// plan if the confirm argument equals the plan's confirmation text.
 	PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error)
 }
+
+// EdgeRegistry reports on the cluster's edges, and removes them. The rule of each route decides
+// which tokens may use it.
+type EdgeRegistry interface {
+	// Edges returns the status of the edges of the sites that match a name or a pattern, as defined
+	// by command.MatchSite. The pattern "*" selects all edges.
+	Edges(ctx context.Context, sites string) (command.Edges, error)
+	// RemoveEdge permanently removes the edge with the given name.
+	RemoveEdge(ctx context.Context, name string) error
+}
+
+// EdgeNode is the part of a node that only an edge has.
+type EdgeNode interface {
+	// CheckSession is called for a session that the edge does not hold. It returns nil if the
+	// session does not exist in the cluster, and otherwise the error to respond with.
+	CheckSession(ctx context.Context, id string) error
+}
