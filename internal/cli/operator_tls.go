@@ -117,11 +117,14 @@ func newJoinToken() *cobra.Command {
 		Short: "Create, list and revoke join tokens",
 		Long: `Create a join token, which lets a node without the cluster secret join a cluster
 that uses --tls auto. The token names the node's site and role, and identifies
-the cluster's CA. Pass it to the new node in HOLDFAST_JOIN_TOKEN.
+the cluster's CA. Pass it to the new node in HOLDFAST_JOIN_TOKEN. A token for an
+edge cannot be used to join as a learner, which would receive all keys.
 
 Creating a token requires the cluster secret. It requires a running cluster only
 with --register.`,
 		Example: `  holdfast operator join-token --site east --single-use --register \
+    --tls-secret-file /etc/holdfast/tls-secret
+  holdfast operator join-token --site shop-17 --role edge \
     --tls-secret-file /etc/holdfast/tls-secret`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -137,7 +140,7 @@ with --register.`,
 			}
 			token, err := authorities.SignToken(pki.JoinToken{Role: command.Role(role), Site: site, Expires: time.Now().Add(ttl), SingleUse: singleUse, Hosts: hosts})
 			if err != nil {
-				return problem.New("use voter or learner", "%w", err)
+				return problem.New("use voter, learner or edge", "%w", err)
 			}
 			parsed, err := pki.ParseToken(token)
 			if err != nil {
@@ -159,7 +162,7 @@ with --register.`,
 			return printSecret(cmd, token)
 		},
 	}
-	cmd.Flags().StringVar(&role, "role", string(command.RoleLearner), "role that the node may join with: voter or learner")
+	cmd.Flags().StringVar(&role, "role", string(command.RoleLearner), "role that the node may join with: voter, learner or edge")
 	cmd.Flags().StringVar(&site, "site", "", "site of the joining node")
 	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "lifetime of the token")
 	cmd.Flags().BoolVar(&singleUse, "single-use", false, "allow only one node to join with the token")

@@ -36,6 +36,9 @@ type uses struct {
 	mu         sync.Mutex
 	last       Use  // guarded by mu
 	unreported bool // guarded by mu
+	// reported is the time of the use that this node last reported. An edge has no other record of
+	// it, because it does not hold the stored uses. It is guarded by mu.
+	reported time.Time
 }
 
 // Used records a use of the token, and reports whether it is the first since this node started. It
@@ -64,9 +67,9 @@ func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func()
 		}
 		u := value.(*uses)
 		u.mu.Lock()
-		last, unreported := u.last, u.unreported
+		last, due := u.last, u.unreported && u.last.At.Sub(u.reported) >= usePrecision
 		u.mu.Unlock()
-		if !unreported {
+		if !due {
 			return true
 		}
 		var known Use
@@ -87,7 +90,7 @@ func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func()
 	return c, func() {
 		for u, use := range reported {
 			u.mu.Lock()
-			u.unreported = u.last != use
+			u.unreported, u.reported = u.last != use, use.At
 			u.mu.Unlock()
 		}
 	}, err

@@ -61,8 +61,11 @@ func EnrollmentOf(cert *x509.Certificate) command.Enrollment {
 	return e
 }
 
-// isMember reports whether this node knows a member with the given ID.
+// isMember reports whether this node knows a member or a registered edge with the given ID.
 func (c *Config) isMember(id string) bool {
+	if c.IsEdge != nil && c.IsEdge(id) {
+		return true
+	}
 	return c.Cluster != nil && slices.ContainsFunc(c.Cluster(), func(m command.Member) bool { return m.ID == id })
 }
 

@@ -74,7 +74,7 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 		}
 	}
 	usable := s.have != nil && s.have.Name.Node == s.cfg.ID && now.Before(s.have.Expires())
-	due := !usable || s.cfg.Token != "" && s.cfg.Role.MayVote() && !s.have.Name.Credential().Votes
+	due := !usable || s.cfg.Token != "" && !allows(s.have.Name.Role, s.cfg.role())
 	// Startup does not wait for a routine renewal, because the site may be cut off.
 	if !due && !starting {
 		due = stale || !now.Before(s.have.renewAt()) || !s.have.coversHosts(s.cfg.Hosts)

@@ -89,8 +89,9 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 		if token, err = authorities.Accept(ask.Token, now); err != nil {
 			return name, nil, err
 		}
-		if token.Site != name.Site || token.Role != name.Role && name.Role != command.RoleLearner {
-			return name, nil, fmt.Errorf("the join token is for a %s at site %s, but %s is joining as a %s at site %s", token.Role, token.Site, name.Node, name.Role, name.Site)
+		if token.Site != name.Site || !allows(token.Role, name.Role) {
+			return name, nil, fmt.Errorf("the join token is for %s at site %s, but %s is joining as %s at site %s",
+				withArticle(token.Role), token.Site, name.Node, withArticle(name.Role), name.Site)
 		}
 		enrollment.Token, granted = token.ID, token.Hosts
 	} else {
@@ -179,7 +180,7 @@ func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, admission Admission
 	if had, err = NameOf(cs.PeerCertificates[0]); err != nil {
 		return had, err
 	}
-	if had.Site != name.Site || had.Role != name.Role && name.Role != command.RoleLearner || nameOfID(had.Node) != nameOfID(name.Node) {
+	if had.Site != name.Site || !allows(had.Role, name.Role) || nameOfID(had.Node) != nameOfID(name.Node) {
 		return had, fmt.Errorf("the certificate of %s cannot be used to request a certificate for %s", had, name)
 	}
 	return had, admission.CheckNode(had.Credential(), EnrollmentOf(cs.PeerCertificates[0]))

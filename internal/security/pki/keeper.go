@@ -47,6 +47,9 @@ type Config struct {
 	// Cluster, if set, returns the cluster's members. This node uses them to reject a request for a
 	// certificate that has the name of a member at another site.
 	Cluster func() []command.Member
+	// IsEdge, if set, reports whether an edge with the given ID is registered. Renewals treat such an
+	// edge like a member.
+	IsEdge func(id string) bool
 
 	// Changed, if set, is called after the credentials have changed.
 	Changed func()
@@ -56,8 +59,11 @@ type Config struct {
 
 // role returns the role to put in the node's certificate.
 func (c *Config) role() command.Role {
-	if c.Role.MayVote() {
+	switch {
+	case c.Role.MayVote():
 		return command.RoleVoter
+	case c.Role == command.RoleEdge:
+		return command.RoleEdge
 	}
 	return command.RoleLearner
 }

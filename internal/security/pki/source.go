@@ -67,10 +67,14 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A node with the secret could issue itself any certificate, so it always issues itself a voter
+	// A node with the secret could issue itself any certificate, so a member issues itself a voter
 	// certificate, even if it is a learner. This also allows a remote site that has the secret to
-	// be promoted to the home site.
+	// be promoted to the home site. An edge is never promoted, and a voter's certificate would
+	// reserve its host names, which the edges of other sites may share.
 	name := Name{Site: s.cfg.Site, Role: command.RoleVoter, Node: s.cfg.ID}
+	if s.cfg.Role == command.RoleEdge {
+		name.Role = command.RoleEdge
+	}
 	chain, err := authorities.Issue(key.Public(), name, s.cfg.Hosts, now)
 	if err != nil {
 		return nil, err
@@ -130,8 +134,8 @@ func (s *fileSource) readFiles(now time.Time) (*Credentials, error) {
 	if n := have.Name; n.Site != s.cfg.Site || n.Node != s.cfg.ID && n.Node != s.cfg.Name {
 		return nil, fmt.Errorf("%s is the certificate of %s, but this node is %s at site %s", s.cfg.CertFile, n, s.cfg.Name, s.cfg.Site)
 	}
-	if s.cfg.Role.MayVote() && !have.Name.Credential().Votes {
-		return nil, fmt.Errorf("%s is a learner's certificate, but %s can become a voter and needs a voter's certificate", s.cfg.CertFile, s.cfg.Name)
+	if held, needed := have.Name.Role, s.cfg.role(); !allows(held, needed) {
+		return nil, fmt.Errorf("%s is %s's certificate, but %s can become %s and needs %[4]s's certificate", s.cfg.CertFile, withArticle(held), s.cfg.Name, withArticle(needed))
 	}
 	s.read, s.have = read, have
 	return have, nil

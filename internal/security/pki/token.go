@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,8 +48,8 @@ func (l Authorities) NewToken(role command.Role, site string, expires time.Time)
 
 // SignToken sets the Authority, ID and Issued fields of t, and returns the token's text.
 func (l Authorities) SignToken(t JoinToken) (string, error) {
-	if t.Role != command.RoleVoter && t.Role != command.RoleLearner {
-		return "", fmt.Errorf("the role must be voter or learner, not %q", t.Role)
+	if !slices.Contains(roles, t.Role) {
+		return "", fmt.Errorf("the role must be voter, learner or edge, not %q", t.Role)
 	}
 	t.Authority, t.ID, t.Issued, t.Expires = Fingerprint(l[0].Cert), rand.Text()[:10], time.Now().UTC(), t.Expires.UTC().Truncate(time.Second)
 	body, err := json.Marshal(t)
@@ -56,15 +57,20 @@ func (l Authorities) SignToken(t JoinToken) (string, error) {
 		return "", err
 	}
 	text := base64.RawURLEncoding.EncodeToString(body)
-	return tokenPrefix + text + "." + l[0].sign(text, t.SingleUse), nil
+	return tokenPrefix + text + "." + l[0].sign(text, t), nil
 }
 
-func (a *Authority) sign(text string, singleUse bool) string {
+// sign returns the signature of text, which is the encoding of t.
+func (a *Authority) sign(text string, t JoinToken) string {
 	h := hmac.New(sha256.New, a.token)
 	// Earlier versions do not know single-use tokens, and would accept one any number of times.
 	// Sign these tokens differently, so that those versions reject them.
-	if singleUse {
+	if t.SingleUse {
 		h.Write([]byte("single-use:"))
+	}
+	// Likewise, versions that do not know edges would issue a learner's certificate for any token.
+	if t.Role == command.RoleEdge {
+		h.Write([]byte("edge:"))
 	}
 	h.Write([]byte(text))
 	return base64.RawURLEncoding.EncodeToString(h.Sum(nil)[:16])
@@ -95,7 +101,7 @@ func (l Authorities) Accept(text string, now time.Time) (JoinToken, error) {
 	}
 	encoded, signature, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(text), tokenPrefix), ".")
 	for _, a := range l {
-		if hmac.Equal([]byte(a.sign(encoded, t.SingleUse)), []byte(signature)) {
+		if hmac.Equal([]byte(a.sign(encoded, t)), []byte(signature)) {
 			if now.After(t.Expires) {
 				return t, fmt.Errorf("the join token expired at %s: create a new one with 'holdfast operator join-token'", t.Expires.Format(time.RFC3339))
 			}
