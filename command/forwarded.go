@@ -48,7 +48,8 @@ type Forwarded struct {
 	Author *Author
 	// Proof is nil if the forwarding node sent none.
 	Proof *Proof
-	// Node and Site identify the forwarding node. They are taken from its connection.
+	// Node and Site identify the forwarding node. They are taken from its connection. If that
+	// node acts for an edge, they identify the edge, and Voter and Lenient are false.
 	Node, Site string
 	// Voter is true if the forwarding node may vote at the home site. Such a node could become the
 	// leader itself, so the leader trusts its claims.

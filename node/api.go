@@ -173,6 +173,10 @@ func (n *Node) AwaitWrite(ctx context.Context, res command.Result) bool {
 // After command.ErrOutcomeUnknown, the write may or may not take effect. It means that the leader
 // or the connection failed while the write was in flight, and this node did not learn the outcome
 // in time.
+//
+// If ctx names an edge (see command.WithEdge), the leader authorizes the write for that edge, even
+// if this node is the leader. It rejects the write with command.ErrForbidden, command.ErrNotOnEdge
+// or command.ErrOutsideSubset, after which nothing was written.
 func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	return n.writes.Propose(ctx, c)
 }
@@ -228,6 +232,36 @@ func (n *Node) MayLead() bool { return n.handover.MayLead() }
 // would have no healthy majority, and command.ErrNoLeader if no leader was found.
 func (n *Node) RemovePeer(ctx context.Context, id, address string) error {
 	return n.roster.RemovePeer(ctx, id, address)
+}
+
+// RegisterEdge records an edge that has connected to this node, and does nothing if the record is
+// unchanged. It ignores r.Barred. An edge with a new ID replaces the one with the same name and
+// site, unless that one is connected. This node's own state may not show the record yet when
+// RegisterEdge returns.
+//
+// Besides command.ErrNoLeader and command.ErrPaused, it returns these errors:
+//
+//   - command.ErrInvalidCommand: a field is malformed.
+//   - command.ErrCommandLevel: a member does not support edges.
+//   - command.ErrRemoved: the edge was removed.
+//   - command.ErrNameInUse: a member, an edge of another site or a connected edge has the name.
+//   - command.ErrForbidden: a policy restricts this node's site, so it may not feed edges.
+func (n *Node) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
+	return n.roster.edges.RegisterEdge(ctx, r)
+}
+
+// RemoveEdge permanently removes the edge with the given name, which cannot register again under its
+// old ID. It returns command.ErrNoTarget if there is no such edge.
+func (n *Node) RemoveEdge(ctx context.Context, name string) error {
+	return n.roster.edges.RemoveEdge(ctx, name)
+}
+
+// Edges returns the status of the registered edges whose site matches a name or a pattern, as
+// defined by command.MatchSite. It combines the Config.EdgeReports of all members that can feed
+// edges, none of which is older than the call. It works without a leader, and contacts no other
+// node if no edge matches.
+func (n *Node) Edges(ctx context.Context, sites string) (command.Edges, error) {
+	return n.roster.edges.survey.Edges(ctx, sites)
 }
 
 // Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no
@@ -359,7 +393,8 @@ func (n *Node) Replicas(ctx context.Context) ([]command.Replica, error) {
 // only looked up.
 //
 // RenewSession returns command.ErrSessionNotFound if the session has expired or was destroyed, and
-// command.ErrNoLeader if no leader was found.
+// command.ErrNoLeader if no leader was found. If ctx names an edge, the renewal is authorized like
+// a write in [Node.Propose].
 func (n *Node) RenewSession(ctx context.Context, id string) (command.Session, error) {
 	return n.sessions.RenewSession(ctx, id)
 }

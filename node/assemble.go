@@ -104,7 +104,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	n.tracer = writeTracer{env: e, state: p.State, gate: &n.gate, router: &n.router, notices: map[string]int{}}
 	n.sessions = sessions{
 		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &n.cluster, guard: &n.guard,
-		reads: &n.reads, gate: &n.gate, router: &n.router,
+		reads: &n.reads, gate: &n.gate, authorizer: &n.authorizer, router: &n.router,
 	}
 	n.sessions.timers = n.sessions.newSessionTimers()
 	n.restorer = restorer{
@@ -152,6 +152,12 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,
 		reads: &n.reads, writes: &n.writes, handover: &n.handover, health: &n.health, raft: &n.raft,
 		router: &n.router, turn: make(chan struct{}, 1),
+	}
+	n.roster.edges = edgeRegistry{
+		env: e, state: p.State, cluster: &n.cluster, router: &n.router, writes: &n.writes, authorizer: &n.authorizer,
+		survey: edgeSurvey{
+			env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser, authorizer: &n.authorizer,
+		},
 	}
 	n.health = healthMonitor{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, router: &n.router,

@@ -31,6 +31,7 @@ const (
 	methodProposeTraced   uint8 = 15  // like methodPropose, preceded by a span context
 	methodTraceEntry      uint8 = 16  // span context, entry index -> nothing; sent by the leader
 	methodOnBehalf        uint8 = 17  // a client's credentials and another call; see router_forward.go
+	methodForEdge         uint8 = 18  // an edge and another call; see edge_forward.go
 	methodReplicas        uint8 = 30  // nothing -> []command.Replica; leader only
 	methodLag             uint8 = 35  // nothing -> command.LagHistory
 	methodWaiters         uint8 = 36  // nothing -> command.Waiters of the called node
@@ -54,6 +55,10 @@ const (
 	methodJournals        uint8 = 74  // nothing -> []command.Journal; leader only
 	methodJobs            uint8 = 90  // the request and response of Config.Jobs
 	methodAdmission       uint8 = 100 // admissionChange -> command.LockoutResult; leader only
+	methodRegisterEdge    uint8 = 110 // command.EdgeRecord -> nothing; leader only
+	methodRemoveEdge      uint8 = 111 // edgeRemoval -> nothing; leader only
+	methodEdgeReports     uint8 = 112 // site or pattern -> edgeReports of the called node
+	methodAllEdgeReports  uint8 = 113 // site or pattern -> edgeReports of all members; sent to the leader
 )
 
 // Call serves a request from another node. It implements the transport's handler, and blocks until
@@ -64,11 +69,15 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if method == methodOnBehalf {
-		var err error
-		if ctx, method, req, err = unwrapCall(ctx, req); err != nil {
-			return nil, err
-		}
+	var err error
+	switch method {
+	case methodOnBehalf:
+		ctx, method, req, err = unwrapCall(ctx, req)
+	case methodForEdge:
+		ctx, method, req, err = unwrapForEdge(ctx, req)
+	}
+	if err != nil {
+		return nil, err
 	}
 	n.traffic.asked(from.ID, method)
 	return n.retryWhileTakingOffice(ctx, func() ([]byte, error) { return n.answer(ctx, from, method, req) })
@@ -92,7 +101,7 @@ func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, er
 }
 
 // voterOnlyMethods lists the methods that a peer with a learner's certificate may not call.
-var voterOnlyMethods = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodTraceEntry, methodRestart}
+var voterOnlyMethods = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodRemoveEdge, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodTraceEntry, methodRestart}
 
 // answer authorizes a request and routes it to the component that serves its method.
 func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
@@ -179,6 +188,14 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return answerWith(ctx, req, func(_ context.Context, c taskClaim) (bool, error) { return n.tasks.grantLease(from.ID, c) })
 	case methodAdmission:
 		return n.lockouts.answerAdmission(ctx, from, req)
+	case methodRegisterEdge:
+		return n.roster.edges.answerRegister(ctx, from, req)
+	case methodRemoveEdge:
+		return n.roster.edges.answerRemove(ctx, req)
+	case methodEdgeReports:
+		return serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.roster.edges.survey.local(sites)) })
+	case methodAllEdgeReports:
+		return answerWith(ctx, req, n.roster.edges.survey.gather)
 	case methodJobs:
 		return n.tasks.answerJobs(ctx, req)
 	case methodTasks:

@@ -99,6 +99,9 @@ type Config struct {
 	// Authorize, when set, is called on the leader for each request that another node forwards. It returns the verified
 	// author, or command.ErrForbidden.
 	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)
+	// EdgeReports, if set, returns what this node knows about the edges that it feeds or has fed, by their names. It
+	// returns only the edges whose site matches a name or a pattern, as defined by command.MatchSite.
+	EdgeReports func(sites string) map[string]command.EdgeReport
 	// Jobs, if set, serves the requests that are sent to this node with [Node.AskJobs].
 	Jobs func(ctx context.Context, question []byte) ([]byte, error)
 	// Tracer, if set, records spans for the writes whose context has a sampled span.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -35,6 +36,11 @@ func newEnv(cfg Config) *env {
 	e := &env{cfg: cfg, id: cfg.Self.ID, log: cfg.Log, fatal: make(chan error, 1)}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	return e
+}
+
+// self identifies this node as the sender of a request that it serves itself.
+func (e *env) self() command.Hello {
+	return command.Hello{ID: e.id, Name: e.cfg.Self.Name, Site: e.cfg.Self.Site}
 }
 
 func (e *env) spawn(fn func()) { e.loops.Go(fn) }

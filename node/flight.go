@@ -60,3 +60,37 @@ func (f *flight[T]) work(fn func() (T, error)) {
 		close(r.done)
 	}
 }
+
+// flights holds a flight for each key that has callers.
+type flights[T any] struct {
+	mu    sync.Mutex
+	byKey map[string]*keyedFlight[T] // guarded by mu
+}
+
+type keyedFlight[T any] struct {
+	flight[T]
+	callers int // guarded by flights.mu
+}
+
+// do is like flight.do, but shares runs only among the callers that pass the same key.
+func (fs *flights[T]) do(ctx context.Context, key string, fn func() (T, error)) (T, error) {
+	fs.mu.Lock()
+	f := fs.byKey[key]
+	if f == nil {
+		if fs.byKey == nil {
+			fs.byKey = map[string]*keyedFlight[T]{}
+		}
+		f = &keyedFlight[T]{}
+		fs.byKey[key] = f
+	}
+	f.callers++
+	fs.mu.Unlock()
+	defer func() {
+		fs.mu.Lock()
+		defer fs.mu.Unlock()
+		if f.callers--; f.callers == 0 {
+			delete(fs.byKey, key)
+		}
+	}()
+	return f.do(ctx, fn)
+}

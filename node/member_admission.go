@@ -35,7 +35,8 @@ type roster struct {
 	}
 	router *router
 
-	turn chan struct{} // semaphore of capacity 1; see lockMembers
+	edges edgeRegistry
+	turn  chan struct{} // semaphore of capacity 1; see lockMembers
 }
 
 // joined is the response to a join request.
@@ -69,6 +70,11 @@ func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		return joined{}, err
 	}
 	defer unlock()
+	unlockName, err := ro.edges.names.lock(ctx, j.Member.Name)
+	if err != nil {
+		return joined{}, err
+	}
+	defer unlockName()
 	cluster, members, err := ro.cluster.clusterTable()
 	if err != nil {
 		return joined{}, err
@@ -122,6 +128,12 @@ func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	}
 	if err := ro.checkLevel(m, members); err != nil {
 		return "", err
+	}
+	// An existing member already holds all keys, and must still be able to update its entry.
+	if !slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID && old.Name == m.Name && old.Site == m.Site }) {
+		if err := ro.edges.admitMember(m); err != nil {
+			return "", err
+		}
 	}
 	for _, old := range members {
 		// The same ID at the same address is the member itself. The same ID at another address

@@ -100,7 +100,7 @@ func permanent(err error) bool {
 	if errors.As(err, &refusal) && refusal.OfPeer() || errors.Is(err, command.ErrStaleEpoch) || errors.Is(err, command.ErrWentBack) {
 		return false
 	}
-	return command.Permanent(err)
+	return command.Permanent(err) || errors.Is(err, command.ErrForbidden) // see admitMember
 }
 
 // joinStep takes the next step toward membership. done is true if the node is a member and its

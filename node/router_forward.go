@@ -22,11 +22,15 @@ const (
 )
 
 // onBehalfMethods lists the methods that may be wrapped.
-var onBehalfMethods = []uint8{methodPropose, methodProposeTraced, methodRenew, methodTransfer, methodRemove, methodAdmission, methodAckJournal}
+var onBehalfMethods = []uint8{methodPropose, methodProposeTraced, methodRenew, methodTransfer, methodRemove, methodRemoveEdge, methodAdmission, methodAckJournal}
 
 // callMember sends a request to another member. If ctx has a client's credentials and the method is
-// in onBehalfMethods, the request includes them.
+// in onBehalfMethods, the request includes them. Likewise, it names the edge in ctx if the method is
+// in forEdgeMethods.
 func (rt *router) callMember(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
+	if edge := command.EdgeIn(ctx); edge != nil && slices.Contains(forEdgeMethods, method) {
+		return rt.callForEdge(ctx, id, edge, method, req)
+	}
 	proof := command.ProofOf(ctx)
 	if proof == nil || !slices.Contains(onBehalfMethods, method) {
 		return rt.transport.Call(ctx, id, method, req)
@@ -39,6 +43,12 @@ func (rt *router) callMember(ctx context.Context, id string, method uint8, req [
 			return answer, err
 		}
 	}
+	wrapped := appendProof(make([]byte, 0, 2+binary.MaxVarintLen64+len(proof.Secret)+len(req)), method, proof)
+	return rt.transport.Call(ctx, id, methodOnBehalf, bytesutil.AppendLarge(wrapped, req))
+}
+
+// appendProof appends the part of a methodOnBehalf request that precedes the wrapped request.
+func appendProof(b []byte, method uint8, proof *command.Proof) []byte {
 	var flags byte
 	if proof.Restore {
 		flags |= proofRestore
@@ -49,9 +59,7 @@ func (rt *router) callMember(ctx context.Context, id string, method uint8, req [
 	if proof.Operator {
 		flags |= proofOperator
 	}
-	wrapped := append(make([]byte, 0, 2+binary.MaxVarintLen64+len(proof.Secret)+len(req)), method, flags)
-	wrapped = append(binary.AppendUvarint(wrapped, uint64(len(proof.Secret))), proof.Secret...)
-	return rt.transport.Call(ctx, id, methodOnBehalf, bytesutil.AppendLarge(wrapped, req))
+	return append(binary.AppendUvarint(append(b, method, flags), uint64(len(proof.Secret))), proof.Secret...)
 }
 
 // unwrapCall decodes a methodOnBehalf request. The returned context has the client's credentials.

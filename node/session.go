@@ -23,6 +23,9 @@ type sessions struct {
 	gate interface {
 		expireSession(term uint64, id string) error
 	}
+	authorizer interface {
+		authorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) error
+	}
 	router *router
 
 	timers      *sessiontimer.Timers
@@ -62,6 +65,11 @@ func (ss *sessions) RenewSession(ctx context.Context, id string) (command.Sessio
 	var session command.Session
 	err := ss.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {
 		if leader == ss.id {
+			if command.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
+				if err := ss.authorizer.authorizeCall(ctx, ss.self(), methodRenew, []byte(id)); err != nil {
+					return err
+				}
+			}
 			session, err = ss.renew(ctx, id)
 			return err
 		}

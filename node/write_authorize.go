@@ -109,36 +109,57 @@ func (az *authorizer) votesAtHome(peer command.Hello, home string) bool {
 	return !peer.MayOnlyLearn && (m.Role.MayVote() && m.Site == home || az.cluster.IsVoter(peer.ID))
 }
 
-// authorize returns command.ErrForbidden unless the leader allows a request that a peer has forwarded. Otherwise it returns
-// the request's verified author, which may be nil.
-func (az *authorizer) authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error) {
-	// Only a leader that has applied its term's first entry is certain to have the current rules.
+// leaderRules is like currentSiteRules, but returns command.ErrNotLeader unless this node is the
+// leader and has applied its term's first entry. Only then is it certain to have the current rules.
+func (az *authorizer) leaderRules() (*siteRules, error) {
 	if !az.cluster.isLeader() || az.cluster.takingOffice() {
 		return nil, command.ErrNotLeader
 	}
-	rules, err := az.currentSiteRules()
+	return az.currentSiteRules()
+}
+
+// nameAndSite identifies a peer by the members table, or by its handshake if it is not a member.
+func (az *authorizer) nameAndSite(peer command.Hello) (name, site string) {
+	if m, ok := az.cluster.member(peer.ID); ok {
+		return m.Name, m.Site
+	}
+	return peer.Name, peer.Site
+}
+
+// authorize returns command.ErrForbidden unless the leader allows a request that a peer has forwarded. Otherwise it returns
+// the request's verified author, which may be nil. If ctx names an edge, the request is authorized for that edge.
+func (az *authorizer) authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error) {
+	rules, err := az.leaderRules()
 	if err != nil {
 		return nil, err
 	}
-	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = from.Name, from.Site, command.ProofOf(ctx), az.votesAtHome(from, rules.home), !rules.proofsRequired
-	if m, ok := az.cluster.member(from.ID); ok {
-		f.Node, f.Site = m.Name, m.Site
+	if edge := command.EdgeIn(ctx); edge != nil {
+		return az.authorizeEdge(ctx, rules, from, *edge, f)
 	}
+	f.Node, f.Site = az.nameAndSite(from)
+	f.Proof, f.Voter, f.Lenient = command.ProofOf(ctx), az.votesAtHome(from, rules.home), !rules.proofsRequired
 	if f.Action == command.ActionWrite && f.Proof == nil && az.isHousekeeping(from.ID, f.Command) {
 		return nil, nil
 	}
-	if p := rules.restriction(f.Site); p != nil {
-		if err := az.applySitePolicy(p, &f); err != nil {
-			return nil, err
-		}
-	}
-	author := f.Author
-	if az.cfg.Authorize != nil {
-		if author, err = az.cfg.Authorize(ctx, &f); err != nil {
-			return nil, err
-		}
+	author, err := az.applyPolicyAndACL(ctx, rules.restriction(f.Site), &f)
+	if err != nil {
+		return nil, err
 	}
 	return rules.origin(author, f.Command, f.Node, f.Site), nil
+}
+
+// applyPolicyAndACL checks a request against a site policy, which may be nil, and against the
+// client's token. It returns the verified author, which may be nil.
+func (az *authorizer) applyPolicyAndACL(ctx context.Context, p *command.SitePolicy, f *command.Forwarded) (*command.Author, error) {
+	if p != nil {
+		if err := az.applySitePolicy(p, f); err != nil {
+			return nil, err
+		}
+	}
+	if az.cfg.Authorize == nil {
+		return f.Author, nil
+	}
+	return az.cfg.Authorize(ctx, f)
 }
 
 // isHousekeeping reports whether a member may propose c without a client's credentials. Such a
@@ -164,7 +185,7 @@ func (az *authorizer) authorizeCall(ctx context.Context, from command.Hello, met
 	switch method {
 	case methodRenew:
 		f.Action, f.Command = command.ActionRenew, &command.SessionDestroy{ID: string(req)}
-	case methodTransfer, methodRemove, methodAdmission:
+	case methodTransfer, methodRemove, methodRemoveEdge, methodAdmission:
 		f.Action = command.ActionOperate
 	case methodAckJournal:
 		var ack struct{ Name string }

@@ -96,6 +96,9 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		return err
 	})
 	pr.availability.recordWrite(len(w.Encoded), lost, err)
+	if command.EdgeIn(ctx) != nil {
+		res = resultForEdge(c, res)
+	}
 	return res, notWritten(err)
 }
 
@@ -126,6 +129,11 @@ func (pr *proposer) ownAuthor(ctx context.Context, c command.Command) []byte {
 func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w groupcommit.Write, leader string) (command.Result, error) {
 	applied, _ := pr.state.Applied()
 	if leader == pr.id {
+		if command.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
+			if _, err := pr.authorizeProposal(ctx, pr.self(), &w); err != nil {
+				return command.Result{}, err
+			}
+		}
 		if !pr.pendingWrites.Send(tracked, w.Term, applied, nil) {
 			return command.Result{}, command.ErrNotLeader
 		}
@@ -165,23 +173,7 @@ func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req [
 		return nil, command.ErrInvalidCommand.With("truncated proposal of %d bytes", len(req))
 	}
 	w := groupcommit.Write{Term: binary.BigEndian.Uint64(req), Encoded: req[8:]}
-	// Validate the command before it can reach the log. An entry that cannot be applied would stop
-	// every node, and again after each restart.
-	p, rest, err := command.DecodeProposal(w.Encoded)
-	if err == nil && len(rest) > 0 {
-		err = fmt.Errorf("%d unexpected trailing bytes", len(rest))
-	}
-	if err != nil {
-		return nil, command.ErrInvalidCommand.With("%v", err)
-	}
-	c := p.Command
-	if err := command.Validate(c); err != nil {
-		return nil, err
-	}
-	author, err := pr.authorizer.authorize(ctx, from, command.Forwarded{Command: c, Author: command.DecodeAuthor(p.Author)})
-	if from.MayOnlyLearn && !command.TraitsOf(c).FromLearner && err == nil {
-		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot restore a snapshot file or change the cluster's settings", from.Name)
-	}
+	p, err := pr.authorizeProposal(ctx, from, &w)
 	if errors.Is(err, command.ErrForbidden) && command.ProofOf(ctx) == nil && pr.authorizer.requiresProofs() {
 		return nil, err // see callMember
 	} else if errors.Is(err, command.ErrForbidden) {
@@ -190,11 +182,36 @@ func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req [
 	} else if err != nil {
 		return nil, err
 	}
+	return pr.commitForwarded(ctx, from, w, &p)
+}
+
+// authorizeProposal decodes, validates and authorizes the proposal in w on the leader. It replaces
+// the proposal's author with the one that it has verified.
+func (pr *proposer) authorizeProposal(ctx context.Context, from command.Hello, w *groupcommit.Write) (command.Proposal, error) {
+	// Validate the command before it can reach the log. An entry that cannot be applied would stop
+	// every node, and again after each restart.
+	p, rest, err := command.DecodeProposal(w.Encoded)
+	if err == nil && len(rest) > 0 {
+		err = fmt.Errorf("%d unexpected trailing bytes", len(rest))
+	}
+	if err != nil {
+		return p, command.ErrInvalidCommand.With("%v", err)
+	}
+	if err := command.Validate(p.Command); err != nil {
+		return p, err
+	}
+	author, err := pr.authorizer.authorize(ctx, from, command.Forwarded{Command: p.Command, Author: command.DecodeAuthor(p.Author)})
+	if err != nil {
+		return p, err
+	}
+	if from.MayOnlyLearn && !command.TraitsOf(p.Command).FromLearner {
+		return p, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot restore a snapshot file or change the cluster's settings", from.Name)
+	}
 	if verified := author.Encode(); !bytes.Equal(verified, p.Author) && pr.state.Level() >= command.LevelTokens {
 		p.Author = verified
 		w.Encoded = command.AppendProposal(nil, &p)
 	}
-	return pr.commitForwarded(ctx, from, w, &p)
+	return p, nil
 }
 
 // commitForwarded commits an authorized write from another node, and returns the encoded result.
@@ -227,9 +244,7 @@ func describe(w *groupcommit.Write, c command.Command) {
 	t := command.TraitsOf(c)
 	w.Grows, w.Adds = t.Growth == command.GrowsData, t.Growth != command.GrowsNothing
 	w.Ends, w.Once, w.Level = t.EndsSession, t.OnceKey, t.Level
-	if once, ok := c.(*command.Once); ok {
-		c = once.Command // cost needs the transaction itself
-	}
+	c = withoutOnce(c) // cost needs the transaction itself
 	for op := range command.Ops(c) {
 		w.Deletes = w.Deletes || op.Verb.Deletes()
 		if op.Verb.Gets() || op.Verb.IsTree() {

@@ -64,11 +64,14 @@ func (s *sitePolicyCheck) forbids(c command.Command) (what string, err error) {
 	return "change the cluster's settings, tokens or jobs, or restore it", nil
 }
 
-// forbidsNode restricts a site to the sessions of its own nodes. Its result is like that of
-// forbids.
+// forbidsNode restricts a site to the sessions of its own members and edges. Its result is like
+// that of forbids.
 func (s *sitePolicyCheck) forbidsNode(node, verb string) (string, error) {
 	members, err := s.state.Members()
 	if err != nil || slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == node && m.Site == s.site }) {
+		return "", err
+	}
+	if own, err := isEdgeOf(s.state, node, s.site); own || err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("%s a session of %q, which is not one of its nodes", verb, node), nil

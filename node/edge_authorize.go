@@ -1,0 +1,162 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// authorizeEdge is like authorize, for a request that the member named by feeder makes on behalf of
+// an edge. It never trusts the request as it would a voter's, even if the feeder is the leader.
+func (az *authorizer) authorizeEdge(ctx context.Context, rules *siteRules, feeder command.Hello, edge command.EdgeOrigin, f command.Forwarded) (*command.Author, error) {
+	if err := az.checkFeeder(rules, feeder); err != nil {
+		return nil, err
+	}
+	policy := rules.restriction(edge.Site)
+	if err := az.checkEdgeRequest(edge, policy.Subset(edge.Site), f.Command); err != nil || recordsOnlyUses(f.Command) {
+		return nil, err
+	}
+	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = edge.Node, edge.Site, command.ProofOf(ctx), false, false
+	author, err := az.applyPolicyAndACL(ctx, policy, &f)
+	if err != nil {
+		return nil, err
+	}
+	return rules.origin(cmp.Or(author, &command.Author{}), f.Command, edge.Node, edge.Site), nil
+}
+
+// checkFeeder returns command.ErrForbidden if a member may not act for edges. A member at a
+// restricted site could otherwise escape its policy by naming an edge of another site.
+func (az *authorizer) checkFeeder(rules *siteRules, member command.Hello) error {
+	name, site := az.nameAndSite(member)
+	if p := rules.restriction(site); p != nil {
+		return command.ErrForbidden.With("%s may not feed edges, because the site policy %q restricts its site %s; connect the edge to a node at another site", name, p.Site, site)
+	}
+	return nil
+}
+
+// checkEdgeRequest applies the rules that hold for every edge, with or without a site policy.
+func (az *authorizer) checkEdgeRequest(edge command.EdgeOrigin, subset command.Subset, c command.Command) error {
+	v, err := az.guard.View()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	switch registered, err := isEdgeOf(v, edge.Node, edge.Site); {
+	case err != nil:
+		return err
+	case !registered:
+		return command.ErrForbidden.With("%.80q is not a registered edge of site %.80q", edge.Node, edge.Site)
+	case recordsOnlyUses(c):
+		return nil
+	case !command.IsData(c) || withoutOnce(c).Kind() == command.KindTransfer:
+		return command.ErrNotOnEdge.With("only keys and sessions can be changed through %s", edge.Node)
+	}
+	for key, writes := range command.NamedKeys(c) {
+		if !writes && !subset.Covers(key) {
+			return command.ErrOutsideSubset.With("site %s may not read %q, because it holds only %s", edge.Site, key, subset)
+		}
+	}
+	return checkEdgeSessions(v, edge.Site, c)
+}
+
+// checkEdgeSessions returns command.ErrForbidden if c creates or uses a session that does not
+// belong to an edge of the site.
+func checkEdgeSessions(v command.View, site string, c command.Command) error {
+	traits := command.TraitsOf(c)
+	if s := traits.CreatesSession; s != nil {
+		own, err := isEdgeOf(v, s.Node, site)
+		if err == nil && !own {
+			return command.ErrForbidden.With("site %s may not create a session of %q, which is not one of its edges", site, s.Node)
+		}
+		return err
+	}
+	if traits.EndsSession != "" {
+		return checkEdgeSession(v, site, traits.EndsSession)
+	}
+	for op := range command.Ops(c) {
+		if op.Verb == command.VerbLock || op.Verb == command.VerbUnlock {
+			if err := checkEdgeSession(v, site, op.Session); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkEdgeSession returns command.ErrForbidden if a session exists, and does not belong to an edge
+// of the site.
+func checkEdgeSession(v command.View, site, id string) error {
+	session, err := v.Session(id)
+	if errors.Is(err, command.ErrSessionNotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	own, err := isEdgeOf(v, session.Node, site)
+	if err == nil && !own {
+		return command.ErrForbidden.With("site %s may not use session %s, which does not belong to one of its edges", site, id)
+	}
+	return err
+}
+
+// isEdgeOf reports whether an edge with the given name is registered at a site.
+func isEdgeOf(v command.View, name, site string) (bool, error) {
+	r, err := command.ReadEdge(v, name)
+	return r.ID != "" && r.Site == site, err
+}
+
+// recordsOnlyUses reports whether c only records when tokens were last used.
+func recordsOnlyUses(c command.Command) bool {
+	settings, ok := c.(*command.SettingsChange)
+	return ok && !slices.ContainsFunc(settings.Changes, func(s command.SettingChange) bool {
+		return !strings.HasPrefix(s.Name, command.SettingsOfUses)
+	})
+}
+
+// withoutOnce returns the command that c makes idempotent, or c itself if it has no idempotency key.
+func withoutOnce(c command.Command) command.Command {
+	if once, ok := c.(*command.Once); ok {
+		return once.Command
+	}
+	return c
+}
+
+// resultForEdge returns the result of c as an edge may see it. The state machine
+// recognizes a repeated request by a hash that the sender supplies. An edge could therefore present
+// the idempotency key and the hash of another site's transaction together with a harmless command,
+// and get that transaction's records. Such a result is replaced by command.ErrKeyReused. The keys
+// are not separated by site instead, because a client may repeat its request at any node.
+func resultForEdge(c command.Command, res command.Result) command.Result {
+	if c.Kind() != command.KindOnce || res.Txn == nil {
+		return res
+	}
+	txn, ok := withoutOnce(c).(*command.Txn)
+	if !ok || slices.ContainsFunc(res.Txn.Records, func(rec command.Record) bool { return !mayReturn(txn, &rec) }) ||
+		slices.ContainsFunc(res.Txn.Errors, func(e command.TxnError) bool { return !mayFailWith(txn, e) }) {
+		return command.Result{Err: command.ErrKeyReused}
+	}
+	return res
+}
+
+// mayReturn reports whether an operation of txn can return rec.
+func mayReturn(txn *command.Txn, rec *command.Record) bool {
+	return slices.ContainsFunc(txn.Ops, func(op command.TxnOp) bool {
+		names := op.Key == rec.Key || op.Verb == command.VerbGetTree && strings.HasPrefix(rec.Key, op.Key)
+		return names && (op.Verb.Gets() || len(rec.Value) == 0)
+	})
+}
+
+// mayFailWith reports whether e can be an error of txn. The first quoted text in an error is always
+// the key or the session of the operation that failed.
+func mayFailWith(txn *command.Txn, e command.TxnError) bool {
+	if e.Op < 0 || e.Op >= len(txn.Ops) {
+		return false
+	}
+	op, quote := &txn.Ops[e.Op], strings.IndexByte(e.What, '"')
+	return quote < 0 || strings.HasPrefix(e.What[quote:], strconv.Quote(op.Key)) || e.What == "invalid session "+strconv.Quote(op.Session)
+}

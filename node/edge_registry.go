@@ -1,0 +1,275 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// edgeRegistry registers and removes edges. The leader decides each request from its own state, and
+// stores the record with a check-and-set, so that requests for different names run concurrently.
+type edgeRegistry struct {
+	*env
+	state      StateReader
+	cluster    *clusterView
+	router     *router
+	writes     commandProposer
+	authorizer interface {
+		leaderRules() (*siteRules, error)
+		checkFeeder(rules *siteRules, member command.Hello) error
+	}
+
+	survey edgeSurvey
+	names  nameLocks
+}
+
+// RegisterEdge implements [Node.RegisterEdge].
+func (er *edgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
+	if err := validateEdge(r); err != nil {
+		return err
+	}
+	r.Barred = nil
+	return er.router.withLeader(ctx, func(ctx context.Context, leader string) error {
+		_, err := er.router.callOn(ctx, leader, methodRegisterEdge, mustEncode(r), func(ctx context.Context, _ []byte) ([]byte, error) {
+			return nil, er.register(ctx, er.self(), r)
+		})
+		return retryIfLost(er.router.explainEdgeCall(leader, err))
+	})
+}
+
+func (er *edgeRegistry) answerRegister(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+	return serve(req, func(r command.EdgeRecord) ([]byte, error) {
+		if err := validateEdge(r); err != nil {
+			return nil, err
+		}
+		return nil, er.register(ctx, from, r)
+	})
+}
+
+var (
+	// namePattern matches the valid names of nodes and sites.
+	namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+	// randomPattern matches the part of a node's ID that follows its name and a hyphen.
+	randomPattern = regexp.MustCompile(`^[A-Za-z0-9]{1,64}$`)
+	// labelPattern matches an edge's addresses and version, which are shown to operators.
+	labelPattern = regexp.MustCompile(`^[ -~]{0,300}$`)
+)
+
+// validateEdge returns command.ErrInvalidCommand if a field of r is malformed.
+func validateEdge(r command.EdgeRecord) error {
+	random, named := strings.CutPrefix(r.ID, r.Name+"-")
+	switch {
+	case !namePattern.MatchString(r.Name):
+		return command.ErrInvalidCommand.With("%.80q is not a valid name for an edge", r.Name)
+	case !namePattern.MatchString(r.Site):
+		return command.ErrInvalidCommand.With("%.80q is not a valid name for a site", r.Site)
+	case !named || !randomPattern.MatchString(random):
+		return command.ErrInvalidCommand.With("the ID %.80q does not consist of the name %s, a hyphen and a random part", r.ID, r.Name)
+	case !labelPattern.MatchString(r.Address) || !labelPattern.MatchString(r.HTTP) || !labelPattern.MatchString(r.Version):
+		return command.ErrInvalidCommand.With("the addresses and the version of edge %s must each be at most 300 printable ASCII characters", r.Name)
+	}
+	return nil
+}
+
+// register implements RegisterEdge on the leader, for the member that feeds the edge.
+func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r command.EdgeRecord) error {
+	unlock, err := er.names.lock(ctx, r.Name)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	rules, err := er.authorizer.leaderRules()
+	if err != nil {
+		return err
+	}
+	if err := er.authorizer.checkFeeder(rules, feeder); err != nil {
+		return err
+	}
+	old, err := er.stored(r.Name)
+	if err != nil {
+		return err
+	}
+	if err := er.admit(ctx, r, old.EdgeRecord); err != nil || old.SameAs(r) {
+		return err
+	}
+	r.Barred = old.Barred
+	// The leader writes the record on its own behalf, whichever client or edge ctx names.
+	own, cancel := context.WithTimeout(er.ctx, er.cfg.Wait)
+	defer cancel()
+	if err := commitIfUnchanged(own, er.writes, old.replaceWith(r)); err != nil {
+		if er.ctx.Err() != nil {
+			return command.ErrStopping
+		}
+		return err
+	}
+	er.log.Info("registered an edge", "name", r.Name, "site", r.Site, "id", r.ID)
+	return nil
+}
+
+// admit returns an error if r may not take the place of old, the stored record of the same name.
+func (er *edgeRegistry) admit(ctx context.Context, r, old command.EdgeRecord) error {
+	removed, err := er.cluster.isRemoved(r.ID)
+	if err != nil {
+		return err
+	}
+	if removed || slices.Contains(old.Barred, r.ID) {
+		return command.ErrRemoved.With("%s", r.Name)
+	}
+	for _, m := range er.state.Members() {
+		switch {
+		case m.Level < command.LevelEdges:
+			return errIgnoresEdges(m)
+		case m.Name == r.Name:
+			return command.ErrNameInUse.With("%s is a member at site %s", m.Name, m.Site)
+		}
+	}
+	switch {
+	case old.ID == "":
+	case old.Site != r.Site:
+		return errNameOfEdge(old)
+	case old.ID != r.ID:
+		reports, err := er.survey.collect(ctx, old.Site)
+		if err != nil {
+			return err
+		}
+		if report := reports.of(old); isConnected(report) {
+			return command.ErrNameInUse.With("another edge named %s is connected to %s", old.Name, report.Upstream)
+		}
+	}
+	return nil
+}
+
+func errIgnoresEdges(m command.Member) error {
+	return command.ErrCommandLevel.With("%s runs version %s, which does not support edges", m.Name, m.Version)
+}
+
+func errNameOfEdge(r command.EdgeRecord) error {
+	return command.ErrNameInUse.With("%s is an edge at site %s; its name becomes free when that edge is removed", r.Name, r.Site)
+}
+
+// admitMember returns an error if a new member may not join, because an edge has its name or its
+// site may hold only a subset of the keys. The caller must hold the lock of the name.
+func (er *edgeRegistry) admitMember(m command.Member) error {
+	rules, err := er.authorizer.leaderRules()
+	if err != nil {
+		return err
+	}
+	if p := rules.restriction(m.Site); p != nil && len(p.Prefixes) > 0 {
+		return command.ErrForbidden.With("site %s can have only edges, because of the site policy %q (%s), and a %s would hold all keys; start %s with --role edge",
+			m.Site, p.Site, p.Describe(m.Site), m.Role, m.Name)
+	}
+	edge, err := er.stored(m.Name)
+	if err == nil && edge.ID != "" {
+		return errNameOfEdge(edge.EdgeRecord)
+	}
+	return err
+}
+
+// edgeRemoval is the request of methodRemoveEdge.
+type edgeRemoval struct {
+	Name string `json:"name"`
+	// Again is set if the response to an earlier attempt was lost. The request then succeeds if the
+	// edge is already removed.
+	Again bool `json:"again,omitempty"`
+}
+
+// RemoveEdge implements [Node.RemoveEdge].
+func (er *edgeRegistry) RemoveEdge(ctx context.Context, name string) error {
+	r := edgeRemoval{Name: name}
+	return er.router.withLeader(ctx, func(ctx context.Context, leader string) error {
+		_, err := er.router.callOn(ctx, leader, methodRemoveEdge, mustEncode(r), er.answerRemove)
+		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
+		return retryIfLost(er.router.explainEdgeCall(leader, err))
+	})
+}
+
+func (er *edgeRegistry) answerRemove(ctx context.Context, req []byte) ([]byte, error) {
+	return serve(req, func(r edgeRemoval) ([]byte, error) { return nil, er.remove(ctx, r) })
+}
+
+// remove implements RemoveEdge on the leader.
+func (er *edgeRegistry) remove(ctx context.Context, r edgeRemoval) error {
+	if _, err := er.authorizer.leaderRules(); err != nil { // fails on any node but the leader
+		return err
+	}
+	edge, err := er.stored(r.Name)
+	switch {
+	case err != nil:
+		return err
+	case edge.ID == "" && r.Again && len(edge.Barred) > 0:
+		return nil
+	case edge.ID == "":
+		return command.ErrNoTarget.With("there is no edge named %.80q", r.Name)
+	}
+	if err := commitIfUnchanged(ctx, er.writes, edge.removal()); err != nil {
+		return err
+	}
+	er.log.Info("removed an edge", "name", edge.Name, "site", edge.Site, "id", edge.ID)
+	return nil
+}
+
+// storedEdge is the record of an edge, with the revision of its setting. The revision is 0 if no
+// edge ever had the name.
+type storedEdge struct {
+	command.EdgeRecord
+	revision uint64
+}
+
+// stored returns the record for a name from this node's state.
+func (er *edgeRegistry) stored(name string) (storedEdge, error) {
+	view, err := er.state.View()
+	if err != nil {
+		return storedEdge{}, err
+	}
+	defer view.Close()
+	var s storedEdge
+	if _, s.revision, err = view.Setting(command.SettingsOfEdges + name); err == nil {
+		s.EdgeRecord, err = command.ReadEdge(view, name)
+	}
+	return s, err
+}
+
+// readStoredEdges returns the edges in v that have not been removed, ordered by name.
+func readStoredEdges(v command.View) (all []storedEdge, err error) {
+	var invalid error
+	err = v.Settings(command.SettingsOfEdges, "", func(s command.Setting) bool {
+		edge := storedEdge{revision: s.ModifyRevision}
+		if err := json.Unmarshal(s.Value, &edge.EdgeRecord); err != nil {
+			invalid = fmt.Errorf("decode setting %s: %w", s.Name, err)
+		} else if edge.ID != "" {
+			all = append(all, edge)
+		}
+		return invalid == nil
+	})
+	return all, cmp.Or(err, invalid)
+}
+
+// replaceWith returns the change that stores r, unless the record has changed since s was read.
+func (s storedEdge) replaceWith(r command.EdgeRecord) command.SettingChange {
+	return command.SettingChange{Name: command.SettingsOfEdges + r.Name, Value: mustEncode(r), CAS: true, Index: s.revision}
+}
+
+// removal returns the change that removes the edge. The record stays, so that the edge cannot
+// register again and a restore cannot bring it back.
+func (s storedEdge) removal() command.SettingChange {
+	r := s.EdgeRecord
+	r.ID, r.Barred = "", append(slices.Clone(r.Barred), r.ID)
+	return s.replaceWith(r)
+}
+
+// commitIfUnchanged commits changes of settings. If the condition of one does not hold, it returns
+// an error that makes the router repeat the request, which is then decided from the new state.
+func commitIfUnchanged(ctx context.Context, writes commandProposer, changes ...command.SettingChange) error {
+	res, err := writes.Propose(ctx, &command.SettingsChange{Changes: changes})
+	if err = cmp.Or(err, res.Err); err == nil && !res.OK {
+		return command.ErrNotLeader.With("the record of an edge was changed concurrently")
+	}
+	return err
+}

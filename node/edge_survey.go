@@ -1,0 +1,235 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// silentMemberTimeout is how long, in addition to two round trips, a survey waits for a member that
+// is known to be unreachable. The request itself continues, so that a later survey knows whether
+// the member is back.
+const silentMemberTimeout = 100 * time.Millisecond
+
+// edgeSurvey collects what the members know about the edges that they feed. The leader asks the
+// members, because remote sites may be unable to reach each other.
+type edgeSurvey struct {
+	*env
+	state      StateReader
+	transport  monitoredCaller
+	cluster    *clusterView
+	pauser     interface{ Paused() bool }
+	authorizer interface {
+		currentSiteRules() (*siteRules, error)
+	}
+
+	registry atomic.Pointer[registeredEdges]
+	// viaLeader and direct share concurrent surveys of the same sites. They are separate so that two
+	// nodes that each take the other for the leader do not wait for each other.
+	viaLeader, direct flights[edgeReports]
+	silent            sync.Map // the IDs of the members that did not respond to the last request
+}
+
+// registeredEdges caches the registry until a setting changes.
+type registeredEdges struct {
+	changed uint64               // State.SettingsChanged before the records were read
+	records []command.EdgeRecord // ordered by site and name
+}
+
+// edgeReports holds the reports of one or more members. It is the response of methodEdgeReports and
+// methodAllEdgeReports.
+type edgeReports struct {
+	// ByID holds the best report of each edge.
+	ByID map[string]command.EdgeReport `json:"by_id,omitempty"`
+	// Silent holds the sorted names of the members that did not respond.
+	Silent []string `json:"silent,omitempty"`
+}
+
+// Edges implements [Node.Edges].
+func (es *edgeSurvey) Edges(ctx context.Context, sites string) (command.Edges, error) {
+	all := command.Edges{Edges: []command.Edge{}, Revision: es.state.Revision()}
+	records, err := es.registered(sites)
+	if err != nil || len(records) == 0 {
+		return all, err
+	}
+	reports, err := es.collect(ctx, sites)
+	if err != nil {
+		return all, err
+	}
+	all.Edges, all.Silent = make([]command.Edge, len(records)), slices.Clone(reports.Silent)
+	for i, r := range records {
+		all.Edges[i] = command.Edge{Name: r.Name, Site: r.Site, Address: r.Address, HTTP: r.HTTP, Version: r.Version, EdgeReport: reports.of(r)}
+	}
+	return all, nil
+}
+
+// registered returns the records of the edges whose site matches a name or a pattern, ordered by
+// site and name.
+func (es *edgeSurvey) registered(sites string) (matching []command.EdgeRecord, err error) {
+	changed, cached := es.state.SettingsChanged(), es.registry.Load()
+	if cached == nil || cached.changed != changed {
+		view, err := es.state.View()
+		if err != nil {
+			return nil, err
+		}
+		defer view.Close()
+		cached = &registeredEdges{changed: changed}
+		if cached.records, err = command.ReadEdges(view); err != nil {
+			return nil, err
+		}
+		slices.SortStableFunc(cached.records, func(a, b command.EdgeRecord) int { return cmp.Compare(a.Site, b.Site) })
+		es.registry.Store(cached)
+	}
+	for _, r := range cached.records {
+		if command.MatchSite(sites, r.Site) {
+			matching = append(matching, r)
+		}
+	}
+	return matching, nil
+}
+
+// collect returns the reports of all members, from a survey that began after the call. The caller
+// must not modify them.
+func (es *edgeSurvey) collect(ctx context.Context, sites string) (edgeReports, error) {
+	if es.cluster.leaderID() == es.id {
+		return es.gather(ctx, sites)
+	}
+	return es.viaLeader.do(ctx, sites, func() (edgeReports, error) {
+		leader, known := es.cluster.member(es.cluster.leaderID())
+		if !known || leader.ID == es.id || leader.Level < command.LevelEdges || es.pauser.Paused() {
+			return es.gather(es.ctx, sites)
+		}
+		// The leader may have to finish another survey before it starts this one.
+		all, ok := es.ask(leader.ID, methodAllEdgeReports, sites, 3*surveyTimeout)
+		if !ok {
+			return es.gather(es.ctx, sites)
+		}
+		if i := slices.Index(all.Silent, es.cfg.Self.Name); i >= 0 {
+			all.Silent = slices.Delete(all.Silent, i, i+1)
+			all.merge(es.local(sites))
+		}
+		return all, nil
+	})
+}
+
+// gather is like collect, but asks each member directly.
+func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, error) {
+	return es.direct.do(ctx, sites, func() (edgeReports, error) {
+		feeders, err := es.otherFeeders()
+		if err != nil {
+			return edgeReports{}, err
+		}
+		responses := fanOut(feeders, func(m command.Member) edgeReports {
+			if !es.pauser.Paused() && !es.transport.Link(m.ID).Paused {
+				if reports, ok := es.ask(m.ID, methodEdgeReports, sites, surveyTimeout); ok {
+					return reports
+				}
+			}
+			return edgeReports{Silent: []string{m.Name}}
+		})
+		all := es.local(sites)
+		for range feeders {
+			all.merge(<-responses)
+		}
+		slices.Sort(all.Silent)
+		return all, nil
+	})
+}
+
+// otherFeeders returns the other members that can feed edges, and forgets the silence of all
+// remaining nodes.
+func (es *edgeSurvey) otherFeeders() ([]command.Member, error) {
+	rules, err := es.authorizer.currentSiteRules()
+	if err != nil {
+		return nil, err
+	}
+	feeders := slices.DeleteFunc(slices.Clone(es.state.Members()), func(m command.Member) bool {
+		return m.ID == es.id || m.Level < command.LevelEdges || rules.restriction(m.Site) != nil
+	})
+	es.silent.Range(func(id, _ any) bool {
+		if !slices.ContainsFunc(feeders, func(m command.Member) bool { return m.ID == id }) {
+			es.silent.Delete(id)
+		}
+		return true
+	})
+	return feeders, nil
+}
+
+// ask requests reports from a member. ok is false if the member does not respond in time.
+func (es *edgeSurvey) ask(id string, method uint8, sites string, timeout time.Duration) (reports edgeReports, ok bool) {
+	var giveUp <-chan time.Time
+	// Only the leader is always connected to all members that are reachable.
+	if _, silent := es.silent.Load(id); silent || es.cluster.isLeader() && !es.transport.Link(id).Connected {
+		giveUp = time.After(silentMemberTimeout + 2*es.transport.RoundTrip(id))
+	}
+	response := make(chan edgeReports, 1)
+	go func() {
+		defer close(response)
+		ctx, cancel := context.WithTimeout(es.ctx, anySiteTimeout(es.transport, timeout))
+		defer cancel()
+		reports, err := askMember[edgeReports](ctx, es.transport, id, method, sites)
+		if err != nil {
+			es.silent.Store(id, true)
+			return
+		}
+		es.silent.Delete(id)
+		response <- reports
+	}()
+	select {
+	case reports, ok = <-response:
+	case <-giveUp:
+	}
+	return reports, ok
+}
+
+// local returns this node's own reports.
+func (es *edgeSurvey) local(sites string) (own edgeReports) {
+	if es.cfg.EdgeReports != nil {
+		for _, r := range es.cfg.EdgeReports(sites) {
+			own.add(r)
+		}
+	}
+	return own
+}
+
+// of returns the report of the edge with the record r, which is unreachable if there is none.
+func (rs edgeReports) of(r command.EdgeRecord) command.EdgeReport {
+	if report, ok := rs.ByID[r.ID]; ok {
+		return report
+	}
+	return command.EdgeReport{ID: r.ID, State: command.EdgeUnreachable, LastContact: -1, Staleness: -1}
+}
+
+func (rs *edgeReports) merge(other edgeReports) {
+	rs.Silent = append(rs.Silent, other.Silent...)
+	for _, r := range other.ByID {
+		rs.add(r)
+	}
+}
+
+func (rs *edgeReports) add(r command.EdgeReport) {
+	if rs.ByID == nil {
+		rs.ByID = map[string]command.EdgeReport{}
+	}
+	if old, ok := rs.ByID[r.ID]; !ok || supersedes(r, old) {
+		rs.ByID[r.ID] = r
+	}
+}
+
+// supersedes reports whether a describes an edge better than b. A member that is connected to the
+// edge knows best, and after it the one that has heard from the edge most recently.
+func supersedes(a, b command.EdgeReport) bool {
+	if isConnected(a) != isConnected(b) {
+		return isConnected(a)
+	}
+	return a.LastContact >= 0 && (b.LastContact < 0 || a.LastContact < b.LastContact)
+}
+
+func isConnected(r command.EdgeReport) bool {
+	return r.State == command.EdgeLevel || r.State == command.EdgeCatchingUp
+}
