@@ -54,9 +54,9 @@ func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer
 	if r.HoldErr != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot notify the journal's writer of this restore, so it may delete files that expire in the meantime: %v\n", r.HoldErr)
 	}
-	source := "the journal"
+	source := "the " + r.Source()
 	if r.Spans[0].Timeline != r.Spans[len(r.Spans)-1].Timeline {
-		source = fmt.Sprintf("timeline %d of the journal", p.Span.Timeline.Number)
+		source = fmt.Sprintf("timeline %d of %s", p.Span.Timeline.Number, source)
 	}
 	if p.Lineage == p.Span.Last.Lineage {
 		source += ", which ends there"

@@ -92,3 +92,24 @@ func TestImportExport_AdviseOnCommonMistakes(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestRestore_CallsABackupABackup(t *testing.T) {
+	l := newSingleNode(t)
+	l.start()
+	defer func() { _ = l.stop() }()
+	l.request("PUT", "/v1/kv/a", "1")
+	l.waitMember()
+	t.Setenv("HOLDFAST_HTTP_ADDR", l.cfg.HTTP)
+	dir := filepath.Join(filepath.Dir(l.cfg.DataDir), "backup")
+	if r := cli(t, "", "backup", "set", "--to", dir); r.status != 0 {
+		t.Fatalf("%+v", r)
+	}
+	var r cliResult
+	eventually(t, "the backup can be restored", func() bool {
+		r = cli(t, "", "restore", "--from", dir, "-o", filepath.Join(t.TempDir(), "a.snap"))
+		return r.status == 0
+	})
+	if !strings.Contains(r.err, "from the backup") {
+		t.Error(r.err)
+	}
+}

@@ -123,7 +123,7 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, prefix string, o client.Und
 		return 0, 0, err
 	}
 	if cmp.Or(o.Change, o.LastRevision) == 0 && end == start.Span.Last.Revision {
-		fmt.Fprintf(cmd.ErrOrStderr(), "the journal ends at revision %d of %s; later changes are not selected\n", end, formatZoned(start.Span.Last.Time))
+		fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), end, formatZoned(start.Span.Last.Time))
 	}
 	return start.Revision + 1, end, cliutil.Buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)

@@ -50,6 +50,15 @@ type Reader struct {
 	release   func()
 }
 
+// Source returns command.SourceBackup if the manifest says that the cluster itself writes the
+// files, and otherwise command.SourceJournal.
+func (r *Reader) Source() string {
+	if r.manifest != nil && r.manifest.Writer == command.BackupJournal {
+		return command.SourceBackup
+	}
+	return command.SourceJournal
+}
+
 // Open opens the journal in s for reading. The caller must close the Reader.
 func Open(ctx context.Context, s Store, ids Identities) (r *Reader, err error) {
 	r = &Reader{store: s, ids: ids}
