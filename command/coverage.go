@@ -217,10 +217,7 @@ func (c Coverage) ambiguous(want Selector, choices []choice) error {
 func (c Coverage) notCovered(want Selector) error {
 	for i := len(c) - 1; i >= 0 && want.Revision == 0; i-- {
 		if end := &c[i]; (want.Timeline == 0 || end.Timeline == want.Timeline) && want.Time.After(end.Last.Time) {
-			err := ErrNoMoment.With("%s is after the end of %s, and the cluster may have changed in between. Restorable: %s",
-				want.describe(), end.Label(), c.Describe())
-			err.Hint = fmt.Sprintf("to use the last known state before that time, pass --rev %d", end.Last.Revision)
-			return err
+			return c.afterEnd(want, end)
 		}
 	}
 	if len(c) > 0 && want.Revision == 0 && want.Timeline == 0 {
@@ -230,4 +227,35 @@ func (c Coverage) notCovered(want Selector) error {
 		}
 	}
 	return ErrNoMoment.With("%s is not covered. Restorable: %s", want.describe(), c.Describe())
+}
+
+// afterEnd returns the error for a time after the interval end. If the time is in a gap, the error
+// names the nearest restorable times. Otherwise it lists the intervals.
+func (c Coverage) afterEnd(want Selector, end *Interval) error {
+	cause := fmt.Sprintf("%s is after the end of %s, and the cluster may have changed in between", want.describe(), end.Label())
+	before, after := c.nearest(want)
+	if before == nil || after == nil {
+		err := ErrNoMoment.With("%s. Restorable: %s", cause, c.Describe())
+		err.Hint = fmt.Sprintf("to use the last known state before that time, pass --rev %d", end.Last.Revision)
+		return err
+	}
+	err := ErrNoMoment.With("%s. The nearest restorable times are %s (revision %d) before it and %s (revision %d) after it",
+		cause, messageTime(before.Until), before.Last.Revision, messageTime(after.First.Time), after.First.Revision)
+	err.Hint = fmt.Sprintf("pass --rev %d or --rev %d", before.Last.Revision, after.First.Revision)
+	return err
+}
+
+// nearest returns the last interval that ends before the selected time, and the first that begins
+// after it. Either is nil if there is no such interval.
+func (c Coverage) nearest(want Selector) (before, after *Interval) {
+	for _, in := range c {
+		switch {
+		case want.Timeline != 0 && in.Timeline != want.Timeline:
+		case !in.Until.After(want.Time) && (before == nil || in.Until.After(before.Until)):
+			before = &in
+		case in.First.Time.After(want.Time) && (after == nil || in.First.Time.Before(after.First.Time)):
+			after = &in
+		}
+	}
+	return before, after
 }

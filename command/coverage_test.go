@@ -74,6 +74,15 @@ func TestCoverageFind_RejectsUncoveredOrAmbiguousSelectors(t *testing.T) {
 	}
 }
 
+func TestCoverageFind_NamesTheTimesNearestToAGap(t *testing.T) {
+	all := timelines{{1, 10, 0, []uint64{10, 15}}, {1, 20, 0, []uint64{20, 25}}, {1, 30, 0, []uint64{30, 35}}, {1, 40, 0, []uint64{40, 45}}}
+	_, _, err := all.coverage().Find(Selector{Time: minute(27)}, all)
+	const want = "in between. The nearest restorable times are 2026-03-01T00:25:00Z (revision 21) before it and 2026-03-01T00:30:00Z (revision 30) after it"
+	if e, ok := errors.AsType[*Error](err); !ok || !errors.Is(err, ErrNoMoment) || !strings.HasSuffix(e.Detail, want) || e.Hint != "pass --rev 21 or --rev 30" {
+		t.Errorf("got %#v", err)
+	}
+}
+
 // revisions makes an interval in which revision n was made at minute n.
 func revisions(timeline, follows, first, last uint64) Interval {
 	return Interval{

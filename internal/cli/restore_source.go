@@ -96,9 +96,6 @@ func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journ
 		if err == nil {
 			return r, p, nil
 		}
-		if f.when.revision == 0 && f.when.given() {
-			err = explainGap(err, r.Coverage(), command.Selector{Time: f.when.time, Timeline: r.Timeline})
-		}
 		empty := len(r.Spans) == 0
 		r.Close()
 		if empty && errors.Is(err, command.ErrNoMoment) {
