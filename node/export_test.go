@@ -15,6 +15,7 @@ func (n *Node) Raft() *raft.Raft { return n.raft.Raft }
 
 // These are the methods that tests intercept.
 const (
+	MethodJoin         = methodJoin
 	MethodTerm         = methodTerm
 	MethodPropose      = methodPropose
 	MethodRemove       = methodRemove
@@ -25,6 +26,7 @@ const (
 	MethodReplicas     = methodReplicas
 	MethodJournals     = methodJournals
 	MethodDuties       = methodTasks
+	MethodAckJournal   = methodAckJournal
 )
 
 // GiveVote and TakeVote promote and demote a member in the way that autopilot does.

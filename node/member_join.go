@@ -73,7 +73,7 @@ func (jn *joiner) run() {
 		case err != nil:
 			text := err.Error()
 			if text != logged {
-				jn.log.Info("waiting to join a cluster", "because", text)
+				jn.logWaiting(text)
 				logged = text
 			}
 			jn.outside.Store(&text)
@@ -87,6 +87,17 @@ func (jn *joiner) run() {
 			return
 		}
 	}
+}
+
+// logWaiting logs why the join request has not succeeded. It warns if waiting cannot help, because
+// the node's certificate does not allow its role.
+func (jn *joiner) logWaiting(because string) {
+	if role := jn.cfg.Self.Role; role.MayVote() && jn.cfg.MayVote != nil && jn.cfg.MayVote() != nil {
+		jn.log.Warn("this node cannot become a voter or spare, because it has only a learner's certificate; "+
+			"restart it with the cluster secret in --tls-secret-file, or with --role learner", "role", role, "error", because)
+		return
+	}
+	jn.log.Info("waiting to join a cluster", "because", because)
 }
 
 // permanent reports whether err means that this node can never join the cluster.

@@ -2,8 +2,11 @@ package node_test
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node"
@@ -68,6 +71,53 @@ func TestJoin_ForwardingMemberHidesItsOwnRejection(t *testing.T) {
 		cfg.Join = []string{between.addr}
 		if err := node.Preflight(t.Context(), cfg, e1.disk.Identity().ClusterID, e1.tr); err != nil {
 			t.Errorf("e1 may not start: %v", err)
+		}
+	})
+}
+
+// learnerCertificateTransport rejects join requests, as the leader does if a node with a learner's
+// certificate asks to become a voter.
+type learnerCertificateTransport struct{ node.Transport }
+
+func (l learnerCertificateTransport) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
+	if method == node.MethodJoin {
+		return nil, command.ErrWrongCertificate
+	}
+	return l.Transport.Call(ctx, to, method, req)
+}
+
+func (learnerCertificateTransport) CallAddr(context.Context, string, uint8, []byte) ([]byte, error) {
+	return nil, command.ErrWrongCertificate
+}
+
+// lastWarning is a logger that keeps the message of the last warning about a certificate.
+type lastWarning struct {
+	hclog.Logger
+	message atomic.Value
+}
+
+func (l *lastWarning) Warn(message string, _ ...any) {
+	if strings.Contains(message, "certificate") {
+		l.message.Store(message)
+	}
+}
+
+func TestJoin_WarnsVoterWithLearnerCertificate(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		m := c.add("n4", "home", command.RoleLearner)
+		c.awaitInSync()
+		m.stop()
+		log := &lastWarning{Logger: hclog.NewNullLogger()}
+		m.edit = func(cfg *node.Config) {
+			cfg.Self.Role, cfg.Log = command.RoleVoter, log
+			cfg.MayVote = func() error { return command.ErrLearnersCertificate(m.name) }
+		}
+		m.wrapTransport = func(tr node.Transport) node.Transport { return learnerCertificateTransport{tr} }
+		m.start()
+		eventually(t, "the node warns about its certificate", func() bool { return log.message.Load() != nil })
+		if got := log.message.Load().(string); !strings.Contains(got, "--tls-secret-file") {
+			t.Errorf("the warning has no remedy: %s", got)
 		}
 	})
 }
