@@ -425,14 +425,14 @@ func TestRemovePeer_WaitsForLateVoters(t *testing.T) {
 	}
 }
 
-// A query changes nothing, so it must never fail with an unknown outcome.
+// A query or a journal's acknowledgement can be repeated, so it must never fail with an unknown outcome.
 func TestQuery_RetriesAfterLostResponse(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.prepare("e1", "east", command.RoleLearner, nil)
 		var lose atomic.Bool
 		e.wrapTransport = func(tr node.Transport) node.Transport {
-			for _, method := range []uint8{node.MethodHealth, node.MethodReplicas, node.MethodJournals, node.MethodDuties} {
+			for _, method := range []uint8{node.MethodHealth, node.MethodReplicas, node.MethodJournals, node.MethodDuties, node.MethodAckJournal} {
 				tr = mute{tr, method, func() (request, answer bool) { return false, lose.Swap(false) }}
 			}
 			return tr
@@ -446,6 +446,10 @@ func TestQuery_RetriesAfterLostResponse(t *testing.T) {
 			"replicas": func(ctx context.Context) error { _, err := n.Replicas(ctx); return err },
 			"journals": func(ctx context.Context) error { _, err := n.Journals(ctx); return err },
 			"duties":   func(ctx context.Context) error { _, err := n.Duties(ctx); return err },
+			"acknowledgement": func(ctx context.Context) error {
+				_, err := n.AckJournal(ctx, "vault", command.JournalAck{})
+				return err
+			},
 		} {
 			lose.Store(true)
 			if err := ask(t.Context()); err != nil || lose.Load() {

@@ -79,7 +79,7 @@ func (rt *router) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx 
 func (rt *router) atLeader(ctx context.Context, method uint8, req []byte, do handler) (answer []byte, err error) {
 	err = rt.withLeader(ctx, func(ctx context.Context, leader string) error {
 		answer, err = rt.callOn(ctx, leader, method, req, do)
-		if isQuery(method) && errors.Is(err, command.ErrOutcomeUnknown) {
+		if isIdempotent(method) && errors.Is(err, command.ErrOutcomeUnknown) {
 			return retryIfLost(err)
 		}
 		return err
@@ -96,10 +96,10 @@ func (rt *router) callOn(ctx context.Context, id string, method uint8, req []byt
 	return rt.callMember(ctx, id, method, req)
 }
 
-// isQuery reports whether a method that is sent with atLeader is read-only, and can therefore be
-// retried if its response is lost.
-func isQuery(method uint8) bool {
-	return method == methodHealth || method == methodReplicas || method == methodJournals || method == methodTasks
+// isIdempotent reports whether a method that is sent with atLeader is safe to repeat, and can
+// therefore be retried if its response is lost.
+func isIdempotent(method uint8) bool {
+	return method == methodHealth || method == methodReplicas || method == methodJournals || method == methodTasks || method == methodAckJournal
 }
 
 // isRetryable reports whether err means that a request had no effect, and that a retry, perhaps
