@@ -273,7 +273,7 @@ func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error)
 		return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex)) > 0
 	}
 	var source, seed *command.Standing
-	unfit := ""
+	var unfit, mayOnlyLearn []string
 	for i := range p.Members {
 		s := &p.Members[i]
 		switch {
@@ -281,7 +281,7 @@ func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error)
 			continue
 		case s.Unfit != "":
 			if s.Site == p.Site {
-				unfit = fmt.Sprintf("%s: %s", s.Name, s.Unfit)
+				unfit = append(unfit, fmt.Sprintf("%s: %s", s.Name, s.Unfit))
 			}
 			continue
 		}
@@ -289,14 +289,17 @@ func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error)
 			source = s
 		}
 		if s.Site == p.Site && s.MayOnlyLearn {
-			unfit = fmt.Sprintf("%s has a learner's certificate: start it with the cluster secret in --tls-secret-file, or with a voter's certificate", s.Name)
+			mayOnlyLearn = append(mayOnlyLearn, s.Name)
 		} else if s.Site == p.Site && (seed == nil || further(s, seed)) {
 			seed = s
 		}
 	}
+	if len(mayOnlyLearn) > 0 {
+		unfit = append(unfit, strings.Join(mayOnlyLearn, ", ")+": only a learner's certificate, so restart the node with the cluster secret in --tls-secret-file, or with a voter's certificate")
+	}
 	switch {
-	case seed == nil && unfit != "":
-		return request, command.ErrNoTarget.With("no learner of site %s can be the seed: %s", p.Site, unfit)
+	case seed == nil && len(unfit) > 0:
+		return request, command.ErrNoTarget.With("no learner of site %s can be the seed: %s", p.Site, strings.Join(unfit, "; "))
 	case seed == nil:
 		return request, command.ErrNoTarget.With("no learner of site %s is reachable", p.Site)
 	case !further(source, seed):
