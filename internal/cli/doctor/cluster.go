@@ -90,9 +90,12 @@ func (c Cluster) diagnose(r reporter) {
 }
 
 func (n Node) diagnose(r reporter) {
-	if n.denied {
+	switch {
+	case n.denied:
 		r.add(Warning, "access", "set --token or HOLDFAST_TOKEN to a token that has agent read and operator read permission", "doctor is not allowed to inspect this node: %s", n.Unexamined)
-	} else if n.Unexamined != "" {
+	case n.plainPort != nil:
+		r.add(Warning, "ports", n.plainPort.remedy, "cannot check the node: %s", n.Unexamined)
+	case n.Unexamined != "":
 		r.add(Warning, "ports", "start the node; if it is running, add its address to --http-addr and use a --token that has agent read permission", "cannot check the node: %s", n.Unexamined)
 	}
 	n.diagnoseAvailability(r)

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -116,6 +115,13 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	return e, cmd.Context().Err()
 }
 
+// plainPortError means that doctor did not contact a member, so it says nothing about the member's health.
+type plainPortError struct{ remedy string }
+
+func (*plainPortError) Error() string {
+	return "the node advertises a port without TLS, so doctor did not contact it"
+}
+
 // checkMemberAddress rejects a member's advertised address if it is less protected than the addresses that the user gave.
 // A user who connects with TLS, or only to this host, has not agreed to send a token over the network in plain text.
 func checkMemberAddress(address string, given []string, hasToken bool) error {
@@ -125,9 +131,9 @@ func checkMemberAddress(address string, given []string, hasToken bool) error {
 	case encrypted(address) || slices.Contains(given, address):
 		return nil
 	case slices.ContainsFunc(given, encrypted):
-		return errors.New("the node advertises a port without TLS")
+		return &plainPortError{"add the node's HTTPS address to --http-addr, or restart the node with --https and --advertise-http https://HOST:PORT"}
 	case hasToken && remote(address) && !slices.ContainsFunc(given, remote):
-		return errors.New("the node advertises a port without TLS, so the token was not sent; add its address to --http-addr to check it")
+		return &plainPortError{"add the node's HTTPS address to --http-addr, or add its plain address to send the token anyway"}
 	}
 	return nil
 }

@@ -1,6 +1,13 @@
 package doctor
 
-import "testing"
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+)
 
 func TestCheckMemberAddress_KeepsTokenOffPlainLinks(t *testing.T) {
 	for _, c := range []struct {
@@ -17,6 +24,19 @@ func TestCheckMemberAddress_KeepsTokenOffPlainLinks(t *testing.T) {
 	} {
 		if err := checkMemberAddress(c.member, []string{c.given}, c.token); (err == nil) != c.allowed {
 			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestDiagnose_SkippedPlainPortIsNotAStoppedNode(t *testing.T) {
+	for given, want := range map[string]string{"https://192.0.2.1:8501": "--advertise-http https://", "127.0.0.1:8500": "to send the token anyway"} {
+		dial := func(address string) (*client.Client, error) {
+			return nil, checkMemberAddress(address, []string{given}, true)
+		}
+		findings := Diagnose(Host{}, Examine(t.Context(), []string{"192.0.2.2:8500"}, dial, time.Second))
+		i := slices.IndexFunc(findings, func(f Finding) bool { return strings.Contains(f.Problem, "without TLS") })
+		if i < 0 || !strings.Contains(findings[i].Remedy, want) || strings.Contains(findings[i].Remedy, "start the node;") {
+			t.Errorf("through %s: %+v", given, findings)
 		}
 	}
 }

@@ -38,10 +38,11 @@ type Node struct {
 	// Metrics is the node's unparsed response to /metrics.
 	Metrics string `json:"-"`
 
-	denied bool               // the node rejected the token
-	silent bool               // the node did not respond at all
-	gauges map[string]float64 // the gauges without labels
-	sites  []command.Site
+	denied    bool               // the node rejected the token
+	plainPort *plainPortError    // the node was not contacted
+	silent    bool               // the node did not respond at all
+	gauges    map[string]float64 // the gauges without labels
+	sites     []command.Site
 }
 
 // Dial returns a client for one address.
@@ -61,6 +62,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 			g.Go(func() error {
 				if err := nodes[i].fetch(ctx, dial, timeout); err != nil {
 					nodes[i].Unexamined, nodes[i].denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
+					nodes[i].plainPort, _ = errors.AsType[*plainPortError](err)
 				}
 				return nil
 			})
