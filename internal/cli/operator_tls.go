@@ -41,7 +41,11 @@ without --tls.`,
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, struct{ Nodes string }{now}, "TLS between nodes is %s", now)
+		text := now
+		if now == "undecided" {
+			text += ": the cluster starts to require it a few seconds after all members use it"
+		}
+		return conn.Line(cmd, struct{ Nodes string }{now}, "TLS between nodes is %s", text)
 	})
 }
 

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -22,4 +23,12 @@ func TestTLSSecret_MakesTheOutputFilePrivate(t *testing.T) {
 	if info, _ := f.Stat(); info.Mode().Perm() != 0o600 {
 		t.Errorf("mode is %v", info.Mode())
 	}
+}
+
+func TestOperatorTLS_ExplainsUndecided(t *testing.T) {
+	newStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
+		_, _ = io.WriteString(w, `{"Nodes":"undecided"}`)
+		return true
+	})
+	cli(t, "", "operator", "tls").wantOutput(t, "TLS between nodes is undecided: the cluster starts to require it a few seconds after all members use it\n")
 }
