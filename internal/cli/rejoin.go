@@ -112,7 +112,7 @@ func (r *rejoinReport) text(dir, join string) string {
 	if r.Compacted > 0 {
 		fmt.Fprintf(&b, "history before revision %d was compacted: for earlier revisions, the file has only the last change to each key, and no deletions\n", r.Compacted)
 	}
-	fmt.Fprintf(&b, "%s is now empty; start the node with --role learner --join %s, and without --home\n", dir, join)
+	fmt.Fprintf(&b, "%s is now empty; start the node with --role learner --join %s, and without --home and --bootstrap-expect\n", dir, join)
 	return b.String()
 }
 

@@ -116,3 +116,9 @@ func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 		t.Errorf("the directory still has an identity: %v, %v", ok, err)
 	}
 }
+
+func TestRejoinReport_NamesAllFlagsToRemove(t *testing.T) {
+	if got := new(rejoinReport).text("/data", "e1:8300"); !strings.Contains(got, "without --home and --bootstrap-expect") {
+		t.Error(got)
+	}
+}
