@@ -140,7 +140,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 		if !f.conn.JSON {
-			fmt.Fprintf(cmd.OutOrStdout(), "done: reverted %s; the cluster is now at index %d\n", units.Plural(sum.Changes(), "key"), max(sum.Index, plan.Index))
+			fmt.Fprintf(cmd.OutOrStdout(), "done: changed %s; the cluster is now at index %d\n", units.Plural(sum.Changes(), "key"), max(sum.Index, plan.Index))
 		}
 	}
 	if f.conn.JSON {
