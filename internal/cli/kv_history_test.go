@@ -67,7 +67,7 @@ func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 	cli(t, "", "kv", "history", "a").wantOutput(t, ""+
 		"INDEX  TIME                 CHANGE  FLAGS  SIZE   VALUE\n"+
 		"9      2026-01-02 03:04:05  delete  -      -      -\n"+
-		"7      -                    put     42     9 B    two?lines\n"+
+		"7      -                    put     42     9 B    two\\nlines\n"+
 		"6      -                    put     0      100 B  "+strings.Repeat("é", 39)+"…\n"+
 		"5      -                    put     0      2 B    (binary)\n"+
 		"4      -                    put     0      0 B    -\n")

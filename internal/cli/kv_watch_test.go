@@ -21,7 +21,7 @@ func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
 		"id:\nevent: compacted\ndata: {\"Oldest\":9}\n\n"
 	asked := serveFixed(t, http.StatusOK, nil, stream)
 	r := cli(t, "", "kv", "watch", "a/", "--init")
-	if want := "4  -  put     a/b = one\n5  -  sync\n6  2026-01-02 03:04:05  lock    a/b = two?\n7  -  delete  a/b\n"; r.out != want || *asked != "/v1/changes/a/?init=" {
+	if want := "4  -  put     a/b = one\n5  -  sync\n6  2026-01-02 03:04:05  lock    a/b = two\\n\n7  -  delete  a/b\n"; r.out != want || *asked != "/v1/changes/a/?init=" {
 		t.Errorf("asked for %s:\n%s", *asked, r.out)
 	}
 	// A compacted revision is an error, and the message includes the remedy.

@@ -39,7 +39,7 @@ func fitTable(w io.Writer, rows [][]string, key, width int) error {
 	widths, total := make([]int, len(rows[0])), -columnGap
 	for c := range widths {
 		for _, row := range rows {
-			widths[c] = max(widths[c], utf8.RuneCountInString(row[c]))
+			widths[c] = max(widths[c], utf8.RuneCountInString(cliutil.Printable(row[c])))
 		}
 		total += widths[c] + columnGap
 	}

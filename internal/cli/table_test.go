@@ -80,3 +80,11 @@ service/web/leader  adf4238a-882b-9ddc-4a9d-5b6758e4159e
 		t.Errorf("%v\n%s", err, &out)
 	}
 }
+
+func TestTable_EscapesControlCharacters(t *testing.T) {
+	var out strings.Builder
+	err := fitTable(&out, [][]string{{"a\r\n\t\x1b\u202e\xffé"}}, 0, 0)
+	if want := `a\r\n\t\u001b\u202e` + "\ufffdé\n"; err != nil || out.String() != want {
+		t.Errorf("got %q, %v; want %q", &out, err, want)
+	}
+}

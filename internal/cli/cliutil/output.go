@@ -41,15 +41,25 @@ func Table(w io.Writer, rows [][]string) error {
 	return t.Flush()
 }
 
-// Printable replaces control characters with '?', so that s stays on one line and cannot control
-// the terminal.
+// Printable replaces control characters with escapes such as \n and \u001b, so that s stays on one
+// line and cannot control the terminal. Invalid UTF-8 becomes U+FFFD.
 func Printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if termsafe.IsControl(r) {
-			return '?'
+	var b strings.Builder
+	for _, r := range s {
+		switch {
+		case r == '\n':
+			b.WriteString(`\n`)
+		case r == '\r':
+			b.WriteString(`\r`)
+		case r == '\t':
+			b.WriteString(`\t`)
+		case termsafe.IsControl(r):
+			fmt.Fprintf(&b, `\u%04x`, r)
+		default:
+			b.WriteRune(r)
 		}
-		return r
-	}, s)
+	}
+	return b.String()
 }
 
 // DataOutput returns standard output for keys, values and files, which must reach a pipe or a file
