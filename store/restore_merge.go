@@ -28,7 +28,7 @@ import (
 //     first client to ask would get a token with full rights.
 //   - Journals, the backup, jobs and mirrors are kept. See command.SettingsOfBackups and
 //     SettingsOfMoves.
-//   - Lockouts, join token records and site policies are merged. See AddedSiteSettings.
+//   - Lockouts, join token records, site policies and edges are merged. See AddedSiteSettings.
 
 const (
 	tlsSettingKey = SpaceSettings + command.SettingTLS
@@ -62,25 +62,27 @@ func mergedByRestore(key string) bool {
 	return strings.HasPrefix(key, spaceSites) && key != SpaceSettings+command.SettingProofsRequired
 }
 
-// AddedSiteSettings returns the sorted names of the lockouts, join token records and site policies
-// that a restore adds, because the snapshot file has them and the cluster does not. The first map
-// holds the cluster's settings and the second the snapshot file's, both by name.
+// AddedSiteSettings returns the sorted names of the lockouts, join token records, site policies and
+// edges that a restore adds, because the snapshot file has them and the cluster does not. The first
+// map holds the cluster's settings and the second the snapshot file's, both by name. The cluster
+// keeps the record of a removed edge, so that edge is not added again.
 //
 // A restore must not lift a restriction. AddedSiteSettings therefore fails with command.ErrArchive
-// if an added policy allows writes and could override one of the cluster's current patterns that
-// restrict sites.
+// if an added policy could override one of the cluster's current patterns that restrict sites,
+// unless the policy is read-only and the pattern does not limit the keys that a site holds.
 func AddedSiteSettings(present, archived map[string]string) (added []string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(archived)) {
-		if _, exists := present[name]; exists || !mergedByRestore(SpaceSettings+name) {
+		if _, exists := present[name]; exists || !mergedByRestore(SpaceSettings+name) || isLockedOutEdge(present, name, archived[name]) {
 			continue
 		}
 		added = append(added, name)
 		policy, ok := decodeSitePolicy(name, archived[name])
-		if !ok || policy.ReadOnly {
+		if !ok {
 			continue
 		}
 		for other, value := range present {
-			if pattern, ok := decodeSitePolicy(other, value); ok && !pattern.Unrestricted && mayOverride(policy, pattern) {
+			pattern, ok := decodeSitePolicy(other, value)
+			if ok && !pattern.Unrestricted && (!policy.ReadOnly || len(pattern.Prefixes) > 0) && mayOverride(policy, pattern) {
 				return nil, command.ErrArchive.With("its site policy %q (%s) would override the cluster's policy %q (%s): "+
 					"first run 'holdfast sites set' for %[1]q, or 'holdfast sites unset' for %[3]q",
 					policy.Site, policy.Describe(""), pattern.Site, pattern.Describe(""))
@@ -120,18 +122,30 @@ func (p *preservedState) addSiteSettings(records []command.Record, members []com
 		}
 		return byName
 	}
-	added, err := AddedSiteSettings(values(p.records), values(records))
-	if err != nil || len(added) == 0 {
+	present, archived := values(p.records), values(records)
+	names, err := AddedSiteSettings(present, archived)
+	if err != nil || len(names) == 0 {
 		return err
 	}
-	for _, m := range members {
-		if m.Level < command.LevelSites {
-			return fmt.Errorf("the snapshot file has lockouts, join token records or site policies: %w",
-				command.ErrCommandLevel.With("%s runs version %s, which would ignore them", m.Name, m.Version))
+	added, level, what := map[string]string{}, uint32(command.LevelSites), "lockouts, join token records or site policies"
+	for _, name := range names {
+		if !hasMembersName(members, name, archived[name]) {
+			added[name] = archived[name]
+		}
+		if needsLevelEdges(name, added[name]) {
+			level, what = command.LevelEdges, "edges or site policies with prefixes"
 		}
 	}
+	for _, m := range members {
+		if m.Level < level {
+			return fmt.Errorf("the snapshot file has %s: %w", what, command.ErrCommandLevel.With("%s runs version %s, which would ignore them", m.Name, m.Version))
+		}
+	}
+	if err := checkAddedSubsets(present, added, p.home, members); err != nil {
+		return err
+	}
 	for _, rec := range records {
-		if _, found := slices.BinarySearch(added, rec.Key[len(SpaceSettings):]); found {
+		if _, found := added[rec.Key[len(SpaceSettings):]]; found {
 			p.add(rec)
 		}
 	}
@@ -210,6 +224,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 type preservedState struct {
 	held     command.Held
 	revision uint64
+	home     string           // the home site
 	records  []command.Record // sessions, locked keys, the TLS setting, then preservedSpaces
 	tokens   []command.Record // access control settings
 }
@@ -222,6 +237,7 @@ func (s *State) preservedState() (p preservedState, err error) {
 	defer v.Close()
 	var keys []string
 	p.revision, p.held = v.Revision(), command.Held{Applied: v.Applied(), Keys: map[string]command.Record{}}
+	p.home = v.Cluster().HomeSite
 	if err := v.Scan(SpaceSessions, "", func(rec command.Record) bool {
 		p.add(rec)
 		p.held.Sessions = append(p.held.Sessions, strings.Clone(rec.Key[len(SpaceSessions):]))

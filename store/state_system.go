@@ -160,10 +160,10 @@ func (s *State) Level() uint32 {
 }
 
 // LevelUsed returns the command level that the state's contents require. That is the level of the
-// first release unless the state has tokens, jobs, mirrors or changes with an author. Restrictions
-// on remote sites require the latest level.
+// first release unless the state has changes with an author, or a setting for which levelOfSetting
+// returns a higher level.
 func (s *State) LevelUsed() (uint32, error) {
-	// This fails to compile when command.Level is raised. Add a check for the new level below, or a
+	// This fails to compile when command.Level is raised. Add the new level to levelOfSetting, or a
 	// member could be downgraded to a version that cannot read the state.
 	const _ = uint(command.LevelEdges - command.Level)
 	v, err := s.View()
@@ -171,18 +171,37 @@ func (s *State) LevelUsed() (uint32, error) {
 		return 0, err
 	}
 	defer v.Close()
-	restricted := false
-	if err := v.Settings(command.SettingsOfSites, "", func(command.Setting) bool { restricted = true; return false }); err != nil || restricted {
-		return command.LevelSites, err
+	used := uint32(firstReleaseLevel)
+	if s.current.Load().meta.Authored {
+		used = command.LevelTokens
 	}
-	used := s.current.Load().meta.Authored
-	if err := v.Settings(command.SettingsOfTokens, "", func(command.Setting) bool { used = true; return false }); err != nil || used {
-		return command.LevelTokens, err
+	err = v.Settings("", "", func(s command.Setting) bool {
+		used = max(used, levelOfSetting(s))
+		return used < command.Level
+	})
+	return used, err
+}
+
+// firstReleaseLevel is the command level of the first release.
+const firstReleaseLevel = command.LevelTokens - 1
+
+// levelOfSetting returns the lowest command level at which members honor a setting.
+func levelOfSetting(s command.Setting) uint32 {
+	switch {
+	case strings.HasPrefix(s.Name, command.SettingsOfSites):
+		if needsLevelEdges(s.Name, string(s.Value)) {
+			return command.LevelEdges
+		}
+		return command.LevelSites
+	case strings.HasPrefix(s.Name, command.SettingsOfMoves):
+		return command.LevelMirrors
+	case strings.HasPrefix(s.Name, command.SettingsOfTokens):
+		return command.LevelTokens
+	case s.Name == command.SettingBackup && len(s.Value) > 0, s.Name == command.SettingTLS && string(s.Value) == command.TLSRequired:
+		// The first release writes no backup while it leads, and has no TLS.
+		return firstReleaseLevel + 1
 	}
-	if err := v.Settings(command.SettingsOfMoves, "", func(command.Setting) bool { used = true; return false }); err != nil || used {
-		return command.LevelMirrors, err
-	}
-	return command.LevelTokens - 1, nil
+	return firstReleaseLevel
 }
 
 // SpaceCursors holds each mirror's cursor under the mirror's ID. Cursors are not settings, because

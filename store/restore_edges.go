@@ -1,0 +1,61 @@
+package store
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// needsLevelEdges reports whether a setting is the record of an edge or a site policy with a
+// subset. Versions below command.LevelEdges would ignore the former and misread the latter.
+func needsLevelEdges(name, value string) bool {
+	policy, _ := decodeSitePolicy(name, value)
+	return strings.HasPrefix(name, command.SettingsOfEdges) || len(policy.Prefixes) > 0
+}
+
+// decodeEdge returns the record in a setting. ok is false for other settings and for an edge that
+// was removed.
+func decodeEdge(name, value string) (r command.EdgeRecord, ok bool) {
+	ok = strings.HasPrefix(name, command.SettingsOfEdges) && json.Unmarshal([]byte(value), &r) == nil && r.ID != ""
+	return r, ok
+}
+
+// isLockedOutEdge reports whether a setting of a snapshot file is the record of an edge whose host
+// or site the cluster has locked out. A rebuilt cluster has no record of its own that would keep
+// the restore from adding such an edge. If the edge has a newer certificate, it registers again.
+func isLockedOutEdge(present map[string]string, name, value string) bool {
+	edge, ok := decodeEdge(name, value)
+	return ok && slices.ContainsFunc([]command.Lockout{{Site: edge.Site}, {Site: edge.Site, Node: edge.Name}}, func(l command.Lockout) bool {
+		return present[command.SettingsOfLockouts+l.Name()] != ""
+	})
+}
+
+// hasMembersName reports whether a setting is the record of an edge with the name of a member.
+func hasMembersName(members []command.Member, name, value string) bool {
+	edge, ok := decodeEdge(name, value)
+	return ok && slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == edge.Name })
+}
+
+// checkAddedSubsets returns command.ErrArchive if a policy that a restore adds would limit a remote
+// site with members to a subset, which only edges can hold. The maps hold the cluster's settings
+// and the added ones, by name.
+func checkAddedSubsets(present, added map[string]string, home string, members []command.Member) error {
+	merged := maps.Clone(present)
+	maps.Copy(merged, added)
+	var policies command.SitePolicies
+	for _, name := range slices.Sorted(maps.Keys(merged)) {
+		if p, ok := decodeSitePolicy(name, merged[name]); ok {
+			policies = append(policies, p)
+		}
+	}
+	for _, m := range members {
+		if p := policies.For(m.Site); m.Site != home && p != nil && len(p.Prefixes) > 0 && added[command.SettingsOfSitePolicies+p.Site] != "" {
+			return command.ErrArchive.With("its site policy %q (%s) would apply to site %s, whose member %s holds all keys: "+
+				"first remove the site's members, or run 'holdfast sites set' for %[3]q", p.Site, p.Describe(""), m.Site, m.Name)
+		}
+	}
+	return nil
+}
