@@ -22,9 +22,9 @@ type Lockout struct {
 	Node string `json:",omitempty"`
 	// Time is when the lockout was made. Each lockout has a later time than those before it.
 	Time time.Time
-	// Removed holds the IDs of the members that the lockout removed.
+	// Removed holds the IDs of the members and edges that the lockout removed.
 	Removed []string `json:",omitempty"`
-	// Kept holds the IDs of the site's other members, whose certificates remain valid.
+	// Kept holds the IDs of the site's other members and edges, whose certificates remain valid.
 	Kept []string `json:",omitempty"`
 }
 
@@ -50,7 +50,7 @@ type Enrollment struct {
 	// member with a different node ID. It identifies that member.
 	Predecessor string
 	// Token is the ID of the join token with which the certificate was first obtained. Renewals
-	// keep it until the node is a member.
+	// keep it until the node is a member or a registered edge.
 	Token string
 }
 
@@ -72,17 +72,17 @@ func (l Lockout) Covers(c Credential, e Enrollment) bool {
 	}
 	// The locked-out host may have used a join token to obtain certificates under any name. So the
 	// lockout also covers the site's other certificates from the cluster's CA, except those of the
-	// members in l.Kept.
+	// nodes in l.Kept.
 	return e.Automatic && !slices.Contains(l.Kept, c.Node) && !slices.Contains(l.Kept, e.Predecessor)
 }
 
 // LockoutRequest names the host or the site to lock out.
 type LockoutRequest struct {
-	// Site may be empty if Node is a member.
+	// Site may be empty if Node is a member or an edge.
 	Site string `json:",omitempty"`
 	// Node is the name or ID of a node. If it is empty, the whole site is locked out.
 	Node string `json:",omitempty"`
-	// Force records the lockout even if no member matches.
+	// Force records the lockout even if no member or edge matches.
 	Force bool `json:",omitempty"`
 }
 
@@ -109,12 +109,12 @@ type JoinTokenRecord struct {
 	// may use the token again, because the response to its first request may have been lost.
 	UsedBy  string `json:",omitempty"`
 	UsedKey string `json:",omitempty"`
-	// Kept holds the IDs of the site's members at the time of the revocation, whose certificates remain valid.
+	// Kept holds the IDs of the site's members and edges at the time of the revocation, whose certificates remain valid.
 	Kept []string `json:",omitempty"`
 }
 
 // Covers reports whether the token's revocation invalidates a certificate. A node that has missed the revocation still
-// issues certificates for the token, so only the nodes that were already members are exempt.
+// issues certificates for the token, so only the nodes that had already joined are exempt.
 func (t JoinTokenRecord) Covers(c Credential, e Enrollment) bool {
 	return t.Revoked && e.Token == t.ID && !slices.Contains(t.Kept, c.Node) && !slices.Contains(t.Kept, e.Predecessor)
 }

@@ -275,7 +275,7 @@ func (n *Node) LocalHealth() (command.Health, error) { return n.health.LocalHeal
 // LockOut removes a host or all hosts of a site from the cluster, and invalidates their certificates and join tokens.
 // It can be repeated after any error.
 //
-// Errors: command.ErrNoTarget if no member matches or the cluster needs the voter for its majority;
+// Errors: command.ErrNoTarget if no member or edge matches, or the cluster needs the voter for its majority;
 // command.ErrCommandLevel if a member would ignore the lockout.
 func (n *Node) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
 	return n.lockouts.LockOut(ctx, r)

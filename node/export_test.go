@@ -27,7 +27,13 @@ const (
 	MethodJournals     = methodJournals
 	MethodDuties       = methodTasks
 	MethodAckJournal   = methodAckJournal
+	MethodForEdge      = methodForEdge
+	MethodRegisterEdge = methodRegisterEdge
+	MethodRemoveEdge   = methodRemoveEdge
 )
+
+// MustEncode encodes a request as JSON.
+func MustEncode(v any) []byte { return mustEncode(v) }
 
 // GiveVote and TakeVote promote and demote a member in the way that autopilot does.
 func (n *Node) GiveVote(ctx context.Context, id string) error {

@@ -102,21 +102,22 @@ func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (res
 	}
 	lockouts, lockoutsErr := command.Lockouts(view)
 	tokens, tokensErr := command.JoinTokenRecords(view)
+	edges, edgesErr := readStoredEdges(view)
 	tls, _, tlsErr := view.Setting(command.SettingTLS)
 	view.Close()
-	if err := cmp.Or(lockoutsErr, tokensErr, tlsErr); err != nil {
+	if err := cmp.Or(lockoutsErr, tokensErr, edgesErr, tlsErr); err != nil {
 		return result, err
 	}
 	switch {
 	case c.LockOut != nil:
-		return lo.lockOut(ctx, *c.LockOut, lockouts, string(tls))
+		return lo.lockOut(ctx, *c.LockOut, lockouts, edges, string(tls))
 	case c.Token != nil:
-		return result, lo.storeJoinToken(ctx, *c.Token, tokens)
+		return result, lo.storeJoinToken(ctx, *c.Token, tokens, edges)
 	case c.Revoke != "":
 		if !slices.ContainsFunc(tokens, func(t command.JoinTokenRecord) bool { return t.ID == c.Revoke }) {
 			return result, command.ErrNoTarget.With("the cluster has no record of join token %q: revoke it by its full text", c.Revoke)
 		}
-		return result, lo.storeJoinToken(ctx, command.JoinTokenRecord{ID: c.Revoke, Revoked: true}, tokens)
+		return result, lo.storeJoinToken(ctx, command.JoinTokenRecord{ID: c.Revoke, Revoked: true}, tokens, edges)
 	case !slices.ContainsFunc(lockouts, func(l command.Lockout) bool { return l.Name() == c.Lift }):
 		return result, command.ErrNoTarget.With("there is no lockout named %q", c.Lift)
 	}
@@ -142,19 +143,22 @@ func (lo *lockouts) requireLevelSites(except []string) error {
 	return nil
 }
 
-func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earlier []command.Lockout, tlsSetting string) (command.LockoutResult, error) {
+func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earlier []command.Lockout, edges []storedEdge, tlsSetting string) (command.LockoutResult, error) {
 	var result command.LockoutResult
 	cluster, members, err := lo.cluster.clusterTable()
 	if err != nil {
 		return result, err
 	}
-	l, targets, err := planLockout(r, cluster.HomeSite, members, earlier, lo.cfg.Clock.Wall())
+	l, targets, err := planLockout(r, cluster.HomeSite, withEdges(members, edges), earlier, lo.cfg.Clock.Wall())
 	if err != nil {
 		return result, err
 	}
 	if err := lo.requireLevelSites(l.Removed); err != nil {
 		return result, err
 	}
+	result.Lockout = l
+	result.Gaps, result.Warnings = lo.lockoutLimits(l, targets, cluster, tlsSetting)
+	targets = slices.DeleteFunc(targets, func(m command.Member) bool { return m.Role == command.RoleEdge })
 	for _, m := range targets {
 		if err := lo.roster.checkQuorumWithout(ctx, m.ID); err != nil {
 			return result, err
@@ -163,13 +167,13 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 			return result, cmp.Or(lo.handover.transferLeadership(ctx, ""), error(command.ErrNotLeader)) // the request is retried on the next leader
 		}
 	}
-	result.Lockout = l
-	result.Gaps, result.Warnings = lo.lockoutLimits(l, targets, cluster, tlsSetting)
-	value, err := json.Marshal(l)
-	if err != nil {
-		return result, err
+	changes := []command.SettingChange{{Name: command.SettingsOfLockouts + l.Name(), Value: mustEncode(l)}}
+	for _, e := range edges {
+		if slices.Contains(l.Removed, e.ID) {
+			changes = append(changes, e.removal())
+		}
 	}
-	if err := lo.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + l.Name(), Value: value}); err != nil {
+	if err := commitIfUnchanged(ctx, lo.writes, changes...); err != nil {
 		return result, err
 	}
 	lo.log.Warn("locked out a node or site", "name", l.Name(), "members", l.Removed)
@@ -181,10 +185,20 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 	return result, lo.roster.removeFormerMembers(ctx)
 }
 
-// planLockout returns the lockout for a request, and the members to remove.
-func planLockout(r command.LockoutRequest, home string, members []command.Member, earlier []command.Lockout, now time.Time) (l command.Lockout, targets []command.Member, err error) {
+// withEdges returns the members followed by the edges, which it describes as members with the role
+// command.RoleEdge. Lockouts and revocations treat both alike.
+func withEdges(members []command.Member, edges []storedEdge) []command.Member {
+	nodes := slices.Clone(members)
+	for _, e := range edges {
+		nodes = append(nodes, command.Member{ID: e.ID, Name: e.Name, Site: e.Site, Role: command.RoleEdge})
+	}
+	return nodes
+}
+
+// planLockout returns the lockout for a request, and the members and edges to remove.
+func planLockout(r command.LockoutRequest, home string, nodes []command.Member, earlier []command.Lockout, now time.Time) (l command.Lockout, targets []command.Member, err error) {
 	l = command.Lockout{Site: r.Site, Node: r.Node, Time: now.UTC()}
-	for _, m := range members {
+	for _, m := range nodes {
 		if r.Node != "" && (m.Name == r.Node || m.ID == r.Node) && (r.Site == "" || r.Site == m.Site) {
 			l.Site, l.Node = m.Site, m.Name
 		}
@@ -201,7 +215,7 @@ func planLockout(r command.LockoutRequest, home string, members []command.Member
 	if repeated >= 0 {
 		l.Removed = slices.Clone(earlier[repeated].Removed)
 	}
-	for _, m := range members {
+	for _, m := range nodes {
 		switch {
 		case m.Site != l.Site:
 		case l.Node != "" && m.Name != l.Node:
@@ -217,7 +231,7 @@ func planLockout(r command.LockoutRequest, home string, members []command.Member
 	case l.Node == "" && l.Site == home:
 		err = command.ErrNoTarget.With("%s is the home site: lock out single nodes, or promote another site first", home)
 	case l.Site == "" || len(targets) == 0 && repeated < 0 && !r.Force:
-		err = command.ErrNoTarget.With("no member matches %q: to lock out a former member, name its site and force the lockout", cmp.Or(r.Node, r.Site))
+		err = command.ErrNoTarget.With("no member or edge matches %q: to lock out a former node, name its site and force the lockout", cmp.Or(r.Node, r.Site))
 	}
 	return l, targets, err
 }
@@ -266,7 +280,7 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 	}
 	if len(l.Kept) > 0 && l.Site != lo.cfg.Self.Site { // the home site cannot be locked out
 		warnings = append(warnings, "If the host's join token was reusable and still valid after the theft, it may have been used to impersonate "+
-			"the site's other members. In that case, lock out the whole site.")
+			"the site's other nodes. In that case, lock out the whole site.")
 	}
 	return gaps, warnings
 }
@@ -280,7 +294,7 @@ const expiredTokenRetention = 24 * time.Hour
 const revokedTokenRetention = 30*24*time.Hour + expiredTokenRetention
 
 // storeJoinToken merges t into the token's record, and deletes the records of tokens that have long expired.
-func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord) error {
+func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord, edges []storedEdge) error {
 	if err := lo.requireLevelSites(nil); err != nil {
 		return err
 	}
@@ -309,7 +323,7 @@ func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 	}
 	if t.Revoked && !record.Revoked {
 		record.Revoked = true
-		for _, m := range lo.state.Members() {
+		for _, m := range withEdges(lo.state.Members(), edges) {
 			if m.Site == record.Site {
 				record.Kept = append(record.Kept, m.ID)
 			}

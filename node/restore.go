@@ -73,7 +73,7 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 		}
 		if err == nil {
 			rs.log.Warn("restored a snapshot file: all keys, tokens and settings are replaced, and earlier history is discarded", "revision", revision)
-			err = rs.releaseAgain(ctx, ended, &held)
+			err = cmp.Or(rs.releaseAgain(ctx, ended, &held), rs.repeatAdmission(ctx, ended, held.Applied, revision))
 		}
 		if err != nil {
 			rs.unstage(ctx, c.ID)

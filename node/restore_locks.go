@@ -36,6 +36,8 @@ type endedLocks struct {
 	sessions map[string]uint64 // index at which each session was last destroyed
 	keys     map[string]uint64 // index at which each key was last unlocked or deleted
 	trees    map[string]uint64 // index at which each prefix was last deleted
+
+	admission map[string]admissionRecord // by setting name; see restore_admission.go
 }
 
 // begin starts recording the sessions and locks that end. The caller must pass the result to end.
@@ -43,6 +45,7 @@ func (rs *restorer) begin() *endedLocks {
 	e := &endedLocks{
 		sessions: map[string]uint64{}, keys: map[string]uint64{}, trees: map[string]uint64{},
 		marks: map[string][]byte{}, marked: map[string]bool{}, taken: map[string]bool{},
+		admission: map[string]admissionRecord{},
 	}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -84,13 +87,12 @@ func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.R
 		if !results[k].OK {
 			continue
 		}
-		if once, ok := c.(*command.Once); ok {
-			c = once.Command
-		}
+		c = withoutOnce(c)
 		if o.restored {
 			o.observeLocks(c)
 			continue
 		}
+		o.observeAdmission(index, c)
 		if id := command.TraitsOf(c).EndsSession; id != "" {
 			o.sessions[id] = index
 		}

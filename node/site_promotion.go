@@ -122,7 +122,7 @@ func (pm *promotion) planPromotion(ctx context.Context, site string, force bool)
 	case site == cluster.HomeSite:
 		return plan, request, command.ErrNoTarget.With("%s is already the home site", site)
 	case !slices.ContainsFunc(members, func(m command.Member) bool { return m.Site == site }):
-		return plan, request, command.ErrNoTarget.With("there is no site %q; the sites are %s", site, strings.Join(siteNames(members), ", "))
+		return plan, request, pm.errNoMembers(site, members)
 	}
 	plan.Members = pm.promotionStatuses(ctx, members)
 	if err := pm.fence.fencedOff(); err != nil {
@@ -136,6 +136,24 @@ func (pm *promotion) planPromotion(ctx context.Context, site string, force bool)
 		err = command.ErrWrongCertificate.With("%s has a learner's certificate and cannot start a promotion: send the command to %s", pm.cfg.Self.Name, plan.Seed)
 	}
 	return plan, request, err
+}
+
+// errNoMembers returns the error for promoting a site that has no members.
+func (pm *promotion) errNoMembers(site string, members []command.Member) error {
+	view, err := pm.state.View()
+	if err != nil {
+		return err
+	}
+	defer view.Close()
+	edges, err := command.ReadEdges(view)
+	if err != nil {
+		return err
+	}
+	sites := strings.Join(siteNames(members), ", ")
+	if slices.ContainsFunc(edges, func(e command.EdgeRecord) bool { return e.Site == site }) {
+		return command.ErrNoTarget.With("site %s has only edges and cannot be promoted, because an edge has no Raft log and may lack keys; the sites with members are %s", site, sites)
+	}
+	return command.ErrNoTarget.With("there is no site %q; the sites are %s", site, sites)
 }
 
 func siteNames(members []command.Member) (names []string) {

@@ -266,3 +266,16 @@ func TestCredentials_ExpireWithIntermediateCA(t *testing.T) {
 		t.Errorf("it ends at %v, and what it rests on at %v", c.Expires(), template.NotAfter)
 	}
 }
+
+// Versions that do not know edges sign all reusable tokens alike, and issue a learner's certificate
+// for any role.
+func TestSignToken_MakesEdgeTokensInvalidForOlderVersions(t *testing.T) {
+	l := authorities(t, secret)
+	for role, wantValid := range map[command.Role]bool{command.RoleLearner: true, command.RoleEdge: false} {
+		text, err := l.NewToken(role, "east", time.Now().Add(time.Hour))
+		body, signature, _ := strings.Cut(strings.TrimPrefix(text, tokenPrefix), ".")
+		if valid := signature == l[0].sign(body, JoinToken{}); err != nil || valid != wantValid {
+			t.Errorf("%s: valid is %v, with the error %v", role, valid, err)
+		}
+	}
+}

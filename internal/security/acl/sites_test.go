@@ -1,0 +1,93 @@
+package acl
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// settings implements Records with the values of settings by name.
+type settings map[string][]byte
+
+func settingsOf(changes ...*command.SettingsChange) settings {
+	all := settings{}
+	for _, c := range changes {
+		for _, s := range c.Changes {
+			all[s.Name] = s.Value
+		}
+	}
+	return all
+}
+
+func (all settings) Setting(name string) ([]byte, uint64, error) {
+	if value, ok := all[name]; ok {
+		return value, 1, nil
+	}
+	return nil, 0, nil
+}
+
+func (all settings) Settings(prefix, after string, fn func(command.Setting) bool) error {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if strings.HasPrefix(name, prefix) && name > after && !fn(command.Setting{Name: name, Value: all[name]}) {
+			break
+		}
+	}
+	return nil
+}
+
+func TestBySite_SelectsTokensWithWhatTheyReferTo(t *testing.T) {
+	policy := func(id string) *command.SettingsChange { return PutPolicy(nil, &Policy{ID: id, Name: id}) }
+	all := settingsOf(
+		policy("shared"), policy("shops"), policy("public"), policy("unused"),
+		PutRole(nil, &Role{ID: "r", Name: "till", Policies: []string{"shops", "shared", "deleted"}}),
+		PutRole(nil, &Role{ID: "unused", Name: "unused", Policies: []string{"unused"}}),
+		Bootstrap(0, &Token{Secret: "h0", Accessor: "a0", Policies: []string{ManagementPolicy, "shared"}}),
+		PutToken(nil, &Token{Secret: "h1", Accessor: "a1", Sites: []string{"one", "two"}, Roles: []string{"r"}, Expires: time.Now()}),
+		PutToken(nil, &Token{Secret: "h2", Accessor: "a2", Sites: []string{"two"}, Certificates: []string{"c"}}),
+		PutToken(nil, &Token{Secret: "anon", Accessor: Anonymous, Sites: []string{"three"}, Policies: []string{"public"}}),
+	)
+	all[spaceUses+"a0"] = []byte("{}")
+	everywhere, bySite, err := BySite(all)
+	if err != nil {
+		t.Fatal(err)
+	}
+	bySite["everywhere"] = everywhere
+	got := map[string]string{}
+	for site, list := range bySite {
+		for _, s := range list {
+			got[site] += " " + strings.TrimPrefix(s.Name, command.SettingsOfTokens)
+		}
+	}
+	want := map[string]string{
+		"everywhere": " accessor/a0 bootstrap policy-name/shared policy/shared token/anon token/h0",
+		"one":        " accessor/a1 policy-name/shops policy/shops role-name/till role/r token/h1",
+		"two":        " accessor/a1 accessor/a2 certificate/c policy-name/shops policy/shops role-name/till role/r token/h1 token/h2",
+		"three":      " accessor/" + Anonymous + " policy-name/public policy/public",
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("got %q\nwant %q", got, want)
+	}
+}
+
+func TestReportUses_RemembersItsReportWithoutStoredUses(t *testing.T) {
+	var r Resolver
+	edge, id := settingsOf(PutToken(nil, &Token{Secret: "h", Accessor: "a"})), Identity{uses: &uses{}}
+	r.uses.Store("a", id.uses)
+	began := time.Now()
+	for _, step := range []struct {
+		after time.Duration
+		want  bool
+	}{{0, true}, {time.Minute, false}, {usePrecision - time.Minute, false}, {usePrecision, true}} {
+		id.Used(began.Add(step.after), func() netip.Addr { return netip.Addr{} })
+		c, done, err := r.ReportUses(edge)
+		if err != nil || (c != nil) != step.want {
+			t.Errorf("after %v: %+v, %v", step.after, c, err)
+		}
+		done()
+	}
+}
