@@ -86,7 +86,8 @@ func putJoinToken(l Lockouts, x *exchange) (any, error) {
 		return nil, err
 	}
 	switch {
-	case !admissionName.MatchString(t.ID) || !admissionName.MatchString(t.Site) || t.Expires.IsZero() || t.Role != command.RoleVoter && t.Role != command.RoleLearner:
+	case !admissionName.MatchString(t.ID) || !admissionName.MatchString(t.Site) || t.Expires.IsZero() ||
+		t.Role != command.RoleVoter && t.Role != command.RoleLearner && t.Role != command.RoleEdge:
 		return nil, badRequest("ID, Site, Role and Expires must be set to the values of the join token")
 	case t.UsedBy != "" || t.UsedKey != "":
 		return nil, badRequest("UsedBy and UsedKey are read-only")
