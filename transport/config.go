@@ -34,6 +34,9 @@ type Config struct {
 
 	// Node is the local node that uses the transport. It is required.
 	Node Node
+	// Edges serves the link of an edge that has connected, and returns when the link or ctx is done.
+	// If it is nil, edges are rejected.
+	Edges func(ctx context.Context, l *EdgeLink)
 	// BatchDelay is how long the leader waits after sending entries to a learner, so that further
 	// entries share the next message. The first entries after an idle period are sent immediately.
 	// A longer delay reduces the load on the learner and the leader, but the learner applies

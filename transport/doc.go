@@ -66,6 +66,12 @@
 // MonitorLinks tests links with full-size messages on dedicated connections (probe_prober.go), and
 // voters share the results with each other (probe_monitor.go).
 //
+// # Edge links
+//
+// An edge is not a member and has no Transport. It has one EdgeLink to its upstream, which it dials
+// itself, and which carries its calls in smaller frames and without regular pings (edge_link.go). A
+// member accepts such links on its peer port and passes them to Config.Edges.
+//
 // # Goroutines
 //
 // The Transport owns these goroutines, and Close waits for all of them to exit:

@@ -41,6 +41,8 @@ const (
 	purposeTransfer purpose = 3
 	// purposeWatch connections carry liveness pings; see watch.go.
 	purposeWatch purpose = 4
+	// purposeEdge connections link an edge to its upstream; see edge_link.go.
+	purposeEdge purpose = 5
 	// purposeProbe is a flag that is added to the purpose of a probe connection; see probe.go. The
 	// flag is used only locally and is not sent.
 	purposeProbe purpose = 0x80
@@ -56,6 +58,8 @@ func (p purpose) String() string {
 		return "copy"
 	case purposeWatch:
 		return "watch"
+	case purposeEdge:
+		return "edge"
 	case purposeRaft | purposeProbe, purposeCall | purposeProbe:
 		return "probe"
 	}
@@ -81,6 +85,8 @@ type greeting struct {
 	// Probe is set by the dialing side to request a probe connection, and by the accepting side to
 	// confirm it.
 	Probe bool `json:"probe,omitempty"`
+	// Edge is set if the sender is an edge.
+	Edge bool `json:"edge,omitempty"`
 	// Refusal is the accepting side's reason for rejecting the connection, encoded by
 	// command.EncodeError.
 	Refusal json.RawMessage `json:"refusal,omitempty"`
@@ -201,21 +207,24 @@ func describeDivergence(h command.Hello, f command.Fork) string {
 	return fmt.Sprintf("was promoted at revision %d, and has since written %d revisions, up to revision %d", f.Revision, h.Revision-f.Begins, h.Revision)
 }
 
-// acceptHandshake runs the accepting side of the handshake. On success, c has its purpose set and
-// is attached to its peer.
-func (t *Transport) acceptHandshake(c *conn) error {
+// awaitGreeting reads the greeting on an accepted connection, and sets the connection's purpose.
+func (t *Transport) awaitGreeting(c *conn) (greeting, error) {
 	if err := c.SetDeadline(time.Now().Add(t.cfg.DialTimeout + peerproto.MaxRoundTrip)); err != nil {
-		return err
+		return greeting{}, err
 	}
 	p, theirs, err := readGreeting(c)
 	if errors.Is(err, errVersion) {
 		// Send our preface, so that the peer can report the version mismatch.
 		_, _ = writeGreeting(c, p, greeting{})
 	}
-	if err != nil {
-		return err
-	}
 	c.purpose, c.remote = p, theirs.Hello
+	return theirs, err
+}
+
+// acceptHandshake validates a member's greeting and responds to it. On success, c is attached to
+// its peer.
+func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
+	p := c.purpose
 	mine := t.greeting("", isEncrypted(c.Conn))
 	certErr := verifyCertificate(c, &theirs.Hello)
 	c.remote = theirs.Hello

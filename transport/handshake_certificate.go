@@ -13,10 +13,16 @@ type credentialConn interface {
 	Credential() (command.Credential, error)
 }
 
-// verifyCertificate checks the identity that a peer claims in the handshake against its
-// certificate, if the connection uses certificates. It sets peer.MayOnlyLearn from the certificate.
+// verifyCertificate is verifyCredential for a peer that acts as a member.
 func verifyCertificate(c *conn, peer *command.Hello) error {
-	known, ok := unwrapConn[credentialConn](c.Conn)
+	return verifyCredential(c.Conn, peer, false)
+}
+
+// verifyCredential checks the identity that a peer claims in the handshake against its certificate,
+// if the connection uses certificates. It sets peer.MayOnlyLearn from the certificate. asEdge is
+// false if the peer acts as a member.
+func verifyCredential(nc net.Conn, peer *command.Hello, asEdge bool) error {
+	known, ok := unwrapConn[credentialConn](nc)
 	if !ok {
 		return nil
 	}
@@ -32,6 +38,8 @@ func verifyCertificate(c *conn, peer *command.Hello) error {
 		return nil // a node without TLS, which is currently allowed
 	case !credential.Is(*peer):
 		return command.ErrWrongCertificate.With("%s at site %s presented the certificate of %s at site %s", peer.ID, peer.Site, credential.Node, credential.Site)
+	case credential.Edge && !asEdge:
+		return command.ErrWrongCertificate.With("%s has an edge's certificate, so it cannot be a member", peer.Name)
 	}
 	peer.MayOnlyLearn = !credential.Votes
 	return nil

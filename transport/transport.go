@@ -216,11 +216,20 @@ func (t *Transport) accept() {
 // serve performs the handshake on an accepted connection and then handles its requests.
 func (t *Transport) serve(c *conn) {
 	defer c.Close()
-	if err := t.acceptHandshake(c); err != nil {
+	theirs, err := t.awaitGreeting(c)
+	switch {
+	case err != nil:
+	case c.purpose == purposeEdge && t.cfg.Edges != nil:
+		if err = t.serveEdge(c, theirs); err == nil {
+			return
+		}
+	default:
+		err = t.acceptHandshake(c, theirs)
+	}
+	if err != nil {
 		t.log.Debug("rejected a connection", "from", c.RemoteAddr(), "peer", c.remote.Name, "error", err)
 		return
 	}
-	var err error
 	switch c.purpose {
 	case purposeRaft:
 		err = t.serveRaft(c)
