@@ -63,6 +63,8 @@ var importMap = []rule{
 		"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/boltfile", "store/disk",
 	},
 		"it holds all knowledge of bbolt's page format"},
+	{"store/internal/watch", []string{"command"},
+		"it wakes blocking queries, on members and on edges"},
 	{"store/internal/storetest", nil,
 		"it has helpers for the tests of the store"},
 	{"store/datadir", []string{
@@ -73,10 +75,13 @@ var importMap = []rule{
 	{"store", []string{
 		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
 		"internal/util/wake", "store/boltfile", "store/datadir", "store/disk", "store/internal/marker",
-		"store/internal/pages", "store/internal/schema", "store/raftlog",
+		"store/internal/pages", "store/internal/schema", "store/internal/watch", "store/raftlog", "store/subset",
 	},
 		"it owns the state on disk, and knows nothing about the network"},
-	{"store/subset", []string{"command", "internal/util/bytesutil"},
+	{"store/subset", []string{
+		"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/boltfile", "store/disk",
+		"store/internal/schema", "store/internal/watch",
+	},
 		"it stores an edge's replica, which shares no format with a member's state"},
 	{"fsm", []string{"command", "store"},
 		"it must be deterministic, so no clock, setting or peer may reach it"},
@@ -269,10 +274,10 @@ type home struct {
 var homes = []home{
 	{"github.com/gin-gonic/gin", []string{"http"},
 		"the web framework stays replaceable"},
-	{"go.etcd.io/bbolt", []string{"store", "store/boltfile", "store/internal/pages", "store/raftlog", "internal/transfer", "internal/transfer/foreign"},
+	{"go.etcd.io/bbolt", []string{"store", "store/boltfile", "store/internal/pages", "store/raftlog", "store/subset", "internal/transfer", "internal/transfer/foreign"},
 		"store owns a node's files; transfer only sorts keys in temporary files and reads etcd's snapshots"},
-	{"github.com/tidwall/btree", []string{"store"},
-		"it implements the memtable"},
+	{"github.com/tidwall/btree", []string{"store", "store/subset"},
+		"it implements the memtable and an edge's catalog"},
 	{"github.com/hanwen/go-fuse", []string{"internal/testutil/faultfs"},
 		"the binary must not contain a file system"},
 	{"github.com/hashicorp/raft-wal", []string{"store/raftlog"},

@@ -39,5 +39,6 @@
 //	check*     the offline check of a data directory
 //
 // Three internal packages hold the on-disk formats. Package schema encodes the records, package
-// pages reads and checksums bbolt's pages, and package marker stores the commit marker.
+// pages reads and checksums bbolt's pages, and package marker stores the commit marker. Package
+// watch holds the table of watches, which an edge's replica in package subset uses too.
 package store

@@ -184,7 +184,7 @@ func (s *State) replace(n *stateVersion) {
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
 	s.dropSavedDelta(n.seq)
-	s.watches.wakeAll()
+	s.watches.WakeAll()
 	s.retireLater(old.file, n.file)
 }
 

@@ -198,17 +198,8 @@ func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn
 	if to = min(to, v.version.meta.Revision); from.Rev > to {
 		return nil
 	}
-	if from.Rev < v.version.meta.Oldest {
-		return v.checkReadable(from.Rev)
-	}
-	if v.floor > v.version.meta.Oldest && from.Rev <= v.floor {
-		return v.errNotBackfilled(from.Rev) // the predecessors of the changes at the floor are missing too
-	}
-	if err := v.version.meta.CheckRevision(after.Revision); err != nil {
+	if err := v.checkChanges(after.Revision, from.Rev); err != nil {
 		return err
-	}
-	if from.Rev == v.version.meta.Restored.Revision {
-		return command.ErrCompacted.With("a snapshot was restored at revision %d, and history does not record what the restore changed", from.Rev)
 	}
 	var wall int64
 	if from.K > 0 {
@@ -231,6 +222,24 @@ func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn
 		}
 		return fn(c.Public(wall)), nil
 	})
+}
+
+// checkChanges returns an error unless the history has all changes from revision from on, for a
+// reader that has reached revision after.
+func (v *View) checkChanges(after, from uint64) error {
+	if from < v.version.meta.Oldest {
+		return v.checkReadable(from)
+	}
+	if v.floor > v.version.meta.Oldest && from <= v.floor {
+		return v.errNotBackfilled(from) // the predecessors of the changes at the floor are missing too
+	}
+	if err := v.version.meta.CheckRevision(after); err != nil {
+		return err
+	}
+	if from == v.version.meta.Restored.Revision {
+		return command.ErrCompacted.With("a snapshot was restored at revision %d, and history does not record what the restore changed", from)
+	}
+	return nil
 }
 
 // KeyHistory calls fn for each retained change of key, newest first, until fn returns false. The

@@ -3,7 +3,6 @@ package store
 import (
 	"fmt"
 	"runtime"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -135,26 +134,6 @@ func TestWatch_FiresForDelta(t *testing.T) {
 	}
 	if !woken(changed) {
 		t.Error("it sleeps on")
-	}
-}
-
-func TestWatch_StopReleasesEverything(t *testing.T) {
-	s := openTestState(t, StateConfig{})
-	var stops []func()
-	for i := range 10 {
-		for kind := command.TargetKey; kind <= command.TargetMembers; kind++ {
-			for range 2 {
-				_, stop := s.Watch(command.Target{Kind: kind, Key: strings.Repeat("k", i)})
-				stops = append(stops, stop)
-			}
-		}
-	}
-	putKey(t, s, "kkkk", "some end by their change")
-	for _, stop := range stops {
-		stop()
-	}
-	if w := &s.watches; w.waiting.Load() != 0 || len(w.targets) != 0 || len(w.lengths) != 0 {
-		t.Errorf("%d watches, %d targets, %d lengths", w.waiting.Load(), len(w.targets), len(w.lengths))
 	}
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/marker"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/watch"
 )
 
 // StateConfig configures a State.
@@ -122,7 +123,7 @@ type State struct {
 	running     sync.WaitGroup
 
 	applied, revised *waitlist
-	watches          watches
+	watches          watch.Table
 	settingsChanges  atomic.Uint64 // see SettingsChanged
 	mirrors          mirrorCache
 
@@ -250,7 +251,7 @@ func (s *State) Close() error {
 	}
 	s.applied.close()
 	s.revised.close()
-	s.watches.wakeAll()
+	s.watches.WakeAll()
 	s.running.Wait()
 	if s.transfers.receiving.TryLock() { // otherwise ReceiveTransfer cleans up
 		s.dropIncoming()
@@ -535,7 +536,7 @@ func (s *State) publish(b *Batch) error {
 	s.mu.Unlock()
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
-	s.watches.wake(b.top.history[b.own:])
+	s.wakeWatches(b.top.history[b.own:])
 	if first || s.readyToFlush(n) {
 		s.wakeFlusher()
 	}

@@ -1,3 +1,42 @@
 // Package subset stores the replica of an edge: the keys under some prefixes with their retained
 // history, the replica's Head, and its Catalog.
+//
+// # Reading
+//
+// A View reads one State through a bbolt transaction that all views of that commit share. It gives
+// the same results as a member's view for the keys in State.Served, and returns
+// command.ErrOutsideSubset for all others. Opening a view takes no lock and never waits for the disk.
+//
+// # Writing
+//
+// One goroutine changes the replica. Replica.Apply adds whole revisions. A Sync edits a working copy
+// of the versions, and then replaces the file with one that has only the selected versions, so that
+// withdrawn keys do not remain in free pages. The package starts no goroutines and sets no timers.
+// Obsolete versions are dropped in bounded steps by the calls of Apply that write to the file
+// anyway. Views ignore them until then.
+//
+// # Files
+//
+//	replica.db    the replica, synced before a change becomes visible
+//	replica.head  the head and the time of the last freshness proof, if they are newer than replica.db; not synced
+//	replica.work  the working copy of a Sync; removed by Open
+//	replica.new   the next replica.db while it is built; removed by Open
+//
+// The bbolt files have one bucket. The first byte of a record's key names its table:
+//
+//	c | name                                    an entry of the catalog
+//	f                                           the format number
+//	i | position                                the key that changed at a position
+//	m                                           the head, the held subset and the totals
+//	v | escaped key | inverted position | kind  a version, so the newest version of a key is first
+//
+// # Corruption
+//
+// Each record has one checksum for its key and one for its value. The record m holds the number of
+// the other records and the sum of their checksums. Open verifies the page structure, every record
+// and these totals, and replaces a corrupt replica with an empty one.
+//
+// Reads verify each record that they use, and both neighbors of each key that they search for. They
+// do not use bbolt's cursors, which would follow a corrupt page into an endless recursion. Corruption
+// that they find is reported as command.ErrDamaged, and the next Sync repairs it.
 package subset

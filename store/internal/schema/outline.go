@@ -1,0 +1,39 @@
+package schema
+
+import (
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// Outline holds the fields of a Change that say what was changed. Key and Value share memory with
+// the encoded change.
+type Outline struct {
+	Table   Table
+	Deleted bool
+	Key     string
+	Value   []byte
+}
+
+// DecodeOutline reads the outline of the change that is stored as enc at the given position. Unlike
+// Change.Decode, it does not allocate. The caller must have verified the checksum.
+func DecodeOutline(at Position, enc []byte) (Outline, error) {
+	f := bytesutil.Fields{Left: enc[4:]}
+	if at.K == 0 {
+		var h Header
+		h.decode(&f)
+	}
+	kind := f.Byte()
+	if kind&opAuthored != 0 {
+		f.Bytes()
+	}
+	_, _ = f.Uvarint(), f.Uvarint() // the previous position
+	o := Outline{Table: Table(kind >> 4), Deleted: kind&0xf&^opAuthored == opDelete, Key: StringOf(f.Bytes())}
+	if !o.Deleted {
+		_, _, _, _ = f.Uvarint(), f.Uvarint(), f.Uvarint(), f.Bytes() // created, flags, lock index and session
+		o.Value = f.Bytes()
+	}
+	if f.Failed() || len(f.Left) > 0 {
+		return Outline{}, command.ErrDamaged.With("invalid fields in revision %d.%d", at.Rev, at.K)
+	}
+	return o, nil
+}

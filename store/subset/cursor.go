@@ -1,0 +1,143 @@
+package subset
+
+import (
+	"bytes"
+	"errors"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+var (
+	errChecksum = errors.New("a record does not match its checksum")
+	errOrder    = errors.New("records are out of order")
+	errFields   = errors.New("a record has invalid fields")
+)
+
+// cursor iterates over the records of a tree, and verifies them. After an error it is at no record,
+// and all methods do nothing.
+type cursor struct {
+	path path
+	// ok reports whether the cursor is at a record, and key is a copy of that record's key.
+	ok    bool
+	key   []byte
+	value []byte // refers to the mapped file
+	// err is the command.ErrDamaged for the problem cause. After a memory fault, cause is nil.
+	err, cause error
+}
+
+func (t *tree) cursor() cursor { return cursor{path: path{tree: t, levels: make([]level, 0, 4)}} }
+
+// do calls fn, which accesses the file, and records its error as corruption.
+func (c *cursor) do(fn func() error) {
+	if c.err == nil {
+		c.err = c.path.tree.file.check(func() error {
+			c.cause = fn()
+			return c.cause
+		})
+	}
+	c.ok = c.ok && c.err == nil
+}
+
+// read takes the record at the end of the path.
+func (c *cursor) read() error {
+	l := c.path.last()
+	e, err := l.element(l.i)
+	switch {
+	case err != nil:
+		return err
+	case !isKeyIntact(e.Key, e.Value):
+		return errChecksum
+	case bytes.Compare(e.Key, c.key) <= 0:
+		return errOrder
+	}
+	c.key, c.value = append(c.key[:0], e.Key...), e.Value
+	return nil
+}
+
+// advance moves to the following record.
+func (c *cursor) advance() (err error) {
+	if c.ok, err = c.path.step(1); err != nil || !c.ok {
+		return err
+	}
+	return c.read()
+}
+
+// next moves to the following record.
+func (c *cursor) next() { c.do(c.advance) }
+
+// seek moves to the first record whose key is at least key. It also verifies the record before that
+// one, because a corrupt key could have led the search past its target.
+func (c *cursor) seek(key []byte) {
+	c.do(func() error {
+		c.key = c.key[:0]
+		if err := c.path.seek(key); err != nil {
+			return err
+		}
+		moved, err := c.path.step(-1)
+		if err == nil && moved {
+			err = c.read()
+		} else if err == nil {
+			c.path.last().i-- // before the first record
+		}
+		if err != nil {
+			return err
+		}
+		if moved && bytes.Compare(c.key, key) >= 0 {
+			return errOrder
+		}
+		if err = c.advance(); err == nil && c.ok && bytes.Compare(c.key, key) < 0 {
+			return errOrder
+		}
+		return err
+	})
+}
+
+// in reports whether the cursor is at a record of the table.
+func (c *cursor) in(table byte) bool { return c.ok && c.key[0] == table }
+
+// decode verifies the record's body, and passes it to fn, which must consume it and must not keep
+// it. decode reports whether it has succeeded.
+func (c *cursor) decode(fn func(*bytesutil.Fields)) bool {
+	c.do(func() error {
+		if !isBodyIntact(c.value) {
+			return errChecksum
+		}
+		f := bytesutil.Fields{Left: c.value[sumsSize:]}
+		if fn(&f); f.Failed() || len(f.Left) > 0 {
+			return errFields
+		}
+		return nil
+	})
+	return c.ok
+}
+
+// eachIndexed calls fn, in order, for each position from the given one on and the key that changed
+// there, until fn returns false.
+func (t *tree) eachIndexed(from command.Position, fn func(at command.Position, key string) bool) error {
+	c := t.cursor()
+	for c.seek(indexKey(from)); c.ok; c.next() {
+		var key string
+		at, ok := parseIndexKey(c.key)
+		if !ok || !c.decode(func(f *bytesutil.Fields) { key = string(f.Take(len(f.Left))) }) || !fn(at, key) {
+			break
+		}
+	}
+	return c.err
+}
+
+// verify reads all records, and compares them with the expected totals.
+func (t *tree) verify(want totals) error {
+	var found totals
+	c := t.cursor()
+	for c.seek(nil); c.ok; c.next() {
+		c.decode(func(f *bytesutil.Fields) {
+			found.add(1, c.key, c.value)
+			f.Left = nil
+		})
+	}
+	if c.err == nil && found != want {
+		return t.file.corrupt(errors.New("records are missing or out of date"))
+	}
+	return c.err
+}

@@ -1,0 +1,49 @@
+package subset
+
+import (
+	"cmp"
+	"encoding/binary"
+	"os"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// headFile stores the progress that changes no record. It is written without a sync, so it survives
+// a crash of the process. After a power loss it may be older or invalid, and the replica then
+// continues from its last commit.
+type headFile struct{ f *os.File }
+
+// progress is the content of the head file. It is valid only for the commit that it names.
+type progress struct {
+	commit    uint64
+	head      Head
+	certified int64
+}
+
+// headFileSize is the fixed size of the file. It fits in one sector, and is written in one call.
+const headFileSize = 256
+
+func openHeadFile(path string) (headFile, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, fileMode)
+	return headFile{f}, err
+}
+
+func (h headFile) read() (p progress, ok bool) {
+	b := make([]byte, headFileSize)
+	if _, err := h.f.ReadAt(b, 0); err != nil || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) {
+		return p, false
+	}
+	f := bytesutil.Fields{Left: b[4:]}
+	p = progress{commit: f.Uvarint(), head: DecodeHead(&f), certified: f.Varint()}
+	return p, !f.Failed()
+}
+
+func (h headFile) write(p progress) error {
+	b := binary.AppendUvarint(make([]byte, 4, headFileSize), p.commit)
+	b = binary.AppendVarint(p.head.Append(b), p.certified)[:headFileSize]
+	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
+	_, err := h.f.WriteAt(b, 0)
+	return err
+}
+
+func (h headFile) close() error { return cmp.Or(h.f.Sync(), h.f.Close()) }

@@ -1,0 +1,94 @@
+package subset
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// format is the number of the file format. Every format must store its number in the same record.
+const format = 1
+
+// meta describes one commit of the replica's file.
+type meta struct {
+	// commit is random, so that the head file cannot be mistaken for that of another commit.
+	commit     uint64
+	head       Head
+	held       command.Subset
+	generation uint64
+	certified  int64 // Unix nanoseconds
+	keys       uint64
+	totals     totals
+	// compacted is the position in the index at which compaction continues.
+	compacted command.Position
+}
+
+func (m *meta) numbers() []*uint64 {
+	return []*uint64{&m.commit, &m.generation, &m.keys, &m.totals.records, &m.totals.versions, &m.totals.sum}
+}
+
+// putMeta completes m for this transaction, and stores it. It must be the last write.
+func (w *writer) putMeta(m *meta) {
+	m.commit, m.totals = rand.Uint64(), w.totals
+	var b []byte
+	for _, n := range m.numbers() {
+		b = binary.AppendUvarint(b, *n)
+	}
+	b = AppendPosition(binary.AppendVarint(m.head.Append(b), m.certified), m.compacted)
+	for _, prefix := range m.held {
+		b = AppendText(b, prefix)
+	}
+	w.put([]byte{tableMeta}, b)
+}
+
+func (m *meta) decode(f *bytesutil.Fields) {
+	for _, n := range m.numbers() {
+		*n = f.Uvarint()
+	}
+	m.head, m.certified, m.compacted = DecodeHead(f), f.Varint(), DecodePosition(f)
+	for len(f.Left) > 0 {
+		m.held = append(m.held, string(f.Bytes()))
+	}
+}
+
+func (w *writer) putFormat(number uint64) {
+	w.put([]byte{tableFormat}, binary.AppendUvarint(nil, number))
+}
+
+// decodeSingle decodes the only record of a table.
+func (t *tree) decodeSingle(table byte, fn func(*bytesutil.Fields)) error {
+	c, key := t.cursor(), []byte{table}
+	if c.seek(key); c.err == nil && (!c.ok || !bytes.Equal(c.key, key)) {
+		return t.file.corrupt(fmt.Errorf("record %q is missing", key))
+	}
+	c.decode(fn)
+	return c.err
+}
+
+// load verifies the whole file, and returns its meta and its catalog.
+func (t *tree) load() (m meta, catalog *Catalog, err error) {
+	var number uint64
+	if err := t.decodeSingle(tableFormat, func(f *bytesutil.Fields) { number = f.Uvarint() }); err != nil {
+		return m, nil, err
+	}
+	if number != format {
+		return m, nil, fmt.Errorf("it has format %d, but this version of Holdfast reads format %d; "+
+			"upgrade Holdfast, or delete the file so that the edge fetches its keys again", number, format)
+	}
+	if err := t.decodeSingle(tableMeta, m.decode); err != nil {
+		return m, nil, err
+	}
+	if err := t.verify(m.totals); err != nil {
+		return m, nil, err
+	}
+	var all CatalogDiff
+	c := t.cursor()
+	for c.seek([]byte{tableCatalog}); c.in(tableCatalog); c.next() {
+		c.decode(func(f *bytesutil.Fields) { all.Put = append(all.Put, DecodeEntry(f)) })
+	}
+	return m, catalog.With(all), c.err
+}

@@ -1,0 +1,124 @@
+package subset
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/store/disk"
+)
+
+// Open opens or creates the replica in dir, which only one process may use. It verifies the whole
+// replica, and replaces a corrupt one with an empty one. log may be nil.
+func Open(dir string, log hclog.Logger) (*Replica, error) {
+	if log == nil {
+		log = hclog.NewNullLogger()
+	}
+	r := &Replica{dir: dir, log: log}
+	if err := r.open(); err != nil {
+		return nil, fmt.Errorf("open %s: %w", r.path(replicaName), err)
+	}
+	return r, nil
+}
+
+func (r *Replica) path(name string) string { return filepath.Join(r.dir, name) }
+
+func (r *Replica) open() error {
+	if err := os.MkdirAll(r.dir, 0o700); err != nil {
+		return err
+	}
+	s, err := r.load()
+	if errors.Is(err, command.ErrDamaged) {
+		r.log.Error("removing the corrupt replica; the edge serves no keys until it has fetched them again", "error", err)
+		err = cmp.Or(removeFiles(r.path(replicaName)), fs.ErrNotExist)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		s, err = r.rewrite(nil, meta{}, nil)
+	}
+	if err != nil {
+		return err
+	}
+	if err = removeFiles(r.path(workName), r.path(newName)); err == nil {
+		r.headFile, err = openHeadFile(r.path(headName))
+	}
+	if err != nil {
+		s.reader.release()
+		return err
+	}
+	if p, ok := r.headFile.read(); ok && p.commit == s.meta.commit {
+		s.Head, s.meta.head, s.meta.certified = p.head, p.head, p.certified
+	}
+	r.certified.Store(s.meta.certified)
+	r.current.Store(s)
+	return nil
+}
+
+// load opens and verifies the existing file.
+func (r *Replica) load() (*snapshot, error) {
+	path := r.path(replicaName)
+	if err := cmp.Or(boltfile.CheckMetas(path), boltfile.Verify(path)); err != nil {
+		if _, ok := errors.AsType[*fs.PathError](err); ok || disk.Remedy(err) != "" || errors.Is(err, command.ErrDamaged) {
+			return nil, err // an error of the system does not show that the file is corrupt
+		}
+		return nil, command.ErrDamaged.With("%s: %v", replicaName, err)
+	}
+	// The last process may have stopped before it had synced its last commit or rename.
+	if err := cmp.Or(atomicfile.Sync(path), atomicfile.Sync(r.dir)); err != nil {
+		return nil, err
+	}
+	f, err := openDurable(path, hclog.NewNullLogger()) // the caller logs corruption
+	if err != nil {
+		return nil, err
+	}
+	defer f.release()
+	rd, err := f.read()
+	if err != nil {
+		return nil, err
+	}
+	m, catalog, err := rd.load()
+	if err != nil {
+		rd.release()
+		return nil, err
+	}
+	f.log = r.log
+	return newSnapshot(rd, m, catalog, decodeCatalog(catalog)), nil
+}
+
+// Close closes the replica, after a running write has ended. Later views and writes fail with
+// command.ErrStopping. Open views stay valid.
+func (r *Replica) Close() error {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	r.publishing.Lock()
+	defer r.publishing.Unlock()
+	if r.closed.Swap(true) {
+		return nil
+	}
+	s := r.current.Load()
+	close(s.replaced)
+	s.reader.release()
+	r.watches.WakeAll()
+	if err := cmp.Or(r.dropWork(), r.headFile.close()); err != nil {
+		return fmt.Errorf("close the replica: %w", err)
+	}
+	return nil
+}
+
+// Erase removes every file of the replica, which must have been closed.
+func (r *Replica) Erase() error {
+	if !r.closed.Load() {
+		return errors.New("cannot erase a replica that is open")
+	}
+	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(workName), r.path(newName)); err != nil {
+		return err
+	}
+	return atomicfile.Sync(r.dir)
+}

@@ -1,0 +1,157 @@
+package subset
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/watch"
+)
+
+// Replica is the replica of an edge. One goroutine calls Apply, Adopt, BeginSync and the methods of
+// Sync. All other methods are safe for concurrent use.
+type Replica struct {
+	dir string
+	log hclog.Logger
+
+	// writing is held during each write, so that Close can wait for it. It is acquired before
+	// publishing, and guards the fields of this group.
+	writing sync.Mutex
+	work    *workingCopy // nil if there is none
+	sync    *Sync        // the open Sync, or nil
+	// detached is set if the current snapshot's file may no longer be the one in the directory.
+	detached bool
+
+	// publishing is held while current is replaced and while the head file is written, so that the
+	// file never pairs a freshness proof with an older head.
+	publishing sync.Mutex
+	headFile   headFile
+
+	current         atomic.Pointer[snapshot]
+	closed          atomic.Bool
+	certified       atomic.Int64 // Unix nanoseconds
+	settingsChanges atomic.Uint64
+	watches         watch.Table
+}
+
+// State returns the current state. It takes no lock.
+func (r *Replica) State() *State { return &r.current.Load().State }
+
+// Changed returns a channel that is closed at the next change of State, or once the replica is
+// closed. To avoid missing a change, call Changed before State.
+func (r *Replica) Changed() <-chan struct{} { return r.current.Load().replaced }
+
+// Watch returns a channel that is closed when the first change of t becomes visible after the call,
+// or when the served keys change, a Sync commits or the replica is closed. A caller that opens a view
+// after the call and then waits on the channel misses no change. stop releases the watch. It must be
+// called exactly once, even if the channel has been closed.
+func (r *Replica) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
+	return r.watches.Add(t)
+}
+
+// SettingsChanged returns a counter that increases whenever a cluster setting may have changed,
+// before any watch is woken. Settings that were read since the last increase are still current.
+func (r *Replica) SettingsChanged() uint64 { return r.settingsChanges.Load() }
+
+// WaitRevision waits until views have revision rev. If the wait ends earlier, it returns the
+// context's error or command.ErrStopping.
+func (r *Replica) WaitRevision(ctx context.Context, rev uint64) error {
+	for {
+		s := r.current.Load()
+		switch {
+		case s.Head.Revision >= rev:
+			return nil
+		case r.closed.Load():
+			return command.ErrStopping
+		}
+		select {
+		case <-s.replaced:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// Certify records the wall time at which the current state was known to be fresh, unless a later
+// time has been recorded. The time survives a process crash immediately, and a power loss after the
+// next commit.
+func (r *Replica) Certify(wall time.Time) {
+	r.publishing.Lock()
+	defer r.publishing.Unlock()
+	if r.closed.Load() || wall.IsZero() || wall.UnixNano() <= r.certified.Load() {
+		return
+	}
+	r.certified.Store(wall.UnixNano())
+	_ = r.saveProgress(r.current.Load()) // after a restart, an older time only overstates the staleness
+}
+
+// LastCertified returns the latest time passed to Certify, including before a restart, or the zero
+// time if there is none.
+func (r *Replica) LastCertified() time.Time {
+	if wall := r.certified.Load(); wall != 0 {
+		return time.Unix(0, wall)
+	}
+	return time.Time{}
+}
+
+// Damaged returns the first corruption that has been found in the replica, or nil. A Sync repairs
+// it.
+func (r *Replica) Damaged() error { return r.current.Load().reader.file.damaged() }
+
+// Stats holds a replica's figures for metrics.
+type Stats struct {
+	Keys      uint64 // live keys that are held
+	Versions  uint64 // stored versions, including the obsolete ones that have not been dropped yet
+	FileBytes int64  // size of the replica's file, without the room that it has reserved for growth
+}
+
+// Stats returns figures for metrics. It never waits for the disk.
+func (r *Replica) Stats() Stats {
+	s := r.current.Load()
+	return Stats{Keys: s.meta.keys, Versions: s.meta.totals.versions, FileBytes: int64(len(s.reader.data))}
+}
+
+// saveProgress writes the head file for s. The caller holds publishing.
+func (r *Replica) saveProgress(s *snapshot) error {
+	return r.headFile.write(progress{commit: s.meta.commit, head: s.Head, certified: r.certified.Load()})
+}
+
+// publish makes the snapshot of a new commit the current one.
+func (r *Replica) publish(s *snapshot) {
+	r.publishing.Lock()
+	defer r.publishing.Unlock()
+	if r.certified.Load() > s.meta.certified { // Certify was called during the commit
+		_ = r.saveProgress(s) // as in Certify
+	}
+	r.replace(s)
+}
+
+// replace makes s the current snapshot. The caller holds publishing.
+func (r *Replica) replace(s *snapshot) {
+	old := r.current.Swap(s)
+	if old.Catalog != s.Catalog || old.Generation != s.Generation {
+		r.settingsChanges.Add(1)
+	}
+	close(old.replaced)
+	old.reader.release()
+}
+
+// write calls fn with the current snapshot while it holds the write lock. own is the Sync that must
+// be open, or nil if none may be.
+func (r *Replica) write(own *Sync, fn func(*snapshot) error) error {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	switch {
+	case r.closed.Load():
+		return command.ErrStopping
+	case r.sync == own:
+		return fn(r.current.Load())
+	case own == nil:
+		return errSyncOpen
+	}
+	return errSyncEnded
+}

@@ -1,0 +1,91 @@
+package subset
+
+import (
+	"cmp"
+	"os"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+)
+
+// rewrite replaces the replica's file with a new one, and returns its snapshot. The new file has the
+// catalog, and the versions of source that m.head and m.held select. m.totals must describe source,
+// which is nil for an empty replica.
+func (r *Replica) rewrite(source *tree, m meta, catalog *Catalog) (*snapshot, error) {
+	if source != nil {
+		// The new totals would hide any records that source has lost.
+		if err := source.verify(m.totals); err != nil {
+			return nil, err
+		}
+	}
+	m.keys, m.totals, m.compacted = 0, totals{}, command.Position{Revision: m.head.Oldest}
+	m.certified = r.certified.Load()
+	defer os.Remove(r.path(newName)) // exists only after an error
+	if err := r.build(source, &m, catalog); err != nil {
+		return nil, err
+	}
+	rd, err := r.install()
+	if err != nil {
+		return nil, err
+	}
+	return newSnapshot(rd, m, catalog, decodeCatalog(catalog)), nil
+}
+
+// build writes and syncs the new file, and completes m.
+func (r *Replica) build(source *tree, m *meta, catalog *Catalog) error {
+	f, err := openScratch(r.path(newName), newName, r.log)
+	if err != nil {
+		return err
+	}
+	defer f.release()
+	for _, prefix := range m.held {
+		if err := copyPrefix(f, source, m, prefix); err != nil {
+			return err
+		}
+	}
+	if err := f.update(&m.totals, func(w *writer) error {
+		w.putFormat(format)
+		w.putCatalog(catalog.DiffFrom(nil))
+		w.putMeta(m)
+		return nil
+	}); err != nil {
+		return err
+	}
+	return f.db.Sync()
+}
+
+// copyPrefix copies the selected versions under prefix from source to f, and counts the live keys.
+func copyPrefix(f *file, source *tree, m *meta, prefix string) error {
+	b := batch{file: f, totals: &m.totals, write: (*writer).putIndexed}
+	versions, lastKey := source.versions(), ""
+	versions.eachVersion(command.Versions{Oldest: m.head.Oldest, Revision: m.head.Revision, Prefix: prefix}, func(c command.Change) bool {
+		if c.Record.Key != lastKey && !c.Deleted {
+			m.keys++
+		}
+		lastKey = c.Record.Key
+		return b.add(c)
+	})
+	return cmp.Or(versions.err(), b.flush())
+}
+
+// install makes the new file the replica's file, and returns a reader of it.
+func (r *Replica) install() (*reader, error) {
+	f, err := openDurable(r.path(newName), r.log)
+	if err != nil {
+		return nil, err
+	}
+	defer f.release()
+	rd, err := f.read()
+	if err != nil {
+		return nil, err
+	}
+	if err = os.Rename(r.path(newName), r.path(replicaName)); err == nil {
+		err = atomicfile.Sync(r.dir)
+		r.detached = err != nil
+	}
+	if err != nil {
+		rd.release()
+		return nil, err
+	}
+	return rd, nil
+}

@@ -1,0 +1,78 @@
+package subset
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Cluster returns the cluster's identity, or the zero value if the catalog is empty.
+func (v *View) Cluster() command.Cluster { return v.s.decoded.cluster.Cluster }
+
+// Members lists all members, ordered by ID.
+func (v *View) Members() ([]command.Member, error) {
+	return slices.Clone(v.s.decoded.cluster.Members), nil
+}
+
+// Forks returns, in order, where each epoch after the first began.
+func (v *View) Forks() []command.Fork { return v.s.decoded.cluster.Forks }
+
+// MembersRevision returns the last revision at which a member changed.
+func (v *View) MembersRevision() uint64 { return v.s.Head.MembersRevision }
+
+// SessionsRevision returns the last revision at which a session of any site was created or removed.
+func (v *View) SessionsRevision() uint64 { return v.s.Head.SessionsRevision }
+
+// Session returns a session of the site, or command.ErrSessionNotFound.
+func (v *View) Session(id string) (command.Session, error) {
+	e, ok := v.s.Catalog.Get(EntryOfSession + id)
+	if !ok {
+		return command.Session{}, command.ErrSessionNotFound
+	}
+	return sessionOf(e)
+}
+
+// Sessions calls fn for each session of the site, in the order of their IDs, until fn returns false.
+func (v *View) Sessions(fn func(command.Session) bool) (err error) {
+	v.s.Catalog.Scan(EntryOfSession, "", func(e Entry) bool {
+		var s command.Session
+		s, err = sessionOf(e)
+		return err == nil && fn(s)
+	})
+	return err
+}
+
+func sessionOf(e Entry) (s command.Session, err error) {
+	if err = json.Unmarshal(e.Value, &s); err != nil {
+		return s, command.ErrDamaged.With("session %q: %v", e.Name[len(EntryOfSession):], err)
+	}
+	s.CreateRevision = e.CreateRevision
+	return s, nil
+}
+
+// Setting returns the value and the revision of a cluster setting. The revision is 0 if the catalog
+// does not have the setting.
+func (v *View) Setting(name string) (value []byte, revision uint64, err error) {
+	e, _ := v.s.Catalog.Get(EntryOfSetting + name)
+	return e.Value, e.ModifyRevision, nil
+}
+
+// Settings calls fn for each setting of the catalog whose name begins with prefix and is greater
+// than after, in the order of their names, until fn returns false.
+func (v *View) Settings(prefix, after string, fn func(command.Setting) bool) error {
+	v.s.Catalog.Scan(EntryOfSetting+prefix, EntryOfSetting+after, func(e Entry) bool {
+		e.Name = e.Name[len(EntryOfSetting):]
+		return fn(e)
+	})
+	return nil
+}
+
+// MirrorCursor returns nil, because an edge has no cursors of mirrors.
+func (v *View) MirrorCursor(string) ([]byte, error) { return nil, nil }
+
+// Remembers returns false, because an edge has no results of idempotency keys.
+func (v *View) Remembers(string) (bool, error) { return false, nil }
+
+// Barred returns false, because an edge has no records of removed members.
+func (v *View) Barred(string) (bool, error) { return false, nil }
