@@ -30,6 +30,8 @@ var importMap = []rule{
 		"a general helper, which any layer may use"},
 	{"internal/util/deadline", nil,
 		"a general helper, which any layer may use"},
+	{"internal/util/flight", []string{"internal/util/deadline"},
+		"a general helper, which any layer may use"},
 	{"internal/util/problem", nil,
 		"a general helper, which any layer may use"},
 	{"internal/util/retry", nil,
@@ -104,7 +106,7 @@ var importMap = []rule{
 		"it is tested without a node"},
 	{"node", []string{
 		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/deadline",
-		"internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog",
+		"internal/util/flight", "internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog",
 		"node/internal/linkmap", "node/internal/pending", "node/internal/promoter",
 		"node/internal/sessiontimer",
 	},

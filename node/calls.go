@@ -157,7 +157,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodLag:
 		return json.Marshal(n.reporter.lagLog.history())
 	case methodWaiters:
-		return json.Marshal(n.sessions.lockWaiters.list(n.env.cfg.Clock.Steady()))
+		return json.Marshal(n.sessions.lockWaiters.List(n.env.cfg.Clock.Steady()))
 	case methodAllWaiters:
 		return json.Marshal(n.sessions.gatherWaiters(ctx))
 	case methodHealth:

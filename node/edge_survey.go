@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/flight"
 )
 
 // silentMemberTimeout is how long, in addition to two round trips, a survey waits for a member that
@@ -31,7 +32,7 @@ type edgeSurvey struct {
 	registry atomic.Pointer[registeredEdges]
 	// viaLeader and direct share concurrent surveys of the same sites. They are separate so that two
 	// nodes that each take the other for the leader do not wait for each other.
-	viaLeader, direct flights[edgeReports]
+	viaLeader, direct flight.Keyed[edgeReports]
 	silent            sync.Map // the IDs of the members that did not respond to the last request
 }
 
@@ -99,7 +100,7 @@ func (es *edgeSurvey) collect(ctx context.Context, sites string) (edgeReports, e
 	if es.cluster.leaderID() == es.id {
 		return es.gather(ctx, sites)
 	}
-	return es.viaLeader.do(ctx, sites, func() (edgeReports, error) {
+	return es.viaLeader.Do(ctx, sites, func() (edgeReports, error) {
 		leader, known := es.cluster.member(es.cluster.leaderID())
 		if !known || leader.ID == es.id || leader.Level < command.LevelEdges || es.pauser.Paused() {
 			return es.gather(es.ctx, sites)
@@ -119,7 +120,7 @@ func (es *edgeSurvey) collect(ctx context.Context, sites string) (edgeReports, e
 
 // gather is like collect, but asks each member directly.
 func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, error) {
-	return es.direct.do(ctx, sites, func() (edgeReports, error) {
+	return es.direct.Do(ctx, sites, func() (edgeReports, error) {
 		feeders, err := es.otherFeeders()
 		if err != nil {
 			return edgeReports{}, err

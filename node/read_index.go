@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/flight"
 )
 
 // In a leadership round, the leader asks the voters of the latest configuration whether they are
@@ -51,10 +52,10 @@ type reader struct {
 
 	indexRequests atomic.Uint64
 	roundCount    atomic.Uint64
-	rounds        flight[leadershipProof]
+	rounds        flight.Group[leadershipProof]
 	lastProof     atomic.Pointer[leadershipProof] // nil while not leading
-	readAsks      flight[ReadIndex]
-	leaseAsks     flight[ReadIndex]
+	readAsks      flight.Group[ReadIndex]
+	leaseAsks     flight.Group[ReadIndex]
 	indexWait     atomic.Pointer[indexWait] // the latest wait in awaitIndex, or nil once it has ended
 }
 
@@ -67,7 +68,7 @@ func (rd *reader) proveLeadership(ctx context.Context, lease bool) (leadershipPr
 			return *c, nil
 		}
 	}
-	return rd.rounds.do(ctx, rd.confirmRound)
+	return rd.rounds.Do(ctx, rd.confirmRound)
 }
 
 // confirmRound runs one leadership round.
@@ -219,9 +220,9 @@ func (rd *reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) 
 		case leader == rd.id:
 			p, err = rd.localIndex(ctx, lease)
 		case lease:
-			p, err = rd.leaseAsks.do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(methodLeaseIndex) })
+			p, err = rd.leaseAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(methodLeaseIndex) })
 		default:
-			p, err = rd.readAsks.do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(methodReadIndex) })
+			p, err = rd.readAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(methodReadIndex) })
 		}
 		return retryIfLost(err)
 	})

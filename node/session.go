@@ -29,7 +29,7 @@ type sessions struct {
 	router *router
 
 	timers      *sessiontimer.Timers
-	lockWaiters waiters
+	lockWaiters WaiterList
 }
 
 // newSessionTimers returns session timers that are connected to this node's state.

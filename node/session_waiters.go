@@ -20,9 +20,9 @@ const (
 	surveyTimeout = time.Second
 )
 
-// waiters tracks the clients of this node that are waiting for locks. Its times are on the
-// monotonic clock.
-type waiters struct {
+// WaiterList tracks the clients of one node that are waiting for locks. Its times are on the
+// monotonic clock. The zero value is an empty list.
+type WaiterList struct {
 	mu    sync.Mutex
 	all   map[lockWaiter]*waiting // guarded by mu
 	swept time.Duration           // guarded by mu
@@ -40,7 +40,10 @@ type waiting struct {
 	until    time.Duration
 }
 
-func (ws *waiters) note(w lockWaiter, now func() time.Duration) (done func(linger time.Duration)) {
+// Note records that a client waits for the lock on key. The caller calls done when the wait ends, and
+// passes the time for which the client should remain listed.
+func (ws *WaiterList) Note(key string, client command.Waiter, now func() time.Duration) (done func(linger time.Duration)) {
+	w := lockWaiter{key, client}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if now()-ws.swept > time.Second {
@@ -68,12 +71,13 @@ func (ws *waiters) note(w lockWaiter, now func() time.Duration) (done func(linge
 }
 
 // sweep removes the waiters that have expired. The caller must hold mu.
-func (ws *waiters) sweep(now time.Duration) {
+func (ws *WaiterList) sweep(now time.Duration) {
 	ws.swept = now
 	maps.DeleteFunc(ws.all, func(_ lockWaiter, w *waiting) bool { return w.requests == 0 && w.until <= now })
 }
 
-func (ws *waiters) list(now time.Duration) command.Waiters {
+// List returns the clients that are waiting at the time now.
+func (ws *WaiterList) List(now time.Duration) command.Waiters {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.sweep(now)
@@ -87,7 +91,7 @@ func (ws *waiters) list(now time.Duration) command.Waiters {
 // NoteWaiter implements [Node.NoteWaiter].
 func (ss *sessions) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
 	w.Node = ss.cfg.Self.Name
-	return ss.lockWaiters.note(lockWaiter{key, w}, ss.cfg.Clock.Steady)
+	return ss.lockWaiters.Note(key, w, ss.cfg.Clock.Steady)
 }
 
 // Waiters implements [Node.Waiters].
@@ -107,7 +111,7 @@ func (ss *sessions) Waiters(ctx context.Context) command.Waiters {
 // gatherWaiters returns this node's waiters. On the leader, it adds the waiters of all members that
 // are not paused.
 func (ss *sessions) gatherWaiters(ctx context.Context) command.Waiters {
-	all := ss.lockWaiters.list(ss.cfg.Clock.Steady())
+	all := ss.lockWaiters.List(ss.cfg.Clock.Steady())
 	if ss.cluster.leaderID() != ss.id {
 		all.Partial = true
 		return all

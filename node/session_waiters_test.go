@@ -4,23 +4,25 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 func TestWaiters_AreBoundedAndExpire(t *testing.T) {
-	var ws waiters
+	var ws WaiterList
 	now := func() time.Duration { return 0 }
-	done := ws.note(lockWaiter{key: "blocked"}, now)
+	done := ws.Note("blocked", command.Waiter{}, now)
 	for i := range 2 * maxWaiters {
-		ws.note(lockWaiter{key: strconv.Itoa(i)}, now)(time.Minute)
+		ws.Note(strconv.Itoa(i), command.Waiter{}, now)(time.Minute)
 	}
-	if got := ws.list(time.Second); len(got.ByKey) != maxWaiters || !got.Partial {
+	if got := ws.List(time.Second); len(got.ByKey) != maxWaiters || !got.Partial {
 		t.Errorf("%d are kept, partial: %v", len(got.ByKey), got.Partial)
 	}
-	if got := ws.list(time.Minute); len(got.ByKey) != 1 || got.Partial {
+	if got := ws.List(time.Minute); len(got.ByKey) != 1 || got.Partial {
 		t.Errorf("%d are left, partial: %v", len(got.ByKey), got.Partial)
 	}
 	done(0)
-	if got := ws.list(time.Minute); len(got.ByKey) != 0 {
+	if got := ws.List(time.Minute); len(got.ByKey) != 0 {
 		t.Errorf("%v", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -55,7 +56,7 @@ type stateTransfer struct {
 		syncing() (context.Context, error)
 	}
 
-	fetches   flight[struct{}]
+	fetches   flight.Group[struct{}]
 	fetchFrom atomic.Value // string; ID of the member that the next fetch asks
 	catchUp   atomic.Pointer[command.CatchUp]
 	mu        sync.Mutex // held while a transfer is received, until it is installed or staged
@@ -93,7 +94,7 @@ func (tr *stateTransfer) OfferCopy(ctx context.Context, to string) error {
 // When fetch returns, a delta is installed, and a full transfer is staged for Raft to restore.
 func (tr *stateTransfer) fetch(ctx context.Context, from string) error {
 	tr.fetchFrom.Store(from)
-	_, err := tr.fetches.do(ctx, func() (struct{}, error) {
+	_, err := tr.fetches.Do(ctx, func() (struct{}, error) {
 		tr.mu.Lock()
 		defer tr.mu.Unlock()
 		ctx, err := tr.pauser.syncing()

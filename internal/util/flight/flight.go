@@ -1,4 +1,5 @@
-package node
+// Package flight lets concurrent callers share the runs of a function.
+package flight
 
 import (
 	"context"
@@ -8,10 +9,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
 
-// flight lets concurrent callers share runs of one function. Unlike with singleflight, each caller
+// Group lets concurrent callers share runs of one function. Unlike with singleflight, each caller
 // gets the result of a run that started after its call. At most one run is in progress, and the
 // callers that arrive during it share the next one.
-type flight[T any] struct {
+type Group[T any] struct {
 	mu      sync.Mutex
 	working bool    // guarded by mu
 	next    *run[T] // guarded by mu; the run that has not started yet
@@ -23,10 +24,10 @@ type run[T any] struct {
 	err   error
 }
 
-// do returns the result of a run of fn that started after do was called. The run may use another
-// caller's fn, so all callers must pass equivalent functions. If ctx is done, do returns but the
+// Do returns the result of a run of fn that started after Do was called. The run may use another
+// caller's fn, so all callers must pass equivalent functions. If ctx is done, Do returns but the
 // run continues, because other callers may be waiting for it.
-func (f *flight[T]) do(ctx context.Context, fn func() (T, error)) (T, error) {
+func (f *Group[T]) Do(ctx context.Context, fn func() (T, error)) (T, error) {
 	f.mu.Lock()
 	if f.next == nil {
 		f.next = &run[T]{done: make(chan struct{})}
@@ -45,7 +46,7 @@ func (f *flight[T]) do(ctx context.Context, fn func() (T, error)) (T, error) {
 }
 
 // work runs fn repeatedly, until no caller is waiting for another run.
-func (f *flight[T]) work(fn func() (T, error)) {
+func (f *Group[T]) work(fn func() (T, error)) {
 	for more := true; more; {
 		runtime.Gosched() // let requests that arrived together join this run
 		f.mu.Lock()
@@ -61,26 +62,26 @@ func (f *flight[T]) work(fn func() (T, error)) {
 	}
 }
 
-// flights holds a flight for each key that has callers.
-type flights[T any] struct {
+// Keyed holds a Group for each key that has callers.
+type Keyed[T any] struct {
 	mu    sync.Mutex
-	byKey map[string]*keyedFlight[T] // guarded by mu
+	byKey map[string]*keyedGroup[T] // guarded by mu
 }
 
-type keyedFlight[T any] struct {
-	flight[T]
-	callers int // guarded by flights.mu
+type keyedGroup[T any] struct {
+	Group[T]
+	callers int // guarded by Keyed.mu
 }
 
-// do is like flight.do, but shares runs only among the callers that pass the same key.
-func (fs *flights[T]) do(ctx context.Context, key string, fn func() (T, error)) (T, error) {
+// Do is like Group.Do, but shares runs only among the callers that pass the same key.
+func (fs *Keyed[T]) Do(ctx context.Context, key string, fn func() (T, error)) (T, error) {
 	fs.mu.Lock()
 	f := fs.byKey[key]
 	if f == nil {
 		if fs.byKey == nil {
-			fs.byKey = map[string]*keyedFlight[T]{}
+			fs.byKey = map[string]*keyedGroup[T]{}
 		}
-		f = &keyedFlight[T]{}
+		f = &keyedGroup[T]{}
 		fs.byKey[key] = f
 	}
 	f.callers++
@@ -92,5 +93,5 @@ func (fs *flights[T]) do(ctx context.Context, key string, fn func() (T, error)) 
 			delete(fs.byKey, key)
 		}
 	}()
-	return f.do(ctx, fn)
+	return f.Do(ctx, fn)
 }

@@ -1,4 +1,4 @@
-package node
+package flight
 
 import (
 	"context"
@@ -12,9 +12,9 @@ import (
 
 // A caller must never get the result of a run that started before its call, because an earlier
 // leadership round proves nothing for its read.
-func TestFlight_ReturnsRunStartedAfterCall(t *testing.T) {
+func TestGroup_ReturnsRunStartedAfterCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var f flight[time.Time]
+		var f Group[time.Time]
 		run := func() (time.Time, error) {
 			began := time.Now()
 			time.Sleep(10 * time.Millisecond)
@@ -25,7 +25,7 @@ func TestFlight_ReturnsRunStartedAfterCall(t *testing.T) {
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * time.Millisecond)
 				called := time.Now()
-				began, err := f.do(t.Context(), run)
+				began, err := f.Do(t.Context(), run)
 				if err != nil || began.Before(called) {
 					t.Errorf("called at %v, got the run of %v, %v", called, began, err)
 				}
@@ -35,9 +35,9 @@ func TestFlight_ReturnsRunStartedAfterCall(t *testing.T) {
 	})
 }
 
-func TestFlight_SharesRunsAmongWaitingCallers(t *testing.T) {
+func TestGroup_SharesRunsAmongWaitingCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var f flight[int]
+		var f Group[int]
 		var runs atomic.Int64
 		run := func() (int, error) {
 			time.Sleep(time.Millisecond)
@@ -46,7 +46,7 @@ func TestFlight_SharesRunsAmongWaitingCallers(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 100 {
 			wg.Go(func() {
-				if _, err := f.do(t.Context(), run); err != nil {
+				if _, err := f.Do(t.Context(), run); err != nil {
 					t.Error(err)
 				}
 			})
@@ -58,13 +58,13 @@ func TestFlight_SharesRunsAmongWaitingCallers(t *testing.T) {
 	})
 }
 
-func TestFlight_ReturnsWhenContextIsDone(t *testing.T) {
+func TestGroup_ReturnsWhenContextIsDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var f flight[int]
+		var f Group[int]
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		ended := make(chan struct{})
-		_, err := f.do(ctx, func() (int, error) {
+		_, err := f.Do(ctx, func() (int, error) {
 			defer close(ended)
 			time.Sleep(time.Second)
 			return 1, nil
@@ -74,22 +74,4 @@ func TestFlight_ReturnsWhenContextIsDone(t *testing.T) {
 		}
 		<-ended
 	})
-}
-
-func TestInstantAge_UsesClockThatAdvancedMore(t *testing.T) {
-	wall := time.Unix(1_000_000, 0)
-	at := Instant{Steady: 100 * time.Second, Wall: wall}
-	for _, c := range []struct {
-		name string
-		now  Instant
-		want time.Duration
-	}{
-		{"both advanced", Instant{105 * time.Second, wall.Add(5 * time.Second)}, 5 * time.Second},
-		{"the steady clock stood still in a suspended host", Instant{100 * time.Second, wall.Add(time.Hour)}, time.Hour},
-		{"the wall clock was set back", Instant{103 * time.Second, wall.Add(-time.Hour)}, 3 * time.Second},
-	} {
-		if got := at.Age(c.now); got != c.want {
-			t.Errorf("%s: age %v, want %v", c.name, got, c.want)
-		}
-	}
 }
