@@ -196,8 +196,8 @@ func (n *Node) assembleStatus(e *env, p Parts) {
 		availability: &n.availability,
 	}
 	n.prober = prober{
-		env: e, state: p.State, cluster: &n.cluster, disk: &n.disk, verifier: &n.verifier, reads: &n.reads,
-		availability: &n.availability,
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, disk: &n.disk, verifier: &n.verifier,
+		reads: &n.reads, availability: &n.availability,
 	}
 	n.reporter = reporter{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &n.traffic, cluster: &n.cluster,

@@ -32,6 +32,7 @@ const (
 	methodTraceEntry      uint8 = 16  // span context, entry index -> nothing; sent by the leader
 	methodOnBehalf        uint8 = 17  // a client's credentials and another call; see router_forward.go
 	methodForEdge         uint8 = 18  // an edge and another call; see edge_forward.go
+	methodCompactProbe    uint8 = 19  // like methodProbe, from another site; see answerCompactProbe
 	methodReplicas        uint8 = 30  // nothing -> []command.Replica; leader only
 	methodLag             uint8 = 35  // nothing -> command.LagHistory
 	methodWaiters         uint8 = 36  // nothing -> command.Waiters of the called node
@@ -127,6 +128,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return n.reads.answerIndex(ctx, from.ID, method == methodLeaseIndex)
 	case methodProbe:
 		return serve(req, func(r Report) ([]byte, error) { return n.prober.answerProbe(ctx, from.ID, r) })
+	case methodCompactProbe:
+		return n.prober.answerCompactProbe(ctx, from.ID, req)
 	case methodHello:
 		return serve(req, func(c candidate) ([]byte, error) { return json.Marshal(n.joiner.hello(c)) })
 	case methodPromise:

@@ -311,6 +311,11 @@ type RaftControl interface {
 	InjectTerm(ctx context.Context, voter string, term uint64) error
 	// InjectCommit tells the local Raft instance that the leader has committed an index.
 	InjectCommit(leaderID string, term, index, indexTerm uint64)
+	// KeepQuiet withholds this leader's heartbeats to a learner at another site for the duration d,
+	// and reports whether it does. The learner must then call InjectHeartbeat.
+	KeepQuiet(id string, d time.Duration) bool
+	// InjectHeartbeat tells the local Raft instance that the leader of a term has just responded.
+	InjectHeartbeat(leaderID string, term uint64)
 	// HoldResponses installs a function that the transport calls before it passes on any
 	// acknowledgement of entries, from this node or from a peer. The function blocks until this
 	// node's disk has the entries, and returns false if the acknowledgement must be dropped.

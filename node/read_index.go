@@ -316,19 +316,22 @@ func (rd *reader) answerIndex(ctx context.Context, from string, lease bool) ([]b
 	if age > 0 {
 		age = p.AsOf.Age(Now(rd.cfg.Clock))
 	}
-	b := make([]byte, 0, 24)
+	b := make([]byte, 0, readIndexSize)
 	for _, v := range []uint64{p.Index, p.LeaderTerm, uint64(age)} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	return b, nil
 }
 
+// readIndexSize is the size of an encoded read index: the index, the term and the age of the proof.
+const readIndexSize = 24
+
 func decodeReadIndex(b []byte) (p ReadIndex, age time.Duration, rest []byte, err error) {
-	if len(b) < 24 {
+	if len(b) < readIndexSize {
 		return ReadIndex{}, 0, nil, errors.New("read index response is truncated")
 	}
 	u := binary.BigEndian.Uint64
-	return ReadIndex{Index: u(b), LeaderTerm: u(b[8:])}, time.Duration(u(b[16:])), b[24:], nil
+	return ReadIndex{Index: u(b), LeaderTerm: u(b[8:])}, time.Duration(u(b[16:])), b[readIndexSize:], nil
 }
 
 // dropProof ends the read lease when this node stops leading.

@@ -2,7 +2,11 @@ package node
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -10,10 +14,11 @@ import (
 // prober sends freshness probes to the leader, and answers them on the leader.
 type prober struct {
 	*env
-	state    StateReader
-	cluster  *clusterView
-	disk     interface{ Disk() command.Disk }
-	verifier interface {
+	state     StateReader
+	transport RaftControl
+	cluster   *clusterView
+	disk      interface{ Disk() command.Disk }
+	verifier  interface {
 		recordReport(id string, r Report, applied uint64) comparison
 		applyComparison(r Report, v comparison)
 	}
@@ -37,12 +42,35 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 		return pb.reads.localIndex(ctx, true)
 	}
 	report := pb.report(staleness, known)
-	p, rest, err := pb.reads.remoteIndex(ctx, methodProbe, mustEncode(report))
+	p, rest, err := pb.send(ctx, report)
 	if err == nil && len(rest) > 0 {
 		pb.verifier.applyComparison(report, comparison(rest[0]))
 		leaderSays = string(rest[1:])
 	}
 	return p, err
+}
+
+// send sends a probe to the leader. rest holds the comparison and the reason why commits are stalled.
+func (pb *prober) send(ctx context.Context, r Report) (p ReadIndex, rest []byte, err error) {
+	if leader, _ := pb.cluster.member(pb.cluster.leaderID()); leader.Level >= command.LevelEdges && leader.Site != pb.cfg.Self.Site {
+		// If the leader does not know the method, it has been downgraded since this node applied its record.
+		if p, rest, err = pb.sendCompact(ctx, r); !errors.Is(err, command.ErrPeer) {
+			return p, rest, err
+		}
+	}
+	return pb.reads.remoteIndex(ctx, methodProbe, mustEncode(r))
+}
+
+// sendCompact is like send, but uses methodCompactProbe. If the response replaces a heartbeat,
+// sendCompact passes that on to Raft.
+func (pb *prober) sendCompact(ctx context.Context, r Report) (p ReadIndex, rest []byte, err error) {
+	if p, rest, err = pb.reads.remoteIndex(ctx, methodCompactProbe, r.encodeCompact()); err != nil || len(rest) == 0 {
+		return p, rest, err
+	}
+	if rest[0] == replacesHeartbeat && pb.cluster.State() == raft.Follower && pb.cluster.CurrentTerm() == p.LeaderTerm {
+		pb.transport.InjectHeartbeat(p.Leader, p.LeaderTerm)
+	}
+	return p, rest[1:], nil
 }
 
 func (pb *prober) report(staleness time.Duration, known bool) Report {
@@ -71,4 +99,29 @@ func (pb *prober) answerProbe(ctx context.Context, from string, r Report) ([]byt
 	result := pb.verifier.recordReport(from, r, applied)
 	point, err := pb.reads.answerIndex(ctx, from, true)
 	return append(append(point, byte(result)), pb.availability.stallReason()...), err
+}
+
+// replacesHeartbeat marks a response to methodCompactProbe that the member must treat as a heartbeat.
+const replacesHeartbeat = 1
+
+// answerCompactProbe is like answerProbe, for a report in the compact encoding. The read index in
+// the response is followed by one more byte, which is replacesHeartbeat or 0.
+//
+// Heartbeats to a healthy member that is in sync are withheld until its next probe is overdue. That
+// is always before its Raft instance would give up on the leader.
+func (pb *prober) answerCompactProbe(ctx context.Context, from string, req []byte) ([]byte, error) {
+	r, err := decodeCompactReport(req)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := pb.answerProbe(ctx, from, r)
+	if err != nil {
+		return nil, err
+	}
+	var mark byte
+	inSync := r.Applied >= pb.cluster.LastIndex() && r.Degraded == "" && !r.Disk.Down()
+	if inSync && pb.transport.KeepQuiet(from, min(reportGrace, pb.cfg.Heartbeat*7/10)) {
+		mark = replacesHeartbeat
+	}
+	return slices.Insert(answer, readIndexSize, mark), nil
 }

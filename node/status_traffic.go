@@ -42,7 +42,7 @@ type memberTraffic struct {
 // Other methods are not recorded.
 var requestNames = map[uint8]string{
 	methodPropose: "write", methodProposeTraced: "write", methodDecided: "write", methodReadIndex: "read", methodLeaseIndex: "read", methodProbe: "probe",
-	methodJoin: "join", methodRenew: "renew", methodLineage: "compare",
+	methodCompactProbe: "probe", methodJoin: "join", methodRenew: "renew", methodLineage: "compare",
 }
 
 // transferCounter wraps the writer of an outgoing state transfer, and counts the transfer for its

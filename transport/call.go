@@ -17,6 +17,11 @@ import (
 // callIdle is how long a call connection may go unused before it is closed.
 const callIdle = 5 * time.Minute
 
+// wanAddrIdle replaces callIdle for a connection that CallAddr has opened to another site. Such a
+// connection is rarely needed once the node has joined, and its pings would double the node's idle
+// traffic.
+const wanAddrIdle = 10 * time.Second
+
 // destination identifies the target of a call, either by server ID or by network address.
 type destination struct{ id, addr string }
 
@@ -309,7 +314,7 @@ func (l *callLink) failPending() {
 }
 
 // checkIdle runs at every ping interval. It fails the link with errIdle if the link has been unused
-// for callIdle, or is retired and has no calls left.
+// for too long, or is retired and has no calls left.
 func (l *callLink) checkIdle() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -317,7 +322,11 @@ func (l *callLink) checkIdle() error {
 		l.used, l.idle = false, 0
 		return nil
 	}
-	if l.idle += l.t.cfg.PingInterval; l.idle >= callIdle || l.retired.Load() {
+	limit := callIdle
+	if l.to.id == "" && l.shaper != nil {
+		limit = wanAddrIdle
+	}
+	if l.idle += l.t.cfg.PingInterval; l.idle >= limit || l.retired.Load() {
 		l.err, l.maySent = errIdle, l.base
 		return errIdle
 	}

@@ -62,7 +62,8 @@ var (
 
 // link is a connection that carries frames. Any number of goroutines append frames to one buffer,
 // and a single writer goroutine passes the buffer to the kernel. Both sides send pings, so each
-// side receives data at least once per ping interval, even while it is sending bulk data itself.
+// side receives data at least once per ping interval, even while it is sending bulk data itself. On
+// a quiet link (see raft_quiet.go), calls and their responses replace most pings.
 type link struct {
 	*conn
 	epoch time.Time // base time for ping timestamps
@@ -74,6 +75,8 @@ type link struct {
 	buf      []byte      // frames not yet taken by the writer
 	spare    []byte      // second buffer; nil while the writer is using it
 	buffered int         // number of frames in buf
+	calling  bool        // a request or response was put since the last ping was due
+	pinged   time.Time   // when the last ping was put
 	base     uint64      // stream offset of buf[0]
 	room     wake.Signal // notified when the writer empties buf
 	err      error       // why the link failed; once set, put fails
@@ -120,6 +123,7 @@ func (l *link) put(ctx context.Context, kind frameKind, method uint8, id uint64,
 	}
 	l.buf = bytesutil.AppendLarge(b, body)
 	l.buffered++
+	l.calling = l.calling || kind == frameRequest || kind == frameResponse
 	return start, l.base + uint64(len(l.buf)), nil
 }
 
@@ -160,7 +164,9 @@ func (l *link) writeLoop(onTick func() error) error {
 			if err := onTick(); err != nil {
 				return err
 			}
-			l.ping()
+			if !l.skipPing() || silent > 0 {
+				l.ping()
+			}
 		}
 		if crowded > 0 {
 			crowded--
@@ -238,9 +244,20 @@ func (l *link) fail(err error) {
 	l.Close()
 }
 
+// skipPing is called whenever a ping is due. It reports whether calls on a quiet link have made
+// that ping unnecessary.
+func (l *link) skipPing() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	calling := l.calling
+	l.calling = false
+	return calling && l.peer.quiet.skips(l.pinged)
+}
+
 func (l *link) ping() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.pinged = time.Now()
 	if len(l.buf) <= bufferLimit { // a full buffer shows liveness without a ping
 		_, _, _ = l.put(context.Background(), framePing, 0, uint64(time.Since(l.epoch)), 0, nil)
 	}

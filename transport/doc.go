@@ -28,6 +28,8 @@
 //   - limits a request to the data that the peer accepts in about two seconds (raft_append.go), and
 //     applies no timeout while the request makes progress (conn_progress.go)
 //   - compresses requests of 1 KiB or more to other sites, if that saves time (raft_compress.go)
+//   - sends few heartbeats to an idle learner at another site, whose own calls show that both ends
+//     are alive (raft_quiet.go)
 //   - repeats a request immediately if a pooled connection turns out to be dead
 //   - keeps Raft from mistaking a broken pipeline for contact with the peer
 //

@@ -61,6 +61,7 @@ type peer struct {
 	backoff        compressBackoff
 	rate           replicationRate
 	progress       progress
+	quiet          quietLink
 	traffic        [purposeWatch + 1]traffic // indexed by purpose
 	window         window                    // limits bulk data in flight to another site
 	behind         atomic.Bool               // replication was held, and no pipeline was requested since

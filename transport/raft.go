@@ -122,11 +122,14 @@ func (t *Transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raf
 // skipAhead).
 //
 // All requests, including heartbeats, block while the peer is paused. SetLeading describes when
-// else a request blocks.
+// else a request blocks. A heartbeat also waits while the link is quiet (see KeepQuiet).
 func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	p := t.peer(string(id))
 	kind, bytes := t.prepareAppend(p, args)
 	beat := isHeartbeat(args)
+	if beat {
+		t.delayHeartbeat(p)
+	}
 	send := func(ctx context.Context) error {
 		if t.cfg.Node.Muted() {
 			return errMuted
@@ -137,6 +140,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 		}
 		began := time.Now()
 		err := t.request(ctx, string(id), kind, args, resp)
+		if beat {
+			p.quiet.recordHeartbeat(err == nil && resp.Success)
+		}
 		if err == nil {
 			p.recordAppend(args, resp, bytes, time.Since(began))
 		} else if !beat {

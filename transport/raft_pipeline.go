@@ -121,11 +121,10 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 // more entries than it was given, and updates args to match. It blocks while too many requests are
 // in flight. An error closes the pipeline.
 //
-// A request that carries nothing new is dropped if the previous request was sent less than
-// resendInterval ago. Its future never completes.
+// A redundant request is dropped, and its future never completes.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	f := &appendFuture{start: time.Now(), args: args, resp: resp, done: make(chan struct{})}
-	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.commit && (p.rc.shaper != nil || p.outstanding.Load() == 0) && f.start.Sub(p.lastSent) < resendInterval {
+	if p.redundant(args) {
 		select {
 		case <-p.rc.done:
 			return nil, raft.ErrPipelineShutdown
@@ -162,6 +161,15 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	case <-p.rc.done:
 		return nil, raft.ErrPipelineShutdown
 	}
+}
+
+// redundant reports whether a request carries nothing new, and is not yet needed to test the
+// connection. See resendInterval and quietCheckInterval.
+func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
+	if len(args.Entries) > 0 || args.LeaderCommitIndex != p.commit || p.rc.shaper == nil && p.outstanding.Load() != 0 {
+		return false
+	}
+	return time.Since(p.lastSent) < resendInterval || p.rc.peer.quiet.skips(p.lastSent)
 }
 
 // awaitRoom blocks until another request may be in flight, or the pipeline is closed. The limit on

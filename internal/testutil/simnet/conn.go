@@ -32,6 +32,12 @@ func (c *conn) Read(b []byte) (int, error) {
 // Write implements net.Conn.
 func (c *conn) Write(b []byte) (int, error) {
 	n, err := c.out.write(b, c.p)
+	if from, to := c.out.from, c.out.to; from.Site != to.Site && from.Site != "" && to.Site != "" {
+		for _, h := range []*Host{from, to} {
+			h.wanWrites.Add(1)
+			h.wanBytes.Add(int64(n))
+		}
+	}
 	return n, c.error("write", err)
 }
 

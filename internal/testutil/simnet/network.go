@@ -85,12 +85,18 @@ type Host struct {
 	name, Site string
 	up         atomic.Bool // whether the host has power
 
+	wanWrites, wanBytes atomic.Int64 // see WANTraffic
+
 	// Guarded by network.mu:
 	listeners map[string]*listener
 	ends      map[*conn]struct{}
 	port      int
 	process   *Process // nil if no process is running
 }
+
+// WANTraffic returns the number of writes between this host and other sites so far, in both
+// directions, and the bytes that they carried. Hosts without a site do not count.
+func (h *Host) WANTraffic() (writes, bytes int64) { return h.wanWrites.Load(), h.wanBytes.Load() }
 
 // Process owns a host's listeners and connections. They are closed when it is killed.
 type Process struct {

@@ -1,0 +1,41 @@
+package node
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// encodeCompact encodes a report for methodCompactProbe, in about a fifth of the size of its JSON.
+// Numbers are varints, and strings are prefixed with their length. New fields go at the end, where
+// older versions ignore them.
+func (r *Report) encodeCompact() []byte {
+	b := append(make([]byte, 0, 64), r.Lineage[:]...)
+	for _, v := range []uint64{r.Revision, r.Applied, r.LastIndex, r.LastTerm, r.FreeMiB, r.HistoryFrom} {
+		b = binary.AppendUvarint(b, v)
+	}
+	for _, v := range []int64{r.StalenessMS, r.DiskLatencyMS, int64(r.Priority)} {
+		b = binary.AppendVarint(b, v)
+	}
+	for _, s := range []string{string(r.Disk), r.Degraded} {
+		b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
+	}
+	return b
+}
+
+// decodeCompactReport reverses [Report.encodeCompact].
+func decodeCompactReport(b []byte) (r Report, err error) {
+	f := bytesutil.Fields{Left: b}
+	copy(r.Lineage[:], f.Take(len(r.Lineage)))
+	for _, v := range []*uint64{&r.Revision, &r.Applied, &r.LastIndex, &r.LastTerm, &r.FreeMiB, &r.HistoryFrom} {
+		*v = f.Uvarint()
+	}
+	r.StalenessMS, r.DiskLatencyMS, r.Priority = f.Varint(), f.Varint(), int(f.Varint())
+	r.Disk, r.Degraded = command.DiskState(f.Bytes()), string(f.Bytes())
+	if err := f.Err(); err != nil {
+		return Report{}, fmt.Errorf("decode a member's report: %w", err)
+	}
+	return r, nil
+}
