@@ -38,7 +38,7 @@ WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 SEEDS ?= 1000
 SEED  ?= 0
 
-.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-backup bench-security bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
+.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-backup bench-security bench-idle bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -137,6 +137,9 @@ migrate-test: bin/peers/etcd ## import from and export to a real etcd, and Consu
 
 bench-security: ## measure the cost of TLS and ACLs
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests -measure
+
+bench-idle: ## measure the WAN traffic of an idle site (needs root)
+	go test -run '^TestMeasureIdle$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 
 bench-leader: peers ## measure the pause in writes when the leader fails, beside etcd and Consul
 	go test -run '^TestMeasureLeader$$' -count 1 -timeout 1h -v ./cluster-tests -measure
