@@ -65,6 +65,20 @@ func WithEdge(ctx context.Context, o EdgeOrigin) context.Context {
 // EdgeIn returns the edge on whose behalf ctx makes requests, or nil.
 func EdgeIn(ctx context.Context) *EdgeOrigin { return valueIn[EdgeOrigin](ctx) }
 
+// CheckFeeder returns ErrForbidden if a member may not feed the edges of a site. A member that feeds
+// an edge acts for that site, so it must not gain rights by doing so. A voter has all rights anyway.
+// policy is the one that applies to the member's own site, or nil.
+func CheckFeeder(feeder Member, voter bool, policy *SitePolicy, site string, members []Member) error {
+	switch {
+	case voter:
+	case policy != nil && !policy.Unrestricted:
+		return ErrForbidden.With("%s may not feed edges, because the site policy %q restricts its site %s; connect the edge to a node at another site", feeder.Name, policy.Site, feeder.Site)
+	case site != feeder.Site && slices.ContainsFunc(members, func(m Member) bool { return m.Site == site }):
+		return ErrForbidden.With("%s may not feed the edges of site %s, which has members of its own; connect the edge to one of those, or to a voter", feeder.Name, site)
+	}
+	return nil
+}
+
 // The states of an edge.
 const (
 	// EdgeLevel means that the edge is connected and has caught up.

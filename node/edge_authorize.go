@@ -14,7 +14,7 @@ import (
 // authorizeEdge is like authorize, for a request that the member named by feeder makes on behalf of
 // an edge. It never trusts the request as it would a voter's, even if the feeder is the leader.
 func (az *authorizer) authorizeEdge(ctx context.Context, rules *siteRules, feeder command.Hello, edge command.EdgeOrigin, f command.Forwarded) (*command.Author, error) {
-	if err := az.checkFeeder(rules, feeder); err != nil {
+	if err := az.checkFeeder(rules, feeder, edge.Site); err != nil {
 		return nil, err
 	}
 	policy := rules.restriction(edge.Site)
@@ -29,14 +29,10 @@ func (az *authorizer) authorizeEdge(ctx context.Context, rules *siteRules, feede
 	return rules.origin(cmp.Or(author, &command.Author{}), f.Command, edge.Node, edge.Site), nil
 }
 
-// checkFeeder returns command.ErrForbidden if a member may not act for edges. A member at a
-// restricted site could otherwise escape its policy by naming an edge of another site.
-func (az *authorizer) checkFeeder(rules *siteRules, member command.Hello) error {
+// checkFeeder returns command.ErrForbidden if a member may not act for the edges of a site.
+func (az *authorizer) checkFeeder(rules *siteRules, member command.Hello, edgeSite string) error {
 	name, site := az.nameAndSite(member)
-	if p := rules.restriction(site); p != nil {
-		return command.ErrForbidden.With("%s may not feed edges, because the site policy %q restricts its site %s; connect the edge to a node at another site", name, p.Site, site)
-	}
-	return nil
+	return command.CheckFeeder(command.Member{Name: name, Site: site}, az.votesAtHome(member, rules.home), rules.restriction(site), edgeSite, az.state.Members())
 }
 
 // checkEdgeRequest applies the rules that hold for every edge, with or without a site policy.

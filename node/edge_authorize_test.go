@@ -202,3 +202,23 @@ func TestCall_RejectsMalformedRequestsForEdges(t *testing.T) {
 		}
 	})
 }
+
+// A learner that could act for an edge at the home site would escape the binding of tokens to sites.
+func TestPropose_RejectsEdgeAtAnotherMembersSite(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		feeder := c.add("e1", "east", command.RoleLearner)
+		home := c.leader().cfg.Self.Site
+		if err := feeder.register(edgeRecord("forged", home)); !errors.Is(err, command.ErrForbidden) {
+			t.Errorf("a registration: %v", err)
+		}
+		c.addEdges(home, "real")
+		c.addEdges("east", "local")
+		if _, err := feeder.n.Load().Propose(asEdge(t, "real", home), &command.Put{Key: "k"}); !errors.Is(err, command.ErrForbidden) {
+			t.Errorf("a write for the home site: %v", err)
+		}
+		if _, err := feeder.n.Load().Propose(asEdge(t, "local", "east"), &command.Put{Key: "k"}); err != nil {
+			t.Errorf("a write for the learner's own site: %v", err)
+		}
+	})
+}

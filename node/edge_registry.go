@@ -23,7 +23,7 @@ type edgeRegistry struct {
 	writes     commandProposer
 	authorizer interface {
 		leaderRules() (*siteRules, error)
-		checkFeeder(rules *siteRules, member command.Hello) error
+		checkFeeder(rules *siteRules, member command.Hello, edgeSite string) error
 	}
 
 	survey edgeSurvey
@@ -89,7 +89,7 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 	if err != nil {
 		return err
 	}
-	if err := er.authorizer.checkFeeder(rules, feeder); err != nil {
+	if err := er.authorizer.checkFeeder(rules, feeder, r.Site); err != nil {
 		return err
 	}
 	old, err := er.stored(r.Name)
