@@ -74,17 +74,17 @@ var importMap = []rule{
 		"store/internal/pages", "store/raftlog",
 	},
 		"it manages the directory and the identity, and does not open the state"},
+	{"store/subset", []string{
+		"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/boltfile", "store/disk",
+		"store/internal/schema", "store/internal/watch",
+	},
+		"it stores an edge's replica, which shares no format with a member's state"},
 	{"store", []string{
 		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
 		"internal/util/wake", "store/boltfile", "store/datadir", "store/disk", "store/internal/marker",
 		"store/internal/pages", "store/internal/schema", "store/internal/watch", "store/raftlog", "store/subset",
 	},
 		"it owns the state on disk, and knows nothing about the network"},
-	{"store/subset", []string{
-		"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/boltfile", "store/disk",
-		"store/internal/schema", "store/internal/watch",
-	},
-		"it stores an edge's replica, which shares no format with a member's state"},
 	{"fsm", []string{"command", "store"},
 		"it must be deterministic, so no clock, setting or peer may reach it"},
 	{"transport", []string{
@@ -125,6 +125,11 @@ var importMap = []rule{
 		"the client and the server share its frames, and nothing else"},
 	{"internal/security/acl", []string{"command"},
 		"it evaluates rules, and leaves identifying the caller to http"},
+	{"readreplica/edge", []string{
+		"command", "internal/security/acl", "internal/util/bytesutil", "internal/util/flight", "internal/util/retry",
+		"internal/util/wake", "node", "readreplica", "store/subset", "transport",
+	},
+		"it reaches a member's store only through interfaces, and knows nothing about HTTP"},
 	{"internal/security/pki", []string{
 		"command", "internal/peerproto", "internal/util/atomicfile", "internal/util/retry",
 		"internal/util/wake",
@@ -179,7 +184,8 @@ var importMap = []rule{
 		"command", "docs", "fsm", "http", "internal/backup", "internal/peerproto", "internal/security/acl",
 		"internal/security/pki", "internal/security/tlsnet", "internal/transfer", "internal/transfer/jobs",
 		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/wake",
-		"node", "readreplica", "store", "store/datadir", "store/disk", "store/raftlog", "transport",
+		"node", "readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog",
+		"store/subset", "transport",
 	},
 		"it assembles a node in the same way for the binary and for tests"},
 	{"internal/devtools/cutnet", []string{"command", "internal/util/wake"},
@@ -200,7 +206,7 @@ var importMap = []rule{
 	{"internal/cli/agentcmd", []string{
 		"command", "http", "internal/agent", "internal/cli/cliutil", "internal/cli/otlp",
 		"internal/devtools/cutnet", "internal/devtools/devcluster", "internal/security/pki",
-		"internal/util/problem", "internal/util/retry", "node", "store/disk", "transport",
+		"internal/util/problem", "internal/util/retry", "node", "readreplica/edge", "store/disk", "transport",
 	},
 		"it turns flags into the configuration of an agent"},
 	{"internal/cli/doctor", []string{

@@ -78,10 +78,9 @@ func (l *EdgeLink) write(b []byte) (err error) {
 			}
 		}
 		if l.out != nil {
-			_, err = l.out.write(l.conn, b[:n], &l.sent)
+			_, err = l.out.write(l.conn, b[:n], &l.written)
 		} else {
 			_, err = l.conn.Write(b[:n])
-			l.sent.Add(uint64(n))
 		}
 		l.lastSent.Store(int64(time.Since(l.opened)))
 		b = b[n:]
@@ -126,17 +125,16 @@ type notingConn struct {
 func (c notingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
-		c.r.arrived(n)
+		c.r.arrived()
 	}
 	return n, err
 }
 
 // arrived notes that bytes have arrived. While a frame takes long to arrive, its sender cannot get
 // a ping through, so arrived tells the sender that the link is alive.
-func (r *edgeReader) arrived(n int) {
+func (r *edgeReader) arrived() {
 	l := r.l
 	now := time.Since(l.opened)
-	l.received.Add(uint64(n))
 	l.lastHeard.Store(int64(now))
 	if r.began < 0 {
 		r.began = now

@@ -62,7 +62,7 @@ type EdgeLink struct {
 
 	opened              time.Time
 	lastHeard, lastSent atomic.Int64 // as times since opened
-	sent, received      atomic.Uint64
+	written             atomic.Uint64 // for recordWriter
 
 	ctx     context.Context // canceled with the reason when the link fails
 	cancel  context.CancelCauseFunc
@@ -141,13 +141,6 @@ func (l *EdgeLink) RoundTrip() time.Duration { return l.roundTrip }
 func (l *EdgeLink) Silence() time.Duration {
 	return time.Since(l.opened) - time.Duration(l.lastHeard.Load())
 }
-
-// Traffic returns the bytes that were sent and received since the handshake, without those of TLS
-// and TCP.
-func (l *EdgeLink) Traffic() (sent, received uint64) { return l.sent.Load(), l.received.Load() }
-
-// Encrypted reports whether the peer has presented a certificate.
-func (l *EdgeLink) Encrypted() bool { return isEncrypted(l.conn) }
 
 // Call sends a request to the upstream and returns the response. hold is how long the upstream may
 // delay the response on purpose. Errors are as for [Transport.Call].

@@ -225,7 +225,7 @@ func (t *Transport) awaitGreeting(c *conn) (greeting, error) {
 // its peer.
 func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 	p := c.purpose
-	mine := t.greeting("", isEncrypted(c.Conn))
+	mine := t.greeting("", IsEncrypted(c.Conn))
 	certErr := verifyCertificate(c, &theirs.Hello)
 	c.remote = theirs.Hello
 	var forkErr error
@@ -330,7 +330,7 @@ func dialError(want, addr string, err error) error {
 
 // dialHandshake runs the dialing side of the handshake and returns the peer's identity.
 func (t *Transport) dialHandshake(c *conn, want, addr string) (command.Hello, error) {
-	mine := t.greeting(want, isEncrypted(c.Conn))
+	mine := t.greeting(want, IsEncrypted(c.Conn))
 	mine.Probe = c.purpose&purposeProbe != 0
 	p := c.purpose &^ purposeProbe
 	sum, err := writeGreeting(c, p, mine)
@@ -504,7 +504,7 @@ func (t *Transport) Identify(ctx context.Context, addr string) (command.Hello, e
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })()
-	mine := t.greeting("", isEncrypted(c.Conn))
+	mine := t.greeting("", IsEncrypted(c.Conn))
 	mine.Starts = 0
 	if _, err := writeGreeting(c, purposeCall, mine); err != nil {
 		return command.Hello{}, dialError("", addr, err)

@@ -60,9 +60,9 @@ func credentialOf(nc net.Conn) (credential command.Credential) {
 	return credential
 }
 
-// isEncrypted reports whether nc is encrypted. Data on an encrypted connection needs no extra
+// IsEncrypted reports whether nc is encrypted. Data on an encrypted connection needs no extra
 // checksums.
-func isEncrypted(nc net.Conn) bool { return credentialOf(nc) != command.Credential{} }
+func IsEncrypted(nc net.Conn) bool { return credentialOf(nc) != command.Credential{} }
 
 // decodePeerError decodes an error sent by a peer. Errors that make this node stop or discard its
 // data are accepted only from voters. If the peer has a learner's certificate, such an error is

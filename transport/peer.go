@@ -133,7 +133,7 @@ func (p *peer) info() PeerInfo {
 		CopiesReceived: p.transfers.received.count(),
 	}
 	for c := range p.conns {
-		i.Encrypted = i.Encrypted && isEncrypted(c.Conn)
+		i.Encrypted = i.Encrypted && IsEncrypted(c.Conn)
 	}
 	if at := p.contact.Load(); at != 0 {
 		i.LastContact = time.Unix(0, at)

@@ -29,7 +29,7 @@ func (t *Transport) serveRaft(c *conn) error {
 	response := make(chan raft.RPCResponse, 1) // empty between requests
 	var in, out []byte
 	var compressed decompressor
-	certified := isEncrypted(c.Conn)
+	certified := IsEncrypted(c.Conn)
 	for {
 		var h [raftHeader]byte
 		if _, err := io.ReadFull(r, h[:]); err != nil {

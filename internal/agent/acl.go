@@ -92,6 +92,8 @@ func (r *nodeRun) requireProofs() {
 	}
 }
 
+const unguardedWarning = "the cluster uses ACLs, but this node allows all reads; start it with --acl"
+
 // tokensPeriod is how often the node checks the cluster's ACL bootstrap state.
 const tokensPeriod = 2 * time.Second
 
@@ -115,7 +117,7 @@ func (r *nodeRun) watchACLBootstrap() {
 		case err != nil:
 			continue
 		case !r.cfg.ACL.Enabled && now > 0 && !r.unguarded.Swap(true):
-			r.log.Warn("the cluster uses ACLs, but this node allows all reads; start it with --acl")
+			r.log.Warn(unguardedWarning)
 		case r.cfg.ACL.Enabled && looked && known > 0 && now > known:
 			r.log.Warn("an operator has reset the ACL bootstrap and created a new management token", "revision", now)
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,27 +24,13 @@ type nodeAdmission struct {
 	lockouts []command.Lockout // guarded by mu
 }
 
-// read calls fn with a view of the state, unless the state is not open yet.
-func (a *nodeAdmission) read(fn func(command.View) error) error {
-	d := a.info.disk.Load()
-	if d == nil {
-		return nil
-	}
-	view, err := d.state.View()
-	if err != nil {
-		return err
-	}
-	defer view.Close()
-	return fn(view)
-}
-
 // currentLockouts returns the lockouts. If the state cannot be read, it returns the last known ones with the error.
 func (a *nodeAdmission) currentLockouts() ([]command.Lockout, error) {
-	d := a.info.disk.Load()
-	if d == nil {
+	state := a.info.state()
+	if state == nil {
 		return nil, nil
 	}
-	version := d.state.SettingsChanged()
+	version := state.SettingsChanged()
 	a.mu.Lock()
 	known, fresh := a.lockouts, a.loaded && a.version == version
 	a.mu.Unlock()
@@ -51,7 +38,7 @@ func (a *nodeAdmission) currentLockouts() ([]command.Lockout, error) {
 		return known, nil
 	}
 	var lockouts []command.Lockout
-	if err := a.read(func(v command.View) (err error) { lockouts, err = command.Lockouts(v); return err }); err != nil {
+	if err := a.info.read(func(v command.View) (err error) { lockouts, err = command.Lockouts(v); return err }); err != nil {
 		return known, err
 	}
 	a.mu.Lock()
@@ -71,8 +58,8 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 		}
 	}
 	var rejection error
-	_ = a.read(func(v command.View) error {
-		if removed, _ := v.Barred(c.Node); removed {
+	_ = a.info.read(func(v command.View) error {
+		if removed, _ := v.Barred(c.Node); removed || isRemovedEdge(v, c.Node) || isRemovedEdge(v, e.Predecessor) {
 			rejection = command.ErrRemoved.With("%s", c.Node)
 		} else if tokenRevoked(v, c, e) {
 			rejection = command.ErrRemoved.With("join token %s was revoked before %s joined: the node needs an empty data directory and a new join token", e.Token, c.Node)
@@ -89,6 +76,27 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 		return nil
 	})
 	return rejection
+}
+
+// edgeWithNameOf returns the record for the name in a node ID, or the zero value.
+func edgeWithNameOf(v command.View, id string) (r command.EdgeRecord) {
+	if i := strings.LastIndexByte(id, '-'); i > 0 {
+		r, _ = command.ReadEdge(v, id[:i])
+	}
+	return r
+}
+
+func isRemovedEdge(v command.View, id string) bool {
+	return slices.Contains(edgeWithNameOf(v, id).Barred, id)
+}
+
+// isEdge implements pki.Config.IsEdge.
+func (a *nodeAdmission) isEdge(id string) (registered bool) {
+	_ = a.info.read(func(v command.View) error {
+		registered = id != "" && edgeWithNameOf(v, id).ID == id
+		return nil
+	})
+	return registered
 }
 
 // tokenRevoked reports whether a certificate is invalid because the join token that was used to
@@ -124,7 +132,7 @@ func (a *nodeAdmission) LatestLockout() (latest time.Time, err error) {
 func (a *nodeAdmission) UseToken(ctx context.Context, t command.JoinTokenRecord) error {
 	var lockouts []command.Lockout
 	var records []command.JoinTokenRecord
-	err := a.read(func(v command.View) (err error) {
+	err := a.info.read(func(v command.View) (err error) {
 		if lockouts, err = command.Lockouts(v); err == nil {
 			records, err = command.JoinTokenRecords(v)
 		}

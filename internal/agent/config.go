@@ -20,7 +20,8 @@ type Config struct {
 	// Home reports whether Site is the home site. Only nodes there can vote. The cluster rejects a
 	// node for which Home is wrong.
 	Home bool
-	// Role is the role that the node requests. Voters and spares must have Home set.
+	// Role is the role that the node requests. Voters and spares must have Home set. An edge needs Join,
+	// and ignores the settings of Raft, history, state transfers and disks other than ScrubPeriod.
 	Role command.Role
 	// DataDir is the absolute path of the data directory. It is created at the first start, and
 	// belongs to this node permanently.

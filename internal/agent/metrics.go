@@ -7,9 +7,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/readreplica/edge"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
+	"github.com/holdfast-db/holdfast/store/subset"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -71,6 +73,24 @@ func nodeMetrics(n *node.Node) []http.Metric {
 		count("leadership_rounds_total", "Rounds in which this node confirmed its leadership with the voters.", func(c node.Counts) uint64 { return c.Rounds }),
 		count("replication_unblocked_total", "Recovery actions that this node took as leader because replication to a reachable member, or committing, had stalled.", func(c node.Counts) uint64 { return c.Unblocked }),
 		count("leadership_hand_overs_total", "Times that this node transferred leadership to another voter.", func(c node.Counts) uint64 { return c.HandOvers }),
+	}
+}
+
+// edgeMetrics returns the metrics of an edge and its replica.
+func edgeMetrics(e *edge.Edge, replica *subset.Replica) []http.Metric {
+	count := func(name, help string, value func(edge.Counts) uint64) http.Metric {
+		return http.Metric{Name: "holdfast_edge_" + name, Help: help, Counter: true, Value: func() float64 { return float64(value(e.Counts())) }}
+	}
+	gauge := func(name, help string, value func() float64) http.Metric {
+		return http.Metric{Name: "holdfast_edge_" + name, Help: help, Value: value}
+	}
+	return []http.Metric{
+		gauge("keys", "Number of keys that this edge holds.", func() float64 { return float64(replica.Stats().Keys) }),
+		gauge("file_bytes", "Size of this edge's replica file.", func() float64 { return float64(replica.Stats().FileBytes) }),
+		gauge("hops", "Number of links between this edge and a member: 1 if it follows a member itself, and 0 while it is cut off.", func() float64 { return float64(len(e.ReplicaStatus().Edge.Path)) }),
+		count("changes_total", "Changes that this edge has applied while following its upstream.", func(c edge.Counts) uint64 { return c.Changes }),
+		count("synchronizations_total", "Times that this edge has rebuilt its replica from its own data and the ranges of keys that differed.", func(c edge.Counts) uint64 { return c.Syncs }),
+		count("repairs_total", "Synchronizations that were caused by corrupt data or by a difference from the upstream.", func(c edge.Counts) uint64 { return c.Repairs }),
 	}
 }
 

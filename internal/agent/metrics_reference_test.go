@@ -29,6 +29,7 @@ var metricSections = []struct{ title, prefixes, note string }{
 	{"Raft and leadership", "raft_ leadership_ replication_ read_index_", ""},
 	{"Replica", "replica_ damaged_", "These metrics describe the replica of the node that is scraped."},
 	{"Learners", "learner_", "The leader exports these metrics for each learner."},
+	{"Edges", "edge", "The leader exports the counts of edges and sites. An edge exports the others."},
 	{"State transfers", "copies_", ""},
 	{"Disk", "disk_", "Of the slow, full, stalled and failed metrics, only the one for the most severe current condition is 1."},
 	{"Store", "store_", ""},
@@ -41,7 +42,7 @@ var metricSections = []struct{ title, prefixes, note string }{
 
 func TestReference_Metrics(t *testing.T) {
 	// The components may be nil, because no value is read.
-	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), jobMetrics(nil), new(certificates).metrics()))
+	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), edgeMetrics(nil, nil), jobMetrics(nil), new(certificates).metrics()))
 	var page strings.Builder
 	page.WriteString(metricsIntro)
 	for _, s := range metricSections {

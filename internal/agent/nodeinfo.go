@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
+	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 // nodeInfo gives the transport information about the node. The transport starts first, so the
@@ -21,6 +22,8 @@ type nodeInfo struct {
 	self        command.Member
 	disk        atomic.Pointer[openDisk]
 	node        atomic.Pointer[node.Node]
+	// replica is set on an edge, which has neither disk nor node.
+	replica atomic.Pointer[subset.Replica]
 	// certificates is nil without TLS, and until the certificates are set up.
 	certificates atomic.Pointer[certificates]
 
@@ -32,6 +35,47 @@ type openDisk struct {
 	dir   *datadir.Dir
 	state *store.State
 	logs  *raftlog.Logs
+}
+
+// localState is the state of a member or the replica of an edge.
+type localState interface {
+	View() (command.View, error)
+	SettingsChanged() uint64
+}
+
+// state returns the node's state, or nil if it is not open yet.
+func (a *nodeInfo) state() localState {
+	if d := a.disk.Load(); d != nil {
+		return d.state
+	}
+	if r := a.replica.Load(); r != nil {
+		return edgeState{r}
+	}
+	return nil
+}
+
+type edgeState struct{ *subset.Replica }
+
+func (s edgeState) View() (command.View, error) {
+	v, err := s.Replica.View()
+	if err != nil {
+		return nil, err
+	}
+	return v, nil
+}
+
+// read calls fn with a view of the state, unless the state is not open yet.
+func (a *nodeInfo) read(fn func(command.View) error) error {
+	state := a.state()
+	if state == nil {
+		return nil
+	}
+	view, err := state.View()
+	if err != nil {
+		return err
+	}
+	defer view.Close()
+	return fn(view)
 }
 
 // Hello returns the node's current handshake message. Before the disk is open, Starts is 0, which

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
+	"github.com/holdfast-db/holdfast/readreplica/edge"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -50,6 +51,9 @@ func Run(ctx context.Context, cfg Config, host Host) error {
 		return err
 	}
 	r := &recovery{}
+	if cfg.Role == command.RoleEdge {
+		return runEdge(ctx, cfg, host, r)
+	}
 	r.dataKept = dataKeptElsewhere(host, r)
 	return runAgain(ctx, cfg, host, r, runNode)
 }
@@ -77,14 +81,10 @@ func runAgain(ctx context.Context, cfg Config, host Host, r *recovery, run func(
 // the disk are released on return. It writes nothing before it has asked the cluster for admission,
 // so a rejected node leaves no trace on disk.
 func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	r := &nodeRun{
-		ctx: ctx, cancel: cancel, cfg: cfg, host: host, log: newLogger(cfg, host, ""), recovery: rec,
-		info: &nodeInfo{incarnation: rand.Text()}, failed: make(chan error, 2),
-	}
+	r := newNodeRun(ctx, cfg, host, rec)
+	defer r.cancel()
 	defer func() { err = r.closeParts() }()
-	for _, step := range []func() error{
+	if r.start(
 		r.listenForClients,
 		r.identify,
 		r.obtainCertificate,
@@ -96,17 +96,33 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.openLogs,
 		r.openState,
 		r.newNode,
-	} {
-		if r.err = step(); errors.Is(r.err, errStopped) {
-			r.err = nil
-			return nil
-		} else if r.err != nil {
-			return r.err
+	) {
+		r.serve()
+		r.stop()
+	}
+	return r.err
+}
+
+func newNodeRun(ctx context.Context, cfg Config, host Host, rec *recovery) *nodeRun {
+	ctx, cancel := context.WithCancel(ctx)
+	return &nodeRun{
+		ctx: ctx, cancel: cancel, cfg: cfg, host: host, log: newLogger(cfg, host, ""), recovery: rec,
+		info: &nodeInfo{incarnation: rand.Text()}, failed: make(chan error, 2),
+	}
+}
+
+// start runs the startup steps in order, and reports whether all have succeeded. If one fails, it
+// sets r.err, unless the node was asked to stop.
+func (r *nodeRun) start(steps ...func() error) bool {
+	for _, step := range steps {
+		if err := step(); err != nil {
+			if !errors.Is(err, errStopped) {
+				r.err = err
+			}
+			return false
 		}
 	}
-	r.serve()
-	r.stop()
-	return r.err
+	return true
 }
 
 // errStopped aborts startup when the node is asked to stop.
@@ -147,6 +163,7 @@ type nodeRun struct {
 	replica      *readreplica.Replica
 	backups      *backup.Service
 	jobs         *jobs.Manager
+	edges        *edge.MemberServer
 	api          *http.Server
 	background   sync.WaitGroup // background goroutines of this run
 }
@@ -235,7 +252,7 @@ func (r *nodeRun) resetIfOutdated() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader,
-		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked,
+		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, EdgeReports: r.edgeReports,
 		Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
 	if r.outdated.Outdated != nil && !r.startup.resetOutdated(r.outdated, r.nodeConfig, r.transport) {
@@ -337,9 +354,10 @@ func (r *nodeRun) newNode() error {
 	front := apiNode{n, r.replica, r.certificates, &r.unguarded}
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
+	r.edges = edge.NewMemberServer(feedingMember{front}, r.log.Named("edges"))
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
-		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Lockouts: n, Dial: r.host.dial,
+		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Lockouts: n, Edges: n, Dial: r.host.dial,
 		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics()), Log: r.log.Named("http"),
 	}, front)
 	return nil
@@ -358,6 +376,7 @@ func (r *nodeRun) serve() {
 	r.background.Go(r.enforceNodeRanges)
 	r.background.Go(r.watchACLBootstrap)
 	r.background.Go(func() { r.jobs.Run(r.ctx) })
+	r.background.Go(func() { r.edges.Run(r.ctx) })
 	monitor := &diskMonitor{
 		cfg: r.cfg, dir: r.dir, node: r.node, log: r.log, recovery: r.recovery,
 		dataKept: func(ctx context.Context) error { return node.DataKept(ctx, r.nodeConfig, r.transport) },
@@ -516,9 +535,16 @@ func identify(cfg Config) (datadir.Identity, error) {
 		return datadir.Identity{}, err
 	}
 	id, ok, err := datadir.Inspect(cfg.DataDir)
+	isEdge := cfg.Role == command.RoleEdge
 	switch {
 	case err != nil:
 		return id, err
+	case ok && id.Edge && !isEdge:
+		return id, problem.New("start it with --role edge, or use an empty --data-dir", "data directory %s belongs to an edge, which cannot become a %s", cfg.DataDir, cfg.Role)
+	case ok && !id.Edge && isEdge:
+		return id, problem.New("remove the member from the cluster, and start the edge with an empty --data-dir", "data directory %s belongs to a member, which cannot become an edge", cfg.DataDir)
+	case !ok && isEdge:
+		return datadir.NewEdgeIdentity(cfg.Node, cfg.Site), nil
 	case (!ok || id.ClusterID == "") && len(cfg.Join) == 0 && cfg.BootstrapExpect == 0:
 		return id, problem.New("set --join to the address of a member, or set --bootstrap-expect on the initial voters (1 for a single node)", "%s is not in a cluster and has no way to find one", cfg.Node)
 	case !ok:
@@ -544,7 +570,7 @@ func (r *nodeRun) openTransport() (*transport.Transport, error) {
 	cfg := r.cfg
 	listen, dial := r.peerNetwork()
 	tr, err := transport.Listen(transport.Config{
-		Listen: cfg.Raft, Advertise: cfg.AdvertiseRaft, Listener: listen, Dial: dial, Node: r.info,
+		Listen: cfg.Raft, Advertise: cfg.AdvertiseRaft, Listener: listen, Dial: dial, Node: r.info, Edges: r.serveEdge,
 		CopyRate: cfg.CatchUpRate, WANRate: cfg.WANRate, Log: r.log.Named("transport"),
 	})
 	if err != nil {

@@ -90,7 +90,7 @@ func (r *nodeRun) obtainCertificate() error {
 	keep := pki.Config{
 		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg), ServesHTTPS: r.cfg.HTTPS != "",
 		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
-		Cluster: r.members, Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.notifyChanged, Log: c.log,
+		Cluster: r.members, IsEdge: c.admission.isEdge, Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.notifyChanged, Log: c.log,
 	}
 	if cfg.Mode == TLSFiles {
 		keep.CertFile, keep.KeyFile, keep.CAFile = cfg.CertFile, cfg.KeyFile, cfg.CAFile
@@ -183,6 +183,9 @@ func (r *nodeRun) members() []command.Member {
 	if d := r.info.disk.Load(); d != nil {
 		return d.state.Members()
 	}
+	if replica := r.info.replica.Load(); replica != nil {
+		return replica.State().Catalog.Cluster().Members
+	}
 	return nil
 }
 
@@ -263,21 +266,15 @@ func (c *certificates) plainAllowed() bool {
 
 // tlsSetting returns the cluster's TLS setting and its revision. The setting is empty if it is
 // unset or unknown.
-func (a *nodeInfo) tlsSetting() (string, uint64) {
-	d := a.disk.Load()
-	if d == nil {
-		return "", 0
-	}
-	view, err := d.state.View()
-	if err != nil {
-		return "", 0
-	}
-	defer view.Close()
-	value, at, err := view.Setting(command.SettingTLS)
-	if err != nil {
-		return "", 0
-	}
-	return string(value), at
+func (a *nodeInfo) tlsSetting() (setting string, revision uint64) {
+	_ = a.read(func(v command.View) error {
+		value, at, err := v.Setting(command.SettingTLS)
+		if err == nil {
+			setting, revision = string(value), at
+		}
+		return err
+	})
+	return setting, revision
 }
 
 // state returns the status of the certificate, and the peers that were rejected for lacking one.

@@ -15,9 +15,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// IdentityFormat is the newest layout of a data directory that this build supports. It is
-// incremented when older builds can no longer use the directory.
-const IdentityFormat = 1
+// The layouts of a data directory. A new number is used when older builds cannot use the directory.
+const (
+	// IdentityFormat is the layout of a member's directory.
+	IdentityFormat = 1
+	// EdgeFormat is the layout of an edge's directory, which older builds would take for that of a
+	// member without data. It is the newest layout.
+	EdgeFormat = 2
+)
 
 // Identity identifies a node and records what its data directory holds. It is created with the
 // directory, and its ID never changes.
@@ -28,6 +33,9 @@ type Identity struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
 	Site string `json:"site"`
+	// Edge is set if the directory belongs to an edge. Of the fields below, an edge uses only Paused and
+	// Starts.
+	Edge bool `json:"edge,omitempty"`
 	// ClusterID and Epoch identify the cluster that the node belongs to. They are zero until the
 	// node has joined one.
 	ClusterID string `json:"cluster_id,omitempty"`
@@ -70,6 +78,13 @@ func NewIdentity(name, site string) Identity {
 		Name:   name,
 		Site:   site,
 	}
+}
+
+// NewEdgeIdentity is like NewIdentity, but for an edge.
+func NewEdgeIdentity(name, site string) Identity {
+	id := NewIdentity(name, site)
+	id.Format, id.Edge = EdgeFormat, true
+	return id
 }
 
 // identityEnvelope is the content of identity.json. The checksum covers the compact JSON of the

@@ -98,8 +98,8 @@ func inspectOnce(path string) (Identity, bool, error) {
 		return fail(err, "give this user read permission", "has an %s that cannot be read", IdentityFile)
 	case err != nil:
 		return fail(err, "restore the file from a copy, or start with an empty --data-dir so that the node joins as a new member", "has a corrupt %s", IdentityFile)
-	case id.Format > IdentityFormat:
-		return fail(nil, "run the newer release instead", "was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, IdentityFormat)
+	case id.Format > EdgeFormat:
+		return fail(nil, "run the newer release instead", "was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, EdgeFormat)
 	}
 	if id.Emptied {
 		return fail(nil, "run holdfast rejoin again to complete it", "was only partly reset, because a rejoin was interrupted")

@@ -130,12 +130,20 @@ override variables, and variables override the file.`,
 
   # Add a learner at a remote site
   holdfast agent --node e1 --site east --data-dir /var/lib/holdfast \
-      --http 10.1.0.1:8500 --raft 10.1.0.1:8300 --join 10.0.0.1:8300`,
+      --http 10.1.0.1:8500 --raft 10.1.0.1:8300 --join 10.0.0.1:8300
+
+  # Add an edge at a shop behind NAT
+  holdfast agent --role edge --node shop-17-a --site shop-17 \
+      --data-dir /var/lib/holdfast --raft 192.168.1.10:8300 \
+      --join 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ignored := f.chooseDataDir(cmd)
 			cfg, err := f.check()
 			cfg.ignoredDataDir = ignored
+			if err == nil && cfg.Role == command.RoleEdge {
+				err = cfg.checkEdge(cmd.Flags())
+			}
 			if err != nil || f.validate {
 				return err
 			}

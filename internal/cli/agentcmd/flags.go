@@ -18,7 +18,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringVar(&f.Node, "node", "", "`name` of this node, unique in the cluster (required)")
 		fs.StringVar(&f.Site, "site", "", "`name` of this node's site (required, unless the join token names it)")
 		fs.BoolVar(&f.Home, "home", false, "declare this node's site to be the home site; required for voters and spares")
-		fs.StringVar(&f.role, "role", "", "`role` of this node: voter, spare or learner (default: voter with --home, otherwise learner)")
+		fs.StringVar(&f.role, "role", "", "`role` of this node: voter, spare, learner or edge (default: voter with --home, edge with an edge's join token, otherwise learner)")
 		fs.StringVar(&f.DataDir, "data-dir", "", "`directory` for this node's data, created if missing (required)")
 		fs.StringVar(&f.config, "config", "", "configuration `file` (.yaml, .toml or .json)")
 		fs.BoolVar(&f.validate, "validate", false, "check the settings and exit without starting the node")
@@ -110,7 +110,7 @@ var Details = map[string]string{
 	"site": "The site is fixed for the data directory.",
 	"home": "The cluster rejects voters and spares at any other site.",
 	"role": "More voters tolerate more failures, but each write waits for more disks. A voter that restarts as a " +
-		"learner loses its vote.",
+		"learner loses its vote. An edge is not a member, and cannot use the data directory of one.",
 	"data-dir": "Only one process can use the directory at a time. A node that starts with an empty directory joins as a " +
 		"new member.",
 	"bootstrap-expect": "The cluster forms once exactly this many voters with the same value have met. With 0 the node never forms" +
@@ -155,7 +155,7 @@ var Details = map[string]string{
 		"can become the leader. On learners, it limits jobs.",
 	"log-store": "wal is faster, while boltdb is a single file that other tools can read. After a change, the node converts" +
 		" its log at the next start.",
-	"scrub-period": "The minimum is 1m.",
+	"scrub-period": "The minimum is 1m. On an edge, it is the period in which the data is compared with the upstream's, and the default is 1h.",
 	"disk-stall-limit": "The minimum is 100ms. An operation that moves much data gets five times as long. A shorter limit replaces" +
 		" the leader sooner, but also after a brief delay.",
 	"slow-disk-limit": "A leader with a slow disk transfers leadership to a voter whose disk is healthy and at least twice as " +

@@ -5,6 +5,7 @@ import (
 	"os"
 	"sync/atomic"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
@@ -14,7 +15,9 @@ import (
 // Run runs a node on this host until ctx is cancelled or the node fails. It is the Runner of the
 // holdfast binary.
 func Run(ctx context.Context, cfg Config) error {
-	limitMemory(ctx, cfg.MaxValue)
+	if cfg.Role != command.RoleEdge { // an edge is often on a small machine, where memory counts for more than speed
+		limitMemory(ctx, cfg.MaxValue)
+	}
 	raiseMaxProcs()
 	var host agent.Host
 	host.Loggers = agent.NewLoggers(cfg.Config, host)

@@ -29,8 +29,11 @@ var NamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 func (f agentFlags) check() (Config, error) {
 	c := f.Config
 	c.Version = cliutil.Version
-	if token, err := pki.ParseToken(c.TLS.JoinToken); err == nil && c.Site == "" {
-		c.Site = token.Site
+	if token, err := pki.ParseToken(c.TLS.JoinToken); err == nil {
+		c.Site = cmp.Or(c.Site, token.Site)
+		if token.Role == command.RoleEdge {
+			f.role = cmp.Or(f.role, string(command.RoleEdge))
+		}
 	}
 
 	for _, name := range []struct{ flag, value string }{{"node", c.Node}, {"site", c.Site}, {"datacenter", c.Datacenter}} {
@@ -47,8 +50,9 @@ func (f agentFlags) check() (Config, error) {
 		c.Role = command.RoleVoter
 	}
 	switch {
+	case c.Role == command.RoleEdge:
 	case !c.Role.MayVote() && c.Role != command.RoleLearner:
-		return c, problem.New("use voter, spare or learner", "--role %q is not valid", f.role)
+		return c, problem.New("use voter, spare, learner or edge", "--role %q is not valid", f.role)
 	case c.Role.MayVote() && !c.Home:
 		return c, problem.New(fmt.Sprintf("start it with --role learner, or with --home if %s is the home site", c.Site),
 			"%s would be a %s outside the home site", c.Node, c.Role)

@@ -1,0 +1,193 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/docs"
+	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/readreplica/edge"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+// edgeRun is the run of an edge. It shares its identity, ports and certificates with the run of a
+// member, but has no Raft log, state or transport.
+type edgeRun struct {
+	*nodeRun
+	replica *subset.Replica
+	edge    *edge.Edge
+	// erase is set if the replica must be deleted when the run ends.
+	erase bool
+}
+
+// runEdge runs an edge until ctx is cancelled or the cluster removes it.
+func runEdge(ctx context.Context, cfg Config, host Host, rec *recovery) (err error) {
+	r := &edgeRun{nodeRun: newNodeRun(ctx, cfg, host, rec)}
+	defer func() {
+		r.cancel()
+		r.background.Wait()
+		err = r.closeParts()
+	}()
+	if r.start(r.listenForClients, r.identify, r.obtainCertificate, r.openDir, r.openReplica, r.newEdge) {
+		r.serve()
+	}
+	return r.err
+}
+
+// openDir opens the data directory. An edge keeps no reserve of disk space, because it can always
+// fetch its data again.
+func (r *edgeRun) openDir() error {
+	if err := r.startup.step("open the data directory", func() (err error) {
+		r.dir, err = datadir.Open(r.cfg.DataDir, r.info.identity, r.log)
+		return err
+	}); err != nil {
+		return err
+	}
+	r.closers = append(r.closers, func() { r.keepFirst(r.dir.Close()) })
+	return nil
+}
+
+func (r *edgeRun) keepFirst(err error) {
+	if r.err == nil {
+		r.err = err
+	}
+}
+
+func (r *edgeRun) openReplica() error {
+	if err := r.startup.step("open the replica", func() (err error) {
+		r.replica, err = subset.Open(r.dir.Path(), r.log.Named("store"))
+		return err
+	}); err != nil {
+		return fmt.Errorf("open the replica: %w", err)
+	}
+	r.info.replica.Store(r.replica)
+	r.closers = append(r.closers, func() {
+		r.keepFirst(r.replica.Close())
+		if !r.erase {
+			return
+		}
+		if err := r.replica.Erase(); err != nil {
+			r.log.Error("cannot delete this edge's data; delete the data directory", "error", err)
+		} else {
+			r.log.Warn("deleted this edge's data, because the cluster has removed the edge")
+		}
+	})
+	return nil
+}
+
+// newEdge opens the peer port, and creates the edge and the HTTP API on top of it.
+func (r *edgeRun) newEdge() error {
+	cfg, self := r.cfg, r.info.self
+	listen, dial := r.peerNetwork()
+	conns := &peerConns{}
+	listener, err := listen(cfg.Raft)
+	if err != nil {
+		return addressProblem("--raft", cfg.Raft, err)
+	}
+	r.background.Go(func() { r.enforcePeerRules(conns) })
+	r.edge = edge.New(edge.Config{
+		Self:       command.EdgeRecord{ID: self.ID, Name: self.Name, Site: self.Site, Address: self.RaftAddr, HTTP: self.HTTPAddr, Version: self.Version},
+		Datacenter: cfg.Datacenter, Join: cfg.Join, Replica: r.replica,
+		Listener: conns.listener(listener), Dial: conns.dialer(dial), HasCertificate: r.certificates.present,
+		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Problem: r.problem,
+		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, Clock: r.host.Clock, Log: r.log,
+	})
+	r.api = http.New(http.Config{
+		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
+		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Edges: r.edge, Edge: r.edge,
+		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI,
+		Metrics: slices.Concat(edgeMetrics(r.edge, r.replica), r.certificates.metrics()), Log: r.log.Named("http"),
+	}, apiEdge{r.edge, r})
+	return nil
+}
+
+// serve follows the cluster and serves clients until the edge has to stop. Requests that are under
+// way may still use the upstream, so the API stops first.
+func (r *edgeRun) serve() {
+	following, stopFollowing := context.WithCancel(context.Background())
+	followed, served := make(chan error, 1), make(chan error, 1)
+	r.background.Go(func() { followed <- r.edge.Run(following) })
+	defer stopFollowing()
+	go func() { served <- r.api.Serve(r.clients.Release()) }()
+	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role, "http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
+	if r.host.Serving != nil {
+		defer r.host.Serving(r.edge.Status)()
+	}
+	select {
+	case <-r.ctx.Done():
+		r.log.Info("stopping", "cause", stopCause(r.ctx))
+	case r.err = <-served:
+	case err := <-followed:
+		r.erase = errors.Is(err, command.ErrRemoved)
+		r.err = problem.New("to add this host again, start it with an empty --data-dir", "%w", err)
+	}
+	bounded, cancel := context.WithTimeout(context.Background(), requestsLimit)
+	defer cancel()
+	if err := r.api.Shutdown(bounded); err != nil {
+		r.log.Warn("some requests were interrupted by the shutdown", "error", err)
+	}
+}
+
+// isUnguarded reports whether the cluster uses ACLs although this edge does not enforce them.
+func (r *edgeRun) isUnguarded() bool {
+	if r.cfg.ACL.Enabled {
+		return false
+	}
+	view, err := r.replica.View()
+	if err != nil {
+		return false
+	}
+	defer view.Close()
+	first, _ := acl.Bootstrapped(view)
+	if first > 0 && !r.unguarded.Swap(true) {
+		r.log.Warn(unguardedWarning)
+	}
+	return first > 0
+}
+
+// problem implements edge.Config.Problem.
+func (r *edgeRun) problem() string {
+	if r.isUnguarded() {
+		return unguardedWarning
+	}
+	if r.certificates != nil {
+		if p := r.certificates.keeper.State().Problem; p != "" {
+			return "its certificate cannot be renewed: " + p
+		}
+	}
+	return ""
+}
+
+// enforcePeerRules closes the edge's connections that --allow-nodes or the cluster's TLS setting no
+// longer allow. It returns when the run ends.
+func (r *edgeRun) enforcePeerRules(conns *peerConns) {
+	if r.host.Access == nil && r.certificates == nil {
+		return // neither can change
+	}
+	retry.Every(r.ctx, tlsSyncPeriod, func() {
+		needsTLS := r.certificates != nil && !r.certificates.plainAllowed()
+		conns.drop(func(c *peerConn) bool { return !r.ranges.admits(c.RemoteAddr()) || needsTLS && !c.encrypted() })
+	})
+}
+
+// apiEdge is an edge as the HTTP API sees it.
+type apiEdge struct {
+	*edge.Edge
+	run *edgeRun
+}
+
+func (a apiEdge) ReplicaStatus() command.ReplicaStatus {
+	status := a.Edge.ReplicaStatus()
+	status.Unguarded = a.run.isUnguarded()
+	if c := a.run.certificates; c != nil {
+		status.TLS = new(c.state())
+	}
+	return status
+}

@@ -1,0 +1,27 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/transport"
+)
+
+// feedingMember is a member as the server that feeds edges sees it.
+type feedingMember struct{ apiNode }
+
+func (m feedingMember) Proof() (node.Instant, bool) { return m.replica.Proof() }
+
+func (m feedingMember) WaitRevision(ctx context.Context, revision uint64) error {
+	return m.State().WaitRevision(ctx, revision)
+}
+
+// serveEdge implements transport.Config.Edges. r.edges is set by then, because the transport accepts
+// connections only after the node has been created.
+func (r *nodeRun) serveEdge(ctx context.Context, l *transport.EdgeLink) { r.edges.Serve(ctx, l) }
+
+// edgeReports implements node.Config.EdgeReports.
+func (r *nodeRun) edgeReports(sites string) map[string]command.EdgeReport {
+	return r.edges.Reports(sites)
+}

@@ -1,0 +1,23 @@
+// Package edge implements edges: replicas of a subset of the keys that are not members of the
+// cluster, and that open all of their connections themselves. docs/EDGE-DESIGN.md explains the
+// design.
+//
+// An [Edge] follows one upstream at a time, stores what it receives in a subset.Replica, and serves
+// the HTTP API from it. A [Server] feeds edges. Every member runs one, and so does every edge, for
+// the other edges of its site.
+//
+//	protocol*     the calls of an edge, and their encodings
+//	ranges        hashing and scanning key ranges, for both sides
+//	server*       the upstream's side of a link
+//	member*       a member as an upstream: its index of changes, and each site's catalog
+//	relay         an edge as an upstream
+//	edge          starting and stopping an edge
+//	edge_choose   choosing an upstream
+//	edge_dial     dialing the members
+//	edge_improve  moving to a better upstream
+//	edge_follow   fetching and applying changes
+//	edge_sync     synchronizing and verifying the subset
+//	edge_api      reads, writes and queries of clients
+//	edge_status   the edge's status
+//	edge_events   the events that the edge logs
+package edge

@@ -1,0 +1,261 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/flight"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/readreplica"
+	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/transport"
+)
+
+// DefaultVerifyPeriod is the default of Config.VerifyPeriod.
+const DefaultVerifyPeriod = time.Hour
+
+// Config configures an Edge.
+type Config struct {
+	// Self describes the edge. Its Address is where other edges reach Listener.
+	Self       command.EdgeRecord
+	Datacenter string
+	// Join lists the peer addresses of the nodes that the edge should follow.
+	Join    []string
+	Replica *subset.Replica
+
+	// Listener accepts the connections of the site's other edges, and Dial connects to an upstream.
+	// Both must add TLS if it is enabled. The Edge closes the listener.
+	Listener net.Listener
+	Dial     func(ctx context.Context, address string) (net.Conn, error)
+	// HasCertificate reports whether the edge has a certificate. It may be nil.
+	HasCertificate func() bool
+
+	// Paused makes the edge start with replication paused. SavePaused, which may be nil, stores that
+	// setting for the next start.
+	Paused     bool
+	SavePaused func(paused bool) error
+	// Problem, which may be nil, returns a fault of this node that the cluster's operators should see.
+	Problem func() string
+	// VerifyPeriod is the average time between two comparisons of the data with the upstream's. Zero
+	// disables them.
+	VerifyPeriod time.Duration
+	// AskLeader makes default reads consistent, as readreplica.Config.AskLeader does.
+	AskLeader bool
+	Clock     node.Clock
+	Log       hclog.Logger
+}
+
+// Edge is a running edge. It implements the interfaces that the HTTP API needs from a node.
+type Edge struct {
+	reader *readreplica.Reader
+	cfg    Config
+	log    hclog.Logger
+	relay  *relay
+	server *Server
+	finder finder
+
+	// upstream is the link that the edge follows, or nil. rerouted signals a change of it or of its
+	// route.
+	upstream atomic.Pointer[upstream]
+	rerouted wake.Signal
+	// applying is when the update that is being written to the disk arrived, in Unix nanoseconds, or 0.
+	applying atomic.Int64
+	// doubt is set when a comparison has found a difference.
+	doubt    atomic.Bool
+	confirms flight.Group[node.ReadIndex]
+	waiters  node.WaiterList
+	counts   counters
+	status   statusLog
+
+	paused       atomic.Bool
+	pauseChanged wake.Signal
+	pausing      sync.Mutex // serializes Pause and Resume
+
+	ctx  context.Context // canceled when Run returns
+	stop context.CancelFunc
+}
+
+// New returns an Edge that serves reads from its replica. It connects to nothing until Run is called.
+func New(cfg Config) *Edge {
+	if cfg.Clock == nil {
+		cfg.Clock = node.SystemClock{}
+	}
+	if cfg.Log == nil {
+		cfg.Log = hclog.NewNullLogger()
+	}
+	e := &Edge{cfg: cfg, log: cfg.Log}
+	e.ctx, e.stop = context.WithCancel(context.Background())
+	e.reader = readreplica.NewReader(readreplica.Config{AskLeader: cfg.AskLeader}, e, replicaState{cfg.Replica})
+	e.relay = &relay{edge: e}
+	e.relay.lastChange.Store(cfg.Replica.State().Head.Revision)
+	e.server = newServer(cfg.Self.Name, e, e.relay, cfg.Log)
+	e.finder = finder{edge: e, avoided: map[string]time.Time{}}
+	e.status.start(cfg.Log)
+	e.paused.Store(cfg.Paused)
+	return e
+}
+
+// Run follows the cluster and feeds the site's other edges until ctx is done. It returns nil then,
+// or command.ErrRemoved if the cluster has removed this edge.
+func (e *Edge) Run(ctx context.Context) error {
+	defer context.AfterFunc(ctx, e.stop)()
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer e.stop()
+	context.AfterFunc(e.ctx, func() { _ = e.cfg.Listener.Close() })
+	running.Go(func() { e.accept(&running) })
+	for e.ctx.Err() == nil {
+		changed := e.pauseChanged.Wait()
+		if e.Paused() {
+			select {
+			case <-changed:
+			case <-e.ctx.Done():
+			}
+			continue
+		}
+		unpaused, cancel := context.WithCancel(e.ctx)
+		running.Go(func() {
+			defer cancel()
+			select {
+			case <-changed:
+			case <-unpaused.Done():
+			}
+		})
+		err := e.replicate(unpaused)
+		cancel()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// replicate follows one upstream after another until ctx is done or the edge is removed.
+func (e *Edge) replicate(ctx context.Context) error {
+	var next *upstream
+	defer func() {
+		e.setUpstream(nil)
+		next.close()
+	}()
+	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
+	for ctx.Err() == nil {
+		u, err := next, error(nil)
+		if next = nil; u == nil {
+			if u, err = e.finder.find(ctx); u == nil {
+				return err
+			}
+		}
+		began := time.Now()
+		e.setUpstream(u)
+		if next, err = e.followUntilBetter(ctx, u); next != nil || ctx.Err() != nil {
+			continue
+		}
+		if errors.Is(err, command.ErrRemoved) {
+			return err
+		}
+		e.setUpstream(nil)
+		e.finder.avoid(u.address, err)
+		e.status.lost(u.link.Peer.Name, err)
+		if time.Since(began) > backoff.Max {
+			backoff.Reset()
+		}
+		backoff.Wait(ctx)
+	}
+	return nil
+}
+
+// setUpstream makes u, which may be nil, the link for all calls. The previous link stays open until
+// the writes that it carries have their responses.
+func (e *Edge) setUpstream(u *upstream) {
+	if old := e.upstream.Swap(u); old != nil {
+		old.link.Retire()
+		stop := context.AfterFunc(e.ctx, old.link.Close)
+		go func() {
+			<-old.link.Done()
+			stop()
+		}()
+	}
+	e.status.rerouted(u)
+	e.rerouted.Notify()
+}
+
+// accept feeds the edges that connect to this one.
+func (e *Edge) accept(running *sync.WaitGroup) {
+	backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
+	for {
+		conn, err := e.cfg.Listener.Accept()
+		if err != nil {
+			if e.ctx.Err() != nil {
+				return
+			}
+			e.log.Error("cannot accept a connection", "error", err)
+			backoff.Wait(e.ctx)
+			continue
+		}
+		backoff.Reset()
+		running.Go(func() {
+			defer context.AfterFunc(e.ctx, func() { _ = conn.Close() })()
+			l, err := transport.AcceptEdge(conn, e.hello())
+			if err != nil {
+				e.log.Debug("rejected a connection", "from", conn.RemoteAddr(), "error", err)
+				return
+			}
+			e.server.Serve(e.ctx, l)
+		})
+	}
+}
+
+// hello returns the edge's identity for a handshake.
+func (e *Edge) hello() command.Hello {
+	self := &e.cfg.Self
+	return command.Hello{
+		ClusterID: e.cluster().Cluster.ID, ID: self.ID, Name: self.Name, Site: self.Site,
+		TLS: e.cfg.HasCertificate != nil && e.cfg.HasCertificate(),
+	}
+}
+
+// cluster returns what the edge knows about the cluster.
+func (e *Edge) cluster() subset.ClusterInfo { return e.cfg.Replica.State().Catalog.Cluster() }
+
+// Pause stops replication to this edge, also across restarts. The edges that it feeds move to
+// another upstream.
+func (e *Edge) Pause(context.Context) error { return e.setPaused(true) }
+
+// Resume undoes Pause.
+func (e *Edge) Resume(context.Context) error { return e.setPaused(false) }
+
+// Paused reports whether replication to this edge is paused.
+func (e *Edge) Paused() bool { return e.paused.Load() }
+
+func (e *Edge) setPaused(paused bool) error {
+	e.pausing.Lock()
+	defer e.pausing.Unlock()
+	if paused == e.Paused() {
+		return nil
+	}
+	if e.cfg.SavePaused != nil {
+		if err := e.cfg.SavePaused(paused); err != nil {
+			return err
+		}
+	}
+	e.paused.Store(paused)
+	e.status.resumed()
+	e.pauseChanged.Notify()
+	e.rerouted.Notify()
+	return nil
+}
+
+// replicaState adapts a replica to readreplica.State.
+type replicaState struct{ *subset.Replica }
+
+func (r replicaState) Revision() uint64       { return r.State().Head.Revision }
+func (r replicaState) OldestRevision() uint64 { return r.State().Head.Oldest }

@@ -1,0 +1,262 @@
+package edge
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+const (
+	// writeWait is how long AwaitWrite waits, in addition to two round trips.
+	writeWait = time.Second
+	// retryPause is the time between two attempts of a call.
+	retryPause = 50 * time.Millisecond
+)
+
+// Read serves a read in the given consistency mode. See readreplica.Reader.Read.
+func (e *Edge) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
+	if !o.Held {
+		return e.reader.Read(ctx, o, fn)
+	}
+	return e.reader.Read(ctx, o, func(v command.View) error {
+		v.(*subset.View).AllowPartial()
+		return fn(v)
+	})
+}
+
+// View opens a view of the replica.
+func (e *Edge) View() (command.View, error) {
+	v, err := e.cfg.Replica.View()
+	if err != nil {
+		return nil, err
+	}
+	return v, nil
+}
+
+// Proof returns the time as of which the replica is proven to be up to date.
+func (e *Edge) Proof() (node.Instant, bool) { return e.reader.Proof() }
+
+// withUpstream calls do with a link that has a path to a member, and repeats that while do reports
+// that its call may be repeated. It gives up after node.DefaultWait, and at once if the edge has been
+// cut off for that long.
+func (e *Edge) withUpstream(ctx context.Context, do func(*upstream) (again bool, err error)) error {
+	began := time.Now()
+	var last error
+	for {
+		rerouted := e.rerouted.Wait()
+		if e.Paused() {
+			return command.ErrPaused
+		}
+		if u := e.upstream.Load(); u != nil && u.currentRoute().Home {
+			again, err := do(u)
+			if !again || ctx.Err() != nil {
+				return err
+			}
+			// Once an attempt may have had an effect, no later failure can deny that.
+			if !errors.Is(last, command.ErrOutcomeUnknown) {
+				last = err
+			}
+		}
+		if max(time.Since(began), e.status.cutOffFor()) >= node.DefaultWait+2*e.RoundTrip() {
+			if _, coded := errors.AsType[*command.Error](last); coded {
+				return last
+			}
+			return command.ErrNoLeader.With("%s", e.status.whyCutOff())
+		}
+		if !retry.SleepOr(ctx, retryPause, rerouted) {
+			return errors.Join(ctx.Err(), last)
+		}
+		if e.ctx.Err() != nil {
+			return command.ErrStopping
+		}
+	}
+}
+
+// call makes a call that is safe to repeat.
+func (e *Edge) call(ctx context.Context, method uint8, req []byte) (response []byte, err error) {
+	err = e.withUpstream(ctx, func(u *upstream) (bool, error) {
+		if method == methodConfirm && !u.placed.Load() {
+			return true, command.ErrBehind
+		}
+		response, err = u.link.Call(ctx, method, req, 0)
+		if errors.Is(err, command.ErrOutcomeUnknown) && ctx.Err() == nil {
+			return true, nil
+		}
+		return err != nil && (wasNotSent(err) || errors.Is(err, command.ErrBehind)), err
+	})
+	return response, err
+}
+
+// wasNotSent reports whether the error of a call proves that it had no effect, and that another
+// upstream may succeed.
+func wasNotSent(err error) bool {
+	return !isRefusal(err) && !errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, command.ErrStopping)
+}
+
+// ask sends a query to a member.
+func (e *Edge) ask(ctx context.Context, q query) ([]byte, error) {
+	return e.call(ctx, methodQuery, mustJSON(q))
+}
+
+// ReadIndex asks the upstream for a revision that has every acknowledged write. Concurrent callers
+// share one request. The result's Index is that revision.
+func (e *Edge) ReadIndex(ctx context.Context, _ bool) (node.ReadIndex, error) {
+	return e.confirms.Do(ctx, func() (p node.ReadIndex, err error) {
+		p.AsOf = node.Now(e.Clock())
+		b, err := e.call(e.ctx, methodConfirm, nil)
+		if err != nil {
+			return p, err
+		}
+		var n int
+		if p.Index, n = binary.Uvarint(b); n <= 0 {
+			return p, command.ErrPeer.With("the upstream sent an invalid revision")
+		}
+		return p, nil
+	})
+}
+
+// Await waits until the replica has reached the result of ReadIndex.
+func (e *Edge) Await(ctx context.Context, p node.ReadIndex) error {
+	return e.cfg.Replica.WaitRevision(ctx, p.Index)
+}
+
+// Propose forwards a write to the leader. Its errors are those of node.Node.Propose. If the link
+// fails while the write is under way, the outcome is unknown unless the write has an idempotency key.
+func (e *Edge) Propose(ctx context.Context, c command.Command) (res command.Result, err error) {
+	if err := command.Validate(c); err != nil {
+		return res, err
+	}
+	req := command.AppendProposal(appendForwarded(ctx, nil, e.cfg.Self.Name), &command.Proposal{Author: command.AuthorOf(ctx), Command: c})
+	repeatable, unknown := command.TraitsOf(c).OnceKey != "", error(nil)
+	err = e.withUpstream(ctx, func(u *upstream) (bool, error) {
+		b, err := u.link.Call(ctx, methodPropose, req, 0)
+		if err == nil {
+			if res, err = command.DecodeResult(b); err == nil {
+				return false, nil
+			}
+			err = command.ErrPeer.With("%v", err)
+		}
+		if errors.Is(err, command.ErrPeer) {
+			err = command.ErrOutcomeUnknown.With("%v", err)
+		}
+		if errors.Is(err, command.ErrOutcomeUnknown) {
+			unknown = err
+			return repeatable, err
+		}
+		return wasNotSent(err), err
+	})
+	if err != nil && unknown != nil {
+		return res, unknown
+	}
+	return res, err
+}
+
+// AwaitWrite waits until reads at this edge reflect a result of Propose. It returns false if that
+// does not happen within about a second.
+func (e *Edge) AwaitWrite(ctx context.Context, res command.Result) bool {
+	if u := e.upstream.Load(); u == nil || !u.placed.Load() {
+		return false // the edge's revisions may be those of a lost history
+	}
+	ctx, cancel := context.WithTimeout(ctx, writeWait+2*e.RoundTrip())
+	defer cancel()
+	return e.cfg.Replica.WaitRevision(ctx, res.Revision) == nil
+}
+
+// RenewSession restarts the TTL of one of the site's sessions.
+func (e *Edge) RenewSession(ctx context.Context, id string) (command.Session, error) {
+	r, err := fromJSON[renewed](e.call(ctx, methodRenew, append(appendForwarded(ctx, nil, e.cfg.Self.Name), id...)))
+	r.Session.CreateRevision = r.CreateRevision
+	return r.Session, err
+}
+
+// CheckSession is called for a session that the edge does not hold. It returns nil if the session
+// does not exist at another site either.
+func (e *Edge) CheckSession(ctx context.Context, id string) error {
+	_, err := e.ask(ctx, query{querySession, id})
+	if errors.Is(err, command.ErrNoLeader) || errors.Is(err, command.ErrPaused) {
+		return command.ErrOutsideSubset.With("the session is not one of this site's, and whether another site has it is unknown while this edge is cut off")
+	}
+	return err
+}
+
+// Watch returns a channel that is closed at the next change of t. The caller must call stop once.
+func (e *Edge) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
+	return e.cfg.Replica.Watch(t)
+}
+
+// SettingsChanged returns a counter that increases whenever a setting may have changed.
+func (e *Edge) SettingsChanged() uint64 { return e.cfg.Replica.SettingsChanged() }
+
+// Export calls fn for each record under prefix as it was at revision, in ascending order.
+func (e *Edge) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
+	return e.cfg.Replica.Export(ctx, prefix, revision, fn)
+}
+
+// NoteWaiter records that a client of this edge waits for the lock on key.
+func (e *Edge) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
+	w.Node = e.cfg.Self.Name
+	return e.waiters.Note(key, w, e.Clock().Steady)
+}
+
+// Waiters lists the clients of this edge that wait for locks. It knows nothing of other nodes' clients.
+func (e *Edge) Waiters(context.Context) command.Waiters {
+	all := e.waiters.List(e.Clock().Steady())
+	all.Partial = true
+	return all
+}
+
+// Edges returns the status of the edges of the sites that match a pattern.
+func (e *Edge) Edges(ctx context.Context, sites string) (command.Edges, error) {
+	return fromJSON[command.Edges](e.ask(ctx, query{queryEdges, sites}))
+}
+
+// Replicas returns the leader's view of each learner.
+func (e *Edge) Replicas(ctx context.Context) ([]command.Replica, error) {
+	return fromJSON[[]command.Replica](e.ask(ctx, query{Kind: queryReplicas}))
+}
+
+// Health returns the leader's view of the members.
+func (e *Edge) Health(ctx context.Context) (command.Health, error) {
+	return fromJSON[command.Health](e.ask(ctx, query{Kind: queryHealth}))
+}
+
+// notOnEdge returns the error for a request that only a member can serve.
+func notOnEdge(action string) error {
+	return command.ErrNotOnEdge.With("only a member can %s", action)
+}
+
+// Archive fails, because a snapshot file of a subset would look like one of the whole store.
+func (e *Edge) Archive(context.Context, func(uint64) io.Writer) error {
+	return notOnEdge("save a snapshot file")
+}
+
+// Restore fails on an edge.
+func (e *Edge) Restore(context.Context, io.Reader) (uint64, error) {
+	return 0, notOnEdge("restore a snapshot file")
+}
+
+// LocalHealth fails on an edge.
+func (e *Edge) LocalHealth() (command.Health, error) {
+	return command.Health{}, notOnEdge("describe Raft's configuration")
+}
+
+// TransferLeader fails on an edge.
+func (e *Edge) TransferLeader(context.Context, string) error { return notOnEdge("transfer leadership") }
+
+// RemovePeer fails on an edge.
+func (e *Edge) RemovePeer(context.Context, string, string) error { return notOnEdge("remove a member") }
+
+// RemoveEdge fails on an edge.
+func (e *Edge) RemoveEdge(context.Context, string) error { return notOnEdge("remove an edge") }
+
+// PromoteSite fails on an edge.
+func (e *Edge) PromoteSite(context.Context, string, string, bool) (command.PromotionPlan, error) {
+	return command.PromotionPlan{}, notOnEdge("promote a site")
+}

@@ -1,0 +1,281 @@
+package edge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/transport"
+)
+
+const (
+	// siblingTimeout limits connecting to an edge of the same site, and memberTimeout connecting to
+	// any other node, which includes registering this edge.
+	siblingTimeout = time.Second
+	memberTimeout  = 20 * time.Second
+	// giveWay is how long an edge without an upstream leaves the WAN to a sibling that is first in line.
+	giveWay = 1500 * time.Millisecond
+	// avoidFor is how long a node that has failed this edge is the last choice.
+	avoidFor = 5 * time.Second
+)
+
+// upstream is a link to a node that has admitted this edge.
+type upstream struct {
+	link    *transport.EdgeLink
+	address string
+	welcome welcome
+	route   atomic.Pointer[route]
+	// placed is set while the upstream has accepted the edge's position.
+	placed atomic.Bool
+}
+
+func (u *upstream) currentRoute() route { return *u.route.Load() }
+
+// close closes the link. u may be nil.
+func (u *upstream) close() {
+	if u != nil {
+		u.link.Close()
+	}
+}
+
+// finder chooses an edge's upstream.
+type finder struct {
+	edge *Edge
+
+	mu sync.Mutex
+	// siblings is the latest list that a member has sent. It is used until the catalog has one.
+	siblings []command.EdgeRecord // guarded by mu
+	avoided  map[string]time.Time // guarded by mu; until when, by address
+}
+
+// find returns an upstream that has a path to a member. While there is none, it catches up with the
+// freshest sibling. It returns nil when ctx is done, or with command.ErrRemoved.
+func (f *finder) find(ctx context.Context) (*upstream, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var dial *dialing
+	defer func() {
+		cancel()
+		dial.discard()
+	}()
+	began, nextDial := time.Now(), time.Now()
+	pause := retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}
+	redial := retry.Backoff{Min: 250 * time.Millisecond, Max: 4 * time.Second}
+	for ctx.Err() == nil {
+		siblings := f.survey(ctx, nil)
+		if u := keepBest(siblings, f.leadsHome, compareSiblings); u != nil {
+			return u, nil
+		}
+		first := !slices.ContainsFunc(siblings, func(u *upstream) bool { return u.link.Peer.ID < f.edge.cfg.Self.ID })
+		f.catchUp(ctx, siblings)
+		if dial == nil && !time.Now().Before(nextDial) && (first || time.Since(began) >= giveWay) {
+			dial = f.startDialing(ctx)
+		}
+		wait := pause.Next()
+		if time.Since(began) < 2*giveWay {
+			wait = min(wait, 200*time.Millisecond)
+		}
+		retry.SleepOr(ctx, wait, dial.finished())
+		if u, finished, err := dial.result(); finished {
+			dial, nextDial = nil, time.Now().Add(jitter(redial.Next()))
+			if u != nil || errors.Is(err, command.ErrRemoved) {
+				return u, err
+			}
+			f.edge.status.failed(err)
+		}
+	}
+	return nil, nil
+}
+
+// jitter returns a random duration between half of d and d, so that a thousand edges do not act in
+// step.
+func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2+1) }
+
+// leadsHome reports whether a node has a path to a member that does not lead through this edge.
+func (f *finder) leadsHome(u *upstream) bool {
+	r := u.currentRoute()
+	return r.Home && !slices.Contains(r.Path, f.edge.cfg.Self.Name)
+}
+
+// isRelay reports whether a sibling follows a member itself.
+func (f *finder) isRelay(u *upstream) bool { return f.leadsHome(u) && len(u.currentRoute().Path) == 2 }
+
+// compareSiblings orders the siblings that have a path to a member, the best upstream first.
+func compareSiblings(a, b *upstream) int {
+	return cmp.Or(cmp.Compare(len(a.welcome.Route.Path), len(b.welcome.Route.Path)), a.claim().compare(b.claim()))
+}
+
+// claim decides which of two edges of a site keeps its link to a member. Both reach the same result.
+// An edge that already feeds others is preferred, so that a host that keeps restarting disturbs no one.
+type claim struct {
+	hasData, fresh, feeds bool
+	id                    string
+}
+
+func (u *upstream) claim() claim {
+	return claim{u.welcome.HasData, u.welcome.Route.Fresh, u.welcome.Feeds, u.link.Peer.ID}
+}
+
+// compare is negative if c is the stronger claim.
+func (c claim) compare(o claim) int {
+	return cmp.Or(cmp.Compare(flags(o.feeds, o.fresh, o.hasData), flags(c.feeds, c.fresh, c.hasData)), cmp.Compare(c.id, o.id))
+}
+
+// keepBest returns the first of the eligible links in the given order, and closes the others. If
+// none is eligible, it returns nil and closes nothing.
+func keepBest(links []*upstream, eligible func(*upstream) bool, order func(a, b *upstream) int) (best *upstream) {
+	for _, u := range links {
+		if eligible(u) && (best == nil || order(u, best) < 0) {
+			best = u
+		}
+	}
+	for _, u := range links {
+		if best != nil && u != best {
+			u.close()
+		}
+	}
+	return best
+}
+
+func closeAll(links []*upstream) {
+	for _, u := range links {
+		u.close()
+	}
+}
+
+// catchUp fetches what the freshest of the siblings has, and closes their links.
+func (f *finder) catchUp(ctx context.Context, siblings []*upstream) {
+	defer closeAll(siblings)
+	u := keepBest(siblings, f.isFresher, func(a, b *upstream) int {
+		x, y := &a.welcome, &b.welcome
+		// An unknown age is negative, so as an unsigned number it sorts last.
+		return cmp.Or(cmp.Compare(y.Head.Epoch, x.Head.Epoch), cmp.Compare(y.Head.Revision, x.Head.Revision), cmp.Compare(uint64(x.ProofAge), uint64(y.ProofAge)))
+	})
+	if u == nil {
+		return
+	}
+	if err := f.edge.follow(ctx, u, true); err != nil && ctx.Err() == nil {
+		f.edge.log.Debug("cannot catch up with another edge", "edge", u.link.Peer.Name, "error", err)
+		f.avoid(u.address, err)
+	}
+}
+
+// isFresher reports whether a sibling has newer data than this edge, or a clearly newer proof.
+func (f *finder) isFresher(u *upstream) bool {
+	mine, theirs := f.edge.cfg.Replica.State().Head, u.welcome.Head
+	switch {
+	case !u.welcome.HasData || theirs.Epoch != mine.Epoch:
+		return u.welcome.HasData && theirs.Epoch > mine.Epoch
+	case theirs.Revision < max(mine.Revision, mine.CatalogRevision) || theirs.Wall < mine.Wall:
+		return false
+	case theirs.Revision > mine.Revision:
+		return true
+	}
+	proof, proven := f.edge.Proof()
+	return u.welcome.ProofAge >= 0 && (!proven || u.welcome.ProofAge+siblingWait < proof.Age(node.Now(f.edge.Clock())))
+}
+
+// survey connects to the site's other edges, except the named ones, and returns the links to those
+// that respond.
+func (f *finder) survey(ctx context.Context, except []fedEdge) (links []*upstream) {
+	ctx, cancel := context.WithTimeout(ctx, siblingTimeout)
+	defer cancel()
+	records := edgesIn(f.edge.cfg.Replica.State().Catalog)
+	f.mu.Lock()
+	if len(records) == 0 {
+		records = f.siblings
+	}
+	f.mu.Unlock()
+	found := make(chan *upstream, len(records))
+	asked := 0
+	for _, r := range records {
+		if r.Name == f.edge.cfg.Self.Name || f.isAvoided(r.Address) || slices.ContainsFunc(except, func(e fedEdge) bool { return e.Name == r.Name }) {
+			continue
+		}
+		asked++
+		go func() {
+			u, err := f.connect(ctx, r.Address)
+			if err == nil && !u.link.PeerIsEdge { // the address now belongs to a member
+				u.close()
+				u = nil
+			}
+			found <- u
+		}()
+	}
+	for range asked {
+		if u := <-found; u != nil {
+			links = append(links, u)
+			if f.isRelay(u) {
+				cancel() // do not wait for edges that are down
+			}
+		}
+	}
+	return links
+}
+
+// connect opens a link to the node at an address, and introduces this edge.
+func (f *finder) connect(ctx context.Context, address string) (*upstream, error) {
+	e := f.edge
+	conn, err := e.cfg.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	u := &upstream{address: address}
+	if u.link, err = transport.DialEdge(ctx, conn, e.hello()); err != nil {
+		return nil, err
+	}
+	u.welcome, err = fromJSON[welcome](u.link.Call(ctx, methodGreet, mustJSON(e.cfg.Self), 0))
+	if dc := u.welcome.Cluster.Datacenter; err == nil && dc != "" && dc != e.cfg.Datacenter {
+		err = command.ErrWrongCluster.With("its datacenter is %s, but this edge was started with --datacenter %s", dc, e.cfg.Datacenter)
+	}
+	if err != nil {
+		u.close()
+		if isRefusal(err) {
+			return nil, &transport.RefusedError{Peer: u.link.Peer.Name, ByPeer: true, Err: err}
+		}
+		return nil, fmt.Errorf("%s did not respond", u.link.Peer.Name)
+	}
+	u.route.Store(&u.welcome.Route)
+	if len(u.welcome.Siblings) > 0 {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.siblings = u.welcome.Siblings
+	}
+	return u, nil
+}
+
+// isRefusal reports whether the error of a call came from the upstream, and not from the link.
+func isRefusal(err error) bool {
+	_, coded := errors.AsType[*command.Error](err)
+	_, unconfirmed := errors.AsType[*command.UnconfirmedError](err)
+	return unconfirmed || coded && !errors.Is(err, command.ErrOutcomeUnknown)
+}
+
+// avoid makes the node at an address the last choice for a while, after it has failed with err.
+func (f *finder) avoid(address string, err error) {
+	period := avoidFor
+	if errors.Is(err, errNoPath) || errors.Is(err, command.ErrNotReady) {
+		period = 250 * time.Millisecond // the node itself works, and may be useful again soon
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.avoided[address] = time.Now().Add(period)
+}
+
+func (f *finder) isAvoided(address string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Now().After(f.avoided[address]) {
+		delete(f.avoided, address)
+		return false
+	}
+	return true
+}

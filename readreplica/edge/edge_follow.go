@@ -1,0 +1,267 @@
+package edge
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+const (
+	// remoteWait is how long a fetch from a member waits for a change. It sets both the cost of an
+	// idle site on the WAN and its staleness. siblingWait applies within the site, where it decides how
+	// soon a hanging relay is replaced.
+	remoteWait  = 4 * time.Second
+	siblingWait = time.Second
+	// ackWait is how long a relay delays its next fetch so that it can acknowledge an update for its
+	// siblings as well.
+	ackWait = 100 * time.Millisecond
+	// stallLimit is how long writing an update may take before the edge stops offering a path to its
+	// siblings.
+	stallLimit = 2 * time.Second
+	// registerEvery is how often an edge repeats its registration while its record is outdated.
+	registerEvery = 10 * time.Second
+)
+
+// errNoPath ends following a sibling that has lost its own path to a member.
+var errNoPath = errors.New("it has no path to a member")
+
+// followUntilBetter follows u, and meanwhile verifies the data and looks for a better upstream. It
+// returns either that upstream or the error that ended the link.
+func (e *Edge) followUntilBetter(ctx context.Context, u *upstream) (better *upstream, err error) {
+	if e.cfg.Replica.State().Head.Revision == 0 {
+		// A new edge has only just learned of its siblings. Ask them before fetching a whole copy.
+		if better = e.finder.betterSibling(ctx, u); better != nil {
+			return better, nil
+		}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() {
+		defer cancel()
+		better = e.finder.improve(ctx, u)
+	})
+	running.Go(func() { e.verifyPeriodically(ctx, u) })
+	running.Go(func() { e.keepRegistered(ctx, u) })
+	err = e.follow(ctx, u, false)
+	cancel()
+	running.Wait()
+	return better, err
+}
+
+// keepRegistered repeats this edge's registration if it could not reach the leader at first.
+func (e *Edge) keepRegistered(ctx context.Context, u *upstream) {
+	for retry.Sleep(ctx, registerEvery) {
+		if u.currentRoute().Fresh && !recordIn(e.cfg.Replica.State().Catalog, e.cfg.Self.Name).SameAs(e.cfg.Self) {
+			if _, err := u.link.Call(ctx, methodGreet, mustJSON(e.cfg.Self), 0); isRefusal(err) {
+				e.status.failed(fmt.Errorf("register this edge: %w", err))
+			}
+		}
+	}
+}
+
+// follower is the edge's side of the feed on one link.
+type follower struct {
+	*Edge
+	from *upstream
+	page pageSize
+	// partial holds the changes of a revision that has not arrived completely.
+	partial []command.Change
+	fed     []fedEdge
+	// reported is the last report that was sent, and pathless the time since which the upstream has had
+	// no path to a member.
+	reported []byte
+	pathless time.Time
+}
+
+// follow applies the updates of u until that fails. If once is set, it returns as soon as the edge
+// has caught up.
+func (e *Edge) follow(ctx context.Context, u *upstream, once bool) error {
+	f := &follower{Edge: e, from: u}
+	for {
+		if err := f.begin(ctx); err != nil {
+			return err
+		}
+		if restart, err := f.fetchAll(ctx, once); !restart {
+			return err
+		}
+	}
+}
+
+// begin agrees with the upstream on the edge's position, and synchronizes first if necessary.
+func (f *follower) begin(ctx context.Context) error {
+	f.from.placed.Store(false)
+	f.partial, f.fed = nil, f.server.fed()
+	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: 200 * time.Millisecond}
+	for synced := false; ; {
+		state := f.cfg.Replica.State()
+		p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Synced: synced, Report: f.report()}
+		p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, mustJSON(p.Report)
+		plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, mustJSON(p), 0))
+		if errors.Is(err, command.ErrNotReady) && f.from.link.PeerIsEdge && f.stillLeadsHome(ctx) && backoff.Wait(ctx) {
+			continue // the relay is fetching the data, and a second copy would only slow it down
+		}
+		u, err := decodeUpdate(plan.Catalog, err)
+		if err != nil || u.head == nil {
+			return errors.Join(err, ctx.Err())
+		}
+		// The catalog comes first, so that a withdrawn token or prefix stops working at once.
+		u.head = new(withCatalogOf(state.Head, *u.head))
+		if err := f.apply(&u); err != nil {
+			return err
+		}
+		if plan.Target == nil {
+			f.from.placed.Store(true)
+			f.rerouted.Notify()
+			return nil
+		}
+		if err := f.synchronize(ctx, *plan.Target, plan.Lost); err != nil {
+			return fmt.Errorf("synchronize with %s: %w", f.from.link.Peer.Name, err)
+		}
+		synced = true
+	}
+}
+
+// stillLeadsHome asks the upstream whether it still has a path to a member.
+func (f *follower) stillLeadsHome(ctx context.Context) bool {
+	w, err := fromJSON[welcome](f.from.link.Call(ctx, methodGreet, mustJSON(f.cfg.Self), 0))
+	if err == nil {
+		f.from.route.Store(&w.Route)
+	}
+	return err == nil && f.finder.leadsHome(f.from)
+}
+
+// fetchAll fetches and applies updates. It reports whether the edge has to begin again.
+func (f *follower) fetchAll(ctx context.Context, once bool) (restart bool, err error) {
+	began, from := time.Now(), f.cfg.Replica.State().Head.Revision
+	var records uint64
+	for caughtUp, more := false, true; !f.doubt.Load() && f.cfg.Replica.Damaged() == nil; {
+		u, err := f.fetch(ctx, more)
+		if err != nil || u.restart {
+			return err == nil, err
+		}
+		if more, records = u.more, records+uint64(len(u.changes)); !more && !caughtUp {
+			caughtUp = true
+			if records > 0 && from > 0 {
+				f.status.caughtUp(command.CatchUp{Kind: command.CopyDelta, Records: records, Seconds: time.Since(began).Seconds()})
+			}
+		}
+		f.status.setLevel(!more)
+		if once && !more {
+			return false, nil
+		}
+		if !once {
+			if err := f.checkRoute(); err != nil {
+				return false, err
+			}
+		}
+		limit := time.Duration(0)
+		if !more {
+			limit = ackWait
+		}
+		f.fed = f.server.awaitFed(ctx, f.fed, limit)
+	}
+	return true, nil
+}
+
+// fetch gets the next update and applies it. If hurry is set, the upstream responds at once.
+func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
+	link := f.from.link
+	req := fetchRequest{wait: remoteWait, maxBytes: f.page.get()}
+	switch {
+	case hurry:
+		req.wait = 0
+	case link.PeerIsEdge, slices.ContainsFunc(f.fed, func(e fedEdge) bool { return e.Behind }):
+		req.wait = siblingWait
+	}
+	if report := mustJSON(f.report()); !bytes.Equal(report, f.reported) {
+		req.report, f.reported = report, report
+	}
+	sent := node.Now(f.Clock())
+	u, err := decodeUpdate(link.Call(ctx, methodFetch, req.encode(), req.wait))
+	if err != nil || u.restart {
+		return u, err
+	}
+	took := f.Clock().Steady() - sent.Steady
+	if hurry && u.more {
+		f.page.note(took - link.RoundTrip())
+	}
+	if len(u.route) > 0 {
+		r, err := fromJSON[route](u.route, nil)
+		if err != nil {
+			return u, err
+		}
+		f.from.route.Store(&r)
+		f.status.rerouted(f.upstream.Load())
+		f.rerouted.Notify()
+	}
+	if err := f.apply(&u); err != nil {
+		return u, err
+	}
+	if u.hasProof {
+		f.reader.Prove(sent.Before(-min(u.proof, took)))
+	} else if asOf := f.from.currentRoute().FreshAsOf; !u.more && asOf.After(f.cfg.Replica.LastCertified()) {
+		f.cfg.Replica.Certify(asOf)
+	}
+	return u, nil
+}
+
+// checkRoute returns errNoPath if the upstream has become part of a cycle, or has had no path to a
+// member for longer than it takes to move to another.
+func (f *follower) checkRoute() error {
+	switch r := f.from.currentRoute(); {
+	case slices.Contains(r.Path, f.cfg.Self.Name):
+		return errNoPath
+	case r.Home:
+		f.pathless = time.Time{}
+	case f.pathless.IsZero():
+		f.pathless = time.Now()
+	case time.Since(f.pathless) >= siblingWait:
+		return errNoPath
+	}
+	return nil
+}
+
+// apply writes the whole revisions and the catalog of an update to the replica.
+func (f *follower) apply(u *update) error {
+	state := f.cfg.Replica.State()
+	next := subset.Update{Head: state.Head, Catalog: u.catalog}
+	if u.head != nil {
+		next.Head = *u.head
+		compaction{state.Head.Oldest, state.Head.Buried}.applyTo(&next.Head)
+	}
+	if u.newCatalog {
+		next.Catalog = (*subset.Catalog)(nil).With(u.catalog).DiffFrom(state.Catalog)
+	}
+	f.partial = append(f.partial, u.changes...)
+	whole := len(f.partial)
+	for whole > 0 && f.partial[whole-1].At.Revision > next.Head.Revision {
+		whole--
+	}
+	if whole > 0 {
+		next.Changes, f.partial = f.partial[:whole], slices.Clone(f.partial[whole:])
+		f.relay.lastChange.Store(next.Changes[whole-1].At.Revision)
+	} else if next.Head == state.Head && !u.changesCatalog() {
+		return nil
+	}
+	f.applying.Store(time.Now().UnixNano())
+	defer f.applying.Store(0)
+	f.counts.changes.Add(uint64(whole))
+	return f.status.noteWrite(f.cfg.Replica.Apply(next))
+}
+
+// isStalled reports whether writing an update has been taking longer than stallLimit.
+func (e *Edge) isStalled() bool {
+	since := e.applying.Load()
+	return since != 0 && time.Since(time.Unix(0, since)) > stallLimit
+}
+
+func (f *follower) report() report { return report{Problem: f.problem(), Fed: f.fed} }

@@ -1,0 +1,68 @@
+package edge
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// improvePeriod is how often an edge considers changing its upstream. That costs nothing while the
+// upstream is good and all siblings are accounted for.
+const improvePeriod = 2 * time.Second
+
+// improve looks for a better upstream than u until it finds one or ctx is done.
+func (f *finder) improve(ctx context.Context, u *upstream) *upstream {
+	// Dialing members uses the WAN, so the pause grows while it brings nothing.
+	redial := retry.Backoff{Min: 2 * time.Second, Max: 10 * time.Minute}
+	nextDial, wasFresh := time.Now().Add(jitter(redial.Next())), true
+	for {
+		if better := f.betterSibling(ctx, u); better != nil {
+			return better
+		}
+		r := u.currentRoute()
+		rank := rankOf(r)
+		if u.link.PeerIsEdge && rank == rankLeader {
+			rank = rankGood // the relay looks for another member itself
+		}
+		if rank == rankGood || r.Fresh != wasFresh {
+			redial.Reset()
+			nextDial, wasFresh = time.Now().Add(jitter(redial.Next())), r.Fresh
+		}
+		if time.Now().After(nextDial) {
+			better, _ := f.dialMembers(ctx, u.address)
+			if better != nil && rankOf(better.welcome.Route) > rank {
+				return better
+			}
+			better.close()
+			wait := redial.Next()
+			if !r.Fresh {
+				wait = min(wait, 30*time.Second)
+			}
+			nextDial = time.Now().Add(jitter(wait))
+		}
+		if !retry.Sleep(ctx, improvePeriod) {
+			return nil
+		}
+	}
+}
+
+// betterSibling returns a link to a sibling that follows a member itself, if this edge should follow
+// that sibling instead of u. That is the case if u is a member too and the sibling has the stronger
+// claim, or if u is further from a member.
+func (f *finder) betterSibling(ctx context.Context, u *upstream) *upstream {
+	e, r := f.edge, u.currentRoute()
+	if u.link.PeerIsEdge && len(r.Path) <= 2 {
+		return nil
+	}
+	fed := e.server.fed()
+	mine := claim{e.cfg.Replica.State().Head.Revision > 0, r.Fresh, len(fed) > 0, e.cfg.Self.ID}
+	siblings := f.survey(ctx, fed)
+	better := keepBest(siblings, func(s *upstream) bool {
+		return f.isRelay(s) && (u.link.PeerIsEdge || s.claim().compare(mine) < 0)
+	}, compareSiblings)
+	if better == nil {
+		closeAll(siblings)
+	}
+	return better
+}

@@ -1,0 +1,228 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/readreplica"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+// Member is the voter or learner on which a Server runs.
+type Member interface {
+	Backend
+	Self() command.Member
+	// View opens a view of the state, which must implement MemberView.
+	View() (command.View, error)
+	WaitRevision(ctx context.Context, revision uint64) error
+	RoundTrip() time.Duration
+	RegisterEdge(ctx context.Context, r command.EdgeRecord) error
+
+	Status() command.NodeStatus
+	Sites(ctx context.Context) ([]command.Site, uint64, error)
+	Replicas(ctx context.Context) ([]command.Replica, error)
+	Health(ctx context.Context) (command.Health, error)
+	LagHistory(ctx context.Context) command.LagHistory
+	Edges(ctx context.Context, sites string) (command.Edges, error)
+}
+
+// MemberView is a view of a member's state. *store.View implements it.
+type MemberView interface {
+	View
+	Head() subset.Head
+	Forks() []command.Fork
+	ScanTouched(after uint64, fn func(subset.Touched) bool) error
+}
+
+// MemberServer is the Server of a member.
+type MemberServer struct {
+	*Server
+	source *memberSource
+}
+
+// NewMemberServer returns a Server that feeds edges from the state of m. The caller must call Run.
+func NewMemberServer(m Member, log hclog.Logger) *MemberServer {
+	source := &memberSource{member: m, self: m.Self(), needed: make(chan struct{})}
+	return &MemberServer{newServer(source.self.Name, m, source, log), source}
+}
+
+// Run keeps the index of changes current until ctx is done. It does nothing until the first edge
+// connects, so a member without edges pays nothing for them.
+func (s *MemberServer) Run(ctx context.Context) {
+	m := s.source
+	select {
+	case <-m.needed:
+	case <-ctx.Done():
+	}
+	for ctx.Err() == nil {
+		v, revision, err := m.refresh(nil)
+		if err != nil {
+			retry.Sleep(ctx, indexRecheck)
+			continue
+		}
+		v.Close()
+		short, cancel := context.WithTimeout(ctx, indexRecheck)
+		if errors.Is(m.member.WaitRevision(short, revision+1), command.ErrStopping) {
+			<-short.Done()
+		}
+		cancel()
+	}
+}
+
+// indexRecheck is how often the index looks at the state although it has no new revision, because
+// the state may have been replaced by an older one.
+const indexRecheck = time.Second
+
+// memberSource is a member as a source.
+type memberSource struct {
+	member Member
+	self   command.Member
+	needed chan struct{} // closed when the index is first used
+
+	mu    sync.Mutex
+	index *index // guarded by mu; nil until it is first used
+
+	routeMu  sync.Mutex
+	routed   route     // guarded by routeMu
+	routedAt time.Time // guarded by routeMu
+}
+
+// refresh opens a view, brings the index up to its revision, and calls use, which may be nil, while
+// the index stays there.
+func (m *memberSource) refresh(use func(*index, MemberView) error) (_ MemberView, revision uint64, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	opened, err := m.member.View()
+	if err != nil {
+		return nil, 0, err
+	}
+	v := opened.(MemberView)
+	if m.index == nil {
+		m.index = &index{}
+		close(m.needed)
+	}
+	if err = m.index.advance(v); err == nil && use != nil {
+		err = use(m.index, v)
+	}
+	if err != nil {
+		v.Close()
+		return nil, 0, err
+	}
+	return v, v.Revision(), nil
+}
+
+func (m *memberSource) open(name string) (o *offer, err error) {
+	_, _, err = m.refresh(func(x *index, v MemberView) error {
+		if err := command.CheckFeeder(m.self, m.self.Role.MayVote(), x.policyOf(m.self.Site), name, x.members); err != nil {
+			return err
+		}
+		s := x.sites[name]
+		if s == nil {
+			return fmt.Errorf("site %s has no registered edge", name)
+		}
+		o = &offer{view: v, head: x.head, catalog: s.catalog, subset: s.subset, generation: x.generation, spans: x.spans(s), changed: s.changed.Wait()}
+		return nil
+	})
+	return o, err
+}
+
+func (m *memberSource) applied(site string, p progress) (revision uint64, level bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.index.applied(site, p)
+}
+
+func (m *memberSource) admit(ctx context.Context, r command.EdgeRecord) error {
+	var known command.EdgeRecord
+	read := func(v command.View) (err error) {
+		known, err = command.ReadEdge(v, r.Name)
+		return err
+	}
+	if _, err := m.member.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, read); err != nil || known.SameAs(r) {
+		return err
+	}
+	registered := known.ID == r.ID && known.Site == r.Site
+	if registered && !m.route().Fresh {
+		return nil // its new address or version can wait until there is a leader
+	}
+	if err := m.member.RegisterEdge(ctx, r); err != nil {
+		return err
+	}
+	_, err := m.member.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, read)
+	return err
+}
+
+func (m *memberSource) check(catalog *subset.Catalog, edge command.Hello) error {
+	r := recordIn(catalog, edge.Name)
+	switch {
+	case slices.Contains(r.Barred, edge.ID):
+		return command.ErrRemoved.With("%s", edge.Name)
+	case r.ID != edge.ID:
+		return fmt.Errorf("%s is no longer registered", edge.Name)
+	}
+	return nil
+}
+
+// routeAge is how long a member reuses its description of the route.
+const routeAge = 100 * time.Millisecond
+
+func (m *memberSource) route() route {
+	m.routeMu.Lock()
+	defer m.routeMu.Unlock()
+	if time.Since(m.routedAt) >= routeAge {
+		status := m.member.Status()
+		proof, ok := m.member.Proof()
+		fresh := ok && proof.Age(node.Now(m.member.Clock())) <= readreplica.DefaultContactLimit+2*m.member.RoundTrip()
+		m.routedAt = time.Now()
+		m.routed = route{Path: []string{m.self.Name}, Home: true, Fresh: fresh, Leads: status.State == "Leader", Leader: status.LeaderID, Term: status.Term}
+	}
+	return m.routed
+}
+
+func (m *memberSource) rerouted() <-chan struct{} { return nil }
+
+func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte, error) {
+	switch q.Kind {
+	case querySites:
+		sites, _, err := m.member.Sites(ctx)
+		return toJSON(sites, err)
+	case queryReplicas:
+		return toJSON(m.member.Replicas(ctx))
+	case queryHealth:
+		return toJSON(m.member.Health(ctx))
+	case queryLag:
+		return toJSON(m.member.LagHistory(ctx), nil)
+	case queryEdges:
+		return toJSON(m.member.Edges(ctx, q.Arg))
+	case querySession:
+		return toJSON[any](nil, m.checkSession(ctx, site, q.Arg))
+	}
+	return nil, command.ErrNotOnEdge.With("%s does not know the query %q", m.self.Name, q.Kind)
+}
+
+// checkSession returns command.ErrOutsideSubset if a session exists but belongs to another site.
+func (m *memberSource) checkSession(ctx context.Context, site, id string) error {
+	_, err := m.member.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+		s, err := v.Session(id)
+		if errors.Is(err, command.ErrSessionNotFound) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		owner, err := command.ReadEdge(v, s.Node)
+		if err == nil && owner.Site != site {
+			err = command.ErrOutsideSubset.With("the session belongs to another site")
+		}
+		return err
+	})
+	return err
+}

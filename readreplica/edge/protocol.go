@@ -1,0 +1,166 @@
+package edge
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+// These are the calls that an edge makes to its upstream. The numbers are part of the protocol.
+// Each comment has the form "request -> response". Frequent and large messages have binary
+// encodings, and the others are JSON.
+const (
+	methodGreet    uint8 = 1 // command.EdgeRecord -> welcome
+	methodBegin    uint8 = 2 // position -> plan
+	methodFetch    uint8 = 3 // fetchRequest -> update
+	methodHashes   uint8 = 4 // rangeRequest -> compaction point, one hash per range
+	methodVersions uint8 = 5 // rangeRequest -> versionsPage
+	methodConfirm  uint8 = 6 // nothing -> revision of a consistent read
+	methodPropose  uint8 = 7 // forwarded, encoded proposal -> encoded result
+	methodRenew    uint8 = 8 // forwarded, session ID -> renewed
+	methodQuery    uint8 = 9 // query -> its result
+)
+
+// route describes how an upstream is connected to the cluster.
+type route struct {
+	// Path names the upstream and the nodes above it. If Home is set, it ends with a member.
+	Path []string
+	Home bool `json:",omitempty"`
+	// Fresh is set if that member has a recent freshness proof, and Leads if it is the leader.
+	Fresh bool `json:",omitempty"`
+	Leads bool `json:",omitempty"`
+	// Leader is the ID of the leader, if the member knows it.
+	Leader string `json:",omitempty"`
+	Term   uint64 `json:",omitempty"`
+	// RoundTrip is the round-trip time between the upstream and that member.
+	RoundTrip time.Duration `json:",omitempty"`
+	// FreshAsOf is set by a relay that has no freshness proof since its start. It is the wall-clock
+	// time of its last one.
+	FreshAsOf time.Time `json:",omitzero"`
+}
+
+// welcome is an upstream's description of itself, from which an edge chooses whom to follow.
+type welcome struct {
+	Route   route
+	Cluster command.Cluster
+	// HasData is false for a relay that is still fetching its first copy.
+	HasData bool
+	Head    subset.Head
+	// Feeds is set if the upstream is a relay that other edges follow.
+	Feeds bool `json:",omitempty"`
+	// ProofAge is the age of the upstream's freshness proof, or negative if it has none.
+	ProofAge time.Duration
+	// Siblings lists the edges of the caller's site.
+	Siblings []command.EdgeRecord
+}
+
+// position is where an edge stands when it begins to follow an upstream.
+type position struct {
+	Head    subset.Head
+	Held    command.Subset
+	Catalog uint64 // digest
+	// Synced is set if the edge has just carried out the plan that it got on this link.
+	Synced bool `json:",omitempty"`
+	// Doubt is set if the edge has found corruption or a difference, and wants to synchronize.
+	Doubt  bool `json:",omitempty"`
+	Report report
+}
+
+// plan is the upstream's response to a position.
+type plan struct {
+	// Catalog is an encoded update with the catalog, and no changes.
+	Catalog []byte
+	// Target, if it is set, is the head to which the edge must synchronize before it can fetch.
+	Target *subset.Head `json:",omitempty"`
+	// Lost is set if the edge has revisions that are not in the cluster's history.
+	Lost bool `json:",omitempty"`
+}
+
+// report is what an edge tells its upstream about itself and the edges that it feeds.
+type report struct {
+	Problem string    `json:",omitempty"`
+	Fed     []fedEdge `json:",omitempty"`
+}
+
+// fedEdge is a relay's report on an edge that it feeds, directly or through others.
+type fedEdge struct {
+	Name, ID, Upstream string
+	// Behind is set if the edge lacks something that the relay has. Applied is then the revision up
+	// to which it has all changes.
+	Behind  bool   `json:",omitempty"`
+	Applied uint64 `json:",omitempty"`
+	Problem string `json:",omitempty"`
+}
+
+// renewed is the response to methodRenew.
+type renewed struct {
+	Session        command.Session
+	CreateRevision uint64
+}
+
+// query asks a member for information that an edge does not have.
+type query struct {
+	Kind string
+	Arg  string `json:",omitempty"`
+}
+
+// The kinds of queries, with their arguments and results.
+const (
+	querySites    = "sites"    // nothing -> []command.Site
+	queryReplicas = "replicas" // nothing -> []command.Replica
+	queryHealth   = "health"   // nothing -> command.Health
+	queryLag      = "lag"      // nothing -> command.LagHistory
+	queryEdges    = "edges"    // site pattern -> command.Edges
+	querySession  = "session"  // session ID -> null, or command.ErrOutsideSubset
+)
+
+// mustJSON encodes a message of this package, which cannot fail.
+func mustJSON(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return b
+}
+
+// fromJSON decodes the response to a call, unless the call has failed.
+func fromJSON[T any](b []byte, err error) (v T, _ error) {
+	if err != nil {
+		return v, err
+	}
+	if err := json.Unmarshal(b, &v); err != nil {
+		return v, fmt.Errorf("decode a message: %w", err)
+	}
+	return v, nil
+}
+
+// toJSON encodes the result of a call, unless the call has failed.
+func toJSON[T any](v T, err error) ([]byte, error) {
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(v)
+}
+
+// decodeList reads a count and that many items. It stops at the first failure, so a false count
+// costs nothing.
+func decodeList[T any](f *bytesutil.Fields, decode func(*bytesutil.Fields) T) (list []T) {
+	for n := f.Uvarint(); n > 0 && !f.Failed(); n-- {
+		list = append(list, decode(f))
+	}
+	return list
+}
+
+func decodeString(f *bytesutil.Fields) string { return string(f.Bytes()) }
+
+// decodeChanges reads changes until the end of f.
+func decodeChanges(f *bytesutil.Fields) (changes []command.Change) {
+	for len(f.Left) > 0 && !f.Failed() {
+		changes = append(changes, subset.DecodeChange(f))
+	}
+	return changes
+}

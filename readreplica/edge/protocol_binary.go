@@ -1,0 +1,207 @@
+package edge
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+// fetchRequest asks for the next update, and acknowledges the previous one.
+type fetchRequest struct {
+	wait     time.Duration // how long the upstream may wait for something to send
+	maxBytes int
+	report   []byte // JSON; empty if it has not changed
+}
+
+func (r *fetchRequest) encode() []byte {
+	b := binary.AppendUvarint(nil, uint64(r.wait.Milliseconds()))
+	return append(binary.AppendUvarint(b, uint64(r.maxBytes>>10)), r.report...)
+}
+
+func decodeFetchRequest(b []byte) (fetchRequest, error) {
+	f := bytesutil.Fields{Left: b}
+	r := fetchRequest{wait: time.Duration(min(f.Uvarint(), uint64(maxWait.Milliseconds()))) * time.Millisecond, maxBytes: decodePageSize(&f)}
+	r.report = f.Left
+	return r, f.Err()
+}
+
+// decodePageSize reads a size in KiB, and returns it in bytes within the allowed range.
+func decodePageSize(f *bytesutil.Fields) int {
+	return max(int(min(f.Uvarint(), maxPage>>10))<<10, minPage)
+}
+
+// update is the response to a fetchRequest. An idle link's updates have only a proof.
+type update struct {
+	// restart is set if the edge must send its position again, for example because its subset has
+	// changed. The other fields are then empty.
+	restart bool
+	// more is set if the upstream has further changes.
+	more bool
+	// head is nil if it has not changed. Changes above head.Revision are the beginning of a revision
+	// that the next update continues.
+	head *subset.Head
+	// catalog is the difference to the edge's catalog, or to an empty one if newCatalog is set.
+	catalog    subset.CatalogDiff
+	newCatalog bool
+	// proof, if hasProof is set, is the time of the upstream's freshness proof for the state after
+	// this update, counted from the arrival of the request.
+	proof    time.Duration
+	hasProof bool
+	route    []byte // JSON; empty if it has not changed
+
+	// The upstream sets encoded, and the edge gets changes.
+	encoded []byte
+	changes []command.Change
+}
+
+// The flags in the first byte of an encoded update.
+const (
+	updateRestart = 1 << iota
+	updateMore
+	updateHead
+	updateCatalog
+	updateNewCatalog
+	updateProof
+	updateRoute
+)
+
+func (u *update) changesCatalog() bool {
+	return u.newCatalog || len(u.catalog.Put) > 0 || len(u.catalog.Delete) > 0
+}
+
+// flags returns a byte in which bit i is set if the i-th argument is true.
+func flags(set ...bool) (b byte) {
+	for i, on := range set {
+		if on {
+			b |= 1 << i
+		}
+	}
+	return b
+}
+
+func (u *update) encode() []byte {
+	b := []byte{flags(u.restart, u.more, u.head != nil, u.changesCatalog(), u.newCatalog, u.hasProof, len(u.route) > 0)}
+	if u.head != nil {
+		b = u.head.Append(b)
+	}
+	if u.changesCatalog() {
+		b = binary.AppendUvarint(b, uint64(len(u.catalog.Put)))
+		for _, e := range u.catalog.Put {
+			b = subset.AppendEntry(b, e)
+		}
+		b = binary.AppendUvarint(b, uint64(len(u.catalog.Delete)))
+		for _, name := range u.catalog.Delete {
+			b = subset.AppendText(b, name)
+		}
+	}
+	if u.hasProof {
+		b = binary.AppendVarint(b, u.proof.Microseconds()-1) // never round toward a later time
+	}
+	if len(u.route) > 0 {
+		b = subset.AppendText(b, u.route)
+	}
+	return bytesutil.AppendLarge(b, u.encoded)
+}
+
+func decodeUpdate(b []byte, err error) (u update, _ error) {
+	if err != nil {
+		return u, err
+	}
+	f := &bytesutil.Fields{Left: b}
+	has := f.Byte()
+	u.restart, u.more, u.newCatalog = has&updateRestart != 0, has&updateMore != 0, has&updateNewCatalog != 0
+	if has&updateHead != 0 {
+		u.head = new(subset.DecodeHead(f))
+	}
+	if has&updateCatalog != 0 {
+		u.catalog = subset.CatalogDiff{Put: decodeList(f, subset.DecodeEntry), Delete: decodeList(f, decodeString)}
+	}
+	if u.hasProof = has&updateProof != 0; u.hasProof {
+		u.proof = time.Duration(f.Varint()) * time.Microsecond
+	}
+	if has&updateRoute != 0 {
+		u.route = f.Bytes()
+	}
+	u.changes = decodeChanges(f)
+	return u, f.Err()
+}
+
+// rangeRequest names ranges of keys, in ascending order. All have the same Oldest and Revision.
+type rangeRequest struct {
+	maxBytes int // for methodVersions
+	ranges   []command.Versions
+}
+
+func (r *rangeRequest) encode() []byte {
+	b := binary.AppendUvarint(nil, uint64(r.maxBytes>>10))
+	b = binary.AppendUvarint(binary.AppendUvarint(b, r.ranges[0].Oldest), r.ranges[0].Revision)
+	b = binary.AppendUvarint(b, uint64(len(r.ranges)))
+	for _, s := range r.ranges {
+		b = subset.AppendPosition(subset.AppendText(subset.AppendText(subset.AppendText(b, s.Prefix), s.From), s.To), s.Below)
+	}
+	return b
+}
+
+func decodeRangeRequest(b []byte) (rangeRequest, error) {
+	f := &bytesutil.Fields{Left: b}
+	r := rangeRequest{maxBytes: decodePageSize(f)}
+	oldest, revision := f.Uvarint(), f.Uvarint()
+	r.ranges = decodeList(f, func(f *bytesutil.Fields) command.Versions {
+		return command.Versions{Oldest: oldest, Revision: revision, Prefix: decodeString(f), From: decodeString(f), To: decodeString(f), Below: subset.DecodePosition(f)}
+	})
+	if len(r.ranges) == 0 || len(r.ranges) > maxRanges {
+		f.Fail("the expected number of ranges")
+	}
+	return r, f.Err()
+}
+
+// compaction is an upstream's compaction point, with the matching subset.Head.Buried. Every
+// response about ranges begins with it, because it may advance during a synchronization.
+type compaction struct{ oldest, buried uint64 }
+
+func (c compaction) append(b []byte) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, c.oldest), c.buried)
+}
+
+func decodeCompaction(f *bytesutil.Fields) compaction { return compaction{f.Uvarint(), f.Uvarint()} }
+
+// applyTo raises the compaction point of h to c, but not above h's revision.
+func (c compaction) applyTo(h *subset.Head) {
+	h.Oldest, h.Buried = min(max(h.Oldest, c.oldest), h.Revision), min(max(h.Buried, c.buried), h.Revision)
+}
+
+// A forwarded request begins with the client's credentials and the edge that received it:
+//
+//	flags (1) | name of the edge | secret
+const (
+	forwardedProof = 1 << iota
+	forwardedChecked
+)
+
+// appendForwarded appends the beginning of a forwarded request. self is the name of this edge.
+func appendForwarded(ctx context.Context, b []byte, self string) []byte {
+	var proof command.Proof
+	given := command.ProofOf(ctx)
+	if given != nil {
+		proof = *given
+	}
+	if origin := command.EdgeIn(ctx); origin != nil {
+		self = origin.Node
+	}
+	return subset.AppendText(subset.AppendText(append(b, flags(given != nil, proof.Checked)), self), proof.Secret)
+}
+
+// decodeForwarded returns the context for a forwarded request, and the rest of the request. The
+// site comes from the link, so an edge can act only for its own site.
+func decodeForwarded(ctx context.Context, b []byte, site string) (_ context.Context, rest []byte, err error) {
+	f := &bytesutil.Fields{Left: b}
+	has, node, secret := f.Byte(), decodeString(f), decodeString(f)
+	if has&forwardedProof != 0 {
+		ctx = command.WithProof(ctx, command.Proof{Secret: secret, Checked: has&forwardedChecked != 0})
+	}
+	return command.WithEdge(ctx, command.EdgeOrigin{Node: node, Site: site}), f.Left, f.Err()
+}

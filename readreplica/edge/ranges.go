@@ -1,0 +1,110 @@
+package edge
+
+import (
+	"context"
+	"crypto/sha256"
+	"hash"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+const (
+	// minPage and maxPage bound the size of the changes in one response. A single change may be
+	// larger.
+	minPage = 8 << 10
+	maxPage = 2 << 20
+	// maxRanges is the number of ranges in one request.
+	maxRanges = command.MaxSubsetPrefixes
+	// scanStep is the number of bytes that a scan reads before it closes its view and opens another.
+	scanStep = 1 << 20
+)
+
+// scanFunc calls fn for the selected versions in one view, until fn returns false.
+type scanFunc func(sel command.Versions, fn func(command.Change) bool) error
+
+// scanInSteps is like scan, but uses a new view after every scanStep bytes, so that it may run for
+// any length of time.
+func scanInSteps(ctx context.Context, scan scanFunc, sel command.Versions, fn func(*command.Change) bool) error {
+	for paused := true; paused; {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		paused = false
+		var size int64
+		err := scan(sel, func(c command.Change) bool {
+			if !fn(&c) {
+				return false
+			}
+			if size += c.Record.Cost(); size >= scanStep {
+				sel, paused = sel.After(&c), true
+			}
+			return !paused
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rangeHash is the hash of the versions in a range of keys.
+type rangeHash [16]byte
+
+// hasher computes a rangeHash.
+type hasher struct {
+	sum     hash.Hash
+	scratch []byte
+}
+
+func newHasher() *hasher { return &hasher{sum: sha256.New()} }
+
+// add hashes a version. It leaves out the fields that a node forgets when it compacts older ones.
+func (h *hasher) add(c *command.Change) {
+	stable := *c
+	stable.Prev, stable.Wall = command.Position{}, time.Time{}
+	h.scratch = subset.AppendChange(h.scratch[:0], &stable)
+	h.sum.Write(h.scratch)
+}
+
+// take returns the hash of the versions that were added since the last call.
+func (h *hasher) take() rangeHash {
+	defer h.sum.Reset()
+	return rangeHash(h.sum.Sum(nil))
+}
+
+// hashRange returns the hash of the selected versions.
+func hashRange(ctx context.Context, scan scanFunc, sel command.Versions) (rangeHash, error) {
+	h := newHasher()
+	err := scanInSteps(ctx, scan, sel, func(c *command.Change) bool { h.add(c); return true })
+	return h.take(), err
+}
+
+// prefixEnd returns the first string after all that begin with prefix, or "" if there is none.
+func prefixEnd(prefix string) string {
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] < 0xff {
+			return prefix[:i] + string([]byte{prefix[i] + 1})
+		}
+	}
+	return ""
+}
+
+// pageSize adapts the size of responses to the link, so that one takes about half a second. Larger
+// responses would delay the other calls on the link.
+type pageSize struct{ bytes int }
+
+const pageTime = 500 * time.Millisecond
+
+func (p *pageSize) get() int { return max(p.bytes, 4*minPage) }
+
+// note records that a full response took the given time beyond the link's round trip.
+func (p *pageSize) note(took time.Duration) {
+	switch {
+	case took < pageTime/2:
+		p.bytes = min(2*p.get(), maxPage)
+	case took > pageTime:
+		p.bytes = p.get() / 2
+	}
+}

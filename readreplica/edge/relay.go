@@ -1,0 +1,104 @@
+package edge
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+// relay is an edge as a source for the other edges of its site. They hold the same subset, so it
+// passes on everything that it has.
+type relay struct {
+	edge *Edge
+	// lastChange is the revision of the last update that had changes. It is set before the update is
+	// applied.
+	lastChange atomic.Uint64
+}
+
+func (r *relay) open(string) (*offer, error) {
+	replica := r.edge.cfg.Replica
+	if r.edge.Paused() {
+		return nil, command.ErrPaused
+	}
+	changed := replica.Changed()
+	v, err := replica.View()
+	if err != nil {
+		return nil, err
+	}
+	v.AllowPartial()
+	state := v.State()
+	o := &offer{view: v, head: state.Head, catalog: state.Catalog, generation: state.Generation + 1, changed: changed}
+	if slices.Equal(state.Held, state.Catalog.Subset()) {
+		o.subset = state.Held
+	}
+	o.spans = func(after uint64) iter.Seq[span] {
+		return func(yield func(span) bool) {
+			if after < o.head.Revision {
+				yield(span{after + 1, o.head.Revision})
+			}
+		}
+	}
+	return o, nil
+}
+
+func (r *relay) applied(_ string, p progress) (revision uint64, level bool) {
+	state := r.edge.cfg.Replica.State()
+	switch {
+	case p.generation != 0 && p.generation != state.Generation+1:
+		return 0, false
+	case p.revision == 0 || p.revision < r.lastChange.Load() || p.catalog != state.Catalog.Digest():
+		return p.revision, false
+	}
+	return state.Head.Revision, true
+}
+
+// admit registers an edge through this edge's upstream, if it can. A site that is cut off feeds a new
+// edge anyway, because the edge's certificate proves that it belongs to the site.
+func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
+	catalog := r.edge.cfg.Replica.State().Catalog
+	if err := r.check(catalog, command.Hello{ID: record.ID, Name: record.Name}); err != nil {
+		return err
+	}
+	u := r.edge.upstream.Load()
+	if u == nil || !u.currentRoute().Home || slices.Contains(u.currentRoute().Path, record.Name) || recordIn(catalog, record.Name).SameAs(record) {
+		return nil
+	}
+	_, err := u.link.Call(ctx, methodGreet, mustJSON(record), 0)
+	if isRefusal(err) {
+		return err
+	}
+	return nil
+}
+
+func (r *relay) check(catalog *subset.Catalog, edge command.Hello) error {
+	if slices.Contains(recordIn(catalog, edge.Name).Barred, edge.ID) {
+		return command.ErrRemoved.With("%s", edge.Name)
+	}
+	return nil
+}
+
+func (r *relay) route() route {
+	e := r.edge
+	var above route
+	if u := e.upstream.Load(); u != nil && !e.isStalled() {
+		above = u.currentRoute()
+		above.RoundTrip += u.link.RoundTrip()
+	}
+	above.Path = append([]string{e.cfg.Self.Name}, above.Path...)
+	above.FreshAsOf = time.Time{}
+	if _, proven := e.Proof(); !proven {
+		above.FreshAsOf = e.cfg.Replica.LastCertified()
+	}
+	return above
+}
+
+func (r *relay) rerouted() <-chan struct{} { return r.edge.rerouted.Wait() }
+
+func (r *relay) query(ctx context.Context, _ string, q query) ([]byte, error) {
+	return r.edge.ask(ctx, q)
+}

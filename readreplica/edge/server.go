@@ -1,0 +1,225 @@
+package edge
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/transport"
+)
+
+// Backend is the member or edge that carries out the requests of the edges that it feeds.
+type Backend interface {
+	Clock() node.Clock
+	// Proof returns the time as of which the node's state is proven to be up to date.
+	Proof() (t node.Instant, ok bool)
+	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
+	Propose(ctx context.Context, c command.Command) (command.Result, error)
+	AwaitWrite(ctx context.Context, res command.Result) bool
+	RenewSession(ctx context.Context, id string) (command.Session, error)
+}
+
+// source is the part of an upstream that differs between a member and a relay.
+type source interface {
+	// admit returns an error unless the edge may be fed. It registers the edge if necessary.
+	admit(ctx context.Context, r command.EdgeRecord) error
+	// check returns an error if, according to the site's catalog, the edge may no longer be fed.
+	check(catalog *subset.Catalog, edge command.Hello) error
+	// open returns the current state, as far as the site may have it.
+	open(site string) (*offer, error)
+	// applied returns the revision up to which an edge that has reached p has every change that
+	// concerns it, and whether it lacks nothing.
+	applied(site string, p progress) (revision uint64, level bool)
+	route() route
+	// rerouted returns a channel that is closed when the route may have changed. It is nil if no such
+	// change is urgent.
+	rerouted() <-chan struct{}
+	query(ctx context.Context, site string, q query) ([]byte, error)
+}
+
+// offer is one revision of an upstream's state. The caller must close its view.
+type offer struct {
+	view    View
+	head    subset.Head
+	catalog *subset.Catalog
+	// subset holds the site's prefixes. It is nil on a relay that does not have all of them yet.
+	subset command.Subset
+	// generation changes when the state is replaced, after which the positions of edges must be
+	// checked again.
+	generation uint64
+	// spans yields, in order, the revisions after the given one that may concern the site.
+	spans func(after uint64) iter.Seq[span]
+	// changed is closed when the site may have something new.
+	changed <-chan struct{}
+}
+
+// span is the revisions from first to last, inclusive.
+type span struct{ first, last uint64 }
+
+// View is a view of an upstream's state.
+type View interface {
+	command.View
+	ScanVersions(sel command.Versions, fn func(command.Change) bool) error
+}
+
+// Server feeds the edges that connect to a member or to a relay.
+type Server struct {
+	name    string
+	backend Backend
+	source  source
+	log     hclog.Logger
+	// scans limits concurrent scans of the state, so that a thousand edges that reconnect at once
+	// leave the node CPU time for its other work.
+	scans chan struct{}
+	acked wake.Signal // an edge has acknowledged an update, or has left
+
+	mu    sync.Mutex
+	edges map[string]*tracked // by name; guarded by mu
+}
+
+func newServer(name string, b Backend, s source, log hclog.Logger) *Server {
+	return &Server{name: name, backend: b, source: s, log: log, scans: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), edges: map[string]*tracked{}}
+}
+
+// session is the upstream's side of one link.
+type session struct {
+	*Server
+	link *transport.EdgeLink
+	peer command.Hello
+	// turn is held during methodBegin and methodFetch. It guards the feed field.
+	turn chan struct{}
+	feed feed
+	// report is the edge's last report. Server.mu guards it.
+	report report
+	// hurry wakes a waiting fetch when wanted has been raised.
+	hurry wake.Signal
+
+	mu       sync.Mutex
+	admitted bool // guarded by mu
+	// placed is set while the edge's data is known to be part of this node's history, in the given
+	// generation of its state. A plan sets generation even while placed is false.
+	placed     bool   // guarded by mu
+	generation uint64 // guarded by mu
+	wanted     uint64 // guarded by mu; a revision that the edge is waiting for
+}
+
+// Serve feeds the edge at the other end of a link, until the link fails or ctx is done.
+func (s *Server) Serve(ctx context.Context, l *transport.EdgeLink) {
+	ss := &session{Server: s, link: l, peer: l.Peer, turn: make(chan struct{}, 1)}
+	err := l.Serve(ctx, ss.handle)
+	if s.leave(ss) {
+		s.log.Debug("an edge has disconnected", "edge", ss.peer.Name, "site", ss.peer.Site, "reason", err)
+	}
+}
+
+func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte, error) {
+	if method == methodGreet {
+		return toJSON(ss.greet(ctx, req))
+	}
+	ss.mu.Lock()
+	admitted := ss.admitted
+	ss.mu.Unlock()
+	if !admitted {
+		return nil, fmt.Errorf("%s has not been admitted", ss.peer.Name)
+	}
+	switch method {
+	case methodBegin:
+		return ss.inTurn(ctx, req, ss.begin)
+	case methodFetch:
+		return ss.inTurn(ctx, req, ss.fetch)
+	case methodHashes:
+		return ss.hashes(ctx, req)
+	case methodVersions:
+		return ss.versions(ctx, req)
+	case methodConfirm:
+		return ss.confirm(ctx)
+	case methodPropose:
+		return ss.propose(ctx, req)
+	case methodRenew:
+		return ss.renew(ctx, req)
+	case methodQuery:
+		q, err := fromJSON[query](req, nil)
+		if err != nil {
+			return nil, err
+		}
+		return ss.source.query(ctx, ss.peer.Site, q)
+	}
+	return nil, fmt.Errorf("this version of holdfast does not support edge method %d", method)
+}
+
+// inTurn runs a handler that uses ss.feed. An edge makes only one such call at a time.
+func (ss *session) inTurn(ctx context.Context, req []byte, handle func(context.Context, []byte) ([]byte, error)) ([]byte, error) {
+	if !wake.TrySend(ss.turn, struct{}{}) {
+		return nil, fmt.Errorf("%s is already waiting for an update", ss.peer.Name)
+	}
+	defer func() { <-ss.turn }()
+	return handle(ctx, req)
+}
+
+// greet serves methodGreet. A relay also calls it to register another edge of its site.
+func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error) {
+	r, err := fromJSON[command.EdgeRecord](req, nil)
+	if err != nil {
+		return w, err
+	}
+	own := r.ID == ss.peer.ID && r.Name == ss.peer.Name
+	ss.mu.Lock()
+	admitted := ss.admitted
+	ss.mu.Unlock()
+	if r.Site != ss.peer.Site || !own && !admitted {
+		return w, command.ErrWrongCertificate.With("%s at site %s cannot register %s at site %s", ss.peer.Name, ss.peer.Site, r.Name, r.Site)
+	}
+	if err := ss.source.admit(ctx, r); err != nil {
+		return w, err
+	}
+	w.ProofAge = -1
+	if proof, ok := ss.backend.Proof(); ok {
+		w.ProofAge = proof.Age(node.Now(ss.backend.Clock()))
+	}
+	o, err := ss.source.open(r.Site)
+	if err != nil {
+		return w, err
+	}
+	defer o.view.Close()
+	w.Route, w.Cluster, w.Head, w.HasData, w.Siblings = ss.source.route(), o.view.Cluster(), o.head, o.head.Revision > 0, edgesIn(o.catalog)
+	w.Feeds = len(w.Route.Path) > 1 && len(ss.fed()) > 0
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	ss.admitted = true
+	return w, nil
+}
+
+// open returns the state that the edge may have, after checking that it has not been removed.
+func (ss *session) open() (*offer, error) {
+	o, err := ss.source.open(ss.peer.Site)
+	if err != nil {
+		return nil, err
+	}
+	if err := ss.source.check(o.catalog, ss.peer); err != nil {
+		o.view.Close()
+		return nil, err
+	}
+	return o, nil
+}
+
+// scanning waits for a turn to scan the state. The caller must call done afterwards.
+func (s *Server) scanning(ctx context.Context) (done func(), err error) {
+	select {
+	case s.scans <- struct{}{}:
+		return func() { <-s.scans }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// maxWait limits how long a fetch may wait for a change.
+const maxWait = 10 * time.Second

@@ -1,0 +1,141 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+// errUnconfirmed means that an edge may know more than its upstream, and that only the leader can
+// tell which of the two has the cluster's history.
+var errUnconfirmed = errors.New("the upstream's state must be confirmed by the leader")
+
+// begin serves methodBegin. It decides whether the edge can continue from its position.
+func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
+	p, err := fromJSON[position](req, nil)
+	if err != nil {
+		return nil, err
+	}
+	ss.setPlaced(false)
+	result, err := ss.plan(&p, false)
+	if errors.Is(err, errUnconfirmed) {
+		if _, err := ss.readConsistently(ctx); err != nil {
+			return nil, fmt.Errorf("%s is behind this edge or has a different history, and cannot reach the leader: %v", ss.name, err)
+		}
+		result, err = ss.plan(&p, true)
+	}
+	if err != nil {
+		return nil, err
+	}
+	ss.setPlaced(result.Target == nil)
+	ss.track(ss, &p.Report)
+	return toJSON(result, nil)
+}
+
+// plan compares an edge's position with the current state, and resets the feed accordingly.
+// confirmed is true if a consistent read has succeeded since the position arrived.
+func (ss *session) plan(p *position, confirmed bool) (result plan, err error) {
+	o, err := ss.open()
+	if err != nil {
+		return result, err
+	}
+	defer o.view.Close()
+	f := &ss.feed
+	switch {
+	case o.subset == nil:
+		return result, command.ErrNotReady.With("%s is still fetching the site's keys", ss.name)
+	case p.Head.Epoch > o.head.Epoch:
+		return result, fmt.Errorf("%s is in epoch %d, but this edge has followed epoch %d", ss.name, o.head.Epoch, p.Head.Epoch)
+	case p.Synced && ss.inGeneration(o) && p.Head.Revision == f.head.Revision && slices.Equal(p.Held, o.subset):
+	default:
+		if result, err = planFor(p, o, confirmed); err != nil {
+			return result, err
+		}
+	}
+	old := f.catalog
+	*f = feed{head: p.Head, subset: o.subset, catalog: o.catalog}
+	if result.Target != nil {
+		f.head = *result.Target
+	} else {
+		f.acked = progress{revision: p.Head.Revision, catalog: p.Catalog, generation: o.generation}
+	}
+	f.sent = command.EndOf(f.head.Revision)
+	u := update{head: &o.head}
+	switch p.Catalog {
+	case o.catalog.Digest():
+	case old.Digest():
+		u.catalog = o.catalog.DiffFrom(old)
+	default:
+		u.catalog, u.newCatalog = o.catalog.DiffFrom(nil), true
+	}
+	result.Catalog = u.encode()
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	ss.generation = o.generation
+	return result, nil
+}
+
+// planFor decides whether an edge at p must synchronize, and to which head.
+func planFor(p *position, o *offer, confirmed bool) (plan, error) {
+	at := p.Head.Revision
+	ahead := max(at, p.Head.CatalogRevision) > o.head.Revision
+	lineage, err := o.view.LineageAt(at)
+	comparable := err == nil && lineage != command.Lineage{} && p.Head.Lineage != command.Lineage{}
+	lost := ahead || o.view.Given(at) != nil || comparable && lineage != p.Head.Lineage
+	// Without lineages, only the time shows that the edge has seen a newer history than this node,
+	// such as the one after a rollback of the home site.
+	doubtful := !comparable && p.Head.Wall > o.head.Wall
+	target := o.head
+	switch {
+	case (lost || doubtful) && !confirmed:
+		return plan{}, errUnconfirmed
+	case lost:
+		if p.Head.Epoch == o.head.Epoch {
+			// The cluster assigns the lost revisions a second time. Drop the history, so that the
+			// edge's clients start over instead of resuming at such a revision.
+			target.Oldest = target.Revision
+		}
+		return plan{Target: &target, Lost: true}, nil
+	case at == 0 || at < max(o.head.Oldest, o.head.Restored):
+		return plan{Target: &target}, nil
+	case comparable && !p.Doubt && slices.Equal(p.Held, o.subset):
+		return plan{}, nil
+	}
+	// Synchronize at the edge's own revision, at which it should already have most of the data.
+	target = withCatalogOf(p.Head, o.head)
+	compaction{o.head.Oldest, o.head.Buried}.applyTo(&target)
+	if !comparable {
+		target.Lineage = command.Lineage{}
+	}
+	return plan{Target: &target}, nil
+}
+
+// withCatalogOf returns h with the fields that describe the catalog taken from newer.
+func withCatalogOf(h, newer subset.Head) subset.Head {
+	h.CatalogRevision, h.SessionsRevision, h.MembersRevision = newer.CatalogRevision, newer.SessionsRevision, newer.MembersRevision
+	return h
+}
+
+func (ss *session) setPlaced(placed bool) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	ss.placed = placed
+}
+
+// inGeneration reports whether the state has not been replaced since the edge's last plan.
+func (ss *session) inGeneration(o *offer) bool {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	return ss.generation == o.generation
+}
+
+// isPlaced reports whether the edge's data is known to be part of the history of o.
+func (ss *session) isPlaced(o *offer) bool {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	return ss.placed && ss.generation == o.generation
+}

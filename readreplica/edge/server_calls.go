@@ -1,0 +1,144 @@
+package edge
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+// readConsistently returns a revision of this node that has every write that was acknowledged
+// before the call.
+func (ss *session) readConsistently(ctx context.Context) (revision uint64, err error) {
+	info, err := ss.backend.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
+	return info.Revision, err
+}
+
+// confirm serves methodConfirm.
+func (ss *session) confirm(ctx context.Context) ([]byte, error) {
+	revision, err := ss.readConsistently(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// A revision means nothing to an edge whose own revisions may be from another history.
+	o, err := ss.open()
+	if err != nil {
+		return nil, err
+	}
+	defer o.view.Close()
+	if !ss.isPlaced(o) {
+		return nil, command.ErrBehind
+	}
+	ss.want(revision)
+	return binary.AppendUvarint(nil, revision), nil
+}
+
+// propose serves methodPropose. The leader authorizes the write.
+func (ss *session) propose(ctx context.Context, req []byte) ([]byte, error) {
+	ctx, req, err := decodeForwarded(ctx, req, ss.peer.Site)
+	var p command.Proposal
+	if err == nil {
+		p, _, err = command.DecodeProposal(req)
+	}
+	if err != nil {
+		return nil, command.ErrInvalidCommand.With("%v", err)
+	}
+	res, err := ss.backend.Propose(command.WithAuthor(ctx, command.DecodeAuthor(p.Author)), p.Command)
+	if err != nil {
+		return nil, err
+	}
+	ss.backend.AwaitWrite(ctx, res) // if this node is behind, the edge finds that out by itself
+	ss.want(res.Revision)
+	return command.AppendResult(nil, res), nil
+}
+
+// renew serves methodRenew.
+func (ss *session) renew(ctx context.Context, req []byte) ([]byte, error) {
+	ctx, id, err := decodeForwarded(ctx, req, ss.peer.Site)
+	if err != nil {
+		return nil, err
+	}
+	s, err := ss.backend.RenewSession(ctx, string(id))
+	return toJSON(renewed{s, s.CreateRevision}, err)
+}
+
+// errReplaced interrupts a synchronization whose source has changed.
+var errReplaced = errors.New("the upstream's state was replaced during the synchronization")
+
+// scanner returns the function that reads this node's versions for the edge. It raises seen to the
+// compaction point of each view that it uses.
+func (ss *session) scanner(ctx context.Context, seen *compaction) scanFunc {
+	return func(sel command.Versions, fn func(command.Change) bool) error {
+		done, err := ss.scanning(ctx)
+		if err != nil {
+			return err
+		}
+		defer done()
+		o, err := ss.open()
+		if err != nil {
+			return err
+		}
+		defer o.view.Close()
+		switch {
+		case !ss.inGeneration(o):
+			return errReplaced
+		case !o.subset.Covers(sel.Prefix):
+			return command.ErrOutsideSubset.With("site %s no longer holds %q", ss.peer.Site, sel.Prefix)
+		}
+		*seen = compaction{o.head.Oldest, o.head.Buried}
+		return o.view.ScanVersions(sel, fn)
+	}
+}
+
+// hashes serves methodHashes.
+func (ss *session) hashes(ctx context.Context, b []byte) ([]byte, error) {
+	req, err := decodeRangeRequest(b)
+	if err != nil {
+		return nil, err
+	}
+	var seen compaction
+	var all []byte
+	for _, sel := range req.ranges {
+		h, err := hashRange(ctx, ss.scanner(ctx, &seen), sel)
+		if err != nil {
+			return nil, fmt.Errorf("hash the keys under %q: %w", sel.Prefix, err)
+		}
+		all = append(all, h[:]...)
+	}
+	return append(seen.append(nil), all...), nil
+}
+
+// versions serves methodVersions. The response is
+//
+//	compaction | number of ranges that are complete (uvarint) | changes
+func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
+	req, err := decodeRangeRequest(b)
+	if err != nil {
+		return nil, err
+	}
+	var (
+		seen     compaction
+		page     []byte
+		complete uint64
+		full     bool
+	)
+	for _, sel := range req.ranges {
+		err := scanInSteps(ctx, ss.scanner(ctx, &seen), sel, func(c *command.Change) bool {
+			if full = len(page) >= req.maxBytes; !full {
+				page = subset.AppendChange(page, c)
+			}
+			return !full
+		})
+		if err != nil {
+			return nil, fmt.Errorf("read the keys under %q: %w", sel.Prefix, err)
+		}
+		if full {
+			break
+		}
+		complete++
+	}
+	return append(binary.AppendUvarint(seen.append(nil), complete), page...), nil
+}

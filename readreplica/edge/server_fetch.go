@@ -1,0 +1,216 @@
+package edge
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+// feed is what an upstream has sent to an edge. An edge that fails to apply an update sends its
+// position again, so its next fetch acknowledges all of this.
+type feed struct {
+	subset  command.Subset
+	head    subset.Head
+	catalog *subset.Catalog
+	route   []byte
+	// sent is the position up to which all changes were sent. It is after head.Revision while a
+	// revision is sent in parts.
+	sent command.Position
+	// acked is what the edge has acknowledged, and offered what it will have with the last update.
+	acked, offered progress
+}
+
+// progress is a point that an edge has reached.
+type progress struct {
+	revision   uint64
+	catalog    uint64 // digest
+	generation uint64
+	proof      node.Instant // on this node's clock; zero if there is none
+}
+
+const (
+	// searchStep is the number of revisions that a fetch searches between looks at the clock, and
+	// searchTime is how long it may search.
+	searchStep = 1024
+	searchTime = 250 * time.Millisecond
+	// driftShare is the share of a duration that is deducted before another node relies on it, because
+	// clocks differ slightly in speed.
+	driftShare = 1000
+)
+
+// fetch serves methodFetch. It responds as soon as there is something to send.
+func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
+	clock := ss.backend.Clock()
+	arrived := clock.Steady()
+	req, err := decodeFetchRequest(b)
+	if err == nil {
+		err = ss.acknowledge(req.report)
+	}
+	if err != nil {
+		return nil, err
+	}
+	timeout := time.NewTimer(req.wait)
+	defer timeout.Stop()
+	for due := req.wait == 0; ; {
+		hurry, rerouted := ss.hurry.Wait(), ss.source.rerouted()
+		proof, proven := ss.backend.Proof() // before the view, so that it holds for the view
+		u, changed, err := ss.nextUpdate(ctx, req.maxBytes, due)
+		switch {
+		case err != nil:
+			return nil, err
+		case u != nil && proven && !u.more && !u.restart:
+			now := node.Now(clock)
+			held := now.Steady - arrived
+			u.proof, u.hasProof, ss.feed.offered.proof = held-held/driftShare-proof.Age(now), true, proof
+			fallthrough
+		case u != nil:
+			return u.encode(), nil
+		}
+		select {
+		case <-changed:
+		case <-hurry:
+		case <-rerouted:
+		case <-timeout.C:
+			due = true
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// acknowledge records that the edge has applied the last update.
+func (ss *session) acknowledge(encoded []byte) error {
+	if f := &ss.feed; f.offered.revision > 0 {
+		f.acked = f.offered
+	}
+	if len(encoded) == 0 {
+		ss.track(ss, nil)
+		return nil
+	}
+	r, err := fromJSON[report](encoded, nil)
+	if err == nil {
+		ss.track(ss, &r)
+	}
+	return err
+}
+
+// nextUpdate returns the update that brings the edge closer to the current state. If there is no
+// reason to send one and due is false, it returns a channel that signals the next change instead.
+func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*update, <-chan struct{}, error) {
+	done, err := ss.scanning(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer done()
+	o, err := ss.open()
+	if err != nil {
+		return nil, nil, err
+	}
+	defer o.view.Close()
+	f := &ss.feed
+	if !ss.isPlaced(o) || !slices.Equal(o.subset, f.subset) {
+		return &update{restart: true}, nil, nil
+	}
+	u, head := &update{}, o.head
+	reached, err := collect(o, f.sent, maxBytes, u)
+	if errors.Is(err, command.ErrCompacted) {
+		return &update{restart: true}, nil, nil
+	} else if err != nil {
+		return nil, nil, err
+	}
+	if u.more = reached != command.EndOf(head.Revision); u.more {
+		head = headWithin(o, f.head, reached)
+	}
+	if o.catalog.Digest() != f.catalog.Digest() {
+		u.catalog = o.catalog.DiffFrom(f.catalog)
+	}
+	route := mustJSON(ss.source.route())
+	if !bytes.Equal(route, f.route) {
+		u.route = route
+	}
+	if !due && !u.more && len(u.encoded) == 0 && !u.changesCatalog() && u.route == nil && !ss.isWanted(f.head.Revision, head.Revision) {
+		f.sent = reached
+		return nil, o.changed, nil
+	}
+	if head != f.head {
+		u.head = &head
+	}
+	f.head, f.catalog, f.route, f.sent = head, o.catalog, route, reached
+	f.offered = progress{revision: head.Revision, catalog: o.catalog.Digest(), generation: o.generation, proof: f.offered.proof}
+	return u, nil, nil
+}
+
+// collect adds to u the site's changes after the given position, and returns the position that it
+// has reached. It stops early at maxBytes or after searchTime.
+func collect(o *offer, after command.Position, maxBytes int, u *update) (reached command.Position, err error) {
+	began, full := time.Now(), false
+	add := func(c command.Change) bool {
+		if !o.subset.Covers(c.Record.Key) {
+			return true
+		}
+		if full = len(u.encoded) >= maxBytes; !full {
+			u.encoded, reached = subset.AppendChange(u.encoded, &c), c.At
+		}
+		return !full
+	}
+	reached = after
+	whole := after.Revision
+	if !after.IsEnd() {
+		whole--
+	}
+	for s := range o.spans(whole) {
+		if skipped := command.EndOf(s.first - 1); reached.Before(skipped) {
+			reached = skipped
+		}
+		for reached.Before(command.EndOf(s.last)) {
+			if time.Since(began) > searchTime {
+				return reached, nil
+			}
+			to := min(o.view.Reach(reached.Revision, searchStep), s.last)
+			if err := o.view.ChangesAfter("", reached, to, add); err != nil || full {
+				return reached, err
+			}
+			reached = command.EndOf(to)
+		}
+	}
+	return command.EndOf(o.head.Revision), nil
+}
+
+// headWithin returns the head for an edge that had the head old, and now gets the changes up to
+// reached, which is before the end of o.
+func headWithin(o *offer, old subset.Head, reached command.Position) subset.Head {
+	whole := reached.Revision
+	if !reached.IsEnd() {
+		whole--
+	}
+	if whole <= old.Revision {
+		return withCatalogOf(old, o.head)
+	}
+	h := o.head
+	h.Revision, h.Wall = whole, old.Wall
+	h.Lineage, _ = o.view.LineageAt(whole) // zero means unknown
+	h.KVRevision, h.Oldest, h.Buried = min(h.KVRevision, whole), min(h.Oldest, whole), min(h.Buried, whole)
+	return h
+}
+
+// want makes the pending or next fetch respond as soon as it can give the edge a revision.
+func (ss *session) want(revision uint64) {
+	ss.mu.Lock()
+	ss.wanted = max(ss.wanted, revision)
+	ss.mu.Unlock()
+	ss.hurry.Notify()
+}
+
+// isWanted reports whether an edge that is at the revision has is waiting for a later one, and
+// whether the revision available would bring it closer.
+func (ss *session) isWanted(has, available uint64) bool {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	return has < min(ss.wanted, available)
+}
