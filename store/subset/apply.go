@@ -241,7 +241,7 @@ func (r *Replica) checkWritable(rd *reader) error {
 	err := rd.file.check(func() error {
 		last, err := rd.lastCommit()
 		if current = last.TxID == uint64(rd.tx.ID()); err == nil && current {
-			_, err = rd.page(last.Freelist)
+			err = rd.checkFreelist()
 		}
 		return err
 	})

@@ -134,8 +134,10 @@ func (c *Catalog) DiffFrom(old *Catalog) (d CatalogDiff) {
 // Subset returns the keys that the site should hold. It is nil for an empty catalog.
 func (c *Catalog) Subset() (s command.Subset) {
 	e, _ := c.Get(EntrySubset)
-	_ = json.Unmarshal(e.Value, &s) // an invalid entry grants no keys
-	return s
+	if json.Unmarshal(e.Value, &s) != nil {
+		return nil // an invalid entry grants no keys
+	}
+	return command.NewSubset(s...)
 }
 
 // Cluster returns the description of the cluster. It is zero for an empty catalog.

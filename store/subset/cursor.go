@@ -22,8 +22,7 @@ type cursor struct {
 	ok    bool
 	key   []byte
 	value []byte // refers to the mapped file
-	// err is the command.ErrDamaged for the problem cause. After a memory fault, cause is nil.
-	err, cause error
+	err   error
 }
 
 func (t *tree) cursor() cursor { return cursor{path: path{tree: t, levels: make([]level, 0, 4)}} }
@@ -31,10 +30,7 @@ func (t *tree) cursor() cursor { return cursor{path: path{tree: t, levels: make(
 // do calls fn, which accesses the file, and records its error as corruption.
 func (c *cursor) do(fn func() error) {
 	if c.err == nil {
-		c.err = c.path.tree.file.check(func() error {
-			c.cause = fn()
-			return c.cause
-		})
+		c.err = c.path.tree.file.check(fn)
 	}
 	c.ok = c.ok && c.err == nil
 }
@@ -65,6 +61,12 @@ func (c *cursor) advance() (err error) {
 
 // next moves to the following record.
 func (c *cursor) next() { c.do(c.advance) }
+
+// skip is like next, but also continues after the record or the page that has caused an error.
+func (c *cursor) skip() {
+	c.err = nil
+	c.next()
+}
 
 // seek moves to the first record whose key is at least key. It also verifies the record before that
 // one, because a corrupt key could have led the search past its target.

@@ -79,6 +79,9 @@ func (t *tree) load() (m meta, catalog *Catalog, err error) {
 		return m, nil, fmt.Errorf("it has format %d, but this version of Holdfast reads format %d; "+
 			"upgrade Holdfast, or delete the file so that the edge fetches its keys again", number, format)
 	}
+	if err := t.file.check(t.checkFreelist); err != nil {
+		return m, nil, err
+	}
 	if err := t.decodeSingle(tableMeta, m.decode); err != nil {
 		return m, nil, err
 	}

@@ -31,7 +31,7 @@ type decodedCatalog struct {
 }
 
 func decodeCatalog(c *Catalog) *decodedCatalog {
-	d := &decodedCatalog{subset: command.NewSubset(c.Subset()...), cluster: c.Cluster()}
+	d := &decodedCatalog{subset: c.Subset(), cluster: c.Cluster()}
 	d.epochs.Forks = d.cluster.Forks
 	return d
 }

@@ -80,6 +80,31 @@ func (t *tree) lastCommit() (boltfile.Meta, error) {
 	return a, nil
 }
 
+// checkFreelist verifies that the list of free pages is no larger than bbolt would have made it, and
+// that it does not list itself. In either case bbolt would reuse a page that is in use.
+func (t *tree) checkFreelist() error {
+	last, err := t.lastCommit()
+	if err != nil {
+		return err
+	}
+	page, err := t.page(last.Freelist)
+	if err != nil {
+		return err
+	}
+	ids, err := boltfile.FreePages(page)
+	// bbolt sizes the list, with a count of 8 bytes, before it takes the list's own pages from it.
+	pages := uint64(len(page)) / t.pageSize
+	if err != nil || (pages-1)*t.pageSize > boltfile.PageHeader+8+uint64(len(ids))+8*pages {
+		return errPage
+	}
+	for ; len(ids) > 0; ids = ids[8:] {
+		if id := boltfile.ByteOrder.Uint64(ids); id >= last.Freelist && id < last.Freelist+pages {
+			return errPage
+		}
+	}
+	return nil
+}
+
 // path is a position in a tree: one element of each page from the root to a leaf.
 type path struct {
 	tree   *tree
@@ -130,7 +155,10 @@ func (p *path) descend(page []byte, choose func(*level) (int, error)) error {
 		}
 		p.levels = append(p.levels, level{page: page, leaf: leaf, count: count})
 		l := p.last()
-		if l.i, err = choose(l); err != nil || leaf {
+		if l.i, err = choose(l); err == nil {
+			err = p.checkLink()
+		}
+		if err != nil || leaf {
 			return err
 		}
 		if page, err = p.child(); err != nil {
@@ -138,6 +166,20 @@ func (p *path) descend(page []byte, choose func(*level) (int, error)) error {
 		}
 	}
 	return errPage
+}
+
+// checkLink verifies that the path's last page begins with the key under which its parent refers to
+// it. Otherwise bbolt would not find that reference when it moves the page, and would add a second one.
+func (p *path) checkLink() error {
+	if len(p.levels) == 1 {
+		return nil
+	}
+	parent := &p.levels[len(p.levels)-2]
+	link, _ := parent.element(parent.i) // child has checked it
+	if first, err := p.last().element(0); err != nil || !bytes.Equal(first.Key, link.Key) {
+		return errPage
+	}
+	return nil
 }
 
 // child returns the page that the path's last element refers to.

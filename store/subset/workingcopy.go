@@ -1,10 +1,6 @@
 package subset
 
-import (
-	"errors"
-
-	"github.com/holdfast-db/holdfast/command"
-)
+import "github.com/holdfast-db/holdfast/command"
 
 // workingCopy is the file that a Sync edits. It has only versions and a format record.
 type workingCopy struct {
@@ -46,7 +42,7 @@ func (r *Replica) dropWork() error {
 }
 
 // salvage calls fn for each intact version of a tree with the given number of records, until fn
-// returns false. It skips corrupt records, and stops at a corrupt page.
+// returns false. It skips corrupt records and pages.
 func salvage(t *tree, records uint64, fn func(command.Change) bool) {
 	c := t.versions()
 	c.records.seek(nil)
@@ -56,11 +52,10 @@ func salvage(t *tree, records uint64, fn func(command.Change) bool) {
 				return
 			}
 		}
-		if !c.records.ok && !errors.Is(c.records.cause, errChecksum) {
+		if !c.records.ok && c.err() == nil {
 			return
 		}
-		c.records.err, c.records.cause = nil, nil
-		c.records.next()
+		c.records.skip()
 	}
 }
 

@@ -1,0 +1,79 @@
+package subset
+
+import (
+	"compress/gzip"
+	"flag"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
+)
+
+var writeSample = flag.Bool("write-sample", false, "write the sample of the current file format to testdata")
+
+func createSample(t *testing.T, to string) {
+	r := openHolding(t, t.TempDir(), "a/", "b/")
+	must(t, r.Apply(next(r, "a/1", "old", "a/\x00", "zero", "b/1", "gone")))
+	r.Certify(time.Unix(100, 0))
+	must(t, r.Apply(Update{
+		Head: headAt(3), Changes: []command.Change{set(2, 0, "a/1", "new"), deleted(3, "b/1")},
+		Catalog: CatalogDiff{Put: []Entry{jsonEntry(EntryOfSetting+"limit", 7)}},
+	}))
+	must(t, r.Apply(Update{Head: headAt(9)}))
+	must(t, os.MkdirAll(to, 0o755))
+	for _, name := range []string{replicaName, headName} {
+		data, err := os.ReadFile(r.path(name))
+		must(t, err)
+		var packed strings.Builder
+		w := gzip.NewWriter(&packed)
+		must(t, errorOf(w.Write(data)))
+		must(t, w.Close())
+		storetest.Write(t, filepath.Join(to, name+".gz"), []byte(packed.String()))
+	}
+}
+
+func TestOpen_ReadsFormat1(t *testing.T) {
+	const sample = "testdata/format1"
+	if *writeSample {
+		createSample(t, sample)
+	}
+	dir := t.TempDir()
+	for _, name := range []string{replicaName, headName} {
+		f, err := os.Open(filepath.Join(sample, name+".gz"))
+		must(t, err)
+		defer f.Close()
+		unpacked, err := gzip.NewReader(f)
+		must(t, err)
+		data, err := io.ReadAll(unpacked)
+		must(t, err)
+		storetest.Write(t, filepath.Join(dir, name), data)
+	}
+	r := open(t, dir)
+	wantContents(t, r, "a/\x00=zero a/1=new")
+	v := view(t, r)
+	limit, _, _ := v.Setting("limit")
+	gone, err := v.ChangeAt(command.Position{Revision: 1, K: 2})
+	if err != nil || string(gone.Record.Value) != "gone" || string(limit) != "7" || v.Head() != headAt(9) || r.LastCertified().Unix() != 100 {
+		t.Errorf("change %+v with error %v, setting %q, head %+v, certified at %v", gone, err, limit, v.Head(), r.LastCertified())
+	}
+	must(t, r.Apply(next(r, "b/2", "v")))
+}
+
+func TestOpen_RejectsANewerFormatAndKeepsTheFile(t *testing.T) {
+	r := open(t, t.TempDir())
+	must(t, r.current.Load().reader.file.update(new(totals), func(w *writer) error {
+		w.putFormat(format + 1)
+		return nil
+	}))
+	must(t, r.Close())
+	before := storetest.Tree(t, r.dir)
+	storetest.WantOneLine(t, errorOf(Open(r.dir, nil)), "format 2")
+	if storetest.Tree(t, r.dir) != before {
+		t.Error("the files were changed")
+	}
+}
