@@ -15,4 +15,8 @@ type Awaited struct {
 	Await string `json:",omitempty"`
 	// Journaled is a comma-separated list of the requested journals that have the writes on disk.
 	Journaled string `json:",omitempty"`
+	// MissingCount is the number of requested sites that had not confirmed the writes when the wait
+	// ended. MissingSites is a comma-separated list of the first 20 of them.
+	MissingSites string `json:",omitempty"`
+	MissingCount int    `json:",omitempty"`
 }

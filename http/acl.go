@@ -40,10 +40,10 @@ func aclRoutes(everywhere, reads, writes params) []route {
 	writes |= set(paramCAS)
 	all := []route{
 		{method: put, path: bootstrapPath, params: writes &^ set(paramCAS), handle: (*Server).bootstrapACL, rule: ruleOpen},
-		{method: get, path: "/v1/acl/replication", params: everywhere, handle: (*Server).getACLReplication, rule: ruleOpen},
-		{method: post, path: "/v1/internal/acl/authorize", params: everywhere | set(paramAccessor), handle: (*Server).authorizeAll, rule: ruleData},
+		{method: get, path: "/v1/acl/replication", params: everywhere, handle: (*Server).getACLReplication, rule: ruleOpen, edge: true},
+		{method: post, path: "/v1/internal/acl/authorize", params: everywhere | set(paramAccessor), handle: (*Server).authorizeAll, rule: ruleData, edge: true},
 
-		{method: get, path: "/v1/acl/token/*id", params: reads, handle: (*Server).getToken, rule: ruleData},
+		{method: get, path: "/v1/acl/token/*id", params: reads, handle: (*Server).getToken, rule: ruleData, edge: true},
 		{method: put, path: "/v1/acl/token/*id", params: writes, handle: (*Server).putToken, rule: ruleACLWrite},
 		{method: del, path: "/v1/acl/token/*id", params: writes, handle: (*Server).deleteToken, rule: ruleACLWrite},
 		{method: get, path: "/v1/acl/tokens", params: reads | set(paramPolicy, paramRole, paramServiceName, paramAuthMethod), handle: (*Server).getTokens, rule: ruleACLRead},
@@ -301,7 +301,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 	}
 	who := x.guard.identity()
 	if accessor := strings.ToLower(x.q.get(paramAccessor)); accessor != "" && accessor != who.Accessor {
-		err := x.guard.need(acl.Read, acl.ACL, "")
+		err := cmp.Or(x.guard.need(acl.Read, acl.ACL, ""), s.notOnEdge("checking another token"))
 		if err == nil {
 			_, err = x.store.Read(x.r.Context(), command.ReadOptions{}, func(v command.View) (err error) {
 				who, err = s.tokens.ByAccessor(v, accessor)

@@ -20,7 +20,7 @@ import (
 )
 
 func (v fakeView) Members() ([]command.Member, error) {
-	return []command.Member{{ID: "n1-00", Name: "n1", Version: "0.1", Level: v.n.level}}, nil
+	return append([]command.Member{{ID: "n1-00", Name: "n1", Version: "0.1", Level: v.n.level}}, v.n.others...), nil
 }
 
 // guarded is a test server with ACLs turned on. root is the secret of its bootstrap token.

@@ -276,7 +276,7 @@ func (s *Server) getToken(x *exchange) error {
 	own := accessor == "self" || accessor == x.guard.identity().Accessor
 	if own {
 		accessor = x.guard.identity().Accessor
-	} else if err := x.guard.need(acl.Read, acl.ACL, ""); err != nil {
+	} else if err := cmp.Or(x.guard.need(acl.Read, acl.ACL, ""), s.notOnEdge("reading another token")); err != nil {
 		return err
 	}
 	find := acl.TokenByAccessor

@@ -20,6 +20,7 @@ var operatorActions = map[string]string{
 	"DELETE /v1/acl/role/*id":   "deleted an ACL role",
 
 	"DELETE /v1/operator/raft/peer":            "an operator removed a member",
+	"DELETE " + edgesPath + "/*name":           "an operator removed an edge",
 	"POST /v1/operator/raft/transfer-leader":   "an operator transferred leadership",
 	"PUT /v1/operator/autopilot/configuration": "changed the autopilot configuration",
 	"PUT /v1/operator/tls":                     "changed whether TLS between nodes is required",

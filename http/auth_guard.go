@@ -336,7 +336,8 @@ func (g *guard) Propose(ctx context.Context, c command.Command) (command.Result,
 	if err != nil {
 		return command.Result{}, err
 	}
-	return g.store.Propose(command.WithAuthor(ctx, &a), c)
+	res, err := g.store.Propose(command.WithAuthor(ctx, &a), c)
+	return res, g.x.visibleSubsetError(err)
 }
 
 // mayPropose returns an error unless the token may propose c. It checks the access to each key of
@@ -415,7 +416,8 @@ func (g *guard) mayLockWith(ctx context.Context, id string) error {
 }
 
 // findSession returns the node of a session, or "" if there is no such session. foreign reports
-// whether the session was created under a different root prefix than the token's.
+// whether the session was created under a different root prefix than the token's. An edge
+// does not find the sessions of other sites, and leaves the decision about those to the leader.
 func (g *guard) findSession(ctx context.Context, id string) (node string, foreign bool, err error) {
 	look := func(mode command.ReadMode) error {
 		_, err := g.store.Read(ctx, command.ReadOptions{Mode: mode}, func(v command.View) error {
@@ -429,10 +431,10 @@ func (g *guard) findSession(ctx context.Context, id string) (node string, foreig
 	}
 	err = look(command.ReadStale)
 	// The session may not have reached this replica yet.
-	if errors.Is(err, command.ErrSessionNotFound) {
+	if isNotHeld(err) {
 		err = look(command.ReadConsistent)
 	}
-	if errors.Is(err, command.ErrSessionNotFound) {
+	if isNotHeld(err) {
 		err = nil
 	}
 	return node, foreign, err
@@ -470,7 +472,7 @@ func (g *guard) Read(ctx context.Context, o command.ReadOptions, fn func(command
 	if errors.Is(err, command.ErrDamaged) && !g.x.seesEverything() {
 		err = command.ErrDamaged.With("%s", redactedProblem) // the details name the affected keys
 	}
-	return info, err
+	return info, g.x.visibleSubsetError(err)
 }
 
 // readFuture is like guard.read, but for a read that must wait until this node has applied a
@@ -518,7 +520,7 @@ func (g *guard) Export(ctx context.Context, prefix string, revision uint64, fn f
 	if uniform && !allowed {
 		return nil
 	}
-	return g.store.Export(ctx, prefix, revision, func(rec command.Record) error {
+	err := g.store.Export(ctx, prefix, revision, func(rec command.Record) error {
 		if !uniform && !first.May(acl.Read, acl.Key, rec.Key) {
 			return nil
 		}
@@ -531,6 +533,7 @@ func (g *guard) Export(ctx context.Context, prefix string, revision uint64, fn f
 		}
 		return fn(rec)
 	})
+	return g.x.visibleSubsetError(err)
 }
 
 // Archive implements Store. It requires acl:write, because a snapshot file contains all data,

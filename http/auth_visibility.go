@@ -1,6 +1,7 @@
 package http
 
 import (
+	"errors"
 	"fmt"
 	nethttp "net/http"
 	"slices"
@@ -36,7 +37,7 @@ func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 		return true, nil
 	}
 	prefix = who.Root + prefix
-	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
+	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision, Held: true}
 	_, err = x.s.unguarded.Read(x.r.Context(), o, func(v command.View) error {
 		if v.Revision() != revision {
 			v = pastView{View: v, revision: revision}
@@ -164,7 +165,32 @@ func (x *exchange) visibleReplicaStatus(s command.ReplicaStatus) command.Replica
 	for i, d := range s.Damaged {
 		s.Damaged[i] = command.Damage{Table: d.Table, From: hidden, To: hidden, Problem: redactedProblem, Found: d.Found}
 	}
+	if s.Edge != nil {
+		edge := *s.Edge
+		edge.Subset, edge.Fetching = x.visiblePrefixes(edge.Subset), x.visiblePrefixes(edge.Fetching)
+		s.Edge = &edge
+	}
 	return s
+}
+
+// visiblePrefixes replaces the prefixes whose keys the client may not read. The empty prefix names no key, so it stays.
+func (x *exchange) visiblePrefixes(prefixes []string) []string {
+	prefixes = slices.Clone(prefixes)
+	for i, prefix := range prefixes {
+		if prefix != "" && (x.root() != "" || !x.mayReadTree(prefix)) {
+			prefixes[i] = hidden
+		}
+	}
+	return prefixes
+}
+
+// visibleSubsetError removes the detail of a command.ErrOutsideSubset, which may name the subset or the token's root,
+// unless the client may read all keys. It returns other errors unchanged.
+func (x *exchange) visibleSubsetError(err error) error {
+	if errors.Is(err, command.ErrOutsideSubset) && err != errSubsetChanged && !x.seesEverything() {
+		return command.ErrOutsideSubset
+	}
+	return err
 }
 
 func (x *exchange) visibleJournals(journals []command.Journal) []command.Journal {

@@ -25,6 +25,7 @@ type fakeNode struct {
 	mu       sync.Mutex
 	setting  []byte                     // the autopilot setting; nil if never set
 	level    uint32                     // the member's command level
+	others   []command.Member           // further members
 	settings map[string]command.Setting // written by SettingsChange
 	changed  uint64                     // number of setting changes
 	records  map[string]command.Record

@@ -93,6 +93,9 @@ func (s *Server) getKey(x *exchange) error {
 		x.read.from.after = x.q.get(paramAfter)
 		x.read.limit, err = x.q.positiveNumber(paramLimit)
 	}
+	if err == nil && listing {
+		err = x.beginListing(key)
+	}
 	if counting {
 		evaluate = x.countKeys
 	}

@@ -214,7 +214,7 @@ func (s *Server) getChanges(x *exchange) error {
 			// There are no matching changes before c.next, so they need not be searched again. Read
 			// once more even if the wait times out, so that the response headers are current.
 			c.from = c.next
-			waiting = s.awaitRevision(x.r.Context(), c.next, x.limitToTokenExpiry(deadline))
+			waiting = x.whileListed(func(ctx context.Context) bool { return s.awaitRevision(ctx, c.next, x.limitToTokenExpiry(deadline)) })
 			continue
 		}
 		x.readHeaders(&info, max(index, 1))

@@ -69,7 +69,7 @@ type searchProgress struct {
 // getSearch serves GET /v1/search/PREFIX. The search has no time limit, and continues for as long
 // as the client reads the response.
 func (s *Server) getSearch(x *exchange) error {
-	opts, err := x.readOptions()
+	opts, err := x.prefixReadOptions(x.pathArg())
 	revision, badRevision := x.pastRevision(&opts)
 	wanted, badSearch := x.readSearch()
 	if err = cmp.Or(err, badRevision, badSearch); err == nil {
@@ -133,7 +133,7 @@ func (x *exchange) readSearch() (s search, err error) {
 	}
 	fill(&s.limit, searchLimit)
 	s.pattern, err = compilePattern(x.q.get(paramQ), x.q.get(paramMatch))
-	return s, cmp.Or(err, checkKey(s.prefix))
+	return s, err
 }
 
 // compilePattern compiles text for the given match mode: text (case-insensitive, the default), case

@@ -217,6 +217,9 @@ func (t *txn) read() error {
 	if err == nil {
 		w, err = x.parseWaits()
 	}
+	if err == nil {
+		err = x.beginListing(t.trees()...)
+	}
 	if err != nil {
 		return err
 	}
@@ -239,6 +242,16 @@ func (t *txn) read() error {
 		return t.appendErrors()
 	}
 	return t.respond(func() error { return x.pageAt(revision, t.evaluate) })
+}
+
+// trees returns the prefixes that the transaction lists.
+func (t *txn) trees() (prefixes []string) {
+	for i := range t.ops {
+		if t.ops[i].Verb == command.VerbGetTree {
+			prefixes = append(prefixes, t.ops[i].Key)
+		}
+	}
+	return prefixes
 }
 
 // precheck determines whether a read-only transaction succeeds and its result fits within MaxReply.

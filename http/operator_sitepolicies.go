@@ -1,7 +1,9 @@
 package http
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
 	nethttp "net/http"
 	"slices"
 
@@ -12,7 +14,7 @@ const sitePoliciesPath = "/v1/site-policies"
 
 func sitePolicyRoutes(everywhere params) []route {
 	return []route{
-		{method: nethttp.MethodGet, path: sitePoliciesPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSitePolicies, rule: ruleToken},
+		{method: nethttp.MethodGet, path: sitePoliciesPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSitePolicies, rule: ruleToken, edge: true},
 		{method: nethttp.MethodPut, path: sitePoliciesPath + "/*name", params: everywhere, handle: (*Server).putSitePolicy, rule: ruleOperatorWrite},
 		{method: nethttp.MethodDelete, path: sitePoliciesPath + "/*name", params: everywhere, handle: (*Server).deleteSitePolicy, rule: ruleOperatorWrite},
 	}
@@ -24,7 +26,11 @@ func (x *exchange) readSitePolicies(o command.ReadOptions) (all command.SitePoli
 }
 
 // addSitePolicies fills in the policy of each remote site. A node that cannot read its state still lists the sites.
+// So does an edge, which knows only the policy of its own site.
 func (x *exchange) addSitePolicies(sites []command.Site) {
+	if x.s.isEdge() {
+		return
+	}
 	all, _ := x.readSitePolicies(command.ReadOptions{Mode: command.ReadStale})
 	for i := range sites {
 		if !sites[i].Home {
@@ -73,9 +79,40 @@ func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
 			if m.Level < command.LevelSites {
 				return command.ErrCommandLevel.With("%s runs version %s, which does not support site policies", m.Name, m.Version)
 			}
+			if m.Level < command.LevelEdges && len(p.Prefixes) > 0 {
+				return command.ErrCommandLevel.With("%s runs version %s, which does not support the prefixes of edge sites", m.Name, m.Version)
+			}
 		}
-		return err
+		return cmp.Or(err, checkMembersKeepAllKeys(v, p.Site, p))
 	})
+	return err
+}
+
+// checkMembersKeepAllKeys rejects a change of the named policy that would limit a site with members
+// to a subset, because a member holds all keys. A nil p removes the policy. A site whose policy
+// stays the same is not checked, so that several such sites can be corrected one at a time.
+func checkMembersKeepAllKeys(v command.View, name string, p *command.SitePolicy) error {
+	before, err := command.ReadSitePolicies(v)
+	if err != nil {
+		return err
+	}
+	after := slices.DeleteFunc(slices.Clone(before), func(p command.SitePolicy) bool { return p.Site == name })
+	if p != nil {
+		after = append(after, *p)
+		slices.SortFunc(after, func(a, b command.SitePolicy) int { return cmp.Compare(a.Site, b.Site) })
+	}
+	members, err := v.Members()
+	for _, m := range members {
+		was, is := before.For(m.Site), after.For(m.Site)
+		if m.Site == v.Cluster().HomeSite || is == nil || len(is.Prefixes) == 0 || is.Site != name && was != nil && was.Site == is.Site {
+			continue
+		}
+		hint := "exempt the site with a policy of its own, such as holdfast sites set " + m.Site + " --unrestricted, or replace its members with edges"
+		if is.Site == m.Site {
+			hint = "replace the site's members with edges, or use --write-prefix, which limits only writes"
+		}
+		return badRequest(fmt.Sprintf("Invalid site policy: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", is.Site, m.Site, m.Name)).advise(hint)
+	}
 	return err
 }
 
@@ -89,6 +126,11 @@ func (s *Server) deleteSitePolicy(x *exchange) error {
 			missing.hint = "the pattern " + p.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
 		}
 		err = missing
+	}
+	if err == nil {
+		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+			return checkMembersKeepAllKeys(v, name, nil)
+		})
 	}
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 
@@ -82,9 +83,10 @@ func settingsHandler[T any](list func(command.View) (T, error)) handlerFunc {
 	}
 }
 
-// prefixReadOptions validates the prefix that a request reads, and then returns its read options.
+// prefixReadOptions validates the prefix that a request lists, begins the listing, and returns its
+// read options.
 func (x *exchange) prefixReadOptions(prefix string) (command.ReadOptions, error) {
-	if err := checkKey(prefix); err != nil {
+	if err := cmp.Or(checkKey(prefix), x.beginListing(prefix)); err != nil {
 		return command.ReadOptions{}, err
 	}
 	return x.readOptions()

@@ -174,6 +174,9 @@ func (x *exchange) serve(rt route) error {
 	} else if headerValue(x.r.Header, headerReason) != "" {
 		x.store = &storeWithReason{x.s.unguarded, x}
 	}
+	if !rt.edge && x.s.isEdge() {
+		return x.s.notOnEdge(rt.method + " " + x.base)
+	}
 	x.attachProof(&rt)
 	if rt.scoped() {
 		err := x.checkOptions(&rt)

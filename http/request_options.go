@@ -109,6 +109,7 @@ func routeOptions() map[string]options {
 		"GET /v1/snapshot":                    {tolerated: set(paramIndex)},
 
 		"GET /v1/sites":            clusterState,
+		"GET /v1/edges":            clusterState,
 		"GET /v1/replicas":         clusterState,
 		"GET /v1/journals":         clusterState,
 		"GET /v1/backup":           clusterState,

@@ -127,6 +127,8 @@ var promisesOfRoutes = map[string]string{
 	"PUT /v1/replica/pause":       "~Idempotency-Key",
 	"PUT /v1/replica/resume":      "~Idempotency-Key",
 	"GET /v1/replicas":            boundedRead,
+	"GET /v1/edges":               boundedRead,
+	"DELETE /v1/edges/*name":      "",
 	"GET /v1/multiplex":           "",
 	"GET /v1/openapi.json":        "not checked",
 	"GET /healthz":                "not checked",
@@ -322,5 +324,5 @@ func TestPutBulk_WaitsForJournals(t *testing.T) {
 var paramsHarmless = paramsEverywhere | set(
 	paramStale, paramWait, paramRecurse, paramKeys, paramCount, paramRaw, paramQ, paramIn, paramMatch, paramSession,
 	paramStrict, paramID, paramAddress, paramSite, paramConfirm, paramForce, paramAccessor, paramPolicy, paramRole,
-	paramServiceName, paramAuthMethod, paramPartial,
+	paramServiceName, paramAuthMethod, paramPartial, paramHeld, paramBehind,
 )

@@ -71,6 +71,8 @@ const (
 	paramRate
 	paramDryRun
 	paramPartial
+	paramHeld
+	paramBehind
 	numParams
 )
 
@@ -136,6 +138,8 @@ var paramNames = [numParams]string{
 	paramDryRun: "dry_run",
 
 	paramPartial: "partial",
+	paramHeld:    "held",
+	paramBehind:  "behind",
 }
 
 // paramsByName finds a parameter by its name.

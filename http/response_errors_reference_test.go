@@ -35,9 +35,9 @@ details. A node that is at a connection limit or cannot start always responds in
   [HTTP API](api.md)).
 - After ~remote_failed~, the other store of a job or mirror **may have been changed**. Check ~holdfast jobs~.
 - After ~not_answered~, the transaction **was applied**. Read the keys again to get its result.
-- After ~revision_not_reached~ from a CLI command with ~--journaled~, the write **was committed**, but the journals have
-  not confirmed it. Do not repeat the write; check ~holdfast journals~. Otherwise, this code comes from a read or from a
-  wait for an earlier revision, which write nothing.
+- After ~revision_not_reached~ from a CLI command with ~--journaled~ or ~--await~, the write **was committed**, but the
+  journals or sites have not confirmed it. Do not repeat the write; check ~holdfast journals~ or ~holdfast sites~.
+  Otherwise, this code comes from a read or from a wait for an earlier revision, which write nothing.
 - After ~compacted~ or ~history_away~ in response to a transaction that you repeated with the same ~Idempotency-Key~,
   the first attempt **was applied**, but the node no longer has the values that it returned.
 - After any other code in the table below, a single write or transaction wrote nothing. That says nothing about an

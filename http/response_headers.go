@@ -87,6 +87,9 @@ func (x *exchange) statusHeaders(st *command.NodeStatus) {
 	x.setHeader("X-Consul-Lastcontact", strconv.FormatUint(milliseconds(st.LastContact), 10))
 	x.setHeader("X-Holdfast-Node", st.Name)
 	x.setHeader("X-Holdfast-Site", st.Site)
+	if x.s.isEdge() {
+		x.setHeader("X-Holdfast-Edge", "true")
+	}
 	x.setHeader("X-Holdfast-Applied", strconv.FormatUint(st.Revision, 10))
 }
 

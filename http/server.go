@@ -153,6 +153,9 @@ func (c *Config) fill() {
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
 	}
+	if c.Edges == nil {
+		c.Edges = noEdges{}
+	}
 	if c.Access == nil {
 		all := &Access{Connections: DefaultConnections, PerAddress: DefaultPerAddress}
 		c.Access = func() *Access { return all }
@@ -234,7 +237,7 @@ func New(cfg Config, n Node) *Server {
 	if cfg.ACL != nil {
 		s.tokens = &acl.Resolver{Read: s.readTokens, Changed: n.SettingsChanged, Default: cfg.ACL.Default}
 	}
-	s.metrics = newMetrics(cfg.Metrics, n, cfg.Backups)
+	s.metrics = newMetrics(cfg.Metrics, n, cfg.Backups, cfg.Edges)
 	handlers := map[string]fastconn.Handler{}
 	s.engine = s.newEngine(handlers)
 	s.fast = fastconn.New(s.fastConfig(handlers))

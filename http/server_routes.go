@@ -32,6 +32,9 @@ type route struct {
 	rule rule
 	// fast is set if fastconn may serve the route's requests.
 	fast bool
+	// edge is set if an edge serves the route. An edge rejects all other routes, because it lacks
+	// the state to respond truthfully.
+	edge bool
 	// routine is set for routes that a program calls every second. The audit log records only their
 	// denied requests.
 	routine bool
@@ -58,52 +61,52 @@ func routes() []route {
 	)
 	everywhere, reads := paramsEverywhere, paramsEverywhere|paramsOfReads
 	blocking := everywhere | set(paramIndex, paramWait)
-	getKey := reads | set(paramRecurse, paramKeys, paramCount, paramSeparator, paramRaw, paramRev, paramLimit, paramAfter, paramSession)
-	search := reads | set(paramQ, paramIn, paramMatch, paramSeparator, paramRev, paramLimit, paramAfter)
+	getKey := reads | set(paramRecurse, paramKeys, paramCount, paramSeparator, paramRaw, paramRev, paramLimit, paramAfter, paramSession, paramHeld)
+	search := reads | set(paramQ, paramIn, paramMatch, paramSeparator, paramRev, paramLimit, paramAfter, paramHeld)
 	writes := everywhere | paramsOfWaits
 	putKey := writes | set(paramCAS, paramFlags, paramAcquire, paramRelease, paramStrict)
 	deleteKey := writes | set(paramCAS, paramRecurse, paramStrict)
 	txn := reads&^set(paramIndex) | set(paramAwait, paramJournaled) // a transaction does not block
-	exports := reads | set(paramRev, paramPartial)
+	exports := reads | set(paramRev, paramPartial, paramHeld)
 	changes := reads | set(paramFrom, paramTo, paramLimit)
-	feed := changes | set(paramStream, paramInit)
+	feed := changes | set(paramStream, paramInit, paramHeld)
 	current := everywhere | paramsOfConsistency
 	return withOptions(slices.Concat(aclRoutes(everywhere, reads, writes), backupRoutes(), sitePolicyRoutes(everywhere), jobRoutes(everywhere), []route{
-		{method: get, path: keyPath + "*key", params: getKey, handle: (*Server).getKey, rule: ruleData, fast: true},
-		{method: put, path: keyPath + "*key", params: putKey, handle: (*Server).putKey, rule: ruleData, fast: true},
-		{method: del, path: keyPath + "*key", params: deleteKey, handle: (*Server).deleteKey, rule: ruleData, fast: true},
+		{method: get, path: keyPath + "*key", params: getKey, handle: (*Server).getKey, rule: ruleData, edge: true, fast: true},
+		{method: put, path: keyPath + "*key", params: putKey, handle: (*Server).putKey, rule: ruleData, edge: true, fast: true},
+		{method: del, path: keyPath + "*key", params: deleteKey, handle: (*Server).deleteKey, rule: ruleData, edge: true, fast: true},
 
-		{method: put, path: "/v1/txn", params: txn, handle: (*Server).putTxn, rule: ruleData},
+		{method: put, path: "/v1/txn", params: txn, handle: (*Server).putTxn, rule: ruleData, edge: true},
 
-		{method: get, path: "/v1/search/*prefix", params: search, handle: (*Server).getSearch, rule: ruleData},
-		{method: post, path: "/v1/syntax/yaml", params: everywhere, handle: (*Server).postYAML, rule: ruleToken},
+		{method: get, path: "/v1/search/*prefix", params: search, handle: (*Server).getSearch, rule: ruleData, edge: true},
+		{method: post, path: "/v1/syntax/yaml", params: everywhere, handle: (*Server).postYAML, rule: ruleToken, edge: true},
 
-		{method: get, path: "/v1/locks/*prefix", params: reads, handle: (*Server).getLocks, rule: ruleData},
-		{method: put, path: "/v1/session/create", params: writes, handle: (*Server).createSession, rule: ruleData},
-		{method: put, path: "/v1/session/destroy/*id", params: writes, handle: (*Server).destroySession, rule: ruleData},
-		{method: put, path: "/v1/session/renew/*id", params: everywhere, handle: (*Server).renewSession, rule: ruleData},
-		{method: get, path: "/v1/session/info/*id", params: reads, handle: (*Server).getSession, rule: ruleData},
-		{method: get, path: "/v1/session/list", params: reads, handle: (*Server).getSessions, rule: ruleData},
-		{method: get, path: "/v1/session/node/*name", params: reads, handle: (*Server).getNodeSessions, rule: ruleData},
+		{method: get, path: "/v1/locks/*prefix", params: reads | set(paramHeld), handle: (*Server).getLocks, rule: ruleData, edge: true},
+		{method: put, path: "/v1/session/create", params: writes, handle: (*Server).createSession, rule: ruleData, edge: true},
+		{method: put, path: "/v1/session/destroy/*id", params: writes, handle: (*Server).destroySession, rule: ruleData, edge: true},
+		{method: put, path: "/v1/session/renew/*id", params: everywhere, handle: (*Server).renewSession, rule: ruleData, edge: true},
+		{method: get, path: "/v1/session/info/*id", params: reads, handle: (*Server).getSession, rule: ruleData, edge: true},
+		{method: get, path: "/v1/session/list", params: reads, handle: (*Server).getSessions, rule: ruleData, edge: true},
+		{method: get, path: "/v1/session/node/*name", params: reads, handle: (*Server).getNodeSessions, rule: ruleData, edge: true},
 
-		{method: get, path: "/v1/bulk/*prefix", params: exports, handle: (*Server).getBulk, rule: ruleData},
-		{method: put, path: "/v1/bulk/*prefix", params: writes, handle: (*Server).putBulk, rule: ruleData},
+		{method: get, path: "/v1/bulk/*prefix", params: exports, handle: (*Server).getBulk, rule: ruleData, edge: true},
+		{method: put, path: "/v1/bulk/*prefix", params: writes, handle: (*Server).putBulk, rule: ruleData, edge: true},
 
-		{method: get, path: "/v1/history/*key", params: changes, handle: (*Server).getHistory, rule: ruleData},
-		{method: get, path: "/v1/changes/*prefix", params: feed, handle: (*Server).getChanges, rule: ruleData},
+		{method: get, path: "/v1/history/*key", params: changes, handle: (*Server).getHistory, rule: ruleData, edge: true},
+		{method: get, path: "/v1/changes/*prefix", params: feed, handle: (*Server).getChanges, rule: ruleData, edge: true},
 
-		{method: get, path: "/v1/status/leader", params: everywhere, handle: (*Server).getLeader, rule: ruleOpen},
-		{method: get, path: "/v1/status/peers", params: everywhere, handle: (*Server).getPeers, rule: ruleOpen},
-		{method: get, path: "/v1/agent/self", params: everywhere, handle: (*Server).getSelf, rule: ruleAgentRead},
-		{method: get, path: "/v1/agent/members", params: everywhere, handle: (*Server).getMembers, rule: ruleToken},
-		{method: get, path: "/v1/catalog/datacenters", params: everywhere, handle: (*Server).getDatacenters, rule: ruleOpen},
-		{method: get, path: "/v1/operator/raft/configuration", params: reads, handle: (*Server).getRaftConfiguration, rule: ruleOperatorRead},
+		{method: get, path: "/v1/status/leader", params: everywhere, handle: (*Server).getLeader, rule: ruleOpen, edge: true},
+		{method: get, path: "/v1/status/peers", params: everywhere, handle: (*Server).getPeers, rule: ruleOpen, edge: true},
+		{method: get, path: "/v1/agent/self", params: everywhere, handle: (*Server).getSelf, rule: ruleAgentRead, edge: true},
+		{method: get, path: "/v1/agent/members", params: everywhere, handle: (*Server).getMembers, rule: ruleToken, edge: true},
+		{method: get, path: "/v1/catalog/datacenters", params: everywhere, handle: (*Server).getDatacenters, rule: ruleOpen, edge: true},
+		{method: get, path: "/v1/operator/raft/configuration", params: reads, handle: (*Server).getRaftConfiguration, rule: ruleOperatorRead, edge: true},
 		{method: del, path: "/v1/operator/raft/peer", params: everywhere | set(paramID, paramAddress), handle: (*Server).deleteRaftPeer, rule: ruleOperatorWrite},
 		{method: post, path: "/v1/operator/raft/transfer-leader", params: everywhere | set(paramID), handle: (*Server).transferLeader, rule: ruleOperatorWrite},
 		{method: post, path: "/v1/operator/promote-site", params: everywhere | set(paramSite, paramConfirm, paramForce), handle: (*Server).promoteSite, rule: ruleOperatorWrite},
 		{method: get, path: "/v1/operator/autopilot/configuration", params: reads, handle: settingsHandler(readAutopilot), rule: ruleOperatorRead},
 		{method: put, path: "/v1/operator/autopilot/configuration", params: everywhere | set(paramCAS), handle: (*Server).putAutopilot, rule: ruleOperatorWrite},
-		{method: get, path: "/v1/operator/autopilot/health", params: everywhere, handle: (*Server).getAutopilotHealth, rule: ruleOperatorRead},
+		{method: get, path: "/v1/operator/autopilot/health", params: everywhere, handle: (*Server).getAutopilotHealth, rule: ruleOperatorRead, edge: true},
 		{method: get, path: "/v1/operator/autopilot/state", params: everywhere, handle: (*Server).getAutopilotState, rule: ruleOperatorRead},
 		{method: get, path: "/v1/operator/tls", params: current, handle: settingsHandler(readTLS), rule: ruleOperatorRead},
 		{method: put, path: "/v1/operator/tls", params: everywhere, handle: (*Server).putTLS, rule: ruleOperatorWrite},
@@ -115,22 +118,24 @@ func routes() []route {
 		{method: del, path: joinTokensPath + "/*id", params: everywhere, handle: lockoutHandler(deleteJoinToken), rule: ruleOperatorWrite},
 		{method: get, path: "/v1/snapshot", params: current, handle: (*Server).getSnapshot, rule: ruleACLWrite},
 		{method: put, path: "/v1/snapshot", params: everywhere, handle: (*Server).putSnapshot, rule: ruleACLWrite},
-		{method: get, path: "/v1/sites", params: blocking, handle: (*Server).getSites, rule: ruleToken},
-		{method: get, path: "/v1/sites/:name/applied", params: blocking, handle: (*Server).getApplied, rule: ruleToken},
-		{method: get, path: "/v1/lag", params: everywhere, handle: (*Server).getLag, rule: ruleToken},
-		{method: get, path: "/v1/replica/status", params: everywhere, handle: (*Server).getReplicaStatus, rule: ruleAgentRead},
-		{method: put, path: "/v1/replica/pause", params: everywhere, handle: (*Server).pauseReplica, rule: ruleAgentWrite},
-		{method: put, path: "/v1/replica/resume", params: everywhere, handle: (*Server).resumeReplica, rule: ruleAgentWrite},
-		{method: get, path: "/v1/replicas", params: everywhere, handle: (*Server).getReplicas, rule: ruleToken},
-		{method: get, path: multiplex.Path, params: everywhere, handle: (*Server).getMultiplex, rule: ruleOpen},
-		{method: get, path: "/v1/openapi.json", handle: (*Server).getOpenAPI, rule: ruleOpen},
+		{method: get, path: "/v1/sites", params: blocking, handle: (*Server).getSites, rule: ruleToken, edge: true},
+		{method: get, path: "/v1/sites/:name/applied", params: blocking, handle: (*Server).getApplied, rule: ruleToken, edge: true},
+		{method: get, path: "/v1/lag", params: everywhere, handle: (*Server).getLag, rule: ruleToken, edge: true},
+		{method: get, path: "/v1/replica/status", params: everywhere, handle: (*Server).getReplicaStatus, rule: ruleAgentRead, edge: true},
+		{method: put, path: "/v1/replica/pause", params: everywhere, handle: (*Server).pauseReplica, rule: ruleAgentWrite, edge: true},
+		{method: put, path: "/v1/replica/resume", params: everywhere, handle: (*Server).resumeReplica, rule: ruleAgentWrite, edge: true},
+		{method: get, path: "/v1/replicas", params: everywhere, handle: (*Server).getReplicas, rule: ruleToken, edge: true},
+		{method: get, path: edgesPath, params: everywhere | set(paramSite, paramBehind), handle: (*Server).getEdges, rule: ruleToken, edge: true},
+		{method: del, path: edgesPath + "/*name", params: everywhere, handle: (*Server).deleteEdge, rule: ruleOperatorWrite},
+		{method: get, path: multiplex.Path, params: everywhere, handle: (*Server).getMultiplex, rule: ruleOpen, edge: true},
+		{method: get, path: "/v1/openapi.json", handle: (*Server).getOpenAPI, rule: ruleOpen, edge: true},
 
-		{method: get, path: "/healthz", handle: (*Server).getHealth, rule: ruleOpen},
-		{method: get, path: "/readyz", params: set(paramStrict), handle: (*Server).getReady, rule: ruleOpen},
-		{method: get, path: "/metrics", params: set(paramToken), handle: (*Server).getMetrics, rule: ruleAgentRead},
+		{method: get, path: "/healthz", handle: (*Server).getHealth, rule: ruleOpen, edge: true},
+		{method: get, path: "/readyz", params: set(paramStrict), handle: (*Server).getReady, rule: ruleOpen, edge: true},
+		{method: get, path: "/metrics", params: set(paramToken), handle: (*Server).getMetrics, rule: ruleAgentRead, edge: true},
 
-		{method: get, path: "/", handle: (*Server).getRoot, rule: ruleOpen},
-		{method: get, path: "/ui/*file", handle: (*Server).getUI, rule: ruleOpen},
+		{method: get, path: "/", handle: (*Server).getRoot, rule: ruleOpen, edge: true},
+		{method: get, path: "/ui/*file", handle: (*Server).getUI, rule: ruleOpen, edge: true},
 	}))
 }
 
@@ -157,8 +162,8 @@ func (s *Server) newEngine(fast map[string]fastconn.Handler) *gin.Engine {
 			e.Handle(rt.method, base, handler(s.responder(rt)))
 		}
 	}
-	e.NoRoute(handler(s.responder(route{path: "none", handle: (*Server).noRoute, rule: ruleOpen})))
-	e.NoMethod(handler(s.responder(route{path: "none", handle: (*Server).noMethod, rule: ruleOpen})))
+	e.NoRoute(handler(s.responder(route{path: "none", handle: (*Server).noRoute, rule: ruleOpen, edge: true})))
+	e.NoMethod(handler(s.responder(route{path: "none", handle: (*Server).noMethod, rule: ruleOpen, edge: true})))
 	return e
 }
 

@@ -221,12 +221,15 @@ func (s *Server) renewSession(x *exchange) error {
 // getSession serves GET /v1/session/info/ID.
 func (s *Server) getSession(x *exchange) error {
 	id, err := x.sessionOf()
+	if err == nil {
+		err = x.checkSessionIsHeld(id)
+	}
 	if err != nil {
 		return err
 	}
 	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error {
 		session, err := v.Session(id)
-		if errors.Is(err, command.ErrSessionNotFound) {
+		if isNotHeld(err) {
 			return nil
 		}
 		if err == nil {
@@ -246,6 +249,9 @@ func (s *Server) getNodeSessions(x *exchange) error {
 	name := x.pathArg()
 	if name == "" {
 		return badRequest("Missing node name")
+	}
+	if err := x.checkNodeIsAtSite(name); err != nil {
+		return err
 	}
 	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error {
 		return v.Sessions(func(session command.Session) bool { return session.Node != name || give(session) })

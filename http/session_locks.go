@@ -1,7 +1,6 @@
 package http
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -24,8 +23,8 @@ type heldLock struct {
 // getLocks serves GET /v1/locks/PREFIX. It lists the holder and the waiters of each lock.
 func (s *Server) getLocks(x *exchange) error {
 	prefix := x.pathArg()
-	opts, err := x.readOptions()
-	if err = cmp.Or(err, checkKey(prefix)); err == nil {
+	opts, err := x.prefixReadOptions(prefix)
+	if err == nil {
 		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
 	}
 	if err != nil {

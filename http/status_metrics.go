@@ -56,7 +56,7 @@ func DescribeMetrics(others []Metric) []MetricInfo {
 		{requestsInFlight.Name, "gauge", requestsInFlight.Help, nil},
 		{refusedConnections.Name, "counter", refusedConnections.Help, nil},
 	}
-	for _, m := range slices.Concat(nodeMetrics, journalMetrics) {
+	for _, m := range slices.Concat(nodeMetrics, journalMetrics, edgeMetrics) {
 		all = append(all, MetricInfo{"holdfast_" + m.name, typeName[m.kind == prometheus.CounterValue], m.help, m.labels})
 	}
 	for _, m := range others {
@@ -65,7 +65,7 @@ func DescribeMetrics(others []Metric) []MetricInfo {
 	return all
 }
 
-func newMetrics(others []Metric, n StatusSource, b Backups) *metrics {
+func newMetrics(others []Metric, n StatusSource, b Backups, e EdgeRegistry) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewHistogramVec(requestSeconds, requestLabels),
@@ -76,7 +76,7 @@ func newMetrics(others []Metric, n StatusSource, b Backups) *metrics {
 		m.requests,
 		prometheus.NewGaugeFunc(requestsInFlight, func() float64 { return float64(m.inFlight.Load()) }),
 		prometheus.NewCounterFunc(refusedConnections, func() float64 { return float64(m.refused.Load()) }),
-		newNodeCollector(n, b),
+		newNodeCollector(n, b, e),
 	)
 	for _, o := range others {
 		if o.Counter {
@@ -125,6 +125,7 @@ type scrape struct {
 	learners []command.Replica // set only on the leader
 	journals []command.Journal // set only on the leader
 	backup   command.Backup
+	edges    *edgeCounts // set only on the leader
 }
 
 // nodeMetric is a metric of the node.
@@ -238,16 +239,17 @@ var nodeMetrics = []nodeMetric{
 		}},
 }
 
-// nodeCollector collects the node and journal metrics. It queries the node once per scrape.
+// nodeCollector collects the metrics of the node, the journals and the edges. It queries the node once per scrape.
 type nodeCollector struct {
 	metrics []nodeMetric
 	backups Backups // may be nil
+	edges   edgeCounter
 	node    StatusSource
 	descs   []*prometheus.Desc // parallel to metrics
 }
 
-func newNodeCollector(n StatusSource, b Backups) *nodeCollector {
-	c := &nodeCollector{node: n, backups: b, metrics: slices.Concat(nodeMetrics, journalMetrics)}
+func newNodeCollector(n StatusSource, b Backups, e EdgeRegistry) *nodeCollector {
+	c := &nodeCollector{node: n, backups: b, edges: edgeCounter{registry: e}, metrics: slices.Concat(nodeMetrics, journalMetrics, edgeMetrics)}
 	for _, m := range c.metrics {
 		c.descs = append(c.descs, prometheus.NewDesc("holdfast_"+m.name, m.help, m.labels, nil))
 	}
@@ -267,6 +269,7 @@ func (c *nodeCollector) Collect(out chan<- prometheus.Metric) {
 	if s.node.State == "Leader" {
 		// On the leader this call is local. It fails only if leadership was just lost.
 		s.learners, _ = c.node.Replicas(context.Background())
+		s.edges = c.edges.get()
 		if c.backups != nil {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()

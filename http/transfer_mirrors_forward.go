@@ -53,12 +53,12 @@ func forwardable(c command.Command) (w forwardedWrite, ok bool) {
 
 // forward handles a write that was rejected because its key is a read-only mirror. It sends the
 // write to the cluster that owns the key. It returns the original error if the mirror does not
-// forward writes or this write cannot be forwarded. The client's token must allow the write in both
-// clusters.
+// forward writes or this write cannot be forwarded, and on an edge, which does not know the mirrors.
+// The client's token must allow the write in both clusters.
 func (x *exchange) forward(c command.Command, rejection error) error {
 	w, ok := forwardable(c)
 	once := headerValue(x.r.Header, "Idempotency-Key")
-	if !ok || x.root() != "" || strings.Count(once, forwardMark) >= forwardHops {
+	if !ok || x.s.isEdge() || x.root() != "" || strings.Count(once, forwardMark) >= forwardHops {
 		return rejection
 	}
 	all, _ := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})

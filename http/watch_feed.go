@@ -49,6 +49,10 @@ type feed struct {
 	waiting bool
 	wake    chan struct{} // capacity 1; signals that there may be something to send
 
+	// subsetChanged is closed when the subset of an edge may have changed, and is nil on a member.
+	subsetChanged <-chan struct{}
+	stopWatching  func()
+
 	// The remaining fields belong to the hub and are guarded by its lock.
 
 	joined uint64           // number of feeds that joined before this one
@@ -70,8 +74,8 @@ var (
 	headNo      = []string{"no"}
 )
 
-// getFeed streams the changes under prefix until the client disconnects, the server stops, or the
-// next change has been compacted.
+// getFeed streams the changes under prefix until the client disconnects, the server stops, the next
+// change has been compacted, or an edge no longer holds the keys.
 func (s *Server) getFeed(x *exchange, prefix string) error {
 	f := &feed{x: x, prefix: prefix, full: x.root() + prefix, wake: make(chan struct{}, 1)}
 	opts, err := x.prefixReadOptions(prefix)
@@ -82,6 +86,8 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	if err != nil {
 		return err
 	}
+	f.subsetChanged, f.stopWatching = x.watchSubset()
+	defer func() { f.stopWatching() }()
 	var applied uint64
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 		applied = v.Revision()
@@ -194,6 +200,7 @@ func (f *feed) run() error {
 	defer silence.Stop()
 	for s.stopping.Err() == nil && ctx.Err() == nil && f.x.stillAllowed() {
 		buffer := feedBuffers.Get().(*[]byte)
+		f.noteSubsetChange()
 		b, caughtUp, err := f.gather((*buffer)[:0])
 		if err == nil && len(b) == 0 && time.Since(sent) >= heartbeatInterval {
 			if f.rejectUnknownPosition() {
@@ -201,6 +208,7 @@ func (f *feed) run() error {
 			}
 			b = f.heartbeat(b)
 		}
+		b, err = f.withinSubset(b, err)
 		gone, some := false, len(b) > 0
 		if some {
 			gone = f.send(b) != nil
@@ -211,7 +219,7 @@ func (f *feed) run() error {
 			feedBuffers.Put(buffer)
 		}
 		switch {
-		case gone, errors.Is(err, command.ErrCompacted), ctx.Err() != nil, s.stopping.Err() != nil:
+		case gone, errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrOutsideSubset), ctx.Err() != nil, s.stopping.Err() != nil:
 			return nil
 		case err != nil:
 			return err
@@ -225,6 +233,7 @@ func (f *feed) run() error {
 		silence.Reset(heartbeatInterval - time.Since(sent))
 		select {
 		case <-f.wake:
+		case <-f.subsetChanged:
 		case <-silence.C:
 		case <-token.changed:
 		case <-ctx.Done():
@@ -233,6 +242,33 @@ func (f *feed) run() error {
 		token.stop()
 	}
 	return nil
+}
+
+// noteSubsetChange stops relying on the hub's earlier events if the edge's subset may have changed.
+func (f *feed) noteSubsetChange() {
+	select {
+	case <-f.subsetChanged:
+		f.stopWatching()
+		f.subsetChanged, f.stopWatching = f.x.watchSubset()
+		f.x.s.feeds.rejoin(f)
+	default:
+	}
+}
+
+// withinSubset takes the result of gathering events, and discards the events if an edge no longer
+// holds the feed's keys. Their IDs could make the client resume after changes that it has missed.
+// The feed then ends, and the client gets the error when it reconnects. A feed of only the held keys
+// could reconnect, so it gets a compacted event, which makes the client start again.
+func (f *feed) withinSubset(b []byte, err error) ([]byte, error) {
+	if err == nil {
+		if err = f.x.checkSubset(); err != nil {
+			b = b[:0]
+		}
+	}
+	if err == errSubsetChanged {
+		b = appendFeedCompacted(b[:0], &command.ReadInfo{Oldest: f.x.s.status.Status().Revision}, false)
+	}
+	return b, err
 }
 
 // rejectUnknownPosition checks whether the feed's position is above every revision that this

@@ -84,6 +84,15 @@ func (h *feedHub) join(f *feed, applied uint64) {
 	}
 }
 
+// rejoin makes a feed read from the store the changes that the hub has seen so far. On an edge, the
+// hub has skipped those that were outside the subset at the time.
+func (h *feedHub) rejoin(f *feed) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f.joined, f.since = h.joins, h.end
+	h.joins++
+}
+
 func (h *feedHub) leave(f *feed) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -186,7 +195,7 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 	h.mu.Lock()
 	end := h.end
 	h.mu.Unlock()
-	o := command.ReadOptions{Mode: command.ReadStale}
+	o := command.ReadOptions{Mode: command.ReadStale, Held: true}
 	if end.IsEnd() {
 		o.MinRevision, o.Wait, o.MayCome = end.Revision+1, hubWait, true
 	}

@@ -123,8 +123,11 @@ func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
 			a.Await = command.AwaitTimeout
 		}
 	}
-	if w.sites.wanted && !x.s.awaitSites(x.r.Context(), w.sites, revision) {
-		a.Await = command.AwaitTimeout
+	if w.sites.wanted {
+		if p, err := x.s.awaitSites(x.r.Context(), w.sites.sites, revision, w.sites.wait); err != nil {
+			a.Await = command.AwaitTimeout
+			a.MissingSites, a.MissingCount = p.missing(revision)
+		}
 	}
 	return a
 }
@@ -134,6 +137,7 @@ func (x *exchange) awaitInHeaders(w waits, revision uint64) {
 	a := x.await(w, revision)
 	if a.Await == command.AwaitTimeout {
 		x.setHeader("X-Holdfast-Await", command.AwaitTimeout)
+		x.missingHeaders(a.MissingSites, a.MissingCount)
 	}
 	if j := w.journals; j.need > 0 {
 		h := x.w.Header()

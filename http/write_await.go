@@ -2,7 +2,10 @@ package http
 
 import (
 	"context"
+	"errors"
+	"maps"
 	nethttp "net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,40 +16,67 @@ import (
 const (
 	// defaultAwait is how long a request waits for sites if it has no wait parameter.
 	defaultAwait = 5 * time.Second
-	// sitePollInterval is how often a waiting request checks the applied revisions of the servers.
-	// The servers report them twice a second.
-	sitePollInterval = 100 * time.Millisecond
+	// sitePollInterval is how often a waiting request checks the applied revisions of a few nodes.
+	// Members report them twice a second. See pollInterval for the other two constants.
+	sitePollInterval    = 100 * time.Millisecond
+	sitePollPerNode     = 500 * time.Microsecond
+	maxSitePollInterval = 2 * time.Second
+	// sitePollGrace is how long a poll may continue after the wait is over.
+	sitePollGrace = time.Second
+	// maxEdgeQueries is the number of patterns above which a poll asks once for all edges, instead
+	// of once for each pattern.
+	maxEdgeQueries = 4
+	// maxMissingSites is the maximum number of sites that a response names as lacking a write.
+	maxMissingSites = 20
+	// allSites is the pattern that matches every site.
+	allSites = "*"
 )
+
+// siteSet selects sites by their names, or by patterns.
+type siteSet []string
+
+// parseSiteSet parses a comma-separated list of names and patterns. It returns nil if any is empty.
+func parseSiteSet(list string) siteSet {
+	set := siteSet(strings.Split(list, ","))
+	if slices.Contains(set, "") {
+		return nil
+	}
+	return set
+}
+
+func (set siteSet) has(site string) bool {
+	return slices.ContainsFunc(set, func(pattern string) bool { return command.MatchSite(pattern, site) })
+}
 
 // awaitedSites describes the sites that must have applied a write before the node responds.
 type awaitedSites struct {
 	none   bool // do not wait even for this node
 	wanted bool
-	site   string // empty means all sites
+	sites  siteSet
 	wait   time.Duration
 }
 
-// parseAwait parses the await parameter. It fails for an unknown site, so that the error is
-// reported before anything is written.
+// parseAwait parses the await parameter. It fails for a name or pattern that matches no site, so
+// that the error is reported before anything is written.
 func (x *exchange) parseAwait() (a awaitedSites, err error) {
-	a.none = x.q.get(paramAwait) == "none"
+	v := x.q.get(paramAwait)
+	a.none = v == "none"
 	if a.wanted = x.q.has(paramAwait) && !a.none; !a.wanted {
 		return a, nil
 	}
 	if a.wait, err = x.siteWait(); err != nil {
 		return a, err
 	}
-	v := x.q.get(paramAwait)
 	if v == "all" {
+		a.sites = siteSet{allSites}
 		return a, nil
 	}
-	site, ok := strings.CutPrefix(v, "site:")
-	if !ok || site == "" {
-		return a, badRequest("Invalid await: " + strconv.Quote(v) + " must be none, all or site:NAME")
+	list, ok := strings.CutPrefix(v, "site:")
+	if a.sites = parseSiteSet(list); !ok || a.sites == nil {
+		return a, badRequest("Invalid await: " + strconv.Quote(v) + " must be none, all or site:NAME").
+			advise("NAME may be a pattern or a list, as in site:shop-*,east")
 	}
-	a.site = site
-	_, err = x.s.appliedAt(x.r.Context(), site)
-	return a, err
+	return a, x.s.checkSitesExist(x.r.Context(), a.sites)
 }
 
 // siteWait returns how long the request may wait for sites or journals.
@@ -56,100 +86,193 @@ func (x *exchange) siteWait() (time.Duration, error) {
 	return wait, err
 }
 
-// awaitSites waits until the sites have applied a revision, and reports whether they have. It
-// returns no error, because the write is already committed.
-func (s *Server) awaitSites(ctx context.Context, a awaitedSites, revision uint64) bool {
-	_, err := s.awaitSite(ctx, a.site, revision, a.wait)
-	return err == nil
+// checkSitesExist returns an error unless each name or pattern matches a site. It asks for the
+// edges only if the members leave a doubt.
+func (s *Server) checkSitesExist(ctx context.Context, set siteSet) error {
+	p := newSiteProgress()
+	err := s.addMembers(ctx, set, p)
+	if rest := p.unmatched(set); err == nil && len(rest) > 0 {
+		err = s.addEdges(ctx, rest, p)
+	}
+	if err != nil {
+		return err
+	}
+	return p.checkMatches(set)
 }
 
-// siteApplied holds the applied revisions of the servers of a site.
-type siteApplied struct {
-	Site    string
-	Applied uint64            // minimum over Servers
-	Servers map[string]uint64 // by server ID
-}
-
-// getApplied serves GET /v1/sites/NAME/applied. It waits until all servers of the site have applied
+// getApplied serves GET /v1/sites/NAME/applied. It waits until all nodes of the sites have applied
 // a revision.
 func (s *Server) getApplied(x *exchange) error {
-	site := strings.TrimSuffix(strings.TrimPrefix(x.r.URL.Path, "/v1/sites/"), "/applied")
+	name := strings.TrimSuffix(strings.TrimPrefix(x.r.URL.Path, "/v1/sites/"), "/applied")
 	index, err := x.q.index()
 	var wait time.Duration
 	if err == nil {
 		wait, err = x.siteWait()
 	}
+	set := parseSiteSet(name)
+	if err == nil && set == nil {
+		err = badRequest("Invalid site: " + strconv.Quote(name) + " contains an empty name")
+	}
 	if err != nil {
 		return err
 	}
-	var a siteApplied
+	var p siteProgress
 	err = x.whileAuthorized(x.r.Context(), func(ctx context.Context) (err error) {
-		a, err = s.awaitSite(ctx, site, index, wait)
+		p, err = s.awaitSites(ctx, set, index, wait)
 		return err
 	})
 	st := s.status.Status()
 	x.statusHeaders(&st)
 	if err != nil {
+		x.missingHeaders(p.missing(index))
 		return err
 	}
-	return x.replyValue(a)
+	return x.replyValue(struct {
+		Site    string
+		Applied uint64
+		Servers map[string]uint64
+	}{name, p.applied(), p.byNode})
 }
 
-// awaitSite waits until all servers of site have applied revision. An empty site means all sites.
-// It returns command.ErrRevisionNotReached if that takes longer than wait.
-func (s *Server) awaitSite(ctx context.Context, site string, revision uint64, wait time.Duration) (siteApplied, error) {
-	late := time.NewTimer(wait)
-	defer late.Stop()
-	look := time.NewTicker(sitePollInterval)
-	defer look.Stop()
+// missingHeaders sets the headers that name and count the sites that lack a revision.
+func (x *exchange) missingHeaders(sites string, count int) {
+	if count > 0 {
+		x.setHeader("X-Holdfast-Missing-Sites", sites)
+		x.setHeader("X-Holdfast-Missing-Count", strconv.Itoa(count))
+	}
+}
+
+// awaitSites waits until all nodes of the sites have applied revision. It returns
+// command.ErrRevisionNotReached if that takes longer than wait. With an error, it also returns the
+// last progress that it has seen.
+func (s *Server) awaitSites(ctx context.Context, set siteSet, revision uint64, wait time.Duration) (last siteProgress, err error) {
+	deadline := time.Now().Add(wait)
+	polls, cancel := context.WithDeadline(ctx, deadline.Add(sitePollGrace))
+	defer cancel()
 	for {
-		a, err := s.appliedAt(ctx, site)
-		if err != nil || a.Applied >= revision {
-			return a, err
+		began := time.Now()
+		p, err := s.progressOf(polls, set)
+		// A poll that fails is repeated, because it may only have lost its connection to a member.
+		if _, noSuchSite := errors.AsType[*problem](err); noSuchSite || err == nil && p.applied() >= revision {
+			return p, err
+		}
+		if err == nil {
+			last = p
+		}
+		switch late := time.Until(deadline) <= 0; {
+		case late && last.byNode != nil:
+			return last, command.ErrRevisionNotReached.With("waited for revision %d, but the nodes of site %s are at %d", revision, strings.Join(set, ","), last.applied())
+		case late:
+			return last, command.ErrRevisionNotReached.With("waited for revision %d, but the progress of the nodes is unknown: %v", revision, err)
 		}
 		select {
-		case <-look.C:
-		case <-late.C:
-			return a, command.ErrRevisionNotReached.With("waited for revision %d, but the nodes of %s are at %d", revision, a.name(), a.Applied)
+		case <-time.After(min(pollInterval(time.Since(began), len(last.byNode)), time.Until(deadline))):
 		case <-ctx.Done():
-			return a, ctx.Err()
+			return last, ctx.Err()
 		case <-s.stopping.Done():
-			return a, command.ErrStopping
+			return last, command.ErrStopping
 		}
 	}
 }
 
-func (a *siteApplied) name() string {
-	if a.Site == "" {
-		return "all sites"
-	}
-	return "site " + a.Site
+// pollInterval returns the pause after a poll that took the given time and covered the given number
+// of nodes. It grows with both, so that waiting writers do not keep the members busy.
+func pollInterval(took time.Duration, nodes int) time.Duration {
+	return min(max(sitePollInterval, 4*took, time.Duration(nodes)*sitePollPerNode), maxSitePollInterval)
 }
 
-// appliedAt returns the applied revisions of the servers of site, or of all servers if site is
-// empty.
-func (s *Server) appliedAt(ctx context.Context, site string) (siteApplied, error) {
-	sites, _, err := s.status.Sites(ctx)
-	if err != nil {
-		return siteApplied{}, err
+// siteProgress holds the applied revisions of the members and edges of some sites.
+type siteProgress struct {
+	byNode map[string]uint64 // by ID
+	bySite map[string]uint64 // the minimum over the site's nodes
+}
+
+func newSiteProgress() siteProgress {
+	return siteProgress{byNode: map[string]uint64{}, bySite: map[string]uint64{}}
+}
+
+func (p siteProgress) add(site, id string, applied uint64) {
+	p.byNode[id] = applied
+	if lowest, ok := p.bySite[site]; !ok || applied < lowest {
+		p.bySite[site] = applied
 	}
-	a := siteApplied{Site: site, Servers: map[string]uint64{}}
-	for i := range sites {
-		if site != "" && sites[i].Name != site {
-			continue
+}
+
+// applied returns the revision that all sites have applied. There must be at least one site.
+func (p siteProgress) applied() uint64 { return slices.Min(slices.Collect(maps.Values(p.bySite))) }
+
+// missing returns the number of sites that lack a revision, and a comma-separated list of the first
+// maxMissingSites of them.
+func (p siteProgress) missing(revision uint64) (list string, count int) {
+	sites := slices.DeleteFunc(slices.Sorted(maps.Keys(p.bySite)), func(site string) bool { return p.bySite[site] >= revision })
+	return strings.Join(sites[:min(len(sites), maxMissingSites)], ","), len(sites)
+}
+
+// unmatched returns the names and patterns in set that match none of the sites.
+func (p siteProgress) unmatched(set siteSet) siteSet {
+	return slices.DeleteFunc(slices.Clone(set), func(pattern string) bool {
+		if _, ok := p.bySite[pattern]; ok {
+			return true
 		}
-		for _, server := range sites[i].Servers {
-			if len(a.Servers) == 0 || server.Applied < a.Applied {
-				a.Applied = server.Applied
+		for site := range p.bySite {
+			if command.MatchSite(pattern, site) {
+				return true
 			}
-			a.Servers[server.ID] = server.Applied
 		}
-	}
-	if len(a.Servers) == 0 {
-		return a, &problem{
+		return false
+	})
+}
+
+// checkMatches returns an error if a name or pattern in set matches none of the sites.
+func (p siteProgress) checkMatches(set siteSet) error {
+	if rest := p.unmatched(set); len(rest) > 0 {
+		return &problem{
 			status: nethttp.StatusNotFound, code: codeUnknownSite,
-			text: "No such site: " + strconv.Quote(site), hint: "list the sites with holdfast sites",
+			text: "No such site: " + strconv.Quote(rest[0]), hint: "list the sites with holdfast sites",
 		}
 	}
-	return a, nil
+	return nil
+}
+
+// progressOf returns the progress of the sites in set, each of which must exist.
+func (s *Server) progressOf(ctx context.Context, set siteSet) (siteProgress, error) {
+	p := newSiteProgress()
+	if err := s.addMembers(ctx, set, p); err != nil {
+		return p, err
+	}
+	if err := s.addEdges(ctx, set, p); err != nil {
+		return p, err
+	}
+	return p, p.checkMatches(set)
+}
+
+func (s *Server) addMembers(ctx context.Context, set siteSet, p siteProgress) error {
+	sites, _, err := s.status.Sites(ctx)
+	for _, site := range sites {
+		if set.has(site.Name) {
+			for _, server := range site.Servers {
+				p.add(site.Name, server.ID, server.Applied)
+			}
+		}
+	}
+	return err
+}
+
+func (s *Server) addEdges(ctx context.Context, set siteSet, p siteProgress) error {
+	queries := set
+	if len(set) > maxEdgeQueries {
+		queries = siteSet{allSites}
+	}
+	for _, pattern := range queries {
+		all, err := s.cfg.Edges.Edges(ctx, pattern)
+		if err != nil {
+			return err
+		}
+		for _, e := range all.Edges {
+			if set.has(e.Site) {
+				p.add(e.Site, e.ID, e.Applied)
+			}
+		}
+	}
+	return nil
 }

@@ -24,6 +24,9 @@ func (x *exchange) parseJournaled() (a awaitedJournals, err error) {
 	if !x.q.has(paramJournaled) {
 		return a, nil
 	}
+	if err := x.s.notOnEdge("waiting for a journal"); err != nil {
+		return a, err
+	}
 	if x.s.cfg.Backups == nil {
 		return a, command.ErrUnknownJournal
 	}

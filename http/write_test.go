@@ -351,7 +351,7 @@ func TestGetApplied_WaitsForSiteRevision(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
-		if _, err := s.awaitSite(ctx, "east", 9, time.Hour); fmt.Sprint(err) != "context canceled" {
+		if _, err := s.awaitSites(ctx, siteSet{"east"}, 9, time.Hour); fmt.Sprint(err) != "context canceled" {
 			t.Errorf("a client that went away: %v", err)
 		}
 	})

@@ -1,0 +1,129 @@
+package http
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	// edgeCountsRefresh is the age at which a scrape has the edges counted again, and
+	// edgeCountsTimeout is how long that may take.
+	edgeCountsRefresh = 10 * time.Second
+	edgeCountsTimeout = 10 * time.Second
+	// edgeCountsWait is how long a scrape waits for new counts. It then uses the previous ones,
+	// unless they are older than edgeCountsExpiry.
+	edgeCountsWait   = 500 * time.Millisecond
+	edgeCountsExpiry = 3 * time.Minute
+	// staleEdgeSeconds is the staleness above which an edge counts as stale.
+	staleEdgeSeconds = 30
+)
+
+// edgeCounts summarizes the cluster's edges, so that the number of metrics does not grow with them.
+type edgeCounts struct {
+	byState map[string]int
+	// fed counts the edges that are connected directly to each member.
+	fed                     map[string]int
+	unreachableSites, stale int
+}
+
+func countEdges(edges []command.Edge) *edgeCounts {
+	c := &edgeCounts{byState: map[string]int{command.EdgeLevel: 0, command.EdgeCatchingUp: 0, command.EdgeUnreachable: 0}, fed: map[string]int{}}
+	isEdge, reachable := map[string]bool{}, map[string]bool{}
+	for _, e := range edges {
+		isEdge[e.Name] = true
+		reachable[e.Site] = reachable[e.Site] || e.State != command.EdgeUnreachable
+	}
+	for _, e := range edges {
+		if c.byState[e.State]++; e.State == command.EdgeUnreachable {
+			continue
+		}
+		if e.Upstream != "" && !isEdge[e.Upstream] {
+			c.fed[e.Upstream]++
+		}
+		if e.Staleness < 0 || e.Staleness > staleEdgeSeconds {
+			c.stale++
+		}
+	}
+	for _, ok := range reachable {
+		if !ok {
+			c.unreachableSites++
+		}
+	}
+	return c
+}
+
+// edgeCounter caches the edgeCounts, because collecting them involves every member.
+type edgeCounter struct {
+	registry EdgeRegistry
+
+	mu             sync.Mutex
+	counts         *edgeCounts
+	began, counted time.Time     // of the last attempt, and of the last successful one
+	done           chan struct{} // closed when the last attempt has ended
+}
+
+// get returns recent counts, or nil if there are none.
+func (c *edgeCounter) get() *edgeCounts {
+	c.mu.Lock()
+	if time.Since(c.began) >= edgeCountsRefresh {
+		c.began, c.done = time.Now(), make(chan struct{})
+		go c.count(c.done)
+	}
+	done := c.done
+	c.mu.Unlock()
+	select {
+	case <-done:
+	case <-time.After(edgeCountsWait):
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.counted) > edgeCountsExpiry {
+		return nil
+	}
+	return c.counts
+}
+
+func (c *edgeCounter) count(done chan<- struct{}) {
+	defer close(done)
+	ctx, cancel := context.WithTimeout(context.Background(), edgeCountsTimeout)
+	defer cancel()
+	if all, err := c.registry.Edges(ctx, allSites); err == nil {
+		counts := countEdges(all.Edges)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.counts, c.counted = counts, time.Now()
+	}
+}
+
+// ofEdges returns a gauge that the leader exports while it has counts of the edges.
+func ofEdges(name, help string, value func(*edgeCounts) int) nodeMetric {
+	return optional(name, help, func(s *scrape) float64 {
+		if s.edges == nil {
+			return -1
+		}
+		return float64(value(s.edges))
+	})
+}
+
+// ofEdgesBy is like ofEdges for a gauge with one label.
+func ofEdgesBy(name, help, label string, values func(*edgeCounts) map[string]int) nodeMetric {
+	return nodeMetric{name, help, []string{label}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
+		if s.edges != nil {
+			for label, n := range values(s.edges) {
+				put(float64(n), label)
+			}
+		}
+	}}
+}
+
+var edgeMetrics = []nodeMetric{
+	ofEdgesBy("edges", "Number of edges in the cluster that are in the state. Leader only.", "state", func(c *edgeCounts) map[string]int { return c.byState }),
+	ofEdgesBy("edges_fed", "Number of edges that are connected directly to the member. Leader only.", "upstream", func(c *edgeCounts) map[string]int { return c.fed }),
+	ofEdges("edges_stale", "Number of connected edges whose staleness is above 30 seconds or unknown. Leader only.", func(c *edgeCounts) int { return c.stale }),
+	ofEdges("edge_sites_unreachable", "Number of sites whose edges are all unreachable. Leader only.", func(c *edgeCounts) int { return c.unreachableSites }),
+}

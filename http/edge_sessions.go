@@ -1,0 +1,51 @@
+package http
+
+import (
+	"errors"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// isNotHeld reports whether err means that this node's replica lacks a session. An edge has only
+// the sessions of its own site.
+func isNotHeld(err error) bool {
+	return errors.Is(err, command.ErrSessionNotFound) || errors.Is(err, command.ErrOutsideSubset)
+}
+
+// checkSessionIsHeld returns an error if this node is an edge, and would report a session as
+// missing that may exist at another site.
+func (x *exchange) checkSessionIsHeld(id string) error {
+	if !x.s.isEdge() {
+		return nil
+	}
+	look := func() error {
+		_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+			_, err := v.Session(id)
+			return err
+		})
+		return err
+	}
+	if !isNotHeld(look()) {
+		return nil // the request's own read reports any other error
+	}
+	// The session may belong to this site, and arrive with the state that the request asks for.
+	if err := x.readBarrier(); err != nil || !isNotHeld(look()) {
+		return err
+	}
+	return x.s.cfg.Edge.CheckSession(x.r.Context(), id)
+}
+
+// checkNodeIsAtSite returns command.ErrOutsideSubset if this node is an edge, and the named node is
+// not an edge of the same site.
+func (x *exchange) checkNodeIsAtSite(name string) error {
+	if !x.s.isEdge() {
+		return nil
+	}
+	edge, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.EdgeRecord, error) {
+		return command.ReadEdge(v, name)
+	})
+	if site := x.s.status.Status().Site; err == nil && (edge.ID == "" || edge.Site != site) {
+		err = command.ErrOutsideSubset.With("it has only the sessions of site %s, and %q is not an edge of that site", site, name)
+	}
+	return err
+}

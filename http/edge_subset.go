@@ -1,0 +1,150 @@
+package http
+
+import (
+	"context"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// headerHeld marks a listing that an edge has limited to the keys that it holds.
+const headerHeld = "X-Holdfast-Held"
+
+// errSubsetChanged ends a request with the held parameter. Keys have appeared or disappeared
+// without a change in history, so the rest of the response would not fit the client's state.
+var errSubsetChanged = command.ErrOutsideSubset.With("its subset changed during the request, so list the keys again")
+
+// listingStore is the Store of a request that lists keys at an edge. A handler may read several
+// times, and some of those reads touch no key. The store therefore checks the subset in every read.
+// It lies below the guard, which skips the scan of a prefix that the token may not read.
+type listingStore struct {
+	Store
+	status StatusSource
+	// prefixes are the prefixes that the request lists, preceded by the token's root.
+	prefixes []string
+	// held is set if the request accepts a listing of only the held keys. began is then the part of
+	// the subset that it covered at its start.
+	held  bool
+	began command.Subset
+}
+
+// beginListing must be called before a handler reads the keys under the prefixes. It parses the
+// held parameter, and on an edge it puts a listingStore in front of the node.
+func (x *exchange) beginListing(prefixes ...string) error {
+	held, err := x.q.boolean(paramHeld)
+	if err != nil || !x.s.isEdge() {
+		return err
+	}
+	below := &x.store
+	if x.guard != nil {
+		below = &x.guard.store
+	}
+	l := &listingStore{Store: *below, status: x.s.status, held: held}
+	for _, prefix := range prefixes {
+		l.prefixes = append(l.prefixes, x.root()+prefix)
+	}
+	if held {
+		l.began = l.covered()
+		x.setHeader(headerHeld, "true")
+	}
+	*below = l
+	return nil
+}
+
+// covered returns the part of the edge's subset that is under the listed prefixes.
+func (l *listingStore) covered() command.Subset {
+	if edge := l.status.ReplicaStatus().Edge; edge != nil {
+		return edge.Subset.Intersect(command.NewSubset(l.prefixes...))
+	}
+	return nil
+}
+
+// Read implements Store.
+func (l *listingStore) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
+	if o.Held = l.held; l.held {
+		info, err := l.Store.Read(ctx, o, fn)
+		if err == nil && !slices.Equal(l.covered(), l.began) {
+			err = errSubsetChanged
+		}
+		return info, err
+	}
+	return l.Store.Read(ctx, o, func(v command.View) error {
+		for _, prefix := range l.prefixes {
+			if err := v.ScanKeys(prefix, "", func(string, uint64) bool { return false }); err != nil {
+				return err
+			}
+		}
+		return fn(v)
+	})
+}
+
+// Export implements Store. It reads one page at a time, so that no view is open while fn waits for
+// the client.
+func (l *listingStore) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
+	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
+	var page []command.Record
+	for after, more := "", true; more; {
+		_, err := l.Read(ctx, o, func(v command.View) error {
+			size := 0
+			page, more = page[:0], false
+			return v.ScanAt(prefix, after, revision, func(rec command.Record) bool {
+				rec.Value = slices.Clone(rec.Value)
+				page, size = append(page, rec), size+len(rec.Key)+len(rec.Value)+entryOverhead
+				more = size >= streamPiece
+				return !more
+			})
+		})
+		if err != nil {
+			return err
+		}
+		for _, rec := range page {
+			if err := fn(rec); err != nil {
+				return err
+			}
+			after = rec.Key
+		}
+	}
+	return nil
+}
+
+// watchSubset returns a channel that is closed when the edge's subset may have changed. Such a
+// change wakes all watches, so this one names a target that rarely changes otherwise. On a member
+// the channel is nil. The caller must call stop once.
+func (x *exchange) watchSubset() (changed <-chan struct{}, stop func()) {
+	if !x.s.isEdge() {
+		return nil, func() {}
+	}
+	return x.store.Watch(command.Target{Kind: command.TargetMembers})
+}
+
+// checkSubset returns an error if an edge can no longer serve the listing that the request began.
+func (x *exchange) checkSubset() error {
+	if !x.s.isEdge() {
+		return nil
+	}
+	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
+	return err
+}
+
+// whileListed calls wait with a context that is canceled when the edge's subset may have changed.
+// It reports whether wait returned true or was interrupted for that reason.
+func (x *exchange) whileListed(wait func(context.Context) bool) bool {
+	if !x.s.isEdge() {
+		return wait(x.r.Context())
+	}
+	changed, stop := x.watchSubset()
+	defer stop()
+	if x.checkSubset() != nil {
+		return false
+	}
+	ctx, cancel := context.WithCancel(x.r.Context())
+	defer cancel()
+	go func() {
+		select {
+		case <-changed:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return wait(ctx) || ctx.Err() != nil && x.r.Context().Err() == nil
+}
