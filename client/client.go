@@ -249,6 +249,15 @@ type Meta struct {
 	// Journaled is a comma-separated list of the journals, among those named in the Journaled
 	// option, that have the write on disk.
 	Journaled string
+	// MissingCount is the number of sites that had not confirmed a write when the wait of the Await
+	// option timed out. MissingSites is a comma-separated list of the first 20 of them.
+	MissingSites string
+	MissingCount int
+	// Held reports that an edge has limited a listing to the keys that it holds; see the Held option.
+	Held bool
+	// Edge reports that the responding node is an edge. It is set only by Sites, Edges and
+	// ReplicaStatus.
+	Edge bool
 }
 
 // request describes an API request independently of the server and the connection that carry it.

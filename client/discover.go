@@ -27,13 +27,20 @@ const (
 // Ready servers come first in the list, in order of response time, followed by the other members.
 // Configured addresses that match no member come last. Discover updates the list soon after the
 // membership changes, and otherwise about every 30 seconds. It retries failed requests.
+//
+// While an edge responds to Discover, the client uses only the configured addresses. An edge site
+// often has no route to the client ports of the members.
 func (c *Client) Discover(ctx context.Context) error {
 	var index uint64
 	for {
 		sites, meta, err := c.sitesSince(ctx, index)
 		if err == nil {
 			index = meta.Index
-			c.setServers(c.sortByLatency(ctx, sites))
+			if !meta.Edge {
+				c.setServers(c.sortByLatency(ctx, sites))
+			} else if !slices.Equal(c.Servers(), c.Addresses()) {
+				c.setServers(nil)
+			}
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -47,6 +48,10 @@ var failures = map[string]failure{
 	command.ErrDamaged.Code:            elsewhere,
 	command.ErrDiverged.Code:           elsewhere,
 	command.ErrAhead.Code:              elsewhere,
+
+	// The node is an edge, which serves only some keys and routes.
+	command.ErrOutsideSubset.Code: elsewhere,
+	command.ErrNotOnEdge.Code:     elsewhere,
 
 	// The node or the link to it is overloaded.
 	command.ErrBusy.Code:   elsewhere,
@@ -140,6 +145,11 @@ func (c *Client) failover(ctx context.Context, r request, try func(server) (sent
 		fromNode, failed := apiErr != nil && !apiErr.foreign && !apiErr.fromProxy(), failureOf(err)
 		if fromNode && (failed == final || r.scope != anyServer) {
 			return err
+		}
+		if fromNode && apiErr.Status == http.StatusMisdirectedRequest {
+			// The edge is healthy, so later requests start there again.
+			rejection = cmp.Or(rejection, err)
+			continue
 		}
 		c.skipServer(s)
 		switch unsafe := r.write && sent && failed == uncertain; {

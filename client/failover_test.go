@@ -23,7 +23,7 @@ var codesByMeaning = map[string]string{
 	// Nothing was done, and another node may succeed.
 	"elsewhere": `no_leader not_leader stopping fenced busy too_stale revision_not_reached history_away damaged diverged
 		behind paused not_ready ahead went_back stale_epoch removed wrong_cluster wrong_identity wrong_certificate tls_required
-		command_level too_many_requests too_many_connections request_stalled`,
+		command_level too_many_requests too_many_connections request_stalled outside_subset not_on_edge`,
 	// The node failed, and a write may have happened.
 	"uncertain": `outcome_unknown peer_failed request_cancelled internal`,
 	// Every node would respond in the same way.

@@ -47,6 +47,14 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.AwaitTimeout, m.Behind = value == "timeout", value == "behind"
 		case "X-Holdfast-Journaled":
 			m.Journaled = value
+		case "X-Holdfast-Missing-Sites":
+			m.MissingSites = value
+		case "X-Holdfast-Missing-Count":
+			m.MissingCount = int(number(value))
+		case "X-Holdfast-Held":
+			m.Held = value == "true"
+		case "X-Holdfast-Edge":
+			m.Edge = value == "true"
 		case "X-Holdfast-Fresh-As-Of":
 			m.FreshAsOf, _ = time.Parse(time.RFC3339, value)
 		}

@@ -168,10 +168,12 @@ func IdempotencyKey(key string) WriteOption {
 	return func(o *writeOptions) { o.idempotencyKey = key }
 }
 
-// Await delays the response to a write until all servers at site have applied the write, or until d
-// has passed. An empty site means all sites. If d is zero, the server waits for 5 seconds.
+// Await delays the response to a write until all members and edges at site have applied the write,
+// or until d has passed. The site may also be a pattern, or a comma-separated list such as
+// "shop-*,east". An empty site means all sites. If d is zero, the server waits for 5 seconds.
 //
-// A timeout is not an error, because the write is committed regardless. It sets Meta.AwaitTimeout.
+// A timeout is not an error, because the write is committed regardless. It sets Meta.AwaitTimeout,
+// and Meta.MissingSites names the sites that have not confirmed the write.
 func Await(site string, d time.Duration) WriteOption {
 	return func(o *writeOptions) {
 		if site == "" {

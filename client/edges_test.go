@@ -1,0 +1,111 @@
+package client
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// shop plays the edge till, which holds in/, and the member home. It records the requests.
+type shop struct{ requests []string }
+
+func (s *shop) RoundTrip(r *http.Request) (*http.Response, error) {
+	s.requests = append(s.requests, r.URL.Host+r.URL.RequestURI())
+	w, edge := httptest.NewRecorder(), r.URL.Host == "till"
+	w.Header().Set("X-Consul-Index", "1")
+	switch path := r.URL.Path; {
+	case r.URL.Query().Has("index"):
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	case path == "/v1/sites":
+		w.Header().Set("X-Holdfast-Edge", "true")
+		io.WriteString(w, `[{"Name":"home","Servers":[{"Name":"n1","HTTP":"home"}]}]`)
+	case path == edgesPath && !edge:
+		w.WriteHeader(http.StatusNotFound)
+		io.WriteString(w, `{"error":"unknown_path","message":"Invalid path"}`)
+	case path == edgesPath:
+		io.WriteString(w, `{"Edges":[{"Name":"till","State":"level"}]}`)
+	case r.Method != http.MethodGet:
+		w.Header().Set("X-Holdfast-Missing-Sites", "a,b")
+		w.Header().Set("X-Holdfast-Missing-Count", "30")
+		io.WriteString(w, "true")
+	case r.URL.Query().Has("held"):
+		w.Header().Set("X-Holdfast-Held", "true")
+		io.WriteString(w, `["in/a"]`)
+	case edge && !strings.HasPrefix(path, "/v1/kv/in/"):
+		w.WriteHeader(http.StatusMisdirectedRequest)
+		io.WriteString(w, `{"error":"outside_subset","message":"not held"}`)
+	default:
+		io.WriteString(w, `[{"Key":"a"}]`)
+	}
+	return w.Result(), nil
+}
+
+func (s *shop) client(t *testing.T, addresses ...string) *Client {
+	c, err := New(Config{Addresses: addresses, HTTP: &http.Client{Transport: s}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestFailover_LeavesEdgeOnlyForMisdirectedRequest(t *testing.T) {
+	var s shop
+	c := s.client(t, "till", "home")
+	for _, step := range [][2]string{{"in/a", "till"}, {"out/a", "home"}, {"in/a", "till"}} {
+		if _, meta, err := c.Get(t.Context(), step[0]); err != nil || meta.Address != step[1] {
+			t.Errorf("%s was served by %q: %v", step[0], meta.Address, err)
+		}
+	}
+	c = s.client(t, "till")
+	_, _, err := c.Get(t.Context(), "out/a")
+	for _, err := range []error{err, c.Watch(t.Context(), "out/", Start{}, nil)} {
+		if !errors.Is(err, command.ErrOutsideSubset) {
+			t.Errorf("without another address: %v", err)
+		}
+	}
+}
+
+func TestDiscover_KeepsAddressesOfEdges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s shop
+		c := s.client(t, "till")
+		go c.Discover(t.Context())
+		synctest.Wait()
+		if got := c.Servers(); !slices.Equal(got, []string{"till"}) || len(s.requests) != 2 {
+			t.Errorf("the servers are %v after %v", got, s.requests)
+		}
+	})
+}
+
+func TestEdges_SendsRequestsAndParsesResponses(t *testing.T) {
+	var s shop
+	c, ctx := s.client(t, "till"), t.Context()
+	if all, _, err := c.Edges(ctx, EdgeFilter{Site: "shop", Behind: 7}); err != nil || len(all.Edges) != 1 {
+		t.Errorf("Edges: %v, %v", all, err)
+	}
+	if err := c.RemoveEdge(ctx, "old"); err != nil {
+		t.Error(err)
+	}
+	if _, meta, err := c.Keys(ctx, "", "", Held()); err != nil || !meta.Held {
+		t.Errorf("Keys: %+v, %v", meta, err)
+	}
+	if _, meta, err := c.Put(ctx, "a", nil, Await("a,b", time.Second)); err != nil || meta.MissingSites != "a,b" || meta.MissingCount != 30 {
+		t.Errorf("Put: %+v, %v", meta, err)
+	}
+	want := []string{"till/v1/edges?behind=7&site=shop", "till/v1/edges/old", "till/v1/kv/?held=&keys=", "till/v1/kv/a?await=site%3Aa%2Cb&wait=1s"}
+	if !slices.Equal(s.requests, want) {
+		t.Errorf("sent %q", s.requests)
+	}
+	if all, _, err := s.client(t, "home").Edges(ctx, EdgeFilter{}); err != nil || len(all.Edges) > 0 {
+		t.Errorf("an old server: %v, %v", all, err)
+	}
+}
