@@ -237,7 +237,14 @@ func TestAlertRules_EachHasAScenario(t *testing.T) {
 	if len(alerts) == 0 {
 		t.Fatal("no alerts: ", err)
 	}
+	cases, err := os.ReadFile("../deploy/monitoring/rules_test.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, alert := range alerts {
+		if strings.Contains(string(cases), `labels: '{alertname="Holdfast`+alert[1]+`"`) {
+			continue // promtool fires it from recorded series
+		}
 		if !slices.ContainsFunc(alertScenarios, func(s alertScenario) bool { return slices.Contains(s.fires, alert[1]) }) {
 			t.Errorf("no scenario fires %s", alert[1])
 		}

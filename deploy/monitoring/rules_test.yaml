@@ -22,3 +22,28 @@ tests:
       - expr: count by (job) (ALERTS{alertname="HoldfastMetricsAbsent", alertstate="firing"})
         eval_time: 25m
         exp_samples: [{labels: '{job="holdfast-a"}', value: 1}, {labels: '{job="holdfast-b"}', value: 1}]
+  - name: an edge site is unreachable, and later another edge is stale
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_edge_sites_unreachable{job="holdfast", instance="n1"}', values: 1x12 0x20}
+      - {series: 'holdfast_edges_stale{job="holdfast", instance="n1"}', values: 0x12 1x20}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"HoldfastEdge.*", alertstate="firing"})
+        eval_time: 11m
+        exp_samples: [{labels: '{alertname="HoldfastEdgeSiteUnreachable"}', value: 1}]
+      - expr: count by (alertname) (ALERTS{alertname=~"HoldfastEdge.*", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="HoldfastEdgeStale"}', value: 1}]
+  - name: an edge does not count as a voter
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_raft_voters{job="holdfast-a", instance="n1"}', values: 2x10}
+      - {series: 'holdfast_raft_leader{job="holdfast-a", instance="n1"}', values: 1x10}
+      - {series: 'holdfast_replica_status{job="holdfast-a", instance="n1", mode="leader", status="level"}', values: 1x10}
+      - {series: 'holdfast_replica_status{job="holdfast-a", instance="till", mode="edge", status="level"}', values: 1x10}
+      - {series: 'holdfast_replica_status{job="holdfast-b", instance="till", mode="edge", status="cut-off"}', values: 1x10}
+      - {series: 'holdfast_raft_known_leader{job="holdfast-b", instance="till"}', values: 0x10}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertname=~"HoldfastVoterMissing|HoldfastNoLeader", alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="HoldfastVoterMissing", job="holdfast-a"}', value: 1}]

@@ -1,6 +1,6 @@
 # The source of the alerting rules, the dashboards and the runbook docs/reference/alerts.md, which `make
 # monitoring` generates. Each Prometheus job is one cluster, and has "holdfast" in its name. Each alert needs
-# a scenario in cluster-tests/alerts_linux_test.go.
+# a scenario in cluster-tests/alerts_linux_test.go, or a case in rules_test.yaml.
 
 records:
   - record: job_route:holdfast_http_requests:rate5m
@@ -17,7 +17,7 @@ records:
 alerts:
   - name: HoldfastNoLeader
     severity: critical
-    expr: max by (job) (holdfast_raft_known_leader and on (job, instance) holdfast_replica_status{mode!="learner"}) == 0
+    expr: max by (job) (holdfast_raft_known_leader and on (job, instance) holdfast_replica_status{mode!~"learner|edge"}) == 0
     for: 30s
     summary: No voter knows of a leader, so writes fail.
     cause: A majority of the voters is down, or the voters cannot reach each other.
@@ -52,7 +52,7 @@ alerts:
     severity: critical
     expr: >-
       max by (job) (holdfast_raft_voters and holdfast_raft_leader == 1)
-      > count by (job) (holdfast_replica_status{mode!="learner", status=~"level|catching-up"})
+      > count by (job) (holdfast_replica_status{mode!~"learner|edge", status=~"level|catching-up"})
     for: 5m
     summary: At least one voter is not working.
     cause: >-
@@ -117,6 +117,28 @@ alerts:
     summary: A learner is so far behind that it will soon need a state transfer.
     cause: The learner's lag is more than 80% of the log that the leader retains.
     remedy: Restart or reconnect the learner, or raise `--log-retention` and `--log-retention-outage`.
+  - name: HoldfastEdgeSiteUnreachable
+    severity: warning
+    expr: max by (job) (holdfast_edge_sites_unreachable) > 0
+    for: 10m
+    summary: At least one site has edges, but none of them is connected to a member.
+    cause: >-
+      The site's link is down, all of its edges are stopped, or the members reject them. Edges that are running keep
+      serving stale reads.
+    remedy: >-
+      Run `holdfast edges` to find the sites, and `holdfast doctor` at one of their edges to see the reason. If a site is
+      permanently closed, remove its edges with `holdfast edges remove`.
+  - name: HoldfastEdgeStale
+    severity: warning
+    expr: max by (job) (holdfast_edges_stale) > 0
+    for: 10m
+    summary: An edge is connected, but its replica may be more than 30 seconds out of date.
+    cause: >-
+      The site's link has too little bandwidth, the edge cannot write its disk, or the member that feeds it is cut off
+      from the leader.
+    remedy: >-
+      Run `holdfast edges` to see each stale edge with its upstream and its problem. If the edge is fetching its subset,
+      wait for it to finish.
   - name: HoldfastCopyWrong
     severity: critical
     expr: holdfast_replica_diverged + holdfast_damaged_ranges > 0
@@ -286,6 +308,7 @@ dashboards:
       - {title: Staleness, unit: s, expr: "holdfast_replica_staleness_seconds{$here}"}
       - {title: Learner lag, unit: bytes, legend: "{{learner}}", expr: "max by (learner) (holdfast_learner_lag_bytes{$here})"}
       - {title: Learner lag as a share of the retained log, unit: percentunit, legend: "{{learner}}", expr: "max by (learner) (holdfast_learner_log_used_ratio{$here})"}
+      - {title: Edges, legend: "{{state}}", expr: "max by (state) (holdfast_edges{$here})"}
       - {title: Journal lag in revisions, legend: "{{journal}}", expr: "max by (journal) (holdfast_journal_lag_revisions{$here})"}
       - {title: Journal size, unit: bytes, legend: "{{journal}}", expr: "max by (journal) (holdfast_journal_size_bytes{$here})"}
       - {title: Time since the last trial restore, unit: s, legend: age, expr: "time() - max(holdfast_backup_check_timestamp_seconds{$here} != 0)"}

@@ -12,7 +12,7 @@ groups:
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastnoleader
           summary: No voter knows of a leader, so writes fail.
-        expr: max by (job) (holdfast_raft_known_leader and on (job, instance) holdfast_replica_status{mode!="learner"}) == 0
+        expr: max by (job) (holdfast_raft_known_leader and on (job, instance) holdfast_replica_status{mode!~"learner|edge"}) == 0
         for: 30s
         labels:
           severity: critical
@@ -36,7 +36,7 @@ groups:
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastvotermissing
           summary: At least one voter is not working.
-        expr: max by (job) (holdfast_raft_voters and holdfast_raft_leader == 1) > count by (job) (holdfast_replica_status{mode!="learner", status=~"level|catching-up"})
+        expr: max by (job) (holdfast_raft_voters and holdfast_raft_leader == 1) > count by (job) (holdfast_replica_status{mode!~"learner|edge", status=~"level|catching-up"})
         for: 5m
         labels:
           severity: critical
@@ -96,6 +96,22 @@ groups:
         for: 5m
         labels:
           severity: info
+      - alert: HoldfastEdgeSiteUnreachable
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastedgesiteunreachable
+          summary: At least one site has edges, but none of them is connected to a member.
+        expr: max by (job) (holdfast_edge_sites_unreachable) > 0
+        for: 10m
+        labels:
+          severity: warning
+      - alert: HoldfastEdgeStale
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastedgestale
+          summary: An edge is connected, but its replica may be more than 30 seconds out of date.
+        expr: max by (job) (holdfast_edges_stale) > 0
+        for: 10m
+        labels:
+          severity: warning
       - alert: HoldfastCopyWrong
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastcopywrong
