@@ -159,6 +159,7 @@ order.`,
 	conn.Add(cmd)
 	reads.add(cmd)
 	reads.addRev(cmd)
+	reads.addHeld(cmd)
 	cmd.Flags().BoolVarP(&long, "long", "l", false, "print a table with flags, sizes and revisions, or full records with --json")
 	cmd.Flags().BoolVar(&keys, "keys", false, "print only key names (the default)")
 	cmd.Flags().BoolVar(&count, "count", false, "print only the number of keys")
@@ -245,7 +246,7 @@ type writeReport struct {
 func newKVPut() *cobra.Command {
 	var (
 		conn       cliutil.Conn
-		journaled  journaledFlags
+		waits      waitFlags
 		cas, flags uint64
 	)
 	cmd := &cobra.Command{
@@ -261,7 +262,7 @@ on disk at a majority of the voters.`,
   holdfast kv put --cas 0 app/owner team-a`,
 		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := journaled.options(cmd)
+			opts, err := waits.options(cmd)
 			if err != nil {
 				return err
 			}
@@ -279,7 +280,7 @@ on disk at a majority of the voters.`,
 			}
 			ok, meta, err := c.Put(cmd.Context(), args[0], value, opts...)
 			if err == nil && ok {
-				err = journaled.checkWrite(meta)
+				err = waits.checkWrite(meta)
 			}
 			if err != nil {
 				return err
@@ -292,7 +293,7 @@ on disk at a majority of the voters.`,
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	journaled.add(cmd)
+	waits.add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
 	return cmd
@@ -301,7 +302,7 @@ on disk at a majority of the voters.`,
 func newKVDelete() *cobra.Command {
 	var (
 		conn         cliutil.Conn
-		journaled    journaledFlags
+		waits        waitFlags
 		recurse, all bool
 		yes          bool
 		cas          uint64
@@ -328,7 +329,7 @@ KEY ("") matches every key, and also requires --all.`,
 			if yes && !recurse {
 				return problem.New("remove it", "--yes only applies to --recurse")
 			}
-			opts, err := journaled.options(cmd)
+			opts, err := waits.options(cmd)
 			if err != nil {
 				return err
 			}
@@ -350,7 +351,7 @@ KEY ("") matches every key, and also requires --all.`,
 				}
 				meta, err := c.DeleteTree(cmd.Context(), args[0], opts...)
 				if err == nil {
-					err = journaled.checkWrite(meta)
+					err = waits.checkWrite(meta)
 				}
 				if err != nil {
 					return err
@@ -366,7 +367,7 @@ KEY ("") matches every key, and also requires --all.`,
 			_, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
 			ok, meta, err := c.Delete(cmd.Context(), args[0], opts...)
 			if err == nil && ok {
-				err = journaled.checkWrite(meta)
+				err = waits.checkWrite(meta)
 			}
 			if err != nil {
 				return err
@@ -382,7 +383,7 @@ KEY ("") matches every key, and also requires --all.`,
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	journaled.add(cmd)
+	waits.add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key")

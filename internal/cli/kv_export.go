@@ -98,6 +98,7 @@ contains only the keys that the token can read.`,
 	conn.Add(cmd)
 	reads.add(cmd)
 	reads.addRev(cmd)
+	reads.addHeld(cmd)
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")

@@ -33,11 +33,11 @@ type importReport struct {
 
 func newKVImport() *cobra.Command {
 	var (
-		conn      cliutil.Conn
-		journaled journaledFlags
-		prefix    string
-		timeout   time.Duration
-		batch     cliutil.ByteSize = client.DefaultBatchBytes
+		conn    cliutil.Conn
+		waits   waitFlags
+		prefix  string
+		timeout time.Duration
+		batch   cliutil.ByteSize = client.DefaultBatchBytes
 	)
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
@@ -67,7 +67,7 @@ records that were already imported change nothing.
 			if batch < 1 {
 				return problem.New("use a size such as 4MiB", "--batch must be positive, not %v", batch)
 			}
-			opts, err := journaled.options(cmd)
+			opts, err := waits.options(cmd)
 			if err != nil {
 				return err
 			}
@@ -104,7 +104,7 @@ records that were already imported change nothing.
 			if err != nil {
 				return stoppedImport(err, done)
 			}
-			if err := journaled.check(done.Awaited, done.Index); err != nil && done.Records > 0 {
+			if err := waits.check(done.Awaited, done.Index); err != nil && done.Records > 0 {
 				return err
 			}
 			report := importReport{Records: done.Records, Bytes: done.Bytes, Index: done.Index, Retries: done.Retries, Seconds: p.Elapsed().Seconds()}
@@ -119,7 +119,7 @@ records that were already imported change nothing.
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	journaled.add(cmd)
+	waits.add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")

@@ -23,7 +23,7 @@ type readFlags struct {
 	minIndex          uint64
 	rev               uint64
 	wait              time.Duration
-	verbose           bool
+	verbose, held     bool
 }
 
 func (f *readFlags) add(cmd *cobra.Command) {
@@ -45,6 +45,11 @@ func (f *readFlags) addMode(cmd *cobra.Command) {
 // addRev adds --rev, for commands that can also read history.
 func (f *readFlags) addRev(cmd *cobra.Command) {
 	cmd.Flags().Uint64Var(&f.rev, "rev", 0, "past revision to read from history")
+}
+
+// addHeld adds --held, for commands that list keys.
+func (f *readFlags) addHeld(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.held, "held", false, "at an edge, include only the keys that it holds instead of failing")
 }
 
 // open validates the read flags, and returns a client and the options for its reads.
@@ -92,6 +97,9 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 	}
 	if f.rev > 0 {
 		opts = append(opts, client.AtRevision(f.rev, f.wait))
+	}
+	if f.held {
+		opts = append(opts, client.Held())
 	}
 	return opts, nil
 }

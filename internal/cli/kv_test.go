@@ -402,6 +402,8 @@ func TestReplica_ListPauseAndResume(t *testing.T) {
 	var orders []string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Method + " " + r.URL.Path {
+		case "GET /v1/edges":
+			_, _ = io.WriteString(w, `{"Edges":[]}`)
 		case "GET /v1/replicas":
 			_, _ = io.WriteString(w, `[{"ID":"e1-0","Name":"e1","Site":"east","Status":"paused","LastSeenTimestamp":"","LastRequest":"probe","RemoteAddress":"::1","RemotePort":9,
 				"TransferredEntries":1200,"TransferredBytes":2048,"SnapshotsSent":1,"DeltasSent":2,"Lag":{"Entries":3,"Bytes":99,"Seconds":-1,"ETA":2},"Log":{"Distance":7,"Used":0.85,"ExpiresIn":60,"Warning":true}},
@@ -442,6 +444,8 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 			_, _ = io.WriteString(w, `[{"Name":"home","Home":true,"Leader":true,"Servers":[{"ID":"n1-0","Name":"n1","Role":"voter","State":"leader","Disk":"slow","Address":"h:8300","HTTP":"h:8500","Applied":9,"Lineage":"00112233445566778899aabbccddeeff","LastContact":"0s","Version":"1.0.0"}]},
 				{"Name":"east","Servers":[{"ID":"e1-0","Name":"e1","Role":"learner","State":"catching-up","Address":"e:8300","HTTP":"e:8500","Applied":7,"LastContact":"3ms","Version":"1.0.0","Lag":{"Entries":1200,"Bytes":2048,"Seconds":1.5,"ETA":2}},
 				{"ID":"e2-0","Name":"e2","Role":"learner","State":"learner","Address":"f:8300","HTTP":"f:8500","Applied":7,"LastContact":"0s","Version":"1.0.0","Lag":{"Seconds":-1,"ETA":-1}}]}]`)
+		case "/v1/edges":
+			_, _ = io.WriteString(w, `{"Edges":[]}`)
 		case "/v1/replica/status":
 			_, _ = io.WriteString(w, replica)
 		case "/v1/agent/self":

@@ -80,6 +80,7 @@ this on standard error and prints the current keys, as with --init.`,
 	}
 	conn.Add(cmd)
 	reads.addMode(cmd)
+	reads.addHeld(cmd)
 	cmd.Flags().Uint64Var(&start.From, "from", 0, "revision to start from (default: only new changes)")
 	cmd.Flags().BoolVar(&start.Init, "init", false, "print all current keys first, followed by a \"sync\" line")
 	cmd.Flags().StringVar(&start.After, "after", "", "ID of the last line received, to resume after it")

@@ -179,7 +179,7 @@ value, because an unset shell variable would otherwise change different data or 
 
 | Command | Flags |
 |---|---|
-| all | ´--journaled´, ´--except´ |
+| all | ´--journaled´, ´--await´, ´--except´ |
 `))
 	eachCommand(root, func(cmd *cobra.Command) {
 		if flags := flagsThatNeedValues[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")]; flags != nil {

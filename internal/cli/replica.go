@@ -81,7 +81,9 @@ the command to any node.
 
 AGE is the maximum staleness of the replica. ADDRESS is the remote end of the
 learner's newest connection. ENTRIES and SENT count the log entries and bytes
-sent to it. FULL and DELTAS count its full and incremental state transfers.`,
+sent to it. FULL and DELTAS count its full and incremental state transfers.
+
+Sites with edges follow in a second table, which the JSON output omits.`,
 		Example: `  holdfast replicas`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
@@ -89,7 +91,7 @@ sent to it. FULL and DELTAS count its full and incremental state transfers.`,
 		if err != nil {
 			return err
 		}
-		return wideTable(cmd, conn, all, replicasRows(all), 0)
+		return membersAndEdges(cmd, conn, c, all, replicasRows(all), 0)
 	})
 }
 

@@ -39,7 +39,7 @@ HOLDFAST_TOKEN.`,
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
 	return group(root,
-		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), newExport(),
+		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), newEdges(), newExport(),
 		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), newMan(), newMirror(), newMirrors(),
 		newOperator(), newRejoin(), newReplica(), newReplicas(), newRestore(), newSend(), newSession(), newSites(),
 		newSnapshot(), newStatus(), doctor.NewSupportBundleCommand(), newTxn(), newUndo(), newVersion())

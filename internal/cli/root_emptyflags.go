@@ -48,6 +48,6 @@ var flagsThatNeedValues = map[string][]string{
 }
 
 func needsValue(cmd *cobra.Command, flag string) bool {
-	return flag == "journaled" || flag == "except" ||
+	return flag == "journaled" || flag == "await" || flag == "except" ||
 		slices.Contains(flagsThatNeedValues[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")], flag)
 }

@@ -31,16 +31,16 @@ type commandFlags struct {
 var declaredCommands = map[string]commandFlags{
 	"kv get":          {args: []string{"a"}},
 	"kv list":         {args: []string{"a"}, unobservable: "keys"}, // the default
-	"kv put":          {notEmpty: "journaled", args: []string{"a", "v"}},
-	"kv delete":       {notEmpty: "journaled", args: []string{"a"}},
+	"kv put":          {notEmpty: "await journaled", args: []string{"a", "v"}},
+	"kv delete":       {notEmpty: "await journaled", args: []string{"a"}},
 	"kv history":      {args: []string{"a"}},
 	"kv watch":        {args: []string{"a"}},
 	"kv export":       {args: []string{"a"}},
-	"kv import":       {notEmpty: "journaled", args: []string{"-"}, unobservable: "timeout batch"}, // need a failing node, and a large input
-	"txn":             {notEmpty: "journaled", args: []string{"-"}},
+	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch"}, // need a failing node, and a large input
+	"txn":             {notEmpty: "await journaled", args: []string{"-"}},
 	"session list":    {args: []string{}},
-	"session destroy": {notEmpty: "journaled", args: []string{"id"}},
-	"undo":            {notEmpty: "journaled from to since until author", args: []string{"a", "--rev", "1"}},
+	"session destroy": {notEmpty: "await journaled", args: []string{"id"}},
+	"undo":            {notEmpty: "await journaled from to since until author", args: []string{"a", "--rev", "1"}},
 
 	// The effects of these commands' flags need files, processes or a cluster, and are checked by their own tests.
 	"agent": {}, "rejoin": {}, "dev": {notEmpty: "dir"}, "dev status": {}, "check": {}, "bench": {}, "lock": {},
@@ -60,7 +60,7 @@ var declaredCommands = map[string]commandFlags{
 	"operator join-token list": {}, "operator join-token revoke": {},
 	"operator tls": {}, "operator transfer-leader": {notEmpty: "id"},
 	"replica pause": {}, "replica resume": {}, "replica status": {}, "replicas": {}, "sites": {}, "status": {},
-	"sites set": {}, "sites unset": {}, "sites policies": {},
+	"edges": {}, "edges remove": {}, "sites set": {}, "sites unset": {}, "sites policies": {},
 	"doctor": {}, "support-bundle": {}, "version": {},
 }
 

@@ -69,8 +69,8 @@ type destroyReport struct {
 
 func newSessionDestroy() *cobra.Command {
 	var (
-		conn      cliutil.Conn
-		journaled journaledFlags
+		conn  cliutil.Conn
+		waits waitFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "destroy ID",
@@ -84,7 +84,7 @@ has passed. Destroying a session that does not exist is not an error.`,
 			if args[0] == "" {
 				return problem.New("find the ID with holdfast session list", "the session ID is empty")
 			}
-			opts, err := journaled.options(cmd)
+			opts, err := waits.options(cmd)
 			if err != nil {
 				return err
 			}
@@ -97,7 +97,7 @@ has passed. Destroying a session that does not exist is not an error.`,
 			_, _, absent := c.Session(cmd.Context(), args[0], client.Consistent())
 			meta, err := c.DestroySessionWith(cmd.Context(), args[0], opts...)
 			if err == nil {
-				err = journaled.checkWrite(meta)
+				err = waits.checkWrite(meta)
 			}
 			if err != nil {
 				return err
@@ -111,6 +111,6 @@ has passed. Destroying a session that does not exist is not an error.`,
 		},
 	}
 	conn.Add(cmd)
-	journaled.add(cmd)
+	waits.add(cmd)
 	return cmd
 }

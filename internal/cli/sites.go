@@ -26,7 +26,10 @@ node can respond, even while it is cut off.
 
 "(home)" after a site's name marks the home site. ROLE says whether a node votes,
 and STATE what it is doing now. PROTOCOL is the protocol version of its binary
-(Level in JSON). With ACLs, any valid token may list the sites.`,
+(Level in JSON). With ACLs, any valid token may list the sites.
+
+Sites with edges follow in a second table, which the JSON output omits. See
+"holdfast edges" for details.`,
 		Example: `  holdfast sites`,
 	}
 	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies())
@@ -38,7 +41,7 @@ and STATE what it is doing now. PROTOCOL is the protocol version of its binary
 		if !slices.ContainsFunc(sites, func(s command.Site) bool { return s.Leader }) {
 			explainNoLeader(cmd, conn, c, sites)
 		}
-		return wideTable(cmd, conn, sites, siteRows(sites), 1)
+		return membersAndEdges(cmd, conn, c, sites, siteRows(sites), 1)
 	})
 }
 

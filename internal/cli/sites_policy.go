@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,11 +21,16 @@ func newSitesSet() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "set SITE",
-		Short: "Restrict what can be changed through a remote site",
+		Short: "Restrict what a remote site can change, and which keys its edges hold",
 		Long: `Set the policy of a remote site, replacing any existing policy. SITE may be a
 pattern in which * matches any text. The leader enforces the policy with or
 without ACLs, and rejects the writes that it forbids. The home site is never
 restricted.
+
+With --prefix, the site's edges hold only the keys under those prefixes. The site
+can then change only those keys, unless --read-only or --write-prefix says
+otherwise. Such a site cannot have members. Repeat all prefixes whenever you set
+the policy, because a policy without --prefix lets the edges hold all keys.
 
 Only TLS between nodes proves which site a node is at. Without it, a policy
 prevents mistakes, but an intruder can claim to be at another site.
@@ -33,39 +39,80 @@ A policy with the site's own name takes precedence over patterns, and a longer
 pattern over a shorter one. A restricted site cannot change settings, tokens,
 jobs or members.`,
 		Example: `  holdfast sites set east --read-only
-  holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'`,
+  holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'
+  holdfast sites set 'shop-*' --prefix config/ --prefix 'shops/{site}/'`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			policy.Site = args[0]
 			if err := policy.Validate(); err != nil {
-				return problem.New("specify a site and one of --read-only, --write-prefix and --unrestricted", "%w", err)
+				return problem.New("specify a site with --prefix, or with one of --read-only, --write-prefix and --unrestricted", "%w", err)
 			}
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
-			if _, err := c.SetSitePolicy(cmd.Context(), policy); err != nil {
+			if err := changeSitePolicy(cmd, c, policy.Site, &policy); err != nil {
 				return err
+			}
+			for _, prefix := range policy.Prefixes {
+				if strings.HasSuffix(prefix, "{site}") {
+					fmt.Fprintf(cmd.ErrOrStderr(), "warning: with %q, a site also holds the keys of a site whose name begins with its own; end it with a slash\n", prefix)
+				}
 			}
 			for _, prefix := range policy.WritePrefixes {
 				if strings.HasSuffix(prefix, "{site}") {
 					fmt.Fprintf(cmd.ErrOrStderr(), "warning: with %q, a site can also write the keys of a site whose name begins with its own; end it with a slash\n", prefix)
 				}
 			}
-			if sites, _, err := c.Sites(cmd.Context()); err == nil {
-				if warning := unknownSiteWarning(policy.Site, sites); warning != "" {
-					fmt.Fprintln(cmd.ErrOrStderr(), warning)
-				}
-			}
-			return printSitePolicies(cmd, &conn, c)
+			return printSitePolicies(cmd, &conn, c, policy.Site)
 		},
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
+	cmd.Flags().StringArrayVar(&policy.Prefixes, "prefix", nil, "key prefix that the site's edges hold; {site} stands for its name (repeatable)")
 	cmd.Flags().BoolVar(&policy.ReadOnly, "read-only", false, "reject all writes through the site")
 	cmd.Flags().StringArrayVar(&policy.WritePrefixes, "write-prefix", nil, "key prefix that the site may change; {site} stands for its name (repeatable)")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the patterns that match it")
 	return cmd
+}
+
+// changeSitePolicy replaces the named policy with p, or removes it if p is nil. It warns if that
+// gives all keys to edges that held a subset.
+func changeSitePolicy(cmd *cobra.Command, c *client.Client, name string, p *command.SitePolicy) error {
+	before, _, err := c.SitePolicies(cmd.Context())
+	if err != nil {
+		return err
+	}
+	after := slices.DeleteFunc(slices.Clone(before), func(p command.SitePolicy) bool { return p.Site == name })
+	if p == nil {
+		_, err = c.DeleteSitePolicy(cmd.Context(), name)
+	} else {
+		_, err = c.SetSitePolicy(cmd.Context(), *p)
+		after = append(after, *p)
+		slices.SortFunc(after, func(a, b command.SitePolicy) int { return cmp.Compare(a.Site, b.Site) })
+	}
+	hasPrefixes := func(p command.SitePolicy) bool { return len(p.Prefixes) > 0 }
+	if err != nil || !slices.ContainsFunc(before, hasPrefixes) {
+		return err
+	}
+	// The name stands for the sites that match it, including those that have no edges yet.
+	candidates := []string{name}
+	for _, site := range fetchEdgeSites(cmd, c) {
+		candidates = append(candidates, site.name())
+	}
+	widened := slices.DeleteFunc(candidates, func(site string) bool {
+		return before.For(site).Subset(site).Covers("") || !after.For(site).Subset(site).Covers("")
+	})
+	if len(widened) == 0 {
+		return nil
+	}
+	was := before.For(widened[0])
+	if widened[0] == name {
+		widened = widened[:1]
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "warning: the edges of %s now receive ALL keys, instead of only those under %s; to limit them again, run holdfast sites set with --prefix\n",
+		cliutil.Some(widened, maxListedSites), strings.Join(was.Prefixes, ", "))
+	return nil
 }
 
 // unknownSiteWarning returns a warning if name is neither a pattern nor one of the sites.
@@ -95,10 +142,10 @@ func newSitesUnset() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if _, err := c.DeleteSitePolicy(cmd.Context(), args[0]); err != nil {
+			if err := changeSitePolicy(cmd, c, args[0], nil); err != nil {
 				return err
 			}
-			return printSitePolicies(cmd, &conn, c)
+			return printSitePolicies(cmd, &conn, c, "")
 		},
 	}
 	conn.Add(cmd)
@@ -113,21 +160,45 @@ func newSitesPolicies() *cobra.Command {
 		Example: `  holdfast sites policies`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
-		return printSitePolicies(cmd, conn, c)
+		return printSitePolicies(cmd, conn, c, "")
 	})
 }
 
-func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client) error {
+// sitesWithPolicies returns the sites of the members and of the edges. An edge knows only the policy
+// of its own site, so for an edge it returns only that site.
+func sitesWithPolicies(cmd *cobra.Command, c *client.Client) ([]command.Site, error) {
+	sites, meta, err := c.Sites(cmd.Context())
+	if err != nil {
+		return nil, err
+	}
+	if meta.Edge {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this node is an edge, which knows only the policy of its own site")
+		return []command.Site{{Name: meta.Site}}, nil
+	}
+	for _, edges := range fetchEdgeSites(cmd, c) {
+		if !slices.ContainsFunc(sites, func(s command.Site) bool { return s.Name == edges.name() }) {
+			sites = append(sites, command.Site{Name: edges.name()})
+		}
+	}
+	return sites, nil
+}
+
+// printSitePolicies prints the policies with their sites. It warns if justSet, the name of a policy
+// that was just set, is not that of a site.
+func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, justSet string) error {
 	all, _, err := c.SitePolicies(cmd.Context(), client.Stale())
 	if err != nil {
 		return err
 	}
-	if len(all) == 0 {
-		return conn.Line(cmd, all, "no site policies: every site may write everything")
-	}
-	sites, _, err := c.Sites(cmd.Context())
+	sites, err := sitesWithPolicies(cmd, c)
 	if err != nil {
 		return err
+	}
+	if warning := unknownSiteWarning(justSet, sites); justSet != "" && warning != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), warning)
+	}
+	if len(all) == 0 {
+		return conn.Line(cmd, all, "no site policies: every site may write everything")
 	}
 	rows := [][]string{{"POLICY", "ALLOWS", "APPLIES TO"}}
 	for i := range all {
@@ -137,7 +208,7 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 				names = append(names, site.Name)
 			}
 		}
-		rows = append(rows, []string{all[i].Site, all[i].Describe(""), cmp.Or(strings.Join(names, ", "), "no current site")})
+		rows = append(rows, []string{all[i].Site, all[i].Describe(""), cmp.Or(cliutil.Some(names, maxListedSites), "no current site")})
 	}
 	return wideTable(cmd, conn, all, rows, 0)
 }

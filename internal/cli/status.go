@@ -54,6 +54,9 @@ confirmed that its replica was current. "Faulty link" names a peer that the node
 cannot reach properly, either because of the network or because it is stopped.
 For a site's write policy, see "holdfast sites policies".
 
+At an edge, "Subset" lists the prefixes that it holds, "Path" the nodes from its
+upstream to a member, and "Feeds" the edges that fetch from it.
+
 With --ready, the command prints nothing if the node is ready, and otherwise
 fails with the reason. A voter is ready if it can commit writes and read the
 current state. A learner is ready if it has a complete replica.`,
@@ -189,7 +192,7 @@ func (r nodeReport) print(w io.Writer) error {
 	if !r.Ready && r.NotReadyBecause == r.Replica.Degraded {
 		r.Replica.Degraded = "" // do not print the reason twice
 	}
-	if r.joining && r.Replica.Running {
+	if r.joining && r.Replica.Running && r.Replica.Edge == nil {
 		// Until it is a member, even a voter reports that it is a learner, and that it is cut off.
 		r.Replica.Mode, r.Replica.Status = "none yet", "joining"
 	}
@@ -234,8 +237,12 @@ func replicaRows(s command.ReplicaStatus) [][]string {
 	default:
 		catchUp = fmt.Sprintf("by %s: %s, %s, %s", cu.Kind, units.Plural(cu.Records, "record"), units.Bytes(cu.Bytes), formatSeconds(cu.Seconds))
 	}
+	revision := fmt.Sprint(s.Applied)
+	if s.Edge == nil {
+		revision += fmt.Sprintf(" (Raft index %d)", s.AppliedIndex)
+	}
 	rows := [][]string{
-		{"Revision", fmt.Sprintf("%d (Raft index %d)", s.Applied, s.AppliedIndex)},
+		{"Revision", revision},
 		{"Lineage", s.Lineage},
 		{"Staleness", staleness},
 		{"Last probe", probe},
@@ -244,7 +251,7 @@ func replicaRows(s command.ReplicaStatus) [][]string {
 	if from := s.HistoryFrom; from > 0 {
 		rows = append(rows, []string{"History", fmt.Sprintf("from revision %d; earlier history is still being fetched", from)})
 	}
-	return rows
+	return append(rows, edgeStatusRows(s.Edge)...)
 }
 
 // tlsRows returns the table rows about a node's certificate.

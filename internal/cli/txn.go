@@ -24,8 +24,8 @@ type txnReport struct {
 
 func newTxn() *cobra.Command {
 	var (
-		conn      cliutil.Conn
-		journaled journaledFlags
+		conn  cliutil.Conn
+		waits waitFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "txn FILE",
@@ -41,11 +41,11 @@ The results show no value for a key that an operation has written.
 
 Exit status: 0 if the transaction was committed, 1 if it was rejected, 2 if the
 cluster is unavailable, the outcome is unknown, or the transaction was committed
-but --journaled was not satisfied.`,
+but --journaled or --await was not satisfied.`,
 		Example: `  holdfast txn operations.json`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := journaled.options(cmd)
+			opts, err := waits.options(cmd)
 			if err != nil {
 				return err
 			}
@@ -63,7 +63,7 @@ but --journaled was not satisfied.`,
 			}
 			res, meta, err := c.Txn(cmd.Context(), ops, opts...)
 			if err == nil && res.OK {
-				err = journaled.checkWrite(meta)
+				err = waits.checkWrite(meta)
 			}
 			if err != nil {
 				return err
@@ -73,7 +73,7 @@ but --journaled was not satisfied.`,
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	journaled.add(cmd)
+	waits.add(cmd)
 	return cmd
 }
 

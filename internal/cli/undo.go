@@ -26,7 +26,7 @@ type undoFlags struct {
 	conn        cliutil.Conn
 	files       journalFlags
 	when        pointInTimeFlags
-	journaled   journaledFlags // undo only
+	waits       waitFlags // undo only
 	dryRun, yes bool
 	output      string // restore only: write this file instead of changing the cluster
 }
@@ -67,13 +67,13 @@ All other keys that differ are conflicts, and are kept unless you give --force.
 Locked keys are always kept.
 
 Exit status: 0 on success, 1 if conflicts remain or the request was rejected, 2
-if the undo was interrupted or --journaled was not satisfied.`,
+if the undo was interrupted or --journaled or --await was not satisfied.`,
 		Example: `  holdfast undo app/ --to 14:05
   holdfast undo app/ --author deploy --since '30m ago'
   holdfast undo app/ --first-rev 120 --last-rev 180 --dry-run`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if o.WaitFor, err = f.journaled.options(cmd); err != nil {
+			if o.WaitFor, err = f.waits.options(cmd); err != nil {
 				return err
 			}
 			if err := f.parseTarget(cmd, &o); err != nil {
@@ -96,7 +96,7 @@ if the undo was interrupted or --journaled was not satisfied.`,
 	}
 	f.add(cmd, "to")
 	f.files.addTimeline(cmd)
-	f.journaled.add(cmd)
+	f.waits.add(cmd)
 	fs := cmd.Flags()
 	fs.Uint64Var(&o.Change, "change", 0, "single revision to undo, as holdfast kv history shows it")
 	fs.Uint64Var(&o.FirstRevision, "first-rev", 0, "first revision to undo")
@@ -147,7 +147,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"Plan": plan, "Summary": sum})
 	}
 	if err == nil && carriedOut {
-		err = f.journaled.check(sum.Awaited, max(sum.Index, plan.Index))
+		err = f.waits.check(sum.Awaited, max(sum.Index, plan.Index))
 	}
 	if err == nil && !f.dryRun && sum.Conflicts > 0 {
 		err = problem.New("use holdfast undo --force to overwrite the keys that are not locked", "kept %s", units.Plural(sum.Conflicts, "conflict"))

@@ -84,7 +84,7 @@ func WithStatus(status int, err error) error {
 // write is unknown. All other failures, including negative results, have status 1.
 const ExitUnavailable = 2
 
-// rejectionCodes are the error codes of definite rejections, which any node would repeat. They have
+// rejectionCodes are the error codes of definite rejections, which a retry would repeat. They have
 // exit status 1. All other codes mean that a node cannot serve the request now, or that the outcome
 // of a write is unknown.
 var rejectionCodes = map[string]bool{
@@ -98,6 +98,7 @@ var rejectionCodes = map[string]bool{
 	command.ErrJournal.Code: true, command.ErrNoMoment.Code: true, command.ErrUnknownJournal.Code: true,
 	command.ErrKeyNotFound.Code: true, command.ErrKeyReused.Code: true, command.ErrNoTarget.Code: true,
 	command.ErrNotLearner.Code: true, command.ErrPlanChanged.Code: true, command.ErrSessionNotFound.Code: true,
+	command.ErrOutsideSubset.Code: true, command.ErrNotOnEdge.Code: true,
 	command.ErrInvalidJob.Code: true, command.ErrJobNotFound.Code: true, command.ErrMirrored.Code: true,
 
 	// These are returned to a node that tries to join a cluster.

@@ -89,3 +89,11 @@ func Buffered(w io.Writer, write func(io.Writer) error) error {
 	b := bufio.NewWriterSize(w, 64<<10)
 	return cmp.Or(write(b), b.Flush())
 }
+
+// Some joins up to limit names with commas, and counts the rest, as in "a, b and 7 more".
+func Some(names []string, limit int) string {
+	if len(names) <= limit {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+}

@@ -23,6 +23,11 @@ const (
 )
 
 func (c Cluster) diagnose(r reporter) {
+	c.Edges.diagnose(r)
+	if c.atEdges() {
+		r.add(Note, "members", "to check the rest of the cluster, set --http-addr to a voter or a learner", "only edges responded, so the members and the other sites were not checked")
+		return
+	}
 	if len(c.Sites) == 0 {
 		if slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.denied }) {
 			return // the cluster may be healthy, and the node's own finding names the cause
@@ -98,6 +103,7 @@ func (n Node) diagnose(r reporter) {
 	case n.Unexamined != "":
 		r.add(Warning, "ports", "start the node; if it is running, add its address to --http-addr and use a --token that has agent read permission", "cannot check the node: %s", n.Unexamined)
 	}
+	n.diagnoseEdgeLink(r)
 	n.diagnoseAvailability(r)
 	if n.ClockOffset.Abs() > maxClockOffset {
 		r.add(Warning, "clocks", "run NTP on both hosts, because the expiry of certificates and tokens depends on the clock", "the node's clock differs from this host's by %v", n.ClockOffset.Round(time.Second))
@@ -134,6 +140,11 @@ const moreSpace = "free some space, or enlarge the disk"
 
 func (n Node) diagnoseDisk(r reporter) {
 	free, known := n.gauges["holdfast_disk_free_bytes"]
+	minFree, _ := minimums(n.isEdge())
+	need := "the Raft log and a state transfer"
+	if n.isEdge() {
+		need = "a second copy of the replica while the edge synchronizes"
+	}
 	switch state := n.Replica.Disk; {
 	case state.Down():
 		r.add(Critical, "disks", "read the kernel log; if the disk does not recover, replace it and start the node with an empty data directory", "the disk has %s", state)
@@ -141,8 +152,8 @@ func (n Node) diagnoseDisk(r reporter) {
 		r.add(Critical, "disks", moreSpace, "the disk is full: %s are free", units.Bytes(uint64(free)))
 	case state == command.DiskSlow:
 		r.add(Warning, "disks", "move the data directory to a faster or dedicated disk", "the disk is slow: an append to the Raft log takes %.0f ms", 1000*n.gauges["holdfast_disk_append_seconds"])
-	case known && free < max(minFreeBytes, n.gauges["holdfast_store_file_bytes"]):
-		r.add(Warning, "disks", moreSpace, "only %s are free, which may be too little for the Raft log and a state transfer", units.Bytes(uint64(free)))
+	case known && free < max(float64(minFree), n.gauges["holdfast_store_file_bytes"]):
+		r.add(Warning, "disks", moreSpace, "only %s are free, which may be too little for %s", units.Bytes(uint64(free)), need)
 	}
 }
 
@@ -163,10 +174,10 @@ func (n Node) diagnoseReplica(r reporter) {
 
 func (n Node) diagnoseLimits(r reporter) {
 	open, most := n.gauges["process_open_fds"], n.gauges["process_max_fds"]
-	if most > 0 && (most < minOpenFiles || open > maxOpenFilesUsed*most) {
+	if _, minOpen := minimums(n.isEdge()); most > 0 && (most < float64(minOpen) || open > maxOpenFilesUsed*most) {
 		r.add(Warning, "limits", "raise LimitNOFILE (ulimit -n)", "the limit on open files and connections is %.0f, and %.0f are open", most, open)
 	}
-	if space := n.gauges["process_virtual_memory_max_bytes"]; space > 0 && space < minAddressSpace {
+	if space := n.gauges["process_virtual_memory_max_bytes"]; space > 0 && space < minAddressSpace && !n.isEdge() {
 		r.add(Warning, "limits", "set LimitAS (ulimit -v) to unlimited", "the node has only %s of address space to map its state file", units.Bytes(uint64(space)))
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -47,8 +48,9 @@ func NewCommand() *cobra.Command {
 		Use:   "doctor",
 		Short: "Diagnose problems with the cluster and this host",
 		Long: `Check the clock, disk, limits, certificate, version and lag of every member, and
-the cluster's jobs and backups. Each problem is listed with its remedy, the most
-urgent first. Nothing is changed.
+the cluster's edges, jobs and backups. Each problem is listed with its remedy, the
+most urgent first. Nothing is changed. If --http-addr names an edge, only that
+edge and its site are checked.
 
 With --agent-config, also check this host, whether or not its node is running.
 With ACLs, the token needs agent read and operator read permission.
@@ -153,7 +155,7 @@ func isOnThisHost(address string) bool {
 func hostSettings(cfg agentcmd.Config) *Settings {
 	ports := slices.DeleteFunc([]string{cfg.HTTP, cfg.HTTPS, cfg.Raft}, func(a string) bool { return a == "" || strings.HasPrefix(a, cliutil.UnixScheme) })
 	return &Settings{
-		Node: cfg.Node, DataDir: cfg.DataDir, Listen: ports, Join: cfg.Join,
+		Edge: command.Role(cfg.Role) == command.RoleEdge, Node: cfg.Node, DataDir: cfg.DataDir, Listen: ports, Join: cfg.Join,
 		SecretFile: cfg.TLS.SecretFile, CertFile: cfg.TLS.CertFile, KeyFile: cfg.TLS.KeyFile,
 	}
 }

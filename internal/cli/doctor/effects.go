@@ -14,7 +14,7 @@ func (n Node) isAt(s command.Server) bool {
 
 // isJoining reports whether n is running and waits to form or join a cluster.
 func (c Cluster) isJoining(n Node) bool {
-	return len(c.Sites) == 0 && n.NotReady != "" && n.Unexamined == "" && n.Replica.Running && n.Replica.AppliedIndex == 0
+	return len(c.Sites) == 0 && !n.isEdge() && n.NotReady != "" && n.Unexamined == "" && n.Replica.Running && n.Replica.AppliedIndex == 0
 }
 
 // lostQuorum returns the names of the voters that do not respond. lost is true if there is no

@@ -22,6 +22,7 @@ type Cluster struct {
 	Nodes   []Node
 	Backups Backups
 	Jobs    Jobs
+	Edges   Edges
 }
 
 // Node holds the information collected from one node.
@@ -43,6 +44,7 @@ type Node struct {
 	silent    bool               // the node did not respond at all
 	gauges    map[string]float64 // the gauges without labels
 	sites     []command.Site
+	site      string // the name of its own site
 }
 
 // Dial returns a client for one address.
@@ -51,9 +53,9 @@ type Dial func(address string) (*client.Client, error)
 // nodesAtOnce limits the number of nodes that are queried concurrently.
 const nodesAtOnce = 64
 
-// Examine queries the nodes at addresses, and then all other members that those nodes know. timeout
-// applies to each response separately, so that a node behind a high-latency link can be examined
-// too.
+// Examine queries the nodes at addresses, and then all other members that the members among them
+// know. timeout applies to each response separately, so that a node behind a high-latency link can
+// be examined too.
 func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Duration) (c Cluster) {
 	fetchAll := func(nodes []Node) {
 		var g errgroup.Group
@@ -69,7 +71,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		}
 		_ = g.Wait() // errors are stored in the nodes
 		for _, n := range nodes {
-			if n.sites != nil && (c.Sites == nil || n.Replica.Mode == "leader") {
+			if n.sites != nil && !n.isEdge() && (c.Sites == nil || n.Replica.Mode == "leader") {
 				c.Sites = n.sites
 			}
 		}
@@ -86,8 +88,9 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		}
 	}
 	fetchAll(others)
+	c.examineEdges(ctx, dial, timeout)
 	c.Backups.Unexamined = "no leader is known"
-	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return hasLeader(n.sites) }); i >= 0 {
+	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return !n.isEdge() && hasLeader(n.sites) }); i >= 0 {
 		const requests = 4 // roughly the number that the two fetches make
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
@@ -139,6 +142,9 @@ func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) erro
 	for i, d := range n.Replica.Damaged { // the other fields name keys
 		n.Replica.Damaged[i] = command.Damage{Table: d.Table, Found: d.Found}
 	}
+	if edge := n.Replica.Edge; edge != nil {
+		edge.Subset, edge.Fetching = nil, nil // they name keys
+	}
 	if err := n.scrape(next(), c); err != nil {
 		return err
 	}
@@ -150,7 +156,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) erro
 		*n = Node{Name: n.Name, Address: n.Address}
 		return errors.New(self.Config.NodeName + " responds at this node's address")
 	}
-	n.Name, n.ClusterID = self.Config.NodeName, self.Meta["holdfast-cluster"]
+	n.Name, n.ClusterID, n.site = self.Config.NodeName, self.Meta["holdfast-cluster"], self.Meta["holdfast-site"]
 	n.sites, _, err = c.Sites(next())
 	return err
 }

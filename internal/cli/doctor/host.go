@@ -21,6 +21,7 @@ import (
 
 // Settings holds the relevant settings of the node on this host, which need not be running.
 type Settings struct {
+	Edge                          bool // the node is an edge
 	Node, DataDir                 string
 	Listen, Join                  []string // TCP addresses
 	SecretFile, CertFile, KeyFile string
@@ -29,6 +30,7 @@ type Settings struct {
 // Host holds the information collected about this machine. The zero value has no problems.
 type Host struct {
 	Node string
+	Edge bool `json:",omitempty"` // the node is an edge
 	// BadSettings reports that a node would not start with its settings. The reason is omitted,
 	// because it may quote a secret.
 	BadSettings    bool
@@ -52,7 +54,7 @@ func (h *Host) Examine(ctx context.Context, s *Settings, timeout time.Duration) 
 	if s == nil {
 		return
 	}
-	h.Node = s.Node
+	h.Node, h.Edge = s.Node, s.Edge
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil {
 		h.OpenFiles = limit.Cur
@@ -157,10 +159,11 @@ func (h Host) diagnose(r reporter, c Cluster) {
 	for _, address := range h.InUse {
 		r.add(Critical, "ports", "if another program listens there, stop it or choose another port", "%s is in use, and %s has not responded", address, h.Node)
 	}
-	if h.DiskError == "" && h.FreeBytes < minFreeBytes {
+	minFree, minOpen := minimums(h.Edge)
+	if h.DiskError == "" && h.FreeBytes < minFree {
 		r.add(Warning, "disks", moreSpace, "only %s are free", units.Bytes(h.FreeBytes))
 	}
-	if h.OpenFiles < minOpenFiles {
+	if h.OpenFiles < minOpen {
 		r.add(Warning, "limits", "raise ulimit -n", "a node started from this shell can open only %d files and connections", h.OpenFiles)
 	}
 	diagnoseExpiry(r, h.CertificateExpires)

@@ -1,0 +1,168 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// edgesTimeout limits the request for the edges in commands that are mainly about members.
+const edgesTimeout = 5 * time.Second
+
+func newEdges() *cobra.Command {
+	var (
+		filter client.EdgeFilter
+		all    bool
+	)
+	cmd := &cobra.Command{
+		Use:   "edges",
+		Short: "List edges and the nodes that feed them",
+		Long: `List the edges of each site as a tree, in which an edge is indented below the
+edge that feeds it. UPSTREAM is the node that feeds the edge, or that last fed
+it. The edge has every change that concerns it up to REVISION.
+
+With more than 20 sites, the command prints a summary for each member that feeds
+edges, and lists only the edges that are out of sync, stale or have a problem.
+
+With --behind, it lists the edges that have not confirmed that revision, and the
+exit status is 1 if there are any.`,
+		Example: `  holdfast edges
+  holdfast edges --site 'shop-*' --behind 1200`,
+	}
+	cmd.Flags().StringVar(&filter.Site, "site", "", "name of the site whose edges are listed, or a pattern such as 'shop-*'")
+	cmd.Flags().Uint64Var(&filter.Behind, "behind", 0, "list only the edges that lack this `revision`, and fail if there are any")
+	cmd.Flags().BoolVar(&all, "all", false, "list every edge, however many sites there are")
+	cmd.AddCommand(newEdgesRemove())
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+		if filter.Behind == 0 && cmd.Flags().Changed("behind") {
+			return problem.New("use 1 or more", "--behind 0 is not a revision")
+		}
+		// The node does not filter by revision, or a mistyped site would seem to be up to date.
+		list, _, err := c.Edges(cmd.Context(), client.EdgeFilter{Site: filter.Site})
+		if err != nil {
+			return err
+		}
+		if len(list.Edges) == 0 && filter.Site != "" {
+			return problem.New("holdfast edges --all lists the sites that have edges", "no edge is at a site that matches %q", filter.Site)
+		}
+		warnOfSilentMembers(cmd, list)
+		switch {
+		case filter.Behind > 0:
+			return printEdgesBehind(cmd, conn, list, filter.Behind)
+		case conn.JSON || len(list.Edges) == 0:
+			return conn.Line(cmd, list, "the cluster has no edges")
+		}
+		return printEdges(cmd.OutOrStdout(), edgeSitesOf(list.Edges), all)
+	})
+}
+
+func newEdgesRemove() *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "remove NAME",
+		Short: "Permanently remove an edge",
+		Long: `Remove an edge from the cluster. It receives no more changes, and can connect
+again only as a new edge, with an empty data directory. The command does not
+erase the data that the edge already holds.`,
+		Example: `  holdfast edges remove till-1`,
+		Args:    cliutil.Args(1, 1),
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, cliutil.YesHelp)
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		if cliutil.MustConfirm(cmd, yes) {
+			if err := cliutil.Confirm(cmd, false, "permanently remove the edge "+args[0]); err != nil {
+				return err
+			}
+		}
+		if err := c.RemoveEdge(cmd.Context(), args[0]); cliutil.ErrorCode(err) == command.ErrNoTarget.Code {
+			return problem.New("holdfast edges --all lists the edges", "%w", err)
+		} else if err != nil {
+			return err
+		}
+		return conn.Line(cmd, map[string]string{"Removed": args[0]}, "removed the edge %s", args[0])
+	})
+}
+
+func warnOfSilentMembers(cmd *cobra.Command, list command.Edges) {
+	if len(list.Silent) > 0 && len(list.Edges) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s did not respond, so the edges that connect there appear as unreachable\n", strings.Join(list.Silent, ", "))
+	}
+}
+
+// printEdgesBehind prints the edges that lack a revision, and returns cliutil.ErrNo if there are any.
+func printEdgesBehind(cmd *cobra.Command, conn *cliutil.Conn, list command.Edges, revision uint64) error {
+	total := len(list.Edges)
+	list.Edges = slices.DeleteFunc(list.Edges, func(e command.Edge) bool { return e.Applied >= revision })
+	if len(list.Edges) == 0 {
+		return conn.Line(cmd, list, "no edge is behind revision %d (checked %s)", revision, units.Plural(total, "edge"))
+	}
+	if err := wideTable(cmd, conn, list, flatEdgeRows(list.Edges), 1); err != nil {
+		return err
+	}
+	return cliutil.ErrNo
+}
+
+// printEdges prints the tree of each site. For many sites it prints a summary instead, unless all is set.
+func printEdges(w io.Writer, sites []edgeSite, all bool) error {
+	if all || len(sites) <= maxListedSites {
+		return fitTable(w, edgeTreeRows(sites), 1, terminalWidth(w))
+	}
+	if err := cliutil.Table(w, upstreamRows(sites)); err != nil {
+		return err
+	}
+	var troubled []command.Edge
+	for _, site := range sites {
+		troubled = append(troubled, slices.DeleteFunc(slices.Clone(site), isHealthyEdge)...)
+	}
+	if len(troubled) == 0 {
+		_, err := fmt.Fprintln(w, "\nall edges are in sync; use --all to list them")
+		return err
+	}
+	fmt.Fprintln(w, "\nedges with problems (use --all to list the others too):")
+	return fitTable(w, flatEdgeRows(troubled), 1, terminalWidth(w))
+}
+
+// fetchEdgeSites returns the sites that have edges, for a command that can do without them. It
+// prints a warning if they cannot be listed.
+func fetchEdgeSites(cmd *cobra.Command, c *client.Client) []edgeSite {
+	ctx, cancel := context.WithTimeout(cmd.Context(), edgesTimeout)
+	defer cancel()
+	list, _, err := c.Edges(ctx, client.EdgeFilter{})
+	if err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot list the edges: %s\n", cliutil.Plain(err.Error()))
+		return nil
+	}
+	warnOfSilentMembers(cmd, list)
+	return edgeSitesOf(list.Edges)
+}
+
+// membersAndEdges is like wideTable for a table of members. Unless the output is JSON, it adds the
+// sites that have edges.
+func membersAndEdges(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, v any, rows [][]string, key int) error {
+	if err := wideTable(cmd, conn, v, rows, key); err != nil || conn.JSON {
+		return err
+	}
+	w := cmd.OutOrStdout()
+	switch sites := fetchEdgeSites(cmd, c); {
+	case len(sites) == 0:
+		return nil
+	case len(sites) > maxListedSites:
+		edges := slices.Concat(sites...)
+		_, err := fmt.Fprintf(w, "\n%s with %s: %s; holdfast edges shows more\n", units.Plural(len(sites), "edge site"), units.Plural(len(edges), "edge"), describeStates(edges))
+		return err
+	default:
+		fmt.Fprintln(w)
+		return fitTable(w, edgeSiteRows(sites), 0, terminalWidth(w))
+	}
+}

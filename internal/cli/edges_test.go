@@ -1,0 +1,148 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+func edgeAt(site, name, upstream string) command.Edge {
+	return command.Edge{Site: site, Name: name, Version: "1", EdgeReport: command.EdgeReport{State: command.EdgeLevel, Upstream: upstream, Applied: 9, Staleness: 2, LastContact: 1}}
+}
+
+// serveEdges starts a node with the given edges and policies. If edges is nil, the node is too old
+// to know them.
+func serveEdges(t *testing.T, edges []command.Edge, policies ...command.SitePolicy) *stubNode {
+	return newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		var body any
+		switch r.URL.Path {
+		case "/v1/edges":
+			if edges == nil {
+				w.WriteHeader(http.StatusNotFound)
+				body = map[string]string{"error": "unknown_path", "message": "Invalid path"}
+				break
+			}
+			site := r.URL.Query().Get("site")
+			body = command.Edges{Edges: slices.DeleteFunc(slices.Clone(edges), func(e command.Edge) bool { return site != "" && !command.MatchSite(site, e.Site) })}
+		case "/v1/sites":
+			body = []command.Site{{Name: "home", Home: true, Leader: true, Servers: []command.Server{{Name: "n1"}}}}
+		case "/v1/replicas":
+			body = []command.Replica{}
+		case "/v1/site-policies":
+			body = policies
+		default:
+			return false
+		}
+		return json.NewEncoder(w).Encode(body) == nil
+	})
+}
+
+func wantParts(t *testing.T, r cliResult, status int, parts ...string) {
+	t.Helper()
+	text := strings.Join(strings.Fields(r.out+r.err), " ")
+	for _, part := range parts {
+		if unwanted, ok := strings.CutPrefix(part, "!"); r.status != status || strings.Contains(text, unwanted) == ok {
+			t.Errorf("want status %d and %q, got %d:\n%s%s", status, part, r.status, r.out, r.err)
+		}
+	}
+}
+
+func TestEdges_PrintsTreesAndEdgesBehind(t *testing.T) {
+	edges := []command.Edge{edgeAt("a", "a1", "a3"), edgeAt("a", "a2", "e1"), edgeAt("a", "a3", "a2"), edgeAt("b", "b1", "b2"), edgeAt("b", "b2", "b1")}
+	edges[4].State, edges[4].Applied, edges[4].Staleness = command.EdgeUnreachable, 5, -1
+	serveEdges(t, edges)
+	cli(t, "", "edges").wantOutput(t, `SITE  EDGE    UPSTREAM  STATE        REVISION  STALENESS  LAST CONTACT  VERSION  PROBLEM
+a     a2      e1        in sync      9         2.0s       1.0s          1        -
+a     └ a3    a2        in sync      9         2.0s       1.0s          1        -
+a       └ a1  a3        in sync      9         2.0s       1.0s          1        -
+b     b1      b2        in sync      9         2.0s       1.0s          1        -
+b     └ b2    b1        unreachable  5         unknown    1.0s          1        -
+`)
+	wantParts(t, cli(t, "", "edges", "--behind", "9"), 1, "b2 b1 unreachable", "!a1")
+	wantParts(t, cli(t, "", "edges", "--behind", "9", "--json"), 1, `"Name": "b2"`, "!a1")
+	wantParts(t, cli(t, "", "edges", "--behind", "9", "--site", "a"), 0, "no edge is behind revision 9 (checked 3 edges)")
+	wantParts(t, cli(t, "", "edges", "--behind", "9", "--site", "typo"), 1, `no edge is at a site that matches "typo"`)
+	for _, name := range []string{"sites", "replicas"} {
+		wantParts(t, cli(t, "", name), 0, "a 3 in sync e1 9 2.0s", "b 1 in sync, 1 unreachable - 5 unknown")
+		wantParts(t, cli(t, "", name, "--json"), 0, "!a1", "!EDGE")
+	}
+}
+
+func TestEdges_SummarizesManySites(t *testing.T) {
+	var edges []command.Edge
+	for i := range 1000 {
+		site := fmt.Sprintf("shop-%03d", i)
+		edges = append(edges, edgeAt(site, site+"a", fmt.Sprint("e", i%2)), edgeAt(site, site+"b", site+"a"))
+	}
+	edges[3].Problem = "the disk is full"
+	serveEdges(t, edges, command.SitePolicy{Site: "shop-*", Prefixes: []string{"config/"}})
+	wantParts(t, cli(t, "", "edges"), 0, "e0 500 1000 1,000 in sync", "shop-001b", "the disk is full", "!shop-000")
+	wantParts(t, cli(t, "", "edges", "--all"), 0, "shop-999b")
+	wantParts(t, cli(t, "", "sites"), 0, "1,000 edge sites with 2,000 edges: 2,000 in sync", "!shop-")
+	wantParts(t, cli(t, "", "sites", "policies"), 0, "holds only config/", "shop-019 and 980 more")
+}
+
+func TestEdges_WorksWithOlderNodes(t *testing.T) {
+	serveEdges(t, nil)
+	wantParts(t, cli(t, "", "edges"), 0, "the cluster has no edges")
+	wantParts(t, cli(t, "", "sites"), 0, "n1", "!warning", "!EDGE")
+}
+
+func TestEdgesRemove_SendsTheName(t *testing.T) {
+	n := serveEdges(t, nil)
+	cli(t, "", "edges", "remove", "till-1").wantOutput(t, "removed the edge till-1\n")
+	if got := n.take(); len(got) != 1 || !strings.HasPrefix(got[0], "DELETE /v1/edges/till-1 ") {
+		t.Errorf("sent %q", got)
+	}
+}
+
+func TestSitesSet_WarnsWhenEdgesGetAllKeys(t *testing.T) {
+	serveEdges(t, []command.Edge{edgeAt("shop-1", "a", "e1")}, command.SitePolicy{Site: "shop-*", Prefixes: []string{"config/"}})
+	for args, want := range map[string]string{
+		"set shop-* --read-only":             "the edges of shop-* now receive ALL keys, instead of only those under config/",
+		"set shop-1 --read-only":             "the edges of shop-1 now receive ALL keys",
+		"set *shop-1 --read-only":            "the edges of shop-1 now receive ALL keys",
+		"unset shop-*":                       "the edges of shop-* now receive ALL keys",
+		"set shop-1 --read-only --prefix a/": "!warning",
+		"set depot-* --read-only":            "!warning",
+	} {
+		wantParts(t, cli(t, "", strings.Fields("sites "+args)...), 0, want)
+	}
+}
+
+func TestAwait_NamesTheSitesThatLackTheWrite(t *testing.T) {
+	n := newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Query().Get("await") == "site:shop-*,east" {
+			w.Header().Set("X-Holdfast-Await", "timeout")
+			w.Header().Set("X-Holdfast-Missing-Sites", "east,shop-1")
+			w.Header().Set("X-Holdfast-Missing-Count", "30")
+		}
+		return false
+	})
+	wantParts(t, cli(t, "", "kv", "put", "a", "v", "--await", "all", "--wait", "3s"), 0, "!not satisfied")
+	if got := n.take(); len(got) != 1 || !strings.Contains(got[0], "await=all&flags=0&wait=3s") {
+		t.Errorf("sent %q", got)
+	}
+	wantParts(t, cli(t, "", "kv", "put", "a", "v", "--await", "shop-*,east"), cliutil.ExitUnavailable, "committed at index 9", "not confirmed by east, shop-1 and 28 more", "--behind 9")
+}
+
+func TestReplicaStatus_ShowsTheEdge(t *testing.T) {
+	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path != "/v1/replica/status" {
+			w.WriteHeader(http.StatusMisdirectedRequest)
+			io.WriteString(w, `{"error":"outside_subset","message":"not held"}`)
+			return true
+		}
+		edge := &command.EdgeState{Subset: command.Subset{"a/", "b/"}, Fetching: []string{"c/"}, Path: []string{"till-1", "e1"}, Feeds: []string{"till-3"}}
+		return json.NewEncoder(w).Encode(command.ReplicaStatus{Mode: "edge", Edge: edge}) == nil
+	})
+	wantParts(t, cli(t, "", "replica", "status"), 0, "Subset a/, b/ Fetching c/ Path till-1 -> e1 Feeds till-3", "!Raft")
+	wantParts(t, cli(t, "", "kv", "list"), 1, "holdfast kv list --held")
+}

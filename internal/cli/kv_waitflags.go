@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// waitFlags make a command wait until journals have its writes on disk, or sites have applied them.
+type waitFlags struct {
+	journals, sites string
+	wait            time.Duration
+}
+
+func (f *waitFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.journals, "journaled", "", "journals that must have the write on disk: a,b for both, or 2:a,b,c for any two")
+	cmd.Flags().StringVar(&f.sites, "await", "", "`sites` that must have applied the write: all, or names and patterns such as 'shop-*,east'")
+	cmd.Flags().DurationVar(&f.wait, "wait", 0, "maximum time to wait for --journaled and --await (default 5s)")
+}
+
+// options returns the options of the write, which are none without --journaled and --await.
+func (f *waitFlags) options(cmd *cobra.Command) (opts []client.WriteOption, err error) {
+	switch waits := cmd.Flags().Changed("wait"); {
+	case waits && !f.wanted():
+		return nil, problem.New("add one of them, or remove --wait", "--wait only applies to --journaled and --await")
+	case waits && f.wait <= 0:
+		return nil, problem.New("use a duration such as 5s", "--wait must be positive, not %v", f.wait)
+	case f.sites == "all":
+		opts = append(opts, client.Await("", f.wait))
+	case f.sites != "":
+		opts = append(opts, client.Await(strings.TrimPrefix(f.sites, "site:"), f.wait))
+	}
+	if f.journals == "" {
+		return opts, nil
+	}
+	need, list := 0, f.journals
+	if count, rest, ok := strings.Cut(list, ":"); ok {
+		n, err := strconv.Atoi(count)
+		if err != nil || n < 1 {
+			return nil, problem.New("use a,b for both journals, or 2:a,b,c for any two", "--journaled %q does not begin with a number of journals", f.journals)
+		}
+		need, list = n, rest
+	}
+	return append(opts, client.Journaled(need, f.wait, strings.Split(list, ",")...)), nil
+}
+
+func (f *waitFlags) wanted() bool { return f.journals != "" || f.sites != "" }
+
+// checkWrite calls check with the metadata of a single write.
+func (f *waitFlags) checkWrite(meta client.Meta) error {
+	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled, MissingSites: meta.MissingSites, MissingCount: meta.MissingCount}
+	if meta.AwaitTimeout {
+		a.Await = command.AwaitTimeout
+	}
+	return f.check(a, meta.Index)
+}
+
+// check returns an error unless the node has confirmed that the journals and sites have the writes up
+// to index.
+func (f *waitFlags) check(a command.Awaited, index uint64) error {
+	if !f.wanted() || a.Await == command.AwaitDone {
+		return nil
+	}
+	if f.journals == "" || a.MissingCount > 0 {
+		unconfirmed := command.Error{Code: command.ErrRevisionNotReached.Code, Message: describeMissing(a)}
+		return problem.New(fmt.Sprintf("check holdfast sites, and holdfast edges --behind %d", index),
+			"the write is committed at index %d, but --await %s is not satisfied: %w", index, f.sites, &unconfirmed)
+	}
+	unconfirmed := command.Error{Code: command.ErrRevisionNotReached.Code, Message: "confirmed by " + cmp.Or(a.Journaled, "no journal")}
+	return problem.New("check holdfast journals, and that the node's version supports waiting for journals",
+		"the write is committed at index %d, but --journaled %s is not satisfied: %w", index, f.journals, &unconfirmed)
+}
+
+// describeMissing names the sites that have not confirmed a write. Older nodes do not report them.
+func describeMissing(a command.Awaited) string {
+	if a.MissingCount == 0 {
+		return "not confirmed by all sites"
+	}
+	names := strings.Split(a.MissingSites, ",")
+	text := "not confirmed by " + strings.Join(names, ", ")
+	if more := a.MissingCount - len(names); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
