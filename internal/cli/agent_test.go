@@ -97,7 +97,7 @@ func TestAgent_RejectsInvalidFlags(t *testing.T) {
 		"--node=n1 --site=home":                           {"data directory is missing", "--data-dir"},
 		"--node=a:b --site=home --data-dir=d":             {`"a:b" is not a valid name`},
 		"--node=n1 --site=east --role=voter --data-dir=d": {"voter outside the home site", "--role learner"},
-		base + "--role=boss":                              {`--role "boss"`, "voter, spare or learner"},
+		base + "--role=boss":                              {`--role "boss"`, "voter, spare, learner or edge"},
 		"--node=n1 --site=east --role=spare --data-dir=d": {"spare outside the home site", "--role learner"},
 		base + "--role=spare --bootstrap-expect=3":        {"spare", "--bootstrap-expect"},
 		base + "--role=learner --bootstrap-expect=3":      {"learner", "--bootstrap-expect"},
