@@ -258,7 +258,13 @@ func (p *edgePair) reads(m *View, served command.Subset) map[string]func(compare
 			keys, bytes, err := v.TreeSize(prefix)
 			return [2]uint64{keys, bytes}, err
 		},
-		"PrefixRevision" + named: func(v comparedView) (any, error) { return v.PrefixRevision(prefix) },
+		"PrefixRevision" + named: func(v comparedView) (any, error) {
+			got, err := v.PrefixRevision(prefix)
+			if all, _ := versionsIn(m, command.Versions{Revision: m.Revision(), Prefix: prefix}, 1000); v == m && len(all) == 0 && got == m.Head().Buried {
+				got = m.KVRevision() // a member's result once it has flushed the prefix's compacted deletes
+			}
+			return got, err
+		},
 		"PrefixRevisionAt" + named: func(v comparedView) (any, error) {
 			// Without a retained change under the prefix, an edge knows only an upper bound.
 			if all, _ := versionsIn(m, command.Versions{Revision: rev, Prefix: prefix}, 1000); prefix == "" || len(all) == 0 {
