@@ -38,7 +38,7 @@ WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 SEEDS ?= 1000
 SEED  ?= 0
 
-.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-backup bench-security bench-idle bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
+.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-backup bench-security bench-idle bench-edges bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -140,6 +140,9 @@ bench-security: ## measure the cost of TLS and ACLs
 
 bench-idle: ## measure the WAN traffic of an idle site (needs root)
 	go test -run '^TestMeasureIdle$$' -count 1 -timeout 10m -v ./cluster-tests -measure
+
+bench-edges: ## measure 1,000 edge sites, and the WAN traffic and memory of an edge (needs root)
+	go test -run '^TestMeasureEdge' -count 1 -timeout 30m -v ./cluster-tests -measure
 
 bench-leader: peers ## measure the pause in writes when the leader fails, beside etcd and Consul
 	go test -run '^TestMeasureLeader$$' -count 1 -timeout 1h -v ./cluster-tests -measure

@@ -52,8 +52,10 @@ func (c *cluster) soon(what string, is func() bool) {
 // withTLSOn enables TLS on all nodes and gives each the cluster's secret.
 func withTLSOn(c *cluster) {
 	c.secure = []string{"--tls", "auto"}
-	c.env = append(c.env, "HOLDFAST_TLS_SECRET=the secret of a cluster under test")
+	c.env = append(c.env, "HOLDFAST_TLS_SECRET="+testSecret)
 }
+
+const testSecret = "the secret of a cluster under test"
 
 func (c *cluster) newSecret() (file string) {
 	c.t.Helper()
