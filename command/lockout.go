@@ -160,4 +160,4 @@ func decodeSettingsUnder[T any](v View, prefix string) ([]T, error) {
 type UnconfirmedError struct{ Claim error }
 
 // Error implements error.
-func (e *UnconfirmedError) Error() string { return "according to a learner: " + e.Claim.Error() }
+func (e *UnconfirmedError) Error() string { return "according to a node that is not a voter: " + e.Claim.Error() }

@@ -47,7 +47,7 @@ func (s *statusLog) rerouted(u *upstream) {
 	if u != nil && u.currentRoute().Home {
 		r = u.currentRoute()
 	}
-	path := strings.Join(r.Path, " <- ")
+	path := strings.Join(r.Path, " -> ")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {

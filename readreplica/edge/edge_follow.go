@@ -51,6 +51,7 @@ func (e *Edge) followUntilBetter(ctx context.Context, u *upstream) (better *upst
 	})
 	running.Go(func() { e.verifyPeriodically(ctx, u) })
 	running.Go(func() { e.keepRegistered(ctx, u) })
+	running.Go(func() { e.announceFed(ctx, u) })
 	err = e.follow(ctx, u, false)
 	cancel()
 	running.Wait()
@@ -65,6 +66,23 @@ func (e *Edge) keepRegistered(ctx context.Context, u *upstream) {
 				e.status.failed(fmt.Errorf("register this edge: %w", err))
 			}
 		}
+	}
+}
+
+// announceFed ends the pending fetch whenever an edge begins or ceases to follow this one. The next
+// fetch then carries the new report, which would otherwise be seconds late.
+func (e *Edge) announceFed(ctx context.Context, u *upstream) {
+	for regrouped := e.server.regrouped.Wait(); ; {
+		select {
+		case <-regrouped:
+		case <-ctx.Done():
+			return
+		}
+		if !retry.Sleep(ctx, ackWait) { // a new sibling usually catches up in this time
+			return
+		}
+		regrouped = e.server.regrouped.Wait()
+		_, _ = u.link.Call(ctx, methodNudge, nil, 0) // following notices a failed link
 	}
 }
 

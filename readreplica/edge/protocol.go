@@ -14,15 +14,16 @@ import (
 // Each comment has the form "request -> response". Frequent and large messages have binary
 // encodings, and the others are JSON.
 const (
-	methodGreet    uint8 = 1 // command.EdgeRecord -> welcome
-	methodBegin    uint8 = 2 // position -> plan
-	methodFetch    uint8 = 3 // fetchRequest -> update
-	methodHashes   uint8 = 4 // rangeRequest -> compaction point, one hash per range
-	methodVersions uint8 = 5 // rangeRequest -> versionsPage
-	methodConfirm  uint8 = 6 // nothing -> revision of a consistent read
-	methodPropose  uint8 = 7 // forwarded, encoded proposal -> encoded result
-	methodRenew    uint8 = 8 // forwarded, session ID -> renewed
-	methodQuery    uint8 = 9 // query -> its result
+	methodGreet    uint8 = 1  // command.EdgeRecord -> welcome
+	methodBegin    uint8 = 2  // position -> plan
+	methodFetch    uint8 = 3  // fetchRequest -> update
+	methodHashes   uint8 = 4  // rangeRequest -> compaction point, one hash per range
+	methodVersions uint8 = 5  // rangeRequest -> versionsPage
+	methodConfirm  uint8 = 6  // nothing -> revision of a consistent read
+	methodPropose  uint8 = 7  // forwarded, encoded proposal -> encoded result
+	methodRenew    uint8 = 8  // forwarded, session ID -> renewed
+	methodQuery    uint8 = 9  // query -> its result
+	methodNudge    uint8 = 10 // nothing -> nothing; ends the pending or next fetch, so that the edge can send a new report
 )
 
 // route describes how an upstream is connected to the cluster.

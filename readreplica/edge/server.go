@@ -6,6 +6,7 @@ import (
 	"iter"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -81,6 +82,8 @@ type Server struct {
 	// leave the node CPU time for its other work.
 	scans chan struct{}
 	acked wake.Signal // an edge has acknowledged an update, or has left
+	// regrouped signals that an edge has come or gone, or has sent a new report.
+	regrouped wake.Signal
 
 	mu    sync.Mutex
 	edges map[string]*tracked // by name; guarded by mu
@@ -100,8 +103,9 @@ type session struct {
 	feed feed
 	// report is the edge's last report. Server.mu guards it.
 	report report
-	// hurry wakes a waiting fetch when wanted has been raised.
-	hurry wake.Signal
+	// hurry wakes a waiting fetch when wanted has been raised or nudged has been set.
+	hurry  wake.Signal
+	nudged atomic.Bool
 
 	mu       sync.Mutex
 	admitted bool // guarded by mu
@@ -146,6 +150,10 @@ func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte
 		return ss.propose(ctx, req)
 	case methodRenew:
 		return ss.renew(ctx, req)
+	case methodNudge:
+		ss.nudged.Store(true)
+		ss.hurry.Notify()
+		return nil, nil
 	case methodQuery:
 		q, err := fromJSON[query](req, nil)
 		if err != nil {

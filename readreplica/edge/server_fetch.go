@@ -60,7 +60,7 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 	for due := req.wait == 0; ; {
 		hurry, rerouted := ss.hurry.Wait(), ss.source.rerouted()
 		proof, proven := ss.backend.Proof() // before the view, so that it holds for the view
-		u, changed, err := ss.nextUpdate(ctx, req.maxBytes, due)
+		u, changed, err := ss.nextUpdate(ctx, req.maxBytes, ss.nudged.Swap(false) || due)
 		switch {
 		case err != nil:
 			return nil, err

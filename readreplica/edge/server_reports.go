@@ -37,6 +37,7 @@ func (s *Server) track(ss *session, r *report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r != nil {
+		defer s.regrouped.Notify()
 		s.releaseLocked(ss)
 		ss.report = report{Problem: r.Problem, Fed: r.Fed[:min(len(r.Fed), maxFed)]}
 	}
@@ -67,10 +68,14 @@ func (s *Server) track(ss *session, r *report) {
 
 // leave records that a session has ended, and reports whether its edge had begun to follow.
 func (s *Server) leave(ss *session) bool {
-	defer s.acked.Notify()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.releaseLocked(ss)
+	if !s.releaseLocked(ss) {
+		return false
+	}
+	s.acked.Notify()
+	s.regrouped.Notify()
+	return true
 }
 
 // releaseLocked marks the edges that ss has reported as gone, and reports whether there were any.

@@ -60,7 +60,7 @@ var adviceByCode = map[string]string{
 	"not_leader":             "set --http-addr to the leader, which holdfast status shows",
 	"not_learner":            "set --http-addr to a learner, because pausing a voter would endanger the quorum",
 	"not_on_edge":            "set --http-addr to a voter or a learner",
-	"outside_subset":         "holdfast status shows the prefixes that this edge holds, and holdfast kv list --held lists its keys; for other data, set --http-addr to a voter or a learner",
+	"outside_subset":         "run holdfast kv list --held for the keys of this edge, or set --http-addr to a voter or a learner",
 	"not_ready":              "wait until the node is ready, or " + otherNode,
 	"outcome_unknown":        checkOutcome,
 	"paused":                 "run holdfast replica resume, read with --stale, or " + otherNode,
