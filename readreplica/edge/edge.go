@@ -176,7 +176,11 @@ func (e *Edge) replicate(ctx context.Context) error {
 // setUpstream makes u, which may be nil, the link for all calls. The previous link stays open until
 // the writes that it carries have their responses.
 func (e *Edge) setUpstream(u *upstream) {
+	if u != nil {
+		u.followed, u.leave = context.WithCancel(context.Background())
+	}
 	if old := e.upstream.Swap(u); old != nil {
+		old.leave()
 		old.link.Retire()
 		stop := context.AfterFunc(e.ctx, old.link.Close)
 		go func() {

@@ -79,13 +79,18 @@ func (e *Edge) withUpstream(ctx context.Context, do func(*upstream) (again bool,
 	}
 }
 
-// call makes a call that is safe to repeat.
+// call makes a call that is safe to repeat. If the edge changes its upstream meanwhile, call repeats
+// it at the new one.
 func (e *Edge) call(ctx context.Context, method uint8, req []byte) (response []byte, err error) {
 	err = e.withUpstream(ctx, func(u *upstream) (bool, error) {
 		if method == methodConfirm && !u.placed.Load() {
 			return true, command.ErrBehind
 		}
-		response, err = u.link.Call(ctx, method, req, 0)
+		// A former upstream may now follow this edge, and wait for the very call that waits for it.
+		current, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(u.followed, cancel)()
+		response, err = u.link.Call(current, method, req, 0)
 		if errors.Is(err, command.ErrOutcomeUnknown) && ctx.Err() == nil {
 			return true, nil
 		}

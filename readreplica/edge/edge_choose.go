@@ -36,6 +36,9 @@ type upstream struct {
 	route   atomic.Pointer[route]
 	// placed is set while the upstream has accepted the edge's position.
 	placed atomic.Bool
+	// followed is set when the edge begins to follow the node, and leave cancels it.
+	followed context.Context
+	leave    context.CancelFunc
 }
 
 func (u *upstream) currentRoute() route { return *u.route.Load() }
