@@ -136,6 +136,8 @@ func (s *statusLog) noteWrite(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
+	case errors.Is(err, command.ErrDamaged):
+		return err // the disk works, and the replica reports the corruption itself
 	case err != nil && s.writeError == nil && !errors.Is(err, command.ErrStopping):
 		s.log.Error("cannot write to the data directory; serving the data that this edge has", "error", err)
 	case err == nil && s.writeError != nil:

@@ -133,7 +133,9 @@ func (f *follower) begin(ctx context.Context) error {
 		}
 		// The catalog comes first, so that a withdrawn token or prefix stops working at once.
 		u.head = new(withCatalogOf(state.Head, *u.head))
-		if err := f.apply(&u); err != nil {
+		wanted := u.catalogAfter(state.Catalog).Subset()
+		// A corrupt file may reject even that. The next round then sends the catalog again.
+		if err := f.apply(&u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
 			return err
 		}
 		if plan.Target == nil {
@@ -141,7 +143,7 @@ func (f *follower) begin(ctx context.Context) error {
 			f.rerouted.Notify()
 			return nil
 		}
-		if err := f.synchronize(ctx, *plan.Target, plan.Lost); err != nil {
+		if err := f.synchronize(ctx, *plan.Target, wanted, plan.Lost); err != nil {
 			return fmt.Errorf("synchronize with %s: %w", f.from.link.Peer.Name, err)
 		}
 		synced = true
@@ -257,7 +259,7 @@ func (f *follower) apply(u *update) error {
 		compaction{state.Head.Oldest, state.Head.Buried}.applyTo(&next.Head)
 	}
 	if u.newCatalog {
-		next.Catalog = (*subset.Catalog)(nil).With(u.catalog).DiffFrom(state.Catalog)
+		next.Catalog = u.catalogAfter(state.Catalog).DiffFrom(state.Catalog)
 	}
 	f.partial = append(f.partial, u.changes...)
 	whole := len(f.partial)

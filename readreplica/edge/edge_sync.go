@@ -21,12 +21,12 @@ const (
 	rangeBytes = 64 << 10
 )
 
-// synchronize makes the replica equal to the upstream's state at the head passed as target. lost is
-// set if the replica has revisions that are not in the cluster's history.
-func (f *follower) synchronize(ctx context.Context, target subset.Head, lost bool) error {
+// synchronize makes the replica equal to the upstream's wanted keys at the head passed as target.
+// lost is set if the replica has revisions that are not in the cluster's history.
+func (f *follower) synchronize(ctx context.Context, target subset.Head, wanted command.Subset, lost bool) error {
 	replica := f.cfg.Replica
 	old, began := replica.State(), time.Now()
-	wanted, doubted := old.Catalog.Subset(), f.doubt.Load() || replica.Damaged() != nil
+	doubted := f.doubt.Load() || replica.Damaged() != nil
 	f.status.setLevel(false)
 	if !lost && !doubted && old.Head.Revision > 0 && slices.Equal(old.Served(), wanted) {
 		if equal, err := f.compare(ctx, f.from, &target, wanted); err != nil {

@@ -73,6 +73,14 @@ func (u *update) changesCatalog() bool {
 	return u.newCatalog || len(u.catalog.Put) > 0 || len(u.catalog.Delete) > 0
 }
 
+// catalogAfter returns the catalog of an edge that had old and has applied u.
+func (u *update) catalogAfter(old *subset.Catalog) *subset.Catalog {
+	if u.newCatalog {
+		old = nil
+	}
+	return old.With(u.catalog)
+}
+
 // flags returns a byte in which bit i is set if the i-th argument is true.
 func flags(set ...bool) (b byte) {
 	for i, on := range set {
