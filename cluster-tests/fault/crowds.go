@@ -33,5 +33,5 @@ func crowd(name, what string, who selector) Fault {
 
 var crowdFaults = []Fault{
 	crowd("crowd-leader", "many clients send the leader the largest allowed requests, while all members have little memory", theLeader),
-	crowd("crowd-one", "many clients send one member the largest allowed requests, while all members have little memory", oneOf(anyone)),
+	crowd("crowd-one", "many clients send one member the largest allowed requests, while all members have little memory", oneOf(notEdge)),
 }

@@ -23,6 +23,7 @@
 //	pages.go        corrupted pages in the state file
 //	descriptors.go  file descriptor exhaustion
 //	power.go        power loss, which drops unsynced data
+//	edges.go        faults of edges, their relays and their subsets
 //	composed.go     combinations of faults
 //
 // The package uses time only through package time and contexts, and randomness only through seeded
@@ -45,6 +46,7 @@ type Member struct {
 	Site  string
 	Voter bool // configured as a voter
 	Spare bool // in the home site; is promoted to replace a dead voter
+	Edge  bool // follows the cluster without being in Raft's configuration
 }
 
 // Pair is one direction of the link between two members.
@@ -94,7 +96,7 @@ type Ability struct {
 }
 
 // abilities lists the optional interfaces that the function Heal goes through.
-var abilities = []*Ability{siteLinks, greyLinks, clocks, phases, memberships, logStores, snapshots, rebuilds, transfers, backups, disks, power, crowds, descriptors}
+var abilities = []*Ability{siteLinks, greyLinks, clocks, phases, memberships, logStores, snapshots, rebuilds, transfers, backups, disks, power, crowds, descriptors, edges}
 
 // can returns the Ability of targets that implement the interface I.
 func can[I any](name string, heal func(context.Context, I) error) *Ability {
@@ -153,7 +155,7 @@ func (f Fault) CheckTarget(t Target) error {
 
 // All returns all faults.
 func All() []Fault {
-	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, composedFaults)
+	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, edgeFaults, composedFaults)
 }
 
 // Groups returns the names of all groups of faults, in the order in which they appear in All.

@@ -91,17 +91,21 @@ func (s *Scene) removeAndAdmit(ctx context.Context, t Memberships, name string) 
 // lostDisk returns an action that kills a member and restarts it with an empty data directory.
 func lostDisk(of func(Member) bool) func(context.Context, *Scene, Memberships) error {
 	return func(ctx context.Context, s *Scene, t Memberships) error {
-		names, err := s.Choose(1, of)
-		if err != nil {
-			return err
-		}
-		if err := s.Kill(ctx, names[0]); err != nil {
-			return err
-		}
-		s.Sleep(ctx, s.between(0, 2*time.Second))
-		s.Logf("%s comes back empty", names[0])
-		return t.Admit(ctx, names[0])
+		return s.loseDisk(ctx, t, oneOf(of))
 	}
+}
+
+func (s *Scene) loseDisk(ctx context.Context, t Memberships, who selector) error {
+	names, err := who(ctx, s)
+	if err != nil {
+		return err
+	}
+	if err := s.Kill(ctx, names[0]); err != nil {
+		return err
+	}
+	s.Sleep(ctx, s.between(0, 2*time.Second))
+	s.Logf("%s comes back empty", names[0])
+	return t.Admit(ctx, names[0])
 }
 
 var memberFaults = []Fault{

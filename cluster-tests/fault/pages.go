@@ -22,7 +22,7 @@ func pageFault(name, what string, act func(ctx context.Context, s *Scene, dir st
 	f := diskFault(name, what, time.Second, 4*time.Second, nil)
 	f.Group = "pages"
 	f.Act = func(ctx context.Context, s *Scene) error {
-		names, err := oneOf(anyone)(ctx, s)
+		names, err := oneOf(notEdge)(ctx, s)
 		if err != nil {
 			return err
 		}

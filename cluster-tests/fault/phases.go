@@ -156,7 +156,7 @@ func (s *Scene) member(ctx context.Context, m Phase, of func(Member) bool) (stri
 var phaseFaults = slices.Concat(
 	interruptions(FullCopy, learner),
 	interruptions(Delta, learner),
-	interruptions(Compaction, anyone),
+	interruptions(Compaction, notEdge),
 	interruptions(Transfer, voter),
 	[]Fault{{
 		Name: "home-dies-behind-a-copy", What: "all voters die during a learner's state transfer, the leader last", Group: "moment",

@@ -178,7 +178,9 @@ func (s *Scene) end(ctx context.Context) error {
 
 // Predicates that select the members a fault may act on.
 func voter(m Member) bool   { return m.Voter }
-func learner(m Member) bool { return !m.Voter && !m.Spare }
+func learner(m Member) bool { return !m.Voter && !m.Spare && !m.Edge }
+func edge(m Member) bool    { return m.Edge }
+func notEdge(m Member) bool { return !m.Edge }
 func spare(m Member) bool   { return m.Spare }
 func anyone(Member) bool    { return true }
 

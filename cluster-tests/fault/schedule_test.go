@@ -29,12 +29,13 @@ type fakeTarget struct {
 	bad     map[string]Link
 	wrong   map[string]bool // has a wrong wall clock
 	scarce  map[string]bool // is out of file descriptors
+	edge    EdgeStatus      // of every edge
 	calls   int
 	fail    func(call string) error // if set, decides the error of each call
 }
 
 func newFakeTarget(t testing.TB, members []Member) *fakeTarget {
-	return &fakeTarget{t: t, members: members, down: map[string]bool{}, frozen: map[string]bool{}, sick: map[string]bool{}, gone: map[string]bool{}, bad: map[string]Link{}, wrong: map[string]bool{}, scarce: map[string]bool{}}
+	return &fakeTarget{t: t, members: members, edge: EdgeStatus{Staleness: -1}, down: map[string]bool{}, frozen: map[string]bool{}, sick: map[string]bool{}, gone: map[string]bool{}, bad: map[string]Link{}, wrong: map[string]bool{}, scarce: map[string]bool{}}
 }
 
 // call validates and counts a call. Every method that changes the target goes through it.
@@ -251,6 +252,34 @@ func (p *fakeTarget) Rebuild(ctx context.Context) error {
 
 func (p *fakeTarget) Restore(ctx context.Context, _ []byte) error { return p.call(ctx, "restore") }
 
+func (p *fakeTarget) EdgeStatus(context.Context, string) (EdgeStatus, bool) { return p.edge, true }
+
+func (p *fakeTarget) SetSubset(ctx context.Context, _ int) error { return p.call(ctx, "subset") }
+
+// withEdges adds a site of three edges to a cluster.
+func withEdges(members []Member) []Member {
+	for i := range 3 {
+		members = append(members, Member{Name: fmt.Sprint("k", i+1), Site: "kiosk", Edge: true})
+	}
+	return members
+}
+
+func TestEdgeCycle_FailsIfEdgesKeepEachOtherAlive(t *testing.T) {
+	for want, status := range map[string]EdgeStatus{
+		"renewed its freshness proof": {Staleness: 4 * time.Second},
+		"still claims the path":       {Path: []string{"k2", "k3", "n1"}, Staleness: -1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newFakeTarget(t, withEdges(cluster(3)))
+			p.edge = status
+			r := Step{Fault: named(edgeFaults, "edge-cycle"), For: 20 * time.Second}.act(t.Context(), p)
+			if r.Err == nil || !strings.Contains(r.Err.Error(), want) {
+				t.Errorf("got %v, want %q", r.Err, want)
+			}
+		})
+	}
+}
+
 // broken describes the faults that are still in effect, or returns "".
 func (p *fakeTarget) broken() string {
 	var b []string
@@ -295,7 +324,7 @@ func TestFaults_ActAndLeaveNothingBroken(t *testing.T) {
 		t.Run(f.Name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				for seed := range uint64(20) {
-					p := newFakeTarget(t, cluster(3+2*int(seed%2)))
+					p := newFakeTarget(t, withEdges(cluster(3+2*int(seed%2))))
 					if err := f.CheckTarget(p); err != nil {
 						t.Fatal(err)
 					}

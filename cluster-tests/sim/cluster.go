@@ -37,8 +37,8 @@ func at(host string, port int) string { return net.JoinHostPort(host, strconv.It
 
 // member is one node of the cluster, together with its simulated machine.
 type member struct {
-	Name, Site   string
-	Voter, Spare bool
+	Name, Site         string
+	Voter, Spare, Edge bool
 
 	host        *simnet.Host
 	clock       *clock
@@ -119,6 +119,7 @@ type plan struct {
 	shortLog, shortHistory bool
 
 	sites    map[string]int // number of learners in each remote site
+	edges    edgePlan
 	links    func(a, b *simnet.Host) simnet.Link
 	hardware func(name string) hardware
 	edit     func(*agent.Config)
@@ -131,7 +132,7 @@ type plan struct {
 	prefix string
 }
 
-// members returns new members for the plan, voters first.
+// members returns new members for the plan, voters first and edges last.
 func (p *plan) members() []*member {
 	var members []*member
 	for i := range p.voters {
@@ -145,6 +146,7 @@ func (p *plan) members() []*member {
 			members = append(members, &member{Name: fmt.Sprintf("%c%d", site[0], i+1), Site: site})
 		}
 	}
+	members = append(members, p.edges.members()...)
 	for _, m := range members {
 		m.Name = p.prefix + m.Name
 	}
@@ -195,6 +197,9 @@ func newCluster(p plan) (*Cluster, error) {
 			m.cfg.Role = command.RoleVoter
 			m.cfg.BootstrapExpect = p.voters
 			m.cfg.Join = slices.DeleteFunc(slices.Clone(voters), func(a string) bool { return a == m.cfg.Raft })
+		}
+		if m.Edge {
+			p.edges.configure(m, c.members)
 		}
 		if p.tls {
 			m.cfg.TLS = agent.TLS{Mode: agent.TLSAuto, Secret: "the secret of a simulated cluster"}
@@ -352,7 +357,7 @@ func (c *Cluster) nodes() []*workload.Node {
 
 // client returns one member as a workload node.
 func (c *Cluster) client(m *member) *workload.Node {
-	return &workload.Node{Name: m.Name, Site: m.Site, Voter: m.Voter, URL: "http://" + m.cfg.AdvertiseHTTP, Client: c.api}
+	return &workload.Node{Name: m.Name, Site: m.Site, Voter: m.Voter, Edge: m.Edge, URL: "http://" + m.cfg.AdvertiseHTTP, Client: c.api}
 }
 
 // awaitInSync waits until all nodes hold the same data, or the time limit passes. The error also
@@ -360,7 +365,10 @@ func (c *Cluster) client(m *member) *workload.Node {
 func (c *Cluster) awaitInSync(within time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	_, err := workload.AwaitInSync(ctx, c.nodes())
+	_, err := workload.AwaitInSync(ctx, workload.Members(c.nodes()))
+	if err == nil {
+		err = workload.AwaitEdges(ctx, c.nodes())
+	}
 	var parted *workload.Divergence
 	select {
 	case what := <-c.died:

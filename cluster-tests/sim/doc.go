@@ -6,6 +6,7 @@
 //
 //	cluster.go       building, starting, stopping and killing members
 //	target.go        the implementation of fault.Target
+//	edges.go         adding edges to a cluster, and checking them
 //	phases.go        triggering state transfers, compactions and leadership transfers
 //	clock.go         a clock for each member
 //	slow.go          disk and apply latencies

@@ -75,6 +75,9 @@ type options struct {
 	workloads []string // names to choose from; nil means all
 	ownDisks  bool     // members use disks that can fail and lose power
 	length    time.Duration
+	// edgesEvery gives edges to one seed in so many. With 0, a cluster has edges only if all faults
+	// need them.
+	edgesEvery int
 }
 
 // newScenario generates a scenario. The same seed and options always give the same scenario.
@@ -96,6 +99,11 @@ func newScenario(seed uint64, o options) *scenario {
 	if !slices.ContainsFunc(o.faults, func(f fault.Fault) bool { return !fault.NeedsPlaintext(f) }) {
 		s.plan.tls = false
 	}
+	// The edges have their own random source, so that they change nothing else about a cluster.
+	forEdges := rand.New(rand.NewPCG(seed, 0x65646765))
+	if o.edgesEvery > 0 && seed%uint64(o.edgesEvery) == 0 || !slices.ContainsFunc(o.faults, func(f fault.Fault) bool { return f.Group != fault.EdgeGroup }) {
+		s.plan.edges = drawEdges(forEdges)
+	}
 	for _, change := range []func(p *plan){ // adjust the plan until a fault is applicable
 		func(p *plan) { p.spare = true },
 		func(p *plan) { p.shortHistory = true },
@@ -111,6 +119,9 @@ func newScenario(seed uint64, o options) *scenario {
 	wan := map[string]simnet.Link{}
 	for _, site := range slices.Sorted(maps.Keys(s.plan.sites)) {
 		wan[site] = simnet.Link{Latency: between(r, time.Millisecond, 80*time.Millisecond), Jitter: between(r, 0, 10*time.Millisecond)}
+	}
+	for _, site := range []string{workload.LimitedSite, openSite} {
+		wan[site] = simnet.Link{Latency: between(forEdges, time.Millisecond, 80*time.Millisecond), Jitter: between(forEdges, 0, 10*time.Millisecond)}
 	}
 	s.plan.links = func(a, b *simnet.Host) simnet.Link {
 		if a.Site == b.Site || a.Site == "" || b.Site == "" {
@@ -152,7 +163,11 @@ func newScenario(seed uint64, o options) *scenario {
 	fitting := slices.DeleteFunc(slices.Clone(o.faults), func(f fault.Fault) bool {
 		return !s.plan.supports(f) || fault.IsGrey(f) && f.MinDuration > o.length // fault.Plan would stop at a fault that is too long
 	})
-	s.steps = fault.Plan(seed, limitRewinds(limitDiskFaults(fault.ThinGrey(fitting, r), r), r), o.length)
+	fitting = limitDiskFaults(fault.ThinGrey(fitting, r), r)
+	if s.plan.edges.limited > 0 {
+		s.workloads, fitting = append(s.workloads, workload.NewSubsets()), favorEdgeFaults(fitting, forEdges)
+	}
+	s.steps = fault.Plan(seed, limitRewinds(fitting, r), o.length)
 	s.rewinds = slices.ContainsFunc(s.steps, func(step fault.Step) bool { return step.Fault.Rewinds })
 	return s
 }
@@ -254,10 +269,10 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 		return c.close()
 	}
 	defer func() { _ = end() }() // on an early return, the first error is the one reported
-	for _, m := range c.members {
-		c.start(m)
+	if err = c.startNew(ctx); err == nil {
+		err = c.awaitInSync(formTime)
 	}
-	if err := c.awaitInSync(formTime); err != nil {
+	if err != nil {
 		return fmt.Errorf("the cluster does not form: %w", err)
 	}
 	if s.plan.spare {
@@ -283,7 +298,7 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	if err != nil {
 		return err
 	}
-	monitor := progress.NewMonitor(c.nodes(), s.seed, c.tolerance())
+	monitor := progress.NewMonitor(env.Members(), s.seed, c.tolerance())
 	err = fault.Run(ctx, c, fault.Monitored(s.steps, monitor), func(r fault.Record) {
 		w.alive(fmt.Sprintf("after fault %s", r.Fault))
 		o.faults = append(o.faults, r)
@@ -315,6 +330,9 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	}
 	for _, a := range found {
 		o.failures = append(o.failures, a.String())
+	}
+	if err := c.checkEdges(env.Nodes, s.rewinds); err != nil {
+		return err
 	}
 	w.alive("judged")
 	err = end()

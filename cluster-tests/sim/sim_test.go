@@ -17,11 +17,12 @@ import (
 )
 
 var (
-	seeds  = flag.Int("seeds", 160, "how many clusters to simulate")
-	first  = flag.Uint64("seed", 0, "the first of them; 0: ever others")
-	length = flag.Duration("length", 15*time.Second, "how long faults act on each, in virtual time")
-	faults = flag.String("faults", "all", "names of faults, or of groups of them, divided by commas")
-	loads  = flag.String("workloads", "", "names of workloads, divided by commas; without it all")
+	seeds      = flag.Int("seeds", 160, "how many clusters to simulate")
+	first      = flag.Uint64("seed", 0, "the first of them; 0: ever others")
+	length     = flag.Duration("length", 15*time.Second, "how long faults act on each, in virtual time")
+	faults     = flag.String("faults", "all", "names of faults, or of groups of them, divided by commas")
+	edgesEvery = flag.Int("edges", 4, "one cluster in so many has edges; 0: only if the faults need them")
+	loads      = flag.String("workloads", "", "names of workloads, divided by commas; without it all")
 )
 
 // Simulated clusters produce much garbage and have a small live heap, so the garbage collector can
@@ -54,7 +55,7 @@ func TestSimOnDisks(t *testing.T) {
 }
 
 func runSeeds(t *testing.T, seeds int, o options) {
-	o.length = *length
+	o.length, o.edgesEvery = *length, *edgesEvery
 	if *loads != "" {
 		o.workloads = strings.Split(*loads, ",")
 	}
@@ -84,7 +85,7 @@ func runSeeds(t *testing.T, seeds int, o options) {
 					}
 				}
 				if len(out.failures) > 0 {
-					t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run ^%s$ -seeds 1 -seed %d -length %v -faults %s -workloads %q", out, out.dir, name, seed, *length, *faults, *loads)
+					t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run ^%s$ -seeds 1 -seed %d -length %v -edges %d -faults %s -workloads %q", out, out.dir, name, seed, *length, *edgesEvery, *faults, *loads)
 				}
 			})
 		}

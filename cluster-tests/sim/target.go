@@ -57,7 +57,7 @@ func (c *Cluster) named(names []string) []*member {
 func (c *Cluster) Members() []fault.Member {
 	var members []fault.Member
 	for _, m := range c.members {
-		members = append(members, fault.Member{Name: m.Name, Site: m.Site, Voter: m.Voter, Spare: m.Spare})
+		members = append(members, fault.Member{Name: m.Name, Site: m.Site, Voter: m.Voter, Spare: m.Spare, Edge: m.Edge})
 	}
 	return members
 }
@@ -69,7 +69,7 @@ func (c *Cluster) Leader(ctx context.Context) (name string, ok bool) {
 	var most uint64
 	var asking sync.WaitGroup
 	for _, m := range c.members {
-		if !m.running() || m.run.process.Paused() {
+		if m.Edge || !m.running() || m.run.process.Paused() {
 			continue
 		}
 		asking.Go(func() {
@@ -208,7 +208,7 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 	m.run.exitExpected.Store(true)
 	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
-	i := slices.IndexFunc(c.members, func(o *member) bool { return o != m && o.running() })
+	i := slices.IndexFunc(c.members, func(o *member) bool { return o != m && !o.Edge && o.running() })
 	if i < 0 {
 		return errors.New("nobody else runs")
 	}
@@ -233,6 +233,9 @@ func (c *Cluster) Admit(ctx context.Context, name string) error {
 	}
 	if err := os.RemoveAll(m.cfg.DataDir); err != nil {
 		return err
+	}
+	if m.Edge && c.onStateLoss != nil {
+		c.onStateLoss(name) // it may take its data from a sibling that is behind
 	}
 	m.cfg.BootstrapExpect = 0
 	return c.Start(ctx, name)
@@ -361,7 +364,7 @@ func (c *Cluster) Restore(ctx context.Context, snapshot []byte) error {
 }
 
 // Rebuild implements fault.Rebuilds.
-func (c *Cluster) Rebuild(context.Context) error {
+func (c *Cluster) Rebuild(ctx context.Context) error {
 	if err := c.kill(c.members...); err != nil {
 		return err
 	}
@@ -379,10 +382,7 @@ func (c *Cluster) Rebuild(context.Context) error {
 			m.cfg.BootstrapExpect = voters
 		}
 	}
-	for _, m := range c.members {
-		c.start(m)
-	}
-	return nil
+	return c.startNew(ctx)
 }
 
 // setDeadServerTime sets how long a voter must be dead before a spare replaces it.

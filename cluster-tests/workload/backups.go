@@ -74,12 +74,13 @@ func (nodes byHost) RoundTrip(r *http.Request) (*http.Response, error) {
 	return cmp.Or(n.Client.Transport, http.DefaultTransport).RoundTrip(r)
 }
 
-// follow runs a journal writer until ctx is done. The last argument is the index of the node that
+// follow runs a journal writer until ctx is done. The last argument is the index of the member that
 // the writer tries first.
 func (b *Backups) follow(ctx context.Context, e *Env, first int) {
 	cfg := client.Config{HTTP: &http.Client{Transport: byHost(e.Nodes)}, Timeout: 3 * time.Second}
-	for i := range e.Nodes {
-		cfg.Addresses = append(cfg.Addresses, e.Nodes[(first+i)%len(e.Nodes)].URL)
+	members := e.Members()
+	for i := range members {
+		cfg.Addresses = append(cfg.Addresses, members[(first+i)%len(members)].URL)
 	}
 	c, _ := client.New(cfg)
 	journal.NewWriter(journal.Config{Name: "judged", Source: c, Store: &b.files, BaseEvery: 4 * time.Second}).Run(ctx)

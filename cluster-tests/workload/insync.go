@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -25,6 +26,8 @@ type Status struct {
 	HistoryFrom uint64
 	// Diverged is the first revision at which the node knows its data to be wrong, or 0.
 	Diverged uint64
+	// Edge is set only on an edge.
+	Edge command.EdgeState
 }
 
 // Status fetches the node's replica status.

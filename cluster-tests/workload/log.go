@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -78,8 +79,11 @@ func (n *Node) changes(ctx context.Context, prefix string, from uint64, more str
 	if err == nil {
 		p, err = a.page()
 	}
+	if p.Oldest == from && bytes.Contains(a.Body, []byte("a snapshot was restored")) {
+		p.Oldest++ // the revision of a restore can be read, but has no list of changes
+	}
 	if err == nil && p.Oldest > 0 && p.Oldest <= from {
-		err = fmt.Errorf("history goes back to %d", p.Oldest)
+		err = fmt.Errorf("history goes back to %d: %.200q", p.Oldest, a.Body)
 	}
 	if err != nil {
 		return p, fmt.Errorf("changes from %d at %s: %w", from, n, err)
@@ -108,7 +112,7 @@ func (e *Env) readAllLogs(ctx context.Context, workload string) error {
 	var first Log
 	for i, n := range e.Nodes {
 		p := e.History.Call(history.Op{Workload: workload, Client: finalClient, Node: n.Name, Name: "log"})
-		l, err := e.readLog(ctx, n, workload+"/", first.To)
+		l, err := readLog(ctx, n, workload+"/", first.To)
 		if err != nil {
 			p.Unknown(err.Error())
 			return err
@@ -128,7 +132,7 @@ const finalClient = 1_000_000
 
 // readLog fetches a node's whole log under a prefix, up to the given index. An index of 0 means the
 // newest index.
-func (e *Env) readLog(ctx context.Context, n *Node, prefix string, to uint64) (Log, error) {
+func readLog(ctx context.Context, n *Node, prefix string, to uint64) (Log, error) {
 	l := Log{From: 1, To: to}
 	more := consistent
 	if to > 0 {

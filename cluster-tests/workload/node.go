@@ -19,11 +19,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Node is a cluster member as clients see it.
+// Node is a member or an edge as clients see it.
 type Node struct {
 	Name, Site string
 	// Voter is true if the node is a voter at the start of the run.
 	Voter bool
+	// Edge is true if the node is an edge. Workloads treat it as a learner, except that it serves no
+	// snapshot files and accepts only the sessions of its site.
+	Edge bool
 	// URL is the base URL of the node's API, without a trailing slash.
 	URL string
 	// Client sends requests to the node. It must report dial failures as a *net.OpError with Op
@@ -207,11 +210,11 @@ func (a Response) Entries() ([]Entry, error) {
 	return entries, nil
 }
 
-// doWithRetry retries a request at one node after another until it gets status 200 or 404. It is
+// doWithRetry retries a request at one member after another until it gets status 200 or 404. It is
 // meant for Setup and Finish, when no fault is active.
 func (e *Env) doWithRetry(ctx context.Context, method, path string, body []byte) (Response, error) {
-	for i := 0; ; i++ {
-		a, err := e.Nodes[i%len(e.Nodes)].Do(ctx, method, path, body)
+	for i, members := 0, e.Members(); ; i++ {
+		a, err := members[i%len(members)].Do(ctx, method, path, body)
 		if err == nil && (a.Status == http.StatusOK || a.Status == http.StatusNotFound) {
 			return a, nil
 		}

@@ -105,11 +105,11 @@ func (w *Restores) Clients(ctx context.Context, e *Env) {
 }
 
 func (w *Restores) restorer(ctx context.Context, e *Env, r *rand.Rand, id int) {
-	for ctx.Err() == nil {
-		w.save(ctx, e, e.Nodes[r.IntN(len(e.Nodes))], id, r.IntN(3) == 0)
+	for members := e.Members(); ctx.Err() == nil; {
+		w.save(ctx, e, members[r.IntN(len(members))], id, r.IntN(3) == 0)
 		retry.Sleep(ctx, time.Duration(r.Int64N(int64(30*max(e.Think, 10*time.Millisecond)))))
 		if n := w.saved(); n > 0 && r.IntN(2) == 0 && ctx.Err() == nil {
-			w.restore(ctx, e, e.Nodes[r.IntN(len(e.Nodes))], id, max(0, n-1-r.IntN(3)))
+			w.restore(ctx, e, members[r.IntN(len(members))], id, max(0, n-1-r.IntN(3)))
 		}
 	}
 }
@@ -281,7 +281,7 @@ func (w *Restores) Finish(ctx context.Context, e *Env) error {
 		}
 		retry.Sleep(ctx, 500*time.Millisecond) // give the queries time to be sent
 		for i, ok := 0, false; i < 20 && !ok; i++ {
-			restored, ok = w.restore(ctx, e, e.Nodes[i%len(e.Nodes)], finalClient, w.saved()-1)
+			restored, ok = w.restore(ctx, e, e.Nodes[i%len(e.Members())], finalClient, w.saved()-1)
 		}
 	}()
 	e.each(len(e.Nodes), func(i int) {

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -69,21 +70,26 @@ type sessionClient struct {
 	name string // name of the workload
 	id   int
 	made int // number of values generated
+	// nodes are the nodes that accept the client's current session, and last is the one that it has
+	// asked most recently.
+	nodes []*Node
+	last  *Node
 }
 
 // sessionClient returns the client with the given ID for a workload.
 func (e *Env) sessionClient(workload string, id int) *sessionClient {
-	return &sessionClient{e: e, r: e.Rand(workload, id), name: workload, id: id}
+	return &sessionClient{e: e, r: e.Rand(workload, id), name: workload, id: id, nodes: e.Nodes}
 }
 
 // ask sends a request to a node chosen by Env.Pick, and passes the result to record. It returns
 // false if ctx is done before a node is available.
 func (c *sessionClient) ask(ctx context.Context, name string, in any, method, path string, body []byte, record func(*history.Pending, Response, error)) (ok bool) {
-	n, release, ok := c.e.Pick(ctx, c.r, c.e.Nodes)
+	n, release, ok := c.e.Pick(ctx, c.r, c.nodes)
 	if !ok {
 		return false
 	}
 	defer release()
+	c.last = n
 	p := c.e.History.Call(history.Op{Workload: c.name, Client: c.id, Node: n.Name, Name: name, In: in})
 	a, err := n.Do(ctx, method, path, body)
 	record(p, a, err)
@@ -99,6 +105,7 @@ func (c *sessionClient) value(what string) string {
 // open creates a session. ok is false if the client did not get a session ID.
 func (c *sessionClient) open(ctx context.Context, s Session) (id string, ok bool) {
 	body := fmt.Appendf(nil, `{"Name":%q,"TTL":%q,"LockDelay":%q,"Behavior":%q}`, c.name, s.TTL, s.LockDelay, s.Behavior)
+	c.nodes = c.e.Nodes
 	c.ask(ctx, "session", s, http.MethodPut, "/v1/session/create", body, func(p *history.Pending, a Response, err error) {
 		recordOutcome(p, a, err, func(a Response) (any, error) {
 			var made CreatedSession
@@ -110,6 +117,9 @@ func (c *sessionClient) open(ctx context.Context, s Session) (id string, ok bool
 			return made, err
 		})
 	})
+	if ok { // members accept all sessions, but an edge only those that were created at its site
+		c.nodes = slices.DeleteFunc(slices.Clone(c.nodes), func(n *Node) bool { return n.Edge && n.Site != c.last.Site })
+	}
 	return id, ok
 }
 

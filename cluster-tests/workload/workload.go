@@ -64,7 +64,7 @@ func anomaly(kind, text string, ops ...history.Op) Anomaly {
 
 // Env is the environment in which workloads run.
 type Env struct {
-	// Nodes lists all members, running or not, in a fixed order.
+	// Nodes lists all members and then all edges, running or not, in a fixed order.
 	Nodes []*Node
 	// History records the requests and their outcomes.
 	History *history.History
@@ -103,7 +103,10 @@ func (e *Env) Voters() []*Node {
 	return slices.DeleteFunc(slices.Clone(e.Nodes), func(n *Node) bool { return !n.Voter })
 }
 
-// Learners returns the nodes that are not voters at the start of the run.
+// Members returns the nodes that are not edges.
+func (e *Env) Members() []*Node { return Members(e.Nodes) }
+
+// Learners returns the nodes that are not voters at the start of the run, including edges.
 func (e *Env) Learners() []*Node {
 	return slices.DeleteFunc(slices.Clone(e.Nodes), func(n *Node) bool { return n.Voter })
 }
@@ -224,7 +227,7 @@ func (e *Env) each(n int, client func(id int)) {
 	running.Wait()
 }
 
-// All returns a new instance of every workload.
+// All returns a new instance of every workload that runs on any cluster.
 func All() []Workload {
 	return []Workload{
 		NewSet(), NewRegister(), NewJournal(), NewCounter(), NewCausal(), NewAppend(), NewBank(), NewLongFork(),
@@ -287,7 +290,8 @@ func (r *Run) Rewound() {
 		if ok {
 			b.rewound = true
 		}
-		return !ok
+		_, subsets := w.(*Subsets)
+		return !ok && !subsets
 	})
 }
 
