@@ -75,6 +75,17 @@ func limitMemory(ctx context.Context, maxValue int) {
 	}()
 }
 
+// edgeGarbagePercent is the GOGC value of an edge. An edge often runs on a small machine, where memory
+// counts for more than speed.
+const edgeGarbagePercent = 33
+
+// saveMemory tunes the garbage collector for an edge, unless GOGC is set in the environment.
+func saveMemory() {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(edgeGarbagePercent)
+	}
+}
+
 // valueTraffic detects the end of a burst of large values, after which their memory can be
 // released.
 type valueTraffic struct {

@@ -15,7 +15,9 @@ import (
 // Run runs a node on this host until ctx is cancelled or the node fails. It is the Runner of the
 // holdfast binary.
 func Run(ctx context.Context, cfg Config) error {
-	if cfg.Role != command.RoleEdge { // an edge is often on a small machine, where memory counts for more than speed
+	if cfg.Role == command.RoleEdge {
+		saveMemory()
+	} else {
 		limitMemory(ctx, cfg.MaxValue)
 	}
 	raiseMaxProcs()
