@@ -46,8 +46,8 @@ help: ## list these targets
 build: ## build bin/holdfast
 	$(GO_BUILD) -o bin/holdfast ./cmd/holdfast
 
-dev: build ## run a three-site cluster on this machine until Ctrl-C
-	bin/holdfast dev
+dev: build ## run a three-site cluster on this machine until Ctrl-C; EDGES=n adds edges
+	bin/holdfast dev $(if $(EDGES),--edges $(EDGES))
 
 # Tests with real processes are idle half of the time, but need the CPUs at once otherwise. The simulation
 # runs beside them at low priority. Unit tests have real deadlines, so they run afterwards.

@@ -14,8 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 const (
@@ -37,11 +39,19 @@ each in its own process: the voters n1, n2 and n3 at the site home, the learner
 e1 at east, and the learner w1 at west. The command prints their addresses and
 the address of the web UI, and then reports events such as elections.
 
+With --edges, the cluster also has edges: s1a and s1b at the site shop-1, s2a at
+shop-2, and so on. They hold only config/ and shops/SITE/. At shop-1, one edge
+relays for the other, and a simulated firewall blocks connections from the nodes
+of other sites.
+
 To simulate failures, run dev cut, heal, kill and start in another terminal. A
 node that exits stays down until you run dev start.
 
 The next run reuses the data in --dir, and overwrites the logs there.`,
 		Example: `  holdfast dev
+
+  # Add three edges at two sites
+  holdfast dev --edges 3
 
   # In another terminal, cut off a site and reconnect it
   holdfast dev cut east
@@ -54,8 +64,9 @@ The next run reuses the data in --dir, and overwrites the logs there.`,
 	}
 	cmd.PersistentFlags().StringVar(&dir, "dir", defaultDevDir, "`directory` for the cluster's data and logs")
 	fs := cmd.Flags()
-	fs.IntVar(&cfg.HTTPPort, "http-port", defaultHTTPPort, "first of five consecutive client ports")
-	fs.IntVar(&cfg.RaftPort, "raft-port", defaultRaftPort, "first of five consecutive peer ports")
+	fs.IntVar(&cfg.HTTPPort, "http-port", defaultHTTPPort, "client port of the first node; the others use the following ports")
+	fs.IntVar(&cfg.RaftPort, "raft-port", defaultRaftPort, "peer port of the first node; the others use the following ports")
+	fs.IntVar(&cfg.Edges, "edges", 0, fmt.Sprintf("number of edges to add, at most %d", devcluster.MaxEdges))
 	fs.StringVar(&cfg.LogStore, "log-store", "wal", "storage format of the nodes' Raft logs: wal or boltdb")
 	fs.StringVar(&cfg.LogLevel, "log-level", "info", "log level of the nodes: trace, debug, info, warn or error")
 	fs.BoolVar(&cfg.ACL, "acl", false, "enable ACLs and create a management token")
@@ -119,6 +130,12 @@ func devRows(nodes []devcluster.NodeState) [][]string {
 		}
 		rows = append(rows, []string{n.Name, n.Site, string(n.Role), displayState(n.State), n.URL, n.Raft, pid})
 	}
+	if slices.ContainsFunc(nodes, func(n devcluster.NodeState) bool { return n.Role == command.RoleEdge }) {
+		rows[0] = append(rows[0], "UPSTREAM")
+		for i, n := range nodes {
+			rows[i+1] = append(rows[i+1], n.Upstream)
+		}
+	}
 	return rows
 }
 
@@ -140,7 +157,11 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 		err = cmp.Or(err, cluster.Close())
 	}()
 
-	out.print("starting five nodes in %s\n", cluster.Dir())
+	starting := "five nodes"
+	if cfg.Edges > 0 {
+		starting = "five members and " + units.Plural(cfg.Edges, "edge")
+	}
+	out.print("starting %s in %s\n", starting, cluster.Dir())
 	if err := cluster.Start(); err != nil {
 		return err
 	}
@@ -156,6 +177,9 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 		out.event(cliutil.Explain(err))
 	}
 	out.print("Web UI: %s/ui/\n", cluster.Nodes()[0].URL)
+	if cfg.Edges > 0 {
+		out.print("The site policy %s selects the keys of the edges; see holdfast sites policies. %s is behind a simulated firewall.\n", devcluster.EdgePolicy().Site, devcluster.FirewalledSite)
+	}
 	if ca := cluster.CAFile(); ca != "" {
 		out.print("TLS is enabled. To use it: export HOLDFAST_HTTP_ADDR=https://127.0.0.1:%d HOLDFAST_CA_FILE=%s\n", cfg.HTTPPort+100, ca)
 	}
@@ -176,7 +200,7 @@ func dirHint(dir string) string {
 }
 
 // agentEnv returns this process's environment without the HOLDFAST_ variables, which are meant for
-// the dev command and not for its five nodes.
+// the dev command and not for its nodes.
 func agentEnv() []string {
 	return slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, cliutil.EnvPrefix+"_") })
 }

@@ -311,11 +311,14 @@ func TestDev_RejectsInvalidFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	for args, parts := range map[string][]string{
-		"--http-port 0":                        {"--http-port 0", "5 ports", "use 1 to 65531"},
-		"--raft-port 65535":                    {"--raft-port 65535"},
-		"--http-port 9000 --raft-port 9003":    {"overlap"},
-		"--dir " + full:                        {full, "is not empty and does not hold a dev cluster"},
-		"--dir " + strings.Repeat("/long", 30): {"too long"},
+		"--http-port 0":                               {"--http-port 0", "5 ports", "use 1 to 65531"},
+		"--raft-port 65535":                           {"--raft-port 65535"},
+		"--http-port 9000 --raft-port 9003":           {"overlap"},
+		"--http-port 9000 --raft-port 9006 --edges 2": {"7 ports", "overlap"},
+		"--edges -1":                                  {"--edges -1", "use 0 to 50"},
+		"--edges 51":                                  {"--edges 51", "use 0 to 50"},
+		"--dir " + full:                               {full, "is not empty and does not hold a dev cluster"},
+		"--dir " + strings.Repeat("/long", 30):        {"too long"},
 	} {
 		if !strings.Contains(args, "--dir") {
 			args += " --dir " + filepath.Join(full, "new")
@@ -328,8 +331,9 @@ func TestDev_RejectsInvalidFlags(t *testing.T) {
 }
 
 func TestDev_AgentArgumentsAreValid(t *testing.T) {
-	cfg := devcluster.Config{Dir: "/d", HTTPPort: 8500, RaftPort: 8300, LogStore: "wal", LogLevel: "info"}
+	cfg := devcluster.Config{Dir: "/d", HTTPPort: 8500, RaftPort: 8300, LogStore: "boltdb", LogLevel: "info", Edges: 4}
 	voters := 0
+	var edges []string
 	for _, n := range cfg.Nodes() {
 		var got agentcmd.Config
 		args := cfg.AgentArgs(n)
@@ -339,6 +343,9 @@ func TestDev_AgentArgumentsAreValid(t *testing.T) {
 		}
 		if got.Role == command.RoleVoter {
 			voters++
+		}
+		if got.Role == command.RoleEdge {
+			edges = append(edges, got.Node+"@"+got.Site)
 		}
 		wantJoin := 3
 		if got.Home {
@@ -350,5 +357,8 @@ func TestDev_AgentArgumentsAreValid(t *testing.T) {
 	}
 	if voters != 3 {
 		t.Errorf("%d voters", voters)
+	}
+	if got, want := strings.Join(edges, " "), "s1a@shop-1 s1b@shop-1 s2a@shop-2 s3a@shop-3"; got != want {
+		t.Errorf("the edges are %s, want %s", got, want)
 	}
 }

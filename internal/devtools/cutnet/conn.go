@@ -108,7 +108,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 		if n > 0 && c.peer.Load() == nil {
 			c.readHandshake(b[:n])
 		}
-		if errors.Is(err, os.ErrDeadlineExceeded) || c.s.severing(inward, c.peer.Load()) == nil {
+		if errors.Is(err, os.ErrDeadlineExceeded) || c.severing(inward) == nil {
 			return n, err
 		}
 		c.held, c.heldErr = append([]byte(nil), b[:n]...), err
@@ -150,11 +150,19 @@ func (c *Conn) Write(b []byte) (int, error) {
 	}
 }
 
+// severing returns the current cut if it blocks the given direction of c, and nil otherwise.
+func (c *Conn) severing(way direction) *cut {
+	if c.dialed == "" {
+		way = accepted(way)
+	}
+	return c.s.severing(way, c.peer.Load())
+}
+
 // stall blocks while the given direction is cut. It returns nil when the cut is healed, and an
 // error when the deadline passes or the connection is closed. If no deadline is set, a positive
 // limit acts as the timeout.
 func (c *Conn) stall(way direction, by *deadline, limit time.Duration) error {
-	cut := c.s.severing(way, c.peer.Load())
+	cut := c.severing(way)
 	if cut == nil {
 		return nil
 	}
@@ -164,7 +172,7 @@ func (c *Conn) stall(way direction, by *deadline, limit time.Duration) error {
 	if limit > 0 {
 		latest = time.Now().Add(limit)
 	}
-	for ; cut != nil; cut = c.s.severing(way, c.peer.Load()) {
+	for ; cut != nil; cut = c.severing(way) {
 		at := latest
 		if n := by.at.Load(); n != 0 {
 			at = time.Unix(0, n)

@@ -49,6 +49,7 @@ func New(cfg Config) *Switch {
 type cut struct {
 	sites, nodes []string
 	from, to     []string      // the nodes of "from:" and "to:" tokens
+	firewalled   []string      // the sites of "firewall:" tokens
 	over         chan struct{} // closed when this setting is replaced
 }
 
@@ -59,6 +60,8 @@ type cut struct {
 //   - "node:NAME" cuts the node off from all other nodes.
 //   - "from:NAME" cuts the traffic from that node to this one.
 //   - "to:NAME" cuts the traffic from this node to that one.
+//   - "firewall:SITE" cuts the connections that a node of the site accepts from other sites. The
+//     connections that it dials are not affected.
 //
 // During a one-way cut, existing connections still carry the other direction, but no new connection
 // can be made.
@@ -79,6 +82,8 @@ func (s *Switch) Cut(tokens []string) {
 				next.from = append(next.from, name)
 			case "to":
 				next.to = append(next.to, name)
+			case "firewall":
+				next.firewalled = append(next.firewalled, name)
 			default:
 				next.sites = append(next.sites, token)
 			}
@@ -120,6 +125,13 @@ func outward(c *cut, self, peer command.Hello) bool {
 // connections, which need traffic to flow both ways.
 func either(c *cut, self, peer command.Hello) bool {
 	return inward(c, self, peer) || outward(c, self, peer)
+}
+
+// accepted extends a direction by the firewall, which applies only to accepted connections.
+func accepted(way direction) direction {
+	return func(c *cut, self, peer command.Hello) bool {
+		return way(c, self, peer) || self.Site != peer.Site && slices.Contains(c.firewalled, self.Site)
+	}
 }
 
 // severing returns the current cut if it blocks the given direction to the peer, and nil otherwise.

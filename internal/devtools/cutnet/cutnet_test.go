@@ -285,3 +285,28 @@ func TestAccept_StallsConnectionFromCutPeer(t *testing.T) {
 		}
 	})
 }
+
+func TestFirewall_StallsOnlyConnectionsAcceptedFromOtherSites(t *testing.T) {
+	for _, tc := range []struct {
+		name, site, firewalled, dialed string
+		want                           error
+	}{
+		{"accepted from another site", "shop", "shop", "", os.ErrDeadlineExceeded},
+		{"accepted from the same site", "east", "east", "", nil},
+		{"dialed", "shop", "shop", "e1:1", nil},
+		{"accepted from the site behind the firewall", "home", "east", "", nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := New(Config{Name: "self", Site: tc.site, Handshake: handshake})
+			s.Cut([]string{"firewall:" + tc.firewalled})
+			near, far := net.Pipe()
+			defer far.Close()
+			go far.Write([]byte("e1\n"))
+			c := s.wrap(near, tc.dialed)
+			c.SetReadDeadline(time.Now().Add(time.Minute))
+			if r := <-read(c); r.err != tc.want || (r.text == "") != (tc.want != nil) {
+				t.Errorf("%s: got %+v, want the error %v", tc.name, r, tc.want)
+			}
+		})
+	}
+}

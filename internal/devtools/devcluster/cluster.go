@@ -35,7 +35,7 @@ const (
 	upWait = 15 * time.Second
 )
 
-// Cluster supervises five node processes. It starts them, reports their events, executes actions
+// Cluster supervises the node processes. It starts them, reports their events, executes actions
 // such as Cut and Kill, which can also arrive on its control socket, and stops them. It never
 // restarts a node by itself, so that the user can see the effect of an exit.
 //
@@ -72,6 +72,9 @@ type Cluster struct {
 // Open reserves the cluster's directory, and starts serving the control socket in it. It starts no
 // nodes.
 func Open(cfg Config) (*Cluster, error) {
+	if cfg.Edges < 0 || cfg.Edges > MaxEdges {
+		return nil, problem.New(fmt.Sprintf("use 0 to %d", MaxEdges), "--edges %d is out of range", cfg.Edges)
+	}
 	dir, err := absDir(cfg.Dir)
 	if err != nil {
 		return nil, err
@@ -156,8 +159,8 @@ func (c *Cluster) CAFile() string {
 	return c.cfg.CAFile()
 }
 
-// Start starts all nodes with empty log files. If it fails, some nodes may be running, and Close
-// stops them.
+// Start starts all nodes with empty log files. The edges start in the background, once the members
+// have a leader. If Start fails, some nodes may be running, and Close stops them.
 func (c *Cluster) Start() error {
 	c.actions.Lock()
 	defer c.actions.Unlock()
@@ -165,6 +168,9 @@ func (c *Cluster) Start() error {
 		log := c.cfg.log(n)
 		if err := os.Remove(log); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return problem.File(log, err)
+		}
+		if n.Role == command.RoleEdge {
+			continue
 		}
 		if err := c.start(n); err != nil {
 			return err
@@ -175,6 +181,9 @@ func (c *Cluster) Start() error {
 	}
 	if c.token != "" {
 		c.polling.Go(func() { c.bootstrapACL(c.nodes[0]) })
+	}
+	if c.cfg.Edges > 0 {
+		c.polling.Go(c.startEdges)
 	}
 	return nil
 }
@@ -385,10 +394,13 @@ func (c *Cluster) updateSwitch(n Node, p *process, tokens []string) error {
 	}
 }
 
-// cutTokens returns the sites that are cut off, in the form that fault switches take. The caller
-// must hold c.mu.
+// cutTokens returns the sites that are cut off and the firewall, in the form that fault switches
+// take. The caller must hold c.mu.
 func (c *Cluster) cutTokens() []string {
 	tokens := []string{}
+	if c.cfg.Edges > 0 {
+		tokens = append(tokens, "firewall:"+FirewalledSite)
+	}
 	for site, cut := range c.cut {
 		if cut {
 			tokens = append(tokens, site)
@@ -550,7 +562,7 @@ func (c *Cluster) Nodes() []NodeState {
 		}
 		if p := c.procs[n.Name]; p != nil {
 			if p.running() {
-				v.PID, v.State = p.pid, c.watch.state(n.Name)
+				v.PID, v.State, v.Upstream = p.pid, c.watch.state(n.Name), upstreamOf(c.watch.nodes[n.Name].status)
 			} else {
 				v.State = strings.TrimPrefix(p.describeExit(), "was ")
 			}

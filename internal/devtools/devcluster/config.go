@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// Node is one of the five nodes of a cluster.
+// Node is one of the nodes of a cluster.
 type Node struct {
 	Name, Site string
 	Role       command.Role
@@ -30,19 +30,21 @@ type Config struct {
 	// Dir holds the nodes' data and logs. It may be relative; its absolute path must be
 	// short enough for the sockets in it.
 	Dir string
-	// HTTPPort and RaftPort are each the first of five consecutive ports, for clients and for
-	// traffic between nodes.
+	// HTTPPort and RaftPort are each the first of a range with one port per node, for clients and
+	// for traffic between nodes.
 	HTTPPort, RaftPort int
 	// HTTPPortChosen and RaftPortChosen report whether the user has asked for these ports
 	// explicitly. Otherwise the ports of the directory's last run take precedence.
 	HTTPPortChosen, RaftPortChosen bool
-	// LogStore and LogLevel are passed to each node.
+	// Edges is the number of edges that run in addition to the five members.
+	Edges int
+	// LogStore is passed to each member, and LogLevel to each node.
 	LogStore, LogLevel string
 	// TLS encrypts the connections of all nodes.
 	TLS bool
 	// ACL enables authorization by tokens. The management token is in TokenFile.
 	ACL    bool
-	tokens map[string]string // the learners' join tokens, by site
+	tokens map[string]string // the join tokens of learners and edges, by site
 	// Binary is the executable whose "agent" command runs a node, and Env is its environment.
 	Binary string
 	Env    []string
@@ -51,7 +53,7 @@ type Config struct {
 	OnEvent func(sentence string)
 }
 
-// Nodes lists the nodes of the cluster.
+// Nodes lists the members of the cluster, followed by its edges.
 func (c Config) Nodes() []Node {
 	const home = "home"
 	nodes := []Node{
@@ -61,6 +63,7 @@ func (c Config) Nodes() []Node {
 		{Name: "e1", Site: "east", Role: command.RoleLearner},
 		{Name: "w1", Site: "west", Role: command.RoleLearner},
 	}
+	nodes = append(nodes, c.edges()...)
 	for i := range nodes {
 		nodes[i].HTTP = net.JoinHostPort("127.0.0.1", strconv.Itoa(c.HTTPPort+i))
 		nodes[i].Raft = net.JoinHostPort("127.0.0.1", strconv.Itoa(c.RaftPort+i))
@@ -79,8 +82,10 @@ func (c Config) AgentArgs(n Node) []string {
 	args := []string{
 		"agent", "--node", n.Name, "--site", n.Site, "--role", string(n.Role),
 		"--data-dir", filepath.Join(c.Dir, n.Name), "--http", n.HTTP, "--raft", n.Raft,
-		"--log-store", c.LogStore, "--log-level", c.LogLevel,
-		"--fault-switch", c.faultSocket(n), "--with-parent",
+		"--log-level", c.LogLevel, "--fault-switch", c.faultSocket(n), "--with-parent",
+	}
+	if n.Role != command.RoleEdge {
+		args = append(args, "--log-store", c.LogStore)
 	}
 	if c.TLS {
 		args = append(args, "--tls", "auto", "--https", n.HTTPS)
@@ -249,7 +254,8 @@ func (c *Config) checkPorts() error {
 		}
 	}
 	if d := c.HTTPPort - c.RaftPort; d <= last && d >= -last {
-		return problem.New("choose ports that are at least five apart", "the five ports from --http-port %d and from --raft-port %d overlap", c.HTTPPort, c.RaftPort)
+		return problem.New(fmt.Sprintf("choose ports that are at least %d apart", len(nodes)),
+			"the %d ports from --http-port %d and from --raft-port %d overlap", len(nodes), c.HTTPPort, c.RaftPort)
 	}
 	var held []net.Listener
 	defer func() {

@@ -40,6 +40,8 @@ type NodeState struct {
 	PID   int // 0 if the node is not running
 	Cut   bool
 	Log   string
+	// Upstream is the node that an edge follows. It is empty while the edge has no path to a member.
+	Upstream string `json:",omitempty"`
 }
 
 func controlSocket(dir string) string { return filepath.Join(dir, "control.sock") }

@@ -14,7 +14,7 @@ func (c Config) secretFile() string { return filepath.Join(c.Dir, "tls-secret") 
 // CAFile returns the path of the file with the CA of the nodes' certificates, for use by clients.
 func (c Config) CAFile() string { return filepath.Join(c.Dir, "ca.pem") }
 
-// tokenLife is the lifetime of the learners' join tokens.
+// tokenLife is the lifetime of the join tokens.
 const tokenLife = 24 * time.Hour
 
 // prepareTLS generates the cluster secret if there is none, and derives the CA file and the join

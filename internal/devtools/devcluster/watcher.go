@@ -19,8 +19,8 @@ type observation struct {
 // unresponsive.
 const maxFailedPolls = 4
 
-// maxCutOffPolls is the number of polls after which a newly started learner is reported as having
-// no contact with a leader.
+// maxCutOffPolls is the number of polls after which a newly started learner or edge is reported as
+// having no contact with a leader.
 const maxCutOffPolls = 8
 
 // watcher turns the polled status of the nodes into events for the user. It is not safe for
@@ -87,12 +87,23 @@ func (w *watcher) observe(node string, s observation, now time.Time) {
 	if is == "fenced" && before.status.Status != "fenced" {
 		w.announce("%s is fenced because another site was promoted, and no longer votes or leads", node)
 	}
-	if s.status.Mode == "learner" {
+	if up := upstreamOf(s.status); up != "" && up != upstreamOf(before.status) {
+		w.announce("%s (%s) follows %s", node, w.siteOf[node], up)
+	}
+	if s.status.Mode == "learner" || s.status.Mode == "edge" {
 		w.observeReplica(node, n, is, before.status.LastCatchUp)
 	}
 }
 
-// observeReplica processes the replica status of a learner.
+// upstreamOf returns the name of the node that an edge follows, or "".
+func upstreamOf(s command.ReplicaStatus) string {
+	if s.Edge == nil || len(s.Edge.Path) == 0 {
+		return ""
+	}
+	return s.Edge.Path[0]
+}
+
+// observeReplica processes the replica status of a learner or an edge.
 func (w *watcher) observeReplica(node string, n *watched, is string, lastBefore command.CatchUp) {
 	site := w.siteOf[node]
 	switch is {

@@ -30,6 +30,11 @@ func TestWatcher_ReportsEvents(t *testing.T) {
 	back := look{"e1", see("learner", "catching-up")}
 	leads := func(n string) look { return look{n, see("leader", "level")} }
 	follows := func(n string) look { return look{n, see("voter", "level")} }
+	edge := func(status string, path ...string) look {
+		l := look{"s1b", see("edge", status)}
+		l.status.Edge = &command.EdgeState{Path: path}
+		return l
+	}
 	caught := level
 	caught.status.LastCatchUp = command.CatchUp{Kind: command.CatchUpLog, Records: 2, Bytes: 2048}
 	for name, c := range map[string]struct {
@@ -41,6 +46,8 @@ func TestWatcher_ReportsEvents(t *testing.T) {
 		"failover":            {[]look{leads("n1"), follows("n1"), follows("n2"), leads("n2")}, []string{"n1 is the leader", "n2 is the leader, 200ms after n1 was lost"}},
 		"new before old":      {[]look{leads("n1"), leads("n2"), leads("n1"), follows("n1")}, []string{"n1 is the leader", "n2 is the leader, taking over from n1"}},
 		"cut and back":        {[]look{level, cut, cut, back, caught}, []string{"e1 (east) is cut off, and keeps serving reads from its replica", "e1 (east) has reconnected, and is catching up", "e1 (east) is in sync again, by log: 2 records, 2.0 KiB"}},
+		"a relay changes":     {[]look{edge("level", "s1a", "n2"), edge("level", "s1a", "n3"), edge("catching-up"), edge("level", "n2")}, []string{"s1b (shop-1) follows s1a", "s1b (shop-1) follows n2"}},
+		"an edge is cut off":  {[]look{edge("level", "n2"), edge("cut-off"), edge("level", "n2")}, []string{"s1b (shop-1) follows n2", "s1b (shop-1) is cut off, and keeps serving reads from its replica", "s1b (shop-1) follows n2", "s1b (shop-1) is in sync again"}},
 		"short silence":       {append([]look{level}, many(maxFailedPolls-1, look{"e1", silent})...), nil},
 		"silence":             {append(append([]look{level}, many(maxFailedPolls+2, look{"e1", silent})...), level), []string{"e1 is not responding: timeout", "e1 is responding again"}},
 		"silence at start":    {many(50, look{"e1", silent}), nil},
@@ -53,7 +60,7 @@ func TestWatcher_ReportsEvents(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var news []string
-			w := newWatcher(Config{HTTPPort: 1, RaftPort: 10}.Nodes(), func(format string, args ...any) { news = append(news, fmt.Sprintf(format, args...)) })
+			w := newWatcher(Config{HTTPPort: 1, RaftPort: 10, Edges: 2}.Nodes(), func(format string, args ...any) { news = append(news, fmt.Sprintf(format, args...)) })
 			at := now
 			for _, l := range c.looks {
 				at = at.Add(100 * time.Millisecond)
