@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -33,7 +34,8 @@ const (
 	edgeSlowFrame = 500 * time.Millisecond
 	// edgeAbandonedAfter is how long an upstream keeps the link of a silent edge.
 	edgeAbandonedAfter = 20 * time.Second
-	// maxEdgeCalls is the number of calls that an upstream serves concurrently for one link.
+	// maxEdgeCalls is the number of calls that an upstream serves concurrently for one link. Their
+	// requests together may have maxCall bytes.
 	maxEdgeCalls = 4096
 )
 
@@ -61,7 +63,7 @@ type EdgeLink struct {
 	signaling atomic.Bool   // a ping or an edgeAlive frame is waiting to be written
 
 	opened              time.Time
-	lastHeard, lastSent atomic.Int64 // as times since opened
+	lastHeard, lastSent atomic.Int64  // as times since opened
 	written             atomic.Uint64 // for recordWriter
 
 	ctx     context.Context // canceled with the reason when the link fails
@@ -251,7 +253,7 @@ func (l *EdgeLink) untilOverdue() time.Duration {
 func (l *EdgeLink) Serve(ctx context.Context, handle func(ctx context.Context, method uint8, req []byte) ([]byte, error)) error {
 	defer context.AfterFunc(ctx, func() { l.fail(command.ErrStopping) })()
 	l.accepted = true
-	slots := make(chan struct{}, maxEdgeCalls)
+	room := semaphore.NewWeighted(maxCall)
 	for l.ctx.Err() == nil {
 		switch f, err := l.reader.next(); {
 		case err != nil:
@@ -259,9 +261,12 @@ func (l *EdgeLink) Serve(ctx context.Context, handle func(ctx context.Context, m
 		case f.kind == edgePing:
 			l.signal(edgeAlive)
 		case f.kind == edgeRequest:
-			slots <- struct{}{}
+			cost := max(int64(len(f.body)), maxCall/maxEdgeCalls)
+			if room.Acquire(l.ctx, cost) != nil {
+				break
+			}
 			l.running.Go(func() {
-				defer func() { <-slots }()
+				defer room.Release(cost)
 				response, err := handle(l.ctx, f.method, f.body)
 				l.respond(f.id, response, err)
 			})

@@ -45,7 +45,7 @@ type Config struct {
 	SavePaused func(paused bool) error
 	// Problem, which may be nil, returns a fault of this node that the cluster's operators should see.
 	Problem func() string
-	// VerifyPeriod is the average time between two comparisons of the data with the upstream's. Zero
+	// VerifyPeriod is the longest time between two comparisons of the data with the upstream's. Zero
 	// disables them.
 	VerifyPeriod time.Duration
 	// AskLeader makes default reads consistent, as readreplica.Config.AskLeader does.

@@ -38,10 +38,13 @@ func rankOf(r route) int {
 	return rankGood
 }
 
+// isListed reports whether Config.Join has an address.
+func (f *finder) isListed(address string) bool { return slices.Contains(f.edge.cfg.Join, address) }
+
 // candidates returns the addresses at which to look for an upstream outside the site, in the order
 // in which to try them. The first are those of Config.Join, followed by the voters. The learners come
 // last, because one of them is of use only if its site has been promoted.
-func (f *finder) candidates(except string) (addresses []string) {
+func (f *finder) candidates() (addresses []string) {
 	groups := [3][]string{slices.Clone(f.edge.cfg.Join)}
 	for _, m := range f.edge.cluster().Members {
 		if i := 2; !slices.Contains(groups[0], m.RaftAddr) {
@@ -55,7 +58,7 @@ func (f *finder) candidates(except string) (addresses []string) {
 		rand.Shuffle(len(group), func(i, j int) { group[i], group[j] = group[j], group[i] })
 		addresses = append(addresses, group...)
 	}
-	return slices.DeleteFunc(addresses, func(a string) bool { return a == except || a == f.edge.cfg.Self.Address })
+	return slices.DeleteFunc(addresses, func(a string) bool { return a == f.edge.cfg.Self.Address })
 }
 
 // attempt is the outcome of dialing one address.
@@ -65,11 +68,10 @@ type attempt struct {
 	err     error
 }
 
-// dialMembers returns the best upstream among the candidates other than the given address. It stops
-// at the first good one, so it usually opens a single connection.
-func (f *finder) dialMembers(ctx context.Context, except string) (best *upstream, err error) {
+// dialMembers returns the best upstream among the given addresses. It stops at the first good one, so
+// it usually opens a single connection.
+func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *upstream, err error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
-	waiting := f.candidates(except)
 	attempts, running := make(chan attempt, len(waiting)), 0
 	defer func() {
 		for cancel(); running > 0; running-- {
@@ -127,7 +129,7 @@ func (f *finder) dialMember(ctx context.Context, address string) attempt {
 	}
 	peer, epoch := u.link.Peer, f.edge.cfg.Replica.State().Head.Epoch
 	switch {
-	case !slices.Contains(f.edge.cfg.Join, address) && (peer.MayOnlyLearn || peer.Site != u.welcome.Cluster.HomeSite):
+	case !f.isListed(address) && (peer.MayOnlyLearn || peer.Site != u.welcome.Cluster.HomeSite):
 		err = fmt.Errorf("%s is neither in --join nor a voter", peer.Name)
 	case u.welcome.Head.Epoch < epoch:
 		err = fmt.Errorf("%s is in epoch %d, but this edge has followed epoch %d", peer.Name, u.welcome.Head.Epoch, epoch)
@@ -150,7 +152,7 @@ func (f *finder) explain(failures []attempt) error {
 		if _, refused := errors.AsType[*transport.RefusedError](a.err); refused && (refusal == nil || errors.Is(a.err, command.ErrRemoved)) {
 			refusal = a.err
 		}
-		if slices.Contains(f.edge.cfg.Join, a.address) {
+		if f.isListed(a.address) {
 			text := a.err.Error()
 			if !strings.Contains(text, a.address) {
 				text = a.address + ": " + text
@@ -176,7 +178,7 @@ func (f *finder) startDialing(ctx context.Context) *dialing {
 	d := &dialing{done: make(chan struct{})}
 	go func() {
 		defer close(d.done)
-		d.link, d.err = f.dialMembers(ctx, "")
+		d.link, d.err = f.dialMembers(ctx, f.candidates())
 	}()
 	return d
 }

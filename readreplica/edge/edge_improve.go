@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -14,7 +15,7 @@ const improvePeriod = 2 * time.Second
 // improve looks for a better upstream than u until it finds one or ctx is done.
 func (f *finder) improve(ctx context.Context, u *upstream) *upstream {
 	// Dialing members uses the WAN, so the pause grows while it brings nothing.
-	redial := retry.Backoff{Min: 2 * time.Second, Max: 10 * time.Minute}
+	redial := retry.Backoff{Min: 2 * time.Second, Max: 30 * time.Minute}
 	nextDial, wasFresh := time.Now().Add(jitter(redial.Next())), true
 	for {
 		if better := f.betterSibling(ctx, u); better != nil {
@@ -25,13 +26,16 @@ func (f *finder) improve(ctx context.Context, u *upstream) *upstream {
 		if u.link.PeerIsEdge && rank == rankLeader {
 			rank = rankGood // the relay looks for another member itself
 		}
-		if rank == rankGood || r.Fresh != wasFresh {
+		// A good voter is only a substitute for the nodes that the operator has chosen.
+		substitute := rank == rankGood && !u.link.PeerIsEdge && !f.isListed(u.address)
+		if rank == rankGood && !substitute || r.Fresh != wasFresh {
 			redial.Reset()
 			nextDial, wasFresh = time.Now().Add(jitter(redial.Next())), r.Fresh
 		}
 		if time.Now().After(nextDial) {
-			better, _ := f.dialMembers(ctx, u.address)
-			if better != nil && rankOf(better.welcome.Route) > rank {
+			others := slices.DeleteFunc(f.candidates(), func(a string) bool { return a == u.address || substitute && !f.isListed(a) })
+			better, _ := f.dialMembers(ctx, others)
+			if better != nil && rankOf(better.welcome.Route) >= min(rank+1, rankGood) {
 				return better
 			}
 			better.close()

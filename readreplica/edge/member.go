@@ -154,11 +154,24 @@ func (m *memberSource) admit(ctx context.Context, r command.EdgeRecord) error {
 	if registered && !m.route().Fresh {
 		return nil // its new address or version can wait until there is a leader
 	}
+	if known.ID == "" && m.countEdges(r.Site) >= maxFed {
+		return command.ErrForbidden.With("site %s already has %d edges, which is the limit; remove those that are gone with holdfast edges remove", r.Site, maxFed)
+	}
 	if err := m.member.RegisterEdge(ctx, r); err != nil {
 		return err
 	}
 	_, err := m.member.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, read)
 	return err
+}
+
+// countEdges returns the number of edges that are registered at a site.
+func (m *memberSource) countEdges(site string) int {
+	o, err := m.open(site)
+	if err != nil {
+		return 0 // the site is new, or the registration will fail as well
+	}
+	defer o.view.Close()
+	return len(edgesIn(o.catalog))
 }
 
 func (m *memberSource) check(catalog *subset.Catalog, edge command.Hello) error {

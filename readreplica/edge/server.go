@@ -101,6 +101,8 @@ type session struct {
 	// turn is held during methodBegin and methodFetch. It guards the feed field.
 	turn chan struct{}
 	feed feed
+	// admitting is held while an edge is registered.
+	admitting chan struct{}
 	// report is the edge's last report. Server.mu guards it.
 	report report
 	// hurry wakes a waiting fetch when wanted has been raised or nudged has been set.
@@ -118,7 +120,7 @@ type session struct {
 
 // Serve feeds the edge at the other end of a link, until the link fails or ctx is done.
 func (s *Server) Serve(ctx context.Context, l *transport.EdgeLink) {
-	ss := &session{Server: s, link: l, peer: l.Peer, turn: make(chan struct{}, 1)}
+	ss := &session{Server: s, link: l, peer: l.Peer, turn: make(chan struct{}, 1), admitting: make(chan struct{}, 1)}
 	err := l.Serve(ctx, ss.handle)
 	if s.leave(ss) {
 		s.log.Debug("an edge has disconnected", "edge", ss.peer.Name, "site", ss.peer.Site, "reason", err)
@@ -186,7 +188,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	if r.Site != ss.peer.Site || !own && !admitted {
 		return w, command.ErrWrongCertificate.With("%s at site %s cannot register %s at site %s", ss.peer.Name, ss.peer.Site, r.Name, r.Site)
 	}
-	if err := ss.source.admit(ctx, r); err != nil {
+	if err := ss.admitInTurn(ctx, r); err != nil {
 		return w, err
 	}
 	w.ProofAge = -1
@@ -204,6 +206,17 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	defer ss.mu.Unlock()
 	ss.admitted = true
 	return w, nil
+}
+
+// admitInTurn admits one edge at a time for this link, so that a relay cannot flood the registry.
+func (ss *session) admitInTurn(ctx context.Context, r command.EdgeRecord) error {
+	select {
+	case ss.admitting <- struct{}{}:
+		defer func() { <-ss.admitting }()
+		return ss.source.admit(ctx, r)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // open returns the state that the edge may have, after checking that it has not been removed.

@@ -16,6 +16,9 @@ var errUnconfirmed = errors.New("the upstream's state must be confirmed by the l
 
 // begin serves methodBegin. It decides whether the edge can continue from its position.
 func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
+	if len(req) > maxReport+command.MaxSubsetPrefixes*2*command.MaxKey {
+		return nil, fmt.Errorf("a position of %d bytes is too long", len(req))
+	}
 	p, err := fromJSON[position](req, nil)
 	if err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -92,6 +93,9 @@ func (ss *session) acknowledge(encoded []byte) error {
 	if len(encoded) == 0 {
 		ss.track(ss, nil)
 		return nil
+	}
+	if len(encoded) > maxReport {
+		return fmt.Errorf("a report of %d bytes is too long", len(encoded))
 	}
 	r, err := fromJSON[report](encoded, nil)
 	if err == nil {

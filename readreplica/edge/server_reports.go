@@ -15,9 +15,11 @@ const (
 	// silentAfter is the time without data after which an edge counts as unreachable. It is well
 	// above the longest pause of a healthy edge.
 	silentAfter = 2 * remoteWait
-	// maxFed limits the edges that one relay can report, and maxProblem the length of a problem.
+	// maxFed limits the edges of one site, and maxProblem the length of a problem.
 	maxFed     = 256
 	maxProblem = 300
+	// maxReport limits the size of an encoded report in bytes.
+	maxReport = 1 << 20
 )
 
 // tracked is what a Server knows about an edge that it feeds or has fed, directly or through others.
