@@ -178,9 +178,9 @@ image-context: ## prepare bin/image for `docker build --target prebuilt`
 	rm -rf bin/image && mkdir -p bin/image/data
 	CGO_ENABLED=0 GOOS=linux $(GO_BUILD) -o bin/image/holdfast ./cmd/holdfast
 
-compose-test: image-context ## test docker-compose.yml, including a site that is cut off
+compose-test: image-context ## test the Compose files, including a site that is cut off and edges behind a firewall
 	docker build -q --target prebuilt -t holdfast:compose-test -f Dockerfile bin/image
-	HOLDFAST_IMAGE=holdfast:compose-test go test -run '^TestCompose(Mirror)?$$' -count 1 -timeout 10m -v ./cluster-tests -compose
+	HOLDFAST_IMAGE=holdfast:compose-test go test -run '^TestCompose(Mirror|Edges)?$$' -count 1 -timeout 10m -v ./cluster-tests -compose
 
 include deploy/deploy.mk
 

@@ -13,6 +13,8 @@
 # Nodes address each other by container name. Docker resolves container names on every attached network, even
 # after a reconnect, which drops service names.
 #
+# docker-compose.edges.yml adds edges.
+#
 # To encrypt all connections between nodes:
 #
 #   export HOLDFAST_TLS=auto HOLDFAST_TLS_SECRET=$(openssl rand -hex 32)

@@ -13,7 +13,7 @@ func TestComposeMirror(t *testing.T) {
 	if !*composeFlag {
 		t.Skip("run by make compose-test")
 	}
-	d := composedOf(t, "../docker-compose.mirror.yml", "holdfast-cm", []spec{{name: "home"}, {name: "east"}})
+	d := composedOf(t, "holdfast-cm", []spec{{name: "home"}, {name: "east"}}, "../docker-compose.mirror.yml")
 	d.up()
 	home, east := d.nodes[0], d.nodes[1]
 	answers := func(n *node, method, path, body, want string) {

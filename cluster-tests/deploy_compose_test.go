@@ -20,7 +20,7 @@ import (
 // composeCluster is a cluster that runs in containers under Docker Compose.
 type composeCluster struct {
 	t       testing.TB
-	compose []string // `docker compose` or `docker-compose`, with file and project
+	compose []string // `docker compose` or `docker-compose`, with project and files
 	env     []string
 	prefix  string // of container and network names
 	nodes   []*node
@@ -84,19 +84,15 @@ func (d *composeCluster) waitInSync(within time.Duration) command.ReplicaStatus 
 // The cluster is removed when the test ends.
 func newComposed(t testing.TB) *composeCluster {
 	t.Helper()
-	return composedOf(t, "../docker-compose.yml", "holdfast-ct", threeSites)
+	return composedOf(t, "holdfast-ct", threeSites, "../docker-compose.yml")
 }
 
-// composedOf is like newComposed, for any Compose file that defines the given nodes.
-func composedOf(t testing.TB, file, prefix string, specs []spec) *composeCluster {
+// composedOf is like newComposed, for any Compose files that define the given nodes.
+func composedOf(t testing.TB, prefix string, specs []spec, files ...string) *composeCluster {
 	t.Helper()
 	image := os.Getenv("HOLDFAST_IMAGE")
 	if image == "" {
 		t.Fatal("HOLDFAST_IMAGE names no image; make compose-test builds one")
-	}
-	file, err := filepath.Abs(file)
-	if err != nil {
-		t.Fatal(err)
 	}
 	dir, err := os.MkdirTemp(*keepFlag, "hf-")
 	if err != nil {
@@ -114,7 +110,10 @@ func composedOf(t testing.TB, file, prefix string, specs []spec) *composeCluster
 	if _, err := d.run("docker", "compose", "version"); err != nil {
 		d.compose = []string{"docker-compose"}
 	}
-	d.compose = append(d.compose, "-f", file, "-p", d.prefix)
+	d.compose = append(d.compose, "-p", d.prefix)
+	for _, file := range files {
+		d.compose = append(d.compose, "-f", file)
+	}
 	d.run(d.down()...) // clean up after an interrupted run
 	t.Cleanup(d.close)
 	return d
