@@ -81,7 +81,7 @@ page-test-all: ## also test every view, failures, operator actions and a million
 	$(PAGE_TEST) -v -all -patience 10m
 
 pictures: ## take the screenshots in docs/images/ui
-	$(PAGE_TEST) -run '^TestEveryView$$' -all -pictures $(CURDIR)/docs/images/ui
+	$(PAGE_TEST) -run '^(TestEveryView|TestWebUI_Edges)$$' -all -pictures $(CURDIR)/docs/images/ui
 
 HOURS ?= 0
 jepsen: image-context ## run every workload under every fault on real processes (about an hour); HOURS=n continues with new seeds

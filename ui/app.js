@@ -8,13 +8,15 @@
 import { logIn, showAccount } from "./actions/login.js";
 import { dialog } from "./kit/dialog.js";
 import { $, fill, h, render } from "./kit/dom.js";
-import { moment, number, parentOf, span } from "./kit/format.js";
+import { moment, name, number, parentOf, span } from "./kit/format.js";
 import { listKeys, onKey } from "./kit/keyboard.js";
 import { button, failure, notice } from "./kit/parts.js";
 import { current, draft, go, link } from "./kit/route.js";
 import { identify, isOld, keepPulsing, on, pulse, state } from "./kit/state.js";
 import showFolder from "./views/folder.js";
 import showTree from "./views/tree.js";
+
+const prefixesShown = 4;
 
 const sections = { keys: "Data", changes: "Changes", sites: "Cluster", locks: "Locks", jobs: "Jobs" };
 
@@ -117,10 +119,23 @@ function banner() {
   if (!isOld()) return null;
   const age = staleness ? `up to ${span(staleness)} old` : ["as of ", moment(freshAsOf, "an unknown time")];
   return notice("warn", [`${node} is ${cutOff ? "cut off from" : "behind"} the leader: its data is `, h("span", { "aria-live": "off" }, age), "."],
-    cutOff && "You can read and search all keys, but you cannot save changes. ", h("a", { href: link("sites") }, "View cluster status"));
+    cutOff && `You can read and search ${state.edge ? "the keys that it holds" : "all keys"}, but you cannot save changes. `, h("a", { href: link("sites") }, "View cluster status"));
+}
+
+/** subsetBanner says which keys an edge holds, and through which nodes it gets their changes. */
+function subsetBanner({ subset, fetching, path }) {
+  const prefix = (text, i) => [i > 0 && ", ", h("a", { href: link("keys", parentOf(`${text}*`), { begins: text.slice(text.lastIndexOf("/") + 1) }) }, name(text))];
+  let keys = "may hold only some of the keys";
+  if (subset?.length === 0) keys = "holds no keys";
+  else if (subset?.includes("")) keys = "holds all keys";
+  else if (subset) keys = ["holds only ", subset.slice(0, prefixesShown).map(prefix), subset.length > prefixesShown && ` and ${subset.length - prefixesShown} more`];
+  return notice("info", `${state.node} is an edge.`, "It ", keys, ". ",
+    fetching && "It is fetching further prefixes. ",
+    path?.length > 0 && `It follows ${path.join(", which follows ")}.`);
 }
 
 function showCopy() {
+  render($("#subset"), state.edge && subsetBanner(state.edge));
   render($("#banner"), banner());
   render($("#answering"),
     h(`span.dot.${state.failure ? "bad" : isOld() ? "warn" : "good"}`),
@@ -173,6 +188,7 @@ $("#editing").onchange = switchEditing;
 addEventListener("keydown", onKey);
 addEventListener("beforeunload", (event) => draft.unsaved?.() && event.preventDefault());
 on("pulse", showCopy);
+on("subset", () => !draft.unsaved?.() && !$("dialog[open]") && open());
 
 await Promise.all([identify(), pulse()]);
 addEventListener("hashchange", navigate);

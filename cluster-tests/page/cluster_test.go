@@ -16,11 +16,14 @@ import (
 	"testing"
 )
 
-// nodes lists the node names in the order of their ports.
-var nodes = []string{"n1", "n2", "n3", "e1", "w1"}
+// nodes lists the members in the order of their ports. The ports of any edges follow.
+var (
+	nodes     = []string{"n1", "n2", "n3", "e1", "w1"}
+	edgeNodes = []string{"s1a", "s1b"}
+)
 
 func address(node string) string {
-	return fmt.Sprint("http://127.0.0.1:", *port+slices.Index(nodes, node))
+	return fmt.Sprint("http://127.0.0.1:", *port+slices.Index(slices.Concat(nodes, edgeNodes), node))
 }
 
 // cluster is a handle on a running `holdfast dev` cluster, for use by one test with one token.

@@ -53,8 +53,11 @@ func (c cluster) visitor(at string) person {
 }
 
 // reader opens the web UI of c's node and logs in with c's token.
-func (c cluster) reader() person {
-	p := c.visitor(address(c.node))
+func (c cluster) reader() person { return c.readerAt(address(c.node)) }
+
+// readerAt is like reader, but opens the web UI at another address, such as that of a proxy.
+func (c cluster) readerAt(at string) person {
+	p := c.visitor(at)
 	if c.token != "" {
 		p.clicks("Log in").types("Token", c.token).clicks("Log in").misses("Log in")
 	}
@@ -126,7 +129,7 @@ func (p person) types(name, text string) person {
 // opens navigates to a link, after the node has caught up with all writes so far.
 func (p person) opens(link string) person {
 	p.t.Helper()
-	p.via.ask("GET", "kv/?keys&limit=1&consistent", "")
+	p.via.ask("GET", "kv/?keys&limit=1&consistent&held", "")
 	return p.opensAtOnce(link)
 }
 

@@ -79,6 +79,7 @@ func TestEveryView(t *testing.T) {
 	onCall.at("w1").reader().opensAtOnce("sites/").sees("cannot reach a leader", "its data is up to").clicks("Switch theme").inspects("cut-off")
 }
 
+// inspects checks the view in both themes and on a phone. It takes a picture unless view is empty.
 func (p person) inspects(view string) person {
 	p.t.Helper()
 	const otherTheme = `document.querySelector("#theme").click()`
@@ -91,7 +92,7 @@ func (p person) inspects(view string) person {
 }
 
 func (p person) picture(name string) {
-	if *pictures == "" {
+	if *pictures == "" || name == "" {
 		return
 	}
 	png, err := chromedp.Run(p.tab, chromedp.CaptureScreenshot())

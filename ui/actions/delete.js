@@ -5,6 +5,7 @@ import { dialog, reasonField, typed } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
 import { name, plural, size } from "../kit/format.js";
 import { button, icon, notice, toast } from "../kit/parts.js";
+import { state } from "../kit/state.js";
 import { undoDelete } from "./undo.js";
 
 const manyKeys = 1000; // at this count, the user must type a confirmation
@@ -20,6 +21,7 @@ export async function remove(entries, grown) {
   const amounts = grown ?? await measure(entries);
   const total = (what, all = amounts) => all.reduce((sum, amount) => sum + amount[what], 0);
   const keys = plural(total("Keys"), "key");
+  const undoable = !state.edge || entries.every((e) => !e.Folder); // An edge does not serve /v1/undo.
   const { now, revision } = await dialog({
     title: `Delete ${keys} (${size(total("Bytes"))})?`,
     writes: true,
@@ -28,7 +30,7 @@ export async function remove(entries, grown) {
       h("ul.card.scrolls.entries", entries.map((e, i) =>
         h("li", icon(e.Folder ? "folder" : "key"), name(e.Key), h("span.muted.far", e.Folder ? plural(amounts[i].Keys, "key") : size(e.Bytes))))),
       entries.some((e) => e.Locked) && notice("warn", "A selected key is locked by a session.", "Deleting the key releases the lock, and Undo does not restore the lock."),
-      h("p.muted", "You can undo this for as long as the history is kept."),
+      h("p.muted", `You can undo this${undoable ? "" : " at a voter or a learner,"} for as long as the history is kept.`),
       total("Keys") >= manyKeys && typed("delete"),
       reasonField(),
     ],
@@ -47,6 +49,6 @@ export async function remove(entries, grown) {
     }],
   }) ?? {};
   if (now && !revision) return remove(entries, now);
-  if (revision) toast(`Deleted ${plural(total("Keys", now), "key")}`, button("Undo", () => undoDelete(entries, revision)));
+  if (revision) toast(`Deleted ${plural(total("Keys", now), "key")}`, undoable && button("Undo", () => undoDelete(entries, revision)));
   return Boolean(revision);
 }

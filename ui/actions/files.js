@@ -6,15 +6,15 @@ import { download, fill, h } from "../kit/dom.js";
 import { lastPart, name, plural } from "../kit/format.js";
 import { field, linkButton, notice, select, toast } from "../kit/parts.js";
 import { link } from "../kit/route.js";
-import { pulse, state } from "../kit/state.js";
+import { held, holdsAll, pulse, state } from "../kit/state.js";
 
 const stemOf = (prefix) => lastPart(prefix).replace("/", "") || "holdfast";
 
 export async function exportFolder(prefix, rev) {
   const file = `${stemOf(prefix)}${rev ? `-at-${rev}` : ""}.json`;
   toast(`Preparing ${file}…`);
-  download(file, await (await read(path("bulk", prefix), { rev })).blob());
-  toast(`Exported ${file}`);
+  download(file, await (await read(path("bulk", prefix), { ...held(prefix), rev })).blob());
+  toast(`Exported ${file}${holdsAll(prefix) ? "" : ", with only the keys that this edge holds"}`);
 }
 
 /** inUTF8 converts a file to UTF-8 if it starts with a UTF-16 byte order mark, as files from PowerShell do. */

@@ -96,7 +96,10 @@ export async function chooseMoment(prefix) {
   }
   const query = await dialog({
     title: `View ${prefix || "all keys"} at a point in time`,
-    content: [
+    content: state.edge ? [
+      field("Revision", input({ type: "number", name: "rev", min: 1, required: true })),
+      h("p.muted", "An edge cannot look up a date and time. The Changes view shows the time and revision of each change."),
+    ] : [
       field("Date and time (your time zone)", input({ type: "datetime-local", name: "time", step: 1, value: local, required: true })),
       field("Or a revision", input({ type: "number", name: "rev", min: 1 })),
     ],

@@ -30,7 +30,10 @@ export const mirrored = (id) => id && notice("info", "This is a read-only mirror
 
 const sentence = (text) => text && `${text[0].toUpperCase()}${text.slice(1).replace(/[^.]$/, "$&.")} `;
 
-export const failure = (error) => notice("bad", sentence(error.message), sentence(error.outcome), sentence(error.hint));
+export function failure({ code, message, outcome, hint }) {
+  if (code !== "outside_subset") return notice("bad", sentence(message), sentence(outcome), sentence(hint));
+  return notice("info", "This edge does not hold these keys.", sentence(outcome), "They may exist in the cluster. To see them, open the web UI of a voter or a learner.");
+}
 
 export const empty = (what, ...more) => h("div.empty", h("strong", what), h("p", more));
 
@@ -42,7 +45,7 @@ export function toast(text, ...actions) {
   const dismiss = h("button.plain", { "aria-label": "Dismiss", onclick: () => box.remove() }, "✕");
   const box = h("div.toast", h("span", text), actions, dismiss);
   fill($("#toast"), box);
-  if (actions.length === 0 && typeof text === "string") setTimeout(() => box.remove(), 8000);
+  if (!actions.some(Boolean) && typeof text === "string") setTimeout(() => box.remove(), 8000);
 }
 
 /**

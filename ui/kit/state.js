@@ -2,10 +2,13 @@
 
 import { get, indexOf, read, request } from "./api.js";
 import { pause } from "./dom.js";
+import { describeEdge } from "./edge.js";
 
 const pulseEvery = 2000;
 /** silentAfter is the staleness, in milliseconds, above which a replica is no longer shown as in sync. */
 export const silentAfter = 3000;
+/** edgeSilentAfter replaces it on an edge, whose staleness reaches about 6 s while it is idle. */
+const edgeSilentAfter = 10_000;
 
 export const state = {
   editing: false,
@@ -18,33 +21,63 @@ export const state = {
   staleness: 0, // in milliseconds; NaN if unknown
   freshAsOf: null,
   cutOff: false, // the replica is stale and the node has no contact with a leader
+  edge: null, // the result of describeEdge, or null if the node is a member
   failure: null, // the error of the last status poll
 };
 
-export const isOld = () => !(state.staleness <= silentAfter);
+const ownLimit = () => (state.edge ? edgeSilentAfter : silentAfter);
 
-// There are two events: "pulse" fires after each status poll, and "data" fires when keys have changed.
+export const isOld = () => !(state.staleness <= ownLimit());
+
+/** holdsAll reports whether the node is known to hold every key that begins with prefix. */
+export const holdsAll = (prefix) => !state.edge || Boolean(state.edge.subset?.some((part) => prefix.startsWith(part)));
+
+/** holdsNone reports whether the node is known to hold no key that begins with prefix. */
+const holdsNone = (prefix) => Boolean(prefix && state.edge?.subset?.every((part) => !prefix.startsWith(part) && !part.startsWith(prefix)));
+
+/**
+ * held returns the parameter that limits a listing to an edge's keys. It is left out for a prefix outside the subset,
+ * so that the edge explains why it has no keys instead of returning an empty list.
+ */
+export const held = (prefix) => ({ held: Boolean(state.edge) && !holdsNone(prefix) });
+
+// There are three events: "pulse" fires after each status poll, "data" when keys have changed, and "subset" when an
+// edge has begun to hold other prefixes.
 const events = new EventTarget();
 export const emit = (type) => events.dispatchEvent(new Event(type));
 export const on = (type, listener, signal) => events.addEventListener(type, listener, { signal });
 
+let identified; // the promise of the last call of identify
+let maySeeStatus; // the promise of the token's permission to read an edge's status
+
+async function loadEdge(node, site, signal) {
+  await identified;
+  maySeeStatus ??= mayRead("agent", node);
+  return describeEdge({ ...state, site }, await maySeeStatus, signal);
+}
+
 /** pulse polls the status of the node's replica and updates state. */
 export async function pulse() {
   const before = state.failure ? 0 : state.changed;
+  let resized = false;
   try {
-    const reply = await read("kv/", { keys: true, limit: 1 }, AbortSignal.timeout(10_000));
+    const signal = AbortSignal.timeout(10_000);
+    const reply = await read("kv/", { keys: true, limit: 1, held: true }, signal);
     await reply.text();
     const header = (name) => reply.headers.get(`X-Holdfast-${name}`);
+    const edge = header("Held") && await loadEdge(header("Node"), header("Site"), signal);
+    resized = Boolean(state.edge) && JSON.stringify(state.edge.subset) !== JSON.stringify(edge?.subset);
     Object.assign(state, {
-      failure: null, node: header("Node"), site: header("Site"), revision: Number(header("Applied")), changed: indexOf(reply),
+      edge, failure: null, node: header("Node"), site: header("Site"), revision: Number(header("Applied")), changed: indexOf(reply),
       staleness: Number(header("Staleness")), freshAsOf: header("Fresh-As-Of"),
     });
-    state.cutOff = isOld() && (reply.headers.get("X-Consul-KnownLeader") !== "true" || reply.headers.get("X-Consul-LastContact") > silentAfter);
+    state.cutOff = isOld() && (reply.headers.get("X-Consul-KnownLeader") !== "true" || reply.headers.get("X-Consul-LastContact") > ownLimit());
   } catch (error) {
     state.failure = error;
   }
   emit("pulse");
-  if (!state.failure && state.changed !== before) emit("data");
+  if (resized) emit("subset");
+  if (!state.failure && (resized || state.changed !== before)) emit("data");
 }
 
 /**
@@ -62,13 +95,15 @@ export async function keepPulsing() {
 const anonymous = "00000000-0000-0000-0000-000000000002";
 
 /** identify determines whether the node has ACLs enabled, and loads the record of this tab's token. */
-export async function identify() {
-  try {
-    const user = await get("acl/token/self");
-    Object.assign(state, { guarded: true, user: user.AccessorID === anonymous ? null : user });
-  } catch (error) {
-    Object.assign(state, { guarded: error.code !== "acl_disabled", user: null });
-  }
+export function identify() {
+  identified = get("acl/token/self")
+    .then((user) => ({ guarded: true, user: user.AccessorID === anonymous ? null : user }))
+    .catch((error) => ({ guarded: error.code !== "acl_disabled", user: null }))
+    .then((found) => {
+      Object.assign(state, found);
+      maySeeStatus = null;
+    });
+  return identified;
 }
 
 /** authorize asks the node whether the token has each permission, given as [access, resource, name]. */
@@ -85,7 +120,7 @@ async function authorize(questions) {
  */
 async function withoutTokens(questions) {
   const writesKeys = ([access, resource]) => access === "write" && resource.startsWith("key");
-  const mirrors = questions.some(writesKeys) ? await get("mirrors") : [];
+  const mirrors = questions.some(writesKeys) && !state.edge ? await get("mirrors") : []; // An edge cannot list them.
   const owns = ([, resource, name], { Prefix, Except = [] }) =>
     (name.startsWith(Prefix) ? !Except.some((rest) => name.startsWith(Prefix + rest)) : resource === "key_prefix" && Prefix.startsWith(name));
   return questions.map((q) => ({ Allow: true, Mirror: writesKeys(q) && mirrors.find((m) => owns(q, m))?.ID }));
@@ -97,10 +132,14 @@ async function withoutTokens(questions) {
  */
 export const mayRead = (resource, name) => authorize([["read", resource, name]]).then(([answer]) => answer.Allow, () => true);
 
-/** writeRights returns {writable, mirror} for each [resource, name]. Nothing is writable while edit mode is off. */
+/**
+ * writeRights returns {writable, mirror} for each [resource, name]. Nothing is writable while edit mode is off. Neither
+ * is a whole folder of which an edge shows only a part.
+ */
 export async function writeRights(...questions) {
   const answers = state.editing ? await authorize(questions.map((q) => ["write", ...q])) : questions.map(() => ({ Allow: false }));
-  return answers.map(({ Allow, Mirror }) => ({ writable: Allow && !Mirror, mirror: Mirror }));
+  const partial = ([resource, name]) => resource === "key_prefix" && state.edge?.subset && !holdsAll(name);
+  return answers.map(({ Allow, Mirror }, i) => ({ writable: Allow && !Mirror && !partial(questions[i]), mirror: Mirror }));
 }
 
 export const mayWrite = async (...questions) => (await writeRights(...questions)).map((right) => right.writable);

@@ -5,7 +5,7 @@ import { fill, h, pause, render } from "../kit/dom.js";
 import { author, moment, name, number } from "../kit/format.js";
 import { badge, button, empty, failure, form, heading, input, linkButton, select, table } from "../kit/parts.js";
 import { go, link } from "../kit/route.js";
-import { pulse, state } from "../kit/state.js";
+import { held, pulse, state } from "../kit/state.js";
 import { glimpse } from "../kit/value.js";
 
 const kept = 200; // the maximum number of rows
@@ -56,7 +56,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       rows.length === kept ? `The latest ${kept} changes` : `Since revision ${number(from)}`,
       !atOldest && rows.length < kept && linkButton("Show older changes", link("changes", prefix, { ...query, reach: reach * 10 })),
       button(paused ? "Resume" : "Pause", switchPause)));
-    render(list, trouble && failure(trouble), rows.length === 0 ? empty("No matching changes yet", "New changes appear here as they happen.") :
+    render(list, trouble && failure(trouble), rows.length === 0 ? !trouble && empty("No matching changes yet", "New changes appear here as they happen.") :
       table("Changes", [["Time", "tight"], ["Change", "tight"], ["Key", "named"], ["Value", "clipped"], ["Author", "aside"], ["Reason", "aside"], ["Revision", "figure"]], rows.map(cells)));
   }
 
@@ -64,7 +64,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
   async function follow() {
     stream = new AbortController();
     const reply = await request(path("changes", prefix), {
-      query: { stream: true, stale: true, from }, headers: place && { "Last-Event-ID": place }, signal: AbortSignal.any([signal, stream.signal]),
+      query: { ...held(prefix), stream: true, stale: true, from }, headers: place && { "Last-Event-ID": place }, signal: AbortSignal.any([signal, stream.signal]),
     });
     trouble = null;
     timer ??= setTimeout(draw, drawEvery);

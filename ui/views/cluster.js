@@ -1,15 +1,20 @@
-// The cluster view: current problems, a map of the sites, and each member's staleness over the last hour.
+// The cluster view: current problems, a map of the sites, each member's staleness over the last hour, and the edges.
 
 import { handOver, pauseCopy, promote, removeMember, resumeCopy } from "../actions/operate.js";
 import { get } from "../kit/api.js";
-import { h, render, svg } from "../kit/dom.js";
-import { number, plural, size, span } from "../kit/format.js";
+import { fill, h, render, svg } from "../kit/dom.js";
+import { moment, number, plural, size, span } from "../kit/format.js";
 import { badge, button, heading, icon, notice, table } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { mayRead, mayWrite, silentAfter, state } from "../kit/state.js";
+import { edgeSection, surveyEdges } from "./edges.js";
 import { findings, isDown, spareVotes } from "./findings.js";
 
 const sampleSeconds = 10;
+/** overWAN is the time between two refreshes at an edge, whose link may be slow or metered. */
+const overWAN = 60_000;
+/** perEdge is the time that each edge adds between two requests for the list of edges. */
+const perEdge = 15;
 
 function toneOf(s) {
   if (s.State === "unknown") return "";
@@ -29,7 +34,7 @@ function ageOf(s) {
  */
 function survey(sites, copy) {
   const servers = sites.flatMap((site) => site.Servers);
-  const self = servers.find((s) => s.Name === state.node);
+  const self = state.edge ? { Name: state.node, State: copy?.Status } : servers.find((s) => s.Name === state.node);
   const led = servers.some((s) => s.Leader && s.Lag.Seconds >= 0);
   for (const s of servers) {
     s.age = s.Lag.Seconds >= 0 ? s.Lag.Seconds * 1000 : NaN;
@@ -48,7 +53,7 @@ function lineTo({ Servers }, { led, self }) {
 }
 
 function map(cluster, mayOperate) {
-  const [home, ...far] = cluster.sites;
+  const [home, ...far] = cluster.sites.toSorted((a, b) => Boolean(b.Home) - Boolean(a.Home));
   const member = (s) => h(`li.member.${toneOf(s)}`, { "data-state": s.State },
     h("span.disc", icon(s.State === "leader" ? "leader" : "node")),
     h("div", h("strong", s.Name), " ", h("span.muted", s.State), h("small", ageOf(s))));
@@ -104,7 +109,7 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
   const times = [...lag.Times, (lag.Times.at(-1) ?? 0) + sampleSeconds]; // the last sample is the current value
   const ages = ({ Name, age }) => [...(Object.hasOwn(lag.Staleness, Name) ? lag.Staleness[Name] : lag.Times.map(() => -1)), age >= 0 ? age : -1];
   return table("Members",
-    ["Node", "State", ["Revision", "figure"], "Lag", `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
+    ["Node", "State", ["Revision", "figure"], "Lag", !state.edge && `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
     servers.map((s) => [
       h("strong", { title: `Version ${s.Version}` }, s.Name), badge(s.State, toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
       chart(times, ages(s)),
@@ -117,37 +122,83 @@ function verdict(cluster) {
   if (found.length) return found.map((finding) => notice(...finding));
   const unheard = cluster.servers.filter((s) => toneOf(s) !== "good").map((s) => s.Name);
   if (unheard.length) return notice("info", `No recent status from ${unheard.join(", ")}.`, "This is normal for a few seconds after a node starts or the leader changes.");
+  if (!cluster.edges) return notice("info", "The members are in sync.", "Checking for edges…");
   const spare = spareVotes(cluster.servers.filter((s) => s.Voter));
+  if (state.edge) return notice("good", "The members and this site's edges are in sync.", "To see all edges, open the web UI of a voter or a learner.");
   return notice("good", "The cluster is healthy.", `All replicas are in sync. ${spare ? `Writes continue if ${plural(spare, "voter fails", "voters fail")}` : "Writes stop if a voter fails"}.`);
 }
 
-export default async function showCluster({ root, signal, live }) {
+/** loadEdges returns {edges, edgesFailure, policies}. An edge asks only about its own site. */
+async function loadEdges(signal) {
+  const optional = (error) => (error.status === 404 ? null : Promise.reject(error)); // The node is too old to have the route.
+  const policies = await get("site-policies", {}, signal).catch(() => null) ?? [];
+  try {
+    const all = state.edge && state.cutOff ? null : await get("edges", { site: state.edge && state.site }, signal).catch(optional);
+    return { policies, edgesFailure: null, edges: all ? surveyEdges(all) : [] };
+  } catch (error) {
+    return { policies, edgesFailure: error, edges: [] };
+  }
+}
+
+export default async function showCluster({ root, query, signal, live }) {
   const [maySeeCopy, maySeeJobs, [mayOperate, mayPause]] = await Promise.all([
-    mayRead("agent", state.node), mayRead("operator"), mayWrite(["operator"], ["agent", state.node]),
+    mayRead("agent", state.node), mayRead("operator"), state.edge ? [] : mayWrite(["operator"], ["agent", state.node]),
   ]);
   const known = { lag: { Times: [], Staleness: {} } };
   const extra = (allowed, target) => (allowed ? get(target, {}, signal).catch(() => null) : null); // optional; only adds findings
-  let due = 0;
+  const [top, below] = [h("div.stack.spaced"), h("div.stack")];
+  const drawEdges = edgeSection(below, query);
 
   function draw() {
     if (!known.sites) return;
-    render(root,
-      heading("Cluster", `${plural(known.servers.length, "node")} at ${plural(known.sites.length, "site")}, as reported by ${state.node}`),
+    if (!top.isConnected) fill(root, top, below);
+    const source = state.edge ? ["as of ", moment(known.time)] : `as reported by ${state.node}`;
+    render(top,
+      heading("Cluster", [`${plural(known.servers.length, known.edges?.length || state.edge ? "member" : "node")} at ${plural(known.sites.length, "site")}, `, source],
+        state.edge && button("Refresh", refreshAll)),
       h("div.stack", verdict(known)),
       map(known, mayOperate),
       members(known, mayOperate, mayPause));
   }
 
-  live("pulse", async () => {
-    Object.assign(known, survey(...await Promise.all([get("sites", {}, signal), extra(maySeeCopy, "replica/status")])));
+  /**
+   * poll calls refresh after a status poll, unless the number of milliseconds that its last call returned has not passed
+   * yet. A change of the node's connection ends that wait.
+   */
+  function poll(refresh) {
+    let [due, seen] = [0, ""];
+    live("pulse", async () => {
+      const connection = `${state.cutOff} ${state.edge?.path}`;
+      if (Date.now() < due && connection === seen) return;
+      [due, seen] = [await refresh() + Date.now(), connection];
+      draw();
+    });
+  }
+
+  async function refreshMembers() {
+    Object.assign(known, survey(...await Promise.all([get("sites", {}, signal), extra(maySeeCopy, "replica/status")])), { time: Date.now() });
+    return 0;
+  }
+
+  async function refreshEdges() {
+    Object.assign(known, await loadEdges(signal));
+    drawEdges(known);
+    return known.edges.length ? Math.min(known.edges.length * perEdge, 60_000) : sampleSeconds * 1000;
+  }
+
+  async function refreshAll() {
+    await Promise.all([refreshMembers(), refreshEdges()]);
     draw();
-  });
-  // These requests are larger and may wait for a leader, so they run less often and do not delay the map.
-  live("pulse", async () => {
-    if (Date.now() < due) return;
+    return overWAN;
+  }
+
+  if (state.edge) return poll(refreshAll);
+  poll(refreshMembers);
+  // These requests are larger and may wait for other nodes, so they run less often and do not delay the map.
+  poll(refreshEdges);
+  poll(async () => {
     known.lag = await get("lag", {}, signal);
-    due = Date.now() + sampleSeconds * 1000;
     for (const target of ["backup", "journals", "jobs"]) known[target] = await extra(maySeeJobs && !state.cutOff, target);
-    draw();
+    return sampleSeconds * 1000;
   });
 }

@@ -1,6 +1,7 @@
 // Detection of cluster problems. Each finding has a plain description and a suggested next step.
 
 import { plural, span } from "../kit/format.js";
+import { ofEdges } from "./edges.js";
 
 const certificateWarning = 7 * 86400e3;
 
@@ -25,7 +26,8 @@ function* ofMember({ Name, State, Disk, Lag, Degraded }) {
   else if (State === "catching-up") yield ["info", `${Name} is ${plural(Lag.Entries, "entry", "entries")} behind.`, Lag.ETA > 0 ? `It should catch up in ${span(Lag.ETA * 1000)}.` : "If the lag grows, check its network link and its disk."];
 }
 
-function* ofOwnCopy(node, { Diverged, Damaged, Unguarded, Refused, TLS, FaultyLinks }) {
+function* ofOwnCopy(node, { Edge, Status, Diverged, Damaged, Unguarded, Refused, TLS, FaultyLinks }) {
+  if (Edge && Status === "paused") yield ["warn", `${node} is paused, so its replica is falling behind.`, "Run holdfast replica resume at this edge."];
   for (const { From, To, Problem } of FaultyLinks ?? []) yield ["warn", `The link from ${From} to ${To} is faulty.`, `Cause: ${Problem}.`];
   if (Diverged) yield ["bad", `The replica on ${node} has diverged from the leader's.`, "The node replaces it automatically with a state transfer. Check the host's memory and disk."];
   if (Damaged?.length) yield ["bad", `Part of the replica on ${node} is corrupt.`, "It is repaired automatically from another node. Check the disk."];
@@ -61,7 +63,7 @@ export function* ofJobs(jobs) {
   }
 }
 
-function* all({ sites, servers, self, copy, led, backup, journals, jobs }) {
+function* all({ sites, servers, self, copy, led, backup, journals, jobs, edges, edgesFailure }) {
   if (!led && !["paused", "fenced"].includes(self?.State)) {
     yield self?.Voter
       ? ["bad", "This node knows of no leader, so writes fail.", "Restart the failed voters, or repair the network between them. A leader needs a majority of the voters."]
@@ -74,6 +76,8 @@ function* all({ sites, servers, self, copy, led, backup, journals, jobs }) {
     else for (const server of site.Servers) yield* ofMember(server);
   }
   if (copy && self) yield* ofOwnCopy(self.Name, copy);
+  if (led && edgesFailure) yield ["warn", "The state of the edges is unknown.", `Cause: ${edgesFailure.message}`];
+  if (led) yield* ofEdges(edges ?? []);
   yield* [...ofBackup(backup ?? {}), ...ofJournals(journals ?? []), ...ofJobs(jobs ?? [])];
   const versions = new Set(servers.map((s) => s.Version));
   if (versions.size > 1) yield ["info", `The nodes run different versions: ${[...versions].join(", ")}.`, "Finish the upgrade, one node at a time."];

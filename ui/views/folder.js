@@ -5,7 +5,7 @@ import { $, fill, h, render } from "../kit/dom.js";
 import { author, moment, name, number, parentOf, plural, size } from "../kit/format.js";
 import { badge, button, crumbs, empty, excerpt, form, heading, icon, input, linkButton, mirrored, notice, table } from "../kit/parts.js";
 import { go, link, linkTo } from "../kit/route.js";
-import { state, writeRights } from "../kit/state.js";
+import { held, holdsAll, state, writeRights } from "../kit/state.js";
 
 const page = 100; // small enough that a selection fits in one transaction
 
@@ -32,7 +32,10 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
     tools), list);
 
   live("data", async () => {
-    const [found, amount] = await Promise.all([search(under, { ...filter, separator: "/", limit: page, after, rev }, signal), !rev && count(prefix, {}, signal)]);
+    const [found, amount] = await Promise.all([
+      search(under, { ...filter, ...held(under), separator: "/", limit: page, after, rev }, signal),
+      !rev && count(prefix, held(prefix), signal),
+    ]);
     const [own, all, ...each] = await writeRights(["key", prefix], ["key_prefix", prefix], ...found.matches.map((e) => [e.Folder ? "key_prefix" : "key", e.Key]));
     const entries = found.matches.map((e, i) => ({ ...e, ...each[i] }));
     shown = { amount, entries, mayAdd: own.writable, mayAll: all.writable, mirror: own.mirror, more: found.More };
@@ -43,7 +46,7 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
   function draw() {
     const { amount, mayAdd, mayAll, entries } = shown;
     render(top,
-      heading(crumbs(prefix, rev), amount && `${plural(amount.Keys, "key")} · ${size(amount.Bytes)}`,
+      heading(crumbs(prefix, rev), amount && `${plural(amount.Keys, "key")} · ${size(amount.Bytes)}${holdsAll(prefix) ? "" : " at this edge"}`,
         linkButton("Changes", link("changes", prefix)),
         button("Point in time…", async () => (await action("undo")).chooseMoment(prefix)),
         button("Export", async () => (await action("files")).exportFolder(prefix, rev)),
@@ -52,8 +55,9 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
           linkButton("New key", link("new", prefix), { kind: "primary", key: "n" }),
         ]),
       mirrored(shown.mirror),
-      rev && notice("info", ["Showing this folder as of ", at && [moment(at), ", "], `revision ${number(rev)}.`], h("a", { href: link("keys", prefix) }, "Show the current state")));
-    render(tools, rev ? button(mayAll ? "Roll back to this revision…" : "Compare with the current state", async () => (await action("undo")).goBack(prefix, rev, mayAll, signal), { kind: "primary" }) : changers());
+      rev && notice("info", ["Showing this folder as of ", at && [moment(at), ", "], `revision ${number(rev)}.`], h("a", { href: link("keys", prefix) }, "Show the current state"),
+        state.edge && ". To compare or roll back a folder, open the web UI of a voter or a learner."));
+    render(tools, rev ? !state.edge && button(mayAll ? "Roll back to this revision…" : "Compare with the current state", async () => (await action("undo")).goBack(prefix, rev, mayAll, signal), { kind: "primary" }) : changers());
     render(list, entries.length ? rows() : nothing(), pager());
   }
 
@@ -111,6 +115,7 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
 
   function nothing() {
     if (state.guarded && !state.user) return empty("This cluster requires an ACL token", button("Log in", () => $("#account").click(), { kind: "primary" }));
+    if (!holdsAll(under)) return empty(`This edge holds no keys here${state.guarded ? " that your token can read" : ""}`, "The cluster may have others.");
     return empty(state.guarded ? "No keys here that your token can read" : "No keys here",
       !rev && !shown.mayAdd && (state.editing ? "To open a folder that your token can write to, type its name above with a / at the end." : "Turn on Edit to create or import keys."));
   }

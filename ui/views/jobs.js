@@ -51,6 +51,7 @@ const sections = [["Backups", "backup", backup, ofBackup], ["Journals", "journal
 
 export default async function showJobs({ root, signal, live }) {
   fill(root, heading("Jobs"));
+  if (state.edge) return root.append(empty("An edge has no information about jobs", "To see backups, journals, transfers and mirrors, open the web UI of a voter or a learner."));
   if (!await mayRead("operator")) return root.append(empty("Your token has no permission to view jobs", "It needs ", h("code", 'operator = "read"'), "."));
   const top = root.appendChild(h("div.stack"));
   const wrong = [];

@@ -6,7 +6,7 @@ import { h, render } from "../kit/dom.js";
 import { name, number, plural, span } from "../kit/format.js";
 import { badge, button, empty, heading, icon, notice, table } from "../kit/parts.js";
 import { link } from "../kit/route.js";
-import { mayWrite } from "../kit/state.js";
+import { held, mayWrite, state } from "../kit/state.js";
 
 const page = 200; // sessions
 const waitersShown = 10;
@@ -22,7 +22,7 @@ const end = (s) => dialog({
 export default function showLocks({ root, key: prefix, signal, live }) {
   let limit = page;
   const refresh = live("pulse", async () => {
-    const [{ Locks, More, Partial }, all] = await Promise.all([get(path("locks", prefix), {}, signal), get("session/list", {}, signal)]);
+    const [{ Locks, More, Partial }, all] = await Promise.all([get(path("locks", prefix), held(prefix), signal), get("session/list", {}, signal)]);
     const sessions = all.sort((a, b) => a.CreateIndex - b.CreateIndex).slice(0, limit);
     const mayEnd = await mayWrite(...sessions.map((s) => ["session", s.Node]));
     const names = new Map(all.map((s) => [s.ID, s.Name]));
@@ -34,9 +34,9 @@ export default function showLocks({ root, key: prefix, signal, live }) {
       refresh();
     };
     render(root,
-      heading(["Locks", prefix && [" under ", name(prefix)]], `${More ? "The first " : ""}${plural(Locks.length, "lock")} · ${plural(all.length, "session")}`),
-      h("div", Partial && notice("info", "The list of waiters may be incomplete.", "Some nodes have not reported their waiting clients.")),
-      Locks.length === 0 ? empty("No locks are held") : table("Locks", [["Key", "named"], "Held by", "Waiters (unordered)"],
+      heading(["Locks", prefix && [" under ", name(prefix)]], `${More ? "The first " : ""}${plural(Locks.length, "lock")} · ${plural(all.length, "session")}${state.edge ? " at this edge" : ""}`),
+      h("div", Partial && notice("info", "The list of waiters may be incomplete.", state.edge ? "An edge knows only its own waiting clients, and the sessions of its own site." : "Some nodes have not reported their waiting clients.")),
+      Locks.length === 0 ? empty(state.edge ? "No locks on the keys of this edge" : "No locks are held") : table("Locks", [["Key", "named"], "Held by", "Waiters (unordered)"],
         Locks.sort((a, b) => a.Key.localeCompare(b.Key)).map((lock) => [
           h("a.item", { href: link("key", lock.Key) }, icon("lock"), name(lock.Key)),
           badge(called(lock.Session), "good"),

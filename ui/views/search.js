@@ -5,6 +5,7 @@ import { fill, h, render } from "../kit/dom.js";
 import { name, number, plural, size } from "../kit/format.js";
 import { button, crumbs, excerpt, form, heading, icon, input, linkButton, select, table } from "../kit/parts.js";
 import { go, link, linkTo } from "../kit/route.js";
+import { held, holdsAll } from "../kit/state.js";
 
 const limit = 200;
 
@@ -13,7 +14,7 @@ export default async function showSearch({ root, key: prefix, query: { q, in: wh
   const [status, list] = [h("div.bar", { role: "status" }), h("div")];
   const stop = new AbortController();
   fill(root,
-    heading(crumbs(prefix, rev), ["Search in this folder and its subfolders", rev && `, as of revision ${number(rev)}`]),
+    heading(crumbs(prefix, rev), ["Search in this folder and its subfolders", !holdsAll(prefix) && ", among the keys that this edge holds", rev && `, as of revision ${number(rev)}`]),
     form((values) => go(link("search", prefix, { ...values, rev })),
       input({ type: "search", name: "q", value: q, required: true, "aria-label": "Search for" }),
       select({ name: "in", "aria-label": "Search in" }, { "": "Names and values", keys: "Names", values: "Values" }, where),
@@ -37,7 +38,7 @@ export default async function showSearch({ root, key: prefix, query: { q, in: wh
 
   try {
     progress({ matches: [], Scanned: 0 });
-    const found = await search(prefix, { ...query, limit }, AbortSignal.any([signal, stop.signal]), progress);
+    const found = await search(prefix, { ...query, ...held(prefix), limit }, AbortSignal.any([signal, stop.signal]), progress);
     progress(found);
     if (found.More) tell(`${counts}, and there are more.`, linkButton("Next matches", link("search", prefix, { ...query, after: found.matches.at(-1).Key })));
     else tell(`${counts}.`);

@@ -5,6 +5,7 @@ import { h, render } from "../kit/dom.js";
 import { name, parentOf } from "../kit/format.js";
 import { button, icon } from "../kit/parts.js";
 import { linkTo } from "../kit/route.js";
+import { held } from "../kit/state.js";
 
 const page = 50;
 
@@ -36,7 +37,7 @@ export default function showTree({ root, key, query: { rev }, signal, live }) {
 
   async function list(prefix) {
     const limit = open.get(prefix);
-    const reply = await read(path("kv", prefix), { keys: true, separator: "/", limit, rev }, signal);
+    const reply = await read(path("kv", prefix), { ...held(prefix), keys: true, separator: "/", limit, rev }, signal);
     const more = reply.headers.has("X-Holdfast-More");
     const beyond = more ? way.filter((step) => parentOf(step) === prefix) : []; // keep the path to the current key visible
     const names = [...new Set([...await body(reply) ?? [], ...beyond])].filter((found) => found !== prefix);

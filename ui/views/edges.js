@@ -1,0 +1,156 @@
+// The edges and site policies in the cluster view. A cluster may have thousands of edges, so the view shows a summary
+// for each member, and one page of edges with the problems first.
+
+import { fill, h, render } from "../kit/dom.js";
+import { name, number, plural, span } from "../kit/format.js";
+import { badge, button, empty, input, table } from "../kit/parts.js";
+import { link } from "../kit/route.js";
+
+const page = 25; // edges
+const policiesShown = 10;
+const upstreamsShown = 20;
+const namesShown = 3;
+const staleAfter = 30; // seconds, as in the metric of stale edges
+const noMember = "(unknown)";
+
+/** The conditions of an edge and their tones, the most severe first. */
+const tones = { unreachable: "bad", faulty: "bad", unknown: "", stale: "warn", "catching up": "warn", "in sync": "good" };
+const severity = Object.keys(tones);
+
+/** pathOf returns the names of the nodes through which an edge gets its changes, from the first to the edge itself. */
+function pathOf(edge, byName) {
+  const path = [edge.Name];
+  for (let next = edge.Upstream; next && !path.includes(next); next = byName.get(next)?.Upstream) path.unshift(next);
+  return path;
+}
+
+function conditionOf({ State, Staleness, Problem }, unheard) {
+  if (State === "unreachable") return unheard ? "unknown" : State;
+  if (Problem) return "faulty";
+  if (State !== "level") return "catching up";
+  return Staleness >= 0 && Staleness <= staleAfter ? "in sync" : "stale";
+}
+
+/**
+ * surveyEdges turns a response of /v1/edges into a list of edges with their path, member and condition. The sites with
+ * the worst problems come first, and within a site each relay precedes the edges that it feeds.
+ */
+export function surveyEdges({ Edges, Silent = [] }) {
+  const byName = new Map(Edges.map((e) => [e.Name, e]));
+  const worst = new Map();
+  const edges = Edges.map((e) => {
+    const path = pathOf(e, byName);
+    const member = byName.has(path[0]) ? noMember : path[0];
+    const condition = conditionOf(e, member === noMember ? Silent.length > 0 : Silent.includes(member));
+    worst.set(e.Site, Math.min(worst.get(e.Site) ?? Infinity, severity.indexOf(condition)));
+    return { ...e, path, member, condition };
+  });
+  const { compare } = new Intl.Collator("en", { numeric: true });
+  return edges.sort((a, b) => worst.get(a.Site) - worst.get(b.Site) || compare(a.Site, b.Site) || compare(a.path.join(" "), b.path.join(" ")));
+}
+
+const sitesOf = (edges) => [...new Set(edges.map((e) => e.Site))];
+
+const some = (names) => names.slice(0, namesShown).join(", ") + (names.length > namesShown ? ` and ${number(names.length - namesShown)} more` : "");
+
+/** ofEdges yields at most one finding for each kind of problem, however many edges have it. */
+export function* ofEdges(edges) {
+  const present = new Set(sitesOf(edges.filter((e) => e.condition !== "unreachable")));
+  const lost = sitesOf(edges).filter((site) => !present.has(site));
+  if (lost.length) yield ["bad", `${plural(lost.length, "edge site is", "edge sites are")} cut off or down: ${some(lost)}.`, "Repair the link or start the edges. They catch up automatically."];
+  for (const [condition, tone, one, many, advice] of [
+    ["unreachable", "bad", "is unreachable", "are unreachable", "Start the edge or repair its network link. If it is permanently lost, run holdfast edges remove."],
+    ["faulty", "bad", "reports a problem", "report a problem", "The list of edges shows the cause."],
+    ["unknown", "warn", "has an unknown state", "have an unknown state", "A member that may be feeding these sites did not respond."],
+    ["stale", "warn", "has stale data", "have stale data", "Check the link to the site, and that the member that feeds it can reach the leader."],
+    ["catching up", "info", "is catching up", "are catching up", "If this continues, check the link to the site."],
+  ]) {
+    const names = edges.filter((e) => e.condition === condition && present.has(e.Site)).map((e) => e.Name);
+    if (names.length) yield [tone, `${plural(names.length, `edge ${one}`, `edges ${many}`)}: ${some(names)}.`, advice];
+  }
+}
+
+const ageOf = (seconds) => (seconds >= 0 ? span(seconds * 1000) : "unknown");
+
+/** upstreams summarizes the edges behind each of the members that feed the most. */
+function upstreams(edges, chosen, choose) {
+  const conditions = (fed) => severity.map((condition) => {
+    const n = fed.filter((e) => e.condition === condition).length;
+    return n > 0 && [badge(`${number(n)} ${condition}`, tones[condition]), " "];
+  });
+  const groups = [...Map.groupBy(edges, (e) => e.member)].sort(([, a], [, b]) => b.length - a.length).slice(0, upstreamsShown);
+  return table("Upstreams", [["Fed by", "tight"], ["Sites", "figure"], "Edges", ["Highest staleness", "figure.aside"]],
+    groups.sort(([a], [b]) => a.localeCompare(b)).map(([member, fed]) => [
+      button(member, () => choose(member === chosen ? "" : member), { "aria-pressed": String(member === chosen), "aria-label": `Show only the edges of ${member}` }),
+      number(sitesOf(fed).length), conditions(fed), ageOf(fed.reduce((most, e) => Math.max(most, e.Staleness), -1)),
+    ]));
+}
+
+const edgeTable = (edges) => table("Edges", ["Site", "Path to the edge", "State", ["Revision", "figure.aside"], ["Staleness", "figure"], ["Version", "aside"]],
+  edges.map((e) => [
+    e.Site,
+    h("div.path", e.path.slice(0, -1).map((node) => [h("span.muted", `${node} →`), " "]), h("strong", e.Name)),
+    [badge(e.condition, tones[e.condition]), e.Problem && h("div", h("small", e.Problem))],
+    e.Applied ? number(e.Applied) : "unknown", ageOf(e.Staleness), e.Version,
+  ]));
+
+function policyTable(policies) {
+  const list = (prefixes) => prefixes?.length > 0 && prefixes.map((prefix) => h("div", h("code", name(prefix))));
+  return [
+    h("h2", "Site policies"),
+    table("Site policies", ["Sites", "Keys held", "Keys that it may change"], policies.slice(0, policiesShown).map((p) =>
+      [h("strong", p.Site), list(p.Prefixes) || "all", p.ReadOnly ? "none" : list(p.WritePrefixes ?? p.Prefixes) || "all"])),
+    policies.length > policiesShown && h("p.muted", `The first ${policiesShown} of ${number(policies.length)} policies are shown. Use the filter to find others.`),
+  ];
+}
+
+/** matchesSite reports whether a site matches the name or pattern of a policy, which has no special characters but . and *. */
+const matchesSite = (pattern, site) => new RegExp(`^${pattern.replaceAll(".", "\\.").replaceAll("*", ".*")}$`).test(site);
+
+/** edgeSection renders into root, and returns a function that updates it with {edges, policies}. */
+export function edgeSection(root, { filter = "", via = "" }) {
+  const [top, list] = [h("div.stack"), h("div.stack")];
+  const label = "Filter by site, edge or state";
+  const bar = h("div.bar", { hidden: true }, input({ type: "search", value: filter, placeholder: label, "aria-label": label, oninput: ({ target }) => choose(target.value, via) }));
+  let [known, first] = [{}, 0];
+  fill(root, top, bar, list);
+
+  function choose(...chosen) {
+    [filter, via, first] = [...chosen, 0];
+    history.replaceState(null, "", link("sites", "", { filter, via }));
+    draw();
+  }
+
+  function pager(total) {
+    const turn = (text, by) => button(text, () => {
+      first += by;
+      draw();
+    });
+    return total > page && h("div.actions",
+      h("span.muted", `${number(first + 1)} to ${number(Math.min(total, first + page))} of ${number(total)}`),
+      first + page < total && turn("Next edges", page), first > 0 && turn("Previous edges", -page));
+  }
+
+  function draw() {
+    const { edges = [], policies = [] } = known;
+    const has = (...texts) => texts.some((text) => text.toLowerCase().includes(filter.trim().toLowerCase()));
+    const member = edges.some((e) => e.member === via) && via; // A member without edges has no button to clear the choice.
+    const matching = edges.filter((e) => (!member || e.member === member) && has(e.Site, e.Name, e.condition));
+    const sites = sitesOf(matching);
+    const applying = policies.filter((p) => has(p.Site) || (p.Site.includes("*") ? sites.some((site) => matchesSite(p.Site, site)) : sites.includes(p.Site)));
+    if (first >= matching.length) first = 0;
+    bar.hidden = edges.length === 0 && policies.length <= policiesShown && !filter;
+    render(top, edges.length > 0 && [
+      h("h2", "Edges ", h("small", `${plural(edges.length, "edge")} at ${plural(sitesOf(edges).length, "site")}`)),
+      upstreams(edges, member, (chosen) => choose(filter, chosen)),
+    ]);
+    render(list,
+      h("div.stack", edges.length > 0 && (matching.length ? edgeTable(matching.slice(first, first + page)) : empty("No edge matches the filter")), pager(matching.length)),
+      applying.length > 0 && policyTable(applying));
+  }
+
+  return (now) => {
+    known = now;
+    draw();
+  };
+}
