@@ -214,10 +214,13 @@ func (e *Edge) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 		return sites, revision, nil
 	}
 	info := e.cluster()
-	slices.SortFunc(info.Members, func(a, b command.Member) int { return cmp.Or(cmp.Compare(a.Site, b.Site), cmp.Compare(a.Name, b.Name)) })
+	home := info.Cluster.HomeSite
+	slices.SortFunc(info.Members, func(a, b command.Member) int { // the home site comes first, as on a member
+		return cmp.Or(cmp.Compare(flags(a.Site != home), flags(b.Site != home)), cmp.Compare(a.Site, b.Site), cmp.Compare(a.Name, b.Name))
+	})
 	for _, m := range info.Members {
 		if len(sites) == 0 || sites[len(sites)-1].Name != m.Site {
-			sites = append(sites, command.Site{Name: m.Site, Home: m.Site == info.Cluster.HomeSite})
+			sites = append(sites, command.Site{Name: m.Site, Home: m.Site == home})
 		}
 		site := &sites[len(sites)-1]
 		site.Servers = append(site.Servers, command.Server{
