@@ -430,7 +430,7 @@ func TestPlan_CombinesFaults(t *testing.T) {
 func TestRun_AlwaysHealsTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(200) {
-			p := newFakeTarget(t, cluster(3))
+			p := newFakeTarget(t, withEdges(cluster(3)))
 			ctx, cancel := context.WithCancel(t.Context())
 			if seed > 0 {
 				time.AfterFunc(time.Duration(seed)*273*time.Millisecond, cancel)
@@ -455,7 +455,7 @@ func TestRun_AlwaysHealsTarget(t *testing.T) {
 
 func TestRun_ReportsFailuresButNotMisses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newFakeTarget(t, cluster(3))
+		p := newFakeTarget(t, withEdges(cluster(3)))
 		full := errors.New("no such process")
 		p.fail = func(call string) error {
 			if call == "kill" {
