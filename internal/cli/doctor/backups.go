@@ -19,6 +19,7 @@ const maxCheckAge = 26 * time.Hour
 type Backups struct {
 	// Unexamined is the reason why the information could not be fetched.
 	Unexamined string `json:",omitempty"`
+	denied     bool   // the token lacks permission
 	// Set reports whether the cluster's own backup is configured. Checked, Failed and Restored
 	// describe its last trial restore.
 	Set              bool
@@ -54,26 +55,43 @@ func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 	return err
 }
 
+// waitFirst starts the remedy for a finding that is normal just after a restart or an election.
+const waitFirst = "run doctor again in a minute; if this persists, "
+
+// diagnoseJournal reports a journal that is not caught up.
+func diagnoseJournal(r reporter, name, state string) {
+	subject, details := "journal "+name, "holdfast journals"
+	if name == command.BackupJournal {
+		subject, details = "the backup", "holdfast backup status"
+	}
+	switch state {
+	case "level":
+	case "behind", "silent":
+		r.add(Warning, "backups", waitFirst+"run "+details, "%s is %s", subject, state)
+	default:
+		r.add(Warning, "backups", "fix the problem that "+details+" shows", "%s is %s", subject, state)
+	}
+}
+
 func (b Backups) diagnose(r reporter) {
 	const status = "fix the problem that holdfast backup status shows"
 	for i := range b.Losses {
 		r.add(Critical, "backups", "find the cause and save a snapshot, then run holdfast backup acknowledge", "lost backup coverage: %s", b.Losses[i].Describe())
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.Journals)) {
-		if state := b.Journals[name]; state != "level" {
-			r.add(Warning, "backups", "fix the problem that holdfast journals shows", "journal %s is %s", name, state)
-		}
+		diagnoseJournal(r, name, b.Journals[name])
 	}
 	switch {
 	case b.Unexamined != "":
-		r.add(Note, "backups", "run doctor again when there is a leader, with a --token that has operator read permission", "cannot check the backups: %s", b.Unexamined)
+		r.add(Note, "backups", unexaminedRemedy(b.denied), "cannot check the backups: %s", b.Unexamined)
 	case !b.Set && len(b.Journals) == 0:
 		r.add(Note, "backups", "run holdfast backup set --to LOCATION, unless you save snapshot files regularly", "no backup or journal is configured")
 	case !b.Set:
 	case b.Failed:
 		r.add(Critical, "backups", status, "the backup's trial restore has failed")
 	case b.Checked.IsZero():
-		r.add(Warning, "backups", status, "the backup has not been checked yet")
+		r.add(Warning, "backups", waitFirst+"run holdfast backup status",
+			"the backup's writer has not reported a check since it started or the leader changed")
 	case time.Since(b.Checked) > maxCheckAge:
 		r.add(Warning, "backups", status, "the backup has not been checked for %s", units.Span(time.Since(b.Checked)))
 	case !b.Restored:

@@ -101,7 +101,7 @@ func (n Node) diagnose(r reporter) {
 	case n.plainPort != nil:
 		r.add(Warning, "ports", n.plainPort.remedy, "cannot check the node: %s", n.Unexamined)
 	case n.Unexamined != "":
-		r.add(Warning, "ports", "start the node; if it is running, add its address to --http-addr and use a --token that has agent read permission", "cannot check the node: %s", n.Unexamined)
+		r.add(Warning, "ports", "start the node; if it is running, add its address to --http-addr", "cannot check the node: %s", n.Unexamined)
 	}
 	n.diagnoseEdgeLink(r)
 	n.diagnoseAvailability(r)

@@ -96,13 +96,21 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		defer cancel()
 		c.Backups = Backups{}
 		if err := c.Backups.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
-			c.Backups.Unexamined = cliutil.Plain(err.Error())
+			c.Backups.Unexamined, c.Backups.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
 		}
 		if err := c.Jobs.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
-			c.Jobs.Unexamined = cliutil.Plain(err.Error())
+			c.Jobs.Unexamined, c.Jobs.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
 		}
 	}
 	return c
+}
+
+// unexaminedRemedy returns the remedy for information that could not be fetched from the leader.
+func unexaminedRemedy(denied bool) string {
+	if denied {
+		return "use a --token that has operator read permission"
+	}
+	return "run doctor again when the cluster has a leader that responds"
 }
 
 func hasLeader(sites []command.Site) bool {

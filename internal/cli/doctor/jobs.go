@@ -12,6 +12,7 @@ import (
 type Jobs struct {
 	// Unexamined is the reason why the jobs could not be listed.
 	Unexamined string `json:",omitempty"`
+	denied     bool   // the token lacks permission
 	All        []Job
 }
 
@@ -48,7 +49,7 @@ func (j *Jobs) fetch(ctx context.Context, dial Dial, address string) error {
 
 func (j Jobs) diagnose(r reporter) {
 	if j.Unexamined != "" {
-		r.add(Note, "jobs", "use a --token that has operator read permission", "cannot check the jobs: %s", j.Unexamined)
+		r.add(Note, "jobs", unexaminedRemedy(j.denied), "cannot check the jobs: %s", j.Unexamined)
 	}
 	for _, job := range j.All {
 		switch lag := time.Duration(job.LagSeconds) * time.Second; {
