@@ -110,7 +110,7 @@ func (f *readFlags) report(w io.Writer, m client.Meta) {
 		_, _ = fmt.Fprintln(w, "warning: some results are omitted because the token lacks permission to read them")
 	}
 	if f.verbose {
-		_, _ = fmt.Fprintf(w, "index %d, served by %s at %s (%s), which has applied revision %d; %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, age(m))
+		_, _ = fmt.Fprintf(w, "result last changed at index %d; served by %s at %s (%s), which has applied revision %d; %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, age(m))
 	}
 }
 

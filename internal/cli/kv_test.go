@@ -234,7 +234,7 @@ func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 	cli(t, "", "--json", "version", "--json=false").wantOutput(t, cli(t, "", "version").out)
 	cli(t, "", "--token", "x", "dev", "heal", "east").wantError(t, "holdfast: dev heal has no flag --token")
 	t.Setenv("HOLDFAST_HTTP_ADDR", address)
-	if r := cli(t, "", "kv", "get", "k", "-v"); r.out != "v\n" || !strings.Contains(r.err, "served by e1 at east") || !strings.Contains(r.err, "at most 30ms old") {
+	if r := cli(t, "", "kv", "get", "k", "-v"); r.out != "v\n" || !strings.HasPrefix(r.err, "result last changed at index ") || !strings.Contains(r.err, "; served by e1 at east") || !strings.Contains(r.err, "at most 30ms old") {
 		t.Errorf("%+v", r)
 	}
 }
