@@ -12,6 +12,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/url"
@@ -19,6 +20,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -132,7 +134,7 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 				last = fmt.Errorf("%w (asked %s)", err, address)
 				break
 			}
-			if last = fmt.Errorf("request a certificate from %s: %w", address, err); ctx.Err() != nil {
+			if last = fmt.Errorf("the certificate request to %s failed: %w", address, err); ctx.Err() != nil {
 				break
 			}
 			continue
@@ -207,7 +209,7 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })()
 	conn := tls.Client(raw, conf)
 	if err := conn.HandshakeContext(ctx); err != nil {
-		return nil, err
+		return nil, s.explainHandshake(err)
 	}
 	if issuer, err := NameOf(conn.ConnectionState().PeerCertificates[0]); err != nil || issuer.Role != command.RoleVoter {
 		return nil, errors.New("that node is not a voter, so it is not trusted to receive a join token or to provide CA certificates")
@@ -244,6 +246,16 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 		return nil, err
 	}
 	return newCredentials(response.Chain, key, newTrust(authorities), now)
+}
+
+// explainHandshake adds the likely cause to the error of a failed TLS handshake. A node that runs
+// without TLS closes the connection, which is expected until this node has had a certificate.
+func (s *enrolledSource) explainHandshake(err error) error {
+	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	if !closed || s.have != nil {
+		return err
+	}
+	return fmt.Errorf("that node closed the connection, probably because no voter runs with --tls auto yet; this node keeps trying (%w)", err)
 }
 
 // verifyByFingerprint checks that chain contains the CA with the given fingerprint and is valid
