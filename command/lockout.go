@@ -160,4 +160,6 @@ func decodeSettingsUnder[T any](v View, prefix string) ([]T, error) {
 type UnconfirmedError struct{ Claim error }
 
 // Error implements error.
-func (e *UnconfirmedError) Error() string { return "according to a node that is not a voter: " + e.Claim.Error() }
+func (e *UnconfirmedError) Error() string {
+	return "according to a node that is not a voter: " + e.Claim.Error()
+}
