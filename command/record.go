@@ -273,6 +273,10 @@ type ReadInfo struct {
 	Revision uint64 // revision of the state that was read
 	// Oldest is the oldest revision in that node's history.
 	Oldest uint64
+	// History increases when an edge replaces revisions that it has served, as it does after a rollback
+	// of the cluster or a repair. What a client has derived from earlier reads is then invalid. It is
+	// always 0 on a member, which restarts in such a case.
+	History uint64
 	// Staleness is an upper bound on the age of the result. The result includes every write that
 	// was acknowledged more than Staleness before the request was sent. It is valid only if
 	// StalenessKnown is true.

@@ -118,12 +118,12 @@ func (x *exchange) watchSubset() (changed <-chan struct{}, stop func()) {
 }
 
 // checkSubset returns an error if an edge can no longer serve the listing that the request began.
-func (x *exchange) checkSubset() error {
+// On a member it returns the zero values.
+func (x *exchange) checkSubset() (command.ReadInfo, error) {
 	if !x.s.isEdge() {
-		return nil
+		return command.ReadInfo{}, nil
 	}
-	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
-	return err
+	return x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
 }
 
 // whileListed calls wait with a context that is canceled when the edge's subset may have changed.
@@ -134,7 +134,7 @@ func (x *exchange) whileListed(wait func(context.Context) bool) bool {
 	}
 	changed, stop := x.watchSubset()
 	defer stop()
-	if x.checkSubset() != nil {
+	if _, err := x.checkSubset(); err != nil {
 		return false
 	}
 	ctx, cancel := context.WithCancel(x.r.Context())

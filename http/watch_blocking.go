@@ -22,8 +22,8 @@ const (
 // pending is the state that a blocking query keeps between its reads.
 type pending struct {
 	deadline time.Time // when the wait ends
-	// revision is the store's revision at the first read.
-	revision uint64
+	// revision and history are those of the first read.
+	revision, history uint64
 }
 
 // block is like Store.Read but implements blocking queries. The function evaluate reads the watched
@@ -53,7 +53,10 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 			lost = v.Given(x.known) != nil
 			return evaluate(v)
 		})
-		fill(&x.pending.revision, info.Revision)
+		if x.pending.revision == 0 {
+			x.pending.revision, x.pending.history = info.Revision, info.History
+		}
+		lost = lost || info.History != x.pending.history
 		if err == nil && x.knows(*index) && (lost || info.Oldest > x.pending.revision || info.Revision < x.known && x.neverIssued(x.known)) {
 			// Stop waiting and respond at once, because the index cannot be trusted to show a
 			// change. There are two cases:

@@ -52,6 +52,8 @@ type feed struct {
 	// subsetChanged is closed when the subset of an edge may have changed, and is nil on a member.
 	subsetChanged <-chan struct{}
 	stopWatching  func()
+	// history is the command.ReadInfo.History to which pos belongs.
+	history uint64
 
 	// The remaining fields belong to the hub and are guarded by its lock.
 
@@ -100,7 +102,7 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	if err != nil {
 		return x.failRead(&info, err)
 	}
-	if !placed {
+	if f.history = info.History; !placed {
 		f.pos = command.EndOf(applied)
 	}
 	x.readHeaders(&info, max(applied, 1))
@@ -258,11 +260,15 @@ func (f *feed) noteSubsetChange() {
 // withinSubset takes the result of gathering events, and discards the events if an edge no longer
 // holds the feed's keys. Their IDs could make the client resume after changes that it has missed.
 // The feed then ends, and the client gets the error when it reconnects. A feed of only the held keys
-// could reconnect, so it gets a compacted event, which makes the client start again.
+// could reconnect, so it gets a compacted event, which makes the client start again. So does a
+// feed whose earlier events belong to revisions that the edge has replaced.
 func (f *feed) withinSubset(b []byte, err error) ([]byte, error) {
 	if err == nil {
-		if err = f.x.checkSubset(); err != nil {
+		var now command.ReadInfo
+		if now, err = f.x.checkSubset(); err != nil {
 			b = b[:0]
+		} else if now.History != f.history {
+			return appendFeedCompacted(b[:0], &now, true), command.ErrCompacted
 		}
 	}
 	if err == errSubsetChanged {

@@ -47,6 +47,7 @@ type feedHub struct {
 	prefixes map[string]int
 	wanted   *prefixSet
 	joins    uint64
+	history  uint64 // the command.ReadInfo.History to which the positions below belong
 	// ring holds the encoded events that any feed needs, oldest first. It covers the changes after
 	// the position start, up to and including the position end.
 	ring       []feedEvent
@@ -70,7 +71,12 @@ func newFeedHub(s *Server) *feedHub {
 func (h *feedHub) join(f *feed, applied uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.stop != nil && f.history > h.history {
+		h.stop() // its events were replaced, and the feeds that it still has are ending
+		h.stop = nil
+	}
 	if h.stop == nil {
+		h.history = f.history
 		h.reset(command.EndOf(applied))
 		var ctx context.Context
 		ctx, h.stop = context.WithCancel(h.s.stopping)

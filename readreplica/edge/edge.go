@@ -70,11 +70,13 @@ type Edge struct {
 	// applying is when the update that is being written to the disk arrived, in Unix nanoseconds, or 0.
 	applying atomic.Int64
 	// doubt is set when a comparison has found a difference.
-	doubt    atomic.Bool
-	confirms flight.Group[node.ReadIndex]
-	waiters  node.WaiterList
-	counts   counters
-	status   statusLog
+	doubt atomic.Bool
+	// rewritten is the replica's generation that has last replaced revisions, or is about to.
+	rewritten atomic.Uint64
+	confirms  flight.Group[node.ReadIndex]
+	waiters   node.WaiterList
+	counts    counters
+	status    statusLog
 
 	paused       atomic.Bool
 	pauseChanged wake.Signal

@@ -22,13 +22,16 @@ const (
 
 // Read serves a read in the given consistency mode. See readreplica.Reader.Read.
 func (e *Edge) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
-	if !o.Held {
-		return e.reader.Read(ctx, o, fn)
-	}
-	return e.reader.Read(ctx, o, func(v command.View) error {
-		v.(*subset.View).AllowPartial()
+	var history uint64
+	info, err := e.reader.Read(ctx, o, func(v command.View) error {
+		view := v.(*subset.View)
+		if history = min(e.rewritten.Load(), view.State().Generation); o.Held {
+			view.AllowPartial()
+		}
 		return fn(v)
 	})
+	info.History = history
+	return info, err
 }
 
 // View opens a view of the replica.

@@ -27,13 +27,18 @@ func (f *follower) synchronize(ctx context.Context, target subset.Head, wanted c
 	replica := f.cfg.Replica
 	old, began := replica.State(), time.Now()
 	doubted := f.doubt.Load() || replica.Damaged() != nil
+	rewrites := lost || f.doubt.Load()
 	f.status.setLevel(false)
 	if !lost && !doubted && old.Head.Revision > 0 && slices.Equal(old.Served(), wanted) {
+		oldest := target.Oldest
 		if equal, err := f.compare(ctx, f.from, &target, wanted); err != nil {
 			return err
 		} else if equal {
 			return f.commit(old, target, func() error { return replica.Adopt(target, wanted) })
 		}
+		// Unless history was compacted meanwhile, a difference at the edge's own revision is wrong data.
+		// If history begins right after that revision, clients could continue from it unverified.
+		rewrites = target.Revision == old.Head.Revision && target.Oldest == oldest || target.Oldest == old.Head.Revision+1
 	}
 	if lost {
 		f.log.Warn("this edge has revisions that the cluster has lost in a site promotion or a rollback; replacing them", "revision", old.Head.Revision, "cluster-revision", target.Revision)
@@ -49,6 +54,9 @@ func (f *follower) synchronize(ctx context.Context, target subset.Head, wanted c
 		if err := s.synchronize(ctx, sel); err != nil {
 			return err
 		}
+	}
+	if rewrites {
+		f.rewritten.Store(old.Generation + 1)
 	}
 	if err := f.commit(old, target, func() error { return work.Commit(target, wanted) }); err != nil {
 		return err
