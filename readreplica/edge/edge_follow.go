@@ -117,10 +117,11 @@ func (e *Edge) follow(ctx context.Context, u *upstream, once bool) error {
 // begin agrees with the upstream on the edge's position, and synchronizes first if necessary.
 func (f *follower) begin(ctx context.Context) error {
 	f.from.placed.Store(false)
-	f.partial, f.fed = nil, f.server.fed()
+	f.partial = nil
 	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: 200 * time.Millisecond}
 	for synced := false; ; {
 		state := f.cfg.Replica.State()
+		f.fed = f.server.fed() // the siblings that were level before a synchronization no longer are
 		p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Synced: synced, Report: f.report()}
 		p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, mustJSON(p.Report)
 		plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, mustJSON(p), 0))
