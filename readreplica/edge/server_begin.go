@@ -55,6 +55,8 @@ func (ss *session) plan(p *position, confirmed bool) (result plan, err error) {
 		return result, fmt.Errorf("%s is in epoch %d, but this edge has followed epoch %d", ss.name, o.head.Epoch, p.Head.Epoch)
 	case p.Synced && ss.inGeneration(o) && p.Head.Revision == f.head.Revision && slices.Equal(p.Held, o.subset):
 	default:
+		// If this node's state was replaced, what it has sent before may have been wrong.
+		p.Doubt = p.Doubt || f.catalog != nil && !ss.inGeneration(o)
 		if result, err = planFor(p, o, confirmed); err != nil {
 			return result, err
 		}
