@@ -139,6 +139,9 @@ func (f *follower) begin(ctx context.Context) error {
 		if err := f.apply(&u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
 			return err
 		}
+		if plan.Later {
+			continue
+		}
 		if plan.Target == nil {
 			f.from.placed.Store(true)
 			f.rerouted.Notify()

@@ -79,6 +79,9 @@ type plan struct {
 	Target *subset.Head `json:",omitempty"`
 	// Lost is set if the edge has revisions that are not in the cluster's history.
 	Lost bool `json:",omitempty"`
+	// Later is set by a relay that is still fetching the site's keys. The edge applies the catalog,
+	// and sends its position again.
+	Later bool `json:",omitempty"`
 }
 
 // report is what an edge tells its upstream about itself and the edges that it feeds.

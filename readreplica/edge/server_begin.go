@@ -31,8 +31,8 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 		}
 		result, err = ss.plan(&p, true)
 	}
-	if err != nil {
-		return nil, err
+	if err != nil || result.Later {
+		return toJSON(result, err)
 	}
 	ss.setPlaced(result.Target == nil)
 	ss.track(ss, &p.Report)
@@ -49,6 +49,9 @@ func (ss *session) plan(p *position, confirmed bool) (result plan, err error) {
 	defer o.view.Close()
 	f := &ss.feed
 	switch {
+	case o.subset == nil && p.Head.Epoch == o.head.Epoch && p.Head.CatalogRevision < o.head.CatalogRevision:
+		u := update{head: &o.head, catalog: o.catalog.DiffFrom(nil), newCatalog: true}
+		return plan{Catalog: u.encode(), Later: true}, nil
 	case o.subset == nil:
 		return result, command.ErrNotReady.With("%s is still fetching the site's keys", ss.name)
 	case p.Head.Epoch > o.head.Epoch:
