@@ -22,6 +22,8 @@ const (
 	// any other node, which includes registering this edge.
 	siblingTimeout = time.Second
 	memberTimeout  = 20 * time.Second
+	// firstSurvey is how long an edge that has just lost its upstream waits for its siblings.
+	firstSurvey = 250 * time.Millisecond
 	// giveWay is how long an edge without an upstream leaves the WAN to a sibling that is first in line.
 	giveWay = 1500 * time.Millisecond
 	// avoidFor is how long a node that has failed this edge is the last choice.
@@ -73,7 +75,10 @@ func (f *finder) find(ctx context.Context) (*upstream, error) {
 	pause := retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}
 	redial := retry.Backoff{Min: 250 * time.Millisecond, Max: 4 * time.Second}
 	for ctx.Err() == nil {
-		siblings := f.survey(ctx, nil)
+		// Siblings that are down must not delay a takeover. A slow one is found by a later survey.
+		hurried, stop := context.WithTimeout(ctx, max(firstSurvey, time.Since(began)/2))
+		siblings := f.survey(hurried, nil)
+		stop()
 		if u := keepBest(siblings, f.leadsHome, compareSiblings); u != nil {
 			return u, nil
 		}
