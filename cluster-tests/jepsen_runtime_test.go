@@ -1,6 +1,7 @@
 package clustertests
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -99,7 +100,11 @@ func (s setup) processes(t testing.TB, more ...option) *cluster {
 	if s.tls {
 		more = append(more, withTLSOn)
 	}
-	c := startCluster(t, s.nodes, append(more, withClocksIfPossible, withLogStore(s.logStore), withFlags(s.flags...))...)
+	start := startCluster
+	if s.hasEdges() {
+		start = startWithEdges
+	}
+	c := start(t, s.nodes, append(more, withClocksIfPossible, withLogStore(s.logStore), withFlags(s.flags...))...)
 	if s.hasSpare() {
 		c.setAutopilot("--dead-server-time", "1s")
 	}
@@ -124,7 +129,12 @@ func (c *cluster) recover(within time.Duration) {
 			return ok
 		})
 	}
-	c.waitInSync(time.Until(until), c.nodes...)
+	c.waitInSync(time.Until(until), slices.DeleteFunc(slices.Clone(c.nodes), (*node).isEdge)...)
+	ctx, cancel := context.WithDeadline(context.Background(), until)
+	defer cancel()
+	if err := workload.AwaitEdges(ctx, c.clients()); err != nil {
+		c.t.Fatalf("%v\n%s", err, c.statusTable())
+	}
 	for _, n := range c.nodes {
 		n.mu.Lock()
 		died := n.unexpectedExits

@@ -52,7 +52,7 @@ func (c *cluster) Members() []fault.Member { return membersOf(c.nodes) }
 func membersOf(nodes []*node) []fault.Member {
 	members := make([]fault.Member, len(nodes))
 	for i, n := range nodes {
-		members[i] = fault.Member{Name: n.name, Site: n.site, Voter: n.role == command.RoleVoter, Spare: n.role == command.RoleSpare}
+		members[i] = fault.Member{Name: n.name, Site: n.site, Voter: n.role == command.RoleVoter, Spare: n.role == command.RoleSpare, Edge: n.isEdge()}
 	}
 	return members
 }
@@ -61,7 +61,7 @@ func membersOf(nodes []*node) []fault.Member {
 func clientsOf(nodes []*node) []*workload.Node {
 	all := make([]*workload.Node, len(nodes))
 	for i, n := range nodes {
-		all[i] = &workload.Node{Name: n.name, Site: n.site, Voter: n.role == command.RoleVoter, URL: "http://" + n.http, Client: httpClient}
+		all[i] = &workload.Node{Name: n.name, Site: n.site, Voter: n.role == command.RoleVoter, Edge: n.isEdge(), URL: "http://" + n.http, Client: httpClient}
 	}
 	return all
 }
@@ -77,7 +77,7 @@ func leaderOf(ctx context.Context, nodes []*node) (string, bool) {
 	all := make([]command.ReplicaStatus, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
-		if n.role != command.RoleLearner {
+		if n.role != command.RoleLearner && !n.isEdge() {
 			wg.Go(func() { all[i], _ = n.statusIn(ctx) })
 		}
 	}
@@ -181,14 +181,14 @@ func (n *node) request(ctx context.Context, method, path string, body []byte) ([
 	return answer, err
 }
 
-// anyNode returns the leader if there is one, and otherwise any ready node. It never returns one of
+// anyNode returns the leader if there is one, and otherwise any ready member. It never returns one of
 // the named nodes.
 func (c *cluster) anyNode(ctx context.Context, but ...string) (*node, error) {
 	if name, ok := c.Leader(ctx); ok && !slices.Contains(but, name) {
 		return c.named(name)[0], nil
 	}
 	for _, n := range c.nodes {
-		if !slices.Contains(but, n.name) && n.running() && c.Ready(ctx, n.name) {
+		if !slices.Contains(but, n.name) && !n.isEdge() && n.running() && c.Ready(ctx, n.name) {
 			return n, nil
 		}
 	}
@@ -252,7 +252,7 @@ func (c *cluster) Rebuild(ctx context.Context) error {
 		}
 		n.removed = false
 	}
-	return c.Start(ctx, names...)
+	return c.startNew(ctx)
 }
 
 // checkOtherVoters returns an error unless all voters other than the named node are ready and have
@@ -312,6 +312,9 @@ func (c *cluster) Admit(ctx context.Context, name string) error {
 	}
 	if err := os.RemoveAll(n.data); err != nil {
 		return err
+	}
+	if n.isEdge() && c.onStateLoss != nil {
+		c.onStateLoss(name) // it may take its data from a sibling that is behind
 	}
 	n.removed = false
 	return c.launch(n)
@@ -378,6 +381,9 @@ func (c *cluster) Move(ctx context.Context, name string) error {
 // OtherLogStore implements fault.LogStores.
 func (c *cluster) OtherLogStore(_ context.Context, name string) error {
 	n := c.named(name)[0]
+	if n.isEdge() {
+		return nil // it has no log
+	}
 	i := slices.Index(n.args, "--log-store")
 	if i < 0 {
 		n.args = append(n.args, "--log-store", "boltdb")

@@ -241,6 +241,10 @@ func (r round) generateSetup() setup {
 		s.flags = append(s.flags, "--raft-multiplier", "2")
 	}
 	s.tls = rng.IntN(3) == 0 && !slices.ContainsFunc(r.faults, fault.NeedsPlaintext)
+	// The progress limits of grey faults leave no CPU time for more processes.
+	if rng.IntN(4) == 0 && !slices.ContainsFunc(r.faults, fault.IsGrey) || slices.ContainsFunc(r.faults, fault.NeedsEdges) {
+		s.nodes, s.trips[workload.LimitedSite] = append(s.nodes, kiosk...), time.Duration(rng.IntN(60))*time.Millisecond
+	}
 	return s
 }
 
@@ -333,6 +337,9 @@ func (r round) run(t, disks *testing.T) {
 		shareConnections(t, env.Nodes)
 	}
 	all := slices.DeleteFunc(workload.All(), func(w workload.Workload) bool { return !slices.Contains(r.workloads, w.Name()) })
+	if drawn.hasEdges() {
+		all = append(all, workload.NewSubsets())
+	}
 	var err error
 	if run, err = workload.Start(ctx, env, all...); err != nil {
 		t.Fatal(err)
@@ -342,7 +349,7 @@ func (r round) run(t, disks *testing.T) {
 	// election without any fault. Also tolerate eight extra round trips: real TCP doubles its rate
 	// once per round trip, and needs eight to send the megabytes that a distant learner missed
 	// while it was connecting.
-	monitor := progress.NewMonitor(s.clients(), r.seed, progress.Tolerance{LeaderChanges: 1, RoundTrips: 8})
+	monitor := progress.NewMonitor(workload.Members(s.clients()), r.seed, progress.Tolerance{LeaderChanges: 1, RoundTrips: 8})
 	err = fault.Run(ctx, s, fault.Monitored(r.plan(faults), monitor), func(f fault.Record) {
 		h.RecordFault(f.Fault, describeFault(f), f.From, f.To)
 		r.results.recordFault(r.runtime.name, f)
@@ -363,6 +370,13 @@ func (r round) run(t, disks *testing.T) {
 	defer cancel()
 	if found, err = run.Verify(ending); err != nil {
 		t.Error(err)
+	}
+	if drawn.hasEdges() {
+		comparing, cancel := context.WithTimeout(ctx, finalReadTimeout)
+		defer cancel()
+		if err := workload.CheckEdges(comparing, s.clients(), rewinds, s.(edgeTestbed).dataDirOf); err != nil {
+			t.Error(err)
+		}
 	}
 	found = append(found, monitor.Anomalies...)
 	for _, skipped := range monitor.Skipped {

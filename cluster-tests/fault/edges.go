@@ -7,8 +7,10 @@ import (
 	"time"
 )
 
-// EdgeGroup is the group of the faults that need edges.
-const EdgeGroup = "edge"
+const edgeGroup = "edge"
+
+// NeedsEdges reports whether a fault needs a site with three edges.
+func NeedsEdges(f Fault) bool { return f.Group == edgeGroup }
 
 // Edges is implemented by targets that can have edges.
 type Edges interface {
@@ -34,7 +36,7 @@ var edges = can[Edges]("edges", nil)
 
 func edgeFault(name, what string, least, most time.Duration, act func(context.Context, *Scene) error) Fault {
 	return Fault{
-		Name: name, What: what, Group: EdgeGroup, Needs: []*Ability{edges}, MinDuration: least, MaxDuration: most, Act: act,
+		Name: name, What: what, Group: edgeGroup, Needs: []*Ability{edges}, MinDuration: least, MaxDuration: most, Act: act,
 		Wants: func(members []Member) bool { return len(siblings(members)) >= 3 },
 	}
 }
@@ -56,7 +58,7 @@ var edgeFaults = []Fault{
 	edgeFault("edge-cycle", "a site of edges is cut off, and the links among them keep changing", 5*time.Second, 20*time.Second, cycle),
 }
 
-// siblings returns the edges at the site of the first edge. The faults of EdgeGroup act on these.
+// siblings returns the edges at the site of the first edge. The faults of edgeGroup act on these.
 func siblings(members []Member) []string {
 	first := slices.IndexFunc(members, edge)
 	return namesOf(slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return !m.Edge || m.Site != members[first].Site }))

@@ -8,6 +8,16 @@ var plants = []plant{
 			c.Flags = uint64(time.Now().UnixNano())
 		}
 		return command.Result{OK: true}, b.Set(c.Key, c.Value, c.Flags)`},
+	{"proof-renewed-by-a-relay", "readreplica/edge/server_fetch.go", `			held := now.Steady - arrived`, `			held := now.Steady - arrived
+			if planted.Bug("proof-renewed-by-a-relay") && len(ss.source.route().Path) > 1 {
+				proof = now
+			}`},
+	{"withdrawn-keys-stay", "store/subset/sync.go", `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held)`, `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held) && !planted.Bug("withdrawn-keys-stay")`},
+	{"confirmed-by-a-relay", "readreplica/edge/server_calls.go", `	info, err := ss.backend.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })`, `	o := command.ReadOptions{Mode: command.ReadConsistent}
+	if planted.Bug("confirmed-by-a-relay") && len(ss.source.route().Path) > 1 {
+		o.Mode = command.ReadStale
+	}
+	info, err := ss.backend.Read(ctx, o, func(command.View) error { return nil })`},
 	{"judged-before-the-log", "fsm/txn.go", `	if what = op.Check(&old, exists); what != "" {`, `	if what = op.Check(&old, exists); what != "" && !planted.Bug("judged-before-the-log") {`},
 	{"token-not-stepped", "fsm/txn.go", `		rec.LockIndex++`, `		if !planted.Bug("token-not-stepped") || rec.LockIndex == 0 {
 			rec.LockIndex++
@@ -84,18 +94,18 @@ var plants = []plant{
 		}
 	}
 	var (`},
-	{"late-certificate", "readreplica/replica.go", `		info := r.info(asOf, known)`, `		if planted.Bug("late-certificate") && o.Mode == command.ReadStale {
+	{"late-certificate", "readreplica/reader.go", `		info := r.info(asOf, known)`, `		if planted.Bug("late-certificate") && o.Mode == command.ReadStale {
 			time.Sleep(100 * time.Millisecond) // simulates a slow evaluation
 			asOf, known = r.proof.get()
 		}
 		info := r.info(asOf, known)`},
-	{"max-stale-before-the-answer", "readreplica/replica.go", `		info := r.info(asOf, known)`, `		if planted.Bug("max-stale-before-the-answer") && o.MaxStale > 0 {
+	{"max-stale-before-the-answer", "readreplica/reader.go", `		info := r.info(asOf, known)`, `		if planted.Bug("max-stale-before-the-answer") && o.MaxStale > 0 {
 			time.Sleep(100 * time.Millisecond)
 			o.MaxStale = time.Hour // the bound was checked before the evaluation
 		}
 		info := r.info(asOf, known)`},
-	{"min-index-ignored", "readreplica/replica.go", `	if o.MinRevision > 0 {`, `	if o.MinRevision > 0 && !planted.Bug("min-index-ignored") {`},
-	{"revision-of-another-view", "readreplica/replica.go", `		if o.Mode == command.ReadConsistent {`, `		if planted.Bug("revision-of-another-view") {
+	{"min-index-ignored", "readreplica/reader.go", `	if o.MinRevision > 0 {`, `	if o.MinRevision > 0 && !planted.Bug("min-index-ignored") {`},
+	{"revision-of-another-view", "readreplica/reader.go", `		if o.Mode == command.ReadConsistent {`, `		if planted.Bug("revision-of-another-view") {
 			time.Sleep(5 * time.Millisecond) // simulates a slow evaluation
 			info.Revision = r.state.Revision()
 		}

@@ -69,7 +69,7 @@ func favorEdgeFaults(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 		return faults
 	}
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool {
-		return f.Group != fault.EdgeGroup && !f.Rewinds && r.IntN(8) > 0
+		return !fault.NeedsEdges(f) && !f.Rewinds && r.IntN(8) > 0
 	})
 }
 

@@ -39,6 +39,9 @@ var plantedBugs = []plantedBug{
 	{"journaled-one-early", "cut-site", "backups", []string{"broken answer"}, false},
 	{"deletes-not-replayed", "cut-site", "backups", []string{"other keys"}, false},
 	{"clock-in-apply", "cut-site", "set", []string{"parted"}, false},
+	{"proof-renewed-by-a-relay", "relay-from-home", "register", []string{"older than it says"}, false},
+	{"confirmed-by-a-relay", "relay-from-home", "register", []string{"not linearizable", "read of the past"}, false},
+	{"withdrawn-keys-stay", "change-subset", "set", []string{"parted"}, false},
 }
 
 // maxSeeds is the number of seeds within which a bug must be found.

@@ -101,7 +101,7 @@ func newScenario(seed uint64, o options) *scenario {
 	}
 	// The edges have their own random source, so that they change nothing else about a cluster.
 	forEdges := rand.New(rand.NewPCG(seed, 0x65646765))
-	if o.edgesEvery > 0 && seed%uint64(o.edgesEvery) == 0 || !slices.ContainsFunc(o.faults, func(f fault.Fault) bool { return f.Group != fault.EdgeGroup }) {
+	if o.edgesEvery > 0 && seed%uint64(o.edgesEvery) == 0 || !slices.ContainsFunc(o.faults, func(f fault.Fault) bool { return !fault.NeedsEdges(f) }) {
 		s.plan.edges = drawEdges(forEdges)
 	}
 	for _, change := range []func(p *plan){ // adjust the plan until a fault is applicable

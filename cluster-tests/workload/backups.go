@@ -94,7 +94,7 @@ func (b *Backups) Setup(ctx context.Context, e *Env) error {
 	defer cancel()
 	following.Go(func() { b.follow(ctx, e, 0) })
 	for i := 0; ; i++ {
-		a, err := e.Nodes[i%len(e.Nodes)].Do(ctx, http.MethodPut, Key("backups/level")+"?journaled=judged&wait=1s", nil)
+		a, err := e.Nodes[i%len(e.Members())].Do(ctx, http.MethodPut, Key("backups/level")+"?journaled=judged&wait=1s", nil)
 		if a.Header.Get("X-Holdfast-Journaled") != "" {
 			return nil
 		}
@@ -124,7 +124,7 @@ func (b *Backups) Clients(ctx context.Context, e *Env) {
 		}
 		e.loop(ctx, r, e.Nodes, func(n *Node, seq int) bool {
 			w := backupWrite{fmt.Sprintf("%d.%d", id, seq), fmt.Sprint("backups/key/", r.IntN(6)), fmt.Sprint("backups/key/", r.IntN(12))}
-			return b.write(ctx, e, n, id, w, r.IntN(4) == 0) == history.Decided
+			return b.write(ctx, e, n, id, w, r.IntN(4) == 0 && !n.Edge) == history.Decided
 		})
 	})
 }

@@ -11,8 +11,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -25,6 +27,18 @@ func Members(nodes []*Node) []*Node {
 // Edges returns the nodes that are edges.
 func Edges(nodes []*Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n *Node) bool { return !n.Edge })
+}
+
+// turnedAway reports the requests that were rejected as forbidden, or as outside an edge's subset.
+// The workloads stay within the subset, and use a session only where it is valid, so that would hide
+// the edges from the checkers. Only Subsets expects such responses.
+func turnedAway(ops []history.Op) (found []Anomaly) {
+	for _, o := range ops {
+		if o.Workload != NewSubsets().Name() && (strings.HasPrefix(o.Why, "403 ") || strings.HasPrefix(o.Why, "421 ")) {
+			found = append(found, anomaly("turned away", "the request is allowed at this node", o))
+		}
+	}
+	return found
 }
 
 // AwaitEdges waits until each edge has caught up and holds the subset of its site's policy, and each

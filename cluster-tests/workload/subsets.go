@@ -117,10 +117,15 @@ func (w *Subsets) Clients(ctx context.Context, e *Env) {
 
 func (w *Subsets) write(ctx context.Context, e *Env, r *rand.Rand, n *Node, seq int) history.Outcome {
 	ops := inAllFolders(r.IntN(keysPerFolder), fmt.Sprint(seq))
-	switch r.IntN(6) {
-	case 0:
+	switch r.IntN(16) {
+	case 0: // a revision that is larger than the first page on a new link
+		ops = nil
+		for _, key := range r.Perm(keysPerFolder)[:8] {
+			ops = append(ops, inAllFolders(key, fmt.Sprintf("%-4096d", seq))...)
+		}
+	case 1, 2:
 		ops = inAllFolders(r.IntN(keysPerFolder), "")
-	case 1: // a revision that does not concern the edges
+	case 3, 4, 5: // a revision that does not concern the edges
 		ops = []txnOp{{Verb: "set", Key: foreignFolder + "alone", Value: []byte(marker(foreignFolder))}}
 	}
 	p := e.History.Call(history.Op{Workload: w.Name(), Node: n.Name, Name: "write", In: ops[0].Key})

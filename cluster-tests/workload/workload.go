@@ -298,8 +298,8 @@ func (r *Run) Rewound() {
 // Check returns the anomalies in the history recorded so far.
 func (r *Run) Check() (found []Anomaly) {
 	for _, w := range r.workloads {
-		shown := map[string]int{}
-		for _, a := range w.Check(r.env.History.Ops(w.Name())) {
+		shown, ops := map[string]int{}, r.env.History.Ops(w.Name())
+		for _, a := range append(w.Check(ops), turnedAway(ops)...) {
 			if shown[a.Kind]++; shown[a.Kind] > maxAnomalies {
 				continue
 			}
