@@ -2,14 +2,21 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/docs"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/readreplica/edge"
@@ -25,6 +32,9 @@ type edgeRun struct {
 	edge    *edge.Edge
 	// erase is set if the replica must be deleted when the run ends.
 	erase bool
+	// vanished is set once the loss of the data directory has been logged.
+	vanished atomic.Bool
+	saving   sync.Mutex // held while the list of siblings is written
 }
 
 // runEdge runs an edge until ctx is cancelled or the cluster removes it.
@@ -97,6 +107,7 @@ func (r *edgeRun) newEdge() error {
 		Datacenter: cfg.Datacenter, Join: cfg.Join, Replica: r.replica,
 		Listener: conns.listener(listener), Dial: conns.dialer(dial), HasCertificate: r.certificates.present,
 		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Problem: r.problem,
+		Siblings: r.loadSiblings(), SaveSiblings: r.saveSiblings,
 		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, Clock: r.host.Clock, Log: r.log,
 	})
 	r.api = http.New(http.Config{
@@ -135,6 +146,26 @@ func (r *edgeRun) serve() {
 	}
 }
 
+// loadSiblings returns the list that saveSiblings has stored. The list is only a hint, so a file that
+// is missing or corrupt gives an empty one.
+func (r *edgeRun) loadSiblings() (records []command.EdgeRecord) {
+	if b, err := os.ReadFile(filepath.Join(r.cfg.DataDir, datadir.SiblingsFile)); err != nil || json.Unmarshal(b, &records) != nil {
+		return nil
+	}
+	return records
+}
+
+// saveSiblings stores the list of the site's edges apart from the replica.
+func (r *edgeRun) saveSiblings(records []command.EdgeRecord) {
+	b, _ := json.Marshal(records) // plain fields cannot fail to encode
+	path := filepath.Join(r.cfg.DataDir, datadir.SiblingsFile)
+	r.saving.Lock()
+	defer r.saving.Unlock()
+	if err := atomicfile.Write(path, path+".tmp", b, datadir.FileMode); err != nil {
+		r.log.Debug("cannot store the list of the site's edges", "error", err)
+	}
+}
+
 // isUnguarded reports whether the cluster uses ACLs although this edge does not enforce them.
 func (r *edgeRun) isUnguarded() bool {
 	if r.cfg.ACL.Enabled {
@@ -154,6 +185,13 @@ func (r *edgeRun) isUnguarded() bool {
 
 // problem implements edge.Config.Problem.
 func (r *edgeRun) problem() string {
+	if _, err := os.Stat(filepath.Join(r.cfg.DataDir, datadir.IdentityFile)); errors.Is(err, fs.ErrNotExist) {
+		const text = "the data directory has been deleted or unmounted; the edge will lose its data and identity when it stops"
+		if !r.vanished.Swap(true) {
+			r.log.Error(text, "data-dir", r.cfg.DataDir)
+		}
+		return text
+	}
 	if r.isUnguarded() {
 		return unguardedWarning
 	}

@@ -43,6 +43,10 @@ type Config struct {
 	// setting for the next start.
 	Paused     bool
 	SavePaused func(paused bool) error
+	// Siblings is the list of the site's edges that SaveSiblings, which may be nil, has last received.
+	// With it, an edge that has lost its replica can find the others although it is cut off.
+	Siblings     []command.EdgeRecord
+	SaveSiblings func([]command.EdgeRecord)
 	// Problem, which may be nil, returns a fault of this node that the cluster's operators should see.
 	Problem func() string
 	// VerifyPeriod is the longest time between two comparisons of the data with the upstream's. Zero
@@ -100,7 +104,7 @@ func New(cfg Config) *Edge {
 	e.relay = &relay{edge: e}
 	e.relay.lastChange.Store(cfg.Replica.State().Head.Revision)
 	e.server = newServer(cfg.Self.Name, e, e.relay, cfg.Log)
-	e.finder = finder{edge: e, avoided: map[string]time.Time{}}
+	e.finder = finder{edge: e, siblings: cfg.Siblings, avoided: map[string]time.Time{}}
 	e.status.start(cfg.Log)
 	e.paused.Store(cfg.Paused)
 	return e
@@ -228,6 +232,9 @@ func (e *Edge) hello() command.Hello {
 		TLS: e.cfg.HasCertificate != nil && e.cfg.HasCertificate(),
 	}
 }
+
+// greeting returns the request of methodGreet.
+func (e *Edge) greeting() []byte { return mustJSON(greeting{e.cfg.Self, e.cfg.Datacenter}) }
 
 // cluster returns what the edge knows about the cluster.
 func (e *Edge) cluster() subset.ClusterInfo { return e.cfg.Replica.State().Catalog.Cluster() }

@@ -87,7 +87,7 @@ func (e *Edge) withUpstream(ctx context.Context, do func(*upstream) (again bool,
 func (e *Edge) call(ctx context.Context, method uint8, req []byte) (response []byte, err error) {
 	err = e.withUpstream(ctx, func(u *upstream) (bool, error) {
 		if method == methodConfirm && !u.placed.Load() {
-			return true, command.ErrBehind
+			return true, command.ErrBehind.With("this edge is still fetching its keys")
 		}
 		// A former upstream may now follow this edge, and wait for the very call that waits for it.
 		current, cancel := context.WithCancel(ctx)

@@ -57,7 +57,7 @@ type finder struct {
 	edge *Edge
 
 	mu sync.Mutex
-	// siblings is the latest list that a member has sent. It is used until the catalog has one.
+	// siblings is the latest list of the site's edges. It is used while the catalog has none.
 	siblings []command.EdgeRecord // guarded by mu
 	avoided  map[string]time.Time // guarded by mu; until when, by address
 }
@@ -191,17 +191,33 @@ func (f *finder) isFresher(u *upstream) bool {
 	return u.welcome.ProofAge >= 0 && (!proven || u.welcome.ProofAge+siblingWait < proof.Age(node.Now(f.edge.Clock())))
 }
 
+// knownSiblings returns the records of the site's edges.
+func (f *finder) knownSiblings() []command.EdgeRecord {
+	if records := edgesIn(f.edge.cfg.Replica.State().Catalog); len(records) > 0 {
+		f.remember(records)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.siblings
+}
+
+// remember records the site's edges, and passes them to Config.SaveSiblings if they have changed.
+func (f *finder) remember(records []command.EdgeRecord) {
+	f.mu.Lock()
+	changed := !slices.EqualFunc(f.siblings, records, command.EdgeRecord.SameAs)
+	f.siblings = records
+	f.mu.Unlock()
+	if save := f.edge.cfg.SaveSiblings; changed && save != nil {
+		save(records)
+	}
+}
+
 // survey connects to the site's other edges, except the named ones, and returns the links to those
 // that respond.
 func (f *finder) survey(ctx context.Context, except []fedEdge) (links []*upstream) {
 	ctx, cancel := context.WithTimeout(ctx, siblingTimeout)
 	defer cancel()
-	records := edgesIn(f.edge.cfg.Replica.State().Catalog)
-	f.mu.Lock()
-	if len(records) == 0 {
-		records = f.siblings
-	}
-	f.mu.Unlock()
+	records := f.knownSiblings()
 	found := make(chan *upstream, len(records))
 	asked := 0
 	for _, r := range records {
@@ -240,9 +256,10 @@ func (f *finder) connect(ctx context.Context, address string) (*upstream, error)
 	if u.link, err = transport.DialEdge(ctx, conn, e.hello()); err != nil {
 		return nil, err
 	}
-	u.welcome, err = fromJSON[welcome](u.link.Call(ctx, methodGreet, mustJSON(e.cfg.Self), 0))
+	u.welcome, err = fromJSON[welcome](u.link.Call(ctx, methodGreet, e.greeting(), 0))
 	if dc := u.welcome.Cluster.Datacenter; err == nil && dc != "" && dc != e.cfg.Datacenter {
-		err = command.ErrWrongCluster.With("its datacenter is %s, but this edge was started with --datacenter %s", dc, e.cfg.Datacenter)
+		u.close()
+		return nil, &transport.RefusedError{Peer: u.link.Peer.Name, ByPeer: true, Err: fmt.Errorf("the cluster's datacenter is %s, not %s; start the edge with --datacenter %[1]s", dc, e.cfg.Datacenter)}
 	}
 	if err != nil {
 		u.close()
@@ -252,10 +269,8 @@ func (f *finder) connect(ctx context.Context, address string) (*upstream, error)
 		return nil, fmt.Errorf("%s did not respond", u.link.Peer.Name)
 	}
 	u.route.Store(&u.welcome.Route)
-	if len(u.welcome.Siblings) > 0 {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.siblings = u.welcome.Siblings
+	if len(u.welcome.Siblings) > 0 && f.edge.cfg.Replica.State().Catalog.Digest() == 0 {
+		f.remember(u.welcome.Siblings)
 	}
 	return u, nil
 }

@@ -90,10 +90,13 @@ func (s *statusLog) failed(err error) {
 		return
 	}
 	s.loggedAt = time.Now()
-	if coded, ok := errors.AsType[*command.Error](err); ok && refusal != "" {
-		s.log.Error("the cluster does not admit this edge; retrying", "error", err, "remedy", coded.Hint)
-	} else {
+	switch coded, ok := errors.AsType[*command.Error](err); {
+	case refusal == "":
 		s.log.Warn("this edge is cut off from the cluster; retrying", "error", err)
+	case ok:
+		s.log.Error("the cluster does not admit this edge; retrying", "error", err, "remedy", coded.Hint)
+	default:
+		s.log.Error("the cluster does not admit this edge; retrying", "error", err)
 	}
 }
 
@@ -131,20 +134,17 @@ func (s *statusLog) whyCutOff() string {
 	return "this site is cut off from the home site"
 }
 
-// noteWrite records the outcome of a write to the replica, and returns it.
-func (s *statusLog) noteWrite(err error) error {
+// noteWrite records that a write to the replica has failed, or that writes work again.
+func (s *statusLog) noteWrite(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case errors.Is(err, command.ErrDamaged):
-		return err // the disk works, and the replica reports the corruption itself
-	case err != nil && s.writeError == nil && !errors.Is(err, command.ErrStopping):
+	case err != nil && s.writeError == nil:
 		s.log.Error("cannot write to the data directory; serving the data that this edge has", "error", err)
 	case err == nil && s.writeError != nil:
 		s.log.Info("the data directory can be written again")
 	}
 	s.writeError = err
-	return err
 }
 
 func (s *statusLog) writeProblem() string {
@@ -162,7 +162,7 @@ func (s *statusLog) diskState() command.DiskState {
 	switch {
 	case s.writeError == nil:
 		return command.DiskOK
-	case errors.Is(s.writeError, syscall.ENOSPC), errors.Is(s.writeError, syscall.EDQUOT):
+	case errors.Is(s.writeError, syscall.ENOSPC), errors.Is(s.writeError, syscall.EDQUOT), errors.Is(s.writeError, command.ErrDiskFull):
 		return command.DiskFull
 	}
 	return command.DiskFailed

@@ -62,7 +62,7 @@ func (e *Edge) followUntilBetter(ctx context.Context, u *upstream) (better *upst
 func (e *Edge) keepRegistered(ctx context.Context, u *upstream) {
 	for retry.Sleep(ctx, registerEvery) {
 		if u.currentRoute().Fresh && !recordIn(e.cfg.Replica.State().Catalog, e.cfg.Self.Name).SameAs(e.cfg.Self) {
-			if _, err := u.link.Call(ctx, methodGreet, mustJSON(e.cfg.Self), 0); isRefusal(err) {
+			if _, err := u.link.Call(ctx, methodGreet, e.greeting(), 0); isRefusal(err) {
 				e.status.failed(fmt.Errorf("register this edge: %w", err))
 			}
 		}
@@ -90,6 +90,7 @@ func (e *Edge) announceFed(ctx context.Context, u *upstream) {
 type follower struct {
 	*Edge
 	from *upstream
+	once bool // see Edge.follow
 	page pageSize
 	// partial holds the changes of a revision that has not arrived completely.
 	partial []command.Change
@@ -103,12 +104,12 @@ type follower struct {
 // follow applies the updates of u until that fails. If once is set, it returns as soon as the edge
 // has caught up.
 func (e *Edge) follow(ctx context.Context, u *upstream, once bool) error {
-	f := &follower{Edge: e, from: u}
+	f := &follower{Edge: e, from: u, once: once}
 	for {
 		if err := f.begin(ctx); err != nil {
 			return err
 		}
-		if restart, err := f.fetchAll(ctx, once); !restart {
+		if restart, err := f.fetchAll(ctx); !restart {
 			return err
 		}
 	}
@@ -136,7 +137,7 @@ func (f *follower) begin(ctx context.Context) error {
 		u.head = new(withCatalogOf(state.Head, *u.head))
 		wanted := u.catalogAfter(state.Catalog).Subset()
 		// A corrupt file may reject even that. The next round then sends the catalog again.
-		if err := f.apply(&u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
+		if err := f.apply(ctx, &u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
 			return err
 		}
 		if plan.Later {
@@ -156,7 +157,7 @@ func (f *follower) begin(ctx context.Context) error {
 
 // stillLeadsHome asks the upstream whether it still has a path to a member.
 func (f *follower) stillLeadsHome(ctx context.Context) bool {
-	w, err := fromJSON[welcome](f.from.link.Call(ctx, methodGreet, mustJSON(f.cfg.Self), 0))
+	w, err := fromJSON[welcome](f.from.link.Call(ctx, methodGreet, f.greeting(), 0))
 	if err == nil {
 		f.from.route.Store(&w.Route)
 	}
@@ -164,7 +165,7 @@ func (f *follower) stillLeadsHome(ctx context.Context) bool {
 }
 
 // fetchAll fetches and applies updates. It reports whether the edge has to begin again.
-func (f *follower) fetchAll(ctx context.Context, once bool) (restart bool, err error) {
+func (f *follower) fetchAll(ctx context.Context) (restart bool, err error) {
 	began, from := time.Now(), f.cfg.Replica.State().Head.Revision
 	var records uint64
 	for caughtUp, more := false, true; !f.doubt.Load() && f.cfg.Replica.Damaged() == nil; {
@@ -178,11 +179,14 @@ func (f *follower) fetchAll(ctx context.Context, once bool) (restart bool, err e
 				f.status.caughtUp(command.CatchUp{Kind: command.CopyDelta, Records: records, Seconds: time.Since(began).Seconds()})
 			}
 		}
-		f.status.setLevel(!more)
-		if once && !more {
+		if f.status.setLevel(!more); !more && f.status.writeProblem() != "" {
+			f.status.noteWrite(nil) // what failed on an earlier link has been written now
+			f.rerouted.Notify()
+		}
+		if f.once && !more {
 			return false, nil
 		}
-		if !once {
+		if !f.once {
 			if err := f.checkRoute(); err != nil {
 				return false, err
 			}
@@ -227,7 +231,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 		f.status.rerouted(f.upstream.Load())
 		f.rerouted.Notify()
 	}
-	if err := f.apply(&u); err != nil {
+	if err := f.apply(ctx, &u); err != nil {
 		return u, err
 	}
 	if u.hasProof {
@@ -255,7 +259,7 @@ func (f *follower) checkRoute() error {
 }
 
 // apply writes the whole revisions and the catalog of an update to the replica.
-func (f *follower) apply(u *update) error {
+func (f *follower) apply(ctx context.Context, u *update) error {
 	state := f.cfg.Replica.State()
 	next := subset.Update{Head: state.Head, Catalog: u.catalog}
 	if u.head != nil {
@@ -276,10 +280,49 @@ func (f *follower) apply(u *update) error {
 	} else if next.Head == state.Head && !u.changesCatalog() {
 		return nil
 	}
-	f.applying.Store(time.Now().UnixNano())
-	defer f.applying.Store(0)
 	f.counts.changes.Add(uint64(whole))
-	return f.status.noteWrite(f.cfg.Replica.Apply(next))
+	err := f.persist(ctx, func() error {
+		f.applying.Store(time.Now().UnixNano())
+		defer f.applying.Store(0)
+		return f.cfg.Replica.Apply(next)
+	})
+	if u.changesCatalog() {
+		f.finder.knownSiblings() // saves them
+	}
+	return err
+}
+
+// persist calls write until it succeeds or the link is done. Retrying here keeps the data in memory,
+// whereas a new link would download it again. Meanwhile the edge reports its problem, and offers its
+// siblings no path, so that another takes over.
+func (f *follower) persist(ctx context.Context, write func() error) error {
+	backoff := retry.Backoff{Min: 250 * time.Millisecond, Max: remoteWait}
+	for failed := false; ; failed = true {
+		err := write()
+		if _, coded := errors.AsType[*command.Error](err); coded && !errors.Is(err, command.ErrDiskFull) || err == nil && !failed {
+			return err
+		}
+		f.status.noteWrite(err)
+		f.rerouted.Notify()
+		if err == nil || f.once {
+			return err
+		}
+		if unsent := f.sendReport(ctx); unsent != nil || !backoff.Wait(ctx) || f.from.link.Err() != nil {
+			return err
+		}
+	}
+}
+
+// sendReport sends the edge's report if it has changed. It is for the times when the edge does not fetch.
+func (f *follower) sendReport(ctx context.Context) error {
+	f.fed = f.server.fed()
+	report := mustJSON(f.report())
+	if bytes.Equal(report, f.reported) {
+		return nil
+	}
+	f.reported = report
+	_, err := f.from.link.Call(ctx, methodReport, report, 0)
+	return err
 }
 
 // isStalled reports whether writing an update has been taking longer than stallLimit.

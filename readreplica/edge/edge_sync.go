@@ -34,7 +34,7 @@ func (f *follower) synchronize(ctx context.Context, target subset.Head, wanted c
 		if equal, err := f.compare(ctx, f.from, &target, wanted); err != nil {
 			return err
 		} else if equal {
-			return f.commit(old, target, func() error { return replica.Adopt(target, wanted) })
+			return f.commit(ctx, old, target, func() error { return replica.Adopt(target, wanted) })
 		}
 		// Unless history was compacted meanwhile, a difference at the edge's own revision is wrong data.
 		// If history begins right after that revision, clients could continue from it unverified.
@@ -43,9 +43,9 @@ func (f *follower) synchronize(ctx context.Context, target subset.Head, wanted c
 	if lost {
 		f.log.Warn("this edge has revisions that the cluster has lost in a site promotion or a rollback; replacing them", "revision", old.Head.Revision, "cluster-revision", target.Revision)
 	}
-	work, err := replica.BeginSync()
-	if err != nil {
-		return f.status.noteWrite(err)
+	var work *subset.Sync
+	if err := f.persist(ctx, func() (err error) { work, err = replica.BeginSync(); return err }); err != nil {
+		return err
 	}
 	defer func() { _ = work.Close() }() // an unfinished working copy is only a cache
 	s := &syncer{follower: f, work: work, target: &target}
@@ -58,7 +58,7 @@ func (f *follower) synchronize(ctx context.Context, target subset.Head, wanted c
 	if rewrites {
 		f.rewritten.Store(old.Generation + 1)
 	}
-	if err := f.commit(old, target, func() error { return work.Commit(target, wanted) }); err != nil {
+	if err := f.commit(ctx, old, target, func() error { return work.Commit(target, wanted) }); err != nil {
 		return err
 	}
 	done := command.CatchUp{Kind: command.CopyRange, Records: s.records, Bytes: s.bytes, Seconds: time.Since(began).Seconds()}
@@ -75,9 +75,9 @@ func (f *follower) synchronize(ctx context.Context, target subset.Head, wanted c
 }
 
 // commit completes a synchronization by calling save.
-func (f *follower) commit(old *subset.State, target subset.Head, save func() error) error {
+func (f *follower) commit(ctx context.Context, old *subset.State, target subset.Head, save func() error) error {
 	f.relay.lastChange.Store(target.Revision)
-	if err := f.status.noteWrite(save()); err != nil {
+	if err := f.persist(ctx, save); err != nil {
 		return err
 	}
 	f.doubt.Store(false)
@@ -178,8 +178,8 @@ func (s *syncer) synchronize(ctx context.Context, sel command.Versions) error {
 			ranges = differing(ranges, hashes, theirs)
 		}
 		for _, r := range ranges {
-			if err := s.work.Clear(r.From, r.To); err != nil {
-				return s.status.noteWrite(err)
+			if err := s.persist(ctx, func() error { return s.work.Clear(r.From, r.To) }); err != nil {
+				return err
 			}
 		}
 		if err := s.download(ctx, ranges); err != nil {
@@ -251,8 +251,11 @@ func (s *syncer) download(ctx context.Context, ranges []command.Versions) error 
 			}
 		}
 		s.records, s.bytes = s.records+uint64(len(changes)), s.bytes+uint64(len(b))
-		if err := s.work.Add(changes); err != nil {
-			return s.status.noteWrite(err)
+		if err := s.persist(ctx, func() error { return s.work.Add(changes) }); err != nil {
+			return err
+		}
+		if err := s.sendReport(ctx); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -108,16 +108,6 @@ func TestEdge_WithANameInUseIsRefused(t *testing.T) {
 	})
 }
 
-func TestEdge_InAnotherDatacenterIsRefused(t *testing.T) {
-	simulate(t, func(w *world) {
-		w.startHome(1)
-		e := w.addEdges("shop", 1)[0]
-		e.cfg.Datacenter = "dc2"
-		launch(e)
-		w.within(5*time.Second, "the edge reports the refusal", func() bool { return strings.Contains(e.status().Refused, "--datacenter dc2") })
-	})
-}
-
 func TestEdge_IsNotFedByALearnerAtARestrictedSite(t *testing.T) {
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)

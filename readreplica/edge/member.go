@@ -201,6 +201,8 @@ func (m *memberSource) route() route {
 	return m.routed
 }
 
+func (m *memberSource) datacenter() string { return m.member.Status().Cluster.Datacenter }
+
 func (m *memberSource) rerouted() <-chan struct{} { return nil }
 
 func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte, error) {

@@ -215,6 +215,8 @@ func (x *index) applied(name string, p progress) (revision uint64, level bool) {
 	switch {
 	case s == nil || p.revision == 0 || p.generation != 0 && p.generation != x.generation:
 		return 0, false
+	case !slices.Equal(p.subset.Intersect(s.subset), s.subset):
+		return 0, false // it lacks the keys of a new prefix, however old they are
 	case p.catalog != s.catalog.Digest():
 		return p.revision, false
 	}

@@ -14,7 +14,7 @@ import (
 // Each comment has the form "request -> response". Frequent and large messages have binary
 // encodings, and the others are JSON.
 const (
-	methodGreet    uint8 = 1  // command.EdgeRecord -> welcome
+	methodGreet    uint8 = 1  // greeting -> welcome
 	methodBegin    uint8 = 2  // position -> plan
 	methodFetch    uint8 = 3  // fetchRequest -> update
 	methodHashes   uint8 = 4  // rangeRequest -> compaction point, one hash per range
@@ -24,6 +24,7 @@ const (
 	methodRenew    uint8 = 8  // forwarded, session ID -> renewed
 	methodQuery    uint8 = 9  // query -> its result
 	methodNudge    uint8 = 10 // nothing -> nothing; ends the pending or next fetch, so that the edge can send a new report
+	methodReport   uint8 = 11 // report -> nothing; for an edge that cannot fetch at the moment
 )
 
 // route describes how an upstream is connected to the cluster.
@@ -42,6 +43,12 @@ type route struct {
 	// FreshAsOf is set by a relay that has no freshness proof since its start. It is the wall-clock
 	// time of its last one.
 	FreshAsOf time.Time `json:",omitzero"`
+}
+
+// greeting introduces an edge.
+type greeting struct {
+	command.EdgeRecord
+	Datacenter string
 }
 
 // welcome is an upstream's description of itself, from which an edge chooses whom to follow.

@@ -68,7 +68,7 @@ func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
 	if u == nil || !u.currentRoute().Home || slices.Contains(u.currentRoute().Path, record.Name) || recordIn(catalog, record.Name).SameAs(record) {
 		return nil
 	}
-	_, err := u.link.Call(ctx, methodGreet, mustJSON(record), 0)
+	_, err := u.link.Call(ctx, methodGreet, mustJSON(greeting{record, r.datacenter()}), 0)
 	if isRefusal(err) {
 		return err
 	}
@@ -85,7 +85,7 @@ func (r *relay) check(catalog *subset.Catalog, edge command.Hello) error {
 func (r *relay) route() route {
 	e := r.edge
 	var above route
-	if u := e.upstream.Load(); u != nil && !e.isStalled() {
+	if u := e.upstream.Load(); u != nil && !e.isStalled() && e.status.writeProblem() == "" {
 		above = u.currentRoute()
 		above.RoundTrip += u.link.RoundTrip()
 	}
@@ -96,6 +96,8 @@ func (r *relay) route() route {
 	}
 	return above
 }
+
+func (r *relay) datacenter() string { return r.edge.cfg.Datacenter }
 
 func (r *relay) rerouted() <-chan struct{} { return r.edge.rerouted.Wait() }
 

@@ -40,6 +40,7 @@ type source interface {
 	// applied returns the revision up to which an edge that has reached p has every change that
 	// concerns it, and whether it lacks nothing.
 	applied(site string, p progress) (revision uint64, level bool)
+	datacenter() string
 	route() route
 	// rerouted returns a channel that is closed when the route may have changed. It is nil if no such
 	// change is urgent.
@@ -98,9 +99,10 @@ type session struct {
 	*Server
 	link *transport.EdgeLink
 	peer command.Hello
-	// turn is held during methodBegin and methodFetch. It guards the feed field.
-	turn chan struct{}
-	feed feed
+	// turn is held during methodBegin and methodFetch. It guards the next two fields.
+	turn    chan struct{}
+	feed    feed
+	waiting bool // the edge has been reported as waiting for this relay's data
 	// admitting is held while an edge is registered.
 	admitting chan struct{}
 	// report is the edge's last report. Server.mu guards it.
@@ -142,6 +144,8 @@ func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte
 		return ss.inTurn(ctx, req, ss.begin)
 	case methodFetch:
 		return ss.inTurn(ctx, req, ss.fetch)
+	case methodReport:
+		return ss.inTurn(ctx, req, func(_ context.Context, req []byte) ([]byte, error) { return nil, ss.receiveReport(req) })
 	case methodHashes:
 		return ss.hashes(ctx, req)
 	case methodVersions:
@@ -177,10 +181,15 @@ func (ss *session) inTurn(ctx context.Context, req []byte, handle func(context.C
 
 // greet serves methodGreet. A relay also calls it to register another edge of its site.
 func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error) {
-	r, err := fromJSON[command.EdgeRecord](req, nil)
+	g, err := fromJSON[greeting](req, nil)
 	if err != nil {
 		return w, err
 	}
+	if dc := ss.source.datacenter(); dc != "" && dc != g.Datacenter {
+		// The edge gives up when it sees the name, so it must not be registered.
+		return welcome{Route: ss.source.route(), Cluster: command.Cluster{Datacenter: dc}}, nil
+	}
+	r := g.EdgeRecord
 	own := r.ID == ss.peer.ID && r.Name == ss.peer.Name
 	ss.mu.Lock()
 	admitted := ss.admitted

@@ -31,12 +31,18 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 		}
 		result, err = ss.plan(&p, true)
 	}
-	if err != nil || result.Later {
+	if errors.Is(err, command.ErrNotReady) || err == nil && result.Later {
+		// The edge waits for this relay and asks again, so it must not appear to be unreachable.
+		if ss.feed.acked, ss.feed.offered = (progress{}), (progress{}); !ss.waiting {
+			ss.waiting = ss.trackReport(&p.Report) == nil
+		}
 		return toJSON(result, err)
+	} else if err != nil {
+		return nil, err
 	}
+	ss.waiting = false
 	ss.setPlaced(result.Target == nil)
-	ss.track(ss, &p.Report)
-	return toJSON(result, nil)
+	return toJSON(result, ss.trackReport(&p.Report))
 }
 
 // plan compares an edge's position with the current state, and resets the feed accordingly.
@@ -69,7 +75,7 @@ func (ss *session) plan(p *position, confirmed bool) (result plan, err error) {
 	if result.Target != nil {
 		f.head = *result.Target
 	} else {
-		f.acked = progress{revision: p.Head.Revision, catalog: p.Catalog, generation: o.generation}
+		f.acked = progress{revision: p.Head.Revision, catalog: p.Catalog, generation: o.generation, subset: o.subset}
 	}
 	f.sent = command.EndOf(f.head.Revision)
 	u := update{head: &o.head}

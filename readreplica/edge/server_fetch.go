@@ -32,6 +32,7 @@ type progress struct {
 	revision   uint64
 	catalog    uint64 // digest
 	generation uint64
+	subset     command.Subset
 	proof      node.Instant // on this node's clock; zero if there is none
 }
 
@@ -90,18 +91,34 @@ func (ss *session) acknowledge(encoded []byte) error {
 	if f := &ss.feed; f.offered.revision > 0 {
 		f.acked = f.offered
 	}
-	if len(encoded) == 0 {
-		ss.track(ss, nil)
-		return nil
+	if len(encoded) > 0 {
+		return ss.receiveReport(encoded)
 	}
+	ss.track(ss, nil, nil)
+	return nil
+}
+
+// receiveReport records an edge's new report.
+func (ss *session) receiveReport(encoded []byte) error {
 	if len(encoded) > maxReport {
 		return fmt.Errorf("a report of %d bytes is too long", len(encoded))
 	}
 	r, err := fromJSON[report](encoded, nil)
-	if err == nil {
-		ss.track(ss, &r)
+	if err != nil {
+		return err
 	}
-	return err
+	return ss.trackReport(&r)
+}
+
+// trackReport is like Server.track, but first checks that the edge is still registered.
+func (ss *session) trackReport(r *report) error {
+	o, err := ss.open()
+	if err != nil {
+		return err
+	}
+	defer o.view.Close()
+	ss.track(ss, r, o.catalog)
+	return nil
 }
 
 // nextUpdate returns the update that brings the edge closer to the current state. If there is no
@@ -146,7 +163,7 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 		u.head = &head
 	}
 	f.head, f.catalog, f.route, f.sent = head, o.catalog, route, reached
-	f.offered = progress{revision: head.Revision, catalog: o.catalog.Digest(), generation: o.generation, proof: f.offered.proof}
+	f.offered = progress{revision: head.Revision, catalog: o.catalog.Digest(), generation: o.generation, subset: o.subset, proof: f.offered.proof}
 	return u, nil, nil
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 const (
@@ -33,8 +34,9 @@ type tracked struct {
 }
 
 // track records the progress that a session's edge has acknowledged. r is the edge's new report, or
-// nil if that has not changed. The caller must hold ss.turn.
-func (s *Server) track(ss *session, r *report) {
+// nil if that has not changed. catalog is the site's current one, and is needed only with a new
+// report. The caller must hold ss.turn.
+func (s *Server) track(ss *session, r *report, catalog *subset.Catalog) {
 	defer s.acked.Notify()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,6 +48,10 @@ func (s *Server) track(ss *session, r *report) {
 	note := func(e fedEdge, p progress) {
 		t := s.edges[e.Name]
 		if t == nil || t.id != e.ID {
+			// A host that has been replaced must not take the name back from its successor.
+			if r == nil || t != nil && t.via != nil && recordIn(catalog, e.Name).ID != e.ID {
+				return
+			}
 			t = &tracked{id: e.ID, site: ss.peer.Site}
 			s.edges[e.Name] = t
 		}
@@ -59,10 +65,10 @@ func (s *Server) track(ss *session, r *report) {
 	for _, e := range ss.report.Fed {
 		p := ss.feed.acked
 		if e.Behind {
-			p = progress{revision: min(e.Applied, p.revision)}
+			p = progress{revision: min(e.Applied, p.revision), subset: p.subset}
 		}
 		// A relay can speak only for edges of its own site.
-		if known := s.edges[e.Name]; known != nil && known.id == e.ID && known.site == ss.peer.Site || recordIn(ss.feed.catalog, e.Name).ID == e.ID {
+		if known := s.edges[e.Name]; known != nil && known.id == e.ID && known.site == ss.peer.Site || r != nil && recordIn(catalog, e.Name).ID == e.ID {
 			note(e, p)
 		}
 	}

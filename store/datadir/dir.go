@@ -60,6 +60,7 @@ const (
 	RewriteFile     = "rewrite.db"
 	ScratchDir      = "archives"
 	LockFile        = "lock"
+	SiblingsFile    = "siblings.json"
 )
 
 // The permissions of new subdirectories and files.
@@ -158,6 +159,10 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	}
 	d := &Dir{path: path, log: log.Named("store"), lock: lock, id: id, SegmentBytes: raftlog.SegmentBytes}
 	d.disk = disk.New(path, d.log, func() { markUnsynced(path) })
+	if ok && id.Edge {
+		d.setLocked(id) // no peer counts an edge's starts, and it must start even if its disk is full
+		return d, nil
+	}
 	id.Starts++
 	err = d.writeLocked(id)
 	if disk.Full(err) && os.Remove(filepath.Join(path, disk.BallastName)) == nil {

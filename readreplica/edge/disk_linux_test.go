@@ -1,0 +1,59 @@
+package edge_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// onSmallDisk moves a host's data directory to a file system of its own. It returns functions that
+// fill that file system and free the space again.
+func onSmallDisk(h *host) (fill, free func()) {
+	dir := h.w.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
+		h.w.Skipf("SKIPPED: cannot mount a file system: %v", err)
+	}
+	h.w.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	h.cfg.DataDir = filepath.Join(dir, "data")
+	filler := filepath.Join(dir, "filler")
+	return func() { _ = os.WriteFile(filler, make([]byte, 4<<20), 0o600) }, func() { h.w.must(os.Remove(filler)) }
+}
+
+func TestEdge_WithFullDiskHandsOverAndDownloadsOnce(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.put("small", "1")
+		edges := w.addEdges("shop-1", 2)
+		full, other := edges[0], edges[1]
+		fill, free := onSmallDisk(full)
+		w.start(full)
+		w.start(other)
+		w.within(settleTime, "the first edge is the relay", func() bool { return other.upstream() == full.name })
+
+		fill()
+		const size = 400 << 10
+		value, before := w.noise(size), wanBytes(edges...)
+		n1.put("large", value)
+		w.awaitValue(5*time.Second, "large", value, other)
+		w.within(10*time.Second, "home knows the problem", func() bool {
+			r := n1.reports()[full.name]
+			return r.State != command.EdgeUnreachable && strings.Contains(r.Problem, "cannot write")
+		})
+		throughout(time.Minute, time.Second, func() { full.expect("small", "1") })
+		if used := wanBytes(edges...) - before; used > 3*size {
+			w.Errorf("the site has used %d bytes of the WAN for a value of %d", used, size)
+		}
+
+		stop(full)
+		launch(full)
+		w.awaitValue(settleTime, "small", "1", full)
+		free()
+		w.awaitValue(settleTime, "large", value, full)
+		w.within(settleTime, "the problem is gone", func() bool { return n1.reports()[full.name].Problem == "" })
+	})
+}
