@@ -37,7 +37,9 @@ func TestCampaign_ReleasesALockWonAsItIsCanceled(t *testing.T) {
 			destroyed.Store(destroyed.Load() || r.URL.Path == "/v1/session/destroy/s")
 			_, _ = io.WriteString(w, "true")
 		default:
-			ctx.canceled.Store(true)
+			if r.URL.Query().Has("consistent") { // the read that confirms the lock
+				ctx.canceled.Store(true)
+			}
 			_, _ = io.WriteString(w, `[{"Key":"k","Session":"s"}]`)
 		}
 	}))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -86,8 +87,16 @@ func isTemporary(err error) bool {
 //
 // Lock creates a session and renews it in the background. ctx applies only to the acquisition:
 // canceling it later does not release the lock. The caller must call [Lock.Unlock].
+//
+// The holder must be able to read the key. Lock returns [command.ErrOutsideSubset] if none of the
+// servers holds it. A lock counts as lost as soon as reads of its key are rejected permanently, or
+// after they have failed for the TTL.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	o.TTL = cmp.Or(o.TTL, 15*time.Second)
+	// An edge may forward writes of a key that it does not hold. The acquisition reports all other errors.
+	if _, _, err := c.Get(ctx, key, Stale()); errors.Is(err, command.ErrOutsideSubset) {
+		return nil, fmt.Errorf("cannot lock a key that cannot be monitored: %w", err)
+	}
 	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
 	id, _, err := c.CreateSession(ctx, s)
 	if err != nil {
@@ -104,7 +113,7 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 		_ = l.abandon() // If this fails, the session expires after its TTL.
 		return nil, err
 	}
-	l.background.Go(l.watch)
+	l.background.Go(func() { l.watch(o.TTL) })
 	return l, nil
 }
 
@@ -198,11 +207,16 @@ func (l *Lock) await(ctx context.Context, rec command.Record, meta Meta, rerr er
 // the list of locks.
 func (l *Lock) forSession(o *readOptions) { o.query.Set("session", l.Session) }
 
-// watch cancels the lock's context when the session no longer holds the key.
-func (l *Lock) watch() {
+// watch cancels the lock's context when the session no longer holds the key, or when that can no
+// longer be verified. Renewals prove nothing about the key, because it can be released or deleted
+// while the session lives.
+func (l *Lock) watch(ttl time.Duration) {
 	var index uint64
-	for l.ctx.Err() == nil {
+	for {
 		rec, meta, err := l.c.Get(l.ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession)
+		if !settlesLock(err) {
+			rec, meta, err = l.reread(ttl)
+		}
 		switch {
 		case l.ctx.Err() != nil:
 			return
@@ -212,11 +226,31 @@ func (l *Lock) watch() {
 			l.cancel(ErrLockLost)
 			return
 		default:
-			// The state of the lock is unknown. If the failure lasts for the TTL, renewPeriodically
-			// fails and the lock is declared lost.
-			retry.Sleep(l.ctx, minRetryDelay)
+			l.cancel(fmt.Errorf("%w: its key can no longer be read: %w", ErrLockLost, err))
+			return
 		}
 	}
+}
+
+// settlesLock reports whether a read that ended with err needs no retry, because it succeeded or
+// was rejected permanently.
+func settlesLock(err error) bool {
+	apiErr, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
+	return err == nil || errors.Is(err, command.ErrKeyNotFound) || ok && apiErr.Status >= http.StatusBadRequest && !apiErr.temporary()
+}
+
+// reread retries a failed read of the key for up to ttl, and returns the last result.
+func (l *Lock) reread(ttl time.Duration) (command.Record, Meta, error) {
+	for deadline := time.Now().Add(ttl); retry.Sleep(l.ctx, minRetryDelay); {
+		// Limit each attempt, so that a server that hangs leaves time to try the next one.
+		bounded, cancel := context.WithTimeout(l.ctx, ttl/3)
+		rec, meta, err := l.c.Get(bounded, l.Key, Consistent())
+		cancel()
+		if settlesLock(err) || time.Now().After(deadline) {
+			return rec, meta, err
+		}
+	}
+	return command.Record{}, Meta{}, context.Cause(l.ctx)
 }
 
 // Context returns a context that is canceled when the lock is lost or unlocked. If the lock was

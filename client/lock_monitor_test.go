@@ -1,0 +1,100 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// unreadableLock plays nodes at which the session s holds the key k, and can always be renewed.
+// While status is not zero, the node till fails all reads with it.
+type unreadableLock struct {
+	code           string
+	status, writes atomic.Int32
+}
+
+func (u *unreadableLock) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Query().Get("index") == "1" && !retry.Sleep(r.Context(), time.Second) {
+		return nil, r.Context().Err()
+	}
+	w := httptest.NewRecorder()
+	w.Header().Set("X-Consul-Index", "1")
+	switch status := int(u.status.Load()); {
+	case r.URL.Path == "/v1/session/create":
+		io.WriteString(w, `{"ID":"s"}`)
+	case strings.HasPrefix(r.URL.Path, "/v1/session/renew/"):
+		io.WriteString(w, `[{"ID":"s"}]`)
+	case r.Method != http.MethodGet:
+		if r.URL.Path == "/v1/kv/k" {
+			u.writes.Add(1)
+		}
+		io.WriteString(w, "true")
+	case status != 0 && r.URL.Host == "till":
+		w.WriteHeader(status)
+		fmt.Fprintf(w, `{"error":%q,"message":"cannot read"}`, u.code)
+	default:
+		io.WriteString(w, `[{"Key":"k","Session":"s","LockIndex":1}]`)
+	}
+	return w.Result(), nil
+}
+
+func (u *unreadableLock) lock(t *testing.T, addresses ...string) (*Lock, error) {
+	c, err := New(Config{Addresses: addresses, HTTP: &http.Client{Transport: u}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c.Lock(t.Context(), "k", LockOptions{Value: []byte("v")})
+}
+
+func TestLock_IsLostWhenKeyCannotBeRead(t *testing.T) {
+	outside, noLeader := command.ErrOutsideSubset.Code, command.ErrNoLeader.Code
+	for _, tc := range []struct {
+		name, code, addresses string
+		status                int32
+		outage                time.Duration
+		lost                  bool
+	}{
+		{"withdrawn", outside, "till", 421, 2 * time.Second, true},
+		{"denied", "permission_denied", "till", 403, 2 * time.Second, true},
+		{"served elsewhere", outside, "till home", 421, time.Minute, false},
+		{"short outages", noLeader, "till", 503, 10 * time.Second, false},
+		{"long outage", noLeader, "till", 503, 17 * time.Second, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			u := &unreadableLock{code: tc.code}
+			l, err := u.lock(t, strings.Fields(tc.addresses)...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer l.abandon()
+			for range 2 {
+				u.status.Store(tc.status)
+				time.Sleep(tc.outage)
+				u.status.Store(0)
+				time.Sleep(time.Second)
+			}
+			if cause := context.Cause(l.Context()); errors.Is(cause, ErrLockLost) != tc.lost {
+				t.Errorf("%s: the lock's context has the cause %v", tc.name, cause)
+			}
+		})
+	}
+}
+
+func TestLock_DoesNotWriteKeyOutsideSubset(t *testing.T) {
+	u := &unreadableLock{code: command.ErrOutsideSubset.Code}
+	u.status.Store(http.StatusMisdirectedRequest)
+	if _, err := u.lock(t, "till"); !errors.Is(err, command.ErrOutsideSubset) || u.writes.Load() > 0 {
+		t.Errorf("got %v after %d writes", err, u.writes.Load())
+	}
+}
