@@ -109,3 +109,34 @@ func TestEdges_SendsRequestsAndParsesResponses(t *testing.T) {
 		t.Errorf("an old server: %v, %v", all, err)
 	}
 }
+
+func TestWatch_EndsWhenHeldSubsetChanges(t *testing.T) {
+	const changed = "id:\nevent: compacted\ndata: {\"Oldest\":9,\"SubsetChanged\":true}\n\n"
+	for name, tc := range map[string]struct {
+		subsets []string // the header of each connection
+		end     string
+		events  int
+	}{
+		"between connections": {[]string{"a", "a", "b"}, "", 2},
+		"no longer whole":     {[]string{"", "a"}, "", 1},
+		"while connected":     {[]string{"a"}, changed, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			connections, events := 0, 0
+			c, _ := New(Config{HTTP: &http.Client{Transport: stream(func(*http.Request) (*http.Response, error) {
+				w := httptest.NewRecorder()
+				if connections++; connections > len(tc.subsets) {
+					http.Error(w, `{"error":"bad_request","message":"too many connections"}`, http.StatusBadRequest)
+					return w.Result(), nil
+				}
+				w.Header().Set("X-Holdfast-Held-Subset", tc.subsets[connections-1])
+				io.WriteString(w, putEvent("8.0", 8)+tc.end)
+				return w.Result(), nil
+			})}})
+			err := c.Watch(t.Context(), "", Start{}, func(Event) error { events++; return nil }, Held())
+			if !errors.Is(err, command.ErrCompacted) || !strings.Contains(err.Error(), "subset changed") || events != tc.events {
+				t.Errorf("%s: got %v after %d events", name, err, events)
+			}
+		})
+	}
+}

@@ -61,7 +61,8 @@ const heartbeatInterval = 15 * time.Second
 //
 // If the watch cannot continue without a gap, Watch returns an [*Error] that matches
 // [command.ErrCompacted]. Either the next revision has been compacted, or the error's Rebuilt field
-// is set because the cluster's history was replaced. In both cases, discard any state derived from
+// is set because the cluster's history was replaced, or the watch has the [Held] option and the held
+// part of the prefix has changed since the call began. In all cases, discard any state derived from
 // the events, and watch again with Start.Init.
 func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(Event) error, opts ...ReadOption) error {
 	if strings.HasPrefix(prefix, "/") {
@@ -102,6 +103,7 @@ type watcher struct {
 	request   request
 	connected bool
 	cluster   string // ID of the cluster being watched; empty until a server reports it
+	subset    string // identifies the held part of the prefix; empty if the server holds all of it
 	events    int
 	ended     error // if not nil, the error that Watch returns
 }
@@ -124,6 +126,12 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		}
 		w.cluster = id
 	}
+	subset := res.Header.Get("X-Holdfast-Held-Subset")
+	if w.connected && subset != w.subset {
+		w.ended = subsetChangedError(s, parseMeta(s, res.Header).Applied)
+		return nil
+	}
+	w.subset = subset
 	dog.limit = heartbeatInterval + w.c.timeout
 	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, 64<<10), id: w.request.lastEventID}
 	for heard := time.Now(); ; heard = time.Now() {
@@ -173,9 +181,15 @@ func (w *watcher) checkReady(ctx context.Context, s server) error {
 // the whole watch stops with that error. The second result stops only the current stream.
 func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 	if r.name == "compacted" {
-		var at struct{ Oldest, Index uint64 }
+		var at struct {
+			Oldest, Index uint64
+			SubsetChanged bool
+		}
 		if err := json.Unmarshal(r.data, &at); err != nil {
 			return nil, notAnEvent(s, err)
+		}
+		if at.SubsetChanged {
+			return subsetChangedError(s, at.Oldest), nil
 		}
 		if at.Index > 0 {
 			return w.rebuiltError(s, at.Oldest, fmt.Sprintf("the cluster is at revision %d", at.Index)), nil
@@ -202,6 +216,16 @@ func (w *watcher) rebuiltError(s server, oldest uint64, now string) error {
 		Address: s.address, Code: command.ErrCompacted.Code, Oldest: oldest, Rebuilt: true, sentinel: command.ErrCompacted,
 		Message: fmt.Sprintf("%s is not part of this cluster's history: %s", w.position(), now),
 		Hint:    "the cluster was rebuilt or rolled back to a backup, or another site was promoted; restart the watch from the current state",
+	}
+}
+
+// subsetChangedError returns the error for a watch with the Held option that would continue with a
+// different set of keys.
+func subsetChangedError(s server, oldest uint64) error {
+	return &Error{
+		Address: s.address, Code: command.ErrCompacted.Code, Oldest: oldest, sentinel: command.ErrCompacted,
+		Message: "the edge's subset changed, or the watch moved to a node that holds other keys",
+		Hint:    "restart the watch from the current state",
 	}
 }
 

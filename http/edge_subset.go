@@ -2,6 +2,8 @@ package http
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -9,6 +11,10 @@ import (
 
 // headerHeld marks a listing that an edge has limited to the keys that it holds.
 const headerHeld = "X-Holdfast-Held"
+
+// headerHeldSubset identifies the held part of the listed prefixes, so that a client can detect a
+// change between two requests. It is absent if the node holds all of their keys, as a member does.
+const headerHeldSubset = "X-Holdfast-Held-Subset"
 
 // errSubsetChanged ends a request with the held parameter. Keys have appeared or disappeared
 // without a change in history, so the rest of the response would not fit the client's state.
@@ -46,6 +52,10 @@ func (x *exchange) beginListing(prefixes ...string) error {
 	if held {
 		l.began = l.covered()
 		x.setHeader(headerHeld, "true")
+		if !slices.Equal(l.began, command.NewSubset(l.prefixes...)) {
+			digest := sha256.Sum256(fmt.Appendf(nil, "%q", []string(l.began)))
+			x.setHeader(headerHeldSubset, fmt.Sprintf("%x", digest[:16]))
+		}
 	}
 	*below = l
 	return nil

@@ -173,7 +173,7 @@ func TestEdge_EndsStreamsWhenPrefixIsWithdrawn(t *testing.T) {
 		synctest.Wait()
 		for name, p := range streams {
 			got := fmt.Sprint(p.take())
-			if kept := name == "kept"; p.ended() == kept || strings.Contains(got, "in/b/2") != kept || strings.Contains(got, "compacted") != (name == "held") {
+			if kept := name == "kept"; p.ended() == kept || strings.Contains(got, "in/b/2") != kept || strings.Contains(got, "compacted") != (name == "held") || strings.Contains(got, "SubsetChanged") != (name == "held") {
 				t.Errorf("%s: ended is %v after %s", name, p.ended(), got)
 			}
 		}
@@ -228,5 +228,17 @@ func TestEdge_AppliesTokensToSubset(t *testing.T) {
 	}
 	if got := status.Edge.Subset; !slices.Equal(got, []string{"in/", hidden, "tenant/in/"}) || e.subset[1] != "secret/" {
 		t.Errorf("the token sees %q of %q", got, e.subset)
+	}
+}
+
+func TestHeld_IdentifiesTheHeldPartOfThePrefix(t *testing.T) {
+	e, s := shopEdge(t)
+	heldPart := func(subset ...string) string {
+		e.hold(subset...)
+		return ask(t, s, "GET", "/v1/changes/in/?from=1&held", nil).Header().Get(headerHeldSubset)
+	}
+	part := heldPart("in/a/")
+	if part == "" || part != heldPart("in/a/", "out/") || part == heldPart("in/a/", "in/b/") || heldPart() == "" || heldPart("in/") != "" {
+		t.Errorf("the header does not follow the held part of the prefix; it began as %q", part)
 	}
 }

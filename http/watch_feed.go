@@ -272,7 +272,7 @@ func (f *feed) withinSubset(b []byte, err error) ([]byte, error) {
 		}
 	}
 	if err == errSubsetChanged {
-		b = appendFeedCompacted(b[:0], &command.ReadInfo{Oldest: f.x.s.status.Status().Revision}, false)
+		b = appendFeedSubsetChanged(b[:0], f.x.s.status.Status().Revision)
 	}
 	return b, err
 }
@@ -462,4 +462,12 @@ func appendFeedCompacted(b []byte, info *command.ReadInfo, lost bool) []byte {
 		b = jsonenc.AppendUint(b, info.Revision)
 	}
 	return append(b, "}\n\n"...)
+}
+
+// appendFeedSubsetChanged appends the "compacted" event that ends a feed of only the held keys when
+// the edge's subset has changed.
+func appendFeedSubsetChanged(b []byte, revision uint64) []byte {
+	b = append(b, "id:\nevent: compacted\ndata: {\"Oldest\":"...)
+	b = jsonenc.AppendUint(b, revision)
+	return append(b, ",\"SubsetChanged\":true}\n\n"...)
 }
