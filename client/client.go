@@ -255,8 +255,8 @@ type Meta struct {
 	MissingCount int
 	// Held reports that an edge has limited a listing to the keys that it holds; see the Held option.
 	Held bool
-	// Edge reports that the responding node is an edge. It is set only by Sites, Edges and
-	// ReplicaStatus.
+	// Edge reports that the responding node is an edge. It is set only by Sites, Edges,
+	// Sessions and ReplicaStatus.
 	Edge bool
 }
 

@@ -27,6 +27,7 @@ func TestEdge_RejectsRoutesThatItDoesNotDeclare(t *testing.T) {
 			wantCode(t, path, ask(t, s, rt.method, path, "{}", "X-Consul-Token", member.root), 421, command.ErrNotOnEdge.Message)
 		}
 	}
+	wantHeaders(t, ask(t, s, "GET", "/v1/session/list", nil, "X-Consul-Token", member.root), "X-Holdfast-Edge", "true")
 	wantHeaders(t, ask(t, s, "GET", "/v1/sites", nil, "X-Consul-Token", member.root), "X-Holdfast-Edge", "true")
 	_, other := member.token(readAll)
 	for request, status := range map[string]int{

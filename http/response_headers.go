@@ -87,10 +87,15 @@ func (x *exchange) statusHeaders(st *command.NodeStatus) {
 	x.setHeader("X-Consul-Lastcontact", strconv.FormatUint(milliseconds(st.LastContact), 10))
 	x.setHeader("X-Holdfast-Node", st.Name)
 	x.setHeader("X-Holdfast-Site", st.Site)
+	x.edgeHeader()
+	x.setHeader("X-Holdfast-Applied", strconv.FormatUint(st.Revision, 10))
+}
+
+// edgeHeader marks the response of an edge.
+func (x *exchange) edgeHeader() {
 	if x.s.isEdge() {
 		x.setHeader("X-Holdfast-Edge", "true")
 	}
-	x.setHeader("X-Holdfast-Applied", strconv.FormatUint(st.Revision, 10))
 }
 
 // indexHeader sends an index without the other headers of a read.

@@ -241,6 +241,7 @@ func (s *Server) getSession(x *exchange) error {
 
 // getSessions serves GET /v1/session/list.
 func (s *Server) getSessions(x *exchange) error {
+	x.edgeHeader()
 	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error { return v.Sessions(give) })
 }
 

@@ -257,7 +257,7 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 		return gaps, warnings
 	}
 	const replaceSecret = "Replace the secret on all other nodes, without keeping the old one."
-	unknown := len(targets) == 0
+	unknown, edges := len(targets) == 0, false
 	// A host that is no longer a member may have been a voter. The cluster cannot tell, because it
 	// keeps no record of the roles of former members, or of which site was its first home.
 	if len(l.Removed) == 0 && (l.Site == cluster.HomeSite || cluster.Epoch > 1) {
@@ -271,12 +271,17 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 			warnings = append(warnings, fmt.Sprintf("%s has not connected since the cluster secret was replaced. If the host was given the new secret, replace it again.", m.Name))
 		case m.Role.MayVote() || onlyLearns == false:
 			gaps = append(gaps, fmt.Sprintf("%s had a voter's certificate, so it probably holds the cluster secret and can issue itself new certificates. %s", m.Name, replaceSecret))
+		case m.Role == command.RoleEdge:
+			edges = true
 		case !seen:
 			unknown = true
 		}
 	}
 	if unknown {
 		warnings = append(warnings, "The leader cannot tell whether the host held the cluster secret. If it did, it can issue itself new certificates. "+replaceSecret)
+	}
+	if edges && !unknown {
+		warnings = append(warnings, "An edge that enrolled with a join token does not have the cluster secret. If the host was given the secret, replace it on all other nodes, without keeping the old one.")
 	}
 	if len(l.Kept) > 0 && l.Site != lo.cfg.Self.Site { // the home site cannot be locked out
 		warnings = append(warnings, "If the host's join token was reusable and still valid after the theft, it may have been used to impersonate "+

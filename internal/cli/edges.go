@@ -40,7 +40,7 @@ exit status is 1 if there are any.`,
 		Example: `  holdfast edges
   holdfast edges --site 'shop-*' --behind 1200`,
 	}
-	cmd.Flags().StringVar(&filter.Site, "site", "", "name of the site whose edges are listed, or a pattern such as 'shop-*'")
+	cmd.Flags().StringVar(&filter.Site, "site", "", "sites whose edges are listed: names or patterns such as 'shop-*', separated by commas")
 	cmd.Flags().Uint64Var(&filter.Behind, "behind", 0, "list only the edges that lack this `revision`, and fail if there are any")
 	cmd.Flags().BoolVar(&all, "all", false, "list every edge, however many sites there are")
 	cmd.AddCommand(newEdgesRemove())
@@ -49,12 +49,9 @@ exit status is 1 if there are any.`,
 			return problem.New("use 1 or more", "--behind 0 is not a revision")
 		}
 		// The node does not filter by revision, or a mistyped site would seem to be up to date.
-		list, _, err := c.Edges(cmd.Context(), client.EdgeFilter{Site: filter.Site})
+		list, err := edgesAt(cmd.Context(), c, filter.Site)
 		if err != nil {
 			return err
-		}
-		if len(list.Edges) == 0 && filter.Site != "" {
-			return problem.New("holdfast edges --all lists the sites that have edges", "no edge is at a site that matches %q", filter.Site)
 		}
 		warnOfSilentMembers(cmd, list)
 		switch {
@@ -67,14 +64,37 @@ exit status is 1 if there are any.`,
 	})
 }
 
+// edgesAt returns the edges of the sites that match a comma-separated list of names and patterns, or
+// all edges if the list is empty. It fails if an item of the list matches no edge.
+func edgesAt(ctx context.Context, c *client.Client, sites string) (command.Edges, error) {
+	patterns := strings.Split(sites, ",")
+	var filter client.EdgeFilter
+	if len(patterns) == 1 { // a node filters by only one pattern
+		filter.Site = sites
+	}
+	list, _, err := c.Edges(ctx, filter)
+	if err != nil || sites == "" {
+		return list, err
+	}
+	for _, pattern := range patterns {
+		if !slices.ContainsFunc(list.Edges, func(e command.Edge) bool { return command.MatchSite(pattern, e.Site) }) {
+			return list, problem.New("holdfast edges --all lists the sites that have edges", "no edge is at a site that matches %q", pattern)
+		}
+	}
+	list.Edges = slices.DeleteFunc(list.Edges, func(e command.Edge) bool {
+		return !slices.ContainsFunc(patterns, func(pattern string) bool { return command.MatchSite(pattern, e.Site) })
+	})
+	return list, nil
+}
+
 func newEdgesRemove() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Permanently remove an edge",
 		Long: `Remove an edge from the cluster. It receives no more changes, and can connect
-again only as a new edge, with an empty data directory. The command does not
-erase the data that the edge already holds.`,
+again only as a new edge, with an empty data directory. The edge erases its
+replica when it learns of the removal. One that is cut off keeps its data.`,
 		Example: `  holdfast edges remove till-1`,
 		Args:    cliutil.Args(1, 1),
 	}

@@ -186,8 +186,12 @@ func edgeStatusRows(e *command.EdgeState) [][]string {
 	if len(e.Fetching) > 0 {
 		rows = append(rows, []string{"Fetching", command.Subset(e.Fetching).String()})
 	}
+	verified := "not since the edge started"
+	if !e.Verified.IsZero() {
+		verified = formatTime(e.Verified)
+	}
 	return append(rows,
 		[]string{"Path", cmp.Or(strings.Join(e.Path, " -> "), "no connection to a member")},
 		[]string{"Feeds", cmp.Or(strings.Join(e.Feeds, ", "), "no other edges")},
-		[]string{"Last verified", formatTime(e.Verified)})
+		[]string{"Last verified", verified})
 }

@@ -69,6 +69,9 @@ b     └ b2    b1        unreachable  5         unknown    1.0s          1     
 	wantParts(t, cli(t, "", "edges", "--behind", "9", "--json"), 1, `"Name": "b2"`, "!a1")
 	wantParts(t, cli(t, "", "edges", "--behind", "9", "--site", "a"), 0, "no edge is behind revision 9 (checked 3 edges)")
 	wantParts(t, cli(t, "", "edges", "--behind", "9", "--site", "typo"), 1, `no edge is at a site that matches "typo"`)
+	wantParts(t, cli(t, "", "edges", "--site", "a,b*"), 0, "a1", "b1")
+	wantParts(t, cli(t, "", "edges", "--site", "a,a*"), 0, "a1", "!b1")
+	wantParts(t, cli(t, "", "edges", "--site", "a,typo"), 1, `no edge is at a site that matches "typo"`)
 	for _, name := range []string{"sites", "replicas"} {
 		wantParts(t, cli(t, "", name), 0, "a 3 in sync e1 9 2.0s", "b 1 in sync, 1 unreachable - 5 unknown")
 		wantParts(t, cli(t, "", name, "--json"), 0, "!a1", "!EDGE")
@@ -111,6 +114,10 @@ func TestSitesSet_WarnsWhenEdgesGetAllKeys(t *testing.T) {
 		"set *shop-1 --read-only":            "the edges of shop-1 now receive ALL keys",
 		"unset shop-*":                       "the edges of shop-* now receive ALL keys",
 		"set shop-1 --read-only --prefix a/": "!warning",
+		"set shop-1 --prefix a/,b/":          "one prefix that contains a comma",
+		"set shop-1 --unrestricted":          "holdfast edges --behind",
+		"set east --read-only":               "!--behind",
+		"set west --read-only":               "changed the site policies at revision",
 		"set depot-* --read-only":            "!warning",
 	} {
 		wantParts(t, cli(t, "", strings.Fields("sites "+args)...), 0, want)

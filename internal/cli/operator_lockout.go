@@ -62,8 +62,8 @@ lockout takes effect even then.`,
 func describeLockout(r command.LockoutResult) string {
 	lines := []string{
 		"Locked out " + r.Name() + ".",
-		"Removed members: " + cmp.Or(strings.Join(r.Removed, ", "), "none"),
-		"Remaining members at the site: " + cmp.Or(strings.Join(r.Kept, ", "), "none"),
+		"Removed nodes: " + cmp.Or(strings.Join(r.Removed, ", "), "none"),
+		"Remaining nodes at the site: " + cmp.Or(strings.Join(r.Kept, ", "), "none"),
 	}
 	for _, warning := range r.Warnings {
 		lines = append(lines, "Warning: "+warning)
@@ -88,7 +88,7 @@ func newLockoutList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		rows := [][]string{{"NAME", "SINCE", "REMOVED MEMBERS"}}
+		rows := [][]string{{"NAME", "SINCE", "REMOVED NODES"}}
 		for _, l := range all {
 			rows = append(rows, []string{l.Name(), formatTime(l.Time), strings.Join(l.Removed, ", ")})
 		}

@@ -41,6 +41,9 @@ func newSessionList() *cobra.Command {
 				return err
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
+			if meta.Edge {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: this node is an edge, which lists only the sessions of site %s\n", meta.Site)
+			}
 			return wideTable(cmd, &conn, sessions, sessionRows(sessions), 0)
 		},
 	}

@@ -45,25 +45,17 @@ jobs or members.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			policy.Site = args[0]
 			if err := policy.Validate(); err != nil {
-				return problem.New("specify a site with --prefix, or with one of --read-only, --write-prefix and --unrestricted", "%w", err)
+				return problem.New("see holdfast sites set --help for the flags and examples", "%w", err)
 			}
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
-			if err := changeSitePolicy(cmd, c, policy.Site, &policy); err != nil {
+			if err := changeSitePolicy(cmd, &conn, c, policy.Site, &policy); err != nil {
 				return err
 			}
-			for _, prefix := range policy.Prefixes {
-				if strings.HasSuffix(prefix, "{site}") {
-					fmt.Fprintf(cmd.ErrOrStderr(), "warning: with %q, a site also holds the keys of a site whose name begins with its own; end it with a slash\n", prefix)
-				}
-			}
-			for _, prefix := range policy.WritePrefixes {
-				if strings.HasSuffix(prefix, "{site}") {
-					fmt.Fprintf(cmd.ErrOrStderr(), "warning: with %q, a site can also write the keys of a site whose name begins with its own; end it with a slash\n", prefix)
-				}
-			}
+			warnOfPrefixes(cmd, "--prefix", "also holds", policy.Prefixes)
+			warnOfPrefixes(cmd, "--write-prefix", "can also write", policy.WritePrefixes)
 			return printSitePolicies(cmd, &conn, c, policy.Site)
 		},
 	}
@@ -76,24 +68,58 @@ jobs or members.`,
 	return cmd
 }
 
-// changeSitePolicy replaces the named policy with p, or removes it if p is nil. It warns if that
-// gives all keys to edges that held a subset.
-func changeSitePolicy(cmd *cobra.Command, c *client.Client, name string, p *command.SitePolicy) error {
+// warnOfPrefixes warns of the values of a flag that are valid but probably mistaken. The argument
+// effect says what the flag grants to a site.
+func warnOfPrefixes(cmd *cobra.Command, flag, effect string, prefixes []string) {
+	for _, prefix := range prefixes {
+		if strings.HasSuffix(prefix, "{site}") {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: with %q, a site %s the keys of a site whose name begins with its own; end it with a slash\n", prefix, effect)
+		}
+		if strings.Contains(prefix, "/,") {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %q is one prefix that contains a comma; repeat %s to give several\n", prefix, flag)
+		}
+	}
+}
+
+// changeSitePolicy replaces the named policy with p, or removes it if p is nil, and prints the
+// revision of the change.
+func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, p *command.SitePolicy) error {
 	before, _, err := c.SitePolicies(cmd.Context())
 	if err != nil {
 		return err
 	}
 	after := slices.DeleteFunc(slices.Clone(before), func(p command.SitePolicy) bool { return p.Site == name })
+	var meta client.Meta
 	if p == nil {
-		_, err = c.DeleteSitePolicy(cmd.Context(), name)
+		meta, err = c.DeleteSitePolicy(cmd.Context(), name)
 	} else {
-		_, err = c.SetSitePolicy(cmd.Context(), *p)
+		meta, err = c.SetSitePolicy(cmd.Context(), *p)
 		after = append(after, *p)
 		slices.SortFunc(after, func(a, b command.SitePolicy) int { return cmp.Compare(a.Site, b.Site) })
 	}
-	hasPrefixes := func(p command.SitePolicy) bool { return len(p.Prefixes) > 0 }
-	if err != nil || !slices.ContainsFunc(before, hasPrefixes) {
+	if err != nil {
 		return err
+	}
+	report := fmt.Sprintf("changed the site policies at revision %d", meta.Index)
+	// A policy without prefixes also changes a subset, if it overrides a pattern that has them.
+	if hasPrefixes(before.For(name)) || hasPrefixes(after.For(name)) {
+		report += fmt.Sprintf("; check that the edges have it with holdfast edges --behind %d", meta.Index)
+	}
+	w := cmd.OutOrStdout()
+	if conn.JSON {
+		w = cmd.ErrOrStderr() // the JSON output is the list of policies
+	}
+	warnIfWidened(cmd, c, name, before, after)
+	_, err = fmt.Fprintln(w, report)
+	return err
+}
+
+func hasPrefixes(p *command.SitePolicy) bool { return p != nil && len(p.Prefixes) > 0 }
+
+// warnIfWidened warns if a change of the named policy gives all keys to edges that held a subset.
+func warnIfWidened(cmd *cobra.Command, c *client.Client, name string, before, after command.SitePolicies) {
+	if !slices.ContainsFunc(before, func(p command.SitePolicy) bool { return hasPrefixes(&p) }) {
+		return
 	}
 	// The name stands for the sites that match it, including those that have no edges yet.
 	candidates := []string{name}
@@ -104,7 +130,7 @@ func changeSitePolicy(cmd *cobra.Command, c *client.Client, name string, p *comm
 		return before.For(site).Subset(site).Covers("") || !after.For(site).Subset(site).Covers("")
 	})
 	if len(widened) == 0 {
-		return nil
+		return
 	}
 	was := before.For(widened[0])
 	if widened[0] == name {
@@ -112,7 +138,6 @@ func changeSitePolicy(cmd *cobra.Command, c *client.Client, name string, p *comm
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "warning: the edges of %s now receive ALL keys, instead of only those under %s; to limit them again, run holdfast sites set with --prefix\n",
 		cliutil.Some(widened, maxListedSites), strings.Join(was.Prefixes, ", "))
-	return nil
 }
 
 // unknownSiteWarning returns a warning if name is neither a pattern nor one of the sites.
@@ -142,7 +167,7 @@ func newSitesUnset() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := changeSitePolicy(cmd, c, args[0], nil); err != nil {
+			if err := changeSitePolicy(cmd, &conn, c, args[0], nil); err != nil {
 				return err
 			}
 			return printSitePolicies(cmd, &conn, c, "")

@@ -77,6 +77,7 @@ func (e *Edges) fetch(ctx context.Context, dial Dial, n Node) error {
 type edgeTroubles struct {
 	unreachableSites, splitSites   []string
 	unreachable, lagging, troubled []string
+	unknownStaleness               []string
 }
 
 func (e Edges) troubles() (t edgeTroubles) {
@@ -93,7 +94,9 @@ func (e Edges) troubles() (t edgeTroubles) {
 		case !connected:
 		case edge.Problem != "":
 			t.troubled = append(t.troubled, edge.Name)
-		case edge.Staleness < 0 || edge.Staleness > maxStaleness.Seconds():
+		case edge.Staleness < 0:
+			t.unknownStaleness = append(t.unknownStaleness, edge.Name)
+		case edge.Staleness > maxStaleness.Seconds():
 			t.lagging = append(t.lagging, edge.Name)
 		}
 		if edge.State != command.EdgeUnreachable && edge.Upstream != "" && !isEdge[edge.Upstream] {
@@ -130,6 +133,7 @@ func (e Edges) diagnose(r reporter) {
 		"%s cannot be reached, although other edges of the same site can%s", doubt)
 	group(t.troubled, "edge", Warning, "copies", "run holdfast edges to see the problems", "%s reported a problem")
 	group(t.lagging, "edge", Warning, "lag", "run holdfast edges, and check each site's link and the node that feeds it", "%s may be more than %v stale", maxStaleness)
+	group(t.unknownStaleness, "edge", Warning, "lag", "run holdfast edges, and check each site's link and the node that feeds it", "the staleness of %s is unknown")
 	group(t.splitSites, "site", Warning, "links", "check that the edges of each site can reach each other at their --advertise-raft addresses",
 		"at %s, several edges fetch from members, which multiplies the WAN traffic")
 	group(e.WithoutSubset, "site", Note, "access", "limit them with holdfast sites set SITE --prefix PREFIX", "the edges of %s hold all keys")

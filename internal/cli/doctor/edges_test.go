@@ -46,7 +46,8 @@ func TestDiagnose_GroupsEdgesByCause(t *testing.T) {
 		"warning s1: at 1 site, several edges fetch from members, which multiplies the WAN traffic",
 		"warning s0b: 1 edge cannot be reached, although other edges of the same site can",
 		"warning s2b: 1 edge reported a problem",
-		"warning s3a, s3b: 2 edges may be more than 30s stale",
+		"warning s3a: 1 edge may be more than 30s stale",
+		"warning s3b: the staleness of 1 edge is unknown",
 	}
 	if got := summarize(Diagnose(Host{}, c)); !slices.Equal(got, want) {
 		t.Errorf("got\n%s", strings.Join(got, "\n"))
