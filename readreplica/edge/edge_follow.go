@@ -130,7 +130,10 @@ func (f *follower) begin(ctx context.Context) error {
 			continue // the relay is fetching the data, and a second copy would only slow it down
 		}
 		u, err := decodeUpdate(plan.Catalog, err)
-		if err != nil || u.head == nil {
+		if err == nil && u.head == nil {
+			err = fmt.Errorf("%s sent a plan without a head", f.from.link.Peer.Name)
+		}
+		if err != nil {
 			return errors.Join(err, ctx.Err())
 		}
 		// The catalog comes first, so that a withdrawn token or prefix stops working at once.

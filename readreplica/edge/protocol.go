@@ -2,6 +2,7 @@ package edge
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -43,6 +44,16 @@ type route struct {
 	// FreshAsOf is set by a relay that has no freshness proof since its start. It is the wall-clock
 	// time of its last one.
 	FreshAsOf time.Time `json:",omitzero"`
+}
+
+// UnmarshalJSON implements json.Unmarshaler. It rejects a route that names no node.
+func (r *route) UnmarshalJSON(b []byte) error {
+	type fields route
+	err := json.Unmarshal(b, (*fields)(r))
+	if err == nil && len(r.Path) == 0 {
+		err = errors.New("the route is empty")
+	}
+	return err
 }
 
 // greeting introduces an edge.
