@@ -155,6 +155,21 @@ func TestAgent_RejectsInvalidFlags(t *testing.T) {
 	}
 }
 
+func TestAgent_EdgeNeedsJoinAndRejectsTheFlagsOfMembers(t *testing.T) {
+	base := []string{"--node=till", "--site=shop", "--role=edge", "--data-dir=d"}
+	_, r := parseAgent(t, base...)
+	r.wantError(t, "no node to follow", "--join")
+	base = append(base, "--join=n1:8300")
+	for _, flag := range []string{"--home=true", "--bootstrap-expect=1", "--history-age=2m", "--log-store=boltdb", "--wan-rate=1MiB", "--standby-data-dir=e"} {
+		name, _, _ := strings.Cut(flag, "=")
+		_, r := parseAgent(t, append(base, flag)...)
+		r.wantError(t, name, "edge")
+	}
+	if cfg, _ := parseAgent(t, base...); cfg.Role != command.RoleEdge || cfg.ScrubPeriod != time.Hour {
+		t.Errorf("an edge has the role %q, and verifies its data every %v", cfg.Role, cfg.ScrubPeriod)
+	}
+}
+
 func TestSettings_PreferFlagsThenEnvironmentThenFile(t *testing.T) {
 	for name, content := range map[string]string{
 		"c.yaml": "node: file\nsite: file\nhome: true\ndata-dir: d\nbootstrap-expect: 3\njoin: [n2:8300, n3:8300]\nlog-level: warn\n",

@@ -1,0 +1,224 @@
+package edge
+
+import (
+	"context"
+	"maps"
+	"net"
+	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
+	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/transport"
+)
+
+var (
+	exampleHead   = subset.Head{Revision: 7, Epoch: 1, KVRevision: 7, Oldest: 1, CatalogRevision: 7}
+	exampleChange = command.Change{At: command.Position{Revision: 7}, Record: command.Record{Key: "in/key", Value: []byte("value"), CreateRevision: 7, ModifyRevision: 7}}
+	exampleUpdate = update{
+		more: true, head: &exampleHead, newCatalog: true, proof: -time.Second, hasProof: true, route: []byte(`{"Path":["n1"],"Home":true}`),
+		catalog: subset.CatalogDiff{Put: []subset.Entry{{Name: subset.EntrySubset, Value: []byte(`["in/"]`)}}, Delete: []string{"gone"}},
+		encoded: subset.AppendChange(nil, &exampleChange),
+	}
+	exampleRanges = rangeRequest{minPage, []command.Versions{{Oldest: 1, Revision: 7, Prefix: "in/", From: "in/a", To: "in/z", Below: command.Position{Revision: 3, K: 1}}}}
+)
+
+func TestUpdate_DecodesToWhatWasEncoded(t *testing.T) {
+	want := exampleUpdate
+	want.encoded, want.changes, want.proof = nil, []command.Change{exampleChange}, want.proof-time.Microsecond
+	if got, err := decodeUpdate(exampleUpdate.encode(), nil); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v\nwant %+v", got, err, want)
+	}
+}
+
+func FuzzDecodeUpdate(f *testing.F) {
+	f.Add(exampleUpdate.encode())
+	f.Add((&update{restart: true}).encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		u, err := decodeUpdate(b, nil)
+		if err != nil {
+			return
+		}
+		for i := range u.changes {
+			u.encoded = subset.AppendChange(u.encoded, &u.changes[i])
+		}
+		again, err := decodeUpdate(u.encode(), nil)
+		if err != nil || !reflect.DeepEqual(again.head, u.head) || !reflect.DeepEqual(again.changes, u.changes) || !reflect.DeepEqual(again.catalog, u.catalog) {
+			t.Errorf("%+v was encoded as %+v, %v", u, again, err)
+		}
+	})
+}
+
+func FuzzDecodeRangeRequest(f *testing.F) {
+	f.Add(exampleRanges.encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		r, err := decodeRangeRequest(b)
+		if err != nil {
+			return
+		}
+		if again, err := decodeRangeRequest(r.encode()); err != nil || !reflect.DeepEqual(again, r) || len(r.ranges) > maxRanges || r.maxBytes < minPage || r.maxBytes > maxPage {
+			t.Errorf("%+v was encoded as %+v, %v", r, again, err)
+		}
+	})
+}
+
+func TestSegments_SeparateHeldKeysFromNewOnes(t *testing.T) {
+	for _, c := range []struct {
+		wanted, held command.Subset
+		want         []string
+	}{
+		{command.Subset{"a/", "b/"}, command.Subset{"a/"}, []string{"a/..a0", "b/..b0"}},
+		{command.Subset{"a/b/"}, command.Subset{"a/"}, []string{"a/b/..a/b0"}},
+		{command.AllKeys(), command.Subset{"a", "b", "d"}, []string{"..a", "a..b", "b..c", "c..d", "d..e", "e.."}},
+		{command.Subset{"a"}, command.Subset{"a\xff"}, []string{"a..a\xff", "a\xff..b"}},
+		{command.AllKeys(), command.Subset{"\xff"}, []string{"..\xff", "\xff.."}},
+	} {
+		var got []string
+		for _, s := range segments(c.wanted, c.held) {
+			got = append(got, s.From+".."+s.To)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("from %q to %q: got %q, want %q", c.held, c.wanted, got, c.want)
+		}
+	}
+}
+
+// withLoneEdge runs the edge "relay", which has exampleChange and tries to follow the host "peer".
+// The test plays that host.
+func withLoneEdge(t *testing.T, test func(t *testing.T, e *Edge, peer *simnet.Process)) {
+	synctest.Test(t, func(t *testing.T) {
+		check := func(err error) {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		replica, err := subset.Open(t.TempDir(), nil)
+		check(err)
+		defer replica.Close()
+		check(replica.Adopt(subset.Head{}, command.Subset{"in/"}))
+		check(replica.Apply(subset.Update{Head: exampleHead, Changes: []command.Change{exampleChange}, Catalog: exampleUpdate.catalog}))
+		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: time.Millisecond} })
+		own, peer := network.AddHost("relay", "shop").Begin(), network.AddHost("peer", "shop").Begin()
+		listener, err := own.Listen("relay:1")
+		check(err)
+		e := New(Config{Self: command.EdgeRecord{ID: "relay-1", Name: "relay", Site: "shop"}, Join: []string{"peer:1"}, Replica: replica, Listener: listener, Dial: own.Dial})
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- e.Run(ctx) }()
+		defer func() {
+			cancel()
+			check(<-ended)
+			peer.Kill()
+			time.Sleep(time.Minute) // let the timeouts of abandoned requests expire
+		}()
+		test(t, e, peer)
+		if state := replica.State(); state.Head.Revision < exampleHead.Revision || replica.Stats().Keys != 1 {
+			t.Errorf("the replica has lost data: %+v", state)
+		}
+	})
+}
+
+var peerHello = command.Hello{ID: "peer-1", Name: "peer", Site: "shop"}
+
+func FuzzServer(f *testing.F) {
+	greeting := mustJSON(command.EdgeRecord{ID: peerHello.ID, Name: peerHello.Name, Site: peerHello.Site})
+	position := mustJSON(position{Head: exampleHead, Held: command.Subset{"in/"}})
+	valid := map[uint8][]byte{
+		methodGreet: greeting, methodBegin: position, methodFetch: (&fetchRequest{time.Second, minPage, []byte(`{"Fed":[{"Name":"x"}]}`)}).encode(),
+		methodHashes: exampleRanges.encode(), methodVersions: exampleRanges.encode(), methodQuery: mustJSON(query{Kind: querySites}),
+		methodPropose: command.AppendProposal(appendForwarded(f.Context(), nil, "peer"), &command.Proposal{Command: &command.Put{Key: "in/key"}}),
+	}
+	for method := range methodNudge + 2 {
+		f.Add(method, valid[method])
+		f.Add(method, valid[method][:len(valid[method])/2])
+	}
+	f.Fuzz(func(t *testing.T, method uint8, req []byte) {
+		withLoneEdge(t, func(t *testing.T, _ *Edge, peer *simnet.Process) {
+			conn, err := peer.Dial(t.Context(), "relay:1")
+			if err != nil {
+				t.Fatal(err)
+			}
+			link, err := transport.DialEdge(t.Context(), conn, peerHello)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer link.Close()
+			if _, err := link.Call(t.Context(), method, req, 0); method != methodGreet && (err == nil || !strings.Contains(err.Error(), "not been admitted")) {
+				t.Errorf("a call before the greeting has returned %v", err)
+			}
+			// Whatever the request is, the server keeps serving the link.
+			for range 2 {
+				for _, known := range []uint8{methodGreet, methodBegin} {
+					if _, err := link.Call(t.Context(), known, valid[known], 0); err != nil {
+						t.Fatalf("method %d: %v", known, err)
+					}
+				}
+				_, _ = link.Call(t.Context(), method, req, 0)
+			}
+		})
+	})
+}
+
+// respondAsUpstream serves each link on the listener with fixed responses, and counts the requests.
+func respondAsUpstream(ctx context.Context, listener net.Listener, responses map[uint8][]byte, count func()) {
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		if link, err := transport.AcceptEdge(conn, peerHello); err == nil {
+			_ = link.Serve(ctx, func(_ context.Context, method uint8, _ []byte) ([]byte, error) {
+				count()
+				return responses[method], nil
+			})
+		}
+	}
+}
+
+func TestEdge_LeavesAnUpstreamThatSendsInvalidMessages(t *testing.T) {
+	fetched := func(u update) []byte { return u.encode() }
+	later := exampleHead
+	later.Revision++
+	for name, invalid := range map[string]map[uint8][]byte{
+		"a welcome that is not JSON": {methodGreet: []byte("x")},
+		"a welcome without a path":   {methodGreet: mustJSON(welcome{Route: route{Home: true}, Head: exampleHead})},
+		"a plan without a head":      {methodBegin: mustJSON(plan{Catalog: fetched(update{})}), methodFetch: fetched(update{restart: true})},
+		"a truncated update":         {methodFetch: exampleUpdate.encode()[:20]},
+		"an earlier head":            {methodFetch: fetched(update{head: &subset.Head{Revision: 1}})},
+		"a repeated change":          {methodFetch: fetched(update{head: &later, encoded: exampleUpdate.encoded})},
+		"a route without a path":     {methodFetch: fetched(update{route: []byte(`{"Home":true}`)})},
+		"too few hashes":             {methodBegin: mustJSON(plan{Catalog: fetched(update{head: &later}), Target: &later}), methodHashes: {1, 1}},
+		"an empty page":              {methodBegin: mustJSON(plan{Catalog: fetched(update{head: &later}), Target: &later}), methodHashes: make([]byte, 18), methodVersions: {1, 1, 0}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			responses := map[uint8][]byte{
+				methodGreet: mustJSON(welcome{Route: route{Path: []string{"peer", "n1"}, Home: true}, Head: exampleHead}),
+				methodBegin: mustJSON(plan{Catalog: fetched(update{head: &exampleHead})}),
+			}
+			maps.Copy(responses, invalid)
+			withLoneEdge(t, func(t *testing.T, e *Edge, peer *simnet.Process) {
+				listener, err := peer.Listen("peer:1")
+				if err != nil {
+					t.Fatal(err)
+				}
+				var requests atomic.Int32
+				go respondAsUpstream(t.Context(), listener, responses, func() { requests.Add(1) })
+				for range 1000 {
+					time.Sleep(5 * time.Millisecond)
+					if s := e.ReplicaStatus(); s.Applied != exampleHead.Revision {
+						t.Fatalf("the edge reports %+v", s)
+					}
+				}
+				if n := requests.Load(); n == 0 || n > 100 {
+					t.Errorf("the edge has sent %d requests in 5 s", n)
+				}
+			})
+		})
+	}
+}
