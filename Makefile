@@ -94,7 +94,7 @@ race: ## run all tests with the race detector, including the clusters' processes
 	go test -race -short -timeout 45m ./cluster-tests
 
 race-quick: ## run the race detector on the most concurrent packages
-	go test -race -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
+	go test -race -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica/... ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
 	go test -race -timeout 10m ./cluster-tests/sim -seeds 20
 
 .PHONY: docs

@@ -17,8 +17,10 @@ func TestSite_SharesOneLinkAfterASimultaneousStart(t *testing.T) {
 		n1 := w.startHome(3)
 		n1.fill("old/", 300, 1000)
 		shop, single := w.addEdges("shop", 5), w.startEdge("single")
+		// Edges that have not yet heard of each other each begin a copy, and all but one soon abandon it.
+		w.throttle("shop", 30_000)
 		launch(shop...)
-		shop = w.awaitOneLink(10*time.Second, shop...)
+		shop = w.awaitOneLink(settleTime, shop...)
 		if used := wanBytes(shop...); used > 2*size {
 			w.Errorf("the first copy of %d bytes has used %d", size, used)
 		}
