@@ -140,3 +140,26 @@ func TestWatch_EndsWhenHeldSubsetChanges(t *testing.T) {
 		})
 	}
 }
+
+func TestWatch_DoesNotResumeWithAnotherHeldSubset(t *testing.T) {
+	subset, stop := "a", errors.New("stop")
+	var resumedAt string
+	c, _ := New(Config{HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
+		resumedAt = r.Header.Get("Last-Event-ID")
+		w := httptest.NewRecorder()
+		w.Header().Set("X-Holdfast-Held-Subset", subset)
+		io.WriteString(w, putEvent("8.0", 8))
+		return w.Result(), nil
+	})}})
+	var id string
+	watch := func() error {
+		return c.Watch(t.Context(), "", Start{After: id}, func(e Event) error { id = e.ID; return stop }, Held())
+	}
+	if first, second := watch(), watch(); first != stop || second != stop || resumedAt != "8.0" {
+		t.Fatalf("with the same subset: %v, %v, resumed at %q", first, second, resumedAt)
+	}
+	subset = "b"
+	if err := watch(); !errors.Is(err, command.ErrCompacted) {
+		t.Errorf("with another subset: %v", err)
+	}
+}

@@ -46,6 +46,10 @@ const (
 	maxRetryDelay = 2 * time.Second
 )
 
+// subsetSeparator precedes the identifier of the held keys in an Event.ID, so that a later watch can
+// tell that they have changed. The server's IDs never contain it.
+const subsetSeparator = "/"
+
 // heartbeatInterval is how often a server sends a heartbeat on an idle stream.
 const heartbeatInterval = 15 * time.Second
 
@@ -62,7 +66,7 @@ const heartbeatInterval = 15 * time.Second
 // If the watch cannot continue without a gap, Watch returns an [*Error] that matches
 // [command.ErrCompacted]. Either the next revision has been compacted, or the error's Rebuilt field
 // is set because the cluster's history was replaced, or the watch has the [Held] option and the held
-// part of the prefix has changed since the call began. In all cases, discard any state derived from
+// part of the prefix has changed. In all cases, discard any state derived from
 // the events, and watch again with Start.Init.
 func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(Event) error, opts ...ReadOption) error {
 	if strings.HasPrefix(prefix, "/") {
@@ -74,7 +78,8 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 		o.query.Set("init", "")
 	}
 	w := watcher{c: c, fn: fn, request: o.request("/v1/changes/" + prefix)}
-	w.request.accept, w.request.lastEventID = "text/event-stream, application/json", start.After
+	w.request.accept, w.resumed = "text/event-stream, application/json", start.After != ""
+	w.request.lastEventID, w.subset, _ = strings.Cut(start.After, subsetSeparator)
 	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for {
 		before := w.events
@@ -102,6 +107,7 @@ type watcher struct {
 	fn        func(Event) error
 	request   request
 	connected bool
+	resumed   bool   // the watch continues an earlier one
 	cluster   string // ID of the cluster being watched; empty until a server reports it
 	subset    string // identifies the held part of the prefix; empty if the server holds all of it
 	events    int
@@ -127,7 +133,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		w.cluster = id
 	}
 	subset := res.Header.Get("X-Holdfast-Held-Subset")
-	if w.connected && subset != w.subset {
+	if (w.connected || w.resumed) && subset != w.subset {
 		w.ended = subsetChangedError(s, parseMeta(s, res.Header).Applied)
 		return nil
 	}
@@ -206,7 +212,11 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 	}
 	wire.Op = Op(r.name)
 	w.events++
-	return w.fn(Event{Change: wire.change(), ID: r.id}), nil
+	id := r.id
+	if w.subset != "" {
+		id += subsetSeparator + w.subset
+	}
+	return w.fn(Event{Change: wire.change(), ID: id}), nil
 }
 
 // rebuiltError returns the error for a watch whose position is not part of the server's history.
