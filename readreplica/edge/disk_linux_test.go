@@ -57,3 +57,20 @@ func TestEdge_WithFullDiskHandsOverAndDownloadsOnce(t *testing.T) {
 		w.within(settleTime, "the problem is gone", func() bool { return n1.reports()[full.name].Problem == "" })
 	})
 }
+
+func TestEdge_WithFullDiskStillLearnsOfItsRemoval(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		e := w.addEdges("shop-1", 1)[0]
+		fill, _ := onSmallDisk(e)
+		w.start(e)
+		fill()
+		n1.put("large", w.noise(400<<10))
+		w.within(10*time.Second, "the write fails", func() bool { return n1.reports()[e.name].Problem != "" })
+		if status := e.status().Status; status == "level" {
+			w.Errorf("the status is %s", status)
+		}
+		w.must(n1.kv().RemoveEdge(w.ctx, e.name))
+		w.within(10*time.Second, "the edge exits", e.hasExited)
+	})
+}

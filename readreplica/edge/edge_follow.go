@@ -310,7 +310,13 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 		if err == nil || f.once {
 			return err
 		}
-		if unsent := f.sendReport(ctx); unsent != nil || !backoff.Wait(ctx) || f.from.link.Err() != nil {
+		// Send the report every time, because the response tells the edge if it has been removed.
+		f.status.setLevel(false)
+		f.reported = nil
+		if err := f.sendReport(ctx); err != nil {
+			return err
+		}
+		if !backoff.Wait(ctx) {
 			return err
 		}
 	}

@@ -61,8 +61,8 @@ func (r *relay) applied(_ string, p progress) (revision uint64, level bool) {
 // edge anyway, because the edge's certificate proves that it belongs to the site.
 func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
 	catalog := r.edge.cfg.Replica.State().Catalog
-	if err := r.check(catalog, command.Hello{ID: record.ID, Name: record.Name}); err != nil {
-		return err
+	if slices.Contains(recordIn(catalog, record.Name).Barred, record.ID) {
+		return command.ErrRemoved.With("%s", record.Name)
 	}
 	u := r.edge.upstream.Load()
 	if u == nil || !u.currentRoute().Home || slices.Contains(u.currentRoute().Path, record.Name) || recordIn(catalog, record.Name).SameAs(record) {
@@ -75,9 +75,15 @@ func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
 	return nil
 }
 
+// check rejects an edge that the cluster does not know, unless the site is cut off. The cluster would
+// not wait for such an edge, although its clients would take it for up to date.
 func (r *relay) check(catalog *subset.Catalog, edge command.Hello) error {
-	if slices.Contains(recordIn(catalog, edge.Name).Barred, edge.ID) {
+	switch record := recordIn(catalog, edge.Name); {
+	case slices.Contains(record.Barred, edge.ID):
 		return command.ErrRemoved.With("%s", edge.Name)
+	case record.ID != edge.ID && r.edge.route().Fresh:
+		// If the edge has just registered, its record is about to arrive. Otherwise it registers again.
+		return command.ErrNotReady.With("%s has no record of %s", r.edge.cfg.Self.Name, edge.ID)
 	}
 	return nil
 }

@@ -78,3 +78,29 @@ func TestReports_DoNotCountRevisionsOfAPrefixThatAnEdgeLacks(t *testing.T) {
 		w.within(time.Second, "now it does", func() bool { return n1.reports()[e.name].Applied < written })
 	})
 }
+
+// A relay that fed both hosts would let one of them fall behind unnoticed, because the cluster waits
+// for only one edge of each name.
+func TestRelay_FeedsOnlyTheRegisteredHostOfAName(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		relay, first := w.startEdge("shop-1"), w.add("first", "shop-1", command.RoleEdge)
+		w.start(first)
+		w.awaitOneLink(settleTime, relay, first)
+
+		// Only a site that is cut off admits a second host without asking the leader.
+		w.cutOff("shop-1")
+		w.within(settleTime, "the site is cut off", func() bool { return relay.status().Status == "cut-off" })
+		second := w.add("second", "shop-1", command.RoleEdge, relay)
+		second.cfg.Node = first.name
+		launch(second)
+		w.heal()
+		throughout(time.Minute, time.Minute, func() {})
+		n1.put("k", "v")
+		throughout(10*time.Second, time.Second, func() {
+			if first.get("k") == "v" && second.get("k") == "v" {
+				w.Fatal("both hosts are fed")
+			}
+		})
+	})
+}
