@@ -133,7 +133,7 @@ func serverLag(s command.Server) string {
 	l := s.Lag
 	known := l.Seconds >= 0 && s.LastContact != "never"
 	switch {
-	case l.Entries == 0 && l.Bytes == 0 && !known:
+	case l.Entries == 0 && l.Bytes == 0 && (!known || s.State == "unreachable"):
 		return "unknown"
 	case l.Entries == 0 && l.Bytes == 0:
 		return "none"
