@@ -52,9 +52,14 @@ func TestReports_ListSiblingsThatWaitForTheFirstCopy(t *testing.T) {
 		edges := w.addEdges("shop-1", 3)
 		w.throttle("shop-1", 30<<10)
 		launch(edges...)
-		w.within(20*time.Second, "all are catching up", func() bool {
-			reports := n1.reports()
-			return len(reports) == 3 && !strings.Contains(reports[edges[0].name].State+reports[edges[1].name].State+reports[edges[2].name].State, command.EdgeUnreachable)
+		w.within(20*time.Second, "two edges wait for the third", func() bool {
+			waiting := 0
+			for _, r := range n1.reports() {
+				if r.State == command.EdgeCatchingUp && r.Upstream != n1.name {
+					waiting++
+				}
+			}
+			return waiting == 2
 		})
 		throughout(20*time.Second, time.Second, func() {
 			for name, r := range n1.reports() {
