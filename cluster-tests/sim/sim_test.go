@@ -21,7 +21,7 @@ var (
 	first      = flag.Uint64("seed", 0, "the first of them; 0: ever others")
 	length     = flag.Duration("length", 15*time.Second, "how long faults act on each, in virtual time")
 	faults     = flag.String("faults", "all", "names of faults, or of groups of them, divided by commas")
-	edgesEvery = flag.Int("edges", 4, "one cluster in so many has edges; 0: only if the faults need them")
+	edgesEvery = flag.Int("edges", 5, "one cluster in so many has edges; 0: only if the faults need them")
 	loads      = flag.String("workloads", "", "names of workloads, divided by commas; without it all")
 )
 

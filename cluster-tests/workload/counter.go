@@ -225,8 +225,14 @@ func (c *Counter) Finish(ctx context.Context, e *Env) error {
 		return err
 	}
 	for i, n := range e.Nodes {
-		if _, err := c.list(ctx, e, e.Clients+i, n, 1, until); err != nil {
-			return err
+		var failure error
+		if err := lastRead(ctx, n, func() history.Outcome { // the node may still be repairing a corrupt page
+			if _, failure = c.list(ctx, e, e.Clients+i, n, 1, until); failure != nil {
+				return history.Unknown
+			}
+			return history.Decided
+		}); err != nil {
+			return fmt.Errorf("%w: %w", err, failure)
 		}
 	}
 	return nil
