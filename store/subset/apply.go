@@ -116,10 +116,16 @@ func (r *Replica) applyRecords(s *snapshot, u *Update) error {
 	} else {
 		r.watches.WakeAll()
 	}
-	if r.work != nil && r.work.add(u.Changes) != nil {
-		_ = r.dropWork() // the next BeginSync replaces the file
+	if r.work != nil && (narrows(s.Catalog, catalog) || r.work.add(u.Changes) != nil) {
+		r.eraseWork()
 	}
 	return nil
+}
+
+// narrows reports whether the next catalog withdraws keys. An abandoned Sync may have fetched some
+// of them, and if the replica itself does not hold them, no other Sync follows that would erase them.
+func narrows(old, next *Catalog) bool {
+	return old != next && !slices.Equal(old.Subset().Intersect(next.Subset()), old.Subset())
 }
 
 // addChanges stores changes that are later than all stored ones, and counts the live keys.

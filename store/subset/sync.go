@@ -150,9 +150,7 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 // beginGeneration ends a synchronization by publishing its result.
 func (r *Replica) beginGeneration(next *snapshot) {
 	r.sync = nil
-	if err := r.dropWork(); err != nil {
-		r.log.Warn("cannot remove the working copy of the replica, which may hold withdrawn keys until the edge restarts", "error", err)
-	}
+	r.eraseWork()
 	r.publish(next)
 	r.watches.WakeAll()
 }

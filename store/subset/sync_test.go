@@ -72,6 +72,18 @@ func TestReplica_ErasesWithdrawnKeys(t *testing.T) {
 	}
 }
 
+func TestReplica_ErasesKeysThatAreWithdrawnWhileTheyAreFetched(t *testing.T) {
+	r := openHolding(t, t.TempDir(), "keep/")
+	must(t, r.Apply(Update{Catalog: subsetDiff("keep/", "withdrawn/")}))
+	s := beginSync(t, r)
+	must(t, s.Add([]command.Change{set(1, 0, "withdrawn/1", "secret")}))
+	must(t, s.Close())
+	must(t, r.Apply(Update{Catalog: subsetDiff("keep/")}))
+	if names := filesWith(t, r, "secret"); names != nil {
+		t.Errorf("withdrawn data remains in %q", names)
+	}
+}
+
 func TestSync_ClearsRangesAndReplacesVersions(t *testing.T) {
 	r := openHolding(t, t.TempDir(), "")
 	must(t, r.Apply(next(r, append(numbered("b", 2*batchRecords, "v"), "a", "1", "c", "1", "d", "1", "e", "1")...)))

@@ -41,6 +41,13 @@ func (r *Replica) dropWork() error {
 	return removeFiles(r.path(workName))
 }
 
+// eraseWork is like dropWork, but logs a failure.
+func (r *Replica) eraseWork() {
+	if err := r.dropWork(); err != nil {
+		r.log.Warn("cannot remove the working copy of the replica, which may hold withdrawn keys until the edge restarts", "error", err)
+	}
+}
+
 // salvage calls fn for each intact version of a tree with the given number of records, until fn
 // returns false. It skips corrupt records and pages.
 func salvage(t *tree, records uint64, fn func(command.Change) bool) {
