@@ -424,3 +424,15 @@ func TestRun_LeavesNoGoroutines(t *testing.T) {
 		}
 	})
 }
+
+func TestEdge_ReturnsFromAVoterToTheNodesInJoin(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.startHome(3)
+		learner := w.startLearner("east")
+		e := w.startEdge("shop-1", learner)
+		stop(learner)
+		w.within(settleTime, "the edge follows a voter", func() bool { return e.upstream() != "" && e.upstream() != learner.name })
+		w.start(learner)
+		w.within(time.Minute, "the edge follows the learner again", func() bool { return e.upstream() == learner.name })
+	})
+}
