@@ -36,7 +36,7 @@ func TestSite_SharesOneLinkAfterASimultaneousStart(t *testing.T) {
 
 		stop(shop...)
 		launch(shop...)
-		shop = w.awaitOneLink(10*time.Second, shop...)
+		w.awaitOneLink(10*time.Second, shop...)
 		time.Sleep(time.Second)
 		for name, r := range n1.reports() {
 			if h := w.named(name); r.State != command.EdgeLevel || r.Upstream != h.upstream() {
