@@ -2,6 +2,8 @@ package clustertests
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -125,14 +127,14 @@ func TestACL_EnforcedAtEverySite(t *testing.T) {
 		return refused(east, late.SecretID, "team/a") == "" && strings.Contains(refused(east, lost.SecretID, "team/a"), "ACL not found")
 	})
 	lost = newToken()
-	locked := make(chan string, 1)
+	locked, running := make(chan string, 1), filepath.Join(c.dir, "running")
 	go func() {
-		_, errs, _ := c.run(time.Minute, leader, "lock", "team/deploy", "--ttl", "10s", "--token", lost.SecretID, "--", "sleep", "50")
+		_, errs, _ := c.run(time.Minute, leader, "lock", "team/deploy", "--ttl", "10s", "--token", lost.SecretID, "--", "sh", "-c", `touch "$0"; exec sleep 50`, running)
 		locked <- errs
 	}()
-	c.soon("the lock is held", func() bool {
-		rec, _, err := feed.Get(ctx, "team/deploy", client.Consistent())
-		return err == nil && rec.Session != ""
+	c.soon("the command runs under the lock", func() bool {
+		_, err := os.Stat(running)
+		return err == nil
 	})
 	_, err = manage.TokenDelete(lost.AccessorID, nil)
 	c.must(err)
