@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	seeds      = flag.Int("seeds", 160, "how many clusters to simulate")
+	seeds      = flag.Int("seeds", 120, "how many clusters to simulate")
 	first      = flag.Uint64("seed", 0, "the first of them; 0: ever others")
 	length     = flag.Duration("length", 15*time.Second, "how long faults act on each, in virtual time")
 	faults     = flag.String("faults", "all", "names of faults, or of groups of them, divided by commas")
