@@ -208,6 +208,7 @@ func TestMetrics_SummarizeEdgesWithoutDelayingScrapes(t *testing.T) {
 		if scrape(); r.calls != 1 || strings.Contains(body, `upstream="a.1"`) {
 			t.Errorf("two scrapes made %d calls, or a relay has a label", r.calls)
 		}
+		synctest.Wait()
 		r.before = func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 		for _, age := range []time.Duration{edgeCountsRefresh, edgeCountsExpiry} {
 			time.Sleep(age)
@@ -217,6 +218,7 @@ func TestMetrics_SummarizeEdgesWithoutDelayingScrapes(t *testing.T) {
 			}
 		}
 		time.Sleep(edgeCountsTimeout)
+		synctest.Wait() // until the last count has given up
 		r.before, n.status.State = nil, "Follower"
 		if strings.Contains(scrape(), "holdfast_edges") {
 			t.Error("a follower reports the edges")
