@@ -236,7 +236,7 @@ func (e *Edge) hello() command.Hello {
 // greeting returns the request of methodGreet.
 func (e *Edge) greeting() []byte { return mustJSON(greeting{e.cfg.Self, e.cfg.Datacenter}) }
 
-// cluster returns what the edge knows about the cluster.
+// cluster returns the cluster's identity and members, as stored in the edge's catalog.
 func (e *Edge) cluster() subset.ClusterInfo { return e.cfg.Replica.State().Catalog.Cluster() }
 
 // Pause stops replication to this edge, also across restarts. The edges that it feeds move to

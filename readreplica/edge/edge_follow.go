@@ -183,7 +183,7 @@ func (f *follower) fetchAll(ctx context.Context) (restart bool, err error) {
 			}
 		}
 		if f.status.setLevel(!more); !more && f.status.writeProblem() != "" {
-			f.status.noteWrite(nil) // what failed on an earlier link has been written now
+			f.status.noteWrite(nil) // the edge has caught up, so its disk accepts writes again
 			f.rerouted.Notify()
 		}
 		if f.once && !more {

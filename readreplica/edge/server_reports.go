@@ -23,7 +23,7 @@ const (
 	maxReport = 1 << 20
 )
 
-// tracked is what a Server knows about an edge that it feeds or has fed, directly or through others.
+// tracked holds the last known status of an edge that a Server feeds or has fed, directly or through relays.
 type tracked struct {
 	id, site, upstream, problem string
 	progress                    progress
@@ -96,7 +96,7 @@ func (s *Server) releaseLocked(ss *session) (found bool) {
 	return found
 }
 
-// Reports returns, by name, what this node knows about the edges of the sites that match a pattern.
+// Reports returns the last known status of each edge whose site matches a pattern, keyed by name.
 func (s *Server) Reports(sites string) map[string]command.EdgeReport {
 	s.mu.Lock()
 	matching := make(map[string]tracked)
@@ -153,7 +153,7 @@ func (s *Server) fed() (edges []fedEdge) {
 	return edges
 }
 
-// awaitFed waits up to limit until the edges that were level in an earlier report are level again.
+// awaitFed waits up to limit for the edges that were in sync in an earlier report to catch up again.
 // It returns the current report.
 func (s *Server) awaitFed(ctx context.Context, earlier []fedEdge, limit time.Duration) []fedEdge {
 	timeout := time.NewTimer(limit)
