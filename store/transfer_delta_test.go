@@ -18,10 +18,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -496,6 +498,17 @@ func TestDelta_IsAtomicForViews(t *testing.T) {
 }
 
 func viewsSeeBeforeOrAfter(t *testing.T, cfg StateConfig) {
+	// The store measures the free space before each transaction, which lets the test act between
+	// the transactions of a delta.
+	var beforeWrite atomic.Pointer[func()]
+	cfg.Dir = t.TempDir()
+	cfg.Disk = disk.New(cfg.Dir, hclog.NewNullLogger(), nil)
+	cfg.Disk.Space = func(string) (uint64, error) {
+		if fn := beforeWrite.Load(); fn != nil {
+			(*fn)()
+		}
+		return disk.DefaultReserve, nil // so little that Disk measures again each time
+	}
 	from, to := twinsWith(t, cfg)
 	for i := range 3000 {
 		putKey(t, from, fmt.Sprintf("bulk/%04d", i), "before")
@@ -530,7 +543,17 @@ func viewsSeeBeforeOrAfter(t *testing.T, cfg StateConfig) {
 	want[old], want[new] = describe(to), describe(from)
 	open := mustView(t, to)
 	stop := make(chan struct{})
-	var during atomic.Int64
+	var during atomic.Int64 // views that were opened while the file held a part of the delta
+	records := to.current.Load().file.local().Records
+	check := func() {
+		if ver := to.current.Load(); ver.ahead && ver.file.local().Records > records {
+			during.Add(1)
+			if describe(to) != want[old] {
+				t.Error("a view shows a part of the delta")
+			}
+		}
+	}
+	beforeWrite.Store(&check)
 	var readers sync.WaitGroup
 	for range 2 {
 		readers.Go(func() {
@@ -540,9 +563,6 @@ func viewsSeeBeforeOrAfter(t *testing.T, cfg StateConfig) {
 				case <-stop:
 					return
 				default:
-				}
-				if to.current.Load().ahead {
-					during.Add(1)
 				}
 				before := to.Revision()
 				got := describe(to)
