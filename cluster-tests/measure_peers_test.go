@@ -1,6 +1,7 @@
 package clustertests
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -57,25 +58,49 @@ type peersLoad struct {
 	at       place
 	underWay int
 	ways     []way
-	value    int // value size in bytes; 0 means measureValue
+	// The remaining fields are optional. A load with its own number of keys gets its own prefix.
+	keys, value int // value is in bytes
+	watchBy     bench.WatchBy
 }
 
+// peersWatchers is the number of watchers of a load that has any.
+const peersWatchers = 200
+
 var (
-	allWays       = []way{byClient, byTLS, byHTTP}
-	clientWays    = []way{byClient, byTLS}
-	peersLoadsAll = []peersLoad{
-		{"writes", bench.Put, leaderPlace, 1, clientWays, 0},
-		{"writes", bench.Put, leaderPlace, 64, allWays, 0},
-		{"writes", bench.Put, leaderPlace, 256, allWays, 0},
-		{"writes", bench.Put, followerPlace, 64, clientWays, 0},
-		{"writes", bench.Put, learnerPlace, 64, []way{byClient}, 0},
-		{"linearizable reads", bench.Consistent, leaderPlace, 1, []way{byClient}, 0},
-		{"linearizable reads", bench.Consistent, leaderPlace, 64, allWays, 0},
-		{"linearizable reads", bench.Consistent, leaderPlace, 256, allWays, 0},
-		{"stale reads", bench.Stale, learnerPlace, 64, allWays, 0},
-		{"stale reads", bench.Stale, learnerPlace, 256, allWays, 0},
-		{"writes of 64 KiB", bench.Put, leaderPlace, 64, []way{byClient}, 64 << 10},
+	allWays    = []way{byClient, byTLS, byHTTP}
+	clientWays = []way{byClient, byTLS}
+	plainWay   = []way{byClient}
+	// siteLoads lists the loads for which Holdfast runs a learner in addition to its three voters.
+	siteLoads = []peersLoad{
+		{what: "writes", op: bench.Put, at: leaderPlace, underWay: 1, ways: clientWays},
+		{what: "writes", op: bench.Put, at: leaderPlace, underWay: 64, ways: allWays},
+		{what: "writes", op: bench.Put, at: leaderPlace, underWay: 256, ways: allWays},
+		{what: "writes", op: bench.Put, at: followerPlace, underWay: 64, ways: clientWays},
+		{what: "writes", op: bench.Put, at: learnerPlace, underWay: 64, ways: plainWay},
+		{what: "linearizable reads", op: bench.Consistent, at: leaderPlace, underWay: 1, ways: plainWay},
+		{what: "linearizable reads", op: bench.Consistent, at: leaderPlace, underWay: 64, ways: allWays},
+		{what: "linearizable reads", op: bench.Consistent, at: leaderPlace, underWay: 256, ways: allWays},
+		{what: "stale reads", op: bench.Stale, at: learnerPlace, underWay: 64, ways: allWays},
+		{what: "stale reads", op: bench.Stale, at: learnerPlace, underWay: 256, ways: allWays},
+		{what: "lists of 1,000 keys", op: bench.List, at: learnerPlace, underWay: 8, ways: plainWay, keys: 1000},
+		{what: "turns at one lock", op: bench.Lock, at: learnerPlace, underWay: 16, ways: plainWay, keys: 1},
 	}
+	// programLoads lists the loads that run on three voters alone. The last two leave much data
+	// behind, which would slow down any loads after them.
+	programLoads = []peersLoad{
+		{what: "lists of 1,000 keys", op: bench.List, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000},
+		{what: "lists of 20 keys", op: bench.List, at: leaderPlace, underWay: 8, ways: plainWay, keys: 20},
+		{what: "lists of 1,000 names", op: bench.ListKeys, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000},
+		{what: "replays of 1,000 changes", op: bench.Replay, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000},
+		{what: "writes to 200 watchers on one client", op: bench.Put, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000, watchBy: bench.WatchClient},
+		{what: "writes to 200 watchers on 200 clients", op: bench.Put, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000, watchBy: bench.WatchClients},
+		{what: "turns at one lock", op: bench.Lock, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1},
+		{what: "writes with deletes", op: bench.Delete, at: leaderPlace, underWay: 64, ways: plainWay, keys: measureKeys},
+		{what: "transactions of 10 writes", op: bench.Txn, at: leaderPlace, underWay: 64, ways: plainWay},
+		largeWrites,
+		{what: "writes among 1,000,000 keys", op: bench.Put, at: leaderPlace, underWay: 64, ways: plainWay, keys: 1_000_000},
+	}
+	largeWrites = peersLoad{what: "writes of 64 KiB", op: bench.Put, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1000, value: 64 << 10}
 )
 
 // row returns the name of the table row for this load and the given way of sending requests.
@@ -93,8 +118,8 @@ const (
 // results side by side. Run it with make bench-peers.
 //
 // In each round the systems take turns, each with a new cluster that has the machine to itself, so
-// that changes in the machine's performance affect all systems alike. Holdfast runs a learner in
-// addition to its three voters, and the learner's CPU time is counted.
+// that changes in the machine's performance affect all systems alike. Where Holdfast runs a
+// learner, the learner's CPU time is counted.
 func TestMeasurePeers(t *testing.T) {
 	requireMeasureFlag(t, "make bench-peers")
 	chosen, err := regexp.Compile(*peersLoads)
@@ -102,6 +127,7 @@ func TestMeasurePeers(t *testing.T) {
 		t.Fatal(err)
 	}
 	all, absent := products(threeSites[:len(voters)+1])
+	withoutLearner, _ := products(threeSites[:len(voters)])
 	if *peersSystems != "" {
 		wanted := strings.Split(*peersSystems, ",")
 		all = slices.DeleteFunc(all, func(p product) bool { return !slices.Contains(wanted, p.name) })
@@ -123,16 +149,19 @@ func TestMeasurePeers(t *testing.T) {
 	}
 	for round := range *peersRounds {
 		for _, p := range all {
-			take := func(start func(*testing.T) system, ways ...way) {
-				t.Run(fmt.Sprintf("round %d/%s/%s", round+1, p.name, ways[0]), func(t *testing.T) {
-					turn := &peersTurn{t: t, name: p.name, system: start(t), seed: uint64(round + 1), chosen: chosen, result: result}
-					turn.run(ways)
-				})
+			take := func(name string, start func(*testing.T) system, loads []peersLoad, ways ...way) {
+				turn := &peersTurn{name: p.name, seed: uint64(round+1) << 16, chosen: chosen, result: result, kills: slices.Contains(ways, byHTTP)}
+				if start != nil && turn.hasWork(loads, ways) {
+					t.Run(fmt.Sprintf("round %d/%s/%s", round+1, p.name, name), func(t *testing.T) {
+						turn.t, turn.system = t, start(t)
+						turn.run(loads, ways)
+					})
+				}
 			}
-			take(p.start, byClient, byHTTP)
-			if p.startTLS != nil && slices.ContainsFunc(peersLoadsAll, func(l peersLoad) bool { return chosen.MatchString(l.row(byTLS)) }) {
-				take(p.startTLS, byTLS)
-			}
+			take("sites", p.start, siteLoads, byClient, byHTTP)
+			take("TLS", p.startTLS, siteLoads, byTLS)
+			same := slices.IndexFunc(withoutLearner, func(q product) bool { return q.name == p.name })
+			take("programs", withoutLearner[same].start, programLoads, byClient)
 		}
 	}
 	rank := func(r *measurement) int {
@@ -153,6 +182,7 @@ type peersTurn struct {
 	seed   uint64
 	chosen *regexp.Regexp
 	result *comparison
+	kills  bool // the turn also measures recovery after kill -9
 }
 
 // warmUp writes all keys, and then keeps writing for peersWarmUp.
@@ -162,17 +192,33 @@ func (p *peersTurn) warmUp() {
 	p.bench(fill)
 }
 
-func (p *peersTurn) run(ways []way) {
+// hasWork reports whether any of the turn's measurements is chosen.
+func (p *peersTurn) hasWork(loads []peersLoad, ways []way) bool {
+	if p.kills && (p.chosen.MatchString(leaderKilled) || p.chosen.MatchString(followerKilled)) {
+		return true
+	}
+	return slices.ContainsFunc(loads, func(l peersLoad) bool {
+		return slices.ContainsFunc(ways, func(w way) bool { return p.measures(l, w) })
+	})
+}
+
+// measures reports whether a load is measured in the given way. Only Holdfast and etcd are measured
+// through a Go client.
+func (p *peersTurn) measures(l peersLoad, w way) bool {
+	return slices.Contains(l.ways, w) && p.chosen.MatchString(l.row(w)) && (w == byHTTP || p.name == ownName || p.name == "etcd")
+}
+
+func (p *peersTurn) run(loads []peersLoad, ways []way) {
 	p.warmUp()
-	for _, l := range peersLoadsAll {
-		if l.value > 0 && slices.Contains(ways, byHTTP) {
-			p.interruptions() // before the log has large values to replay
-		}
+	for _, l := range loads {
 		for _, w := range ways {
-			if slices.Contains(l.ways, w) && p.chosen.MatchString(l.row(w)) {
+			if p.measures(l, w) {
 				p.load(l, w)
 			}
 		}
+	}
+	if p.kills {
+		p.interruptions()
 	}
 }
 
@@ -205,7 +251,7 @@ func (p *peersTurn) config(op bench.Op, node, connections int) bench.Config {
 	all := p.system.addresses()
 	return bench.Config{
 		Target: p.system.target(), Addresses: all[node : node+1], CPUOf: all, Connections: connections, Mix: bench.Mix{op: 1},
-		Keys: measureKeys, Prefix: "bench/", Distribution: bench.Uniform, ValueSize: measureValue, Seed: p.seed,
+		Keys: measureKeys, Prefix: "bench/", Distribution: bench.Uniform, ValueSize: measureValue, TxnOps: 10, Seed: p.seed,
 		WarmUp: measureWarmUp, Duration: *peersTime, Timeout: 10 * time.Second,
 	}
 }
@@ -219,11 +265,23 @@ func (p *peersTurn) bench(cfg bench.Config) *bench.Result {
 	return res
 }
 
-// configOf returns the configuration of load l at a node.
-func (p *peersTurn) configOf(l peersLoad, node int) bench.Config {
+// prepare returns the configuration of load l at a node. If the load has its own keys, prepare writes
+// them first.
+func (p *peersTurn) prepare(l peersLoad, node int) bench.Config {
+	p.seed++ // With the same seed, a load would write values that are already stored.
 	cfg := p.config(l.op, node, l.underWay)
-	if l.value > 0 {
-		cfg.ValueSize, cfg.Keys = l.value, 1000
+	cfg.ValueSize = cmp.Or(l.value, cfg.ValueSize)
+	if l.keys > 0 {
+		cfg.Keys, cfg.Prefix = l.keys, fmt.Sprintf("load%d/", p.seed)
+		fill := cfg
+		fill.Mix, fill.Fill, fill.WarmUp, fill.Count, fill.Timeout = bench.Mix{bench.Put: 1}, true, 0, 1, time.Minute
+		p.bench(fill)
+		p.system.leader()
+		cfg.Seed = ^cfg.Seed
+	}
+	if l.watchBy != "" {
+		// Without a warm-up, no watcher begins the measurement with a backlog.
+		cfg.Watchers, cfg.WatchBy, cfg.WarmUp = peersWatchers, l.watchBy, 0
 	}
 	return cfg
 }
@@ -232,6 +290,7 @@ func (p *peersTurn) configOf(l peersLoad, node int) bench.Config {
 func (s *ownSystem) benchCommand(cfg bench.Config, op bench.Op, address string, w way) *exec.Cmd {
 	cmd := exec.Command(s.bin, "bench", fmt.Sprint("--client=", w != byHTTP), "--json", "--http-addr", address, "--cpu-of", strings.Join(cfg.CPUOf, ","),
 		"--connections", fmt.Sprint(cfg.Connections), "--mix", op.String(), "--keys", fmt.Sprint(cfg.Keys), "--prefix", cfg.Prefix, "--value-size", fmt.Sprint(cfg.ValueSize),
+		"--txn-ops", fmt.Sprint(cfg.TxnOps), "--watchers", fmt.Sprint(cfg.Watchers), "--watch-by", string(cfg.WatchBy),
 		"--seed", fmt.Sprint(cfg.Seed), "--warm-up", cfg.WarmUp.String(), "--duration", cfg.Duration.String(), "--fill=false")
 	cmd.Env = append(os.Environ(), "CONSUL_HTTP_SSL_VERIFY=false")
 	return cmd
@@ -240,7 +299,7 @@ func (s *ownSystem) benchCommand(cfg bench.Config, op bench.Op, address string, 
 // load measures one load.
 func (p *peersTurn) load(l peersLoad, w way) {
 	node := p.nodeAt(l.at)
-	cfg := p.configOf(l, node)
+	cfg := p.prepare(l, node)
 	if w == byHTTP {
 		p.note(l.row(w), p.name, p.bench(cfg))
 		return

@@ -43,17 +43,17 @@ func TestMeasureProfile(t *testing.T) {
 	table.WriteString("| load | per second | kernel | idle | load generator and other programs | Go scheduler and GC | checksums | bbolt, hashicorp/raft | other Holdfast code |\n|---|" + strings.Repeat("--:|", 1+numCategories) + "\n")
 	var largeRate float64
 	for _, large := range []bool{false, true} {
-		specs := threeSites[:len(voters)+1]
+		specs, loads := threeSites[:len(voters)+1], siteLoads
 		if large {
-			specs = threeSites
+			specs, loads = threeSites, []peersLoad{largeWrites}
 		}
 		t.Run(fmt.Sprint(len(specs), " nodes"), func(t *testing.T) {
 			s := &ownSystem{cluster: startCluster(t, specs)}
 			p := &peersTurn{t: t, name: ownName, system: s}
 			p.warmUp()
-			for _, l := range peersLoadsAll {
+			for _, l := range loads {
 				for _, w := range l.ways {
-					if w == byTLS || (l.value > 0) != large || w == byHTTP && l.underWay < 256 || w == byClient && l.op != bench.Put {
+					if w == byTLS || w == byHTTP && l.underWay < 256 || w == byClient && l.op != bench.Put {
 						continue
 					}
 					rate, shares := profileLoad(p, s, l, w)
@@ -76,9 +76,8 @@ func TestMeasureProfile(t *testing.T) {
 // profileLoad runs a load under perf, and returns its operations per second and each category's
 // share of the CPU time.
 func profileLoad(p *peersTurn, s *ownSystem, l peersLoad, w way) (rate float64, shares [numCategories]float64) {
-	cfg := p.configOf(l, p.nodeAt(l.at))
-	// Use a new seed, or the load would rewrite the values that are already stored.
-	cfg.WarmUp, cfg.Duration, cfg.Seed = 0, profileTime, uint64(time.Now().UnixNano())
+	cfg := p.prepare(l, p.nodeAt(l.at))
+	cfg.WarmUp, cfg.Duration = 0, profileTime
 	data := filepath.Join(p.t.TempDir(), "perf.data")
 	load := s.benchCommand(cfg, l.op, cfg.Addresses[0], w)
 	res := p.benchIn(exec.Command("perf", append([]string{"record", "-q", "-a", "-g", "-F", "499", "-e", "cpu-clock", "-o", data, "--"}, load.Args...)...), cfg)

@@ -23,7 +23,7 @@ func benchByClient(ctx context.Context, f *cliutil.Conn, cfg bench.Config) (*ben
 			return nil, err
 		}
 		defer c.Close()
-		cfg.Library = benchClient{c}
+		cfg.Library = benchClient{c, f}
 		return bench.Run(ctx, cfg)
 	case bench.Etcd:
 		if cfg.TLS != nil || cfg.Token != "" {
@@ -43,13 +43,21 @@ func benchByClient(ctx context.Context, f *cliutil.Conn, cfg bench.Config) (*ben
 }
 
 // benchClient adapts Holdfast's Go client to bench.Library.
-type benchClient struct{ *client.Client }
+type benchClient struct {
+	*client.Client
+	conn *cliutil.Conn
+}
 
 // Put implements bench.Library.
 func (c benchClient) Put(ctx context.Context, key string, value []byte) error {
 	_, _, err := c.Client.Put(ctx, key, value)
+	return markUnknown(err)
+}
+
+// markUnknown translates the error of a write that may have been applied for package bench.
+func markUnknown(err error) error {
 	if errors.Is(err, command.ErrOutcomeUnknown) {
-		err = errors.Join(err, bench.ErrOutcomeUnknown)
+		return errors.Join(err, bench.ErrOutcomeUnknown)
 	}
 	return err
 }
@@ -65,4 +73,70 @@ func (c benchClient) Get(ctx context.Context, op bench.Op, key string) error {
 	}
 	_, _, err := c.Client.Get(ctx, key, mode...)
 	return err
+}
+
+// Txn implements bench.Library.
+func (c benchClient) Txn(ctx context.Context, keys []string, values [][]byte) error {
+	ops := make([]client.TxnOp, len(keys))
+	for i, key := range keys {
+		ops[i] = client.TxnOp{Verb: command.VerbSet, Key: key, Value: values[i]}
+	}
+	res, _, err := c.Client.Txn(ctx, ops)
+	if err == nil && !res.OK {
+		return errors.New(res.Errors[0].What)
+	}
+	return markUnknown(err)
+}
+
+// Delete implements bench.Library.
+func (c benchClient) Delete(ctx context.Context, key string) error {
+	_, _, err := c.Client.Delete(ctx, key)
+	return markUnknown(err)
+}
+
+// List implements bench.Library.
+func (c benchClient) List(ctx context.Context, prefix string, withValues bool) (int, error) {
+	if withValues {
+		records, _, err := c.Client.List(ctx, prefix, client.Consistent())
+		return len(records), err
+	}
+	keys, _, err := c.Keys(ctx, prefix, "", client.Consistent())
+	return len(keys), err
+}
+
+// Lock implements bench.Library.
+func (c benchClient) Lock(ctx context.Context, _ int, key string, value []byte) error {
+	l, err := c.Client.Lock(ctx, key, client.LockOptions{Value: value})
+	if err != nil {
+		return err
+	}
+	// The lock must be released even if the benchmark has been interrupted.
+	return l.Unlock(context.WithoutCancel(ctx))
+}
+
+// Revision implements bench.Library.
+func (c benchClient) Revision(ctx context.Context, prefix string) (uint64, error) {
+	_, meta, err := c.Count(ctx, prefix, client.Consistent())
+	return meta.Applied, err
+}
+
+// Watch implements bench.Library.
+func (c benchClient) Watch(ctx context.Context, prefix string, from uint64, fn func(value []byte) bool) error {
+	enough := errors.New("the caller needs no more events")
+	err := c.Client.Watch(ctx, prefix, client.Start{From: from}, func(e client.Event) error {
+		if !fn(e.Record.Value) {
+			return enough
+		}
+		return nil
+	})
+	if err == enough {
+		return nil
+	}
+	return err
+}
+
+// Another implements bench.Library.
+func (c benchClient) Another() (bench.Library, error) {
+	other, err := c.conn.Open()
+	return benchClient{other, c.conn}, err
 }

@@ -13,9 +13,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
@@ -36,12 +38,12 @@ func run() error {
 	if len(os.Args) > 1 { // a node of make bench-peers, with a self-signed certificate
 		conf.Endpoints, conf.TLS = os.Args[1:], &tls.Config{InsecureSkipVerify: true}
 	}
-	c, err := clientv3.New(conf)
+	c, err := connect(conf)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close() }()
-	cfg.Library = etcd{c}
+	defer c.Close()
+	cfg.Library = c
 	res, err := bench.Run(context.Background(), cfg)
 	if err != nil {
 		return err
@@ -50,16 +52,29 @@ func run() error {
 }
 
 // etcd adapts etcd's client to package bench.
-type etcd struct{ c *clientv3.Client }
+type etcd struct {
+	c        *clientv3.Client
+	conf     clientv3.Config
+	sessions sync.Map // from the holder of a lock to its *concurrency.Session
+}
 
-func (e etcd) Put(ctx context.Context, key string, value []byte) error {
+func connect(conf clientv3.Config) (*etcd, error) {
+	c, err := clientv3.New(conf)
+	return &etcd{c: c, conf: conf}, err
+}
+
+func (e *etcd) Another() (bench.Library, error) { return connect(e.conf) }
+
+func (e *etcd) Close() { _ = e.c.Close() }
+
+func (e *etcd) Put(ctx context.Context, key string, value []byte) error {
 	_, err := e.c.Put(ctx, key, string(value))
 	return err
 }
 
 // Get reads a key. The read is linearizable, which is the client's default, unless op is
 // bench.Stale.
-func (e etcd) Get(ctx context.Context, op bench.Op, key string) error {
+func (e *etcd) Get(ctx context.Context, op bench.Op, key string) error {
 	var mode []clientv3.OpOption
 	if op == bench.Stale {
 		mode = append(mode, clientv3.WithSerializable())
@@ -69,4 +84,72 @@ func (e etcd) Get(ctx context.Context, op bench.Op, key string) error {
 		err = errors.New("the key is not there")
 	}
 	return err
+}
+
+func (e *etcd) Txn(ctx context.Context, keys []string, values [][]byte) error {
+	puts := make([]clientv3.Op, len(keys))
+	for i, key := range keys {
+		puts[i] = clientv3.OpPut(key, string(values[i]))
+	}
+	_, err := e.c.Txn(ctx).Then(puts...).Commit()
+	return err
+}
+
+func (e *etcd) Delete(ctx context.Context, key string) error {
+	_, err := e.c.Delete(ctx, key)
+	return err
+}
+
+func (e *etcd) List(ctx context.Context, prefix string, withValues bool) (int, error) {
+	options := []clientv3.OpOption{clientv3.WithPrefix()}
+	if !withValues {
+		options = append(options, clientv3.WithKeysOnly())
+	}
+	res, err := e.c.Get(ctx, prefix, options...)
+	if err != nil {
+		return 0, err
+	}
+	return len(res.Kvs), nil
+}
+
+// Lock uses one session for all locks of a holder, which is the fastest way to use etcd's locks.
+func (e *etcd) Lock(ctx context.Context, holder int, key string, _ []byte) error {
+	session, ok := e.sessions.Load(holder)
+	if !ok {
+		var err error
+		if session, err = concurrency.NewSession(e.c); err != nil {
+			return err
+		}
+		e.sessions.Store(holder, session)
+	}
+	m := concurrency.NewMutex(session.(*concurrency.Session), key)
+	if err := m.Lock(ctx); err != nil {
+		return err
+	}
+	return m.Unlock(ctx)
+}
+
+func (e *etcd) Revision(ctx context.Context, prefix string) (uint64, error) {
+	res, err := e.c.Get(ctx, prefix, clientv3.WithCountOnly())
+	if err != nil {
+		return 0, err
+	}
+	return uint64(res.Header.Revision), nil
+}
+
+// Watch does not ask for previous values, although Holdfast always sends them.
+func (e *etcd) Watch(ctx context.Context, prefix string, from uint64, fn func(value []byte) bool) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for res := range e.c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(int64(from))) {
+		if err := res.Err(); err != nil {
+			return err
+		}
+		for _, event := range res.Events {
+			if !fn(event.Kv.Value) {
+				return nil
+			}
+		}
+	}
+	return errors.Join(errors.New("the watch has ended"), ctx.Err())
 }

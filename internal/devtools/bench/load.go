@@ -100,6 +100,7 @@ func (r *run) connection(ctx context.Context, i int) {
 		}
 		if marked && v.failure == "" {
 			r.acks.acknowledged(q.mark, now)
+			r.fanOut.expect(q)
 		}
 		counted := r.measures(due)
 		r.seen.note(q.op.String(), now-due, v, counted, r.inTime(now, counted))
@@ -207,6 +208,9 @@ func (r *run) startWatchers(ctx context.Context, all *sync.WaitGroup) error {
 		return nil
 	}
 	r.acks = newAcks(r.cfg.Connections)
+	if r.cfg.WatchBy.needsLibrary() {
+		return r.startFanOut(ctx, all)
+	}
 	ready := make(chan error, maxConnecting)
 	for i := range r.cfg.Watchers + maxConnecting {
 		if i >= maxConnecting { // wait for an earlier watcher to become ready

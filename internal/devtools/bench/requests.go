@@ -19,10 +19,18 @@ const (
 	Stale         // a read of the server's local state
 	Consistent    // a linearizable read
 	Txn           // a transaction that sets several keys
+
+	// The remaining kinds need a Library.
+
+	List     // a linearizable read of all keys with their values
+	ListKeys // the same without values
+	Replay   // a read of the most recent changes, as many as there are keys
+	Delete   // a put, followed by a delete of the same key
+	Lock     // the acquisition and release of a lock on a key
 	ops
 )
 
-var opNames = [ops]string{"put", "get", "stale", "consistent", "txn"}
+var opNames = [ops]string{"put", "get", "stale", "consistent", "txn", "list", "keys", "replay", "delete", "lock"}
 
 // String returns the name of the Op.
 func (o Op) String() string { return opNames[o] }
@@ -36,7 +44,9 @@ func OpNamed(name string) (Op, bool) {
 	return Op(i), i >= 0
 }
 
-func (o Op) writes() bool { return o == Put || o == Txn }
+func (o Op) writes() bool { return o == Put || o == Txn || o == Delete || o == Lock }
+
+func (o Op) needsLibrary() bool { return o >= List }
 
 // Mix maps each kind of request to its relative weight in the load.
 type Mix map[Op]int
@@ -198,10 +208,16 @@ func (s *stream) rank() uint64 {
 // fillStream returns the stream for the requests that write every key once before the load starts.
 func (w *workload) fillStream() *stream { return w.stream(fillConnection) }
 
-// put returns a request that writes the key with the given number.
-func (s *stream) put(number uint64) *request {
-	s.r.op, s.count = Put, uint32(number)
-	s.numbers = append(s.numbers[:0], number)
+// put returns a request that writes the keys with the numbers from first up to, but not including,
+// end.
+func (s *stream) put(first, end uint64) *request {
+	s.r.op, s.count, s.numbers = Put, uint32(first), s.numbers[:0]
+	if end > first+1 {
+		s.r.op = Txn
+	}
+	for n := first; n < end; n++ {
+		s.numbers = append(s.numbers, n)
+	}
 	return s.finish()
 }
 

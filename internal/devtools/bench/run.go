@@ -54,9 +54,9 @@ type Config struct {
 	Count            int
 	// Timeout is the time limit for each request.
 	Timeout time.Duration
-	// Watchers is the number of clients that watch for changes during the load. Each has its own
-	// connection and watches one key, assigned in order of popularity. If WatchBy is empty, the
-	// target's preferred method is used.
+	// Watchers is the number of clients that watch for changes during the load. Unless WatchBy says
+	// otherwise, each has its own connection and watches one key, assigned in order of popularity.
+	// If WatchBy is empty, the target's preferred method is used.
 	Watchers int
 	WatchBy  WatchBy
 	// CPUOf lists the servers whose CPU time is measured. It defaults to Addresses.
@@ -94,13 +94,14 @@ func (cfg *Config) check() error {
 		return problem.New("use a duration such as 10s", "--duration %v is not positive", cfg.Duration)
 	case strings.Trim(cfg.Prefix, keyLetters) != "" || strings.HasPrefix(cfg.Prefix, "/"):
 		return problem.New("use only letters, digits and - _ . /, and do not start with /", "--prefix %q is not valid for all targets", cfg.Prefix)
-	case cfg.Library != nil && cfg.Mix[Txn] > 0:
-		return problem.New("remove txn from --mix", "transactions cannot be measured through a client library")
 	case cfg.Watchers < 0 || cfg.Watchers > maxConnections:
 		return problem.New(fmt.Sprintf("use a value from 0 to %d", maxConnections), "--watchers %d is out of range", cfg.Watchers)
 	}
 	weights := 0
-	for _, weight := range cfg.Mix {
+	for op, weight := range cfg.Mix {
+		if op.needsLibrary() && cfg.Library == nil {
+			return problem.New("add --client", "the request type %s can only be measured through a Go client", op)
+		}
 		weights += weight
 	}
 	if weights < 1 {
@@ -113,12 +114,18 @@ func (cfg *Config) check() error {
 		if cfg.WatchBy == "" {
 			cfg.WatchBy = p.watches[0]
 		}
-		if !slices.Contains(p.watches, cfg.WatchBy) {
+		if cfg.WatchBy.needsLibrary() && cfg.Library == nil {
+			return problem.New("add --client", "--watch-by %s needs a Go client", cfg.WatchBy)
+		}
+		if !cfg.WatchBy.needsLibrary() && !slices.Contains(p.watches, cfg.WatchBy) {
 			return problem.New(fmt.Sprintf("omit --watch-by, or use %s", p.watches[0]), "%s does not support --watch-by %q", cfg.Target, cfg.WatchBy)
 		}
 		if cfg.Mix[Put]+cfg.Mix[Txn] == 0 {
 			return problem.New("add put to --mix", "--watchers needs writes to watch, but --mix has none")
 		}
+	}
+	if others := weights - cfg.Mix[Delete]; cfg.Mix[Delete] > 0 && others > cfg.Mix[Put]+cfg.Mix[Txn] {
+		return problem.New("measure delete by itself, or with put and txn", "delete removes the keys that the other request types in --mix need")
 	}
 	return nil
 }
@@ -132,7 +139,8 @@ type run struct {
 	servers []address
 	load    *workload
 	seen    *record
-	acks    *acks // nil without watchers
+	acks    *acks   // nil without watchers
+	fanOut  *fanOut // nil unless the watchers use the Library
 	start   time.Time
 	base    time.Duration // when the load began
 
@@ -229,6 +237,16 @@ func (r *run) checkServer(a address) error {
 // connection would take too long.
 const minFillConnections = 64
 
+// fillBatch returns the number of initial keys that one request writes. Only a large number of keys
+// is written in transactions, which are kept well below every target's size limit.
+func (r *run) fillBatch() uint64 {
+	const manyKeys, batchBytes = 100_000, 64 << 10
+	if r.cfg.Keys <= manyKeys {
+		return 1
+	}
+	return uint64(max(1, min(r.product.largestTxn, batchBytes/(r.cfg.ValueSize+len(r.cfg.Prefix)))))
+}
+
 // prepare sends the target's setup request, if it has one, and writes every key once if Config.Fill
 // is set.
 func (r *run) prepare(ctx context.Context) error {
@@ -244,6 +262,7 @@ func (r *run) prepare(ctx context.Context) error {
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	batch := r.fillBatch()
 	var next atomic.Uint64
 	var all sync.WaitGroup
 	for i := range min(max(r.cfg.Connections, minFillConnections), r.cfg.Keys) {
@@ -251,11 +270,11 @@ func (r *run) prepare(ctx context.Context) error {
 			p, s := r.peer(i), r.load.fillStream()
 			defer p.close()
 			for ctx.Err() == nil {
-				n := next.Add(1) - 1
+				n := next.Add(batch) - batch
 				if n >= r.load.keys {
 					return
 				}
-				if v := p.do(ctx, s.put(n), r.cfg.Timeout); v.failure != "" && ctx.Err() == nil {
+				if v := p.do(ctx, s.put(n, min(n+batch, r.load.keys)), r.cfg.Timeout); v.failure != "" && ctx.Err() == nil {
 					stop(problem.New("check why the server rejects the writes, or skip them with --fill=false", "cannot write the %d initial keys: %s: %s", r.cfg.Keys, p.at.given, v.failure))
 				}
 			}
@@ -313,8 +332,15 @@ func (r *run) measure(ctx context.Context, measured []address) (*Result, error) 
 		finished = began + r.cfg.Duration
 	}
 	r.end.Store(int64(finished))
-	after, selfAfter := servers.read(), self.read()
 	close(r.over)
+	if r.fanOut != nil { // a write is complete only when every watcher has it
+		<-ended
+		if err := r.fanOut.drain(ctx, r.cfg.Timeout); err != nil {
+			return nil, err
+		}
+		finished = r.now()
+	}
+	after, selfAfter := servers.read(), self.read()
 	<-ended
 	stopWatching()
 	res := r.result(finished - began)

@@ -43,7 +43,12 @@ type WatchBy string
 const (
 	WatchStream WatchBy = "stream" // one streaming response that carries every change
 	WatchQuery  WatchBy = "query"  // a blocking query, repeated after each change
+	// The next two methods need a Library. Each of their watchers receives the changes of all keys.
+	WatchClient  WatchBy = "client"  // all watchers share the client that sends the load
+	WatchClients WatchBy = "clients" // each watcher has its own client
 )
+
+func (w WatchBy) needsLibrary() bool { return w == WatchClient || w == WatchClients }
 
 // product describes the API of a target.
 type product struct {

@@ -159,12 +159,17 @@ func (c *Conn) watchError() error {
 func (w *watcher) seen(by WatchBy, piece []byte) {
 	now := w.run.now()
 	for _, value := range w.p.dialect.written(by, piece) {
-		m, err := markOf(value, w.run.load.seed)
-		if err != nil {
-			continue
-		}
-		if d, known := w.run.acks.delay(m, now); known {
-			w.run.noteWatch(outcome{}, d)
-		}
+		w.run.noteValue(value, now)
+	}
+}
+
+// noteValue records the delay of a value that a watcher saw at the given time, if this run wrote it.
+func (r *run) noteValue(value []byte, seen time.Duration) {
+	m, err := markOf(value, r.load.seed)
+	if err != nil {
+		return
+	}
+	if d, known := r.acks.delay(m, seen); known {
+		r.noteWatch(outcome{}, d)
 	}
 }
