@@ -50,6 +50,10 @@ type StateConfig struct {
 	// PresentFirst makes an empty replica ask its peer for only the current keys and values in its
 	// first state transfer. The caller then fetches the older history with Backfill.
 	PresentFirst bool
+	// MinMarker is an index that the caller knows to have been applied in this directory. OpenState
+	// durably raises the commit marker to it, because a failed disk may have lost the marker's last
+	// writes.
+	MinMarker uint64
 	// Disk, if set, monitors the state's disk operations and reports the free space.
 	Disk *disk.Disk
 	// Log may be nil.
@@ -216,7 +220,7 @@ func (s *State) paths() []string {
 
 func (s *State) openMarker(m schema.Meta) error {
 	boot := marker.BootID()
-	mk, last, found, err := marker.Open(filepath.Join(s.cfg.Dir, datadir.MarkerFile), boot)
+	mk, last, found, err := marker.Open(filepath.Join(s.cfg.Dir, datadir.MarkerFile), boot, s.cfg.MinMarker)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ func TestMarker_ReportsPowerLoss(t *testing.T) {
 	}
 	putKey(t, s, "a", "1")
 	other := copyOfFiles(t, s)
-	m, _, _, err := marker.Open(filepath.Join(other, datadir.MarkerFile), "another boot")
+	m, _, _, err := marker.Open(filepath.Join(other, datadir.MarkerFile), "another boot", 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -52,6 +52,9 @@ type recovery struct {
 	delays   retry.Backoff
 	backoff  time.Duration // the delay after the last failure
 	id       string        // the node's ID in the last run
+	// applied is the highest index that reads may have seen in the last run. The commit marker on a
+	// failed disk may be older. It is zero once the next run has stored it in the marker.
+	applied uint64
 	// starting is true from the end of a run that asked for a restart until the node is up again.
 	starting      bool
 	problem       error // why the last start failed and is retried after backoff, or nil
@@ -105,7 +108,9 @@ func (r *recovery) checkIdentity(cfg Config, id string) error {
 	if r.starting && id != r.id {
 		return stepFailed{fmt.Errorf("%s does not hold the data of this node", cfg.DataDir)}
 	}
-	r.id = id
+	if id != r.id {
+		r.id, r.applied = id, 0
+	}
 	return nil
 }
 

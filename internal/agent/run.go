@@ -309,10 +309,16 @@ func (r *nodeRun) openState() (err error) {
 	findCopy := func() error {
 		return node.FindCopy(r.ctx, r.nodeConfig, r.info.identity.ClusterID, r.transport)
 	}
-	if r.state, err = openState(r.cfg, r.startup, r.dir, r.logs, findCopy); err != nil {
+	if r.state, err = openState(r.cfg, r.startup, r.dir, r.logs, r.recovery.applied, findCopy); err != nil {
 		return err
 	}
-	r.closers = append(r.closers, func() { r.close("the state", r.state.Close) })
+	r.recovery.applied = 0
+	r.closers = append(r.closers, func() {
+		r.close("the state", r.state.Close)
+		if r.node != nil { // otherwise this run has served no reads
+			r.recovery.applied, _ = r.state.Applied()
+		}
+	})
 	r.logs.SetDurableIndexFunc(r.state.Durable)
 	if !slices.Contains(r.state.Members(), r.info.self) || r.state.Head().Cluster.Datacenter != r.cfg.Datacenter {
 		if err := r.preflight.await(); err != nil {
@@ -465,9 +471,12 @@ func (a *preflight) within(limit time.Duration) error {
 //
 // This is safe because the node recovers the contents before it takes part again, and because its
 // log, votes and identity are intact. So it forgets nothing that it has acknowledged.
-func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs, findCopy func() error) (*store.State, error) {
+func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs, minMarker uint64, findCopy func() error) (*store.State, error) {
 	log := steps.log
-	sc := store.StateConfig{Dir: dir.Path(), ScrubPeriod: cfg.ScrubPeriod, PresentFirst: cfg.Role == command.RoleLearner, Disk: dir.Disk(), Log: log.Named("store")}
+	sc := store.StateConfig{
+		Dir: dir.Path(), ScrubPeriod: cfg.ScrubPeriod, PresentFirst: cfg.Role == command.RoleLearner, MinMarker: minMarker,
+		Disk: dir.Disk(), Log: log.Named("store"),
+	}
 	open := func() (state *store.State, err error) {
 		err = steps.step("open the state", func() (err error) { state, err = store.OpenState(sc); return err })
 		return state, err

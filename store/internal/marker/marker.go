@@ -36,6 +36,7 @@ type File struct {
 	mu     sync.Mutex
 	slot   Slot
 	dirty  bool // written since the last sync
+	lost   bool // a sync has failed, and no write has succeeded since
 	closed bool
 }
 
@@ -110,14 +111,15 @@ func Read(r io.ReaderAt) (newest Slot, found bool, invalid int) {
 }
 
 // Open opens or creates the marker file. last is the slot that the previous process left, and found
-// is false if no slot is valid. Before it returns, Open durably records last.Index together with
-// the given boot ID.
-func Open(path, boot string) (m *File, last Slot, found bool, err error) {
+// is false if no slot is valid. If last.Index is below minIndex, Open raises it. Before it returns,
+// Open durably records last.Index together with the given boot ID.
+func Open(path, boot string, minIndex uint64) (m *File, last Slot, found bool, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, Slot{}, false, fmt.Errorf("open commit marker: %w", err)
 	}
 	last, found, _ = Read(f)
+	last.Index = max(last.Index, minIndex)
 	m = &File{file: f, slot: last}
 	m.slot.Boot, m.slot.Clean = boot, false
 	m.certified.Store(last.Wall)
@@ -132,32 +134,39 @@ func Open(path, boot string) (m *File, last Slot, found bool, err error) {
 	return m, last, found, nil
 }
 
-// writeLocked writes the current slot to the operating system. It returns command.ErrStopping after
-// Close.
+// writeLocked writes the current slot to the operating system.
 func (m *File) writeLocked() error {
-	if m.closed {
-		return command.ErrStopping
-	}
 	defer m.Disk.Begin("write the commit marker", disk.Urgent)()
-	m.slot.Seq++
+	next := m.slot
+	next.Seq++
 	m.dirty = true
-	_, err := m.file.WriteAt(m.slot.Encode(), int64(m.slot.Seq%2)*slotSpacing)
-	return err
+	if _, err := m.file.WriteAt(next.Encode(), int64(next.Seq%2)*slotSpacing); err != nil {
+		return err // the next write goes to the same slot, so the other one stays intact
+	}
+	m.slot, m.lost = next, false
+	return nil
 }
 
-// SetIndex records that entries up to index may have been applied.
+// SetIndex records that entries up to index may have been applied. It returns command.ErrStopping
+// after Close.
 func (m *File) SetIndex(index uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.closed {
+		return command.ErrStopping
+	}
 	m.slot.Index = index
 	return m.writeLocked()
 }
 
 // SetWall records that the state was fresh at wall, in Unix nanoseconds. It ignores times that are
-// not later than the recorded time.
+// not later than the recorded time. It returns command.ErrStopping after Close.
 func (m *File) SetWall(wall int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.closed {
+		return command.ErrStopping
+	}
 	if wall <= m.slot.Wall {
 		return nil
 	}
@@ -171,16 +180,34 @@ func (m *File) SetWall(wall int64) error {
 func (m *File) LastWall() int64 { return m.certified.Load() }
 
 // Sync makes the earlier writes durable. It does not block concurrent writes.
+//
+// After a failed sync, the operating system may drop the written pages, so that they would not even
+// survive a process crash. Sync therefore writes the current slot again at once. If that fails too,
+// each later call retries it.
 func (m *File) Sync() error {
 	m.mu.Lock()
+	if m.lost {
+		if err := m.writeLocked(); err != nil {
+			m.mu.Unlock()
+			return err
+		}
+	}
 	dirty := m.dirty
 	m.dirty = false
 	m.mu.Unlock()
 	if !dirty {
 		return nil
 	}
-	defer m.Disk.Begin("sync the commit marker", disk.Background)()
-	return m.file.Sync()
+	end := m.Disk.Begin("sync the commit marker", disk.Background)
+	err := m.file.Sync()
+	end()
+	if err != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.lost = true
+		_ = m.writeLocked() // the error of the sync is the one to report
+	}
+	return err
 }
 
 // Close writes a final slot, syncs it and closes the file. clean records that all applied entries

@@ -32,7 +32,7 @@ func TestOpen_FindsLastValidSlot(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "marker")
-			m, _, found, err := Open(path, boot)
+			m, _, found, err := Open(path, boot, 0)
 			if err != nil || found {
 				t.Fatalf("new marker: %v, %v", found, err)
 			}
@@ -42,7 +42,7 @@ func TestOpen_FindsLastValidSlot(t *testing.T) {
 				}
 			}
 			c.end(t, path, m)
-			_, last, found, err := Open(path, boot)
+			_, last, found, err := Open(path, boot, 0)
 			if err != nil || found != c.found || last.Index != c.index {
 				t.Errorf("found %v at %d, %v; want %v at %d", found, last.Index, err, c.found, c.index)
 			}
