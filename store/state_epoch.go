@@ -23,14 +23,10 @@ const epochGap = 1 << 32
 // BeginEpoch atomically and durably starts an epoch in this state. A crash leaves either the
 // complete previous state or the new one. The voters and spares of the old home are removed from
 // the members and from Raft's configuration. The new configuration's index is two entries after the
-// last entry of the log. If the epoch has already begun, BeginEpoch only flushes.
+// last entry of the log. If the epoch has already begun, BeginEpoch only flushes. The caller must
+// not serve reads until BeginEpoch has succeeded.
 func (s *State) BeginEpoch(ctx context.Context, e command.EpochStart) error {
 	if s.Head().Cluster.Epoch < e.Fork.Epoch {
-		// Flush first. The new epoch moves the commit marker past the end of the log, so after a
-		// crash any unflushed entries would appear to be lost.
-		if err := s.Flush(ctx); err != nil {
-			return err
-		}
 		if err := s.beginEpoch(e); err != nil {
 			return fmt.Errorf("begin epoch %d: %w", e.Fork.Epoch, err)
 		}
@@ -76,6 +72,9 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 	}
 	b.Step()
 	b.Configuration(f.Index+2, e.Term, conf)
+	// These two entries are in no log. If the commit marker covered them, a crash before the flush
+	// would look like a loss of acknowledged entries.
+	b.unmarked = true
 	return b.Publish()
 }
 

@@ -109,6 +109,9 @@ func TestBeginEpoch_CrashBeforeFlushLeavesOldEpoch(t *testing.T) {
 	if h := crashed.Head(); h != before || len(crashed.Forks()) > 0 {
 		t.Errorf("it is %+v", h)
 	}
+	if marker, _ := crashed.Marker(); marker != applied {
+		t.Errorf("the marker is at entry %d and the log ends at entry %d, so the node would take itself for outdated", marker, applied)
+	}
 	beginEpoch(t, crashed)
 }
 
@@ -126,7 +129,7 @@ func TestBeginEpoch_SkipsRevisionsOfLostEpoch(t *testing.T) {
 	}
 }
 
-func TestBeginEpoch_RequiresFlushedState(t *testing.T) {
+func TestBeginEpoch_FailedFlushLeavesMarkerWithinLog(t *testing.T) {
 	s, _ := promotable(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // nothing is flushed

@@ -31,6 +31,7 @@ type Batch struct {
 	other    bool // the pending revision changes a member or the cluster
 	sessions bool // the pending revision changes a session
 	settings bool // the batch changes a setting
+	unmarked bool // Publish leaves the commit marker as it is
 	author   []byte
 	done     bool
 	err      error
@@ -516,7 +517,7 @@ func (b *Batch) Publish() error {
 		b.Discard() // the state already held every entry
 		return nil
 	}
-	if b.meta.Applied != b.base.meta.Applied {
+	if b.meta.Applied != b.base.meta.Applied && !b.unmarked {
 		if err := s.checkMarkerWrite(s.marker.SetIndex(b.meta.Applied)); err != nil {
 			return b.fail(err)
 		}
