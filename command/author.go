@@ -12,6 +12,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Author identifies the client that requested a change, and the reason for it. History stores it
@@ -86,18 +88,18 @@ func (a *Author) Encode() []byte {
 	if a.Accessor == (UUID{}) {
 		b = append(b, 0)
 	} else {
-		b = appendBytes(b, a.Accessor[:])
+		b = bytesutil.AppendText(b, a.Accessor[:])
 	}
-	b = appendBytes(b, token)
-	b = appendBytes(b, a.Address.AsSlice())
-	b = appendBytes(b, a.Reason)
+	b = bytesutil.AppendText(b, token)
+	b = bytesutil.AppendText(b, a.Address.AsSlice())
+	b = bytesutil.AppendText(b, a.Reason)
 	if !a.Written.IsZero() {
 		b = binary.AppendVarint(b, a.Written.UnixNano())
 	} else if a.Node != "" {
 		b = binary.AppendVarint(b, 0)
 	}
 	if a.Node != "" {
-		b = appendBytes(appendBytes(b, a.Node), a.Site)
+		b = bytesutil.AppendText(bytesutil.AppendText(b, a.Node), a.Site)
 	}
 	return b
 }

@@ -253,10 +253,10 @@ func (c *Put) append(b []byte) []byte {
 	case PutCAS:
 		b = binary.AppendUvarint(b, c.Index)
 	case PutAcquire, PutRelease:
-		b = appendBytes(b, c.Session)
+		b = bytesutil.AppendText(b, c.Session)
 	}
-	b = appendBytes(b, c.Key)
-	return appendBytes(b, c.Value)
+	b = bytesutil.AppendText(b, c.Key)
+	return bytesutil.AppendText(b, c.Value)
 }
 
 func (c *Delete) append(b []byte) []byte {
@@ -271,8 +271,8 @@ func (c *PutMany) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(c.KVs)))
 	for _, kv := range c.KVs {
 		b = binary.AppendUvarint(b, kv.Flags)
-		b = appendBytes(b, kv.Key)
-		b = appendBytes(b, kv.Value)
+		b = bytesutil.AppendText(b, kv.Key)
+		b = bytesutil.AppendText(b, kv.Value)
 	}
 	return b
 }
@@ -282,20 +282,20 @@ func (c *Compact) append(b []byte) []byte { return binary.AppendUvarint(b, c.Rev
 func (c *SettingPut) append(b []byte) []byte {
 	b = appendBool(b, c.CAS)
 	b = binary.AppendUvarint(b, c.Index)
-	b = appendBytes(b, c.Name)
-	return appendBytes(b, c.Value)
+	b = bytesutil.AppendText(b, c.Name)
+	return bytesutil.AppendText(b, c.Value)
 }
 
 func (c *Stage) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, c.Piece)
-	b = appendBytes(b, c.ID)
-	return appendBytes(b, c.Data)
+	b = bytesutil.AppendText(b, c.ID)
+	return bytesutil.AppendText(b, c.Data)
 }
 
 func (c *Restore) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, c.Pieces)
-	b = appendBytes(b, c.ID)
-	return appendBytes(b, c.SHA256[:])
+	b = bytesutil.AppendText(b, c.ID)
+	return bytesutil.AppendText(b, c.SHA256[:])
 }
 
 // The flags in the first byte of an encoded result.
@@ -362,11 +362,6 @@ func appendBool(b []byte, v bool) []byte {
 		return append(b, 1)
 	}
 	return append(b, 0)
-}
-
-func appendBytes[T string | []byte](b []byte, v T) []byte {
-	b = binary.AppendUvarint(b, uint64(len(v)))
-	return bytesutil.AppendLarge(b, v)
 }
 
 func appendJSON(b []byte, v any) []byte {

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Once makes a command idempotent. It applies the command and stores the result under an
@@ -29,7 +31,7 @@ const MaxOnceKey = 128
 func (*Once) Kind() Kind { return KindOnce }
 
 func (c *Once) append(b []byte) []byte {
-	b = appendBytes(b, c.Key)
+	b = bytesutil.AppendText(b, c.Key)
 	b = append(b, c.Request[:]...)
 	b = binary.AppendUvarint(b, uint64(c.Retention))
 	b = binary.AppendUvarint(b, c.Limit)

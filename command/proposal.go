@@ -35,7 +35,7 @@ func AppendProposal(entry []byte, p *Proposal) []byte {
 	}
 	if len(p.Author) > 0 {
 		head[0] |= kindHasAuthor
-		head = appendBytes(head, p.Author)
+		head = bytesutil.AppendText(head, p.Author)
 	}
 	head = binary.AppendUvarint(head, uint64(len(body)))
 	if len(entry) == 0 { // put the head right before the body, to avoid copying the body

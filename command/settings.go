@@ -2,6 +2,8 @@ package command
 
 import (
 	"encoding/binary"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // SettingsChange atomically changes several cluster settings. If the condition of any change does
@@ -46,8 +48,8 @@ func (c *SettingsChange) append(b []byte) []byte {
 		}
 		b = append(b, what)
 		b = binary.AppendUvarint(b, s.Index)
-		b = appendBytes(b, s.Name)
-		b = appendBytes(b, s.Value)
+		b = bytesutil.AppendText(b, s.Name)
+		b = bytesutil.AppendText(b, s.Value)
 	}
 	return b
 }

@@ -75,7 +75,7 @@ func (c *Transfer) append(b []byte) []byte {
 	for i := range c.Writes {
 		size += len(c.Writes[i].Key) + len(c.Writes[i].Value) + 3*binary.MaxVarintLen64
 	}
-	b = appendBytes(appendBytes(appendBytes(b, c.Mirror), c.Expect), c.Cursor)
+	b = bytesutil.AppendText(bytesutil.AppendText(bytesutil.AppendText(b, c.Mirror), c.Expect), c.Cursor)
 	b = binary.AppendUvarint(bytesutil.GrowLarge(b, size), uint64(len(c.Writes)))
 	for i := range c.Writes {
 		w := &c.Writes[i]
@@ -83,7 +83,7 @@ func (c *Transfer) append(b []byte) []byte {
 		b = binary.AppendUvarint(b, w.Revision)
 		b = binary.AppendVarint(b, w.Written)
 		b = binary.AppendUvarint(b, w.Flags)
-		b = appendBytes(appendBytes(b, w.Key), w.Value)
+		b = bytesutil.AppendText(bytesutil.AppendText(b, w.Key), w.Value)
 	}
 	return b
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Verb is the kind of one operation in a transaction. The numbers are part of the log format.
@@ -286,9 +288,9 @@ func (c *Txn) append(b []byte) []byte {
 		b = append(b, byte(op.Verb))
 		b = binary.AppendUvarint(b, op.Flags)
 		b = binary.AppendUvarint(b, op.Index)
-		b = appendBytes(b, op.Session)
-		b = appendBytes(b, op.Key)
-		b = appendBytes(b, op.Value)
+		b = bytesutil.AppendText(b, op.Session)
+		b = bytesutil.AppendText(b, op.Key)
+		b = bytesutil.AppendText(b, op.Value)
 	}
 	return b
 }
@@ -314,17 +316,17 @@ func (t *TxnResult) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(t.Records)))
 	for i := range t.Records {
 		r := &t.Records[i]
-		b = appendBytes(b, r.Key)
+		b = bytesutil.AppendText(b, r.Key)
 		for _, n := range [...]uint64{r.Flags, r.LockIndex, r.CreateRevision, r.ModifyRevision} {
 			b = binary.AppendUvarint(b, n)
 		}
-		b = appendBytes(b, r.Session)
-		b = appendBytes(b, r.Value)
+		b = bytesutil.AppendText(b, r.Session)
+		b = bytesutil.AppendText(b, r.Value)
 	}
 	b = binary.AppendUvarint(b, uint64(len(t.Errors)))
 	for _, e := range t.Errors {
 		b = binary.AppendUvarint(b, uint64(e.Op))
-		b = appendBytes(b, e.What)
+		b = bytesutil.AppendText(b, e.What)
 	}
 	return b
 }

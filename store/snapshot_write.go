@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -292,9 +293,9 @@ func (a *snapshotWriter) record(at schema.Position, rec *command.Record) []byte 
 	for _, n := range itemNumbers(at, rec) {
 		a.item = binary.AppendUvarint(a.item, n)
 	}
-	a.item = schema.AppendText(a.item, rec.Session)
-	a.item = schema.AppendText(a.item, rec.Key)
-	a.item = schema.AppendText(a.item, rec.Value)
+	a.item = bytesutil.AppendText(a.item, rec.Session)
+	a.item = bytesutil.AppendText(a.item, rec.Key)
+	a.item = bytesutil.AppendText(a.item, rec.Value)
 	return a.item
 }
 

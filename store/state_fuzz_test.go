@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
-	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
@@ -185,7 +185,7 @@ func everything(t testing.TB, s *State) []byte {
 	t.Helper()
 	var all []byte
 	if err := s.Export(context.Background(), "", 0, func(r command.Record) error {
-		all = schema.AppendText(schema.AppendText(all, r.Key), r.Value)
+		all = bytesutil.AppendText(bytesutil.AppendText(all, r.Key), r.Value)
 		return nil
 	}); err != nil {
 		t.Fatal(err)

@@ -56,11 +56,6 @@ func finishFrame(b []byte, k raftKind, more int) error {
 	return nil
 }
 
-func appendBytes(b, v []byte) []byte {
-	b = binary.AppendUvarint(b, uint64(len(v)))
-	return bytesutil.AppendLarge(b, v)
-}
-
 func appendBool(b []byte, v bool) []byte {
 	if v {
 		return append(b, 1)
@@ -70,8 +65,8 @@ func appendBool(b []byte, v bool) []byte {
 
 func appendRPCHeader(b []byte, h raft.RPCHeader) []byte {
 	b = binary.AppendVarint(b, int64(h.ProtocolVersion))
-	b = appendBytes(b, h.ID)
-	return appendBytes(b, h.Addr)
+	b = bytesutil.AppendText(b, h.ID)
+	return bytesutil.AppendText(b, h.Addr)
 }
 
 // maxEntryHead is the maximum size of an encoded entry without its data and extensions.
@@ -100,7 +95,7 @@ func appendEntries(b []byte, m *raft.AppendEntriesRequest, inserts *[]insert) []
 	b = bytesutil.GrowLarge(b, size) // avoid growing a large message by repeated doubling
 	b = appendRPCHeader(b, m.RPCHeader)
 	b = binary.AppendUvarint(b, m.Term)
-	b = appendBytes(b, m.Leader)
+	b = bytesutil.AppendText(b, m.Leader)
 	b = binary.AppendUvarint(b, m.PrevLogEntry)
 	b = binary.AppendUvarint(b, m.PrevLogTerm)
 	b = binary.AppendUvarint(b, uint64(len(m.Entries)))
@@ -112,9 +107,9 @@ func appendEntries(b []byte, m *raft.AppendEntriesRequest, inserts *[]insert) []
 			b = binary.AppendUvarint(b, uint64(len(e.Data)))
 			*inserts = append(*inserts, insert{len(b), e.Data})
 		} else {
-			b = appendBytes(b, e.Data)
+			b = bytesutil.AppendText(b, e.Data)
 		}
-		b = appendBytes(b, e.Extensions)
+		b = bytesutil.AppendText(b, e.Extensions)
 		var at int64
 		if !e.AppendedAt.IsZero() {
 			at = e.AppendedAt.UnixNano()
@@ -138,14 +133,14 @@ func appendMessage(b []byte, m any) []byte {
 	case *raft.RequestVoteRequest:
 		b = appendRPCHeader(b, m.RPCHeader)
 		b = binary.AppendUvarint(b, m.Term)
-		b = appendBytes(b, m.Candidate)
+		b = bytesutil.AppendText(b, m.Candidate)
 		b = binary.AppendUvarint(b, m.LastLogIndex)
 		b = binary.AppendUvarint(b, m.LastLogTerm)
 		b = appendBool(b, m.LeadershipTransfer)
 	case *raft.RequestVoteResponse:
 		b = appendRPCHeader(b, m.RPCHeader)
 		b = binary.AppendUvarint(b, m.Term)
-		b = appendBytes(b, m.Peers)
+		b = bytesutil.AppendText(b, m.Peers)
 		b = appendBool(b, m.Granted)
 	case *raft.RequestPreVoteRequest:
 		b = appendRPCHeader(b, m.RPCHeader)
@@ -160,11 +155,11 @@ func appendMessage(b []byte, m any) []byte {
 		b = appendRPCHeader(b, m.RPCHeader)
 		b = binary.AppendVarint(b, int64(m.SnapshotVersion))
 		b = binary.AppendUvarint(b, m.Term)
-		b = appendBytes(b, m.Leader)
+		b = bytesutil.AppendText(b, m.Leader)
 		b = binary.AppendUvarint(b, m.LastLogIndex)
 		b = binary.AppendUvarint(b, m.LastLogTerm)
-		b = appendBytes(b, m.Peers)
-		b = appendBytes(b, m.Configuration)
+		b = bytesutil.AppendText(b, m.Peers)
+		b = bytesutil.AppendText(b, m.Configuration)
 		b = binary.AppendUvarint(b, m.ConfigurationIndex)
 		b = binary.AppendVarint(b, m.Size)
 	case *raft.InstallSnapshotResponse:

@@ -103,14 +103,14 @@ func (u *update) encode() []byte {
 		}
 		b = binary.AppendUvarint(b, uint64(len(u.catalog.Delete)))
 		for _, name := range u.catalog.Delete {
-			b = subset.AppendText(b, name)
+			b = bytesutil.AppendText(b, name)
 		}
 	}
 	if u.hasProof {
 		b = binary.AppendVarint(b, u.proof.Microseconds()-1) // never round toward a later time
 	}
 	if len(u.route) > 0 {
-		b = subset.AppendText(b, u.route)
+		b = bytesutil.AppendText(b, u.route)
 	}
 	return bytesutil.AppendLarge(b, u.encoded)
 }
@@ -149,7 +149,7 @@ func (r *rangeRequest) encode() []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, r.ranges[0].Oldest), r.ranges[0].Revision)
 	b = binary.AppendUvarint(b, uint64(len(r.ranges)))
 	for _, s := range r.ranges {
-		b = subset.AppendPosition(subset.AppendText(subset.AppendText(subset.AppendText(b, s.Prefix), s.From), s.To), s.Below)
+		b = subset.AppendPosition(bytesutil.AppendText(bytesutil.AppendText(bytesutil.AppendText(b, s.Prefix), s.From), s.To), s.Below)
 	}
 	return b
 }
@@ -200,7 +200,7 @@ func appendForwarded(ctx context.Context, b []byte, self string) []byte {
 	if origin := command.EdgeIn(ctx); origin != nil {
 		self = origin.Node
 	}
-	return subset.AppendText(subset.AppendText(append(b, flags(given != nil, proof.Checked)), self), proof.Secret)
+	return bytesutil.AppendText(bytesutil.AppendText(append(b, flags(given != nil, proof.Checked)), self), proof.Secret)
 }
 
 // decodeForwarded returns the context for a forwarded request, and the rest of the request. The

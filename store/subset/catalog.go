@@ -149,7 +149,7 @@ func (c *Catalog) Cluster() (info ClusterInfo) {
 
 // AppendEntry appends the encoding of e to b.
 func AppendEntry(b []byte, e Entry) []byte {
-	b = AppendText(AppendText(b, e.Name), e.Value)
+	b = bytesutil.AppendText(bytesutil.AppendText(b, e.Name), e.Value)
 	return binary.AppendUvarint(binary.AppendUvarint(b, e.CreateRevision), e.ModifyRevision)
 }
 

@@ -16,13 +16,13 @@ import (
 //
 // Numbers are varints, and strings are a uvarint length followed by the bytes.
 func AppendChange(b []byte, c *command.Change) []byte {
-	b = AppendText(b, c.Record.Key)
+	b = bytesutil.AppendText(b, c.Record.Key)
 	b = AppendPosition(AppendPosition(b, c.At), c.Prev)
 	var wall int64
 	if !c.Wall.IsZero() {
 		wall = c.Wall.UnixNano()
 	}
-	b = AppendText(binary.AppendVarint(b, wall), c.Author)
+	b = bytesutil.AppendText(binary.AppendVarint(b, wall), c.Author)
 	if c.Deleted {
 		return append(b, 1)
 	}
@@ -31,7 +31,7 @@ func AppendChange(b []byte, c *command.Change) []byte {
 	for _, n := range [...]uint64{r.CreateRevision, r.Flags, r.LockIndex} {
 		b = binary.AppendUvarint(b, n)
 	}
-	return AppendText(AppendText(b, r.Session), r.Value)
+	return bytesutil.AppendText(bytesutil.AppendText(b, r.Session), r.Value)
 }
 
 // DecodeChange reads a change that AppendChange has encoded. Its value and author share memory with
@@ -61,9 +61,4 @@ func AppendPosition(b []byte, p command.Position) []byte {
 // DecodePosition reads a position that AppendPosition has encoded.
 func DecodePosition(f *bytesutil.Fields) command.Position {
 	return command.Position{Revision: f.Uvarint(), K: uint32(f.Uvarint())}
-}
-
-// AppendText appends the length of v as a uvarint, followed by v.
-func AppendText[T string | []byte](b []byte, v T) []byte {
-	return bytesutil.AppendLarge(binary.AppendUvarint(b, uint64(len(v))), v)
 }

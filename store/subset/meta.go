@@ -40,7 +40,7 @@ func (w *writer) putMeta(m *meta) {
 	}
 	b = AppendPosition(binary.AppendVarint(m.head.Append(b), m.certified), m.compacted)
 	for _, prefix := range m.held {
-		b = AppendText(b, prefix)
+		b = bytesutil.AppendText(b, prefix)
 	}
 	w.put([]byte{tableMeta}, b)
 }

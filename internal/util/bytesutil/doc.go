@@ -1,3 +1,3 @@
-// Package bytesutil decodes binary fields, and copies and hashes large values without delaying the
-// garbage collector.
+// Package bytesutil encodes and decodes fields, and copies and hashes large values without delaying
+// the garbage collector.
 package bytesutil

@@ -183,19 +183,19 @@ func (c *Change) Encode(b []byte, h Header, author []byte) []byte {
 	}
 	if len(author) > 0 {
 		b = append(b, byte(c.Table)<<4|op|opAuthored)
-		b = AppendText(b, author)
+		b = bytesutil.AppendText(b, author)
 	} else {
 		b = append(b, byte(c.Table)<<4|op)
 	}
 	b = binary.AppendUvarint(b, c.Prev.Rev)
 	b = binary.AppendUvarint(b, uint64(c.Prev.K))
-	b = AppendText(b, c.Rec.Key)
+	b = bytesutil.AppendText(b, c.Rec.Key)
 	if !c.Deleted {
 		b = binary.AppendUvarint(b, c.Rec.CreateRevision)
 		b = binary.AppendUvarint(b, c.Rec.Flags)
 		b = binary.AppendUvarint(b, c.Rec.LockIndex)
-		b = AppendText(b, c.Rec.Session)
-		b = AppendText(b, c.Rec.Value)
+		b = bytesutil.AppendText(b, c.Rec.Session)
+		b = bytesutil.AppendText(b, c.Rec.Value)
 		n := len(c.Rec.Value)
 		c.Rec.Value = b[len(b)-n : len(b) : len(b)]
 	}

@@ -77,12 +77,6 @@ func DecodeJSON(what string, b []byte, v any) error {
 	return nil
 }
 
-// AppendText appends the length of v as a uvarint, followed by v.
-func AppendText[T string | []byte](b []byte, v T) []byte {
-	b = binary.AppendUvarint(b, uint64(len(v)))
-	return bytesutil.AppendLarge(b, v)
-}
-
 // BytesOf returns the bytes of key without copying them. The result must not be modified.
 func BytesOf(key string) []byte { return unsafe.Slice(unsafe.StringData(key), len(key)) }
 
