@@ -73,3 +73,14 @@ func (s Versions) After(c *Change) Versions {
 	s.From, s.Below = c.Record.Key, c.At
 	return s
 }
+
+// PrefixEnd returns the lowest string that is greater than all keys with the prefix, or "" if there
+// is none.
+func PrefixEnd(prefix string) string {
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] < 0xff {
+			return prefix[:i] + string([]byte{prefix[i] + 1})
+		}
+	}
+	return ""
+}

@@ -4,6 +4,7 @@ import (
 	"runtime/debug"
 	"strings"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -15,26 +16,18 @@ func (t *fileTx) summarize(table []byte, prefix string) (sum pages.Summary, err 
 	if err != nil {
 		return sum, err
 	}
-	from, to := schema.BytesOf(prefix), prefixEnd(prefix)
-	if prefix == "" {
-		from = nil
+	var from, to []byte // nil stands for no bound
+	if prefix != "" {
+		from = schema.BytesOf(prefix)
+	}
+	if end := command.PrefixEnd(prefix); end != "" {
+		to = schema.BytesOf(end)
 	}
 	deleted := string(table) == string(schema.BucketTombs)
 	return t.shared.pages.Summarize(root, from, to, func(k, v []byte) (pages.Summary, error) {
 		p, err := schema.DecodePointerIn(deleted, k, v)
 		return pages.Summary{Newest: p.At.Rev, Keys: 1, Bytes: uint64(len(k)) + p.Size}, err
 	})
-}
-
-// prefixEnd returns the lowest key that is greater than all keys with the prefix, or nil if there
-// is none.
-func prefixEnd(prefix string) []byte {
-	for n := len(prefix); n > 0; n-- {
-		if prefix[n-1] < 0xff {
-			return append([]byte(prefix[:n-1]), prefix[n-1]+1)
-		}
-	}
-	return nil
 }
 
 // under calls fn for each key under prefix in the memtable, until fn returns false.

@@ -92,12 +92,12 @@ func (f *follower) commit(ctx context.Context, old *subset.State, target subset.
 // both keys that the edge holds and keys that are new to it.
 func segments(wanted, held command.Subset) (all []command.Versions) {
 	for _, prefix := range wanted {
-		from, end := prefix, prefixEnd(prefix)
+		from, end := prefix, command.PrefixEnd(prefix)
 		for _, inner := range held {
 			if inner == prefix || !strings.HasPrefix(inner, prefix) {
 				continue
 			}
-			for _, cut := range []string{inner, prefixEnd(inner)} {
+			for _, cut := range []string{inner, command.PrefixEnd(inner)} {
 				if cut > from && cut != end {
 					all, from = append(all, command.Versions{Prefix: prefix, From: from, To: cut}), cut
 				}

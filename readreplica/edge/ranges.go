@@ -81,16 +81,6 @@ func hashRange(ctx context.Context, scan scanFunc, sel command.Versions) (rangeH
 	return h.take(), err
 }
 
-// prefixEnd returns the first string after all that begin with prefix, or "" if there is none.
-func prefixEnd(prefix string) string {
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] < 0xff {
-			return prefix[:i] + string([]byte{prefix[i] + 1})
-		}
-	}
-	return ""
-}
-
 // pageSize adapts the size of responses to the link, so that one takes about half a second. Larger
 // responses would delay the other calls on the link.
 type pageSize struct{ bytes int }
