@@ -163,7 +163,7 @@ var importMap = []rule{
 		"it holds all knowledge of Consul's and etcd's servers and files"},
 	{"internal/transfer/jobs", []string{
 		"command", "internal/peerproto", "internal/transfer", "internal/transfer/foreign",
-		"internal/util/atomicfile", "internal/util/retry",
+		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
 	},
 		"it declares the interface that it needs from a node"},
 	{"http/fastconn", []string{"internal/httpwire/header", "internal/httpwire/lockstep"},

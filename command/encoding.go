@@ -365,11 +365,7 @@ func appendBool(b []byte, v bool) []byte {
 }
 
 func appendJSON(b []byte, v any) []byte {
-	j, err := json.Marshal(v)
-	if err != nil {
-		panic(err) // plain structs of strings and numbers always marshal
-	}
-	return append(b, j...)
+	return append(b, bytesutil.MustJSON(v)...)
 }
 
 // reader extends bytesutil.Fields with the field types that only commands use.

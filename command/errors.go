@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Error is an error with a code that is preserved across the network. A node that forwards a
@@ -261,11 +263,7 @@ func EncodeError(err error) []byte {
 	if errors.As(err, &e) {
 		w = wireError{Code: e.Code, Detail: e.Detail}
 	}
-	b, merr := json.Marshal(w)
-	if merr != nil {
-		panic(merr) // two strings always marshal
-	}
-	return b
+	return bytesutil.MustJSON(w)
 }
 
 // DecodeError is the inverse of EncodeError. An error with no code or an unknown code becomes

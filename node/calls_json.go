@@ -20,15 +20,6 @@ func encodeResult[A any](answer A, err error) ([]byte, error) {
 	return json.Marshal(answer)
 }
 
-// mustEncode encodes a request type of this package as JSON, which cannot fail.
-func mustEncode(v any) []byte {
-	b, err := json.Marshal(v)
-	if err != nil {
-		panic(err)
-	}
-	return b
-}
-
 // serve decodes a JSON request and passes it to fn.
 func serve[T any](req []byte, fn func(T) ([]byte, error)) ([]byte, error) {
 	var v T

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // edgeRegistry registers and removes edges. The leader decides each request from its own state, and
@@ -37,7 +38,7 @@ func (er *edgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) 
 	}
 	r.Barred = nil
 	return er.router.withLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := er.router.callOn(ctx, leader, methodRegisterEdge, mustEncode(r), func(ctx context.Context, _ []byte) ([]byte, error) {
+		_, err := er.router.callOn(ctx, leader, methodRegisterEdge, bytesutil.MustJSON(r), func(ctx context.Context, _ []byte) ([]byte, error) {
 			return nil, er.register(ctx, er.self(), r)
 		})
 		return retryIfLost(er.router.explainEdgeCall(leader, err))
@@ -184,7 +185,7 @@ type edgeRemoval struct {
 func (er *edgeRegistry) RemoveEdge(ctx context.Context, name string) error {
 	r := edgeRemoval{Name: name}
 	return er.router.withLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := er.router.callOn(ctx, leader, methodRemoveEdge, mustEncode(r), er.answerRemove)
+		_, err := er.router.callOn(ctx, leader, methodRemoveEdge, bytesutil.MustJSON(r), er.answerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
 		return retryIfLost(er.router.explainEdgeCall(leader, err))
 	})
@@ -253,7 +254,7 @@ func readStoredEdges(v command.View) (all []storedEdge, err error) {
 
 // replaceWith returns the change that stores r, unless the record has changed since s was read.
 func (s storedEdge) replaceWith(r command.EdgeRecord) command.SettingChange {
-	return command.SettingChange{Name: command.SettingsOfEdges + r.Name, Value: mustEncode(r), CAS: true, Index: s.revision}
+	return command.SettingChange{Name: command.SettingsOfEdges + r.Name, Value: bytesutil.MustJSON(r), CAS: true, Index: s.revision}
 }
 
 // removal returns the change that removes the edge. The record stays, so that the edge cannot

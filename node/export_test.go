@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Raft gives tests direct access to the node's Raft instance.
@@ -33,7 +34,7 @@ const (
 )
 
 // MustEncode encodes a request as JSON.
-func MustEncode(v any) []byte { return mustEncode(v) }
+func MustEncode(v any) []byte { return bytesutil.MustJSON(v) }
 
 // GiveVote and TakeVote promote and demote a member in the way that autopilot does.
 func (n *Node) GiveVote(ctx context.Context, id string) error {

@@ -9,6 +9,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // electionPace applies exponential backoff to forced elections while terms follow each other
@@ -120,7 +122,7 @@ func (fd *failureDetector) forceElection(mine leaderView, why string, others []s
 	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
 	defer cancel()
 	answers := fanOut(others, func(id string) bool {
-		answer, err := fd.transport.Call(ctx, id, methodReserveTerm, mustEncode(mine))
+		answer, err := fd.transport.Call(ctx, id, methodReserveTerm, bytesutil.MustJSON(mine))
 		return err == nil && len(answer) == 1 && answer[0] == 1
 	})
 	yielded := 1

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // candidate describes a node in the greetings that nodes exchange while one of them is looking for
@@ -234,7 +235,7 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 		return err
 	}
 	p := promise{ClusterID: id, Members: members}
-	req := mustEncode(p)
+	req := bytesutil.MustJSON(p)
 	var servers []raft.Server
 	for _, m := range members {
 		servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.ID)})

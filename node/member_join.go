@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -198,7 +199,7 @@ func (c *Config) entry() join {
 // knownAddresses.
 func (jn *joiner) announce(ctx context.Context) error {
 	if leader := jn.cluster.leaderID(); leader != "" {
-		_, err := jn.transport.Call(ctx, leader, methodJoin, mustEncode(jn.cfg.entry()))
+		_, err := jn.transport.Call(ctx, leader, methodJoin, bytesutil.MustJSON(jn.cfg.entry()))
 		return err
 	}
 	var err error = command.ErrNoLeader

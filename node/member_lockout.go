@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // admissionChange is the request of methodAdmission. Exactly one field is set.
@@ -167,7 +168,7 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 			return result, cmp.Or(lo.handover.transferLeadership(ctx, ""), error(command.ErrNotLeader)) // the request is retried on the next leader
 		}
 	}
-	changes := []command.SettingChange{{Name: command.SettingsOfLockouts + l.Name(), Value: mustEncode(l)}}
+	changes := []command.SettingChange{{Name: command.SettingsOfLockouts + l.Name(), Value: bytesutil.MustJSON(l)}}
 	for _, e := range edges {
 		if slices.Contains(l.Removed, e.ID) {
 			changes = append(changes, e.removal())

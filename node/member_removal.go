@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // RemovePeer implements [Node.RemovePeer].
 func (ro *roster) RemovePeer(ctx context.Context, id, address string) error {
 	r := removal{ID: id, Address: address}
 	return ro.router.withLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := ro.router.callOn(ctx, leader, methodRemove, mustEncode(r), ro.answerRemove)
+		_, err := ro.router.callOn(ctx, leader, methodRemove, bytesutil.MustJSON(r), ro.answerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
 		return retryIfLost(err)
 	})

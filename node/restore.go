@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 const (
@@ -158,7 +159,7 @@ type buildRequest struct {
 // command.ErrDiskFull. If the leader lacks space, leadership is transferred to a voter that has
 // built the state.
 func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error {
-	req := mustEncode(b)
+	req := bytesutil.MustJSON(b)
 	due := time.Duration(b.Restore.Pieces) * buildTimePerChunk
 	silence := min(due, buildSilence)
 	inTime, cancel := context.WithTimeout(ctx, rs.cfg.BuildPatience+due)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
 
@@ -173,6 +174,6 @@ func (rt *router) askLeaderBriefly(ctx context.Context, method uint8, answer any
 	}
 	ctx, cancel := context.WithTimeout(ctx, rt.cluster.remoteTimeout(2*surveyTimeout, 2)) // the leader may ask others in turn
 	defer cancel()
-	b, err := rt.transport.Call(ctx, leader, method, mustEncode(nil))
+	b, err := rt.transport.Call(ctx, leader, method, bytesutil.MustJSON(nil))
 	return err == nil && json.Unmarshal(b, answer) == nil
 }

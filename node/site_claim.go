@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Two sites must not be promoted at the same time, even if each plan was valid when it was made. So
@@ -84,7 +85,7 @@ func (pm *promotion) sendClaim(c claim) error {
 	}
 	answers := fanOut(members, func(m command.Member) (err error) {
 		if m.ID != pm.id {
-			_, err = pm.transport.Call(ctx, m.ID, methodClaim, mustEncode(c))
+			_, err = pm.transport.Call(ctx, m.ID, methodClaim, bytesutil.MustJSON(c))
 		}
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A promotion makes another site the home site, when no quorum is left to decide that through the
@@ -97,7 +98,7 @@ func (pm *promotion) sendPromotion(ctx context.Context, plan command.PromotionPl
 	if seed.ID == pm.id {
 		return pm.acceptPromotion(request)
 	}
-	_, err := pm.transport.Call(ctx, seed.ID, methodPromote, mustEncode(request))
+	_, err := pm.transport.Call(ctx, seed.ID, methodPromote, bytesutil.MustJSON(request))
 	return err
 }
 

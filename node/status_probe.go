@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // prober sends freshness probes to the leader, and answers them on the leader.
@@ -58,7 +59,7 @@ func (pb *prober) send(ctx context.Context, r Report) (p ReadIndex, rest []byte,
 			return p, rest, err
 		}
 	}
-	return pb.reads.remoteIndex(ctx, methodProbe, mustEncode(r))
+	return pb.reads.remoteIndex(ctx, methodProbe, bytesutil.MustJSON(r))
 }
 
 // sendCompact is like send, but uses methodCompactProbe. If the response replaces a heartbeat,

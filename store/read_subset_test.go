@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -147,8 +147,8 @@ func (p *edgePair) record() {
 func catalogFor(v *View, held command.Subset) subset.CatalogDiff {
 	members, _ := v.Members()
 	return subset.CatalogDiff{Put: []subset.Entry{
-		{Name: subset.EntryCluster, Value: schema.MustJSON(subset.ClusterInfo{Cluster: v.Cluster(), Members: members, Forks: v.Forks()})},
-		{Name: subset.EntrySubset, Value: schema.MustJSON(held)},
+		{Name: subset.EntryCluster, Value: bytesutil.MustJSON(subset.ClusterInfo{Cluster: v.Cluster(), Members: members, Forks: v.Forks()})},
+		{Name: subset.EntrySubset, Value: bytesutil.MustJSON(held)},
 	}}
 }
 

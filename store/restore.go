@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -351,10 +352,10 @@ func (r *restorer) addRestoreRevision(b *Batch) error {
 		changes = append(changes, c)
 		return c.At
 	}
-	at := add(schema.TableCluster, command.Record{Value: schema.MustJSON(m.Cluster)})
+	at := add(schema.TableCluster, command.Record{Value: bytesutil.MustJSON(m.Cluster)})
 	m.ClusterRev, m.ClusterK = at.Rev, at.K
 	for _, row := range b.members {
-		at := add(schema.TableMember, command.Record{Key: row.ID, Value: schema.MustJSON(row.Member)})
+		at := add(schema.TableMember, command.Record{Key: row.ID, Value: bytesutil.MustJSON(row.Member)})
 		r.members = append(r.members, schema.Member{Member: row.Member, Rev: at.Rev, K: at.K})
 	}
 	err := b.scan(SpaceRemoved, "", false, func(key string, l located) (bool, error) {

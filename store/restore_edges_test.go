@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 func settingRecord(name string, value any) command.Record {
-	return command.Record{Key: SpaceSettings + name, Value: schema.MustJSON(value)}
+	return command.Record{Key: SpaceSettings + name, Value: bytesutil.MustJSON(value)}
 }
 
 func TestAddSiteSettings_RespectsEdgesAndSubsets(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -222,7 +223,7 @@ func TestCheckArchive_RejectsMalformedFiles(t *testing.T) {
 	}
 	header := func(i SnapshotInfo) string {
 		i.Format, i.Revision = 1, 9
-		return snapshotMagic + item(itemHeader, string(schema.MustJSON(&i)))
+		return snapshotMagic + item(itemHeader, string(bytesutil.MustJSON(&i)))
 	}
 	two := SnapshotInfo{Keys: 2, Bytes: 2}
 	for what, bad := range map[string][]byte{

@@ -201,13 +201,13 @@ func (a *snapshotWriter) writeCounted(t snapshotTotals, meta raft.SnapshotMeta, 
 // writeFiles writes the uncompressed tar stream of a snapshot file.
 func (a *snapshotWriter) writeFiles(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schema.Position, *command.Record) error) error) error {
 	info := t.info
-	header := appendItem(nil, itemHeader, schema.MustJSON(&snapshotHeader{info, t.times.flush()}))
+	header := appendItem(nil, itemHeader, bytesutil.MustJSON(&snapshotHeader{info, t.times.flush()}))
 	end := appendItem(nil, itemEnd, binary.AppendUvarint(nil, info.records()))
 	size := len(snapshotMagic) + len(header) + t.size + len(end)
 	meta.Size = int64(size)
 
 	out := tarWriter{tar: tar.NewWriter(w), modTime: info.Wall}
-	out.file(snapshotMetaFile, schema.MustJSON(meta))
+	out.file(snapshotMetaFile, bytesutil.MustJSON(meta))
 	state := bufio.NewWriterSize(out.begin(snapshotStateFile, size), 64<<10)
 	_, _ = state.WriteString(snapshotMagic) // the bufio.Writer keeps its first error for Flush
 	_, _ = state.Write(header)

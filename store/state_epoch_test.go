@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // promotable returns two equal states of a cluster that has two voters and two learners.
@@ -170,7 +170,7 @@ func TestTransfer_CarriesNewEpoch(t *testing.T) {
 // wantEqual is like wantSame, for states whose revisions have gaps.
 func wantEqual(t *testing.T, from, to *State) {
 	t.Helper()
-	if x, y := string(schema.MustJSON(from.current.Load().meta)), string(schema.MustJSON(to.current.Load().meta)); x != y {
+	if x, y := string(bytesutil.MustJSON(from.current.Load().meta)), string(bytesutil.MustJSON(to.current.Load().meta)); x != y {
 		t.Errorf("states differ:\n%s\n%s", x, y)
 	}
 	if !bytes.Equal(history(t, from), history(t, to)) {

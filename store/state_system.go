@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -97,7 +98,7 @@ func (b *Batch) Session(id string) (s command.Session, ok bool, err error) {
 
 // SetSession adds a session.
 func (b *Batch) SetSession(s *command.Session) {
-	b.Put(command.Record{Key: SpaceSessions + s.ID, Value: schema.MustJSON(s), CreateRevision: b.NextRevision()})
+	b.Put(command.Record{Key: SpaceSessions + s.ID, Value: bytesutil.MustJSON(s), CreateRevision: b.NextRevision()})
 }
 
 // SessionsRevision returns the last revision at which a session was created or removed.
@@ -243,7 +244,7 @@ func (b *Batch) SetMirrors(mirrors []command.Mirror) error {
 		b.Delete(mirrorsKey)
 		return b.err
 	}
-	return b.Set(mirrorsKey, schema.MustJSON(mirrors), 0)
+	return b.Set(mirrorsKey, bytesutil.MustJSON(mirrors), 0)
 }
 
 // MirrorCursor returns the cursor of a mirror, or nil if it has none.

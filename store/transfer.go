@@ -179,7 +179,7 @@ func (s *State) CopyRequest(full bool) []byte {
 	} else if sp := s.transfers.spool; sp != nil && !full && sp.through.rev > m.Revision {
 		req.Revision, req.Lineage = sp.through.rev, sp.through.lineage
 	}
-	return schema.MustJSON(req)
+	return bytesutil.MustJSON(req)
 }
 
 // minStartupDelta is the size in memory below which the Raft log catches a node up as fast as a
@@ -195,7 +195,7 @@ func (s *State) DeltaRequest() []byte {
 	if m.Revision == 0 || len(ver.file.corruption.ranges()) > 0 {
 		return nil
 	}
-	return schema.MustJSON(transferRequest{
+	return bytesutil.MustJSON(transferRequest{
 		Format: schema.Format, Cluster: m.Cluster.ID, Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
 		Least: minStartupDelta, Most: s.maxDeltaMemory() / 8 * 7, // allow for changes made during the transfer
 	})
@@ -240,7 +240,7 @@ func frameSum(head, payload []byte) uint32 {
 	return bytesutil.CRC32C(bytesutil.CRC32C(0, head), payload)
 }
 
-func (c *transferWriter) json(kind byte, v any) { _ = c.frame(kind, schema.MustJSON(v)) }
+func (c *transferWriter) json(kind byte, v any) { _ = c.frame(kind, bytesutil.MustJSON(v)) }
 
 func (c *transferWriter) header(h *transferHeader) {
 	if c.observer != nil {

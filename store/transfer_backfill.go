@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
@@ -170,7 +171,7 @@ func (s *State) requestPast(ctx context.Context, floor revisionMark, partial *bu
 		rest = partial.resume()
 	}
 	rest.Past = true
-	r, err := open(ctx, schema.MustJSON(transferRequest{
+	r, err := open(ctx, bytesutil.MustJSON(transferRequest{
 		Format: schema.Format, Cluster: s.current.Load().meta.Cluster.ID, Revision: floor.rev, Lineage: floor.lineage, Resume: rest,
 	}))
 	if err != nil {

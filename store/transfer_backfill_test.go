@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -376,7 +377,7 @@ func asOlderBuild(s *State) opener {
 		if req.Resume != nil {
 			req.Resume.Present, req.Resume.Past = false, false
 		}
-		return openerFor(s)(ctx, schema.MustJSON(req))
+		return openerFor(s)(ctx, bytesutil.MustJSON(req))
 	}
 }
 
@@ -605,7 +606,7 @@ func TestWriteCopy_SendsOnlyDeltasBeforeBackfill(t *testing.T) {
 	}
 	past.Resume = &transferResume{Anchor: past.Revision, Lineage: past.Lineage, Past: true}
 	for what, request := range map[string][]byte{
-		"everything": nil, "everything again": level.CopyRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false), "the past": schema.MustJSON(past),
+		"everything": nil, "everything again": level.CopyRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false), "the past": bytesutil.MustJSON(past),
 	} {
 		var b bytes.Buffer
 		if err := to.WriteTransfer(t.Context(), request, &b); !errors.Is(err, command.ErrHistoryAway) || b.Len() > 0 {

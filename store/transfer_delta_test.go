@@ -22,6 +22,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -44,10 +45,10 @@ func twinsWith(t testing.TB, cfg StateConfig) (from, to *State) {
 func wantSame(t testing.TB, from, to *State) {
 	t.Helper()
 	a, b := from.current.Load().meta, to.current.Load().meta
-	if x, y := string(schema.MustJSON(a)), string(schema.MustJSON(b)); x != y {
+	if x, y := string(bytesutil.MustJSON(a)), string(bytesutil.MustJSON(b)); x != y {
 		t.Errorf("states differ:\n%s\n%s", x, y)
 	}
-	if x, y := string(schema.MustJSON(from.Members())), string(schema.MustJSON(to.Members())); x != y {
+	if x, y := string(bytesutil.MustJSON(from.Members())), string(bytesutil.MustJSON(to.Members())); x != y {
 		t.Errorf("members differ:\n%s\n%s", x, y)
 	}
 	for rev := max(a.Oldest, 1); rev <= a.Revision; rev += 1 + (a.Revision-a.Oldest)/8 {
@@ -248,7 +249,7 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 			t.Fatal(err)
 		}
 		fn(&req)
-		return schema.MustJSON(req)
+		return bytesutil.MustJSON(req)
 	}
 	for _, c := range []struct {
 		name string
@@ -307,7 +308,7 @@ func TestLeapRequest_GetsLargeDeltaOrNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		fn(&req)
-		return schema.MustJSON(req)
+		return bytesutil.MustJSON(req)
 	}
 	refused := func(what string, req []byte) {
 		t.Helper()
@@ -405,10 +406,10 @@ func TestDelta_RejectedIfDivergedAndLeavesNothing(t *testing.T) {
 		}
 	}
 	req.Lineage = schema.Digest(h.Lineage)
-	refused("of another state at that revision", transferFor(t, other, schema.MustJSON(req)))
+	refused("of another state at that revision", transferFor(t, other, bytesutil.MustJSON(req)))
 	// Send the same delta with a header that claims to follow this state.
-	stream := transferFor(t, other, schema.MustJSON(req))
-	own := schema.MustJSON(transferHeader{Kind: command.CopyDelta, Format: schema.Format, Revision: head.Revision, Lineage: schema.Digest(head.Lineage)})
+	stream := transferFor(t, other, bytesutil.MustJSON(req))
+	own := bytesutil.MustJSON(transferHeader{Kind: command.CopyDelta, Format: schema.Format, Revision: head.Revision, Lineage: schema.Digest(head.Lineage)})
 	var b bytes.Buffer
 	w := newTransferWriter(t.Context(), &b)
 	w.raw([]byte(transferMagic))

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -332,7 +333,7 @@ func (b *Batch) SetMember(m command.Member) {
 		rows = slices.Insert(rows, i, schema.Member{})
 	}
 	c := b.change(schema.Change{Prev: prev, Table: schema.TableMember, Rec: command.Record{
-		Key: m.ID, Value: schema.MustJSON(m), ModifyRevision: b.NextRevision(),
+		Key: m.ID, Value: bytesutil.MustJSON(m), ModifyRevision: b.NextRevision(),
 	}})
 	rows[i] = schema.Member{Member: m, Rev: c.At.Rev, K: c.At.K}
 	b.members = rows
@@ -355,7 +356,7 @@ func (b *Batch) SetCluster(c command.Cluster) {
 		return
 	}
 	ch := b.change(schema.Change{Prev: schema.Position{Rev: b.meta.ClusterRev, K: b.meta.ClusterK}, Table: schema.TableCluster, Rec: command.Record{
-		Value: schema.MustJSON(c), ModifyRevision: b.NextRevision(),
+		Value: bytesutil.MustJSON(c), ModifyRevision: b.NextRevision(),
 	}})
 	b.meta.Cluster, b.meta.ClusterRev, b.meta.ClusterK = c, ch.At.Rev, ch.At.K
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Cursor records the progress of a mirror. The target stores it atomically with the writes that it
@@ -27,11 +28,7 @@ type Cursor struct {
 // rejected any item of the batch.
 func (c Cursor) stored(rejected bool) []byte {
 	c.Incomplete, c.Updated, c.Nonce = c.Incomplete || rejected, time.Now().UTC(), rand.Text()
-	b, err := json.Marshal(c)
-	if err != nil {
-		panic(err) // plain structs always marshal
-	}
-	return b
+	return bytesutil.MustJSON(c)
 }
 
 // decodeCursor decodes a stored cursor. It returns the zero Cursor for invalid data, which makes

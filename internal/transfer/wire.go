@@ -72,10 +72,7 @@ type Reply struct {
 
 // Encode encodes a message. head is the Request or Reply, and items are its items.
 func Encode(head any, items []Item) []byte {
-	line, err := json.Marshal(head)
-	if err != nil {
-		panic(err) // plain structs always marshal
-	}
+	line := bytesutil.MustJSON(head)
 	size := len(line) + 1
 	for i := range items {
 		size += len(items[i].Key) + len(items[i].Value) + 32

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -234,7 +235,7 @@ func (e *Edge) hello() command.Hello {
 }
 
 // greeting returns the request of methodGreet.
-func (e *Edge) greeting() []byte { return mustJSON(greeting{e.cfg.Self, e.cfg.Datacenter}) }
+func (e *Edge) greeting() []byte { return bytesutil.MustJSON(greeting{e.cfg.Self, e.cfg.Datacenter}) }
 
 // cluster returns the cluster's identity and members, as stored in the edge's catalog.
 func (e *Edge) cluster() subset.ClusterInfo { return e.cfg.Replica.State().Catalog.Cluster() }

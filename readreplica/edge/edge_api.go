@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -110,7 +111,7 @@ func wasNotSent(err error) bool {
 
 // ask sends a query to a member.
 func (e *Edge) ask(ctx context.Context, q query) ([]byte, error) {
-	return e.call(ctx, methodQuery, mustJSON(q))
+	return e.call(ctx, methodQuery, bytesutil.MustJSON(q))
 }
 
 // ReadIndex asks the upstream for a revision that has every acknowledged write. Concurrent callers

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -124,8 +125,8 @@ func (f *follower) begin(ctx context.Context) error {
 		state := f.cfg.Replica.State()
 		f.fed = f.server.fed() // the siblings that were level before a synchronization no longer are
 		p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Synced: synced, Report: f.report()}
-		p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, mustJSON(p.Report)
-		plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, mustJSON(p), 0))
+		p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, bytesutil.MustJSON(p.Report)
+		plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), 0))
 		if errors.Is(err, command.ErrNotReady) && f.from.link.PeerIsEdge && f.stillLeadsHome(ctx) && backoff.Wait(ctx) {
 			continue // the relay is fetching the data, and a second copy would only slow it down
 		}
@@ -213,7 +214,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 	case link.PeerIsEdge, slices.ContainsFunc(f.fed, func(e fedEdge) bool { return e.Behind }):
 		req.wait = siblingWait
 	}
-	if report := mustJSON(f.report()); !bytes.Equal(report, f.reported) {
+	if report := bytesutil.MustJSON(f.report()); !bytes.Equal(report, f.reported) {
 		req.report, f.reported = report, report
 	}
 	sent := node.Now(f.Clock())
@@ -325,7 +326,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 // sendReport sends the edge's report if it has changed. It is for the times when the edge does not fetch.
 func (f *follower) sendReport(ctx context.Context) error {
 	f.fed = f.server.fed()
-	report := mustJSON(f.report())
+	report := bytesutil.MustJSON(f.report())
 	if bytes.Equal(report, f.reported) {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -69,9 +70,9 @@ func (x *index) policyOf(site string) *command.SitePolicy {
 func (x *index) fill(s *site, name string, base *subset.Catalog, own []subset.Entry) {
 	policy := x.policyOf(name)
 	s.subset = policy.Subset(name)
-	own = append(own, subset.Entry{Name: subset.EntrySubset, Value: mustJSON(s.subset)})
+	own = append(own, subset.Entry{Name: subset.EntrySubset, Value: bytesutil.MustJSON(s.subset)})
 	if policy != nil {
-		own = append(own, subset.Entry{Name: subset.EntryOfSetting + command.SettingsOfSitePolicies + policy.Site, Value: mustJSON(policy), ModifyRevision: 1})
+		own = append(own, subset.Entry{Name: subset.EntryOfSetting + command.SettingsOfSitePolicies + policy.Site, Value: bytesutil.MustJSON(policy), ModifyRevision: 1})
 	}
 	if catalog := base.With(subset.CatalogDiff{Put: own}); catalog.Digest() != s.catalog.Digest() {
 		s.catalog = catalog
@@ -113,7 +114,7 @@ func readEntries(v MemberView, members []command.Member) (common []subset.Entry,
 		everywhere = append(everywhere, command.Setting{Name: command.SettingTLS, Value: tls, ModifyRevision: at})
 	}
 	info := subset.ClusterInfo{Cluster: v.Cluster(), Members: members, Forks: v.Forks()}
-	common = append(settingEntries(everywhere), subset.Entry{Name: subset.EntryCluster, Value: mustJSON(info)})
+	common = append(settingEntries(everywhere), subset.Entry{Name: subset.EntryCluster, Value: bytesutil.MustJSON(info)})
 	own = map[string][]subset.Entry{}
 	for name, settings := range bySite {
 		own[name] = settingEntries(settings)
@@ -138,7 +139,7 @@ func settingEntries(settings []command.Setting) []subset.Entry {
 }
 
 func sessionEntry(s *command.Session) subset.Entry {
-	return subset.Entry{Name: subset.EntryOfSession + s.ID, Value: mustJSON(s), CreateRevision: s.CreateRevision, ModifyRevision: s.CreateRevision}
+	return subset.Entry{Name: subset.EntryOfSession + s.ID, Value: bytesutil.MustJSON(s), CreateRevision: s.CreateRevision, ModifyRevision: s.CreateRevision}
 }
 
 // updateSessions updates the catalogs for the sessions with the given IDs, which have been created

@@ -140,15 +140,6 @@ const (
 	querySession  = "session"  // session ID -> null, or command.ErrOutsideSubset
 )
 
-// mustJSON encodes a message of this package, which cannot fail.
-func mustJSON(v any) []byte {
-	b, err := json.Marshal(v)
-	if err != nil {
-		panic(err)
-	}
-	return b
-}
-
 // fromJSON decodes the response to a call, unless the call has failed.
 func fromJSON[T any](b []byte, err error) (v T, _ error) {
 	if err != nil {

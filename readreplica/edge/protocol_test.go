@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 	"github.com/holdfast-db/holdfast/transport"
 )
@@ -127,11 +128,11 @@ func withLoneEdge(t *testing.T, test func(t *testing.T, e *Edge, peer *simnet.Pr
 var peerHello = command.Hello{ID: "peer-1", Name: "peer", Site: "shop"}
 
 func FuzzServer(f *testing.F) {
-	greeting := mustJSON(command.EdgeRecord{ID: peerHello.ID, Name: peerHello.Name, Site: peerHello.Site})
-	position := mustJSON(position{Head: exampleHead, Held: command.Subset{"in/"}})
+	greeting := bytesutil.MustJSON(command.EdgeRecord{ID: peerHello.ID, Name: peerHello.Name, Site: peerHello.Site})
+	position := bytesutil.MustJSON(position{Head: exampleHead, Held: command.Subset{"in/"}})
 	valid := map[uint8][]byte{
 		methodGreet: greeting, methodBegin: position, methodFetch: (&fetchRequest{time.Second, minPage, []byte(`{"Fed":[{"Name":"x"}]}`)}).encode(),
-		methodHashes: exampleRanges.encode(), methodVersions: exampleRanges.encode(), methodQuery: mustJSON(query{Kind: querySites}),
+		methodHashes: exampleRanges.encode(), methodVersions: exampleRanges.encode(), methodQuery: bytesutil.MustJSON(query{Kind: querySites}),
 		methodPropose: command.AppendProposal(appendForwarded(f.Context(), nil, "peer"), &command.Proposal{Command: &command.Put{Key: "in/key"}}),
 	}
 	for method := range methodNudge + 2 {
@@ -187,19 +188,19 @@ func TestEdge_LeavesAnUpstreamThatSendsInvalidMessages(t *testing.T) {
 	later.Revision++
 	for name, invalid := range map[string]map[uint8][]byte{
 		"a welcome that is not JSON": {methodGreet: []byte("x")},
-		"a welcome without a path":   {methodGreet: mustJSON(welcome{Route: route{Home: true}, Head: exampleHead})},
-		"a plan without a head":      {methodBegin: mustJSON(plan{Catalog: fetched(update{})}), methodFetch: fetched(update{restart: true})},
+		"a welcome without a path":   {methodGreet: bytesutil.MustJSON(welcome{Route: route{Home: true}, Head: exampleHead})},
+		"a plan without a head":      {methodBegin: bytesutil.MustJSON(plan{Catalog: fetched(update{})}), methodFetch: fetched(update{restart: true})},
 		"a truncated update":         {methodFetch: exampleUpdate.encode()[:20]},
 		"an earlier head":            {methodFetch: fetched(update{head: &subset.Head{Revision: 1}})},
 		"a repeated change":          {methodFetch: fetched(update{head: &later, encoded: exampleUpdate.encoded})},
 		"a route without a path":     {methodFetch: fetched(update{route: []byte(`{"Home":true}`)})},
-		"too few hashes":             {methodBegin: mustJSON(plan{Catalog: fetched(update{head: &later}), Target: &later}), methodHashes: {1, 1}},
-		"an empty page":              {methodBegin: mustJSON(plan{Catalog: fetched(update{head: &later}), Target: &later}), methodHashes: make([]byte, 18), methodVersions: {1, 1, 0}},
+		"too few hashes":             {methodBegin: bytesutil.MustJSON(plan{Catalog: fetched(update{head: &later}), Target: &later}), methodHashes: {1, 1}},
+		"an empty page":              {methodBegin: bytesutil.MustJSON(plan{Catalog: fetched(update{head: &later}), Target: &later}), methodHashes: make([]byte, 18), methodVersions: {1, 1, 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			responses := map[uint8][]byte{
-				methodGreet: mustJSON(welcome{Route: route{Path: []string{"peer", "n1"}, Home: true}, Head: exampleHead}),
-				methodBegin: mustJSON(plan{Catalog: fetched(update{head: &exampleHead})}),
+				methodGreet: bytesutil.MustJSON(welcome{Route: route{Path: []string{"peer", "n1"}, Home: true}, Head: exampleHead}),
+				methodBegin: bytesutil.MustJSON(plan{Catalog: fetched(update{head: &exampleHead})}),
 			}
 			maps.Copy(responses, invalid)
 			withLoneEdge(t, func(t *testing.T, e *Edge, peer *simnet.Process) {

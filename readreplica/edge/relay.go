@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -68,7 +69,7 @@ func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
 	if u == nil || !u.currentRoute().Home || slices.Contains(u.currentRoute().Path, record.Name) || recordIn(catalog, record.Name).SameAs(record) {
 		return nil
 	}
-	_, err := u.link.Call(ctx, methodGreet, mustJSON(greeting{record, r.datacenter()}), 0)
+	_, err := u.link.Call(ctx, methodGreet, bytesutil.MustJSON(greeting{record, r.datacenter()}), 0)
 	if isRefusal(err) {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -151,7 +152,7 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	if o.catalog.Digest() != f.catalog.Digest() {
 		u.catalog = o.catalog.DiffFrom(f.catalog)
 	}
-	route := mustJSON(ss.source.route())
+	route := bytesutil.MustJSON(ss.source.route())
 	if !bytes.Equal(route, f.route) {
 		u.route = route
 	}

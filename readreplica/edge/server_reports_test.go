@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -13,7 +14,7 @@ func TestTrack_KeepsTheSuccessorOfAReplacedHost(t *testing.T) {
 	s := newServer("n1", nil, nil, nil)
 	begin := func(id string) *session {
 		ss := &session{Server: s, peer: command.Hello{ID: id, Name: "a", Site: "shop"}}
-		record := subset.Entry{Name: subset.EntryOfSetting + command.SettingsOfEdges + "a", Value: mustJSON(command.EdgeRecord{ID: id, Name: "a", Site: "shop"})}
+		record := subset.Entry{Name: subset.EntryOfSetting + command.SettingsOfEdges + "a", Value: bytesutil.MustJSON(command.EdgeRecord{ID: id, Name: "a", Site: "shop"})}
 		s.track(ss, &report{}, (*subset.Catalog)(nil).With(subset.CatalogDiff{Put: []subset.Entry{record}}))
 		return ss
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Job credentials are encrypted with AES-GCM before they are replicated. The encryption keys never
@@ -137,7 +138,7 @@ func (k *keyring) seal(r *record, credentials []command.Credentials) error {
 	}
 	key, err := k.anyKey()
 	if err == nil {
-		r.Credentials = sealed{idOf(key), cipherOf(key).Seal(nil, nil, mustJSON(credentials), r.destinations())}
+		r.Credentials = sealed{idOf(key), cipherOf(key).Seal(nil, nil, bytesutil.MustJSON(credentials), r.destinations())}
 	}
 	return err
 }

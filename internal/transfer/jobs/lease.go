@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -124,7 +125,7 @@ func (m *Manager) runWithLease(ctx context.Context, rec *record, claimed time.Ti
 		if !m.mayRun(rec) {
 			return false
 		}
-		switch held, err := m.Node.Claim(ctx, rec.leaseName(), mustJSON(r.progress())); {
+		switch held, err := m.Node.Claim(ctx, rec.leaseName(), bytesutil.MustJSON(r.progress())); {
 		case held:
 			r.renew(asked)
 		case err == nil:

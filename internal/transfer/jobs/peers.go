@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // askTimeout is the timeout for requesting a key from the other members, which may be at any site.
@@ -45,7 +46,7 @@ func (m *Manager) fetchKey(ctx context.Context, id keyID) []byte {
 	answers := make(chan []byte, len(members))
 	for _, member := range members {
 		asking.Go(func() {
-			key, _ := m.Node.AskJobs(ctx, member.ID, mustJSON(peerRequest{Key: id}))
+			key, _ := m.Node.AskJobs(ctx, member.ID, bytesutil.MustJSON(peerRequest{Key: id}))
 			answers <- key
 		})
 	}

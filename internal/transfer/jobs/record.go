@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // record is the replicated definition of a job. Its exported fields are stored as JSON.
@@ -112,7 +113,7 @@ func (r *record) newRequest(progress command.JobProgress) []command.SettingChang
 	r.Order = randomName()
 	r.outcome = outcome{r.Order, progress}
 	return []command.SettingChange{
-		{Name: command.SettingsOfJobs + r.Spec.ID, Value: mustJSON(r), CAS: true, Index: r.revision},
+		{Name: command.SettingsOfJobs + r.Spec.ID, Value: bytesutil.MustJSON(r), CAS: true, Index: r.revision},
 		r.outcomeChange(progress),
 	}
 }
@@ -120,7 +121,7 @@ func (r *record) newRequest(progress command.JobProgress) []command.SettingChang
 // outcomeChange returns the setting change that stores progress as the outcome of the record's
 // request. The change fails if the outcome has been modified since the record was read.
 func (r *record) outcomeChange(progress command.JobProgress) command.SettingChange {
-	return command.SettingChange{Name: command.SettingsOfOutcomes + r.Spec.ID, Value: mustJSON(outcome{r.Order, progress}), CAS: true, Index: r.outcomeRevision}
+	return command.SettingChange{Name: command.SettingsOfOutcomes + r.Spec.ID, Value: bytesutil.MustJSON(outcome{r.Order, progress}), CAS: true, Index: r.outcomeRevision}
 }
 
 func (r *record) removal() []command.SettingChange {
@@ -152,11 +153,3 @@ func (m *Manager) mayChange(ctx context.Context, id string) error {
 }
 
 func randomName() string { return strings.ToLower(rand.Text()[:10]) }
-
-func mustJSON(v any) []byte {
-	b, err := json.Marshal(v)
-	if err != nil {
-		panic(err) // plain structs always marshal
-	}
-	return b
-}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 const (
@@ -53,7 +54,7 @@ func (l *resultLog) add(r command.KeyResult) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.size >= room || l.write(append(mustJSON(&r), '\n')) != nil {
+	if l.size >= room || l.write(append(bytesutil.MustJSON(&r), '\n')) != nil {
 		l.omitted++
 	}
 }
@@ -112,7 +113,7 @@ func (m *Manager) Results(ctx context.Context, by command.Author, id, after stri
 		}
 	}
 	if job.Run == "" {
-		return mustJSON(command.JobResults{Results: []command.KeyResult{}, Next: after}), nil
+		return bytesutil.MustJSON(command.JobResults{Results: []command.KeyResult{}, Next: after}), nil
 	}
 	q := peerRequest{Run: job.Run}
 	if digits, ok := strings.CutPrefix(after, job.Run+"."); ok {
@@ -129,7 +130,7 @@ func (m *Manager) Results(ctx context.Context, by command.Author, id, after stri
 	}
 	ctx, cancel := context.WithTimeout(ctx, resultsTimeout)
 	defer cancel()
-	switch page, err := m.Node.AskJobs(ctx, members[i].ID, mustJSON(q)); {
+	switch page, err := m.Node.AskJobs(ctx, members[i].ID, bytesutil.MustJSON(q)); {
 	case errors.Is(err, command.ErrCompacted):
 		return nil, errResultsGone
 	case err != nil:

@@ -52,18 +52,9 @@ var (
 
 // EncodeJSON encodes v as JSON, preceded by a checksum.
 func EncodeJSON(v any) []byte {
-	j := MustJSON(v)
+	j := bytesutil.MustJSON(v)
 	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(j)), bytesutil.CRC32C(0, j))
 	return append(b, j...)
-}
-
-// MustJSON returns the JSON encoding of v, which must be of a type that always marshals.
-func MustJSON(v any) []byte {
-	j, err := json.Marshal(v)
-	if err != nil {
-		panic(err)
-	}
-	return j
 }
 
 // DecodeJSON verifies and decodes the output of EncodeJSON. what is the record's name in errors.
