@@ -34,6 +34,14 @@ func (r EdgeRecord) SameAs(o EdgeRecord) bool {
 	return r.ID == o.ID && r.Name == o.Name && r.Site == o.Site && r.Address == o.Address && r.HTTP == o.HTTP && r.Version == o.Version
 }
 
+// CheckBarred returns ErrRemoved if id belongs to a removed edge that had the record's name.
+func (r EdgeRecord) CheckBarred(id string) error {
+	if slices.Contains(r.Barred, id) {
+		return ErrRemoved.With("%s", r.Name)
+	}
+	return nil
+}
+
 // ReadEdge returns the record for a name, including that of a removed edge. It returns the zero
 // value if no edge ever had the name.
 func ReadEdge(v View, name string) (r EdgeRecord, err error) {

@@ -2,6 +2,7 @@ package command
 
 import (
 	"math"
+	"strings"
 	"time"
 )
 
@@ -47,6 +48,15 @@ const (
 // MayVote reports whether members with this role can become voters. Such members must be at the
 // home site.
 func (r Role) MayVote() bool { return r == RoleVoter || r == RoleSpare }
+
+// NameOfID returns the node name in a node ID, which is the part before the last hyphen. It returns
+// a string without such a part unchanged.
+func NameOfID(id string) string {
+	if i := strings.LastIndexByte(id, '-'); i > 0 {
+		return id[:i]
+	}
+	return id
+}
 
 // Member is the record of one node in the replicated state. It changes only through the log.
 type Member struct {

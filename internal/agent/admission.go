@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -78,23 +77,17 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 	return rejection
 }
 
-// edgeWithNameOf returns the record for the name in a node ID, or the zero value.
-func edgeWithNameOf(v command.View, id string) (r command.EdgeRecord) {
-	if i := strings.LastIndexByte(id, '-'); i > 0 {
-		r, _ = command.ReadEdge(v, id[:i])
-	}
-	return r
-}
-
 func isRemovedEdge(v command.View, id string) bool {
-	return slices.Contains(edgeWithNameOf(v, id).Barred, id)
+	r, _ := command.ReadEdge(v, command.NameOfID(id)) // an unreadable record describes no edge
+	return r.CheckBarred(id) != nil
 }
 
 // isEdge implements pki.Config.IsEdge.
 func (a *nodeAdmission) isEdge(id string) (registered bool) {
 	_ = a.info.read(func(v command.View) error {
-		registered = id != "" && edgeWithNameOf(v, id).ID == id
-		return nil
+		r, err := command.ReadEdge(v, command.NameOfID(id))
+		registered = id != "" && r.ID == id
+		return err
 	})
 	return registered
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -174,15 +173,8 @@ func (m *memberSource) countEdges(site string) int {
 	return len(edgesIn(o.catalog))
 }
 
-func (m *memberSource) check(catalog *subset.Catalog, edge command.Hello) error {
-	r := recordIn(catalog, edge.Name)
-	switch {
-	case slices.Contains(r.Barred, edge.ID):
-		return command.ErrRemoved.With("%s", edge.Name)
-	case r.ID != edge.ID:
-		return fmt.Errorf("%s is no longer registered", edge.Name)
-	}
-	return nil
+func (m *memberSource) checkUnregistered(edge command.Hello) error {
+	return fmt.Errorf("%s is no longer registered", edge.Name)
 }
 
 // routeAge is how long a member reuses its description of the route.

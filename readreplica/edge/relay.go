@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 // relay is an edge as a source for the other edges of its site. They hold the same subset, so it
@@ -34,7 +33,7 @@ func (r *relay) open(string) (*offer, error) {
 	v.AllowPartial()
 	state := v.State()
 	o := &offer{view: v, head: state.Head, catalog: state.Catalog, generation: state.Generation + 1, changed: changed}
-	if slices.Equal(state.Held, state.Catalog.Subset()) {
+	if slices.Equal(state.Held, state.Wanted()) {
 		o.subset = state.Held
 	}
 	o.spans = func(after uint64) iter.Seq[span] {
@@ -61,12 +60,12 @@ func (r *relay) applied(_ string, p progress) (revision uint64, level bool) {
 // admit registers an edge through this edge's upstream, if it can. A site that is cut off feeds a new
 // edge anyway, because the edge's certificate proves that it belongs to the site.
 func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
-	catalog := r.edge.cfg.Replica.State().Catalog
-	if slices.Contains(recordIn(catalog, record.Name).Barred, record.ID) {
-		return command.ErrRemoved.With("%s", record.Name)
+	known := recordIn(r.edge.cfg.Replica.State().Catalog, record.Name)
+	if err := known.CheckBarred(record.ID); err != nil {
+		return err
 	}
 	u := r.edge.upstream.Load()
-	if u == nil || !u.currentRoute().Home || slices.Contains(u.currentRoute().Path, record.Name) || recordIn(catalog, record.Name).SameAs(record) {
+	if u == nil || !u.currentRoute().Home || slices.Contains(u.currentRoute().Path, record.Name) || known.SameAs(record) {
 		return nil
 	}
 	_, err := u.link.Call(ctx, methodGreet, bytesutil.MustJSON(greeting{record, r.datacenter()}), 0)
@@ -76,13 +75,10 @@ func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
 	return nil
 }
 
-// check rejects an edge that the cluster does not know, unless the site is cut off. The cluster would
-// not wait for such an edge, although its clients would take it for up to date.
-func (r *relay) check(catalog *subset.Catalog, edge command.Hello) error {
-	switch record := recordIn(catalog, edge.Name); {
-	case slices.Contains(record.Barred, edge.ID):
-		return command.ErrRemoved.With("%s", edge.Name)
-	case record.ID != edge.ID && r.edge.route().Fresh:
+// checkUnregistered rejects an edge that the cluster does not know, unless the site is cut off. The
+// cluster would not wait for such an edge, although its clients would take it for up to date.
+func (r *relay) checkUnregistered(edge command.Hello) error {
+	if r.edge.route().Fresh {
 		// If the edge has just registered, its record is about to arrive. Otherwise it registers again.
 		return command.ErrNotReady.With("%s has no record of %s", r.edge.cfg.Self.Name, edge.ID)
 	}

@@ -33,8 +33,9 @@ type Backend interface {
 type source interface {
 	// admit returns an error unless the edge may be fed. It registers the edge if necessary.
 	admit(ctx context.Context, r command.EdgeRecord) error
-	// check returns an error if, according to the site's catalog, the edge may no longer be fed.
-	check(catalog *subset.Catalog, edge command.Hello) error
+	// checkUnregistered returns an error unless an edge may be fed although the site's catalog has
+	// no record of it.
+	checkUnregistered(edge command.Hello) error
 	// open returns the current state, as far as the site may have it.
 	open(site string) (*offer, error)
 	// applied returns the revision up to which an edge that has reached p has every change that
@@ -234,7 +235,11 @@ func (ss *session) open() (*offer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := ss.source.check(o.catalog, ss.peer); err != nil {
+	record := recordIn(o.catalog, ss.peer.Name)
+	if err = record.CheckBarred(ss.peer.ID); err == nil && record.ID != ss.peer.ID {
+		err = ss.source.checkUnregistered(ss.peer)
+	}
+	if err != nil {
 		o.view.Close()
 		return nil, err
 	}

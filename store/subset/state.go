@@ -22,6 +22,9 @@ type State struct {
 // Served returns the keys that views can read: those that are both held and in the catalog's subset.
 func (s *State) Served() command.Subset { return s.served }
 
+// Wanted returns the catalog's subset without decoding it again. The caller must not modify it.
+func (s *State) Wanted() command.Subset { return s.decoded.subset }
+
 // decodedCatalog holds the entries of a catalog that reads need all the time.
 type decodedCatalog struct {
 	subset  command.Subset

@@ -158,7 +158,7 @@ func (k *Keeper) checkNames(name Name, hosts []string, from net.Addr) error {
 		if m.Site == name.Site {
 			continue
 		}
-		if name.Node == m.Name || nameOfID(name.Node) == m.Name {
+		if name.Node == m.Name || command.NameOfID(name.Node) == m.Name {
 			return command.ErrOfAnotherSite(m)
 		}
 		host, _, _ := net.SplitHostPort(m.RaftAddr)
@@ -180,16 +180,8 @@ func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, admission Admission
 	if had, err = NameOf(cs.PeerCertificates[0]); err != nil {
 		return had, err
 	}
-	if had.Site != name.Site || !allows(had.Role, name.Role) || nameOfID(had.Node) != nameOfID(name.Node) {
+	if had.Site != name.Site || !allows(had.Role, name.Role) || command.NameOfID(had.Node) != command.NameOfID(name.Node) {
 		return had, fmt.Errorf("the certificate of %s cannot be used to request a certificate for %s", had, name)
 	}
 	return had, admission.CheckNode(had.Credential(), EnrollmentOf(cs.PeerCertificates[0]))
-}
-
-// nameOfID returns the node name in a node ID, which is the part before the last hyphen.
-func nameOfID(id string) string {
-	if i := strings.LastIndexByte(id, '-'); i > 0 {
-		return id[:i]
-	}
-	return id
 }
