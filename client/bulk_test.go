@@ -193,14 +193,21 @@ func TestImport_ReportsUnacknowledgedRecordsWhenInterrupted(t *testing.T) {
 
 func TestImport_GivesUpWithoutProgress(t *testing.T) {
 	c := connect(t, serve(t, reject(500, "no_leader", "No cluster leader")))
-	begin := time.Now()
-	got, err := c.Import(t.Context(), numbered(3), ImportOptions{Patience: 300 * time.Millisecond})
-	if !errors.Is(err, command.ErrNoLeader) || got.Records != 0 || got.Retries == 0 {
-		t.Errorf("%+v %v", got, err)
+	// On a busy host, the first attempt alone may use up a short timeout.
+	for _, patience := range []time.Duration{300 * time.Millisecond, 10 * time.Second} {
+		begin := time.Now()
+		got, err := c.Import(t.Context(), numbered(3), ImportOptions{Patience: patience})
+		if !errors.Is(err, command.ErrNoLeader) || got.Records != 0 {
+			t.Errorf("%+v %v", got, err)
+		}
+		if took := time.Since(begin); took < patience {
+			t.Errorf("gave up after %v", took)
+		}
+		if got.Retries > 0 {
+			return
+		}
 	}
-	if took := time.Since(begin); took < 300*time.Millisecond {
-		t.Errorf("gave up after %v", took)
-	}
+	t.Error("the import was not retried")
 }
 
 func TestImport_WritesRecordsBeforeAnInvalidOne(t *testing.T) {

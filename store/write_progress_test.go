@@ -2,8 +2,8 @@ package store
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -14,39 +14,17 @@ import (
 // hanging disk as long as it makes progress.
 func TestFlush_ReportsProgressToDiskMonitor(t *testing.T) {
 	watched := disk.New(t.TempDir(), hclog.NewNullLogger(), nil)
+	watched.Space = func(string) (uint64, error) { return 1 << 40, nil } // little space would shrink transactions
+	var most atomic.Int64                                                // the most progress reports within one transaction
+	watched.Stepped = func(steps int) { most.Store(max(most.Load(), int64(steps))) }
 	s := openTestState(t, StateConfig{Disk: watched})
-	stop := make(chan struct{})
-	most := make(chan int)
-	go func() { // counts the progress reports within one transaction
-		steps, best, before := 0, 0, time.Duration(0)
-		for {
-			select {
-			case <-stop:
-				most <- best
-				return
-			default:
-			}
-			v := watched.Look()
-			switch {
-			case v.Call == "":
-				steps = 0
-			case v.Stalled < before || steps == 0: // each report restarts the stall timer
-				steps++
-			}
-			before = v.Stalled
-			best = max(best, steps)
+	inOneEntry(t, s, func(b *Batch) {
+		for k := range flushChanges - 1 { // fits into one transaction
+			setKey(t, b, fmt.Sprintf("k/%04d", k), "v")
 		}
-	}()
-	for range 20 {
-		inOneEntry(t, s, func(b *Batch) {
-			for k := range flushChanges - 1 { // fits into one transaction
-				setKey(t, b, fmt.Sprintf("k/%04d", k), "v")
-			}
-		})
-		mustFlush(t, s)
-	}
-	close(stop)
-	if n := <-most; n < 4 {
-		t.Errorf("a transaction of %d changes was seen to take %d steps", flushChanges, n)
+	})
+	mustFlush(t, s)
+	if n := most.Load(); n < 2*flushChanges/flushStep { // both the history and the keys are written in steps
+		t.Errorf("a transaction of %d changes took %d steps", flushChanges, n)
 	}
 }

@@ -91,6 +91,9 @@ type Disk struct {
 	done chan struct{}      // closed when the background checks have stopped
 	// Space returns the free bytes on the volume of path. Tests replace it.
 	Space func(path string) (uint64, error)
+	// Stepped, if set, is called after each step of an operation that began with BeginSteps, with
+	// the number of its steps so far. Tests set it.
+	Stepped func(steps int)
 }
 
 // space is one measurement of the free space.
@@ -214,7 +217,14 @@ func (d *Disk) BeginSteps(what string, factor int) (step, end func()) {
 		return func() {}, func() {}
 	}
 	c := d.calls.begin(what, factor)
-	return func() { d.calls.renew(c) }, func() { d.calls.end(c) }
+	steps := 0
+	step = func() {
+		d.calls.renew(c)
+		if steps++; d.Stepped != nil {
+			d.Stepped(steps)
+		}
+	}
+	return step, func() { d.calls.end(c) }
 }
 
 // Large operations are allowed more time. For every stallBytes that an operation writes, it may
