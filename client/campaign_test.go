@@ -31,15 +31,11 @@ func TestCampaign_ReleasesALockWonAsItIsCanceled(t *testing.T) {
 		switch {
 		case r.URL.Path == "/v1/session/create":
 			_, _ = io.WriteString(w, `{"ID":"s"}`)
-		case r.URL.Path == "/v1/txn":
-			_, _ = io.WriteString(w, `{"Results":[]}`)
-		case r.Method == http.MethodPut:
-			destroyed.Store(destroyed.Load() || r.URL.Path == "/v1/session/destroy/s")
+		case r.URL.Path == "/v1/lock/k":
+			ctx.canceled.Store(true)
+			destroyed.Store(r.Method == http.MethodDelete)
 			_, _ = io.WriteString(w, "true")
 		default:
-			if r.URL.Query().Has("consistent") { // the read that confirms the lock
-				ctx.canceled.Store(true)
-			}
 			_, _ = io.WriteString(w, `[{"Key":"k","Session":"s"}]`)
 		}
 	}))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -34,7 +33,7 @@ type LockOptions struct {
 }
 
 // ErrLockHeld is returned by [Client.Lock] if LockOptions.Try is set and another session holds the
-// lock, or the lock delay of the previous holder has not passed.
+// lock or is queued for it, or the lock delay of the previous holder has not passed.
 var ErrLockHeld = errors.New("lock is held by another session")
 
 // Lock is a distributed lock that was acquired with [Client.Lock]. Key is the locked key, and
@@ -52,7 +51,8 @@ type Lock struct {
 	// highest that it has seen.
 	Fence uint64
 
-	index      uint64 // the key's LockIndex
+	index      uint64 // the key's LockIndex, or 0 until it has been read
+	queued     bool   // the session uses the lock's queue
 	c          *Client
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
@@ -82,8 +82,11 @@ func isTemporary(err error) bool {
 }
 
 // Lock acquires the lock on key, and creates the key if it does not exist. It blocks until it has
-// the lock or ctx is done. If o.Try is set, it returns [ErrLockHeld] instead of waiting. Waiting
-// clients are not queued, and acquire the lock in no particular order.
+// the lock or ctx is done. If o.Try is set, it returns [ErrLockHeld] instead of waiting.
+//
+// Waiting clients acquire the lock in the order in which their requests reach the cluster's leader,
+// and a release wakes only the next one. This requires protocol version 6 on all members, and on
+// the edge that the client uses. Otherwise the lock still works, but in no particular order.
 //
 // Lock creates a session and renews it in the background. ctx applies only to the acquisition:
 // canceling it later does not release the lock. The caller must call [Lock.Unlock].
@@ -93,16 +96,25 @@ func isTemporary(err error) bool {
 // after they have failed for the TTL.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	o.TTL = cmp.Or(o.TTL, 15*time.Second)
-	// An edge may forward writes of a key that it does not hold. The acquisition reports all other errors.
-	if _, _, err := c.Get(ctx, key, Stale()); errors.Is(err, command.ErrOutsideSubset) {
+	l, err := c.lockWithNewSession(ctx, key, o, true)
+	if errors.Is(err, errQueueWithdrawn) {
+		l, err = c.lockWithNewSession(ctx, key, o, false)
+	}
+	if errors.Is(err, command.ErrOutsideSubset) {
 		return nil, fmt.Errorf("cannot lock a key that cannot be monitored: %w", err)
 	}
+	return l, err
+}
+
+// lockWithNewSession creates a session and acquires the lock with it. If queued is set, it uses the
+// lock's queue unless the server has none.
+func (c *Client) lockWithNewSession(ctx context.Context, key string, o LockOptions, queued bool) (*Lock, error) {
 	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
 	id, _, err := c.CreateSession(ctx, s)
 	if err != nil {
 		return nil, fmt.Errorf("create a session: %w", err)
 	}
-	l := &Lock{Key: key, Session: id, c: c}
+	l := &Lock{Key: key, Session: id, c: c, queued: queued}
 	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	l.background.Go(func() {
 		if err := c.renewPeriodically(l.ctx, id, o.TTL); err != nil {
@@ -117,100 +129,20 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 	return l, nil
 }
 
-// acquire blocks until the session holds the lock.
-func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
-	for {
-		ok, err := l.tryAcquire(ctx, o.Value)
-		if err != nil && (!isTemporary(err) || ctx.Err() != nil) {
-			return err
-		}
-		// Read the key back to learn whether the session holds the lock, and at which revision.
-		// This also works if the response to the write was lost.
-		rec, meta, rerr := l.c.Get(ctx, l.Key, Consistent())
-		switch {
-		case rerr == nil && rec.Session == l.Session:
-			l.Fence, l.index = meta.Applied, rec.LockIndex
-			return nil
-		case rerr != nil && !errors.Is(rerr, command.ErrKeyNotFound) && (!isTemporary(rerr) || ctx.Err() != nil):
-			return rerr
-		case o.Try && err == nil && !ok:
-			return ErrLockHeld
-		}
-		if err := l.await(ctx, rec, meta, rerr); err != nil {
-			return err
-		}
-	}
-}
-
-// tryAcquire makes one attempt to acquire the lock, and reports whether it succeeded.
-func (l *Lock) tryAcquire(ctx context.Context, value []byte) (bool, error) {
-	if value != nil {
-		ok, _, err := l.c.Put(ctx, l.Key, value, Acquire(l.Session))
-		return ok, err
-	}
-	ok, err := l.applyKeepingValue(ctx, command.VerbLock, "")
-	if hasCode(err, codeTooLarge) {
-		return false, &Error{
-			Code:    codeTooLarge,
-			Message: fmt.Sprintf("the value of key %s is too large to preserve while the key is locked", l.Key),
-			Hint:    "lock a separate key, such as " + l.Key + "/.lock",
-		}
-	}
-	return ok, err
-}
-
-// applyKeepingValue locks or unlocks the key, depending on verb, without changing the key's value
-// and flags. It returns false unless the key's current session equals holder. Locking and unlocking
-// both overwrite the value and flags, so applyKeepingValue reads them first and retries if the key
-// changes in between.
-func (l *Lock) applyKeepingValue(ctx context.Context, verb command.Verb, holder string) (bool, error) {
-	for {
-		rec, _, err := l.c.Get(ctx, l.Key, Consistent())
-		missing := errors.Is(err, command.ErrKeyNotFound)
-		if err != nil && !missing || rec.Session != holder {
-			return false, err
-		}
-		same := TxnOp{Verb: command.VerbCheckIndex, Key: l.Key, Index: rec.ModifyRevision}
-		if missing {
-			same = TxnOp{Verb: command.VerbCheckNotExists, Key: l.Key}
-		}
-		res, _, err := l.c.Txn(ctx, []TxnOp{same, {Verb: verb, Key: l.Key, Value: rec.Value, Flags: rec.Flags, Session: l.Session}}, Once())
-		if err != nil || res.OK {
-			return res.OK, err
-		}
-		switch failed := res.Errors[0]; {
-		case failed.OpIndex == 0: // The key has changed since it was read.
-		case strings.HasPrefix(failed.What, command.ErrInvalidSession.Message):
-			return false, command.ErrInvalidSession
-		default:
-			return false, nil
-		}
-	}
-}
-
-// await blocks until the lock may be available. If the key has a holder, it waits for the key to
-// change. Otherwise it sleeps briefly, because the end of a lock delay does not change the key.
-func (l *Lock) await(ctx context.Context, rec command.Record, meta Meta, rerr error) error {
-	if l.ctx.Err() != nil {
-		return context.Cause(l.ctx)
-	}
-	if rerr == nil && rec.Session != "" {
-		if _, _, err := l.c.Get(ctx, l.Key, Consistent(), Block(meta.Index, 10*time.Second), l.forSession); err == nil || ctx.Err() == nil {
-			return nil
-		}
-	}
-	retry.Sleep(ctx, 500*time.Millisecond)
-	return context.Cause(ctx)
-}
-
 // forSession is a ReadOption that identifies the waiting session to the node, which reports it in
 // the list of locks.
 func (l *Lock) forSession(o *readOptions) { o.query.Set("session", l.Session) }
+
+// monitorDelay is how long a lock is held before its key is monitored. A shorter hold costs no reads.
+const monitorDelay = 10 * time.Millisecond
 
 // watch cancels the lock's context when the session no longer holds the key, or when that can no
 // longer be verified. Renewals prove nothing about the key, because it can be released or deleted
 // while the session lives.
 func (l *Lock) watch(ttl time.Duration) {
+	if !retry.Sleep(l.ctx, monitorDelay) {
+		return
+	}
 	var index uint64
 	for {
 		rec, meta, err := l.c.Get(l.ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession)
@@ -220,8 +152,8 @@ func (l *Lock) watch(ttl time.Duration) {
 		switch {
 		case l.ctx.Err() != nil:
 			return
-		case err == nil && rec.Session == l.Session && rec.LockIndex == l.index:
-			index = meta.Index
+		case err == nil && rec.Session == l.Session && (l.index == 0 || rec.LockIndex == l.index):
+			index, l.index = meta.Index, rec.LockIndex
 		case err == nil, errors.Is(err, command.ErrKeyNotFound):
 			l.cancel(ErrLockLost)
 			return
@@ -274,26 +206,43 @@ func (l *Lock) Unlock(ctx context.Context) error {
 }
 
 func (l *Lock) unlock(ctx context.Context) error {
-	lost := context.Cause(l.ctx)
-	// Release the key first, because destroying a session that holds a key starts the lock delay.
-	var err error
-	if lost == nil {
-		if _, err = l.applyKeepingValue(ctx, command.VerbUnlock, l.Session); errors.Is(err, command.ErrKeyNotFound) || hasCode(err, codeTooLarge) {
-			err = nil // Destroying the session releases the key.
+	l.stop()
+	if lost := context.Cause(l.ctx); errors.Is(lost, ErrLockLost) {
+		// The session may still hold the key. Destroying it starts the lock delay.
+		_, _ = l.c.DestroySession(ctx, l.Session) // If this fails, the session expires after its TTL.
+		return lost
+	}
+	if l.queued {
+		// After an error, the steps below finish the job, whether or not the request took effect.
+		if held, err := l.leaveQueue(ctx); err == nil && held {
+			return nil
+		} else if err == nil {
+			return ErrLockLost
 		}
 	}
-	l.cancel(nil)
-	l.background.Wait()
+	// Release the key first, because destroying a session that holds a key starts the lock delay.
+	err := l.releaseUnqueued(ctx)
 	_, destroyErr := l.c.DestroySession(ctx, l.Session)
-	return cmp.Or(lost, err, destroyErr)
+	return cmp.Or(err, destroyErr)
 }
 
-// abandon stops renewing and destroys the session of a lock that could not be acquired.
-func (l *Lock) abandon() error {
+// stop cancels the lock's context, and waits until renewals and monitoring have ended.
+func (l *Lock) stop() {
 	l.cancel(nil)
 	l.background.Wait()
+}
+
+// abandon stops renewing and destroys the session of a lock that could not be acquired. If the
+// session's turn has just come, the lock passes to the next waiter without a lock delay.
+func (l *Lock) abandon() error {
+	l.stop()
 	ctx, cancel := context.WithTimeout(context.Background(), l.c.timeout)
 	defer cancel()
+	if l.queued {
+		if _, err := l.leaveQueue(ctx); err == nil {
+			return nil
+		}
+	}
 	_, err := l.c.DestroySession(ctx, l.Session)
 	return err
 }

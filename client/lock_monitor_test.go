@@ -35,6 +35,9 @@ func (u *unreadableLock) RoundTrip(r *http.Request) (*http.Response, error) {
 		io.WriteString(w, `{"ID":"s"}`)
 	case strings.HasPrefix(r.URL.Path, "/v1/session/renew/"):
 		io.WriteString(w, `[{"ID":"s"}]`)
+	case r.URL.Path == "/v1/lock/k": // these nodes have no lock queues
+		w.WriteHeader(http.StatusNotFound)
+		io.WriteString(w, `{"error":"unknown_path","message":"Invalid path"}`)
 	case r.Method != http.MethodGet:
 		if r.URL.Path == "/v1/kv/k" {
 			u.writes.Add(1)

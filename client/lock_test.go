@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"testing"
 	"time"
 
@@ -120,8 +119,6 @@ func TestLock_PreservesValueAndFlags(t *testing.T) {
 	if _, _, err := c.Put(ctx, key, make([]byte, 450_000), client.Flags(9)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Lock(ctx, key, client.LockOptions{}); err == nil || !strings.Contains(err.Error(), "too large to preserve") {
-		t.Errorf("a large value: %v", err)
-	}
+	fence(t, c, key)
 	holds("after that", string(make([]byte, 450_000)))
 }

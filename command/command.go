@@ -6,7 +6,10 @@ package command
 //
 // The level of a cluster is the lowest level of its members. The cluster rejects a joining node
 // with a lower level, and no node proposes a command that needs a higher one.
-const Level = 5
+const Level = 6
+
+// LevelQueues is the lowest command level that supports the queues of locks.
+const LevelQueues = 6
 
 // LevelEdges is the lowest command level that supports edges and the subsets of sites.
 const LevelEdges = 5
@@ -64,6 +67,10 @@ const (
 	KindSettings  Kind = 17
 	KindTransfer  Kind = 18
 	KindMirrorSet Kind = 19
+	// KindLock and the following kinds were added in command level 6.
+	KindLock         Kind = 20
+	KindUnlock       Kind = 21
+	KindAdvanceLocks Kind = 22
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all
@@ -206,6 +213,9 @@ func (*Restore) Kind() Kind      { return KindRestore }
 type Result struct {
 	// OK is false if the command's condition did not hold.
 	OK bool
+	// Queued is true if a Lock command has added its session to the queue. It is false if the session
+	// was already waiting.
+	Queued bool
 	// Revision is the revision that the command created. If the command changed nothing, it is the
 	// revision at which the command was evaluated.
 	Revision uint64

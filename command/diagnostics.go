@@ -1,7 +1,7 @@
 package command
 
-// Waiter is a client that waits for a lock. Locks have no queue. Nodes infer the waiters from the
-// requests that they receive, and use them for display only.
+// Waiter is a client that waits for a lock. Nodes infer the waiters from the requests that they
+// receive, and use them for display only. The queue of a lock is separate; see [Lock].
 type Waiter struct {
 	// Session is empty if the client watches the key without naming a session.
 	Session string `json:",omitempty"`

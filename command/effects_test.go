@@ -31,19 +31,21 @@ func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
 		}
 	}
 	apply(1, seed)
+	apply(2, &command.SessionCreate{Session: command.Session{ID: "s"}})
+	if u, ok := c.(*command.Unlock); ok {
+		apply(3, &command.Lock{Key: u.Key, Session: u.Session})
+	}
 	seeded := state.Revision()
-	apply(2, c)
+	apply(4, c)
 
 	view, err := state.View()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer view.Close()
-	err = view.ChangesAfter("", command.Position{}, view.Revision(), func(change command.Change) bool {
-		if change.At.Revision > seeded {
-			change.Record.Key = strings.Clone(change.Record.Key)
-			changes = append(changes, change)
-		}
+	err = view.ChangesAfter("", command.EndOf(seeded), view.Revision(), func(change command.Change) bool {
+		change.Record.Key = strings.Clone(change.Record.Key)
+		changes = append(changes, change)
 		return true
 	})
 	if err != nil {

@@ -219,6 +219,12 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		v := &MirrorSet{}
 		body.json(v)
 		c = v
+	case KindLock:
+		c = &Lock{Keep: body.Byte() == 1, Wait: body.Byte() == 1, Key: body.string(), Session: body.string(), Value: body.Bytes()}
+	case KindUnlock:
+		c = &Unlock{Key: body.string(), Session: body.string()}
+	case KindAdvanceLocks:
+		c = &AdvanceLocks{}
 	case KindStage:
 		c = &Stage{Piece: body.Uvarint(), ID: body.string(), Data: body.Bytes()}
 	case KindRestore:
@@ -305,7 +311,8 @@ const (
 	resultErr = 1 << 2
 	// resultEntry means that the encoded result ends with the index and term of the log entry.
 	// Older versions do not read these trailing bytes.
-	resultEntry = 1 << 3
+	resultEntry  = 1 << 3
+	resultQueued = 1 << 4
 )
 
 // AppendResult encodes a result for the node that forwarded the command.
@@ -313,6 +320,9 @@ func AppendResult(b []byte, r Result) []byte {
 	has := byte(0)
 	if r.OK {
 		has |= resultOK
+	}
+	if r.Queued {
+		has |= resultQueued
 	}
 	if r.Txn != nil {
 		has |= resultTxn
@@ -341,7 +351,7 @@ func AppendResult(b []byte, r Result) []byte {
 func DecodeResult(b []byte) (Result, error) {
 	r := fieldsOf(b)
 	has := r.Byte()
-	res := Result{OK: has&resultOK != 0, Revision: r.Uvarint()}
+	res := Result{OK: has&resultOK != 0, Queued: has&resultQueued != 0, Revision: r.Uvarint()}
 	if has&resultTxn != 0 {
 		res.Txn = r.txnResult()
 	}

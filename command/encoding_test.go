@@ -34,6 +34,10 @@ var everyCommand = []Command{
 		NodeChecks: []string{"serfHealth"}, ServiceChecks: json.RawMessage(`[{"ID":"c"}]`),
 	}},
 	&SessionDestroy{ID: "s"},
+	&Lock{Key: "a", Session: "s", Value: []byte("v"), Wait: true},
+	&Lock{Key: "a", Session: "s", Value: []byte{}, Keep: true},
+	&Unlock{Key: "a", Session: "s"},
+	&AdvanceLocks{},
 	&Txn{Ops: []TxnOp{}},
 	&Txn{Ops: everyOp},
 	&Txn{Ops: []TxnOp{{Verb: VerbSet, Key: "a", Value: []byte("v")}, {Verb: VerbDeleteTree, Key: "b/", Value: []byte{}}}},
@@ -64,6 +68,7 @@ var everyOp = func() (ops []TxnOp) {
 var everyResult = []Result{
 	{},
 	{OK: true, Revision: 1 << 63},
+	{Queued: true, Revision: 2},
 	{Err: ErrInvalidSession.With("%q", "x"), Revision: 3},
 	{OK: true, Revision: 9, Txn: &TxnResult{}},
 	{OK: true, Revision: 9, Txn: &TxnResult{Records: []Record{

@@ -83,6 +83,14 @@ func (c *Transfer) op(i int) (TxnOp, bool) {
 	return TxnOp{Verb: VerbSet, Key: w.Key, Value: w.Value, Flags: w.Flags}, true
 }
 
+func (c *Lock) op(i int) (TxnOp, bool) {
+	return TxnOp{Verb: VerbLock, Key: c.Key, Value: c.Value, Session: c.Session}, i == 0
+}
+
+func (c *Unlock) op(i int) (TxnOp, bool) {
+	return TxnOp{Verb: VerbUnlock, Key: c.Key, Session: c.Session}, i == 0
+}
+
 func (c *Once) op(i int) (TxnOp, bool) { return c.Command.op(i) }
 
 // These commands name no user keys.
@@ -97,6 +105,7 @@ func (*SessionDestroy) op(int) (TxnOp, bool) { return TxnOp{}, false }
 func (*SettingPut) op(int) (TxnOp, bool)     { return TxnOp{}, false }
 func (*SettingsChange) op(int) (TxnOp, bool) { return TxnOp{}, false }
 func (*MirrorSet) op(int) (TxnOp, bool)      { return TxnOp{}, false }
+func (*AdvanceLocks) op(int) (TxnOp, bool)   { return TxnOp{}, false }
 func (*Stage) op(int) (TxnOp, bool)          { return TxnOp{}, false }
 func (*Restore) op(int) (TxnOp, bool)        { return TxnOp{}, false }
 
@@ -144,6 +153,14 @@ func (c *Transfer) withRoot(root string) Command {
 	return &full
 }
 
+func (c *Lock) withRoot(root string) Command {
+	full := *c
+	full.Key = root + c.Key
+	return &full
+}
+
+func (c *Unlock) withRoot(root string) Command { return &Unlock{Key: root + c.Key, Session: c.Session} }
+
 func (c *MirrorSet) withRoot(root string) Command {
 	full := *c
 	full.Mirror.Prefix = root + c.Mirror.Prefix
@@ -172,5 +189,6 @@ func (c *Compact) withRoot(string) Command        { return c }
 func (c *SessionDestroy) withRoot(string) Command { return c }
 func (c *SettingPut) withRoot(string) Command     { return c }
 func (c *SettingsChange) withRoot(string) Command { return c }
+func (c *AdvanceLocks) withRoot(string) Command   { return c }
 func (c *Stage) withRoot(string) Command          { return c }
 func (c *Restore) withRoot(string) Command        { return c }

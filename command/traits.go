@@ -127,6 +127,18 @@ func (c *SessionDestroy) traits() Traits {
 	return Traits{Right: RightEndSession, Growth: GrowsNothing, FromLearner: true, EndsSession: c.ID}
 }
 
+func (*Lock) traits() Traits {
+	return Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Level: LevelQueues}
+}
+
+func (c *Unlock) traits() Traits {
+	return Traits{Right: RightEndSession, Growth: GrowsData, FromLearner: true, Level: LevelQueues, EndsSession: c.Session}
+}
+
+func (*AdvanceLocks) traits() Traits {
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelQueues}
+}
+
 // traits describes a MirrorSet. A learner may not set up a mirror that forwards writes, because
 // such a mirror decides where the tokens of clients are sent.
 func (c *MirrorSet) traits() Traits {

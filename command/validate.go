@@ -43,6 +43,9 @@ func (*PutMany) validate() error        { return nil }
 func (*Txn) validate() error            { return nil }
 func (*Compact) validate() error        { return nil }
 func (*SessionDestroy) validate() error { return nil }
+func (*AdvanceLocks) validate() error   { return nil }
+func (c *Lock) validate() error         { return validName("session id", c.Session) }
+func (c *Unlock) validate() error       { return validName("session id", c.Session) }
 func (c *SettingPut) validate() error   { return validName("setting", c.Name) }
 func (c *Stage) validate() error        { return validName("archive id", c.ID) }
 func (c *Restore) validate() error      { return validName("archive id", c.ID) }

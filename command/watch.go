@@ -3,7 +3,7 @@ package command
 // Target identifies the data whose change a blocking query waits for.
 type Target struct {
 	Kind TargetKind
-	Key  string // the key for TargetKey, or the prefix for TargetPrefix
+	Key  string // the key for TargetKey, the prefix for TargetPrefix, or the session's ID for TargetHolder
 }
 
 // TargetKind is the kind of data that a Target refers to.
@@ -11,9 +11,11 @@ type TargetKind uint8
 
 // The kinds of targets.
 const (
-	TargetKey      TargetKind = iota // one key
-	TargetPrefix                     // all keys that start with Key, which may be empty
-	TargetSessions                   // the creation and destruction of sessions
-	TargetMembers                    // the members and the cluster's identity
-	TargetSettings                   // the cluster's settings, including ACL tokens
+	TargetKey           TargetKind = iota // one key
+	TargetPrefix                          // all keys that start with Key, which may be empty
+	TargetSessions                        // the creation and destruction of sessions
+	TargetMembers                         // the members and the cluster's identity
+	TargetSettings                        // the cluster's settings, including ACL tokens
+	TargetHolder                          // the keys that one session holds after the change, and the end of that session
+	TargetLockDeadlines                   // the deadlines of the queues of locks
 )

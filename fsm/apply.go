@@ -8,9 +8,10 @@ import (
 // applyAndStep applies one command to the batch, closes its revision, and returns its result. It
 // returns an error only if the store fails. A rejection of the command is in the result.
 //
-// A command that changes something creates exactly one revision (transferMirrored is the only
-// exception). A command that changes nothing creates none, and its result holds the revision at
-// which it was evaluated. The collector receives the records that a transaction returns.
+// A command that changes something creates exactly one revision (transferMirrored and the
+// handover of a lock are the exceptions). A command that changes nothing creates none, and its
+// result holds the revision at which it was evaluated. The collector receives the records that a
+// transaction returns.
 func applyAndStep(b *store.Batch, c command.Command, a *collector) (command.Result, error) {
 	res, err := applyCommand(b, c, a)
 	if err != nil {
@@ -67,6 +68,12 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		err = createSession(b, &c.Session)
 	case *command.SessionDestroy:
 		err = destroySession(b, c.ID)
+	case *command.Lock:
+		res, err = lock(b, c)
+	case *command.Unlock:
+		res, err = unlock(b, c)
+	case *command.AdvanceLocks:
+		err = advanceLocks(b)
 	case *command.Txn:
 		res, err = txn(b, c, a)
 	case *command.Once:

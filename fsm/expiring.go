@@ -52,6 +52,15 @@ func getExpiring(b *store.Batch, space, name string) (value []byte, ok bool, err
 	return rec.Value[8:], true, nil
 }
 
+// timeLeft returns the time until an item expires, or 0 if it has expired or does not exist.
+func timeLeft(b *store.Batch, space, name string) (time.Duration, error) {
+	rec, ok, err := b.Get(store.KeptName(space, name))
+	if err != nil || !ok {
+		return 0, err
+	}
+	return time.Duration(max(binary.BigEndian.Uint64(rec.Value), now(b)) - now(b)), nil
+}
+
 // deleteExpiring deletes the item with the given name, whether or not it has expired.
 func deleteExpiring(b *store.Batch, space, name string) error {
 	rec, ok, err := b.Get(store.KeptName(space, name))

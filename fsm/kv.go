@@ -46,10 +46,11 @@ func erase(b *store.Batch, key string) error {
 		return err
 	}
 	b.Delete(key)
-	if session != "" {
-		b.Delete(lockIndexKey(session, key))
+	if session == "" {
+		return nil
 	}
-	return nil
+	b.Delete(lockIndexKey(session, key))
+	return holderChanged(b, key)
 }
 
 // removeTree deletes all keys that start with prefix, even if they are locked.
@@ -60,7 +61,7 @@ func removeTree(b *store.Batch, prefix string) error { return eraseRange(b, pref
 func eraseRange(b *store.Batch, prefix, after, before string) error {
 	return b.DeleteRange(prefix, after, before, func(key, session string) error {
 		b.Delete(lockIndexKey(session, key))
-		return nil
+		return holderChanged(b, key)
 	})
 }
 

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"time"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -30,9 +32,7 @@ func createSession(b *store.Batch, s *command.Session) error {
 	return nil
 }
 
-// destroySession deletes a session and releases or deletes its keys. The former holder may not have
-// noticed yet that it has lost its locks, so no other session can acquire them until the lock-delay
-// has passed.
+// destroySession deletes a session, releases or deletes its keys, and removes it from all queues.
 func destroySession(b *store.Batch, id string) error {
 	s, ok, err := b.Session(id)
 	if err != nil || !ok {
@@ -43,31 +43,45 @@ func destroySession(b *store.Batch, id string) error {
 		return err
 	}
 	for _, h := range holds {
-		key := h[len(lockIndexKey(id, "")):]
-		if s.Behavior == command.BehaviorDelete {
-			err = erase(b, key)
-		} else {
-			err = releaseLock(b, key)
-			b.Delete(h)
-		}
-		if err != nil {
+		if err := revokeLock(b, h[len(lockIndexKey(id, "")):], &s); err != nil {
 			return err
 		}
-		if s.LockDelay > 0 {
-			if err := putExpiring(b, store.SpaceDelays, key, s.LockDelay, nil); err != nil {
-				return err
-			}
-		}
+	}
+	if err := leaveQueues(b, id); err != nil {
+		return err
 	}
 	b.Delete(store.SpaceSessions + id)
 	return deleteExpired(b, store.SpaceDelays, delaysPurged+len(holds))
+}
+
+// revokeLock takes the lock on key from a session that is being destroyed. The session's client may
+// not have noticed yet, so no other session can acquire the lock until the lock-delay has passed.
+// There is no delay if the client was never told that it holds the lock.
+func revokeLock(b *store.Batch, key string, s *command.Session) error {
+	unclaimed, err := isUnclaimed(b, key)
+	if err != nil {
+		return err
+	}
+	if s.Behavior == command.BehaviorDelete {
+		err = erase(b, key)
+	} else if err = releaseLock(b, key, s.ID); err == nil {
+		err = holderChanged(b, key)
+	}
+	if err != nil || unclaimed || s.LockDelay <= 0 {
+		return err
+	}
+	return putExpiring(b, store.SpaceDelays, key, s.LockDelay, nil)
 }
 
 func acquire(b *store.Batch, c *command.Put) (command.Result, error) {
 	if ok, err := hasSession(b, c.Session); err != nil || !ok {
 		return command.Result{Err: command.ErrInvalidSession.With("%q", c.Session)}, err
 	}
-	return applyAsTxn(b, command.VerbLock, c)
+	res, err := applyAsTxn(b, command.VerbLock, c)
+	if err == nil && !res.OK {
+		err = noteMissed(b, c.Key)
+	}
+	return res, err
 }
 
 // applyAsTxn applies a put as a transaction with a single operation.
@@ -82,8 +96,13 @@ func applyAsTxn(b *store.Batch, verb command.Verb, c *command.Put) (command.Resu
 
 // inLockDelay reports whether key cannot be locked yet because its lock-delay has not passed.
 func inLockDelay(b *store.Batch, key string) (bool, error) {
-	_, ok, err := getExpiring(b, store.SpaceDelays, key)
-	return ok, err
+	left, err := lockDelayLeft(b, key)
+	return left > 0, err
+}
+
+// lockDelayLeft returns the rest of the lock-delay of key, or 0 if it has none.
+func lockDelayLeft(b *store.Batch, key string) (time.Duration, error) {
+	return timeLeft(b, store.SpaceDelays, key)
 }
 
 // putLocked stores rec and updates the lock index to match. The before argument is the session that
@@ -103,12 +122,13 @@ func putLocked(b *store.Batch, before string, rec *command.Record) error {
 	return deleteExpiring(b, store.SpaceDelays, rec.Key) // the lock-delay has expired
 }
 
-// releaseLock clears the session of a locked key, and leaves the rest of its record unchanged.
-func releaseLock(b *store.Batch, key string) error {
+// releaseLock takes the lock on key from its holder, and leaves the rest of the key's record unchanged.
+func releaseLock(b *store.Batch, key, holder string) error {
 	rec, _, err := b.Get(key)
 	if err == nil {
 		rec.Session = ""
 		b.Put(rec)
+		b.Delete(lockIndexKey(holder, key))
 	}
 	return err
 }

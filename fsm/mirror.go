@@ -68,10 +68,20 @@ func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 	return command.Result{OK: true}, b.SetMirrors(others)
 }
 
-// lockedKey returns a locked key in the scope, or an empty string if there is none.
+// lockedKey returns a key in the scope that is locked or has a queue, or an empty string if there is
+// none.
 func lockedKey(b *store.Batch, s command.Scope) (found string, err error) {
 	err = b.ScanKeys(store.SpaceHolds, func(name string) bool {
 		if _, key, _ := strings.Cut(name[len(store.SpaceHolds):], "/"); s.Contains(key) {
+			found = key
+		}
+		return found == ""
+	})
+	if err != nil || found != "" {
+		return found, err
+	}
+	err = b.ScanKeys(store.SpaceQueues+s.Prefix, func(name string) bool {
+		if key := name[len(store.SpaceQueues):]; s.Contains(key) {
 			found = key
 		}
 		return found == ""

@@ -48,7 +48,7 @@ func mayWrite(b *store.Batch, w *command.TransferWrite) (bool, error) {
 }
 
 // transferMirrored applies all writes of a mirror and advances its cursor, or does nothing if the
-// mirror or its cursor does not match. It is the only command that creates several revisions: one
+// mirror or its cursor does not match. It creates several revisions: one
 // for each revision of the source, so that history shows the same steps on both sides.
 func transferMirrored(b *store.Batch, c *command.Transfer) (command.Result, error) {
 	mirrors, err := b.Mirrors()

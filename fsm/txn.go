@@ -21,6 +21,11 @@ func txn(b *store.Batch, c *command.Txn, a *collector) (res command.Result, err 
 	})
 	if err != nil || len(res.Txn.Errors) > 0 {
 		a.stored = nil
+		for i := 0; err == nil && i < len(res.Txn.Errors); i++ {
+			if op := &c.Ops[res.Txn.Errors[i].Op]; op.Verb == command.VerbLock {
+				err = noteMissed(b, op.Key)
+			}
+		}
 		return res, err
 	}
 	res.OK, res.Txn.Records = true, a.records
@@ -164,6 +169,11 @@ func (d *draft) write(op *command.TxnOp) (recs []command.Record, what string, er
 		return nil, "", nil
 	}
 	rec, changed := updatedRecord(d.b, &old, exists, op.Key, op.Value, op.Flags)
+	if op.Verb == command.VerbLock {
+		if no, err := reservedForQueue(d.b, &rec); err != nil || no {
+			return nil, fmt.Sprintf("failed to lock key %q, lock is already held", op.Key), err
+		}
+	}
 	switch {
 	case op.Verb == command.VerbLock && rec.Session == "":
 		if no, err := inLockDelay(d.b, op.Key); err != nil || no {
@@ -257,6 +267,11 @@ func (d *draft) applyKey(key string) error {
 	}
 	if rec == nil {
 		return nil
+	}
+	if rec.Session != old.Session {
+		if err := holderChanged(d.b, key); err != nil {
+			return err
+		}
 	}
 	if err := putLocked(d.b, old.Session, rec); err != nil {
 		return err

@@ -41,6 +41,8 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/changes/*prefix": blockingRead + "from to limit ~stream init",
 	"POST /v1/syntax/yaml":    "",
 
+	"PUT /v1/lock/*key":           "",
+	"DELETE /v1/lock/*key":        "",
 	"PUT /v1/session/create":      waitingWrite + "Idempotency-Key",
 	"PUT /v1/session/destroy/*id": waitingWrite + "~Idempotency-Key",
 	"PUT /v1/session/renew/*id":   "~Idempotency-Key",
@@ -324,5 +326,5 @@ func TestPutBulk_WaitsForJournals(t *testing.T) {
 var paramsHarmless = paramsEverywhere | set(
 	paramStale, paramWait, paramRecurse, paramKeys, paramCount, paramRaw, paramQ, paramIn, paramMatch, paramSession,
 	paramStrict, paramID, paramAddress, paramSite, paramConfirm, paramForce, paramAccessor, paramPolicy, paramRole,
-	paramServiceName, paramAuthMethod, paramPartial, paramHeld, paramBehind,
+	paramServiceName, paramAuthMethod, paramPartial, paramHeld, paramBehind, paramKeep,
 )

@@ -73,6 +73,7 @@ const (
 	paramPartial
 	paramHeld
 	paramBehind
+	paramKeep
 	numParams
 )
 
@@ -140,6 +141,7 @@ var paramNames = [numParams]string{
 	paramPartial: "partial",
 	paramHeld:    "held",
 	paramBehind:  "behind",
+	paramKeep:    "keep",
 }
 
 // paramsByName finds a parameter by its name.

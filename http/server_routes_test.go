@@ -47,7 +47,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		enough, less = "read", "deny"
 	}
 	for rule, areas := range map[string][]string{
-		`key_prefix "" { policy = "?" } `:     {"kv", "search", "locks", "txn", "transfer", "bulk", "history", "changes", "internal"},
+		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "locks", "txn", "transfer", "bulk", "history", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
 		`operator = "?" `:                     {"operator", "jobs", "mirrors", "site-policies", "edges"},
@@ -61,6 +61,9 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	}
 	if right == "" {
 		t.Fatal("no rule is known for it")
+	}
+	if area == "lock" && method == "DELETE" { // it also destroys the session
+		right += `session_prefix "" { policy = "write" } `
 	}
 	return right, weak
 }
@@ -87,8 +90,11 @@ func tryTokens(t *testing.T, method, path string) {
 	target := strings.NewReplacer("{key}", "planted", "{prefix}", "", "{id}", id, "{name}", "n1").Replace(path)
 	area := strings.Split(path+"/", "/")[2]
 	query := "?token="
-	if area == "changes" {
+	switch area {
+	case "changes":
 		query = "?from=1&token="
+	case "lock":
+		query = "?session=" + id + "&token="
 	}
 	served := func(who, secret string, want bool) {
 		w := ask(t, s, method, target+query+secret, cmp.Or(body, "{}"))

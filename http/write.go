@@ -26,11 +26,7 @@ func (x *exchange) proposeAndReply(c command.Command, session string) error {
 		res.OK, err = true, x.forward(forOwner, err)
 	}
 	if err != nil {
-		if errors.Is(err, command.ErrInvalidSession) {
-			// Lock clients compare how this text begins.
-			err = reworded(command.ErrInvalidSession, command.ErrInvalidSession.Message+" "+strconv.Quote(session))
-		}
-		return err
+		return namingSession(err, session)
 	}
 	if !res.OK && x.q.has(paramAcquire) {
 		x.noteWaiter(x.pathKey(false), session)(waiterLinger)

@@ -24,7 +24,7 @@
 //	              authorizer       applies site policies and ACLs to forwarded requests
 //	              writeGate        applies the quota, the disk reserve and limits on large writes
 //	              writeTracer      records the spans of traced writes
-//	session*      sessions         renews and expires sessions, and lists lock waiters
+//	session*      sessions         renews and expires sessions, advances lock queues, and lists lock waiters
 //	restore*      restorer         restores snapshot files
 //	task_*        taskLeases       assigns background tasks to nodes
 //	              journalTracker   tracks how much each journal has stored

@@ -97,6 +97,7 @@ func (n *Node) Start() {
 		n.transfers.backfillLoop,
 		n.fence.run,
 		n.sessions.run,
+		n.sessions.runQueues,
 	} {
 		n.env.spawn(run)
 	}

@@ -67,6 +67,8 @@ type StateReader interface {
 	Marker() (index uint64, clean bool)
 	// Stamp returns the cluster time of the last applied entry.
 	Stamp() (command.Stamp, time.Time)
+	// NextLockDeadline returns the earliest cluster time at which the queue of a lock must advance.
+	NextLockDeadline() (at command.Stamp, ok bool, err error)
 	// LastCertified returns the time of the last call of Certify.
 	LastCertified() time.Time
 

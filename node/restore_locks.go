@@ -84,6 +84,10 @@ func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.R
 		return
 	}
 	for k, c := range e.Commands {
+		// An Unlock destroys its session even if its result is not OK.
+		if id := command.TraitsOf(c).EndsSession; id != "" && results[k].Err == nil && !o.restored {
+			o.sessions[id] = index
+		}
 		if !results[k].OK {
 			continue
 		}
@@ -93,9 +97,6 @@ func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.R
 			continue
 		}
 		o.observeAdmission(index, c)
-		if id := command.TraitsOf(c).EndsSession; id != "" {
-			o.sessions[id] = index
-		}
 		for op := range command.Ops(c) {
 			switch {
 			// The writes of a Transfer command are conditional, so its success does not prove that

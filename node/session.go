@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
-// sessions renews and expires sessions, and tracks the clients that wait for locks.
+// sessions renews and expires sessions, advances the queues of locks, and tracks the clients that
+// wait for locks.
 type sessions struct {
 	*env
 	state     StateReader
@@ -22,6 +23,7 @@ type sessions struct {
 	}
 	gate interface {
 		expireSession(term uint64, id string) error
+		submitOwn(c command.Command) error
 	}
 	authorizer interface {
 		authorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) error

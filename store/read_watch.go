@@ -30,12 +30,17 @@ func (s *State) wakeWatches(changes []*schema.Change) {
 				w.Target(command.Target{Kind: command.TargetMembers})
 			case strings.HasPrefix(key, SpaceSessions):
 				w.Target(command.Target{Kind: command.TargetSessions})
+				if c.Deleted {
+					w.Target(command.Target{Kind: command.TargetHolder, Key: key[len(SpaceSessions):]})
+				}
+			case strings.HasPrefix(key, SpaceDeadlines):
+				w.Target(command.Target{Kind: command.TargetLockDeadlines})
 			case strings.HasPrefix(key, SpaceSettings):
 				w.Target(command.Target{Kind: command.TargetSettings})
 			case strings.HasPrefix(key, SpaceStage):
 				w.Target(command.Target{Kind: command.TargetKey, Key: key})
 			case !isSystem(key):
-				w.Key(key)
+				w.Record(&c.Rec)
 			}
 		}
 	})

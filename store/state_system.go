@@ -161,17 +161,20 @@ func (s *State) Level() uint32 {
 }
 
 // LevelUsed returns the command level that the state's contents require. That is the level of the
-// first release unless the state has changes with an author, or a setting for which levelOfSetting
-// returns a higher level.
+// first release unless the cluster has used lock queues, or the state has changes with an author or
+// a setting for which levelOfSetting returns a higher level.
 func (s *State) LevelUsed() (uint32, error) {
 	// This fails to compile when command.Level is raised. Add the new level to levelOfSetting, or a
 	// member could be downgraded to a version that cannot read the state.
-	const _ = uint(command.LevelEdges - command.Level)
-	v, err := s.View()
+	const _ = uint(command.LevelQueues - command.Level)
+	v, err := s.view()
 	if err != nil {
 		return 0, err
 	}
 	defer v.Close()
+	if queues, err := v.exists(QueuesUsed); err != nil || queues {
+		return command.LevelQueues, err
+	}
 	used := uint32(firstReleaseLevel)
 	if s.current.Load().meta.Authored {
 		used = command.LevelTokens

@@ -184,13 +184,16 @@ func (w *writer) compact(m *meta, n int) {
 // wake wakes the watches on the keys and the entries that u has changed.
 func (u *Update) wake(w watch.Waker) {
 	for i := range u.Changes {
-		w.Key(u.Changes[i].Record.Key)
+		w.Record(&u.Changes[i].Record)
 	}
 	for _, e := range u.Catalog.Put {
 		wakeEntry(w, e.Name)
 	}
 	for _, name := range u.Catalog.Delete {
 		wakeEntry(w, name)
+		if id, ok := strings.CutPrefix(name, EntryOfSession); ok {
+			w.Target(command.Target{Kind: command.TargetHolder, Key: id})
+		}
 	}
 }
 

@@ -116,6 +116,14 @@ func (k Waker) Target(t command.Target) {
 	}
 }
 
+// Record wakes the watches that match a change of a user key. rec is its record after the change.
+func (k Waker) Record(rec *command.Record) {
+	k.Key(rec.Key)
+	if rec.Session != "" {
+		k.Target(command.Target{Kind: command.TargetHolder, Key: rec.Session})
+	}
+}
+
 // Key wakes the watches on key and on each of its prefixes.
 func (k Waker) Key(key string) {
 	k.Target(command.Target{Kind: command.TargetKey, Key: key})

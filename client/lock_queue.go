@@ -1,0 +1,87 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// queueWait is how long one request waits in the queue of a lock. The session keeps its place
+// between requests.
+const queueWait = 10 * time.Second
+
+// errQueueWithdrawn means that a session may be in a lock's queue, but the client has failed over to
+// a server that has no queues. That server would show the session as the holder before it has
+// claimed the lock, so the client must start again with a new session.
+var errQueueWithdrawn = errors.New("the server does not support lock queues")
+
+// acquire blocks until the session holds the lock.
+func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
+	for first := true; l.queued; first = false {
+		held, meta, err := l.awaitTurn(ctx, o)
+		switch {
+		case held:
+			l.Fence = meta.Index
+			return nil
+		case err == nil && o.Try:
+			return ErrLockHeld
+		case lacksQueues(err) && first:
+			l.queued = false
+		case lacksQueues(err):
+			return errQueueWithdrawn
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err != nil && !isTemporary(err):
+			return err
+		case l.ctx.Err() != nil:
+			return context.Cause(l.ctx)
+		case err != nil:
+			retry.Sleep(ctx, minRetryDelay)
+		}
+	}
+	return l.acquireUnqueued(ctx, o)
+}
+
+// awaitTurn sends one request for the lock, and reports whether the session holds it.
+func (l *Lock) awaitTurn(ctx context.Context, o LockOptions) (held bool, meta Meta, err error) {
+	r, err := l.queueRequest(http.MethodPut)
+	if err != nil {
+		return false, meta, err
+	}
+	if r.body = o.Value; o.Value == nil {
+		r.query.Set("keep", "")
+	}
+	if !o.Try {
+		r.query.Set("wait", queueWait.String())
+		r.wait = queueWait
+	}
+	return call[bool](ctx, l.c, r)
+}
+
+// leaveQueue releases the lock or leaves its queue, and destroys the session. It reports whether the
+// session held the lock.
+func (l *Lock) leaveQueue(ctx context.Context) (held bool, err error) {
+	r, err := l.queueRequest(http.MethodDelete)
+	if err != nil {
+		return false, err
+	}
+	return withoutMeta(call[bool](ctx, l.c, r))
+}
+
+// queueRequest returns a request to the lock's queue. It is marked as a write, so that a response
+// never hides an earlier attempt that may have taken effect.
+func (l *Lock) queueRequest(method string) (request, error) {
+	path, err := keyPath("/v1/lock/", "key", l.Key)
+	return request{method: method, path: path, query: param("session", l.Session), write: true}, err
+}
+
+// lacksQueues reports whether a request to a queue was rejected because the server, or a node to
+// which it forwarded the request, is too old.
+func lacksQueues(err error) bool {
+	apiErr, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
+	return ok && (apiErr.Status == http.StatusNotFound || errors.Is(err, command.ErrCommandLevel) || errors.Is(err, command.ErrInvalidCommand))
+}

@@ -1,0 +1,52 @@
+package command
+
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// LockFreshness is how long, in cluster time, a waiter is presumed to be alive after it has joined
+// the queue of a lock. A waiter whose turn comes within this time holds the lock at once. A waiter
+// whose turn comes later must claim the lock with another [Lock] command, or lose its turn.
+const LockFreshness = 2 * time.Second
+
+// Lock acquires the lock on Key for Session, in order of arrival. Result.OK reports whether the
+// session now holds the lock. Otherwise, if Wait is set, the session is in the lock's queue, and the
+// state machine makes it the holder of the key when its turn comes. Repeating the command keeps the
+// session's place, and claims the lock if its turn has come.
+type Lock struct {
+	Key     string
+	Session string
+	// Value is written to the key when the session becomes its holder, unless Keep is set.
+	Value []byte
+	Keep  bool
+	Wait  bool
+}
+
+// Unlock atomically releases the lock on Key without a lock-delay, passes it to the next waiter, and
+// destroys Session, which thereby leaves all queues. The key keeps its value and flags. Result.OK
+// reports whether the session held the lock. The session is destroyed in either case.
+type Unlock struct{ Key, Session string }
+
+// AdvanceLocks moves the queues of locks whose deadline has passed. The leader proposes it, because
+// the passage of time alone changes no node's state.
+type AdvanceLocks struct{}
+
+// Kind implements Command.
+func (*Lock) Kind() Kind         { return KindLock }
+func (*Unlock) Kind() Kind       { return KindUnlock }
+func (*AdvanceLocks) Kind() Kind { return KindAdvanceLocks }
+
+func (c *Lock) append(b []byte) []byte {
+	b = appendBool(appendBool(b, c.Keep), c.Wait)
+	b = bytesutil.AppendText(b, c.Key)
+	b = bytesutil.AppendText(b, c.Session)
+	return bytesutil.AppendText(b, c.Value)
+}
+
+func (c *Unlock) append(b []byte) []byte {
+	return bytesutil.AppendText(bytesutil.AppendText(b, c.Key), c.Session)
+}
+
+func (*AdvanceLocks) append(b []byte) []byte { return b }

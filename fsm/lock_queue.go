@@ -1,0 +1,288 @@
+package fsm
+
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// Sessions that use command.Lock wait in a replicated queue. When the lock is free, the state machine
+// makes the first waiter the holder of the key. The waiter sees that in the key's record, so even a
+// replica that has only the key, such as an edge, can wake exactly that waiter.
+//
+// A waiter may have died. One that has waited for command.LockFreshness must therefore claim the
+// lock. Until then it has not been told that it holds the lock, so the lock can pass to the next
+// waiter without a lock-delay.
+//
+// Consul's clients do not queue, and try to acquire a lock only after they have read it as free. A
+// busy queue therefore leaves the lock free for them at intervals. This is called an open turn.
+//
+// Only command.Unlock hands a lock over by itself. Any other change of the holder sets a deadline,
+// and the leader then proposes command.AdvanceLocks. A delete thus never recreates its own key.
+//
+// These durations and limits decide the outcome of commands, so changing one needs a new command level.
+const (
+	// claimTimeout is how long a waiter has to claim the lock.
+	claimTimeout = 5 * time.Second
+	// openInterval is how long a queue may pass the lock among its waiters between two open turns.
+	openInterval = time.Second
+	// shortOpenTurn is the usual length of an open turn. The turn lasts for longOpenTurn if a client
+	// outside the queue has failed to acquire the lock since the last one, for example because it is
+	// too far away for a short turn.
+	shortOpenTurn, longOpenTurn = 25 * time.Millisecond, time.Second
+	// maxAdvanced is the maximum number of queues that one command.AdvanceLocks moves.
+	maxAdvanced = 256
+)
+
+// consulLockFlags are the flags that Consul's lock clients require of a key. They refuse to lock a
+// key with other flags, so writing the value of a lock preserves these.
+const consulLockFlags = 0x2ddccbc058a50c18
+
+// lock applies a command.Lock.
+func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
+	if err := markQueuesUsed(b); err != nil {
+		return command.Result{}, err
+	}
+	if ok, err := hasSession(b, c.Session); err != nil || !ok {
+		return command.Result{Err: command.ErrInvalidSession.With("%q", c.Session)}, err
+	}
+	q, err := loadQueue(b, c.Key)
+	if err != nil {
+		return command.Result{}, err
+	}
+	holder, _, err := b.Holder(c.Key)
+	if err != nil {
+		return command.Result{}, err
+	}
+	if holder == c.Session {
+		q.claim(holder)
+		return command.Result{OK: true}, nil
+	}
+	if holder == "" {
+		_, waiting, err := q.first()
+		if err != nil {
+			return command.Result{}, err
+		}
+		delayed, err := inLockDelay(b, c.Key)
+		if err != nil {
+			return command.Result{}, err
+		}
+		if !waiting && !delayed {
+			q.delete()
+			return command.Result{OK: true}, setHolder(b, c)
+		}
+	}
+	if !c.Wait {
+		return command.Result{}, nil
+	}
+	added, err := q.add(c)
+	if err != nil || !added {
+		return command.Result{}, err
+	}
+	if holder == "" && q.phase == phaseHeld {
+		q.enter(phaseFree, 0)
+	}
+	q.save()
+	return command.Result{Queued: true}, nil
+}
+
+// unlock applies a command.Unlock. If it hands the lock over, it creates two revisions, so that
+// history shows the release and the acquisition, each with its own author.
+func unlock(b *store.Batch, c *command.Unlock) (command.Result, error) {
+	if err := markQueuesUsed(b); err != nil {
+		return command.Result{}, err
+	}
+	holder, _, err := b.Holder(c.Key)
+	if err != nil {
+		return command.Result{}, err
+	}
+	if holder != c.Session {
+		return command.Result{}, destroySession(b, c.Session)
+	}
+	if err := releaseLock(b, c.Key, holder); err != nil {
+		return command.Result{}, err
+	}
+	if err := destroySession(b, c.Session); err != nil {
+		return command.Result{}, err
+	}
+	q, err := loadQueue(b, c.Key)
+	if err == nil && q.exists() {
+		err = q.handOver()
+	}
+	return command.Result{OK: true}, err
+}
+
+// advanceLocks applies a command.AdvanceLocks.
+func advanceLocks(b *store.Batch) error {
+	var due []string
+	// Collect the keys first, because the batch must not change during its own scan.
+	err := b.ScanKeys(store.SpaceDeadlines, func(name string) bool {
+		at, key := store.ParseDeadline(name)
+		if uint64(at) > now(b) {
+			return false
+		}
+		due = append(due, key)
+		return len(due) < maxAdvanced
+	})
+	if err != nil {
+		return err
+	}
+	for _, key := range due {
+		q, err := loadQueue(b, key)
+		if err == nil {
+			err = q.advance()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// advance moves a queue whose deadline has passed.
+func (q *queue) advance() error {
+	holder, _, err := q.b.Holder(q.key)
+	switch {
+	case err != nil:
+		return err
+	case q.phase == phaseUnclaimed:
+		// The holder keeps its ticket. If it was only cut off, it returns to the front of the queue.
+		if err := releaseLock(q.b, q.key, holder); err != nil {
+			return err
+		}
+	case holder != "": // a client outside the queue has taken the lock
+		q.enter(phaseHeld, 0)
+		q.save()
+		return nil
+	}
+	return q.handOver()
+}
+
+// handOver gives a free lock to the first waiter, unless a lock-delay or an open turn comes first.
+func (q *queue) handOver() error {
+	b := q.b
+	w, waiting, err := q.first()
+	if err != nil {
+		return err
+	}
+	if !waiting {
+		q.delete()
+		return nil
+	}
+	delay, err := lockDelayLeft(b, q.key)
+	switch {
+	case err != nil:
+		return err
+	case delay > 0:
+		q.enter(phaseFree, delay)
+	case q.openAt != 0 && q.openAt <= now(b):
+		length := shortOpenTurn
+		if q.missed {
+			length = longOpenTurn
+		}
+		q.openAt, q.missed = 0, false
+		q.enter(phaseOpen, length)
+	default:
+		return q.grant(&w)
+	}
+	q.save()
+	return nil
+}
+
+// grant makes w the holder, in a revision of its own.
+func (q *queue) grant(w *waiter) error {
+	b := q.b
+	b.Step()
+	defer b.By(b.Author())
+	b.By(w.author)
+	b.Delete(waiterName(q.key, w.ticket))
+	q.served = w.ticket
+	if q.openAt == 0 {
+		q.openAt = now(b) + uint64(openInterval)
+	}
+	if now(b)-w.arrived < uint64(command.LockFreshness) {
+		b.Delete(ticketName(w.Session, q.key))
+		q.enter(phaseHeld, 0)
+	} else {
+		q.enter(phaseUnclaimed, claimTimeout)
+	}
+	q.save()
+	err := setHolder(b, w.Lock)
+	b.Step()
+	return err
+}
+
+// claim records that the holder is being told that it holds the lock.
+func (q *queue) claim(holder string) {
+	if q.phase == phaseUnclaimed {
+		q.b.Delete(ticketName(holder, q.key))
+		q.enter(phaseHeld, 0)
+		q.save()
+	}
+}
+
+// setHolder locks a free key as c requests.
+func setHolder(b *store.Batch, c *command.Lock) error {
+	rec, exists, err := b.Get(c.Key)
+	if err != nil {
+		return err
+	}
+	if !exists {
+		rec = command.Record{Key: c.Key, CreateRevision: b.NextRevision()}
+	}
+	if !c.Keep {
+		rec.Value = c.Value
+		if rec.Flags != consulLockFlags {
+			rec.Flags = 0
+		}
+	}
+	rec.Session = c.Session
+	rec.LockIndex++
+	return putLocked(b, "", &rec)
+}
+
+// holderChanged must be called when anything but the queue itself gives key a holder or takes its
+// holder away.
+func holderChanged(b *store.Batch, key string) error {
+	q, err := loadQueue(b, key)
+	if err == nil && q.exists() {
+		q.enter(phaseFree, 0)
+		q.save()
+	}
+	return err
+}
+
+// reservedForQueue reports whether the queue keeps a client outside it from locking the key of rec.
+// The key is free, or names that client's own session.
+func reservedForQueue(b *store.Batch, rec *command.Record) (bool, error) {
+	q, err := loadQueue(b, rec.Key)
+	switch {
+	case err != nil || !q.exists() || q.phase == phaseOpen:
+		return false, err
+	case rec.Session != "":
+		return q.phase == phaseUnclaimed, nil // only command.Lock claims a lock
+	}
+	_, waiting, err := q.first()
+	return waiting, err
+}
+
+// noteMissed records that a client outside the queue has failed to acquire the lock on key. It does
+// nothing if the lock has no queue.
+func noteMissed(b *store.Batch, key string) error {
+	q, err := loadQueue(b, key)
+	if err == nil && q.exists() && !q.missed {
+		q.missed = true
+		q.save()
+	}
+	return err
+}
+
+// isUnclaimed reports whether the holder of key has yet to claim the lock.
+func isUnclaimed(b *store.Batch, key string) (bool, error) {
+	q, err := loadQueue(b, key)
+	return q.phase == phaseUnclaimed, err
+}
+
+// markQueuesUsed keeps members from being downgraded to a version that cannot read the log.
+func markQueuesUsed(b *store.Batch) error { return b.Set(store.QueuesUsed, nil, 0) }

@@ -1,0 +1,52 @@
+package http
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestPutLock_RejectsBadRequests(t *testing.T) {
+	n := newFakeNode()
+	s := newTestServer(t, n)
+	n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
+		t.Errorf("%+v was proposed", c)
+		return command.Result{}, nil
+	}
+	for _, target := range []string{"k", "?session=s", "k?session=s&keep", "k?session=s&keep=maybe", "k?session=s&wait=soon", "k?session=s&flags=1"} {
+		if res := ask(t, s, "PUT", "/v1/lock/"+target, "value"); res.Code != 400 {
+			t.Errorf("%s: status %d", target, res.Code)
+		}
+	}
+	n.level = command.LevelQueues - 1
+	for _, method := range []string{"PUT", "DELETE"} {
+		if res := ask(t, s, method, "/v1/lock/k?session=s", ""); res.Code != 404 {
+			t.Errorf("%s with an older member: status %d", method, res.Code)
+		}
+	}
+}
+
+// The key names a waiter even before the waiter has claimed the lock. The response may be true only
+// if no claim was needed.
+func TestPutLock_ReportsOnlyALockThatNeedsNoClaim(t *testing.T) {
+	for _, tt := range []struct {
+		queued bool
+		after  time.Duration
+		want   string
+	}{{true, time.Millisecond, "true"}, {true, command.LockFreshness / 2, "false"}, {false, time.Millisecond, "false"}} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newFakeNode()
+			s := newTestServer(t, n)
+			put(n, "other", "v")
+			put(n, "k", "v")
+			hold(n, "k", "s")
+			n.propose = func(context.Context, command.Command) (command.Result, error) {
+				return command.Result{Queued: tt.queued, Revision: n.revision - 1}, nil
+			}
+			want(t, ask(t, s, "PUT", "/v1/lock/k?session=s&wait="+tt.after.String(), ""), 200, tt.want)
+		})
+	}
+}

@@ -1,0 +1,49 @@
+package node
+
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// advanceRetry is the delay before the leader tries again to advance the queues of locks.
+const advanceRetry = 100 * time.Millisecond
+
+// runQueues advances the queues of locks at their deadlines while this node leads, until the node
+// stops. The deadlines are replicated, so a new leader continues where the last one stopped.
+func (ss *sessions) runQueues() {
+	for ss.ctx.Err() == nil {
+		leadership := ss.cluster.changes()
+		changed, stop := ss.state.Watch(command.Target{Kind: command.TargetLockDeadlines})
+		var due <-chan time.Time
+		if wait, ok := ss.advanceQueues(); ok {
+			due = time.After(wait)
+		}
+		select {
+		case <-leadership:
+		case <-changed:
+		case <-due:
+		case <-ss.ctx.Done():
+		}
+		stop()
+	}
+}
+
+// advanceQueues proposes command.AdvanceLocks if a deadline has passed. It returns the time after
+// which it must be called again, or false if this node does not lead or there is no deadline.
+func (ss *sessions) advanceQueues() (wait time.Duration, ok bool) {
+	clock := ss.cluster.tenure()
+	if clock == nil {
+		return 0, false
+	}
+	deadline, ok, err := ss.state.NextLockDeadline()
+	if err == nil && ok {
+		if wait = time.Duration(deadline - clock.now()); wait <= 0 {
+			err = ss.gate.submitOwn(&command.AdvanceLocks{})
+		}
+	}
+	if err != nil {
+		return advanceRetry, true
+	}
+	return wait, ok
+}
