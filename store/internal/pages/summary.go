@@ -25,46 +25,62 @@ func (t *Summary) add(o Summary) {
 	t.Bytes += o.Bytes
 }
 
+// maxLeafSummaries limits the number of leaves whose summary is cached. Branches need no limit,
+// because they are about a hundred times fewer.
+const maxLeafSummaries = 1 << 16
+
 // summaryCache holds the summaries that have been computed for pages in use.
 type summaryCache struct {
-	mu     sync.Mutex
-	byPage map[uint64]Summary
+	mu               sync.Mutex
+	leaves, branches map[uint64]Summary
 }
 
 func (p *summaryCache) get(id uint64) (t Summary, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t, ok = p.byPage[id]
+	if t, ok = p.branches[id]; !ok {
+		t, ok = p.leaves[id]
+	}
 	return t, ok
 }
 
-func (p *summaryCache) put(id uint64, t Summary) {
+// put stores the summary of a page. When the cache has too many leaves, it forgets all of them.
+// That costs little, because a leaf is needed again only after its branch has changed.
+func (p *summaryCache) put(id uint64, leaf bool, t Summary) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.byPage == nil {
-		p.byPage = map[uint64]Summary{}
+	if p.leaves == nil {
+		p.leaves, p.branches = map[uint64]Summary{}, map[uint64]Summary{}
 	}
-	p.byPage[id] = t
+	if !leaf {
+		p.branches[id] = t
+		return
+	}
+	if len(p.leaves) >= maxLeafSummaries {
+		clear(p.leaves)
+	}
+	p.leaves[id] = t
 }
 
 // drop forgets the summary of a page that has been overwritten.
 func (p *summaryCache) drop(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.byPage, id)
+	delete(p.leaves, id)
+	delete(p.branches, id)
 }
 
 func (p *summaryCache) dropAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.byPage = nil
+	p.leaves, p.branches = nil, nil
 }
 
 // CachedSummaries returns the number of pages whose summary is cached.
 func (s *Checksums) CachedSummaries() int {
 	s.summaries.mu.Lock()
 	defer s.summaries.mu.Unlock()
-	return len(s.summaries.byPage)
+	return len(s.summaries.leaves) + len(s.summaries.branches)
 }
 
 // Summarize aggregates the records in the key range [from, to) of the table whose root page is
@@ -119,7 +135,7 @@ func (v *View) summarize(id uint64, of func(k, v []byte) (Summary, error), from,
 		sum.add(t)
 	}
 	if whole {
-		v.sums.summaries.put(id, sum)
+		v.sums.summaries.put(id, p.leaf, sum)
 	}
 	return sum, nil
 }
