@@ -47,7 +47,8 @@ type builder struct {
 
 	// These fields belong to the writer goroutine.
 	bulk     bulk
-	unit     int // bytes per writeback
+	keys     uint64 // number of keys in the file, once it is open
+	unit     int    // bytes per writeback
 	unpushed int
 	pushing  chan error // nil unless a writeback is running
 	limiter  rateLimiter
@@ -128,6 +129,7 @@ func (b *builder) open() error {
 		return err
 	}
 	sealed := b.bulk.file
+	b.keys = b.bulk.keys.Records
 	b.bulk, b.sums = bulk{}, pages.NewChecksums(b.path)
 	db, err := bbolt.Open(b.path, 0o600, &bbolt.Options{
 		FreelistType: bbolt.FreelistMapType, NoSync: true, NoGrowSync: true, NoStatistics: true, InitialMmapSize: int(b.reserve),
@@ -293,7 +295,7 @@ func (b *builder) write(p piece) error {
 		})
 		for len(changes) > 0 && err == nil {
 			n := min(len(changes), flushChanges)
-			err = b.extend(changes[:n], true, newestOf(changes[:n]))
+			err = b.addChanges(changes[:n])
 			changes = changes[n:]
 		}
 	}
@@ -302,6 +304,29 @@ func (b *builder) write(p piece) error {
 	}
 	b.limiter.wait(p.bytes)
 	return b.writeBack(p.bytes)
+}
+
+// addChanges stores changes that were made after the anchor, and updates the number of keys.
+// Counting the keys at the end would have to read all of them again.
+func (b *builder) addChanges(changes []*schema.Change) error {
+	newest := newestOf(changes)
+	return b.update(func(tx *writeTx, local *schema.Local) error {
+		for _, c := range changes {
+			if c.Table != schema.TableKV || !newest(c) {
+				continue
+			}
+			switch old, err := tx.table(schema.BucketKeys).Get(schema.BytesOf(c.Rec.Key)); {
+			case err != nil:
+				return err
+			case old == nil && !c.Deleted:
+				b.keys++
+			case old != nil && c.Deleted:
+				b.keys--
+			}
+		}
+		local.Records += uint64(len(changes))
+		return putChanges(tx, changes, true, newest)
+	})
 }
 
 func (p *piece) each(fn func(page []byte) error) error {
@@ -422,15 +447,8 @@ func (b *builder) check(m *schema.Meta) error {
 	if err := b.open(); err != nil {
 		return err
 	}
-	keys := uint64(0)
-	if err := b.db.View(func(tx *bbolt.Tx) error {
-		keys = uint64(tx.Bucket(schema.BucketKeys).Stats().KeyN) - 1 // do not count the table's mark
-		return nil
-	}); err != nil {
-		return err
-	}
-	if keys != m.Keys {
-		return command.ErrDamaged.With("%d keys came, the state has %d", keys, m.Keys)
+	if b.keys != m.Keys {
+		return command.ErrDamaged.With("%d keys came, the state has %d", b.keys, m.Keys)
 	}
 	return nil
 }
