@@ -33,34 +33,15 @@ func (f *stateFile) rollBack(m schema.Meta) error {
 		}
 		if err := f.update(func(tx *writeTx, local *schema.Local) error {
 			history := tx.table(schema.BucketHistory)
-			var drop []schema.Position
-			cursor, err := history.Cursor()
+			drop, err := lastChanges(history, m.Revision)
 			if err != nil {
 				return err
 			}
-			for err = cursor.Last(); err == nil && cursor.Key != nil && len(drop) < rollBackChanges; err = cursor.Prev() {
-				k, v := cursor.Key, cursor.Value
-				at, err := schema.DecodePosition(k)
-				if err != nil {
-					return err
-				}
-				if at.Rev <= m.Revision {
-					break
-				}
-				var c schema.Change
-				if err := c.Decode(at, v, ""); err != nil {
-					return err
-				}
-				if err := restorePointer(tx, m, &c); err != nil {
-					return err
-				}
-				drop = append(drop, at)
-			}
-			if err != nil {
+			if err := restorePointers(tx, m, drop); err != nil {
 				return err
 			}
-			for _, at := range drop {
-				key := at.Bytes()
+			for _, c := range drop {
+				key := c.At.Bytes()
 				if err := history.Delete(key[:]); err != nil {
 					return err
 				}
@@ -71,6 +52,27 @@ func (f *stateFile) rollBack(m schema.Meta) error {
 			return err
 		}
 	}
+}
+
+// lastChanges returns up to rollBackChanges changes from the end of the history, newest first. All
+// of them are later than the given revision.
+func lastChanges(history *pages.WriteTable, after uint64) (changes []schema.Change, err error) {
+	cursor, err := history.Cursor()
+	if err != nil {
+		return nil, err
+	}
+	for err = cursor.Last(); err == nil && cursor.Key != nil && len(changes) < rollBackChanges; err = cursor.Prev() {
+		at, err := schema.DecodePosition(cursor.Key)
+		if err != nil || at.Rev <= after {
+			return changes, err
+		}
+		var c schema.Change
+		if err := c.Decode(at, cursor.Value, ""); err != nil {
+			return nil, err
+		}
+		changes = append(changes, c)
+	}
+	return changes, err
 }
 
 // saveTombstone copies a key's tombstone to the undo bucket before it is overwritten. If a key is
@@ -113,6 +115,24 @@ func (f *stateFile) restoreTombstones(m schema.Meta) error {
 		}
 		return tx.DeleteBucket(schema.BucketUndo)
 	})
+}
+
+// restorePointers calls restorePointer for each change. In a large file, each key and each previous
+// change is on a page of its own, so it prefetches these pages.
+func restorePointers(tx *writeTx, m schema.Meta, changes []schema.Change) error {
+	var keys, previous [][]byte
+	for _, c := range changes {
+		at := c.Prev.Bytes()
+		keys, previous = append(keys, schema.BytesOf(c.Rec.Key)), append(previous, at[:])
+	}
+	tx.table(schema.BucketKeys).PrefetchForDelete(keys)
+	tx.table(schema.BucketHistory).Prefetch(previous)
+	for i := range changes {
+		if err := restorePointer(tx, m, &changes[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // restorePointer undoes the change c by making its key point to the previous change again. It does

@@ -210,6 +210,7 @@ func (f *sumsFile) begin(tx uint64, former []uint64) {
 }
 
 func (f *sumsFile) run(t *sumTable, first uint64, n int) {
+	f.buf = slices.Grow(f.buf, sumsRun+4*n)
 	f.buf = binary.BigEndian.AppendUint64(f.buf, first)
 	f.buf = binary.BigEndian.AppendUint32(f.buf, uint32(n))
 	for i := range uint64(n) {

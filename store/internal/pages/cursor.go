@@ -209,6 +209,8 @@ type pageCursor struct {
 	root  uint64
 	path  []node // from the root to a leaf
 	room  [6]node
+	// leaves is the number of times that the cursor has moved forward to another leaf.
+	leaves int
 }
 
 // push descends to page id.
@@ -329,6 +331,8 @@ func (c *pageCursor) move(step int) (k, v []byte, err error) {
 		}
 		if p.at = -1; step < 0 {
 			p.at = p.n
+		} else if p.leaf {
+			c.readAhead()
 		}
 		i = len(c.path) - 1
 	}

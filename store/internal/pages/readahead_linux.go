@@ -7,6 +7,6 @@ import "golang.org/x/sys/unix"
 func willNeed(address, size uintptr) {
 	const piece = 128 << 10 // one call reads at most the device's read-ahead, by default this much
 	for end := address + size; address < end; address += piece {
-		_, _, _ = unix.Syscall(unix.SYS_MADVISE, address, piece, unix.MADV_WILLNEED)
+		_, _, _ = unix.Syscall(unix.SYS_MADVISE, address, min(piece, end-address), unix.MADV_WILLNEED)
 	}
 }
