@@ -22,11 +22,11 @@ import (
 // to T finds all obsolete records. The walk for the next point continues where this one ended.
 
 const (
-	// compactChanges limits the number of records that one step examines, because each may drop a
-	// record from a different page. compactBytes limits the bytes that a step reads, although it
-	// always reads at least one record.
-	compactChanges = 2048
-	compactBytes   = 4 << 20
+	// compactDrops limits the number of records that one step drops, because each may be on a
+	// different page. compactBytes limits the bytes that a step reads, although it always reads at
+	// least one record.
+	compactDrops = 2048
+	compactBytes = 4 << 20
 	// compactPause is the minimum time between two steps. After a slow step the pause is
 	// compactShare times the step's duration, because compaction shares the disk with the Raft log.
 	compactPause = 10 * time.Millisecond
@@ -123,21 +123,26 @@ func (f *stateFile) compact(target uint64, limit int) error {
 		if err != nil {
 			return err
 		}
+		positions := make([][]byte, len(drop))
+		for i, d := range drop {
+			at := d.at.Bytes()
+			positions[i] = at[:]
+		}
+		history.PrefetchForDelete(positions)
 		size := 0
 		for i, d := range drop {
 			if max(size, dirtyPages(tx)*pageBytes) >= limit && i > 0 && d.by != drop[i-1].by {
 				next = d.by
 				break
 			}
-			at := d.at.Bytes()
-			there, err := history.Get(at[:])
+			there, err := history.Get(positions[i])
 			if err != nil {
 				return err
 			} else if there == nil {
 				continue // already dropped for an earlier point
 			}
 			size += len(there)
-			if err := history.Delete(at[:]); err != nil {
+			if err := history.Delete(positions[i]); err != nil {
 				return err
 			}
 			l.Records--
@@ -175,7 +180,7 @@ type obsoleteRecord struct {
 // the next call should continue.
 func findObsolete(cursor *pages.Cursor, from schema.Position, target uint64) (drop []obsoleteRecord, next schema.Position, err error) {
 	key := from.Bytes()
-	n, read := 0, 0
+	read := 0
 	for err = cursor.Seek(key[:]); ; err = cursor.Next() {
 		k, v := cursor.Key, cursor.Value
 		if err != nil {
@@ -191,7 +196,7 @@ func findObsolete(cursor *pages.Cursor, from schema.Position, target uint64) (dr
 		if at.Rev > target {
 			return drop, schema.Position{Rev: target + 1}, nil
 		}
-		if n++; n > compactChanges || read >= compactBytes {
+		if len(drop) >= compactDrops || read >= compactBytes {
 			return drop, at, nil
 		}
 		read += len(v)

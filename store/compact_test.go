@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -183,5 +184,58 @@ func TestHistoryStart_HonorsAgeCountAndBytes(t *testing.T) {
 	inOneEntry(t, s, func(b *Batch) { b.Compact(60) })
 	if got, err := s.HistoryStart(command.Retention{Age: time.Hour, Bytes: huge}); err != nil || got != 60 {
 		t.Errorf("below the point: %d, %v", got, err)
+	}
+}
+
+// Each step is a synced transaction, so the number of steps must not follow the number of records
+// that stay.
+func TestCompaction_PassesManyLiveRecordsInOneStep(t *testing.T) {
+	s := openTestState(t, StateConfig{})
+	inOneEntry(t, s, func(b *Batch) {
+		for i := range 2 * compactDrops {
+			setKey(t, b, fmt.Sprintf("key%05d", i), "v")
+		}
+	})
+	now := putKey(t, s, "last", "v")
+	_, release := s.holdCompaction() // keeps the flusher from running steps
+	defer release()
+	inOneEntry(t, s, func(b *Batch) { b.Compact(now) })
+	mustFlush(t, s)
+	s.flushing.Lock()
+	defer s.flushing.Unlock()
+	if err := s.current.Load().file.compact(now, math.MaxInt); err != nil {
+		t.Fatal(err)
+	}
+	if s.Compacting() {
+		t.Error("compaction needs another step, although there is nothing to drop")
+	}
+}
+
+// The memory of a snapshot must not grow with the number of keys that were ever overwritten.
+func TestSnapshotWriter_ForgetsCompactedChanges(t *testing.T) {
+	const keys = 50
+	s := openTestState(t, StateConfig{})
+	overwrite := func(value string) {
+		for i := range keys {
+			putKey(t, s, fmt.Sprint("key", i), value)
+		}
+	}
+	overwrite("old")
+	overwrite("new")
+	putKey(t, s, "key0", "newer")
+	inOneEntry(t, s, func(b *Batch) { b.Compact(b.Revision()) })
+	compactAll(t, s)
+	putKey(t, s, "key1", "newer")
+
+	a := s.newSnapshotWriter(t.Context(), s.current.Load())
+	if err := a.findReplaced(); err != nil || len(a.replaced) != 2 {
+		t.Errorf("%d replaced changes are in memory, error %v; want 2", len(a.replaced), err)
+	}
+	info, records := snapshotKeys(t, snapshotOf(t, s))
+	if info.Keys != keys {
+		t.Errorf("the snapshot has %d keys, want %d", info.Keys, keys)
+	}
+	for key, want := range map[string]string{"key0": "newer", "key1": "newer", "key2": "new"} {
+		wantValue(t, records[key], nil, want)
 	}
 }

@@ -100,14 +100,14 @@ func inSnapshot(key string) bool {
 // held until the file is written, within the limit that holdForStream describes.
 //
 // Archive walks the history three times. It uses 16 bytes of memory for each change that replaced
-// an earlier change.
+// an earlier change, unless compaction has dropped the earlier one.
 //
 // It returns errors from the writer, the context and holdForStream, as well as command.ErrDamaged
 // and command.ErrStopping. After an error the output is not a valid snapshot file.
 func (s *State) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	return s.holdForStream(ctx, func(hold *streamHold) error {
 		ver := s.current.Load()
-		a := &snapshotWriter{ctx: ctx, revision: ver.meta.Revision, source: pageSource{view: s.view, origin: ver.file.origin}, withTimes: true}
+		a := s.newSnapshotWriter(ctx, ver)
 		if err := a.write(&ver.meta, func(revision uint64) io.Writer { return hold.writer(begin(revision)) }); err != nil {
 			return fmt.Errorf("write snapshot of revision %d: %w", a.revision, err)
 		}
@@ -123,7 +123,10 @@ type snapshotWriter struct {
 	// replaced holds the sorted positions of the changes that a later change, at or before
 	// revision, has superseded.
 	replaced []schema.Position
-	item     []byte
+	// compacted is the revision at which compaction continues. It may examine the revision just
+	// below again, but has dropped everything that the earlier ones superseded.
+	compacted uint64
+	item      []byte
 
 	// withTimes adds the records' write times to the header.
 	withTimes bool
@@ -132,6 +135,14 @@ type snapshotWriter struct {
 	// change.
 	wall   int64
 	wallOf uint64
+}
+
+// newSnapshotWriter returns a writer for a version of the state. Compaction must be held.
+func (s *State) newSnapshotWriter(ctx context.Context, ver *stateVersion) *snapshotWriter {
+	return &snapshotWriter{
+		ctx: ctx, revision: ver.meta.Revision, source: pageSource{view: s.view, origin: ver.file.origin},
+		compacted: ver.file.local().NextRev, withTimes: true,
+	}
 }
 
 func (a *snapshotWriter) write(m *schema.Meta, begin func(revision uint64) io.Writer) error {
@@ -259,7 +270,7 @@ func (a *snapshotWriter) walk(fn func(c *schema.Change) error) error {
 // revision.
 func (a *snapshotWriter) findReplaced() error {
 	err := a.walk(func(c *schema.Change) error {
-		if !c.Prev.IsZero() {
+		if !c.Prev.IsZero() && c.At.Rev+1 >= a.compacted {
 			a.replaced = append(a.replaced, c.Prev)
 		}
 		return nil
