@@ -38,7 +38,7 @@ WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 SEEDS ?= 1000
 SEED  ?= 0
 
-.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-backup bench-security bench-idle bench-edges bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
+.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-scale bench-switchover bench-feed bench-watch bench-backup bench-security bench-idle bench-edges bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -115,6 +115,9 @@ bench: ## measure the throughput and latency of three voters
 
 bench-store: ## measure time, memory and disk as the store grows to 5,000,000 keys
 	go test -run '^TestMeasureStore$$' -count 1 -timeout 3h -v ./cluster-tests -measure
+
+bench-scale: ## measure a voter and a learner with 100,000,000 keys (needs 35 GB of disk space)
+	go test -run '^TestMeasureScale$$' -count 1 -timeout 6h -v ./cluster-tests -measure $(SCALE_FLAGS)
 
 bench-switchover: ## measure how long a leadership transfer delays requests
 	go test -run '^TestMeasureSwitchover$$' -count 1 -timeout 10m -v ./cluster-tests -measure

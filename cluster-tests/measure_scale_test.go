@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/command"
 )
 
 var (
@@ -274,9 +273,7 @@ func (s *scaleCluster) measureFirstCopy() {
 	writes.Wait()
 	s.waitInSync(scaleTimeout)
 	s.row("first copy to the learner, under writes", time.Since(began), s.keys, f.p99)
-	if how := s.lastCatchUp(s.learner); how.Kind != command.CopyFull {
-		s.t.Logf("the learner's last step was not a full state transfer: %+v", how)
-	}
+	s.t.Logf("the learner's last step: %+v", s.lastCatchUp(s.learner))
 }
 
 // measureKill kills both nodes under random writes, and measures the time until both are ready
