@@ -116,6 +116,7 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 				rejectAll(results)
 				continue
 			}
+			b.Prefetch(entry.Commands)
 			restores := false
 			for k, c := range entry.Commands {
 				switch c.(type) {

@@ -319,6 +319,9 @@ func (f *stateFile) flush(l *memtable, m *schema.Meta, members []schema.Member, 
 			local.Records += uint64(n)
 			for put < len(pointers) && (whole || put == 0 || dirtyPages(tx) < min(flushPages, limit/pageBytes)) {
 				some := pointers[put:min(put+flushStep, len(pointers))]
+				if l.delta > 0 { // unlike a batch, a delta has not looked up its keys
+					tx.table(schema.BucketKeys).Prefetch(keysOf(some))
+				}
 				if err := putPointers(tx, pointersOf(some), whole); err != nil {
 					return err
 				}
@@ -490,6 +493,15 @@ func pointersOf(changes []*schema.Change) []keyPointer {
 	return pointers
 }
 
+// keysOf returns the key of each change.
+func keysOf(changes []*schema.Change) [][]byte {
+	keys := make([][]byte, len(changes))
+	for i, c := range changes {
+		keys[i] = schema.BytesOf(c.Rec.Key)
+	}
+	return keys
+}
+
 func sortByKey(pointers []keyPointer) {
 	slices.SortFunc(pointers, func(a, b keyPointer) int { return strings.Compare(a.key, b.key) })
 }
@@ -627,6 +639,17 @@ func (t *fileTx) get(table, key []byte) ([]byte, error) {
 		return nil, err
 	}
 	return t.shared.pages.Get(table, root, key)
+}
+
+// prefetch starts reading the leaves that hold the given keys of a table. It ignores errors.
+func (t *fileTx) prefetch(table []byte, keys [][]byte) {
+	_ = pages.Guard(func() error {
+		root, err := t.root(table)
+		if err == nil {
+			t.shared.pages.Prefetch(root, keys)
+		}
+		return err
+	})
 }
 
 // report records err in the file's corruption list if err names a corrupt range. It returns err.

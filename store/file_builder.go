@@ -311,11 +311,13 @@ func (b *builder) write(p piece) error {
 func (b *builder) addChanges(changes []*schema.Change) error {
 	newest := newestOf(changes)
 	return b.update(func(tx *writeTx, local *schema.Local) error {
+		keys := tx.table(schema.BucketKeys)
+		keys.Prefetch(keysOf(changes))
 		for _, c := range changes {
 			if c.Table != schema.TableKV || !newest(c) {
 				continue
 			}
-			switch old, err := tx.table(schema.BucketKeys).Get(schema.BytesOf(c.Rec.Key)); {
+			switch old, err := keys.Get(schema.BytesOf(c.Rec.Key)); {
 			case err != nil:
 				return err
 			case old == nil && !c.Deleted:

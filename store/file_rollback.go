@@ -56,7 +56,7 @@ func (f *stateFile) rollBack(m schema.Meta) error {
 
 // lastChanges returns up to rollBackChanges changes from the end of the history, newest first. All
 // of them are later than the given revision.
-func lastChanges(history *pages.WriteTable, after uint64) (changes []schema.Change, err error) {
+func lastChanges(history *pages.WriteTable, after uint64) (changes []*schema.Change, err error) {
 	cursor, err := history.Cursor()
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func lastChanges(history *pages.WriteTable, after uint64) (changes []schema.Chan
 		if err := c.Decode(at, cursor.Value, ""); err != nil {
 			return nil, err
 		}
-		changes = append(changes, c)
+		changes = append(changes, &c)
 	}
 	return changes, err
 }
@@ -119,16 +119,16 @@ func (f *stateFile) restoreTombstones(m schema.Meta) error {
 
 // restorePointers calls restorePointer for each change. In a large file, each key and each previous
 // change is on a page of its own, so it prefetches these pages.
-func restorePointers(tx *writeTx, m schema.Meta, changes []schema.Change) error {
-	var keys, previous [][]byte
+func restorePointers(tx *writeTx, m schema.Meta, changes []*schema.Change) error {
+	var previous [][]byte
 	for _, c := range changes {
 		at := c.Prev.Bytes()
-		keys, previous = append(keys, schema.BytesOf(c.Rec.Key)), append(previous, at[:])
+		previous = append(previous, at[:])
 	}
-	tx.table(schema.BucketKeys).PrefetchForDelete(keys)
+	tx.table(schema.BucketKeys).PrefetchForDelete(keysOf(changes))
 	tx.table(schema.BucketHistory).Prefetch(previous)
-	for i := range changes {
-		if err := restorePointer(tx, m, &changes[i]); err != nil {
+	for _, c := range changes {
+		if err := restorePointer(tx, m, c); err != nil {
 			return err
 		}
 	}

@@ -511,8 +511,15 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 		clear(newest)
 		sortByKey(all)
 		for some := range slices.Chunk(all, flushChanges) {
+			keys := make([][]byte, len(some))
+			for i, p := range some {
+				keys[i] = schema.BytesOf(p.key)
+			}
 			if err := write(func() error {
-				return file.update(func(tx *writeTx, _ *schema.Local) error { return putPointers(tx, some, false) })
+				return file.update(func(tx *writeTx, _ *schema.Local) error {
+					tx.table(schema.BucketKeys).Prefetch(keys)
+					return putPointers(tx, some, false)
+				})
 			}); err != nil {
 				return err
 			}

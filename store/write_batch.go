@@ -128,6 +128,30 @@ func (b *Batch) Holder(key string) (session string, ok bool, err error) {
 	return session, err == nil, b.fail(err)
 }
 
+// prefetchKeys is the number of keys from which Prefetch has an effect. A smaller keys table is read
+// into memory within seconds, and prefetching would then only cost time.
+const prefetchKeys = 2 << 20
+
+// Prefetch starts reading the pages that hold the keys of the commands. Commands are applied one at
+// a time, so each would otherwise wait for its own disk read if the file is larger than memory.
+// Prefetch is only a hint, and leaves it to the commands to report errors.
+func (b *Batch) Prefetch(commands []command.Command) {
+	if b.err != nil || b.meta.Keys < prefetchKeys {
+		return
+	}
+	var keys [][]byte
+	for _, c := range commands {
+		for key := range command.NamedKeys(c) {
+			keys = append(keys, schema.BytesOf(key))
+		}
+	}
+	if len(keys) > 1 {
+		if t, err := b.tx(); err == nil {
+			t.prefetch(schema.BucketKeys, keys)
+		}
+	}
+}
+
 // lookupKey finds the last change of key, which may be a delete.
 func (b *Batch) lookupKey(key string) (located, bool, error) {
 	if b.err != nil {

@@ -1,6 +1,8 @@
 package pages
 
 import (
+	"bytes"
+	"runtime/debug"
 	"slices"
 	"unsafe"
 )
@@ -46,37 +48,52 @@ func (c *pageCursor) readAhead() {
 	}
 }
 
-// PrefetchForDelete prefetches the leaves that Delete reads for the given keys. These are each key's
-// own leaf and its siblings.
-func (t *WriteTable) PrefetchForDelete(keys [][]byte) { t.prefetch(keys, 1) }
+// Prefetch prefetches the leaves that hold the given keys in the table whose root page is root.
+func (v *View) Prefetch(root uint64, keys [][]byte) { v.prefetch(v.leavesOf(root, keys, 0)) }
 
 // Prefetch prefetches the leaves that hold the given keys.
-func (t *WriteTable) Prefetch(keys [][]byte) { t.prefetch(keys, 0) }
+func (t *WriteTable) Prefetch(keys [][]byte) {
+	if t.find() == nil {
+		t.view.Prefetch(t.root, keys)
+	}
+}
 
-// prefetch prefetches the leaf of each key, and the given number of siblings on each side.
-func (t *WriteTable) prefetch(keys [][]byte, siblings int) {
-	if len(keys) < 2 || t.find() != nil {
-		return
+// PrefetchForDelete prefetches the leaves that Delete reads for the given keys. These are each key's
+// own leaf and its siblings.
+func (t *WriteTable) PrefetchForDelete(keys [][]byte) {
+	if t.find() == nil {
+		t.view.prefetch(t.view.leavesOf(t.root, keys, 1))
 	}
-	// All leaves have the same depth, so one search shows where the others must stop.
-	c := pageCursor{view: t.view, table: t.Name, root: t.root}
-	if _, _, err := c.seek(keys[0]); err != nil || len(c.path) < 2 {
-		return
+}
+
+// leavesOf returns the page ID of each key's leaf, and of the given number of siblings on each side.
+// It reads only branches and one leaf, and stops at the first corrupt page.
+func (v *View) leavesOf(root uint64, keys [][]byte, siblings int) (ids []uint64) {
+	var ignored error
+	defer Recover(debug.SetPanicOnFault(true), &ignored)
+	// All leaves have the same depth, so the first one shows where each search must stop.
+	c := pageCursor{view: v, root: root}
+	if _, _, err := c.first(); err != nil || len(c.path) < 2 {
+		return nil
 	}
-	var leaves []uint64
-	for _, key := range keys {
-		branch := c.path[0]
-		branch.search(key)
-		for range len(c.path) - 2 {
-			var err error
-			if branch, err = t.view.node(branch.child(branch.at)); err != nil || branch.leaf {
-				return
-			}
-			branch.search(key)
+	branches := len(c.path) - 1
+	var from, to []byte // the key range of the last leaf found
+	for i, key := range keys {
+		if i > 0 && bytes.Compare(key, from) >= 0 && (to == nil || bytes.Compare(key, to) < 0) {
+			continue
 		}
-		leaves = branch.children(leaves, branch.at-siblings, branch.at+siblings+1)
+		c.path = c.path[:1]
+		p := &c.path[0]
+		for p.search(key); len(c.path) < branches; p.search(key) {
+			var err error
+			if p, err = c.push(p.child(p.at)); err != nil || p.leaf {
+				return ids
+			}
+		}
+		ids = p.children(ids, p.at-siblings, p.at+siblings+1)
+		from, to = c.bounds()
 	}
-	t.view.prefetch(leaves)
+	return ids
 }
 
 // children appends to ids the page IDs of a branch's elements in the range [from, to), as far as
