@@ -155,7 +155,7 @@ func (d *draft) do(op *command.TxnOp, give func(command.Record) bool) (what stri
 // write evaluates an operation that writes one key. It does not check that the session of a lock
 // exists.
 func (d *draft) write(op *command.TxnOp) (recs []command.Record, what string, err error) {
-	old, exists, err := d.Get(op.Key)
+	old, exists, same, err := d.getToReplace(op)
 	if err != nil {
 		return nil, "", err
 	}
@@ -168,7 +168,13 @@ func (d *draft) write(op *command.TxnOp) (recs []command.Record, what string, er
 		}
 		return nil, "", nil
 	}
-	rec, changed := updatedRecord(d.b, &old, exists, op.Key, op.Value, op.Flags)
+	// The session and LockIndex are kept, because locks are advisory and LockIndex must not decrease
+	// while the key exists.
+	rec, changed := old, !same
+	if !exists {
+		rec = command.Record{Key: op.Key, CreateRevision: d.b.NextRevision()}
+	}
+	rec.Value, rec.Flags = op.Value, op.Flags
 	if op.Verb == command.VerbLock {
 		if no, err := reservedForQueue(d.b, &rec); err != nil || no {
 			return nil, fmt.Sprintf("failed to lock key %q, lock is already held", op.Key), err
@@ -193,20 +199,13 @@ func (d *draft) write(op *command.TxnOp) (recs []command.Record, what string, er
 	return []command.Record{rec}, "", nil
 }
 
-// updatedRecord returns the record of a key after a write, and whether it differs from the old one.
-// The session and LockIndex are kept, because locks are advisory and LockIndex must not decrease
-// while the key exists.
-func updatedRecord(b *store.Batch, old *command.Record, exists bool, key string, value []byte, flags uint64) (rec command.Record, changed bool) {
-	if exists && old.Flags == flags && bytes.Equal(old.Value, value) {
-		return *old, false
+// getToReplace is like store.Batch.GetToReplace, but includes the transaction's changes so far.
+func (d *draft) getToReplace(op *command.TxnOp) (rec command.Record, ok, same bool, err error) {
+	if _, changed := d.keys[op.Key]; !changed && !d.cleared(op.Key) {
+		return d.b.GetToReplace(op.Key, op.Value, op.Flags)
 	}
-	if exists {
-		rec = *old
-	} else {
-		rec = command.Record{Key: key, CreateRevision: b.NextRevision()}
-	}
-	rec.Value, rec.Flags = value, flags
-	return rec, true
+	rec, ok, err = d.Get(op.Key)
+	return rec, ok, ok && rec.Flags == op.Flags && bytes.Equal(rec.Value, op.Value), err
 }
 
 // deleteTree deletes all keys that begin with the prefix.
@@ -254,7 +253,7 @@ func (d *draft) apply() error {
 
 // applyKey writes the final state of one key to the batch.
 func (d *draft) applyKey(key string) error {
-	old, exists, err := d.b.Get(key)
+	old, exists, _, err := d.b.GetToReplace(key, nil, 0)
 	if err != nil {
 		return err
 	}

@@ -37,12 +37,23 @@ type Batch struct {
 	done     bool
 	err      error
 
-	// These fields cache the last lookup, because a command usually reads a key and then sets it.
-	seen      string
-	seenAt    located
-	seenFound bool
-	seenValid bool
+	// seen caches the last lookup, because a command usually reads a key and then sets it. Its key is
+	// empty if there is none.
+	seen lookup
+	// planned caches the lookups of GetToReplace until the key or the revision changes, because a
+	// transaction reads all of its keys before it sets any.
+	planned []lookup
 }
+
+// lookup is the result of lookupKey for a key.
+type lookup struct {
+	key   string
+	at    located
+	found bool
+}
+
+// maxPlanned limits Batch.planned, which is searched linearly.
+const maxPlanned = 128
 
 // Begin starts a batch on the newest state. It waits for the previous batch to end and for a
 // running InstallTransfer. To skip entries that the state already holds, callers must use
@@ -157,14 +168,28 @@ func (b *Batch) lookupKey(key string) (located, bool, error) {
 	if b.err != nil {
 		return located{}, false, b.err
 	}
-	if b.seenValid && b.seen == key {
-		return b.seenAt, b.seenFound, nil
+	if b.seen.key == key && key != "" {
+		return b.seen.at, b.seen.found, nil
+	}
+	if i := b.plannedAt(key); i >= 0 {
+		b.seen = b.planned[i]
+		return b.seen.at, b.seen.found, nil
 	}
 	l, ok, err := b.find(key, true)
 	if err == nil {
-		b.seen, b.seenAt, b.seenFound, b.seenValid = key, l, ok, true
+		b.seen = lookup{key, l, ok}
 	}
 	return l, ok, err
+}
+
+// plannedAt returns the index of key in b.planned, or -1.
+func (b *Batch) plannedAt(key string) int {
+	for i := range b.planned {
+		if b.planned[i].key == key {
+			return i
+		}
+	}
+	return -1
 }
 
 // Scan calls fn for each record under prefix, in ascending byte order, until fn returns false. It
@@ -187,6 +212,33 @@ func (b *Batch) ScanKeys(prefix string, fn func(key string) bool) error {
 	}))
 }
 
+// GetToReplace is like Get, for a caller that may go on to store the given value and flags in the
+// pending revision. same reports whether the key already has both. If not, the record lacks its
+// value, which usually saves reading it from the file.
+func (b *Batch) GetToReplace(key string, value []byte, flags uint64) (rec command.Record, ok, same bool, err error) {
+	l, ok, err := b.lookupKey(key)
+	if err == nil && len(b.planned) < maxPlanned && b.plannedAt(key) < 0 {
+		b.planned = append(b.planned, b.seen)
+	}
+	if err != nil || !ok || l.deleted {
+		return command.Record{}, false, false, b.fail(err)
+	}
+	rec, same, err = b.replaced(key, l, value, flags)
+	return rec, err == nil, same, b.fail(err)
+}
+
+// replaced returns the results of GetToReplace for an existing key whose last change is l.
+func (b *Batch) replaced(key string, l located, value []byte, flags uint64) (rec command.Record, same bool, err error) {
+	if l.change == nil && !l.stored.Locked && l.stored.Differs(value, flags) {
+		return command.Record{Key: key, Flags: l.stored.Flags, CreateRevision: l.stored.Created, ModifyRevision: l.at.Rev}, false, nil
+	}
+	rec, err = b.peek(key, l)
+	if same = rec.Flags == flags && bytes.Equal(rec.Value, value); !same {
+		rec.Value = nil
+	}
+	return rec, same, err
+}
+
 // Set sets the value and flags of key, and does nothing if both are unchanged. It keeps the key's
 // session and lock index, because locks are advisory and LockIndex must not decrease while the key
 // exists. Set copies the value. It reads the old record from the file only if the key's pointer
@@ -196,18 +248,11 @@ func (b *Batch) Set(key string, value []byte, flags uint64) error {
 	if err != nil {
 		return b.fail(err)
 	}
-	rec := command.Record{Key: key}
-	switch {
-	case !ok || l.deleted:
-		rec.CreateRevision = b.NextRevision()
-	case l.change == nil && !l.stored.Locked && l.stored.Differs(value, flags):
-		rec.CreateRevision = l.stored.Created
-	default:
-		if rec, err = b.peek(key, l); err != nil {
+	rec := command.Record{Key: key, CreateRevision: b.NextRevision()}
+	if ok && !l.deleted {
+		var same bool
+		if rec, same, err = b.replaced(key, l, value, flags); err != nil || same {
 			return b.fail(err)
-		}
-		if rec.Flags == flags && bytes.Equal(rec.Value, value) {
-			return nil
 		}
 	}
 	rec.Value, rec.Flags = value, flags
@@ -418,7 +463,11 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 		b.kv = b.kv || !isSystem(c.Rec.Key)
 		b.sessions = b.sessions || strings.HasPrefix(c.Rec.Key, SpaceSessions)
 		b.settings = b.settings || strings.HasPrefix(c.Rec.Key, SpaceSettings)
-		b.seen, b.seenAt, b.seenFound, b.seenValid = p.Rec.Key, inMemory(p), true, true
+		b.seen = lookup{p.Rec.Key, inMemory(p), true}
+		if i := b.plannedAt(p.Rec.Key); i >= 0 {
+			b.planned[i] = b.planned[len(b.planned)-1]
+			b.planned = b.planned[:len(b.planned)-1]
+		}
 	} else {
 		b.other = true
 	}
@@ -433,6 +482,7 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 // Step returns the resulting revision, which is the revision at which the preceding command was
 // decided.
 func (b *Batch) Step() uint64 {
+	b.planned = b.planned[:0]
 	if len(b.pending()) == 0 || b.err != nil {
 		return b.meta.Revision
 	}
@@ -487,7 +537,7 @@ func (b *Batch) Compact(rev uint64) {
 		return
 	}
 	m.Oldest, b.overlay.oldest, b.floor = rev, rev, max(rev, b.floor)
-	b.seenValid = false
+	b.seen, b.planned = lookup{}, b.planned[:0]
 	m.Buried = m.LastDelete
 	if m.LastDelete >= rev {
 		m.Buried = rev - 1
