@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -63,17 +64,61 @@ func (c *readCache) get(key string) (rec command.Record, ok bool) {
 
 // add caches rec if the limits allow it. rec must not share memory with the file.
 func (c *readCache) add(rec command.Record) {
-	size := int64(len(rec.Key) + len(rec.Session) + len(rec.Value))
-	if c == nil || size > cacheLargest || c.misses.Add(1) <= cacheAfter || c.bytes.Add(size+cacheOverhead) > cacheBytes {
-		return
+	if c.admits(&rec) {
+		rec.Key = strings.Clone(rec.Key) // the caller's key may be part of a large request
+		c.put(rec)
 	}
-	rec.Key = strings.Clone(rec.Key) // the caller's key may be part of a large request
+}
+
+// admits counts a miss, and reserves room for rec if the limits allow it.
+func (c *readCache) admits(rec *command.Record) bool {
+	size := int64(len(rec.Key) + len(rec.Session) + len(rec.Value))
+	return c != nil && size <= cacheLargest && c.misses.Add(1) > cacheAfter && c.bytes.Add(size+cacheOverhead) <= cacheBytes
+}
+
+func (c *readCache) put(rec command.Record) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.records == nil {
 		c.records = map[string]command.Record{}
 	}
 	c.records[rec.Key] = rec
+}
+
+// recordScanner reads the records of a scan, through the cache where that is possible.
+type recordScanner struct {
+	v      *View
+	cache  *readCache // may be nil
+	values arena
+}
+
+func (v *View) recordScanner() *recordScanner {
+	s := &recordScanner{v: v}
+	if v.limit == 0 && v.file != nil {
+		s.cache = v.file.cache()
+	}
+	return s
+}
+
+// read returns the record that l refers to. The key need be valid only during the call. The cache
+// applies only if l is the key's newest change.
+func (s *recordScanner) read(key string, l located, newest bool) (command.Record, error) {
+	if l.change != nil {
+		return l.change.Rec, nil
+	}
+	if !newest {
+		return s.v.record(strings.Clone(key), l, &s.values)
+	}
+	if rec, ok := s.cache.get(key); ok {
+		return rec, nil
+	}
+	rec, err := s.v.record(strings.Clone(key), l, &s.values)
+	if err == nil && s.cache.admits(&rec) {
+		own := rec
+		own.Value = bytes.Clone(rec.Value) // The cache must not keep a whole block of the arena alive.
+		s.cache.put(own)
+	}
+	return rec, err
 }
 
 // trimCache drops the cache if it has not been read since the last call. It also drops a full

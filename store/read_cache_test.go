@@ -1,9 +1,12 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // warmCache reads a flushed key until it is cached.
@@ -90,4 +93,25 @@ func TestReadCache_IsBoundedAndReleased(t *testing.T) {
 	if file.trimCache(); file.cache.Load() != nil {
 		t.Error("an unused cache was kept")
 	}
+}
+
+func TestReadCache_HoldsOnlyTheNewestRecordsOfAScan(t *testing.T) {
+	s := someState(t)
+	putKey(t, s, "scan/a", "old")
+	putKey(t, s, "scan/b", "same")
+	past := s.Revision()
+	putKey(t, s, "scan/a", "new")
+	mustFlush(t, s)
+	v := mustView(t, s)
+	defer v.Close()
+	var got string
+	note := func(r command.Record) bool { got += " " + string(r.Value); return true }
+	for range cacheAfter {
+		got = ""
+		if err := errors.Join(v.ScanAt("scan/", "", past, note), v.Scan("scan/", "", note)); err != nil || got != " old same new same" {
+			t.Fatalf("got%s, %v", got, err)
+		}
+	}
+	rec, _ := s.current.Load().file.cache.Load().get("scan/a")
+	wantValue(t, rec, nil, "new")
 }

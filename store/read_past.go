@@ -76,9 +76,9 @@ func (v *View) errNotBackfilled(rev uint64) error {
 
 // ScanAt is like Scan, but reads the state at revision rev. Its errors are those of GetAt.
 func (v *View) ScanAt(prefix, after string, rev uint64, fn func(command.Record) bool) error {
-	var values arena
-	return v.scanAt(prefix, after, rev, func(key string, l located) (bool, error) {
-		rec, err := v.record(key, l, &values)
+	records := v.recordScanner()
+	return v.scanAt(prefix, after, rev, func(key string, l located, newest bool) (bool, error) {
+		rec, err := records.read(key, l, newest)
 		return err == nil && fn(rec), err
 	})
 }
@@ -86,7 +86,9 @@ func (v *View) ScanAt(prefix, after string, rev uint64, fn func(command.Record) 
 // ScanKeysAt is like ScanAt, but passes only keys. It reads records only for keys that have changed
 // since rev.
 func (v *View) ScanKeysAt(prefix, after string, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
-	return v.scanAt(prefix, after, rev, func(key string, l located) (bool, error) { return fn(key, l.at.Rev), nil })
+	return v.scanAt(prefix, after, rev, func(key string, l located, _ bool) (bool, error) {
+		return fn(strings.Clone(key), l.at.Rev), nil
+	})
 }
 
 // ScanChangesAt is like ScanAt, but passes the change that wrote each record. Values are valid
@@ -98,11 +100,11 @@ func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.C
 		wallOf uint64 // revision of wall; neighbors often share one
 		ahead  pages.ReadAhead
 	)
-	return v.scanAt(prefix, after, rev, func(key string, l located) (_ bool, err error) {
+	return v.scanAt(prefix, after, rev, func(key string, l located, _ bool) (_ bool, err error) {
 		if l.change != nil {
 			c = *l.change
 		} else {
-			if err = v.load(l.at, key, &c); err != nil {
+			if err = v.load(l.at, strings.Clone(key), &c); err != nil {
 				return false, err
 			}
 			ahead.Note(c.Enc)
@@ -118,18 +120,20 @@ func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.C
 	})
 }
 
-func (v *View) scanAt(prefix, after string, rev uint64, fn func(key string, l located) (bool, error)) error {
+// scanAt is like scan, but passes the change that was current at rev, and whether it is still the
+// key's newest.
+func (v *View) scanAt(prefix, after string, rev uint64, fn func(key string, l located, newest bool) (bool, error)) error {
 	if err := v.checkReadable(rev); err != nil {
 		return err
 	}
 	back := v.lookback(rev)
 	return v.scan(prefix, skipSystem(prefix, after), true, func(key string, l located) (bool, error) {
-		key = strings.Clone(key)
+		newest := l.at.Rev <= rev
 		l, ok, err := back.find(key, l)
 		if err != nil || !ok || l.deleted {
 			return true, err
 		}
-		return fn(key, l)
+		return fn(key, l, newest)
 	})
 }
 

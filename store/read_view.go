@@ -109,7 +109,11 @@ func (v *View) Get(key string) (command.Record, error) {
 // Scan calls fn for each record whose key starts with prefix, in ascending byte order, until fn
 // returns false. It skips the keys up to and including the one passed as after.
 func (v *View) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return v.scanRecords(prefix, skipSystem(prefix, after), fn)
+	records := v.recordScanner()
+	return v.scan(prefix, skipSystem(prefix, after), false, func(key string, l located) (bool, error) {
+		rec, err := records.read(key, l, true)
+		return err == nil && fn(rec), err
+	})
 }
 
 // ScanKeys is like Scan, but does not read values.

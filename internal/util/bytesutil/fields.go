@@ -46,6 +46,11 @@ func (f *Fields) Byte() byte {
 
 // Uvarint consumes an unsigned integer in the varint format of encoding/binary.
 func (f *Fields) Uvarint() uint64 {
+	if len(f.Left) > 0 && f.Left[0] < 0x80 { // Most numbers are small.
+		v := f.Left[0]
+		f.Left = f.Left[1:]
+		return uint64(v)
+	}
 	v, n := binary.Uvarint(f.Left)
 	if n <= 0 {
 		f.Fail("a number")
