@@ -131,33 +131,7 @@ func (c *Client) changes(ctx context.Context, path string, span Span, o readOpti
 	o.query.SetNonZero("from", span.From)
 	o.query.SetNonZero("to", span.To)
 	o.query.Set("limit", strconv.Itoa(limit))
-	var wire []wireChange
-	a, err := c.doRead(ctx, o.request(path), &wire)
-	if err != nil {
-		return nil, a, err
-	}
-	changes := make([]Change, len(wire))
-	for i := range wire {
-		changes[i] = wire[i].change()
-	}
-	return changes, a, nil
-}
-
-// wireChange is the JSON form of a Change.
-type wireChange struct {
-	Index uint64
-	Op    Op
-	KV    entry
-	Prev  *entry
-	Time  time.Time
-
-	Author *command.Author
-}
-
-func (w *wireChange) change() Change {
-	c := Change{Index: w.Index, Op: w.Op, Record: w.KV.record(), Time: w.Time, Author: w.Author}
-	if w.Prev != nil {
-		c.Prev = new(w.Prev.record())
-	}
-	return c
+	var changes changeList
+	a, err := c.doRead(ctx, o.request(path), &changes)
+	return changes, a, err
 }

@@ -81,6 +81,7 @@ type Client struct {
 	// current is the index in servers of the server that the next request tries first.
 	current atomic.Int64
 	seen    revisionTracker
+	watches watchGroups
 	// shared holds the multiplexed connections. It is nil if Config.HTTP is set.
 	shared *sharedConns
 }
@@ -267,7 +268,7 @@ type request struct {
 	query       query
 	body        []byte
 	stream      io.ReadSeeker // if not nil, sent instead of body
-	accept      string        // Accept header; application/json if empty
+	accept      string        // Accept header; acceptResponse if empty
 	contentType string        // Content-Type header; omitted if empty
 	lastEventID string        // Last-Event-ID header; omitted if empty
 	// write marks a request that could take effect twice if it were repeated. It fails over only if
@@ -307,8 +308,9 @@ func (r *request) idempotencyHeader() string { return strings.TrimSpace(r.idempo
 
 // responseInfo holds the information in the headers of a successful response.
 type responseInfo struct {
-	meta Meta
-	next uint64 // revision at which the next page of changes starts; 0 if there is none
+	meta    Meta
+	next    uint64 // revision at which the next page of changes starts; 0 if there is none
+	compact bool   // the body is in the encoding of package compact
 }
 
 // do sends r, failing over between servers, and decodes the response body into v. It retries a
@@ -385,14 +387,17 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 			ctx, cancel = context.WithTimeout(ctx, c.timeout+r.wait)
 			defer cancel()
 		}
-		buf := responseBuffers.Get().(*responseBuffer)
+		buf := responseBuffers.Get().(*[]byte)
 		defer responseBuffers.Put(buf)
-		res, sent, err := c.fetch(ctx, s, r, buf[:])
+		res, sent, err := c.fetch(ctx, s, r, *buf)
 		if err != nil {
 			return sent, err
 		}
+		if cap(*buf) < cap(res.Body) && cap(res.Body) <= maxPooledResponse {
+			*buf = res.Body
+		}
 		meta := res.meta
-		if err := decode(meta, res.Body, v); err != nil {
+		if err := decode(res.responseInfo, res.Body, v); err != nil {
 			if meta.fromNode() { // The node may have executed the request.
 				return true, fmt.Errorf("read the response: %w", err)
 			}
@@ -440,7 +445,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 			return nil, false, err
 		}
 	}
-	req.Header.Set("Accept", cmp.Or(r.accept, "application/json"))
+	req.Header.Set("Accept", cmp.Or(r.accept, acceptResponse))
 	if r.contentType != "" {
 		req.Header.Set("Content-Type", r.contentType)
 	}

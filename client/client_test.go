@@ -66,7 +66,7 @@ func connect(t *testing.T, addresses ...string) *Client {
 
 func TestGet_ReturnsRecordAndMeta(t *testing.T) {
 	c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != "GET" || r.URL.Path != "/v1/kv/a/b" || r.Header.Get("Accept") != "application/json" {
+		if r.Method != "GET" || r.URL.Path != "/v1/kv/a/b" || r.Header.Get("Accept") != acceptResponse {
 			t.Errorf("%s %s, Accept %q", r.Method, r.URL, r.Header.Get("Accept"))
 		}
 		h := w.Header()

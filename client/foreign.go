@@ -1,13 +1,11 @@
 package client
 
 import (
-	"bytes"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"reflect"
 	"slices"
 	"strings"
 )
@@ -54,52 +52,4 @@ func isUnexpectedJSON(err error) bool {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
 	return errors.As(err, &syntax) || errors.As(err, &kind)
-}
-
-// exactText tells decode that the response body must equal this text.
-type exactText string
-
-// plainText receives a response body without decoding.
-type plainText string
-
-// decode decodes a response body into v. The body is JSON unless v is a *plainText, an exactText,
-// or nil, which requires an empty body. An error means that the body does not have the form that a
-// node sends.
-func decode(meta Meta, body []byte, v any) error {
-	switch v := v.(type) {
-	case nil:
-		if len(body) > 0 {
-			return fmt.Errorf("got %.40q, expected an empty body", body)
-		}
-		return nil
-	case *bool:
-		if string(body) == "true" {
-			*v = true
-			return nil
-		}
-	case *plainText:
-		*v = plainText(body)
-		return nil
-	case exactText:
-		if string(bytes.TrimSpace(body)) != string(v) {
-			return fmt.Errorf("got %.40q, expected %q", body, v)
-		}
-		return nil
-	}
-	if entries, ok := v.(*[]entry); ok {
-		if e, ok := parseEntry(body); ok {
-			*entries = []entry{e}
-			return nil
-		}
-	}
-	err := json.Unmarshal(body, v)
-	into := reflect.ValueOf(v).Elem()
-	if err == nil && into.Kind() == reflect.Struct && into.IsZero() && !meta.fromNode() {
-		err = errors.New("no known JSON field")
-	}
-	if err != nil {
-		into.SetZero() // Leave v clean for the next server's response.
-		return fmt.Errorf("%.40q: %w", body, err)
-	}
-	return nil
 }

@@ -11,25 +11,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// entry is the JSON form of a command.Record.
-type entry struct {
-	LockIndex   uint64
-	Key         string
-	Flags       uint64
-	Value       []byte
-	CreateIndex uint64
-	ModifyIndex uint64
-	Session     string
-}
-
-func (e entry) record() command.Record {
-	return command.Record{
-		Key: e.Key, Value: e.Value, Flags: e.Flags,
-		LockIndex: e.LockIndex, Session: e.Session,
-		CreateRevision: e.CreateIndex, ModifyRevision: e.ModifyIndex,
-	}
-}
-
 // Get returns the record stored under key. If the key does not exist, Get returns
 // [command.ErrKeyNotFound] and a valid Meta, whose Index can be passed to [Block] to wait for the
 // key.
@@ -38,15 +19,15 @@ func (e entry) record() command.Record {
 // whichever server responds, unless the cluster itself has lost that data. See the package
 // documentation for the other consistency modes.
 func (c *Client) Get(ctx context.Context, key string, opts ...ReadOption) (command.Record, Meta, error) {
-	var es []entry
-	meta, err := c.readKV(ctx, key, read(opts), &es)
+	var records recordList
+	meta, err := c.readKV(ctx, key, read(opts), &records)
 	if err != nil {
 		return command.Record{}, meta, err
 	}
-	if len(es) != 1 {
-		return command.Record{}, meta, fmt.Errorf("%s sent %d entries for one key", meta.Address, len(es))
+	if len(records) != 1 {
+		return command.Record{}, meta, fmt.Errorf("%s sent %d entries for one key", meta.Address, len(records))
 	}
-	return es[0].record(), meta, nil
+	return records[0], meta, nil
 }
 
 // List returns the records of all keys that start with prefix, sorted by key in byte order. If no
@@ -55,14 +36,10 @@ func (c *Client) Get(ctx context.Context, key string, opts ...ReadOption) (comma
 func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) ([]command.Record, Meta, error) {
 	o := read(opts)
 	o.query.Set("recurse", "")
-	var es []entry
-	meta, err := c.readKV(ctx, prefix, o, &es)
+	records := recordList{}
+	meta, err := c.readKV(ctx, prefix, o, &records)
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		return nil, meta, err
-	}
-	records := make([]command.Record, len(es))
-	for i, e := range es {
-		records[i] = e.record()
 	}
 	return records, meta, nil
 }

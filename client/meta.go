@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
@@ -20,6 +21,8 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 	m.Address = s.address
 	for name, value := range fields.All() {
 		switch name {
+		case "Content-Type":
+			a.compact = value == compact.ContentType
 		case "X-Consul-Index":
 			m.Index = number(value)
 		case "X-Holdfast-Applied":

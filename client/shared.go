@@ -46,7 +46,7 @@ func (c *sharedConns) newPool(base url.URL) *multiplex.Pool {
 	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &base}); err != nil || proxy != nil {
 		return nil
 	}
-	h := http.Header{"Accept": {"application/json"}}
+	h := http.Header{"Accept": {acceptResponse}}
 	if c.cfg.Token != "" {
 		h.Set("X-Consul-Token", c.cfg.Token)
 	}
@@ -97,10 +97,11 @@ type response struct {
 	responseInfo
 }
 
-// responseBuffer holds a short response body until it is decoded.
-type responseBuffer [1 << 10]byte
+// responseBuffers holds buffers for response bodies, which are needed only until they are decoded.
+// A buffer grows with the responses, up to maxPooledResponse bytes.
+var responseBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, 1<<10)) }}
 
-var responseBuffers = sync.Pool{New: func() any { return new(responseBuffer) }}
+const maxPooledResponse = 4 << 20
 
 // fetchOnce makes one attempt and reads the whole response. It uses a multiplexed connection if
 // possible.
@@ -110,7 +111,7 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		if err != nil {
 			return multiplex.Answer{}, sent, err
 		}
-		a, err := multiplex.ReadAnswer(res)
+		a, err := multiplex.ReadAnswer(res, buf)
 		return a, true, err
 	}
 	pool := c.shared.pool(&s)

@@ -2,11 +2,9 @@ package client
 
 import (
 	"bufio"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
-	"reflect"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -134,28 +132,33 @@ func TestMultiplexing_FallsBackToPlainHTTP(t *testing.T) {
 	}
 }
 
-func TestParseEntry_MatchesEncodingJSON(t *testing.T) {
-	for _, text := range []string{
-		`[{"LockIndex":1,"Key":"a","Flags":18446744073709551615,"Value":"dmFsdWU=","CreateIndex":2,"ModifyIndex":3}]`,
-		`[{"LockIndex":0,"Key":"größer","Flags":0,"Value":null,"CreateIndex":2,"ModifyIndex":3,"Session":"s"}]`,
-		`[{"LockIndex":0,"Key":"a","Flags":0,"Value":"","CreateIndex":2,"ModifyIndex":3}]`,
-	} {
-		var want []entry
-		if err := json.Unmarshal([]byte(text), &want); err != nil {
-			t.Fatal(err)
+func TestMultiplexing_CarriesOnlyShortLists(t *testing.T) {
+	s := &multiplexServer{stopping: make(chan struct{}), handler: func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method == http.MethodPut:
+			_, _ = io.WriteString(w, "true")
+		case r.URL.Path == "/v1/kv/long/":
+			_, _ = fmt.Fprintf(w, `["%0*d"]`, multiplex.MaxBody, 0)
+		default:
+			_, _ = io.WriteString(w, `["a"]`)
 		}
-		if got, ok := parseEntry([]byte(text)); !ok || !reflect.DeepEqual([]entry{got}, want) {
-			t.Errorf("%s is %+v, not %+v", text, got, want)
+	}}
+	c := connect(t, serve(t, s.ServeHTTP))
+	defer c.Close()
+	s.crowd(t, c, 1)
+	sharedFor := func(prefix string, lists int) int64 {
+		before := s.shared.Load()
+		for range lists {
+			if keys, _, err := c.Keys(t.Context(), prefix, ""); err != nil || len(keys) != 1 {
+				t.Fatalf("%s: %d keys, %v", prefix, len(keys), err)
+			}
 		}
+		return s.shared.Load() - before
 	}
-	for _, text := range []string{
-		``, `[]`, `[{"LockIndex":1}]`, `[{"LockIndex":0,"Key":"a\"b","Flags":0,"Value":null,"CreateIndex":2,"ModifyIndex":3}]`,
-		`[{"LockIndex":0,"Key":"a","Flags":18446744073709551616,"Value":null,"CreateIndex":2,"ModifyIndex":3}]`,
-		`[{"LockIndex":0,"Key":"a","Flags":0,"Value":"?","CreateIndex":2,"ModifyIndex":3}]`,
-		`[{"LockIndex":0,"Key":"a","Flags":0,"Value":null,"CreateIndex":2,"ModifyIndex":3}] `,
-	} {
-		if got, ok := parseEntry([]byte(text)); ok {
-			t.Errorf("%s is taken for %+v", text, got)
-		}
+	if n := sharedFor("short/", 200); n == 0 {
+		t.Error("no short list has shared a connection")
+	}
+	if n := sharedFor("long/", 20); n > 1 {
+		t.Errorf("a long list was tried %d times on a shared connection", n)
 	}
 }

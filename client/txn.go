@@ -75,17 +75,10 @@ func (c *Client) Txn(ctx context.Context, ops []TxnOp, opts ...WriteOption) (Txn
 	r.path, r.contentType, r.write, r.acceptStatus = "/v1/txn", "application/json", writes, http.StatusConflict
 	r.reads, r.defaultMode = !writes, !writes
 	r.largeResponse = slices.ContainsFunc(ops, func(op TxnOp) bool { return op.Verb == command.VerbGetTree })
-	var result struct {
-		Results []struct{ KV entry }
-		Errors  []TxnError
-	}
-	meta, err := c.doMeta(ctx, r, &result)
+	var response txnResponse
+	meta, err := c.doMeta(ctx, r, &response)
 	if err != nil {
 		return TxnResult{}, meta, err
 	}
-	res := TxnResult{OK: len(result.Errors) == 0, Errors: result.Errors}
-	for _, e := range result.Results {
-		res.Records = append(res.Records, e.KV.record())
-	}
-	return res, meta, nil
+	return response.result(), meta, nil
 }

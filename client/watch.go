@@ -2,16 +2,15 @@ package client
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -55,7 +54,10 @@ const heartbeatInterval = 15 * time.Second
 
 // Watch calls fn for each change to a key that starts with prefix, in revision order, without gaps
 // or duplicates. It calls fn on the calling goroutine, and waits for fn to return before it reads
-// the next event.
+// the next event. Each call of fn gets its own copy of the event, which it may keep or modify.
+//
+// Watches of one Client that have the same prefix and options share a stream while they keep up
+// with it. A slow callback delays only its own watch.
 //
 // Watch blocks, and never returns nil. It returns the context's cause when ctx is done, and fn's
 // error, unchanged, if fn fails. It also returns an error if it cannot connect at first, or if a
@@ -78,12 +80,26 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 		o.query.Set("init", "")
 	}
 	w := watcher{c: c, fn: fn, request: o.request("/v1/changes/" + prefix)}
-	w.request.accept, w.resumed = "text/event-stream, application/json", start.After != ""
+	w.request.accept, w.resumed = acceptStream, start.After != ""
 	w.request.lastEventID, w.subset, _ = strings.Cut(start.After, subsetSeparator)
-	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
+	w.group = c.watches.enter(w.request)
+	defer c.watches.leave(w.group)
 	for {
+		if err := w.run(ctx); err != errJoined {
+			return err
+		}
+		if err := w.followShared(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// run reads the watcher's own streams until the watch ends or has joined a shared stream.
+func (w *watcher) run(ctx context.Context) error {
+	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
+	for w.ended = nil; ; {
 		before := w.events
-		err := c.failover(ctx, w.request, func(s server) (bool, error) { return true, w.follow(ctx, s) })
+		err := w.c.failover(ctx, w.request, func(s server) (bool, error) { return true, w.follow(ctx, s) })
 		apiErr, refused := err.(*Error) // errors.As would also match inside an UnreachableError.
 		switch {
 		case w.ended != nil:
@@ -111,7 +127,14 @@ type watcher struct {
 	cluster   string // ID of the cluster being watched; empty until a server reports it
 	subset    string // identifies the held part of the prefix; empty if the server holds all of it
 	events    int
-	ended     error // if not nil, the error that Watch returns
+	ended     error // if not nil, the error that run returns
+
+	// group is nil for the watcher that reads a shared stream on behalf of the group.
+	group *watchGroup
+	// last identifies the last event that fn has received.
+	last eventMark
+	// subscription is set while the watcher gets its events from a shared stream.
+	subscription *subscription
 }
 
 // follow reads events from s until the stream fails, and returns that error. It returns nil if the
@@ -158,6 +181,10 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 			dog.reset()
 		}
 		w.request.lastEventID = r.id
+		if len(r.data) > 0 && r.r.Buffered() == 0 && w.join(ctx) {
+			w.ended = errJoined
+			return nil
+		}
 		if len(r.data) == 0 && time.Since(heard) > heartbeatInterval/2 {
 			if err := w.checkReady(ctx, s); err != nil {
 				return err
@@ -206,17 +233,29 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 			Hint:    "restart the watch from the current state",
 		}, nil
 	}
-	var wire wireChange
-	if err := json.Unmarshal(r.data, &wire); err != nil {
+	e := Event{ID: r.id}
+	if e.Change, err = decodeEvent(r); err != nil {
 		return nil, notAnEvent(s, err)
 	}
-	wire.Op = Op(r.name)
-	w.events++
-	id := r.id
 	if w.subset != "" {
-		id += subsetSeparator + w.subset
+		e.ID += subsetSeparator + w.subset
 	}
-	return w.fn(Event{Change: wire.change(), ID: id}), nil
+	w.events++
+	w.last = markOf(&e)
+	return w.fn(e), nil
+}
+
+// decodeEvent decodes the change in the event that r has read last.
+func decodeEvent(r *eventReader) (Change, error) {
+	if r.isItem {
+		var c compact.Change
+		err := compact.DecodeChange(r.data, &c)
+		return changeOf(&c), err
+	}
+	var wire wireChange
+	err := json.Unmarshal(r.data, &wire)
+	wire.Op = Op(r.name)
+	return wire.change(), err
 }
 
 // rebuiltError returns the error for a watch whose position is not part of the server's history.
@@ -250,78 +289,4 @@ func (w *watcher) position() string {
 
 func notAnEvent(s server, err error) error {
 	return fmt.Errorf("%s sent an invalid event: %w", s.address, err)
-}
-
-// eventReader parses a stream of server-sent events.
-type eventReader struct {
-	r *bufio.Reader
-	// These fields and data describe the last event that was read. An event without an ID leaves
-	// the previous ID in place.
-	id, name string
-	data     []byte // valid until the next event
-	line     []byte
-	begun    bool // set once a valid event line or comment has arrived
-}
-
-// errNoEvents means that the response body is not a stream of server-sent events.
-var errNoEvents = errors.New("no event")
-
-// next reads one event. An event without data is a heartbeat, which may update the ID. next returns
-// io.EOF if the stream ends, even in the middle of an event.
-func (e *eventReader) next() error {
-	e.name, e.data = "", e.data[:0]
-	id := e.id
-	for {
-		line, err := e.readLine()
-		if !e.begun && len(e.line) > 0 {
-			if e.begun = canStartStream(e.line); !e.begun {
-				return errNoEvents
-			}
-		}
-		if err != nil {
-			return err
-		}
-		if len(line) == 0 {
-			e.id = id
-			return nil
-		}
-		field, value, _ := bytes.Cut(line, []byte(":"))
-		value = bytes.TrimPrefix(value, []byte(" "))
-		switch string(field) {
-		case "id":
-			id = string(value)
-		case "event":
-			e.name = string(value)
-		case "data":
-			if len(e.data) > 0 {
-				e.data = append(e.data, '\n')
-			}
-			e.data = append(e.data, value...)
-		}
-	}
-}
-
-// canStartStream reports whether line, which may be incomplete, is a valid first line of an event
-// stream.
-func canStartStream(line []byte) bool {
-	line = bytes.TrimSpace(line)
-	return len(line) == 0 || slices.ContainsFunc([]string{":", "id:", "event:", "data:", "retry:"}, func(field string) bool {
-		n := min(len(field), len(line))
-		return field[:n] == string(line[:n])
-	})
-}
-
-// readLine reads a line of any length and returns it without the line ending.
-func (e *eventReader) readLine() ([]byte, error) {
-	e.line = e.line[:0]
-	for {
-		part, err := e.r.ReadSlice('\n')
-		e.line = append(e.line, part...)
-		if err == nil {
-			return bytes.TrimRight(e.line, "\r\n"), nil
-		}
-		if !errors.Is(err, bufio.ErrBufferFull) {
-			return nil, err
-		}
-	}
 }

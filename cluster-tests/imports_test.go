@@ -117,6 +117,8 @@ var importMap = []rule{
 		"it embeds the web UI, which uses only the HTTP API"},
 	{"docs", nil,
 		"it embeds the description of the API"},
+	{"internal/httpwire/compact", []string{"command", "internal/util/bytesutil"},
+		"the binary encoding of records and changes, which the server and the Go client share"},
 	{"internal/httpwire/header", nil,
 		"it builds response headers for the servers that bypass net/http"},
 	{"internal/httpwire/lockstep", nil,
@@ -174,11 +176,11 @@ var importMap = []rule{
 		"it encodes JSON, whatever it describes"},
 	{"http", []string{
 		"command", "http/fastconn", "http/internal/connlimit", "http/internal/jsonenc", "internal/backup/undo",
-		"internal/httpwire/multiplex", "internal/security/acl", "internal/transfer", "internal/util/bytesutil",
+		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/security/acl", "internal/transfer", "internal/util/bytesutil",
 		"internal/util/retry", "internal/util/termsafe", "internal/util/wake", "ui",
 	},
 		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
-	{"client", []string{"command", "internal/httpwire/multiplex", "internal/util/retry"},
+	{"client", []string{"command", "internal/httpwire/compact", "internal/httpwire/multiplex", "internal/util/retry", "internal/util/wake"},
 		"programs that embed it must not pull in the server"},
 	{"internal/agent", []string{
 		"command", "docs", "fsm", "http", "internal/backup", "internal/peerproto", "internal/security/acl",

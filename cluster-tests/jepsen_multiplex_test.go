@@ -42,7 +42,7 @@ func (s sharingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if err != nil {
 			return multiplex.Answer{}, true, err
 		}
-		a, err := multiplex.ReadAnswer(res)
+		a, err := multiplex.ReadAnswer(res, nil)
 		return a, true, err
 	})
 	if err != nil {

@@ -1,7 +1,6 @@
 package http
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 // rooted is the Store for a token that sees the keys under a prefix, its root, as the whole store.
@@ -222,13 +220,3 @@ func (v rootedView) ChangeAt(at command.Position) (command.Change, error) {
 
 func (v rootedView) Session(id string) (command.Session, error)   { return v.view.Session(id) }
 func (v rootedView) Sessions(fn func(command.Session) bool) error { return v.view.Sessions(fn) }
-
-// appendUnderRoot appends a JSON-encoded event to b, and removes the root prefix from the keys in
-// the event. It does so by replacing the bytes `"Key":"` followed by the root. That is safe,
-// because quotes inside a JSON string are escaped, so those bytes cannot occur there.
-func appendUnderRoot(b, event []byte, root string) []byte {
-	const name = `"Key":`
-	full := jsonenc.AppendString([]byte(name), root)
-	full = full[:len(full)-1] // drop the closing quote to match a prefix
-	return append(b, bytes.ReplaceAll(event, full, []byte(name+`"`))...)
-}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -184,16 +185,24 @@ func TestPutToken_ValidatesRootAndKeepsBindings(t *testing.T) {
 	}
 }
 
-// The hub encodes each event once with full key names, so the root is removed from the encoded
-// bytes.
-func TestAppendUnderRoot_StripsRootFromKeysOnly(t *testing.T) {
-	old := command.Record{Key: "team\"/a", Value: []byte("v")}
-	ch := command.Change{Record: old, Author: command.AuthorOf(command.WithAuthor(t.Context(), &command.Author{Reason: `"Key":"team\"/x`}))}
-	got := string(appendUnderRoot(nil, appendChange(nil, &ch, opPut, &old), "team\"/"))
-	old.Key = "a"
-	ch.Record.Key = "a"
-	if want := string(appendChange(nil, &ch, opPut, &old)); got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
+// The hub encodes each event once, with full key names, for feeds with any root and encoding.
+func TestFeedEvent_FitsRootAndEncodingOfEachFeed(t *testing.T) {
+	at := command.Position{Revision: 7}
+	change := func(key string) *compact.Change {
+		r := command.Record{Key: key, Value: []byte("team/a")}
+		return &compact.Change{Op: opPut, Revision: 7, Record: r, Prev: &r, Author: (&command.Author{Reason: "team/a"}).Encode()}
+	}
+	wire := appendFeedChange(nil, at, change("team/a"), true)
+	e := feedEvent{at: at, wire: wire}
+	for range 2 { // the second round uses what the first has cached
+		for root, key := range map[string]string{"": "team/a", "team/": "a"} {
+			for _, asItem := range []bool{false, true} {
+				got, err := e.appendFor([]byte("before"), root, asItem)
+				if want := appendFeedChange([]byte("before"), at, change(key), asItem); err != nil || string(got) != string(want) {
+					t.Errorf("root %q:\ngot  %q, %v\nwant %q", root, got, err, want)
+				}
+			}
+		}
 	}
 }
 

@@ -98,6 +98,8 @@ func (s *Server) getKey(x *exchange) error {
 	}
 	if counting {
 		evaluate = x.countKeys
+	} else {
+		x.chooseEncoding()
 	}
 	if err != nil {
 		return err
@@ -144,7 +146,7 @@ func (s *Server) getKey(x *exchange) error {
 		x.setHeader("Content-Security-Policy", "sandbox")
 		return x.reply(nethttp.StatusOK, kindText)
 	default:
-		return x.replyJSON(nethttp.StatusOK)
+		return x.replyList()
 	}
 }
 
@@ -183,9 +185,9 @@ func (x *exchange) readOne(v command.View) error {
 		x.out = append(x.out, rec.Value...)
 		return nil
 	}
-	x.out = append(x.out, '[')
-	x.out = appendEntry(x.out, &rec)
-	x.out = append(x.out, ']')
+	x.openList()
+	x.addRecord(&rec)
+	x.closeList()
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
 const (
@@ -60,13 +61,14 @@ func (x *exchange) readChanges(limit uint64) (c changes, err error) {
 		}
 	}
 	c.limit = min(c.limit, changesLimit)
+	x.chooseEncoding()
 	return c, nil
 }
 
 // begin resets the response and the progress. A read may be evaluated more than once.
 func (c *changes) begin() {
 	c.x.resetReply()
-	c.x.out = append(c.x.out, '[')
+	c.x.openList()
 	c.began = time.Now()
 	c.seen, c.count, c.at, c.next, c.err = 0, 0, 0, 0, nil
 }
@@ -80,14 +82,11 @@ func (c *changes) full(index uint64) bool {
 }
 
 // add appends a change to the response, and reports whether the scan may continue.
-func (c *changes) add(ch *command.Change, op string, before *command.Record) bool {
-	x := c.x
-	if c.count > 0 {
-		x.out = append(x.out, ',')
-	}
-	x.out = appendChange(x.out, ch, op, before)
+func (c *changes) add(ch compact.Change) bool {
+	c.x.separate(c.count)
+	c.x.addChange(&ch)
 	c.count++
-	c.at = ch.At.Revision
+	c.at = ch.Revision
 	return c.pass()
 }
 
@@ -141,13 +140,11 @@ func (s *Server) getHistory(x *exchange) error {
 			case c.full(r):
 				c.next = r
 				return false
-			case ch.Deleted:
-				return c.add(&ch, opDelete, nil)
 			default:
-				return c.add(&ch, opPut, nil)
+				return c.add(plainChange(&ch))
 			}
 		})
-		x.out = append(x.out, ']')
+		x.closeList()
 		return cmp.Or(err, c.err)
 	}, &index)
 	if err != nil {
@@ -161,7 +158,7 @@ func (s *Server) getHistory(x *exchange) error {
 	if c.next > 0 {
 		c.nextHeader()
 	}
-	return x.replyJSON(nethttp.StatusOK)
+	return x.replyList()
 }
 
 // getChanges serves GET /v1/changes/PREFIX. It lists the changes of all keys under a prefix, oldest
@@ -201,7 +198,7 @@ func (s *Server) getChanges(x *exchange) error {
 			c.begin()
 			err := c.gather(v, prefix)
 			index = min(c.next-1, v.Revision())
-			x.out = append(x.out, ']')
+			x.closeList()
 			return err
 		})
 		if err == nil && c.from-1 > info.Revision && x.neverIssued(c.from-1) {
@@ -220,7 +217,7 @@ func (s *Server) getChanges(x *exchange) error {
 		x.readHeaders(&info, max(index, 1))
 		x.oldestHeader(&info)
 		c.nextHeader()
-		return x.replyJSON(nethttp.StatusOK)
+		return x.replyList()
 	}
 }
 
@@ -232,11 +229,11 @@ func (c *changes) gather(v command.View, prefix string) error {
 			c.next = ch.At.Revision
 			return false, nil
 		}
-		op, before, err := classifyChange(v, ch)
+		described, err := describeChange(v, ch)
 		if err != nil {
 			return false, err
 		}
-		return c.add(ch, op, before), c.err
+		return c.add(described), c.err
 	})
 	if !full {
 		c.next = reached.Revision + 1
@@ -254,7 +251,9 @@ func changesAfter(v command.View, prefix string, after command.Position, to uint
 	for reached, to = after, min(to, v.Revision()); reached.Before(command.EndOf(to)); {
 		last, more := min(v.Reach(reached.Revision, changesStep), to), true
 		var failed error
-		err := v.ChangesAfter(prefix, reached, last, func(ch command.Change) bool {
+		var ch command.Change // declared here, so that it is allocated once
+		err := v.ChangesAfter(prefix, reached, last, func(next command.Change) bool {
+			ch = next
 			if more, failed = fn(&ch); !more || failed != nil {
 				return false
 			}
@@ -271,9 +270,19 @@ func changesAfter(v command.View, prefix string, after command.Position, to uint
 	return reached, nil
 }
 
-// classifyChange returns the operation name of a change and the key's previous record. before is
-// nil if the key did not exist or the record is no longer retained.
-func classifyChange(v command.View, ch *command.Change) (op string, before *command.Record, err error) {
+// plainChange describes a change as a put or a delete, without the key's previous record.
+func plainChange(ch *command.Change) compact.Change {
+	c := compact.Change{Op: opPut, Revision: ch.At.Revision, Time: ch.Wall, Author: ch.Author, Record: ch.Record}
+	if ch.Deleted {
+		c.Op = opDelete
+	}
+	return c
+}
+
+// describeChange is like plainChange, but recognizes locks and adds the key's previous record,
+// unless the key did not exist or the record is no longer retained.
+func describeChange(v command.View, ch *command.Change) (c compact.Change, err error) {
+	c = plainChange(ch)
 	var old command.Change
 	hasPrev := ch.Prev != command.Position{}
 	if !ch.Deleted && ch.Record.CreateRevision > ch.Prev.Revision {
@@ -286,23 +295,20 @@ func classifyChange(v command.View, ch *command.Change) (op string, before *comm
 	known := !hasPrev || ch.At.Revision > v.OldestRevision()
 	if hasPrev && known {
 		if old, err = v.ChangeAt(ch.Prev); err != nil {
-			return "", nil, err
+			return c, err
 		}
 		if !old.Deleted {
-			before = &old.Record
+			c.Prev = new(old.Record)
 		}
 	}
 	switch was, is := &old.Record, &ch.Record; {
 	case ch.Deleted:
-		op = opDelete
 	case known && is.LockIndex > was.LockIndex:
-		op = opLock
+		c.Op = opLock
 	case known && is.Session == "" && was.Session != "":
-		op = opUnlock
-	default:
-		op = opPut
+		c.Op = opUnlock
 	}
-	return op, before, nil
+	return c, nil
 }
 
 // awaitRevision waits until this node has applied a revision, and reports

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 // skipAfter is the number of keys in one folder that a listing with a separator scans before it
@@ -58,7 +57,7 @@ func (x *exchange) readList(v command.View) (err error) {
 	if r.more, r.hasNextPage = false, false; x.knows(r.index) {
 		return nil
 	}
-	x.out = append(x.out, '[')
+	x.openList()
 	if err = x.page(v); err == nil && r.hasNextPage && r.limit > 0 {
 		err = x.countRest(v)
 	}
@@ -80,13 +79,10 @@ func (x *exchange) page(v command.View) error {
 		if r.hasNextPage = len(x.out) >= streamPiece; r.hasNextPage {
 			return false
 		}
-		if r.to.count > 0 {
-			x.out = append(x.out, ',')
-		}
-		if rec != nil {
-			x.out = appendEntry(x.out, rec)
+		if x.separate(r.to.count); rec != nil {
+			x.addRecord(rec)
 		} else {
-			x.out = jsonenc.AppendString(x.out, name)
+			x.addName(name)
 		}
 		r.to = cursor{after: name, count: r.to.count + 1}
 		return true
@@ -98,7 +94,7 @@ func (x *exchange) page(v command.View) error {
 		err = v.Scan(r.key, r.from.after, func(rec command.Record) bool { return add(rec.Key, &rec) })
 	}
 	if !r.hasNextPage {
-		x.out = append(x.out, ']')
+		x.closeList()
 	}
 	return err
 }

@@ -18,28 +18,6 @@ const (
 	maxTxnBody = 512 << 10
 )
 
-// txnElement is one element of a transaction request. Field names are matched case-insensitively.
-type txnElement struct {
-	KV *struct {
-		Verb, Key string
-		Value     *string // base64
-		Flags     uint64
-		Index     uint64
-		Session   string
-		Namespace string
-		Partition string
-	}
-	Node, Service, Check given
-}
-
-// given records whether a JSON field was present and not null.
-type given bool
-
-func (g *given) UnmarshalJSON(b []byte) error {
-	*g = string(b) != "null"
-	return nil
-}
-
 // txn is the state of one transaction request.
 type txn struct {
 	x   *exchange
@@ -55,6 +33,7 @@ type txn struct {
 // putTxn serves PUT /v1/txn.
 func (s *Server) putTxn(x *exchange) error {
 	body, err := x.readBody(maxTxnBody, "Transaction is too large", "split the transaction, or write large values separately")
+	x.chooseEncoding()
 	t := txn{x: x}
 	if err == nil {
 		err = t.decode(body)
@@ -74,13 +53,14 @@ func (s *Server) putTxn(x *exchange) error {
 // decode parses the operations. It returns an error for a malformed request, and adds the failures
 // of individual operations to t.errors.
 func (t *txn) decode(body []byte) error {
-	var elements []txnElement
-	if err := decodeStrictly(body, &elements); err != nil {
+	elements, err := decodeTxn(body)
+	if err != nil {
 		return badRequest("Failed to parse body: " + err.Error())
 	}
 	if len(elements) > maxTxnOps {
 		return tooLarge("Transaction contains too many operations ("+strconv.Itoa(len(elements))+" > "+strconv.Itoa(maxTxnOps)+")", "split the transaction")
 	}
+	t.ops, t.indexes = make([]command.TxnOp, 0, len(elements)), make([]int, 0, len(elements))
 	for i := range elements {
 		if err := t.add(i, &elements[i]); err != nil {
 			return err
@@ -110,9 +90,9 @@ func (t *txn) add(index int, e *txnElement) error {
 		return err
 	}
 	op := command.TxnOp{Key: kv.Key, Flags: kv.Flags, Index: kv.Index, Session: kv.Session}
-	if kv.Value != nil {
+	if kv.Value != "" {
 		var err error
-		if op.Value, err = base64.StdEncoding.DecodeString(*kv.Value); err != nil {
+		if op.Value, err = base64.StdEncoding.DecodeString(kv.Value); err != nil {
 			return badRequest("Failed to parse body: value of operation " + strconv.Itoa(index) + ": " + err.Error())
 		}
 		if limit := t.x.s.cfg.MaxValue; int64(len(op.Value)) > limit {
@@ -325,7 +305,7 @@ func (t *txn) evaluateOp(i int, v command.View) error {
 func (t *txn) openReply() {
 	x := t.x
 	x.resetReply()
-	if x.read.to, x.read.hasNextPage = x.read.from, false; x.read.from.count == 0 {
+	if x.read.to, x.read.hasNextPage = x.read.from, false; x.read.from.count == 0 && !x.compact {
 		x.out = append(x.out, `{"Results":[`...)
 	}
 }
@@ -336,20 +316,22 @@ func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	if x.read.hasNextPage = len(x.out) >= streamPiece; x.read.hasNextPage {
 		return false
 	}
-	if x.read.to.count > 0 {
-		x.out = append(x.out, ',')
+	if x.separate(x.read.to.count); x.compact {
+		x.addRecord(rec)
+	} else {
+		x.out = append(appendEntry(append(x.out, `{"KV":`...), rec), '}')
 	}
-	x.out = append(x.out, `{"KV":`...)
-	x.out = appendEntry(x.out, rec)
-	x.out = append(x.out, '}')
 	x.read.to = cursor{op: op, after: rec.Key, count: x.read.to.count + 1}
 	return true
 }
 
 // closeReply ends the reply if no page follows.
 func (t *txn) closeReply() {
-	if !t.x.read.hasNextPage {
-		t.x.out = append(t.x.out, `],"Errors":null}`...)
+	if t.x.read.hasNextPage {
+		return
+	}
+	if t.x.closeList(); !t.x.compact {
+		t.x.out = append(t.x.out, `,"Errors":null}`...)
 	}
 }
 
@@ -359,7 +341,7 @@ func (t *txn) respond(next func() error) error {
 	if t.x.read.hasNextPage {
 		return t.x.stream(next)
 	}
-	return t.x.replyJSON(nethttp.StatusOK)
+	return t.x.replyList()
 }
 
 // appendErrors responds with status 409 and the list of failed operations.

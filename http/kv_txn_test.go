@@ -67,7 +67,7 @@ func TestTxn_ProposesOperationsAsSent(t *testing.T) {
 		{Verb: command.VerbSet, Key: "a", Value: []byte("1"), Flags: math.MaxUint64},
 		{Verb: command.VerbLock, Key: "l", Session: "s1"},
 		{Verb: command.VerbGet, Key: "a"},
-		{Verb: command.VerbCAS, Key: "c", Index: 9007199254740993, Value: []byte{}},
+		{Verb: command.VerbCAS, Key: "c", Index: 9007199254740993},
 		{Verb: command.VerbDeleteTree},
 	}
 	if got := n.proposed[0].(*command.Txn).Ops; !reflect.DeepEqual(got, exp) {

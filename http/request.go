@@ -46,6 +46,8 @@ type exchange struct {
 	// gathered counts the bytes in more.
 	gathered int64
 
+	// compact is set if the response lists its items in the encoding of package compact.
+	compact bool
 	// indenter indents the response as it is written. It is nil if no indentation is needed.
 	indenter *jsonenc.Indenter
 
@@ -220,6 +222,7 @@ func (x *exchange) release() {
 	x.login, x.object, x.id, x.span = false, nil, "", nil
 	x.ownGuard, x.changes = guard{}, nil
 	x.read.clear()
+	x.compact = false
 	x.known, x.pending, x.indenter, x.lateStatus = 0, pending{}, nil, 0
 	if x.q.given != 0 {
 		x.q = query{}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
 // resetReply discards the buffered response body.
@@ -30,9 +31,10 @@ func (x *exchange) extendBuffer() {
 
 // Header values that never change. net/http copies them.
 var (
-	kindJSON   = []string{"application/json"}
-	kindText   = []string{"text/plain; charset=utf-8"}
-	kindNDJSON = []string{"application/x-ndjson"}
+	kindJSON    = []string{"application/json"}
+	kindCompact = []string{compact.ContentType}
+	kindText    = []string{"text/plain; charset=utf-8"}
+	kindNDJSON  = []string{"application/x-ndjson"}
 )
 
 // reply sends the buffered body. Like the other reply methods, it is meant to be the result of a

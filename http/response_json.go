@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
 // appendEntry appends a record as an entry of a KV response.
@@ -52,21 +53,21 @@ const (
 	opUnlock = "unlock"
 )
 
-// appendChange appends one change of a key. before is the previous record, and may be nil.
-func appendChange(b []byte, c *command.Change, op string, before *command.Record) []byte {
+// appendChange appends one change of a key.
+func appendChange(b []byte, c *compact.Change) []byte {
 	b = append(b, `{"Index":`...)
-	b = jsonenc.AppendUint(b, c.At.Revision)
+	b = jsonenc.AppendUint(b, c.Revision)
 	b = append(b, `,"Op":"`...)
-	b = append(b, op...)
+	b = append(b, c.Op...)
 	b = append(b, `","KV":`...)
 	b = appendEntry(b, &c.Record)
-	if before != nil {
+	if c.Prev != nil {
 		b = append(b, `,"Prev":`...)
-		b = appendEntry(b, before)
+		b = appendEntry(b, c.Prev)
 	}
-	if !c.Wall.IsZero() {
+	if !c.Time.IsZero() {
 		b = append(b, `,"Time":"`...)
-		b = c.Wall.UTC().AppendFormat(b, time.RFC3339Nano)
+		b = c.Time.UTC().AppendFormat(b, time.RFC3339Nano)
 		b = append(b, '"')
 	}
 	if a := command.DecodeAuthor(c.Author); a != nil {

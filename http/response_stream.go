@@ -12,13 +12,13 @@ import (
 // elected.
 func newPageSlots() chan struct{} { return make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)) }
 
-// stream sends a large JSON response whose first page is in x.out. While x.read.hasNextPage is set,
+// stream sends a large list whose first page is in x.out. While x.read.hasNextPage is set,
 // it calls the given function to build the following page in x.out. It holds only one page at a
 // time and proceeds at the client's pace, so slow clients cost little more than their connections.
 // If building a page fails, stream aborts the connection, which is the only way to signal that the
 // body is incomplete.
 func (x *exchange) stream(next func() error) error {
-	x.w.Header()["Content-Type"] = kindJSON
+	x.w.Header()["Content-Type"] = x.listKind()
 	x.begin(nethttp.StatusOK)
 	if x.r.Context().Value(headKey{}) != nil {
 		x.w.WriteHeaderNow()

@@ -120,7 +120,7 @@ func TestMultiplex_AuthorizesEachRequest(t *testing.T) {
 // The connection limits apply to streams and blocking queries only if each uses its own connection.
 func TestMultiplex_DeclinesBlockingAndStreamingRequests(t *testing.T) {
 	c := shared(t, listening(t, newTestServer(t, newFakeNode())), nethttp.Header{})
-	for _, target := range []string{"/v1/kv/a?index=1", "/v1/kv/a?%69ndex=1", "/v1/kv/?recurse", "/v1/changes/?stream", "/v1/snapshot", multiplex.Path} {
+	for _, target := range []string{"/v1/kv/a?index=1", "/v1/kv/a?%69ndex=1", "/v1/kv/?recurse&index=1", "/v1/changes/?stream", "/v1/snapshot", multiplex.Path} {
 		if a, sent, err := c.Do(t.Context(), &multiplex.Request{Method: "GET", Target: target}); !errors.Is(err, multiplex.ErrElsewhere) || sent {
 			t.Errorf("%s: %d, %v", target, a.Status, err)
 		}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
 // A feed serves GET /v1/changes/PREFIX as a stream of server-sent events. It is a position in
@@ -38,6 +38,8 @@ type feed struct {
 	x      *exchange
 	prefix string
 	full   string // prefix, preceded by the token's root
+	// compact is set if changes are sent as items of package compact instead of JSON.
+	compact bool
 	// listing is set while the feed sends the initial listing, which is the state at the position
 	// pos. The field listed holds the last key sent.
 	listing bool
@@ -71,9 +73,10 @@ func (x *exchange) wantsFeed() bool {
 }
 
 var (
-	kindEvents  = []string{"text/event-stream"}
-	headNoStore = []string{"no-store"}
-	headNo      = []string{"no"}
+	kindEvents        = []string{"text/event-stream"}
+	kindCompactEvents = []string{compact.StreamType}
+	headNoStore       = []string{"no-store"}
+	headNo            = []string{"no"}
 )
 
 // getFeed streams the changes under prefix until the client disconnects, the server stops, the next
@@ -109,6 +112,10 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	x.oldestHeader(&info)
 	h := x.w.Header()
 	h["Content-Type"], h["Cache-Control"] = kindEvents, headNoStore
+	// A proxy may buffer or rewrite a stream whose type it does not know.
+	if f.compact = strings.HasPrefix(headerValue(x.r.Header, "Accept"), compact.StreamType+",") && !proxied(x.r.Header); f.compact {
+		h["Content-Type"] = kindCompactEvents
+	}
 	h["X-Accel-Buffering"] = headNo // tells proxies not to buffer events
 	x.w.WriteHeader(nethttp.StatusOK)
 	x.out = nil // the pooled buffer may be large
@@ -339,7 +346,8 @@ func (f *feed) catchUp(b []byte) ([]byte, error) {
 			if len(b) >= feedPiece {
 				return false, nil
 			}
-			b, err = appendFeedChange(b, v, ch)
+			c, err := describeChange(v, ch)
+			b = appendFeedChange(b, ch.At, &c, f.compact)
 			return true, err
 		})
 		return b, err
@@ -360,7 +368,7 @@ func (f *feed) gatherList(b []byte) (out []byte, late bool, err error) {
 		listed, whole = f.listed, true
 		err := v.ScanAt(f.prefix, listed, at, func(r command.Record) bool {
 			if whole = len(b) < feedPiece; whole {
-				b = appendFeedEntry(b, at, &r)
+				b = appendFeedEntry(b, at, &r, f.compact)
 				listed = r.Key
 			}
 			return whole
@@ -404,70 +412,4 @@ func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.Vie
 	default:
 		return b[:0], err
 	}
-}
-
-// appendFeedID appends the ID line of an event.
-func appendFeedID(b []byte, at command.Position) []byte {
-	b = append(b, "id: "...)
-	b = jsonenc.AppendUint(b, at.Revision)
-	if !at.IsEnd() {
-		b = append(b, '.')
-		b = jsonenc.AppendUint(b, uint64(at.K))
-	}
-	return append(b, '\n')
-}
-
-func appendFeedChange(b []byte, v command.View, ch *command.Change) ([]byte, error) {
-	op, before, err := classifyChange(v, ch)
-	if err != nil {
-		return b, err
-	}
-	b = appendFeedID(b, ch.At)
-	b = append(b, "event: "...)
-	b = append(b, op...)
-	b = append(b, "\ndata: "...)
-	b = appendChange(b, ch, op, before)
-	return append(b, "\n\n"...), nil
-}
-
-// appendFeedEntry appends an entry of the initial listing as a put event.
-func appendFeedEntry(b []byte, revision uint64, r *command.Record) []byte {
-	b = append(b, "id: "...)
-	b = jsonenc.AppendUint(b, revision)
-	b = append(b, '@')
-	b = append(b, url.QueryEscape(r.Key)...)
-	b = append(b, "\nevent: put\ndata: "...)
-	ch := command.Change{At: command.Position{Revision: r.ModifyRevision}, Record: *r}
-	b = appendChange(b, &ch, opPut, nil)
-	return append(b, "\n\n"...)
-}
-
-func appendFeedSync(b []byte, revision uint64) []byte {
-	b = appendFeedID(b, command.EndOf(revision))
-	b = append(b, "event: sync\ndata: {\"Index\":"...)
-	b = jsonenc.AppendUint(b, revision)
-	return append(b, "}\n\n"...)
-}
-
-// appendFeedCompacted appends a "compacted" event, which tells the client that the feed cannot
-// continue. The event has an empty ID, because a client that reconnects with its last ID would only
-// get the same event again. The argument lost is true if the client's position comes from a
-// different history. The event then includes the current revision, which may be below that
-// position.
-func appendFeedCompacted(b []byte, info *command.ReadInfo, lost bool) []byte {
-	b = append(b, "id:\nevent: compacted\ndata: {\"Oldest\":"...)
-	b = jsonenc.AppendUint(b, info.Oldest)
-	if lost {
-		b = append(b, ",\"Index\":"...)
-		b = jsonenc.AppendUint(b, info.Revision)
-	}
-	return append(b, "}\n\n"...)
-}
-
-// appendFeedSubsetChanged appends the "compacted" event that ends a feed of only the held keys when
-// the edge's subset has changed.
-func appendFeedSubsetChanged(b []byte, revision uint64) []byte {
-	b = append(b, "id:\nevent: compacted\ndata: {\"Oldest\":"...)
-	b = jsonenc.AppendUint(b, revision)
-	return append(b, ",\"SubsetChanged\":true}\n\n"...)
 }

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
 // tap is a feed client for use inside a synctest bubble. While held is set, it accepts no writes.
@@ -789,4 +790,17 @@ func readBlock(in *bufio.Reader) (block string, err error) {
 		block += line
 	}
 	return block, nil
+}
+
+func TestFeed_IsCompactOnlyWithoutAProxy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, s := liveNode(t)
+		for header, want := range map[string]string{"X-Other": compact.StreamType, "Via": "text/event-stream", "X-Forwarded-For": "text/event-stream"} {
+			p := follow(t, s, "?from=1", "Accept", compact.StreamType+", text/event-stream", header, "192.0.2.1")
+			p.close()
+			if got := p.header.Get("Content-Type"); got != want || strings.Contains(p.got.String(), compact.StreamField) != (want == compact.StreamType) {
+				t.Errorf("with the header %s, the stream has the type %s: %q", header, got, p.got.String())
+			}
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"iter"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -55,11 +57,41 @@ type feedHub struct {
 	start, end command.Position
 }
 
-// feedEvent is a change that is already encoded as a server-sent event.
+// feedEvent is a change that is already encoded as an event.
 type feedEvent struct {
-	at   command.Position
-	key  string
+	at  command.Position
+	key string
+	// wire is the event with a compact item.
 	wire []byte
+	// json is the event with JSON data. It is nil until a feed needs it.
+	json []byte
+}
+
+// size returns the memory that the hub reserves for the event, including its larger JSON form.
+func (e *feedEvent) size() int { return len(e.wire)*7/3 + 200 }
+
+// appendFor appends the event for a feed whose token has the given root, with a compact item or with
+// JSON data. The hub's lock must be held.
+func (e *feedEvent) appendFor(b []byte, root string, asItem bool) ([]byte, error) {
+	switch {
+	case root == "" && asItem:
+		return append(b, e.wire...), nil
+	case root == "" && e.json != nil:
+		return append(b, e.json...), nil
+	}
+	var c compact.Change
+	_, item, _ := bytes.Cut(e.wire, []byte(compact.StreamField))
+	if err := compact.DecodeChange(item[compact.SizeLen:len(item)-1], &c); err != nil {
+		return b, err
+	}
+	if c.Record.Key = c.Record.Key[len(root):]; c.Prev != nil {
+		c.Prev.Key = c.Record.Key
+	}
+	start := len(b)
+	if b = appendFeedChange(b, e.at, &c, asItem); root == "" {
+		e.json = bytes.Clone(b[start:])
+	}
+	return b, nil
 }
 
 func newFeedHub(s *Server) *feedHub {
@@ -136,15 +168,15 @@ func (h *feedHub) collect(f *feed, b []byte) (out []byte, covered bool, err erro
 	if f.broken != nil || f.pos.Before(h.start) || f.pos.Before(f.since) {
 		return b, false, f.broken
 	}
-	for _, e := range h.after(f.pos) {
+	events := h.after(f.pos)
+	for i := range events {
+		e := &events[i]
 		if len(b) >= feedPiece {
 			return b, true, nil
 		}
 		if strings.HasPrefix(e.key, f.full) && e.key != f.x.root() && f.x.mayRead(e.key) {
-			if root := f.x.root(); root != "" {
-				b = appendUnderRoot(b, e.wire, root)
-			} else {
-				b = append(b, e.wire...)
+			if b, err = e.appendFor(b, f.x.root(), f.compact); err != nil {
+				return b, true, err
 			}
 		}
 		f.pos = e.at
@@ -224,7 +256,8 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 			if !wanted.has(ch.Record.Key) {
 				return true, nil
 			}
-			wire, err = appendFeedChange(wire, v, ch)
+			c, err := describeChange(v, ch)
+			wire = appendFeedChange(wire, ch.At, &c, true)
 			events = append(events, feedEvent{at: ch.At, key: strings.Clone(ch.Record.Key)})
 			ends = append(ends, len(wire))
 			return true, err
@@ -335,11 +368,11 @@ func (s *prefixSet) has(key string) bool {
 func (h *feedHub) appendToRing(events []feedEvent, reached command.Position) {
 	h.ring, h.end = append(h.ring, events...), reached
 	for _, e := range events {
-		h.bytes += len(e.wire)
+		h.bytes += e.size()
 	}
 	drop := 0
 	for ; h.bytes > hubBytes; drop++ {
-		h.bytes -= len(h.ring[drop].wire)
+		h.bytes -= h.ring[drop].size()
 		h.start = h.ring[drop].at
 		h.ring[drop] = feedEvent{}
 	}

@@ -57,14 +57,15 @@ func (a Answer) Response() *http.Response {
 	}
 }
 
-// ReadAnswer reads a whole net/http response, and closes its body.
-func ReadAnswer(res *http.Response) (Answer, error) {
+// ReadAnswer reads a whole net/http response, and closes its body. The body goes into room if it
+// fits.
+func ReadAnswer(res *http.Response, room []byte) (Answer, error) {
 	defer func() { _ = res.Body.Close() }()
-	body, err := io.ReadAll(res.Body)
-	if err != nil {
+	body := bytes.NewBuffer(room[:0])
+	if _, err := body.ReadFrom(res.Body); err != nil {
 		return Answer{}, fmt.Errorf("read the response: %w", err)
 	}
-	return Answer{Status: res.StatusCode, Fields: FieldsOf(res.Header), Body: body}, nil
+	return Answer{Status: res.StatusCode, Fields: FieldsOf(res.Header), Body: body.Bytes()}, nil
 }
 
 // Conn is the client side of a shared connection. It is safe for concurrent use.

@@ -59,22 +59,30 @@ func appendText[T string | []byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// CanShare reports whether a request for target may share a connection. It must be for a key, a
-// transaction or a session, and must neither block nor list keys. Other requests need a connection
-// each, which lets the server limit their number.
+// CanShare reports whether a request for target may share a connection. It must be for keys, a
+// transaction or a session, and must not block. Other requests need a connection each, which lets
+// the server limit their number.
 func CanShare(target string) bool {
+	ok, _ := classify(target)
+	return ok
+}
+
+// classify is like CanShare, but also reports whether the request lists keys.
+func classify(target string) (canShare, lists bool) {
 	path, query, _ := strings.Cut(target, "?")
 	if !strings.HasPrefix(path, "/v1/kv/") && path != "/v1/txn" && !strings.HasPrefix(path, "/v1/session/") {
-		return false
+		return false, false
 	}
 	for query != "" {
 		var parameter string
 		parameter, query, _ = strings.Cut(query, "&")
 		switch name, _, _ := strings.Cut(parameter, "="); name {
 		case "stale", "consistent", "max_stale", "min_index", "rev", "raw", "cas", "flags", "acquire", "release", "strict":
+		case "recurse", "keys", "separator", "limit", "count":
+			lists = true
 		default:
-			return false
+			return false, false
 		}
 	}
-	return true
+	return true, lists
 }

@@ -48,6 +48,7 @@ type Pool struct {
 	notBefore atomic.Pointer[time.Time] // the pool does not connect before this time
 	closed    atomic.Bool
 	slots     [MaxConns]slot
+	declined  declinedLists
 }
 
 // slot holds one connection of a pool.
@@ -60,7 +61,8 @@ type slot struct {
 // connection, Do calls the fallback function plain and returns its result. That function must send
 // r as an ordinary HTTP request.
 func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, error)) (a Answer, sent bool, err error) {
-	if !CanShare(r.Target) {
+	canShare, lists := classify(r.Target)
+	if !canShare || lists && r.Method != http.MethodGet || lists && p.declined.skip(r.Target) {
 		return plain()
 	}
 	inFlight, nth := p.inFlight.Add(1), p.requests.Add(1)
@@ -80,6 +82,9 @@ func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, e
 		return plain()
 	}
 	a, sent, err = conn.Do(ctx, r)
+	if lists && errors.Is(err, ErrElsewhere) {
+		p.declined.note(r.Target)
+	}
 	// An idle connection may have died unnoticed. In that case a read is retried, as net/http does.
 	if errors.Is(err, ErrElsewhere) || err != nil && r.Method == http.MethodGet && ctx.Err() == nil {
 		return plain()

@@ -1,0 +1,128 @@
+package http
+
+import (
+	"bytes"
+	"strconv"
+	"unicode/utf8"
+)
+
+// txnElement is one element of a transaction request. Field names are matched case-insensitively.
+type txnElement struct {
+	KV                   *txnKV
+	Node, Service, Check given
+}
+
+// txnKV is an operation on keys.
+type txnKV struct {
+	Verb, Key string
+	Value     string // base64
+	Flags     uint64
+	Index     uint64
+	Session   string
+	Namespace string
+	Partition string
+}
+
+// given records whether a JSON field was present and not null.
+type given bool
+
+func (g *given) UnmarshalJSON(b []byte) error {
+	*g = string(b) != "null"
+	return nil
+}
+
+// decodeTxn decodes the body of a transaction. encoding/json would cost a third as much as the
+// transaction itself, so it gets only the bodies that txnScanner does not recognize.
+func decodeTxn(body []byte) ([]txnElement, error) {
+	if elements, ok := scanTxn(body); ok {
+		return elements, nil
+	}
+	var elements []txnElement
+	err := decodeStrictly(body, &elements)
+	return elements, err
+}
+
+// txnScanner reads a transaction as client libraries write it: without whitespace between tokens,
+// without escapes, and with the documented spelling of each field name. Its methods report whether
+// the input had that form. It never has to explain an error, because encoding/json does.
+type txnScanner struct{ left []byte }
+
+func scanTxn(body []byte) (elements []txnElement, ok bool) {
+	s := txnScanner{bytes.TrimSuffix(body, []byte("\n"))}
+	ok = s.skip("[") && s.sequence("]", func() bool {
+		elements = append(elements, txnElement{})
+		return len(elements) <= maxTxnOps && s.element(&elements[len(elements)-1])
+	})
+	return elements, ok && len(s.left) == 0
+}
+
+func (s *txnScanner) element(e *txnElement) bool {
+	return s.skip("{") && s.sequence("}", func() bool {
+		if e.KV == nil && s.skip(`"KV":{`) {
+			e.KV = new(txnKV)
+			return s.sequence("}", func() bool { return s.field(e.KV) })
+		}
+		return s.skip(`"Node":null`) || s.skip(`"Service":null`) || s.skip(`"Check":null`)
+	})
+}
+
+func (s *txnScanner) field(kv *txnKV) bool {
+	switch {
+	case s.skip(`"Verb":`):
+		return s.text(&kv.Verb)
+	case s.skip(`"Key":`):
+		return s.text(&kv.Key)
+	case s.skip(`"Value":`):
+		return s.skip("null") || s.text(&kv.Value)
+	case s.skip(`"Flags":`):
+		return s.number(&kv.Flags)
+	case s.skip(`"Index":`):
+		return s.number(&kv.Index)
+	case s.skip(`"Session":`):
+		return s.text(&kv.Session)
+	}
+	return false
+}
+
+// sequence reads one or more items that are separated by commas, and then the closing token.
+func (s *txnScanner) sequence(closing string, item func() bool) bool {
+	for item() {
+		if !s.skip(",") {
+			return s.skip(closing)
+		}
+	}
+	return false
+}
+
+// skip consumes token if the input continues with it.
+func (s *txnScanner) skip(token string) bool {
+	if len(s.left) < len(token) || string(s.left[:len(token)]) != token {
+		return false
+	}
+	s.left = s.left[len(token):]
+	return true
+}
+
+func (s *txnScanner) text(into *string) bool {
+	if !s.skip(`"`) {
+		return false
+	}
+	text, rest, closed := bytes.Cut(s.left, []byte(`"`))
+	for _, c := range text {
+		if c < ' ' || c == '\\' {
+			return false
+		}
+	}
+	*into, s.left = string(text), rest
+	return closed && utf8.Valid(text)
+}
+
+func (s *txnScanner) number(into *uint64) bool {
+	n := len(s.left) - len(bytes.TrimLeft(s.left, "0123456789"))
+	if n > 1 && s.left[0] == '0' {
+		return false
+	}
+	value, err := strconv.ParseUint(string(s.left[:n]), 10, 64)
+	*into, s.left = value, s.left[n:]
+	return err == nil
+}

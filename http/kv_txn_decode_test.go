@@ -1,0 +1,38 @@
+package http
+
+import (
+	"reflect"
+	"testing"
+)
+
+// usualTxns are bodies as Holdfast's and Consul's Go clients write them.
+var usualTxns = []string{
+	`[{"KV":{"Verb":"set","Key":"größer","Value":"dg==","Flags":18446744073709551615}},{"KV":{"Verb":"get","Key":"a"}}]`,
+	`[{"KV":{"Verb":"lock","Key":"a","Value":null,"Flags":0,"Index":7,"Session":"s"},"Node":null,"Service":null,"Check":null}]` + "\n",
+}
+
+func TestScanTxn_RecognizesUsualBodies(t *testing.T) {
+	for _, body := range usualTxns {
+		if _, ok := scanTxn([]byte(body)); !ok {
+			t.Errorf("%s was left to encoding/json", body)
+		}
+	}
+}
+
+func FuzzScanTxn_AgreesWithEncodingJSON(f *testing.F) {
+	for _, body := range append(usualTxns,
+		`[{"KV":{"Key":"a\"b"}}]`, "[{\"KV\":{\"Key\":\"a\tb\"}}]", "[{\"KV\":{\"Key\":\"\xff\"}}]", `[{"KV":{"Key":"a}}]`,
+		`[{"KV":{"Flags":01}}]`, `[{"KV":{"Flags":1.5}}]`, `[{"KV":{"Flags":18446744073709551616}}]`, `[{"KV":{"Flags":}}]`,
+		`[{"KV":{"Key":"a"},"KV":{"Verb":"get"}}]`, `[{"KV":{"Value":"dg==","Value":null}}]`, `[{"KV":{"Key":"a",}}]`,
+		`[{"KV":{"Key":"a"}},]`, `[{"KV":{"Key":"a"}}]]`, `[{"KV":{"Key":"a"}}`, `[{"Node":{}}]`, `[{"KV":{"Other":"a"}}]`,
+	) {
+		f.Add([]byte(body))
+	}
+	f.Fuzz(func(t *testing.T, body []byte) {
+		got, ok := scanTxn(body)
+		var want []txnElement
+		if err := decodeStrictly(body, &want); ok && (err != nil || !reflect.DeepEqual(got, want)) {
+			t.Errorf("%q was scanned as %+v, but encoding/json returns %+v, %v", body, got, want, err)
+		}
+	})
+}

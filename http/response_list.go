@@ -1,0 +1,80 @@
+package http
+
+import (
+	nethttp "net/http"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+)
+
+// A response that lists records, names or changes is a JSON array or, for Holdfast's Go client, a
+// list in the encoding of package compact. The methods in this file append either form to x.out.
+
+// chooseEncoding selects the compact encoding for the response's list if the client accepts it.
+func (x *exchange) chooseEncoding() {
+	x.compact = !x.q.has(paramPretty) && strings.HasPrefix(headerValue(x.r.Header, "Accept"), compact.ContentType+",")
+}
+
+func (x *exchange) openList() {
+	if !x.compact {
+		x.out = append(x.out, '[')
+	}
+}
+
+func (x *exchange) closeList() {
+	if x.compact {
+		x.out = compact.AppendEnd(x.out)
+	} else {
+		x.out = append(x.out, ']')
+	}
+}
+
+// separate prepares a list that has n items for the next one.
+func (x *exchange) separate(n uint64) {
+	if n > 0 && !x.compact {
+		x.out = append(x.out, ',')
+	}
+}
+
+func (x *exchange) addRecord(r *command.Record) {
+	if x.compact {
+		x.out = compact.AppendRecord(x.out, r)
+	} else {
+		x.out = appendEntry(x.out, r)
+	}
+}
+
+func (x *exchange) addName(name string) {
+	if x.compact {
+		x.out = compact.AppendName(x.out, name)
+	} else {
+		x.out = jsonenc.AppendString(x.out, name)
+	}
+}
+
+func (x *exchange) addChange(c *compact.Change) {
+	if x.compact {
+		x.out = compact.AppendChange(x.out, c)
+	} else {
+		x.out = appendChange(x.out, c)
+	}
+}
+
+// listKind returns the content type of the response's list.
+func (x *exchange) listKind() []string {
+	if !x.compact {
+		return kindJSON
+	}
+	x.setHeader("Vary", "Accept") // A cache must not give this response to other clients.
+	return kindCompact
+}
+
+// replyList sends the buffered list with status 200.
+func (x *exchange) replyList() error {
+	if x.compact {
+		return x.reply(nethttp.StatusOK, x.listKind())
+	}
+	return x.replyJSON(nethttp.StatusOK)
+}

@@ -1,0 +1,103 @@
+package compact
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+var (
+	fullRecord  = command.Record{Key: "größer", Value: []byte("\x00\n\xff"), Flags: math.MaxUint64, LockIndex: 2, Session: "s", CreateRevision: 3, ModifyRevision: 400}
+	someChanges = []Change{
+		{Op: "lock", Revision: 400, Time: time.Unix(1_800_000_000, 1).UTC(), Author: []byte("author"), Record: fullRecord, Prev: &command.Record{Key: "größer"}},
+		{Op: "delete", Revision: 401, Author: []byte{}, Record: command.Record{Key: "k", ModifyRevision: 401}},
+	}
+)
+
+func changeList() (b []byte) {
+	for i := range someChanges {
+		b = AppendChange(b, &someChanges[i])
+	}
+	return AppendEnd(b)
+}
+
+func TestChanges_RoundTrip(t *testing.T) {
+	if got, err := Changes(changeList()); err != nil || !reflect.DeepEqual(got, someChanges) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+// Released clients decode these bytes, so they must not change.
+func TestAppendRecord_KeepsItsFormat(t *testing.T) {
+	r := command.Record{Key: "k", Value: []byte("v"), Flags: 1, LockIndex: 2, CreateRevision: 3, ModifyRevision: 4, Session: "s"}
+	const record = "\x00\x00\x00\x0b\x01\x01k\x01v\x01\x02\x03\x04\x01s"
+	if got := string(AppendRecord(nil, &r)); got != record {
+		t.Errorf("got %q", got)
+	}
+	c := Change{Op: "put", Revision: 4, Time: time.Unix(0, 5), Author: []byte("a"), Record: r}
+	if got := string(AppendChange(nil, &c)); got != "\x00\x00\x00\x1c\x03\x03put\x04\x05\x01a"+record+"\x00\x00\x00\x00" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestChanges_RejectsIncompleteLists(t *testing.T) {
+	list := changeList()
+	for n := range list {
+		if got, err := Changes(list[:n]); err == nil {
+			t.Errorf("%d of %d bytes were decoded as %+v", n, len(list), got)
+		}
+	}
+	if _, err := Changes(append(list, 0)); err == nil {
+		t.Error("data after the end was accepted")
+	}
+	if _, err := Records(list); err == nil {
+		t.Error("changes were decoded as records")
+	}
+}
+
+func TestRecords_IgnoresFieldsOfLaterVersions(t *testing.T) {
+	list := AppendEnd(finish(append(AppendRecord(nil, &fullRecord), "more"...), 0))
+	if got, err := Records(list); err != nil || !reflect.DeepEqual(got, []command.Record{fullRecord}) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestRecords_AreIndependentOfTheListAndOfEachOther(t *testing.T) {
+	var list []byte
+	var want []command.Record
+	for i := range 100 {
+		want = append(want, command.Record{Key: fmt.Sprint("key", i), Value: bytes.Repeat([]byte{byte(i)}, 1+i*17)})
+		list = AppendRecord(list, &want[i])
+	}
+	list = AppendEnd(list)
+	got, err := Records(list)
+	clear(list)
+	for i := range got {
+		_ = append(got[i].Value, "overflow"...)
+	}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("the records have changed, or were not decoded: %v", err)
+	}
+}
+
+func FuzzChanges(f *testing.F) {
+	f.Add(changeList())
+	f.Fuzz(func(t *testing.T, list []byte) {
+		changes, err := Changes(list)
+		if err != nil {
+			return
+		}
+		var again []byte
+		for i := range changes {
+			again = AppendChange(again, &changes[i])
+		}
+		if got, err := Changes(AppendEnd(again)); err != nil || !reflect.DeepEqual(got, changes) {
+			t.Errorf("%+v became %+v, %v", changes, got, err)
+		}
+	})
+}

@@ -1,0 +1,148 @@
+package compact
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+	"unsafe"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// Records decodes a list of records. The result shares no memory with the list.
+func Records(list []byte) ([]command.Record, error) {
+	d := decoder{left: len(list)}
+	return decodeList(list, d.record)
+}
+
+// Names decodes a list of names.
+func Names(list []byte) ([]string, error) {
+	d := decoder{left: len(list)}
+	return decodeList(list, func(item []byte, name *string) error {
+		f, err := payload(item, kindName)
+		if *name = d.text(f.Bytes()); err != nil {
+			return err
+		}
+		return f.Err()
+	})
+}
+
+// Changes decodes a list of changes. Only their authors share memory with the list.
+func Changes(list []byte) ([]Change, error) {
+	d := decoder{left: len(list)}
+	return decodeList(list, d.change)
+}
+
+// DecodeChange decodes an item, without its size, into c. Only c.Author shares memory with the item.
+func DecodeChange(item []byte, c *Change) error {
+	return new(decoder).change(item, c) // Callers often keep only the key or only the value.
+}
+
+// blockSize is the most memory that one key or value keeps alive in addition to its own.
+const blockSize = 4 << 10
+
+// decoder copies keys and values into shared blocks, because an allocation for each would double
+// the cost of decoding.
+type decoder struct {
+	block []byte // the unused rest of the current block
+	left  int    // an upper bound on the bytes that remain to be copied; no block is made for less than its size
+}
+
+// copy returns a copy of b without spare capacity, or nil if b is empty.
+func (d *decoder) copy(b []byte) []byte {
+	if len(b) == 0 {
+		return nil
+	}
+	if len(b) > len(d.block) {
+		if len(b) > blockSize/4 || d.left < blockSize {
+			return bytes.Clone(b)
+		}
+		d.block = make([]byte, blockSize)
+	}
+	own := d.block[:len(b):len(b)]
+	d.block, d.left = d.block[copy(own, b):], d.left-len(b)
+	return own
+}
+
+// text is like copy, but returns a string. No slice that copy returns can reach its bytes.
+func (d *decoder) text(b []byte) string {
+	own := d.copy(b)
+	return unsafe.String(unsafe.SliceData(own), len(own))
+}
+
+func (d *decoder) change(item []byte, c *Change) error {
+	f, err := payload(item, kindChange)
+	if err != nil {
+		return err
+	}
+	*c = Change{Op: d.text(f.Bytes()), Revision: f.Uvarint()}
+	if nanoseconds := int64(f.Uvarint()); nanoseconds != 0 {
+		c.Time = time.Unix(0, nanoseconds).UTC()
+	}
+	c.Author = f.Bytes()
+	record, prev := nextItem(&f), nextItem(&f)
+	if f.Failed() {
+		return f.Err()
+	}
+	if len(prev) > 0 {
+		c.Prev = new(command.Record)
+		if err := d.record(prev, c.Prev); err != nil {
+			return err
+		}
+	}
+	return d.record(record, &c.Record)
+}
+
+func (d *decoder) record(item []byte, r *command.Record) error {
+	f, err := payload(item, kindRecord)
+	if err != nil {
+		return err
+	}
+	r.Key, r.Value = d.text(f.Bytes()), d.copy(f.Bytes())
+	r.Flags, r.LockIndex, r.CreateRevision, r.ModifyRevision = f.Uvarint(), f.Uvarint(), f.Uvarint(), f.Uvarint()
+	r.Session = string(f.Bytes())
+	return f.Err()
+}
+
+// decodeList decodes all items of a list. It counts them first, so that it allocates the result
+// once, and only for a complete list.
+func decodeList[T any](list []byte, decode func(item []byte, into *T) error) ([]T, error) {
+	n, f := 0, bytesutil.Fields{Left: list}
+	for len(nextItem(&f)) > 0 {
+		n++
+	}
+	if f.Failed() {
+		return nil, f.Err()
+	}
+	if len(f.Left) > 0 {
+		return nil, errors.New("unexpected data after the end of the list")
+	}
+	items, f := make([]T, n), bytesutil.Fields{Left: list}
+	for i := range items {
+		if err := decode(nextItem(&f), &items[i]); err != nil {
+			return nil, err
+		}
+	}
+	return items, nil
+}
+
+// nextItem consumes an item and returns it without its size. It is empty at the end of a list.
+func nextItem(f *bytesutil.Fields) []byte {
+	size := f.Take(SizeLen)
+	if size == nil || uint64(binary.BigEndian.Uint32(size)) > uint64(len(f.Left)) {
+		f.Fail("an item")
+		return nil
+	}
+	return f.Take(int(binary.BigEndian.Uint32(size)))
+}
+
+// payload returns the fields of an item, which must be of the given kind.
+func payload(item []byte, kind byte) (bytesutil.Fields, error) {
+	if len(item) == 0 || item[0] != kind {
+		return bytesutil.Fields{}, fmt.Errorf("expected an item of kind %d", kind)
+	}
+	return bytesutil.Fields{Left: item[1:]}, nil
+}
