@@ -91,11 +91,12 @@ func (t *pacer) choose(latency time.Duration, contended bool) {
 // expectWriters sets how many writes the next entry waits for under the serial policy, and reports
 // whether fewer than that are queued. The clients of the writes that just completed are expected to
 // write again. So expectWriters adds those writes to the queued ones, and waits for 15/16 of the
-// sum.
+// sum. It rounds up, because one of a few writers that is left out needs an entry of its own.
 func (t *pacer) expectWriters(waiting, answered int) bool {
 	t.awaited = 0
 	if t.serial {
-		t.awaited = (waiting + answered) * 15 / 16
+		writers := waiting + answered
+		t.awaited = writers - writers/16
 	}
 	return t.awaited > waiting
 }
