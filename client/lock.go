@@ -110,7 +110,9 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 // lock's queue unless the server has none.
 func (c *Client) lockWithNewSession(ctx context.Context, key string, o LockOptions, queued bool) (*Lock, error) {
 	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
-	id, _, err := c.CreateSession(ctx, s)
+	// The request has no idempotency key, because a busy lock would fill the cluster's store of results.
+	// It fails over like a read. A repeat may leave an extra session, which holds nothing and expires.
+	id, _, err := c.createSession(ctx, request{method: http.MethodPut}, s)
 	if err != nil {
 		return nil, fmt.Errorf("create a session: %w", err)
 	}

@@ -56,7 +56,11 @@ func (c *Client) CreateSession(ctx context.Context, s Session, opts ...WriteOpti
 	if o.idempotencyKey == "" {
 		o.idempotencyKey = newIdempotencyKey()
 	}
-	r := o.request(http.MethodPut, nil)
+	return c.createSession(ctx, o.request(http.MethodPut, nil), s)
+}
+
+// createSession sends r as a request to create the session s.
+func (c *Client) createSession(ctx context.Context, r request, s Session) (id string, meta Meta, err error) {
 	r.path, r.contentType = "/v1/session/create", "application/json"
 	created, meta, err := callJSON[struct{ ID string }](ctx, c, r, s)
 	return created.ID, meta, err

@@ -76,6 +76,7 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if !c.Wait {
 		return command.Result{}, nil
 	}
+	before := q
 	added, err := q.add(c)
 	if err != nil || !added {
 		return command.Result{}, err
@@ -83,7 +84,9 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if holder == "" && q.phase == phaseHeld {
 		q.enter(phaseFree, 0)
 	}
-	q.save()
+	if q != before {
+		q.save()
+	}
 	return command.Result{Queued: true}, nil
 }
 
