@@ -3,6 +3,7 @@ package clustertests
 import (
 	"crypto/rand"
 	"fmt"
+	mathrand "math/rand/v2"
 	"os"
 	"os/exec"
 	"slices"
@@ -12,17 +13,20 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// TestMeasureBackup measures how much a journal slows writes down and how fast it restores. Run it
-// with make bench-backup.
+// TestMeasureBackup measures how much a journal slows writes down, how fast it restores, and how
+// long a large undo takes. Run it with make bench-backup.
 func TestMeasureBackup(t *testing.T) {
 	requireMeasureFlag(t, "make bench-backup")
 	t.Run("writes", measureJournaledWrites)
-	fmt.Print("\n| restored | disk alone | to an archive | memory | into a node | written on the way | of the disk's rate |\n|---|--:|--:|--:|--:|--:|--:|\n")
+	fmt.Print("\n| data | disk alone | journal verify | to a data directory | memory | the same from a snapshot file | to a snapshot file | into a running node |\n|---|--:|--:|--:|--:|--:|--:|--:|\n")
 	for _, size := range []struct{ keys, bytes int }{{1000, 64 << 10}, {10_000, 64 << 10}, {100_000, 256}, {1_000_000, 256}} {
-		t.Run("restore", func(t *testing.T) { measureRestore(t, size.keys, size.bytes) })
+		t.Run(fmt.Sprint("restore-", size.keys), func(t *testing.T) { measureRestore(t, size.keys, size.bytes) })
 	}
+	fmt.Print("\n| undo of 1,000,000 keys after | import | undo | ratio |\n|---|--:|--:|--:|\n")
+	t.Run("undo", func(t *testing.T) { measureUndo(t, 1_000_000, 256) })
 }
 
 func clientOfLeader(c *cluster) *client.Client {
@@ -73,44 +77,92 @@ func measureJournaledWrites(t *testing.T) {
 	fmt.Printf("After 10 s of %.0f writes a second the journal has all within %v.\n", rate, time.Since(ended).Round(time.Millisecond))
 }
 
-// measureRestore measures a restore of incompressible values that all come from journal segments.
-func measureRestore(t *testing.T, keys, size int) {
-	c, dir := startCluster(t, threeSites[:1]), t.TempDir()
-	kill := startJournal(c, c.waitLeader(), "j", "--to", dir+"/journal")
-	value := make([]byte, size)
-	_, err := clientOfLeader(c).Import(t.Context(), func(yield func(client.Pair, error) bool) {
-		for i := 0; i < keys; i++ {
-			if _, _ = rand.Read(value); !yield(client.Pair{Key: fmt.Sprintf("key/%08d", i), Value: value}, nil) {
+// importRandom imports incompressible values under the prefix "key/", and returns how long that took.
+func importRandom(c *cluster, keys, size int) time.Duration {
+	api, value, began := clientOfLeader(c), make([]byte, size), time.Now()
+	random := mathrand.NewChaCha8([32]byte([]byte(rand.Text() + rand.Text())))
+	_, err := api.Import(c.t.Context(), func(yield func(client.Pair, error) bool) {
+		for i := range keys {
+			if _, _ = random.Read(value); !yield(client.Pair{Key: fmt.Sprintf("key/%08d", i), Value: value}, nil) {
 				return
 			}
 		}
 	}, client.ImportOptions{})
 	c.must(err)
+	return time.Since(began)
+}
+
+// measureRestore measures restores of incompressible values that all come from journal segments.
+func measureRestore(t *testing.T, keys, size int) {
+	c, dir := startCluster(t, threeSites[:1]), t.TempDir()
+	journal, file, data := dir+"/journal", dir+"/file", dir+"/data"
+	kill := startJournal(c, c.waitLeader(), "j", "--to", journal)
+	importRandom(c, keys, size)
 	awaitJournal(c, c.waitLeader(), "j")
 	kill()
 	c.stop(c.waitLeader())
 
 	mb := float64(keys*size) / 1e6
-	var disk, archive, node, written []float64
+	var disk, verify, direct, directFromFile, toFile, node []float64
 	var memory int64
 	timed := func(rates *[]float64, program string, args ...string) *syscall.Rusage {
+		c.must(os.RemoveAll(data))
+		syscall.Sync()
 		cmd, began := exec.Command(program, args...), time.Now()
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 		*rates = append(*rates, mb/time.Since(began).Seconds())
-		_ = os.Remove(dir + "/out")
 		return cmd.ProcessState.SysUsage().(*syscall.Rusage)
 	}
-	for range 3 {
-		timed(&disk, "dd", "if=/dev/zero", "of="+dir+"/out", "bs=1000000", fmt.Sprint("count=", int(mb)), "conv=fsync")
-		memory = max(memory, int64(timed(&archive, c.bin, "restore", "--from", dir+"/journal", "-o", dir+"/out").Maxrss))
-		fresh := startCluster(t, threeSites[:1])
-		n := fresh.waitLeader()
-		used := timed(&node, c.bin, "restore", "--from", dir+"/journal", "--yes", "--http-addr", n.http)
-		fresh.stop(n)
-		written = append(written, float64(used.Oublock+n.state.SysUsage().(*syscall.Rusage).Oublock)*512/1e6/mb)
+	toDir := func(rates *[]float64, from string) *syscall.Rusage {
+		return timed(rates, c.bin, "restore", "--from", from, "--data-dir", data, "--node", "n1", "--site", "home")
 	}
-	fmt.Printf("| %d × %d B | %.0f MB/s | %.0f MB/s | %d MiB | %.0f MB/s | %.1f × | %.2f |\n",
-		keys, size, median(disk), median(archive), memory>>10, median(node), median(written), median(node)/median(disk))
+	for range 3 {
+		timed(&disk, "dd", "if=/dev/zero", "of="+data, "bs=1000000", fmt.Sprint("count=", int(mb)), "conv=fsync")
+		timed(&verify, c.bin, "journal", "verify", journal)
+		memory = max(memory, int64(toDir(&direct, journal).Maxrss))
+		timed(&toFile, c.bin, "restore", "--from", journal, "-o", file)
+		toDir(&directFromFile, file)
+		c.must(os.Remove(file))
+	}
+	fresh := startCluster(t, threeSites[:1])
+	timed(&node, c.bin, "restore", "--from", journal, "--yes", "--http-addr", fresh.waitLeader().http)
+	fresh.stop(fresh.waitLeader())
+	fmt.Printf("| %d × %d B | %.0f MB/s | %.0f MB/s | %.0f MB/s | %d MiB | %.0f MB/s | %.0f MB/s | %.0f MB/s |\n",
+		keys, size, median(disk), median(verify), median(direct), memory>>10, median(directFromFile), median(toFile), median(node))
+}
+
+// measureUndo compares the time of an import with that of the command that undoes the import, an
+// overwrite of its keys, and their deletion. The time of the command includes that of its plan.
+func measureUndo(t *testing.T, keys, size int) {
+	for _, mistake := range []struct {
+		name string
+		make func(*cluster) // nil if the import is the mistake
+	}{
+		{"import", nil},
+		{"overwrite", func(c *cluster) { importRandom(c, keys, size) }},
+		{"delete", func(c *cluster) { c.expect(c.waitLeader(), true, "", "kv", "delete", "--recurse", "key/") }},
+	} {
+		t.Run(mistake.name, func(t *testing.T) {
+			c := startCluster(t, threeSites[:1])
+			n := c.waitLeader()
+			revision := func() string {
+				_, meta, err := clientOfLeader(c).Put(t.Context(), "marker", []byte(rand.Text()))
+				c.must(err)
+				return fmt.Sprint(meta.Index)
+			}
+			before := revision()
+			imported := importRandom(c, keys, size)
+			if mistake.make != nil {
+				before = revision()
+				mistake.make(c)
+			}
+			began := time.Now()
+			c.expect(n, true, "done: changed "+units.Plural(keys, "key"), "undo", "key/", "--rev", before, "--force", "--yes")
+			undone := time.Since(began)
+			c.stop(n)
+			fmt.Printf("| %s | %.1f s | %.1f s | %.2f |\n", mistake.name, imported.Seconds(), undone.Seconds(), undone.Seconds()/imported.Seconds())
+		})
+	}
 }

@@ -112,6 +112,37 @@ func TestRecovery_RebuildsALostClusterWithTLSAndACLs(t *testing.T) {
 	c.expectSoon(c.voter, false, "can no longer be restored", "backup", "status", "--token", admin)
 }
 
+func TestRecovery_RebuildsALostClusterFromOneDataDirectory(t *testing.T) {
+	t.Parallel()
+	lost, dir := startSecuredCluster(t), t.TempDir()
+	old, key := dir+"/backup", dir+"/key"
+	admin := lost.secretOf("", "acl", "bootstrap")
+	public := lost.expect(lost.voter, true, "age1", "journal", "keygen", key)
+	lost.as(admin, true, "", "backup", "set", "--to", old, "--recipient", public, "--identity-file", key, "--wait", "1m")
+	lost.as(admin, true, "", "kv", "put", "app/colour", "green", "--journaled", "backup")
+	lost.kill(lost.nodes...)
+
+	c := newCluster(t, threeSites[:4])
+	c.skipFinalCheck = true // the final check has no token
+	first, secret := c.nodes[0], c.newSecret()
+	restore := []string{"restore", "--from", old, "--data-dir", first.data, "--node", first.name, "--site", first.site}
+	c.expect(first, false, "--identity-file", restore...)
+	c.expect(first, true, "restored 1 key", append(restore, "--identity-file", key)...)
+	for _, n := range c.nodes {
+		n.args = append(append(n.args, "--acl"), c.withTLS(n, secret)...)
+		c.start(n)
+	}
+	for _, n := range c.nodes {
+		c.waitReady(n)
+		c.expectSoon(n, true, "green", "kv", "get", "app/colour", "--stale", "--token", admin)
+	}
+	c.expect(first, false, "", "kv", "get", "app/colour")
+	c.expect(first, false, "", "acl", "bootstrap")
+	c.expect(first, true, "which match the cluster", "backup", "set", "--to", dir+"/new", "--wait", "1m", "--token", admin)
+	c.expect(first, true, "", "kv", "put", "app/size", "12", "--journaled", "backup", "--token", admin)
+	c.expect(first, true, "saved 2 keys", "restore", "--from", dir+"/new", "-o", dir+"/new.snap")
+}
+
 func TestRecovery_RecoversJournaledWritesAfterASitePromotion(t *testing.T) {
 	t.Parallel()
 	c, vault := startCluster(t, []spec{threeSites[0], threeSites[3]}), t.TempDir()

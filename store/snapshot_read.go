@@ -394,17 +394,25 @@ func decodeSnapshotRecord(body []byte) (at schema.Position, rec command.Record, 
 	rec.ModifyRevision = at.Rev
 	rec.CreateRevision, rec.Flags, rec.LockIndex = f.Uvarint(), f.Uvarint(), f.Uvarint()
 	rec.Session, rec.Key, rec.Value = string(f.Bytes()), string(f.Bytes()), f.Bytes()
-	switch {
-	case f.Failed() || len(f.Left) > 0 || k > math.MaxUint32/2 || rec.CreateRevision == 0 || rec.CreateRevision > at.Rev:
+	if f.Failed() || len(f.Left) > 0 || k > math.MaxUint32/2 {
 		return at, rec, command.ErrArchive.With("fields of revision %d.%d", at.Rev, at.K)
+	}
+	return at, rec, checkSnapshotRecord(at, &rec)
+}
+
+// checkSnapshotRecord returns command.ErrArchive if no state could hold the record at that position.
+func checkSnapshotRecord(at schema.Position, rec *command.Record) error {
+	switch {
+	case rec.CreateRevision == 0 || rec.CreateRevision > at.Rev:
+		return command.ErrArchive.With("fields of revision %d.%d", at.Rev, at.K)
 	case !inSnapshot(rec.Key) || isSystem(rec.Key) && (rec.Session != "" || len(rec.Key) > command.MaxKey),
 		!isSystem(rec.Key) && command.Validate(&command.Put{Key: rec.Key}) != nil:
-		return at, rec, command.ErrArchive.With("key %q cannot be stored", rec.Key)
+		return command.ErrArchive.With("key %q cannot be stored", rec.Key)
 	}
 	if id, ok := strings.CutPrefix(rec.Key, SpaceSessions); ok {
-		if s, err := sessionOf(&rec); err != nil || s.ID != id || command.Validate(&command.SessionCreate{Session: s}) != nil {
-			return at, rec, command.ErrArchive.With("session %q cannot be read", id)
+		if s, err := sessionOf(rec); err != nil || s.ID != id || command.Validate(&command.SessionCreate{Session: s}) != nil {
+			return command.ErrArchive.With("session %q cannot be read", id)
 		}
 	}
-	return at, rec, nil
+	return nil
 }

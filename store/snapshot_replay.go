@@ -74,48 +74,21 @@ func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time
 }
 
 // WriteSnapshot writes a snapshot file of the state that results from the replayed changes, using
-// bounded memory. It reads the Cluster, Datacenter, Revision and Wall fields of info after replay
-// has returned, so replay may fill them in. It sets the other fields itself.
-//
-// Each change holds the position of the change that it replaces. WriteSnapshot sorts these
-// positions and writes every change that was not replaced.
+// bounded memory. It reads the Cluster, Datacenter, Revision, Wall and Prefix fields of info after
+// replay has returned, so replay may fill them in. It sets the other fields itself.
 func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scratch, replay Replay) error {
-	spool, err := newChangeSpool(tmp)
+	spool, err := newLiveSpool(tmp, replay)
 	if err != nil {
 		return err
 	}
 	defer spool.close()
-	if err := replay(func(c *command.Change) (err error) {
-		if prev := (schema.Position{Rev: c.Prev.Revision, K: c.Prev.K}); !prev.IsZero() {
-			b := prev.Bytes()
-			err = spool.sorter.add(schema.StringOf(b[:]), schema.Pointer{Deleted: true})
-		}
-		if err == nil && !c.Deleted {
-			err = spool.add(c)
-		}
-		return err
-	}); err != nil {
-		return err
-	}
-	replaced, err := tmp.Create()
-	if err != nil {
-		return err
-	}
-	defer replaced.Close()
-	sorted := bufio.NewWriter(replaced)
-	if err := spool.sorted(func(key []byte) error { _, err := sorted.Write(key); return err }); err != nil {
-		return err
-	}
-	if err := sorted.Flush(); err != nil {
-		return err
-	}
-	empty := SnapshotInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall}
+	empty := SnapshotInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall, Prefix: info.Prefix}
 	meta := raft.SnapshotMeta{Version: 1, ID: fmt.Sprintf("0-0-%d", info.Wall.UnixMilli())}
 	live := func(fn func(schema.Position, *command.Record) error) error {
 		*info = empty
-		return spool.except(ctx, replaced.Reader(), func(c *schema.Change) error {
-			info.count(&c.Rec)
-			return fn(c.At, &c.Rec)
+		return spool.each(ctx, func(at schema.Position, rec *command.Record) error {
+			info.count(rec)
+			return fn(at, rec)
 		})
 	}
 	totals := snapshotTotals{info: empty}
@@ -202,39 +175,6 @@ func (s *changeSpool) sorted(fn func(key []byte) error) error {
 		return err
 	}
 	return s.sorter.each(func(pointer []byte) error { return fn((&keyRun{pointer: pointer}).key()) })
-}
-
-// except calls fn for each spooled change, except those whose position is listed in the given
-// reader. The positions in the reader must be sorted.
-func (s *changeSpool) except(ctx context.Context, positions io.Reader, fn func(*schema.Change) error) error {
-	changes, skipped := bufio.NewReaderSize(contextReader{ctx, s.file.Reader()}, 64<<10), bufio.NewReader(positions)
-	var (
-		c    schema.Change
-		skip schema.Position
-		b    = make([]byte, schema.PositionSize)
-	)
-	for {
-		if _, err := readSpooled(changes, &c); err == io.EOF {
-			return nil
-		} else if err != nil {
-			return err
-		}
-		for skip.Less(c.At) {
-			switch _, err := io.ReadFull(skipped, b); err {
-			case nil:
-				skip, _ = schema.DecodePosition(b)
-			case io.EOF:
-				skip.Rev = 1 << 63
-			default:
-				return err
-			}
-		}
-		if skip != c.At {
-			if err := fn(&c); err != nil {
-				return err
-			}
-		}
-	}
 }
 
 // readSpooled reads the next change into c, reusing c's buffer.

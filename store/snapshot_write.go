@@ -71,6 +71,9 @@ type SnapshotInfo struct {
 	Bytes      uint64    // size of the user keys and their values
 	Sessions   uint64
 	Settings   uint64
+	// Prefix, if not empty, means that the file holds only the keys that start with it. Older
+	// releases did not record it.
+	Prefix string `json:",omitempty"`
 }
 
 // count adds rec to the totals.

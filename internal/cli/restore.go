@@ -34,13 +34,24 @@ hold stay as they are. --dry-run lists every change.
 
 With --prefix, only the keys under it are restored, by ordinary transactions,
 and locked keys are kept. To keep what others have written since, use holdfast
-undo.`,
+undo.
+
+With --data-dir, the command rebuilds a lost cluster without contacting any
+node. It writes the data directory of the first voter of a new cluster, and
+prints the commands that start it. Run it on one host only: the other nodes join
+with empty data directories.`,
 		Example: `  holdfast restore --from s3://backups/prod --at '2026-03-01 14:05' --dry-run
-  holdfast restore --from /srv/journal --prefix app/ --rev 1200`,
-		Args: cliutil.Args(0, 0),
+  holdfast restore --from /srv/journal --prefix app/ --rev 1200
+  holdfast restore --from /srv/journal --data-dir /var/lib/holdfast --node n1 --site home`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			return cmp.Or(cliutil.Args(0, 0)(cmd, args), checkApplicable(cmd))
+		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.files.location == "" {
 				return problem.New("specify "+locationHelp, "--from is missing")
+			}
+			if f.target.Dir != "" {
+				return f.restoreDir(cmd)
 			}
 			var folder *string
 			if cmd.Flags().Changed("prefix") {
@@ -78,6 +89,7 @@ undo.`,
 	f.files.addTimeline(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to restore (default: the whole cluster)")
 	cmd.Flags().StringVarP(&f.output, "output", "o", "", "snapshot file to write, instead of changing a cluster")
+	f.addTarget(cmd)
 	adviseOnFlag(cmd, "to", "use --at for a point in time, or --output to write a snapshot file")
 	return cmd
 }

@@ -43,12 +43,21 @@ func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use fun
 // to a cluster omits the records that the node would drop, so that the node need not rewrite it.
 func (f *undoFlags) keeps(key string) bool { return f.output != "" || store.Restorable(key) }
 
-// fromJournal writes the selected point in time of a journal as a snapshot file, and tells the user
-// which point that is.
+// fromJournal writes the selected point in time of a journal as a snapshot file.
 func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
+	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
+		info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{})
+		return err
+	})
+	return info, err
+}
+
+// withJournal calls use with the journal and its selected point in time, and tells the user which
+// point that is.
+func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, journal.Point) error) error {
 	r, p, err := f.openAtPoint(cmd.Context())
 	if err != nil {
-		return info, err
+		return err
 	}
 	defer r.Close()
 	if r.HoldErr != nil {
@@ -67,12 +76,13 @@ func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 		}
 	}
-	if info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{}); err == nil {
-		for _, damage := range r.Skipped {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: skipped a corrupt file and used others instead: %v\n", damage)
-		}
+	if err := use(r, p); err != nil {
+		return err
 	}
-	return info, err
+	for _, damage := range r.Skipped {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: skipped a corrupt file and used others instead: %v\n", damage)
+	}
+	return nil
 }
 
 // catchUpLimit is how long a restore waits for a running journal to reach the requested time.
@@ -84,7 +94,7 @@ func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journ
 		if r, err = f.files.open(ctx); err != nil {
 			return nil, p, err
 		}
-		behind := f.when.revision == 0 && f.when.given() && f.confirmEnd(ctx, r, f.when.time)
+		behind := f.when.revision == 0 && f.when.given() && f.target.Dir == "" && f.confirmEnd(ctx, r, f.when.time)
 		switch {
 		case f.when.revision > 0:
 			p, err = r.AtRevision(ctx, f.when.revision)
@@ -137,43 +147,54 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 	return err == nil && found.Revision > end.Revision
 }
 
-// fromSnapshotFile copies the selected records of a snapshot file, which may be encrypted.
+// fromSnapshotFile copies the selected records of a snapshot file.
 func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
+	err = f.withPlainSnapshot(cmd, &info, func(plain io.Reader) error {
+		return cliutil.Buffered(to, func(w io.Writer) error {
+			return store.WriteSnapshot(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
+				info, err = store.ReplaySnapshot(plain, store.Under(prefix, func(c *command.Change) error {
+					if !f.keeps(c.Record.Key) {
+						return nil
+					}
+					return fn(c)
+				}))
+				if prefix != nil && len(*prefix) > len(info.Prefix) {
+					info.Prefix = *prefix
+				}
+				return err
+			})
+		})
+	})
+	return info, err
+}
+
+// withPlainSnapshot opens the snapshot file, which may be encrypted, and calls use with its
+// decrypted contents. It then tells the user the point in time, which use must store in info.
+func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *store.SnapshotInfo, use func(io.Reader) error) error {
 	if f.when.given() || f.files.timeline > 0 {
-		return info, problem.New("specify the location of a backup or journal, or omit the point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
+		return problem.New("specify the location of a backup or journal, or omit the point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
 	}
 	ids, err := journal.ReadIdentities(f.files.identityFile)
 	if err != nil {
-		return info, problem.New("check --identity-file", "%w", err)
+		return problem.New("check --identity-file", "%w", err)
 	}
 	in, err := cliutil.OpenSource(cmd, f.files.location)
 	if err != nil {
-		return info, err
+		return err
 	}
 	defer in.Close()
 	recorded := &headRecorder{r: in}
 	plain, err := ids.Decrypt(recorded)
 	if err != nil {
-		return info, err
+		return err
 	}
-	err = cliutil.Buffered(to, func(w io.Writer) error {
-		return store.WriteSnapshot(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
-			info, err = store.ReplaySnapshot(plain, store.Under(prefix, func(c *command.Change) error {
-				if !f.keeps(c.Record.Key) {
-					return nil
-				}
-				return fn(c)
-			}))
-			return err
-		})
-	})
-	if errors.Is(err, command.ErrArchive) {
-		return info, explainBadSnapshot(err, f.files.location, recorded.head)
+	if err = use(plain); errors.Is(err, command.ErrArchive) {
+		return explainBadSnapshot(err, f.files.location, recorded.head)
 	}
 	if err == nil {
 		printPointInTime(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
 	}
-	return info, err
+	return err
 }
 
 // withScratchFile calls write to fill a temporary file, and then calls use with its contents.

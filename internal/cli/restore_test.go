@@ -113,3 +113,30 @@ func TestRestore_CallsABackupABackup(t *testing.T) {
 		t.Error(r.err)
 	}
 }
+
+func TestRestore_WritesADataDirectory(t *testing.T) {
+	t.Setenv("HOLDFAST_HTTP_ADDR", "ignored:1")
+	path, _ := newSnapshotFile(t, "acl/token/a")
+	dir, partial := filepath.Join(t.TempDir(), "my data"), filepath.Join(t.TempDir(), "p.snap")
+	restore := func(from string, more ...string) cliResult {
+		return cli(t, "", append([]string{"restore", "--from", from, "--data-dir", dir, "--node", "n1", "--site", "home"}, more...)...)
+	}
+	for _, flag := range []string{"--prefix=a", "--output=x", "--dry-run", "--yes", "--reason=x", "--http-addr=a:1", "--token=x"} {
+		name, _, _ := strings.Cut(flag, "=")
+		restore(path, flag).wantError(t, name+" cannot be combined with --data-dir")
+	}
+	cli(t, "", "--token=x", "restore", "--from", path, "--data-dir", dir).wantError(t, "--token cannot be combined")
+	cli(t, "", "restore", "--from", path, "--node", "n1").wantError(t, "--node only applies to --data-dir")
+	cli(t, "", "restore", "--from", path, "--data-dir", dir).wantError(t, "needs --node and --site")
+	restore(path, "--data-dir=").wantError(t, "--data-dir is empty")
+	restore(path, "--site=a b").wantError(t, "not a valid name")
+	restore(path, "--rev=1").wantError(t, "single point in time")
+	cli(t, "", "restore", "--from", path, "--prefix", "a", "-o", partial)
+	restore(partial).wantError(t, `holds only the keys that begin with "a"`)
+
+	want := "holdfast agent --node n1 --site home --home --data-dir '" + dir + "' --datacenter east --acl\n"
+	if r := restore(path, "--datacenter=east"); r.status != 0 || !strings.Contains(r.out, want) {
+		t.Errorf("%+v", r)
+	}
+	restore(path).wantError(t, "is not empty")
+}

@@ -42,7 +42,7 @@ var flagsThatNeedValues = map[string][]string{
 	"operator join-token":      {"site"},
 	"operator lockout add":     {"node", "site"},
 	"operator transfer-leader": {"id"},
-	"restore":                  {"from", "to", "output"},
+	"restore":                  {"from", "to", "output", "data-dir", "datacenter"},
 	"send":                     {"to", "keys", "file"},
 	"undo":                     {"from", "to", "since", "until", "author"},
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
+	"github.com/holdfast-db/holdfast/store"
 )
 
 // undoFlags are the flags of undo and restore.
@@ -28,7 +29,8 @@ type undoFlags struct {
 	when        pointInTimeFlags
 	waits       waitFlags // undo only
 	dryRun, yes bool
-	output      string // restore only: write this file instead of changing the cluster
+	output      string              // restore only: write this file instead of changing the cluster
+	target      store.RestoreTarget // restore only: write this data directory instead of changing a cluster
 }
 
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {

@@ -14,6 +14,7 @@
 //	delta.copy      a received delta that may not be in state.db yet
 //	rewrite.db      a new state file that is smaller, or has the backfilled history
 //	archives/       snapshot files that are being verified, and state files built from them
+//	restoring       a restore is writing the directory, or was interrupted
 //	unsynced        a write has failed, so the next start must not trust the page cache
 //
 // The package guarantees the following:
@@ -60,6 +61,7 @@ const (
 	RewriteFile     = "rewrite.db"
 	ScratchDir      = "archives"
 	LockFile        = "lock"
+	RestoringFile   = "restoring"
 	SiblingsFile    = "siblings.json"
 )
 

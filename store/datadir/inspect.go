@@ -25,7 +25,7 @@ const copyRemedy = "copy the whole directory again from the stopped node, or sta
 // Inspect returns an *Error if:
 //
 //   - the path is not a writable directory, or the directory holds unrelated files;
-//   - a newer release wrote the directory;
+//   - a newer release wrote the directory, or a restore into it has not finished;
 //   - the identity is corrupt; or
 //   - the directory is incomplete, because the identity or another required file is missing, a file
 //     belongs to another node, or a file is shorter than its header says.
@@ -67,6 +67,9 @@ func inspectOnce(path string) (Identity, bool, error) {
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return fail(err, addOtherDirRemedy(path, "give this user read permission"), "cannot be read")
+	}
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == RestoringFile }) {
+		return Identity{}, false, unfinishedRestore(path)
 	}
 
 	if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == IdentityFile }) {
@@ -222,6 +225,8 @@ func List(dir string) ([]string, error) {
 	for _, e := range entries {
 		names = append(names, e.Name())
 		switch e.Name() {
+		case RestoringFile:
+			return nil, unfinishedRestore(dir)
 		case IdentityFile, StateFile, MarkerFile, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile:
 			ours = true
 		}

@@ -174,20 +174,57 @@ func (s *Span) base(revision uint64) *File {
 // prefix is not nil, only user keys under it are included; otherwise all records that a snapshot
 // file holds are included. Replay returns the base's metadata.
 func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.SnapshotInfo, error) {
-	// Look the span up again, because skipping a corrupt file changes the spans.
+	span, base, err := r.baseOf(p, through)
+	if err != nil {
+		return store.SnapshotInfo{}, err
+	}
+	take := store.Under(prefix, fn)
+	info, err := r.replayBase(ctx, base, take)
+	if err != nil {
+		return info, err
+	}
+	_, err = r.walk(ctx, span, base.To, through, visitor{change: take})
+	return info, err
+}
+
+// baseOf returns the last base at or before p, and its span, which reaches the revision passed as
+// through. It looks the span up again, because skipping a corrupt file changes the spans.
+func (r *Reader) baseOf(p Point, through uint64) (*Span, *File, error) {
 	i := slices.IndexFunc(r.Spans, func(s Span) bool {
 		return s.Timeline == p.Span.Timeline && s.First().Revision <= p.Revision && through <= s.Last.Revision
 	})
 	if i < 0 {
-		return store.SnapshotInfo{}, command.ErrJournal.With("revision %d cannot be restored from the intact files", through)
+		return nil, nil, command.ErrJournal.With("revision %d cannot be restored from the intact files", through)
 	}
-	take, base := store.Under(prefix, fn), r.Spans[i].base(p.Revision)
-	info, err := base.replayBase(ctx, r.store, r.ids, take)
+	return &r.Spans[i], r.Spans[i].base(p.Revision), nil
+}
+
+func (r *Reader) replayBase(ctx context.Context, base *File, fn func(*command.Change) error) (store.SnapshotInfo, error) {
+	info, err := base.replayBase(ctx, r.store, r.ids, fn)
 	if err != nil {
 		return info, &fileError{*base, err}
 	}
-	_, err = r.walk(ctx, &r.Spans[i], base.To, through, visitor{change: take})
-	return info, err
+	return info, nil
+}
+
+// RestoreSource returns the state at p, for store.RestoreDir. Call both within Tolerate.
+func (r *Reader) RestoreSource(ctx context.Context, p Point) (store.RestoreSource, error) {
+	span, base, err := r.baseOf(p, p.Revision)
+	src := store.RestoreSource{
+		Base: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
+			info, err := r.replayBase(ctx, base, fn)
+			info.Revision, info.Wall = p.Revision, p.Time
+			return info, err
+		},
+		Changes: func(fn func(*command.Change) error) error {
+			_, err := r.walk(ctx, span, base.To, p.Revision, visitor{change: fn})
+			return err
+		},
+	}
+	for _, s := range r.listed.Spans {
+		src.Reached = max(src.Reached, s.Last.Revision)
+	}
+	return src, err
 }
 
 // WriteSnapshot writes a snapshot file of the state at p to w. prefix has the same meaning as for Replay.
@@ -204,6 +241,9 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 				return fn(c)
 			})
 			info.Revision, info.Wall = p.Revision, p.Time
+			if prefix != nil {
+				info.Prefix = *prefix
+			}
 			return err
 		})
 	})

@@ -25,6 +25,12 @@ import (
 // switch addresses, tables, HTTP headers and file names.
 var NamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
+// CheckName returns an error unless the value of the given flag matches NamePattern.
+func CheckName(flag, value string) error {
+	return require(NamePattern.MatchString(value), "use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit",
+		"--%s %q is not a valid name", flag, value)
+}
+
 // check validates the flags and returns the resulting configuration.
 func (f agentFlags) check() (Config, error) {
 	c := f.Config
@@ -40,9 +46,8 @@ func (f agentFlags) check() (Config, error) {
 		if name.value == "" {
 			return c, problem.New(fmt.Sprintf("set it with --%s or %s", name.flag, cliutil.EnvName(name.flag)), "the name of the %s is missing", name.flag)
 		}
-		if !NamePattern.MatchString(name.value) {
-			return c, problem.New("use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit",
-				"--%s %q is not a valid name", name.flag, name.value)
+		if err := CheckName(name.flag, name.value); err != nil {
+			return c, err
 		}
 	}
 	c.Role = cmp.Or(command.Role(f.role), command.RoleLearner)

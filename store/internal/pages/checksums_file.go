@@ -359,9 +359,20 @@ func (s *Checksums) Load(path string, made bool) error {
 
 // VerifyFile verifies all pages of a closed state file against its saved checksums. It returns nil
 // if no saved checksums belong to the file.
-func VerifyFile(path string) error {
+func VerifyFile(path string) error { return verifyFile(path, false) }
+
+// VerifyNewFile is like VerifyFile, but for a file that a BulkFile has just written. It fails if
+// the checksum of any page in use has not been saved.
+func VerifyNewFile(path string) error { return verifyFile(path, true) }
+
+var errNoChecksums = errors.New("its checksums could not be saved")
+
+func verifyFile(path string, complete bool) error {
 	s := NewChecksums(path)
-	if err := s.Load(path, false); err != nil || s.tx.Load() == 0 {
+	switch err := s.Load(path, false); {
+	case err == nil && s.tx.Load() == 0 && complete:
+		return errNoChecksums
+	case err != nil || s.tx.Load() == 0:
 		return err
 	}
 	p, err := boltfile.Open(path)
@@ -377,7 +388,11 @@ func VerifyFile(path string) error {
 	return boltfile.Guard(path, func() error {
 		t, size := s.table.Load(), uint64(p.PageSize)
 		for id := range min(p.Pages, uint64(len(t.sums))) {
-			if sum := t.sum(id); sum != 0 && t.used.has(id) && sum != pageSum(data[id*size:(id+1)*size]) {
+			switch sum := t.sum(id); {
+			case !t.used.has(id):
+			case sum == 0 && complete:
+				return errNoChecksums
+			case sum != 0 && sum != pageSum(data[id*size:(id+1)*size]):
 				return fmt.Errorf("page %d does not match its checksum", id)
 			}
 		}

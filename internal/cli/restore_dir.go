@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// addTarget adds the flags of a restore that writes a data directory.
+func (f *undoFlags) addTarget(cmd *cobra.Command) {
+	fs := cmd.Flags()
+	fs.StringVar(&f.target.Dir, "data-dir", "", "empty or new `directory` to write for the first voter of a new cluster, instead of changing a cluster")
+	fs.StringVar(&f.target.Node, "node", "", "`name` of the voter that will use --data-dir")
+	fs.StringVar(&f.target.Site, "site", "", "`name` of the home site of the cluster in --data-dir")
+	fs.StringVar(&f.target.Datacenter, "datacenter", "", "datacenter `name` of the cluster in --data-dir (default: that of the old cluster)")
+}
+
+// flagsOfDirRestore lists the flags that apply to a restore with --data-dir.
+var flagsOfDirRestore = []string{"from", "at", "rev", "timeline", "identity-file", "json", "data-dir", "node", "site", "datacenter"}
+
+// checkApplicable rejects the flags that do not apply to the chosen kind of restore. It must run
+// before prepareFlags, which makes environment variables look like flags.
+func checkApplicable(cmd *cobra.Command) (err error) {
+	if !cmd.Flags().Changed("data-dir") {
+		if unused := givenFlags(cmd, "node", "site", "datacenter"); len(unused) > 0 {
+			return problem.New("add --data-dir, or remove the flag", "%s only applies to --data-dir", unused[0])
+		}
+		return nil
+	}
+	check := func(flag *pflag.Flag) {
+		if err == nil && flag.Changed && !slices.Contains(flagsOfDirRestore, flag.Name) {
+			err = problem.New("remove one of them", "--%s cannot be combined with --data-dir, which writes a whole new data directory and changes no cluster", flag.Name)
+		}
+	}
+	cmd.Root().Flags().VisitAll(check)
+	cmd.Flags().VisitAll(check)
+	return err
+}
+
+// checkTarget validates the flags that addTarget has added, and makes the directory absolute.
+func (f *undoFlags) checkTarget() (err error) {
+	t := &f.target
+	if t.Node == "" || t.Site == "" {
+		return problem.New("give the values that holdfast agent will be started with", "--data-dir needs --node and --site")
+	}
+	err = cmp.Or(agentcmd.CheckName("node", t.Node), agentcmd.CheckName("site", t.Site))
+	if err == nil && t.Datacenter != "" {
+		err = agentcmd.CheckName("datacenter", t.Datacenter)
+	}
+	if err == nil {
+		t.Dir, err = filepath.Abs(t.Dir)
+	}
+	return err
+}
+
+// restoreDir writes a data directory, and tells the operator how to start a cluster from it.
+func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
+	if err := cmp.Or(f.checkTarget(), f.when.parse(cmd)); err != nil {
+		return err
+	}
+	write := f.dirFromJournal
+	if f.files.isSnapshotFile() {
+		write = f.dirFromSnapshotFile
+	}
+	restored, err := write(cmd)
+	switch {
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return problem.New("free some space, or choose a --data-dir on a larger disk", "nothing was restored: %w", err)
+	case err != nil:
+		return withKeyRemedy(err)
+	case f.conn.JSON:
+		return cliutil.WriteJSON(cmd.OutOrStdout(), struct {
+			store.RestoredDir
+			DataDir, Node string
+		}{restored, f.target.Dir, f.target.Node})
+	}
+	return cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error { return f.printNextSteps(w, restored) })
+}
+
+func (f *undoFlags) dirFromJournal(cmd *cobra.Command) (restored store.RestoredDir, err error) {
+	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) error {
+		return r.Tolerate(func() error {
+			source, err := r.RestoreSource(cmd.Context(), p)
+			if err == nil {
+				restored, err = f.writeDir(cmd, source)
+			}
+			return err
+		})
+	})
+	return restored, err
+}
+
+func (f *undoFlags) dirFromSnapshotFile(cmd *cobra.Command) (restored store.RestoredDir, err error) {
+	err = f.withPlainSnapshot(cmd, &restored.SnapshotInfo, func(plain io.Reader) (err error) {
+		restored, err = f.writeDir(cmd, store.RestoreSource{Base: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
+			info, err := store.ReplaySnapshot(plain, fn)
+			if err == nil && info.Prefix != "" {
+				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",
+					"%s holds only the keys that begin with %q", f.files.location, info.Prefix)
+			}
+			return info, err
+		}})
+		return err
+	})
+	return restored, err
+}
+
+// writeDir writes the data directory, and shows the progress.
+func (f *undoFlags) writeDir(cmd *cobra.Command, source store.RestoreSource) (store.RestoredDir, error) {
+	p, target := cliutil.NewProgress(cmd.ErrOrStderr()), f.target
+	defer p.Clear()
+	target.Progress = func(keys, bytes uint64) { p.Show(cliutil.ProgressState{Records: keys, Bytes: bytes}) }
+	return store.RestoreDir(cmd.Context(), target, source)
+}
+
+func (f *undoFlags) printNextSteps(w io.Writer, r store.RestoredDir) error {
+	t, shared := f.target, "--datacenter "+r.NewCluster.Datacenter
+	if r.HasTokens {
+		shared += " --acl"
+	}
+	_, err := fmt.Fprintf(w, `restored %s from index %d to %s; the new cluster %s is at index %d
+
+Add the old cluster's address, TLS and ACL flags to the commands below.
+
+1. Make sure that no node of the old cluster runs, and start the first voter:
+     holdfast agent --node %s --site %s --home --data-dir %s %s
+2. Start the other voters with empty data directories. Do not restore on them:
+     holdfast agent --node NAME --site %[7]s --home --data-dir DIR %[9]s --join RAFT_ADDRESS_OF_%[6]s
+3. Start the learners and edges with empty data directories.
+4. Start a backup in a new location, and create journals and mirrors again:
+     holdfast backup set --to LOCATION
+`, units.Plural(r.Keys, "key"), r.Revision, t.Dir, command.ShortID(r.NewCluster.ID), r.Index, t.Node, t.Site, shellQuote(t.Dir), shared)
+	return err
+}
+
+// shellQuote returns word in a form that a POSIX shell reads as one word.
+func shellQuote(word string) string {
+	if !strings.ContainsFunc(word, specialToShells) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}

@@ -1,0 +1,196 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"fmt"
+	"math"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+)
+
+// A direct restore writes the data directory of the only voter of a new cluster. It applies the two
+// entries that form a cluster to an empty state, and then restores into that state with the same
+// code as a restore through the log. The directory has no Raft log, so other members get the state
+// by a state transfer.
+
+// defaultDatacenter is the datacenter of a source that does not name one. It is the agent's default.
+const defaultDatacenter = "dc1"
+
+// RestoreSource is the state that RestoreDir restores: a snapshot file, and the changes that follow
+// it.
+type RestoreSource struct {
+	// Base replays the snapshot file. The Revision and Wall of its result must describe the state
+	// after Changes.
+	Base func(fn func(*command.Change) error) (SnapshotInfo, error)
+	// Changes may be nil. It is called before Base.
+	Changes Replay
+	// Reached is the highest revision that the old cluster is known to have assigned. It matters if
+	// an earlier revision is restored.
+	Reached uint64
+}
+
+// RestoreTarget describes the directory that RestoreDir writes, and its node.
+type RestoreTarget struct {
+	Dir, Node, Site string
+	// Datacenter defaults to that of the source.
+	Datacenter string
+	// Progress, if set, is called regularly with the totals so far.
+	Progress func(keys, bytes uint64)
+}
+
+// RestoredDir is the result of RestoreDir.
+type RestoredDir struct {
+	// SnapshotInfo describes the source, and counts the records that were restored.
+	SnapshotInfo
+	// NewCluster is the cluster that the directory belongs to, and Index is its first revision.
+	NewCluster command.Cluster
+	Index      uint64
+	// HasTokens is set if ACL tokens were restored.
+	HasTokens bool
+}
+
+// RestoreDir writes a data directory from which a node starts as the only voter of a new cluster.
+// The directory is verified and durable when RestoreDir returns nil. See datadir.Create for the
+// directories that it accepts, and for what an interruption leaves.
+//
+// It takes the same records as a restore into an empty cluster does (see Restorable). Revisions
+// continue epochGap above the source's, because the old cluster may have assigned revisions that the
+// source lacks, and clients may hold them as fencing tokens.
+//
+// It returns command.ErrArchive if the source has a record that no state could hold, and passes on
+// the errors of the source.
+func RestoreDir(ctx context.Context, to RestoreTarget, from RestoreSource) (RestoredDir, error) {
+	var cluster [16]byte
+	rand.Read(cluster[:]) // never fails
+	id := datadir.NewIdentity(to.Node, to.Site)
+	id.ClusterID, id.Epoch = hex.EncodeToString(cluster[:]), 1
+	d := &dirRestorer{
+		ctx: ctx, to: to, from: from,
+		voter: command.Member{ID: id.ID, Name: id.Name, Site: id.Site, Role: command.RoleVoter, Level: command.Level},
+	}
+	d.result.NewCluster = command.Cluster{ID: id.ClusterID, HomeSite: id.Site, Epoch: id.Epoch}
+	err := datadir.Create(to.Dir, id, func() error {
+		s, err := OpenState(StateConfig{Dir: to.Dir})
+		if err != nil {
+			return err
+		}
+		if err := cmp.Or(d.restore(s), s.Close()); err != nil {
+			return err
+		}
+		return d.verify()
+	})
+	return d.result, err
+}
+
+// dirRestorer holds the state of one call to RestoreDir.
+type dirRestorer struct {
+	ctx    context.Context
+	to     RestoreTarget
+	from   RestoreSource
+	voter  command.Member
+	file   *restorer
+	result RestoredDir
+}
+
+// restore builds the state file, and swaps it into the empty state s.
+func (d *dirRestorer) restore(s *State) error {
+	c := &command.Restore{ID: rand.Text()}
+	rand.Read(c.SHA256[:]) // the lineage derives from it, and must differ from that of any other cluster
+	d.file = s.newRestorer(c, datadir.StateFile, nil)
+	if err := d.file.buildFrom(d.copyRecords); err != nil {
+		return err
+	}
+	d.file.snapshotRevision = max(d.result.Revision, d.from.Reached) + epochGap
+	d.result.NewCluster.Datacenter = cmp.Or(d.to.Datacenter, d.result.Datacenter, defaultDatacenter)
+
+	b := s.Begin()
+	defer b.Discard()
+	b.Configuration(1, 1, raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(d.voter.ID), Address: raft.ServerAddress(d.voter.ID)}}})
+	b.Entry(2, 1, 0, time.Now())
+	b.SetCluster(d.result.NewCluster)
+	b.SetMember(d.voter) // the node adds its addresses and its version when it starts
+	b.Step()
+	if err := d.file.complete(b); err != nil {
+		return err
+	}
+	d.result.Index = d.file.meta.Revision
+	return s.swapRestored(d.file.path, d.file.meta)
+}
+
+// copyRecords passes the source's current records to the file. Only the changes go through a
+// temporary file. They are read first, because they tell which records of the base are obsolete.
+func (d *dirRestorer) copyRecords() error {
+	changes := d.from.Changes
+	if changes == nil {
+		changes = func(func(*command.Change) error) error { return nil }
+	}
+	spool, err := newLiveSpool(Scratch{Dir: d.file.dir}, changes)
+	if err != nil {
+		return err
+	}
+	defer spool.close()
+	// The source's revision is not known yet. All its records belong to the builder's first stage.
+	if err := d.file.begin(&SnapshotInfo{Revision: math.MaxUint64}); err != nil {
+		return err
+	}
+	take := spool.skipReplaced(d.record)
+	info, err := d.from.Base(func(c *command.Change) error {
+		return take(schema.Position{Rev: c.At.Revision, K: c.At.K}, &c.Record)
+	})
+	if err != nil {
+		return err
+	}
+	r := &d.result
+	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
+	d.file.out.from.Revision = info.Revision
+	return spool.each(d.ctx, func(at schema.Position, rec *command.Record) error {
+		if err := checkSnapshotRecord(at, rec); err != nil { // ReplaySnapshot has checked those of the base
+			return err
+		}
+		return d.record(at, rec)
+	})
+}
+
+// record adds a record to the file, unless it describes the old cluster and not its data.
+func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
+	r := &d.result
+	if isSystem(rec.Key) {
+		name := strings.TrimPrefix(rec.Key, SpaceSettings)
+		if !Restorable(rec.Key) || hasMembersName([]command.Member{d.voter}, name, string(rec.Value)) {
+			return nil
+		}
+		r.HasTokens = r.HasTokens || strings.HasPrefix(rec.Key, spaceTokens) && !strings.HasPrefix(rec.Key, spaceUses)
+	}
+	if r.count(rec); r.records()%progressRecords == 0 {
+		if d.to.Progress != nil {
+			d.to.Progress(r.Keys, r.Bytes)
+		}
+		if err := d.ctx.Err(); err != nil {
+			return err
+		}
+	}
+	return d.file.record(at, rec)
+}
+
+// progressRecords is the number of records between two reports of progress.
+const progressRecords = 256
+
+// verify reads the closed state file back, and checks each page against the checksum that it had in
+// memory. The builder has verified the records and their number.
+func (d *dirRestorer) verify() error {
+	if err := pages.VerifyNewFile(filepath.Join(d.to.Dir, datadir.StateFile)); err != nil {
+		return fmt.Errorf("verify the new state file: %w", err)
+	}
+	return d.ctx.Err()
+}

@@ -1,0 +1,160 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+)
+
+// sourceOf returns a source that consists of the snapshot file and the changes that s has made
+// since the given revision.
+func sourceOf(t *testing.T, s *State, snapshot []byte, revision uint64) RestoreSource {
+	at, err := s.Moment(revision)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page, err := s.ChangesAfter(at)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return RestoreSource{
+		Base: func(fn func(*command.Change) error) (SnapshotInfo, error) {
+			info, err := ReplaySnapshot(bytes.NewReader(snapshot), fn)
+			info.Revision = s.Revision()
+			return info, err
+		},
+		Changes: func(fn func(*command.Change) error) error {
+			_, err := ReadPage(page, at, s.Revision(), fn, nil)
+			return err
+		},
+	}
+}
+
+func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
+	from, snapshot := clusterWithSnapshot(t)
+	base := from.Revision()
+	putKey(t, from, "key/001", "first")
+	putKey(t, from, "key/001", "second")
+	putKey(t, from, "key/007", "recreated")
+	deleteKey(t, from, "key/002")
+	restored := map[string]bool{
+		"acl/token/a": true, command.SettingsOfLockouts + "east": true, command.SettingsOfEdges + "shop": true,
+		command.SettingsOfEdges + "n1": false, command.SettingTLS: false, command.SettingBackup: false,
+		command.SettingMirrors: false, command.SettingProofsRequired: false,
+	}
+	inOneEntry(t, from, func(b *Batch) {
+		for name := range restored {
+			rec := settingRecord(name, command.EdgeRecord{ID: "id", Name: filepath.Base(name)})
+			rec.CreateRevision = b.NextRevision()
+			b.Put(rec)
+		}
+	})
+	restored["autopilot"] = true
+
+	source, dir := sourceOf(t, from, snapshot, base), filepath.Join(t.TempDir(), "new")
+	source.Reached = from.Revision() + 1000
+	got, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, source)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Check(dir, func(p Problem) { t.Errorf("%+v", p) }); err != nil {
+		t.Fatal(err)
+	}
+	s := openTestState(t, StateConfig{Dir: dir})
+	if c := s.Head().Cluster; c != got.NewCluster || c.ID == "old" || c.Datacenter != "dc1" || c.HomeSite != "home" || len(s.Members()) != 1 {
+		t.Errorf("cluster %+v with members %+v", c, s.Members())
+	}
+	if s.Revision() != got.Index || got.Index <= source.Reached+epochGap || !got.HasTokens {
+		t.Errorf("%+v at revision %d", got, s.Revision())
+	}
+	want := liveRecords(t, from)
+	for i := range want {
+		want[i].Session = ""
+	}
+	if have := liveRecords(t, s); !reflect.DeepEqual(have, want) || got.Keys != uint64(len(want)) {
+		t.Errorf("%d keys, reported as %d, differ from the source's %d", len(have), got.Keys, len(want))
+	}
+	v := mustView(t, s)
+	if _, err := v.Session("s1"); !errors.Is(err, command.ErrSessionNotFound) {
+		t.Errorf("the old cluster's session: %v", err)
+	}
+	for name, want := range restored {
+		if _, at, err := v.Setting(name); err != nil || at > 0 != want {
+			t.Errorf("setting %s is at revision %d, %v", name, at, err)
+		}
+	}
+}
+
+func TestRestoreDir_LeavesNothingAfterAFailure(t *testing.T) {
+	from, snapshot := clusterWithSnapshot(t)
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	whole, full := sourceOf(t, from, snapshot, from.Revision()), sourceOf(t, from, snapshot, from.Revision())
+	full.Base = func(fn func(*command.Change) error) (SnapshotInfo, error) {
+		_, _ = whole.Base(fn)
+		return SnapshotInfo{}, syscall.ENOSPC
+	}
+	for want, c := range map[error]struct {
+		ctx    context.Context
+		source RestoreSource
+	}{
+		command.ErrArchive: {t.Context(), sourceOf(t, from, snapshot[:len(snapshot)-9], from.Revision())},
+		syscall.ENOSPC:     {t.Context(), full},
+		context.Canceled:   {cancelled, whole},
+	} {
+		dir := t.TempDir()
+		if _, err := RestoreDir(c.ctx, RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, c.source); !errors.Is(err, want) {
+			t.Errorf("%v, want %v", err, want)
+		}
+		if left, _ := filepath.Glob(dir + "/*"); !slices.Equal(left, []string{filepath.Join(dir, datadir.LockFile)}) {
+			t.Errorf("%v left %q", want, left)
+		}
+	}
+}
+
+func TestRestoreDir_RejectsUsedDirectoriesAndRepeatsAfterACrash(t *testing.T) {
+	from, snapshot := clusterWithSnapshot(t)
+	whole := sourceOf(t, from, snapshot, from.Revision())
+	restore := func(dir string, source RestoreSource) error {
+		_, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, source)
+		return err
+	}
+	wantError := func(err error, text string) {
+		t.Helper()
+		if err == nil || !strings.Contains(err.Error(), text) {
+			t.Errorf("%v, want %q", err, text)
+		}
+	}
+	dir, crashed, watched := t.TempDir(), t.TempDir(), whole
+	watched.Base = func(fn func(*command.Change) error) (SnapshotInfo, error) {
+		wantError(restore(dir, whole), "is in use")
+		if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
+			t.Error(err)
+		}
+		return whole.Base(fn)
+	}
+	if err := restore(dir, watched); err != nil {
+		t.Fatal(err)
+	}
+	wantError(restore(dir, whole), "holds the data of node n1")
+	wantError(restore(filepath.Dir(dir), whole), "does not belong to Holdfast")
+	if _, err := Check(dir, func(p Problem) { t.Errorf("%+v", p) }); err != nil {
+		t.Error(err)
+	}
+
+	_, _, err := datadir.Inspect(crashed)
+	wantError(err, "unfinished restore")
+	if err := restore(crashed, whole); err != nil {
+		t.Error(err)
+	}
+}
