@@ -77,6 +77,21 @@ func ReadPage(page []byte, after command.Moment, through uint64, change func(*co
 	return r.header.Moment(after, r.rev), nil
 }
 
+// ReadPredecessors calls fn with the Prev field of each change that ReadPage would pass to its
+// callback. It is faster than ReadPage, because it does not verify the lineage.
+func ReadPredecessors(page []byte, after, through uint64, fn func(prev command.Position) error) error {
+	return schema.EachChange(page, func(at schema.Position, enc []byte) error {
+		if at.Rev <= after || at.Rev > through {
+			return nil
+		}
+		var c schema.Change
+		if err := c.Decode(at, enc, ""); err != nil || c.Table != schema.TableKV || !inSnapshot(c.Rec.Key) {
+			return err
+		}
+		return fn(command.Position{Revision: c.Prev.Rev, K: c.Prev.K})
+	})
+}
+
 type pageReader struct {
 	of       command.Moment
 	change   func(*command.Change) error

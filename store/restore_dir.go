@@ -27,14 +27,14 @@ import (
 // defaultDatacenter is the datacenter of a source that does not name one. It is the agent's default.
 const defaultDatacenter = "dc1"
 
-// RestoreSource is the state that RestoreDir restores: a snapshot file, and the changes that follow
-// it.
+// RestoreSource is the state that RestoreDir restores.
 type RestoreSource struct {
-	// Base replays the snapshot file. The Revision and Wall of its result must describe the state
-	// after Changes.
-	Base func(fn func(*command.Change) error) (SnapshotInfo, error)
-	// Changes may be nil. It is called before Base.
-	Changes Replay
+	// Replay calls fn for the records of a snapshot file, and then for any changes that follow it.
+	// The Revision and Wall of its result must describe the state after the last change.
+	Replay func(fn func(*command.Change) error) (SnapshotInfo, error)
+	// Replaced calls fn with the Prev field of each of those changes. It is called first, so that the
+	// values need no temporary file. It is nil for a snapshot file alone.
+	Replaced func(fn func(prev command.Position) error) error
 	// Reached is the highest revision that the old cluster is known to have assigned. It matters if
 	// an earlier revision is restored.
 	Reached uint64
@@ -128,42 +128,40 @@ func (d *dirRestorer) restore(s *State) error {
 	return s.swapRestored(d.file.path, d.file.meta)
 }
 
-// copyRecords passes the source's current records to the file. Only the changes go through a
-// temporary file. They are read first, because they tell which records of the base are obsolete.
+// copyRecords passes the source's current records to the file.
 func (d *dirRestorer) copyRecords() error {
-	changes := d.from.Changes
-	if changes == nil {
-		changes = func(func(*command.Change) error) error { return nil }
-	}
-	spool, err := newLiveSpool(Scratch{Dir: d.file.dir}, changes)
+	replaced, err := newReplacedSet(Scratch{Dir: d.file.dir}, func(add func(command.Position) error) error {
+		if d.from.Replaced == nil {
+			return nil
+		}
+		return d.from.Replaced(add)
+	})
 	if err != nil {
 		return err
 	}
-	defer spool.close()
+	defer replaced.close()
 	// The source's revision is not known yet. All its records belong to the builder's first stage.
 	if err := d.file.begin(&SnapshotInfo{Revision: math.MaxUint64}); err != nil {
 		return err
 	}
-	take := spool.skipReplaced(d.record)
-	info, err := d.from.Base(func(c *command.Change) error {
+	take := replaced.skip(d.record)
+	info, err := d.from.Replay(func(c *command.Change) error {
+		if c.Deleted {
+			return nil
+		}
 		return take(schema.Position{Rev: c.At.Revision, K: c.At.K}, &c.Record)
 	})
-	if err != nil {
-		return err
-	}
 	r := &d.result
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
 	d.file.out.from.Revision = info.Revision
-	return spool.each(d.ctx, func(at schema.Position, rec *command.Record) error {
-		if err := checkSnapshotRecord(at, rec); err != nil { // ReplaySnapshot has checked those of the base
-			return err
-		}
-		return d.record(at, rec)
-	})
+	return err
 }
 
 // record adds a record to the file, unless it describes the old cluster and not its data.
 func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
+	if err := checkSnapshotRecord(at, rec); err != nil {
+		return err
+	}
 	r := &d.result
 	if isSystem(rec.Key) {
 		name := strings.TrimPrefix(rec.Key, SpaceSettings)

@@ -28,15 +28,14 @@ func sourceOf(t *testing.T, s *State, snapshot []byte, revision uint64) RestoreS
 		t.Fatal(err)
 	}
 	return RestoreSource{
-		Base: func(fn func(*command.Change) error) (SnapshotInfo, error) {
+		Replay: func(fn func(*command.Change) error) (SnapshotInfo, error) {
 			info, err := ReplaySnapshot(bytes.NewReader(snapshot), fn)
-			info.Revision = s.Revision()
+			if info.Revision = s.Revision(); err == nil {
+				_, err = ReadPage(page, at, s.Revision(), fn, nil)
+			}
 			return info, err
 		},
-		Changes: func(fn func(*command.Change) error) error {
-			_, err := ReadPage(page, at, s.Revision(), fn, nil)
-			return err
-		},
+		Replaced: func(fn func(command.Position) error) error { return ReadPredecessors(page, revision, s.Revision(), fn) },
 	}
 }
 
@@ -54,7 +53,7 @@ func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
 	}
 	inOneEntry(t, from, func(b *Batch) {
 		for name := range restored {
-			rec := settingRecord(name, command.EdgeRecord{ID: "id", Name: filepath.Base(name)})
+			rec := settingRecord(name, command.EdgeRecord{ID: "id", Name: filepath.Replay(name)})
 			rec.CreateRevision = b.NextRevision()
 			b.Put(rec)
 		}
@@ -100,8 +99,8 @@ func TestRestoreDir_LeavesNothingAfterAFailure(t *testing.T) {
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	whole, full := sourceOf(t, from, snapshot, from.Revision()), sourceOf(t, from, snapshot, from.Revision())
-	full.Base = func(fn func(*command.Change) error) (SnapshotInfo, error) {
-		_, _ = whole.Base(fn)
+	full.Replay = func(fn func(*command.Change) error) (SnapshotInfo, error) {
+		_, _ = whole.Replay(fn)
 		return SnapshotInfo{}, syscall.ENOSPC
 	}
 	for want, c := range map[error]struct {
@@ -136,12 +135,12 @@ func TestRestoreDir_RejectsUsedDirectoriesAndRepeatsAfterACrash(t *testing.T) {
 		}
 	}
 	dir, crashed, watched := t.TempDir(), t.TempDir(), whole
-	watched.Base = func(fn func(*command.Change) error) (SnapshotInfo, error) {
+	watched.Replay = func(fn func(*command.Change) error) (SnapshotInfo, error) {
 		wantError(restore(dir, whole), "is in use")
 		if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
 			t.Error(err)
 		}
-		return whole.Base(fn)
+		return whole.Replay(fn)
 	}
 	if err := restore(dir, watched); err != nil {
 		t.Fatal(err)

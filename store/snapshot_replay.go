@@ -77,19 +77,31 @@ func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time
 // bounded memory. It reads the Cluster, Datacenter, Revision, Wall and Prefix fields of info after
 // replay has returned, so replay may fill them in. It sets the other fields itself.
 func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scratch, replay Replay) error {
-	spool, err := newLiveSpool(tmp, replay)
+	spool, err := newChangeSpool(tmp)
 	if err != nil {
 		return err
 	}
 	defer spool.close()
+	replaced, err := newReplacedSet(tmp, func(add func(command.Position) error) error {
+		return replay(func(c *command.Change) error {
+			if err := add(c.Prev); err != nil || c.Deleted {
+				return err
+			}
+			return spool.add(c)
+		})
+	})
+	if err != nil {
+		return err
+	}
+	defer replaced.close()
 	empty := SnapshotInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall, Prefix: info.Prefix}
 	meta := raft.SnapshotMeta{Version: 1, ID: fmt.Sprintf("0-0-%d", info.Wall.UnixMilli())}
 	live := func(fn func(schema.Position, *command.Record) error) error {
 		*info = empty
-		return spool.each(ctx, func(at schema.Position, rec *command.Record) error {
+		return spool.each(ctx, replaced.skip(func(at schema.Position, rec *command.Record) error {
 			info.count(rec)
 			return fn(at, rec)
-		})
+		}))
 	}
 	totals := snapshotTotals{info: empty}
 	if err := live(totals.add); err != nil {
@@ -175,6 +187,26 @@ func (s *changeSpool) sorted(fn func(key []byte) error) error {
 		return err
 	}
 	return s.sorter.each(func(pointer []byte) error { return fn((&keyRun{pointer: pointer}).key()) })
+}
+
+// each flushes the file, and calls fn for the record of each change in the order of add. The record
+// is valid only during the call.
+func (s *changeSpool) each(ctx context.Context, fn func(schema.Position, *command.Record) error) error {
+	if err := s.out.Flush(); err != nil {
+		return err
+	}
+	changes := bufio.NewReaderSize(contextReader{ctx, s.file.Reader()}, 64<<10)
+	var c schema.Change
+	for {
+		if _, err := readSpooled(changes, &c); err == io.EOF {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if err := fn(c.At, &c.Rec); err != nil {
+			return err
+		}
+	}
 }
 
 // readSpooled reads the next change into c, reusing c's buffer.

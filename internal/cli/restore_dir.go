@@ -95,11 +95,8 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 
 func (f *undoFlags) dirFromJournal(cmd *cobra.Command) (restored store.RestoredDir, err error) {
 	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) error {
-		return r.Tolerate(func() error {
-			source, err := r.RestoreSource(cmd.Context(), p)
-			if err == nil {
-				restored, err = f.writeDir(cmd, source)
-			}
+		return r.Tolerate(func() (err error) {
+			restored, err = f.writeDir(cmd, r.RestoreSource(cmd.Context(), p))
 			return err
 		})
 	})
@@ -108,7 +105,7 @@ func (f *undoFlags) dirFromJournal(cmd *cobra.Command) (restored store.RestoredD
 
 func (f *undoFlags) dirFromSnapshotFile(cmd *cobra.Command) (restored store.RestoredDir, err error) {
 	err = f.withPlainSnapshot(cmd, &restored.SnapshotInfo, func(plain io.Reader) (err error) {
-		restored, err = f.writeDir(cmd, store.RestoreSource{Base: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
+		restored, err = f.writeDir(cmd, store.RestoreSource{Replay: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
 			info, err := store.ReplaySnapshot(plain, fn)
 			if err == nil && info.Prefix != "" {
 				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",

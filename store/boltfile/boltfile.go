@@ -136,6 +136,9 @@ func Open(path string) (*File, error) {
 // Close closes the file.
 func (p *File) Close() error { return p.f.Close() }
 
+// Reader returns a reader for the whole file.
+func (p *File) Reader() io.Reader { return io.NewSectionReader(p.f, 0, p.Size) }
+
 // Map maps the whole file into memory until unmap is called. Code that reads data must run inside
 // Guard, because a disk read error causes a memory fault.
 func (p *File) Map() (data []byte, unmap func(), err error) {

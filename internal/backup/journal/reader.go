@@ -179,9 +179,9 @@ func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *st
 		return store.SnapshotInfo{}, err
 	}
 	take := store.Under(prefix, fn)
-	info, err := r.replayBase(ctx, base, take)
+	info, err := base.replayBase(ctx, r.store, r.ids, take)
 	if err != nil {
-		return info, err
+		return info, &fileError{*base, err}
 	}
 	_, err = r.walk(ctx, span, base.To, through, visitor{change: take})
 	return info, err
@@ -199,32 +199,30 @@ func (r *Reader) baseOf(p Point, through uint64) (*Span, *File, error) {
 	return &r.Spans[i], r.Spans[i].base(p.Revision), nil
 }
 
-func (r *Reader) replayBase(ctx context.Context, base *File, fn func(*command.Change) error) (store.SnapshotInfo, error) {
-	info, err := base.replayBase(ctx, r.store, r.ids, fn)
-	if err != nil {
-		return info, &fileError{*base, err}
-	}
-	return info, nil
-}
-
-// RestoreSource returns the state at p, for store.RestoreDir. Call both within Tolerate.
-func (r *Reader) RestoreSource(ctx context.Context, p Point) (store.RestoreSource, error) {
-	span, base, err := r.baseOf(p, p.Revision)
+// RestoreSource returns the state at p as a source for store.RestoreDir, which should run within
+// Tolerate. The source reads the base once, and the segments after it twice.
+func (r *Reader) RestoreSource(ctx context.Context, p Point) store.RestoreSource {
 	src := store.RestoreSource{
-		Base: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
-			info, err := r.replayBase(ctx, base, fn)
+		Replay: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
+			info, err := r.Replay(ctx, p, p.Revision, nil, fn)
 			info.Revision, info.Wall = p.Revision, p.Time
 			return info, err
 		},
-		Changes: func(fn func(*command.Change) error) error {
-			_, err := r.walk(ctx, span, base.To, p.Revision, visitor{change: fn})
+		Replaced: func(fn func(command.Position) error) error {
+			span, base, err := r.baseOf(p, p.Revision)
+			if err != nil {
+				return err
+			}
+			_, err = r.eachBlock(ctx, span, base.To, p.Revision, func(f *File, b *block, at command.Moment) (command.Moment, error) {
+				return b.to, b.withPage(f, r.ids, func(page []byte) error { return store.ReadPredecessors(page, at.Revision, p.Revision, fn) })
+			})
 			return err
 		},
 	}
 	for _, s := range r.listed.Spans {
 		src.Reached = max(src.Reached, s.Last.Revision)
 	}
-	return src, err
+	return src
 }
 
 // WriteSnapshot writes a snapshot file of the state at p to w. prefix has the same meaning as for Replay.

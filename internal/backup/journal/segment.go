@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/klauspost/compress/s2"
 
@@ -156,6 +157,20 @@ type visitor struct {
 // replay verifies the block and visits its revisions in the range (at.Revision, through]. It
 // returns the point that it has reached.
 func (b *block) replay(f *File, ids Identities, at command.Moment, through uint64, v visitor) (command.Moment, error) {
+	err := b.withPage(f, ids, func(page []byte) (err error) {
+		if at, err = store.ReadPage(page, at, through, v.change, v.revision); err == nil && at.Revision != min(through, b.to.Revision) {
+			err = f.corruptError("a block ends at revision %d, not %d", at.Revision, b.to.Revision)
+		}
+		return err
+	})
+	return at, err
+}
+
+// pageBuffers holds the buffers into which blocks are decompressed.
+var pageBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// withPage calls use with the block's page of history, which is valid only during the call.
+func (b *block) withPage(f *File, ids Identities, use func(page []byte) error) (err error) {
 	packed := b.payload
 	if f.Encrypted {
 		r, err := ids.decrypt(bytes.NewReader(packed))
@@ -163,19 +178,16 @@ func (b *block) replay(f *File, ids Identities, at command.Moment, through uint6
 			packed, err = io.ReadAll(r)
 		}
 		if err != nil {
-			return at, err
+			return err
 		}
 	}
-	page, err := s2.Decode(nil, packed)
-	if err != nil {
-		return at, f.corruptError("%v", err)
+	page := pageBuffers.Get().(*[]byte)
+	defer pageBuffers.Put(page)
+	if *page, err = s2.Decode(*page, packed); err != nil {
+		return f.corruptError("%v", err)
 	}
-	to, err := store.ReadPage(page, at, through, v.change, v.revision)
-	switch {
-	case errors.Is(err, command.ErrDamaged):
-		err = f.corruptError("%v", err)
-	case err == nil && to.Revision != min(through, b.to.Revision):
-		err = f.corruptError("a block ends at revision %d, not %d", to.Revision, b.to.Revision)
+	if err = use(*page); errors.Is(err, command.ErrDamaged) {
+		return f.corruptError("%v", err)
 	}
-	return to, err
+	return err
 }

@@ -1,10 +1,12 @@
 package pages
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -380,22 +382,19 @@ func verifyFile(path string, complete bool) error {
 		return err
 	}
 	defer p.Close()
-	data, unmap, err := p.Map()
-	if err != nil {
-		return err
-	}
-	defer unmap()
-	return boltfile.Guard(path, func() error {
-		t, size := s.table.Load(), uint64(p.PageSize)
-		for id := range min(p.Pages, uint64(len(t.sums))) {
-			switch sum := t.sum(id); {
-			case !t.used.has(id):
-			case sum == 0 && complete:
-				return errNoChecksums
-			case sum != 0 && sum != pageSum(data[id*size:(id+1)*size]):
-				return fmt.Errorf("page %d does not match its checksum", id)
-			}
+	t, page := s.table.Load(), make([]byte, p.PageSize)
+	r := bufio.NewReaderSize(p.Reader(), 256<<10) // a mapping would count as the process's memory
+	for id := range min(p.Pages, uint64(len(t.sums))) {
+		if _, err := io.ReadFull(r, page); err != nil {
+			return fmt.Errorf("read page %d: %w", id, err)
 		}
-		return nil
-	})
+		switch sum := t.sum(id); {
+		case !t.used.has(id):
+		case sum == 0 && complete:
+			return errNoChecksums
+		case sum != 0 && sum != pageSum(page):
+			return fmt.Errorf("page %d does not match its checksum", id)
+		}
+	}
+	return nil
 }

@@ -1,0 +1,67 @@
+package store
+
+import (
+	"bufio"
+	"io"
+	"math"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+)
+
+// replacedSet holds the positions of the changes that later changes have replaced, using bounded
+// memory. It sorts them, so that one pass in history order can skip the replaced changes.
+type replacedSet struct{ sorted *TempFile }
+
+// newReplacedSet calls fill to collect the Prev fields of a sequence of changes. The caller must
+// close the set.
+func newReplacedSet(tmp Scratch, fill func(add func(prev command.Position) error) error) (replacedSet, error) {
+	sorter := keySorter{dir: tmp.Dir}
+	defer sorter.close()
+	if err := fill(func(prev command.Position) error {
+		if prev.Revision == 0 {
+			return nil
+		}
+		b := schema.Position{Rev: prev.Revision, K: prev.K}.Bytes()
+		return sorter.add(schema.StringOf(b[:]), schema.Pointer{Deleted: true})
+	}); err != nil {
+		return replacedSet{}, err
+	}
+	file, err := tmp.Create()
+	if err != nil {
+		return replacedSet{}, err
+	}
+	w := bufio.NewWriter(file)
+	if err = sorter.each(func(pointer []byte) error { _, err := w.Write((&keyRun{pointer: pointer}).key()); return err }); err == nil {
+		err = w.Flush()
+	}
+	if err != nil {
+		file.Close()
+	}
+	return replacedSet{file}, err
+}
+
+func (s replacedSet) close() { s.sorted.Close() }
+
+// skip returns a filter that passes a record to fn unless its position is in the set. The records
+// must arrive in history order.
+func (s replacedSet) skip(fn func(schema.Position, *command.Record) error) func(schema.Position, *command.Record) error {
+	var next schema.Position
+	positions, b := bufio.NewReader(s.sorted.Reader()), make([]byte, schema.PositionSize)
+	return func(at schema.Position, rec *command.Record) error {
+		for next.Less(at) {
+			switch _, err := io.ReadFull(positions, b); err {
+			case nil:
+				next, _ = schema.DecodePosition(b)
+			case io.EOF:
+				next = schema.Position{Rev: math.MaxUint64, K: math.MaxUint32}
+			default:
+				return err
+			}
+		}
+		if next == at {
+			return nil
+		}
+		return fn(at, rec)
+	}
+}
