@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -66,6 +67,13 @@ type UndoOptions struct {
 	// that error.
 	Plan func(command.UndoPlan)
 	Step func(command.UndoStep) error
+	// MaxSteps, if not zero, lets the server omit steps, which makes a large undo much faster. Step
+	// is then called for at least the first MaxSteps changes, the first MaxSteps conflicts, and all
+	// keys that have changed since the plan.
+	MaxSteps uint64
+	// Progress, if not nil, is called regularly while the server omits steps. It does so if MaxSteps
+	// is set or Step is nil, unless it runs an older release.
+	Progress func(command.UndoProgress)
 }
 
 // Undo rolls back the keys under prefix, and returns the plan and a summary of the changes. It
@@ -86,9 +94,10 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 		for lines := json.NewDecoder(res.Body); ; {
 			var line struct {
 				command.UndoStep
-				Plan    *command.UndoPlan
-				Summary *command.UndoSummary
-				Errors  json.RawMessage
+				Plan     *command.UndoPlan
+				Progress *command.UndoProgress
+				Summary  *command.UndoSummary
+				Errors   json.RawMessage
 			}
 			switch err := lines.Decode(&line); {
 			case err != nil && o.DryRun:
@@ -102,6 +111,10 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 			case line.Plan != nil:
 				if plan = *line.Plan; o.Plan != nil {
 					o.Plan(plan)
+				}
+			case line.Progress != nil:
+				if o.Progress != nil {
+					o.Progress(*line.Progress)
 				}
 			case o.Step != nil:
 				if err := o.Step(line.UndoStep); err != nil {
@@ -180,6 +193,9 @@ func (o UndoOptions) request(prefix string) (r request, err error) {
 		}
 	}
 	r.query.SetNonEmpty("author", o.Author)
+	if o.MaxSteps > 0 || o.Step == nil {
+		r.query.Set("max_steps", strconv.FormatUint(o.MaxSteps, 10))
+	}
 	if o.Force {
 		r.query.Set("force", "")
 	}

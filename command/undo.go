@@ -131,6 +131,10 @@ type UndoValue struct {
 	Flags uint64
 }
 
+// UndoProgress counts the keys that an undo has processed so far, including conflicts. Bytes is the
+// size of those keys and their earlier values.
+type UndoProgress struct{ Keys, Bytes uint64 }
+
 // UndoSummary counts the steps of an undo.
 type UndoSummary struct {
 	Created, Reverted, Deleted, Conflicts uint64

@@ -65,7 +65,8 @@ func withoutLineage(f command.Found) command.Found {
 }
 
 // undoRun is the state of one undo request. The response has one line with the plan, one line for
-// each key, and a final line with the summary.
+// each key, and a final line with the summary. With the parameter max_steps, lines with the
+// progress take the place of most keys.
 type undoRun struct {
 	x     *exchange
 	req   undo.Request
@@ -86,6 +87,11 @@ func (u *undoRun) begin() (err error) {
 	}
 	if u.req.Author = x.q.get(paramAuthor); u.req.Author == "" && x.q.has(paramAuthor) {
 		return badRequest("Invalid author: it is empty").advise("give a token's description or accessor ID, an IP address, or reason:TEXT")
+	}
+	if u.req.Brief = x.q.has(paramMaxSteps); u.req.Brief {
+		if u.req.MaxSteps, err = x.q.number(paramMaxSteps); err != nil {
+			return err
+		}
 	}
 	index, err := x.q.index()
 	if err = cmp.Or(err, checkKey(u.req.Prefix)); err != nil {
@@ -367,10 +373,13 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 	if u.selects() {
 		u.plan.Selection = &command.UndoSelection{First: u.req.To + 1, Last: u.req.Last, Author: u.req.Author}
 	}
-	u.sum, err = undo.Run(ctx, u.x.store, u.req, func(steps []command.UndoStep) error {
+	u.sum, err = undo.Run(ctx, u.x.store, u.req, func(steps []command.UndoStep, progress command.UndoProgress) error {
 		u.open()
 		for i := range steps {
 			u.line(&steps[i])
+		}
+		if u.req.Brief {
+			u.line(struct{ Progress command.UndoProgress }{progress})
 		}
 		if err := u.send(); err != nil || u.x.s.stopping.Err() == nil {
 			return err

@@ -326,5 +326,5 @@ func TestPutBulk_WaitsForJournals(t *testing.T) {
 var paramsHarmless = paramsEverywhere | set(
 	paramStale, paramWait, paramRecurse, paramKeys, paramCount, paramRaw, paramQ, paramIn, paramMatch, paramSession,
 	paramStrict, paramID, paramAddress, paramSite, paramConfirm, paramForce, paramAccessor, paramPolicy, paramRole,
-	paramServiceName, paramAuthMethod, paramPartial, paramHeld, paramBehind, paramKeep,
+	paramServiceName, paramAuthMethod, paramPartial, paramHeld, paramBehind, paramKeep, paramMaxSteps,
 )

@@ -67,6 +67,7 @@ const (
 	paramLastRev
 	paramSince
 	paramUntil
+	paramMaxSteps
 	paramTTL
 	paramRate
 	paramDryRun
@@ -134,9 +135,10 @@ var paramNames = [numParams]string{
 	paramSince:    "since",
 	paramUntil:    "until",
 
-	paramTTL:    "ttl",
-	paramRate:   "rate",
-	paramDryRun: "dry_run",
+	paramMaxSteps: "max_steps",
+	paramTTL:      "ttl",
+	paramRate:     "rate",
+	paramDryRun:   "dry_run",
 
 	paramPartial: "partial",
 	paramHeld:    "held",

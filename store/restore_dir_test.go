@@ -53,7 +53,7 @@ func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
 	}
 	inOneEntry(t, from, func(b *Batch) {
 		for name := range restored {
-			rec := settingRecord(name, command.EdgeRecord{ID: "id", Name: filepath.Replay(name)})
+			rec := settingRecord(name, command.EdgeRecord{ID: "id", Name: filepath.Base(name)})
 			rec.CreateRevision = b.NextRevision()
 			b.Put(rec)
 		}

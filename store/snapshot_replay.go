@@ -129,14 +129,20 @@ func SortChanges(tmp Scratch, replay Replay, fn func(command.Change) error) erro
 	}); err != nil {
 		return err
 	}
-	r := bufio.NewReaderSize(nil, 1<<10) // enough to read most changes in one system call
+	// Keys are often written in order, so the next change may be in the buffer already. The buffer
+	// is small in case it is not.
+	r, next := bufio.NewReaderSize(nil, 4<<10), int64(-1)
 	return spool.sorted(func(key []byte) error {
-		r.Reset(io.NewSectionReader(spool.file.file, int64(binary.BigEndian.Uint64(key[len(key)-8:])), int64(spool.size)))
+		offset := int64(binary.BigEndian.Uint64(key[len(key)-8:]))
+		if offset != next {
+			r.Reset(io.NewSectionReader(spool.file.file, offset, int64(spool.size)))
+		}
 		var c schema.Change
 		wall, err := readSpooled(r, &c)
 		if err != nil {
 			return err
 		}
+		next = offset + int64(spooledHead+len(c.Enc))
 		return fn(c.Public(wall))
 	})
 }

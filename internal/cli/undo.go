@@ -186,12 +186,15 @@ func pinned(o client.UndoOptions, plan command.UndoPlan) client.UndoOptions {
 
 func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) (plan command.UndoPlan, sum command.UndoSummary, err error) {
 	err = cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
-		shown, hidden := map[bool]int{}, 0
+		if !f.dryRun && !f.conn.JSON {
+			o.MaxSteps = shownSteps
+		}
+		shown := map[bool]uint64{} // by whether the step is a conflict
 		o.DryRun, o.Step = true, func(s command.UndoStep) error {
-			if shown[s.Conflict != ""]++; shown[s.Conflict != ""] > shownSteps && !f.dryRun && !f.conn.JSON {
-				hidden++
+			if o.MaxSteps > 0 && shown[s.Conflict != ""] == o.MaxSteps {
 				return nil
 			}
+			shown[s.Conflict != ""]++
 			return f.printStep(w, s)
 		}
 		o.Plan = func(p command.UndoPlan) {
@@ -204,8 +207,8 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 		if plan, sum, err = c.Undo(cmd.Context(), prefix, o); err != nil || f.conn.JSON {
 			return err
 		}
-		if hidden > 0 {
-			fmt.Fprintf(w, "and %s more; use --dry-run to list them all\n", units.Count(uint64(hidden)))
+		if hidden := sum.Changes() + sum.Conflicts - shown[false] - shown[true]; hidden > 0 {
+			fmt.Fprintf(w, "and %s more; use --dry-run to list them all\n", units.Count(hidden))
 		}
 		_, err := fmt.Fprintf(w, "%s to recreate, %s to revert, %s to delete, %s\n", units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
 		return err
@@ -226,6 +229,10 @@ func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix strin
 		}
 		p.Clear()
 		return f.printStep(cmd.OutOrStdout(), s)
+	}
+	o.MaxSteps, o.Progress = 1, func(now command.UndoProgress) {
+		far.Records, far.Done, far.Bytes = now.Keys, int64(now.Keys), now.Bytes
+		p.Show(far)
 	}
 	for range 5 {
 		far = cliutil.ProgressState{Total: int64(planned.Changes() + planned.Conflicts)}

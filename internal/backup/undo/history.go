@@ -46,8 +46,8 @@ const (
 // Request.Sparse.
 func HistoryLog(ctx context.Context, c Reader, prefix string, after, through uint64, detail Detail) Log {
 	return func(fn func(*command.Change) error) error {
-		for at := command.EndOf(after); at.Before(command.EndOf(through)); {
-			p := logPage{prefix: prefix, base: after, through: through, detail: detail, from: at}
+		p := logPage{prefix: prefix, base: after, through: through, detail: detail, from: command.EndOf(after)}
+		for ; p.from.Before(command.EndOf(through)); p.from = p.reached {
 			if _, err := c.Read(ctx, command.ReadOptions{Mode: command.ReadStale, MinRevision: through}, p.read); err != nil {
 				return err
 			}
@@ -56,7 +56,6 @@ func HistoryLog(ctx context.Context, c Reader, prefix string, after, through uin
 					return err
 				}
 			}
-			at = p.reached
 		}
 		return nil
 	}
@@ -74,7 +73,7 @@ type logPage struct {
 
 func (p *logPage) read(v command.View) error {
 	last := min(v.Reach(p.from.Revision, pageRevisions), p.through)
-	p.changes, p.bytes, p.reached = nil, 0, command.EndOf(last)
+	p.changes, p.bytes, p.reached = p.changes[:0], 0, command.EndOf(last)
 	var failed error
 	err := v.ChangesAfter(p.prefix, p.from, last, func(ch command.Change) bool {
 		if failed = p.take(v, ch); p.bytes >= pageBytes {
@@ -87,12 +86,14 @@ func (p *logPage) read(v command.View) error {
 
 func (p *logPage) take(v command.View, ch command.Change) error {
 	first := ch.Prev.Revision <= p.base
-	if first && p.detail != ChangesOnly {
-		switch rec, err := v.GetAt(ch.Record.Key, p.base); {
-		case err == nil:
-			p.add(command.Change{At: command.Position{Revision: rec.ModifyRevision}, Record: rec})
-		case !errors.Is(err, command.ErrKeyNotFound):
+	if first && ch.Prev.Revision > 0 && p.detail != ChangesOnly {
+		created := !ch.Deleted && ch.Record.CreateRevision == ch.At.Revision
+		switch was, err := v.ChangeAt(ch.Prev); {
+		case created && (errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway)): // it was a delete
+		case err != nil:
 			return err
+		case !was.Deleted:
+			p.add(command.Change{At: command.Position{Revision: was.At.Revision}, Record: was.Record})
 		}
 	}
 	if p.detail == BaseOnly {

@@ -19,7 +19,7 @@ func sorted(t *testing.T, log Log) Past {
 	}
 }
 
-func discard([]command.UndoStep) error { return nil }
+func discard([]command.UndoStep, command.UndoProgress) error { return nil }
 
 // writeAs commits one transaction as the named token. An operation is "key=value", or "-key" for a delete.
 func writeAs(t *testing.T, c Cluster, token string, ops ...string) uint64 {
@@ -117,7 +117,7 @@ func TestRun_ContinuesAfterItsIndexIsCompacted(t *testing.T) {
 		}
 		r.Sparse, r.Past = true, sorted(t, HistoryLog(t.Context(), c, "", r.To, r.Index, BaseOnly))
 		if interrupted {
-			if _, err := Run(t.Context(), c, r, func([]command.UndoStep) error { return io.ErrClosedPipe }); err != io.ErrClosedPipe {
+			if _, err := Run(t.Context(), c, r, func([]command.UndoStep, command.UndoProgress) error { return io.ErrClosedPipe }); err != io.ErrClosedPipe {
 				t.Fatal(err)
 			}
 			r.Sparse, r.Past = false, func(fn func(command.Change) error) (err error) {

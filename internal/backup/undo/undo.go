@@ -53,6 +53,10 @@ type Request struct {
 	Mistake uint64
 	// Apply makes Run write the changes. Otherwise Run only reports them.
 	Apply bool
+	// Brief makes Run report only the first MaxSteps changes and the first MaxSteps conflicts, plus
+	// all keys that have changed since Index.
+	Brief    bool
+	MaxSteps uint64
 }
 
 // These limits bound the size of one transaction.
@@ -75,25 +79,36 @@ type item struct {
 	// current is set if the record in item.now was read from the latest state, because the revision
 	// Request.Index has been compacted.
 	current bool
+	// deletedSince is set if such a key was deleted after Request.Index.
+	deletedSince bool
+	// listed is set if the step is to be reported.
+	listed bool
 }
+
+// Report receives the steps of one batch, and the totals of all batches so far.
+type Report func([]command.UndoStep, command.UndoProgress) error
 
 type run struct {
 	Request
-	cluster Cluster
-	report  func([]command.UndoStep) error
-	sum     command.UndoSummary
-	batch   []item
-	bytes   int
-	current *currentCursor
-	matched bool      // some change was selected
-	others  authorSet // authors of the unselected changes in the range
+	cluster   Cluster
+	committer committer
+	report    Report
+	sum       command.UndoSummary
+	progress  command.UndoProgress
+	listed    struct{ changes, conflicts uint64 } // the steps that count toward MaxSteps
+	// batch is being filled, while sent is being committed.
+	batch, sent      []item
+	bytes, sentBytes int
+	current          *currentCursor
+	matched          bool      // some change was selected
+	others           authorSet // authors of the unselected changes in the range
 }
 
 // Run computes the steps that undo the requested changes, and calls report for each batch of steps.
 // If req.Apply is set, it commits each batch before reporting it. It returns a *NoMatchError if the
 // request has a selection that matches no change.
-func Run(ctx context.Context, c Cluster, req Request, report func([]command.UndoStep) error) (command.UndoSummary, error) {
-	r := &run{Request: req, cluster: c, report: report, current: readCurrent(ctx, c, req.Prefix, req.Index)}
+func Run(ctx context.Context, c Cluster, req Request, report Report) (command.UndoSummary, error) {
+	r := &run{Request: req, cluster: c, committer: committer{cluster: c}, report: report, current: readCurrent(ctx, c, req.Prefix, req.Index)}
 	defer r.current.stop()
 	made := func(rec command.Record) error {
 		if r.Sparse || r.Last > 0 || rec.CreateRevision > r.Index {
@@ -128,6 +143,7 @@ func Run(ctx context.Context, c Cluster, req Request, report func([]command.Undo
 	if err == nil {
 		err = r.flush(ctx)
 	}
+	err = cmp.Or(r.finish(), err)
 	if err == nil && r.Last > 0 && !r.matched {
 		err = &NoMatchError{req: req, others: r.others}
 	}
@@ -212,133 +228,129 @@ func (r *run) add(ctx context.Context, it item) error {
 	return nil
 }
 
-// flush checks the current batch for conflicts, commits it if Apply is set, and reports it.
+// flush checks the current batch for conflicts, and starts to commit it if Apply is set. It first
+// finishes the previous batch.
 func (r *run) flush(ctx context.Context) error {
 	if len(r.batch) == 0 {
 		return nil
 	}
-	_, err := r.cluster.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
-		for i := 0; i < len(r.batch) && err == nil; i++ {
-			err = r.checkConflict(v, &r.batch[i])
+	_, err := r.cluster.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, r.checkConflicts)
+	if err = cmp.Or(r.finish(), err); err != nil {
+		return err
+	}
+	r.sent, r.batch, r.sentBytes, r.bytes = r.batch, r.sent, r.bytes, 0
+	if !r.Apply {
+		return r.finish()
+	}
+	r.committer.start(ctx, r.sent)
+	return nil
+}
+
+// finish waits until the batch in r.sent is committed, if there is one, and then counts and reports
+// its steps.
+func (r *run) finish() error {
+	err, batch := r.committer.wait(), r.sent
+	if r.sent = r.sent[:0]; err != nil || len(batch) == 0 {
+		return err
+	}
+	r.sum.Transactions, r.sum.Index = r.committer.transactions, r.committer.index
+	var steps []command.UndoStep
+	for i := range batch {
+		s := &batch[i].step
+		if batch[i].listed || s.Conflict == command.ConflictMeanwhile {
+			steps = append(steps, *s)
 		}
-		return err
-	})
-	if err == nil && r.Apply {
-		err = r.commit(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	steps := make([]command.UndoStep, len(r.batch))
-	for i := range r.batch {
-		switch steps[i] = r.batch[i].step; {
-		case steps[i].Conflict != "":
+		switch {
+		case s.Conflict != "":
 			r.sum.Conflicts++
-		case steps[i].Action == command.UndoCreate:
+		case s.Action == command.UndoCreate:
 			r.sum.Created++
-		case steps[i].Action == command.UndoRevert:
+		case s.Action == command.UndoRevert:
 			r.sum.Reverted++
 		default:
 			r.sum.Deleted++
 		}
 	}
-	r.batch, r.bytes = r.batch[:0], 0
-	return r.report(steps)
+	r.progress.Keys, r.progress.Bytes = r.progress.Keys+uint64(len(batch)), r.progress.Bytes+uint64(r.sentBytes)
+	return r.report(steps, r.progress)
 }
 
-// checkConflict finds the author of the key's last change, and sets the step's Conflict if the undo
-// must not overwrite that change.
-func (r *run) checkConflict(v command.View, it *item) error {
-	s := &it.step
-	if it.now != nil && it.now.ModifyRevision != s.Index {
-		s.Index, s.Time, s.Author = it.now.ModifyRevision, time.Time{}, nil
-	}
-	changedSince := it.now != nil && it.now.ModifyRevision > r.Index
-	err := v.KeyHistory(s.Key, func(ch command.Change) bool {
-		if ch.At.Revision <= r.Index {
-			it.attribute(&ch)
-		} else if it.current && it.now == nil { // deleted after the plan
-			changedSince = true
+// checkConflicts sets the Conflict of each step in the batch that must not be taken, and decides
+// which steps are listed. It reads a key's history only if the decision or the listing needs it.
+func (r *run) checkConflicts(v command.View) error {
+	listed := r.listed // the read may be repeated
+	for i := range r.batch {
+		it := &r.batch[i]
+		s := &it.step
+		if it.now != nil && it.now.ModifyRevision != s.Index {
+			s.Index, s.Time, s.Author = it.now.ModifyRevision, time.Time{}, nil
 		}
-		return ch.At.Revision > r.Index
-	})
-	if err != nil && !errors.Is(err, command.ErrHistoryAway) {
-		return err
-	}
-	switch {
-	case it.now != nil && it.now.Session != "":
-		s.Conflict = command.ConflictLocked
-	case changedSince:
-		s.Conflict = command.ConflictMeanwhile
-	case r.Force:
-	case it.last != nil:
-		if !it.intact || s.Index != it.last.At.Revision {
-			s.Conflict = command.ConflictOthers
+		needed := r.dependsOnHistory(it)
+		if needed {
+			if err := r.readLastChange(v, it); err != nil {
+				return err
+			}
 		}
-	case it.now == nil, s.Index == r.Mistake: // recreating a key overwrites nothing
-	case r.Who == (command.UUID{}) || s.Author == nil || s.Author.Accessor != r.Who:
-		s.Conflict = command.ConflictOthers
+		s.Conflict = r.conflictOf(it)
+		count := &listed.changes
+		if s.Conflict != "" {
+			count = &listed.conflicts
+		}
+		it.listed = !r.Brief || *count < r.MaxSteps || s.Conflict == command.ConflictMeanwhile
+		if *count++; it.listed && !needed {
+			if err := r.readLastChange(v, it); err != nil {
+				return err
+			}
+		}
 	}
+	r.listed = listed
 	return nil
 }
 
-// commit writes those keys of the batch that have not changed since Index. If the transaction
-// fails, commit retries without the keys that have changed meanwhile. It gives up if a retry would
-// have no fewer keys.
-func (r *run) commit(ctx context.Context) error {
-	tried, why := -1, ""
-	for {
-		var ops []command.TxnOp
-		if _, err := r.cluster.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-			ops, err = r.operations(v)
-			return err
-		}); err != nil || len(ops) == 0 {
-			return err
-		}
-		if len(ops) == tried {
-			return command.ErrPlanChanged.With("%s", why)
-		}
-		res, err := r.cluster.Propose(ctx, &command.Txn{Ops: ops})
-		if err = cmp.Or(err, res.Err); err != nil {
-			return err
-		}
-		if res.OK {
-			r.sum.Transactions, r.sum.Index = r.sum.Transactions+1, res.Revision
-			return nil
-		}
-		tried, why = len(ops), res.Txn.Errors[0].What
+// dependsOnHistory reports whether readLastChange can change the result of conflictOf.
+func (r *run) dependsOnHistory(it *item) bool {
+	switch {
+	case it.now == nil:
+		return it.current || !r.Force && it.last != nil
+	case r.Force, it.last != nil, it.step.Index == r.Mistake, r.Who == (command.UUID{}):
+		return false
 	}
+	return !r.Sparse || it.step.Author == nil // a sparse Past comes from this history, authors included
 }
 
-func (r *run) operations(v command.View) (ops []command.TxnOp, err error) {
-	for i := range r.batch {
-		it := &r.batch[i]
-		if it.step.Conflict != "" {
-			continue
+// readLastChange attributes the step to the key's last change up to Index.
+func (r *run) readLastChange(v command.View, it *item) error {
+	err := v.KeyHistory(it.step.Key, func(ch command.Change) bool {
+		if ch.At.Revision <= r.Index {
+			it.attribute(&ch)
+		} else if it.current && it.now == nil {
+			it.deletedSince = true
 		}
-		op := command.TxnOp{Verb: command.VerbDeleteCAS, Key: it.step.Key}
-		if it.now != nil {
-			op.Index = it.now.ModifyRevision
-		}
-		if it.then != nil {
-			op.Verb, op.Value, op.Flags = command.VerbCAS, it.then.Value, it.then.Flags
-		}
-		rec, err := v.Get(op.Key)
-		is := &rec
-		if errors.Is(err, command.ErrKeyNotFound) {
-			is = nil
-		} else if err != nil {
-			return nil, err
-		}
-		switch {
-		case same(is, it.then): // already undone by an earlier run
-		case rec.ModifyRevision != op.Index:
-			it.step.Conflict = command.ConflictMeanwhile
-		default:
-			ops = append(ops, op)
-		}
+		return ch.At.Revision > r.Index
+	})
+	if errors.Is(err, command.ErrHistoryAway) {
+		return nil
 	}
-	return ops, nil
+	return err
+}
+
+// conflictOf returns the reason why the undo must not overwrite the key's last change, or "".
+func (r *run) conflictOf(it *item) string {
+	switch s := &it.step; {
+	case it.now != nil && it.now.Session != "":
+		return command.ConflictLocked
+	case it.deletedSince, it.now != nil && it.now.ModifyRevision > r.Index:
+		return command.ConflictMeanwhile
+	case r.Force:
+	case it.last != nil:
+		if !it.intact || s.Index != it.last.At.Revision {
+			return command.ConflictOthers
+		}
+	case it.now == nil, s.Index == r.Mistake: // recreating a key overwrites nothing
+	case r.Who == (command.UUID{}) || s.Author == nil || s.Author.Accessor != r.Who:
+		return command.ConflictOthers
+	}
+	return ""
 }
 
 // OnlyChange returns the revision that changed the prefix in the range (after, through], if exactly

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,7 +55,7 @@ func TestRun_KeepsWritesByOtherAuthors(t *testing.T) {
 			}
 			r.Prefix, r.Past = "f/", History(t.Context(), c, "f/", r.To, r.Last > 0)
 			for _, r.Apply = range []bool{false, true, true} {
-				sum, err := Run(t.Context(), c, r, func(steps []command.UndoStep) error {
+				sum, err := Run(t.Context(), c, r, func(steps []command.UndoStep, _ command.UndoProgress) error {
 					if s := steps[0]; s.Key != "f/again" || s.Author.Accessor != other || s.Index != r.Index {
 						t.Errorf("the first step is %+v", s)
 					}
@@ -86,11 +88,71 @@ func TestRun_ResumesAfterInterruptionAndKeepsConcurrentWrites(t *testing.T) {
 	}
 	r := Request{To: c.Do(&many), Index: c.Do(&command.DeleteTree{}), Force: true, Apply: true}
 	r.Past = History(t.Context(), c, "", r.To, false)
-	if _, err := Run(t.Context(), c, r, func([]command.UndoStep) error { return io.ErrClosedPipe }); err != io.ErrClosedPipe {
+	if _, err := Run(t.Context(), c, r, func([]command.UndoStep, command.UndoProgress) error { return io.ErrClosedPipe }); err != io.ErrClosedPipe {
 		t.Fatal(err)
 	}
-	sum, err := Run(t.Context(), c, r, func([]command.UndoStep) error { return nil })
+	sum, err := Run(t.Context(), c, r, func([]command.UndoStep, command.UndoProgress) error { return nil })
 	if err != nil || sum.Transactions != 2 || sum.Conflicts != 1 || contents(t, c, 0) != strings.Replace(contents(t, c, r.To), "0007=old", "0007=new", 1) {
 		t.Errorf("%+v, %v", sum, err)
+	}
+}
+
+func TestRun_DecidesAlikeWhenItOmitsSteps(t *testing.T) {
+	c := journaltest.NewCluster(t, "c")
+	to := writeAs(t, c, "other", "again=0", "changed=0", "deleted=0", "later=0", "twice=0")
+	mistake := writeAs(t, c, "me", "-again", "changed=1", "-deleted", "later=1", "made=1", "-twice")
+	writeAs(t, c, "other", "again=2", "later=2", "theirs=2", "twice=2")
+	index := writeAs(t, c, "other", "-twice")
+	for _, r := range []Request{{}, {Who: command.UUID{'m'}}, {Who: command.UUID{'o'}}, {Mistake: mistake}, {Last: mistake}, {Force: true}} {
+		r.To, r.Index, r.Sparse, r.Past = to, index, true, sorted(t, HistoryLog(t.Context(), c, "", to, index, BaseOnly))
+		if r.Last > 0 {
+			r.Past = sorted(t, HistoryLog(t.Context(), c, "", to, r.Last, ChangesAndBase))
+		}
+		plan := func() (sum command.UndoSummary, steps []command.UndoStep) {
+			sum, err := Run(t.Context(), c, r, func(batch []command.UndoStep, _ command.UndoProgress) error {
+				steps = append(steps, batch...)
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return sum, steps
+		}
+		want, all := plan()
+		if r.Last > 0 && want.Conflicts != 3 {
+			t.Errorf("%+v: a key that was recreated and deleted again must be a conflict", all)
+		}
+		r.Brief, r.MaxSteps = true, 1
+		got, some := plan()
+		if got != want || uint64(len(some)) != min(want.Changes(), 1)+min(want.Conflicts, 1) || !reflect.DeepEqual(some[0], all[0]) {
+			t.Errorf("%+v with %+v, want %+v with the first of %+v", got, some, want, all)
+		}
+	}
+}
+
+func TestRun_ListsAKeyThatChangesAfterTheFirstBatch(t *testing.T) {
+	c := journaltest.NewCluster(t, "c")
+	var many command.PutMany
+	for i := range 3 * batchKeys {
+		many.KVs = append(many.KVs, command.KV{Key: fmt.Sprintf("%04d", i), Value: []byte("old")})
+	}
+	r := Request{To: c.Do(&many), Index: c.Do(&command.DeleteTree{}), Apply: true, Brief: true}
+	r.Past = History(t.Context(), c, "", r.To, false)
+	var listed []string
+	var total command.UndoProgress
+	sum, err := Run(t.Context(), c, r, func(steps []command.UndoStep, progress command.UndoProgress) error {
+		if total = progress; progress.Keys == batchKeys {
+			c.Put("2000", "new")
+		}
+		for _, s := range steps {
+			listed = append(listed, s.Key+" "+s.Conflict)
+		}
+		return nil
+	})
+	if err != nil || sum.Conflicts != 1 || total.Keys != 3*batchKeys || !slices.Equal(listed, []string{"2000 " + command.ConflictMeanwhile}) {
+		t.Errorf("%+v after %+v with %q, %v", sum, total, listed, err)
+	}
+	if contents(t, c, 0) != strings.Replace(contents(t, c, r.To), "2000=old", "2000=new", 1) {
+		t.Error("the keys differ from the earlier ones")
 	}
 }
