@@ -77,3 +77,31 @@ func BenchmarkCatchUp(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*missed), "µs/put")
 }
+
+// BenchmarkApplyTxns applies entries of 16 transactions that each set 10 of 10,000 keys at random.
+func BenchmarkApplyTxns(b *testing.B) {
+	s, err := store.OpenState(store.StateConfig{Dir: b.TempDir()})
+	if err != nil {
+		b.Fatal(err)
+	}
+	f := New(s, func(err error) { b.Error(err) })
+	keys, value := make([]string, 10_000), make([]byte, 256)
+	for i := range keys {
+		keys[i] = fmt.Sprintf("bench/%010d", i)
+	}
+	txn := command.Txn{Ops: make([]command.TxnOp, 10)}
+	b.ReportAllocs()
+	for index := uint64(1); b.Loop(); index++ {
+		e := command.NewEntry(16 * 3000)
+		for range 16 {
+			for i := range txn.Ops {
+				txn.Ops[i] = command.TxnOp{Verb: command.VerbSet, Key: keys[rand.IntN(len(keys))], Value: value, Flags: index}
+			}
+			e = command.Append(e, &txn)
+		}
+		f.ApplyBatch([]*raft.Log{{Index: index, Term: 1, Type: raft.LogCommand, Data: e}})
+	}
+	if err := s.Close(); err != nil {
+		b.Error(err)
+	}
+}

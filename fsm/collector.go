@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -17,10 +18,11 @@ type collector struct {
 
 	// The remaining fields describe the current command.
 
-	id      command.ID
-	wanted  bool
-	full    bool // the budget ran out, so records is incomplete
-	records []command.Record
+	id       command.ID
+	wanted   bool
+	expected int
+	full     bool // the budget ran out, so records is incomplete
+	records  []command.Record
 	// The stores field is true if the command's result is stored under an idempotency key. The
 	// stored field then holds the records to store, with each value replaced by the index of the
 	// operation that returned it.
@@ -31,8 +33,11 @@ type collector struct {
 // next resets the collector for the command with the given ID.
 func (a *collector) next(id command.ID) { *a = collector{awaited: a.awaited, budget: a.budget, id: id} }
 
-// begin must be called before the first record of a command is added.
-func (a *collector) begin() { a.wanted = a.awaited == nil || a.awaited(a.id) }
+// begin must be called before the first record of a command is added. Its argument is the expected
+// number of records.
+func (a *collector) begin(expected int) {
+	a.wanted, a.expected = a.awaited == nil || a.awaited(a.id), expected
+}
 
 // add collects a record that operation op returned, and reports whether more records are needed.
 func (a *collector) add(op int, rec command.Record) (more bool) {
@@ -42,7 +47,7 @@ func (a *collector) add(op int, rec command.Record) (more bool) {
 			a.budget += rec.Cost()
 			a.records = nil
 		} else {
-			a.records = append(a.records, rec)
+			a.records = append(slices.Grow(a.records, max(1, a.expected-len(a.records))), rec)
 		}
 	}
 	if a.stores {

@@ -61,7 +61,7 @@ func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) 
 	if res.Txn == nil {
 		return res, nil
 	}
-	if a.begin(); !a.wanted {
+	if a.begin(0); !a.wanted {
 		res.Txn.Records = nil
 		return res, nil
 	}

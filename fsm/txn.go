@@ -13,8 +13,8 @@ import (
 
 // txn applies a transaction. It passes the records that the operations return to the collector.
 func txn(b *store.Batch, c *command.Txn, a *collector) (res command.Result, err error) {
-	d := newDraft(b)
-	a.begin()
+	d := newDraft(b, len(c.Ops))
+	a.begin(len(c.Ops))
 	res.Txn, err = c.Run(func(i int, op *command.TxnOp) ([]command.Record, string, error) {
 		what, err := d.do(op, func(rec command.Record) bool { return a.add(i, rec) })
 		return nil, what, err
@@ -46,9 +46,14 @@ type draft struct {
 	// trees holds the prefixes that were deleted. The changes in keys apply on top of these
 	// deletes. The prefixes are sorted, and none is under another.
 	trees []string
+	// records is the memory that keys points to.
+	records []command.Record
 }
 
-func newDraft(b *store.Batch) *draft { return &draft{b: b, keys: map[string]*command.Record{}} }
+// newDraft returns a draft for a transaction with the given number of operations.
+func newDraft(b *store.Batch, ops int) *draft {
+	return &draft{b: b, keys: make(map[string]*command.Record, ops), records: make([]command.Record, 0, ops)}
+}
 
 // Get implements command.TxnReader. Values are valid until the batch ends.
 func (d *draft) Get(key string) (rec command.Record, ok bool, err error) {
@@ -139,12 +144,16 @@ func (d *draft) do(op *command.TxnOp, give func(command.Record) bool) (what stri
 	case op.Verb == command.VerbGetTree:
 		return "", d.Scan(op.Key, give)
 	}
-	var recs []command.Record
 	if op.Verb.Writes() {
-		recs, what, err = d.write(op)
-	} else {
-		recs, what, err = op.Read(d)
+		rec, what, err := d.write(op)
+		if rec != nil {
+			result := *rec
+			result.Value = nil
+			give(result)
+		}
+		return what, err
 	}
+	recs, what, err := op.Read(d)
 	for _, rec := range recs {
 		rec.Value = bytes.Clone(rec.Value)
 		give(rec)
@@ -152,9 +161,9 @@ func (d *draft) do(op *command.TxnOp, give func(command.Record) bool) (what stri
 	return what, err
 }
 
-// write evaluates an operation that writes one key. It does not check that the session of a lock
-// exists.
-func (d *draft) write(op *command.TxnOp) (recs []command.Record, what string, err error) {
+// write evaluates an operation that writes one key, and returns the key's record if the operation is a
+// successful put. It does not check that the session of a lock exists.
+func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err error) {
 	old, exists, same, err := d.getToReplace(op)
 	if err != nil {
 		return nil, "", err
@@ -190,13 +199,12 @@ func (d *draft) write(op *command.TxnOp) (recs []command.Record, what string, er
 	case op.Verb == command.VerbUnlock:
 		rec.Session, changed = "", true
 	}
+	d.records = append(d.records, rec)
+	drafted := &d.records[len(d.records)-1]
 	if changed {
-		rec.ModifyRevision = d.b.NextRevision()
-		drafted := rec
-		d.keys[op.Key] = &drafted
+		drafted.ModifyRevision, d.keys[op.Key] = d.b.NextRevision(), drafted
 	}
-	rec.Value = nil
-	return []command.Record{rec}, "", nil
+	return drafted, "", nil
 }
 
 // getToReplace is like store.Batch.GetToReplace, but includes the transaction's changes so far.
@@ -222,7 +230,8 @@ func (d *draft) deleteTree(prefix string) {
 // apply writes the draft to the batch in key order, with one change for each modified key. A key
 // that was deleted and then recreated gets two changes, so that its history shows both.
 func (d *draft) apply() error {
-	keys := slices.Sorted(maps.Keys(d.keys))
+	keys := slices.AppendSeq(make([]string, 0, len(d.keys)), maps.Keys(d.keys))
+	slices.Sort(keys)
 	for _, tree := range d.trees {
 		for ; len(keys) > 0 && keys[0] < tree; keys = keys[1:] {
 			if err := d.applyKey(keys[0]); err != nil {
