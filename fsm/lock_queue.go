@@ -106,14 +106,31 @@ func unlock(b *store.Batch, c *command.Unlock) (command.Result, error) {
 	if err := releaseLock(b, c.Key, holder); err != nil {
 		return command.Result{}, err
 	}
-	if err := destroySession(b, c.Session); err != nil {
+	from, err := nodeOf(b, holder)
+	if err == nil {
+		err = destroySession(b, holder)
+	}
+	if err != nil {
 		return command.Result{}, err
 	}
 	q, err := loadQueue(b, c.Key)
-	if err == nil && q.exists() {
-		err = q.handOver()
+	if err != nil || !q.exists() {
+		return command.Result{OK: true}, err
 	}
-	return command.Result{OK: true}, err
+	if err := q.handOver(); err != nil || !q.exists() {
+		return command.Result{OK: true}, err
+	}
+	if holder, _, err = b.Holder(c.Key); err != nil {
+		return command.Result{}, err
+	}
+	to, err := nodeOf(b, holder)
+	return command.Result{OK: true, Handover: &command.Handover{From: from, To: to}}, err
+}
+
+// nodeOf returns the node of a session, or "" if the session does not exist.
+func nodeOf(b *store.Batch, session string) (string, error) {
+	s, _, err := b.Session(session)
+	return s.Node, err
 }
 
 // advanceLocks applies a command.AdvanceLocks.

@@ -101,6 +101,7 @@ func (q *queue) save() {
 func (q *queue) delete() {
 	q.enter(phaseHeld, 0)
 	q.b.Delete(store.SpaceQueues + q.key)
+	q.created = 0
 }
 
 // enter begins a phase whose deadline is after the duration d. The caller must save the queue.

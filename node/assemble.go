@@ -104,7 +104,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	n.tracer = writeTracer{env: e, state: p.State, gate: &n.gate, router: &n.router, notices: map[string]int{}}
 	n.sessions = sessions{
 		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &n.cluster, guard: &n.guard,
-		reads: &n.reads, gate: &n.gate, authorizer: &n.authorizer, router: &n.router,
+		reads: &n.reads, gate: &n.gate, authorizer: &n.authorizer, router: &n.router, handovers: make(chan string, 1),
 	}
 	n.sessions.timers = n.sessions.newSessionTimers()
 	n.restorer = restorer{

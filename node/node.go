@@ -133,6 +133,7 @@ func (n *Node) leaderChanged() {
 func (n *Node) applied(index, term uint64, e *command.Entry, results []command.Result) {
 	n.writes.pendingWrites.Observe(index, term, e, results)
 	n.sessions.timers.Observe(term, e, results)
+	n.sessions.observeHandovers(results)
 	n.restorer.observe(index, e, results)
 }
 

@@ -32,6 +32,7 @@ type sessions struct {
 
 	timers      *sessiontimer.Timers
 	lockWaiters WaiterList
+	handovers   chan string // the node of a lock's next holder, or ""; see announceHandover
 }
 
 // newSessionTimers returns session timers that are connected to this node's state.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // advanceRetry is the delay before the leader tries again to advance the queues of locks.
@@ -23,6 +24,8 @@ func (ss *sessions) runQueues() {
 		case <-leadership:
 		case <-changed:
 		case <-due:
+		case node := <-ss.handovers:
+			ss.announceHandover(node)
 		case <-ss.ctx.Done():
 		}
 		stop()
@@ -40,10 +43,34 @@ func (ss *sessions) advanceQueues() (wait time.Duration, ok bool) {
 	if err == nil && ok {
 		if wait = time.Duration(deadline - clock.now()); wait <= 0 {
 			err = ss.gate.submitOwn(&command.AdvanceLocks{})
+			wake.TrySend(ss.handovers, "")
 		}
 	}
 	if err != nil {
 		return advanceRetry, true
 	}
 	return wait, ok
+}
+
+// observeHandovers is called with the results of every applied entry. On the leader, it has a handover
+// announced unless the next holder's node already knows of it, because that node is the leader or has
+// just forwarded the release.
+func (ss *sessions) observeHandovers(results []command.Result) {
+	for i := range results {
+		if h := results[i].Handover; h != nil && h.To != h.From && h.To != ss.cfg.Self.Name && ss.cluster.tenure() != nil {
+			wake.TrySend(ss.handovers, h.To)
+		}
+	}
+}
+
+// announceHandover commits a command that normally changes nothing. Its entry tells the other members
+// that the handover is committed, which an idle leader would do only after Config.CommitInterval. If the
+// named node is a learner, it gets that entry without waiting for a batch.
+func (ss *sessions) announceHandover(node string) {
+	for _, m := range ss.state.Members() {
+		if m.Name == node {
+			ss.transport.Hurry(m.ID)
+		}
+	}
+	_ = ss.gate.submitOwn(&command.AdvanceLocks{}) // on failure, replication brings the commit later
 }

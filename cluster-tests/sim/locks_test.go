@@ -172,6 +172,13 @@ func TestLock_ServesAllSitesInOrderAndWakesOneWaiter(t *testing.T) {
 	})
 }
 
+// A follower of an idle leader learns of a commit only after 20 ms or more, unless another entry follows.
+func TestLock_WakesAWaiterAtAnotherVoterPromptly(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		c.serveInOrder(10*time.Millisecond, c.arrive("n1"), c.arrive("n2"), c.arrive("n3"), c.arrive("n1"))
+	})
+}
+
 func TestLock_KeepsItsOrderAcrossFailoverRestartAndStateTransfer(t *testing.T) {
 	withLockCluster(t, func(t *testing.T, c lockCluster) {
 		var line []*contender
