@@ -405,8 +405,7 @@ func checkSnapshotRecord(at schema.Position, rec *command.Record) error {
 	switch {
 	case rec.CreateRevision == 0 || rec.CreateRevision > at.Rev:
 		return command.ErrArchive.With("fields of revision %d.%d", at.Rev, at.K)
-	case !inSnapshot(rec.Key) || isSystem(rec.Key) && (rec.Session != "" || len(rec.Key) > command.MaxKey),
-		!isSystem(rec.Key) && command.Validate(&command.Put{Key: rec.Key}) != nil:
+	case rec.Key == "" || len(rec.Key) > command.MaxKey || !inSnapshot(rec.Key) || isSystem(rec.Key) && rec.Session != "":
 		return command.ErrArchive.With("key %q cannot be stored", rec.Key)
 	}
 	if id, ok := strings.CutPrefix(rec.Key, SpaceSessions); ok {

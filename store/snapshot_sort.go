@@ -31,20 +31,31 @@ type heldKey struct{ from, name, end uint32 }
 // lower it.
 var sorterBytes = 64 << 20
 
+const (
+	heldKeySize = 12 // in bytes
+	// sorterGrowth is the factor by which a keySorter's buffers grow. With the small steps of append,
+	// copying would take longer than sorting.
+	sorterGrowth = 8
+)
+
+// withCapacity returns a copy of s with the given capacity. Unlike slices.Grow, it need not touch
+// the unused part, which therefore takes no physical memory yet.
+func withCapacity[T any](s []T, n int) []T { return append(make([]T, 0, n), s...) }
+
 func (s *keySorter) key(k heldKey) []byte { return s.page[k.name:k.end] }
 
 // add adds a key and its pointer.
 func (s *keySorter) add(key string, p schema.Pointer) error {
 	from := len(s.page)
-	if cap(s.page)-from < schema.PointerHeadSize+schema.MaxPointerSize+len(key) { // double; append alone copies each key five times
-		s.page = slices.Grow(s.page, max(min(from, sorterBytes-from), 0))
+	if room := schema.PointerHeadSize + schema.MaxPointerSize + len(key); cap(s.page)-from < room {
+		s.page = withCapacity(s.page, min(sorterGrowth*from, sorterBytes)+room)
 	}
-	if len(s.held) == cap(s.held) {
-		s.held = slices.Grow(s.held, len(s.held))
+	if n := len(s.held); n == cap(s.held) {
+		s.held = withCapacity(s.held, min(sorterGrowth*n, sorterBytes/(heldKeySize+schema.PointerHeadSize))+1)
 	}
 	s.page = schema.AppendPointer(s.page, key, p)
 	s.held = append(s.held, heldKey{uint32(from), uint32(len(s.page) - len(key)), uint32(len(s.page))})
-	if len(s.page)+12*len(s.held) < sorterBytes {
+	if len(s.page)+heldKeySize*len(s.held) < sorterBytes {
 		return nil
 	}
 	return s.spill()

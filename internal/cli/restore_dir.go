@@ -74,11 +74,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	if err := cmp.Or(f.checkTarget(), f.when.parse(cmd)); err != nil {
 		return err
 	}
-	write := f.dirFromJournal
-	if f.files.isSnapshotFile() {
-		write = f.dirFromSnapshotFile
-	}
-	restored, err := write(cmd)
+	restored, err := f.writeDir(cmd)
 	switch {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return problem.New("free some space, or choose a --data-dir on a larger disk", "nothing was restored: %w", err)
@@ -93,19 +89,21 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	return cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error { return f.printNextSteps(w, restored) })
 }
 
-func (f *undoFlags) dirFromJournal(cmd *cobra.Command) (restored store.RestoredDir, err error) {
-	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) error {
-		return r.Tolerate(func() (err error) {
-			restored, err = f.writeDir(cmd, r.RestoreSource(cmd.Context(), p))
+// writeDir writes the data directory from the journal or snapshot file, and shows the progress.
+func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, err error) {
+	progress, to := cliutil.NewProgress(cmd.ErrOrStderr()), f.target
+	to.Progress = func(keys, bytes uint64) { progress.Show(cliutil.ProgressState{Records: keys, Bytes: bytes}) }
+	if !f.files.isSnapshotFile() {
+		err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
+			defer progress.Clear()
+			restored, err = r.RestoreDir(cmd.Context(), p, to)
 			return err
 		})
-	})
-	return restored, err
-}
-
-func (f *undoFlags) dirFromSnapshotFile(cmd *cobra.Command) (restored store.RestoredDir, err error) {
+		return restored, err
+	}
 	err = f.withPlainSnapshot(cmd, &restored.SnapshotInfo, func(plain io.Reader) (err error) {
-		restored, err = f.writeDir(cmd, store.RestoreSource{Replay: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
+		defer progress.Clear()
+		restored, err = store.RestoreDir(cmd.Context(), to, store.RestoreSource{Replay: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
 			info, err := store.ReplaySnapshot(plain, fn)
 			if err == nil && info.Prefix != "" {
 				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",
@@ -116,14 +114,6 @@ func (f *undoFlags) dirFromSnapshotFile(cmd *cobra.Command) (restored store.Rest
 		return err
 	})
 	return restored, err
-}
-
-// writeDir writes the data directory, and shows the progress.
-func (f *undoFlags) writeDir(cmd *cobra.Command, source store.RestoreSource) (store.RestoredDir, error) {
-	p, target := cliutil.NewProgress(cmd.ErrOrStderr()), f.target
-	defer p.Clear()
-	target.Progress = func(keys, bytes uint64) { p.Show(cliutil.ProgressState{Records: keys, Bytes: bytes}) }
-	return store.RestoreDir(cmd.Context(), target, source)
 }
 
 func (f *undoFlags) printNextSteps(w io.Writer, r store.RestoredDir) error {

@@ -55,6 +55,16 @@ func (f *File) readOnce(ctx context.Context, from Store, use func(io.Reader) err
 	return f.checksum(d.sum), err
 }
 
+// readUnverified is like read, but does not compute the checksum.
+func (f *File) readUnverified(ctx context.Context, from Store, use func(io.Reader) error) error {
+	d := &download{ctx: ctx, from: from, file: f.Object}
+	if err := d.open(); err != nil {
+		return err
+	}
+	defer d.close()
+	return use(d)
+}
+
 // readRepeatably is like read, but retries after errMisread. use must be safe to call again.
 func (f *File) readRepeatably(ctx context.Context, from Store, use func(io.Reader) error) error {
 	for attempt := 1; ; attempt++ {
@@ -82,7 +92,7 @@ type download struct {
 	ctx    context.Context
 	from   Store
 	file   Object
-	sum    hash.Hash
+	sum    hash.Hash // may be nil
 	body   io.ReadCloser
 	offset int64
 	err    error
@@ -121,7 +131,9 @@ func (d *download) Read(b []byte) (n int, err error) {
 		if n, err = 0, io.ErrUnexpectedEOF; d.body != nil {
 			n, err = d.body.Read(b)
 		}
-		bytesutil.WriteLarge(d.sum, b[:n])
+		if d.sum != nil {
+			bytesutil.WriteLarge(d.sum, b[:n])
+		}
 		d.offset += int64(n)
 		if err != nil {
 			d.close()

@@ -9,10 +9,11 @@ import (
 // readAhead fetches and verifies the next segment in the background while the caller processes the
 // current one.
 type readAhead struct {
-	ctx     context.Context
-	cancel  context.CancelFunc
-	from    Store
-	reading sync.WaitGroup
+	ctx      context.Context
+	cancel   context.CancelFunc
+	from     Store
+	trusting bool // skip the checksums
+	reading  sync.WaitGroup
 
 	name string // the segment that is being fetched
 	read []block
@@ -23,8 +24,11 @@ type readAhead struct {
 	next, given *bytes.Buffer
 }
 
-func newReadAhead(ctx context.Context, from Store) *readAhead {
-	a := &readAhead{from: from, next: new(bytes.Buffer), given: new(bytes.Buffer)}
+// segmentBuffers holds the buffers of closed readAheads.
+var segmentBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+func newReadAhead(ctx context.Context, from Store, trusting bool) *readAhead {
+	a := &readAhead{from: from, trusting: trusting, next: segmentBuffers.Get().(*bytes.Buffer), given: segmentBuffers.Get().(*bytes.Buffer)}
 	a.ctx, a.cancel = context.WithCancel(ctx)
 	return a
 }
@@ -33,7 +37,7 @@ func newReadAhead(ctx context.Context, from Store) *readAhead {
 func (a *readAhead) begin(f *File) {
 	a.reading.Wait()
 	a.name = f.Name
-	a.reading.Go(func() { a.read, a.err = f.blocksIn(a.ctx, a.from, a.next) })
+	a.reading.Go(func() { a.read, a.err = f.blocksIn(a.ctx, a.from, a.next, a.trusting) })
 }
 
 // blocks returns the blocks of segment f. They are valid until the next call of blocks.
@@ -49,4 +53,6 @@ func (a *readAhead) blocks(f *File) ([]block, error) {
 func (a *readAhead) close() {
 	a.cancel()
 	a.reading.Wait()
+	segmentBuffers.Put(a.next)
+	segmentBuffers.Put(a.given)
 }

@@ -47,7 +47,9 @@ type Reader struct {
 	listed *Catalog
 	// confirmed is the time up to which the cluster has confirmed that nothing follows the journal's end.
 	confirmed time.Time
-	release   func()
+	// trusting makes the reader skip the checksums of segments. See RestoreDir.
+	trusting bool
+	release  func()
 }
 
 // Source returns command.SourceBackup if the manifest says that the cluster itself writes the
@@ -115,7 +117,7 @@ func (r *Reader) walk(ctx context.Context, s *Span, at command.Moment, through u
 
 // eachBlock calls step for each block that holds revisions in the range (at.Revision, through].
 func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.Moment, through uint64, step func(*File, *block, command.Moment) (command.Moment, error)) (command.Moment, error) {
-	ahead := newReadAhead(ctx, r.store)
+	ahead := newReadAhead(ctx, r.store, r.trusting)
 	defer ahead.close()
 	for files, gone := s.Segments, ""; at.Revision < through; {
 		i := slices.IndexFunc(files, func(f File) bool {
@@ -174,17 +176,23 @@ func (s *Span) base(revision uint64) *File {
 // prefix is not nil, only user keys under it are included; otherwise all records that a snapshot
 // file holds are included. Replay returns the base's metadata.
 func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.SnapshotInfo, error) {
+	take := store.Under(prefix, fn)
+	info, _, err := r.replay(ctx, p, through, take, take)
+	return info, err
+}
+
+// replay is like Replay, but has separate callbacks for the base and the changes. It also returns
+// the point that it has reached.
+func (r *Reader) replay(ctx context.Context, p Point, through uint64, record, change func(*command.Change) error) (info store.SnapshotInfo, reached command.Moment, err error) {
 	span, base, err := r.baseOf(p, through)
 	if err != nil {
-		return store.SnapshotInfo{}, err
+		return info, reached, err
 	}
-	take := store.Under(prefix, fn)
-	info, err := base.replayBase(ctx, r.store, r.ids, take)
-	if err != nil {
-		return info, &fileError{*base, err}
+	if info, err = base.replayBase(ctx, r.store, r.ids, record); err != nil {
+		return info, reached, &fileError{*base, err}
 	}
-	_, err = r.walk(ctx, span, base.To, through, visitor{change: take})
-	return info, err
+	reached, err = r.walk(ctx, span, base.To, through, visitor{change: change})
+	return info, reached, err
 }
 
 // baseOf returns the last base at or before p, and its span, which reaches the revision passed as
@@ -197,32 +205,6 @@ func (r *Reader) baseOf(p Point, through uint64) (*Span, *File, error) {
 		return nil, nil, command.ErrJournal.With("revision %d cannot be restored from the intact files", through)
 	}
 	return &r.Spans[i], r.Spans[i].base(p.Revision), nil
-}
-
-// RestoreSource returns the state at p as a source for store.RestoreDir, which should run within
-// Tolerate. The source reads the base once, and the segments after it twice.
-func (r *Reader) RestoreSource(ctx context.Context, p Point) store.RestoreSource {
-	src := store.RestoreSource{
-		Replay: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
-			info, err := r.Replay(ctx, p, p.Revision, nil, fn)
-			info.Revision, info.Wall = p.Revision, p.Time
-			return info, err
-		},
-		Replaced: func(fn func(command.Position) error) error {
-			span, base, err := r.baseOf(p, p.Revision)
-			if err != nil {
-				return err
-			}
-			_, err = r.eachBlock(ctx, span, base.To, p.Revision, func(f *File, b *block, at command.Moment) (command.Moment, error) {
-				return b.to, b.withPage(f, r.ids, func(page []byte) error { return store.ReadPredecessors(page, at.Revision, p.Revision, fn) })
-			})
-			return err
-		},
-	}
-	for _, s := range r.listed.Spans {
-		src.Reached = max(src.Reached, s.Last.Revision)
-	}
-	return src
 }
 
 // WriteSnapshot writes a snapshot file of the state at p to w. prefix has the same meaning as for Replay.

@@ -103,15 +103,20 @@ func (f *File) put(ctx context.Context, to Store, data []byte) error {
 
 // blocks reads and verifies a segment, and returns its blocks.
 func (f *File) blocks(ctx context.Context, from Store) ([]block, error) {
-	return f.blocksIn(ctx, from, new(bytes.Buffer))
+	return f.blocksIn(ctx, from, new(bytes.Buffer), false)
 }
 
-// blocksIn is like blocks, but reads into data. The returned blocks share data's memory.
-func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (all []block, err error) {
+// blocksIn is like blocks, but reads into data. The returned blocks share data's memory. If
+// trusting is set, it does not verify the checksum.
+func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer, trusting bool) (all []block, err error) {
 	if size := int(min(f.Size, 2*segmentSize)) + bytes.MinRead; size > data.Cap() {
-		*data = *bytes.NewBuffer(make([]byte, 0, size+size/8)) // the next segment may be slightly larger
+		*data = *bytes.NewBuffer(make([]byte, 0, 2*size)) // the next segment may be larger
 	}
-	if err := f.readRepeatably(ctx, from, func(r io.Reader) error {
+	read := f.readRepeatably
+	if trusting {
+		read = f.readUnverified
+	}
+	if err := read(ctx, from, func(r io.Reader) error {
 		data.Reset()
 		_, err := data.ReadFrom(r)
 		return err

@@ -1,0 +1,92 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"hash/maphash"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// RestoreDir writes a data directory with the state at p. See store.RestoreDir. It reads the base
+// once, and the segments after it twice.
+//
+// The first attempt skips the checksums of the segments, which would take a quarter of the time.
+// The lineage at p is a hash of all changes, and proves them just as well. Only the checksums can
+// tell which file is corrupt, though, so if the segments seem wrong, RestoreDir starts over with them.
+func (r *Reader) RestoreDir(ctx context.Context, p Point, to store.RestoreTarget) (restored store.RestoredDir, err error) {
+	var s *dirSource
+	attempt := func() (err error) {
+		s = &dirSource{Reader: r, ctx: ctx, p: p}
+		from := store.RestoreSource{Replay: s.replay, Replaced: s.replaced}
+		for _, span := range r.listed.Spans {
+			from.Reached = max(from.Reached, span.Last.Revision)
+		}
+		restored, err = store.RestoreDir(ctx, to, from)
+		return err
+	}
+	r.trusting = true
+	err = attempt()
+	r.trusting = false
+	if err != nil && s.unreadable {
+		err = r.Tolerate(attempt)
+	}
+	return restored, err
+}
+
+// dirSource reads the journal for one attempt of RestoreDir.
+type dirSource struct {
+	*Reader
+	ctx context.Context
+	p   Point
+	// balance detects a difference between the two passes over the segments. The first adds a hash
+	// of each predecessor, and the second subtracts it.
+	balance uint64
+	// unreadable is set if the attempt has failed because of the journal, and not the directory.
+	unreadable bool
+}
+
+var predecessorSeed = maphash.MakeSeed()
+
+// replaced implements store.RestoreSource.Replaced.
+func (s *dirSource) replaced(fn func(command.Position) error) error {
+	span, base, err := s.baseOf(s.p, s.p.Revision)
+	if err != nil {
+		return err
+	}
+	var failed error
+	take := func(prev command.Position) error {
+		s.balance += maphash.Comparable(predecessorSeed, prev)
+		failed = fn(prev)
+		return failed
+	}
+	_, err = s.eachBlock(s.ctx, span, base.To, s.p.Revision, func(f *File, b *block, at command.Moment) (command.Moment, error) {
+		return b.to, b.withPage(f, s.ids, func(page []byte) error { return store.ReadPredecessors(page, at.Revision, s.p.Revision, take) })
+	})
+	s.unreadable = err != nil && !errors.Is(err, failed)
+	return err
+}
+
+// replay implements store.RestoreSource.Replay.
+func (s *dirSource) replay(fn func(*command.Change) error) (store.SnapshotInfo, error) {
+	var failed error
+	info, reached, err := s.Reader.replay(s.ctx, s.p, s.p.Revision, func(c *command.Change) error {
+		failed = fn(c)
+		return failed
+	}, func(c *command.Change) error {
+		s.balance -= maphash.Comparable(predecessorSeed, c.Prev)
+		failed = fn(c)
+		return failed
+	})
+	switch {
+	case err != nil:
+	case reached.Lineage != s.p.Lineage:
+		err = command.ErrJournal.With("its changes do not lead to the lineage of revision %d", s.p.Revision)
+	case s.balance != 0:
+		err = errMisread
+	}
+	s.unreadable = err != nil && !errors.Is(err, failed)
+	info.Revision, info.Wall = s.p.Revision, s.p.Time
+	return info, err
+}
