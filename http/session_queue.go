@@ -32,10 +32,12 @@ func (s *Server) putLock(x *exchange) error {
 	if err == nil && c.Keep && len(c.Value) > 0 {
 		err = badRequest("Conflicting flags: keep preserves the key's value, so the request must have no body")
 	}
-	if err == nil { // an edge would forward the write, but could not see the session's turn
-		_, _, err = x.lockRecord(key)
-	}
 	if err != nil {
+		return err
+	}
+	// An edge would forward the write of a key that it does not hold, but could not see the session's
+	// turn. The write reports all other errors.
+	if _, _, err := x.lockRecord(key); errors.Is(err, command.ErrOutsideSubset) {
 		return err
 	}
 	changed, stop := x.store.Watch(command.Target{Kind: command.TargetHolder, Key: session})

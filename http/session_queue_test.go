@@ -50,3 +50,10 @@ func TestPutLock_ReportsOnlyALockThatNeedsNoClaim(t *testing.T) {
 		})
 	}
 }
+
+func TestPutLock_RejectsAKeyThatTheEdgeDoesNotHold(t *testing.T) {
+	_, s := shopEdge(t)
+	if res := ask(t, s, "PUT", "/v1/lock/out/a?session=s&wait=1m", ""); res.Code != 421 {
+		t.Errorf("status %d: %s", res.Code, res.Body)
+	}
+}

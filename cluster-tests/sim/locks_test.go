@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -201,6 +202,20 @@ func TestLock_KeepsItsOrderAcrossFailoverRestartAndStateTransfer(t *testing.T) {
 		c.must(c.awaitInSync(formTime))
 		c.serveInOrder(time.Second, line[3:]...)
 		c.must(c.awaitInSync(formTime))
+	})
+}
+
+func TestLock_WaitersOutliveARestore(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		holder, waiter, api := c.arrive("n1"), c.arrive("y1"), c.clientAt(c.api.Transport, "n2")
+		stream, _, err := api.Snapshot(c.ctx)
+		c.must(err)
+		defer stream.Close()
+		file, err := io.ReadAll(stream)
+		c.must(err)
+		_, err = api.Restore(c.ctx, bytes.NewReader(file))
+		c.must(err)
+		c.serveInOrder(2*time.Second, holder, waiter)
 	})
 }
 
