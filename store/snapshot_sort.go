@@ -3,7 +3,6 @@ package store
 import (
 	"bufio"
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"io"
 	"os"
@@ -159,7 +158,7 @@ func (r *keyRun) next() error {
 	if err != nil {
 		return err
 	}
-	size := schema.PointerHeadSize + int(head[2]) + int(binary.BigEndian.Uint16(head))
+	size := schema.PointerEntrySize(head)
 	r.buf = slices.Grow(r.buf[:0], size)[:size]
 	if _, err := io.ReadFull(r.file, r.buf); err != nil {
 		return err

@@ -132,6 +132,12 @@ func AppendPointer(page []byte, key string, p Pointer) []byte {
 	return append(page, key...)
 }
 
+// PointerEntrySize returns the size of the entry of a pointer page that starts with head, which must
+// have at least PointerHeadSize bytes.
+func PointerEntrySize(head []byte) int {
+	return PointerHeadSize + int(head[2]) + int(binary.BigEndian.Uint16(head)&^pointerDeleted)
+}
+
 // CountPointers returns the number of entries in a pointer page, up to the first malformed entry.
 func CountPointers(page []byte) (n uint64) {
 	_ = EachPointer(page, func(_, _ []byte, _ bool) error { n++; return nil })
