@@ -30,10 +30,11 @@ type settingChange struct {
 // keys is the number of keys in the snapshot file.
 func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, keys uint64) error {
 	fromStart := func() *io.SectionReader { return io.NewSectionReader(archive, 0, archive.Size()) }
-	plan, sum, err := f.showPlan(cmd, c, "", client.UndoOptions{Archive: fromStart(), Force: true})
+	preview, err := f.showPlan(cmd, c, "", client.UndoOptions{Archive: fromStart(), Force: true})
 	if err != nil {
 		return err
 	}
+	plan, sum := preview.plan, preview.sum
 	current, meta, err := c.Snapshot(cmd.Context())
 	if err != nil {
 		return err
@@ -55,7 +56,7 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 			return err
 		})
 	}
-	// A file that holds one prefix looks like a full one. The keys that survive are those of the file
+	// A file that holds one prefix may look like a full one. The keys that survive are those of the file
 	// that need not be recreated.
 	if surviving := keys - min(keys, sum.Created); err == nil && sum.Deleted > surviving {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this restore would delete most of the cluster's keys (%s); if you want to restore only one prefix, "+

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -139,4 +141,31 @@ func TestRestore_WritesADataDirectory(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	restore(path).wantError(t, "is not empty")
+}
+
+func TestUndo_ListsLateConflictsAfterAShortPreview(t *testing.T) {
+	defer func(was uint64) { previewKeys = was }(previewKeys)
+	previewKeys = 1
+	l := newSingleNode(t)
+	l.start()
+	defer func() { _ = l.stop() }()
+	l.request("PUT", "/v1/kv/k/z", "old")
+	t.Setenv("HOLDFAST_HTTP_ADDR", l.cfg.HTTP)
+	var records strings.Builder
+	for i := range 3000 {
+		fmt.Fprintf(&records, `{"Key":"%d"}`+"\n", i)
+	}
+	l.request("PUT", "/v1/bulk/k/", records.String())
+	var before []struct{ ModifyIndex uint64 }
+	l.request("PUT", "/v1/kv/marker", "")
+	if err := json.Unmarshal([]byte(l.request("GET", "/v1/kv/marker", "")), &before); err != nil {
+		t.Fatal(err)
+	}
+	l.request("DELETE", "/v1/kv/k/?recurse", "")
+	l.request("PUT", "/v1/kv/k/z", "new")
+
+	r := cli(t, "", "undo", "k/", "--rev", fmt.Sprint(before[0].ModifyIndex), "--yes")
+	if r.status != 1 || strings.Count(r.out, "CONFLICT k/z") != 1 || !strings.Contains(r.out, "3,000 recreated, 0 reverted, 0 deleted, 1 conflict") {
+		t.Errorf("%+v", r)
+	}
 }

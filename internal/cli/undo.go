@@ -115,9 +115,27 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 // confirmation prompt.
 const shownSteps = 100
 
+// previewKeys is the number of keys after which an undo with --yes stops working out its plan in
+// advance. No user waits to read the totals, and counting the rest would take a fifth of the time.
+// It is a variable so that tests can lower it.
+var previewKeys uint64 = 50_000
+
+var errPreviewEnded = errors.New("the preview has ended")
+
+// undoPreview is the result of showPlan.
+type undoPreview struct {
+	plan command.UndoPlan
+	// sum is empty if partial is set, which means that the preview ended after previewKeys.
+	sum     command.UndoSummary
+	partial bool
+	// lastConflict is the key of the last conflict that was listed.
+	lastConflict string
+}
+
 // undo shows the plan, asks for confirmation, and then executes exactly that plan.
 func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
-	plan, sum, err := f.showPlan(cmd, c, prefix, o)
+	preview, err := f.showPlan(cmd, c, prefix, o)
+	plan, sum := preview.plan, preview.sum
 	if o.Change > 0 && errors.Is(err, command.ErrNoMoment) {
 		cause := strings.TrimPrefix(err.Error(), command.ErrNoMoment.Message+": ")
 		return problem.New("holdfast kv history KEY lists the changes of a key, and holdfast backup status shows which revisions are kept",
@@ -127,19 +145,22 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		return err
 	}
 	resumed := o.Index > 0
-	if sum.Changes()+sum.Conflicts == 0 && plan.Selection == nil && o.Change == 0 && !resumed {
+	if sum.Changes()+sum.Conflicts == 0 && !preview.partial && plan.Selection == nil && o.Change == 0 && !resumed {
 		if err := checkPrefixExists(cmd, c, prefix, plan); err != nil {
 			return err
 		}
 	}
 	// Without changes, a resumed undo may still have to wait for the journals.
-	carriedOut := !f.dryRun && (sum.Changes() > 0 || len(o.WaitFor) > 0)
+	carriedOut := !f.dryRun && (sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0)
 	if carriedOut {
 		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
 			return err
 		}
-		if sum, err = f.applyPlan(cmd, c, prefix, pinned(o, plan), plan, sum); err != nil {
+		if sum, err = f.applyPlan(cmd, c, prefix, pinned(o, plan), preview); err != nil {
 			return err
+		}
+		if preview.partial {
+			fmt.Fprintf(cmd.OutOrStdout(), "%s recreated, %s reverted, %s deleted, %s\n", units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
 		}
 		if !f.conn.JSON {
 			fmt.Fprintf(cmd.OutOrStdout(), "done: changed %s; the cluster is now at index %d\n", units.Plural(sum.Changes(), "key"), max(sum.Index, plan.Index))
@@ -184,17 +205,25 @@ func pinned(o client.UndoOptions, plan command.UndoPlan) client.UndoOptions {
 	return o
 }
 
-func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) (plan command.UndoPlan, sum command.UndoSummary, err error) {
+func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) (preview undoPreview, err error) {
+	ctx, cancel := context.WithCancelCause(cmd.Context())
+	defer cancel(nil)
 	err = cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 		if !f.dryRun && !f.conn.JSON {
-			o.MaxSteps = shownSteps
+			o.MaxSteps, o.Progress = shownSteps, func(p command.UndoProgress) {
+				if f.yes && p.Keys >= previewKeys {
+					cancel(errPreviewEnded)
+				}
+			}
 		}
 		shown := map[bool]uint64{} // by whether the step is a conflict
 		o.DryRun, o.Step = true, func(s command.UndoStep) error {
 			if o.MaxSteps > 0 && shown[s.Conflict != ""] == o.MaxSteps {
 				return nil
 			}
-			shown[s.Conflict != ""]++
+			if shown[s.Conflict != ""]++; s.Conflict != "" {
+				preview.lastConflict = s.Key
+			}
 			return f.printStep(w, s)
 		}
 		o.Plan = func(p command.UndoPlan) {
@@ -204,33 +233,42 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 				printPointInTime(cmd, p.To, p.Source)
 			}
 		}
-		if plan, sum, err = c.Undo(cmd.Context(), prefix, o); err != nil || f.conn.JSON {
+		plan, sum, err := c.Undo(ctx, prefix, o)
+		if errors.Is(context.Cause(ctx), errPreviewEnded) {
+			preview.plan, preview.partial = plan, true
+			_, err := fmt.Fprintln(w, "and more; use --dry-run to list them all")
+			return err
+		}
+		if preview.plan, preview.sum = plan, sum; err != nil || f.conn.JSON {
 			return err
 		}
 		if hidden := sum.Changes() + sum.Conflicts - shown[false] - shown[true]; hidden > 0 {
 			fmt.Fprintf(w, "and %s more; use --dry-run to list them all\n", units.Count(hidden))
 		}
-		_, err := fmt.Fprintf(w, "%s to recreate, %s to revert, %s to delete, %s\n", units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
+		_, err = fmt.Fprintf(w, "%s to recreate, %s to revert, %s to delete, %s\n", units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
 		return err
 	})
-	return plan, sum, err
+	return preview, err
 }
 
 // applyPlan executes an undo. It makes up to five attempts if the node stops or the leader is lost.
-func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, plan command.UndoPlan, planned command.UndoSummary) (sum command.UndoSummary, err error) {
+func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, preview undoPreview) (sum command.UndoSummary, err error) {
+	plan, planned := preview.plan, preview.sum
 	p := cliutil.NewProgress(cmd.ErrOrStderr())
 	defer p.Clear()
 	var far cliutil.ProgressState
 	started := false // set once an attempt may have written
 	o.Step = func(s command.UndoStep) error {
 		far.Records, far.Done, far.Bytes = far.Records+1, far.Done+1, far.Bytes+uint64(cmp.Or(s.Then, &command.UndoValue{}).Size)
-		if p.Show(far); s.Conflict != command.ConflictMeanwhile {
+		unseen := preview.partial && s.Conflict != "" && s.Key > preview.lastConflict
+		if p.Show(far); s.Conflict != command.ConflictMeanwhile && !unseen {
 			return nil
 		}
+		preview.lastConflict = max(preview.lastConflict, s.Key)
 		p.Clear()
 		return f.printStep(cmd.OutOrStdout(), s)
 	}
-	o.MaxSteps, o.Progress = 1, func(now command.UndoProgress) {
+	o.MaxSteps, o.Progress = shownSteps, func(now command.UndoProgress) {
 		far.Records, far.Done, far.Bytes = now.Keys, int64(now.Keys), now.Bytes
 		p.Show(far)
 	}
