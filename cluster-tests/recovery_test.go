@@ -83,6 +83,20 @@ func TestRecovery_RebuildsALostClusterWithTLSAndACLs(t *testing.T) {
 	lost.as(admin, true, "", "kv", "put", "app/colour", "green", "--journaled", "backup")
 	lost.kill(lost.nodes...)
 
+	backup := lostBackup{old, key, public, admin, reader}
+	t.Run("from one data directory", func(t *testing.T) { rebuildFromOneDataDirectory(t, backup) })
+	t.Run("through a running cluster", func(t *testing.T) { rebuildThroughARunningCluster(t, backup) })
+}
+
+// lostBackup is what an operator has kept of a lost cluster.
+type lostBackup struct {
+	location, key, public string
+	admin, reader         string // secrets of tokens
+}
+
+func rebuildThroughARunningCluster(t *testing.T, lost lostBackup) {
+	t.Parallel()
+	old, key, public, admin, reader, dir := lost.location, lost.key, lost.public, lost.admin, lost.reader, t.TempDir()
 	c := startSecuredCluster(t)
 	c.expect(c.voter, true, "intact:", "journal", "verify", old, "--identity-file", key)
 	temporary := c.secretOf("", "acl", "bootstrap")
@@ -112,16 +126,9 @@ func TestRecovery_RebuildsALostClusterWithTLSAndACLs(t *testing.T) {
 	c.expectSoon(c.voter, false, "can no longer be restored", "backup", "status", "--token", admin)
 }
 
-func TestRecovery_RebuildsALostClusterFromOneDataDirectory(t *testing.T) {
+func rebuildFromOneDataDirectory(t *testing.T, lost lostBackup) {
 	t.Parallel()
-	lost, dir := startSecuredCluster(t), t.TempDir()
-	old, key := dir+"/backup", dir+"/key"
-	admin := lost.secretOf("", "acl", "bootstrap")
-	public := lost.expect(lost.voter, true, "age1", "journal", "keygen", key)
-	lost.as(admin, true, "", "backup", "set", "--to", old, "--recipient", public, "--identity-file", key, "--wait", "1m")
-	lost.as(admin, true, "", "kv", "put", "app/colour", "green", "--journaled", "backup")
-	lost.kill(lost.nodes...)
-
+	old, key, admin, dir := lost.location, lost.key, lost.admin, t.TempDir()
 	c := newCluster(t, threeSites[:4])
 	c.skipFinalCheck = true // the final check has no token
 	first, secret := c.nodes[0], c.newSecret()
