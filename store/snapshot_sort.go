@@ -90,27 +90,22 @@ func (s *keySorter) sort() {
 // command.ErrArchive if a key was added twice. The sorter cannot be used afterwards.
 func (s *keySorter) each(fn func(pointer []byte) error) error {
 	s.sort()
-	runs := make([]keyRun, 0, len(s.spilled)+1)
+	runs := []*keyRun{{held: s}}
 	for _, f := range s.spilled {
-		runs = append(runs, keyRun{file: bufio.NewReaderSize(f, 64<<10)})
+		runs = append(runs, &keyRun{file: bufio.NewReaderSize(f, 64<<10)})
 	}
-	runs = append(runs, keyRun{held: s})
-	for i := range runs {
-		if err := runs[i].next(); err != nil {
+	for _, r := range runs {
+		if err := r.next(); err != nil {
 			return err
 		}
 	}
+	// The unfinished runs stay ordered by their current key, so that no key is compared with all runs.
+	byKey := func(a, b *keyRun) int { return bytes.Compare(a.key(), b.key()) }
+	runs = slices.DeleteFunc(runs, func(r *keyRun) bool { return r.pointer == nil })
+	slices.SortFunc(runs, byKey)
 	var last []byte
-	for {
-		var first *keyRun
-		for i := range runs {
-			if r := &runs[i]; r.pointer != nil && (first == nil || bytes.Compare(r.key(), first.key()) < 0) {
-				first = r
-			}
-		}
-		if first == nil {
-			return nil
-		}
+	for len(runs) > 0 {
+		first, others := runs[0], runs[1:]
 		if last != nil && bytes.Equal(last, first.key()) {
 			return command.ErrArchive.With("key %q is in it twice", last)
 		}
@@ -121,7 +116,15 @@ func (s *keySorter) each(fn func(pointer []byte) error) error {
 		if err := first.next(); err != nil {
 			return err
 		}
+		if first.pointer == nil {
+			runs = others
+		} else if len(others) > 0 && byKey(first, others[0]) > 0 {
+			at, _ := slices.BinarySearchFunc(others, first, byKey)
+			copy(runs, others[:at])
+			runs[at] = first
+		}
 	}
+	return nil
 }
 
 func (s *keySorter) close() {
