@@ -36,10 +36,10 @@ var plants = []plant{
 			f.pos.K = uint32(n)
 		}`},
 	{"journaled-one-early", "node/task_journals.go", `w.Revision <= j.Durable.Revision {`, `w.Revision <= j.Durable.Revision || planted.Bug("journaled-one-early") && w.Revision == j.Durable.Revision+1 {`},
-	{"deletes-not-replayed", "store/snapshot_replay.go", `			if err := add(c.Prev);`, `			if c.Deleted && planted.Bug("deletes-not-replayed") {
+	{"deletes-not-replayed", "store/snapshot_replay.go", `			if err := add(c.Prev); err != nil || c.Deleted {`, `			if c.Deleted && planted.Bug("deletes-not-replayed") {
 				return nil
 			}
-			if err := add(c.Prev);`},
+			if err := add(c.Prev); err != nil || c.Deleted {`},
 	{"index-of-the-newest", "http/kv.go", `	if x.knows(x.read.index) {`, `	if planted.Bug("index-of-the-newest") {
 		x.read.index = v.KVRevision()
 	}
