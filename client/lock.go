@@ -89,21 +89,29 @@ func isTemporary(err error) bool {
 // the edge that the client uses. Otherwise the lock still works, but in no particular order.
 //
 // Lock creates a session and renews it in the background. ctx applies only to the acquisition:
-// canceling it later does not release the lock. The caller must call [Lock.Unlock].
+// canceling it later does not release the lock. The caller must call [Lock.Unlock]. A client that
+// loses its session while it waits, for example because it was paused, creates another and joins the
+// end of the queue. Lock fails if it cannot create a session.
 //
 // The holder must be able to read the key. Lock returns [command.ErrOutsideSubset] if none of the
 // servers holds it. A lock counts as lost as soon as reads of its key are rejected permanently, or
 // after they have failed for the TTL.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	o.TTL = cmp.Or(o.TTL, 15*time.Second)
-	l, err := c.lockWithNewSession(ctx, key, o, true)
-	if errors.Is(err, errQueueWithdrawn) {
-		l, err = c.lockWithNewSession(ctx, key, o, false)
+	for queued := true; ; {
+		began := time.Now()
+		l, err := c.lockWithNewSession(ctx, key, o, queued)
+		lostSession := errors.Is(err, ErrLockLost) || errors.Is(err, command.ErrInvalidSession)
+		switch {
+		case errors.Is(err, errQueueWithdrawn):
+			queued = false
+		case lostSession && !o.Try && time.Since(began) >= o.TTL: // The session may have expired.
+		case errors.Is(err, command.ErrOutsideSubset):
+			return nil, fmt.Errorf("cannot lock a key that cannot be monitored: %w", err)
+		default:
+			return l, err
+		}
 	}
-	if errors.Is(err, command.ErrOutsideSubset) {
-		return nil, fmt.Errorf("cannot lock a key that cannot be monitored: %w", err)
-	}
-	return l, err
 }
 
 // lockWithNewSession creates a session and acquires the lock with it. If queued is set, it uses the

@@ -84,6 +84,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 	w.request.lastEventID, w.subset, _ = strings.Cut(start.After, subsetSeparator)
 	w.group = c.watches.enter(w.request)
 	defer c.watches.leave(w.group)
+	w.publishedBefore = w.group.published.Load()
 	for {
 		if err := w.run(ctx); err != errJoined {
 			return err
@@ -131,6 +132,8 @@ type watcher struct {
 
 	// group is nil for the watcher that reads a shared stream on behalf of the group.
 	group *watchGroup
+	// publishedBefore is the number of events that the group had shared when the watch began.
+	publishedBefore int64
 	// last identifies the last event that fn has received.
 	last eventMark
 	// subscription is set while the watcher gets its events from a shared stream.

@@ -42,6 +42,8 @@ type watchGroups struct {
 type watchGroup struct {
 	target  string
 	watches atomic.Int64
+	// published counts the events of the group's shared streams. It changes only while mu is held.
+	published atomic.Int64
 
 	mu     sync.Mutex
 	stream *sharedStream // nil while there is no subscriber; guarded by mu
@@ -127,6 +129,10 @@ func (w *watcher) join(ctx context.Context) bool {
 	if s.cluster != w.cluster || next == 0 && !s.before.equal(w.last) {
 		return false
 	}
+	// The token may have lost the right to read events that were sent before the watch began.
+	if int64(len(s.recent)-next) > g.published.Load()-w.publishedBefore {
+		return false
+	}
 	w.subscription = &subscription{stream: s, wake: make(chan struct{}, 1), queue: slices.Clone(s.recent[next:])}
 	s.subscribers = append(s.subscribers, w.subscription)
 	return true
@@ -156,6 +162,10 @@ func (g *watchGroup) publish(s *sharedStream, e *Event) {
 	size := sizeOf(e)
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if g.stream != s {
+		return // The stream is stopping.
+	}
+	g.published.Add(1)
 	for s.recent, s.recentSize = append(s.recent, e), s.recentSize+size; s.recentSize > maxRecent; {
 		s.before, s.recentSize = markOf(s.recent[0]), s.recentSize-sizeOf(s.recent[0])
 		s.recent[0], s.recent = nil, s.recent[1:]

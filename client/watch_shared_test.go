@@ -228,3 +228,18 @@ func TestWatch_DoesNotJoinTheStreamOfAnotherHistory(t *testing.T) {
 		l.wantStreams(2)
 	})
 }
+
+// The server may have withdrawn the right to read a change since the shared stream received it.
+func TestWatch_GetsNoSharedEventFromBeforeItBegan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newChangeLog(t)
+		l.follow("", false)
+		l.follow("", false)
+		l.put(1)
+		l.put(1)
+		l.update(func() { l.sizes[1] = -1 })
+		late := l.follow("", false)
+		l.put(1)
+		late.want("[1 3]", nil)
+	})
+}

@@ -56,13 +56,13 @@ func destroySession(b *store.Batch, id string) error {
 
 // revokeLock takes the lock on key from a session that is being destroyed. The session's client may
 // not have noticed yet, so no other session can acquire the lock until the lock-delay has passed.
-// There is no delay if the client was never told that it holds the lock.
+// If the client was never told that it holds the lock, there is no delay and the key is not deleted.
 func revokeLock(b *store.Batch, key string, s *command.Session) error {
 	unclaimed, err := isUnclaimed(b, key)
 	if err != nil {
 		return err
 	}
-	if s.Behavior == command.BehaviorDelete {
+	if s.Behavior == command.BehaviorDelete && !unclaimed {
 		err = erase(b, key)
 	} else if err = releaseLock(b, key, s.ID); err == nil {
 		err = holderChanged(b, key)

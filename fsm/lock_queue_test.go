@@ -269,3 +269,16 @@ func TestLockQueue_KeepsItsInvariants(t *testing.T) {
 	m.pass(time.Hour)
 	m.wantNoQueue()
 }
+
+func TestLockQueue_KeepsTheKeyOfASessionThatNeverClaimedIt(t *testing.T) {
+	m := queued(t, "a")
+	m.must(session("b", testLockDelay, command.BehaviorDelete))
+	m.do(lockOf("b"))
+	m.pass(command.LockFreshness)
+	m.unlock("a")
+	m.wantHolder("b")
+	m.must(&command.SessionDestroy{ID: "b"})
+	if rec := m.record("k"); rec.Key != "k" || rec.Session != "" {
+		t.Errorf("the record is %+v", rec)
+	}
+}
