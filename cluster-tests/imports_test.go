@@ -85,7 +85,7 @@ var importMap = []rule{
 		"store/internal/pages", "store/internal/schema", "store/internal/watch", "store/raftlog", "store/subset",
 	},
 		"it owns the state on disk, and knows nothing about the network"},
-	{"fsm", []string{"command", "store"},
+	{"fsm", []string{"command", "internal/util/bytesutil", "store"},
 		"it must be deterministic, so no clock, setting or peer may reach it"},
 	{"transport", []string{
 		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/deadline",
