@@ -50,8 +50,9 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 	err = x.untilNewIndex(t, o.Mode != command.ReadStale, func() (uint64, error) {
 		lost := false
 		info, err = x.store.Read(x.r.Context(), o, func(v command.View) error {
-			lost = v.Given(x.known) != nil
-			return evaluate(v)
+			err := evaluate(v)
+			lost = v.Given(x.known) != nil || max(*index, 1) < x.known && x.known < v.Restored()
+			return err
 		})
 		if x.pending.revision == 0 {
 			x.pending.revision, x.pending.history = info.Revision, info.History
@@ -62,7 +63,8 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 			// change. There are two cases:
 			//
 			//   - The client's index comes from a different history, for example from before the
-			//     cluster was rebuilt. Waiting for that index would hide the current data.
+			//     cluster was rebuilt or a restore lowered the index. Waiting for that index would
+			//     hide the current data.
 			//   - The oldest retained revision is now later than this query's first read, as
 			//     happens when a snapshot file is restored. The restore may have changed the data
 			//     without raising its index.

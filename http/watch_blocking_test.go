@@ -289,6 +289,17 @@ func TestBlockingQuery_ReturnsAfterRestore(t *testing.T) {
 
 // An index above any that the cluster has issued comes from a different history, for example from
 // before a rebuild from a snapshot file. Consul's clients start over when the index goes down.
+func TestBlockingQuery_ReturnsAtOnceForAnIndexThatARestoreHasUndone(t *testing.T) {
+	blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
+		n.restored = 3
+		wantHeaders(t, begin(s, "/v1/kv/a/1?index=2").response(t), "X-Consul-Index", "1")
+		again := begin(s, "/v1/kv/a/1?index=1&wait=10s")
+		again.sleeps(t)
+		time.Sleep(11 * time.Second)
+		again.response(t)
+	})
+}
+
 func TestBlockingQuery_ReturnsAtOnceForIndexNeverIssued(t *testing.T) {
 	for _, mode := range []string{"", "&stale", "&consistent"} {
 		blocking(t, func(t *testing.T, n *fakeNode, s *Server) {

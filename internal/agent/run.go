@@ -325,6 +325,9 @@ func (r *nodeRun) openState() (err error) {
 			return err
 		}
 	}
+	if stored := r.state.Head().Cluster.Datacenter; stored != "" && stored != r.cfg.Datacenter {
+		r.log.Warn("--datacenter differs from the cluster's datacenter, which joining nodes and Consul's clients expect", "given", r.cfg.Datacenter, "cluster", stored)
+	}
 	r.info.disk.Store(&openDisk{dir: r.dir, state: r.state, logs: r.logs})
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 // caller prepares the next.
 type committer struct {
 	cluster Cluster
+	planned uint64 // Request.Index
 	writing sync.WaitGroup
 
 	// The fields below, and the batch, belong to the background goroutine from start until wait.
@@ -41,10 +42,10 @@ func (c *committer) wait() error {
 // retry would have no fewer keys.
 func (c *committer) commit(ctx context.Context, batch []item) error {
 	for tried, why := -1, ""; ; {
-		ops, _ := operations(batch, nil)
+		ops, _ := c.operations(batch, nil)
 		if planned := len(ops); !c.trusting {
 			if _, err := c.cluster.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-				ops, err = operations(batch, v)
+				ops, err = c.operations(batch, v)
 				return err
 			}); err != nil {
 				return err
@@ -71,7 +72,7 @@ func (c *committer) commit(ctx context.Context, batch []item) error {
 
 // operations returns the conditional writes of a batch. If v is not nil, it leaves out the keys
 // that have changed in v, and marks them as conflicts unless they have the earlier value already.
-func operations(batch []item, v command.View) ([]command.TxnOp, error) {
+func (c *committer) operations(batch []item, v command.View) ([]command.TxnOp, error) {
 	ops := make([]command.TxnOp, 0, len(batch))
 	for i := range batch {
 		it := &batch[i]
@@ -90,19 +91,33 @@ func operations(batch []item, v command.View) ([]command.TxnOp, error) {
 			continue
 		}
 		rec, err := v.Get(op.Key)
-		is := &rec
+		is, deleted := &rec, false
 		if errors.Is(err, command.ErrKeyNotFound) {
 			is = nil
-		} else if err != nil {
+			deleted, err = c.deletedSincePlan(v, op.Key)
+		}
+		if err != nil {
 			return nil, err
 		}
 		switch {
 		case same(is, it.then): // already undone by an earlier run
-		case rec.ModifyRevision != op.Index:
+		case deleted, rec.ModifyRevision != op.Index:
 			it.step.Conflict = command.ConflictMeanwhile
 		default:
 			ops = append(ops, op)
 		}
 	}
 	return ops, nil
+}
+
+// deletedSincePlan reports whether history shows that a missing key was deleted after the plan.
+func (c *committer) deletedSincePlan(v command.View, key string) (deleted bool, err error) {
+	err = v.KeyHistory(key, func(ch command.Change) bool {
+		deleted = ch.At.Revision > c.planned
+		return false
+	})
+	if errors.Is(err, command.ErrHistoryAway) {
+		return false, nil
+	}
+	return deleted, err
 }

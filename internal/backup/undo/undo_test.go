@@ -97,6 +97,20 @@ func TestRun_ResumesAfterInterruptionAndKeepsConcurrentWrites(t *testing.T) {
 	}
 }
 
+func TestRun_DoesNotRecreateAKeyThatWasDeletedAgain(t *testing.T) {
+	c := journaltest.NewCluster(t, "c")
+	r := Request{To: writeAs(t, c, "me", "a=0", "b=0"), Index: c.Do(&command.DeleteTree{}), Force: true, Apply: true}
+	r.Past = History(t.Context(), c, "", r.To, false)
+	ignore := func([]command.UndoStep, command.UndoProgress) error { return nil }
+	if _, err := Run(t.Context(), c, r, ignore); err != nil {
+		t.Fatal(err)
+	}
+	writeAs(t, c, "other", "-a")
+	if sum, err := Run(t.Context(), c, r, ignore); err != nil || sum.Conflicts != 1 || contents(t, c, 0) != "b=0" {
+		t.Errorf("%+v, %v; the keys are %s", sum, err, contents(t, c, 0))
+	}
+}
+
 func TestRun_DecidesAlikeWhenItOmitsSteps(t *testing.T) {
 	c := journaltest.NewCluster(t, "c")
 	to := writeAs(t, c, "other", "again=0", "changed=0", "deleted=0", "later=0", "twice=0")
