@@ -320,8 +320,14 @@ func (v *View) wallOf(c *schema.Change) (int64, error) {
 	if c.At.Rev < v.floor {
 		return 0, nil
 	}
-	h, err := v.header(c.At.Rev)
-	return h.Wall, err
+	if c.At.Rev != v.wallRevision {
+		h, err := v.header(c.At.Rev)
+		if err != nil {
+			return 0, err
+		}
+		v.wall, v.wallRevision = h.Wall, c.At.Rev
+	}
+	return v.wall, nil
 }
 
 // header returns the header of revision rev, which must be retained.

@@ -23,6 +23,9 @@ type View struct {
 	overlay
 	version *stateVersion
 	ownTx   fileTx // storage for overlay.file
+	// wall is the time of revision wallRevision, which wallOf has looked up last.
+	wall         int64
+	wallRevision uint64
 }
 
 // newView opens a view of a version. The caller must hold State.mu.

@@ -42,7 +42,7 @@ type Batch struct {
 	seen lookup
 	// planned caches the lookups of GetToReplace until the key or the revision changes, because a
 	// transaction reads all of its keys before it sets any.
-	planned []lookup
+	planned map[string]lookup
 }
 
 // lookup is the result of lookupKey for a key.
@@ -52,8 +52,8 @@ type lookup struct {
 	found bool
 }
 
-// maxPlanned limits Batch.planned, which is searched linearly.
-const maxPlanned = 128
+// maxPlanned limits Batch.planned. It is enough for a transaction of an undo.
+const maxPlanned = 1024
 
 // Begin starts a batch on the newest state. It waits for the previous batch to end and for a
 // running InstallTransfer. To skip entries that the state already holds, callers must use
@@ -171,8 +171,8 @@ func (b *Batch) lookupKey(key string) (located, bool, error) {
 	if b.seen.key == key && key != "" {
 		return b.seen.at, b.seen.found, nil
 	}
-	if i := b.plannedAt(key); i >= 0 {
-		b.seen = b.planned[i]
+	if planned, ok := b.planned[key]; ok {
+		b.seen = planned
 		return b.seen.at, b.seen.found, nil
 	}
 	l, ok, err := b.find(key, true)
@@ -180,16 +180,6 @@ func (b *Batch) lookupKey(key string) (located, bool, error) {
 		b.seen = lookup{key, l, ok}
 	}
 	return l, ok, err
-}
-
-// plannedAt returns the index of key in b.planned, or -1.
-func (b *Batch) plannedAt(key string) int {
-	for i := range b.planned {
-		if b.planned[i].key == key {
-			return i
-		}
-	}
-	return -1
 }
 
 // Scan calls fn for each record under prefix, in ascending byte order, until fn returns false. It
@@ -217,8 +207,11 @@ func (b *Batch) ScanKeys(prefix string, fn func(key string) bool) error {
 // value, which usually saves reading it from the file.
 func (b *Batch) GetToReplace(key string, value []byte, flags uint64) (rec command.Record, ok, same bool, err error) {
 	l, ok, err := b.lookupKey(key)
-	if err == nil && len(b.planned) < maxPlanned && b.plannedAt(key) < 0 {
-		b.planned = append(b.planned, b.seen)
+	if err == nil && len(b.planned) < maxPlanned {
+		if b.planned == nil {
+			b.planned = map[string]lookup{}
+		}
+		b.planned[key] = b.seen
 	}
 	if err != nil || !ok || l.deleted {
 		return command.Record{}, false, false, b.fail(err)
@@ -464,10 +457,7 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 		b.sessions = b.sessions || strings.HasPrefix(c.Rec.Key, SpaceSessions)
 		b.settings = b.settings || strings.HasPrefix(c.Rec.Key, SpaceSettings)
 		b.seen = lookup{p.Rec.Key, inMemory(p), true}
-		if i := b.plannedAt(p.Rec.Key); i >= 0 {
-			b.planned[i] = b.planned[len(b.planned)-1]
-			b.planned = b.planned[:len(b.planned)-1]
-		}
+		delete(b.planned, p.Rec.Key)
 	} else {
 		b.other = true
 	}
@@ -482,7 +472,7 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 // Step returns the resulting revision, which is the revision at which the preceding command was
 // decided.
 func (b *Batch) Step() uint64 {
-	b.planned = b.planned[:0]
+	clear(b.planned)
 	if len(b.pending()) == 0 || b.err != nil {
 		return b.meta.Revision
 	}
@@ -537,7 +527,7 @@ func (b *Batch) Compact(rev uint64) {
 		return
 	}
 	m.Oldest, b.overlay.oldest, b.floor = rev, rev, max(rev, b.floor)
-	b.seen, b.planned = lookup{}, b.planned[:0]
+	b.seen, b.planned = lookup{}, nil
 	m.Buried = m.LastDelete
 	if m.LastDelete >= rev {
 		m.Buried = rev - 1
