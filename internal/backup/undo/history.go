@@ -7,6 +7,7 @@ import (
 	"errors"
 	"iter"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -46,15 +47,26 @@ const (
 // Request.Sparse.
 func HistoryLog(ctx context.Context, c Reader, prefix string, after, through uint64, detail Detail) Log {
 	return func(fn func(*command.Change) error) error {
+		var (
+			reading sync.WaitGroup
+			ready   []command.Change // the previous page, which fn gets while the next one is read
+			err     error
+		)
+		defer reading.Wait()
 		p := logPage{prefix: prefix, base: after, through: through, detail: detail, from: command.EndOf(after)}
-		for ; p.from.Before(command.EndOf(through)); p.from = p.reached {
-			if _, err := c.Read(ctx, command.ReadOptions{Mode: command.ReadStale, MinRevision: through}, p.read); err != nil {
-				return err
+		for more := true; more; p.from, ready, p.changes = p.reached, p.changes, ready {
+			if more = p.from.Before(command.EndOf(through)); more {
+				reading.Go(func() {
+					_, err = c.Read(ctx, command.ReadOptions{Mode: command.ReadStale, MinRevision: through}, p.read)
+				})
 			}
-			for i := range p.changes {
-				if err := fn(&p.changes[i]); err != nil {
+			for i := range ready {
+				if err := fn(&ready[i]); err != nil {
 					return err
 				}
+			}
+			if reading.Wait(); err != nil {
+				return err
 			}
 		}
 		return nil
