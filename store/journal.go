@@ -1,9 +1,11 @@
 package store
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"hash"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -77,18 +79,21 @@ func ReadPage(page []byte, after command.Moment, through uint64, change func(*co
 	return r.header.Moment(after, r.rev), nil
 }
 
-// ReadPredecessors calls fn with the Prev field of each change that ReadPage would pass to its
-// callback. It is faster than ReadPage, because it does not verify the lineage.
-func ReadPredecessors(page []byte, after, through uint64, fn func(prev command.Position) error) error {
+// ReadPageUnverified calls fn with each change that ReadPage would pass to its callback, but without
+// the time. It verifies neither checksums nor the lineage, so the caller must not trust the changes
+// until ReadPage has accepted the same ones. A change, including its key, is valid only during the call.
+func ReadPageUnverified(page []byte, after, through uint64, fn func(*command.Change) error) error {
+	var public command.Change
 	return schema.EachChange(page, func(at schema.Position, enc []byte) error {
 		if at.Rev <= after || at.Rev > through {
 			return nil
 		}
 		var c schema.Change
-		if err := c.Decode(at, enc, ""); err != nil || c.Table != schema.TableKV || !inSnapshot(c.Rec.Key) {
+		if err := c.DecodeUnverified(at, enc); err != nil || c.Table != schema.TableKV || !inSnapshot(c.Rec.Key) {
 			return err
 		}
-		return fn(command.Position{Revision: c.Prev.Rev, K: c.Prev.K})
+		public = c.Public(0)
+		return fn(&public)
 	})
 }
 
@@ -109,7 +114,7 @@ type pageReader struct {
 
 func (r *pageReader) take(at schema.Position, enc []byte) error {
 	var c schema.Change
-	if err := c.Decode(at, enc, ""); err != nil {
+	if err := cmp.Or(schema.VerifyChange(at, enc), c.DecodeUnverified(at, enc)); err != nil {
 		return err
 	}
 	if at == (schema.Position{Rev: r.rev + 1}) {
@@ -129,6 +134,7 @@ func (r *pageReader) take(at schema.Position, enc []byte) error {
 	if r.change == nil || c.Table != schema.TableKV || !inSnapshot(c.Rec.Key) {
 		return nil
 	}
+	c.Rec.Key = strings.Clone(c.Rec.Key)
 	r.public = c.Public(r.header.Wall)
 	return r.change(&r.public)
 }

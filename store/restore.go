@@ -296,7 +296,7 @@ func (r *restorer) deriveMeta(now *schema.Meta) {
 // because it was created earlier.
 func (r *restorer) record(at schema.Position, rec *command.Record) error {
 	if id, ok := strings.CutPrefix(rec.Key, SpaceSessions); ok {
-		r.sessions[id] = true
+		r.sessions[strings.Clone(id)] = true
 	}
 	if rec.Session != "" {
 		if r.sessions[rec.Session] {

@@ -30,7 +30,8 @@ const defaultDatacenter = "dc1"
 // RestoreSource is the state that RestoreDir restores.
 type RestoreSource struct {
 	// Replay calls fn for the records of a snapshot file, and then for any changes that follow it.
-	// The Revision and Wall of its result must describe the state after the last change.
+	// The Revision and Wall of its result must describe the state after the last change. A
+	// change, including its key, need only be valid during the call.
 	Replay func(fn func(*command.Change) error) (SnapshotInfo, error)
 	// Replaced calls fn with the Prev field of each of those changes. It is called first, so that the
 	// values need no temporary file. It is nil for a snapshot file alone.

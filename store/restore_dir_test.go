@@ -35,7 +35,9 @@ func sourceOf(t *testing.T, s *State, snapshot []byte, revision uint64) RestoreS
 			}
 			return info, err
 		},
-		Replaced: func(fn func(command.Position) error) error { return ReadPredecessors(page, revision, s.Revision(), fn) },
+		Replaced: func(fn func(command.Position) error) error {
+			return ReadPageUnverified(page, revision, s.Revision(), func(c *command.Change) error { return fn(c.Prev) })
+		},
 	}
 }
 

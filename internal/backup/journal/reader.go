@@ -177,13 +177,13 @@ func (s *Span) base(revision uint64) *File {
 // file holds are included. Replay returns the base's metadata.
 func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.SnapshotInfo, error) {
 	take := store.Under(prefix, fn)
-	info, _, err := r.replay(ctx, p, through, take, take)
+	info, _, err := r.replay(ctx, p, through, take, visitor{change: take})
 	return info, err
 }
 
 // replay is like Replay, but has separate callbacks for the base and the changes. It also returns
 // the point that it has reached.
-func (r *Reader) replay(ctx context.Context, p Point, through uint64, record, change func(*command.Change) error) (info store.SnapshotInfo, reached command.Moment, err error) {
+func (r *Reader) replay(ctx context.Context, p Point, through uint64, record func(*command.Change) error, changes visitor) (info store.SnapshotInfo, reached command.Moment, err error) {
 	span, base, err := r.baseOf(p, through)
 	if err != nil {
 		return info, reached, err
@@ -191,7 +191,7 @@ func (r *Reader) replay(ctx context.Context, p Point, through uint64, record, ch
 	if info, err = base.replayBase(ctx, r.store, r.ids, record); err != nil {
 		return info, reached, &fileError{*base, err}
 	}
-	reached, err = r.walk(ctx, span, base.To, through, visitor{change: change})
+	reached, err = r.walk(ctx, span, base.To, through, changes)
 	return info, reached, err
 }
 

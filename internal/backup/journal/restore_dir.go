@@ -49,6 +49,14 @@ type dirSource struct {
 
 var predecessorSeed = maphash.MakeSeed()
 
+// hashPredecessor returns a hash of the position of the change that c replaces, or 0 if there is none.
+func hashPredecessor(c *command.Change) uint64 {
+	if c.Prev.Revision == 0 {
+		return 0
+	}
+	return maphash.Comparable(predecessorSeed, [2]uint64{c.Prev.Revision, uint64(c.Prev.K)})
+}
+
 // replaced implements store.RestoreSource.Replaced.
 func (s *dirSource) replaced(fn func(command.Position) error) error {
 	span, base, err := s.baseOf(s.p, s.p.Revision)
@@ -56,13 +64,13 @@ func (s *dirSource) replaced(fn func(command.Position) error) error {
 		return err
 	}
 	var failed error
-	take := func(prev command.Position) error {
-		s.balance += maphash.Comparable(predecessorSeed, prev)
-		failed = fn(prev)
+	take := func(c *command.Change) error {
+		s.balance += hashPredecessor(c)
+		failed = fn(c.Prev)
 		return failed
 	}
 	_, err = s.eachBlock(s.ctx, span, base.To, s.p.Revision, func(f *File, b *block, at command.Moment) (command.Moment, error) {
-		return b.to, b.withPage(f, s.ids, func(page []byte) error { return store.ReadPredecessors(page, at.Revision, s.p.Revision, take) })
+		return b.to, b.withPage(f, s.ids, func(page []byte) error { return store.ReadPageUnverified(page, at.Revision, s.p.Revision, take) })
 	})
 	s.unreadable = err != nil && !errors.Is(err, failed)
 	return err
@@ -74,11 +82,11 @@ func (s *dirSource) replay(fn func(*command.Change) error) (store.SnapshotInfo, 
 	info, reached, err := s.Reader.replay(s.ctx, s.p, s.p.Revision, func(c *command.Change) error {
 		failed = fn(c)
 		return failed
-	}, func(c *command.Change) error {
-		s.balance -= maphash.Comparable(predecessorSeed, c.Prev)
+	}, visitor{unverified: func(c *command.Change) error {
+		s.balance -= hashPredecessor(c)
 		failed = fn(c)
 		return failed
-	})
+	}})
 	switch {
 	case err != nil:
 	case reached.Lineage != s.p.Lineage:

@@ -157,13 +157,28 @@ func (b *block) follows(f *File, at command.Moment) error {
 type visitor struct {
 	change   func(*command.Change) error
 	revision func(command.Moment)
+	// unverified is a faster alternative to change, which runs while another goroutine verifies the
+	// block. See store.ReadPageUnverified.
+	unverified func(*command.Change) error
+}
+
+// read passes a page to the callbacks, and returns the same as store.ReadPage.
+func (v visitor) read(page []byte, at command.Moment, through uint64) (reached command.Moment, err error) {
+	if v.unverified == nil {
+		return store.ReadPage(page, at, through, v.change, v.revision)
+	}
+	var verifying sync.WaitGroup
+	verifying.Go(func() { reached, err = store.ReadPage(page, at, through, nil, nil) })
+	failed := store.ReadPageUnverified(page, at.Revision, through, v.unverified)
+	verifying.Wait()
+	return reached, cmp.Or(err, failed) // corruption may be the reason why the callback has failed
 }
 
 // replay verifies the block and visits its revisions in the range (at.Revision, through]. It
 // returns the point that it has reached.
 func (b *block) replay(f *File, ids Identities, at command.Moment, through uint64, v visitor) (command.Moment, error) {
 	err := b.withPage(f, ids, func(page []byte) (err error) {
-		if at, err = store.ReadPage(page, at, through, v.change, v.revision); err == nil && at.Revision != min(through, b.to.Revision) {
+		if at, err = v.read(page, at, through); err == nil && at.Revision != min(through, b.to.Revision) {
 			err = f.corruptError("a block ends at revision %d, not %d", at.Revision, b.to.Revision)
 		}
 		return err

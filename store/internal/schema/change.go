@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -221,7 +222,20 @@ func (c *Change) Decode(at Position, enc []byte, key string) error {
 	if err := VerifyChange(at, enc); err != nil {
 		return err
 	}
-	f := bytesutil.Fields{Left: enc[4:]}
+	err := c.DecodeUnverified(at, enc)
+	if key != "" && c.Rec.Key == key {
+		c.Rec.Key = key
+		return err
+	}
+	if c.Rec.Key = strings.Clone(c.Rec.Key); err == nil && key != "" {
+		return command.ErrDamaged.With("revision %d.%d belongs to key %q, not %q", at.Rev, at.K, c.Rec.Key, key)
+	}
+	return err
+}
+
+// DecodeUnverified is like Decode, but skips the checksum, and c's key also shares memory with enc.
+func (c *Change) DecodeUnverified(at Position, enc []byte) error {
+	f := bytesutil.Fields{Left: enc[min(4, len(enc)):]}
 	if at.K == 0 {
 		var h Header
 		h.decode(&f)
@@ -235,12 +249,7 @@ func (c *Change) Decode(at Position, enc []byte, key string) error {
 	op := kind & 0xf &^ opAuthored
 	c.Deleted = op == opDelete
 	c.Prev = Position{Rev: f.Uvarint(), K: uint32(f.Uvarint())}
-	name := f.Bytes()
-	if key != "" && string(name) == key {
-		c.Rec.Key = key
-	} else {
-		c.Rec.Key = string(name)
-	}
+	c.Rec.Key = StringOf(f.Bytes())
 	c.Rec.ModifyRevision = at.Rev
 	if !c.Deleted {
 		c.Rec.CreateRevision = f.Uvarint()
@@ -254,8 +263,6 @@ func (c *Change) Decode(at Position, enc []byte, key string) error {
 		return command.ErrDamaged.With("invalid fields in revision %d.%d", at.Rev, at.K)
 	case op != opSet && op != opDelete || c.Table > TableCluster:
 		return command.ErrDamaged.With("kind %#x of revision %d.%d is not known", kind, at.Rev, at.K)
-	case key != "" && c.Rec.Key != key:
-		return command.ErrDamaged.With("revision %d.%d belongs to key %q, not %q", at.Rev, at.K, c.Rec.Key, key)
 	}
 	return nil
 }
