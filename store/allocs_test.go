@@ -14,7 +14,7 @@ func TestAllocations(t *testing.T) {
 		"BenchmarkGet/memory":                 0,
 		"BenchmarkGet/file":                   2,
 		"BenchmarkView":                       1,
-		"BenchmarkScan1000/keys_only_false":   1008,
+		"BenchmarkScan1000/keys_only_false":   32,
 		"BenchmarkScan1000/keys_only_true":    1008,
 	})
 }
