@@ -97,10 +97,9 @@ var (
 		{what: "turns at one lock", op: bench.Lock, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1},
 		{what: "writes with deletes", op: bench.Delete, at: leaderPlace, underWay: 64, ways: plainWay, keys: measureKeys},
 		{what: "transactions of 10 writes", op: bench.Txn, at: leaderPlace, underWay: 64, ways: plainWay},
-		largeWrites,
+		{what: "writes of 64 KiB", op: bench.Put, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1000, value: 64 << 10},
 		{what: "writes among 1,000,000 keys", op: bench.Put, at: leaderPlace, underWay: 64, ways: plainWay, keys: 1_000_000},
 	}
-	largeWrites = peersLoad{what: "writes of 64 KiB", op: bench.Put, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1000, value: 64 << 10}
 )
 
 // row returns the name of the table row for this load and the given way of sending requests.

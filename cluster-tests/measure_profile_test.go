@@ -42,10 +42,10 @@ func TestMeasureProfile(t *testing.T) {
 	var table strings.Builder
 	table.WriteString("| load | per second | kernel | idle | load generator and other programs | Go scheduler and GC | checksums | bbolt, hashicorp/raft | other Holdfast code |\n|---|" + strings.Repeat("--:|", 1+numCategories) + "\n")
 	var largeRate float64
-	for _, large := range []bool{false, true} {
-		specs, loads := threeSites[:len(voters)+1], siteLoads
-		if large {
-			specs, loads = threeSites, []peersLoad{largeWrites}
+	for _, nodes := range []int{len(voters) + 1, len(voters)} {
+		specs, loads := threeSites[:nodes], siteLoads
+		if nodes == len(voters) {
+			loads = programLoads
 		}
 		t.Run(fmt.Sprint(len(specs), " nodes"), func(t *testing.T) {
 			s := &ownSystem{cluster: startCluster(t, specs)}
@@ -53,7 +53,7 @@ func TestMeasureProfile(t *testing.T) {
 			p.warmUp()
 			for _, l := range loads {
 				for _, w := range l.ways {
-					if w == byTLS || w == byHTTP && l.underWay < 256 || w == byClient && l.op != bench.Put {
+					if w == byTLS || w == byHTTP && l.underWay < 256 || w == byClient && l.op != bench.Put && l.op != bench.Txn || l.watchBy != "" {
 						continue
 					}
 					rate, shares := profileLoad(p, s, l, w)
@@ -62,13 +62,13 @@ func TestMeasureProfile(t *testing.T) {
 						fmt.Fprintf(&table, " %.0f |", 100*share)
 					}
 					table.WriteString("\n")
-					largeRate = rate * float64(l.value)
+					largeRate = max(largeRate, rate*float64(l.value))
 				}
 			}
 		})
 	}
-	files := 2 * len(threeSites)
-	fmt.Fprintf(&table, "\nFive nodes store values of 64 KiB at %.0f MB/s. Each value is written to %d files. For comparison, the disk writes that many plain files, synced after each MiB, at %.0f MB/s each.\n",
+	files := 2 * len(voters)
+	fmt.Fprintf(&table, "\nThree voters store values of 64 KiB at %.0f MB/s. Each value is written to %d files. For comparison, the disk writes that many plain files, synced after each MiB, at %.0f MB/s each.\n",
 		largeRate/1e6, files, syncedWriteRate(t, files)/1e6)
 	publication{name: "profile", text: table.String()}.publish(t)
 }
