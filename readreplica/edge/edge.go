@@ -118,7 +118,10 @@ func (e *Edge) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer e.stop()
-	context.AfterFunc(e.ctx, func() { _ = e.cfg.Listener.Close() })
+	running.Go(func() {
+		<-e.ctx.Done()
+		_ = e.cfg.Listener.Close()
+	})
 	running.Go(func() { e.accept(&running) })
 	for e.ctx.Err() == nil {
 		changed := e.pauseChanged.Wait()

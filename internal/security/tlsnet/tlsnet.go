@@ -198,15 +198,10 @@ func (g *handshakeListener) accept() {
 func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	if err := raw.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
-		return nil, err
-	}
 	var first [1]byte
-	if _, err := raw.Read(first[:]); err != nil {
+	keepOpen := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	if _, err := raw.Read(first[:]); !keepOpen() || err != nil {
 		return nil, nil // A connection that sends nothing is a port check.
-	}
-	if err := raw.SetReadDeadline(time.Time{}); err != nil {
-		return nil, err
 	}
 	begun := &peekedConn{Conn: raw, first: first[:]}
 	// Without a certificate, behave like a node that does not support TLS.

@@ -420,3 +420,18 @@ func TestEnroll_NewTokenRecoversLearner(t *testing.T) {
 		}
 	})
 }
+
+func TestListener_ClosesWithoutWaitingForASilentPeer(t *testing.T) {
+	inVirtualTime(t, func(w *world) {
+		n1, silent := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", nil)
+		conn, err := silent.host.Dial(w.Context(), "n1:1")
+		w.must(err)
+		defer conn.Close()
+		w.pass(100 * time.Millisecond)
+		began := time.Now()
+		w.must(n1.Listener.Close())
+		if took := time.Since(began); took > 0 {
+			w.Errorf("closing took %v", took)
+		}
+	})
+}
