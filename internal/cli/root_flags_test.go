@@ -48,7 +48,7 @@ var declaredCommands = map[string]commandFlags{
 	"acl policy delete": {}, "acl policy list": {}, "acl policy put": {}, "acl policy read": {},
 	"acl role delete": {}, "acl role list": {}, "acl role put": {},
 	"acl token create": {notEmpty: "site from root"}, "acl token delete": {}, "acl token list": {}, "acl token read": {}, "acl token update": {},
-	"backup acknowledge": {}, "backup off": {}, "backup set": {}, "backup status": {}, "restore": {notEmpty: "from to output"},
+	"backup acknowledge": {}, "backup off": {}, "backup set": {}, "backup status": {}, "restore": {notEmpty: "from to output data-dir datacenter"},
 	"journal": {notEmpty: "recipient to"}, "journal forget": {}, "journal print": {}, "journal recover": {}, "journal verify": {}, "journal write": {notEmpty: "recipient"}, "journals": {},
 	"snapshot inspect": {}, "snapshot restore": {}, "snapshot save": {},
 	"compare": {notEmpty: "except"}, "export": {notEmpty: "except to"}, "import": {notEmpty: "except from"},
