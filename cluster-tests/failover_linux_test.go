@@ -54,11 +54,15 @@ func TestFailover_TriggeredByLinkLossButNotPacketLoss(t *testing.T) {
 		length = 5 * time.Minute
 	}
 	// TCP retransmits a packet that was lost twice after 600 ms. Occasionally this happens on the
-	// links to both followers at once, and the leader correctly steps down. Any other election is a
-	// bug.
+	// links to both followers at once, and the leader correctly steps down. Or it happens to several
+	// probes of one link in a row, and the leader correctly transfers leadership. Any other election
+	// is a bug, and so is one of these in every try.
 	for try := 1; ; try++ {
 		leader := c.waitLeader()
-		stepDowns := func() int { return strings.Count(lastLines(leader.log, math.MaxInt), "failed to contact quorum") }
+		stepDowns := func() int {
+			log := lastLines(leader.log, math.MaxInt)
+			return strings.Count(log, "failed to contact quorum") + strings.Count(log, "transferring leadership to a voter with better links")
+		}
 		term, before := c.terms(leader), stepDowns()
 		for _, a := range c.nodes {
 			for _, b := range without(c.nodes, a) {
