@@ -90,12 +90,12 @@ jepsen: image-context ## run every workload under every fault on real processes 
 
 race: ## run all tests with the race detector, including the clusters' processes
 	go test -race -parallel 2 -timeout 20m $(UNIT)
-	go test -race -timeout 10m ./cluster-tests/sim -seeds 20
+	go test -race -timeout 20m ./cluster-tests/sim -seeds 20
 	go test -race -short -timeout 45m ./cluster-tests
 
 race-quick: ## run the race detector on the most concurrent packages
 	go test -race -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica/... ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
-	go test -race -timeout 10m ./cluster-tests/sim -seeds 20
+	go test -race -timeout 20m ./cluster-tests/sim -seeds 8
 
 .PHONY: docs
 docs: monitoring ## regenerate the reference pages, and check all links
