@@ -11,9 +11,9 @@ import (
 // makes the first waiter the holder of the key. The waiter sees that in the key's record, so even a
 // replica that has only the key, such as an edge, can wake exactly that waiter.
 //
-// A waiter may have died. One that has waited for command.LockFreshness must therefore claim the
-// lock. Until then it has not been told that it holds the lock, so the lock can pass to the next
-// waiter without a lock-delay.
+// A waiter may have died. If its turn comes after command.LockFreshness or later, it must therefore
+// claim the lock by repeating its request. Until then it has not been told that it holds the lock, so
+// the lock can pass to the next waiter without a lock-delay.
 //
 // Consul's clients do not queue, and try to acquire a lock only after they have read it as free. A
 // busy queue therefore leaves the lock free for them at intervals. This is called an open turn.

@@ -19,7 +19,7 @@ import (
 //
 // A ticket is the revision at which a waiter first joined the queue.
 
-// phase says what a queue is waiting for. The numbers are stored.
+// phase is the state of a queue. Its values are stored, so they must not change.
 type phase uint8
 
 const (

@@ -108,8 +108,8 @@ func (x *exchange) lockParams() (key, session string, err error) {
 	return key, session, x.checkQueuesSupported()
 }
 
-// checkQueuesSupported fails unless all members support lock queues. Its error is that of an unknown
-// path, so that clients fall back as they do at an older node.
+// checkQueuesSupported fails unless all members support lock queues. It returns the same error as an
+// unknown path, so that clients fall back as they do at an older node.
 func (x *exchange) checkQueuesSupported() error {
 	members, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, command.View.Members)
 	for _, m := range members {

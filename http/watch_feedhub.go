@@ -67,7 +67,8 @@ type feedEvent struct {
 	json []byte
 }
 
-// size returns the memory that the hub reserves for the event, including its larger JSON form.
+// size returns the memory that the hub reserves for the event, including its JSON form. That
+// form is a third larger because of base64, and has about 200 bytes of field names.
 func (e *feedEvent) size() int { return len(e.wire)*7/3 + 200 }
 
 // appendFor appends the event for a feed whose token has the given root, with a compact item or with

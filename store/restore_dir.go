@@ -44,7 +44,7 @@ type RestoreSource struct {
 // RestoreTarget describes the directory that RestoreDir writes, and its node.
 type RestoreTarget struct {
 	Dir, Node, Site string
-	// Datacenter defaults to that of the source.
+	// Datacenter defaults to the source's datacenter.
 	Datacenter string
 	// Progress, if set, is called regularly with the totals so far.
 	Progress func(keys, bytes uint64)
@@ -62,8 +62,8 @@ type RestoredDir struct {
 }
 
 // RestoreDir writes a data directory from which a node starts as the only voter of a new cluster.
-// The directory is verified and durable when RestoreDir returns nil. See datadir.Create for the
-// directories that it accepts, and for what an interruption leaves.
+// The directory is verified and durable when RestoreDir returns nil. datadir.Create describes which
+// directories are accepted, and which files remain after an interruption.
 //
 // It takes the same records as a restore into an empty cluster does (see Restorable). Revisions
 // continue epochGap above the source's, because the old cluster may have assigned revisions that the
