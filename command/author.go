@@ -32,6 +32,9 @@ type Author struct {
 	// Node and Site name the node that received the request. The leader has verified them.
 	Node string `json:",omitempty"`
 	Site string `json:",omitempty"`
+	// Expired is set if no client made the change, and the cluster deleted the key because its TTL
+	// had run out.
+	Expired bool `json:",omitempty"`
 }
 
 // CheckReason returns an error if reason is too long or is not a single line of UTF-8 text.
@@ -74,7 +77,8 @@ func AuthorOf(ctx context.Context) []byte { return AuthorIn(ctx).Encode() }
 //
 // The encoding consists of the accessor, the token's description, the address (0, 4 or 16 bytes)
 // and the reason, each as a uvarint length followed by the bytes. Written may follow as a varint,
-// and after it the node and the site. Older versions ignore the fields that they do not know.
+// and after it the node and the site, and then the byte 1 for Expired. Older versions ignore the
+// fields that they do not know.
 func (a *Author) Encode() []byte {
 	if a == nil {
 		return nil
@@ -95,11 +99,14 @@ func (a *Author) Encode() []byte {
 	b = bytesutil.AppendText(b, a.Reason)
 	if !a.Written.IsZero() {
 		b = binary.AppendVarint(b, a.Written.UnixNano())
-	} else if a.Node != "" {
+	} else if a.Node != "" || a.Expired {
 		b = binary.AppendVarint(b, 0)
 	}
-	if a.Node != "" {
+	if a.Node != "" || a.Expired {
 		b = bytesutil.AppendText(bytesutil.AppendText(b, a.Node), a.Site)
+	}
+	if a.Expired {
+		b = append(b, 1)
 	}
 	return b
 }
@@ -129,7 +136,7 @@ func DecodeAuthor(b []byte) *Author {
 	if written := f.Varint(); written != 0 {
 		a.Written = time.Unix(0, written).UTC()
 	}
-	a.Node, a.Site = f.string(), f.string()
+	a.Node, a.Site, a.Expired = f.string(), f.string(), f.Byte() == 1
 	return a
 }
 

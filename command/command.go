@@ -1,12 +1,20 @@
 package command
 
+import "time"
+
 // Level is the highest command level that this build supports. The command level is the version of
 // the log's command set. It increases by one whenever a new kind of command is added, or a field
 // that changes what a command does.
 //
 // The level of a cluster is the lowest level of its members. The cluster rejects a joining node
 // with a lower level, and no node proposes a command that needs a higher one.
-const Level = 6
+const Level = 7
+
+// LevelExpiry is the lowest command level that supports keys with a TTL, and counters.
+const LevelExpiry = 7
+
+// LevelLogins is the lowest command level that supports auth methods and the tokens that they create.
+const LevelLogins = 7
 
 // LevelQueues is the lowest command level that supports the queues of locks.
 const LevelQueues = 6
@@ -71,6 +79,9 @@ const (
 	KindLock         Kind = 20
 	KindUnlock       Kind = 21
 	KindAdvanceLocks Kind = 22
+	// KindExpire and the following kinds were added in command level 7.
+	KindExpire   Kind = 23
+	KindQuotaSet Kind = 24
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all
@@ -138,6 +149,9 @@ type Put struct {
 	Mode    PutMode
 	Index   uint64 // used by PutCAS
 	Session string // used by PutAcquire and PutRelease
+	// TTL, if not zero, makes the key expire after this time. Otherwise the key loses any TTL that
+	// it had.
+	TTL time.Duration
 }
 
 // Delete removes a key. If CAS is set, it does so only if the key's ModifyRevision equals Index.

@@ -3,6 +3,7 @@ package command_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -20,8 +21,11 @@ func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
 	}
 	defer state.Close()
 	machine := fsm.New(state, func(err error) { t.Errorf("%T: %v", c, err) })
+	var now command.Stamp
 	apply := func(index uint64, c command.Command) {
-		machine.Apply(&raft.Log{Index: index, Term: 1, Data: command.Append(command.NewEntry(0), c)})
+		entry := command.Append(command.NewEntry(0), c)
+		command.SetTime(entry, now, time.Unix(0, 0))
+		machine.Apply(&raft.Log{Index: index, Term: 1, Data: entry})
 	}
 	seed := &command.PutMany{KVs: []command.KV{{Key: "bystander"}}}
 	for _, key := range command.KeyFields(c) {
@@ -34,6 +38,10 @@ func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
 	apply(2, &command.SessionCreate{Session: command.Session{ID: "s"}})
 	if u, ok := c.(*command.Unlock); ok {
 		apply(3, &command.Lock{Key: u.Key, Session: u.Session})
+	}
+	if e, ok := c.(*command.Expire); ok && len(e.Deadlines) > 0 {
+		apply(3, &command.Put{Key: e.Deadlines[0].Key, TTL: time.Duration(e.Deadlines[0].At)})
+		now = e.Deadlines[0].At
 	}
 	seeded := state.Revision()
 	apply(4, c)

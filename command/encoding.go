@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -28,6 +29,9 @@ const (
 	kindHasID    = 0x80
 	// kindHasAuthor was added in command level 3.
 	kindHasAuthor = 0x40
+	// hasTTL is set in the mode of a put, or in the verb of an operation, if a TTL follows its value.
+	// It was added in command level 7.
+	hasTTL = 0x80
 )
 
 // Stamp is a point in cluster time, in nanoseconds. Cluster time starts at 0 when the cluster is
@@ -165,18 +169,9 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		v.ID = body.rest()
 		c = v
 	case KindPut:
-		v := &Put{Mode: PutMode(body.Byte()), Flags: body.Uvarint()}
-		switch v.Mode {
-		case PutAlways:
-		case PutCAS:
-			v.Index = body.Uvarint()
-		case PutAcquire, PutRelease:
-			v.Session = body.string()
-		default:
-			return nil, nil, fmt.Errorf("put mode %d is not supported by this version of Holdfast", v.Mode)
+		if c, err = decodePut(&body); err != nil {
+			return nil, nil, err
 		}
-		v.Key, v.Value = body.string(), body.Bytes()
-		c = v
 	case KindDelete:
 		v := &Delete{CAS: body.Byte() == 1, Index: body.Uvarint()}
 		v.Key = body.rest()
@@ -225,6 +220,12 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = &Unlock{Key: body.string(), Session: body.string()}
 	case KindAdvanceLocks:
 		c = &AdvanceLocks{}
+	case KindExpire:
+		c = decodeExpire(&body)
+	case KindQuotaSet:
+		v := &QuotaSet{}
+		body.json(v)
+		c = v
 	case KindStage:
 		c = &Stage{Piece: body.Uvarint(), ID: body.string(), Data: body.Bytes()}
 	case KindRestore:
@@ -252,8 +253,24 @@ func (c *Init) append(b []byte) []byte         { return appendJSON(b, c) }
 func (c *MemberSet) append(b []byte) []byte    { return appendJSON(b, &c.Member) }
 func (c *MemberRemove) append(b []byte) []byte { return append(appendBool(b, c.Barred), c.ID...) }
 
+func decodePut(body *reader) (*Put, error) {
+	mode := body.Byte()
+	c := &Put{Mode: PutMode(mode &^ hasTTL), Flags: body.Uvarint()}
+	switch c.Mode {
+	case PutAlways:
+	case PutCAS:
+		c.Index = body.Uvarint()
+	case PutAcquire, PutRelease:
+		c.Session = body.string()
+	default:
+		return nil, fmt.Errorf("put mode %d is not supported by this version of Holdfast", c.Mode)
+	}
+	c.Key, c.Value, c.TTL = body.string(), body.Bytes(), body.ttl(mode)
+	return c, nil
+}
+
 func (c *Put) append(b []byte) []byte {
-	b = append(b, byte(c.Mode))
+	b = append(b, byte(c.Mode)|ttlFlag(c.TTL))
 	b = binary.AppendUvarint(b, c.Flags)
 	switch c.Mode {
 	case PutCAS:
@@ -262,7 +279,29 @@ func (c *Put) append(b []byte) []byte {
 		b = bytesutil.AppendText(b, c.Session)
 	}
 	b = bytesutil.AppendText(b, c.Key)
-	return bytesutil.AppendText(b, c.Value)
+	return appendTTL(bytesutil.AppendText(b, c.Value), c.TTL)
+}
+
+func ttlFlag(ttl time.Duration) byte {
+	if ttl == 0 {
+		return 0
+	}
+	return hasTTL
+}
+
+func appendTTL(b []byte, ttl time.Duration) []byte {
+	if ttl == 0 {
+		return b
+	}
+	return binary.AppendUvarint(b, uint64(ttl))
+}
+
+// ttl reads a TTL if flags has the bit hasTTL.
+func (r *reader) ttl(flags byte) time.Duration {
+	if flags&hasTTL == 0 {
+		return 0
+	}
+	return time.Duration(r.Uvarint())
 }
 
 func (c *Delete) append(b []byte) []byte {
@@ -313,6 +352,8 @@ const (
 	// Older versions do not read these trailing bytes.
 	resultEntry  = 1 << 3
 	resultQueued = 1 << 4
+	// resultExpiry means that the expiry of each record comes last, where older versions do not read it.
+	resultExpiry = 1 << 5
 )
 
 // AppendResult encodes a result for the node that forwarded the command.
@@ -333,6 +374,9 @@ func AppendResult(b []byte, r Result) []byte {
 	case r.Entry > 0:
 		has |= resultEntry
 	}
+	if r.Err == nil && r.Txn != nil && slices.ContainsFunc(r.Txn.Records, func(rec Record) bool { return rec.TTL != 0 }) {
+		has |= resultExpiry
+	}
 	b = append(b, has)
 	b = binary.AppendUvarint(b, r.Revision)
 	if r.Txn != nil {
@@ -343,6 +387,9 @@ func AppendResult(b []byte, r Result) []byte {
 		b = append(b, EncodeError(r.Err)...)
 	case r.Entry > 0:
 		b = binary.AppendUvarint(binary.AppendUvarint(b, r.Entry), r.Term)
+	}
+	for i := 0; has&resultExpiry != 0 && i < len(r.Txn.Records); i++ {
+		b = AppendExpiry(b, &r.Txn.Records[i])
 	}
 	return b
 }
@@ -357,6 +404,9 @@ func DecodeResult(b []byte) (Result, error) {
 	}
 	if has&resultEntry != 0 {
 		res.Entry, res.Term = r.Uvarint(), r.Uvarint()
+	}
+	for i := 0; has&resultExpiry != 0 && res.Txn != nil && i < len(res.Txn.Records); i++ {
+		DecodeExpiry(&r.Fields, &res.Txn.Records[i])
 	}
 	if r.Err() != nil {
 		return Result{}, fmt.Errorf("decode result: %w", r.Err())

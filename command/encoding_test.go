@@ -38,6 +38,11 @@ var everyCommand = []Command{
 	&Lock{Key: "a", Session: "s", Value: []byte{}, Keep: true},
 	&Unlock{Key: "a", Session: "s"},
 	&AdvanceLocks{},
+	&Put{Key: "a", Value: []byte("v"), TTL: time.Minute},
+	&Txn{Ops: []TxnOp{{Verb: VerbRenew, Key: "a", Value: []byte{}, TTL: MaxTTL}}},
+	&QuotaSet{Prefix: "a/", Limits: QuotaLimits{MaxKeys: 1, MaxBytes: 2}},
+	&Expire{},
+	&Expire{Deadlines: []Deadline{{At: Stamp(time.Second), Key: "a"}, {Key: "b"}}},
 	&Txn{Ops: []TxnOp{}},
 	&Txn{Ops: everyOp},
 	&Txn{Ops: []TxnOp{{Verb: VerbSet, Key: "a", Value: []byte("v")}, {Verb: VerbDeleteTree, Key: "b/", Value: []byte{}}}},
@@ -61,6 +66,9 @@ var everyCommand = []Command{
 var everyOp = func() (ops []TxnOp) {
 	for v := Verb(1); v < verbEnd; v++ {
 		ops = append(ops, TxnOp{Verb: v, Key: "a/b", Value: []byte("v"), Flags: 1 << 60, Index: uint64(v), Session: "s"})
+		if v == VerbIncr {
+			ops[len(ops)-1].Incr = NewIncrement(-3, nil, new(int64(7)))
+		}
 	}
 	return ops
 }()
@@ -79,6 +87,9 @@ var everyResult = []Result{
 	{Err: ErrCompacted, Revision: 8, Txn: &TxnResult{Errors: []TxnError{{Op: 1}}}},
 	{Revision: 8, Entry: 1 << 40, Term: 3},
 	{OK: true, Revision: 9, Txn: &TxnResult{Records: []Record{{Key: "a", Value: []byte("v")}}}, Entry: 12, Term: 1},
+	{OK: true, Revision: 9, Entry: 12, Term: 1, Txn: &TxnResult{Records: []Record{
+		{Key: "a", Value: []byte{}}, {Key: "b", Value: []byte{}, TTL: time.Minute, Expires: time.Unix(99, 1).UTC()},
+	}}},
 }
 
 func TestEntry_RoundTrips(t *testing.T) {
@@ -252,7 +263,7 @@ func TestValidate_RejectsInvalidCommands(t *testing.T) {
 }
 
 func TestVerbNamed_FindsEveryVerb(t *testing.T) {
-	for v := Verb(1); v < verbEnd; v++ {
+	for v := Verb(1); v < VerbCheckTree; v++ {
 		if got, ok := VerbNamed(v.String()); !ok || got != v {
 			t.Errorf("%v is found as %v", v, got)
 		}

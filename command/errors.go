@@ -81,6 +81,8 @@ var (
 	// ErrForbidden means that the client's token does not allow the request or no longer exists, or
 	// that a site policy forbids the request.
 	ErrForbidden = sentinel("forbidden", "Permission denied", "check the token's permissions with holdfast acl can, and the site's policy with holdfast sites policies")
+	// ErrIssuer means that a login failed because the keys of the JWT's issuer could not be fetched.
+	ErrIssuer = sentinel("issuer_unavailable", "cannot fetch the signing keys of the JWT's issuer", "try again later; the leader's log has the cause")
 	// ErrSessionNotFound means that the session does not exist.
 	ErrSessionNotFound = sentinel("session_not_found", "session not found", "the session has expired or was destroyed; create a new session")
 	// ErrKeyReused means that the idempotency key was already used for a different request.
@@ -132,10 +134,29 @@ var (
 	ErrDataFull = sentinel("data_full", "data has reached its size limit (--max-data-size)",
 		"delete keys, or raise --max-data-size on every voter; reads and deletes still work")
 
+	// ErrQuotaExceeded means that a write would exceed the quota of a prefix. It has changed nothing.
+	ErrQuotaExceeded = sentinel("quota_exceeded", "quota exceeded", "delete keys under that prefix, or have an operator raise its quota")
+
 	// ErrDiskFull means that the leader's disk is full and no other voter can take over. Nothing
 	// was proposed. A node also uses this error when its own disk has no room for a write.
 	ErrDiskFull = sentinel("disk_full", "disk is full",
 		"delete keys, or free or add disk space on the voters")
+
+	// Errors of counters, renewals, copies and moves. In each case, nothing was written.
+
+	// ErrNotANumber means that the value to increment is not a 64-bit decimal integer.
+	ErrNotANumber = sentinel("not_a_number", "value is not a counter", "set the key to a whole number, or delete it so that it counts from 0")
+	// ErrOutOfBounds means that the result of an increment would be outside the requested bounds, or
+	// would overflow a 64-bit integer.
+	ErrOutOfBounds = sentinel("out_of_bounds", "counter would leave its bounds", "the counter was not changed; use a smaller step or wider bounds")
+	// ErrNoTTL means that the key to renew does not expire.
+	ErrNoTTL = sentinel("no_ttl", "key does not expire", "give a TTL with the renewal to make the key expire")
+	// ErrKeyExists means that a copy or a move would replace a key that has different contents.
+	ErrKeyExists = sentinel("key_exists", "target key already exists", "choose another target, or allow overwriting")
+	// ErrKeyLocked means that a key cannot be moved, or overwritten by a copy, because a session holds its lock.
+	ErrKeyLocked = sentinel("key_locked", "key is locked", "release the lock first")
+	// ErrContended means that other clients kept changing the keys of a copy or a move.
+	ErrContended = sentinel("contended", "keys keep changing", "retry when the keys are no longer being written")
 
 	// Errors of jobs and mirrors, which copy keys between clusters.
 

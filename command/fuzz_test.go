@@ -29,7 +29,7 @@ func FuzzCommand_RoundTrips(f *testing.F) {
 		case KindMemberRemove:
 			c = &MemberRemove{ID: key, Barred: mode%2 == 1}
 		case KindPut:
-			p := &Put{Key: key, Value: value, Flags: flags, Mode: PutMode(mode % 4)}
+			p := &Put{Key: key, Value: value, Flags: flags, Mode: PutMode(mode % 4), TTL: time.Duration(index)}
 			switch p.Mode {
 			case PutCAS:
 				p.Index = index
@@ -61,7 +61,11 @@ func FuzzCommand_RoundTrips(f *testing.F) {
 			for i := range mode {
 				p.Ops = append(p.Ops, TxnOp{
 					Verb: 1 + Verb(i)%(verbEnd-1), Key: key[:min(len(key), int(i))], Value: value, Flags: flags + uint64(i), Index: index, Session: session,
+					TTL: time.Duration(index * uint64(i%2)),
 				})
+				if op := &p.Ops[i]; op.Verb == VerbIncr {
+					op.Incr = &Increment{Delta: int64(flags), Min: -int64(index), Max: int64(index)}
+				}
 			}
 			c = p
 		case KindOnce:

@@ -41,7 +41,7 @@ func (c *Put) op(i int) (TxnOp, bool) {
 	case PutRelease:
 		verb = VerbUnlock
 	}
-	return TxnOp{Verb: verb, Key: c.Key, Value: c.Value, Flags: c.Flags, Index: c.Index, Session: c.Session}, i == 0
+	return TxnOp{Verb: verb, Key: c.Key, Value: c.Value, Flags: c.Flags, Index: c.Index, Session: c.Session, TTL: c.TTL}, i == 0
 }
 
 func (c *Delete) op(i int) (TxnOp, bool) {
@@ -91,6 +91,13 @@ func (c *Unlock) op(i int) (TxnOp, bool) {
 	return TxnOp{Verb: VerbUnlock, Key: c.Key, Session: c.Session}, i == 0
 }
 
+func (c *Expire) op(i int) (TxnOp, bool) {
+	if i >= len(c.Deadlines) {
+		return TxnOp{}, false
+	}
+	return TxnOp{Verb: VerbDelete, Key: c.Deadlines[i].Key}, true
+}
+
 func (c *Once) op(i int) (TxnOp, bool) { return c.Command.op(i) }
 
 // These commands name no user keys.
@@ -105,6 +112,7 @@ func (*SessionDestroy) op(int) (TxnOp, bool) { return TxnOp{}, false }
 func (*SettingPut) op(int) (TxnOp, bool)     { return TxnOp{}, false }
 func (*SettingsChange) op(int) (TxnOp, bool) { return TxnOp{}, false }
 func (*MirrorSet) op(int) (TxnOp, bool)      { return TxnOp{}, false }
+func (*QuotaSet) op(int) (TxnOp, bool)       { return TxnOp{}, false }
 func (*AdvanceLocks) op(int) (TxnOp, bool)   { return TxnOp{}, false }
 func (*Stage) op(int) (TxnOp, bool)          { return TxnOp{}, false }
 func (*Restore) op(int) (TxnOp, bool)        { return TxnOp{}, false }
@@ -161,6 +169,14 @@ func (c *Lock) withRoot(root string) Command {
 
 func (c *Unlock) withRoot(root string) Command { return &Unlock{Key: root + c.Key, Session: c.Session} }
 
+func (c *Expire) withRoot(root string) Command {
+	full := &Expire{Deadlines: slices.Clone(c.Deadlines)}
+	for i := range full.Deadlines {
+		full.Deadlines[i].Key = root + c.Deadlines[i].Key
+	}
+	return full
+}
+
 func (c *MirrorSet) withRoot(root string) Command {
 	full := *c
 	full.Mirror.Prefix = root + c.Mirror.Prefix
@@ -190,5 +206,6 @@ func (c *SessionDestroy) withRoot(string) Command { return c }
 func (c *SettingPut) withRoot(string) Command     { return c }
 func (c *SettingsChange) withRoot(string) Command { return c }
 func (c *AdvanceLocks) withRoot(string) Command   { return c }
+func (c *QuotaSet) withRoot(string) Command       { return c }
 func (c *Stage) withRoot(string) Command          { return c }
 func (c *Restore) withRoot(string) Command        { return c }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -8,7 +9,7 @@ import (
 )
 
 // SettingsOfLockouts and SettingsOfJoinTokens are prefixes of setting names. The first holds each
-// Lockout under its Name, and the second each JoinTokenRecord under its ID.
+// Lockout, as LockoutSetting describes, and the second each JoinTokenRecord under its ID.
 const (
 	SettingsOfLockouts   = "sites/lockout/"
 	SettingsOfJoinTokens = "sites/join/"
@@ -34,6 +35,18 @@ func (l Lockout) Name() string {
 		return l.Site
 	}
 	return l.Site + "/" + l.Node
+}
+
+// LockoutSetting returns the setting that holds the lockout with the given Name. If the name is too
+// long for a setting, its end is replaced by "#" and a hash. No site or node has "#" in its name.
+func LockoutSetting(name string) string {
+	setting := SettingsOfLockouts + name
+	if len(setting) <= MaxSettingName {
+		return setting
+	}
+	hash := sha256.Sum256([]byte(name))
+	end := fmt.Sprintf("#%x", hash[:16])
+	return setting[:MaxSettingName-len(end)] + end
 }
 
 // Enrollment describes where a node's certificate comes from.

@@ -22,7 +22,7 @@ func AppendProposal(entry []byte, p *Proposal) []byte {
 	maxHead := maxFixed + len(p.Author)
 	room := 64
 	if put, ok := p.Command.(*Put); ok {
-		room = 16 + len(put.Session) + len(put.Key) + len(put.Value)
+		room = 32 + len(put.Session) + len(put.Key) + len(put.Value)
 	}
 	full := p.Command.append(make([]byte, maxHead, maxHead+room))
 	body := full[maxHead:]

@@ -21,6 +21,12 @@ type Record struct {
 	// changed.
 	CreateRevision uint64
 	ModifyRevision uint64
+	// TTL is the time after its last write or renewal at which the key expires, or zero if it does
+	// not expire.
+	TTL time.Duration
+	// Expires is that point in time by the leader's wall clock, for display. Renewals are not changes
+	// of the key, so it is set only if a voter or a learner has read the key's current record.
+	Expires time.Time
 }
 
 // recordCost is the overhead in bytes that is charged for each record in addition to its key and
@@ -268,6 +274,9 @@ type ReadOptions struct {
 	// MayCome means that MinRevision may not exist on any node yet, so the node just waits for it
 	// instead of asking the leader.
 	MayCome bool
+	// FromClient means that the client chose MinRevision, and may have got it from another node. The
+	// node's revisions must then be the cluster's, and not those of a history that was rolled back.
+	FromClient bool
 	// Confirmed lets a ReadConsistent read skip asking the leader. The caller sets it if the node
 	// has already completed another consistent read that began after this read arrived.
 	Confirmed bool
@@ -283,9 +292,8 @@ type ReadInfo struct {
 	Revision uint64 // revision of the state that was read
 	// Oldest is the oldest revision in that node's history.
 	Oldest uint64
-	// History increases when an edge replaces revisions that it has served, as it does after a rollback
-	// of the cluster or a repair. What a client has derived from earlier reads is then invalid. It is
-	// always 0 on a member, which restarts in such a case.
+	// History increases when a node replaces revisions that it has served, as it does after a rollback
+	// of the cluster or a repair. The results of a client's earlier reads are then invalid.
 	History uint64
 	// Staleness is an upper bound on the age of the result. The result includes every write that
 	// was acknowledged more than Staleness before the request was sent. It is valid only if

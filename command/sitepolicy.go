@@ -53,10 +53,8 @@ func (p *SitePolicy) Validate() error {
 		}
 	}
 	switch {
-	case p.Site == "" || len(p.Site) > 128 || strings.ContainsFunc(p.Site, func(r rune) bool {
-		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-_.*", r))
-	}):
-		return fmt.Errorf("%.80q is not a site name or pattern: use letters, digits, dots, dashes, underscores and *", p.Site)
+	case !NamePattern.MatchString(strings.ReplaceAll(p.Site, "*", "x")):
+		return fmt.Errorf("%.80q is not a site name or pattern: use up to 63 letters, digits, dots, dashes, underscores and *, beginning with a letter, a digit or *", p.Site)
 	case kinds > 1, kinds == 0 && len(p.Prefixes) == 0:
 		return errors.New("a policy must have prefixes, or exactly one of read-only, write prefixes and unrestricted")
 	case p.Unrestricted && len(p.Prefixes) > 0:

@@ -98,13 +98,42 @@ func keyTraits(puts bool) Traits {
 	return Traits{Right: RightKeys, Growth: GrowsNothing, FromLearner: true}
 }
 
-func (*Put) traits() Traits        { return keyTraits(true) }
 func (*PutMany) traits() Traits    { return keyTraits(true) }
 func (*Delete) traits() Traits     { return keyTraits(false) }
 func (*DeleteTree) traits() Traits { return keyTraits(false) }
 
+func (c *Put) traits() Traits {
+	t := keyTraits(true)
+	if c.TTL != 0 {
+		t.Level = LevelExpiry
+	}
+	return t
+}
+
+// traits describes a Txn. Renewals are exempt from the data quota, or keys would expire because the
+// store is full.
 func (c *Txn) traits() Traits {
-	return keyTraits(slices.ContainsFunc(c.Ops, func(op TxnOp) bool { return op.Verb.Puts() }))
+	t := keyTraits(false)
+	for i := range c.Ops {
+		op := &c.Ops[i]
+		if op.Verb.Puts() {
+			t.Growth = GrowsData
+		} else if op.Verb == VerbRenew {
+			t.Growth = max(t.Growth, GrowsDisk)
+		}
+		if op.TTL != 0 || op.Verb >= VerbIncr {
+			t.Level = LevelExpiry
+		}
+	}
+	return t
+}
+
+func (*Expire) traits() Traits {
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelExpiry}
+}
+
+func (*QuotaSet) traits() Traits {
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelQuotas}
 }
 
 func (c *Transfer) traits() Traits {

@@ -50,7 +50,8 @@ var notKeys = []string{
 	"MemberRemove.ID", "Once.Key", "Put.Session", "Lock.Session", "Unlock.Session", "TxnOp.Session", "Stage.ID", "Restore.ID",
 	"SettingPut.Name", "SettingChange.Name", "SessionCreate.Session", "SessionDestroy.ID",
 	"Transfer.Mirror", "Mirror.ID", "Mirror.Owner", "Mirror.OwnerCluster",
-	"Scope.Except", // relative to the prefix
+	"QuotaSet.Prefix", // the command changes a setting, and no key
+	"Scope.Except",    // relative to the prefix
 }
 
 // keyFields returns the values of all string fields in v, except those in notKeys.
@@ -145,6 +146,9 @@ func TestTraits_OfEachCommand(t *testing.T) {
 		{&DeleteTree{}, RightKeys, GrowsNothing, true},
 		{&Txn{Ops: []TxnOp{{Verb: VerbGet}, {Verb: VerbDelete}}}, RightKeys, GrowsNothing, true},
 		{&Txn{Ops: []TxnOp{{Verb: VerbGet}, {Verb: VerbUnlock}}}, RightKeys, GrowsData, true},
+		{&Txn{Ops: []TxnOp{{Verb: VerbRenew}}}, RightKeys, GrowsDisk, true},
+		{&QuotaSet{}, RightOperator, GrowsNothing, false},
+		{&Expire{}, RightOperator, GrowsNothing, false},
 		{&Transfer{Writes: []TransferWrite{{Delete: true}}}, RightKeys, GrowsNothing, true},
 		{&Transfer{Writes: []TransferWrite{{Touch: true}}}, RightKeys, GrowsData, true},
 		{&SessionCreate{}, RightCreateSession, GrowsDisk, true},

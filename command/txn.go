@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
@@ -28,6 +29,12 @@ const (
 	VerbDelete
 	VerbDeleteCAS
 	VerbDeleteTree
+	// VerbIncr and the verbs after it were added in command level 7.
+	VerbIncr
+	VerbRenew
+	// VerbCheckTree fails if a key under the prefix was created or changed after revision Index. Copies
+	// and moves use it. It reads the whole prefix, so the HTTP API does not offer it.
+	VerbCheckTree
 	verbEnd
 )
 
@@ -36,6 +43,7 @@ var verbNames = [verbEnd]string{
 	VerbGet: "get", VerbGetOrEmpty: "get-or-empty", VerbGetTree: "get-tree",
 	VerbCheckIndex: "check-index", VerbCheckSession: "check-session", VerbCheckNotExists: "check-not-exists",
 	VerbDelete: "delete", VerbDeleteCAS: "delete-cas", VerbDeleteTree: "delete-tree",
+	VerbIncr: "incr", VerbRenew: "renew", VerbCheckTree: "check-tree",
 }
 
 // String returns the name of the verb in the HTTP API.
@@ -46,9 +54,9 @@ func (v Verb) String() string {
 	return verbNames[v]
 }
 
-// VerbNamed is the inverse of [Verb.String]. ok is false if no verb has that name.
+// VerbNamed is the inverse of [Verb.String]. ok is false if the HTTP API has no verb with that name.
 func VerbNamed(name string) (v Verb, ok bool) {
-	for v := Verb(1); v < verbEnd; v++ {
+	for v := Verb(1); v < VerbCheckTree; v++ {
 		if verbNames[v] == name {
 			return v, true
 		}
@@ -57,33 +65,44 @@ func VerbNamed(name string) (v Verb, ok bool) {
 }
 
 // VerbNames returns all names that VerbNamed accepts.
-func VerbNames() []string { return slices.Clone(verbNames[1:]) }
+func VerbNames() []string { return slices.Clone(verbNames[1:VerbCheckTree]) }
 
 // Writes reports whether the verb may change data, so that it must go through the log.
-func (v Verb) Writes() bool { return v.Puts() || v.Deletes() }
+func (v Verb) Writes() bool { return v.Puts() || v.Deletes() || v == VerbRenew }
 
-// Puts reports whether the verb may put a record.
+// Puts reports whether the verb may write a value.
 func (v Verb) Puts() bool {
-	return v == VerbSet || v == VerbCAS || v == VerbLock || v == VerbUnlock
+	return v == VerbSet || v == VerbCAS || v == VerbLock || v == VerbUnlock || v == VerbIncr
 }
+
+// TakesTTL reports whether an operation with this verb may have a TTL.
+func (v Verb) TakesTTL() bool { return v.Puts() || v == VerbRenew }
 
 // Deletes reports whether the verb may delete keys.
 func (v Verb) Deletes() bool { return v == VerbDelete || v == VerbDeleteCAS || v == VerbDeleteTree }
 
 // IsTree reports whether the verb applies to all keys under a prefix instead of a single key.
-func (v Verb) IsTree() bool { return v == VerbGetTree || v == VerbDeleteTree }
+func (v Verb) IsTree() bool { return v == VerbGetTree || v == VerbDeleteTree || v == VerbCheckTree }
 
-// Gets reports whether the records that the verb returns include their values.
+// Gets reports whether the verb reads values, which may be of any size.
 func (v Verb) Gets() bool { return v == VerbGet || v == VerbGetOrEmpty || v == VerbGetTree }
+
+// ReturnsValues reports whether the records that the verb returns include their values.
+func (v Verb) ReturnsValues() bool { return v.Gets() || v == VerbIncr }
 
 // TxnOp is one operation of a transaction. The verb decides which of the other fields are used.
 type TxnOp struct {
 	Verb    Verb
-	Key     string // a prefix for VerbGetTree and VerbDeleteTree
+	Key     string // a prefix if Verb.IsTree
 	Value   []byte
 	Flags   uint64
 	Index   uint64
 	Session string
+	// TTL is like Put.TTL for the verbs that set a value. VerbIncr gives it to a key that has no TTL.
+	// For VerbRenew, it replaces the key's TTL unless it is zero.
+	TTL time.Duration
+	// Incr is set for VerbIncr, and nil for all other verbs.
+	Incr *Increment
 }
 
 // Txn atomically applies operations in order. Each operation sees the effects of the earlier ones.
@@ -96,7 +115,7 @@ func (*Txn) Kind() Kind { return KindTxn }
 // TxnResult is the outcome of a transaction.
 type TxnResult struct {
 	// Records holds the records that the operations returned, in order. It is empty if an operation
-	// failed. Only records from the get verbs have a Value.
+	// failed. Only records from the get verbs and from VerbIncr have a Value.
 	Records []Record
 	// Errors lists all operations that failed.
 	Errors []TxnError
@@ -106,6 +125,20 @@ type TxnResult struct {
 type TxnError struct {
 	Op   int // index of the operation, starting at 0
 	What string
+}
+
+// Err returns the error that stands for a failed VerbIncr or VerbRenew.
+func (e TxnError) Err() *Error {
+	kind := ErrOutOfBounds
+	switch {
+	case strings.HasSuffix(e.What, keyMissing):
+		kind = ErrKeyNotFound
+	case strings.HasPrefix(e.What, failedRenew):
+		kind = ErrNoTTL
+	case strings.HasSuffix(e.What, notANumber):
+		kind = ErrNotANumber
+	}
+	return kind.With("%s", e.What)
 }
 
 // Unchanged evaluates the condition of a check-and-set with the given index. If the key exists, its
@@ -122,7 +155,7 @@ func Unchanged(index, modified uint64, exists bool) bool {
 // empty string if it does not fail. exists is false if the key has no record. Check does not cover
 // conditions that depend on other state, namely the existence of a session and the lock-delay.
 func (op *TxnOp) Check(rec *Record, exists bool) string {
-	missing := func() string { return fmt.Sprintf("key %q doesn't exist", op.Key) }
+	missing := func() string { return fmt.Sprintf("key %q%s", op.Key, keyMissing) }
 	switch op.Verb {
 	case VerbCAS:
 		if !Unchanged(op.Index, rec.ModifyRevision, exists) {
@@ -139,6 +172,13 @@ func (op *TxnOp) Check(rec *Record, exists bool) string {
 	case VerbGet:
 		if !exists {
 			return missing()
+		}
+	case VerbRenew:
+		if !exists {
+			return missing()
+		}
+		if rec.TTL == 0 && op.TTL == 0 {
+			return fmt.Sprintf("%s%q, it has no TTL", failedRenew, op.Key)
 		}
 	case VerbCheckIndex:
 		if !exists {
@@ -265,6 +305,15 @@ func (op *TxnOp) Read(from TxnReader) (recs []Record, what string, err error) {
 		})
 		return recs, "", err
 	}
+	if op.Verb == VerbCheckTree {
+		err = from.Scan(op.Key, func(rec Record) bool {
+			if rec.ModifyRevision > op.Index {
+				what = fmt.Sprintf("key %q was written after index %d", rec.Key, op.Index)
+			}
+			return what == ""
+		})
+		return nil, what, err
+	}
 	rec, exists, err := from.Get(op.Key)
 	if err != nil {
 		return nil, "", err
@@ -285,12 +334,15 @@ func (c *Txn) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(c.Ops)))
 	for i := range c.Ops {
 		op := &c.Ops[i]
-		b = append(b, byte(op.Verb))
+		b = append(b, byte(op.Verb)|ttlFlag(op.TTL))
 		b = binary.AppendUvarint(b, op.Flags)
 		b = binary.AppendUvarint(b, op.Index)
 		b = bytesutil.AppendText(b, op.Session)
 		b = bytesutil.AppendText(b, op.Key)
-		b = bytesutil.AppendText(b, op.Value)
+		b = appendTTL(bytesutil.AppendText(b, op.Value), op.TTL)
+		if inc := op.Incr; inc != nil {
+			b = binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(b, inc.Delta), inc.Min), inc.Max)
+		}
 	}
 	return b
 }
@@ -302,7 +354,11 @@ func decodeTxn(body *reader) (*Txn, error) {
 	}
 	c := &Txn{Ops: make([]TxnOp, 0, n)}
 	for range n {
-		op := TxnOp{Verb: Verb(body.Byte()), Flags: body.Uvarint(), Index: body.Uvarint(), Session: body.string(), Key: body.string(), Value: body.Bytes()}
+		verb := body.Byte()
+		op := TxnOp{Verb: Verb(verb &^ hasTTL), Flags: body.Uvarint(), Index: body.Uvarint(), Session: body.string(), Key: body.string(), Value: body.Bytes()}
+		if op.TTL = body.ttl(verb); op.Verb == VerbIncr {
+			op.Incr = &Increment{Delta: body.Varint(), Min: body.Varint(), Max: body.Varint()}
+		}
 		if body.Err() == nil && (op.Verb == 0 || op.Verb >= verbEnd) {
 			return nil, fmt.Errorf("transaction verb %d is not supported by this version of Holdfast", op.Verb)
 		}

@@ -48,18 +48,19 @@ type UndoSelection struct {
 type UndoChange struct {
 	Key     []byte
 	Index   uint64
-	Deleted bool      `json:",omitempty"`
-	Value   []byte    `json:",omitempty"`
-	Flags   uint64    `json:",omitempty"`
-	Time    time.Time `json:",omitzero"`
-	Author  *Author   `json:",omitempty"`
+	Deleted bool          `json:",omitempty"`
+	Value   []byte        `json:",omitempty"`
+	Flags   uint64        `json:",omitempty"`
+	TTL     time.Duration `json:",omitempty"`
+	Time    time.Time     `json:",omitzero"`
+	Author  *Author       `json:",omitempty"`
 }
 
 // UndoChangeOf converts a change to the form in which it is uploaded.
 func UndoChangeOf(c *Change) UndoChange {
 	return UndoChange{
 		Key: []byte(c.Record.Key), Index: c.At.Revision, Deleted: c.Deleted, Value: c.Record.Value, Flags: c.Record.Flags,
-		Time: c.Wall, Author: DecodeAuthor(c.Author),
+		TTL: c.Record.TTL, Time: c.Wall, Author: DecodeAuthor(c.Author),
 	}
 }
 
@@ -67,7 +68,7 @@ func UndoChangeOf(c *Change) UndoChange {
 func (u *UndoChange) Change() Change {
 	c := Change{
 		At: Position{Revision: u.Index}, Deleted: u.Deleted, Wall: u.Time,
-		Record: Record{Key: string(u.Key), Value: u.Value, Flags: u.Flags, CreateRevision: u.Index, ModifyRevision: u.Index},
+		Record: Record{Key: string(u.Key), Value: u.Value, Flags: u.Flags, TTL: u.TTL, CreateRevision: u.Index, ModifyRevision: u.Index},
 	}
 	if u.Author != nil {
 		c.Author = u.Author.Encode()
@@ -129,6 +130,8 @@ type UndoValue struct {
 	Value []byte
 	Size  int
 	Flags uint64
+	// TTL is in the form of FormatTTL.
+	TTL string `json:",omitempty"`
 }
 
 // UndoProgress counts the keys that an undo has processed so far, including conflicts. Bytes is the
@@ -138,6 +141,9 @@ type UndoProgress struct{ Keys, Bytes uint64 }
 // UndoSummary counts the steps of an undo.
 type UndoSummary struct {
 	Created, Reverted, Deleted, Conflicts uint64
+	// Skipped is the number of keys in the plan that already had their earlier state again, usually
+	// because of an earlier run. They are not part of the other counts.
+	Skipped uint64 `json:",omitempty"`
 	// Transactions is the number of transactions that the undo committed, and Index the revision of
 	// the last one.
 	Transactions, Index uint64

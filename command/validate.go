@@ -1,10 +1,16 @@
 package command
 
 import (
+	"cmp"
 	"encoding/json"
+	"regexp"
 	"slices"
 	"strings"
 )
+
+// NamePattern matches valid node, site and datacenter names. Such names are safe to use in fault
+// switch addresses, tables, HTTP headers and file names.
+var NamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
 // Validate returns ErrInvalidCommand if the state machine could not apply c. Nodes call it before
 // they propose a command, because every node must be able to apply every committed command.
@@ -22,9 +28,11 @@ func Validate(c Command) error {
 		switch {
 		case op.Verb == 0 || op.Verb >= verbEnd:
 			return ErrInvalidCommand.With("%v", op.Verb)
+		case (op.Incr != nil) != (op.Verb == VerbIncr), op.TTL != 0 && !op.Verb.TakesTTL():
+			return ErrInvalidCommand.With("arguments of %v", op.Verb)
 		case op.Verb.IsTree() && op.Key == "": // all keys
 		default:
-			if err := validKey(op.Key); err != nil {
+			if err := cmp.Or(validKey(op.Key), validTTL(op.TTL)); err != nil {
 				return err
 			}
 		}
@@ -44,6 +52,7 @@ func (*Txn) validate() error            { return nil }
 func (*Compact) validate() error        { return nil }
 func (*SessionDestroy) validate() error { return nil }
 func (*AdvanceLocks) validate() error   { return nil }
+func (*Expire) validate() error         { return nil }
 func (c *Lock) validate() error         { return validName("session id", c.Session) }
 func (c *Unlock) validate() error       { return validName("session id", c.Session) }
 func (c *SettingPut) validate() error   { return validName("setting", c.Name) }
@@ -101,6 +110,8 @@ func (c *MirrorSet) validate() error {
 	return validName("mirror", c.Mirror.ID)
 }
 
+func (c *QuotaSet) validate() error { return validPrefix(c.Prefix) }
+
 // validKey rejects keys that are empty or too long, and keys that begin with a zero byte, because
 // the store keeps its own records under that prefix.
 func validKey(key string) error {
@@ -117,8 +128,11 @@ func validPrefix(prefix string) error {
 	return validKey(prefix)
 }
 
+// MaxSettingName is the maximum length in bytes of a setting's name, including its prefix.
+const MaxSettingName = MaxOnceKey
+
 func validName(what, name string) error {
-	if name == "" || len(name) > MaxOnceKey {
+	if name == "" || len(name) > MaxSettingName {
 		return ErrInvalidCommand.With("%s of %d bytes", what, len(name))
 	}
 	return nil

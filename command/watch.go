@@ -18,4 +18,5 @@ const (
 	TargetSettings                        // the cluster's settings, including ACL tokens
 	TargetHolder                          // the keys that one session holds after the change, and the end of that session
 	TargetLockDeadlines                   // the deadlines of the queues of locks
+	TargetExpiry                          // the deadlines of keys with a TTL
 )

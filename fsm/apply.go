@@ -13,9 +13,20 @@ import (
 // result holds the revision at which it was evaluated. The collector receives the records that a
 // transaction returns.
 func applyAndStep(b *store.Batch, c command.Command, a *collector) (command.Result, error) {
+	t := command.TraitsOf(c)
+	b.UseLevel(t.Level)
+	// Quotas do not stop a mirror, which must follow its source, or the handover of a lock.
+	if t.Right == command.RightKeys && t.Growth == command.GrowsData && t.Mirror == "" {
+		if err := b.BeginQuotas(); err != nil {
+			return command.Result{}, err
+		}
+	}
 	res, err := applyCommand(b, c, a)
 	if err != nil {
 		return command.Result{}, err
+	}
+	if refusal := b.EnforceQuotas(); refusal != nil {
+		res = command.Result{Err: refusal}
 	}
 	revision := b.Step()
 	if res.Revision == 0 {
@@ -74,6 +85,8 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		res, err = unlock(b, c)
 	case *command.AdvanceLocks:
 		err = advanceLocks(b)
+	case *command.Expire:
+		err = expire(b, c)
 	case *command.Txn:
 		res, err = txn(b, c, a)
 	case *command.Once:
@@ -86,6 +99,8 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		res, err = transfer(b, c)
 	case *command.MirrorSet:
 		res, err = setMirror(b, c)
+	case *command.QuotaSet:
+		res.OK, err = b.SetQuota(c)
 	case *command.Compact:
 		b.Compact(c.Revision)
 	case *command.Stage:

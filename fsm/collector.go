@@ -28,6 +28,9 @@ type collector struct {
 	// operation that returned it.
 	stores bool
 	stored []command.Record
+	// counts is set if the transaction has an increment, whose result is neither in the request nor
+	// certain to be in history. Each value that is short enough to be a counter then follows its index.
+	counts bool
 }
 
 // next resets the collector for the command with the given ID.
@@ -52,8 +55,10 @@ func (a *collector) add(op int, rec command.Record) (more bool) {
 	}
 	if a.stores {
 		// Test the length, because an empty value may be nil on one node and non-nil on another.
-		if len(rec.Value) > 0 {
-			rec.Value = binary.AppendUvarint(nil, uint64(op))
+		if value := rec.Value; len(value) > 0 {
+			if rec.Value = binary.AppendUvarint(nil, uint64(op)); a.counts && len(value) <= command.MaxCounterSize {
+				rec.Value = append(rec.Value, value...)
+			}
 		}
 		a.stored = append(a.stored, rec)
 	}

@@ -8,13 +8,13 @@ import (
 func put(b *store.Batch, c *command.Put) (command.Result, error) {
 	switch c.Mode {
 	case command.PutAlways:
-		return command.Result{OK: true}, b.Set(c.Key, c.Value, c.Flags)
+		return set(b, c)
 	case command.PutCAS:
 		modified, exists, err := b.Modified(c.Key)
 		if err != nil || !command.Unchanged(c.Index, modified, exists) {
 			return command.Result{}, err
 		}
-		return command.Result{OK: true}, b.Set(c.Key, c.Value, c.Flags)
+		return set(b, c)
 	case command.PutAcquire:
 		return acquire(b, c)
 	case command.PutRelease:
@@ -22,6 +22,14 @@ func put(b *store.Batch, c *command.Put) (command.Result, error) {
 	default:
 		return command.Result{Err: command.ErrInvalidCommand.With("put mode %d", c.Mode)}, nil
 	}
+}
+
+// set applies a put whose condition holds.
+func set(b *store.Batch, c *command.Put) (command.Result, error) {
+	if c.TTL != 0 {
+		return applyAsTxn(b, command.VerbSet, c)
+	}
+	return command.Result{OK: true}, b.Set(c.Key, c.Value, c.Flags)
 }
 
 // remove applies a Delete. Deleting an absent key succeeds under any condition. A check-and-set

@@ -87,7 +87,7 @@ func acquire(b *store.Batch, c *command.Put) (command.Result, error) {
 // applyAsTxn applies a put as a transaction with a single operation.
 func applyAsTxn(b *store.Batch, verb command.Verb, c *command.Put) (command.Result, error) {
 	d := newDraft(b, 1)
-	_, what, err := d.write(&command.TxnOp{Verb: verb, Key: c.Key, Value: c.Value, Flags: c.Flags, Session: c.Session})
+	_, what, err := d.write(&command.TxnOp{Verb: verb, Key: c.Key, Value: c.Value, Flags: c.Flags, Session: c.Session, TTL: c.TTL})
 	if err != nil || what != "" {
 		return command.Result{}, err
 	}

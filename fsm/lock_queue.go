@@ -76,6 +76,11 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if !c.Wait {
 		return command.Result{}, nil
 	}
+	if refusal, err := b.QuotaRefusal(c.Key, len(c.Value)); err != nil {
+		return command.Result{}, err
+	} else if refusal != nil {
+		return command.Result{Err: refusal}, nil
+	}
 	before := q
 	added, err := q.add(c)
 	if err != nil || !added {

@@ -28,6 +28,9 @@ func writesTo(c command.Command, m *command.Mirror) bool {
 		// the wrapped command is checked separately.
 		return false
 	}
+	if c.Kind() == command.KindExpire {
+		return false // expireKey deletes no key of a mirror
+	}
 	for op := range command.Ops(c) {
 		if op.Verb.Writes() && (m.Contains(op.Key) || op.Verb.IsTree() && m.Overlaps(command.Scope{Prefix: op.Key})) {
 			return command.TraitsOf(c).Mirror != m.ID

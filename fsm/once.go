@@ -18,7 +18,8 @@ const resultsPurged = 4
 //	hash of the request (16 bytes) | encoded result
 //
 // In the encoded result, each value is replaced by the index of the operation that returned it. The
-// values themselves can be recovered from history or from the request.
+// values themselves can be recovered from history or from the request. Counters cannot, so they
+// follow the index.
 func once(b *store.Batch, c *command.Once, a *collector) (command.Result, error) {
 	result, ok, err := getExpiring(b, store.SpaceOnce, c.Key)
 	switch {
@@ -72,9 +73,13 @@ func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) 
 			rec.Value = nil
 			continue
 		}
-		giver, _ := binary.Uvarint(rec.Value)
+		giver, n := binary.Uvarint(rec.Value)
 		if t == nil || giver >= uint64(len(t.Ops)) {
 			return command.Result{Err: command.ErrKeyReused}, nil
+		}
+		if n < len(rec.Value) {
+			rec.Value = bytes.Clone(rec.Value[n:])
+			continue
 		}
 		if a.budget < 0 {
 			return command.Result{Err: command.ErrNotAnswered, Revision: res.Revision}, nil
@@ -99,10 +104,17 @@ func returnedValue(b *store.Batch, before []command.TxnOp, rec *command.Record, 
 	if rec.ModifyRevision == revision {
 		// The transaction itself wrote the value. A later operation may have overwritten it, so
 		// history may not have it.
+		renewed := false
 		for i := len(before) - 1; i >= 0; i-- {
-			if op := &before[i]; op.Key == rec.Key && op.Verb.Writes() {
+			if op := &before[i]; op.Key == rec.Key && op.Verb.Puts() {
 				return op.Value, true, nil
+			} else if op.Key == rec.Key && op.Verb == command.VerbRenew {
+				renewed = true
 			}
+		}
+		if renewed { // only the TTL is new
+			old, ok, err := b.GetAt(rec.Key, revision-1)
+			return bytes.Clone(old.Value), ok && old.ModifyRevision < revision, err
 		}
 	}
 	old, ok, err := b.GetAt(rec.Key, rec.ModifyRevision)

@@ -2,10 +2,12 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
@@ -15,9 +17,16 @@ import (
 func txn(b *store.Batch, c *command.Txn, a *collector) (res command.Result, err error) {
 	d := newDraft(b, len(c.Ops))
 	a.begin(len(c.Ops))
+	a.counts = a.stores && slices.ContainsFunc(c.Ops, func(op command.TxnOp) bool { return op.Verb == command.VerbIncr })
 	res.Txn, err = c.Run(func(i int, op *command.TxnOp) ([]command.Record, string, error) {
-		what, err := d.do(op, func(rec command.Record) bool { return a.add(i, rec) })
-		return nil, what, err
+		var failed error
+		what, err := d.do(op, func(rec command.Record) bool {
+			if rec.TTL != 0 {
+				rec.Expires, failed = d.expires(&rec)
+			}
+			return failed == nil && a.add(i, rec)
+		})
+		return nil, what, cmp.Or(failed, err)
 	})
 	if err != nil || len(res.Txn.Errors) > 0 {
 		a.stored = nil
@@ -46,6 +55,8 @@ type draft struct {
 	// trees holds the prefixes that were deleted. The changes in keys apply on top of these
 	// deletes. The prefixes are sorted, and none is under another.
 	trees []string
+	// renewed holds the keys whose TTL restarts, if they still have one at the end.
+	renewed map[string]bool
 	// records is the memory that keys points to.
 	records []command.Record
 }
@@ -148,7 +159,9 @@ func (d *draft) do(op *command.TxnOp, give func(command.Record) bool) (what stri
 		rec, what, err := d.write(op)
 		if rec != nil {
 			result := *rec
-			result.Value = nil
+			if !op.Verb.ReturnsValues() {
+				result.Value = nil
+			}
 			give(result)
 		}
 		return what, err
@@ -183,7 +196,24 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 	if !exists {
 		rec = command.Record{Key: op.Key, CreateRevision: d.b.NextRevision()}
 	}
-	rec.Value, rec.Flags = op.Value, op.Flags
+	switch op.Verb {
+	case command.VerbIncr:
+		if rec.Value, what = op.Incr.Add(op.Key, &old, exists); what != "" {
+			return nil, what, nil
+		}
+		// An existing TTL keeps running, so that a counter with a TTL covers a fixed period.
+		if changed = !bytes.Equal(rec.Value, old.Value); rec.TTL == 0 && op.TTL != 0 {
+			d.renew(&rec, op.TTL)
+		}
+	case command.VerbRenew:
+		changed = false
+		d.renew(&rec, cmp.Or(op.TTL, old.TTL))
+	default:
+		if rec.Value, rec.Flags, rec.TTL = op.Value, op.Flags, 0; op.TTL != 0 {
+			d.renew(&rec, op.TTL)
+		}
+	}
+	changed = changed || rec.TTL != old.TTL
 	if op.Verb == command.VerbLock {
 		if no, err := reservedForQueue(d.b, &rec); err != nil || no {
 			return nil, fmt.Sprintf("failed to lock key %q, lock is already held", op.Key), err
@@ -207,9 +237,27 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 	return drafted, "", nil
 }
 
-// getToReplace is like store.Batch.GetToReplace, but includes the transaction's changes so far.
+// renew gives rec a TTL, which starts when the transaction is applied.
+func (d *draft) renew(rec *command.Record, ttl time.Duration) {
+	if d.renewed == nil {
+		d.renewed = map[string]bool{}
+	}
+	rec.TTL, d.renewed[rec.Key] = ttl, true
+}
+
+// expires returns the wall-clock time at which a record with a TTL expires.
+func (d *draft) expires(rec *command.Record) (time.Time, error) {
+	if _, wall := d.b.Stamp(); d.renewed[rec.Key] {
+		return wall.Add(rec.TTL).UTC(), nil
+	}
+	return d.b.Expires(rec.Key)
+}
+
+// getToReplace is like store.Batch.GetToReplace, but includes the transaction's changes so far. For
+// the verbs that use the old value, the record always has it.
 func (d *draft) getToReplace(op *command.TxnOp) (rec command.Record, ok, same bool, err error) {
-	if _, changed := d.keys[op.Key]; !changed && !d.cleared(op.Key) {
+	usesValue := op.Verb == command.VerbIncr || op.Verb == command.VerbRenew
+	if _, changed := d.keys[op.Key]; !changed && !usesValue && !d.cleared(op.Key) {
 		return d.b.GetToReplace(op.Key, op.Value, op.Flags)
 	}
 	rec, ok, err = d.Get(op.Key)
@@ -254,6 +302,23 @@ func (d *draft) apply() error {
 	}
 	for _, key := range keys {
 		if err := d.applyKey(key); err != nil {
+			return err
+		}
+	}
+	return d.applyRenewals()
+}
+
+// applyRenewals restarts the TTLs of the renewed keys, in key order.
+func (d *draft) applyRenewals() error {
+	if d.renewed == nil {
+		return nil
+	}
+	for _, key := range slices.Sorted(maps.Keys(d.renewed)) {
+		rec, _, err := d.b.Get(key)
+		if rec.TTL != 0 {
+			err = d.b.Renew(key, rec.TTL)
+		}
+		if err != nil {
 			return err
 		}
 	}

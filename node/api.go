@@ -78,6 +78,16 @@ func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Write
 // until a state transfer has replaced a diverged state.
 func (n *Node) Diverged() uint64 { return n.verifier.Diverged() }
 
+// Divergences returns how often this node's state has been found to differ from the leader's since
+// the node started.
+func (n *Node) Divergences() uint64 { return n.verifier.divergences.Load() }
+
+// VerifyHistory checks that the revisions of a non-voter are the cluster's, and not those of a
+// history that the voters have lost. It asks the leader only once after each start of this node or
+// of a voter, and does nothing while no leader is known. It returns command.ErrDiverged if the
+// histories differ, and command.ErrBehind if the leader no longer has this node's revision.
+func (n *Node) VerifyHistory(ctx context.Context) error { return n.verifier.VerifyHistory(ctx) }
+
 // Paused reports whether replication to this node is paused. A voter or a spare is never paused,
 // because the cluster may need it at any time.
 func (n *Node) Paused() bool { return n.pauser.Paused() }

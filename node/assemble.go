@@ -61,8 +61,11 @@ func (n *Node) assembleReplica(e *env, p Parts) {
 		repairer: &n.repairer, shortcuts: &n.shortcuts, disk: &n.disk,
 	}
 	n.verifier.voterStarts.Store(1)
+	if revision := p.Identity.Diverged(); revision != 0 {
+		n.verifier.noteDivergence(revision)
+	}
 	n.repairer = repairer{
-		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, handover: &n.handover,
+		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, handover: &n.handover,
 		verifier: &n.verifier, transfers: &n.transfers, repairNeeded: make(chan struct{}, 1),
 	}
 	n.pauser = pauser{env: e, identity: p.Identity, cluster: &n.cluster, peers: &n.peers}
@@ -107,6 +110,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 		reads: &n.reads, gate: &n.gate, authorizer: &n.authorizer, router: &n.router, handovers: make(chan string, 1),
 	}
 	n.sessions.timers = n.sessions.newSessionTimers()
+	n.expirer = expirer{env: e, state: p.State, cluster: &n.cluster, raftLog: n.raft.raftLog, gate: &n.gate}
 	n.restorer = restorer{
 		env: e, state: p.State, cluster: &n.cluster, router: &n.router, disk: &n.disk, writes: &n.writes,
 		handover: &n.handover, journals: &n.journals, reads: &n.reads,
@@ -121,7 +125,7 @@ func (n *Node) assembleLeadership(e *env, p Parts) {
 	n.leadership = leaderLoop{
 		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: n.group, cluster: &n.cluster,
 		reports: &n.reports, verifier: &n.verifier, reads: &n.reads, raft: &n.raft, handover: &n.handover,
-		health: &n.health, timers: n.sessions.timers,
+		health: &n.health, timers: n.sessions.timers, expirer: &n.expirer,
 	}
 	n.detector = failureDetector{
 		env: e, transport: p.Transport, cluster: &n.cluster, watchdog: &n.watchdog, handover: &n.handover,

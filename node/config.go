@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -99,6 +100,8 @@ type Config struct {
 	// Authorize, when set, is called on the leader for each request that another node forwards. It returns the verified
 	// author, or command.ErrForbidden.
 	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)
+	// Login, if set, is called on the leader for each request of [Node.Login], on any node.
+	Login func(ctx context.Context, l command.Login) (json.RawMessage, error)
 	// EdgeReports, if set, returns what this node knows about the edges that it feeds or has fed, by their names. It
 	// returns only the edges whose site matches a name or a pattern, as defined by command.MatchSite.
 	EdgeReports func(sites string) map[string]command.EdgeReport

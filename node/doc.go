@@ -25,6 +25,7 @@
 //	              writeGate        applies the quota, the disk reserve and limits on large writes
 //	              writeTracer      records the spans of traced writes
 //	session*      sessions         renews and expires sessions, advances lock queues, and lists lock waiters
+//	expiry        expirer          deletes the keys whose TTL has run out
 //	restore*      restorer         restores snapshot files
 //	task_*        taskLeases       assigns background tasks to nodes
 //	              journalTracker   tracks how much each journal has stored

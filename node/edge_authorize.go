@@ -52,9 +52,9 @@ func (az *authorizer) checkEdgeRequest(edge command.EdgeOrigin, subset command.S
 	case !command.IsData(c) || withoutOnce(c).Kind() == command.KindTransfer:
 		return command.ErrNotOnEdge.With("only keys and sessions can be changed through %s", edge.Node)
 	}
-	for key, writes := range command.NamedKeys(c) {
-		if !writes && !subset.Covers(key) {
-			return command.ErrOutsideSubset.With("site %s may not read %q, because it holds only %s", edge.Site, key, subset)
+	for op := range command.Ops(c) {
+		if reads := !op.Verb.Writes() || op.Verb.ReturnsValues(); reads && !subset.Covers(op.Key) {
+			return command.ErrOutsideSubset.With("site %s may not read %q, because it holds only %s", edge.Site, op.Key, subset)
 		}
 	}
 	return checkEdgeSessions(v, edge.Site, c)
@@ -143,7 +143,7 @@ func resultForEdge(c command.Command, res command.Result) command.Result {
 func mayReturn(txn *command.Txn, rec *command.Record) bool {
 	return slices.ContainsFunc(txn.Ops, func(op command.TxnOp) bool {
 		names := op.Key == rec.Key || op.Verb == command.VerbGetTree && strings.HasPrefix(rec.Key, op.Key)
-		return names && (op.Verb.Gets() || len(rec.Value) == 0)
+		return names && (op.Verb.ReturnsValues() || len(rec.Value) == 0)
 	})
 }
 

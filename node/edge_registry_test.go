@@ -255,6 +255,42 @@ func TestLockOut_RemovesAndKeepsEdges(t *testing.T) {
 	})
 }
 
+func TestLockOut_WorksWithTheLongestNames(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		site, stem := strings.Repeat("s", 63), strings.Repeat("n", 62)
+		c.addEdges(site, stem+"a", stem+"b")
+		n := c.leader().n.Load()
+		for _, name := range []string{stem + "a", stem + "b"} {
+			if _, err := n.LockOut(t.Context(), command.LockoutRequest{Node: name}); err != nil || c.storedEdge(name).ID != "" {
+				t.Fatalf("%s: %v", name, err)
+			}
+		}
+		if err := n.LiftLockout(t.Context(), site+"/"+stem+"a"); err != nil {
+			t.Fatal(err)
+		}
+		v, err := c.leader().state.View()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer v.Close()
+		if left, err := command.Lockouts(v); err != nil || len(left) != 1 || left[0].Node != stem+"b" {
+			t.Errorf("%+v, %v", left, err)
+		}
+	})
+}
+
+func TestLockOut_WarnsIfTheNodeIsAtAnotherSite(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		c.addEdges("shop", "a")
+		l, err := c.leader().n.Load().LockOut(t.Context(), command.LockoutRequest{Site: "shoop", Node: "a", Force: true})
+		if err != nil || !strings.Contains(strings.Join(l.Warnings, " "), "a at site shop is not locked out") {
+			t.Errorf("%+v, %v", l, err)
+		}
+	})
+}
+
 func TestRevokeJoinToken_KeepsRegisteredEdges(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)

@@ -1392,6 +1392,11 @@ func TestCheck_LearnerAcceptsRolledBackVoters(t *testing.T) {
 		if err := c.members["n2"].n.Load().Check(old); !errors.Is(err, command.ErrWentBack) {
 			t.Errorf("a voter says %v", err)
 		}
+		// A learner that has no configuration yet cannot tell which peers are voters.
+		unknown := command.Hello{ID: "n9-00", Name: "n9", Incarnation: "older", Starts: 1}
+		if err := cmp.Or(e1.logs.SetPeer(unknown.ID, seen), e1.n.Load().Check(unknown)); err != nil {
+			t.Errorf("about an unknown peer, the learner says %v", err)
+		}
 		// A voter also ignores a rejection from a learner of an older release.
 		n1.n.Load().Refused(command.Hello{ID: e1.id.ID, Name: "e1"}, command.ErrWentBack.With("x"))
 		if o := n1.disk.Identity().Outdated; o != nil {
@@ -1504,6 +1509,11 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 				e1.start()
 			} else {
 				e1.lines.Cut(nil)
+			}
+			// Replication may continue on top of the lost writes before the first probe is answered.
+			written := command.ReadOptions{Mode: command.ReadStale, MinRevision: last, FromClient: true}
+			if v, err := e1.read("a", written); err == nil && v != "as saved" {
+				t.Errorf("a read with min_index says %q", v)
 			}
 			if v, err := firstResponse(e1); err != nil || v != "as saved" {
 				t.Errorf("the first consistent read says %q, %v", v, err)

@@ -22,6 +22,7 @@ type leaderLoop struct {
 	reports   *reports
 	verifier  interface{ trustOwnState() }
 	reads     interface{ dropProof() }
+	expirer   interface{ unrecordedTime() time.Duration }
 	raft      interface {
 		LeaderCh() <-chan bool
 		apply(entry []byte) raft.ApplyFuture
@@ -87,8 +88,9 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 	ld.reports.clear() // a late report from an earlier term would make a live member look dead
 	ld.verifier.trustOwnState()
 	entry := command.Append(command.NewEntry(0), &command.Term{})
+	unrecorded := ld.expirer.unrecordedTime()
 	stamp, wall := ld.cluster.stamp()
-	command.SetTime(entry, stamp, wall)
+	command.SetTime(entry, stamp+command.Stamp(unrecorded), wall)
 	command.SetTerm(entry, term)
 	f := ld.raft.apply(entry)
 	ld.group.Lead(term)

@@ -122,7 +122,7 @@ func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (res
 	case !slices.ContainsFunc(lockouts, func(l command.Lockout) bool { return l.Name() == c.Lift }):
 		return result, command.ErrNoTarget.With("there is no lockout named %q", c.Lift)
 	}
-	if err = lo.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + c.Lift, Delete: true}); err == nil {
+	if err = lo.changeSettings(ctx, command.SettingChange{Name: command.LockoutSetting(c.Lift), Delete: true}); err == nil {
 		lo.log.Info("lifted a lockout", "name", c.Lift)
 	}
 	return result, err
@@ -150,7 +150,8 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 	if err != nil {
 		return result, err
 	}
-	l, targets, err := planLockout(r, cluster.HomeSite, withEdges(members, edges), earlier, lo.cfg.Clock.Wall())
+	nodes := withEdges(members, edges)
+	l, targets, err := planLockout(r, cluster.HomeSite, nodes, earlier, lo.cfg.Clock.Wall())
 	if err != nil {
 		return result, err
 	}
@@ -159,6 +160,11 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 	}
 	result.Lockout = l
 	result.Gaps, result.Warnings = lo.lockoutLimits(l, targets, cluster, tlsSetting)
+	for _, m := range nodes {
+		if (m.Name == l.Node || m.ID == l.Node) && m.Site != l.Site {
+			result.Warnings = append(result.Warnings, fmt.Sprintf("%s at site %s is not locked out. If you meant that node, repeat the lockout with its site.", m.Name, m.Site))
+		}
+	}
 	targets = slices.DeleteFunc(targets, func(m command.Member) bool { return m.Role == command.RoleEdge })
 	for _, m := range targets {
 		if err := lo.roster.checkQuorumWithout(ctx, m.ID); err != nil {
@@ -168,7 +174,7 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 			return result, cmp.Or(lo.handover.transferLeadership(ctx, ""), error(command.ErrNotLeader)) // the request is retried on the next leader
 		}
 	}
-	changes := []command.SettingChange{{Name: command.SettingsOfLockouts + l.Name(), Value: bytesutil.MustJSON(l)}}
+	changes := []command.SettingChange{{Name: command.LockoutSetting(l.Name()), Value: bytesutil.MustJSON(l)}}
 	for _, e := range edges {
 		if slices.Contains(l.Removed, e.ID) {
 			changes = append(changes, e.removal())

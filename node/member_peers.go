@@ -216,8 +216,12 @@ func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 // mayReject reports whether this node may reject the given peer because the peer's disk was rolled
 // back. Only a voter may reject a voter. If all voters were restored from the same backup, they
 // define the cluster's state, and a non-voter that remembers more is the outdated one (see
-// fence.checkAhead).
-func (pe *peers) mayReject(id string) bool { return pe.cluster.isVoter() || !pe.cluster.IsVoter(id) }
+// fence.checkAhead). A peer that is not in this node's configuration may be a voter: a new learner
+// has no configuration until its first state transfer is complete.
+func (pe *peers) mayReject(id string) bool {
+	s, known := pe.cluster.server(id)
+	return pe.cluster.isVoter() || known && s.Suffrage != raft.Voter
+}
 
 // Refused implements [Node.Refused].
 func (pe *peers) Refused(by command.Hello, reason error) {

@@ -41,6 +41,7 @@ type Node struct {
 	gate       writeGate
 	tracer     writeTracer
 	sessions   sessions
+	expirer    expirer
 	restorer   restorer
 	tasks      taskLeases
 	journals   journalTracker
@@ -98,6 +99,7 @@ func (n *Node) Start() {
 		n.fence.run,
 		n.sessions.run,
 		n.sessions.runQueues,
+		n.expirer.run,
 	} {
 		n.env.spawn(run)
 	}
@@ -134,6 +136,7 @@ func (n *Node) applied(index, term uint64, e *command.Entry, results []command.R
 	n.writes.pendingWrites.Observe(index, term, e, results)
 	n.sessions.timers.Observe(term, e, results)
 	n.sessions.observeHandovers(results)
+	n.expirer.observe(index)
 	n.restorer.observe(index, e, results)
 }
 

@@ -69,6 +69,8 @@ type StateReader interface {
 	Stamp() (command.Stamp, time.Time)
 	// NextLockDeadline returns the earliest cluster time at which the queue of a lock must advance.
 	NextLockDeadline() (at command.Stamp, ok bool, err error)
+	// Deadlines calls fn for the deadline of each key that has a TTL, earliest first, until fn returns false.
+	Deadlines(fn func(command.Deadline) bool) error
 	// LastCertified returns the time of the last call of Certify.
 	LastCertified() time.Time
 
@@ -230,6 +232,9 @@ type Identity interface {
 	SetPaused(paused bool) error
 	// SetOutdated records that the node may only rejoin the cluster as a new member.
 	SetOutdated(o command.Outdated) error
+	// Diverged returns a revision at which the state is known to differ from the leader's, or 0.
+	Diverged() uint64
+	SetDiverged(revision uint64) error
 	// Promotion returns the pending request to make this node the seed of a new home site, or nil.
 	Promotion() *command.Promotion
 	SetPromotion(p *command.Promotion) error

@@ -24,6 +24,7 @@ const (
 type repairer struct {
 	*env
 	state     StateReader
+	identity  Identity
 	transport LinkMonitor
 	cluster   *clusterView
 	handover  interface {
@@ -50,7 +51,9 @@ func (rp *repairer) run() {
 	for { // the first pass repairs corruption that was found before Start
 		backoff := retry.Backoff{Min: repairRetryDelay, Max: repairMaxRetryDelay}
 		for failed := 0; ; failed++ {
+			rp.recordDivergence()
 			err := rp.repair(rp.ctx, failed >= rangeTries)
+			rp.recordDivergence()
 			if err == nil {
 				break
 			}
@@ -66,6 +69,21 @@ func (rp *repairer) run() {
 		case <-rp.ctx.Done():
 			return
 		}
+	}
+}
+
+// recordDivergence stores whether the state is known to differ from the leader's, so that a node
+// that restarts without a leader does not serve it.
+func (rp *repairer) recordDivergence() {
+	var revision uint64
+	if d := rp.verifier.currentDivergence(); d != nil {
+		revision = d.first.Load()
+	}
+	if revision == rp.identity.Diverged() {
+		return
+	}
+	if err := rp.identity.SetDiverged(revision); err != nil {
+		rp.log.Warn("cannot record whether the replica has diverged", "error", err)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -146,6 +148,53 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 			c.awaitInSync()
 		})
 	}
+}
+
+func TestDivergence_IsRememberedAfterARestart(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		e1 := c.add("e1", "east", command.RoleLearner)
+		e1.stop()
+		repair := e1.injectDivergence()
+		repair.close()
+		e1.start()
+		c.awaitInSync()
+		eventually(t, "e1 has a freshness proof", func() bool { return !e1.state.LastCertified().IsZero() })
+		c.write("k", "right")
+		eventually(t, "the divergence is recorded", func() bool { return e1.disk.Diverged() != 0 })
+		for _, name := range home {
+			c.members[name].stop()
+		}
+		repair.open()
+		e1.stop()
+		e1.clearFaults()
+		e1.start()
+		stale := command.ReadOptions{Mode: command.ReadStale}
+		if v, err := e1.read("k", stale); !errors.Is(err, command.ErrDiverged) {
+			t.Errorf("without a leader: %q, %v", v, err)
+		}
+		// An operator who has lost all other nodes removes the record.
+		e1.stop()
+		if err := os.Remove(filepath.Join(e1.dir, datadir.DivergedFile)); err != nil {
+			t.Fatal(err)
+		}
+		e1.start()
+		if v, err := e1.read("k", stale); err != nil || v != "wrong" {
+			t.Errorf("without the record: %q, %v", v, err)
+		}
+		e1.stop()
+		if err := os.WriteFile(filepath.Join(e1.dir, datadir.DivergedFile), nil, datadir.FileMode); err != nil {
+			t.Fatal(err)
+		}
+		e1.start()
+		for _, name := range home {
+			c.members[name].start()
+		}
+		eventually(t, "the record is removed", func() bool { return e1.disk.Diverged() == 0 })
+		if v, err := e1.read("k", stale); err != nil || v != "right" {
+			t.Errorf("after the repair: %q, %v", v, err)
+		}
+	})
 }
 
 // A leader with a wrong state must not spread it, so members trust the leader only if a majority

@@ -52,7 +52,8 @@ type verifier struct {
 	disk      interface{ transferRescues(r Report) bool }
 
 	// diverged is the known difference from the leader's state, or nil.
-	diverged atomic.Pointer[divergence]
+	diverged    atomic.Pointer[divergence]
+	divergences atomic.Uint64 // see Node.Divergences
 	// voterStarts is 1 plus the number of times that this node has seen a voter start. verifiedAt
 	// is the value of voterStarts when this node's state last matched the leader's. If the two
 	// differ, checkWithLeader must compare the states again.
@@ -65,6 +66,29 @@ type verifier struct {
 // state. One comparison is therefore needed after each start of a voter or of this node. Voters
 // skip it, because they check each other's disks in [Node.Check].
 func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
+	starts := vf.voterStarts.Load()
+	err := vf.compareOnce(ctx, leader)
+	if err == errNotComparable { // this node has caught up, so waiting would not help
+		vf.verifiedAt.Store(starts)
+		return nil
+	}
+	return err
+}
+
+// errNotComparable means that the leader's history does not include this node's revision.
+var errNotComparable = command.ErrBehind.With("it must catch up before its replica can be compared with the leader's")
+
+// VerifyHistory implements [Node.VerifyHistory].
+func (vf *verifier) VerifyHistory(ctx context.Context) error {
+	if leader := vf.cluster.leaderID(); leader != "" {
+		return vf.compareOnce(ctx, leader)
+	}
+	return nil
+}
+
+// compareOnce compares this node's lineage with the leader's, unless that has been done since the
+// last start of a voter.
+func (vf *verifier) compareOnce(ctx context.Context, leader string) error {
 	starts := vf.voterStarts.Load()
 	if vf.verifiedAt.Load() == starts || leader == vf.id {
 		return nil
@@ -84,9 +108,11 @@ func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
 		switch {
 		case err == nil && len(theirs) == len(lineage) && command.Lineage(theirs) != lineage:
 			return command.ErrDiverged.With("at revision %d", revision) // the next probe determines which node is right
-		case err == nil, errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway):
+		case err == nil:
 			vf.verifiedAt.Store(starts)
 			return nil
+		case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway):
+			return errNotComparable
 		}
 		// The leader may still be applying committed entries, or the leader may have changed.
 		if err := pause(ctx); err != nil {
@@ -115,14 +141,14 @@ func (vf *verifier) Diverged() uint64 {
 // compares with the leader's.
 func (vf *verifier) recordReport(id string, r Report, applied uint64) comparison {
 	v := vf.compare(r)
-	from := vf.reports.record(id, r, v, vf.cfg.Clock.Steady(), applied).differs
+	member := vf.reports.record(id, r, v, vf.cfg.Clock.Steady(), applied)
 	if v == equal || vf.disk.transferRescues(r) {
 		vf.shortcuts.seekShortcut(id, r)
 	}
 	if v != differs {
 		return v
 	}
-	same, different, all := vf.compareWithVoters(from)
+	same, different, all := vf.compareWithVoters(member.differs, min(member.differsApplied, r.Applied))
 	if 2*different > all {
 		vf.repairer.requestRepair()
 	}
@@ -153,16 +179,17 @@ func (vf *verifier) compare(r Report) comparison {
 }
 
 // compareWithVoters returns three counts of voters. The first counts the voters whose state is
-// known to match this leader's at the given revision, including the leader itself. The second
-// counts the voters whose state is known to differ at any revision. The third counts all voters.
-func (vf *verifier) compareWithVoters(revision uint64) (same, different, all int) {
+// known to match this leader's at the given revision or applied index, including the leader itself.
+// The second counts the voters whose state is known to differ at any revision. The third counts all
+// voters.
+func (vf *verifier) compareWithVoters(revision, applied uint64) (same, different, all int) {
 	others, self := vf.cluster.voters()
 	same = self
 	for _, id := range others {
 		switch r, _ := vf.reports.get(id); {
 		case r.differs != 0:
 			different++
-		case r.equal >= revision && r.equal != 0:
+		case r.confirms(revision, applied):
 			same++
 		}
 	}
@@ -175,7 +202,7 @@ func (vf *verifier) outvoted() bool {
 	if !vf.cluster.isLeader() {
 		return false
 	}
-	_, different, all := vf.compareWithVoters(0)
+	_, different, all := vf.compareWithVoters(0, 0)
 	return 2*different > all
 }
 
@@ -183,7 +210,7 @@ func (vf *verifier) outvoted() bool {
 func (vf *verifier) applyComparison(r Report, v comparison) {
 	switch v {
 	case equal:
-		vf.diverged.Store(nil)
+		vf.forgetDivergence()
 		return
 	case differs, disputed:
 	default:
@@ -198,13 +225,27 @@ func (vf *verifier) applyComparison(r Report, v comparison) {
 	}
 	d := vf.diverged.Load()
 	if d == nil {
-		d = &divergence{}
-		d.first.Store(max(r.Revision, 1))
-		vf.diverged.Store(d)
+		d = vf.noteDivergence(max(r.Revision, 1))
 		vf.log.Error("this replica has diverged from the leader's; reads fail until it is repaired", "revision", r.Revision)
 	}
 	d.settled.Store(v == differs)
 	vf.repairer.requestRepair()
+}
+
+// noteDivergence stops reads, because the state differs from the leader's at the given revision.
+func (vf *verifier) noteDivergence(revision uint64) *divergence {
+	d := &divergence{}
+	d.first.Store(revision)
+	vf.diverged.Store(d)
+	vf.divergences.Add(1)
+	return d
+}
+
+// forgetDivergence allows reads again, and has the repairer remove its record of the difference.
+func (vf *verifier) forgetDivergence() {
+	if vf.diverged.Swap(nil) != nil {
+		vf.repairer.requestRepair()
+	}
 }
 
 // answerLineage serves methodLineage.
@@ -265,7 +306,7 @@ func (vf *verifier) sameAt(ctx context.Context, leader string, revision uint64) 
 // difference. From now on the other members are compared with this node.
 func (vf *verifier) trustOwnState() {
 	if vf.stateTrusted() {
-		vf.diverged.Store(nil)
+		vf.forgetDivergence()
 	}
 }
 

@@ -84,7 +84,8 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 	return revision, err
 }
 
-// upToDate blocks until this node has applied all acknowledged writes.
+// upToDate blocks until this node has applied all acknowledged writes, and knows the members. A new
+// cluster has a leader shortly before it records its members, and a restore depends on their versions.
 func (rs *restorer) upToDate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, restoreTimeout, command.ErrBehind)
 	defer cancel()
@@ -93,10 +94,12 @@ func (rs *restorer) upToDate(ctx context.Context) error {
 		if err == nil {
 			err = rs.reads.Await(ctx, p)
 		}
-		if ctx.Err() != nil {
+		switch {
+		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		}
-		if !errors.Is(err, command.ErrNoLeader) {
+		case err == nil && rs.state.Level() == 0:
+			_ = pause(ctx) // the next iteration reports a cancellation
+		case !errors.Is(err, command.ErrNoLeader):
 			return err
 		}
 	}

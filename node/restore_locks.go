@@ -214,7 +214,7 @@ func (rs *restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *c
 	change := func(at uint64, verb command.Verb, value []byte) (uint64, error) {
 		res, err := rs.proposeUntilDecided(ctx, &command.Txn{Ops: []command.TxnOp{
 			{Verb: command.VerbCheckIndex, Key: key, Index: at},
-			{Verb: verb, Key: key, Value: value, Flags: was.Flags, Session: was.Session},
+			{Verb: verb, Key: key, Value: value, Flags: was.Flags, Session: was.Session, TTL: was.TTL},
 		}})
 		if err != nil || !res.OK {
 			return 0, err

@@ -99,6 +99,10 @@ func (av *availability) recordWrite(bytes int, lost *lostWrite, err error) {
 type awaitedIndex struct {
 	index uint64
 	since time.Time
+	// outage is the start of the failed probes that came right before this one, if there were any.
+	// afterSilence is set if they failed for long enough to make the node degraded.
+	outage       time.Time
+	afterSilence bool
 }
 
 // recordProbe records the result of a freshness probe.
@@ -109,12 +113,15 @@ func (av *availability) recordProbe(began time.Time, index uint64, leaderSays st
 		av.failingSince = cmp.Or(av.failingSince, began)
 		return
 	}
-	av.failingSince, av.silent = time.Time{}, false
+	for i := range av.awaited { // the leader's index goes down if all voters are rolled back
+		av.awaited[i].index = min(av.awaited[i].index, index)
+	}
 	if len(av.awaited) == maxAwaited {
 		av.awaited[maxAwaited-1].index = index // keep the older time, so that the lag is never understated
 	} else {
-		av.awaited = append(av.awaited, awaitedIndex{index, time.Now()})
+		av.awaited = append(av.awaited, awaitedIndex{index, time.Now(), av.failingSince, av.silent})
 	}
+	av.failingSince, av.silent = time.Time{}, false
 }
 
 // silentFor reports whether freshness probes have been failing for longer than limit. Once it has
@@ -147,6 +154,11 @@ type results struct {
 	failure                  error
 	leaderSays               string
 	caughtUp                 bool
+	// A response from the leader does not end an outage, because reads succeed only once this node
+	// has applied the index in it. Until then, outage is the time since the outage began, and
+	// afterSilence is set if the outage has already made the node degraded.
+	outage       time.Duration
+	afterSilence bool
 }
 
 func (av *availability) resultsAt(applied uint64, now time.Time) results {
@@ -159,6 +171,9 @@ func (av *availability) resultsAt(applied uint64, now time.Time) results {
 	r := results{failing: age(av.failingSince), stalled: age(av.stalledSince), failure: av.failure, leaderSays: av.leaderSays, caughtUp: av.caughtUp}
 	if len(av.awaited) > 0 {
 		r.behind = age(av.awaited[0].since)
+	}
+	for _, w := range av.awaited {
+		r.outage, r.afterSilence = max(r.outage, age(w.outage)), r.afterSilence || w.afterSilence
 	}
 	return r
 }
@@ -187,6 +202,7 @@ const (
 	problemNoCommits
 	problemLink
 	problemBehind
+	problemCatchingUp // the leader responds again after an outage, but reads do not succeed yet
 )
 
 // problem describes why a node is degraded.
@@ -235,8 +251,11 @@ func (av *availability) problem(links linkmap.Map, now time.Time) problem {
 		return problem{kind: problemLink, text: fmt.Sprintf("large writes cannot be committed: the connection from %s to %s broke while it carried a write of %d KiB",
 			av.cfg.Self.Name, av.cluster.nameOf(lost.leader), lost.bytes>>10)}
 	}
-	if r.behind > av.cluster.remoteTimeout(behindLimit*av.cfg.Heartbeat, 2) {
+	switch limit := av.cluster.remoteTimeout(behindLimit*av.cfg.Heartbeat, 2); {
+	case r.behind > limit:
 		return problem{kind: problemBehind, text: fmt.Sprintf("this node's replica is at least %v behind the leader%s", r.behind.Truncate(time.Second), av.whyBehind(links, leader))}
+	case r.afterSilence || r.outage > limit:
+		return problem{kind: problemCatchingUp, text: fmt.Sprintf("this node lost contact with the leader %v ago, and has not caught up since%s", r.outage.Truncate(time.Second), av.whyBehind(links, leader))}
 	}
 	return problem{}
 }

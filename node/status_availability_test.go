@@ -24,3 +24,36 @@ func TestAvailability_OnlyASuccessEndsSilence(t *testing.T) {
 		t.Error("the leader still counts as silent after a success")
 	}
 }
+
+func TestAvailability_OutageLastsUntilTheIndexIsApplied(t *testing.T) {
+	for _, degraded := range []bool{false, true} {
+		var a availability
+		began := time.Now()
+		a.recordProbe(began, 0, "", context.DeadlineExceeded)
+		if degraded {
+			a.silentFor(3*time.Second, began.Add(4*time.Second))
+		}
+		a.recordProbe(began, 7, "", nil)
+		a.recordProbe(began, 9, "", nil)
+		if r := a.resultsAt(6, began.Add(6*time.Second)); r.outage != 6*time.Second || r.afterSilence != degraded {
+			t.Errorf("before the index is applied: outage = %v, afterSilence = %t; want 6s, %t", r.outage, r.afterSilence, degraded)
+		}
+		if r := a.resultsAt(7, began.Add(7*time.Second)); r.outage != 0 || r.afterSilence {
+			t.Errorf("after the index is applied: outage = %v, afterSilence = %t; want no outage", r.outage, r.afterSilence)
+		}
+	}
+}
+
+// The leader's index goes down if all voters are rolled back.
+func TestAvailability_DoesNotWaitForAnIndexThatWasRolledBack(t *testing.T) {
+	var a availability
+	began := time.Now()
+	a.recordProbe(began, 500, "", nil)
+	a.recordProbe(began, 100, "", nil)
+	if r := a.resultsAt(99, began.Add(time.Minute)); r.behind == 0 {
+		t.Error("the node is not behind at index 99")
+	}
+	if r := a.resultsAt(100, began.Add(time.Minute)); r.behind != 0 {
+		t.Errorf("the node is %v behind at the leader's index", r.behind)
+	}
+}

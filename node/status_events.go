@@ -167,6 +167,11 @@ func (ev *eventLog) recordProblem(o observation) {
 		return
 	case p.kind == problemNoLeader && (ev.problem == problemNoQuorum || ev.problem == problemCutOff):
 		return // a usual step of the recovery: the voters respond before a leader does
+	case p.kind == problemCatchingUp && ev.problem != problemCutOff:
+		return // within seconds, the node either recovers or counts as behind
+	case p.kind == problemCatchingUp: // the link is back, however long the replica still needs
+		p.kind = noProblem
+		fallthrough
 	case p.kind == noProblem:
 		if !o.inactive {
 			ev.log.Info(ev.problem.event().ends, "leader", ev.leader.name, "after", o.at.Sub(ev.since).Round(time.Second))

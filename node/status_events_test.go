@@ -158,3 +158,26 @@ func TestEventLog_LogsPausedLearner(t *testing.T) {
 	s.now.members[0].paused = false
 	s.expect(time.Minute, "[INFO] replication to a learner is no longer paused: name=e1 site=east")
 }
+
+func TestEventLog_ReportsWorkingWritesOnlyAfterCatchingUp(t *testing.T) {
+	s := newEventScript(t)
+	s.now.leader = namedLeader{"n2", 2}
+	s.now.problem = problem{kind: problemNoLeader, text: "cause"}
+	s.expect(time.Minute, "[INFO] following a new leader: leader=n2 term=2", "[ERROR] no leader is reachable; writes to this node fail: because=cause")
+	s.now.problem = problem{kind: problemCatchingUp}
+	s.expect(4 * time.Second)
+	s.now.problem = problem{}
+	s.expect(time.Minute, "[INFO] a leader is reachable; writes succeed again: leader=n2 after=1m3s")
+}
+
+func TestEventLog_ReportsARestoredLinkBeforeCatchingUp(t *testing.T) {
+	s := newEventScript(t)
+	s.now.leader = namedLeader{"n2", 2}
+	s.now.problem = problem{kind: problemCutOff, text: "cause"}
+	s.expect(time.Minute, "[INFO] following a new leader: leader=n2 term=2",
+		"[WARN] this node is cut off from the home site; writes to it fail, and its reads may be stale: because=cause")
+	s.now.problem = problem{kind: problemCatchingUp}
+	s.expect(4*time.Second, "[INFO] this node is connected to the home site again: leader=n2 after=59s")
+	s.now.problem = problem{}
+	s.expect(time.Minute)
+}

@@ -48,6 +48,9 @@ type reported struct {
 	// differs field is the first revision reported since then at which the states did not match.
 	// Each is 0 if there is no such revision.
 	equal, differs uint64
+	// equalApplied and differsApplied are the member's applied index in the reports that set equal
+	// and differs.
+	equalApplied, differsApplied uint64
 	// leader is the leader's applied index when the report arrived, so that lag is computed from
 	// two positions at the same point in time.
 	leader uint64
@@ -66,13 +69,13 @@ func (rs *reports) record(id string, rep Report, v comparison, at time.Duration,
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	old, known := rs.byID[id]
-	now := reported{Report: rep, at: at, leader: leader, equal: old.equal, differs: old.differs, trails: rep.LastIndex < old.leader}
+	now := reported{Report: rep, at: at, leader: leader, equal: old.equal, equalApplied: old.equalApplied, differs: old.differs, differsApplied: old.differsApplied, trails: rep.LastIndex < old.leader}
 	switch v {
 	case equal:
-		now.equal, now.differs = rep.Revision, 0
+		now.equal, now.equalApplied, now.differs = rep.Revision, rep.Applied, 0
 	case differs:
 		if now.differs == 0 {
-			now.differs = max(rep.Revision, 1)
+			now.differs, now.differsApplied = max(rep.Revision, 1), rep.Applied
 		}
 	}
 	if dt := (at - old.at).Seconds(); known && dt > 0 && rep.Applied >= old.Applied {
@@ -103,6 +106,13 @@ func (rs *reports) all() map[string]reported {
 }
 
 func (rs *reports) prune(gone func(id string) bool) { pruneMap(&rs.mu, rs.byID, gone) }
+
+// confirms reports whether this voter has matched the leader's state at the point where another
+// member differs: at the member's revision, or after all entries that the member had applied then. The
+// second case is needed if the member has revisions that the cluster may never reach.
+func (r *reported) confirms(revision, applied uint64) bool {
+	return r.equal != 0 && (r.equal >= revision || r.equalApplied >= applied)
+}
 
 // reportGrace is how long a member may go without reporting before it counts as silent. Members
 // report twice a second.

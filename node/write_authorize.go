@@ -84,7 +84,7 @@ func (r *siteRules) origin(a *command.Author, c command.Command, node, site stri
 	if a != nil {
 		with = *a
 	}
-	with.Node, with.Site = node, site
+	with.Node, with.Site, with.Expired = node, site, false
 	// Earlier releases drop these fields from the author of a Transfer command, so their state
 	// would diverge. Those releases cannot be members if credentials are required or a site policy
 	// exists.

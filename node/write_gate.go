@@ -120,8 +120,8 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	if wg.verifier.Diverged() != 0 {
 		return command.ErrNotLeader.With("%v", wg.guard.stateError())
 	}
-	if w.Level > 0 && w.Level > wg.state.Level() {
-		return command.ErrCommandLevel.With("this write requires protocol version %d, but a member supports only version %d", w.Level, wg.state.Level())
+	if err := checkLevel(wg.state, w.Level); err != nil {
+		return err
 	}
 	if err := wg.disk.checkWrite(w); err != nil {
 		return err
@@ -131,6 +131,21 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	}
 	if size := wg.state.DataBytes(); size >= wg.cfg.MaxData && !wg.hasResultOf(w.Once) {
 		return command.ErrDataFull.With("%d of %d bytes", size, wg.cfg.MaxData)
+	}
+	return nil
+}
+
+// checkLevel returns command.ErrCommandLevel unless all members support a write's level, which may be 0.
+// While the members are unknown, it returns command.ErrNotLeader, so that the write is tried again.
+func checkLevel(state StateReader, level uint32) error {
+	if level == 0 {
+		return nil
+	}
+	switch supported := state.Level(); {
+	case supported == 0:
+		return command.ErrNotLeader.With("the new cluster has not recorded its members yet")
+	case supported < level:
+		return command.ErrCommandLevel.With("this write requires protocol version %d, but a member supports only version %d", level, supported)
 	}
 	return nil
 }

@@ -120,7 +120,7 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 		return command.Result{}, errNoRoomForResults
 	}
 	// A deleted key is stored three times: in the log, in history and in a tombstone.
-	need := 3 * uint64(len(w.Encoded))
+	need := 3*uint64(len(w.Encoded)) + w.Space
 	if treeKeys > 0 {
 		trees, err := wg.state.SpaceToDelete(deletedPrefixes(w.Trees))
 		if err != nil {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -158,6 +159,8 @@ func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 	}
 	switch {
 	case errors.Is(err, command.ErrOutcomeUnknown):
+	case errors.Is(err, command.ErrInvalidCommand): // an older leader cannot decode a newer write
+		err = cmp.Or(checkLevel(pr.state, w.Level), err)
 	case errors.Is(err, command.ErrPeer):
 		err = command.ErrOutcomeUnknown.With("%v", err)
 	case errors.Is(err, context.Canceled) && ctx.Err() == nil:

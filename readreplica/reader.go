@@ -32,6 +32,10 @@ type Source interface {
 	// Diverged returns the first revision at which the local state is known to differ from the
 	// leader's, or 0. View fails while the state is diverged.
 	Diverged() uint64
+	// Divergences returns how often the local state has been found to differ from the leader's.
+	Divergences() uint64
+	// VerifyHistory returns an error if the local revisions may not be the cluster's.
+	VerifyHistory(ctx context.Context) error
 	// Paused reports whether replication to this node is paused.
 	Paused() bool
 }
@@ -125,11 +129,12 @@ func (r *Reader) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 		if err != nil {
 			return r.info(asOf, known), err
 		}
+		history := r.node.Divergences() // before the view is opened, so that old data never gets a new number
 		revision, oldest, err := r.evaluateAwaitingRepair(ctx, fn)
-		if err != nil {
-			return r.info(asOf, known), err
-		}
 		info := r.info(asOf, known)
+		if info.History = history; err != nil {
+			return info, err
+		}
 		info.Revision, info.Oldest = revision, oldest
 		if o.Mode == command.ReadConsistent {
 			info.Staleness = 0
@@ -239,7 +244,18 @@ func (r *Reader) awaitRevision(ctx context.Context, o command.ReadOptions) error
 		}
 		return err
 	}
-	return nil
+	if !o.FromClient || r.node.Paused() {
+		return nil
+	}
+	// Reaching the client's revision proves nothing if the voters have lost this node's history. The
+	// check gets its own time, because the client may have asked not to wait.
+	check, cancel := r.deadlines.WithTimeoutCause(ctx, r.cfg.BoundedWait+2*r.node.RoundTrip(), nil)
+	defer cancel()
+	err := r.node.VerifyHistory(check)
+	if err != nil && ctx.Err() == nil && check.Err() != nil {
+		return command.ErrBehind.With("the leader did not confirm this node's history")
+	}
+	return err
 }
 
 // evaluateAwaitingRepair is like evaluate, but retries for up to Config.BoundedWait if it finds a
@@ -275,6 +291,7 @@ func (r *Reader) evaluate(fn func(command.View) error) (revision, oldest uint64,
 func (r *Reader) info(asOf node.Instant, known bool) command.ReadInfo {
 	self := r.node.Self()
 	info := command.ReadInfo{Node: self.Name, Site: self.Site, Revision: r.state.Revision(), Oldest: r.state.OldestRevision(), StalenessKnown: known, KnownLeader: r.node.KnowsLeader()}
+	info.History = r.node.Divergences()
 	contact, heard := r.node.LastContact()
 	if known {
 		info.Staleness = age(asOf, r.clock)

@@ -69,6 +69,10 @@ type Replica struct {
 	failed      atomic.Uint64 // consecutive failed probes
 	lastSuccess atomic.Int64  // on the monotonic clock; 0 if no probe has succeeded
 	waiting     atomic.Int64  // probe responses whose index is not applied yet
+	// Only the goroutine that probes uses the next three fields.
+	awaited uint64             // the index in the latest probe response
+	waits   context.Context    // the context of all waits for the index of a probe response
+	abandon context.CancelFunc // cancels waits
 	// returning is set when the first probe succeeds after a loss of contact with the leader. It is
 	// cleared once this node has applied that probe's index.
 	returning atomic.Bool
@@ -91,6 +95,7 @@ type Replica struct {
 func New(cfg Config, n Node) *Replica {
 	r := &Replica{Reader: NewReader(cfg, n, n.State()), node: n, state: n.State(), began: n.Clock().Steady(), resumed: make(chan struct{}, 1)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
+	r.waits, r.abandon = context.WithCancel(r.ctx)
 	return r
 }
 
@@ -174,23 +179,30 @@ func (r *Replica) probeOnce() {
 	began := r.clock.Steady()
 	before := time.Duration(r.lastSuccess.Swap(int64(began)))
 	away := !known || before == 0 || began-before > r.contactLimit()
-	if r.waiting.Load() >= maxWaiting {
+	// The leader's index goes down if all voters are rolled back. This response then replaces the
+	// earlier ones, whose indexes this node may never reach.
+	rewound := p.Index < r.awaited
+	if r.awaited = p.Index; rewound {
+		r.abandon()
+		r.waits, r.abandon = context.WithCancel(r.ctx)
+	} else if r.waiting.Load() >= maxWaiting {
 		// Drop this response, because enough responses are already waiting for their index. The
 		// probe was still useful for reporting this replica's status.
 		return
 	}
-	first := away && r.returning.CompareAndSwap(false, true)
+	first := away && r.returning.CompareAndSwap(false, true) || rewound && r.returning.Load()
+	ctx := r.waits
 	had, _ := r.state.Applied()
 	r.waiting.Add(1)
 	r.loops.Go(func() {
 		defer r.waiting.Add(-1)
-		if r.node.Await(r.ctx, p) == nil && r.node.Diverged() == 0 {
+		if r.node.Await(ctx, p) == nil && r.node.Diverged() == 0 {
 			r.Prove(p.AsOf)
 			if first || !r.returning.Load() {
 				r.recordCatchUp(first && p.Index > had, command.CatchUp{Kind: command.CatchUpLog, Records: p.Index - min(had, p.Index), Seconds: (r.clock.Steady() - began).Seconds()})
 			}
 		}
-		if first {
+		if first && ctx.Err() == nil {
 			r.returning.Store(false)
 		}
 	})

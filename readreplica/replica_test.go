@@ -15,14 +15,18 @@ import (
 
 // fakeNode implements Node for tests in virtual time.
 type fakeNode struct {
-	Node      // nil, so that an unexpected call panics
-	learner   bool
-	reachable atomic.Bool // whether the leader responds
-	asks      atomic.Int64
-	diverged  atomic.Uint64
-	paused    atomic.Bool
-	clock     fakeClock
-	state     fakeState
+	Node         // nil, so that an unexpected call panics
+	learner      bool
+	reachable    atomic.Bool // whether the leader responds
+	asks         atomic.Int64
+	diverged     atomic.Uint64
+	paused       atomic.Bool
+	unverifiable atomic.Bool
+	divergences  atomic.Uint64
+	// lost, if not zero, is the leader's index, which this node never reaches.
+	lost  atomic.Uint64
+	clock fakeClock
+	state fakeState
 
 	mu       sync.Mutex
 	caughtUp command.CatchUp // guarded by mu
@@ -139,17 +143,20 @@ func (n *fakeNode) ask() (node.ReadIndex, error) {
 	if !n.reachable.Load() {
 		return node.ReadIndex{}, command.ErrNoLeader
 	}
-	return node.ReadIndex{Index: 100, AsOf: node.Now(&n.clock)}, nil
+	return node.ReadIndex{Index: max(100, n.lost.Load()), AsOf: node.Now(&n.clock)}, nil
 }
 
 func (n *fakeNode) ReadIndex(context.Context, bool) (node.ReadIndex, error) { return n.ask() }
 func (n *fakeNode) Probe(context.Context, time.Duration, bool) (node.ReadIndex, error) {
 	return n.ask()
 }
-func (n *fakeNode) Await(ctx context.Context, _ node.ReadIndex) error {
+func (n *fakeNode) Await(ctx context.Context, p node.ReadIndex) error {
 	n.mu.Lock()
 	applied := n.applied
 	n.mu.Unlock()
+	if p.Index > 100 {
+		applied = nil
+	}
 	select {
 	case <-applied:
 		return nil
@@ -161,6 +168,7 @@ func (n *fakeNode) View() (command.View, error) {
 	return fakeView{revision: n.state.Revision(), oldest: n.state.OldestRevision()}, nil
 }
 func (n *fakeNode) Diverged() uint64                   { return n.diverged.Load() }
+func (n *fakeNode) Divergences() uint64                { return n.divergences.Load() }
 func (n *fakeNode) State() node.State                  { return &n.state }
 func (n *fakeNode) Clock() node.Clock                  { return &n.clock }
 func (n *fakeNode) Self() command.Member               { return command.Member{Name: "e1", Site: "east"} }
@@ -180,6 +188,14 @@ func (n *fakeNode) CaughtUp(c command.CatchUp) {
 func (n *fakeNode) RoundTrip() time.Duration   { return 0 }
 func (n *fakeNode) Failure() error             { return nil }
 func (n *fakeNode) Status() command.NodeStatus { return command.NodeStatus{State: "Learner"} }
+
+// VerifyHistory blocks while unverifiable is set, as if the leader did not respond.
+func (n *fakeNode) VerifyHistory(ctx context.Context) error {
+	if n.unverifiable.Load() {
+		<-ctx.Done()
+	}
+	return ctx.Err()
+}
 
 func nothing(command.View) error { return nil }
 
@@ -503,6 +519,64 @@ func TestReplicaStatus_FollowsProbeResults(t *testing.T) {
 }
 
 // A replica whose contents differ from the leader's serves no reads in any mode.
+// The leader's index goes down if all voters are rolled back.
+func TestReplicaStatus_DoesNotWaitForAnIndexThatWasRolledBack(t *testing.T) {
+	for _, lagged := range []time.Duration{2 * time.Second, time.Minute} {
+		started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
+			n.reachable.Store(false)
+			time.Sleep(time.Minute)
+			n.lost.Store(500)
+			n.reachable.Store(true)
+			time.Sleep(lagged)
+			n.fallBehind()
+			n.lost.Store(0)
+			expect := func(want string) {
+				t.Helper()
+				synctest.Wait()
+				if got := r.ReplicaStatus().Status; got != want {
+					t.Errorf("after a lag of %v: the status is %s, want %s", lagged, got, want)
+				}
+			}
+			time.Sleep(DefaultProbeInterval)
+			expect("catching-up")
+			n.catchUp()
+			expect("level")
+		})
+	}
+}
+
+func TestRead_WithMinIndexNeedsAVerifiedHistory(t *testing.T) {
+	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
+		n.state.revision.Store(20)
+		n.unverifiable.Store(true)
+		o := command.ReadOptions{Mode: command.ReadStale, MinRevision: 10}
+		if _, err := r.Read(t.Context(), o, nothing); err != nil {
+			t.Errorf("a revision that this node gave out: %v", err)
+		}
+		o.FromClient = true
+		if _, err := r.Read(t.Context(), o, nothing); !errors.Is(err, command.ErrBehind) {
+			t.Errorf("a client's revision: %v", err)
+		}
+		n.unverifiable.Store(false)
+		if _, err := r.Read(t.Context(), o, nothing); err != nil {
+			t.Errorf("after the verification: %v", err)
+		}
+	})
+}
+
+func TestRead_ReportsThatTheHistoryWasReplaced(t *testing.T) {
+	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
+		n.divergences.Store(2)
+		if info, err := r.Read(t.Context(), stale, nothing); err != nil || info.History != 2 {
+			t.Errorf("%+v, %v", info, err)
+		}
+		future := command.ReadOptions{Mode: command.ReadStale, MinRevision: 9, MayCome: true}
+		if info, err := r.Read(t.Context(), future, nothing); !errors.Is(err, command.ErrRevisionNotReached) || info.History != 2 {
+			t.Errorf("after waiting in vain: %+v, %v", info, err)
+		}
+	})
+}
+
 func TestRead_FailsOnDivergedReplica(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		n.diverged.Store(7)

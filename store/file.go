@@ -574,7 +574,9 @@ func putMeta(tx *bbolt.Tx, m schema.Meta, members []schema.Member, setMembers bo
 	if err != nil {
 		return err
 	}
-	if l.Floor > 0 || m.Authored {
+	if m.Level >= command.LevelExpiry {
+		m.Format = schema.ExpiryFormat
+	} else if l.Floor > 0 || m.Authored {
 		m.Format = schema.ExtendedFormat
 	}
 	if setMembers {

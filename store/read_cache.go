@@ -101,8 +101,16 @@ func (v *View) recordScanner() *recordScanner {
 }
 
 // read returns the record that l refers to. The key need be valid only during the call. The cache
-// applies only if l is the key's newest change.
+// and the key's deadline apply only if l is the key's newest change.
 func (s *recordScanner) read(key string, l located, newest bool) (command.Record, error) {
+	rec, err := s.stored(key, l, newest)
+	if err == nil && newest {
+		err = s.v.addExpiry(&rec)
+	}
+	return rec, err
+}
+
+func (s *recordScanner) stored(key string, l located, newest bool) (command.Record, error) {
 	if l.change != nil {
 		return l.change.Rec, nil
 	}

@@ -24,6 +24,9 @@ func (v *View) GetAt(key string, rev uint64) (command.Record, error) {
 	if err != nil {
 		return command.Record{}, err
 	}
+	if ok && l.at.Rev <= rev {
+		return v.Get(key)
+	}
 	if ok {
 		l, ok, err = v.lookback(rev).find(key, l)
 	}

@@ -87,6 +87,15 @@ func (v *View) Stamp() (command.Stamp, time.Time) {
 // Get returns the record of key. It returns command.ErrKeyNotFound if the key does not exist, and
 // command.ErrDamaged if its data is corrupt.
 func (v *View) Get(key string) (command.Record, error) {
+	rec, err := v.get(key)
+	if err == nil {
+		err = v.addExpiry(&rec)
+	}
+	return rec, err
+}
+
+// get is like Get, but does not set the record's Expires field.
+func (v *View) get(key string) (command.Record, error) {
 	buffered := v.buffered(key)
 	var cache *readCache
 	if buffered == nil && v.limit == 0 && v.file != nil { // the result depends on the file alone
@@ -129,14 +138,18 @@ func (v *View) ScanKeys(prefix, after string, fn func(key string, modifyRevision
 // TreeSize returns the number of keys under prefix, and the total size of these keys and their
 // values.
 func (v *View) TreeSize(prefix string) (keys, bytes uint64, err error) {
+	return v.treeSize(&v.version.meta, prefix)
+}
+
+// treeSize implements View.TreeSize for the state with the metadata m.
+func (o *overlay) treeSize(m *schema.Meta, prefix string) (keys, bytes uint64, err error) {
 	if prefix == "" {
-		m := &v.version.meta
 		return m.Keys - m.SystemKeys, m.DataBytes - m.SystemBytes, nil
 	}
-	if keys, bytes, ok := v.sizeUnder(prefix); ok {
+	if keys, bytes, ok := o.sizeUnder(prefix); ok {
 		return keys, bytes, nil
 	}
-	err = v.scan(prefix, "", false, func(key string, l located) (bool, error) {
+	err = o.scan(prefix, "", false, func(key string, l located) (bool, error) {
 		keys++
 		bytes += uint64(len(key)) + l.valueSize()
 		return true, nil

@@ -35,6 +35,8 @@ func (s *State) wakeWatches(changes []*schema.Change) {
 				}
 			case strings.HasPrefix(key, SpaceDeadlines):
 				w.Target(command.Target{Kind: command.TargetLockDeadlines})
+			case strings.HasPrefix(key, spaceExpiryQueue):
+				w.Target(command.Target{Kind: command.TargetExpiry})
 			case strings.HasPrefix(key, SpaceSettings):
 				w.Target(command.Target{Kind: command.TargetSettings})
 			case strings.HasPrefix(key, SpaceStage):

@@ -172,6 +172,8 @@ type restorer struct {
 	page     []byte
 	enc      []byte
 	keys     keySorter
+	expiring keySorter       // the keys that have a TTL
+	last     schema.Position // of the last record
 	sessions map[string]bool
 	holds    []string
 }
@@ -183,7 +185,7 @@ func (s *State) newRestorer(c *command.Restore, name string, openView func() (*o
 	return &restorer{
 		state: s, dir: subdir, path: filepath.Join(subdir, name), checksum: c.SHA256,
 		staged: stagedReader{openView: openView, id: c.ID, pieces: c.Pieces, sum: sha256.New()},
-		meta:   schema.Meta{Format: schema.Format}, keys: keySorter{dir: subdir}, sessions: map[string]bool{},
+		meta:   schema.Meta{Format: schema.Format}, keys: keySorter{dir: subdir}, expiring: keySorter{dir: subdir}, sessions: map[string]bool{},
 	}
 }
 
@@ -212,12 +214,16 @@ func (r *restorer) buildFrom(read func() error) (err error) {
 	}
 	defer func() {
 		r.keys.close()
-		r.keys, r.sessions = keySorter{}, nil // free the memory, as the file may not be used for a while
+		r.expiring.close()
+		r.keys, r.expiring, r.sessions = keySorter{}, keySorter{}, nil // free the memory, as the file may not be used for a while
 		if r.out != nil && err != nil {
 			r.out.discard()
 		}
 	}()
 	if err := read(); err != nil {
+		return err
+	}
+	if err := r.expiring.each(r.queueExpiring); err != nil {
 		return err
 	}
 	if err := r.emit(r.out.history); err != nil {
@@ -285,7 +291,7 @@ func (r *restorer) deriveMeta(now *schema.Meta) {
 	// Blocking queries on any prefix must see that it may have changed.
 	m.LastDelete, m.Oldest, m.Buried = rev, rev, rev
 	m.Keys, m.DataBytes, m.SystemKeys, m.SystemBytes, m.OnceBytes = held.Keys, held.DataBytes, held.SystemKeys, held.SystemBytes, held.OnceBytes
-	m.Changes, m.ChangeBytes = held.Changes, held.ChangeBytes
+	m.Changes, m.ChangeBytes, m.Level = held.Changes, held.ChangeBytes, max(m.Level, held.Level)
 	m.Restored = schema.Restored{ID: r.staged.id, Revision: rev, Follows: now.Revision}
 	m.RollHash(rev)
 	// The file has no obsolete records.
@@ -305,6 +311,13 @@ func (r *restorer) record(at schema.Position, rec *command.Record) error {
 			rec.Session = "" // without its session, the lock could never be released
 		}
 	}
+	if rec.TTL != 0 {
+		if err := r.expiring.add(rec.Key, schema.Pointer{Deleted: true}); err != nil {
+			return err
+		}
+		r.meta.Level = command.LevelExpiry
+	}
+	r.last = at
 	c := schema.Change{At: at, Table: schema.TableKV, Rec: *rec}
 	r.enc = c.Encode(r.enc[:0], schema.Header{}, nil)
 	c.Seal(command.Lineage{})
@@ -312,6 +325,14 @@ func (r *restorer) record(at schema.Position, rec *command.Record) error {
 		return err
 	}
 	return r.put(&c)
+}
+
+// queueExpiring adds the record with which the leader starts a key's TTL. Its argument is an entry of
+// r.expiring. There may be too many of these records for the restore's own revision, which is built
+// in memory, so they extend the last revision of the snapshot file.
+func (r *restorer) queueExpiring(entry []byte) error {
+	d := command.Deadline{Key: string((&keyRun{pointer: entry}).key())}
+	return r.record(schema.Position{Rev: r.last.Rev, K: r.last.K + 1}, &command.Record{Key: queuedName(d), CreateRevision: r.last.Rev})
 }
 
 // put adds a change to the file and to the counters.

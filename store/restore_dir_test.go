@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -117,7 +116,7 @@ func TestRestoreDir_LeavesNothingAfterAFailure(t *testing.T) {
 		if _, err := RestoreDir(c.ctx, RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, c.source); !errors.Is(err, want) {
 			t.Errorf("%v, want %v", err, want)
 		}
-		if left, _ := filepath.Glob(dir + "/*"); !slices.Equal(left, []string{filepath.Join(dir, datadir.LockFile)}) {
+		if left, _ := filepath.Glob(dir + "/*"); len(left) > 0 {
 			t.Errorf("%v left %q", want, left)
 		}
 	}

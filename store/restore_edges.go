@@ -29,7 +29,7 @@ func decodeEdge(name, value string) (r command.EdgeRecord, ok bool) {
 func isLockedOutEdge(present map[string]string, name, value string) bool {
 	edge, ok := decodeEdge(name, value)
 	return ok && slices.ContainsFunc([]command.Lockout{{Site: edge.Site}, {Site: edge.Site, Node: edge.Name}}, func(l command.Lockout) bool {
-		return present[command.SettingsOfLockouts+l.Name()] != ""
+		return present[command.LockoutSetting(l.Name())] != ""
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/klauspost/compress/gzip"
@@ -313,8 +314,8 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 	if a.to.times != nil {
 		a.to.times(head.WriteTimes)
 	}
-	if a.info.Format != snapshotFormat {
-		return command.ErrArchive.With("its format is %d, this build knows %d", a.info.Format, snapshotFormat)
+	if a.info.Format != snapshotFormat && a.info.Format != snapshotExpiryFormat {
+		return command.ErrArchive.With("it has format %d, but this version reads formats up to %d", a.info.Format, snapshotExpiryFormat)
 	}
 	if a.info.Revision > math.MaxUint64/2 {
 		return command.ErrArchive.With("revision %d leaves none to go on with", a.info.Revision)
@@ -346,7 +347,7 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 		case itemEnd:
 			n, used := binary.Uvarint(body)
 			if used != len(body) || n != found.records() || found.Keys != a.info.Keys || found.Bytes != a.info.Bytes ||
-				found.Sessions != a.info.Sessions || found.Settings != a.info.Settings {
+				found.Sessions != a.info.Sessions || found.Settings != a.info.Settings || found.Format > a.info.Format {
 				return command.ErrArchive.With("it does not hold as much as it says")
 			}
 			if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {
@@ -394,6 +395,11 @@ func decodeSnapshotRecord(body []byte) (at schema.Position, rec command.Record, 
 	rec.ModifyRevision = at.Rev
 	rec.CreateRevision, rec.Flags, rec.LockIndex = f.Uvarint(), f.Uvarint(), f.Uvarint()
 	rec.Session, rec.Key, rec.Value = string(f.Bytes()), string(f.Bytes()), f.Bytes()
+	if len(f.Left) > 0 {
+		if rec.TTL = time.Duration(f.Uvarint()); rec.TTL == 0 {
+			f.Fail("a TTL")
+		}
+	}
 	if f.Failed() || len(f.Left) > 0 || k > math.MaxUint32/2 {
 		return at, rec, command.ErrArchive.With("fields of revision %d.%d", at.Rev, at.K)
 	}
@@ -403,7 +409,7 @@ func decodeSnapshotRecord(body []byte) (at schema.Position, rec command.Record, 
 // checkSnapshotRecord returns command.ErrArchive if no state could hold the record at that position.
 func checkSnapshotRecord(at schema.Position, rec *command.Record) error {
 	switch {
-	case rec.CreateRevision == 0 || rec.CreateRevision > at.Rev:
+	case rec.CreateRevision == 0 || rec.CreateRevision > at.Rev, rec.TTL != 0 && (isSystem(rec.Key) || command.CheckTTL(rec.TTL) != nil):
 		return command.ErrArchive.With("fields of revision %d.%d", at.Rev, at.K)
 	case rec.Key == "" || len(rec.Key) > command.MaxKey || !inSnapshot(rec.Key) || isSystem(rec.Key) && rec.Session != "":
 		return command.ErrArchive.With("key %q cannot be stored", rec.Key)

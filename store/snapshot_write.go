@@ -39,7 +39,7 @@ import (
 //
 // The first item is a snapshotHeader in JSON. It is followed by one record for each key:
 //
-//	revision | k | created | flags | lock index | session | key | value
+//	revision | k | created | flags | lock index | session | key | value | [ TTL ]
 //
 // Numbers are uvarints, and strings are a uvarint length followed by the bytes. The last item holds
 // the number of records. Records are ordered by the change that last wrote them, so a restore can
@@ -47,6 +47,8 @@ import (
 const (
 	snapshotMagic  = "HFSTATE\n"
 	snapshotFormat = 1
+	// snapshotExpiryFormat is the format of a file in which any record has a TTL.
+	snapshotExpiryFormat = 2
 
 	snapshotMetaFile  = "meta.json"
 	snapshotStateFile = "state.bin"
@@ -78,6 +80,9 @@ type SnapshotInfo struct {
 
 // count adds rec to the totals.
 func (i *SnapshotInfo) count(rec *command.Record) {
+	if rec.TTL != 0 {
+		i.Format = snapshotExpiryFormat
+	}
 	switch {
 	case strings.HasPrefix(rec.Key, SpaceSessions):
 		i.Sessions++
@@ -310,6 +315,9 @@ func (a *snapshotWriter) record(at schema.Position, rec *command.Record) []byte 
 	a.item = bytesutil.AppendText(a.item, rec.Session)
 	a.item = bytesutil.AppendText(a.item, rec.Key)
 	a.item = bytesutil.AppendText(a.item, rec.Value)
+	if rec.TTL != 0 {
+		a.item = binary.AppendUvarint(a.item, uint64(rec.TTL))
+	}
 	return a.item
 }
 
@@ -324,6 +332,9 @@ func itemSize(at schema.Position, rec *command.Record) (size int) {
 	}
 	for _, n := range [...]int{len(rec.Session), len(rec.Key), len(rec.Value)} {
 		size += uvarintSize(uint64(n)) + n
+	}
+	if rec.TTL != 0 {
+		size += uvarintSize(uint64(rec.TTL))
 	}
 	return size
 }

@@ -130,6 +130,7 @@ type State struct {
 	watches          watch.Table
 	settingsChanges  atomic.Uint64 // see SettingsChanged
 	mirrors          mirrorCache
+	quotas           quotaTable // guarded by mu
 
 	transfers transfers
 	holds     holdBudget
@@ -394,7 +395,7 @@ func (s *State) Get(key string) (command.Record, error) {
 	if !ok {
 		c, ok = ver.immutable.get(key)
 	}
-	if ok {
+	if ok && c.Rec.TTL == 0 {
 		if c.Deleted {
 			return command.Record{}, command.ErrKeyNotFound
 		}
@@ -534,6 +535,7 @@ func (s *State) publish(b *Batch) error {
 		n.active.since = time.Now()
 	}
 	s.current.Store(n)
+	s.quotas = b.quotas.at(&n.meta)
 	if b.settings {
 		s.settingsChanges.Add(1)
 	}

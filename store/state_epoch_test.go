@@ -132,15 +132,20 @@ func TestBeginEpoch_SkipsRevisionsOfLostEpoch(t *testing.T) {
 func TestBeginEpoch_FailedFlushLeavesMarkerWithinLog(t *testing.T) {
 	s, _ := promotable(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // nothing is flushed
+	cancel()
 	applied, term := s.Applied()
 	e := command.EpochStart{Fork: command.Fork{Epoch: 2, Site: "east", Index: applied, Term: term}, Term: term + 1, Voter: "e1"}
-	if err := s.BeginEpoch(ctx, e); !errors.Is(err, context.Canceled) {
-		t.Fatalf("it is %v", err)
+	s.flushing.Lock()
+	err := s.BeginEpoch(ctx, e)
+	s.flushing.Unlock()
+	if !errors.Is(err, context.Canceled) {
+		t.Fatalf("got %v, want a cancellation", err)
 	}
+	// The flush continues in the background, and may or may not finish before the crash.
 	crashed := openTestState(t, StateConfig{Dir: copyOfFiles(t, s)})
-	if marker, _ := crashed.Marker(); marker > applied {
-		t.Errorf("entry %d counts as seen, the log ends with %d and the file is empty", marker, applied)
+	inFile, _ := crashed.Applied()
+	if marker, _ := crashed.Marker(); marker > max(applied, inFile) {
+		t.Errorf("the marker is at entry %d, but the log ends at entry %d and the state file at entry %d", marker, applied, inFile)
 	}
 	beginEpoch(t, s)
 }

@@ -42,6 +42,7 @@ type asideChange struct {
 	Key      string    `json:"key"`
 	Flags    uint64    `json:"flags"`
 	Value    []byte    `json:"value"`
+	TTL      string    `json:"ttl,omitempty"`
 }
 
 // asidePage is the number of changes that are read under one view.
@@ -138,7 +139,7 @@ type asideWriter struct {
 }
 
 func (w *asideWriter) write(c *command.Change) error {
-	line := asideChange{Revision: c.At.Revision, At: c.Wall.UTC(), Op: "put", Key: c.Record.Key, Flags: c.Record.Flags, Value: c.Record.Value}
+	line := asideChange{Revision: c.At.Revision, At: c.Wall.UTC(), Op: "put", Key: c.Record.Key, Flags: c.Record.Flags, Value: c.Record.Value, TTL: command.FormatTTL(c.Record.TTL)}
 	if c.Deleted {
 		line.Op, line.Value = "delete", nil
 	}

@@ -161,12 +161,15 @@ func (s *State) Level() uint32 {
 }
 
 // LevelUsed returns the command level that the state's contents require. That is the level of the
-// first release unless the cluster has used lock queues, or the state has changes with an author or
-// a setting for which levelOfSetting returns a higher level.
+// first release unless Batch.UseLevel has recorded a higher one, the cluster has used lock queues, or
+// the state has changes with an author or a setting for which levelOfSetting returns a higher level.
 func (s *State) LevelUsed() (uint32, error) {
 	// This fails to compile when command.Level is raised. Add the new level to levelOfSetting, or a
 	// member could be downgraded to a version that cannot read the state.
-	const _ = uint(command.LevelQueues - command.Level)
+	const _ = uint(command.LevelExpiry - command.Level)
+	if level := s.current.Load().meta.Level; level > 0 {
+		return level, nil
+	}
 	v, err := s.view()
 	if err != nil {
 		return 0, err
@@ -197,8 +200,12 @@ func levelOfSetting(s command.Setting) uint32 {
 			return command.LevelEdges
 		}
 		return command.LevelSites
+	case strings.HasPrefix(s.Name, command.SettingsOfQuotas):
+		return command.LevelQuotas
 	case strings.HasPrefix(s.Name, command.SettingsOfMoves):
 		return command.LevelMirrors
+	case strings.HasPrefix(s.Name, command.SettingsOfLogins):
+		return command.LevelLogins
 	case strings.HasPrefix(s.Name, command.SettingsOfTokens):
 		return command.LevelTokens
 	case s.Name == command.SettingBackup && len(s.Value) > 0, s.Name == command.SettingTLS && string(s.Value) == command.TLSRequired:

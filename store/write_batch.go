@@ -33,6 +33,7 @@ type Batch struct {
 	sessions bool // the pending revision changes a session
 	settings bool // the batch changes a setting
 	unmarked bool // Publish leaves the commit marker as it is
+	quotas   batchQuotas
 	author   []byte
 	done     bool
 	err      error
@@ -66,6 +67,7 @@ func (s *State) Begin() *Batch {
 		s: s, base: ver, meta: ver.meta, members: ver.members,
 		own: len(ver.active.history), closed: len(ver.active.history),
 	}
+	b.quotas.quotaTable = s.currentQuotas()
 	b.overlay = overlay{
 		top: ver.active.fork(), under: ver.immutable, oldest: ver.meta.Oldest, floor: ver.file.floor(ver.meta.Oldest),
 		open: s.beginTx,
@@ -222,7 +224,7 @@ func (b *Batch) GetToReplace(key string, value []byte, flags uint64) (rec comman
 
 // replaced returns the results of GetToReplace for an existing key whose last change is l.
 func (b *Batch) replaced(key string, l located, value []byte, flags uint64) (rec command.Record, same bool, err error) {
-	if l.change == nil && !l.stored.Locked && l.stored.Differs(value, flags) {
+	if l.change == nil && !l.stored.HasMore && l.stored.Differs(value, flags) {
 		return command.Record{Key: key, Flags: l.stored.Flags, CreateRevision: l.stored.Created, ModifyRevision: l.at.Rev}, false, nil
 	}
 	rec, err = b.peek(key, l)
@@ -232,9 +234,9 @@ func (b *Batch) replaced(key string, l located, value []byte, flags uint64) (rec
 	return rec, same, err
 }
 
-// Set sets the value and flags of key, and does nothing if both are unchanged. It keeps the key's
-// session and lock index, because locks are advisory and LockIndex must not decrease while the key
-// exists. Set copies the value. It reads the old record from the file only if the key's pointer
+// Set sets the value and flags of key and removes its TTL. It does nothing if that changes nothing.
+// It keeps the key's session and lock index, because locks are advisory and LockIndex must not decrease
+// while the key exists. Set copies the value. It reads the old record from the file only if the key's pointer
 // does not have enough information.
 func (b *Batch) Set(key string, value []byte, flags uint64) error {
 	l, ok, err := b.lookupKey(key)
@@ -244,17 +246,19 @@ func (b *Batch) Set(key string, value []byte, flags uint64) error {
 	rec := command.Record{Key: key, CreateRevision: b.NextRevision()}
 	if ok && !l.deleted {
 		var same bool
-		if rec, same, err = b.replaced(key, l, value, flags); err != nil || same {
+		if rec, same, err = b.replaced(key, l, value, flags); err != nil || same && rec.TTL == 0 {
 			return b.fail(err)
 		}
 	}
-	rec.Value, rec.Flags = value, flags
+	rec.Value, rec.Flags, rec.TTL = value, flags, 0
 	b.Put(rec)
 	return b.err
 }
 
 // Put stores rec with its ModifyRevision set to NextRevision. It copies the value. A key that is
 // empty or too long for the file format fails the batch, so such commands must be rejected earlier.
+//
+// If rec has a TTL, the key keeps its deadline, and the caller must call Renew if the TTL is new.
 func (b *Batch) Put(rec command.Record) {
 	if b.rejectKey(rec.Key) {
 		return
@@ -265,12 +269,15 @@ func (b *Batch) Put(rec command.Record) {
 		return
 	}
 	if !ok || l.deleted {
-		countData(&b.meta, rec.Key, 1, len(rec.Key)+len(rec.Value))
+		b.count(rec.Key, 1, len(rec.Key)+len(rec.Value))
 	} else {
-		countData(&b.meta, rec.Key, 0, len(rec.Value)-int(l.valueSize()))
+		b.count(rec.Key, 0, len(rec.Value)-int(l.valueSize()))
 	}
-	rec.ModifyRevision = b.NextRevision()
+	rec.ModifyRevision, rec.Expires = b.NextRevision(), time.Time{}
 	b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Rec: rec})
+	if ok && !l.deleted && rec.TTL == 0 {
+		b.endTTL(rec.Key, l)
+	}
 }
 
 // Delete removes key. It does nothing if the key does not exist.
@@ -322,7 +329,7 @@ func (b *Batch) DeleteRange(prefix, after, before string, released func(key, ses
 				break
 			}
 			c := b.deleteAt(f.key, f.located)
-			if after = c.Rec.Key; session != "" {
+			if after, err = c.Rec.Key, b.err; session != "" && err == nil {
 				err = released(after, session)
 			}
 		}
@@ -336,7 +343,7 @@ func (b *Batch) DeleteRange(prefix, after, before string, released func(key, ses
 // holderAt returns the session that holds the lock on an existing key. It does not read the record
 // of a key that has never been locked.
 func (b *Batch) holderAt(key string, l located) (session string, err error) {
-	if l.change == nil && !l.stored.Locked {
+	if l.change == nil && !l.stored.HasMore {
 		return "", nil
 	}
 	rec, err := b.peek(key, l)
@@ -345,11 +352,19 @@ func (b *Batch) holderAt(key string, l located) (session string, err error) {
 
 // deleteAt deletes an existing key. The returned change has its own copy of the key.
 func (b *Batch) deleteAt(key string, l located) *schema.Change {
-	countData(&b.meta, key, -1, -len(key)-int(l.valueSize()))
+	b.count(key, -1, -len(key)-int(l.valueSize()))
 	if !isSystem(key) {
 		b.meta.LastDelete = b.NextRevision()
 	}
-	return b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Deleted: true, Rec: command.Record{Key: key, ModifyRevision: b.NextRevision()}})
+	c := b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Deleted: true, Rec: command.Record{Key: key, ModifyRevision: b.NextRevision()}})
+	b.endTTL(c.Rec.Key, l)
+	return c
+}
+
+// count is called for each change of the number of keys or bytes, to keep the totals and the quotas current.
+func (b *Batch) count(key string, keys, bytes int) {
+	countData(&b.meta, key, keys, bytes)
+	b.quotas.count(key, keys, bytes)
 }
 
 // countData updates the counters in m for a change of the given key. It adds a number of keys and a
@@ -363,6 +378,14 @@ func countData(m *schema.Meta, key string, keys, bytes int) {
 	}
 	if strings.HasPrefix(key, SpaceOnce) {
 		m.OnceBytes += uint64(bytes)
+	}
+}
+
+// UseLevel records that the log has had a command of the given level, so that no member is
+// downgraded to a version that cannot read the log or the state.
+func (b *Batch) UseLevel(level uint32) {
+	if level >= command.LevelExpiry { // State.LevelUsed infers the lower levels from the data
+		b.meta.Level = max(b.meta.Level, level)
 	}
 }
 
@@ -451,11 +474,14 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 		Stamp: b.meta.Stamp, Wall: b.meta.Wall, Changes: b.meta.Changes, Bytes: b.meta.ChangeBytes,
 	}, b.author))
 	b.meta.Authored = b.meta.Authored || len(b.author) > 0
-	b.top.add(p)
+	if replaced := b.top.add(p); b.quotas.enforcing {
+		b.quotas.replaced = append(b.quotas.replaced, replaced)
+	}
 	if c.Table == schema.TableKV {
 		b.kv = b.kv || !isSystem(c.Rec.Key)
 		b.sessions = b.sessions || strings.HasPrefix(c.Rec.Key, SpaceSessions)
 		b.settings = b.settings || strings.HasPrefix(c.Rec.Key, SpaceSettings)
+		b.quotas.outdated = b.quotas.outdated || strings.HasPrefix(c.Rec.Key, spaceQuotas)
 		b.seen = lookup{p.Rec.Key, inMemory(p), true}
 		delete(b.planned, p.Rec.Key)
 	} else {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"slices"
 	"sort"
 	"time"
 
@@ -48,15 +49,31 @@ func (l *memtable) fork() *memtable {
 // changeOverhead is the memory in bytes that a change needs in addition to its encoding.
 const changeOverhead = 240
 
-func (l *memtable) add(c *schema.Change) {
+// add appends a change. It returns the previous change of the same key in the memtable, or nil.
+func (l *memtable) add(c *schema.Change) (replaced *schema.Change) {
 	l.history = append(l.history, c)
 	l.bytes += int64(len(c.Enc)+len(c.Rec.Key)) + changeOverhead
 	switch c.Table {
 	case schema.TableKV:
-		l.keys.Set(c.Rec.Key, c)
+		replaced, _ = l.keys.Set(c.Rec.Key, c)
 	case schema.TableMember:
 		l.members = true
 	}
+	return replaced
+}
+
+// truncate drops the unpublished changes from index n on, which must all be changes of keys. replaced
+// holds the results of add for them. Their bytes still count, because the arena may keep them.
+func (l *memtable) truncate(n int, replaced []*schema.Change) {
+	for i, c := range slices.Backward(l.history[n:]) {
+		if previous := replaced[i]; previous != nil {
+			l.keys.Set(previous.Rec.Key, previous)
+		} else {
+			l.keys.Delete(c.Rec.Key)
+		}
+	}
+	clear(l.history[n:])
+	l.history = l.history[:n]
 }
 
 // get returns the key's last change within the memtable.

@@ -6,11 +6,13 @@ import (
 	"io"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
 // sender starts n2 with the given transfer rate limit, and n1 and n3 as receivers.
@@ -37,40 +39,42 @@ var endless = handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []by
 	}
 }}
 
-// All transfers together stay within the rate, and two equally fast receivers get equal shares.
+// All transfers together stay within the rate, and two equally fast receivers get equal shares. The
+// test runs in virtual time, because receivers are not equally fast on a busy machine.
 func TestTransferRate_IsSharedEqually(t *testing.T) {
-	const perSecond, enough = 4 << 20, 3 << 19
-	n1, n2, n3 := sender(t, perSecond, testTimeout, endless)
-	began := time.Now()
-	var streams []io.ReadCloser
-	for _, n := range []*Transport{n1, n3} {
-		r, err := n.FetchCopy(within(t, testTimeout), "n2", nil)
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		const perSecond = 1 << 20
+		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: time.Millisecond} })
+		book := newAddrBook()
+		var nodes []*Transport
+		for _, name := range []string{"n1", "n2", "n3"} {
+			process := network.AddHost(name, "home").Begin()
+			cfg := testConfig(t, book, hello(name))
+			cfg.Listen, cfg.Listener, cfg.Dial, cfg.CopyRate = name+":1", process.Listen, process.Dial, perSecond
+			nodes = append(nodes, start(t, book, cfg, endless))
 		}
-		defer r.Close()
-		streams = append(streams, r)
-	}
-	wire := func(to string) uint64 { return n2.Peers()[to].CopiesSent.Wire }
-	at := [2]uint64{wire("n1"), wire("n3")}
-	var both sync.WaitGroup
-	for _, r := range streams {
-		both.Go(func() { _, _ = io.Copy(io.Discard, r) })
-	}
-	eventually(t, "both got their bytes", func() bool { return wire("n1")+wire("n3") > at[0]+at[1]+2*enough })
-	got := [2]uint64{wire("n1") - at[0], wire("n3") - at[1]}
-	sent, _ := n2.Copies()
-	took := time.Since(began)
-	for _, r := range streams {
-		r.Close()
-	}
-	both.Wait()
-	if least := time.Duration(float64(sent.Wire-uint64(n2.transferLimit.Burst())) / perSecond * float64(time.Second)); took < least {
-		t.Errorf("%d bytes went within %v, which should have taken %v", sent.Wire, took, least)
-	}
-	if small, large := min(got[0], got[1]), max(got[0], got[1]); small < large*3/4 {
-		t.Errorf("shares of %d and %d bytes", small, large)
-	}
+		source := nodes[1]
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		for _, n := range []*Transport{nodes[0], nodes[2]} {
+			r, err := n.FetchCopy(t.Context(), "n2", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer r.Close()
+			readers.Go(func() { _, _ = io.Copy(io.Discard, r) })
+		}
+		wire := func(to string) uint64 { return source.Peers()[to].CopiesSent.Wire }
+		time.Sleep(time.Second) // virtual; the first transfer has had the limiter's burst to itself
+		first, second := wire("n1"), wire("n3")
+		const seconds = 4
+		time.Sleep(seconds * time.Second) // virtual
+		for _, share := range []uint64{wire("n1") - first, wire("n3") - second} {
+			if half := uint64(seconds * perSecond / 2); share < half*95/100 || share > half*105/100 {
+				t.Errorf("a receiver got %d bytes, want about %d", share, half)
+			}
+		}
+	})
 }
 
 // Calls and replication run at full speed next to a transfer that is heavily throttled.

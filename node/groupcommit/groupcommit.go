@@ -73,6 +73,7 @@ type Write struct {
 	Grows   bool            // the write may increase the size of the data
 	Adds    bool            // the write may use disk space
 	Deletes bool            // the write may delete keys
+	Space   uint64          // disk space that its deletes take, as far as Encoded does not show it
 	Ends    string          // the session that the write destroys, if any
 	Once    string          // the idempotency key, if any
 	Trees   command.Command // the part of the write that reads or deletes whole prefixes

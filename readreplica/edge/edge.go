@@ -238,7 +238,9 @@ func (e *Edge) hello() command.Hello {
 }
 
 // greeting returns the request of methodGreet.
-func (e *Edge) greeting() []byte { return bytesutil.MustJSON(greeting{e.cfg.Self, e.cfg.Datacenter}) }
+func (e *Edge) greeting() []byte {
+	return bytesutil.MustJSON(greeting{e.cfg.Self, e.cfg.Datacenter, command.Level})
+}
 
 // cluster returns the cluster's identity and members, as stored in the edge's catalog.
 func (e *Edge) cluster() subset.ClusterInfo { return e.cfg.Replica.State().Catalog.Cluster() }

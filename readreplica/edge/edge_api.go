@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"io"
 	"time"
@@ -193,6 +194,12 @@ func (e *Edge) CheckSession(ctx context.Context, id string) error {
 		return command.ErrOutsideSubset.With("the session is not one of this site's, and whether another site has it is unknown while this edge is cut off")
 	}
 	return err
+}
+
+// Login passes a login or a logout to the leader. If a response is lost, the request is repeated,
+// which at worst leaves a token whose secret no client has.
+func (e *Edge) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
+	return e.ask(ctx, query{queryLogin, string(bytesutil.MustJSON(l))})
 }
 
 // Watch returns a channel that is closed at the next change of t. The caller must call stop once.

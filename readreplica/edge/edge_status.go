@@ -47,6 +47,12 @@ func (e *Edge) Learner() bool { return true }
 // Diverged returns 0. An edge keeps serving while it repairs a difference.
 func (e *Edge) Diverged() uint64 { return 0 }
 
+// Divergences returns 0, because [Edge.Read] sets command.ReadInfo.History itself.
+func (e *Edge) Divergences() uint64 { return 0 }
+
+// VerifyHistory returns nil. An edge verifies its revisions whenever it connects to an upstream.
+func (e *Edge) VerifyHistory(context.Context) error { return nil }
+
 // route returns the route of the upstream, or the zero value if that has no path to a member.
 func (e *Edge) route() route {
 	if u := e.upstream.Load(); u != nil {

@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -32,6 +33,7 @@ type Member interface {
 	Health(ctx context.Context) (command.Health, error)
 	LagHistory(ctx context.Context) command.LagHistory
 	Edges(ctx context.Context, sites string) (command.Edges, error)
+	Login(ctx context.Context, l command.Login) (json.RawMessage, error)
 }
 
 // MemberView is a view of a member's state. *store.View implements it.
@@ -210,6 +212,12 @@ func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte,
 		return toJSON(m.member.LagHistory(ctx), nil)
 	case queryEdges:
 		return toJSON(m.member.Edges(ctx, q.Arg))
+	case queryLogin:
+		l, err := fromJSON[command.Login]([]byte(q.Arg), nil)
+		if err != nil {
+			return nil, err
+		}
+		return m.member.Login(ctx, l)
 	case querySession:
 		return toJSON[any](nil, m.checkSession(ctx, site, q.Arg))
 	}

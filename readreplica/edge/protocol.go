@@ -60,6 +60,8 @@ func (r *route) UnmarshalJSON(b []byte) error {
 type greeting struct {
 	command.EdgeRecord
 	Datacenter string
+	// Level is the sender's command level. Edges below command.LevelExpiry do not send it.
+	Level uint32 `json:",omitempty"`
 }
 
 // welcome is an upstream's description of itself, from which an edge chooses whom to follow.
@@ -137,6 +139,7 @@ const (
 	queryHealth   = "health"   // nothing -> command.Health
 	queryLag      = "lag"      // nothing -> command.LagHistory
 	queryEdges    = "edges"    // site pattern -> command.Edges
+	queryLogin    = "login"    // command.Login as JSON -> the leader's response
 	querySession  = "session"  // session ID -> null, or command.ErrOutsideSubset
 )
 

@@ -111,6 +111,8 @@ type session struct {
 	// hurry wakes a waiting fetch when wanted has been raised or nudged has been set.
 	hurry  wake.Signal
 	nudged atomic.Bool
+	// knowsTTLs is set if the edge can decode a change that has a TTL.
+	knowsTTLs atomic.Bool
 
 	mu       sync.Mutex
 	admitted bool // guarded by mu
@@ -201,6 +203,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	if err := ss.admitInTurn(ctx, r); err != nil {
 		return w, err
 	}
+	ss.knowsTTLs.Store(g.Level >= command.LevelExpiry)
 	w.ProofAge = -1
 	if proof, ok := ss.backend.Proof(); ok {
 		w.ProofAge = proof.Age(node.Now(ss.backend.Clock()))
@@ -243,7 +246,29 @@ func (ss *session) open() (*offer, error) {
 		o.view.Close()
 		return nil, err
 	}
+	if !ss.knowsTTLs.Load() {
+		o.view = withoutTTLs{o.view}
+	}
 	return o, nil
+}
+
+// withoutTTLs is the view for an older edge, which gets keys without their TTLs. It still gets the
+// deletes when they expire.
+type withoutTTLs struct{ View }
+
+func dropTTL(fn func(command.Change) bool) func(command.Change) bool {
+	return func(c command.Change) bool {
+		c.Record.TTL = 0
+		return fn(c)
+	}
+}
+
+func (v withoutTTLs) ScanVersions(sel command.Versions, fn func(command.Change) bool) error {
+	return v.View.ScanVersions(sel, dropTTL(fn))
+}
+
+func (v withoutTTLs) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
+	return v.View.ChangesAfter(prefix, after, to, dropTTL(fn))
 }
 
 // scanning waits for a turn to scan the state. The caller must call done afterwards.

@@ -15,6 +15,7 @@
 //	rewrite.db      a new state file that is smaller, or has the backfilled history
 //	archives/       snapshot files that are being verified, and state files built from them
 //	restoring       a restore is writing the directory, or was interrupted
+//	diverged        the state differs from the leader's, and is not served until it is repaired
 //	unsynced        a write has failed, so the next start must not trust the page cache
 //
 // The package guarantees the following:
@@ -63,6 +64,7 @@ const (
 	LockFile        = "lock"
 	RestoringFile   = "restoring"
 	SiblingsFile    = "siblings.json"
+	DivergedFile    = "diverged"
 )
 
 // The permissions of new subdirectories and files.
@@ -235,10 +237,24 @@ func lockDir(path string) (*os.File, error) {
 		}
 		return nil, &Error{Path: path, Cause: "is in use by " + lockHolder(f), Remedy: "stop that process, or choose another --data-dir"}
 	}
+	if wasRemoved(f) { // A failed Create removes the file, and a lock on it then excludes no other process.
+		_ = Unlock(f)
+		return nil, &Error{Path: path, Cause: "was in use by another process a moment ago", Remedy: "try again"}
+	}
 	if err := f.Truncate(0); err == nil {
 		fmt.Fprintln(f, os.Getpid()) // informational only, so errors are ignored
 	}
 	return f, nil
+}
+
+// wasRemoved reports whether the open file f has been removed from its directory.
+func wasRemoved(f *os.File) bool {
+	named, err := os.Stat(f.Name())
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	open, err := f.Stat()
+	return err == nil && !os.SameFile(open, named)
 }
 
 // LockShared keeps nodes from opening the directory until the returned file is passed to Unlock. It

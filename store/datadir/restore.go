@@ -35,6 +35,7 @@ func Create(path string, id Identity, fill func() error) (err error) {
 	defer func() {
 		if err != nil && removeRestored(path) == nil {
 			_ = os.Remove(flag)
+			_ = os.Remove(lock.Name()) // This ends our claim to the directory, so it must come last.
 		}
 	}()
 	if err := os.WriteFile(flag, nil, FileMode); err != nil {

@@ -8,11 +8,18 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
+// The kinds of an encoded change. Edges below command.LevelExpiry do not know changeExpiring.
+const (
+	changePut byte = iota
+	changeDelete
+	changeExpiring // a put with a TTL
+)
+
 // AppendChange appends the encoding of c to b. The replica's file and the protocol between an edge
 // and its upstream both use it:
 //
-//	key | revision | k | previous revision | previous k | wall | author | deleted (1)
-//	[ created | flags | lock index | session | value ]   unless deleted
+//	key | revision | k | previous revision | previous k | wall | author | kind (1)
+//	[ [ TTL ] | created | flags | lock index | session | value ]   unless deleted
 //
 // Numbers are varints, and strings are a uvarint length followed by the bytes.
 func AppendChange(b []byte, c *command.Change) []byte {
@@ -24,10 +31,14 @@ func AppendChange(b []byte, c *command.Change) []byte {
 	}
 	b = bytesutil.AppendText(binary.AppendVarint(b, wall), c.Author)
 	if c.Deleted {
-		return append(b, 1)
+		return append(b, changeDelete)
 	}
 	r := &c.Record
-	b = append(b, 0)
+	if r.TTL == 0 {
+		b = append(b, changePut)
+	} else {
+		b = binary.AppendUvarint(append(b, changeExpiring), uint64(r.TTL))
+	}
 	for _, n := range [...]uint64{r.CreateRevision, r.Flags, r.LockIndex} {
 		b = binary.AppendUvarint(b, n)
 	}
@@ -46,7 +57,11 @@ func DecodeChange(f *bytesutil.Fields) (c command.Change) {
 	if author := f.Bytes(); len(author) > 0 {
 		c.Author = author
 	}
-	if c.Deleted = f.Byte() != 0; !c.Deleted {
+	kind := f.Byte()
+	if kind == changeExpiring {
+		r.TTL = time.Duration(f.Uvarint())
+	}
+	if c.Deleted = kind == changeDelete; !c.Deleted {
 		r.CreateRevision, r.Flags, r.LockIndex = f.Uvarint(), f.Uvarint(), f.Uvarint()
 		r.Session, r.Value = string(f.Bytes()), f.Bytes()
 	}

@@ -25,6 +25,11 @@ func createSample(t *testing.T, to string) {
 		Catalog: CatalogDiff{Put: []Entry{jsonEntry(EntryOfSetting+"limit", 7)}},
 	}))
 	must(t, r.Apply(Update{Head: headAt(9)}))
+	packSample(t, r, to)
+}
+
+// packSample writes the compressed files of a replica to a directory.
+func packSample(t *testing.T, r *Replica, to string) {
 	must(t, os.MkdirAll(to, 0o755))
 	for _, name := range []string{replicaName, headName} {
 		data, err := os.ReadFile(r.path(name))
@@ -37,11 +42,8 @@ func createSample(t *testing.T, to string) {
 	}
 }
 
-func TestOpen_ReadsFormat1(t *testing.T) {
-	const sample = "testdata/format1"
-	if *writeSample {
-		createSample(t, sample)
-	}
+// openSample opens a copy of the output of packSample.
+func openSample(t *testing.T, sample string) *Replica {
 	dir := t.TempDir()
 	for _, name := range []string{replicaName, headName} {
 		f, err := os.Open(filepath.Join(sample, name+".gz"))
@@ -53,7 +55,15 @@ func TestOpen_ReadsFormat1(t *testing.T) {
 		must(t, err)
 		storetest.Write(t, filepath.Join(dir, name), data)
 	}
-	r := open(t, dir)
+	return open(t, dir)
+}
+
+func TestOpen_ReadsFormat1(t *testing.T) {
+	const sample = "testdata/format1"
+	if *writeSample {
+		createSample(t, sample)
+	}
+	r := openSample(t, sample)
 	wantContents(t, r, "a/\x00=zero a/1=new")
 	v := view(t, r)
 	limit, _, _ := v.Setting("limit")
@@ -64,15 +74,31 @@ func TestOpen_ReadsFormat1(t *testing.T) {
 	must(t, r.Apply(next(r, "b/2", "v")))
 }
 
+func TestOpen_ReadsFormat2(t *testing.T) {
+	const sample = "testdata/format2"
+	if *writeSample {
+		r := openHolding(t, t.TempDir(), "a/")
+		u := next(r, "a/expiring", "1", "a/permanent", "2")
+		u.Changes[0].Record.TTL = time.Hour
+		must(t, r.Apply(u))
+		packSample(t, r, sample)
+	}
+	r := openSample(t, sample)
+	wantContents(t, r, "a/expiring=1 a/permanent=2")
+	if rec, err := view(t, r).Get("a/expiring"); err != nil || rec.TTL != time.Hour {
+		t.Errorf("the TTL is %v, %v", rec.TTL, err)
+	}
+}
+
 func TestOpen_RejectsANewerFormatAndKeepsTheFile(t *testing.T) {
 	r := open(t, t.TempDir())
 	must(t, r.current.Load().reader.file.update(new(totals), func(w *writer) error {
-		w.putFormat(format + 1)
+		w.putFormat(expiryFormat + 1)
 		return nil
 	}))
 	must(t, r.Close())
 	before := storetest.Tree(t, r.dir)
-	storetest.WantOneLine(t, errorOf(Open(r.dir, nil)), "format 2")
+	storetest.WantOneLine(t, errorOf(Open(r.dir, nil)), "format 3")
 	if storetest.Tree(t, r.dir) != before {
 		t.Error("the files were changed")
 	}

@@ -13,6 +13,9 @@ import (
 // format is the number of the file format. Every format must store its number in the same record.
 const format = 1
 
+// expiryFormat is the format of a file that has had a key with a TTL.
+const expiryFormat = 2
+
 // meta describes one commit of the replica's file.
 type meta struct {
 	// commit is random, so that the head file cannot be mistaken for that of another commit.
@@ -75,9 +78,9 @@ func (t *tree) load() (m meta, catalog *Catalog, err error) {
 	if err := t.decodeSingle(tableFormat, func(f *bytesutil.Fields) { number = f.Uvarint() }); err != nil {
 		return m, nil, err
 	}
-	if number != format {
-		return m, nil, fmt.Errorf("it has format %d, but this version of Holdfast reads format %d; "+
-			"upgrade Holdfast, or delete the file so that the edge fetches its keys again", number, format)
+	if number != format && number != expiryFormat {
+		return m, nil, fmt.Errorf("it has format %d, but this version of Holdfast reads formats up to %d; "+
+			"upgrade Holdfast, or delete the file so that the edge fetches its keys again", number, expiryFormat)
 	}
 	if err := t.file.check(t.checkFreelist); err != nil {
 		return m, nil, err

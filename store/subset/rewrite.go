@@ -38,13 +38,16 @@ func (r *Replica) build(source *tree, m *meta, catalog *Catalog) error {
 		return err
 	}
 	defer f.release()
+	// The format comes first, because a key may raise it.
+	if err := f.update(&m.totals, func(w *writer) error { w.putFormat(format); return nil }); err != nil {
+		return err
+	}
 	for _, prefix := range m.held {
 		if err := copyPrefix(f, source, m, prefix); err != nil {
 			return err
 		}
 	}
 	if err := f.update(&m.totals, func(w *writer) error {
-		w.putFormat(format)
 		w.putCatalog(catalog.DiffFrom(nil))
 		w.putMeta(m)
 		return nil

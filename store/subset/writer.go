@@ -90,6 +90,9 @@ func (w *writer) putVersion(c *command.Change) {
 
 // putIndexed stores a change at a new position, and its entry in the index.
 func (w *writer) putIndexed(c *command.Change) {
+	if c.Record.TTL != 0 {
+		w.putFormat(expiryFormat)
+	}
 	w.put(versionOf(c).encode(), AppendChange(nil, c))
 	if w.put(indexKey(c.At), []byte(c.Record.Key)) && w.err == nil {
 		w.err = command.ErrInvalidCommand.With("two keys have a change at revision %d.%d", c.At.Revision, c.At.K)

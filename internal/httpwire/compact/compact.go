@@ -7,14 +7,15 @@
 // A response is a list of items, followed by four zero bytes:
 //
 //	item     size (4 bytes, big endian) | kind (1) | payload
-//	record   key | value | flags | lock index | create revision | modify revision | session
+//	record   key | value | flags | lock index | create revision | modify revision | session | [ TTL | expires ]
 //	name     the name of a key or a folder
 //	change   op | revision | time | author | record | previous record, or four zero bytes
 //
 // size counts the bytes that follow it. Numbers are uvarints, and strings are a uvarint length
 // followed by the bytes. The records of a change are nested items. Its time is in Unix nanoseconds,
 // or 0 if it is unknown, and its author is encoded by [command.Author.Encode]. A decoder ignores
-// further fields at the end of a payload, so that later versions can add some.
+// further fields at the end of a payload, so that later versions can add some. A record that has
+// further fields must have the optional ones too.
 //
 // A stream of changes keeps the framing of server-sent events. In place of the data line, a change
 // has the line "item:", directly followed by one item. It has no event line.
@@ -82,7 +83,10 @@ func AppendRecord(b []byte, r *command.Record) []byte {
 	b = binary.AppendUvarint(b, r.LockIndex)
 	b = binary.AppendUvarint(b, r.CreateRevision)
 	b = binary.AppendUvarint(b, r.ModifyRevision)
-	return finish(bytesutil.AppendText(b, r.Session), start)
+	if b = bytesutil.AppendText(b, r.Session); r.TTL != 0 {
+		b = command.AppendExpiry(b, r)
+	}
+	return finish(b, start)
 }
 
 // AppendChange appends an item that holds a change.

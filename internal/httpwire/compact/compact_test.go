@@ -61,8 +61,10 @@ func TestChanges_RejectsIncompleteLists(t *testing.T) {
 }
 
 func TestRecords_IgnoresFieldsOfLaterVersions(t *testing.T) {
-	list := AppendEnd(finish(append(AppendRecord(nil, &fullRecord), "more"...), 0))
-	if got, err := Records(list); err != nil || !reflect.DeepEqual(got, []command.Record{fullRecord}) {
+	expiring := fullRecord
+	expiring.TTL, expiring.Expires = time.Minute, time.Unix(99, 1).UTC()
+	list := AppendEnd(finish(append(AppendRecord(nil, &expiring), "more"...), 0))
+	if got, err := Records(list); err != nil || !reflect.DeepEqual(got, []command.Record{expiring}) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }

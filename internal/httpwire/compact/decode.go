@@ -103,7 +103,9 @@ func (d *decoder) record(item []byte, r *command.Record) error {
 	}
 	r.Key, r.Value = d.text(f.Bytes()), d.copy(f.Bytes())
 	r.Flags, r.LockIndex, r.CreateRevision, r.ModifyRevision = f.Uvarint(), f.Uvarint(), f.Uvarint(), f.Uvarint()
-	r.Session = string(f.Bytes())
+	if r.Session = string(f.Bytes()); len(f.Left) > 0 {
+		command.DecodeExpiry(&f, r)
+	}
 	return f.Err()
 }
 

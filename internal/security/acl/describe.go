@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// Describe returns the kind ("token", "policy" or "role") and a display name of the record in a
+// Describe returns the kind (such as "token" or "policy") and a display name of the record in a
 // setting. The name contains no secret. ok is false for the other ACL settings, which hold indexes
 // and usage data.
 func Describe(setting string, value []byte) (kind, name string, ok bool) {
-	var record struct{ Accessor, Description, Name string }
+	var record struct{ Accessor, Description, Name, ID string }
 	_ = json.Unmarshal(value, &record) // a record that cannot be decoded is still listed, without a name
 	switch {
 	case strings.HasPrefix(setting, spaceTokens):
@@ -18,6 +18,10 @@ func Describe(setting string, value []byte) (kind, name string, ok bool) {
 		return "policy", record.Name, true
 	case strings.HasPrefix(setting, spaceRoles):
 		return "role", record.Name, true
+	case strings.HasPrefix(setting, spaceMethods):
+		return "auth-method", record.Name, true
+	case strings.HasPrefix(setting, spaceBindings):
+		return "binding-rule", record.ID, true
 	}
 	return "", "", false
 }

@@ -102,8 +102,17 @@ type Token struct {
 	// Root is the key prefix that the token sees as the whole store. It is empty for an unconfined
 	// token.
 	Root string `json:",omitempty"`
+	// RateLimit, if not 0, is the number of requests per second that each node serves for the token.
+	// Tokens with the same non-empty RateGroup share that limit.
+	RateLimit float64 `json:",omitempty"`
+	RateGroup string  `json:",omitempty"`
 	// Certificates lists the names in client certificates that authenticate as this token.
 	Certificates []string `json:",omitempty"`
+	// AuthMethod is set if a login has created the token. Workload is then a hash of the issuer and
+	// the subject of the JWT, and Name follows the method's TokenNameFormat.
+	AuthMethod string `json:",omitempty"`
+	Workload   string `json:",omitempty"`
+	Name       string `json:",omitempty"`
 	// Identities holds Consul's service identities, node identities and templated policies. They
 	// are stored but grant nothing.
 	Identities map[string]json.RawMessage `json:",omitempty"`
@@ -287,8 +296,14 @@ func Roles(r Records) (all []*Role, err error) {
 	return all, err
 }
 
+// nameOf returns the setting that holds the ID of the policy or role with the given name. A name that
+// is too long for a setting is replaced by "#" and its hash, which is not a valid name itself.
 func nameOf(space, name string) string {
-	return strings.TrimSuffix(space, "/") + nameIndexSuffix + name
+	index := strings.TrimSuffix(space, "/") + nameIndexSuffix
+	if len(index)+len(name) > command.MaxSettingName {
+		return index + "#" + Hash(name)
+	}
+	return index + name
 }
 
 // lookup returns the ID or hash stored in an index setting, or ErrNotFound.
@@ -337,6 +352,9 @@ func PutToken(old, t *Token) *command.SettingsChange {
 	if old == nil || old.Modify == 0 {
 		c.Changes = append(c.Changes, put(spaceTokens+t.Secret, t, 0),
 			command.SettingChange{Name: spaceAccessors + t.Accessor, Value: []byte(t.Secret), CAS: true})
+		if t.AuthMethod != "" {
+			c.Changes = append(c.Changes, command.SettingChange{Name: loginIndex(t), Value: []byte(t.Secret)})
+		}
 	} else {
 		c.Changes = append(c.Changes, put(spaceTokens+t.Secret, t, old.Modify))
 		if !old.Expires.IsZero() && !old.Expires.Equal(t.Expires) {
@@ -370,6 +388,9 @@ func DeleteToken(t *Token) *command.SettingsChange {
 		{Name: spaceTokens + t.Secret, Delete: true, CAS: true, Index: t.Modify}, {Name: spaceAccessors + t.Accessor, Delete: true},
 		{Name: spaceUses + t.Accessor, Delete: true},
 	}}
+	if t.AuthMethod != "" {
+		c.Changes = append(c.Changes, command.SettingChange{Name: loginIndex(t), Delete: true})
+	}
 	if !t.Expires.IsZero() {
 		c.Changes = append(c.Changes, command.SettingChange{Name: expiry(t), Delete: true})
 	}

@@ -61,8 +61,13 @@ func (i *Identity) Used(now time.Time, address func() netip.Addr) (first bool) {
 func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func(), err error) {
 	reported := map[*uses]Use{}
 	r.uses.Range(func(accessor, value any) bool {
-		if _, gone := TokenByAccessor(v, accessor.(string)); errors.Is(gone, ErrNotFound) {
+		t, failed := TokenByAccessor(v, accessor.(string))
+		if errors.Is(failed, ErrNotFound) {
 			r.uses.Delete(accessor)
+		}
+		// The tokens of logins live too briefly for their last use to be worth a write. A full report
+		// does not end the loop, so that all deleted tokens are dropped.
+		if failed != nil || t.AuthMethod != "" || len(reported) == maxUsesPerChange {
 			return true
 		}
 		u := value.(*uses)
@@ -85,7 +90,7 @@ func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func()
 		}
 		c.Changes = append(c.Changes, command.SettingChange{Name: spaceUses + accessor.(string), Value: b})
 		reported[u] = last
-		return len(reported) < maxUsesPerChange
+		return true
 	})
 	return c, func() {
 		for u, use := range reported {

@@ -156,3 +156,11 @@ func parseZone(text string, now time.Time) (*time.Location, error) {
 	}
 	return nil, fmt.Errorf("%q is not a time zone such as UTC, +01:00 or Europe/Berlin", text)
 }
+
+// ParseDuration accepts the notations of both time.ParseDuration and ParseSpan.
+func ParseDuration(text string) (time.Duration, error) {
+	if d, err := time.ParseDuration(text); err == nil {
+		return d, nil
+	}
+	return ParseSpan(text)
+}

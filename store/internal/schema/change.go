@@ -77,6 +77,8 @@ const (
 const (
 	opSet    = 1
 	opDelete = 2
+	// opExpiring is a flag that is set if a TTL precedes the value.
+	opExpiring = 4
 	// opAuthored is a flag that is set if an author follows.
 	opAuthored = 8
 )
@@ -102,7 +104,7 @@ type Change struct {
 	// and the body is
 	//
 	//	table<<4|op (1) | [ author ] | Prev.Rev | Prev.K | key
-	//	[ created | flags | lock index | session | value ]   unless deleted
+	//	[ created | flags | lock index | session | [ TTL ] | value ]   unless deleted
 	//
 	// Numbers are uvarints, and strings are a uvarint length followed by the bytes.
 	Enc []byte
@@ -164,7 +166,7 @@ func (c *Change) Author() []byte {
 
 // MaxSize returns an upper bound on the size of c's encoding with the given author.
 func (c *Change) MaxSize(author []byte) int {
-	return 4 + len(command.Lineage{}) + 1 + 13*binary.MaxVarintLen64 +
+	return 4 + len(command.Lineage{}) + 1 + 14*binary.MaxVarintLen64 +
 		len(author) + len(c.Rec.Key) + len(c.Rec.Session) + len(c.Rec.Value)
 }
 
@@ -181,6 +183,8 @@ func (c *Change) Encode(b []byte, h Header, author []byte) []byte {
 	op := byte(opSet)
 	if c.Deleted {
 		op = opDelete
+	} else if c.Rec.TTL != 0 {
+		op |= opExpiring
 	}
 	if len(author) > 0 {
 		b = append(b, byte(c.Table)<<4|op|opAuthored)
@@ -196,6 +200,9 @@ func (c *Change) Encode(b []byte, h Header, author []byte) []byte {
 		b = binary.AppendUvarint(b, c.Rec.Flags)
 		b = binary.AppendUvarint(b, c.Rec.LockIndex)
 		b = bytesutil.AppendText(b, c.Rec.Session)
+		if c.Rec.TTL != 0 {
+			b = binary.AppendUvarint(b, uint64(c.Rec.TTL))
+		}
 		b = bytesutil.AppendText(b, c.Rec.Value)
 		n := len(c.Rec.Value)
 		c.Rec.Value = b[len(b)-n : len(b) : len(b)]
@@ -256,6 +263,9 @@ func (c *Change) DecodeUnverified(at Position, enc []byte) error {
 		c.Rec.Flags = f.Uvarint()
 		c.Rec.LockIndex = f.Uvarint()
 		c.Rec.Session = string(f.Bytes())
+		if op == opSet|opExpiring {
+			op, c.Rec.TTL = opSet, time.Duration(f.Uvarint())
+		}
 		c.Rec.Value = f.Bytes()
 	}
 	switch {

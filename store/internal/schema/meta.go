@@ -61,6 +61,9 @@ type Meta struct {
 	ChangeBytes uint64 `json:"change_bytes"`
 	// Authored is set if any change may have an author.
 	Authored bool `json:"authored,omitempty"`
+	// Level is the highest command level that the state has used, if that is command.LevelExpiry or
+	// higher, and otherwise 0.
+	Level uint32 `json:"level,omitempty"`
 
 	Cluster    command.Cluster `json:"cluster"`
 	ClusterRev uint64          `json:"cluster_rev"`
@@ -69,10 +72,10 @@ type Meta struct {
 	Forks []command.Fork `json:"forks,omitempty"`
 }
 
-// DecodeMeta decodes the RecordState record. It reports ExtendedFormat as Format.
+// DecodeMeta decodes the RecordState record. It reports ExtendedFormat and ExpiryFormat as Format.
 func DecodeMeta(b []byte) (m Meta, err error) {
 	err = DecodeJSON("state", b, &m)
-	if m.Format == ExtendedFormat {
+	if m.Format == ExtendedFormat || m.Format == ExpiryFormat {
 		m.Format = Format
 	}
 	return m, err

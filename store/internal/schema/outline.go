@@ -30,6 +30,9 @@ func DecodeOutline(at Position, enc []byte) (Outline, error) {
 	o := Outline{Table: Table(kind >> 4), Deleted: kind&0xf&^opAuthored == opDelete, Key: StringOf(f.Bytes())}
 	if !o.Deleted {
 		_, _, _, _ = f.Uvarint(), f.Uvarint(), f.Uvarint(), f.Bytes() // created, flags, lock index and session
+		if kind&opExpiring != 0 {
+			f.Uvarint()
+		}
 		o.Value = f.Bytes()
 	}
 	if f.Failed() || len(f.Left) > 0 {

@@ -13,7 +13,7 @@ import (
 //
 // It is stored as
 //
-//	rev | k | [ rev - created | flags | size<<1 + locked | sum (4) ] | checksum (4)
+//	rev | k | [ rev - created | flags | size<<1 + has more | sum (4) ] | checksum (4)
 //
 // The middle part is omitted if the key is deleted. Numbers are uvarints. The checksum is the
 // CRC-32C of the preceding bytes and the key.
@@ -25,7 +25,7 @@ type Pointer struct {
 	Flags   uint64
 	Size    uint64 // length of the value
 	Sum     uint32 // CRC-32C of the value
-	Locked  bool   // the record has a session or a lock index, which the pointer omits
+	HasMore bool   // the record has a session, a lock index or a TTL, which the pointer omits
 }
 
 // Pointer returns the pointer to c.
@@ -36,7 +36,7 @@ func (c *Change) Pointer() Pointer {
 	return Pointer{
 		At: c.At, Created: c.Rec.CreateRevision, Flags: c.Rec.Flags,
 		Size: uint64(len(c.Rec.Value)), Sum: bytesutil.CRC32C(0, c.Rec.Value),
-		Locked: c.Rec.LockIndex != 0 || c.Rec.Session != "",
+		HasMore: c.Rec.LockIndex != 0 || c.Rec.Session != "" || c.Rec.TTL != 0,
 	}
 }
 
@@ -64,7 +64,7 @@ func (p *Pointer) Append(dst, key []byte) []byte {
 		dst = binary.AppendUvarint(dst, p.At.Rev-p.Created)
 		dst = binary.AppendUvarint(dst, p.Flags)
 		size := p.Size << 1
-		if p.Locked {
+		if p.HasMore {
 			size++
 		}
 		dst = binary.AppendUvarint(dst, size)
@@ -85,7 +85,7 @@ func DecodePointer(key, b []byte) (p Pointer, err error) {
 		p.Created = p.At.Rev - f.Uvarint()
 		p.Flags = f.Uvarint()
 		size := f.Uvarint()
-		p.Size, p.Locked = size>>1, size&1 == 1
+		p.Size, p.HasMore = size>>1, size&1 == 1
 		if sum := f.Take(4); sum != nil {
 			p.Sum = binary.BigEndian.Uint32(sum)
 		}

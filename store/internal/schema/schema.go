@@ -26,11 +26,15 @@ const Format = 3
 // number makes older builds reject the file, instead of treating it as corrupt or as complete.
 const ExtendedFormat = 4
 
+// ExpiryFormat is ExtendedFormat for a state that has used command.LevelExpiry (Meta.Level). Its
+// records may have a TTL.
+const ExpiryFormat = 5
+
 // CheckFormat returns an error unless this build can read the given format.
 func CheckFormat(format int) error {
 	switch {
 	case format > Format:
-		return fmt.Errorf("state format %d is newer than this version supports (format %d); use a newer holdfast", format, Format)
+		return fmt.Errorf("state format %d is newer than this version supports (format %d); use a newer holdfast", format, ExpiryFormat)
 	case format < Format:
 		return fmt.Errorf("state format %d is older than this version supports (format %d); move the data directory away so that the node joins as a new member", format, Format)
 	}

@@ -1,0 +1,17 @@
+package command
+
+// SettingsOfLogins is the prefix of the ACL settings that hold auth methods, binding rules, and the
+// index of the tokens that logins have created.
+const SettingsOfLogins = SettingsOfTokens + "auth/"
+
+// Login is a request to log in or out. Every node passes it to the leader, which verifies the
+// credentials itself, because learners and edges are not trusted to create or delete tokens. It is
+// never stored or logged.
+type Login struct {
+	// AuthMethod names the auth method that verifies BearerToken, which is a JWT.
+	AuthMethod, BearerToken string `json:",omitempty"`
+	// Meta is added to the description of the new token.
+	Meta map[string]string `json:",omitempty"`
+	// Logout, if not empty, is the secret of the token to delete. The other fields are then ignored.
+	Logout string `json:",omitempty"`
+}

@@ -1,0 +1,201 @@
+package login
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+)
+
+const (
+	discoveryPath = "/.well-known/openid-configuration"
+	// fetchInterval is the shortest time between two fetches for one auth method. Together with
+	// fetchTimeout, it must stay below the time for which a node waits for the leader.
+	fetchInterval = 2 * time.Second
+	fetchTimeout  = 4 * time.Second
+	// maxKeyAge is the age at which keys are fetched again, so that withdrawn keys stop working. A
+	// login waits for refreshWait for that fetch, and then uses the old keys.
+	maxKeyAge   = 5 * time.Minute
+	refreshWait = time.Second
+
+	maxDocument  = 1 << 20
+	maxKeys      = 100
+	maxRedirects = 3
+)
+
+// keySource says where an auth method's keys come from.
+type keySource struct{ jwksURL, discoveryURL, ca, boundIssuer string }
+
+// keySet is the result of a successful fetch.
+type keySet struct {
+	keys    []jose.JSONWebKey
+	issuer  string // from the discovery document, if there is one
+	fetched time.Time
+}
+
+// remoteKeys caches the keys of one auth method. At most one fetch runs at a time.
+type remoteKeys struct {
+	source    keySource
+	transport http.RoundTripper // nil outside of tests
+	failed    func(error)
+
+	mu      sync.Mutex
+	set     keySet        // guarded by mu
+	err     error         // of the last fetch; guarded by mu
+	ended   time.Time     // of the last fetch; guarded by mu
+	pending chan struct{} // closed when the current fetch ends, or nil; guarded by mu
+}
+
+// cached returns the known keys, which may be none. It first tries to refresh old keys.
+func (r *remoteKeys) cached(ctx context.Context) keySet {
+	r.mu.Lock()
+	set := r.set
+	r.mu.Unlock()
+	if len(set.keys) > 0 && time.Since(set.fetched) >= maxKeyAge {
+		ctx, cancel := context.WithTimeout(ctx, refreshWait)
+		defer cancel()
+		if fresh, err := r.refresh(ctx); err == nil {
+			return fresh
+		}
+	}
+	return set
+}
+
+// refresh waits for the next fetch and returns its result. Waiting, instead of rejecting the login,
+// lets a new key work at once even while bad logins use up the rate of fetches. If a fetch has just
+// failed, refresh returns its error.
+func (r *remoteKeys) refresh(ctx context.Context) (keySet, error) {
+	r.mu.Lock()
+	pause := time.Until(r.ended.Add(fetchInterval))
+	if err := r.err; err != nil && pause > 0 {
+		r.mu.Unlock()
+		return keySet{}, err
+	}
+	if r.pending == nil {
+		r.pending = make(chan struct{})
+		time.AfterFunc(pause, r.update)
+	}
+	done := r.pending
+	r.mu.Unlock()
+	select {
+	case <-done:
+	case <-ctx.Done():
+		return keySet{}, ctx.Err()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.set, r.err
+}
+
+// update runs one fetch. It does not use the context of a login, because many logins share it.
+func (r *remoteKeys) update() {
+	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
+	defer cancel()
+	set, err := r.fetch(ctx)
+	if err != nil {
+		r.failed(err)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.err, r.ended = err, time.Now(); err == nil {
+		r.set = set
+	}
+	close(r.pending)
+	r.pending = nil
+}
+
+func (r *remoteKeys) fetch(ctx context.Context) (set keySet, err error) {
+	s, client := r.source, r.client()
+	keysURL := s.jwksURL
+	if s.discoveryURL != "" {
+		var doc struct {
+			Issuer string `json:"issuer"`
+			Keys   string `json:"jwks_uri"`
+		}
+		if err := getJSON(ctx, client, strings.TrimSuffix(s.discoveryURL, "/")+discoveryPath, &doc); err != nil {
+			return set, err
+		}
+		if want := cmp.Or(s.boundIssuer, s.discoveryURL); strings.TrimSuffix(doc.Issuer, "/") != strings.TrimSuffix(want, "/") || doc.Issuer == "" {
+			return set, fmt.Errorf("the discovery document names the issuer %.200q instead of %q; if that is right, set it as BoundIssuer", doc.Issuer, want)
+		}
+		if !s.mayFollow(doc.Keys) {
+			return set, fmt.Errorf("the discovery document's jwks_uri %.200q is not an https URL", doc.Keys)
+		}
+		keysURL, set.issuer = doc.Keys, doc.Issuer
+	}
+	var doc struct{ Keys []json.RawMessage }
+	if err := getJSON(ctx, client, keysURL, &doc); err != nil {
+		return set, err
+	}
+	for _, raw := range doc.Keys {
+		// A key of an unknown type must not make the others unusable.
+		var key jose.JSONWebKey
+		if key.UnmarshalJSON(raw) == nil && isUsableKey(key.Key) && (key.Use == "" || key.Use == "sig") {
+			set.keys = append(set.keys, key)
+		}
+	}
+	if n := len(set.keys); n == 0 || n > maxKeys {
+		return set, fmt.Errorf("%s has %d public signing keys, but must have 1 to %d", keysURL, n, maxKeys)
+	}
+	set.fetched = time.Now()
+	return set, nil
+}
+
+// mayFollow reports whether the issuer may send the leader to a URL. It may never leave https.
+func (s keySource) mayFollow(url string) bool {
+	return isSafeURL(url) && (strings.HasPrefix(url, "https:") || strings.HasPrefix(s.jwksURL+s.discoveryURL, "http:"))
+}
+
+func (r *remoteKeys) client() *http.Client {
+	transport := r.transport
+	if transport == nil {
+		conf := &tls.Config{}
+		if r.source.ca != "" {
+			conf.RootCAs = x509.NewCertPool()
+			conf.RootCAs.AppendCertsFromPEM([]byte(r.source.ca))
+		}
+		transport = &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf, DisableKeepAlives: true, MaxResponseHeaderBytes: maxDocument}
+	}
+	return &http.Client{Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
+		if len(via) > maxRedirects || !r.source.mayFollow(next.URL.String()) {
+			return errors.New("too many redirects, or a redirect to a URL without https")
+		}
+		return nil
+	}}
+}
+
+func getJSON(ctx context.Context, client *http.Client, url string, into any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	res, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s responded with status %d", url, res.StatusCode)
+	}
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxDocument+1))
+	if len(body) > maxDocument {
+		return fmt.Errorf("%s is larger than %d bytes", url, maxDocument)
+	}
+	if err == nil {
+		err = json.Unmarshal(body, into)
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", url, err)
+	}
+	return nil
+}

@@ -1,0 +1,36 @@
+package node
+
+import (
+	"context"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// formingCluster has a leader from the start, and records its members before the third read.
+type formingCluster struct {
+	RestoreState
+	reads int
+}
+
+func (c *formingCluster) Await(context.Context, ReadIndex) error { return nil }
+
+func (c *formingCluster) ReadIndex(context.Context, bool) (ReadIndex, error) {
+	c.reads++
+	return ReadIndex{}, nil
+}
+
+func (c *formingCluster) Level() uint32 {
+	if c.reads < 3 {
+		return 0
+	}
+	return command.Level
+}
+
+func TestRestore_WaitsUntilANewClusterKnowsItsMembers(t *testing.T) {
+	c := &formingCluster{}
+	rs := restorer{state: c, reads: c}
+	if err := rs.upToDate(t.Context()); err != nil || c.Level() == 0 {
+		t.Errorf("upToDate returned %v after %d reads, before the members were known", err, c.reads)
+	}
+}

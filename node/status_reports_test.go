@@ -1,0 +1,33 @@
+package node
+
+import "testing"
+
+// After all voters were rolled back, a learner can have revision 17 at index 25, while the idle
+// cluster stays at revision 14.
+func TestReports_VoterConfirmsLeaderAgainstAMemberWithMoreRevisions(t *testing.T) {
+	rs := reports{byID: map[string]reported{}}
+	if r := rs.record("n2", Report{Revision: 14, Applied: 24}, equal, 0, 30); r.confirms(17, 25) {
+		t.Error("a voter confirms the leader, although it lacks an entry that the member has applied")
+	}
+	if r := rs.record("n2", Report{Revision: 15, Applied: 30}, unknown, 0, 30); r.confirms(17, 25) {
+		t.Error("a voter confirms the leader by a report that could not be compared")
+	}
+	if r := rs.record("n2", Report{Revision: 14, Applied: 30}, equal, 0, 30); !r.confirms(17, 25) {
+		t.Error("a voter that has applied more entries than the member does not confirm the leader")
+	}
+}
+
+// Writes that change nothing advance the index but not the revision. The member's latest report is
+// then always newer than the voters', so they must be compared with its first one.
+func TestReports_KeepTheIndexAtWhichAMemberFirstDiffered(t *testing.T) {
+	rs := reports{byID: map[string]reported{}}
+	rs.record("e1", Report{Revision: 17, Applied: 25}, differs, 0, 25)
+	voter := rs.record("n2", Report{Revision: 14, Applied: 30}, equal, 0, 30)
+	if member := rs.record("e1", Report{Revision: 17, Applied: 40}, differs, 0, 40); !voter.confirms(member.differs, member.differsApplied) {
+		t.Errorf("the voter does not confirm the leader against %+v", member)
+	}
+	rs.record("e1", Report{Revision: 14, Applied: 41}, equal, 0, 41)
+	if member := rs.record("e1", Report{Revision: 18, Applied: 50}, differs, 0, 50); voter.confirms(member.differs, member.differsApplied) {
+		t.Errorf("an old report confirms the leader against %+v", member)
+	}
+}
