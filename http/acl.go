@@ -33,7 +33,7 @@ var errACLDisabled = &problem{
 // largest rules after JSON escaping, plus the other fields.
 const maxACLBody = 2*acl.MaxPolicySize + 64<<10
 
-// aclRoutes returns the routes for tokens, policies and roles. The routes with ruleData check
+// aclRoutes returns the routes for tokens, policies, roles and logins. The routes with ruleData check
 // permissions in their handlers, because every token may read itself.
 func aclRoutes(everywhere, reads, writes params) []route {
 	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
@@ -47,20 +47,26 @@ func aclRoutes(everywhere, reads, writes params) []route {
 		{method: put, path: "/v1/acl/token/*id", params: writes, handle: (*Server).putToken, rule: ruleACLWrite},
 		{method: del, path: "/v1/acl/token/*id", params: writes, handle: (*Server).deleteToken, rule: ruleACLWrite},
 		{method: get, path: "/v1/acl/tokens", params: reads | set(paramPolicy, paramRole, paramServiceName, paramAuthMethod), handle: (*Server).getTokens, rule: ruleACLRead},
+
+		{method: post, path: loginPath, params: everywhere, handle: (*Server).postLogin, rule: ruleOpen, edge: true},
+		{method: post, path: logoutPath, params: everywhere, handle: (*Server).postLogout, rule: ruleOpen, edge: true},
 	}
 	for _, k := range []struct {
 		path, list     string
 		get, put, drop handlerFunc
 		all            handlerFunc
+		filters        params
 	}{
-		{"/v1/acl/policy/*id", "/v1/acl/policies", (*Server).getPolicy, (*Server).putPolicy, (*Server).deletePolicy, (*Server).getPolicies},
-		{"/v1/acl/role/*id", "/v1/acl/roles", (*Server).getRole, (*Server).putRole, (*Server).deleteRole, (*Server).getRoles},
+		{"/v1/acl/policy/*id", "/v1/acl/policies", (*Server).getPolicy, (*Server).putPolicy, (*Server).deletePolicy, (*Server).getPolicies, set(paramPolicy)},
+		{"/v1/acl/role/*id", "/v1/acl/roles", (*Server).getRole, (*Server).putRole, (*Server).deleteRole, (*Server).getRoles, set(paramPolicy)},
+		{"/v1/acl/auth-method/*name", "/v1/acl/auth-methods", (*Server).getAuthMethod, (*Server).putAuthMethod, (*Server).deleteAuthMethod, (*Server).getAuthMethods, set()},
+		{"/v1/acl/binding-rule/*id", "/v1/acl/binding-rules", (*Server).getBindingRule, (*Server).putBindingRule, (*Server).deleteBindingRule, (*Server).getBindingRules, set(paramAuthMethod)},
 	} {
 		all = append(all,
 			route{method: get, path: k.path, params: reads, handle: k.get, rule: ruleACLRead},
 			route{method: put, path: k.path, params: writes, handle: k.put, rule: ruleACLWrite},
 			route{method: del, path: k.path, params: writes, handle: k.drop, rule: ruleACLWrite},
-			route{method: get, path: k.list, params: reads | set(paramPolicy), handle: k.all, rule: ruleACLRead},
+			route{method: get, path: k.list, params: reads | k.filters, handle: k.all, rule: ruleACLRead},
 		)
 	}
 	for i := range all {
@@ -187,10 +193,15 @@ func (x *exchange) checkCAS(at uint64) error {
 
 // checkTokenSupport returns an error if any member runs a version that cannot apply ACL changes.
 func checkTokenSupport(v command.View) error {
+	return checkSupport(v, command.LevelTokens, "ACL tokens")
+}
+
+// checkSupport returns an error if any member is below the command level that a feature needs.
+func checkSupport(v command.View, level uint32, feature string) error {
 	members, err := v.Members()
 	for i := range members {
-		if m := &members[i]; m.Level < command.LevelTokens {
-			return command.ErrCommandLevel.With("%s runs version %s, which does not support ACL tokens", m.Name, m.Version)
+		if m := &members[i]; m.Level < level {
+			return command.ErrCommandLevel.With("%s runs version %s, which does not support %s", m.Name, m.Version, feature)
 		}
 	}
 	return err

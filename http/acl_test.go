@@ -193,6 +193,25 @@ func TestToken_EnforcesSiteAndAddressBindings(t *testing.T) {
 	want(t, ask(t, s, "PUT", "/v1/acl/token", `{"Addresses": ["somewhere"]}`, "X-Consul-Token", s.root), 400, `Invalid Addresses: "somewhere" is not an IP address or a CIDR range such as 10.0.0.0/8`)
 }
 
+func TestPutToken_RejectsSitesThatNoNodeCanHave(t *testing.T) {
+	s := newGuarded(t)
+	for _, site := range []string{"", "shop-*", "east,west", "east ", "-east", strings.Repeat("s", 64)} {
+		w := ask(t, s, "PUT", "/v1/acl/token", `{"Sites": ["home", "`+site+`"]}`, "X-Consul-Token", s.root)
+		if w.Code != 400 || !strings.Contains(w.Body.String(), "Invalid Sites") {
+			t.Errorf("%q: %d %s", site, w.Code, w.Body)
+		}
+	}
+}
+
+// Earlier versions stored any site name, and a program may send back the token that it has read.
+func TestPutToken_KeepsAnInvalidSiteThatIsAlreadyStored(t *testing.T) {
+	token := acl.Token{Sites: []string{"shop-*"}}
+	r := tokenRequest{Sites: []string{"shop-*", "east"}}
+	if err := r.applySites(&token); err != nil || !slices.Equal(token.Sites, r.Sites) {
+		t.Errorf("got %q, %v", token.Sites, err)
+	}
+}
+
 func TestToken_StopsWorkingWhenDeletedOrExpired(t *testing.T) {
 	s := newGuarded(t)
 	team, accessor := s.token(`key_prefix "" { policy = "read" }`)
@@ -391,3 +410,25 @@ func TestPutToken_RejectsAccessorEqualToSecretOrZero(t *testing.T) {
 }
 
 func (fakeView) Remembers(string) (bool, error) { return false, nil }
+
+func TestACLNames_WorkUpToTheirLimit(t *testing.T) {
+	s := newGuarded(t)
+	s.n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
+		if err := command.Validate(c); err != nil {
+			return command.Result{}, err
+		}
+		return s.n.apply(c), nil
+	}
+	for _, kind := range []string{"policy", "role"} {
+		for _, length := range []int{112, 113, 115, 255, 256} {
+			name := strings.Repeat("n", length)
+			var created, found struct{ ID string }
+			s.json(&created, s.root, "PUT", "/v1/acl/"+kind, `{"Name": "`+name+`"}`)
+			if s.json(&found, s.root, "GET", "/v1/acl/"+kind+"/name/"+name, ""); found != created {
+				t.Errorf("the %s with a name of %d characters is %q, want %q", kind, length, found.ID, created.ID)
+			}
+			s.json(new(any), s.root, "DELETE", "/v1/acl/"+kind+"/"+created.ID, "")
+			s.json(new(any), s.root, "PUT", "/v1/acl/"+kind, `{"Name": "`+name+`"}`)
+		}
+	}
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/security/login"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -35,6 +36,8 @@ type tokenReply struct {
 	Local                             bool
 	Sites, Addresses                  []string   `json:",omitempty"`
 	Root                              string     `json:",omitempty"`
+	RateLimit                         float64    `json:",omitempty"`
+	AuthMethod, Name                  string     `json:",omitempty"`
 	LastUsed                          *time.Time `json:",omitempty"`
 	LastAddress                       string     `json:",omitempty"`
 	Certificates                      []string   `json:",omitempty"`
@@ -48,7 +51,8 @@ func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
 	r := tokenReply{
 		AccessorID: t.Accessor, SecretID: hidden, Description: t.Description, Policies: linksOf(t.Policies, policies), Roles: linksOf(t.Roles, roles),
 		ServiceIdentities: t.Identities["ServiceIdentities"], NodeIdentities: t.Identities["NodeIdentities"], TemplatedPolicies: t.Identities["TemplatedPolicies"],
-		Local: t.Local, Sites: t.Sites, Addresses: rangesOf(t.Addresses), Root: t.Root, Certificates: t.Certificates, CreateTime: t.Created, Hash: hashOf(t), CreateIndex: t.Create, ModifyIndex: t.Modify,
+		Local: t.Local, Sites: t.Sites, Addresses: rangesOf(t.Addresses), Root: t.Root, RateLimit: t.RateLimit, Certificates: t.Certificates, CreateTime: t.Created, Hash: hashOf(t), CreateIndex: t.Create, ModifyIndex: t.Modify,
+		AuthMethod: t.AuthMethod, Name: t.Name,
 	}
 	if !t.Expires.IsZero() {
 		r.ExpirationTime = &t.Expires
@@ -92,6 +96,7 @@ type tokenRequest struct {
 	Local                                                bool
 	// A nil list keeps the current value, because Consul's clients do not know these fields.
 	Sites, Addresses, Certificates []string
+	RateLimit                      *float64 // nil keeps the current value, too
 	Root                           string
 	ExpirationTTL                  ttl
 	ExpirationTime                 *time.Time
@@ -103,22 +108,29 @@ type tokenRequest struct {
 	Name, Legacy, AuthMethod, AuthMethodNamespace                     json.RawMessage
 }
 
-// ttl is a duration that is decoded from either a string in Go's syntax or a number of nanoseconds.
-type ttl time.Duration
+// ttl is a login.Duration whose error names the field ExpirationTTL.
+type ttl login.Duration
 
 func (d *ttl) UnmarshalJSON(b []byte) error {
-	var text string
-	if json.Unmarshal(b, &text) != nil {
-		return json.Unmarshal(b, (*time.Duration)(d))
-	}
-	if text == "" {
-		return nil
-	}
-	v, err := time.ParseDuration(text)
-	if err != nil {
+	err := (*login.Duration)(d).UnmarshalJSON(b)
+	if err != nil && b[0] == '"' {
 		return errors.New("ExpirationTTL: " + string(b) + " is not a duration like 24h")
 	}
-	*d = ttl(v)
+	return err
+}
+
+// applySites binds t to the sites of the request, if it has that field. A name that t already has
+// is not validated, because earlier versions accepted any name.
+func (r *tokenRequest) applySites(t *acl.Token) error {
+	for _, site := range r.Sites {
+		if !command.NamePattern.MatchString(site) && !slices.Contains(t.Sites, site) {
+			return badRequest(fmt.Sprintf("Invalid Sites: %.80q is not a site name", site)).
+				advise("list each site by its name, as holdfast sites shows it; patterns are not supported")
+		}
+	}
+	if r.Sites != nil {
+		t.Sites = r.Sites
+	}
 	return nil
 }
 
@@ -130,8 +142,8 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	if r.Rules != "" {
 		return badRequest("Invalid token: a token cannot have Rules").advise("put the rules in a policy, and add that policy to the token")
 	}
-	if slices.Contains(r.Sites, "") {
-		return badRequest("Invalid Sites: a site name is empty")
+	if err := r.applySites(t); err != nil {
+		return err
 	}
 	if t.Policies, err = policyIDs(v, r.Policies); err != nil {
 		return err
@@ -144,11 +156,14 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 			return err
 		}
 	}
-	if r.Sites != nil {
-		t.Sites = r.Sites
-	}
 	if err := r.applyRoot(t); err != nil {
 		return err
+	}
+	if r.RateLimit != nil {
+		if err := checkRateLimit(v, *r.RateLimit); err != nil {
+			return err
+		}
+		t.RateLimit = *r.RateLimit
 	}
 	if err := r.applyCertificates(v, t); err != nil {
 		return err
@@ -178,6 +193,8 @@ func (r *tokenRequest) applyRoot(t *acl.Token) error {
 		return nil
 	case t.Modify > 0:
 		return badRequest(fmt.Sprintf("Invalid Root: the token's root prefix is %q, and cannot be changed", t.Root))
+	case len(r.Root) > command.MaxKey:
+		return badRequest(fmt.Sprintf("Invalid Root: it is longer than a key can be (%d bytes)", command.MaxKey))
 	case !strings.HasSuffix(r.Root, "/") || r.Root[0] == '/' || checkKey(r.Root) != nil:
 		return badRequest(fmt.Sprintf("Invalid Root: %q must be a key prefix that ends with a slash, such as team-a/", r.Root))
 	}
@@ -338,7 +355,8 @@ func (r *tokenReply) matches(q *query) bool {
 			return false
 		}
 	}
-	return has(r.Policies, q.get(paramPolicy)) && has(r.Roles, q.get(paramRole)) && q.get(paramAuthMethod) == ""
+	method := q.get(paramAuthMethod)
+	return has(r.Policies, q.get(paramPolicy)) && has(r.Roles, q.get(paramRole)) && (method == "" || method == r.AuthMethod)
 }
 
 // putToken serves PUT /v1/acl/token, which creates a token, PUT /v1/acl/token/ID, which updates it,

@@ -1,7 +1,6 @@
 package http
 
 import (
-	"cmp"
 	"encoding/json"
 	nethttp "net/http"
 	"strings"
@@ -30,8 +29,16 @@ type auditEntry struct {
 	// request reads /v1/acl/token/self.
 	Login  bool         `json:"login,omitempty"`
 	Object *auditObject `json:"object,omitempty"`
+	// FailedLogin is set if an auth method did not issue a token.
+	FailedLogin *failedLogin `json:"failed_login,omitempty"`
 	// Changes has the old and new values of what a successful request changed.
 	Changes []auditChange `json:"changes,omitempty"`
+}
+
+// failedLogin says why a login through an auth method failed.
+type failedLogin struct {
+	AuthMethod string `json:"auth_method"`
+	Reason     string `json:"reason"`
 }
 
 // auditObject identifies the object, such as a token, policy or role, that a request created or
@@ -52,19 +59,19 @@ func (rt *route) audited(status int) bool {
 	case ruleAgentWrite, ruleOperatorWrite, ruleACLWrite:
 		return !rt.routine
 	}
-	return rt.path == bootstrapPath
+	return rt.path == bootstrapPath || rt.path == loginPath || rt.path == logoutPath
 }
 
 // audit writes the audit log entry for a completed request, if it needs one.
 func (x *exchange) audit(rt *route) {
-	status := cmp.Or(x.lateStatus, x.w.Status())
+	status := x.finalStatus()
 	if !x.login && !rt.audited(status) {
 		return
 	}
 	client, _ := x.s.cfg.Access().clientAddress(x.r)
 	e := auditEntry{Time: x.start.UTC(), Node: x.s.status.Status().Name, Method: x.r.Method, Path: x.r.URL.Path, Status: status, RequestID: x.id, Login: x.login}
 	if status != nethttp.StatusOK {
-		e.Path = x.loggablePath()
+		e.Path, e.FailedLogin = x.loggablePath(), x.failedLogin
 	} else {
 		if strings.Contains(strings.ToLower(e.Path), "/"+bySecretHash) {
 			e.Path = x.loggablePath()

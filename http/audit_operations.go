@@ -19,6 +19,13 @@ var operatorActions = map[string]string{
 	"PUT /v1/acl/role/*id":      "created or updated an ACL role",
 	"DELETE /v1/acl/role/*id":   "deleted an ACL role",
 
+	"PUT /v1/acl/auth-method/*name":    "created or updated an auth method",
+	"DELETE /v1/acl/auth-method/*name": "deleted an auth method and its tokens",
+	"PUT /v1/acl/binding-rule/*id":     "created or updated a binding rule",
+	"DELETE /v1/acl/binding-rule/*id":  "deleted a binding rule",
+	"POST " + loginPath:                loggedElsewhere, // too frequent for any log but the audit log
+	"POST " + logoutPath:               loggedElsewhere,
+
 	"DELETE /v1/operator/raft/peer":            "an operator removed a member",
 	"DELETE " + edgesPath + "/*name":           "an operator removed an edge",
 	"POST /v1/operator/raft/transfer-leader":   "an operator transferred leadership",
@@ -38,6 +45,8 @@ var operatorActions = map[string]string{
 	"PUT /v1/replica/resume":                loggedElsewhere,
 	"PUT " + sitePoliciesPath + "/*name":    loggedElsewhere,
 	"DELETE " + sitePoliciesPath + "/*name": loggedElsewhere,
+	"PUT " + quotasPath + "/*prefix":        loggedElsewhere,
+	"DELETE " + quotasPath + "/*prefix":     loggedElsewhere,
 	"DELETE /v1/journal/state/*name":        loggedElsewhere,
 	"PUT /v1/backup":                        loggedElsewhere,
 	"DELETE /v1/backup":                     loggedElsewhere,

@@ -95,6 +95,9 @@ func (x *exchange) authorize(rt *route) error {
 	if err := g.lookUpCertificate(rt); err != nil {
 		return err
 	}
+	if err := x.checkTokenRate(); err != nil {
+		return err
+	}
 	first := g.identity().Used(x.start, func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
 	x.login = (first || x.r.URL.Path == selfPath) && g.identity().Accessor != acl.Anonymous
 	if root := g.identity().Root; root != "" {
@@ -337,6 +340,7 @@ func (g *guard) Propose(ctx context.Context, c command.Command) (command.Result,
 		return command.Result{}, err
 	}
 	res, err := g.store.Propose(command.WithAuthor(ctx, &a), c)
+	res.Err = g.x.visibleQuotaError(res.Err)
 	return res, g.x.visibleSubsetError(err)
 }
 

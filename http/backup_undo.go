@@ -125,7 +125,7 @@ func (u *undoRun) begin() (err error) {
 		return err
 	}
 	// The state at a fixed index is the same on every node, even on a node that is cut off.
-	if index > 0 {
+	if u.req.Resumed = index > 0; u.req.Resumed {
 		o.Mode = command.ReadStale
 	}
 	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
@@ -241,10 +241,13 @@ func (u *undoRun) parsePoint() (revision uint64, at time.Time, err error) {
 // parseRevision reads a revision that the cluster has reached. It returns 0 if the parameter is absent.
 func (u *undoRun) parseRevision(p param) (uint64, error) {
 	revision, err := u.x.q.positiveNumber(p)
-	if err == nil && revision > u.req.Index {
-		return 0, command.ErrNoMoment.With("revision %d does not exist yet: the cluster is at revision %d", revision, u.req.Index)
+	switch {
+	case err != nil || revision <= u.req.Index:
+		return revision, err
+	case u.req.Resumed:
+		return 0, command.ErrNoMoment.With("revision %d is after the plan's index %d", revision, u.req.Index)
 	}
-	return revision, err
+	return 0, command.ErrNoMoment.With("revision %d does not exist yet: the cluster is at revision %d", revision, u.req.Index)
 }
 
 // parseSelection is like parsePoint, but for an undo that selects changes by author or by range.
@@ -351,6 +354,8 @@ func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 			ch := line.Change()
 			if err == nil && (ch.Record.Key == "" || line.Index == 0) {
 				err = errors.New("the fields Key and Index are required")
+			} else if err == nil && line.TTL != 0 {
+				err = command.CheckTTL(line.TTL)
 			}
 			if err = cmp.Or(err, checkPair(&pair{Key: ch.Record.Key, Value: line.Value}, cfg.MaxValue)); err != nil {
 				return cmp.Or[error](lines.Err(), badRequest(fmt.Sprintf("Invalid change in line %d: %v", n, err)))
@@ -421,7 +426,7 @@ func (u *undoRun) log(failure error) {
 	fields := []any{
 		"prefix", x.root() + r.Prefix, "selection", selection, "source", u.plan.Source, "force", r.Force,
 		"author", strings.Join(author.Names(), ", "),
-		"created", u.sum.Created, "reverted", u.sum.Reverted, "deleted", u.sum.Deleted, "conflicts", u.sum.Conflicts, "index", u.sum.Index,
+		"created", u.sum.Created, "reverted", u.sum.Reverted, "deleted", u.sum.Deleted, "conflicts", u.sum.Conflicts, "skipped", u.sum.Skipped, "index", u.sum.Index,
 	}
 	if failure != nil {
 		x.log().Info("undo interrupted", append(fields, "error", failure)...)
@@ -466,8 +471,7 @@ func (u *undoRun) end(err error) error {
 	}
 	problems := []json.RawMessage{}
 	if err != nil {
-		p, _ := explain(err)
-		problems, u.x.lateStatus = append(problems, appendProblem(nil, p, true)), p.status
+		problems = append(problems, u.x.appendLateFailure(nil, err))
 	}
 	u.open()
 	u.line(struct {

@@ -232,16 +232,26 @@ func (s *Server) putKey(x *exchange) error {
 	if err == nil {
 		put.Value, err = x.readValue(put.Key)
 	}
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
+	case x.q.given&paramsOfUpdates != 0:
+		return x.update(put)
+	case put.TTL != 0:
+		x.setHeader(headerTTL, command.FormatTTL(put.TTL))
 	}
 	return x.proposeAndReply(put, put.Session)
 }
 
-// putParams parses the condition and the flags of a put.
+// putParams parses the condition, the flags and the TTL of a put.
 func (x *exchange) putParams(put *command.Put) (err error) {
 	if put.Flags, err = x.q.number(paramFlags); err != nil {
 		return err
+	}
+	if x.q.has(paramTTL) {
+		if put.TTL, err = parseTTL(x.q.get(paramTTL)); err != nil {
+			return err
+		}
 	}
 	conditions := 0
 	if x.q.has(paramCAS) {

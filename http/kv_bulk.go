@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	nethttp "net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -53,7 +54,7 @@ func (s *Server) putBulk(x *exchange) error {
 	// context.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(x.r.Context()))
 	release := context.AfterFunc(s.requests, cancel)
-	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, groups: make(chan []command.KV), ended: make(chan struct{})}
+	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, window: s.uploadWindow(x.root() + prefix), groups: make(chan []uploaded), ended: make(chan struct{})}
 	var unread error // the reader's error; valid once groups is closed
 	// whole reports whether the body was read to its end. It is valid once the channel below is
 	// closed.
@@ -89,15 +90,28 @@ func (s *Server) putBulk(x *exchange) error {
 	return nil
 }
 
+// uploadWindow returns the number of chunks that an upload to prefix may have in flight. A quota may
+// reject one chunk and accept the next, so such an upload must wait for each result to stop in order.
+func (s *Server) uploadWindow(prefix string) int {
+	quotas, _ := s.cfg.Quotas() // if they cannot be read, acknowledge still reports what was written
+	if slices.ContainsFunc(quotas, func(q command.Quota) bool {
+		return strings.HasPrefix(q.Prefix, prefix) || strings.HasPrefix(prefix, q.Prefix)
+	}) {
+		return 1
+	}
+	return chunksInFlight
+}
+
 // upload is the state of one PUT /v1/bulk request.
 type upload struct {
 	x      *exchange
 	waits  waits
 	ctx    context.Context // for the writes
 	cancel context.CancelFunc
+	window int // the maximum length of inFlight
 
 	// groups carries records from the reader to the writer, in order.
-	groups chan []command.KV
+	groups chan []uploaded
 	// ended is closed when the writer needs no more records.
 	ended chan struct{}
 	// broken is set when the body cannot be read any further. It belongs to the reader.
@@ -105,7 +119,7 @@ type upload struct {
 
 	// The remaining fields belong to the writer.
 
-	rest         []command.KV   // records of the last group that are not yet in a chunk
+	rest         []uploaded     // records of the last group that are not yet in a chunk
 	next         *chunk         // being filled
 	inFlight     []*chunk       // proposed, oldest first
 	done         uint64         // number of leading records that are all committed
@@ -115,10 +129,10 @@ type upload struct {
 
 // chunk is a batch of records that one command writes.
 type chunk struct {
-	put   command.PutMany
-	at    map[string]int // index of each key in put.KVs
-	bytes int
-	count uint64 // records, repeated keys included
+	records []uploaded
+	at      map[string]int // index of each key in records
+	bytes   int
+	count   uint64 // records, repeated keys included
 	// overlaps is set if a chunk in flight writes one of the same keys, and must therefore finish
 	// first.
 	overlaps bool
@@ -132,26 +146,49 @@ func newChunk() *chunk {
 	return &chunk{at: make(map[string]int), decided: make(chan struct{})}
 }
 
+// uploaded is a validated record of an upload.
+type uploaded struct {
+	command.KV
+	ttl time.Duration
+}
+
+// command returns the command that writes the chunk. That is a transaction only if a record has a
+// TTL, because a PutMany is cheaper.
+func (c *chunk) command() command.Command {
+	if !slices.ContainsFunc(c.records, func(r uploaded) bool { return r.ttl != 0 }) {
+		kvs := make([]command.KV, len(c.records))
+		for i, r := range c.records {
+			kvs[i] = r.KV
+		}
+		return &command.PutMany{KVs: kvs}
+	}
+	ops := make([]command.TxnOp, len(c.records))
+	for i, r := range c.records {
+		ops[i] = command.TxnOp{Verb: command.VerbSet, Key: r.Key, Value: r.Value, Flags: r.Flags, TTL: r.ttl}
+	}
+	return &command.Txn{Ops: ops}
+}
+
 func (c *chunk) full() bool { return c.count >= chunkPairs || c.bytes >= chunkBytes }
 
 // add appends a record. A repeated key replaces the earlier record, because the last write would
 // win anyway.
-func (c *chunk) add(kv command.KV) {
+func (c *chunk) add(kv uploaded) {
 	c.count++
 	c.bytes += len(kv.Key) + len(kv.Value)
 	if i, ok := c.at[kv.Key]; ok {
-		c.put.KVs[i] = kv
+		c.records[i] = kv
 		return
 	}
-	c.at[kv.Key] = len(c.put.KVs)
-	c.put.KVs = append(c.put.KVs, kv)
+	c.at[kv.Key] = len(c.records)
+	c.records = append(c.records, kv)
 }
 
 // read parses records until the body ends or fails, or the writer stops. It passes on its buffered
 // records before each read that may block, so that no record waits for later records to arrive.
 func (up *upload) read(prefix string) error {
 	var (
-		group []command.KV
+		group []uploaded
 		bytes int
 		count int
 	)
@@ -183,6 +220,10 @@ func (up *upload) read(prefix string) error {
 				}
 			}
 		}
+		var ttl time.Duration
+		if err == nil && p.TTL != "" {
+			ttl, err = parseTTL(p.TTL)
+		}
 		if err != nil {
 			hand()
 			if err == io.EOF {
@@ -192,7 +233,7 @@ func (up *upload) read(prefix string) error {
 			return up.explain(err, count+1, p.Key)
 		}
 		count++
-		group = append(group, command.KV{Key: p.Key, Value: p.Value, Flags: p.Flags})
+		group = append(group, uploaded{command.KV{Key: p.Key, Value: p.Value, Flags: p.Flags}, ttl})
 		if bytes += len(p.Key) + len(p.Value); bytes >= chunkBytes || len(group) >= chunkPairs {
 			hand()
 		}
@@ -299,21 +340,21 @@ func (up *upload) run(unread *error) error {
 
 // ready reports whether to propose the next chunk now. A non-empty chunk is proposed at once if
 // nothing is in flight. Otherwise it must be full or the last chunk, overlap no chunk in flight,
-// and fit within chunksInFlight.
+// and fit within the window.
 func (up *upload) ready(last bool) bool {
 	switch n := len(up.inFlight); {
 	case up.next.count == 0:
 		return false
 	case n == 0:
 		return true
-	case up.next.overlaps || n == chunksInFlight:
+	case up.next.overlaps || n == up.window:
 		return false
 	default:
 		return last || up.next.full()
 	}
 }
 
-func (up *upload) add(kv command.KV) {
+func (up *upload) add(kv uploaded) {
 	for _, c := range up.inFlight {
 		if _, ok := c.at[kv.Key]; ok {
 			up.next.overlaps = true
@@ -328,7 +369,7 @@ func (up *upload) propose() {
 	up.inFlight, up.next = append(up.inFlight, c), newChunk()
 	go func() {
 		defer close(c.decided)
-		c.result, c.err = up.x.store.Propose(up.ctx, &c.put)
+		c.result, c.err = up.x.store.Propose(up.ctx, c.command())
 		if c.err == nil {
 			c.err = c.result.Err
 		}
@@ -341,7 +382,7 @@ func (up *upload) acknowledge() error {
 	c := up.inFlight[0]
 	up.inFlight = up.inFlight[1:]
 	if c.err != nil {
-		return c.err
+		return up.withLaterWrites(c.err)
 	}
 	up.done += c.count
 	if c.result.Revision > up.newest.Revision {
@@ -352,6 +393,24 @@ func (up *upload) acknowledge() error {
 		return up.sendLine(append(up.line(), '}', '\n'))
 	}
 	return nil
+}
+
+// withLaterWrites waits for the chunks behind one that has failed with err. It adds to err how many
+// of their records were written nevertheless.
+func (up *upload) withLaterWrites(err error) error {
+	var written uint64
+	for _, c := range up.inFlight {
+		if <-c.decided; c.err == nil {
+			written += c.count
+		}
+	}
+	p, known := explain(err)
+	if written == 0 || !known {
+		return err
+	}
+	more := *p
+	more.text += "; " + strconv.FormatUint(written, 10) + " later records were already on their way, and were written"
+	return &more
 }
 
 // line returns the start of a progress line, without the closing brace.
@@ -399,12 +458,7 @@ func (up *upload) finish(failure error) {
 	}
 	b = append(b, `,"Errors":[`...)
 	if failure != nil {
-		p, known := explain(failure)
-		if !known {
-			up.x.log().Error("bulk upload failed", "error", failure, "done", up.done)
-		}
-		up.x.lateStatus = p.status
-		b = appendProblem(b, p, true)
+		b = up.x.appendLateFailure(b, failure)
 	}
 	_ = up.sendLine(append(b, "]}\n"...)) // fails only if the client is gone
 }

@@ -14,13 +14,14 @@ type pair struct {
 	Key       string
 	Flags     uint64
 	Value     []byte // standard base64
+	TTL       string
 	Namespace string
 	Partition string
 }
 
 // pairFields lists the known fields of a record. Besides the fields of pair, it has the read-only
 // fields that GET /v1/kv returns, which an upload ignores.
-var pairFields = bytes.Fields([]byte("key flags value namespace partition LockIndex CreateIndex ModifyIndex Session"))
+var pairFields = bytes.Fields([]byte("key flags value ttl namespace partition LockIndex CreateIndex ModifyIndex Session Expires"))
 
 // noValue is a sentinel for a record that has no value field at all, as opposed to a null value. It
 // is recognized by its address.
@@ -109,7 +110,7 @@ func (rr *recordReader) next() (p pair, err error) {
 		// A record may omit an empty value. But if it has an unknown field, the value may be
 		// misspelled, and accepting the record would erase the key's value.
 		if name, found := unknownField(object, pairFields); found {
-			return p, badRequest("the record has no value, and has the unknown field " + strconv.Quote(name)).advise("the fields of a record are key, flags and value")
+			return p, badRequest("the record has no value, and has the unknown field " + strconv.Quote(name)).advise("the fields of a record are key, flags, value and ttl")
 		}
 		p.Value = nil
 	}

@@ -217,6 +217,10 @@ func (s *Server) getChanges(x *exchange) error {
 		x.readHeaders(&info, max(index, 1))
 		x.oldestHeader(&info)
 		c.nextHeader()
+		if info.History > 0 {
+			// A stream ends when a node replaces its history. A client that polls needs this header.
+			x.setHeader("X-Holdfast-History", strconv.FormatUint(info.History, 10))
+		}
 		return x.replyList()
 	}
 }

@@ -72,7 +72,7 @@ func TestReadAtRevision_IsLocalInEveryMode(t *testing.T) {
 	n, s := nodeWithHistory(t)
 	for _, q := range []string{"", "&stale", "&consistent", "&max_stale=1ms", "&min_index=3"} {
 		want(t, ask(t, s, "GET", "/v1/kv/b?raw&wait=9s&rev=5"+q, nil), 200, "three")
-		if n.asked != (command.ReadOptions{Mode: command.ReadStale, MinRevision: 5, Wait: 9 * time.Second}) {
+		if n.asked != (command.ReadOptions{Mode: command.ReadStale, MinRevision: 5, Wait: 9 * time.Second, FromClient: q == "&min_index=3"}) {
 			t.Errorf("%s asked for %+v", q, n.asked)
 		}
 	}
@@ -220,7 +220,7 @@ func TestHistoryAndChanges_SupportReadModes(t *testing.T) {
 	for _, path := range []string{"/v1/history/a/1?", "/v1/changes/a/?from=1&"} {
 		for query, exp := range map[string]command.ReadOptions{
 			"":                       {},
-			"consistent&min_index=7": {Mode: command.ReadConsistent, MinRevision: 7},
+			"consistent&min_index=7": {Mode: command.ReadConsistent, MinRevision: 7, FromClient: true},
 			"max_stale=2s&wait=1s":   {Mode: command.ReadStale, MaxStale: 2 * time.Second, Wait: time.Second},
 		} {
 			if changesOf(t, ask(t, s, "GET", path+query, nil)); n.asked != exp {
@@ -483,4 +483,11 @@ func TestPutKey_Returns507WhenDataIsFull(t *testing.T) {
 	if w.Code != nethttp.StatusInsufficientStorage || !strings.Contains(w.Body.String(), `"error":"data_full","message":"data has reached its size limit (--max-data-size): 8 GiB of 8 GiB","hint":"delete keys`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
+}
+
+func TestChanges_ReportsThatAnEdgeHasReplacedItsHistory(t *testing.T) {
+	n, s := nodeWithHistory(t)
+	wantHeaders(t, ask(t, s, "GET", "/v1/changes/?from=8", nil), "X-Holdfast-History", "")
+	n.info.History = 2
+	wantHeaders(t, ask(t, s, "GET", "/v1/changes/?from=8", nil), "X-Holdfast-History", "2")
 }

@@ -135,12 +135,12 @@ func TestReadOptions_ArePassedToNode(t *testing.T) {
 		{"?consistent", "", command.ReadOptions{Mode: command.ReadConsistent}},
 		{"?stale", "", command.ReadOptions{Mode: command.ReadStale}},
 		{"?max_stale=2.5s", "", command.ReadOptions{Mode: command.ReadStale, MaxStale: 2500 * time.Millisecond}},
-		{"?min_index=7", "", command.ReadOptions{MinRevision: 7}},
-		{"?min_index=7&wait=2.83893084526062s", "", command.ReadOptions{MinRevision: 7, Wait: 2838930845}},
-		{"?min_index=7&wait=100h", "", command.ReadOptions{MinRevision: 7, Wait: 10 * time.Minute}},
-		{"?min_index=7&wait=-1s", "", command.ReadOptions{MinRevision: 7}},
-		{"?stale", "9", command.ReadOptions{Mode: command.ReadStale, MinRevision: 9}},
-		{"?min_index=8", "9", command.ReadOptions{MinRevision: 9}},
+		{"?min_index=7", "", command.ReadOptions{MinRevision: 7, FromClient: true}},
+		{"?min_index=7&wait=2.83893084526062s", "", command.ReadOptions{MinRevision: 7, FromClient: true, Wait: 2838930845}},
+		{"?min_index=7&wait=100h", "", command.ReadOptions{MinRevision: 7, FromClient: true, Wait: 10 * time.Minute}},
+		{"?min_index=7&wait=-1s", "", command.ReadOptions{MinRevision: 7, FromClient: true}},
+		{"?stale", "9", command.ReadOptions{Mode: command.ReadStale, MinRevision: 9, FromClient: true}},
+		{"?min_index=8", "9", command.ReadOptions{MinRevision: 9, FromClient: true}},
 		{"?index=0&wait=10s", "", command.ReadOptions{Wait: 10 * time.Second}},
 	} {
 		n := newFakeNode()

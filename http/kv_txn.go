@@ -1,8 +1,9 @@
 package http
 
 import (
-	"context"
+	"cmp"
 	"encoding/base64"
+	"errors"
 	nethttp "net/http"
 	"slices"
 	"strconv"
@@ -105,10 +106,32 @@ func (t *txn) add(index int, e *txnElement) error {
 		reject("unknown KV operation: " + kv.Verb)
 	case kv.Key == "" && op.Verb != command.VerbDeleteTree:
 		reject("Must provide key")
+	default:
+		if err := kv.addArguments(&op); err != nil {
+			reject(err.Error())
+		}
 	}
 	t.ops, t.indexes = append(t.ops, op), append(t.indexes, index)
 	t.writes = t.writes || op.Verb.Writes()
 	return nil
+}
+
+// addArguments sets the TTL and the increment of op. It rejects the fields that its verb would ignore.
+func (kv *txnKV) addArguments(op *command.TxnOp) (err error) {
+	switch {
+	case kv.TTL != "" && !op.Verb.TakesTTL():
+		return errors.New("TTL does not apply to the verb " + kv.Verb)
+	case op.Verb != command.VerbIncr && cmp.Or(kv.Delta, kv.Min, kv.Max) != nil:
+		return errors.New("the fields Delta, Min and Max only apply to the verb incr")
+	case (op.Verb == command.VerbIncr || op.Verb == command.VerbRenew) && (len(op.Value) > 0 || op.Flags != 0 || op.Index != 0 || op.Session != ""):
+		return errors.New("the fields Value, Flags, Index and Session do not apply to the verb " + kv.Verb)
+	case op.Verb == command.VerbIncr:
+		op.Incr, err = newIncrement(kv.Delta, kv.Min, kv.Max)
+	}
+	if err == nil && kv.TTL != "" {
+		op.TTL, err = parseTTL(kv.TTL)
+	}
+	return err
 }
 
 // write proposes a transaction that contains writes, and sends its result.
@@ -180,13 +203,7 @@ func (t *txn) reserve() (release func(), err error) {
 		// A local read error is ignored, because the transaction may still succeed on the leader.
 		return func() {}, nil
 	}
-	size = min(size, command.MaxAnswer)
-	ctx, cancel := context.WithTimeoutCause(x.r.Context(), x.s.cfg.WriteTimeout, errNoResponseMemory)
-	defer cancel()
-	if x.s.responseMemory.Acquire(ctx, size) != nil {
-		return nil, context.Cause(ctx)
-	}
-	return func() { x.s.responseMemory.Release(size) }, nil
+	return x.acquire(x.s.responseMemory, min(size, command.MaxAnswer), errNoResponseMemory)
 }
 
 // read evaluates a read-only transaction on this node, without a log entry.

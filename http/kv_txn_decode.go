@@ -19,8 +19,11 @@ type txnKV struct {
 	Flags     uint64
 	Index     uint64
 	Session   string
-	Namespace string
-	Partition string
+	TTL       string
+	// Delta, Min and Max are the arguments of the verb incr.
+	Delta, Min, Max *int64
+	Namespace       string
+	Partition       string
 }
 
 // given records whether a JSON field was present and not null.
@@ -80,6 +83,8 @@ func (s *txnScanner) field(kv *txnKV) bool {
 		return s.number(&kv.Index)
 	case s.skip(`"Session":`):
 		return s.text(&kv.Session)
+	case s.skip(`"TTL":`):
+		return s.text(&kv.TTL)
 	}
 	return false
 }

@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"fmt"
 	"regexp"
 	"strings"
 
@@ -21,8 +22,8 @@ const (
 	joinTokensPath = "/v1/operator/join-tokens"
 )
 
-// admissionName matches the name of a site or a node, and the ID of a node or a join token.
-var admissionName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
+// nodeNameOrID matches the name or the ID of a node. An ID is the name with a suffix.
+var nodeNameOrID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
 // lockoutHandler returns a handler that responds with the result of change.
 func lockoutHandler(change func(Lockouts, *exchange) (any, error)) handlerFunc {
@@ -70,14 +71,23 @@ func putLockout(l Lockouts, x *exchange) (any, error) {
 	if err := x.decodeAdmission(&r); err != nil {
 		return nil, err
 	}
-	if r.Site+r.Node == "" || r.Site != "" && !admissionName.MatchString(r.Site) || r.Node != "" && !admissionName.MatchString(r.Node) {
-		return nil, badRequest("Site, Node or both must be set to a valid name")
+	switch {
+	case r.Site+r.Node == "":
+		return nil, badRequest("Site, Node or both must be set")
+	case r.Site != "" && !command.NamePattern.MatchString(r.Site):
+		return nil, badRequest(fmt.Sprintf("Invalid Site: %.80q is not a site name", r.Site))
+	case r.Node != "" && !nodeNameOrID.MatchString(r.Node):
+		return nil, badRequest(fmt.Sprintf("Invalid Node: %.80q is not the name or ID of a node", r.Node))
 	}
-	return l.LockOut(x.r.Context(), r)
+	result, err := l.LockOut(x.r.Context(), r)
+	x.noteChange("lockout", nil, result.Lockout)
+	return result, err
 }
 
 func deleteLockout(l Lockouts, x *exchange) (any, error) {
-	return true, l.LiftLockout(x.r.Context(), strings.TrimPrefix(x.r.URL.Path, lockoutsPath+"/"))
+	name := strings.TrimPrefix(x.r.URL.Path, lockoutsPath+"/")
+	x.noteChange("lockout", name, nil)
+	return true, l.LiftLockout(x.r.Context(), name)
 }
 
 func putJoinToken(l Lockouts, x *exchange) (any, error) {
@@ -86,7 +96,7 @@ func putJoinToken(l Lockouts, x *exchange) (any, error) {
 		return nil, err
 	}
 	switch {
-	case !admissionName.MatchString(t.ID) || !admissionName.MatchString(t.Site) || t.Expires.IsZero() ||
+	case !command.NamePattern.MatchString(t.ID) || !command.NamePattern.MatchString(t.Site) || t.Expires.IsZero() ||
 		t.Role != command.RoleVoter && t.Role != command.RoleLearner && t.Role != command.RoleEdge:
 		return nil, badRequest("ID, Site, Role and Expires must be set to the values of the join token")
 	case t.UsedBy != "" || t.UsedKey != "":
@@ -95,6 +105,7 @@ func putJoinToken(l Lockouts, x *exchange) (any, error) {
 	if err := l.RecordJoinToken(x.r.Context(), t); err != nil {
 		return true, err
 	}
+	x.noteChange("join token", nil, t)
 	message := "registered a join token"
 	if t.Revoked {
 		message = "revoked a join token"
@@ -105,8 +116,9 @@ func putJoinToken(l Lockouts, x *exchange) (any, error) {
 
 func deleteJoinToken(l Lockouts, x *exchange) (any, error) {
 	id := strings.TrimPrefix(x.r.URL.Path, joinTokensPath+"/")
-	if !admissionName.MatchString(id) {
+	if !command.NamePattern.MatchString(id) {
 		return nil, badRequest("the path must end with the ID of a join token")
 	}
+	x.noteChange("join token", id, nil)
 	return true, l.RevokeJoinToken(x.r.Context(), id)
 }

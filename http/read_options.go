@@ -38,7 +38,7 @@ func (x *exchange) readOptions() (o command.ReadOptions, err error) {
 		if err != nil {
 			return o, badRequest("Invalid min_index: " + strconv.Quote(wanted) + " is not a number from 0 to 2^64-1")
 		}
-		o.MinRevision = max(o.MinRevision, revision)
+		o.MinRevision, o.FromClient = max(o.MinRevision, revision), true
 	}
 	return o, nil
 }

@@ -54,10 +54,13 @@ type exchange struct {
 	// lateStatus is the status of a failure that occurred after the response had started with
 	// status 200.
 	lateStatus int
-	// login, object and changes are for the audit log: see auditEntry.
-	login   bool
-	object  *auditObject
-	changes []auditChange
+	// overQuota is set if the request was rejected because of a quota.
+	overQuota bool
+	// login, failedLogin, object and changes are for the audit log: see auditEntry.
+	login       bool
+	failedLogin *failedLogin
+	object      *auditObject
+	changes     []auditChange
 
 	// ownGuard is the storage that the guard field points to. Keeping it in the pooled exchange
 	// saves an allocation.
@@ -98,6 +101,7 @@ type responder func(w replier, r *nethttp.Request) (whole bool)
 // tracing and metrics.
 func (s *Server) responder(rt route) responder {
 	observe := s.metrics.route(rt.method, rt.path)
+	record := s.traffic.recorder(rt)
 	base, _ := rt.base()
 	return func(w replier, r *nethttp.Request) (whole bool) {
 		x := exchanges.Get().(*exchange)
@@ -122,7 +126,9 @@ func (s *Server) responder(rt route) responder {
 			if x.span != nil {
 				x.endSpan()
 			}
-			observe(x.w.Status(), time.Since(x.start))
+			took := time.Since(x.start)
+			observe(x.finalStatus(), took)
+			record(x, took)
 			x.release()
 		}()
 		if x.wantsID(&rt) {
@@ -219,11 +225,11 @@ func (x *exchange) release() {
 		x.out = make([]byte, 0, initialBuffer)
 	}
 	x.s, x.store, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
-	x.login, x.object, x.id, x.span = false, nil, "", nil
+	x.login, x.failedLogin, x.object, x.id, x.span = false, nil, nil, "", nil
 	x.ownGuard, x.changes = guard{}, nil
 	x.read.clear()
 	x.compact = false
-	x.known, x.pending, x.indenter, x.lateStatus = 0, pending{}, nil, 0
+	x.known, x.pending, x.indenter, x.lateStatus, x.overQuota = 0, pending{}, nil, 0, false
 	if x.q.given != 0 {
 		x.q = query{}
 	}

@@ -20,7 +20,7 @@ var (
 	// paramsAlwaysChecked are rejected on every route that does not declare them.
 	paramsAlwaysChecked = set(
 		paramCAS, paramAcquire, paramRelease, paramAwait, paramJournaled, paramRev, paramAt, paramChange, paramFrom, paramTo,
-		paramLimit, paramAfter, paramStream, paramInit,
+		paramLimit, paramAfter, paramStream, paramInit, paramTTL, paramIncr, paramMin, paramMax, paramRenew,
 	) | paramsOfSelection | paramsUnimplemented
 	// paramsCheckedOnReads are rejected only on GET. Consul's clients also send these parameters
 	// with writes, where they can be ignored because writes are linearizable and are never blocking
@@ -39,7 +39,7 @@ var (
 	// paramsOfConsistency are the parameters of a read that does not block.
 	paramsOfConsistency = paramsOfReads &^ set(paramIndex)
 	// paramsUnimplemented are implemented by no route, but users of other systems try them.
-	paramsUnimplemented = set(paramTTL, paramRate, paramDryRun)
+	paramsUnimplemented = set(paramRate, paramDryRun)
 )
 
 // Request headers that promise something.
@@ -116,6 +116,7 @@ func routeOptions() map[string]options {
 		"GET /v1/jobs":             clusterState,
 		"GET /v1/jobs/:id":         clusterState,
 		"GET /v1/jobs/:id/results": clusterState,
+		"GET /v1/quotas":           clusterState,
 		"GET /v1/mirrors":          {implemented: paramsOfConsistency},
 	}
 }
@@ -179,11 +180,7 @@ func onlyAwaitsNone(u *url.URL) bool {
 }
 
 func unsupportedParam(rt *route, p param) error {
-	switch {
-	case p == paramTTL && rt.fast:
-		return badRequest(`Unsupported parameter "ttl": keys do not expire`).
-			advise(`to have a key deleted after a timeout, acquire it with a session that has a TTL and "Behavior":"delete"`)
-	case p == paramDryRun && rt.params.has(paramAuthor):
+	if p == paramDryRun && rt.params.has(paramAuthor) {
 		return unsupportedOption(rt, "parameter", paramNames[p]).advise("GET /v1/undo and POST /v1/restore show the plan and change nothing")
 	}
 	return unsupportedOption(rt, "parameter", paramNames[p])

@@ -29,9 +29,11 @@ const (
 // action on that route.
 var promisesOfRoutes = map[string]string{
 	"GET /v1/kv/*key":    blockingRead + "rev limit ~after ~If-Match",
-	"PUT /v1/kv/*key":    waitingWrite + "cas flags acquire release If-Match If-None-Match Idempotency-Key",
+	"PUT /v1/kv/*key":    waitingWrite + "cas flags acquire release ttl incr min max renew If-Match If-None-Match Idempotency-Key",
 	"DELETE /v1/kv/*key": waitingWrite + "cas ~flags If-Match If-None-Match Idempotency-Key",
 	"PUT /v1/txn":        waitingWrite + "Idempotency-Key",
+	"PUT /v1/copy":       waitingWrite,
+	"PUT /v1/move":       waitingWrite,
 
 	"GET /v1/search/*prefix":  blockingRead + "rev limit ~after",
 	"GET /v1/locks/*prefix":   blockingRead,
@@ -96,6 +98,17 @@ var promisesOfRoutes = map[string]string{
 	"PUT /v1/acl/role/*id":            waitingWrite + "cas",
 	"DELETE /v1/acl/role/*id":         waitingWrite + "cas",
 
+	"GET /v1/acl/auth-methods":         blockingRead,
+	"GET /v1/acl/auth-method/*name":    blockingRead,
+	"PUT /v1/acl/auth-method/*name":    waitingWrite + "cas",
+	"DELETE /v1/acl/auth-method/*name": waitingWrite + "cas",
+	"GET /v1/acl/binding-rules":        blockingRead,
+	"GET /v1/acl/binding-rule/*id":     blockingRead,
+	"PUT /v1/acl/binding-rule/*id":     waitingWrite + "cas",
+	"DELETE /v1/acl/binding-rule/*id":  waitingWrite + "cas",
+	"POST /v1/acl/login":               "",
+	"POST /v1/acl/logout":              "",
+
 	"GET /v1/status/leader":                    ofConsul,
 	"GET /v1/status/peers":                     ofConsul,
 	"GET /v1/agent/self":                       ofConsul,
@@ -119,11 +132,15 @@ var promisesOfRoutes = map[string]string{
 	"PUT /v1/operator/tls":                     "Idempotency-Key",
 
 	"GET /v1/site-policies":          boundedRead,
+	"GET /v1/quotas":                 boundedRead,
+	"PUT /v1/quotas/*prefix":         "",
+	"DELETE /v1/quotas/*prefix":      "",
 	"PUT /v1/site-policies/*name":    "",
 	"DELETE /v1/site-policies/*name": "",
 
 	"GET /v1/sites":               blockingRead,
 	"GET /v1/sites/:name/applied": "index",
+	"GET /v1/agent/traffic":       "",
 	"GET /v1/lag":                 "",
 	"GET /v1/replica/status":      "",
 	"PUT /v1/replica/pause":       "~Idempotency-Key",
@@ -225,6 +242,7 @@ func tryOptions(t *testing.T, rt route, declared []string) {
 var complaints = map[string]string{
 	"consistent": "Cannot specify ?stale with ?consistent", "acquire": "missing session", "release": "missing session",
 	headerMinIndex: "Invalid min_index",
+	"incr":         "Unexpected body", "renew": "Unexpected body", "min": "only apply to incr", "max": "only apply to incr",
 }
 
 // askWithOption sends an otherwise valid request to a new server.
@@ -239,6 +257,8 @@ func askWithOption(t *testing.T, rt route, option string) *httptest.ResponseReco
 	target := strings.NewReplacer("*key", "a", "*prefix", "a", "*id", newUUID(), ":id", "j", "*name", "n1", ":name", "home").Replace(rt.path)
 	body := cmp.Or(map[string]string{
 		"/v1/txn":          `[{"KV": {"Verb": "set", "Key": "a"}}]`,
+		"/v1/copy":         `{"From": "a", "To": "b"}`,
+		"/v1/move":         `{"From": "a", "To": "b"}`,
 		"/v1/operator/tls": `{"Nodes": "optional"}`,
 	}[rt.path], "{}")
 	if base, open := rt.base(); open && strings.HasPrefix(base, "/v1/acl/") {
@@ -246,10 +266,17 @@ func askWithOption(t *testing.T, rt route, option string) *httptest.ResponseReco
 		if strings.HasSuffix(base, "token") {
 			body = "{}"
 		}
+		const method = `{"Name": "x", "Type": "jwt", "Config": {"JWKSURL": "https://issuer.test", "AllowAnyAudience": true}}`
+		if strings.HasSuffix(base, "auth-method") {
+			body = method
+		} else if strings.HasSuffix(base, "binding-rule") {
+			s.json(new(any), s.root, "PUT", "/v1/acl/auth-method", method)
+			body = `{"AuthMethod": "x", "BindType": "role", "BindName": "x"}`
+		}
 		if rt.method != "PUT" {
-			var made struct{ ID, AccessorID string }
+			var made struct{ ID, AccessorID, Name string }
 			s.json(&made, s.root, "PUT", base, body)
-			target += "/" + made.ID + made.AccessorID
+			target += "/" + cmp.Or(made.ID, made.AccessorID, made.Name)
 		}
 	}
 	query, headers := option+"=", []string{"X-Consul-Token", s.root}
@@ -274,7 +301,7 @@ func askWithOption(t *testing.T, rt route, option string) *httptest.ResponseReco
 func TestPutKey_AcceptsTheExtrasOfConsulClients(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	want(t, ask(t, s, "PUT", "/v1/kv/a?wait=1s&dc=dc1&stale&consistent&index=7&near=_agent&cached&relay-factor=1", "v"), 200, "true")
-	want(t, ask(t, s, "PUT", "/v1/kv/a?ttl=10s", "v"), 400, `Unsupported parameter "ttl": keys do not expire`)
+	want(t, ask(t, s, "DELETE", "/v1/kv/a?ttl=10s", nil), 400, `Unsupported parameter "ttl": DELETE /v1/kv does not implement it`)
 	want(t, ask(t, s, "PUT", "/v1/kv/a?cas=1&cas=0", "v"), 400, "Invalid cas: it is given more than once, with different values")
 }
 

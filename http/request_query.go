@@ -75,6 +75,10 @@ const (
 	paramHeld
 	paramBehind
 	paramKeep
+	paramIncr
+	paramMin
+	paramMax
+	paramRenew
 	numParams
 )
 
@@ -144,6 +148,11 @@ var paramNames = [numParams]string{
 	paramHeld:    "held",
 	paramBehind:  "behind",
 	paramKeep:    "keep",
+
+	paramIncr:  "incr",
+	paramMin:   "min",
+	paramMax:   "max",
+	paramRenew: "renew",
 }
 
 // paramsByName finds a parameter by its name.
@@ -157,6 +166,8 @@ var paramsByName = func() map[string]param {
 
 // params is a set of parameters.
 type params uint64
+
+const _ params = 1 << (numParams - 1) // fails to compile if the set has no room for a new parameter
 
 func set(ps ...param) params {
 	var s params

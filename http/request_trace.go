@@ -1,7 +1,6 @@
 package http
 
 import (
-	"cmp"
 	nethttp "net/http"
 	"strings"
 
@@ -31,7 +30,7 @@ func (x *exchange) startSpan(rt *route) {
 }
 
 func (x *exchange) endSpan() {
-	status := cmp.Or(x.lateStatus, x.w.Status())
+	status := x.finalStatus()
 	x.span.SetAttributes(attribute.Int("http.response.status_code", status))
 	if status >= nethttp.StatusInternalServerError {
 		x.span.SetStatus(codes.Error, "")

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -144,6 +145,21 @@ func (x *exchange) extendWriteDeadline() {
 	_ = nethttp.NewResponseController(x.w).SetWriteDeadline(time.Now().Add(x.s.cfg.WriteTimeout))
 }
 
+// appendLateFailure appends err to b as JSON, for the last line of a response that has already
+// started with status 200. It records the failure for the logs and the metrics.
+func (x *exchange) appendLateFailure(b []byte, err error) []byte {
+	p, known := explain(err)
+	if !known {
+		x.log().Error("request failed after its response had started", "method", x.r.Method, "path", x.loggablePath(), "error", err)
+	}
+	x.lateStatus = p.status
+	x.countQuotaRejection(p)
+	return appendProblem(b, p, true)
+}
+
+// finalStatus returns the status of the response, or of a failure after the response had started.
+func (x *exchange) finalStatus() int { return cmp.Or(x.lateStatus, x.w.Status()) }
+
 // fail sends the error response for err.
 func (x *exchange) fail(err error) {
 	x.requestID()
@@ -155,6 +171,9 @@ func (x *exchange) fail(err error) {
 		x.log().Error("request failed", "method", x.r.Method, "path", x.loggablePath(), "error", err)
 	} else if p.status >= 500 && x.s.log.IsDebug() {
 		x.log().Debug("request failed", "method", x.r.Method, "path", x.loggablePath(), "error", err)
+	}
+	if x.countQuotaRejection(p); x.overQuota {
+		x.delayRejection()
 	}
 	x.resetReply()
 	x.indenter = nil

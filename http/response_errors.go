@@ -86,8 +86,18 @@ var errorTable = map[string]errorRow{
 	command.ErrBusy.Code:           {status: nethttp.StatusServiceUnavailable},
 
 	command.ErrForbidden.Code: {status: nethttp.StatusForbidden},
+	command.ErrIssuer.Code:    {status: nethttp.StatusBadGateway},
 	command.ErrDataFull.Code:  {status: nethttp.StatusInsufficientStorage},
 	command.ErrDiskFull.Code:  {status: nethttp.StatusInsufficientStorage},
+
+	command.ErrQuotaExceeded.Code: {status: nethttp.StatusInsufficientStorage},
+
+	command.ErrNotANumber.Code:  {status: nethttp.StatusConflict},
+	command.ErrOutOfBounds.Code: {status: nethttp.StatusConflict},
+	command.ErrNoTTL.Code:       {status: nethttp.StatusConflict},
+	command.ErrKeyExists.Code:   {status: nethttp.StatusConflict},
+	command.ErrKeyLocked.Code:   {status: nethttp.StatusConflict},
+	command.ErrContended.Code:   {status: nethttp.StatusConflict},
 
 	command.ErrMirrored.Code:    {status: nethttp.StatusLocked},
 	command.ErrInvalidJob.Code:  {status: nethttp.StatusBadRequest},

@@ -47,7 +47,7 @@ Operations that take several steps can fail with **any** code after they have wr
 
 | Operation | What may remain after an error |
 |---|---|
-| an import, an undo, a restore of a prefix, ~journal recover~ | the batches or keys that were already written |
+| an import, an undo, a large copy or move, a restore of a prefix, ~journal recover~ | the batches or keys that were already written |
 | a job or a mirror | the keys that were already copied, deleted or made read-only |
 | ~holdfast lock~, or ~Lock~ in the Go client | the session and its lock, until the session expires |
 
@@ -141,7 +141,7 @@ var ownErrorDocs = []errorDoc{
 	{codeStalled, "408", "Request body stalled (no progress for 30 seconds)", "retry the request"},
 	{codeChanged, "409", "The object was modified after the given index", "read it again and retry the change"},
 	{codeTooLarge, "413", "names what is too large", "stay within the [limits](limits.md)"},
-	{codeTooMany, "429", "too many requests", "wait for the time in Retry-After, or raise --rate-per-address"},
+	{codeTooMany, "429", "too many requests", "wait for the time in Retry-After, or raise the token's --rate-limit or the node's --rate-per-address"},
 	{codeTooManyConns, "429, 503", "too many connections from one address (429) or in total (503)", "reuse connections, or try another node"},
 	{codeCancelled, "500", "Request was cancelled", "read the key before you retry a write"},
 	{codeNoDatacenter, "500", errNoDatacenter.text, errNoDatacenter.hint},

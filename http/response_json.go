@@ -31,6 +31,12 @@ func appendEntry(b []byte, r *command.Record) []byte {
 		b = append(b, `,"Session":`...)
 		b = jsonenc.AppendString(b, r.Session)
 	}
+	if r.TTL != 0 {
+		b = jsonenc.AppendString(append(b, `,"TTL":`...), command.FormatTTL(r.TTL))
+	}
+	if !r.Expires.IsZero() {
+		b = append(r.Expires.AppendFormat(append(b, `,"Expires":"`...), time.RFC3339Nano), '"')
+	}
 	return append(b, '}')
 }
 
@@ -42,6 +48,9 @@ func appendPair(b []byte, r *command.Record) []byte {
 	b = jsonenc.AppendUint(b, r.Flags)
 	b = append(b, `,"value":`...)
 	b = jsonenc.AppendBase64(b, r.Value)
+	if r.TTL != 0 {
+		b = jsonenc.AppendString(append(b, `,"ttl":`...), command.FormatTTL(r.TTL))
+	}
 	return append(b, '}')
 }
 
@@ -93,6 +102,9 @@ func appendAuthor(b []byte, a *command.Author) []byte {
 	}
 	if !a.Written.IsZero() {
 		b = append(a.Written.AppendFormat(append(b, `,"Written":"`...), time.RFC3339Nano), '"')
+	}
+	if a.Expired {
+		b = append(b, `,"Expired":true`...)
 	}
 	if len(b) == start {
 		return append(b, "{}"...)

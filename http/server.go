@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/http/internal/connlimit"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/security/login"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -90,12 +91,17 @@ type Config struct {
 
 	// ACL turns on token-based authorization. If it is nil, every request is allowed.
 	ACL *ACL
+	// Logins serves the routes that log in and out. If it is nil, they fail.
+	Logins Logins
 
 	// Backups serves the routes for journals, the backup and undo. If it is nil, those routes
 	// return 404.
 	Backups Backups
 	// Changes provides the changes that an undo selects from. It must be set if Backups is.
 	Changes ChangeSource
+
+	// Quotas returns the quotas in the local state, with their usage. By default there are none.
+	Quotas func() ([]command.Quota, error)
 
 	// Audit, if set, receives one line of JSON for each request that is denied or that changes the
 	// cluster's configuration or ACLs. Each line is a single call of Write.
@@ -156,6 +162,9 @@ func (c *Config) fill() {
 	if c.Edges == nil {
 		c.Edges = noEdges{}
 	}
+	if c.Quotas == nil {
+		c.Quotas = func() ([]command.Quota, error) { return nil, nil }
+	}
 	if c.Access == nil {
 		all := &Access{Connections: DefaultConnections, PerAddress: DefaultPerAddress}
 		c.Access = func() *Access { return all }
@@ -178,6 +187,7 @@ type Server struct {
 	operator  Operator
 	log       hclog.Logger
 	metrics   *metrics
+	traffic   traffic
 	engine    *gin.Engine
 	server    *nethttp.Server
 	fast      *fastconn.Server // serves each connection until it needs net/http
@@ -190,10 +200,13 @@ type Server struct {
 	feeds          *feedHub
 	pageSlots      chan struct{}       // see newPageSlots
 	responseMemory *semaphore.Weighted // bytes of large transaction results not yet sent
+	copies         *semaphore.Weighted // steps of copies and moves in progress
 	admission      admission
 	limiter        *connlimit.Limiter
 	clients        clients
-	tokens         *acl.Resolver // nil if ACLs are off
+	rates          tokenRates
+	tokens         *acl.Resolver  // nil if ACLs are off
+	verifier       login.Verifier // used only on the leader
 	// scopesByToken is set once all members run a version that gives each token its own namespace
 	// of idempotency keys.
 	scopesByToken atomic.Bool
@@ -233,11 +246,15 @@ func New(cfg Config, n Node) *Server {
 	s.barriers.timeout, s.cancelGrace = barrierTimeout, cancelGrace
 	s.toNetHTTP, s.handoffEnded = newHandoff(), make(chan struct{})
 	s.feeds, s.pageSlots, s.responseMemory = newFeedHub(s), newPageSlots(), semaphore.NewWeighted(maxResponseMemory)
+	s.copies = semaphore.NewWeighted(maxCopies)
 	s.admission = newAdmission(cfg.MaxValue)
 	if cfg.ACL != nil {
 		s.tokens = &acl.Resolver{Read: s.readTokens, Changed: n.SettingsChanged, Default: cfg.ACL.Default}
+		s.verifier.FetchFailed = func(method string, err error) {
+			s.log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
+		}
 	}
-	s.metrics = newMetrics(cfg.Metrics, n, cfg.Backups, cfg.Edges)
+	s.metrics = newMetrics(&s.cfg, n)
 	handlers := map[string]fastconn.Handler{}
 	s.engine = s.newEngine(handlers)
 	s.fast = fastconn.New(s.fastConfig(handlers))
@@ -271,8 +288,10 @@ func (s *Server) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 func (s *Server) Serve(l net.Listener) error {
 	go s.watchLeader()
 	go s.watchAccess()
+	go s.sampleTraffic()
 	if s.tokens != nil {
 		go s.reportUsesLoop()
+		go s.sweepLoginsLoop()
 	}
 	s.listener.Store(&l)
 	go func() {

@@ -3,7 +3,6 @@ package http
 import (
 	"fmt"
 	"maps"
-	"math"
 	"net"
 	nethttp "net/http"
 	"net/netip"
@@ -79,11 +78,8 @@ type clients struct {
 
 type client struct {
 	open int
-	// tokens is the number of tokens in the rate limiter's bucket, as of the time in the field
-	// last.
-	tokens float64
-	last   time.Time
-	conns  map[*countedConn]struct{} // open connections
+	bucket
+	conns map[*countedConn]struct{} // open connections
 }
 
 // admit applies the address and connection limits to a new connection. It returns either a
@@ -195,10 +191,6 @@ func (c *countedConn) CloseWrite() error {
 	return net.ErrClosed
 }
 
-// burst sets the size of the token bucket, as a duration. A client may make as many requests at
-// once as its rate limit allows in this time.
-const burst = time.Second
-
 // take charges one request to the token bucket of address. It returns 0 if the request is allowed,
 // and otherwise the number of seconds until it would be.
 func (c *clients) take(address netip.Addr, rate float64, now time.Time) (wait int) {
@@ -212,19 +204,9 @@ func (c *clients) take(address netip.Addr, rate float64, now time.Time) (wait in
 		one = &client{}
 		c.of[address] = one
 	}
-	most := max(rate*burst.Seconds(), 1)
-	if one.last.IsZero() {
-		one.tokens = most
-	} else {
-		one.tokens = min(most, one.tokens+now.Sub(one.last).Seconds()*rate)
-	}
-	one.last = now
+	wait = one.take(rate, now)
 	c.sweep(now)
-	if one.tokens < 1 {
-		return int(math.Ceil((1 - one.tokens) / rate))
-	}
-	one.tokens--
-	return 0
+	return wait
 }
 
 // maxRated limits the number of client addresses that have no connection of their own and are

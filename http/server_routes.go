@@ -64,19 +64,21 @@ func routes() []route {
 	getKey := reads | set(paramRecurse, paramKeys, paramCount, paramSeparator, paramRaw, paramRev, paramLimit, paramAfter, paramSession, paramHeld)
 	search := reads | set(paramQ, paramIn, paramMatch, paramSeparator, paramRev, paramLimit, paramAfter, paramHeld)
 	writes := everywhere | paramsOfWaits
-	putKey := writes | set(paramCAS, paramFlags, paramAcquire, paramRelease, paramStrict)
+	putKey := writes | set(paramCAS, paramFlags, paramAcquire, paramRelease, paramStrict, paramTTL, paramIncr, paramMin, paramMax, paramRenew)
 	deleteKey := writes | set(paramCAS, paramRecurse, paramStrict)
 	txn := reads&^set(paramIndex) | set(paramAwait, paramJournaled) // a transaction does not block
 	exports := reads | set(paramRev, paramPartial, paramHeld)
 	changes := reads | set(paramFrom, paramTo, paramLimit)
 	feed := changes | set(paramStream, paramInit, paramHeld)
 	current := everywhere | paramsOfConsistency
-	return withOptions(slices.Concat(aclRoutes(everywhere, reads, writes), backupRoutes(), sitePolicyRoutes(everywhere), jobRoutes(everywhere), []route{
+	return withOptions(slices.Concat(aclRoutes(everywhere, reads, writes), backupRoutes(), sitePolicyRoutes(everywhere), quotaRoutes(everywhere), jobRoutes(everywhere), []route{
 		{method: get, path: keyPath + "*key", params: getKey, handle: (*Server).getKey, rule: ruleData, edge: true, fast: true},
 		{method: put, path: keyPath + "*key", params: putKey, handle: (*Server).putKey, rule: ruleData, edge: true, fast: true},
 		{method: del, path: keyPath + "*key", params: deleteKey, handle: (*Server).deleteKey, rule: ruleData, edge: true, fast: true},
 
 		{method: put, path: "/v1/txn", params: txn, handle: (*Server).putTxn, rule: ruleData, edge: true},
+		{method: put, path: "/v1/copy", params: writes, handle: (*Server).putCopy, rule: ruleData, edge: true},
+		{method: put, path: "/v1/move", params: writes, handle: (*Server).putMove, rule: ruleData, edge: true},
 
 		{method: get, path: "/v1/search/*prefix", params: search, handle: (*Server).getSearch, rule: ruleData, edge: true},
 		{method: post, path: "/v1/syntax/yaml", params: everywhere, handle: (*Server).postYAML, rule: ruleToken, edge: true},
@@ -100,6 +102,7 @@ func routes() []route {
 		{method: get, path: "/v1/status/leader", params: everywhere, handle: (*Server).getLeader, rule: ruleOpen, edge: true},
 		{method: get, path: "/v1/status/peers", params: everywhere, handle: (*Server).getPeers, rule: ruleOpen, edge: true},
 		{method: get, path: "/v1/agent/self", params: everywhere, handle: (*Server).getSelf, rule: ruleAgentRead, edge: true},
+		{method: get, path: "/v1/agent/traffic", params: everywhere, handle: (*Server).getTraffic, rule: ruleAgentRead, edge: true},
 		{method: get, path: "/v1/agent/members", params: everywhere, handle: (*Server).getMembers, rule: ruleToken, edge: true},
 		{method: get, path: "/v1/catalog/datacenters", params: everywhere, handle: (*Server).getDatacenters, rule: ruleOpen, edge: true},
 		{method: get, path: "/v1/operator/raft/configuration", params: reads, handle: (*Server).getRaftConfiguration, rule: ruleOperatorRead, edge: true},

@@ -15,7 +15,7 @@ import (
 func TestRoutes_RequireTheirACLRule(t *testing.T) {
 	open := []string{
 		"/v1/status/leader", "/v1/status/peers", "/v1/catalog/datacenters", "/v1/openapi.json", "/v1/multiplex",
-		"/healthz", "/readyz", "/", "/ui/{file}", "/v1/acl/bootstrap", "/v1/acl/replication",
+		"/healthz", "/readyz", "/", "/ui/{file}", "/v1/acl/bootstrap", "/v1/acl/replication", loginPath, logoutPath,
 	}
 	d, _ := readDescription(t)
 	for path, methods := range d.Paths {
@@ -47,10 +47,10 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		enough, less = "read", "deny"
 	}
 	for rule, areas := range map[string][]string{
-		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "locks", "txn", "transfer", "bulk", "history", "changes", "internal"},
+		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "locks", "txn", "copy", "move", "transfer", "bulk", "history", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
-		`operator = "?" `:                     {"operator", "jobs", "mirrors", "site-policies", "edges"},
+		`operator = "?" `:                     {"operator", "jobs", "mirrors", "site-policies", "quotas", "edges"},
 		`acl = "?" `:                          {"acl", "snapshot"},
 	} {
 		access := "write"
@@ -61,6 +61,9 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	}
 	if right == "" {
 		t.Fatal("no rule is known for it")
+	}
+	if area == "quotas" && method == "GET" { // reading the keys is enough, too
+		weak = ""
 	}
 	if area == "lock" && method == "DELETE" { // it also destroys the session
 		right += `session_prefix "" { policy = "write" } `
@@ -79,10 +82,13 @@ func tryTokens(t *testing.T, method, path string) {
 	hold(s.n, "planted", id)
 	s.n.sessions = []command.Session{{ID: id, Name: "planted", Node: "n1"}}
 	s.n.renew = func(string) (command.Session, error) { return s.n.sessions[0], nil }
+	s.cfg.Quotas = func() ([]command.Quota, error) { return []command.Quota{{Prefix: "planted"}}, nil }
 	s.n.archive = func(func(uint64) io.Writer) error { return nil }
 	s.n.restore = func(io.Reader) (uint64, error) { return 1, nil }
 	body := map[string]string{
 		"/v1/txn":                    `[{"KV": {"Verb": "set", "Key": "a"}}]`,
+		"/v1/copy":                   `{"From": "first", "To": "copied"}`,
+		"/v1/move":                   `{"From": "first", "To": "moved"}`,
 		"/v1/transfer":               `{"Apply": {"Mirror": "m"}}`,
 		"/v1/bulk/{prefix}":          `{"Key": "a"}`,
 		"/v1/internal/acl/authorize": `[{"Resource": "key", "Access": "write", "Segment": "a"}]`,
@@ -99,7 +105,7 @@ func tryTokens(t *testing.T, method, path string) {
 	served := func(who, secret string, want bool) {
 		w := ask(t, s, method, target+query+secret, cmp.Or(body, "{}"))
 		got := !strings.Contains(w.Body.String(), "Permission denied") && !strings.Contains(w.Body.String(), `"Allow":false`)
-		if method == "GET" && slices.Contains([]string{"kv", "search", "locks", "session", "bulk", "changes"}, area) {
+		if method == "GET" && slices.Contains([]string{"kv", "search", "locks", "session", "bulk", "changes", "quotas"}, area) {
 			got = got && strings.Contains(w.Body.String(), "planted") // lists omit hidden items instead of failing
 		}
 		if got != want {

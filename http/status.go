@@ -232,8 +232,11 @@ func (s *Server) getReady(x *exchange) error {
 	if st.Degraded != "" {
 		x.setHeader("X-Holdfast-Degraded", strings.Join(strings.Fields(st.Degraded), " "))
 	}
-	if !st.Ready || st.Degraded != "" && x.q.has(paramStrict) {
+	if !st.Ready || x.q.has(paramStrict) && (st.Degraded != "" || st.LeaderID == "") {
 		why := cmp.Or(st.NotReadyBecause, st.Degraded, command.ErrNotReady.Message)
+		if st.Ready && st.Degraded == "" {
+			why = "no known leader"
+		}
 		return &problem{
 			status: nethttp.StatusServiceUnavailable, code: command.ErrNotReady.Code,
 			text: why, hint: command.ErrNotReady.Hint,

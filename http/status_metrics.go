@@ -18,18 +18,19 @@ import (
 
 // metrics holds the Prometheus registry behind /metrics and the API's own counters.
 type metrics struct {
-	registry *prometheus.Registry
-	requests *prometheus.HistogramVec
-	inFlight atomic.Int64
-	refused  atomic.Uint64
-	handler  nethttp.Handler
+	registry  *prometheus.Registry
+	requests  *prometheus.HistogramVec
+	inFlight  atomic.Int64
+	refused   atomic.Uint64
+	overQuota atomic.Uint64
+	handler   nethttp.Handler
 }
 
 // The metrics of the HTTP server itself.
 var (
 	requestSeconds = prometheus.HistogramOpts{
 		Name:    "holdfast_http_request_seconds",
-		Help:    "Duration of HTTP requests, from receiving the headers to the end of the response.",
+		Help:    "Duration of HTTP requests, from receiving the headers to the end of the response. An import or undo that fails midway has the code of its failure.",
 		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30},
 	}
 	requestLabels    = []string{"route", "method", "code"}
@@ -38,6 +39,9 @@ var (
 	}
 	refusedConnections = prometheus.CounterOpts{
 		Name: "holdfast_http_refused_connections_total", Help: "Client connections rejected to reserve file descriptors for the disk and for other nodes.",
+	}
+	quotaRejections = prometheus.CounterOpts{
+		Name: "holdfast_http_quota_rejections_total", Help: "Requests that got status 507 because they would exceed the quota of a prefix.",
 	}
 )
 
@@ -55,8 +59,9 @@ func DescribeMetrics(others []Metric) []MetricInfo {
 		{requestSeconds.Name, "histogram", requestSeconds.Help, requestLabels},
 		{requestsInFlight.Name, "gauge", requestsInFlight.Help, nil},
 		{refusedConnections.Name, "counter", refusedConnections.Help, nil},
+		{quotaRejections.Name, "counter", quotaRejections.Help, nil},
 	}
-	for _, m := range slices.Concat(nodeMetrics, journalMetrics, edgeMetrics) {
+	for _, m := range slices.Concat(nodeMetrics, journalMetrics, edgeMetrics, quotaMetrics) {
 		all = append(all, MetricInfo{"holdfast_" + m.name, typeName[m.kind == prometheus.CounterValue], m.help, m.labels})
 	}
 	for _, m := range others {
@@ -65,7 +70,7 @@ func DescribeMetrics(others []Metric) []MetricInfo {
 	return all
 }
 
-func newMetrics(others []Metric, n StatusSource, b Backups, e EdgeRegistry) *metrics {
+func newMetrics(cfg *Config, n StatusSource) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewHistogramVec(requestSeconds, requestLabels),
@@ -76,9 +81,10 @@ func newMetrics(others []Metric, n StatusSource, b Backups, e EdgeRegistry) *met
 		m.requests,
 		prometheus.NewGaugeFunc(requestsInFlight, func() float64 { return float64(m.inFlight.Load()) }),
 		prometheus.NewCounterFunc(refusedConnections, func() float64 { return float64(m.refused.Load()) }),
-		newNodeCollector(n, b, e),
+		prometheus.NewCounterFunc(quotaRejections, func() float64 { return float64(m.overQuota.Load()) }),
+		newNodeCollector(cfg, n),
 	)
-	for _, o := range others {
+	for _, o := range cfg.Metrics {
 		if o.Counter {
 			m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: o.Name, Help: o.Help}, o.Value))
 		} else {
@@ -125,6 +131,7 @@ type scrape struct {
 	learners []command.Replica // set only on the leader
 	journals []command.Journal // set only on the leader
 	backup   command.Backup
+	quotas   []command.Quota
 	edges    *edgeCounts // set only on the leader
 }
 
@@ -244,12 +251,16 @@ type nodeCollector struct {
 	metrics []nodeMetric
 	backups Backups // may be nil
 	edges   edgeCounter
+	quotas  func() ([]command.Quota, error)
 	node    StatusSource
 	descs   []*prometheus.Desc // parallel to metrics
 }
 
-func newNodeCollector(n StatusSource, b Backups, e EdgeRegistry) *nodeCollector {
-	c := &nodeCollector{node: n, backups: b, edges: edgeCounter{registry: e}, metrics: slices.Concat(nodeMetrics, journalMetrics, edgeMetrics)}
+func newNodeCollector(cfg *Config, n StatusSource) *nodeCollector {
+	c := &nodeCollector{
+		node: n, backups: cfg.Backups, edges: edgeCounter{registry: cfg.Edges}, quotas: cfg.Quotas,
+		metrics: slices.Concat(nodeMetrics, journalMetrics, edgeMetrics, quotaMetrics),
+	}
 	for _, m := range c.metrics {
 		c.descs = append(c.descs, prometheus.NewDesc("holdfast_"+m.name, m.help, m.labels, nil))
 	}
@@ -266,6 +277,7 @@ func (c *nodeCollector) Describe(out chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *nodeCollector) Collect(out chan<- prometheus.Metric) {
 	s := &scrape{node: c.node.Status(), replica: c.node.ReplicaStatus()}
+	s.quotas, _ = c.quotas() // other metrics report a state that cannot be read
 	if s.node.State == "Leader" {
 		// On the leader this call is local. It fails only if leadership was just lost.
 		s.learners, _ = c.node.Replicas(context.Background())

@@ -161,8 +161,13 @@ func TestProbes_ReportHealthAndReadiness(t *testing.T) {
 
 func TestReadyz_ReportsADegradedLearner(t *testing.T) {
 	n := newFakeNode()
+	n.status.LeaderID = "n1-00"
 	s := newTestServer(t, n)
 	want(t, ask(t, s, "GET", "/readyz?strict", nil), 200, "ready\n")
+
+	n.status.LeaderID = "" // as just after a restart, before the node counts as degraded
+	want(t, ask(t, s, "GET", "/readyz", nil), 200, "ready\n")
+	want(t, ask(t, s, "GET", "/readyz?strict", nil), 503, "no known leader")
 
 	const why = "e1 cannot connect to n1"
 	n.status.Degraded, n.status.FaultyLinks = why, []command.FaultyLink{{From: "e1", To: "n1", Problem: why}}

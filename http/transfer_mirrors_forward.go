@@ -33,7 +33,7 @@ const (
 )
 
 // forwardedWrite is an unconditional put or delete. Only such writes can be forwarded, because
-// indexes and sessions have no meaning in another cluster.
+// indexes and sessions have no meaning in another cluster. A put must have no TTL, which an older owner would ignore.
 type forwardedWrite struct {
 	method string
 	command.KV
@@ -44,7 +44,7 @@ func forwardable(c command.Command) (w forwardedWrite, ok bool) {
 	case *command.Once:
 		return forwardable(c.Command)
 	case *command.Put:
-		return forwardedWrite{nethttp.MethodPut, command.KV{Key: c.Key, Value: c.Value, Flags: c.Flags}}, c.Mode == command.PutAlways
+		return forwardedWrite{nethttp.MethodPut, command.KV{Key: c.Key, Value: c.Value, Flags: c.Flags}}, c.Mode == command.PutAlways && c.TTL == 0
 	case *command.Delete:
 		return forwardedWrite{nethttp.MethodDelete, command.KV{Key: c.Key}}, !c.CAS
 	}

@@ -274,7 +274,7 @@ func (f *feed) withinSubset(b []byte, err error) ([]byte, error) {
 		var now command.ReadInfo
 		if now, err = f.x.checkSubset(); err != nil {
 			b = b[:0]
-		} else if now.History != f.history {
+		} else if now.History > f.history {
 			return appendFeedCompacted(b[:0], &now, true), command.ErrCompacted
 		}
 	}
@@ -330,7 +330,7 @@ func (f *feed) gather(b []byte) (out []byte, caughtUp bool, err error) {
 		return f.gatherList(b)
 	}
 	out, covered, err := f.x.s.feeds.collect(f, b)
-	if covered || err != nil {
+	if covered || err != nil && !replacesHistory(err) {
 		return out, len(out) == 0, err
 	}
 	out, err = f.catchUp(b)
@@ -389,8 +389,15 @@ func (f *feed) gatherList(b []byte) (out []byte, late bool, err error) {
 	return b, false, nil
 }
 
+// replacesHistory reports whether a read failed because the node is about to replace revisions that
+// it may have served.
+func replacesHistory(err error) bool {
+	return errors.Is(err, command.ErrDiverged) || errors.Is(err, command.ErrAhead)
+}
+
 // read calls fn to append events to b from a stale read of the local state. If the data has been
-// compacted, read returns a compacted event and command.ErrCompacted instead.
+// compacted, or the feed's earlier events belong to revisions that the node has replaced, read
+// returns a compacted event and command.ErrCompacted instead.
 func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.View) ([]byte, error)) ([]byte, error) {
 	s := f.x.s
 	ctx, cancel := context.WithCancel(f.x.r.Context())
@@ -405,6 +412,8 @@ func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.Vie
 		return err
 	})
 	switch {
+	case replacesHistory(err), info.History > f.history:
+		return appendFeedCompacted(b[:0], &info, true), command.ErrCompacted
 	case err == nil:
 		return out, nil
 	case errors.Is(err, command.ErrCompacted):

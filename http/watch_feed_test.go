@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -485,6 +486,62 @@ func TestFeed_HandlesStateTransferWithoutHistory(t *testing.T) {
 	})
 }
 
+// The client must not resume such a stream, because the events that it has received may be wrong.
+func TestFeed_EndsWhenTheNodeReplacesItsHistory(t *testing.T) {
+	for name, replace := range map[string]func(n *fakeNode){
+		"during the repair": func(n *fakeNode) {
+			n.info.History++
+			n.read = func(context.Context, command.ReadOptions) error { return command.ErrDiverged }
+		},
+		"after the repair":                func(n *fakeNode) { n.info.History++ },
+		"after the repair and compaction": func(n *fakeNode) { n.info.History, n.oldest = 1, n.revision+1 },
+	} {
+		for _, idle := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, idle %t", name, idle), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					n, s := liveNode(t)
+					p := follow(t, s, "a/")
+					p.take()
+					n.mu.Lock()
+					replace(n)
+					n.mu.Unlock()
+					if idle {
+						time.Sleep(time.Second) // virtual
+					} else {
+						put(n, "a/x", "of the new history")
+					}
+					synctest.Wait()
+					if got := p.got.String(); !p.ended() || !strings.Contains(got, "event: compacted") || !strings.Contains(got, `"Index":`) || strings.Contains(got, "a/x") {
+						t.Errorf("ended: %v, with %q", p.ended(), got)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestFeed_WorksAfterTheNodeHasReplacedItsHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, s := liveNode(t)
+		slow := followHeld(t, s, "none/") // keeps the hub of the old history running
+		n.mu.Lock()
+		n.info.History++
+		n.mu.Unlock()
+		time.Sleep(2 * time.Second) // virtual
+		p := follow(t, s, "a/")
+		for _, value := range []string{"1", "2"} {
+			put(n, "a/x", value)
+			if got := brief(t, p.take()); p.ended() || !strings.Contains(got, "put a/x="+value) {
+				t.Fatalf("ended: %v, with %q", p.ended(), got)
+			}
+			time.Sleep(time.Minute) // virtual
+		}
+		p.close()
+		slow.release()
+		slow.close()
+	})
+}
+
 func TestFeed_HeartbeatAdvancesPosition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := liveNode(t)
@@ -609,7 +666,7 @@ func TestFeed_AbortsOnReadError(t *testing.T) {
 		n, s := liveNode(t)
 		p := follow(t, s, "a/")
 		n.mu.Lock()
-		n.read = func(context.Context, command.ReadOptions) error { return command.ErrDiverged }
+		n.read = func(context.Context, command.ReadOptions) error { return command.ErrNotReady }
 		n.mu.Unlock()
 		put(n, "a/1", "x")
 		if events := p.take(); !p.ended() || !p.cut || len(events) != 1 {
@@ -617,7 +674,7 @@ func TestFeed_AbortsOnReadError(t *testing.T) {
 		}
 		// A client that reconnects gets the error.
 		w := ask(t, s, "GET", "/v1/changes/a/?stream", nil, "Last-Event-ID", "8")
-		if w.Code != 503 || !strings.Contains(w.Body.String(), command.ErrDiverged.Message) {
+		if w.Code != 503 || !strings.Contains(w.Body.String(), command.ErrNotReady.Message) {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
 	})
@@ -646,58 +703,60 @@ func TestFeed_RejectsInvalidRequests(t *testing.T) {
 	}
 }
 
-// A client that does not read is disconnected, without affecting other clients.
+// A client that does not read is disconnected, without affecting other clients. The test runs in
+// virtual time, because on a busy machine a short real timeout also cuts off the client that reads.
 func TestFeed_DisconnectsClientThatDoesNotRead(t *testing.T) {
-	n := newFakeNode()
-	n.waits = true
-	s := newTestServer(t, n, func(c *Config) { c.WriteTimeout = 50 * time.Millisecond })
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := make(chan error, 1)
-	go func() { served <- s.Serve(l) }()
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		if err := s.Shutdown(ctx); err != nil {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		n.waits = true
+		s, l := newTestServer(t, n), newPipes()
+		served := make(chan error, 1)
+		go func() { served <- s.Serve(l) }()
+		defer func() {
+			if err := errors.Join(s.Shutdown(context.Background()), <-served); err != nil {
+				t.Error(err)
+			}
+		}()
+		// open returns the lines of a new stream, of which it has read the first heartbeat.
+		open := func() (net.Conn, *bufio.Scanner) {
+			c := l.dial()
+			_, _ = io.WriteString(c, "GET /v1/changes/?stream HTTP/1.1\r\nHost: h\r\n\r\n")
+			lines := bufio.NewScanner(c)
+			for lines.Scan() && !strings.HasPrefix(lines.Text(), "id:") {
+			}
+			return c, lines
 		}
-		if err := <-served; err != nil {
-			t.Error(err)
+		stalled, _ := open()
+		defer stalled.Close()
+		reader, lines := open()
+		defer reader.Close()
+		var received atomic.Int64
+		go func() {
+			for lines.Scan() {
+				if strings.Contains(lines.Text(), `"Key":"a"`) {
+					received.Add(1)
+				}
+			}
+		}()
+		expect := func(when string, wantFeeds int, wantReceived int64) {
+			t.Helper()
+			synctest.Wait()
+			s.feeds.mu.Lock()
+			defer s.feeds.mu.Unlock()
+			if feeds := len(s.feeds.feeds); feeds != wantFeeds || received.Load() != wantReceived {
+				t.Fatalf("%s: %d feeds and %d changes received, want %d and %d", when, feeds, received.Load(), wantFeeds, wantReceived)
+			}
 		}
-	}()
-	open := func() net.Conn {
-		c, err := net.Dial("tcp", l.Addr().String())
-		if err == nil {
-			_, err = io.WriteString(c, "GET /v1/changes/?stream HTTP/1.1\r\nHost: h\r\n\r\n")
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		return c
-	}
-	defer open().Close()
-	reader := open()
-	defer reader.Close()
-	var ended atomic.Bool // the reader has received the last change
-	go func() {
-		lines := bufio.NewScanner(reader)
-		lines.Buffer(nil, 4<<20)
-		for lines.Scan() {
-			ended.Store(ended.Load() || strings.Contains(lines.Text(), `"Key":"last"`))
-		}
-	}()
-	feeds := func() int { s.feeds.mu.Lock(); defer s.feeds.mu.Unlock(); return len(s.feeds.feeds) }
-	until(t, "the feeds are there", func() bool { return feeds() == 2 })
-	for i := range 40 { // more than the buffers of a connection hold
-		put(n, "big", strings.Repeat(string(rune('a'+i%26)), 400_000))
-	}
-	until(t, "one feed is cut off", func() bool { return feeds() == 1 })
-	quiet := time.Now()
-	until(t, "the deadline of the last write passes", func() bool { return time.Since(quiet) > 2*s.cfg.WriteTimeout })
-	put(n, "last", "")
-	until(t, "the other goes on", ended.Load)
+
+		put(n, "a", "1")
+		expect("after the first change", 2, 1)
+		time.Sleep(s.cfg.WriteTimeout - time.Millisecond) // virtual
+		expect("just before the timeout", 2, 1)
+		time.Sleep(2 * time.Millisecond) // virtual
+		expect("just after the timeout", 1, 1)
+		put(n, "a", "2")
+		expect("after the second change", 1, 2)
+	})
 }
 
 // until polls a condition until it is true, and fails the test after ten seconds.

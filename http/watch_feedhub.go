@@ -24,8 +24,9 @@ const (
 	hubBytes = 8 << 20
 	// hubStep is the approximate number of event bytes that the hub encodes in one read.
 	hubStep = 1 << 20
-	// hubWait bounds one wait for a change.
-	hubWait = time.Minute
+	// hubWait bounds one wait for a change. It is short, because only a read tells the hub that the
+	// node has replaced its history.
+	hubWait = time.Second
 	// hubPause is the approximate CPU cost of waking one feed. After each round, the hub pauses
 	// this long for every feed that it woke, so that the changes arriving in the meantime are sent
 	// together. hubMaxPause limits the pause, and thus the added latency.
@@ -199,7 +200,7 @@ func (h *feedHub) follow(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil, errors.Is(err, command.ErrRevisionNotReached):
 		case err != nil:
-			h.fail(err)
+			h.fail(ctx, err)
 			pause = hubRetry
 		default:
 			pause = min(time.Duration(woken)*hubPause, hubMaxPause)
@@ -213,9 +214,12 @@ func (h *feedHub) follow(ctx context.Context) {
 
 // fail ends all feeds with err. Their clients reconnect, and get an error response if the problem
 // persists.
-func (h *feedHub) fail(err error) {
+func (h *feedHub) fail(ctx context.Context, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if ctx.Err() != nil {
+		return // the feeds may belong to a new hub goroutine
+	}
 	for f := range h.feeds {
 		f.broken = err
 		f.wakeUp()
@@ -232,7 +236,7 @@ func (f *feed) wakeUp() {
 // that it woke.
 func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 	h.mu.Lock()
-	end := h.end
+	end, history := h.end, h.history
 	h.mu.Unlock()
 	o := command.ReadOptions{Mode: command.ReadStale, Held: true}
 	if end.IsEnd() {
@@ -245,7 +249,7 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 		joins   uint64
 		lost    bool // the changes after end are compacted or not yet received
 	)
-	_, err = h.s.unguarded.Read(ctx, o, func(v command.View) (err error) {
+	info, err := h.s.unguarded.Read(ctx, o, func(v command.View) (err error) {
 		wanted, joins = h.wantedPrefixes()
 		events, lost = nil, false
 		var wire []byte // all encoded events
@@ -273,7 +277,9 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 		}
 		return err
 	})
-	if err != nil {
+	if info.History > history {
+		return 0, command.ErrDiverged // the feeds end, and the next one starts a new hub goroutine
+	} else if err != nil {
 		return 0, err
 	}
 	h.mu.Lock()

@@ -1,11 +1,14 @@
 package http
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	nethttp "net/http"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -142,4 +145,15 @@ func (x *exchange) awaitInHeaders(w waits, revision uint64) {
 			h["X-Holdfast-Journal-Timeout"] = []string{fmt.Sprintf("%v; the write is committed, and is on the disks of %d of the %d required journals", j.wait, have, j.need)}
 		}
 	}
+}
+
+// acquire takes n units of a resource that a write needs. It returns the error busy if they do not
+// become available in time, and otherwise a function that the caller must call to release them.
+func (x *exchange) acquire(resource *semaphore.Weighted, n int64, busy error) (release func(), err error) {
+	ctx, cancel := context.WithTimeoutCause(x.r.Context(), x.s.cfg.WriteTimeout, busy)
+	defer cancel()
+	if resource.Acquire(ctx, n) != nil {
+		return nil, context.Cause(ctx)
+	}
+	return func() { resource.Release(n) }, nil
 }

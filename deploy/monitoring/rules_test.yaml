@@ -34,6 +34,28 @@ tests:
       - expr: count by (alertname) (ALERTS{alertname=~"HoldfastEdge.*", alertstate="firing"})
         eval_time: 25m
         exp_samples: [{labels: '{alertname="HoldfastEdgeStale"}', value: 1}]
+  - name: one of two quotas is nearly full
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_quota_used_ratio{job="holdfast", instance="n1", prefix="a/"}', values: 0.8x10}
+      - {series: 'holdfast_quota_used_ratio{job="holdfast", instance="n2", prefix="a/"}', values: 0.8x10}
+      - {series: 'holdfast_quota_used_ratio{job="holdfast", instance="n1", prefix="b/"}', values: 0.79x10}
+    promql_expr_test:
+      - expr: count by (alertname, prefix) (ALERTS{alertname="HoldfastQuotaNearlyFull", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="HoldfastQuotaNearlyFull", prefix="a/"}', value: 1}]
+  - name: writes over a quota are not failures, but writes to a full store are, also at an older node
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_http_request_seconds_count{job="holdfast", instance="quota", route="/v1/kv", code="507"}', values: 0+60x20}
+      - {series: 'holdfast_http_quota_rejections_total{job="holdfast", instance="quota"}', values: 0+60x20}
+      - {series: 'holdfast_http_request_seconds_count{job="holdfast", instance="full", route="/v1/kv", code="507"}', values: 0+60x20}
+      - {series: 'holdfast_http_quota_rejections_total{job="holdfast", instance="full"}', values: 0x20}
+      - {series: 'holdfast_http_request_seconds_count{job="holdfast", instance="old", route="/v1/kv", code="507"}', values: 0+60x20}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="HoldfastRequestsFail", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="full"}', value: 1}, {labels: '{instance="old"}', value: 1}]
   - name: an edge does not count as a voter
     interval: 1m
     input_series:

@@ -5,14 +5,16 @@
 records:
   - record: job_route:holdfast_http_requests:rate5m
     expr: sum by (job, route) (rate(holdfast_http_request_seconds_count{route=~"/v1/.*"}[5m]))
+  # A write over a quota is not a failure of the node. Older nodes do not count such writes.
   - record: instance:holdfast_http_errors_per_request:ratio_rate10m
     expr: >-
-      sum by (job, instance) (rate(holdfast_http_request_seconds_count{route=~"/v1/.*", code=~"5.."}[10m]))
+      sum by (job, instance) (rate(holdfast_http_request_seconds_count{route=~"/v1/.*", code=~"5.."}[10m])
+      or -rate(holdfast_http_quota_rejections_total[10m]))
       / sum by (job, instance) (rate(holdfast_http_request_seconds_count{route=~"/v1/.*"}[10m]))
   - record: instance:holdfast_write_seconds:p99_rate5m
     expr: >-
       histogram_quantile(0.99, sum by (job, instance, le)
-      (rate(holdfast_http_request_seconds_bucket{route=~"/v1/(kv.*|txn)", method!="GET"}[5m])))
+      (rate(holdfast_http_request_seconds_bucket{route=~"/v1/(kv.*|txn)", method!="GET", code!~"429|507"}[5m])))
 
 alerts:
   - name: HoldfastNoLeader
@@ -184,12 +186,19 @@ alerts:
     summary: A node's disk has less than 1 GiB free, or will be full within two days.
     cause: The keys, the history, or other files on the same disk are growing.
     remedy: Enlarge the disk, or lower `--history-bytes` and `--log-retention`.
+  - name: HoldfastQuotaNearlyFull
+    severity: warning
+    expr: max by (job, prefix) (holdfast_quota_used_ratio) >= 0.8
+    for: 5m
+    summary: The keys under a prefix use 80% or more of their quota.
+    cause: The keys or values under that prefix have grown. At 100%, writes that add to them fail with status 507.
+    remedy: Have the owner of the prefix delete keys, or raise the quota with `holdfast quota set`.
   - name: HoldfastRequestsFail
     severity: warning
     expr: instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05
     for: 5m
     summary: More than 5% of a node's API requests fail with a server error.
-    cause: Usually the node cannot reach a leader, or the data has reached `--max-data-size`.
+    cause: Usually the node cannot reach a leader, or the data has reached `--max-data-size`. Writes over the quota of a prefix do not count.
     remedy: >-
       Set `log-level` to `debug` in the node's configuration file, which needs no restart. Look up the logged errors
       in [Error codes](errors.md).
@@ -308,6 +317,7 @@ dashboards:
       - {title: Staleness, unit: s, expr: "holdfast_replica_staleness_seconds{$here}"}
       - {title: Learner lag, unit: bytes, legend: "{{learner}}", expr: "max by (learner) (holdfast_learner_lag_bytes{$here})"}
       - {title: Learner lag as a share of the retained log, unit: percentunit, legend: "{{learner}}", expr: "max by (learner) (holdfast_learner_log_used_ratio{$here})"}
+      - {title: Quotas used, unit: percentunit, legend: "{{prefix}}", expr: "max by (prefix) (holdfast_quota_used_ratio{$here})"}
       - {title: Edges, legend: "{{state}}", expr: "max by (state) (holdfast_edges{$here})"}
       - {title: Journal lag in revisions, legend: "{{journal}}", expr: "max by (journal) (holdfast_journal_lag_revisions{$here})"}
       - {title: Journal size, unit: bytes, legend: "{{journal}}", expr: "max by (journal) (holdfast_journal_size_bytes{$here})"}

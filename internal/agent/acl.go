@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
@@ -76,6 +77,11 @@ func (r *nodeRun) acl() *http.ACL {
 // only after the API has been created.
 func (r *nodeRun) authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
 	return r.api.Authorize(ctx, f)
+}
+
+// serveLogin implements node.Config.Login. See authorize for why r.api is set.
+func (r *nodeRun) serveLogin(ctx context.Context, l command.Login) (json.RawMessage, error) {
+	return r.api.ServeLogin(ctx, l)
 }
 
 // requireProofs makes the cluster require the token's secret with every forwarded request, instead

@@ -105,7 +105,7 @@ func (to recipient) write(ctx context.Context, b Batch) (Applied, error) {
 		case it.Flags != 0 && to.noFlags:
 			r.Detail = fmt.Sprintf("copied without its flags (%d)", it.Flags)
 		case it.Held:
-			r.Detail = "copied without its session or lease"
+			r.Detail = "copied without its session, lease or TTL"
 		}
 		to.tally.add(r, it.bytes())
 	}

@@ -243,9 +243,9 @@ type unsupported struct{ error }
 
 func (u unsupported) Unwrap() []error { return []error{u.error, ErrNoTransfers} }
 
-// ResponseError converts an error response from a Holdfast node to an error. Only the errors that a job
-// acts on keep their code, and the rest become command.ErrRemote. Otherwise an error such as "no
-// leader" would appear to be about the local cluster. If the response is not from Holdfast, the
+// ResponseError converts an error response from a Holdfast node to an error. An error keeps its code
+// only if a job or its user must react to it. The rest become command.ErrRemote, because an error such
+// as "no leader" would appear to be about the local cluster. If the response is not from Holdfast, the
 // error includes only its status.
 func (l *Link) ResponseError(res *http.Response) error {
 	var said struct{ Error, Message string }
@@ -255,7 +255,7 @@ func (l *Link) ResponseError(res *http.Response) error {
 	detail := func(e *command.Error) string {
 		return "at " + l.Endpoint.String() + ": " + strings.TrimPrefix(said.Message, e.Message+": ")
 	}
-	for _, e := range []*command.Error{command.ErrCompacted, command.ErrInvalidJob, command.ErrMirrored} {
+	for _, e := range []*command.Error{command.ErrCompacted, command.ErrInvalidJob, command.ErrMirrored, command.ErrQuotaExceeded} {
 		if said.Error == e.Code {
 			return e.With("%s", detail(e))
 		}

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -38,5 +39,19 @@ func TestLink_FailsOverFromRateLimitedOrSilentServer(t *testing.T) {
 		if got := status(5 * time.Second); got != http.StatusOK {
 			t.Errorf("%s: the second request got status %d", name, got)
 		}
+	}
+}
+
+// A command that copies keys retries command.ErrRemote, and advises to check the address.
+func TestLink_ReportsAnExceededQuotaAsSuch(t *testing.T) {
+	w := httptest.NewRecorder()
+	w.WriteHeader(http.StatusInsufficientStorage)
+	w.Body.WriteString(`{"error":"quota_exceeded","message":"quota exceeded: \"a/\" is limited to 5 keys"}`)
+	err := new(Link).ResponseError(w.Result())
+	if !errors.Is(err, command.ErrQuotaExceeded) || errors.Is(err, command.ErrRemote) {
+		t.Errorf("got %v", err)
+	}
+	if IsPermanent(err) {
+		t.Error("a job would fail instead of waiting for the quota to be raised")
 	}
 }

@@ -48,7 +48,7 @@ type Item struct {
 	// Written is the time of the original write in Unix nanoseconds, or 0 if it is unknown.
 	Written int64
 	Deleted bool
-	// Held is true if the key is locked by a session or attached to an etcd lease.
+	// Held is true if the key is locked by a session, is attached to an etcd lease, or has a TTL.
 	Held bool
 }
 

@@ -46,7 +46,7 @@ func (t *Task) safeToDelete(ctx context.Context, items []Item, targets []*Snapsh
 			case !p.same(false):
 				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "kept at the source, because its flags would be lost"}, 0)
 			case p.from.Held:
-				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "kept at the source, because it is locked there"}, 0)
+				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "kept at the source, because it is locked or expires there"}, 0)
 			default:
 				copies = append(copies, p)
 			}

@@ -3,7 +3,6 @@ package undo
 import (
 	"cmp"
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -71,7 +70,7 @@ func (c *committer) commit(ctx context.Context, batch []item) error {
 }
 
 // operations returns the conditional writes of a batch. If v is not nil, it leaves out the keys
-// that have changed in v, and marks them as conflicts unless they have the earlier value already.
+// that have changed in v (see recheck).
 func (c *committer) operations(batch []item, v command.View) ([]command.TxnOp, error) {
 	ops := make([]command.TxnOp, 0, len(batch))
 	for i := range batch {
@@ -84,40 +83,18 @@ func (c *committer) operations(batch []item, v command.View) ([]command.TxnOp, e
 			op.Index = it.now.ModifyRevision
 		}
 		if it.then != nil {
-			op.Verb, op.Value, op.Flags = command.VerbCAS, it.then.Value, it.then.Flags
+			op.Verb, op.Value, op.Flags, op.TTL = command.VerbCAS, it.then.Value, it.then.Flags, it.then.TTL
 		}
 		if v == nil {
 			ops = append(ops, op)
 			continue
 		}
-		rec, err := v.Get(op.Key)
-		is, deleted := &rec, false
-		if errors.Is(err, command.ErrKeyNotFound) {
-			is = nil
-			deleted, err = c.deletedSincePlan(v, op.Key)
-		}
-		if err != nil {
+		if err := it.recheck(v, c.planned); err != nil {
 			return nil, err
 		}
-		switch {
-		case same(is, it.then): // already undone by an earlier run
-		case deleted, rec.ModifyRevision != op.Index:
-			it.step.Conflict = command.ConflictMeanwhile
-		default:
+		if !it.done && it.step.Conflict == "" {
 			ops = append(ops, op)
 		}
 	}
 	return ops, nil
-}
-
-// deletedSincePlan reports whether history shows that a missing key was deleted after the plan.
-func (c *committer) deletedSincePlan(v command.View, key string) (deleted bool, err error) {
-	err = v.KeyHistory(key, func(ch command.Change) bool {
-		deleted = ch.At.Revision > c.planned
-		return false
-	})
-	if errors.Is(err, command.ErrHistoryAway) {
-		return false, nil
-	}
-	return deleted, err
 }

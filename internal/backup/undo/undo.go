@@ -53,6 +53,9 @@ type Request struct {
 	Mistake uint64
 	// Apply makes Run write the changes. Otherwise Run only reports them.
 	Apply bool
+	// Resumed is set if Index comes from an earlier plan. Run then takes the changes since Index into
+	// account even without Apply, so that it reports the work that is left.
+	Resumed bool
 	// Brief makes Run report only the first MaxSteps changes and the first MaxSteps conflicts, plus
 	// all keys that have changed since Index.
 	Brief    bool
@@ -83,6 +86,11 @@ type item struct {
 	deletedSince bool
 	// listed is set if the step is to be reported.
 	listed bool
+	// done is set if the key has returned to its earlier state since Request.Index.
+	done bool
+	// meanwhile is reported in place of step if the key has changed in another way since
+	// Request.Index. It describes that change.
+	meanwhile *command.UndoStep
 }
 
 // Report receives the steps of one batch, and the totals of all batches so far.
@@ -189,14 +197,14 @@ func same(a, b *command.Record) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return a.Flags == b.Flags && bytes.Equal(a.Value, b.Value)
+	return a.Flags == b.Flags && a.TTL == b.TTL && bytes.Equal(a.Value, b.Value)
 }
 
 func describe(rec *command.Record) *command.UndoValue {
 	if rec == nil {
 		return nil
 	}
-	return &command.UndoValue{Value: bytes.Clone(rec.Value[:min(len(rec.Value), 256)]), Size: len(rec.Value), Flags: rec.Flags}
+	return &command.UndoValue{Value: bytes.Clone(rec.Value[:min(len(rec.Value), 256)]), Size: len(rec.Value), Flags: rec.Flags, TTL: command.FormatTTL(rec.TTL)}
 }
 
 func (r *run) add(ctx context.Context, it item) error {
@@ -207,16 +215,12 @@ func (r *run) add(ctx context.Context, it item) error {
 		it.intact = !it.followed && (it.last.Deleted && it.now == nil || !it.last.Deleted && same(&it.last.Record, it.now))
 		it.last = &command.Change{At: it.last.At} // drop the value to bound memory
 	}
-	it.step.Then, it.step.Now, it.step.Action = describe(it.then), describe(it.now), command.UndoRevert
+	it.step.Then, it.step.Now, it.step.Action = describe(it.then), describe(it.now), actionOf(it.now, it.then)
 	size := len(it.step.Key)
-	if it.then == nil {
-		it.step.Action = command.UndoDelete
-	} else {
+	if it.then != nil {
 		size += len(it.then.Value)
 	}
-	if it.now == nil {
-		it.step.Action = command.UndoCreate
-	} else {
+	if it.now != nil {
 		it.now.Value = nil // the batch limit counts only values to be written
 	}
 	if len(r.batch) == batchKeys || r.bytes+size > batchBytes {
@@ -256,7 +260,11 @@ func (r *run) finish() error {
 	r.sum.Transactions, r.sum.Index = r.committer.transactions, r.committer.index
 	var steps []command.UndoStep
 	for i := range batch {
-		s := &batch[i].step
+		if batch[i].done {
+			r.sum.Skipped++
+			continue
+		}
+		s := cmp.Or(batch[i].meanwhile, &batch[i].step)
 		if batch[i].listed || s.Conflict == command.ConflictMeanwhile {
 			steps = append(steps, *s)
 		}
@@ -291,7 +299,16 @@ func (r *run) checkConflicts(v command.View) error {
 				return err
 			}
 		}
-		s.Conflict = r.conflictOf(it)
+		s.Conflict, it.meanwhile = r.conflictOf(it), nil
+		// With Apply, the committer rechecks the keys that it is about to write.
+		if s.Conflict == command.ConflictMeanwhile || s.Conflict == "" && r.Resumed && !r.Apply {
+			if err := it.recheck(v, r.Index); err != nil {
+				return err
+			}
+			if it.done {
+				continue
+			}
+		}
 		count := &listed.changes
 		if s.Conflict != "" {
 			count = &listed.conflicts

@@ -55,8 +55,9 @@ func TestRun_KeepsWritesByOtherAuthors(t *testing.T) {
 			}
 			r.Prefix, r.Past = "f/", History(t.Context(), c, "f/", r.To, r.Last > 0)
 			for _, r.Apply = range []bool{false, true, true} {
+				repeated := c.Revision() > r.Index // the keys that are done are not listed again
 				sum, err := Run(t.Context(), c, r, func(steps []command.UndoStep, _ command.UndoProgress) error {
-					if s := steps[0]; s.Key != "f/again" || s.Author.Accessor != other || s.Index != r.Index {
+					if s := steps[0]; s.Key != "f/again" && !repeated || s.Author.Accessor != other || s.Index != r.Index {
 						t.Errorf("the first step is %+v", s)
 					}
 					return nil

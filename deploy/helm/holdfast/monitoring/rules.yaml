@@ -5,9 +5,9 @@ groups:
       - record: job_route:holdfast_http_requests:rate5m
         expr: sum by (job, route) (rate(holdfast_http_request_seconds_count{route=~"/v1/.*"}[5m]))
       - record: instance:holdfast_http_errors_per_request:ratio_rate10m
-        expr: sum by (job, instance) (rate(holdfast_http_request_seconds_count{route=~"/v1/.*", code=~"5.."}[10m])) / sum by (job, instance) (rate(holdfast_http_request_seconds_count{route=~"/v1/.*"}[10m]))
+        expr: sum by (job, instance) (rate(holdfast_http_request_seconds_count{route=~"/v1/.*", code=~"5.."}[10m]) or -rate(holdfast_http_quota_rejections_total[10m])) / sum by (job, instance) (rate(holdfast_http_request_seconds_count{route=~"/v1/.*"}[10m]))
       - record: instance:holdfast_write_seconds:p99_rate5m
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(holdfast_http_request_seconds_bucket{route=~"/v1/(kv.*|txn)", method!="GET"}[5m])))
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(holdfast_http_request_seconds_bucket{route=~"/v1/(kv.*|txn)", method!="GET", code!~"429|507"}[5m])))
       - alert: HoldfastNoLeader
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastnoleader
@@ -150,6 +150,14 @@ groups:
           summary: A node's disk has less than 1 GiB free, or will be full within two days.
         expr: holdfast_disk_free_bytes < 2^30 or (predict_linear(holdfast_disk_free_bytes[6h], 2 * 86400) < 0 and holdfast_disk_free_bytes offset 6h)
         for: 30m
+        labels:
+          severity: warning
+      - alert: HoldfastQuotaNearlyFull
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastquotanearlyfull
+          summary: The keys under a prefix use 80% or more of their quota.
+        expr: max by (job, prefix) (holdfast_quota_used_ratio) >= 0.8
+        for: 5m
         labels:
           severity: warning
       - alert: HoldfastRequestsFail

@@ -1,0 +1,296 @@
+package http
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/security/login"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+const (
+	loginPath  = "/v1/acl/login"
+	logoutPath = "/v1/acl/logout"
+
+	// maxLoginMeta limits the JSON of a login's Meta, which becomes part of the token's description.
+	maxLoginMeta = 512
+	// maxWorkloadTokens limits the tokens of one workload, so that a login loop cannot fill the state.
+	// All pods of a Kubernetes service account are one workload.
+	maxWorkloadTokens = 10_000
+	// loginSweepInterval is how often the leader deletes the expired tokens of logins.
+	loginSweepInterval = 10 * time.Second
+)
+
+// Logins passes logins and logouts to [Server.ServeLogin] on the leader.
+type Logins interface {
+	Login(ctx context.Context, l command.Login) (json.RawMessage, error)
+}
+
+// postLogin serves POST /v1/acl/login. It ignores the request's token, which may have expired.
+func (s *Server) postLogin(x *exchange) error {
+	var r struct {
+		AuthMethod, BearerToken, Namespace, Partition string
+		Meta                                          map[string]string
+	}
+	if err := x.decodeACLBody("Login request", &r); err != nil {
+		return err
+	}
+	l := command.Login{AuthMethod: r.AuthMethod, BearerToken: strings.TrimSpace(r.BearerToken), Meta: r.Meta}
+	if why := invalidLogin(l); why != "" {
+		return badRequest("Invalid login: " + why)
+	}
+	if err := checkScope(r.Namespace, r.Partition); err != nil {
+		return err
+	}
+	reply, err := x.passLogin(l)
+	if err != nil {
+		x.failedLogin = &failedLogin{l.AuthMethod, err.Error()}
+		return err
+	}
+	return x.replyValue(reply)
+}
+
+// invalidLogin says what is wrong with the form of a login, or returns "". It quotes no field,
+// because a client may have put its JWT into the wrong one.
+func invalidLogin(l command.Login) string {
+	meta, _ := json.Marshal(l.Meta) // cannot fail
+	switch {
+	case !isMethodName(l.AuthMethod):
+		return "AuthMethod is not the name of an auth method"
+	case l.BearerToken == "" || len(l.BearerToken) > login.MaxJWT:
+		return fmt.Sprintf("BearerToken must be a JWT of at most %d bytes", login.MaxJWT)
+	case len(meta) > maxLoginMeta:
+		return fmt.Sprintf("Meta is larger than %d bytes", maxLoginMeta)
+	}
+	return ""
+}
+
+// postLogout serves POST /v1/acl/logout, which deletes the request's own token.
+func (s *Server) postLogout(x *exchange) error {
+	if x.secret() == "" {
+		return command.ErrForbidden.With("%v: send the token that is to be deleted", acl.ErrNotFound)
+	}
+	if _, err := x.passLogin(command.Login{Logout: x.secret()}); err != nil {
+		return err
+	}
+	// The token must stop working at this node before the client is told that it has.
+	if x.s.readTokens(x.r.Context(), true, func(command.View) error { return nil }) != nil {
+		x.setHeader("X-Holdfast-Await", "behind")
+	}
+	return x.replyValue(true)
+}
+
+// passLogin sends l to the leader, and returns the token that was created or deleted.
+func (x *exchange) passLogin(l command.Login) (*tokenReply, error) {
+	if x.s.cfg.Logins == nil {
+		return nil, command.ErrNotReady.With("this node does not serve logins")
+	}
+	b, err := x.s.cfg.Logins.Login(x.r.Context(), l)
+	if err != nil {
+		return nil, err
+	}
+	reply := &tokenReply{}
+	if err := json.Unmarshal(b, reply); err != nil {
+		return nil, err
+	}
+	x.object = &auditObject{reply.AccessorID, reply.Description}
+	return reply, nil
+}
+
+// ServeLogin is called on the leader for each login and logout, whichever node has received it. It
+// trusts nothing in l, and returns the JSON form of the token that it has created or deleted.
+func (s *Server) ServeLogin(ctx context.Context, l command.Login) (json.RawMessage, error) {
+	if s.tokens == nil {
+		return nil, command.ErrNotReady.With("the leader runs without --acl")
+	}
+	serve := s.logIn
+	if l.Logout != "" {
+		serve = s.logOut
+	}
+	reply, err := serve(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(reply)
+}
+
+var errMethodChanged = command.ErrBusy.With("the auth method or its binding rules were changed during the login")
+
+func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error) {
+	if why := invalidLogin(l); why != "" {
+		return nil, command.ErrForbidden.With("%s", why)
+	}
+	var m *acl.AuthMethod
+	err := s.readTokens(ctx, true, func(v command.View) (err error) {
+		m, err = acl.AuthMethodByName(v, l.AuthMethod)
+		return err
+	})
+	if errors.Is(err, acl.ErrNotFound) {
+		return nil, command.ErrForbidden.With("auth method %q does not exist", l.AuthMethod)
+	} else if err != nil {
+		return nil, err
+	}
+	config, err := login.ParseConfig(m.Config)
+	if err != nil {
+		return nil, command.ErrDamaged.With("auth method %q: %v", m.Name, err)
+	}
+	// No view is open during the verification, which may wait for the issuer.
+	claims, err := s.verifier.Verify(ctx, m.Name, config, l.BearerToken)
+	if err != nil {
+		return nil, err
+	}
+	secret := newUUID()
+	var (
+		t       acl.Token
+		reply   tokenReply
+		version uint64
+	)
+	err = s.readTokens(ctx, false, func(v command.View) (err error) {
+		t = newLoginToken(m, claims, l.Meta, secret)
+		if version, err = grant(v, m, claims, &t); err != nil {
+			return err
+		}
+		policies, err := namesOfPolicies(v)
+		roles, failed := namesOfRoles(v)
+		reply = tokenReplyOf(&t, policies, roles)
+		return cmp.Or(err, failed)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := s.storeLogin(ctx, &t, version); err != nil {
+		return nil, err
+	}
+	reply.SecretID, reply.CreateIndex, reply.ModifyIndex = secret, t.Create, t.Modify
+	return &reply, nil
+}
+
+// newLoginToken returns the token for a verified login, without any rights.
+func newLoginToken(m *acl.AuthMethod, claims *login.Claims, meta map[string]string, secret string) acl.Token {
+	now := time.Now().UTC()
+	t := acl.Token{
+		Secret: acl.Hash(secret), Accessor: newUUID(), Description: "token created via login", Local: m.TokenLocality != "global",
+		Created: now, Expires: now.Add(cmp.Or(m.MaxTokenTTL, defaultLoginTTL)), AuthMethod: m.Name, Workload: claims.Workload(),
+	}
+	if claims.Subject != "" {
+		t.Description += fmt.Sprintf(" as %.200q", claims.Subject)
+	}
+	if len(meta) > 0 {
+		b, _ := json.Marshal(meta) // cannot fail
+		t.Description += ": " + string(b)
+	}
+	if m.TokenRateLimit > 0 {
+		t.RateLimit, t.RateGroup = m.TokenRateLimit, "login/"+m.Name+"/"+t.Workload
+	}
+	return t
+}
+
+// grant gives t its name and its rights, and returns the version of the auth method that decided.
+func grant(v command.View, m *acl.AuthMethod, claims *login.Claims, t *acl.Token) (version uint64, err error) {
+	current, err := acl.AuthMethodByName(v, m.Name)
+	if errors.Is(err, acl.ErrNotFound) || err == nil && current.Modify != m.Modify {
+		return 0, errMethodChanged
+	} else if err != nil {
+		return 0, err
+	}
+	rules, err := acl.BindingRules(v, m.Name)
+	if err != nil {
+		return 0, err
+	}
+	if err := login.Bind(v, rules, claims, t); err != nil {
+		return 0, err
+	}
+	if t.Name, err = login.TokenName(m, claims); err != nil {
+		return 0, command.ErrDamaged.With("auth method %q: %v", m.Name, err)
+	}
+	if n, err := acl.CountLogins(v, m.Name, t.Workload); err != nil {
+		return 0, err
+	} else if n >= maxWorkloadTokens {
+		return 0, command.ErrBusy.With("the JWT's subject already has %d tokens; reuse tokens, or log out", n)
+	}
+	return acl.MethodVersion(v, m.Name)
+}
+
+// storeLogin commits t, and fails if its auth method no longer has the given version afterwards. A
+// command cannot depend on a setting without changing it, and changing the version would make
+// concurrent logins conflict. Checking afterwards is as safe, because the secret is then never revealed.
+func (s *Server) storeLogin(ctx context.Context, t *acl.Token, version uint64) error {
+	res, err := s.unguarded.Propose(ctx, acl.PutToken(nil, t))
+	if err = cmp.Or(err, res.Err); err != nil {
+		return err
+	}
+	t.Revisions = acl.Revisions{Create: res.Revision, Modify: res.Revision}
+	var current uint64
+	if err := s.readTokens(ctx, true, func(v command.View) (err error) {
+		current, err = acl.MethodVersion(v, t.AuthMethod)
+		return err
+	}); err != nil {
+		return err
+	}
+	if !res.OK || current != version {
+		_, _ = s.unguarded.Propose(ctx, acl.DeleteToken(t)) // otherwise it expires unused
+		return errMethodChanged
+	}
+	return nil
+}
+
+func (s *Server) logOut(ctx context.Context, l command.Login) (*tokenReply, error) {
+	for range maxACLAttempts {
+		var t *acl.Token
+		err := s.readTokens(ctx, true, func(v command.View) (err error) {
+			t, err = acl.TokenBySecret(v, acl.Hash(l.Logout))
+			return err
+		})
+		switch {
+		case errors.Is(err, acl.ErrNotFound):
+			return nil, command.ErrForbidden.With("%v", err)
+		case err != nil:
+			return nil, err
+		case t.AuthMethod == "":
+			return nil, command.ErrForbidden.With("the token was not created by a login; delete it with holdfast acl token delete")
+		}
+		res, err := s.unguarded.Propose(ctx, acl.DeleteToken(t))
+		if err = cmp.Or(err, res.Err); err != nil || res.OK {
+			return &tokenReply{AccessorID: t.Accessor, Description: t.Description}, err
+		}
+	}
+	return nil, command.ErrBusy.With("the token kept changing during the logout")
+}
+
+// sweepLoginsLoop calls sweepLogins periodically while this node leads, until the server stops.
+func (s *Server) sweepLoginsLoop() {
+	for retry.Sleep(s.stopping, loginSweepInterval) {
+		if s.status.Status().State != "Leader" {
+			continue
+		}
+		if err := s.sweepLogins(s.stopping, time.Now()); err != nil {
+			s.log.Debug("cannot delete expired tokens", "error", err)
+		}
+	}
+}
+
+// sweepLogins deletes the tokens of logins that have expired at the time now.
+func (s *Server) sweepLogins(ctx context.Context, now time.Time) error {
+	for more := true; more; {
+		var c *command.SettingsChange
+		err := s.readTokens(ctx, false, func(v command.View) (err error) {
+			c, more, err = acl.SweepLogins(v, now)
+			return err
+		})
+		if err != nil || unlessEmpty(c) == nil {
+			return err
+		}
+		// After a conflict, the next round tries again.
+		if res, err := s.unguarded.Propose(ctx, c); err != nil || !res.OK {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,202 @@
+package http
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/security/login/logintest"
+)
+
+// loginServer is a leader with the auth method k8s, and the policy team-a.
+type loginServer struct {
+	*guarded
+	issuer *logintest.Issuer
+}
+
+func newLoginServer(t *testing.T, rules ...bindingReply) *loginServer {
+	s := &loginServer{newGuarded(t), logintest.New("https://issuer.test")}
+	s.cfg.Logins = s
+	s.json(new(any), s.root, "PUT", "/v1/acl/policy", `{"Name": "team-a", "Rules": "key_prefix \"\" { policy = \"write\" }"}`)
+	s.json(new(any), s.root, "PUT", "/v1/acl/auth-method", fmt.Sprintf(`{"Name": "k8s", "Type": "jwt", "TokenRateLimit": 500, "TokenNameFormat": "${auth_method_name}-${value.ns}", "Config": {
+		"JWTValidationPubKeys": [%q], "JWTSupportedAlgs": ["ES256"], "BoundAudiences": ["holdfast"],
+		"ClaimMappings": {"/kubernetes.io/namespace": "ns", "app": "app"}, "ListClaimMappings": {"groups": "groups"}}}`, s.issuer.PublicKey()))
+	for _, rule := range rules {
+		if w := s.putRule(rule); w.Code != 200 {
+			t.Fatalf("%v: %s", rule, w.Body)
+		}
+	}
+	return s
+}
+
+func (s *loginServer) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
+	return s.ServeLogin(ctx, l)
+}
+
+func binds(kind, name, selector string) bindingReply {
+	return bindingReply{AuthMethod: "k8s", BindType: kind, BindName: name, Selector: selector}
+}
+
+func (s *loginServer) putRule(rule bindingReply) *httptest.ResponseRecorder {
+	body, _ := json.Marshal(rule)
+	return ask(s.t, s, "PUT", "/v1/acl/binding-rule", string(body), "X-Consul-Token", s.root)
+}
+
+func (s *loginServer) loginAs(namespace string) (token tokenReply, w *httptest.ResponseRecorder) {
+	jwt := s.issuer.JWT(namespace, map[string]any{"groups": []string{"dev"}, "app": "web"})
+	w = ask(s.t, s, "POST", loginPath, fmt.Sprintf(`{"AuthMethod": "k8s", "BearerToken": %q}`, jwt), "X-Consul-Token", "expired")
+	_ = json.Unmarshal(w.Body.Bytes(), &token)
+	return token, w
+}
+
+// stored returns the number of settings with the given prefix.
+func (s *loginServer) stored(prefix string) (n int) {
+	_ = s.readTokens(s.t.Context(), false, func(v command.View) error {
+		n = 0
+		return v.Settings(prefix, "", func(command.Setting) bool { n++; return true })
+	})
+	return n
+}
+
+func TestLogin_AppliesBindingRules(t *testing.T) {
+	policy, root := binds("policy", "team-a", ""), binds("root", "teams/${value.ns}/", "")
+	for name, test := range map[string]struct {
+		rules           []bindingReply
+		namespace, want string
+	}{
+		"a policy from a claim":  {[]bindingReply{binds("policy", "${value.ns}", `"dev" in list.groups`)}, "team-a", `"Name":"team-a"`},
+		"a root from a claim":    {[]bindingReply{policy, root}, "a", `"Root":"teams/a/"`},
+		"the token's name":       {[]bindingReply{policy}, "a", `"Name":"k8s-a"`},
+		"no matching rule":       {[]bindingReply{binds("policy", "team-a", `value.ns == "b"`)}, "a", "no binding rule"},
+		"a missing role":         {[]bindingReply{binds("role", "${value.ns}", "")}, "a", "no binding rule"},
+		"a built-in policy":      {[]bindingReply{binds("policy", "${value.ns}", "")}, "global-management", "built-in"},
+		"a slash":                {[]bindingReply{policy, root}, "a/b", "cannot be applied"},
+		"two dots":               {[]bindingReply{policy, root}, "..", "cannot be applied"},
+		"an empty claim":         {[]bindingReply{policy, root}, "", "cannot be applied"},
+		"a separator in a claim": {[]bindingReply{policy, binds("root", "${value.ns}-${value.app}/", "")}, "a-b", "separates"},
+		"two roots":              {[]bindingReply{policy, root, binds("root", "other/", "")}, "a", "different root"},
+		"no root":                {[]bindingReply{policy, binds("root", "b/", `value.ns == "b"`)}, "a", "none of them matches"},
+	} {
+		_, w := newLoginServer(t, test.rules...).loginAs(test.namespace)
+		if granted := test.want[0] == '"'; !strings.Contains(w.Body.String(), test.want) || granted != (w.Code == 200) || !granted && w.Code != 403 {
+			t.Errorf("%s: got %d %s, want %s", name, w.Code, w.Body, test.want)
+		}
+	}
+}
+
+func TestBindingRule_IsValidated(t *testing.T) {
+	s := newLoginServer(t, binds("policy", "${value.ns}", `any list.groups as g { g matches "^d" }`))
+	for _, rule := range []bindingReply{
+		binds("service", "a", ""), binds("policy", "", ""), binds("policy", "${value.typo}", ""), binds("role", "${value.ns}${value.app}", ""),
+		binds("root", "${value.ns}", ""), binds("root", "../", ""), binds("policy", "a", `value.typo != "a"`), binds("policy", "a", `value.ns ==`),
+		binds("policy", "a", `value.ns == "a" and value.ns matches "("`), {AuthMethod: "none", BindType: "policy", BindName: "a"},
+	} {
+		if w := s.putRule(rule); w.Code != 400 {
+			t.Errorf("%+v: %d %s", rule, w.Code, w.Body)
+		}
+	}
+	const config = `"Config": {"JWKSURL": "https://issuer.test", "AllowAnyAudience": true}}`
+	for body, want := range map[string]string{
+		`{"Type": "jwt", ` + config: "would break binding rule", `{"Type": "oidc", ` + config: "not supported", `{"Type": "jwt", "MaxTokenTTL": "25h", ` + config: "MaxTokenTTL",
+	} {
+		if w := ask(t, s, "PUT", "/v1/acl/auth-method/k8s", body, "X-Consul-Token", s.root); w.Code != 400 || !strings.Contains(w.Body.String(), want) {
+			t.Errorf("%s: %d %s", body, w.Code, w.Body)
+		}
+	}
+}
+
+func TestLogin_TokensLeaveNothingBehind(t *testing.T) {
+	for name, remove := range map[string]func(s *loginServer, secret string){
+		"logout": func(s *loginServer, secret string) { s.json(new(any), secret, "POST", logoutPath, "") },
+		"expiry": func(s *loginServer, _ string) { _ = s.sweepLogins(t.Context(), time.Now().Add(defaultLoginTTL)) },
+		"method": func(s *loginServer, _ string) { s.json(new(any), s.root, "DELETE", "/v1/acl/auth-method/k8s", "") },
+	} {
+		s := newLoginServer(t, binds("policy", "team-a", ""))
+		before := s.stored("acl/") - s.stored(command.SettingsOfLogins)
+		token, _ := s.loginAs("a")
+		if err := s.sweepLogins(t.Context(), time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		s.json(new(any), token.SecretID, "PUT", "/v1/kv/a", "v")
+		remove(s, token.SecretID)
+		if w := ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", token.SecretID); w.Code != 403 {
+			t.Errorf("%s: the token gets %d", name, w.Code)
+		}
+		logins := s.stored(command.SettingsOfLogins)
+		if s.stored("acl/")-logins != before || s.stored(command.SettingsOfLogins+"token/") > 0 || name == "method" && logins > 0 {
+			t.Errorf("%s: settings are left", name)
+		}
+	}
+}
+
+func TestLogin_WithholdsTheTokenIfTheMethodHasChanged(t *testing.T) {
+	s := newLoginServer(t)
+	token := &acl.Token{Secret: acl.Hash("s"), Accessor: newUUID(), AuthMethod: "k8s"}
+	if err := s.storeLogin(t.Context(), token, 1); err != errMethodChanged || s.stored("acl/token/"+token.Secret) > 0 {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestLogin_SharesTheRateLimitOfAWorkload(t *testing.T) {
+	s := newLoginServer(t, binds("policy", "team-a", ""))
+	group := func(namespace string) string {
+		token, _ := s.loginAs(namespace)
+		who, err := s.tokens.Resolve(t.Context(), token.SecretID, nil)
+		if err != nil || who.RateLimit != 500 {
+			t.Fatal(who, err)
+		}
+		return who.RateGroup
+	}
+	if first := group("a"); first != group("a") || first == group("b") {
+		t.Error("the groups do not follow the subjects")
+	}
+}
+
+func TestLogin_IsAuditedWithoutCredentials(t *testing.T) {
+	s := newLoginServer(t, binds("policy", "team-a", ""))
+	var log strings.Builder
+	s.cfg.Audit = &log
+	token, _ := s.loginAs("a")
+	s.json(new(any), token.SecretID, "POST", logoutPath, "")
+	if got := log.String(); strings.Count(got, token.AccessorID) != 2 || strings.Contains(got, token.SecretID) || strings.Contains(got, "eyJ") {
+		t.Errorf("the audit log is %s", got)
+	}
+	if w := ask(t, s, "POST", logoutPath, nil, "X-Consul-Token", s.root); w.Code != 403 {
+		t.Errorf("a logout of the management token gets %d", w.Code)
+	}
+}
+
+func TestDeleteAuthMethod_DeletesMoreTokensThanOneChangeHolds(t *testing.T) {
+	s := newLoginServer(t)
+	all := &command.SettingsChange{}
+	for range 1100 {
+		all.Changes = append(all.Changes, acl.PutToken(nil, &acl.Token{Secret: acl.Hash(newUUID()), Accessor: newUUID(), AuthMethod: "k8s"}).Changes...)
+	}
+	if _, err := s.unguarded.Propose(t.Context(), all); err != nil {
+		t.Fatal(err)
+	}
+	s.json(new(any), s.root, "DELETE", "/v1/acl/auth-method/k8s", "")
+	if tokens, logins := s.stored("acl/token/"), s.stored(command.SettingsOfLogins); tokens != 1 || logins != 0 {
+		t.Errorf("%d tokens and %d settings of logins are left", tokens, logins)
+	}
+}
+
+func TestLogin_AuditsWhyItWasDenied(t *testing.T) {
+	s := newLoginServer(t)
+	var log strings.Builder
+	s.cfg.Audit = &log
+	s.loginAs("a")
+	if got := log.String(); !strings.Contains(got, "no binding rule") || !strings.Contains(got, `"auth_method":"k8s"`) || strings.Contains(got, "eyJ") {
+		t.Errorf("the audit log is %s", got)
+	}
+	ask(t, s, "GET", "/v1/kv/denied", nil)
+	if got := log.String(); strings.Count(got, "\n") != 2 || strings.Count(got, "failed_login") != 1 {
+		t.Errorf("after another denied request, the audit log is %s", got)
+	}
+}

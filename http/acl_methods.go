@@ -1,0 +1,341 @@
+package http
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/security/login"
+)
+
+const (
+	// The default and the limits of an auth method's MaxTokenTTL.
+	defaultLoginTTL = time.Hour
+	minLoginTTL     = time.Second
+	maxLoginTTL     = 24 * time.Hour
+
+	maxMethodName = 64
+	// maxBindingRules limits the rules of one auth method, because every login evaluates them all.
+	maxBindingRules = 1000
+)
+
+// methodReply is the JSON form of an auth method in requests and responses.
+type methodReply struct {
+	Name, Type               string
+	DisplayName, Description string          `json:",omitempty"`
+	MaxTokenTTL              login.Duration  `json:",omitempty"`
+	TokenLocality            string          `json:",omitempty"`
+	TokenNameFormat          string          `json:",omitempty"`
+	TokenRateLimit           *float64        `json:",omitempty"` // nil keeps the value, because Consul's clients do not know the field
+	Config                   json.RawMessage `json:",omitempty"`
+	CreateIndex, ModifyIndex uint64
+	Namespace, Partition     string `json:",omitempty"`
+}
+
+func methodReplyOf(m *acl.AuthMethod) *methodReply {
+	r := &methodReply{
+		Name: m.Name, Type: m.Type, DisplayName: m.DisplayName, Description: m.Description, MaxTokenTTL: login.Duration(m.MaxTokenTTL),
+		TokenLocality: m.TokenLocality, TokenNameFormat: m.TokenNameFormat, Config: m.Config, CreateIndex: m.Create, ModifyIndex: m.Modify,
+	}
+	if m.TokenRateLimit > 0 {
+		r.TokenRateLimit = &m.TokenRateLimit
+	}
+	return r
+}
+
+func isMethodName(name string) bool { return len(name) <= maxMethodName && aclName.MatchString(name) }
+
+// parse validates a request, and returns the method and its configuration.
+func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
+	invalid := func(format string, args ...any) (*acl.AuthMethod, *login.Config, error) {
+		return nil, nil, badRequest("Invalid Auth Method: " + fmt.Sprintf(format, args...))
+	}
+	m := &acl.AuthMethod{
+		Name: r.Name, Type: r.Type, DisplayName: r.DisplayName, Description: r.Description, MaxTokenTTL: time.Duration(r.MaxTokenTTL),
+		TokenLocality: r.TokenLocality, TokenNameFormat: r.TokenNameFormat,
+	}
+	if r.TokenRateLimit != nil {
+		m.TokenRateLimit = *r.TokenRateLimit
+	}
+	switch {
+	case !isMethodName(m.Name):
+		return invalid("invalid Name %q. Only alphanumeric characters, '-' and '_' are allowed, up to %d of them", m.Name, maxMethodName)
+	case m.Type != "jwt":
+		return invalid(`Type %q is not supported; use "jwt", which also verifies the tokens of Kubernetes service accounts and OIDC issuers`, m.Type)
+	case len(m.DisplayName) > maxDescription:
+		return invalid("DisplayName is longer than %d bytes", maxDescription)
+	case m.MaxTokenTTL != 0 && (m.MaxTokenTTL < minLoginTTL || m.MaxTokenTTL > maxLoginTTL):
+		return invalid("MaxTokenTTL must be between %v and %v", minLoginTTL, maxLoginTTL)
+	case !slices.Contains([]string{"", "local", "global"}, m.TokenLocality):
+		return invalid(`TokenLocality must be "local" or "global"`)
+	case m.TokenRateLimit != 0 && m.TokenRateLimit < minTokenRate:
+		return invalid("TokenRateLimit must be 0, or at least %g requests per second", minTokenRate)
+	}
+	config, err := login.ParseConfig(r.Config)
+	if err != nil {
+		return invalid("Config: %v", err)
+	}
+	if err := config.CheckTokenName(m); err != nil {
+		return invalid("TokenNameFormat: %v", err)
+	}
+	if m.Config, err = json.Marshal(config); err != nil {
+		return nil, nil, err
+	}
+	return m, config, checkScope(r.Namespace, r.Partition)
+}
+
+// missing is like notFound404, with a hint that names the command which lists such objects.
+func missing(what string, err error) error {
+	if p, ok := errors.AsType[*problem](notFound404(what, err)); ok && errors.Is(err, acl.ErrNotFound) {
+		return p.advise("list what exists with holdfast acl " + strings.ReplaceAll(what, " ", "-") + " list")
+	}
+	return err
+}
+
+// getAuthMethod serves GET /v1/acl/auth-method/NAME.
+func (s *Server) getAuthMethod(x *exchange) error {
+	return x.replyACL(func(v command.View) (any, error) {
+		m, err := acl.AuthMethodByName(v, x.pathArg())
+		if err != nil {
+			return nil, missing("auth method", err)
+		}
+		return methodReplyOf(m), nil
+	})
+}
+
+// getAuthMethods serves GET /v1/acl/auth-methods. The list does not include the configurations.
+func (s *Server) getAuthMethods(x *exchange) error {
+	return x.replyACL(func(v command.View) (any, error) {
+		all, err := acl.AuthMethods(v)
+		replies := make([]*methodReply, 0, len(all))
+		for _, m := range all {
+			m.Config = nil
+			replies = append(replies, methodReplyOf(m))
+		}
+		return replies, err
+	})
+}
+
+// putAuthMethod serves PUT /v1/acl/auth-method, which creates an auth method, and PUT
+// /v1/acl/auth-method/NAME, which updates it.
+func (s *Server) putAuthMethod(x *exchange) error {
+	name := x.pathArg()
+	var r methodReply
+	if err := x.decodeACLBody("Auth Method", &r); err != nil {
+		return err
+	}
+	if fill(&r.Name, name); name != "" && r.Name != name {
+		return badRequest("Auth Method Name in URL and payload do not match")
+	}
+	m, config, err := r.parse()
+	if err != nil {
+		return err
+	}
+	x.object = &auditObject{m.Name, m.DisplayName}
+	at, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+		if err := checkSupport(v, command.LevelLogins, "auth methods"); err != nil {
+			return nil, err
+		}
+		switch old, err := acl.AuthMethodByName(v, m.Name); {
+		case err == nil && name == "":
+			return nil, badRequest(fmt.Sprintf("Invalid Auth Method: An Auth Method with Name %q already exists", m.Name))
+		case err == nil:
+			if m.Revisions = old.Revisions; r.TokenRateLimit == nil {
+				m.TokenRateLimit = old.TokenRateLimit
+			}
+		case name != "" || !errors.Is(err, acl.ErrNotFound):
+			return nil, missing("auth method", err)
+		}
+		if err := x.checkCAS(m.Modify); err != nil {
+			return nil, err
+		}
+		rules, err := acl.BindingRules(v, m.Name)
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range rules {
+			if err := config.CheckRule(b); err != nil {
+				return nil, badRequest(fmt.Sprintf("Invalid Auth Method: it would break binding rule %s: %v", b.ID, err)).advise("change or delete that rule first")
+			}
+		}
+		return acl.PutAuthMethod(v, m)
+	})
+	if err != nil {
+		return err
+	}
+	m.Modify = at
+	fill(&m.Create, at)
+	return x.replyValue(methodReplyOf(m))
+}
+
+// deleteAuthMethod serves DELETE /v1/acl/auth-method/NAME. It deletes the method's tokens in
+// batches, and the method with the last of them, so that a request that fails can be repeated. It
+// then deletes the tokens of any logins that were committed in between.
+func (s *Server) deleteAuthMethod(x *exchange) error {
+	name := x.pathArg()
+	for deleted, done := false, false; !done; {
+		var deleting bool
+		_, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+			deleting, done = false, false
+			m, err := acl.AuthMethodByName(v, name)
+			switch {
+			case deleted && err == nil: // created again
+				done = true
+				return nil, nil
+			case err == nil:
+				err = x.checkCAS(m.Modify)
+			case deleted && errors.Is(err, acl.ErrNotFound):
+				err = nil
+			}
+			if err != nil {
+				return nil, missing("auth method", err)
+			}
+			c, more, err := acl.DeleteLogins(v, name)
+			if err != nil || more {
+				return c, err
+			}
+			if done = deleted; done {
+				return unlessEmpty(c), nil
+			}
+			deleting = true
+			rest, err := acl.DeleteAuthMethod(v, name)
+			if err != nil {
+				return nil, err
+			}
+			c.Changes = append(c.Changes, rest.Changes...)
+			return c, nil
+		})
+		if err != nil {
+			return err
+		}
+		deleted = deleted || deleting
+	}
+	return x.replyValue(true)
+}
+
+func unlessEmpty(c *command.SettingsChange) *command.SettingsChange {
+	if c == nil || len(c.Changes) == 0 {
+		return nil
+	}
+	return c
+}
+
+// bindingReply is the JSON form of a binding rule in requests and responses.
+type bindingReply struct {
+	ID, Description, AuthMethod, Selector, BindType, BindName string
+	CreateIndex, ModifyIndex                                  uint64
+	Namespace, Partition                                      string `json:",omitempty"`
+}
+
+func bindingReplyOf(b *acl.BindingRule) *bindingReply {
+	return &bindingReply{
+		ID: b.ID, Description: b.Description, AuthMethod: b.AuthMethod, Selector: b.Selector, BindType: b.BindType, BindName: b.BindName,
+		CreateIndex: b.Create, ModifyIndex: b.Modify,
+	}
+}
+
+// getBindingRule serves GET /v1/acl/binding-rule/ID.
+func (s *Server) getBindingRule(x *exchange) error {
+	return x.replyACL(func(v command.View) (any, error) {
+		b, err := acl.BindingRuleByID(v, strings.ToLower(x.pathArg()))
+		if err != nil {
+			return nil, missing("binding rule", err)
+		}
+		return bindingReplyOf(b), nil
+	})
+}
+
+// getBindingRules serves GET /v1/acl/binding-rules.
+func (s *Server) getBindingRules(x *exchange) error {
+	return x.replyACL(func(v command.View) (any, error) {
+		all, err := acl.BindingRules(v, x.q.get(paramAuthMethod))
+		replies := make([]*bindingReply, 0, len(all))
+		for _, b := range all {
+			replies = append(replies, bindingReplyOf(b))
+		}
+		return replies, err
+	})
+}
+
+// putBindingRule serves PUT /v1/acl/binding-rule, which creates a binding rule, and PUT
+// /v1/acl/binding-rule/ID, which updates it.
+func (s *Server) putBindingRule(x *exchange) error {
+	id := strings.ToLower(x.pathArg())
+	var r bindingReply
+	err := x.decodeACLBody("Binding Rule", &r)
+	if err == nil {
+		err = checkIDAndScope("Binding Rule", id, r.ID, r.Namespace, r.Partition)
+	}
+	if err != nil {
+		return err
+	}
+	b := &acl.BindingRule{ID: id, AuthMethod: r.AuthMethod, Description: r.Description, Selector: r.Selector, BindType: r.BindType, BindName: r.BindName}
+	fill(&b.ID, newUUID())
+	x.object = &auditObject{b.ID, b.BindName}
+	at, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+		if id != "" {
+			old, err := acl.BindingRuleByID(v, id)
+			if err != nil {
+				return nil, missing("binding rule", err)
+			}
+			if fill(&b.AuthMethod, old.AuthMethod); b.AuthMethod != old.AuthMethod {
+				return nil, badRequest("Invalid Binding Rule: the AuthMethod of a rule cannot be changed")
+			}
+			b.Revisions = old.Revisions
+		}
+		if err := x.checkCAS(b.Modify); err != nil {
+			return nil, err
+		}
+		if err := checkBindingRule(v, b); err != nil {
+			return nil, err
+		}
+		return acl.PutBindingRule(v, b)
+	})
+	if err != nil {
+		return err
+	}
+	b.Modify = at
+	fill(&b.Create, at)
+	return x.replyValue(bindingReplyOf(b))
+}
+
+// checkBindingRule returns an error unless b fits its auth method.
+func checkBindingRule(v command.View, b *acl.BindingRule) error {
+	m, err := acl.AuthMethodByName(v, b.AuthMethod)
+	if errors.Is(err, acl.ErrNotFound) {
+		return badRequest(fmt.Sprintf("Invalid Binding Rule: no auth method has the name %q", b.AuthMethod))
+	} else if err != nil {
+		return err
+	}
+	config, err := login.ParseConfig(m.Config)
+	if err == nil {
+		err = config.CheckRule(b)
+	}
+	if err != nil {
+		return badRequest("Invalid Binding Rule: " + err.Error())
+	}
+	others, err := acl.BindingRules(v, m.Name)
+	if b.Modify == 0 && len(others) >= maxBindingRules {
+		return badRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).advise("use ${value.NAME} in BindName, so that one rule serves many workloads")
+	}
+	return err
+}
+
+// deleteBindingRule serves DELETE /v1/acl/binding-rule/ID.
+func (s *Server) deleteBindingRule(x *exchange) error {
+	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
+		b, err := acl.BindingRuleByID(v, strings.ToLower(x.pathArg()))
+		if err == nil {
+			err = x.checkCAS(b.Modify)
+		}
+		if err != nil {
+			return nil, missing("binding rule", err)
+		}
+		return acl.DeleteBindingRule(v, b)
+	})
+}

@@ -1,0 +1,162 @@
+package http
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	nethttp "net/http"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keycopy"
+)
+
+const (
+	// maxCopyBody is enough for three keys in which every character is escaped.
+	maxCopyBody = 64 << 10
+	// copyAttempts is how often a step is planned if other clients change its keys before it commits.
+	copyAttempts = 5
+	// maxCopies is the number of steps that a node holds in memory at a time.
+	maxCopies = 4
+)
+
+var errNoCopyTurn = command.ErrBusy.With("this node runs %d copies or moves at a time; this one timed out waiting, and nothing was written", maxCopies)
+
+// putCopy serves PUT /v1/copy.
+func (s *Server) putCopy(x *exchange) error { return x.copyKeys(false) }
+
+// putMove serves PUT /v1/move.
+func (s *Server) putMove(x *exchange) error { return x.copyKeys(true) }
+
+// copyKeys carries out one step of a copy or a move.
+func (x *exchange) copyKeys(move bool) error {
+	req := keycopy.Request{Move: move, CheckKey: checkTargetKey}
+	body, err := x.readBody(maxCopyBody, "Request is too large", "send only the fields From, To, Recurse, Overwrite, InSteps, After and Progress")
+	if err != nil {
+		return err
+	}
+	if err := decodeStrictly(body, &req.CopyRequest); err != nil {
+		return badRequest("Failed to parse body: " + err.Error())
+	}
+	// An empty prefix stands for the top level, which a forgotten field must not select.
+	var given struct{ From, To *string }
+	if json.Unmarshal(body, &given) != nil || given.From == nil || given.To == nil {
+		return errMissingKey.advise("set both From and To")
+	}
+	x.releaseBody()
+	if err := x.checkCopy(&req.CopyRequest); err != nil {
+		return err
+	}
+	w, err := x.parseWaits()
+	if err != nil {
+		return err
+	}
+	if req.Recurse {
+		release, err := x.acquire(x.s.copies, 1, errNoCopyTurn)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	var failure string
+	for attempt := 1; attempt <= copyAttempts; attempt++ {
+		req.Snapshot = req.InSteps && attempt > copyAttempts/2
+		var step keycopy.Step
+		if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
+			step, err = req.Plan(v)
+			return err
+		}); err != nil {
+			return explainCopy(err)
+		}
+		if failure, err = x.commitStep(&step, w); err != nil {
+			return err
+		} else if failure == "" {
+			return x.replyValue(step.Result)
+		}
+	}
+	return command.ErrContended.With("%s", failure)
+}
+
+// commitStep commits a step and sets the index of its result. If a key has changed since the plan,
+// it returns the reason why the transaction failed.
+func (x *exchange) commitStep(step *keycopy.Step, w waits) (failure string, err error) {
+	if len(step.Ops) == 0 {
+		x.indexHeader(step.Result.Index)
+		x.awaitInHeaders(w, step.Result.Index)
+		return "", nil
+	}
+	res, err := x.propose(&command.Txn{Ops: step.Ops})
+	switch {
+	case errors.Is(err, command.ErrNotAnswered): // it was applied, and its records are not needed
+	case err != nil:
+		return "", err
+	case !res.OK:
+		return res.Txn.Errors[0].What, nil
+	}
+	step.Result.Index = res.Revision
+	return "", nil
+}
+
+// checkCopy validates a request, and normalizes its keys.
+func (x *exchange) checkCopy(req *command.CopyRequest) error {
+	if req.Recurse {
+		req.From = strings.TrimLeft(req.From, "/")
+	} else {
+		req.From = x.keyOf(req.From)
+	}
+	req.To = strings.TrimLeft(req.To, "/")
+	isFolder := func(prefix string) bool { return prefix == "" || strings.HasSuffix(prefix, "/") }
+	switch err := cmp.Or(checkKey(req.From), checkKey(req.To), checkKey(req.After)); {
+	case err != nil:
+		return err
+	case req.From == req.To:
+		return badRequest("Invalid request: the source and the target are the same").advise("set From and To to different keys")
+	case !req.Recurse && (req.From == "" || req.To == ""):
+		return errMissingKey.advise("set both From and To")
+	case !req.Recurse && (req.InSteps || req.After != ""), req.After != "" && !strings.HasPrefix(req.After, req.From):
+		return badRequest("Invalid request: InSteps and After only apply with Recurse, and After must start with From")
+	case req.Progress != "" && req.After == "":
+		return badRequest("Invalid request: Progress only applies with After")
+	case req.Recurse && isFolder(req.From) != isFolder(req.To):
+		return badRequest(fmt.Sprintf("Invalid request: only one of the prefixes %q and %q ends with a slash", req.From, req.To)).
+			advise("end both prefixes with a slash")
+	case req.Recurse && !x.mayReadTree(req.From):
+		// Leaving out the unreadable keys would make an incomplete copy look complete.
+		return &problem{
+			status: nethttp.StatusForbidden, code: codeForbidden, hintInText: true,
+			text: fmt.Sprintf("Permission denied: the token may not read all keys under %q", req.From), hint: "use a narrower prefix, or another token",
+		}
+	}
+	return nil
+}
+
+// checkTargetKey returns an error unless a copy may create key.
+func checkTargetKey(key string) error {
+	if key == "" {
+		return badRequest("Invalid key: the source prefix is itself a key with a value, flags or a TTL, and its name would be empty at the top level").advise("rename or delete that key first")
+	}
+	if key[0] == '/' {
+		return badRequest("Invalid key: the target " + strconv.Quote(key) + " begins with a slash").advise("choose another target prefix")
+	}
+	if len(key) > command.MaxKey {
+		return badRequest(fmt.Sprintf("Key is too long: the target that ends with %q has %d bytes, and the limit is %d", key[len(key)-40:], len(key), command.MaxKey)).
+			advise("choose a shorter target prefix")
+	}
+	return checkKey(key)
+}
+
+// explainCopy converts the errors of package keycopy to responses.
+func explainCopy(err error) error {
+	limit := fmt.Sprintf("more than %d keys or %d MiB", command.CopyStepKeys, command.CopyStepBytes>>20)
+	switch {
+	case errors.Is(err, keycopy.ErrTooLarge):
+		return tooLarge("The prefix has "+limit+", which is too large for one atomic step", "allow several steps, or use a narrower prefix")
+	case errors.Is(err, keycopy.ErrOverlap):
+		return tooLarge("The prefix has "+limit+", and some would be written under the source prefix", "first copy or move the keys to a third prefix")
+	case errors.Is(err, keycopy.ErrProgress):
+		return badRequest("Invalid request: Progress does not come from a step in this cluster").advise("start again without After and Progress")
+	}
+	return err
+}

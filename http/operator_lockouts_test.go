@@ -1,0 +1,64 @@
+package http
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// willingLockouts is a Lockouts that accepts every change.
+type willingLockouts struct{}
+
+func (willingLockouts) LockOut(_ context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
+	return command.LockoutResult{Lockout: command.Lockout{Site: r.Site, Node: r.Node}}, nil
+}
+func (willingLockouts) LiftLockout(context.Context, string) error                      { return nil }
+func (willingLockouts) RecordJoinToken(context.Context, command.JoinTokenRecord) error { return nil }
+func (willingLockouts) RevokeJoinToken(context.Context, string) error                  { return nil }
+
+const joinTokenFields = `"Role":"learner","Expires":"2030-01-01T00:00:00Z"`
+
+func TestLockoutRoutes_NameTheInvalidField(t *testing.T) {
+	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Lockouts = willingLockouts{} })
+	long := strings.Repeat("x", 64)
+	for _, c := range []struct{ path, body, want string }{
+		{lockoutsPath, `{}`, "Site, Node or both"},
+		{lockoutsPath, `{"Site":"` + long + `","Force":true}`, "Invalid Site"},
+		{lockoutsPath, `{"Site":"east","Node":"e 1"}`, "Invalid Node"},
+		{joinTokensPath, `{"ID":"T","Site":"` + long + `",` + joinTokenFields + `}`, "ID, Site, Role and Expires"},
+		{joinTokensPath, `{"ID":"` + long + long + `","Site":"east",` + joinTokenFields + `}`, "ID, Site, Role and Expires"},
+	} {
+		if w := ask(t, s, "PUT", c.path, c.body); w.Code != 400 || !strings.Contains(w.Body.String(), c.want) {
+			t.Errorf("%s: %d %s", c.body, w.Code, w.Body)
+		}
+	}
+}
+
+func TestAuditLog_RecordsWhatLockoutsJoinTokensAndQuotasChanged(t *testing.T) {
+	var audit bytes.Buffer
+	n := newFakeNode()
+	n.propose = func(context.Context, command.Command) (command.Result, error) { return command.Result{OK: true}, nil }
+	s := newTestServer(t, n, func(c *Config) {
+		c.Audit, c.Lockouts = &audit, willingLockouts{}
+		c.Quotas = func() ([]command.Quota, error) {
+			return []command.Quota{{Prefix: "a/", QuotaLimits: command.QuotaLimits{MaxKeys: 5}}}, nil
+		}
+	})
+	for _, c := range []struct{ method, path, body, want string }{
+		{"PUT", lockoutsPath, `{"Site":"east","Node":"e1"}`, `{"what":"lockout","from":null,"to":{"Site":"east","Node":"e1"`},
+		{"DELETE", lockoutsPath + "/east/e1", "", `{"what":"lockout","from":"east/e1","to":null}`},
+		{"PUT", joinTokensPath, `{"ID":"T","Site":"east",` + joinTokenFields + `}`, `{"what":"join token","from":null,"to":{"ID":"T","Site":"east"`},
+		{"DELETE", joinTokensPath + "/T", "", `{"what":"join token","from":"T","to":null}`},
+		{"PUT", quotasPath + "/a/", `{"MaxKeys":7}`, `{"what":"quota","from":{"MaxKeys":5,"MaxBytes":0},"to":{"MaxKeys":7,"MaxBytes":0}}`},
+		{"PUT", quotasPath + "/b/", `{"MaxKeys":7}`, `{"what":"quota","from":null,"to":{"MaxKeys":7,"MaxBytes":0}}`},
+		{"DELETE", quotasPath + "/a/", "", `{"what":"quota","from":{"MaxKeys":5,"MaxBytes":0},"to":null}`},
+	} {
+		audit.Reset()
+		if w := ask(t, s, c.method, c.path, c.body); w.Code != 200 || !strings.Contains(audit.String(), c.want) {
+			t.Errorf("%s %s: status %d, and the log has %s", c.method, c.path, w.Code, &audit)
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package http
+
+import (
+	"fmt"
+	nethttp "net/http"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+)
+
+const quotasPath = "/v1/quotas"
+
+func quotaRoutes(everywhere params) []route {
+	return []route{
+		{method: nethttp.MethodGet, path: quotasPath, params: everywhere, handle: (*Server).getQuotas, rule: ruleData},
+		{method: nethttp.MethodPut, path: quotasPath + "/*prefix", params: everywhere, handle: (*Server).putQuota, rule: ruleOperatorWrite},
+		{method: nethttp.MethodDelete, path: quotasPath + "/*prefix", params: everywhere, handle: (*Server).deleteQuota, rule: ruleOperatorWrite},
+	}
+}
+
+// getQuotas serves GET /v1/quotas.
+func (s *Server) getQuotas(x *exchange) error {
+	all, err := s.cfg.Quotas()
+	visible := []command.Quota{}
+	for _, q := range all {
+		if x.seesQuota(q.Prefix) {
+			q.Prefix = strings.TrimPrefix(q.Prefix, x.root())
+			visible = append(visible, q)
+		}
+	}
+	return x.replyOrFail(visible, err)
+}
+
+// seesQuota reports whether the client may know the limits and the usage of a quota. An operator sees
+// all quotas, and any other client those whose keys it may all read.
+func (x *exchange) seesQuota(prefix string) bool {
+	prefix, inside := strings.CutPrefix(prefix, x.root())
+	return inside && (x.mayReadTree(prefix) || x.guard.need(acl.Read, acl.Operator, "") == nil)
+}
+
+// visibleQuotaError removes the limit and the usage from the error of a quota that the client may not
+// see. It returns other errors unchanged.
+func (x *exchange) visibleQuotaError(err error) error {
+	if prefix, ok := command.ExceededQuota(err); ok && !x.seesQuota(prefix) {
+		return command.ErrQuotaExceeded.With("%q has no room for the write", prefix)
+	}
+	return err
+}
+
+// countQuotaRejection counts the request as rejected by a quota, if p says so.
+func (x *exchange) countQuotaRejection(p *problem) {
+	if x.overQuota = p.code == command.ErrQuotaExceeded.Code; x.overQuota {
+		x.s.metrics.overQuota.Add(1)
+	}
+}
+
+// putQuota serves PUT /v1/quotas/PREFIX.
+func (s *Server) putQuota(x *exchange) error {
+	var limits command.QuotaLimits
+	if err := x.decodeSetting("Quota", decodeStrictly, &limits); err != nil {
+		return err
+	}
+	if limits == (command.QuotaLimits{}) {
+		return badRequest("Invalid quota: it has no limit").advise("set MaxKeys, MaxBytes or both")
+	}
+	tooMany := badRequest(fmt.Sprintf("Invalid quota: the cluster has %d quotas, which is the limit", command.MaxQuotas)).advise("delete a quota first")
+	return x.changeQuota(limits, fmt.Sprintf("%d keys, %d bytes", limits.MaxKeys, limits.MaxBytes), tooMany)
+}
+
+// deleteQuota serves DELETE /v1/quotas/PREFIX.
+func (s *Server) deleteQuota(x *exchange) error {
+	missing := reworded(command.ErrKeyNotFound, "No quota has that prefix").advise("list the quotas with holdfast quota list")
+	return x.changeQuota(command.QuotaLimits{}, "removed", missing)
+}
+
+// changeQuota proposes the limits for the request's prefix. It returns impossible if the state machine
+// cannot make the change.
+func (x *exchange) changeQuota(limits command.QuotaLimits, described string, impossible error) error {
+	prefix := x.pathArg()
+	if strings.HasPrefix(prefix, "/") {
+		return badRequest("Invalid quota: the prefix begins with a slash").advise("remove the leading slash")
+	}
+	if err := checkKey(prefix); err != nil {
+		return err
+	}
+	x.object = &auditObject{ID: prefix, Name: described}
+	if x.auditing() {
+		x.noteChange("quota", x.quotaForAudit(prefix), limitsForAudit(limits))
+	}
+	switch res, err := x.propose(&command.QuotaSet{Prefix: prefix, Limits: limits}); {
+	case err != nil:
+		return err
+	case !res.OK:
+		return impossible
+	}
+	x.logAction("changed a quota", "prefix", prefix, "now", described)
+	return x.replyValue(true)
+}
+
+// quotaForAudit returns the current limits of a prefix as they appear in the audit log.
+func (x *exchange) quotaForAudit(prefix string) any {
+	// The read waits until this node has applied all earlier changes.
+	_, readErr := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
+	all, err := x.s.cfg.Quotas()
+	if readErr != nil || err != nil {
+		return "<unknown>"
+	}
+	for _, q := range all {
+		if q.Prefix == prefix {
+			return q.QuotaLimits
+		}
+	}
+	return nil
+}
+
+// limitsForAudit returns limits, or nil if they remove the quota.
+func limitsForAudit(limits command.QuotaLimits) any {
+	if limits == (command.QuotaLimits{}) {
+		return nil
+	}
+	return limits
+}
+
+// perQuota returns a gauge that every member exports for each quota.
+func perQuota(name, help string, value func(*command.Quota) float64) nodeMetric {
+	return nodeMetric{name, help, []string{"prefix"}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
+		for i := range s.quotas {
+			put(value(&s.quotas[i]), s.quotas[i].Prefix)
+		}
+	}}
+}
+
+var quotaMetrics = []nodeMetric{
+	perQuota("quota_keys", "Number of keys under the prefix of a quota.", func(q *command.Quota) float64 { return float64(q.Keys) }),
+	perQuota("quota_bytes", "Total size of the keys and values under the prefix of a quota.", func(q *command.Quota) float64 { return float64(q.Bytes) }),
+	perQuota("quota_max_keys", "The quota's limit on keys, or 0 if it has none.", func(q *command.Quota) float64 { return float64(q.MaxKeys) }),
+	perQuota("quota_max_bytes", "The quota's limit on bytes, or 0 if it has none.", func(q *command.Quota) float64 { return float64(q.MaxBytes) }),
+	perQuota("quota_used_ratio", "Fraction of the quota that is in use, by the limit that is closer.", (*command.Quota).Used),
+}

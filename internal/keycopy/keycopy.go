@@ -1,0 +1,158 @@
+// Package keycopy plans the transactions that copy or move keys within a cluster.
+//
+// A step reads the keys from one view, and returns operations that are conditional on that view. It
+// is therefore an ordinary transaction, to which ACLs, site policies, quotas and mirrors apply as
+// they do to any other. Keys that the target already has with the same contents are no conflict, so
+// an interrupted copy or move is resumed by repeating it.
+package keycopy
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+var (
+	// ErrTooLarge means that the keys do not fit into one step, and that the request does not allow more.
+	ErrTooLarge = errors.New("too many keys for one step")
+	// ErrOverlap means that the keys do not fit into one step, and that some targets are under the source
+	// prefix. Later steps could not tell the keys that were there from those that earlier steps have written.
+	ErrOverlap = errors.New("the prefixes overlap")
+	// ErrProgress means that the request's Progress does not come from a step in this cluster.
+	ErrProgress = errors.New("invalid progress")
+)
+
+// Request describes a step.
+type Request struct {
+	command.CopyRequest
+	Move bool
+	// Snapshot lets a copy write the sources as the plan saw them, even if they have changed since.
+	// A source that is written all the time could not be copied otherwise.
+	Snapshot bool
+	// CheckKey returns an error if the name of a target key is not valid.
+	CheckKey func(key string) error
+}
+
+// Step is the plan of a step. Ops is empty if no sources are left.
+type Step struct {
+	Ops    []command.TxnOp
+	Result command.CopyResult
+}
+
+// Plan plans a step on the state in v. Besides the errors of this package, of v and of CheckKey, it
+// returns command.ErrKeyNotFound, command.ErrKeyExists or command.ErrKeyLocked.
+func (r *Request) Plan(v command.View) (s Step, err error) {
+	sources, more, err := r.readSources(v)
+	if err != nil {
+		return s, err
+	}
+	s.Result = command.CopyResult{Keys: uint64(len(sources)), Index: v.Revision()}
+	if more {
+		s.Result.After = sources[len(sources)-1].Key
+	}
+	if !more && r.After == "" {
+		s.Result.Total = s.Result.Keys
+	} else if err := r.planOneOfSeveral(v, &s.Result); err != nil {
+		return s, err
+	}
+	if r.Recurse && r.After == "" && !more && r.checksSources() {
+		s.Ops = append(s.Ops, command.TxnOp{Verb: command.VerbCheckTree, Key: r.From, Index: v.Revision()})
+	}
+	return s, r.addOperations(v, sources, &s)
+}
+
+// target returns the key that a source key is written to.
+func (r *Request) target(source string) string { return r.To + source[len(r.From):] }
+
+// checksSources reports whether the step must fail if a source has changed since the plan.
+func (r *Request) checksSources() bool {
+	return r.Move || !r.Snapshot
+}
+
+// readSources returns the source records of the step in key order, and reports whether more follow.
+func (r *Request) readSources(v command.View) (sources []command.Record, more bool, err error) {
+	size := 0
+	add := func(rec command.Record) bool {
+		size += len(rec.Key) + len(rec.Value)
+		if more = len(sources) == command.CopyStepKeys || size > command.CopyStepBytes && len(sources) > 0; !more {
+			rec.Key, rec.Value = strings.Clone(rec.Key), bytes.Clone(rec.Value)
+			sources = append(sources, rec)
+		}
+		return !more
+	}
+	if r.Recurse {
+		if err = v.Scan(r.From, r.After, add); err == nil && len(sources) == 0 && r.After == "" {
+			err = command.ErrKeyNotFound.With("no key starts with %q", r.From)
+		}
+		return sources, more, err
+	}
+	rec, err := v.Get(r.From)
+	if errors.Is(err, command.ErrKeyNotFound) {
+		err = command.ErrKeyNotFound.With("%q", r.From)
+	}
+	add(rec)
+	return sources, false, err
+}
+
+// addOperations adds the operations for the sources to s. All checks come first, because a key may be
+// both a source and a target.
+func (r *Request) addOperations(v command.View, sources []command.Record, s *Step) error {
+	var writes []command.TxnOp
+	replaced := map[string]bool{} // the sources of a move that are also targets
+	for i := range sources {
+		from := &sources[i]
+		s.Result.Bytes += uint64(len(from.Key) + len(from.Value))
+		if r.Move && from.Session != "" {
+			return lockedError(from.Key)
+		}
+		if r.checksSources() {
+			// For a move, a conditional delete would not do, because it also succeeds if the key is gone.
+			s.Ops = append(s.Ops, command.TxnOp{Verb: command.VerbCheckIndex, Key: from.Key, Index: from.ModifyRevision})
+		}
+		key := r.target(from.Key)
+		if key == "" && same(from, &command.Record{}) {
+			continue // the marker of a folder has no counterpart at the top level
+		}
+		if err := r.CheckKey(key); err != nil {
+			return err
+		}
+		to, err := v.Get(key)
+		exists := err == nil
+		if !exists && !errors.Is(err, command.ErrKeyNotFound) {
+			return err
+		}
+		_, isSource := slices.BinarySearchFunc(sources, key, func(rec command.Record, key string) int { return strings.Compare(rec.Key, key) })
+		switch {
+		case r.Move && isSource:
+			replaced[key] = true
+		case to.Session != "": // even with the same contents, because the key may end with its session
+			return lockedError(key)
+		case !exists, same(from, &to): // writing the same contents changes nothing, but checks the key and the token
+		case !r.Overwrite:
+			return existsError(key)
+		default:
+			s.Result.Replaced++
+		}
+		writes = append(writes, command.TxnOp{Verb: command.VerbCAS, Key: key, Value: from.Value, Flags: from.Flags, TTL: from.TTL, Index: to.ModifyRevision})
+	}
+	for i := 0; r.Move && i < len(sources); i++ {
+		if key := sources[i].Key; !replaced[key] {
+			writes = append(writes, command.TxnOp{Verb: command.VerbDelete, Key: key})
+		}
+	}
+	s.Ops = append(s.Ops, writes...)
+	return nil
+}
+
+func same(a, b *command.Record) bool {
+	return a.Flags == b.Flags && a.TTL == b.TTL && bytes.Equal(a.Value, b.Value)
+}
+
+func existsError(key string) error {
+	return command.ErrKeyExists.With("%q has different contents", key)
+}
+
+func lockedError(key string) error { return command.ErrKeyLocked.With("a session holds %q", key) }
