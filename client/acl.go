@@ -41,6 +41,9 @@ type Token struct {
 	// Root, if not empty, is a key prefix such as "team-a/" that the token sees as the whole store.
 	// It cannot be changed after the token is created.
 	Root string `json:",omitempty"`
+	// RateLimit is the number of requests per second that each node serves for the token. In an update,
+	// nil keeps the current limit and 0 removes it.
+	RateLimit *float64 `json:",omitempty"`
 	// Certificates lists the names in TLS client certificates that authenticate as this token. It
 	// applies only to servers that request client certificates.
 	Certificates []string `json:",omitzero"`
@@ -55,6 +58,8 @@ type Token struct {
 	// client's address at that time. Both are zero if the token was never used.
 	LastUsed    time.Time `json:",omitzero"`
 	LastAddress string    `json:",omitempty"`
+	// AuthMethod and Name are set by the server if a login has created the token.
+	AuthMethod, Name string `json:",omitempty"`
 	// The remaining fields have no effect in Holdfast. They are stored for compatibility with
 	// Consul's tools.
 	Local                                                bool            `json:",omitempty"`

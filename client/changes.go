@@ -42,6 +42,9 @@ type Change struct {
 	Author *command.Author
 }
 
+// Expired reports whether the change is the delete of a key whose TTL has run out.
+func (c Change) Expired() bool { return c.Author != nil && c.Author.Expired }
+
 // Span selects the changes whose revision is between From and To, inclusive. Limit is the maximum
 // number of changes. A field that is zero sets no bound. The changes of one revision are never
 // split, so a result can exceed Limit.

@@ -47,6 +47,9 @@ type Config struct {
 	TLS *tls.Config
 	// Token is the secret of the ACL token to send with every request. It may be empty.
 	Token string
+	// Login, if not nil, is used instead of Token. The client then logs in at its first request, and
+	// again before each token expires. Watches, caches, sessions and locks continue with the new token.
+	Login *Login
 	// Reason is an optional note, such as a ticket number, that the cluster records in the history
 	// of every key that this client changes. It must be a single line of at most command.MaxReason
 	// bytes.
@@ -75,6 +78,7 @@ type Client struct {
 	seeds   []server
 	servers atomic.Pointer[[]server] // in failover order
 	token   string
+	login   *loginState // nil without Config.Login
 	reason  string
 	timeout time.Duration
 	http    *http.Client
@@ -93,7 +97,7 @@ type server struct {
 }
 
 // New returns a client for the given configuration. It does not connect to any server. It returns
-// an error only if an address or cfg.Reason is invalid.
+// an error only if an address, cfg.Login or cfg.Reason is invalid.
 func New(cfg Config) (*Client, error) {
 	if err := command.CheckReason(cfg.Reason); err != nil {
 		return nil, fmt.Errorf("invalid reason: %w", err)
@@ -122,9 +126,18 @@ func New(cfg Config) (*Client, error) {
 			},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}
-		shared = &sharedConns{cfg: cfg, dial: dialTo(dialer, cfg.TLS), pools: map[string]*multiplex.Pool{}}
+		shared = &sharedConns{cfg: cfg, token: cfg.Token, dial: dialTo(dialer, cfg.TLS), pools: map[string]*multiplex.Pool{}}
 	}
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, http: cfg.HTTP, shared: shared}
+	if cfg.Login != nil {
+		if cfg.Token != "" {
+			return nil, errors.New("set only one of Token and Login")
+		}
+		if err := cfg.Login.check(); err != nil {
+			return nil, err
+		}
+		c.login = &loginState{c: c, how: *cfg.Login}
+	}
 	for _, a := range cfg.Addresses {
 		s, err := parseServer(a)
 		if err != nil {
@@ -285,6 +298,11 @@ type request struct {
 	wait           time.Duration // how long the server may hold the request
 	acceptStatus   int           // a status of 300 or above that is not an error
 
+	// token, if not empty, is the secret to send instead of the client's current one. isLogin marks a
+	// login, which needs none.
+	token   string
+	isLogin bool
+
 	scope scope
 }
 
@@ -310,14 +328,29 @@ func (r *request) idempotencyHeader() string { return strings.TrimSpace(r.idempo
 type responseInfo struct {
 	meta    Meta
 	next    uint64 // revision at which the next page of changes starts; 0 if there is none
+	hasTTL  bool   // the node has confirmed the TTL of a write
 	compact bool   // the body is in the encoding of package compact
+	// The remaining fields are set for lists of changes. cluster is the cluster's ID, and history
+	// changes when the responding edge replaces revisions that it has served.
+	cluster string
+	history uint64
 }
 
 // do sends r, failing over between servers, and decodes the response body into v. It retries a
 // write with an idempotency key until the outcome is known or no server can be reached.
 func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error) {
 	if r.idempotencyKey == "" {
+		if c.needsLogin(&r) {
+			return c.tryAllLoggedIn(ctx, r, v)
+		}
 		return c.tryAll(ctx, r, v)
+	}
+	if c.needsLogin(&r) {
+		// Each token has its own idempotency keys, so all attempts must use the same one.
+		var err error
+		if r.token, err = c.login.secret(ctx); err != nil {
+			return responseInfo{}, err
+		}
 	}
 	var unknown error // the error of an earlier attempt that may have taken effect
 	for failed := 0; ; {
@@ -406,7 +439,7 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		if r.query.Has("journaled") && meta.Journaled == "" {
 			meta.AwaitTimeout = true // Older nodes ignore the parameter and report no timeout.
 		}
-		got = responseInfo{meta: meta, next: res.next}
+		got = responseInfo{meta: meta, next: res.next, hasTTL: res.hasTTL, cluster: res.cluster, history: res.history}
 		return true, nil
 	})
 	return got, err
@@ -455,8 +488,8 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	if r.lastEventID != "" {
 		req.Header.Set("Last-Event-ID", r.lastEventID)
 	}
-	if c.token != "" {
-		req.Header.Set("X-Consul-Token", c.token)
+	if token := c.tokenFor(&r); token != "" {
+		req.Header.Set("X-Consul-Token", token)
 	}
 	if c.reason != "" && !r.reads {
 		req.Header.Set("X-Holdfast-Reason", c.reason)

@@ -99,6 +99,19 @@ type entry struct {
 	CreateIndex uint64
 	ModifyIndex uint64
 	Session     string
+	TTL         duration
+	Expires     time.Time
+}
+
+// duration is a time.Duration that is a string in JSON.
+type duration time.Duration
+
+func (d duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
+
+func (d *duration) UnmarshalText(text []byte) error {
+	parsed, err := time.ParseDuration(string(text))
+	*d = duration(parsed)
+	return err
 }
 
 func (e entry) record() command.Record {
@@ -106,6 +119,7 @@ func (e entry) record() command.Record {
 		Key: e.Key, Value: e.Value, Flags: e.Flags,
 		LockIndex: e.LockIndex, Session: e.Session,
 		CreateRevision: e.CreateIndex, ModifyRevision: e.ModifyIndex,
+		TTL: time.Duration(e.TTL), Expires: e.Expires,
 	}
 }
 

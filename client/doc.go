@@ -15,9 +15,10 @@
 //	rec, meta, err := c.Get(ctx, "app/color", client.Consistent())
 //
 // The client provides key operations ([Client.Get], [Client.Put], [Client.List], [Client.Delete]),
-// transactions ([Client.Txn]), watches ([Client.Watch]), locks and leader election ([Client.Lock],
-// [Client.Campaign]), bulk transfers ([Client.Import], [Client.Export]), and the ACL, backup and
-// operator APIs. Package [command] defines the records and errors that it shares with the server.
+// transactions ([Client.Txn]), watches ([Client.Watch]), local caches ([Client.Cache]), locks and
+// leader election ([Client.Lock], [Client.Campaign]), bulk transfers ([Client.Import],
+// [Client.Export]), and the ACL, backup and operator APIs. Package [command] defines the records
+// and errors that it shares with the server.
 //
 // # Terms
 //

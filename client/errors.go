@@ -7,7 +7,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -35,6 +37,8 @@ type Error struct {
 	Rebuilt bool
 
 	sentinel error
+	// retryAfter is the wait that a node asks for after a rate limit, or 0.
+	retryAfter time.Duration
 	// foreign is set if the response came from a server other than Holdfast, so the request had no
 	// effect.
 	foreign bool
@@ -61,8 +65,12 @@ func (e *Error) throttled() bool {
 	return e.Code == "" && (e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout)
 }
 
-// temporary reports whether the HTTP status indicates that a retry may succeed.
+// temporary reports whether the HTTP status indicates that a retry may succeed. An exceeded quota is
+// not temporary, because someone must act on it.
 func (e *Error) temporary() bool {
+	if e.Code == command.ErrQuotaExceeded.Code {
+		return false
+	}
 	return e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout
 }
 
@@ -128,6 +136,9 @@ const maxErrorBody = 64 << 10
 // codeTooLarge is the error code for a request that exceeds a size limit.
 const codeTooLarge = "too_large"
 
+// codeTooManyRequests is the error code for a request that exceeds a rate limit.
+const codeTooManyRequests = "too_many_requests"
+
 // codeCutOff is the code of a response that ended early.
 const codeCutOff = "cut_off"
 
@@ -163,6 +174,9 @@ func readError(s server, res *http.Response) error {
 	switch {
 	case res.StatusCode == http.StatusNotFound && meta.Index > 0:
 		e.notFound = &meta
+	case e.Code == codeTooManyRequests:
+		seconds, _ := strconv.ParseUint(res.Header.Get("Retry-After"), 10, 16)
+		e.retryAfter = time.Duration(seconds) * time.Second
 	case e.Code == "" && !e.fromProxy() && !e.throttled() && !meta.fromNode():
 		return foreignError(s, res, e.Message)
 	}

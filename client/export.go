@@ -17,6 +17,8 @@ type Pair struct {
 	Key   string `json:"key"`
 	Flags uint64 `json:"flags"`
 	Value []byte `json:"value"`
+	// TTL is a duration such as "60s", or empty if the key does not expire. Consul has no such field.
+	TTL string `json:"ttl,omitempty"`
 }
 
 // Export streams all keys that start with prefix, and calls fn for each in ascending key order. The

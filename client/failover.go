@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // failure classifies an error by whether the request should fail over.
@@ -55,7 +57,7 @@ var failures = map[string]failure{
 
 	// The node or the link to it is overloaded.
 	command.ErrBusy.Code:   elsewhere,
-	"too_many_requests":    elsewhere,
+	codeTooManyRequests:    elsewhere,
 	"too_many_connections": elsewhere,
 	"request_stalled":      elsewhere,
 
@@ -106,11 +108,28 @@ const (
 	firstSeed
 )
 
-// failover attempts a request at each server in turn by calling the given function, starting with
+// tryServers is like tryEach, but waits and starts again if the request ends at a rate limit. It gives
+// up if the waits would exceed the client's timeout or the deadline of ctx.
+func (c *Client) tryServers(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
+	for waited := time.Duration(0); ; {
+		err := c.tryEach(ctx, r, try)
+		limited, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
+		if !ok || limited.retryAfter == 0 {
+			return err
+		}
+		waited += limited.retryAfter
+		deadline, bounded := ctx.Deadline()
+		if waited > c.timeout || bounded && time.Until(deadline) <= limited.retryAfter || !retry.Sleep(ctx, limited.retryAfter) {
+			return err
+		}
+	}
+}
+
+// tryEach attempts a request at each server in turn by calling the given function, starting with
 // the current server. It stops when an attempt succeeds, fails with an error that every server
 // would return, or leaves the outcome of a write unknown. The current server advances past each
 // server that fails, so later requests do not try that server first.
-func (c *Client) failover(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
+func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx) // Do not count this as a server's failure.
 	}

@@ -29,8 +29,9 @@ var codesByMeaning = map[string]string{
 	// Every node would respond in the same way.
 	"final": `invalid_session forbidden session_not_found idempotency_key_reused idempotency_full no_target home_reachable
 		plan_changed invalid_archive broken_journal unknown_journal no_moment invalid_command answer_too_large not_answered
-		data_full disk_full mirrored invalid_job job_not_found remote_failed not_found compacted not_learner name_in_use not_home
-		bad_request too_large reply_too_large unknown_path unknown_site method_not_allowed no_datacenter acl_disabled changed`,
+		data_full quota_exceeded disk_full mirrored invalid_job job_not_found remote_failed not_found compacted not_learner name_in_use not_home
+		bad_request too_large reply_too_large unknown_path unknown_site method_not_allowed no_datacenter acl_disabled changed
+		not_a_number out_of_bounds no_ttl key_exists key_locked contended issuer_unavailable`,
 }
 
 func TestFailover_ClassifiesEveryErrorCode(t *testing.T) {
@@ -231,6 +232,27 @@ func TestImport_SendsOnlyTheRestToTheNextNode(t *testing.T) {
 	}
 }
 
+func TestPut_WaitsForRetryAfterWithinTheTimeout(t *testing.T) {
+	for rejections, want := range map[int]time.Duration{4: 4 * time.Second, 1000: 14 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			left := rejections
+			h := func(w http.ResponseWriter, r *http.Request) {
+				if left--; left < 0 {
+					respondWith("true")(w, r)
+					return
+				}
+				w.Header().Set("Retry-After", "2")
+				reject(429, codeTooManyRequests, "no")(w, r)
+			}
+			c, _ := twoNodes(t, h, h)
+			began := time.Now()
+			if _, _, err := c.Put(t.Context(), "a", nil); time.Since(began) != want || hasCode(err, codeTooManyRequests) != (left > 0) {
+				t.Errorf("with %d rejections, got %v after %v", rejections, err, time.Since(began))
+			}
+		})
+	}
+}
+
 func TestWatchAndSession_OutlastARateLimit(t *testing.T) {
 	for name, limit := range map[string]http.HandlerFunc{"node": reject(429, "too_many_requests", "no"), "proxy": rejectPlain(429, "")} {
 		// limited rejects the second to fifth request.
@@ -270,7 +292,7 @@ func TestDiscover_ForgetsConnectionsOfRemovedNodes(t *testing.T) {
 	for i := range 10 {
 		s, _ := parseServer(fmt.Sprint("b:", i+1))
 		c.setServers([]server{s})
-		c.shared.pool(&s)
+		c.shared.pool(&s, "")
 	}
 	if n := len(c.shared.pools); n != 1 {
 		t.Errorf("%d connection pools for one discovered node", n)
@@ -279,19 +301,22 @@ func TestDiscover_ForgetsConnectionsOfRemovedNodes(t *testing.T) {
 
 func TestWatch_LeavesASilentNodeThatIsNotReady(t *testing.T) {
 	for name, tc := range map[string]struct {
-		ready bool
-		opts  []ReadOption
-		want  error
+		ready, cutOff bool
+		opts          []ReadOption
+		want          error
 	}{
-		"not ready":        {want: errEnough},
-		"ready":            {ready: true, want: context.DeadlineExceeded},
-		"stale by request": {opts: []ReadOption{Stale()}, want: context.DeadlineExceeded},
+		"not ready":                       {want: errEnough},
+		"ready":                           {ready: true, want: context.DeadlineExceeded},
+		"cut-off learner":                 {ready: true, cutOff: true, want: context.DeadlineExceeded},
+		"consistent at a cut-off learner": {ready: true, cutOff: true, opts: []ReadOption{Consistent()}, want: errEnough},
+		"consistent at a healthy node":    {ready: true, opts: []ReadOption{Consistent()}, want: context.DeadlineExceeded},
+		"stale by request":                {opts: []ReadOption{Stale()}, want: context.DeadlineExceeded},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			others := scripted(func(w http.ResponseWriter, r *http.Request) error {
 				if r.Host == "b:1" {
 					_, _ = io.WriteString(w, putEvent("1.0", 1))
-				} else if !tc.ready {
+				} else if !tc.ready || tc.cutOff && r.URL.Query().Has("strict") {
 					rejectPlain(503, "not_ready")(w, r)
 				}
 				return nil

@@ -334,7 +334,7 @@ func bulkError(s server, raw json.RawMessage) error {
 // true for network errors and server-side failures, and false if the request itself was rejected.
 func canRetryImport(err error) bool {
 	var apiErr *Error
-	if isMisconfigured(err) {
+	if isMisconfigured(err) || errors.Is(err, command.ErrCommandLevel) {
 		return false
 	}
 	if unreachable := new(UnreachableError); errors.As(err, &unreachable) || !errors.As(err, &apiErr) {

@@ -144,8 +144,11 @@ func (c *Client) writeKV(ctx context.Context, r request, key string) (bool, Meta
 		return false, Meta{}, err
 	}
 	var ok bool
-	meta, err := c.doMeta(ctx, r, &ok)
-	return ok, meta, err
+	a, err := c.do(ctx, r, &ok)
+	if ok && !a.hasTTL && r.query.Has("ttl") {
+		err = fmt.Errorf("%s has written the key without its TTL, because its version does not support TTLs", a.meta.Address)
+	}
+	return ok, a.meta, err
 }
 
 // keyPath appends a key or prefix to an API route. It rejects a leading slash, because the server

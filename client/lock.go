@@ -90,8 +90,10 @@ func isTemporary(err error) bool {
 //
 // Lock creates a session and renews it in the background. ctx applies only to the acquisition:
 // canceling it later does not release the lock. The caller must call [Lock.Unlock]. A client that
-// loses its session while it waits, for example because it was paused, creates another and joins the
-// end of the queue. Lock fails if it cannot create a session.
+// loses its session after waiting for at least the TTL, for example because it was paused, creates
+// another and joins the end of the queue. Lock fails if the session is destroyed before that, or if it
+// cannot create one. If ctx ends while the session is being created, Lock waits up to a second for the
+// response, so that it can destroy the session.
 //
 // The holder must be able to read the key. Lock returns [command.ErrOutsideSubset] if none of the
 // servers holds it. A lock counts as lost as soon as reads of its key are rejected permanently, or
@@ -117,10 +119,7 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 // lockWithNewSession creates a session and acquires the lock with it. If queued is set, it uses the
 // lock's queue unless the server has none.
 func (c *Client) lockWithNewSession(ctx context.Context, key string, o LockOptions, queued bool) (*Lock, error) {
-	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
-	// The request has no idempotency key, because a busy lock would fill the cluster's store of results.
-	// It fails over like a read. A repeat may leave an extra session, which holds nothing and expires.
-	id, _, err := c.createSession(ctx, request{method: http.MethodPut}, s)
+	id, err := c.createLockSession(ctx, o)
 	if err != nil {
 		return nil, fmt.Errorf("create a session: %w", err)
 	}
@@ -137,6 +136,37 @@ func (c *Client) lockWithNewSession(ctx context.Context, key string, o LockOptio
 	}
 	l.background.Go(func() { l.watch(o.TTL) })
 	return l, nil
+}
+
+// sessionGrace is how long the creation of a lock's session may outlast the caller's context.
+const sessionGrace = time.Second
+
+// createLockSession creates the session of a lock. If ctx ends in the meantime, it waits a little
+// longer for the response, because the session cannot be destroyed without its ID.
+func (c *Client) createLockSession(ctx context.Context, o LockOptions) (id string, err error) {
+	if ctx.Err() != nil {
+		return "", context.Cause(ctx)
+	}
+	extended, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() {
+		if errors.Is(ctx.Err(), context.Canceled) && retry.Sleep(extended, sessionGrace) {
+			cancel()
+		}
+	})()
+	bounded := extended
+	if deadline, ok := ctx.Deadline(); ok { // It must remain a deadline, so that failover skips a server that hangs.
+		var stop context.CancelFunc
+		bounded, stop = context.WithDeadline(extended, deadline.Add(sessionGrace))
+		defer stop()
+	}
+	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
+	// The request has no idempotency key, because a busy lock would fill the cluster's store of results.
+	// It fails over like a read. A repeat may leave an extra session, which holds nothing and expires.
+	if id, _, err = c.createSession(bounded, request{method: http.MethodPut}, s); err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return id, err
 }
 
 // forSession is a ReadOption that identifies the waiting session to the node, which reports it in

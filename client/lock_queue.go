@@ -35,7 +35,7 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 			return errQueueWithdrawn
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case err != nil && !isTemporary(err):
+		case err != nil && !isTemporary(err), o.Try && (errors.Is(err, command.ErrDataFull) || errors.Is(err, command.ErrDiskFull)):
 			return err
 		case l.ctx.Err() != nil:
 			return context.Cause(l.ctx)

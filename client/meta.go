@@ -31,6 +31,12 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.Oldest = number(value)
 		case "X-Holdfast-Next":
 			a.next = number(value)
+		case "X-Holdfast-Ttl":
+			a.hasTTL = true
+		case "X-Holdfast-Cluster":
+			a.cluster = value
+		case "X-Holdfast-History":
+			a.history = number(value)
 		case "X-Holdfast-Node":
 			m.Node = value
 		case "X-Holdfast-Site":

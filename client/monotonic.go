@@ -2,9 +2,13 @@ package client
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"sync/atomic"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // revisionTracker records the highest revision that the client has read or written. Servers lag by
@@ -34,7 +38,11 @@ func isDefaultMode(q query) bool {
 func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
 	err = c.tryMonotonic(&r, func() (Meta, error) {
 		if res != nil {
-			_, _ = io.CopyN(io.Discard, res.Body, maxErrorBody) // Drain the body so that the connection can be reused.
+			// Drain the body so that the connection can be reused. A body of unknown length may be a
+			// stream that never ends.
+			if res.ContentLength >= 0 {
+				_, _ = io.CopyN(io.Discard, res.Body, maxErrorBody)
+			}
 			_ = res.Body.Close()
 		}
 		if res, sent, err = c.sendOnce(ctx, s, r, dog); err != nil {
@@ -74,8 +82,11 @@ func (c *Client) tryMonotonic(r *request, try func() (Meta, error)) error {
 	index, applied, err := revisions()
 	if r.defaultMode && 0 < applied && applied < seen {
 		r.query.Set("consistent", "")
+		had := applied
 		if index, applied, err = revisions(); 0 < applied && applied < seen {
 			c.seen.revision.CompareAndSwap(seen, applied)
+		} else if failed, ok := errors.AsType[*Error](err); ok && errors.Is(err, command.ErrNoLeader) {
+			failed.Message += fmt.Sprintf(" (the read needed the leader because %s is at revision %d, and this client has seen revision %d)", failed.Address, had, seen)
 		}
 	}
 	c.seen.note(index)

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -97,6 +98,22 @@ func TestDefaultRead_IsMonotonicAcrossServers(t *testing.T) {
 	alone.seen.note(41)
 	if m, err := get(alone); !errors.Is(err, command.ErrNoLeader) {
 		t.Errorf("an old state was given: %+v, %v", m, err)
+	}
+}
+
+func TestDefaultRead_SaysWhyItNeededTheLeader(t *testing.T) {
+	c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("consistent") {
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusInternalServerError)
+			_, _ = io.WriteString(w, `{"error":"no_leader","message":"No cluster leader"}`)
+			return
+		}
+		(&fakeReplica{own: 30}).ServeHTTP(w, r)
+	}))
+	c.seen.note(40)
+	if _, _, err := c.Get(t.Context(), "k"); !errors.Is(err, command.ErrNoLeader) || !strings.Contains(err.Error(), "at revision 30, and this client has seen revision 40") {
+		t.Error(err)
 	}
 }
 

@@ -122,6 +122,9 @@ type writeOptions struct {
 	// idempotencyKey is empty if the write has none.
 	idempotencyKey string
 	wait           time.Duration // how long the server may hold the request
+	// These fields repeat parameters of the query, for the writes that are sent as a transaction.
+	ttl         time.Duration
+	least, most *int64
 }
 
 // CAS makes a Put or Delete a check-and-set operation: it succeeds only if the key's ModifyRevision
@@ -135,6 +138,35 @@ func CAS(n uint64) WriteOption {
 // option sets the key's flags to zero.
 func Flags(n uint64) WriteOption {
 	return func(o *writeOptions) { o.query.Set("flags", strconv.FormatUint(n, 10)) }
+}
+
+// TTL makes the key expire: the cluster deletes it when d has passed since the write or since the
+// last [Client.Renew]. d must be at least a second, or zero for no TTL. A Put without this option
+// removes the key's TTL. The option also applies to [Client.Increment] and [Client.Renew].
+func TTL(d time.Duration) WriteOption {
+	return func(o *writeOptions) {
+		if o.ttl = d; d == 0 {
+			o.query.Del("ttl")
+		} else {
+			o.query.Set("ttl", d.String())
+		}
+	}
+}
+
+// Min makes [Client.Increment] fail with [command.ErrOutOfBounds] if its result would be less than n.
+func Min(n int64) WriteOption {
+	return func(o *writeOptions) {
+		o.least = &n
+		o.query.Set("min", strconv.FormatInt(n, 10))
+	}
+}
+
+// Max makes [Client.Increment] fail with [command.ErrOutOfBounds] if its result would be greater than n.
+func Max(n int64) WriteOption {
+	return func(o *writeOptions) {
+		o.most = &n
+		o.query.Set("max", strconv.FormatInt(n, 10))
+	}
 }
 
 // Acquire makes Put also lock the key for the given session. Put returns false if another session
@@ -156,7 +188,7 @@ func Release(session string) WriteOption {
 // server can confirm the outcome, the error is still [command.ErrOutcomeUnknown].
 //
 // The cluster remembers the result for 15 minutes by default, which costs about as much as a small
-// write. Once applies to Put, Delete, DeleteTree and Txn.
+// write. Once applies to Put, Delete, DeleteTree, Increment, Renew and Txn.
 func Once() WriteOption {
 	return func(o *writeOptions) { o.idempotencyKey = newIdempotencyKey() }
 }

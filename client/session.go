@@ -24,7 +24,8 @@ type Session struct {
 	// server that receives the request.
 	Node string `json:",omitempty"`
 	// LockDelay is how long the keys that the session held cannot be locked after it expires or is
-	// destroyed. Nil means 15 seconds, and the maximum is 60 seconds.
+	// destroyed. Nil means 15 seconds, and the maximum is 60 seconds. A positive delay of less than a
+	// microsecond is rounded up to that.
 	LockDelay *Duration `json:",omitempty"`
 	Behavior  Behavior  `json:",omitempty"` // "release" when empty
 	// TTL is a duration such as "30s". A session that is not renewed lives for at least TTL and for
@@ -61,6 +62,10 @@ func (c *Client) CreateSession(ctx context.Context, s Session, opts ...WriteOpti
 
 // createSession sends r as a request to create the session s.
 func (c *Client) createSession(ctx context.Context, r request, s Session) (id string, meta Meta, err error) {
+	// Like Consul, a node takes a delay of less than 1000 nanoseconds for that many seconds.
+	if d := s.LockDelay; d != nil && *d > 0 && *d < Duration(time.Microsecond) {
+		s.LockDelay = new(Duration(time.Microsecond))
+	}
 	r.path, r.contentType = "/v1/session/create", "application/json"
 	created, meta, err := callJSON[struct{ ID string }](ctx, c, r, s)
 	return created.ID, meta, err

@@ -20,22 +20,28 @@ type sharedConns struct {
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	mu    sync.RWMutex
+	token string                     // the secret that the connections were opened with; guarded by mu
 	pools map[string]*multiplex.Pool // by address, nil for a server behind a proxy; guarded by mu
 }
 
-// pool returns the connection pool for s, or nil if requests to s must use plain HTTP.
-func (c *sharedConns) pool(s *server) *multiplex.Pool {
+// pool returns the connection pool for s, or nil if requests to s must use plain HTTP. A
+// connection has one token, so requests with any other token must.
+func (c *sharedConns) pool(s *server, token string) *multiplex.Pool {
 	if c == nil {
 		return nil
 	}
 	c.mu.RLock()
 	pool, known := c.pools[s.address]
+	known = known && token == c.token
 	c.mu.RUnlock()
 	if known {
 		return pool
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if token != c.token {
+		return nil
+	}
 	if _, known := c.pools[s.address]; !known {
 		c.pools[s.address] = c.newPool(s.base)
 	}
@@ -47,8 +53,8 @@ func (c *sharedConns) newPool(base url.URL) *multiplex.Pool {
 		return nil
 	}
 	h := http.Header{"Accept": {acceptResponse}}
-	if c.cfg.Token != "" {
-		h.Set("X-Consul-Token", c.cfg.Token)
+	if c.token != "" {
+		h.Set("X-Consul-Token", c.token)
 	}
 	if c.cfg.Reason != "" {
 		h.Set("X-Holdfast-Reason", c.cfg.Reason)
@@ -68,6 +74,22 @@ func (c *sharedConns) connect(ctx context.Context, base *url.URL) (net.Conn, err
 	conf := cmp.Or(c.cfg.TLS, &tls.Config{}).Clone()
 	conf.ServerName, conf.NextProtos = cmp.Or(conf.ServerName, base.Hostname()), []string{"http/1.1"}
 	return tls.Client(conn, conf), nil
+}
+
+// setToken makes later requests use new connections with the given token.
+func (c *sharedConns) setToken(token string) {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	old := c.pools
+	c.token, c.pools = token, map[string]*multiplex.Pool{}
+	c.mu.Unlock()
+	for _, pool := range old {
+		if pool != nil {
+			pool.Close()
+		}
+	}
 }
 
 // close closes each connection after its pending requests have completed.
@@ -114,7 +136,7 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		a, err := multiplex.ReadAnswer(res, buf)
 		return a, true, err
 	}
-	pool := c.shared.pool(&s)
+	pool := c.shared.pool(&s, c.tokenFor(&r))
 	if pool == nil || r.largeResponse || r.stream != nil || r.accept != "" {
 		return plain()
 	}

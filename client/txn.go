@@ -5,12 +5,13 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// TxnOp is one operation of a transaction. The verbs are those of Consul's transaction API, and
-// Verb determines which other fields are used. Index is the expected ModifyRevision for the
+// TxnOp is one operation of a transaction. The verbs are those of Consul's transaction API, plus
+// [command.VerbIncr] and [command.VerbRenew]. Verb determines which other fields are used. Index is the expected ModifyRevision for the
 // check-and-set verbs and [command.VerbCheckIndex]. Session is the session ID for the verbs that
 // lock, unlock or check a session.
 type TxnOp struct {
@@ -20,6 +21,11 @@ type TxnOp struct {
 	Flags   uint64
 	Index   uint64
 	Session string
+	// TTL is like the option [TTL], for the verbs that set a value, and for VerbIncr and VerbRenew.
+	TTL time.Duration
+	// Delta is the number that VerbIncr adds. Min and Max, unless they are nil, bound its result.
+	Delta    int64
+	Min, Max *int64
 }
 
 // TxnResult is the outcome of a transaction.
@@ -28,7 +34,7 @@ type TxnResult struct {
 	// Errors lists the operations that failed.
 	OK bool
 	// Records holds the records that the operations returned, in order. An operation can return no
-	// record or several. Only the verbs that read include the Value.
+	// record or several. Only the verbs that read, and VerbIncr, include the Value.
 	Records []command.Record
 	Errors  []TxnError
 }
@@ -43,12 +49,14 @@ type TxnError struct {
 // wireOp is the JSON form of a TxnOp.
 type wireOp struct {
 	KV struct {
-		Verb    string
-		Key     string
-		Value   []byte `json:",omitempty"`
-		Flags   uint64 `json:",omitempty"`
-		Index   uint64 `json:",omitempty"`
-		Session string `json:",omitempty"`
+		Verb            string
+		Key             string
+		Value           []byte   `json:",omitempty"`
+		Flags           uint64   `json:",omitempty"`
+		Index           uint64   `json:",omitempty"`
+		Session         string   `json:",omitempty"`
+		TTL             duration `json:",omitzero"`
+		Delta, Min, Max *int64   `json:",omitempty"`
 	}
 }
 
@@ -61,17 +69,24 @@ type wireOp struct {
 // [command.ErrNotAnswered] means that the transaction was applied, but its results were too large
 // to return. A read-only transaction has the consistency of a read without options.
 func (c *Client) Txn(ctx context.Context, ops []TxnOp, opts ...WriteOption) (TxnResult, Meta, error) {
+	return c.txn(ctx, ops, write(opts))
+}
+
+func (c *Client) txn(ctx context.Context, ops []TxnOp, o writeOptions) (TxnResult, Meta, error) {
 	wire, writes := make([]wireOp, len(ops)), false
 	for i, op := range ops {
 		kv := &wire[i].KV
 		kv.Verb, kv.Key, kv.Value, kv.Flags, kv.Index, kv.Session = op.Verb.String(), op.Key, op.Value, op.Flags, op.Index, op.Session
+		if kv.TTL, kv.Min, kv.Max = duration(op.TTL), op.Min, op.Max; op.Verb == command.VerbIncr || op.Delta != 0 {
+			kv.Delta = &ops[i].Delta
+		}
 		writes = writes || op.Verb.Writes()
 	}
 	body, err := json.Marshal(wire)
 	if err != nil {
 		return TxnResult{}, Meta{}, err
 	}
-	r := write(opts).request(http.MethodPut, body)
+	r := o.request(http.MethodPut, body)
 	r.path, r.contentType, r.write, r.acceptStatus = "/v1/txn", "application/json", writes, http.StatusConflict
 	r.reads, r.defaultMode = !writes, !writes
 	r.largeResponse = slices.ContainsFunc(ops, func(op TxnOp) bool { return op.Verb == command.VerbGetTree })

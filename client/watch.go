@@ -63,7 +63,8 @@ const heartbeatInterval = 15 * time.Second
 // error, unchanged, if fn fails. It also returns an error if it cannot connect at first, or if a
 // server rejects the watch permanently. After the first connection, it retries temporary failures
 // indefinitely and resumes at another server. It also leaves a server that is no longer ready,
-// unless [Stale] or [MaxStale] is given.
+// unless [Stale] or [MaxStale] is given. A learner or edge that is cut off from the cluster is still
+// ready, and only a watch with [Consistent] leaves it.
 //
 // If the watch cannot continue without a gap, Watch returns an [*Error] that matches
 // [command.ErrCompacted]. Either the next revision has been compacted, or the error's Rebuilt field
@@ -107,6 +108,7 @@ func (w *watcher) run(ctx context.Context) error {
 			return w.ended
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
+		case w.c.lostToken(err): // The next attempt logs in.
 		case !w.connected, isMisconfigured(err), refused && !apiErr.temporary():
 			return err
 		case w.events > before:
@@ -199,14 +201,18 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 
 // checkReady returns an error if the watch should leave a server that sends only heartbeats. A
 // voter that is cut off or cannot apply changes still sends heartbeats, but reports that it is not
-// ready.
+// ready. A learner that is cut off is ready for default reads, and fails only the strict check.
 func (w *watcher) checkReady(ctx context.Context, s server) error {
 	if len(*w.c.servers.Load()) == 1 || w.request.query.Has("stale") {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, w.c.timeout)
 	defer cancel()
-	_, _, err := w.c.fetchOnce(ctx, s, getRequest("/readyz"), nil)
+	r := getRequest("/readyz")
+	if w.request.query.Has("consistent") {
+		r.query.Set("strict", "")
+	}
+	_, _, err := w.c.fetchOnce(ctx, s, r, nil)
 	if errors.Is(err, command.ErrNotReady) {
 		return err
 	}

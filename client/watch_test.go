@@ -55,6 +55,24 @@ func until(last string, ids *[]string) func(Event) error {
 	}
 }
 
+// The client repeats a default read if the server has an older revision than the client has seen.
+// It must not wait for the end of the first response, because a stream has none.
+func TestWatch_StartsAtAServerThatIsBehindTheClient(t *testing.T) {
+	c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Holdfast-Applied", "2")
+		_, _ = io.WriteString(w, ":\nid: 2\n\n")
+		if r.URL.Query().Has("consistent") {
+			_, _ = io.WriteString(w, putEvent("15.0", 15))
+		}
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	}))
+	c.seen.note(14)
+	if err := c.Watch(t.Context(), "k/", Start{}, until("15.0", new([]string))); !errors.Is(err, errEnough) {
+		t.Error(err)
+	}
+}
+
 func TestWatch_ResumesAfterLastEventAtNextServer(t *testing.T) {
 	a := &streaming{t: t, streams: []string{
 		":\nid: 7\n\n" + putEvent("8.0", 8) + putEvent("9.1", 9) + "id: 10.0\nevent: pu", // cut off inside an event

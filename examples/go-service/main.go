@@ -36,14 +36,24 @@ func main() {
 	}
 }
 
+const settingsPrefix = "shop/settings/"
+
 type service struct {
-	settings localCopy
+	settings *client.Cache
 	leading  atomic.Bool
 }
 
-func (s *service) run(ctx context.Context, c *client.Client, listen string) error {
+func (s *service) run(ctx context.Context, c *client.Client, listen string) (err error) {
+	s.settings, err = c.Cache(ctx, settingsPrefix, client.CacheOptions{OnError: func(err error) {
+		if err != nil {
+			log.Print("cannot update the settings: ", err)
+		}
+	}})
+	if err != nil {
+		return err
+	}
+	defer s.settings.Close()
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return s.settings.follow(ctx, c, "shop/settings/") })
 	g.Go(func() error { return c.Campaign(ctx, "shop/leader", listen, client.LockOptions{}, s.lead) })
 	server := &http.Server{Addr: listen, Handler: s, ReadHeaderTimeout: 10 * time.Second}
 	context.AfterFunc(ctx, func() { _ = server.Close() })
@@ -60,10 +70,14 @@ func (s *service) lead(ctx context.Context) error {
 }
 
 func (s *service) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	settings := s.settings.values.Load()
-	if settings == nil {
-		http.Error(w, "the settings have not been loaded from Holdfast yet", http.StatusServiceUnavailable)
-		return
+	// All settings come from one view, so the response never shows half of a transaction.
+	view, settings := s.settings.View(), map[string]string{}
+	for r := range view.List(settingsPrefix) {
+		settings[strings.TrimPrefix(r.Key, settingsPrefix)] = string(r.Value)
 	}
-	_ = json.NewEncoder(w).Encode(map[string]any{"leading": s.leading.Load(), "settings": settings})
+	response := map[string]any{"leading": s.leading.Load(), "settings": settings, "settings_age": "unknown"}
+	if age, known := view.Age(); known {
+		response["settings_age"] = age.String()
+	}
+	_ = json.NewEncoder(w).Encode(response)
 }

@@ -1,0 +1,235 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// A cache loads its prefix from the initial listing of a change stream, which has no size limit and
+// resumes at another node. It then follows the prefix with blocking requests for lists of changes.
+// Unlike a stream, such a response ends at the end of a revision and states the node's staleness.
+
+// maxFollowedStaleness is the staleness above which a cache tries the next node. It is well above
+// that of an idle edge behind a relay.
+const maxFollowedStaleness = 10 * time.Second
+
+var (
+	// errReload means that the cached records are no basis for the changes that a node has sent.
+	errReload = errors.New("the cluster's history or the token's permissions have changed")
+	// errOlderListing ends a listing that would take the cache back to an earlier revision.
+	errOlderListing = errors.New("the node's state is older than the cache")
+	// errListed ends a stream after its initial listing.
+	errListed = errors.New("the listing is complete")
+)
+
+// needsReload reports whether err is no failure of the cluster, but calls for a new listing.
+func needsReload(err error) bool {
+	return errors.Is(err, errReload) || errors.Is(err, command.ErrCompacted)
+}
+
+// cacheFollower updates a Cache. Only one goroutine uses it at a time.
+type cacheFollower struct {
+	c       *Client
+	cache   *Cache
+	prefix  string
+	options CacheOptions
+	state   *cacheState // nil until the first load is complete
+}
+
+// cacheState is the follower's own, modifiable version of the cache's contents.
+type cacheState struct {
+	records   recordTree
+	revision  uint64
+	freshAsOf time.Time
+	cluster   string        // empty if the node is too old to report it
+	last      *responseInfo // the last list of changes; nil if there was none yet
+}
+
+// run keeps the cache up to date until ctx is done.
+func (f *cacheFollower) run(ctx context.Context) {
+	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
+	for update := f.follow; ; {
+		err := update(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		if !needsReload(err) {
+			f.report(err)
+		}
+		if err == nil {
+			update = f.follow
+			backoff.Reset()
+			continue
+		}
+		// A cluster that was unavailable may have been rolled back, and may have reused the cache's
+		// revision since. Only a new listing shows that. An overloaded cluster is spared the work.
+		if apiErr, ok := err.(*Error); !ok || apiErr.Status != http.StatusTooManyRequests && !errors.Is(err, command.ErrBusy) {
+			update = f.load
+		}
+		if !backoff.Wait(ctx) {
+			return
+		}
+	}
+}
+
+// report records the result of an attempt.
+func (f *cacheFollower) report(err error) {
+	if err == nil && f.cache.Err() == nil {
+		return
+	}
+	f.cache.failure.Store(&err)
+	if f.options.OnError != nil {
+		f.options.OnError(err)
+	}
+}
+
+// follow waits for changes for up to one heartbeat, and publishes the result.
+func (f *cacheFollower) follow(ctx context.Context) error {
+	began, before := time.Now(), f.state.revision
+	changed, err := f.advance(ctx, f.state, Wait(f.options.Heartbeat))
+	if err != nil {
+		return err
+	}
+	f.publish(changed)
+	if f.state.revision == before {
+		// A node that is stopping responds at once.
+		retry.Sleep(ctx, min(minRetryDelay, f.options.Heartbeat)-time.Since(began))
+	}
+	return nil
+}
+
+// load replaces the contents of the cache with a new listing. The old contents stay visible until it
+// is complete.
+func (f *cacheFollower) load(ctx context.Context) (err error) {
+	old := f.state
+	var next *cacheState
+	if old == nil {
+		if next, err = f.list(ctx, nil); errors.Is(err, command.ErrNoLeader) {
+			next, err = f.list(ctx, nil, Stale())
+		}
+	} else if next, err = f.list(ctx, old, Stale()); err == errOlderListing {
+		// Only the leader can tell a node that lags from a cluster that was rolled back.
+		next, err = f.list(ctx, nil, Consistent())
+	}
+	if err != nil {
+		return err
+	}
+	if err := f.checkAnonymous(ctx); err != nil {
+		return err
+	}
+	if old != nil && old.cluster == next.cluster && old.revision <= next.revision {
+		next.freshAsOf = old.freshAsOf
+	}
+	if _, err := f.advance(ctx, next); err != nil { // establishes the age
+		return err
+	}
+	f.state = next
+	f.publish(old == nil || !f.cache.View().equals(&next.records))
+	return nil
+}
+
+func (f *cacheFollower) publish(changed bool) {
+	s := f.state
+	f.cache.publish(CacheView{records: s.records.Copy(), revision: s.revision, freshAsOf: s.freshAsOf}, changed)
+}
+
+// list reads all records under the prefix. If floor is not nil, list returns errOlderListing as soon
+// as the listing turns out to be of an earlier revision of the same cluster.
+func (f *cacheFollower) list(ctx context.Context, floor *cacheState, opts ...ReadOption) (*cacheState, error) {
+	o := read(opts)
+	o.query.Set("init", "")
+	s := new(cacheState)
+	w := watcher{c: f.c, request: o.request("/v1/changes/" + f.prefix)}
+	w.request.accept = acceptStream
+	w.fn = func(e Event) error {
+		revision, _, _ := strings.Cut(e.ID, "@")
+		s.cluster, s.revision = w.cluster, number(revision)
+		switch {
+		case floor != nil && floor.cluster == s.cluster && floor.revision > s.revision:
+			return errOlderListing
+		case e.Op == OpSync:
+			return errListed
+		}
+		storeRecord(&s.records, e.Record)
+		return nil
+	}
+	if err := w.run(ctx); err != errListed {
+		return nil, err
+	}
+	return s, nil
+}
+
+// advance applies the next list of changes to s, and reports whether there were any. It leaves s
+// unchanged if it fails.
+func (f *cacheFollower) advance(ctx context.Context, s *cacheState, opts ...ReadOption) (changed bool, err error) {
+	sent := time.Now()
+	changes, a, err := f.c.changes(ctx, "/v1/changes/"+f.prefix, Span{From: s.revision + 1}, read(append(opts, Stale())))
+	switch {
+	case err != nil:
+		return false, err
+	case a.meta.Filtered && !f.options.Partial:
+		return false, f.forbiddenError(a.meta.Address, "the token")
+	case !s.continuesWith(&a):
+		return false, errReload
+	}
+	for _, ch := range changes {
+		if ch.Op == OpDelete {
+			s.records.Delete(ch.Record.Key)
+		} else {
+			storeRecord(&s.records, ch.Record)
+		}
+	}
+	s.revision, s.last = max(s.revision+1, a.next)-1, &a
+	// The node's staleness applies to the cache only if the cache has all that the node had. The
+	// node measured it at an unknown time after the request was sent.
+	if asOf := sent.Add(-a.meta.Staleness); a.meta.StalenessKnown && s.revision >= a.meta.Applied && asOf.After(s.freshAsOf) {
+		s.freshAsOf = asOf
+	}
+	if !a.meta.StalenessKnown || a.meta.Staleness > maxFollowedStaleness {
+		f.c.skipServer(server{address: a.meta.Address})
+	}
+	return len(changes) > 0, nil
+}
+
+// continuesWith reports whether the changes in a response can be applied to s.
+func (s *cacheState) continuesWith(a *responseInfo) bool {
+	if s.cluster != "" && a.cluster != "" && s.cluster != a.cluster {
+		return false
+	}
+	if s.last == nil {
+		return true
+	}
+	// Each edge counts the replacements of its history by itself.
+	return a.meta.Filtered == s.last.meta.Filtered && (a.meta.Node != s.last.meta.Node || a.history == s.last.history)
+}
+
+// checkAnonymous returns an error if the client has no token, and ACLs hide keys under the prefix
+// from it. Nodes do not tell such a client that they have filtered a response.
+func (f *cacheFollower) checkAnonymous(ctx context.Context) error {
+	if f.c.token != "" || f.c.login != nil || f.options.Partial {
+		return nil
+	}
+	decisions, meta, err := f.c.Authorize(ctx, "", Permission{Resource: "key_prefix", Access: "read", Segment: f.prefix})
+	switch {
+	case ctx.Err() != nil, isTemporary(err):
+		return err
+	case len(decisions) == 1 && !decisions[0].Allow:
+		return f.forbiddenError(meta.Address, "a client without a token")
+	}
+	return nil // Any other error means that the node has no ACLs, or cannot tell.
+}
+
+func (f *cacheFollower) forbiddenError(address, who string) error {
+	return &Error{
+		Address: address, Status: http.StatusForbidden, Code: command.ErrForbidden.Code, sentinel: command.ErrForbidden,
+		Message: fmt.Sprintf("permission denied: %s may not read all keys under %q", who, f.prefix),
+		Hint:    "use a token whose rules cover the whole prefix",
+	}
+}

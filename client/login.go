@@ -1,0 +1,230 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Login describes how to exchange a JWT for an ACL token. See [Config].Login and [Client.Login].
+type Login struct {
+	// AuthMethod is the name of the auth method that verifies the JWT.
+	AuthMethod string
+	// BearerTokenFile is the file with the JWT. It is read at each login, because platforms such as
+	// Kubernetes replace it. Set either this field or BearerToken.
+	BearerTokenFile string
+	// BearerToken returns the JWT. It is called at each login.
+	BearerToken func(context.Context) (string, error)
+	// Meta is added to the description of each token.
+	Meta map[string]string
+}
+
+func (l *Login) check() error {
+	if l.AuthMethod == "" || (l.BearerTokenFile == "") == (l.BearerToken == nil) {
+		return errors.New("a login needs AuthMethod, and either BearerTokenFile or BearerToken")
+	}
+	return nil
+}
+
+func (l *Login) jwt(ctx context.Context) (string, error) {
+	if l.BearerToken != nil {
+		return l.BearerToken(ctx)
+	}
+	text, err := readText(l.BearerTokenFile)
+	if err == nil && strings.TrimSpace(string(text)) == "" {
+		err = fmt.Errorf("%s is empty", l.BearerTokenFile)
+	}
+	return string(text), err
+}
+
+// Login logs in once and returns the new token, with its secret. It does not change the token that c
+// uses; set [Config].Login for that. The error matches command.ErrForbidden if the JWT is rejected,
+// and command.ErrIssuer if the cluster cannot fetch the keys of its issuer.
+func (c *Client) Login(ctx context.Context, l Login) (Token, Meta, error) {
+	if err := l.check(); err != nil {
+		return Token{}, Meta{}, err
+	}
+	jwt, err := l.jwt(ctx)
+	if err != nil {
+		return Token{}, Meta{}, fmt.Errorf("read the bearer token: %w", err)
+	}
+	// A login is safe to repeat, so it is not marked as a write.
+	r := request{method: http.MethodPost, path: "/v1/acl/login", contentType: "application/json", isLogin: true}
+	t, meta, err := callJSON[Token](ctx, c, r, map[string]any{"AuthMethod": l.AuthMethod, "BearerToken": strings.TrimSpace(jwt), "Meta": l.Meta})
+	if err == nil && (t.SecretID == "" || t.ExpirationTime == nil) {
+		err = fmt.Errorf("%s responded to a login without a token that expires", meta.Address)
+	}
+	return t, meta, err
+}
+
+// Logout deletes the client's token, which a login must have created. A client with [Config].Login
+// logs in again at its next request.
+func (c *Client) Logout(ctx context.Context) (Meta, error) {
+	r := request{method: http.MethodPost, path: "/v1/acl/logout", write: true, token: c.currentToken()}
+	if c.login != nil {
+		if r.token == "" {
+			return Meta{}, nil
+		}
+		c.login.discard(r.token)
+	}
+	return c.doMeta(ctx, r, new(bool))
+}
+
+// Secret returns the secret of the client's token, or "" if it has none. A client with
+// [Config].Login first logs in, unless it has a valid token.
+func (c *Client) Secret(ctx context.Context) (string, error) {
+	if c.login == nil {
+		return c.token, nil
+	}
+	return c.login.secret(ctx)
+}
+
+// currentToken is like Secret, but never logs in.
+func (c *Client) currentToken() string {
+	if c.login == nil {
+		return c.token
+	}
+	c.login.mu.Lock()
+	defer c.login.mu.Unlock()
+	return c.login.current
+}
+
+// tokenFor returns the secret to send with r.
+func (c *Client) tokenFor(r *request) string {
+	if r.token != "" || r.isLogin {
+		return r.token
+	}
+	return c.currentToken()
+}
+
+// needsLogin reports whether the token for r is yet to be obtained from Config.Login.
+func (c *Client) needsLogin(r *request) bool { return c.login != nil && r.token == "" && !r.isLogin }
+
+// lostToken reports whether err says that a token from Config.Login has expired or was deleted. The
+// request then had no effect, and can succeed after another login.
+func (c *Client) lostToken(err error) bool {
+	e, ok := err.(*Error)
+	return ok && c.login != nil && e.Status == http.StatusForbidden && strings.TrimPrefix(e.Message, "Permission denied: ") == "ACL not found"
+}
+
+// loginPause is the time after a failed login in which no other is tried.
+const loginPause = time.Second
+
+// loginState holds the token of a client with Config.Login. Requests trigger its renewal, so an idle
+// client does nothing.
+type loginState struct {
+	c   *Client
+	how Login
+
+	mu               sync.Mutex
+	current          string        // guarded by mu, like all that follows
+	root             string        // of current, and of all earlier tokens
+	renewAt, validTo time.Time     // of current
+	err              error         // of the last login
+	retryAt          time.Time     // after err
+	pending          chan struct{} // closed when the current login ends, or nil
+}
+
+// secret returns a valid secret. It waits for a login only if it has none, so that a slow or failing
+// renewal does not delay requests, such as those that keep a session alive.
+func (l *loginState) secret(ctx context.Context) (string, error) {
+	l.mu.Lock()
+	now := time.Now()
+	if l.pending == nil && !now.Before(l.renewAt) && !now.Before(l.retryAt) {
+		l.pending = make(chan struct{})
+		go l.renew()
+	}
+	current, err, done := l.current, l.err, l.pending
+	usable := now.Before(l.validTo)
+	l.mu.Unlock()
+	switch {
+	case usable:
+		return current, nil
+	case done == nil:
+		return "", err
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.current, l.err
+}
+
+// renew logs in. It leaves the old token to expire, because requests may still be using it.
+func (l *loginState) renew() {
+	ctx, cancel := context.WithTimeout(context.Background(), l.c.timeout*time.Duration(len(*l.c.servers.Load())))
+	defer cancel()
+	t, _, err := l.c.Login(ctx, l.how)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	if err == nil && l.current != "" && t.Root != l.root {
+		// Watches, caches and locks would silently continue on other keys.
+		err = &Error{
+			Status: http.StatusForbidden, Code: command.ErrForbidden.Code, sentinel: command.ErrForbidden,
+			Message: fmt.Sprintf("the login now gives the root prefix %q instead of %q", t.Root, l.root), Hint: "restart the program to use the new root",
+		}
+	}
+	if l.err = err; err != nil {
+		l.retryAt = now.Add(loginPause)
+	} else {
+		// The lifetime is measured locally, because the clocks of the client and the cluster may differ.
+		life := t.ExpirationTime.Sub(t.CreateTime)
+		l.current, l.root, l.renewAt, l.validTo = t.SecretID, t.Root, now.Add(life/2), now.Add(life*9/10)
+		l.c.shared.setToken(t.SecretID)
+	}
+	close(l.pending)
+	l.pending = nil
+}
+
+// discard makes the next request log in, unless the given secret has already been replaced.
+func (l *loginState) discard(secret string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.current == secret {
+		l.renewAt, l.validTo = time.Time{}, time.Time{}
+	}
+}
+
+// failover is like tryServers, but first logs in if the client needs to.
+func (c *Client) failover(ctx context.Context, r request, try func(server) (sent bool, err error)) (err error) {
+	var secret string
+	if c.needsLogin(&r) {
+		if secret, err = c.login.secret(ctx); err != nil {
+			return err
+		}
+	}
+	if err = c.tryServers(ctx, r, try); c.lostToken(err) {
+		c.login.discard(cmp.Or(r.token, secret))
+	}
+	return err
+}
+
+// tryAllLoggedIn is like tryAll, but repeats r if its token is lost. A request that waits at the server
+// may outlive several tokens, and continues each time with the rest of its wait.
+func (c *Client) tryAllLoggedIn(ctx context.Context, r request, v any) (responseInfo, error) {
+	for repeated := false; ; repeated = true {
+		began := time.Now()
+		a, err := c.tryAll(ctx, r, v)
+		waited := time.Since(began)
+		if !c.lostToken(err) || repeated && (r.wait == 0 || waited < minRetryDelay) {
+			return a, err
+		}
+		q, _ := url.ParseQuery(string(r.query)) // the client has encoded it
+		if wait, err := time.ParseDuration(q.Get("wait")); err == nil {
+			q.Set("wait", max(wait-waited, time.Millisecond).String())
+			r.query = query(q.Encode())
+		}
+	}
+}
