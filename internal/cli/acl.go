@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -21,9 +22,9 @@ import (
 func newACL() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "acl",
-		Short: "Manage ACL tokens, policies and roles",
+		Short: "Manage ACL tokens, policies, roles and auth methods",
 	}
-	return group(cmd, newACLBootstrap(), newACLReset(), newACLCan(), newACLToken(), newACLPolicy(), newACLRole())
+	return group(cmd, newACLBootstrap(), newACLReset(), newACLCan(), newACLToken(), newACLPolicy(), newACLRole(), newACLAuthMethod(), newACLBindingRule())
 }
 
 func newACLBootstrap() *cobra.Command {
@@ -174,11 +175,16 @@ func tokenRows(t *client.Token) [][]string {
 	if !t.LastUsed.IsZero() {
 		used = strings.TrimSpace(t.LastUsed.Local().Format(time.DateTime) + " from " + t.LastAddress)
 	}
+	rate := "none"
+	if t.RateLimit != nil {
+		rate = fmt.Sprintf("%g requests per second at each node", *t.RateLimit)
+	}
 	return [][]string{
 		{"Accessor", t.AccessorID}, {"Secret", t.SecretID}, {"Description", t.Description},
 		{"Policies", linkNames(t.Policies)}, {"Roles", linkNames(t.Roles)},
 		{"Sites", cmp.Or(strings.Join(t.Sites, ", "), "all")}, {"Addresses", cmp.Or(strings.Join(t.Addresses, ", "), "all")}, {"Expires", tokenExpiry(t)},
 		{"Root", cmp.Or(t.Root, "the whole store")}, {"Certificates", cmp.Or(strings.Join(t.Certificates, ", "), "none")}, {"Last used", used},
+		{"Rate limit", rate},
 	}
 }
 
@@ -211,7 +217,9 @@ type tokenFlags struct {
 	sites, from     []string
 	certificates    []string
 	root            string
+	rate            float64
 	ttl             time.Duration
+	grants          grantFlags // only for a new token
 }
 
 func (f *tokenFlags) add(cmd *cobra.Command) {
@@ -222,6 +230,7 @@ func (f *tokenFlags) add(cmd *cobra.Command) {
 	fs.StringSliceVar(&f.sites, "site", nil, "sites at which the token is valid (default: all)")
 	fs.StringSliceVar(&f.from, "from", nil, "client IP addresses or CIDR ranges from which the token is valid (default: all)")
 	fs.StringSliceVar(&f.certificates, "certificate", nil, "client certificate names that authenticate as this token")
+	fs.Float64Var(&f.rate, "rate-limit", 0, "requests per second that each node serves for the token; 0 means no limit")
 	fs.DurationVar(&f.ttl, "ttl", 0, "lifetime of the token (default: no expiry)")
 }
 
@@ -249,6 +258,12 @@ func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 	if given("certificate") {
 		t.Certificates = f.certificates
 	}
+	if given("rate-limit") {
+		if !(f.rate >= 0) || math.IsInf(f.rate, 0) {
+			return problem.New("use a number of requests per second, or 0 for no limit", "--rate-limit cannot be %v", f.rate)
+		}
+		t.RateLimit = &f.rate
+	}
 	if given("root") {
 		t.Root = f.root
 	}
@@ -263,13 +278,20 @@ func newTokenCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Create an ACL token",
-		Long:  `Create an ACL token. Its secret is shown only once.`,
+		Long: `Create an ACL token. Its secret is shown only once.
+
+--read-prefix, --write-prefix and --sessions each attach a policy with one rule.
+The command creates that policy, unless an earlier token already has it.`,
 		Example: `  holdfast acl token create --description deploy --policy app-write --ttl 24h
+
+  # Create a token for one prefix, without writing a policy
+  holdfast acl token create --write-prefix app/
 
   # Create a token that is valid only at one site, from one network
   holdfast acl token create --policy app-read --site east --from 10.2.0.0/16`,
 	}
 	flags.add(cmd)
+	flags.grants.add(cmd)
 	cmd.Flags().StringVar(&flags.root, "root", "", "key prefix, such as team-a/, that the token sees as the root of the store")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		return putToken(cmd, conn, c, &flags, "")
@@ -304,6 +326,9 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 			}
 		}
 		if err := flags.apply(cmd, &t); err != nil {
+			return err
+		}
+		if err := flags.grants.grant(cmd, c, &t); err != nil {
 			return err
 		}
 		t, _, err = c.PutToken(cmd.Context(), t)

@@ -102,6 +102,11 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 				return err
 			}
 			cfg.Token, cfg.ValueSize = conn.Token, int(valueSize)
+			if conn.AuthMethod != "" || conn.BearerTokenFile != "" {
+				if cfg.Token, err = conn.SecretOrLogin(); err != nil {
+					return err
+				}
+			}
 			if !flags.Changed("http-addr") {
 				cfg.Addresses = []string{cfg.Target.DefaultAddress()}
 			}

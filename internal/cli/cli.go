@@ -71,6 +71,7 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	addBuiltins(root)
 	cmd, normalized, err := normalizeArgs(root, args)
 	if err == nil {
+		recordRepeats(cmd)
 		root.SetArgs(append([]string{}, normalized...)) // cobra would replace nil with os.Args
 		cmd, err = root.ExecuteContextC(context.WithValue(ctx, agentcmd.ArgsKey{}, args))
 	}
@@ -78,7 +79,7 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 		return 0
 	}
 	if errors.Is(err, cliutil.ErrNo) {
-		return 1
+		return cliutil.ExitStatus(err)
 	}
 	err = suggestStale(cmd, err)
 	if wantsJSON(cmd, args) {

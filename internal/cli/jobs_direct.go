@@ -101,7 +101,7 @@ func completeEndpoint(f cliutil.Conn, e *command.Endpoint, n *transfer.Network) 
 		}
 	}
 	if e.Credentials.Token == "" {
-		e.Credentials.Token, err = f.Secret()
+		e.Credentials.Token, err = f.SecretOrLogin()
 	}
 	return err
 }

@@ -65,7 +65,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 			if !names.Contains(r.Key) {
 				return nil
 			}
-			it := transfer.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision}
+			it := transfer.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision, Held: r.TTL != 0}
 			if !written.IsZero() {
 				it.Written = written.UnixNano()
 			}
@@ -77,7 +77,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 	add = names.Adding(add)
 	for p, err := range parsePairs(whole()) {
 		if err == nil {
-			err = add(transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags})
+			err = add(transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Held: p.TTL != ""})
 		}
 		if err != nil {
 			return nil, err

@@ -181,6 +181,7 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 		for n, at := 1, time.Unix(0, 0); ; n++ {
 			line, err := nextChange(lines)
 			op := client.Op(strings.ToLower(string(line.Op)))
+			var ttl ttlFlag
 			switch at = cmp.Or(line.Time, at); {
 			case err == io.EOF:
 				return
@@ -193,13 +194,15 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 				err = fmt.Errorf("the field Op is %q, but must be put, delete or reset", line.Op)
 			case !reachableKey(line.KV.Key):
 				err = fmt.Errorf("%.80q is not a valid key", line.KV.Key)
+			case line.KV.TTL != "" && op == client.OpPut:
+				err = ttl.Set(line.KV.TTL)
 			}
 			if err != nil {
 				err = problem.New("see holdfast journal write --help for the format", "change %d: %w", n, err)
 			}
 			if !yield(command.Change{
 				At: command.Position{Revision: line.Index}, Deleted: op != client.OpPut, Wall: at,
-				Record: command.Record{Key: line.KV.Key, Value: line.KV.Value, Flags: line.KV.Flags},
+				Record: command.Record{Key: line.KV.Key, Value: line.KV.Value, Flags: line.KV.Flags, TTL: time.Duration(ttl)},
 				Author: command.AuthorOf(command.WithAuthor(context.Background(), line.Author)),
 			}, err) {
 				return

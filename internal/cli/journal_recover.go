@@ -177,7 +177,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 				}
 				others[strings.Clone(name)] = true
 			case key[0] != 0 && strings.HasPrefix(key, f.prefix):
-				k := &lostKey{Key: strings.Clone(key), Action: "put", Revision: c.At.Revision, fork: min(fork.kept, fork.Revision), last: command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags}}
+				k := &lostKey{Key: strings.Clone(key), Action: "put", Revision: c.At.Revision, fork: min(fork.kept, fork.Revision), last: command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags, TTL: c.Record.TTL}}
 				if earlier := lost[k.Key]; earlier != nil && earlier.fork == k.fork {
 					k.shared, k.settled = earlier.shared, earlier.settled
 				}
@@ -214,7 +214,7 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 		return err
 	}
 	switch k.current = now.ModifyRevision; {
-	case k.Action == "delete" && !exists, k.Action == "put" && exists && now.Flags == k.last.Flags && bytes.Equal(now.Value, k.last.Value):
+	case k.Action == "delete" && !exists, k.Action == "put" && exists && now.Flags == k.last.Flags && now.TTL == k.last.TTL && bytes.Equal(now.Value, k.last.Value):
 		k.Action = "none"
 	case now.Session != "":
 		k.Conflict = "locked"
@@ -247,7 +247,7 @@ func (k *lostKey) write(ctx context.Context, c *client.Client) (err error) {
 	switch {
 	case k.Conflict != "":
 	case k.Action == "put":
-		done, _, err = c.Put(ctx, k.Key, k.last.Value, client.Flags(k.last.Flags), client.CAS(k.current))
+		done, _, err = c.Put(ctx, k.Key, k.last.Value, client.Flags(k.last.Flags), client.TTL(k.last.TTL), client.CAS(k.current))
 	case k.Action == "delete":
 		done, _, err = c.Delete(ctx, k.Key, client.CAS(k.current))
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +20,9 @@ import (
 
 func newKV() *cobra.Command {
 	cmd := &cobra.Command{Use: "kv", Short: "Read and write keys"}
-	return group(cmd, newKVGet(), newKVPut(), newKVDelete(), newKVList(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport())
+	return group(cmd, newKVGet(), newKVPut(), newKVEdit(), newKVDelete(), newKVIncr(), newKVRenew(), newKVCopy(), newKVMove(),
+		newKVList(), newKVTree(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport(),
+		newKVSync(), newKVPull(), newKVLoad(), newKVRender())
 }
 
 // kvEntry is a record in the JSON form of the HTTP API, with its value in base64.
@@ -30,12 +34,14 @@ type kvEntry struct {
 	Session     string `json:",omitempty"`
 	CreateIndex uint64
 	ModifyIndex uint64
+	TTL         string    `json:",omitempty"`
+	Expires     time.Time `json:",omitzero"`
 }
 
 func entryOf(r command.Record) kvEntry {
 	return kvEntry{
 		Key: r.Key, Value: r.Value, Flags: r.Flags, LockIndex: r.LockIndex, Session: r.Session,
-		CreateIndex: r.CreateRevision, ModifyIndex: r.ModifyRevision,
+		CreateIndex: r.CreateRevision, ModifyIndex: r.ModifyRevision, TTL: command.FormatTTL(r.TTL), Expires: r.Expires,
 	}
 }
 
@@ -170,11 +176,19 @@ order.`,
 // printRecordTable prints the table of kv list --long within width columns. See fitTable.
 func printRecordTable(w io.Writer, records []command.Record, width int) error {
 	rows := [][]string{{"KEY", "FLAGS", "SIZE", "CREATED", "MODIFIED", "SESSION"}}
+	expiring := slices.ContainsFunc(records, func(r command.Record) bool { return r.TTL != 0 })
+	if expiring {
+		rows[0] = append(rows[0], "TTL", "EXPIRES")
+	}
 	for _, r := range records {
-		rows = append(rows, []string{
+		row := []string{
 			r.Key, fmt.Sprint(r.Flags), units.Bytes(uint64(len(r.Value))),
 			fmt.Sprint(r.CreateRevision), fmt.Sprint(r.ModifyRevision), r.Session,
-		})
+		}
+		if expiring {
+			row = append(row, command.FormatTTL(r.TTL), formatExpiry(r.Expires))
+		}
+		rows = append(rows, row)
 	}
 	return fitTable(w, rows, 0, width)
 }
@@ -248,18 +262,26 @@ func newKVPut() *cobra.Command {
 		conn       cliutil.Conn
 		waits      waitFlags
 		cas, flags uint64
+		ttl        ttlFlag
 	)
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
 		Short: "Set the value of a key",
 		Long: `Set the value of a key. VALUE is the value itself, @FILE to read it from a file,
 or "-" to read it from standard input. When the command succeeds, the write is
-on disk at a majority of the voters.`,
+on disk at a majority of the voters.
+
+With --ttl, the cluster deletes the key after that time, unless it is written
+again or renewed with "holdfast kv renew". Without --ttl, the key loses any TTL
+that it had.`,
 		Example: `  holdfast kv put app/colour green
   holdfast kv put app/config @config.json
 
   # Create the key only if it does not exist
-  holdfast kv put --cas 0 app/owner team-a`,
+  holdfast kv put --cas 0 app/owner team-a
+
+  # Write a key that expires
+  holdfast kv put --ttl 60s services/web-1 10.0.0.7`,
 		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts, err := waits.options(cmd)
@@ -274,7 +296,7 @@ on disk at a majority of the voters.`,
 			if err != nil {
 				return err
 			}
-			opts = append(opts, client.Flags(flags))
+			opts = append(opts, client.Flags(flags), client.TTL(time.Duration(ttl)))
 			if cmd.Flags().Changed("cas") {
 				opts = append(opts, client.CAS(cas))
 			}
@@ -296,6 +318,7 @@ on disk at a majority of the voters.`,
 	waits.add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
+	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires, such as 60s or 7d (default: never)")
 	return cmd
 }
 

@@ -133,12 +133,16 @@ func describeLock(ch client.Change) (op client.Op, note string) {
 	return client.OpUnlock, fmt.Sprintf("session %.8s ended or released it", was.Session)
 }
 
-// historyRows returns the table of changes. It has the columns LOCK and BY only if they are needed.
+// historyRows returns the table of changes. It has the columns TTL, LOCK and BY only if they are needed.
 func historyRows(changes []client.Change) [][]string {
 	locks := slices.ContainsFunc(changes, func(ch client.Change) bool { _, note := describeLock(ch); return note != "" })
 	authors := slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Author != nil })
+	ttls := slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Record.TTL != 0 })
 	var rows [][]string
-	add := func(row []string, lock, author string) {
+	add := func(row []string, ttl, lock, author string) {
+		if ttls {
+			row = append(row, ttl)
+		}
 		if locks {
 			row = append(row, lock)
 		}
@@ -147,11 +151,15 @@ func historyRows(changes []client.Change) [][]string {
 		}
 		rows = append(rows, row)
 	}
-	add([]string{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}, "LOCK", "BY")
+	add([]string{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}, "TTL", "LOCK", "BY")
 	for _, ch := range changes {
 		op, note := describeLock(ch)
 		ch.Op = op
-		add(historyRow(ch), note, authorLine(ch.Author))
+		ttl := "-"
+		if ch.Record.TTL != 0 {
+			ttl = ch.Record.TTL.String()
+		}
+		add(historyRow(ch), ttl, note, authorLine(ch.Author))
 	}
 	return rows
 }
@@ -187,6 +195,9 @@ func authorLine(a *command.Author) string {
 	who := strings.Join(known, "")
 	if len(known) > 1 {
 		who = known[0] + " (" + strings.Join(known[1:], ", ") + ")"
+	}
+	if a.Expired {
+		return a.Reason
 	}
 	if a.Reason != "" {
 		who += ": " + a.Reason

@@ -238,13 +238,14 @@ func parsePair(raw []byte) (client.Pair, string) {
 		Key   *string
 		Flags uint64
 		Value importValue
+		TTL   string
 
 		Namespace, Partition string
 		// These are the other fields of a record in the HTTP API. They are accepted and ignored.
-		LockIndex, CreateIndex, ModifyIndex, Session json.RawMessage
+		LockIndex, CreateIndex, ModifyIndex, Session, Expires json.RawMessage
 	}
 	err := json.Unmarshal(raw, &v)
-	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes}
+	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL}
 	if v.Key != nil {
 		p.Key = *v.Key
 	}

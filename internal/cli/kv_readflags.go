@@ -148,7 +148,7 @@ const adviceTimeout = 2 * time.Second
 // A node never tells them that it has filtered a response, so the store would seem to be empty.
 // The check depends only on the rules, and does not reveal whether any keys exist.
 func warnIfTokenMissing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string) {
-	if token, _ := conn.Secret(); token != "" {
+	if conn.Authenticates() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)

@@ -36,7 +36,7 @@ func (f *waitFlags) options(cmd *cobra.Command) (opts []client.WriteOption, err 
 	case f.sites == "all":
 		opts = append(opts, client.Await("", f.wait))
 	case f.sites != "":
-		opts = append(opts, client.Await(strings.TrimPrefix(f.sites, "site:"), f.wait))
+		opts = append(opts, client.Await(strings.ReplaceAll(f.sites, "site:", ""), f.wait))
 	}
 	if f.journals == "" {
 		return opts, nil

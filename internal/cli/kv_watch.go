@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // kvEvent is one line of kv watch --json.
@@ -36,6 +37,10 @@ interrupted. With --json, each line is a JSON object with the full value. If a
 node fails, the watch continues at the next address in --http-addr without
 missing or repeating a change. To resume later, pass a line's ID to --after.
 
+Every 15 seconds, the command checks that it can still read the keys. It warns
+on standard error if it cannot, or if the token has lost the right to some. A
+loss of rights that begins and ends between two checks is not reported.
+
 If the cluster was rebuilt from a snapshot file, rolled back to a backup, or
 moved to a home site that lacks changes already printed, the command reports
 this on standard error and prints the current keys, as with --init.`,
@@ -50,30 +55,32 @@ this on standard error and prints the current keys, as with --init.`,
 			if err != nil {
 				return err
 			}
-			// Warn if ACLs hide some of the keys. Errors are ignored here, because the watch
-			// reports them too.
-			warnIfTokenMissing(cmd, conn, c, strings.Join(args, ""))
-			if token, _ := conn.Secret(); token != "" {
-				if _, meta, _ := c.Count(cmd.Context(), strings.Join(args, ""), client.Stale()); meta.Filtered {
-					fmt.Fprintln(cmd.ErrOrStderr(), "warning: changes to some keys are omitted because the token lacks permission to read them")
-				}
+			prefix := strings.Join(args, "")
+			warnIfTokenMissing(cmd, conn, c, prefix)
+			m := watchMonitor{client: c, prefix: prefix, opts: opts, out: cmd.ErrOrStderr()}
+			if conn.Authenticates() {
+				_ = m.checkRights(cmd.Context()) // the watch reports the same error
 			}
+			defer m.start(cmd.Context())()
 			print := printEvent
 			if conn.JSON {
 				print = printEventJSON
 			}
-			for {
-				err = c.Watch(cmd.Context(), strings.Join(args, ""), start, func(e client.Event) error {
+			for restarted := false; ; restarted = true {
+				err = c.Watch(cmd.Context(), prefix, start, func(e client.Event) error {
 					return print(cmd.OutOrStdout(), e)
 				}, opts...)
 				var lost *client.Error
 				switch {
 				case cmd.Context().Err() != nil:
 					return nil // an interrupt is the normal way to stop
+				case restarted && isUnavailable(err): // for example, the node is replacing its replica
+					retry.Sleep(cmd.Context(), watchRestartDelay)
+					continue
 				case !errors.As(err, &lost) || !lost.Rebuilt:
 					return err
 				}
-				_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: %v; printing the current keys\n", lost)
+				m.say("holdfast: %v; printing the current keys", lost)
 				start = client.Start{Init: true}
 			}
 		},
@@ -87,6 +94,14 @@ this on standard error and prints the current keys, as with --init.`,
 	return cmd
 }
 
+// watchRestartDelay is the time between the attempts to list the keys of a replaced history.
+const watchRestartDelay = 250 * time.Millisecond
+
+// isUnavailable reports whether err means that no node is available to serve the request.
+func isUnavailable(err error) bool {
+	return cliutil.ExitStatus(err) == cliutil.ExitUnavailable
+}
+
 // printEvent prints an event as text.
 func printEvent(w io.Writer, e client.Event) error {
 	at := "-"
@@ -97,7 +112,9 @@ func printEvent(w io.Writer, e client.Event) error {
 	switch e.Op {
 	case client.OpSync:
 	case client.OpDelete:
-		line += "  " + e.Record.Key
+		if line += "  " + e.Record.Key; e.Expired() {
+			line += " (expired)"
+		}
 	default:
 		line += "  " + e.Record.Key + " = " + excerpt(e.Record.Value)
 	}

@@ -56,9 +56,17 @@ func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 		"id: 3@a\nevent: put\ndata: {\"Index\":2,\"Op\":\"put\",\"KV\":{\"Key\":\"a\",\"Value\":\"b25l\"}}\n\nid: 3\nevent: sync\ndata: {\"Index\":3}\n\nid:\nevent: compacted\ndata: {\"Oldest\":7}\n\n",
 	}
 	var asked []string
+	repaired := false // the node rejects one request while it replaces its replica
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/internal/acl/authorize" {
 			http.Error(w, "ACL support disabled", http.StatusUnauthorized)
+			return
+		}
+		if len(asked) == 1 && !repaired {
+			repaired = true
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = io.WriteString(w, `{"error":"diverged","message":"node's data has diverged from the leader's"}`)
 			return
 		}
 		asked = append(asked, r.URL.RequestURI())

@@ -186,8 +186,8 @@ func runLocked(cmd *cobra.Command, l *client.Lock, line []string) error {
 		return cliutil.WithStatus(lockLost, problem.New("another holder may have run at the same time, so check the command's results", "the lock on %s was lost while the command was running%s", l.Key, why))
 	case errors.As(err, &ended):
 		status := ended.ExitCode()
-		if s, ok := ended.Sys().(syscall.WaitStatus); ok && s.Signaled() {
-			status = 128 + int(s.Signal())
+		if s, ok := ended.Sys().(syscall.WaitStatus); ok {
+			status = shellStatus(s)
 		}
 		return cliutil.WithStatus(status, problem.New("see its output", "%s exited with status %d", line[0], status))
 	case errors.Is(err, os.ErrNotExist), errors.Is(err, exec.ErrNotFound):

@@ -107,7 +107,9 @@ directory. A replacement host does not need the lockout to be lifted.`,
 		Args:    cliutil.Args(1, 1),
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		if _, err := c.LiftLockout(cmd.Context(), args[0]); err != nil {
+		if _, err := c.LiftLockout(cmd.Context(), args[0]); cliutil.ErrorCode(err) == command.ErrNoTarget.Code {
+			return problem.New("holdfast operator lockout list shows the names", "%w", err)
+		} else if err != nil {
 			return err
 		}
 		return conn.Line(cmd, struct{ Lifted string }{args[0]}, "Lifted the lockout of %s.", args[0])

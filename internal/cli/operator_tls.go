@@ -133,7 +133,7 @@ with --register.`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
-			case site == "" || !agentcmd.NamePattern.MatchString(site):
+			case !command.NamePattern.MatchString(site):
 				return problem.New("specify the site of the new node", "--site %q is not a valid site name", site)
 			case ttl < time.Minute || ttl > 30*24*time.Hour:
 				return problem.New("use a duration from 1m to 720h", "--ttl %v is out of range", ttl)

@@ -186,8 +186,13 @@ value, because an unset shell variable would otherwise change different data or 
 			b.WriteString(tableRow(commandLink(cmd), "`--"+strings.Join(flags, "`, `--")+"`"))
 		}
 	})
-	b.WriteString(ticks(`
-## Exit statuses
+	b.WriteString("\n## Repeated flags\n\n")
+	b.WriteString(paragraph("If you repeat a flag that takes a list, the command uses all values. For most other flags, it uses the last value."))
+	b.WriteString(paragraph("Where one of the following flags takes a single value, a second value is an error, because the command would otherwise " +
+		"skip a target or a condition: `--" + strings.Join(selectingFlags, "`, `--") + "`."))
+	b.WriteString(paragraph("There are three exceptions, which use the last value: all flags of `holdfast agent`; `--node` and `--site` of " +
+		"`holdfast restore`; and `--from`, `--to` and `--keys` where they take a number."))
+	b.WriteString(ticks(`## Exit statuses
 
 | Status | Meaning |
 |---|---|
@@ -197,7 +202,8 @@ value, because an unset shell variable would otherwise change different data or 
 
 [´holdfast lock´](#holdfast-lock) exits with the status of the command that it runs, or with 128 plus the number of the
 signal that killed that command. It exits with 3 if the lock was lost, with 4 if ´--try´ finds the lock held, and with 1
-after other failures.
+after other failures. [´holdfast exec´](#holdfast-exec) also exits with the status of its command, and with 125, 126 or 127
+if it cannot start the command.
 
 A failure prints one line on standard error, with the remedy after a semicolon. With ´--json´, it prints
 ´{"Error":{"Code":"not_found","Message":"..."}}´ instead. The code is one of the API's [error codes](errors.md), or one of the

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -39,14 +40,14 @@ HOLDFAST_TOKEN.`,
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
 	return group(root,
-		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), newEdges(), newExport(),
-		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), newMan(), newMirror(), newMirrors(),
-		newOperator(), newRejoin(), newReplica(), newReplicas(), newRestore(), newSend(), newSession(), newSites(),
+		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), newEdges(), newExec(), newExport(),
+		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), newLogin(), newLogout(), newMan(), newMirror(), newMirrors(),
+		newOperator(), newQuota(), newRejoin(), newReplica(), newReplicas(), newRestore(), newSend(), newSession(), newSites(),
 		newSnapshot(), newStatus(), doctor.NewSupportBundleCommand(), newTxn(), newUndo(), newVersion())
 }
 
 // prepareFlags runs before every command. It fills in flags from the root command's flags, the
-// environment and the configuration file, and rejects dangerous empty values.
+// environment and the configuration file, and rejects dangerous empty or repeated values.
 func prepareFlags(cmd *cobra.Command, _ []string) error {
 	if cmd.Name() == cobra.ShellCompRequestCmd {
 		// Register completions only when needed, because cobra keeps flag completions in a global
@@ -57,7 +58,7 @@ func prepareFlags(cmd *cobra.Command, _ []string) error {
 	if err := inherit(cmd); err != nil {
 		return err
 	}
-	if err := rejectEmptyFlags(cmd); err != nil {
+	if err := cmp.Or(rejectEmptyFlags(cmd), rejectRepeatedFlags(cmd)); err != nil {
 		return err
 	}
 	if err := cliutil.ApplySettings(cmd); err != nil {

@@ -31,20 +31,28 @@ func isEmpty(f *pflag.Flag) bool {
 // flagsThatNeedValues lists, by command, the flags without which the command would change more or other data, or would
 // drop a safeguard or condition. For all other flags, an empty value means none or the default.
 var flagsThatNeedValues = map[string][]string{
+	"acl binding-rule create":  {"selector"},
+	"acl binding-rule update":  {"selector"},
 	"acl reset":                {"data-dir"},
-	"acl token create":         {"site", "from", "root"},
+	"acl token create":         {"site", "from", "root", "read-prefix", "write-prefix"},
 	"dev":                      {"dir"},
+	"exec":                     {"prefix", "signal", "env-prefix"},
 	"export":                   {"to"},
 	"import":                   {"from"},
 	"journal":                  {"recipient", "to"},
 	"journal write":            {"recipient"},
+	"kv incr":                  {"idempotency-key"},
+	"kv pull":                  {"exclude", "mode"},
+	"kv render":                {"output"},
+	"kv sync":                  {"exclude"},
+	"login":                    {"token-sink-file"},
 	"mirror":                   {"to", "from"},
 	"operator join-token":      {"site"},
 	"operator lockout add":     {"node", "site"},
 	"operator transfer-leader": {"id"},
-	"restore":                  {"from", "to", "output", "data-dir", "datacenter"},
+	"restore":                  {"from", "to", "output", "data-dir", "datacenter", "identity-file"},
 	"send":                     {"to", "keys", "file"},
-	"undo":                     {"from", "to", "since", "until", "author"},
+	"undo":                     {"from", "to", "since", "until", "author", "identity-file"},
 }
 
 func needsValue(cmd *cobra.Command, flag string) bool {

@@ -33,22 +33,34 @@ var declaredCommands = map[string]commandFlags{
 	"kv list":         {args: []string{"a"}, unobservable: "keys"}, // the default
 	"kv put":          {notEmpty: "await journaled", args: []string{"a", "v"}},
 	"kv delete":       {notEmpty: "await journaled", args: []string{"a"}},
+	"kv incr":         {notEmpty: "await journaled idempotency-key"},
+	"kv renew":        {notEmpty: "await journaled"},
+	"kv cp":           {notEmpty: "await journaled"},
+	"kv mv":           {notEmpty: "await journaled"},
 	"kv history":      {args: []string{"a"}},
 	"kv watch":        {args: []string{"a"}},
 	"kv export":       {args: []string{"a"}},
 	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch"}, // need a failing node, and a large input
 	"txn":             {notEmpty: "await journaled", args: []string{"-"}},
+	"quota set":       {},
+	"quota list":      {},
+	"quota delete":    {},
 	"session list":    {args: []string{}},
 	"session destroy": {notEmpty: "await journaled", args: []string{"id"}},
-	"undo":            {notEmpty: "await journaled from to since until author", args: []string{"a", "--rev", "1"}},
+	"undo":            {notEmpty: "await journaled from to since until author identity-file", args: []string{"a", "--rev", "1"}},
 
 	// The effects of these commands' flags need files, processes or a cluster, and are checked by their own tests.
 	"agent": {}, "rejoin": {}, "dev": {notEmpty: "dir"}, "dev status": {}, "check": {}, "bench": {}, "lock": {},
+	"exec": {notEmpty: "prefix signal env-prefix"}, "kv edit": {notEmpty: "await journaled"}, "kv tree": {},
+	"session create": {notEmpty: "await journaled"}, "session renew": {},
 	"acl bootstrap": {}, "acl can": {}, "acl reset": {notEmpty: "data-dir"},
 	"acl policy delete": {}, "acl policy list": {}, "acl policy put": {}, "acl policy read": {},
+	"acl auth-method create": {}, "acl auth-method delete": {}, "acl auth-method list": {}, "acl auth-method read": {}, "acl auth-method update": {},
+	"acl binding-rule create": {notEmpty: "selector"}, "acl binding-rule update": {notEmpty: "selector"},
+	"acl binding-rule delete": {}, "acl binding-rule list": {}, "acl binding-rule read": {}, "login": {notEmpty: "token-sink-file"}, "logout": {},
 	"acl role delete": {}, "acl role list": {}, "acl role put": {},
-	"acl token create": {notEmpty: "site from root"}, "acl token delete": {}, "acl token list": {}, "acl token read": {}, "acl token update": {},
-	"backup acknowledge": {}, "backup off": {}, "backup set": {}, "backup status": {}, "restore": {notEmpty: "from to output data-dir datacenter"},
+	"acl token create": {notEmpty: "site from root read-prefix write-prefix"}, "acl token delete": {}, "acl token list": {}, "acl token read": {}, "acl token update": {},
+	"backup acknowledge": {}, "backup off": {}, "backup set": {}, "backup status": {}, "restore": {notEmpty: "from to output data-dir datacenter identity-file"},
 	"journal": {notEmpty: "recipient to"}, "journal forget": {}, "journal print": {}, "journal recover": {}, "journal verify": {}, "journal write": {notEmpty: "recipient"}, "journals": {},
 	"snapshot inspect": {}, "snapshot restore": {}, "snapshot save": {},
 	"compare": {notEmpty: "except"}, "export": {notEmpty: "except to"}, "import": {notEmpty: "except from"},
@@ -61,6 +73,7 @@ var declaredCommands = map[string]commandFlags{
 	"operator tls": {}, "operator transfer-leader": {notEmpty: "id"},
 	"replica pause": {}, "replica resume": {}, "replica status": {}, "replicas": {}, "sites": {}, "status": {},
 	"edges": {}, "edges remove": {}, "sites set": {}, "sites unset": {}, "sites policies": {},
+	"kv sync": {notEmpty: "await journaled exclude"}, "kv pull": {notEmpty: "exclude mode"}, "kv load": {notEmpty: "await journaled"}, "kv render": {notEmpty: "output"},
 	"doctor": {}, "support-bundle": {}, "version": {},
 }
 
@@ -94,6 +107,55 @@ func TestFlags_EmptyValuesAreRejectedOnlyWhereDeclared(t *testing.T) {
 			t.Errorf("%s --%s= is not rejected by name: %v", command, f.Name, err)
 		}
 	})
+}
+
+func TestFlags_ThatSelectOneThingRejectASecondValue(t *testing.T) {
+	s := httptest.NewServer(http.NotFoundHandler())
+	defer s.Close()
+	for _, line := range []string{
+		"kv put k v --await east --await north",
+		"kv put k v --journaled a --journaled=b",
+		"operator lockout add --node w1 --node w2",
+		"operator lockout add --site east --site north",
+		"edges --site a --site b",
+		"undo a/ --change 7 --change 8",
+		"import --from here/x/ --from-prefix a/ --from-prefix b/",
+		"import --from here/x/ --prefix a/ --prefix b/",
+		"undo a/ --since 1h --author x --author y",
+	} {
+		if r := cli(t, "", append(strings.Fields(line), "--http-addr", s.URL)...); r.status == 0 || !strings.Contains(r.err, "takes one value, but got") {
+			t.Errorf("%s: %+v", line, r)
+		}
+	}
+}
+
+// A wrapper script may set a default that its caller overrides.
+func TestFlags_MayBeRepeatedIfNothingIsLost(t *testing.T) {
+	for _, line := range []string{
+		"edges --site a --site a",
+		"kv put k v --reason a --reason b --token a --token b",
+		"acl token create --site a --site b",
+		"agent --site a --site b",
+	} {
+		root := newRoot(nil)
+		cmd, _, _ := root.Find(strings.Fields(line))
+		cmd.PreRunE, cmd.RunE = nil, func(*cobra.Command, []string) error { return nil }
+		recordRepeats(cmd)
+		root.SetArgs(strings.Fields(line))
+		if err := root.Execute(); err != nil {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}
+
+func TestAwaitFlag_AllowsTheSitePrefixOnEachName(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.Error(w, "asked for "+r.URL.Query().Get("await"), http.StatusBadRequest)
+	}))
+	defer s.Close()
+	if r := cli(t, "", "kv", "put", "k", "v", "--await", "site:east,site:west", "--http-addr", s.URL); !strings.Contains(r.err, "asked for site:east,west") {
+		t.Errorf("%+v", r)
+	}
 }
 
 // stubNode records each request and sends a fixed response. Like an old node, it does not wait for

@@ -16,9 +16,9 @@ import (
 func newSession() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "session",
-		Short: "List and destroy sessions",
+		Short: "Create, list, renew and destroy sessions",
 	}
-	return group(cmd, newSessionList(), newSessionDestroy())
+	return group(cmd, newSessionCreate(), newSessionList(), newSessionRenew(), newSessionDestroy())
 }
 
 func newSessionList() *cobra.Command {

@@ -37,7 +37,9 @@ format, with base64 values:
   [{"KV": {"Verb": "cas", "Key": "a", "Index": 12, "Value": "bmV3"}},
    {"KV": {"Verb": "get", "Key": "b"}}]
 
-The results show no value for a key that an operation has written.
+An operation that writes a value may have a "TTL", such as "60s". The verb renew
+restarts a TTL, and incr adds "Delta" to a counter, within "Min" and "Max". The
+results show no value for a key that was written, except by incr.
 
 Exit status: 0 if the transaction was committed, 1 if it was rejected, 2 if the
 cluster is unavailable, the outcome is unknown, or the transaction was committed
@@ -84,6 +86,8 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 			Verb, Key, Session string
 			Value              json.RawMessage
 			Flags, Index       uint64
+			TTL                string
+			Delta, Min, Max    *int64
 		}
 	}
 	text, err := cliutil.WholeText(file)
@@ -109,7 +113,17 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 		if w.KV.Value != nil && json.Unmarshal(w.KV.Value, &value) != nil {
 			return nil, problem.New("encode the value, for example with the base64 command", "operation %d has a Value that is not a base64 string", i)
 		}
-		ops[i] = client.TxnOp{Verb: verb, Key: w.KV.Key, Value: value, Flags: w.KV.Flags, Index: w.KV.Index, Session: w.KV.Session}
+		ops[i] = client.TxnOp{Verb: verb, Key: w.KV.Key, Value: value, Flags: w.KV.Flags, Index: w.KV.Index, Session: w.KV.Session, Min: w.KV.Min, Max: w.KV.Max}
+		if w.KV.Delta != nil {
+			ops[i].Delta = *w.KV.Delta
+		} else if verb == command.VerbIncr {
+			ops[i].Delta = 1
+		}
+		if w.KV.TTL != "" {
+			if err := (*ttlFlag)(&ops[i].TTL).Set(w.KV.TTL); err != nil {
+				return nil, problem.New("use a duration such as 60s", "operation %d has an invalid TTL: %w", i, err)
+			}
+		}
 	}
 	return ops, nil
 }

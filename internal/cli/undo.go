@@ -130,6 +130,8 @@ type undoPreview struct {
 	partial bool
 	// lastConflict is the key of the last conflict that was listed.
 	lastConflict string
+	// meanwhile holds the keys that were listed as changed since the plan.
+	meanwhile map[string]bool
 }
 
 // undo shows the plan, asks for confirmation, and then executes exactly that plan.
@@ -162,9 +164,9 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		if preview.partial {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s recreated, %s reverted, %s deleted, %s\n", units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
 		}
-		if !f.conn.JSON {
-			fmt.Fprintf(cmd.OutOrStdout(), "done: changed %s; the cluster is now at index %d\n", units.Plural(sum.Changes(), "key"), max(sum.Index, plan.Index))
-		}
+	}
+	if !f.conn.JSON && (carriedOut || resumed && !f.dryRun) {
+		fmt.Fprintln(cmd.OutOrStdout(), describeOutcome(sum))
 	}
 	if f.conn.JSON {
 		err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"Plan": plan, "Summary": sum})
@@ -173,9 +175,35 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		err = f.waits.check(sum.Awaited, max(sum.Index, plan.Index))
 	}
 	if err == nil && !f.dryRun && sum.Conflicts > 0 {
-		err = problem.New("use holdfast undo --force to overwrite the keys that are not locked", "kept %s", units.Plural(sum.Conflicts, "conflict"))
+		err = problem.New(howToOverwrite(o), "kept %s", units.Plural(sum.Conflicts, "conflict"))
 	}
 	return err
+}
+
+// describeOutcome returns the last line of an undo that has finished.
+func describeOutcome(sum command.UndoSummary) string {
+	text := "done: changed " + units.Plural(sum.Changes(), "key")
+	if sum.Skipped > 0 {
+		text += "; skipped " + units.Plural(sum.Skipped, "key") + " that had already been undone"
+	}
+	if sum.Index > 0 {
+		text += fmt.Sprint("; the cluster is now at index ", sum.Index)
+	}
+	return text
+}
+
+// howToOverwrite returns advice on the conflicts that an undo has kept. Not even --force overwrites
+// a change that was made after the plan, so that takes a new plan.
+func howToOverwrite(o client.UndoOptions) string {
+	switch {
+	case o.Index > 0 && o.Force:
+		return "run the command again without --resume to overwrite the keys that are not locked"
+	case o.Index > 0:
+		return "run the command again with --force and without --resume to overwrite the keys that are not locked"
+	case o.Force:
+		return "these keys are locked or were changed during the command; run it again to overwrite those that are not locked"
+	}
+	return "use holdfast undo --force to overwrite the keys that are not locked"
 }
 
 // checkPrefixExists is called when an undo has nothing to change, and returns an error if the
@@ -208,6 +236,7 @@ func pinned(o client.UndoOptions, plan command.UndoPlan) client.UndoOptions {
 func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) (preview undoPreview, err error) {
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
+	preview.meanwhile = map[string]bool{}
 	err = cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 		if !f.dryRun && !f.conn.JSON {
 			o.MaxSteps, o.Progress = shownSteps, func(p command.UndoProgress) {
@@ -223,6 +252,9 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 			}
 			if shown[s.Conflict != ""]++; s.Conflict != "" {
 				preview.lastConflict = s.Key
+			}
+			if s.Conflict == command.ConflictMeanwhile {
+				preview.meanwhile[s.Key] = true
 			}
 			return f.printStep(w, s)
 		}
@@ -261,8 +293,11 @@ func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix strin
 	o.Step = func(s command.UndoStep) error {
 		far.Records, far.Done, far.Bytes = far.Records+1, far.Done+1, far.Bytes+uint64(cmp.Or(s.Then, &command.UndoValue{}).Size)
 		unseen := preview.partial && s.Conflict != "" && s.Key > preview.lastConflict
-		if p.Show(far); s.Conflict != command.ConflictMeanwhile && !unseen {
+		if p.Show(far); preview.meanwhile[s.Key] || s.Conflict != command.ConflictMeanwhile && !unseen {
 			return nil
+		}
+		if s.Conflict == command.ConflictMeanwhile {
+			preview.meanwhile[s.Key] = true
 		}
 		preview.lastConflict = max(preview.lastConflict, s.Key)
 		p.Clear()
@@ -273,8 +308,10 @@ func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix strin
 		p.Show(far)
 	}
 	for range 5 {
-		far = cliutil.ProgressState{Total: int64(planned.Changes() + planned.Conflicts)}
+		far = cliutil.ProgressState{Total: int64(planned.Changes() + planned.Conflicts + planned.Skipped)}
+		earlier := sum
 		_, sum, err = c.Undo(cmd.Context(), prefix, o)
+		sum = withEarlierAttempts(sum, earlier)
 		started = started || far.Done > 0 || errors.Is(err, command.ErrOutcomeUnknown)
 		if !errors.Is(err, command.ErrOutcomeUnknown) && !errors.Is(err, command.ErrStopping) && !errors.Is(err, command.ErrNoLeader) {
 			break
@@ -288,6 +325,18 @@ func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix strin
 		state = "the undo has changed nothing"
 	}
 	return sum, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err))
+}
+
+// withEarlierAttempts adds the changes of earlier attempts to the summary of an attempt, which has
+// skipped those keys. Changes whose summary was lost with the connection remain counted as skipped.
+func withEarlierAttempts(sum, earlier command.UndoSummary) command.UndoSummary {
+	if sum.Skipped == 0 && sum.Changes() > 0 { // An older node counts the keys again.
+		return sum
+	}
+	sum.Created, sum.Reverted, sum.Deleted = sum.Created+earlier.Created, sum.Reverted+earlier.Reverted, sum.Deleted+earlier.Deleted
+	sum.Transactions, sum.Index = sum.Transactions+earlier.Transactions, max(sum.Index, earlier.Index)
+	sum.Skipped -= min(sum.Skipped, earlier.Changes())
+	return sum
 }
 
 func outOfSpace(err error) bool {
@@ -308,6 +357,8 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 	}
 	if again += " to finish"; outOfSpace(cause) {
 		again = "free some space, then " + again
+	} else if errors.Is(cause, command.ErrQuotaExceeded) {
+		again = "raise the quota or delete other keys under its prefix, then " + again
 	}
 	if plan.Source != "history" {
 		return again
@@ -339,10 +390,14 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 		for len(text) < v.Size && len(v.Value)-len(text) < utf8.UTFMax && !utf8.Valid(text) { // the value was truncated inside a character
 			text = text[:len(text)-1]
 		}
+		shown := strconv.Quote(excerpt(text))
 		if v.Flags != 0 {
-			return fmt.Sprintf("%q flags %d", excerpt(text), v.Flags)
+			shown += fmt.Sprint(" flags ", v.Flags)
 		}
-		return strconv.Quote(excerpt(text))
+		if v.TTL != "" {
+			shown += " TTL " + v.TTL
+		}
+		return shown
 	}
 	what, notes := string(s.Action), []string{}
 	if reason := s.Conflict; reason != "" {

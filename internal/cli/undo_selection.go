@@ -60,6 +60,12 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 		return err
 	}
 	o.Time, o.Revision = f.when.time, f.when.revision
+	for _, name := range []string{"rev", "change", "first-rev", "last-rev"} {
+		// The revisions in --from may be those of another cluster.
+		if n, _ := cmd.Flags().GetUint64(name); o.Index > 0 && n > o.Index && f.files.location == "" {
+			return problem.New("give the index from the error message of the interrupted undo, or remove --resume", "--resume %d is below --%s %d", o.Index, name, n)
+		}
+	}
 	if o.Since, err = pastTime(cmd, "since"); err != nil {
 		return err
 	}

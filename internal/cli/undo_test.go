@@ -75,7 +75,7 @@ func TestUndo_RejectsContradictoryFlags(t *testing.T) {
 
 func TestUndo_DoesNotCallARecreatedKeyReverted(t *testing.T) {
 	newStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
-		_, _ = io.WriteString(w, `{"Plan":{"To":{"Revision":1},"Source":"history","Index":9}} {"Summary":{"Created":1},"Errors":[]}`)
+		_, _ = io.WriteString(w, `{"Plan":{"To":{"Revision":1},"Source":"history","Index":9}} {"Summary":{"Created":1,"Index":10},"Errors":[]}`)
 		return true
 	})
 	if r := cli(t, "", "undo", "a/", "--rev=1", "--yes"); r.status != 0 || !strings.Contains(r.out, "done: changed 1 key;") {

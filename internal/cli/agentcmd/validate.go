@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,13 +20,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// NamePattern matches valid node, site and datacenter names. Such names are safe to use in fault
-// switch addresses, tables, HTTP headers and file names.
-var NamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
-
-// CheckName returns an error unless the value of the given flag matches NamePattern.
+// CheckName returns an error unless the value of the given flag matches command.NamePattern.
 func CheckName(flag, value string) error {
-	return require(NamePattern.MatchString(value), "use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit",
+	return require(command.NamePattern.MatchString(value), "use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit",
 		"--%s %q is not a valid name", flag, value)
 }
 

@@ -27,8 +27,9 @@ var adviceByCode = map[string]string{
 	"broken_journal":         "run holdfast journal verify to list the affected files, and holdfast journal --repair to set them aside",
 	"busy":                   "retry later with fewer concurrent writes; if this continues, run holdfast doctor",
 	"changed":                "another client changed it first, so run the command again",
-	"command_level":          "upgrade the node's binary",
+	"command_level":          "upgrade all nodes first; holdfast sites shows their versions",
 	"compacted":              "use a newer revision, or restore the older one from a backup",
+	"contended":              "run the command again when the keys are no longer being written",
 	"cut_off":                "run the command again",
 	"damaged":                otherNode + ", and run holdfast doctor",
 	"data_full":              "delete keys, or raise --max-data-size on every voter",
@@ -39,7 +40,7 @@ var adviceByCode = map[string]string{
 	"history_away":           otherNode + ", or try again when this node has received the history",
 	"home_reachable":         "promote a site only if the home site's voters are lost; to move the leader, run holdfast operator transfer-leader",
 	"idempotency_full":       "retry later, or raise --idempotency-bytes on every node",
-	"idempotency_key_reused": "run the command again",
+	"idempotency_key_reused": "use a new idempotency key for each different write",
 	"internal":               "see the node's log for the cause",
 	"invalid_archive":        "use a complete, unmodified snapshot file, and run only one restore at a time",
 	"invalid_command":        "this is a bug in Holdfast; please report it",
@@ -47,6 +48,8 @@ var adviceByCode = map[string]string{
 	"invalid_key":            "remove the leading slash",
 	"invalid_session":        "the session may have expired; holdfast session list shows the current sessions",
 	"job_not_found":          "holdfast jobs and holdfast mirrors list them",
+	"key_exists":             "choose another target, or add --overwrite",
+	"key_locked":             "release the lock first; holdfast session list shows the sessions",
 	"method_not_allowed":     "check that the node's version supports this command; holdfast sites shows the versions",
 	"mirrored":               "write to the cluster that owns the keys; holdfast mirrors shows the owner",
 	"name_in_use":            "choose a different name with --node",
@@ -54,18 +57,23 @@ var adviceByCode = map[string]string{
 	"no_leader":              "check that a majority of the voters is running and reachable from this node; holdfast doctor can find the cause",
 	"no_moment":              "choose a time or revision within the coverage that holdfast backup status shows",
 	"no_target":              "holdfast sites lists the sites and their members",
+	"no_ttl":                 "add --ttl to make the key expire",
+	"not_a_number":           "set the key to a whole number, or delete it so that it counts from 0",
 	"not_answered":           "read the keys again to get the results",
 	"not_found":              "holdfast kv list shows the existing keys",
 	"not_home":               "start the node with --role learner and without --home",
 	"not_leader":             "set --http-addr to the leader, which holdfast status shows",
 	"not_learner":            "set --http-addr to a learner, because pausing a voter would endanger the quorum",
 	"not_on_edge":            "set --http-addr to a voter or a learner",
+	"out_of_bounds":          "the counter was not changed; use a smaller step, or change --min or --max",
 	"outside_subset":         "run holdfast kv list --held for the keys of this edge, or set --http-addr to a voter or a learner",
 	"not_ready":              "wait until the node is ready, or " + otherNode,
 	"outcome_unknown":        checkOutcome,
 	"paused":                 "run holdfast replica resume, read with --stale, or " + otherNode,
 	"peer_failed":            "see the leader's log for the cause",
 	"plan_changed":           "run the command without --confirm to review the current plan",
+	"quota_exceeded":         "delete keys under that prefix, or raise its quota with holdfast quota set",
+	"issuer_unavailable":     "check that the voters can reach the auth method's issuer; the leader's log has the cause",
 	"remote_failed":          "check that the other store's address has its client port, and that the node that runs the job can reach it; for HTTPS, also check the CA certificate",
 	"removed":                "start the node with an empty --data-dir to join again",
 	"reply_too_large":        "use a longer prefix, or export the keys with holdfast kv export",
@@ -78,7 +86,7 @@ var adviceByCode = map[string]string{
 	"tls_required":           "start the node with --tls auto or --tls files",
 	"too_large":              "send less data at once; --max-value on the nodes limits the size of a value",
 	"too_many_connections":   "close idle connections, or raise --max-connections or --max-connections-per-address on the node",
-	"too_many_requests":      "retry later, or raise --rate-per-address on the node",
+	"too_many_requests":      "retry later, or raise the token's --rate-limit or the node's --rate-per-address",
 	"too_stale":              "raise --max-stale, or repair the node's link to the leader",
 	"unknown_journal":        "holdfast journals lists the journals",
 	"unknown_path":           "check that the node's version supports this command; holdfast sites shows the versions",
@@ -101,6 +109,9 @@ const cutOffAdvice = "this site is cut off, so repair its link to the home site,
 var httpTerms = regexp.MustCompile(`/v1/|\b(GET|PUT|POST|DELETE)\b|\bX-[A-Z]|Idempotency-Key|(^|[ (])\?[a-z]|(^|[ (])[a-z_]+=\S|` +
 	`\b(max_stale|min_index|first_rev|last_rev|openapi)\b|percent-encode|query parameter|\bheader\b`)
 
+// loginTerms matches the reasons for which a login is denied.
+var loginTerms = regexp.MustCompile(`\b(JWT|auth method|binding rule)\b`)
+
 // advice returns the remedy for an error with the given code, message and hint. It keeps a hint
 // that is specific to this failure, such as the ACL rule that is missing, unless it is about HTTP.
 func advice(code, message, hint string) string {
@@ -109,6 +120,8 @@ func advice(code, message, hint string) string {
 	switch {
 	case code == command.ErrForbidden.Code && strings.Contains(message, "anonymous token lacks"):
 		return noTokenAdvice
+	case code == command.ErrForbidden.Code && loginTerms.MatchString(message):
+		return "compare the JWT's claims with holdfast acl auth-method read and holdfast acl binding-rule list"
 	case code == command.ErrForbidden.Code && strings.Contains(hint, "--partial"):
 		return "use a token that can read all the keys, or export only the readable ones with holdfast kv export --partial"
 	case code == command.ErrForbidden.Code && forHTTP && strings.Contains(message, "does not exist"):

@@ -2,6 +2,7 @@ package cliutil
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -28,6 +29,9 @@ type Conn struct {
 	Reason    string
 	TLS       client.TLS
 	JSON      bool
+
+	// AuthMethod and BearerTokenFile make the client log in, unless it has a token.
+	AuthMethod, BearerTokenFile string
 }
 
 // Add adds the connection flags and --json to cmd.
@@ -35,6 +39,8 @@ func (f *Conn) Add(cmd *cobra.Command) {
 	InSection(cmd.Flags(), ConnectionFlags, func(fs *pflag.FlagSet) {
 		fs.StringSliceVar(&f.Addresses, "http-addr", []string{client.DefaultAddress}, "comma-separated `addresses` of nodes, tried in order until one can serve the request")
 		fs.StringVar(&f.Token, "token", "", "ACL token to send with each request")
+		fs.StringVar(&f.AuthMethod, "auth-method", "", "`name` of the auth method to log in with, if there is no token")
+		fs.StringVar(&f.BearerTokenFile, "bearer-token-file", "", "`file` with the JWT to log in with")
 		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify https:// addresses; does not turn on TLS")
 		fs.StringVar(&f.TLS.CAPath, "ca-path", "", "`directory` with the CA certificates that verify https:// addresses")
 		fs.StringVar(&f.TLS.CertFile, "client-cert", "", "`file` with the client certificate, for mTLS")
@@ -62,7 +68,14 @@ func (f *Conn) Open() (*client.Client, error) {
 	if err := command.CheckReason(f.Reason); err != nil {
 		return nil, problem.New("use one short line, such as a ticket number", "invalid --reason: %w", err)
 	}
-	c, err := client.New(client.Config{Addresses: addresses, Token: token, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout})
+	var login *client.Login
+	if token == "" && (f.AuthMethod != "" || f.BearerTokenFile != "") {
+		if f.AuthMethod == "" || f.BearerTokenFile == "" {
+			return nil, problem.New("set both, as flags or as HOLDFAST_AUTH_METHOD and HOLDFAST_BEARER_TOKEN_FILE", "a login needs --auth-method and --bearer-token-file")
+		}
+		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile}
+	}
+	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout})
 	if err != nil {
 		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}
@@ -82,6 +95,26 @@ func (f *Conn) Secret() (token string, err error) {
 		return "", problem.New("pass only the token's secret ID", "the token contains line breaks or control characters")
 	}
 	return token, nil
+}
+
+// Authenticates reports whether requests carry a token, either a given one or one from a login.
+func (f *Conn) Authenticates() bool {
+	token, _ := f.Secret()
+	return token != "" || f.AuthMethod != ""
+}
+
+// SecretOrLogin is like Secret, but logs in once if the flags ask for a login. It is for callers that
+// do not send their requests through Open's client.
+func (f *Conn) SecretOrLogin() (string, error) {
+	if token, err := f.Secret(); token != "" || err != nil || f.AuthMethod == "" && f.BearerTokenFile == "" {
+		return token, err
+	}
+	c, err := f.Open()
+	if err != nil {
+		return "", err
+	}
+	defer c.Close()
+	return c.Secret(context.Background()) // limited by the client's timeout
 }
 
 // TrimWord removes the byte-order mark and white space that $(cat FILE) keeps from a file that was

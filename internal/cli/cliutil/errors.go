@@ -100,6 +100,9 @@ var rejectionCodes = map[string]bool{
 	command.ErrNotLearner.Code: true, command.ErrPlanChanged.Code: true, command.ErrSessionNotFound.Code: true,
 	command.ErrOutsideSubset.Code: true, command.ErrNotOnEdge.Code: true,
 	command.ErrInvalidJob.Code: true, command.ErrJobNotFound.Code: true, command.ErrMirrored.Code: true,
+	command.ErrNotANumber.Code: true, command.ErrOutOfBounds.Code: true, command.ErrNoTTL.Code: true,
+	command.ErrKeyExists.Code: true, command.ErrKeyLocked.Code: true, command.ErrContended.Code: true,
+	command.ErrQuotaExceeded.Code: true,
 
 	// These are returned to a node that tries to join a cluster.
 	command.ErrCommandLevel.Code: true, command.ErrNameInUse.Code: true, command.ErrNotHome.Code: true,
@@ -206,8 +209,8 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// ErrNo makes a command exit with status 1 without an error message. A command returns it after it
-// has printed a negative result.
+// ErrNo makes a command exit without an error message, with status 1 unless WithStatus sets another.
+// A command returns it after it has printed a negative result.
 var ErrNo = errors.New("no")
 
 // ErrCondition reports that a check-and-set write found another revision.

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -51,10 +52,16 @@ func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	if there.Mode().IsRegular() {
 		how |= os.O_APPEND
 	}
-	f, err := os.OpenFile(path, how, 0)
-	if err != nil {
-		return stdout, problem.File(path, err)
+	ctx := cmd.Context()
+	if ctx == nil { // cobra sets it only when it executes the command
+		ctx = context.Background()
 	}
+	f, err := openFile(ctx, path, how)
+	if err != nil {
+		return stdout, err
+	}
+	// A write to a pipe blocks for as long as its reader does not read.
+	defer context.AfterFunc(ctx, func() { _ = f.SetWriteDeadline(time.Now()) })()
 	err = Buffered(f, write)
 	if cerr := f.Close(); err == nil && cerr != nil {
 		err = problem.File(path, cerr)
@@ -208,7 +215,7 @@ func OpenSource(cmd *cobra.Command, path string) (*Source, error) {
 	f, isFile := in.(*os.File)
 	if path != "-" {
 		var err error
-		if f, err = openFile(ctx, path); err != nil {
+		if f, err = openFile(ctx, path, os.O_RDONLY); err != nil {
 			return nil, err
 		}
 		in, isFile, s.end = f, true, f.Close
@@ -235,16 +242,16 @@ func OpenSource(cmd *cobra.Command, path string) (*Source, error) {
 	return s, nil
 }
 
-// openFile is like os.Open, but returns when ctx is cancelled. Opening a named pipe blocks until it
-// has a writer.
-func openFile(ctx context.Context, path string) (*os.File, error) {
+// openFile is like os.OpenFile, but returns when ctx is cancelled. Opening a named pipe blocks until it
+// is open at the other end too.
+func openFile(ctx context.Context, path string, flag int) (*os.File, error) {
 	type opened struct {
 		f   *os.File
 		err error
 	}
 	done := make(chan opened, 1)
-	go func() { // runs until the process exits if no writer appears
-		f, err := os.Open(path)
+	go func() { // runs until the process exits if the other end is never opened
+		f, err := os.OpenFile(path, flag, 0)
 		done <- opened{f, err}
 	}()
 	select {

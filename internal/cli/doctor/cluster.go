@@ -160,7 +160,7 @@ func (n Node) diagnoseDisk(r reporter) {
 func (n Node) diagnoseReplica(r reporter) {
 	switch s, age := n.Replica, time.Duration(n.Replica.Staleness)*time.Millisecond; {
 	case s.Diverged > 0:
-		r.add(Critical, "copies", "the node repairs itself with a full state transfer; keep its log and report the bug", "the replica has diverged from the leader's at revision %d", s.Diverged)
+		r.add(Critical, "copies", "the node repairs itself with a full state transfer; unless the voters were rolled back, keep its log and report the bug", "the replica has diverged from the leader's at revision %d", s.Diverged)
 	case len(s.Damaged) > 0:
 		r.add(Critical, "copies", "make sure that the node can reach another member to repair it, and check the disk", "the replica has %s", units.Plural(len(s.Damaged), "corrupt range"))
 	case s.Status == "paused":

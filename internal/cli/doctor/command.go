@@ -99,7 +99,8 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	if err != nil {
 		return e, err
 	}
-	token, err := f.Secret()
+	// One login serves all members, including those that cannot reach the leader.
+	token, err := f.SecretOrLogin()
 	if err != nil {
 		return e, err
 	}
@@ -108,6 +109,7 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 			return nil, err
 		}
 		conn := f.Conn
+		conn.Token = token
 		conn.Addresses, conn.DialTimeout = []string{address}, f.timeout
 		return conn.Open()
 	}

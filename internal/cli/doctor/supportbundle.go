@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -58,7 +58,7 @@ func (e examination) writeBundle(w io.Writer) error {
 	}
 	for i, n := range e.cluster.Nodes {
 		if n.Metrics != "" {
-			files = append(files, file{fmt.Sprintf("metrics/%d-%s.txt", i+1, agentcmd.NamePattern.FindString(n.Name)), n.Metrics})
+			files = append(files, file{fmt.Sprintf("metrics/%d-%s.txt", i+1, command.NamePattern.FindString(n.Name)), n.Metrics})
 		}
 	}
 	archive := zip.NewWriter(w)

@@ -32,10 +32,23 @@ func signalDescendants(sig syscall.Signal) {
 // It returns when none is left.
 func stopDescendants(timeout time.Duration) {
 	signalDescendants(syscall.SIGTERM)
+	awaitDescendants(timeout)
+}
+
+// awaitDescendants is like stopDescendants, for descendants that have already been asked to exit.
+func awaitDescendants(timeout time.Duration) {
 	for late := time.Now().Add(timeout); len(descendants()) > 0; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(late) {
 			signalDescendants(syscall.SIGKILL)
 		}
 	}
 	reap()
+}
+
+// shellStatus returns the exit status that a shell reports for a process.
+func shellStatus(s syscall.WaitStatus) int {
+	if s.Signaled() {
+		return 128 + int(s.Signal())
+	}
+	return s.ExitStatus()
 }

@@ -12,6 +12,10 @@ import (
 // find them.
 func becomeSubreaper() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
+// hideMemory keeps other processes of the same user from reading the environment and the memory of
+// this one, which hold the ACL token.
+func hideMemory() { _ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) }
+
 // reap collects the orphans that have exited, which would otherwise stay zombies until this process
 // exits. The caller must not be waiting for any other child.
 func reap() {

@@ -11,18 +11,22 @@ import (
 // becomeSubreaper does nothing on this platform, where init adopts orphans.
 func becomeSubreaper() {}
 
+func hideMemory() {}
+
 func reap() {}
 
 // processes lists all processes of the system except zombies.
 func processes() (all []process) {
-	out, err := exec.Command("ps", "-A", "-o", "pid=,ppid=,stat=").Output()
+	ps := exec.Command("ps", "-A", "-o", "pid=,ppid=,stat=")
+	out, err := ps.Output()
 	if err != nil {
 		return nil
 	}
 	for line := range bytes.Lines(out) {
 		var p process
 		var state string
-		if _, err := fmt.Sscan(string(line), &p.pid, &p.parent, &state); err == nil && state[0] != 'Z' {
+		// ps lists itself, and would count as a descendant that never exits.
+		if _, err := fmt.Sscan(string(line), &p.pid, &p.parent, &state); err == nil && state[0] != 'Z' && p.pid != ps.Process.Pid {
 			all = append(all, p)
 		}
 	}

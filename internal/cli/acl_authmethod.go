@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+func newACLAuthMethod() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "auth-method",
+		Short: "Manage auth methods, which let workloads log in with a JWT",
+	}
+	create := newMethodWrite(false, &cobra.Command{
+		Use:   "create NAME FILE",
+		Short: "Create an auth method from a configuration file",
+		Long: `Create an auth method of type jwt. FILE, or standard input if FILE is "-", has
+its configuration in JSON, with the same fields as in Consul:
+
+  {
+    "OIDCDiscoveryURL": "https://token.actions.githubusercontent.com",
+    "BoundAudiences": ["holdfast"],
+    "ClaimMappings": {"repository": "repository"}
+  }
+
+No login succeeds until you add a rule with "holdfast acl binding-rule create".`,
+		Example: `  holdfast acl auth-method create ci ci.json --max-token-ttl 15m`,
+		Args:    cliutil.Args(2, 2),
+	})
+	update := newMethodWrite(true, &cobra.Command{
+		Use:   "update NAME [FILE]",
+		Short: "Change an auth method",
+		Long: `Change the given settings of an auth method. FILE replaces its whole
+configuration. Existing tokens are not changed.`,
+		Example: `  holdfast acl auth-method update ci --token-rate-limit 100`,
+		Args:    cliutil.Args(1, 2),
+	})
+	return group(cmd, create, newMethodList(), newMethodRead(), update, newMethodDelete())
+}
+
+// newMethodWrite completes the command that creates or updates an auth method.
+func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
+	fs := cmd.Flags()
+	description := fs.String("description", "", "description of the auth method")
+	nameFormat := fs.String("token-name-format", "", "`template` for the names of tokens, such as ${value.team}")
+	ttl := fs.Duration("max-token-ttl", 0, "lifetime of tokens, up to 24h (default 1h)")
+	rate := fs.Float64("token-rate-limit", 0, "`requests` per second that each node serves for one JWT subject; 0 means no limit")
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
+		m, write, done := client.AuthMethod{Name: args[0], Type: "jwt"}, c.CreateAuthMethod, "created"
+		if update {
+			if m, _, err = c.AuthMethod(cmd.Context(), args[0], client.Consistent()); err != nil {
+				return err
+			}
+			write, done = c.UpdateAuthMethod, "updated"
+		}
+		if len(args) == 2 {
+			if m.Config, err = readMethodConfig(cmd, args[1]); err != nil {
+				return err
+			}
+		}
+		setIfGiven(cmd, "description", &m.Description, *description)
+		setIfGiven(cmd, "token-name-format", &m.TokenNameFormat, *nameFormat)
+		setIfGiven(cmd, "max-token-ttl", &m.MaxTokenTTL, client.Duration(*ttl))
+		setIfGiven(cmd, "token-rate-limit", &m.TokenRateLimit, rate)
+		if m, _, err = write(cmd.Context(), m); err != nil {
+			return err
+		}
+		return conn.Line(cmd, m, "%s auth method %s", done, m.Name)
+	})
+}
+
+// setIfGiven sets a field to a flag's value if the flag is on the command line.
+func setIfGiven[T any](cmd *cobra.Command, flag string, field *T, value T) {
+	if cmd.Flags().Changed(flag) {
+		*field = value
+	}
+}
+
+func readMethodConfig(cmd *cobra.Command, path string) (config map[string]any, err error) {
+	text, err := cliutil.ReadInput(cmd, path)
+	if err == nil {
+		text, err = cliutil.WholeText(text)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(text, &config); err != nil {
+		return nil, problem.New("see holdfast acl auth-method create --help", "%s is not a JSON object: %w", path, err)
+	}
+	return config, nil
+}
+
+func methodTTL(m *client.AuthMethod) string {
+	return cmp.Or(time.Duration(m.MaxTokenTTL), time.Hour).String()
+}
+
+func methodRate(m *client.AuthMethod) string {
+	if m.TokenRateLimit == nil {
+		return "none"
+	}
+	return fmt.Sprintf("%g/s", *m.TokenRateLimit)
+}
+
+func newMethodList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List auth methods",
+		Example: `  holdfast acl auth-method list`,
+	}
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+		all, _, err := c.AuthMethods(cmd.Context())
+		if err != nil {
+			return err
+		}
+		rows := [][]string{{"NAME", "TYPE", "TTL", "RATE", "DESCRIPTION"}}
+		for _, m := range all {
+			rows = append(rows, []string{m.Name, m.Type, methodTTL(&m), methodRate(&m), m.Description})
+		}
+		return wideTable(cmd, conn, all, rows, 0)
+	})
+}
+
+func newMethodRead() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "read NAME",
+		Short: "Print the configuration of an auth method",
+		Long: `Print the configuration of an auth method, in the form that "update" reads. With
+--json, print the whole auth method.`,
+		Example: `  holdfast acl auth-method read ci > ci.json`,
+		Args:    cliutil.Args(1, 1),
+	}
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		m, _, err := c.AuthMethod(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		config, err := json.MarshalIndent(m.Config, "", "  ")
+		if err != nil {
+			return err
+		}
+		return conn.Line(cmd, m, "%s", config)
+	})
+}
+
+func newMethodDelete() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "delete NAME",
+		Short:   "Delete an auth method, its binding rules and its tokens",
+		Example: `  holdfast acl auth-method delete ci`,
+		Args:    cliutil.Args(1, 1),
+	}
+	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, *yes), "delete the auth method "+cliutil.Printable(args[0])+" and all of its tokens"); err != nil {
+			return err
+		}
+		meta, err := c.DeleteAuthMethod(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted auth method %s", args[0])
+	})
+}

@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// The subtests share one node, because starting it takes most of the time.
+func TestEverydayCommands_WorkAgainstANode(t *testing.T) {
+	startBootstrapped(t)
+	t.Run("kv edit", testKVEdit)
+	t.Run("kv tree", testKVTree)
+	t.Run("session create", testSessionCreate)
+	t.Run("acl token create", testTokenForPrefix)
+}
+
+func mustSucceed(t *testing.T, args ...string) string {
+	t.Helper()
+	r := cli(t, "", args...)
+	if r.status != 0 {
+		t.Fatalf("%q: %+v", args, r)
+	}
+	return r.out
+}
+
+func testKVEdit(t *testing.T) {
+	reader := tokenFrom(t, "acl", "token", "create", "--read-prefix", "edit/").SecretID
+	const holdfast = fakeAgents + `=1 "$HOLDFAST" `
+	t.Setenv("HOLDFAST", os.Args[0])
+	t.Setenv("EDITOR", "false")
+	for name, c := range map[string]struct {
+		old, script, flag string // old is empty if the key does not exist
+		want, message     string
+		flags             uint64
+		kept              string // the text that stays in the file
+	}{
+		"it's.yaml":       {old: "a", script: `case $1 in */it_s.yaml) echo b >$1; esac`, want: "b", flags: 7, message: "set edit/"},
+		"final newline":   {old: "a\n", script: `echo b >$1`, want: "b\n", flags: 7},
+		"raw":             {old: "\xff", script: `echo b >$1`, flag: "--raw", want: "b\n", flags: 7},
+		"new word":        {script: `echo b >$1`, want: "b"},
+		"new text":        {script: `(echo b; echo c) >$1`, want: "b\nc\n"},
+		"unchanged":       {old: "a", script: `echo a >$1`, want: "a", flags: 7, message: "not modified"},
+		"binary":          {old: "\xff", script: `echo b >$1`, want: "\xff", flags: 7, message: "is not text"},
+		"emptied":         {old: "a", script: `: >$1`, want: "a", flags: 7, message: "file is empty"},
+		"editor fails":    {old: "a", script: `echo b >$1; false`, want: "a", flags: 7, message: "exit status 1", kept: "b\n"},
+		"write is denied": {old: "a", script: `echo b >$1`, flag: "--token=" + reader, want: "a", flags: 7, message: "--flags 7 --ttl 1h0m0s -- 'edit/write is denied' @", kept: "b"},
+		"conflict":        {old: "a", script: `echo b >$1; ` + holdfast + `kv put edit/conflict c`, want: "c", message: "(.theirs)", kept: "b"},
+		"flags":           {old: "a", script: `echo b >$1; ` + holdfast + `kv put edit/flags a --flags 8`, want: "b", flags: 8},
+	} {
+		key, dir := "edit/"+name, t.TempDir()
+		t.Setenv("TMPDIR", dir)
+		t.Setenv("VISUAL", "edit() { "+c.script+"; }; edit")
+		if c.old != "" {
+			mustSucceed(t, "kv", "put", key, c.old, "--flags", "7", "--ttl", "1h")
+		}
+		r := cli(t, "", append([]string{"kv", "edit", key}, strings.Fields(c.flag)...)...)
+		var got kvEntry
+		_ = json.Unmarshal([]byte(mustSucceed(t, "kv", "get", key, "--json")), &got)
+		if string(got.Value) != c.want || got.Flags != c.flags || (got.TTL != "") != (c.flags == 7) || !strings.Contains(r.out+r.err, c.message) {
+			t.Errorf("%s: the value is %q with flags %d and TTL %q after %+v", name, got.Value, got.Flags, got.TTL, r)
+		}
+		var kept []byte
+		if files, _ := filepath.Glob(dir + "/*/*"); len(files) > 0 {
+			if kept, _ = os.ReadFile(files[0]); r.status != 1 || !strings.Contains(r.err, files[0]) {
+				t.Errorf("%s: the error does not name %s: %+v", name, files[0], r)
+			}
+		}
+		if string(kept) != c.kept {
+			t.Errorf("%s: the file has %q, want %q", name, kept, c.kept)
+		}
+	}
+}
+
+func testKVTree(t *testing.T) {
+	for _, key := range []string{"t/a", "t/a-b", "t/a/", "t/a//x", "t/a/y", "t/z"} {
+		mustSucceed(t, "kv", "put", key, "v")
+	}
+	cli(t, "", "kv", "tree", "t/").wantOutput(t, `t/
+├── a
+├── a-b
+├── a/
+│   ├── /
+│   │   └── x
+│   └── y
+└── z
+
+6 keys
+`)
+	cli(t, "", "kv", "tree", "t/a", "--depth", "1", "--values").wantOutput(t, "t/\n├── a = v\n├── a-b = v\n└── a/ = v (3 keys)\n\n5 keys\n")
+	cli(t, "", "kv", "tree", "none").wantOutput(t, ".\n\n0 keys\n")
+}
+
+func testSessionCreate(t *testing.T) {
+	id := strings.TrimSpace(mustSucceed(t, "session", "create", "--name", "deploy", "--node", "web", "--ttl", "90s", "--lock-delay", "0", "--behavior", "delete"))
+	if got := strings.Join(strings.Fields(mustSucceed(t, "session", "list")), " "); !strings.Contains(got, id+" deploy web 1m30s delete 0s") {
+		t.Errorf("the sessions are %s", got)
+	}
+	cli(t, "", "session", "renew", id).wantOutput(t, "renewed session "+id+", whose TTL is 1m30s\n")
+	mustSucceed(t, "session", "destroy", id)
+	cli(t, "", "session", "renew", id).wantError(t)
+	for _, flag := range []string{"--ttl=0", "--lock-delay=2m", "--behavior=keep"} {
+		cli(t, "", "session", "create", flag).wantError(t, strings.Split(flag, "=")[0])
+	}
+}
+
+func testTokenForPrefix(t *testing.T) {
+	const odd = `a,"${b\c}"/`
+	token := tokenFrom(t, "acl", "token", "create", "--read-prefix", "shared/", "--write-prefix", odd, "--sessions")
+	for asked, want := range map[string]int{
+		"read shared/x": 0, "write shared/x": 1, "write " + odd + "x": 0, "read a": 1, "write n1 --resource session": 0,
+	} {
+		if r := cli(t, "", append([]string{"acl", "can", token.AccessorID}, strings.Fields(asked)...)...); r.status != want {
+			t.Errorf("%s: %+v", asked, r)
+		}
+	}
+	again := tokenFrom(t, "acl", "token", "create", "--read-prefix", "shared/")
+	if len(again.Policies) != 1 || !strings.Contains(linkNames(token.Policies), again.Policies[0].Name) {
+		t.Fatalf("the policies %v are not among %v", again.Policies, token.Policies)
+	}
+	cli(t, `key_prefix "" { policy = "write" }`, "acl", "policy", "put", again.Policies[0].Name, "-")
+	cli(t, "", "acl", "token", "create", "--read-prefix", "shared/").wantError(t, "has been edited")
+	cli(t, "", "acl", "token", "create", "--read-prefix", "a/", "--root", "team/").wantError(t, "outside --root")
+}

@@ -1,0 +1,224 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
+)
+
+const (
+	// execStaleWarning is the age of its keys above which exec prints a warning. It is well above the
+	// age at an idle edge.
+	execStaleWarning = 30 * time.Second
+	// execCheckInterval is how often exec checks that age, and retries a failed read.
+	execCheckInterval = time.Second
+	// maxDebounces limits the delay that constant changes cause, as a multiple of --debounce.
+	maxDebounces = 10
+)
+
+// errKeysUnavailable marks a failure to read the keys, as opposed to keys that cannot be used.
+var errKeysUnavailable = errors.New("cannot read the keys")
+
+// envSource builds the environment of a command from keys, and follows their changes.
+type envSource struct {
+	c         *client.Client
+	flags     *execFlags
+	inherited map[string]string
+	line      []string
+	log       io.Writer
+	logsIn    bool // the client gets its token from a login
+
+	caches []*client.Cache // one for each prefix
+	warned bool            // the user has been told that the keys may be out of date
+}
+
+// open loads the keys, and returns the first environment.
+func (s *envSource) open(ctx context.Context) ([]string, error) {
+	if timeout := s.flags.timeout; timeout > 0 {
+		var cancel context.CancelFunc
+		late := fmt.Errorf("the keys could not be read within --timeout %v", timeout)
+		if s.logsIn {
+			late = fmt.Errorf("%w; a login works only while the node can reach the leader", late)
+		}
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, late)
+		defer cancel()
+	}
+	// The wait may be long, so say what it is for. Later failures are left to checkHealth.
+	failures, loaded := make(chan error, 1), make(chan error, 1)
+	go func() { loaded <- s.load(ctx, func(err error) { wake.TrySend(failures, err) }) }()
+	var err error
+	select {
+	case failure := <-failures:
+		fmt.Fprintln(s.log, "warning: waiting for the cluster:", cliutil.Explain(failure))
+		err = <-loaded
+	case err = <-loaded:
+	}
+	if err != nil {
+		return nil, err
+	}
+	if limit := s.flags.maxStale; limit > 0 {
+		if age, known := s.age(); age > limit {
+			return nil, problem.New("check the node with holdfast status", "%w", command.ErrTooStale.With("%s, and --max-stale is %v", describeKeyAge(age, known), limit))
+		}
+	}
+	s.checkHealth()
+	return s.read(ctx)
+}
+
+func (s *envSource) load(ctx context.Context, onError func(error)) error {
+	for _, prefix := range s.flags.prefixes {
+		cache, err := s.c.Cache(ctx, prefix, client.CacheOptions{OnError: onError})
+		if err != nil {
+			return err
+		}
+		s.caches = append(s.caches, cache)
+	}
+	return nil
+}
+
+func (s *envSource) close() {
+	for _, cache := range s.caches {
+		cache.Close()
+	}
+}
+
+// read returns the environment for the current keys. All prefixes are read at the same revision, so
+// the command never gets half of a transaction.
+func (s *envSource) read(ctx context.Context) ([]string, error) {
+	views, newest := make([]*client.CacheView, len(s.caches)), uint64(0)
+	for i, cache := range s.caches {
+		views[i] = cache.View()
+		newest = max(newest, views[i].Revision())
+	}
+	records := make([]iter.Seq[command.Record], len(views))
+	for i, view := range views {
+		if records[i] = view.List(""); view.Revision() == newest {
+			continue
+		}
+		listed, meta, err := s.c.List(ctx, s.flags.prefixes[i], client.AtRevision(newest, 0))
+		if err == nil && meta.Filtered {
+			err = command.ErrForbidden
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", errKeysUnavailable, err)
+		}
+		records[i] = slices.Values(listed)
+	}
+	return s.flags.environment(records, s.inherited, s.line)
+}
+
+// follow sends each environment that differs from the one before it to updates, until ctx is done.
+func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []string) {
+	changed := make(chan struct{}, 1)
+	for _, cache := range s.caches {
+		go func() {
+			// The first report covers the changes since env was read.
+			for view, err := cache.View(), error(nil); err == nil; view, err = cache.Wait(ctx, view) {
+				wake.TrySend(changed, struct{}{})
+			}
+		}()
+	}
+	check := time.NewTicker(execCheckInterval)
+	defer check.Stop()
+	for rejected := ""; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-check.C:
+			s.checkHealth()
+			continue
+		case <-changed:
+		}
+		debounce(ctx, changed, s.flags.debounce)
+		next, err := s.read(ctx)
+		if err == nil {
+			_, err = findCommand(s.line[0])
+		}
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil:
+			if text := cliutil.Explain(err); text != rejected {
+				rejected = text
+				fmt.Fprintln(s.log, "warning: the command keeps running, and a change is not applied:", text)
+			}
+			// Nothing else announces that the cluster or the program is back.
+			if errors.Is(err, errKeysUnavailable) || cliutil.ExitStatus(err) > execFailed {
+				retry.Sleep(ctx, execCheckInterval)
+				wake.TrySend(changed, struct{}{})
+			}
+			continue
+		}
+		if rejected = ""; !slices.Equal(next, env) {
+			select {
+			case updates <- next:
+				env = next
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// debounce returns when changed has been silent for the given time, but after maxDebounces times
+// that at the latest.
+func debounce(ctx context.Context, changed <-chan struct{}, quiet time.Duration) {
+	for limit := time.After(max(maxDebounces*quiet, quiet)); ; { // The product can overflow.
+		select {
+		case <-changed:
+			continue
+		case <-time.After(quiet):
+		case <-limit:
+		case <-ctx.Done():
+		}
+		return
+	}
+}
+
+// age returns the age of the oldest cache.
+func (s *envSource) age() (oldest time.Duration, known bool) {
+	known = true
+	for _, cache := range s.caches {
+		age, ok := cache.Age()
+		oldest, known = max(oldest, age), known && ok
+	}
+	return oldest, known
+}
+
+func describeKeyAge(age time.Duration, known bool) string {
+	if !known {
+		return "the age of the keys is unknown"
+	}
+	return fmt.Sprintf("the keys may be %v old", age.Round(time.Millisecond))
+}
+
+// checkHealth tells the user when the keys stop being kept up to date, and when that is over.
+func (s *envSource) checkHealth() {
+	var err error
+	for _, cache := range s.caches {
+		err = cmp.Or(err, cache.Err())
+	}
+	age, known := s.age()
+	unhealthy := err != nil || age > execStaleWarning
+	switch {
+	case unhealthy == s.warned:
+	case err != nil:
+		fmt.Fprintln(s.log, "warning: the command keeps running, but changes of the keys cannot be followed:", cliutil.Explain(err))
+	case unhealthy:
+		fmt.Fprintf(s.log, "warning: %s, because the node is not in contact with the leader\n", describeKeyAge(age, known))
+	default:
+		fmt.Fprintln(s.log, "holdfast: the keys are up to date again")
+	}
+	s.warned = unhealthy
+}

@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+)
+
+// serveInTurn responds to each request with the next of the bodies.
+func serveInTurn(t *testing.T, bodies ...string) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Consul-Index", "9")
+		_, _ = io.WriteString(w, bodies[0])
+		bodies = bodies[1:]
+	}))
+	t.Cleanup(server.Close)
+	t.Setenv("HOLDFAST_HTTP_ADDR", server.Listener.Addr().String())
+}
+
+func TestKVCopy_FailsIfTheSourceChangedBetweenSteps(t *testing.T) {
+	const first, changed = `{"Keys":2,"Total":4,"After":"a/2"}`, `{"Keys":2,"SourceChanged":true}`
+	serveInTurn(t, first, changed)
+	cli(t, "", "kv", "cp", "--recurse", "a/", "b/").wantError(t, "the target may differ")
+	serveInTurn(t, first, changed, `["a/counter"]`)
+	cli(t, "", "kv", "mv", "--recurse", "a/", "b/").wantError(t, `such as ["a/counter"]; stop the writers, and compare these keys`)
+	serveInTurn(t, first, `{"Keys":1,"SourceChanged":true}`, `[]`)
+	cli(t, "", "kv", "mv", "--recurse", "a/", "b/").wantError(t, "moved 3 keys of 4")
+}
+
+func TestKVCopy_RejectsAnEmptyTarget(t *testing.T) {
+	withoutNode(t, "kv", "mv", "--recurse", "--overwrite", "a/", "").wantError(t, "TO is empty")
+}

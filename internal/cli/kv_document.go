@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/configfiles/document"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+func newKVLoad() *cobra.Command {
+	var (
+		flags  planFlags
+		format string
+	)
+	cmd := &cobra.Command{
+		Use:   "load FILE PREFIX",
+		Short: "Store a YAML, JSON or .env file as keys",
+		Long: `Store each value in FILE as a key under PREFIX, exactly as it is typed. FILE is
+"-" for standard input. Nested names are joined with slashes, and the flags of
+each key record its type, so that holdfast kv render can restore the document.
+
+Maps are merged with the existing keys, and lists are replaced. With --prune,
+all keys that are not in FILE are deleted. The changes are applied as by
+holdfast kv sync.`,
+		Example: `  holdfast kv load --prune values.yaml app/
+  holdfast kv load --dry-run --diff .env app/env/`,
+		Args: cliutil.Args(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			prefix, err := folderPrefix(args[1])
+			if err != nil {
+				return err
+			}
+			name := args[0]
+			if name == "-" {
+				name = "standard input"
+			}
+			records, err := readDocument(cmd, args[0], name, format, prefix)
+			if err != nil {
+				return err
+			}
+			return flags.run(cmd, prefix, planSource{name: name, records: records, options: func(stored []command.Record) keysync.Options {
+				return keysync.Options{Conflicts: document.Superseded(records, stored, prefix), Delete: func(string) bool { return flags.prune }}
+			}})
+		},
+	}
+	flags.add(cmd, "file")
+	cmd.Flags().StringVar(&format, "format", "", "format of FILE: yaml, json or env (default: from its name)")
+	return cmd
+}
+
+// maxDocument is the size of the largest file that kv load reads.
+const maxDocument = 32 << 20
+
+// readDocument returns the keys of the file at path. Messages refer to the file by name.
+func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string) ([]command.Record, error) {
+	in, err := cliutil.OpenSource(cmd, path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = in.Close() }()
+	format, err := formatOf(formatFlag, path)
+	if err != nil {
+		return nil, err
+	}
+	if format == "" {
+		return nil, problem.New("set --format to yaml, json or env", "cannot tell the format of %s from its name", name)
+	}
+	file, err := io.ReadAll(io.LimitReader(in, maxDocument+1))
+	if err != nil {
+		return nil, problem.File(name, err)
+	}
+	if len(file) > maxDocument {
+		return nil, problem.New("split the file, or use holdfast kv import for bulk data", "%s is larger than %s", name, units.Bytes(maxDocument))
+	}
+	text, err := cliutil.WholeText(file)
+	if err != nil {
+		return nil, problem.New(cliutil.SaveAsUTF8, "%s: %w", name, err)
+	}
+	records, err := document.Parse(format, text, prefix)
+	if p, ok := errors.AsType[*problem.Problem](err); ok {
+		return nil, problem.New(p.Remedy, "%s: %s", name, p.Cause)
+	}
+	return records, err
+}
+
+// formatOf returns the format that --format names, or else the one that path indicates, if any.
+func formatOf(flag, path string) (document.Format, error) {
+	switch format := document.Format(flag); format {
+	case "":
+		return document.FormatOf(path), nil
+	case document.YAML, document.JSON, document.Env:
+		return format, nil
+	}
+	return "", problem.New("use yaml, json or env", "unknown --format %q", flag)
+}
+
+func newKVRender() *cobra.Command {
+	var (
+		flags              followFlags
+		formatFlag, output string
+	)
+	cmd := &cobra.Command{
+		Use:   "render PREFIX",
+		Short: "Print the keys under a prefix as YAML, JSON or .env",
+		Long: `Print the keys under PREFIX as one document. Keys from holdfast kv load get their
+original types back, and all other keys are strings. A file that --output names
+is replaced atomically, and only if its contents differ.`,
+		Example: `  holdfast kv render app/
+  holdfast kv render --format env app/env/
+  holdfast kv render --watch --output /etc/app/config.json app/`,
+		Args: cliutil.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			prefix, err := folderPrefix(args[0])
+			if err != nil {
+				return err
+			}
+			format, err := formatOf(formatFlag, output)
+			switch {
+			case err != nil:
+				return err
+			case flags.conn.JSON && cmp.Or(format, document.JSON) != document.JSON:
+				return problem.New("remove --json", "--json cannot be used with the format %s", format)
+			case flags.conn.JSON:
+				format = document.JSON
+			}
+			if flags.watch && output == "-" {
+				return problem.New("name a file with --output", "--watch needs a file to keep current")
+			}
+			return flags.run(cmd, prefix, false, func(records []command.Record, _ client.Meta) error {
+				text, err := document.Render(cmp.Or(format, document.YAML), records, prefix)
+				if err != nil || output != "-" && fileHolds(output, text) {
+					return err
+				}
+				_, err = cliutil.WriteOutput(cmd, output, func(w io.Writer) error {
+					_, err := w.Write(text)
+					return err
+				})
+				return err
+			})
+		},
+	}
+	flags.add(cmd, "file")
+	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: yaml, json or env (default: from the name of --output, or else yaml)")
+	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
+	return cmd
+}
+
+// fileHolds reports whether path is a regular file with the given contents. Such a file is not
+// replaced, so that a program that watches it does not reload.
+func fileHolds(path string, contents []byte) bool {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || info.Size() != int64(len(contents)) {
+		return false
+	}
+	current, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(current, contents)
+}

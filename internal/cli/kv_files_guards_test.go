@@ -1,0 +1,125 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// warningFlag is a writer that records whether it has received a text.
+type warningFlag struct {
+	text string
+	seen atomic.Bool
+}
+
+func (w *warningFlag) Write(p []byte) (int, error) {
+	if strings.Contains(string(p), w.text) {
+		w.seen.Store(true)
+	}
+	return len(p), nil
+}
+
+func TestKVFiles_Guards(t *testing.T) {
+	startBootstrapped(t)
+	run := func(line string, more ...string) cliResult {
+		return cli(t, "", append(strings.Fields(line), more...)...)
+	}
+
+	t.Run("a watch keeps the files of keys that become hidden", func(t *testing.T) {
+		const all = `key_prefix "w/" { policy = "read" } key "w/never" { policy = "deny" } `
+		cli(t, all, "acl", "policy", "put", "w", "-")
+		token := "--token=" + tokenFrom(t, "acl", "token", "create", "--policy=w").SecretID
+		for _, key := range []string{"w/a", "w/b", "w/never"} {
+			run("kv put", key, "1")
+		}
+		dir, file := t.TempDir(), filepath.Join(t.TempDir(), "w.env")
+		warnings := []*warningFlag{{text: `"w/b"`}, {text: `"w/b"`}}
+		for i, args := range [][]string{{"kv", "pull", "--watch", token, "w", dir}, {"kv", "render", "--watch", token, "-o", file, "w"}} {
+			done := make(chan int)
+			go func() { done <- execute(t.Context(), args, strings.NewReader(""), io.Discard, warnings[i], nil) }()
+			t.Cleanup(func() { <-done })
+		}
+		hold := func(a string) bool {
+			return fileHolds(filepath.Join(dir, "a"), []byte(a)) && fileHolds(filepath.Join(dir, "b"), []byte("1")) && fileHolds(file, []byte("a="+a+"\nb=1\n"))
+		}
+		eventually(t, "the files exist", func() bool { return hold("1") })
+		cli(t, all+`key "w/b" { policy = "deny" }`, "acl", "policy", "put", "w", "-")
+		run("kv put w/a 2")
+		eventually(t, "both have reacted", func() bool {
+			return warnings[0].seen.Load() && warnings[1].seen.Load() || fileHolds(file, []byte("a=2\n"))
+		})
+		if !hold("1") {
+			t.Fatal("the files were changed")
+		}
+		cli(t, all, "acl", "policy", "put", "w", "-")
+		eventually(t, "the files are current", func() bool { return hold("2") })
+		run("kv delete w/b")
+		eventually(t, "a real delete is followed", func() bool { return fileHolds(file, []byte("a=2\n")) })
+	})
+
+	t.Run("env names and values suit a shell", func(t *testing.T) {
+		cli(t, `{"db": {"max-conns": 1}, "2fa": 2, "a.b": 3, "é": 4}`, "kv", "load", "--format=json", "-", "names")
+		run("kv render --format=env names").wantOutput(t, "_2fa=2\na_b=3\ndb_max_conns=1\n_=4\n")
+		run("kv put names/a-b 5")
+		run("kv render --format=env names").wantError(t, "both become the variable a_b")
+	})
+
+	t.Run("a TTL is a difference", func(t *testing.T) {
+		run("kv put --ttl=1h ttl/a 1")
+		dir := dirWith(t, map[string]string{"a": "1"})
+		run("kv sync --diff", dir, "ttl").wantResult(t, 0, "TTL 1h0m0s -> none", "1 updated")
+		run("kv sync", dir, "ttl").wantResult(t, 0, "no changes")
+	})
+
+	t.Run("a tiny lock delay is not taken for seconds", func(t *testing.T) {
+		run("session create --lock-delay=500ns")
+		run("session list").wantResult(t, 0, "1µs")
+	})
+
+	t.Run("prefixes and sizes", func(t *testing.T) {
+		run("kv put top 1")
+		run("kv tree /").wantResult(t, 0, "top")
+		run("acl token create --write-prefix app/ --read-prefix app/sub/").wantResult(t, 0, `cannot write under "app/sub/"`)
+		run("acl token create --read-prefix app/*").wantResult(t, 0, "not a wildcard")
+		run("acl token create --read-prefix /").wantError(t, `key_prefix ""`)
+		run("kv sync --dry-run", dirWith(t, map[string]string{"a": strings.Repeat("x", 524289)}), "big").wantResult(t, 0, "524289 bytes")
+	})
+
+	t.Run("a pipe without a reader can be interrupted", func(t *testing.T) {
+		pipe := filepath.Join(t.TempDir(), "pipe")
+		if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		run("kv put pipe/a 1")
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		done := make(chan int, 1)
+		go func() {
+			done <- execute(ctx, []string{"kv", "render", "-o", pipe, "pipe"}, strings.NewReader(""), io.Discard, io.Discard, nil)
+		}()
+		select {
+		case <-done:
+		case <-time.After(3 * time.Second):
+			t.Error("the command ignores the interrupt")
+		}
+		if f, err := os.OpenFile(pipe, os.O_RDWR, 0); err == nil { // releases the abandoned open
+			_ = f.Close()
+		}
+	})
+
+	t.Run("exec names a missing interpreter", func(t *testing.T) {
+		script := filepath.Join(t.TempDir(), "script")
+		if err := os.WriteFile(script, []byte("#!/missing\n"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := cannotRun(script, syscall.ENOENT); !strings.Contains(err.Error(), "interpreter") {
+			t.Error(err)
+		}
+	})
+}

@@ -1,0 +1,330 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/aymanbagabas/go-udiff"
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// folderPrefix returns the prefix that an argument stands for. It adds a slash, so that "app" does not
+// also match "apple/". The whole store is "/", because "" usually comes from an unset shell variable.
+func folderPrefix(arg string) (string, error) {
+	switch arg {
+	case "":
+		return "", problem.New("name a prefix such as app/, or / for the whole store", "the prefix is empty")
+	case "/":
+		return "", nil
+	}
+	prefix := strings.TrimSuffix(arg, "/") + "/"
+	if err := keysync.CheckKey(prefix); err != nil {
+		return "", problem.New("check the order of the arguments, and name a prefix such as app/", "%q is not a valid prefix: %w", arg, err)
+	}
+	return prefix, nil
+}
+
+// planFlags are the flags of the commands that make a prefix equal to local files.
+type planFlags struct {
+	conn                          cliutil.Conn
+	waits                         waitFlags
+	dryRun, diff, atomic          bool
+	prune, allowEmpty, yes, force bool
+}
+
+func (f *planFlags) add(cmd *cobra.Command, source string) {
+	f.conn.Add(cmd)
+	f.conn.AddReason(cmd)
+	f.waits.add(cmd)
+	fs := cmd.Flags()
+	fs.BoolVar(&f.dryRun, "dry-run", false, "show the changes without making them")
+	fs.BoolVar(&f.diff, "diff", false, "also show how the values differ, which may reveal secrets")
+	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
+	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
+	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+", with which --prune deletes all keys under PREFIX")
+	fs.BoolVar(&f.force, "force", false, "allow --prune although none of the existing keys is in the "+source)
+	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
+}
+
+// planSource is the desired state of a prefix.
+type planSource struct {
+	name    string // of the file or directory
+	records []command.Record
+	skipped []string
+	// options returns the rules for the plan, given the keys that exist.
+	options func(stored []command.Record) keysync.Options
+	// ignores, unless nil, reports whether a stored key is outside the scope of the command.
+	ignores func(key string) bool
+}
+
+// planReport is the JSON output of kv sync and kv load.
+type planReport struct {
+	Prefix       string
+	DryRun       bool
+	Changes      []plannedChange
+	Unchanged    int
+	Extra        []string // keys that only --prune would delete
+	Locked       []string // keys that --prune has kept
+	Skipped      []string // files
+	Transactions int
+	Index        uint64 `json:",omitempty"`
+}
+
+type plannedChange struct {
+	Action keysync.Action
+	Key    string
+	Diff   string `json:",omitempty"`
+}
+
+// check rejects flags that would have no effect, and returns the options for the last write.
+func (f *planFlags) check(cmd *cobra.Command) ([]client.WriteOption, error) {
+	switch {
+	case (f.yes || f.force) && !f.prune:
+		return nil, problem.New("add --prune, or remove the flag", "--yes and --force only apply to --prune")
+	case f.dryRun && f.waits.wanted():
+		return nil, problem.New("remove one of them", "--dry-run writes nothing, and cannot be used with --await or --journaled")
+	}
+	return f.waits.options(cmd)
+}
+
+// run compares prefix with the source, shows the difference, and applies it.
+func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) error {
+	opts, err := f.check(cmd)
+	if err != nil {
+		return err
+	}
+	if len(source.records) == 0 && !f.allowEmpty {
+		return problem.New("check the path, or add --allow-empty", "%s contains nothing to store%s", source.name, describeSkipped(source.skipped, "; skipped "))
+	}
+	c, err := f.conn.Open()
+	if err != nil {
+		return err
+	}
+	plan, err := f.plan(cmd, c, prefix, source)
+	if err != nil {
+		return err
+	}
+	report := f.report(prefix, source, plan)
+	if err := f.show(cmd, report); err != nil {
+		return err
+	}
+	if f.atomic && report.Transactions > 1 {
+		return problem.New("deploy fewer changes at a time, or remove --atomic", "nothing was changed, because %s", describeSteps(report))
+	}
+	if !f.dryRun {
+		ask := f.prune && plan.Count(keysync.Delete) > 0 && cliutil.MustConfirm(cmd, f.yes)
+		if err := cliutil.Confirm(cmd, !ask, fmt.Sprintf("apply these changes, and delete %s", units.Plural(plan.Count(keysync.Delete), "key"))); err != nil {
+			return err
+		}
+		if report.Index, err = f.apply(cmd, c, prefix, plan, opts); err != nil {
+			return err
+		}
+	}
+	return f.conn.Line(cmd, report, "%s", summarizePlan(report, plan))
+}
+
+// plan reads the prefix and compares it with the source.
+func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, source planSource) (*keysync.Plan, error) {
+	listed, meta, err := c.List(cmd.Context(), prefix, client.Consistent())
+	if err != nil {
+		return nil, err
+	}
+	if err := checkVisible(cmd, f.conn, c, prefix, meta, f.prune); err != nil {
+		return nil, err
+	}
+	var stored []command.Record
+	for _, r := range listed {
+		if source.ignores == nil || !source.ignores(r.Key) {
+			stored = append(stored, r)
+		}
+	}
+	plan, err := keysync.NewPlan(source.records, stored, source.options(stored))
+	if err != nil {
+		return nil, err
+	}
+	// A wrong directory or prefix is the likely reason why the two have nothing in common.
+	unrelated := len(source.records) > 0 && len(plan.Unchanged)+plan.Count(keysync.Update) == 0
+	if deletes := plan.Count(keysync.Delete); f.prune && deletes > 0 && unrelated && !f.force {
+		const remedy, cause = "check the path and the prefix, or add --force", "none of the keys under %q is in %s, so --prune would delete all %d of them"
+		if !f.dryRun {
+			return nil, problem.New(remedy, cause, cmp.Or(prefix, "/"), source.name, deletes)
+		}
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+cause+"; "+remedy+"\n", cmp.Or(prefix, "/"), source.name, deletes)
+	}
+	for _, change := range plan.Changes {
+		if size := uint64(len(change.New.Value)); size > command.DefaultMaxValue && f.dryRun {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the value of %q has %d bytes, so the real run fails unless the nodes' --max-value is raised from its default of %d\n", change.Key, size, command.DefaultMaxValue)
+		}
+	}
+	return plan, nil
+}
+
+// checkVisible warns if ACLs hide keys under prefix. With prune that is an error, because the command
+// cannot tell a hidden key from a missing one.
+func checkVisible(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta, prune bool) error {
+	hidden := meta.Filtered
+	if !conn.Authenticates() { // a node does not tell such a client that it has filtered a response
+		decisions, _, err := c.Authorize(cmd.Context(), "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
+		hidden = hidden || err == nil && len(decisions) == 1 && !decisions[0].Allow
+	}
+	switch {
+	case hidden && prune:
+		return problem.New("set --token to a token that can, or remove --prune", "--prune needs to read all keys under %q, and the token cannot", cmp.Or(prefix, "/"))
+	case hidden:
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the token cannot read all keys under %q, so some may be omitted\n", cmp.Or(prefix, "/"))
+	}
+	return nil
+}
+
+// apply makes the changes, and returns the index of the last write.
+func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, plan *keysync.Plan, opts []client.WriteOption) (uint64, error) {
+	if len(plan.Changes) == 0 {
+		if !f.waits.wanted() {
+			return 0, nil
+		}
+		// The command may be repeated because the sites or journals did not confirm the first time. A
+		// transaction that only reads waits for the state that it has read.
+		key := prefix
+		if len(plan.Unchanged) > 0 {
+			key = plan.Unchanged[0].Key
+		}
+		_, meta, err := c.Txn(cmd.Context(), []client.TxnOp{{Verb: command.VerbGetOrEmpty, Key: key}}, opts...)
+		if err != nil {
+			return 0, err
+		}
+		meta.Index = max(meta.Index, meta.Applied)
+		return 0, f.waits.checkWrite(meta)
+	}
+	applied, meta, err := plan.Apply(cmd.Context(), c, opts...)
+	if err == nil {
+		return meta.Index, f.waits.checkWrite(meta)
+	}
+	progress := fmt.Sprintf("%d of %d changes were applied", applied, len(plan.Changes))
+	_, conflict := errors.AsType[*keysync.ConflictError](err)
+	switch {
+	case errors.Is(err, command.ErrOutcomeUnknown) || cmd.Context().Err() != nil:
+		return 0, problem.New("run the command again to finish", "at least %s: %w", progress, err)
+	case applied == 0:
+		progress = "nothing was changed"
+	}
+	if conflict {
+		return 0, problem.New("inspect that change with holdfast kv history, and then run the command again", "%s: %w", progress, &rewordedError{err.Error(), cliutil.ErrCondition})
+	}
+	return 0, problem.New(cmp.Or(cliutil.Remedy(err), "correct the cause, and run the command again"), "%s: %w", progress, err)
+}
+
+func (f *planFlags) report(prefix string, source planSource, plan *keysync.Plan) planReport {
+	r := planReport{
+		Prefix: prefix, DryRun: f.dryRun, Changes: make([]plannedChange, len(plan.Changes)), Unchanged: len(plan.Unchanged),
+		Extra: orEmpty(plan.Extra), Locked: orEmpty(plan.Locked), Skipped: orEmpty(source.skipped), Transactions: plan.Steps(),
+	}
+	for i, c := range plan.Changes {
+		r.Changes[i] = plannedChange{Action: c.Action, Key: c.Key}
+		if f.diff {
+			r.Changes[i].Diff = diffValues(c)
+		}
+	}
+	return r
+}
+
+// orEmpty returns a slice that is [] in JSON if it has no elements.
+func orEmpty(names []string) []string { return append([]string{}, names...) }
+
+// show prints the changes, and the notes about what is left out.
+func (f *planFlags) show(cmd *cobra.Command, r planReport) error {
+	notes := cmd.ErrOrStderr()
+	if !f.conn.JSON {
+		err := cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
+			for _, c := range r.Changes {
+				fmt.Fprintf(w, "%s %s\n", c.Action, c.Key)
+				for line := range strings.Lines(c.Diff) {
+					fmt.Fprintf(w, "    %s\n", cliutil.Printable(strings.TrimSuffix(line, "\n")))
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		if len(r.Skipped) > 0 {
+			fmt.Fprintln(notes, describeSkipped(r.Skipped, "skipped "))
+		}
+		if len(r.Extra) > 0 {
+			fmt.Fprintf(notes, "kept %s that --prune would delete: %s\n", units.Plural(len(r.Extra), "key"), cliutil.Some(r.Extra, namesShown))
+		}
+	}
+	if len(r.Locked) > 0 {
+		fmt.Fprintf(notes, "warning: locked keys are not deleted: %s\n", cliutil.Some(r.Locked, namesShown))
+	}
+	if r.Transactions > 1 && !f.atomic {
+		fmt.Fprintf(notes, "warning: %s, so readers can see some changes before others\n", describeSteps(r))
+	}
+	return nil
+}
+
+// namesShown is the number of names in a note. The JSON output has them all.
+const namesShown = 5
+
+func describeSkipped(names []string, before string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return before + cliutil.Printable(cliutil.Some(names, namesShown))
+}
+
+func describeSteps(r planReport) string {
+	return fmt.Sprintf("the changes need %d transactions (each holds up to %d keys and %s of JSON)", r.Transactions, keysync.MaxTxnOps, units.Bytes(keysync.MaxTxnBytes))
+}
+
+func summarizePlan(r planReport, plan *keysync.Plan) string {
+	created, updated, deleted := plan.Count(keysync.Create), plan.Count(keysync.Update), plan.Count(keysync.Delete)
+	switch {
+	case len(r.Changes) == 0:
+		return fmt.Sprintf("no changes, %d unchanged", r.Unchanged)
+	case r.DryRun:
+		return fmt.Sprintf("dry run: %d to create, %d to update, %d to delete, %d unchanged", created, updated, deleted, r.Unchanged)
+	}
+	return fmt.Sprintf("%d created, %d updated, %d deleted, %d unchanged, in %s at index %d", created, updated, deleted, r.Unchanged, units.Plural(r.Transactions, "transaction"), r.Index)
+}
+
+// diffValues returns the hunks of a unified diff between the old and the new value.
+func diffValues(c keysync.Change) string {
+	before, after := c.Old.Value, c.New.Value
+	var flags string
+	if c.Action == keysync.Update && c.Old.Flags != c.New.Flags {
+		flags = fmt.Sprintf("flags %d -> %d\n", c.Old.Flags, c.New.Flags)
+	}
+	if c.Action == keysync.Update && c.Old.TTL != 0 {
+		flags += fmt.Sprintf("TTL %v -> none\n", c.Old.TTL)
+	}
+	isBinary := func(b []byte) bool { return !utf8.Valid(b) || bytes.Contains(b, []byte{0}) }
+	if isBinary(before) || isBinary(after) {
+		return flags + fmt.Sprintf("binary value, %s -> %s\n", units.Bytes(uint64(len(before))), units.Bytes(uint64(len(after))))
+	}
+	// Most values have no final newline, so it is only mentioned if one side has it and the other does not.
+	a, b := string(before), string(after)
+	if !strings.HasSuffix(a, "\n") && !strings.HasSuffix(b, "\n") {
+		a, b = endLine(a), endLine(b)
+	}
+	return flags + strings.TrimPrefix(udiff.Unified("", "", a, b), "--- \n+++ \n")
+}
+
+// endLine adds a newline to text that is not empty.
+func endLine(text string) string {
+	if text == "" {
+		return ""
+	}
+	return text + "\n"
+}

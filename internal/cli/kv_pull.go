@@ -1,0 +1,284 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// followFlags are the flags of the commands that write a prefix to local files, once or continually.
+type followFlags struct {
+	conn              cliutil.Conn
+	reads             readFlags
+	watch, allowEmpty bool
+}
+
+func (f *followFlags) add(cmd *cobra.Command, target string) {
+	f.conn.Add(cmd)
+	f.reads.addMode(cmd)
+	f.reads.addRev(cmd)
+	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
+	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX")
+}
+
+// run passes the keys under prefix to write, and with --watch does so again after each change. If
+// complete is set, it fails unless the token can read all of them.
+//
+// Once a watch has begun, an error of write is only a warning, because the next change may correct it.
+func (f *followFlags) run(cmd *cobra.Command, prefix string, complete bool, write func([]command.Record, client.Meta) error) error {
+	if f.watch && cmd.Flags().Changed("rev") {
+		return problem.New("remove one of them", "--watch follows the current state, and cannot be used with --rev")
+	}
+	c, opts, err := f.reads.open(cmd, &f.conn)
+	if err != nil {
+		return err
+	}
+	started, filtered, lastWarning := false, false, ""
+	warn := func(err error) {
+		if text := cliutil.Explain(err); text != lastWarning {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", text)
+			lastWarning = text
+		}
+	}
+	// A node does not tell a client without a token that it has filtered a response.
+	anonymous := !f.conn.Authenticates()
+	var previous []command.Record
+	update := func(records []command.Record, meta client.Meta) error {
+		first := !started
+		newlyFiltered := meta.Filtered && !filtered
+		if started, filtered = true, meta.Filtered; first || complete || newlyFiltered {
+			if err := checkVisible(cmd, f.conn, c, prefix, meta, complete); err != nil {
+				return err
+			}
+		}
+		if meta.Filtered || anonymous {
+			if err := confirmDeleted(cmd.Context(), c, previous, records, opts); err != nil {
+				if cmd.Context().Err() == nil {
+					warn(err)
+				}
+				return keysync.ErrListAgain
+			}
+		}
+		previous = records
+		// A mistyped prefix, or a cluster that was rebuilt and not yet restored, must not wipe the files.
+		empty := !f.allowEmpty && !slices.ContainsFunc(records, func(r command.Record) bool { return r.Key != prefix || r.Flags != 0 })
+		err := problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(prefix, "/"))
+		if !empty {
+			err = write(records, meta)
+		}
+		switch {
+		case err == nil:
+			lastWarning = ""
+		case !f.watch || first && !empty:
+			return err
+		default:
+			warn(err)
+		}
+		return nil
+	}
+	if !f.watch {
+		records, meta, err := c.List(cmd.Context(), prefix, opts...)
+		if err != nil {
+			return err
+		}
+		return update(records, meta)
+	}
+	err = keysync.Follow(cmd.Context(), c, prefix, opts, update, func(err error) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the files may be out of date until a retry succeeds: %s\n", cliutil.Plain(err.Error()))
+	})
+	if cmd.Context().Err() != nil {
+		return nil // an interrupt is the normal way to stop
+	}
+	return err
+}
+
+// confirmDeleted returns an error unless the keys that are in before but not in now have been deleted.
+// A listing also omits the keys that the token has lost the right to read.
+func confirmDeleted(ctx context.Context, c *client.Client, before, now []command.Record, opts []client.ReadOption) error {
+	listed := make(map[string]bool, len(now))
+	for _, r := range now {
+		listed[r.Key] = true
+	}
+	for _, r := range before {
+		if listed[r.Key] {
+			continue
+		}
+		switch _, _, err := c.Get(ctx, r.Key, opts...); {
+		case errors.Is(err, command.ErrKeyNotFound):
+		case errors.Is(err, command.ErrForbidden):
+			return problem.New("restore that right, or restart the command to continue without the key", "the files are not updated, because the token can no longer read %q", r.Key)
+		case err != nil:
+			return fmt.Errorf("the files are not updated until the deletion of %q is confirmed: %w", r.Key, err)
+		default:
+			return fmt.Errorf("%q is back, so the prefix is read again", r.Key)
+		}
+	}
+	return nil
+}
+
+// pullReport is the JSON output of kv pull. With --watch, there is one line for each update.
+type pullReport struct {
+	Index                     uint64
+	DryRun                    bool
+	Created, Updated, Deleted []string
+	Unchanged                 int
+	Skipped                   []string
+	Failed                    []keydir.Failure
+}
+
+// puller holds the flags and the state of kv pull.
+type puller struct {
+	followFlags
+	writer keydir.Writer
+	mode   string
+	yes    bool
+	force  bool
+	last   *keydir.Result
+}
+
+func newKVPull() *cobra.Command {
+	var p puller
+	cmd := &cobra.Command{
+		Use:   "pull PREFIX DIR",
+		Short: "Write the keys under a prefix to a directory",
+		Long: `Write each key under PREFIX to a file under DIR. Each file is replaced
+atomically, and nothing outside DIR is written or deleted. New files can be read
+only by their owner, unless --mode is set. Hidden names, editors' backups and
+.git are skipped.
+
+With --watch, the command keeps DIR current until it is interrupted, and deletes
+a file when it sees that its key is deleted. Other files are deleted only with
+--prune.`,
+		Example: `  holdfast kv pull app/ ./config
+  holdfast kv pull --watch --prune --mode 0644 app/ /etc/app`,
+		Args: cliutil.Args(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := p.configure(args[0], args[1]); err != nil {
+				return err
+			}
+			return p.run(cmd, p.writer.Prefix, p.writer.Prune, func(records []command.Record, meta client.Meta) error {
+				return p.write(cmd, records, meta)
+			})
+		},
+	}
+	p.add(cmd, "directory")
+	addFilterFlags(cmd, &p.writer.Filter)
+	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")
+	cmd.Flags().BoolVar(&p.writer.DryRun, "dry-run", false, "show the changes without making them")
+	cmd.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt of --prune")
+	cmd.Flags().BoolVar(&p.force, "force", false, "allow --prune although none of the existing files has a key")
+	cmd.Flags().StringVar(&p.mode, "mode", "", "permissions of all files in octal (default: 0600 for new files, and unchanged for others)")
+	return cmd
+}
+
+func (p *puller) configure(prefix, dir string) (err error) {
+	w := &p.writer
+	switch {
+	case p.watch && w.DryRun:
+		return problem.New("remove one of them", "--dry-run cannot be used with --watch")
+	case (p.yes || p.force) && !w.Prune:
+		return problem.New("add --prune, or remove the flag", "--yes and --force only apply to --prune")
+	case p.mode != "":
+		mode, err := strconv.ParseUint(p.mode, 8, 9)
+		if err != nil || mode&0o400 == 0 {
+			return problem.New("use a mode such as 0644", "--mode %q is not an octal mode that lets the owner read", p.mode)
+		}
+		w.Mode = fs.FileMode(mode)
+	}
+	if w.Prefix, err = folderPrefix(prefix); err != nil {
+		return err
+	}
+	w.Dir = dir
+	return checkDirectory(dir, w.Filter)
+}
+
+// write updates the directory, and reports what has changed since the last call.
+func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client.Meta) error {
+	if p.last == nil && p.writer.Prune {
+		if err := p.confirmPrune(cmd, records); err != nil {
+			return err
+		}
+	}
+	r, err := p.writer.Write(records)
+	if err != nil {
+		return err
+	}
+	last := p.last
+	p.last = r
+	if last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0 && slices.Equal(r.Failed, last.Failed) && slices.Equal(r.Skipped, last.Skipped) {
+		return nil
+	}
+	for _, f := range r.Failed {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot update %s: %s\n", cliutil.Printable(f.Name), cliutil.Printable(f.Reason))
+	}
+	if len(r.Skipped) > 0 && !p.conn.JSON && (last == nil || !slices.Equal(r.Skipped, last.Skipped)) {
+		fmt.Fprintln(cmd.ErrOrStderr(), describeSkipped(r.Skipped, "skipped "))
+	}
+	if err := p.print(cmd.OutOrStdout(), r, meta.Index); err != nil || len(r.Failed) == 0 || p.watch {
+		return err
+	}
+	return problem.New("correct the causes above, or skip those names with --exclude", "%s could not be updated", units.Plural(len(r.Failed), "file"))
+}
+
+// confirmPrune guards against a mistyped directory or prefix before any file is deleted.
+func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) error {
+	trial := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: true, DryRun: true}
+	r, err := trial.Write(records)
+	if err != nil || len(r.Deleted) == 0 {
+		return err
+	}
+	if len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty) {
+		err := problem.New("check the path and the prefix, or add --force", "none of the files in %s has a key under %q, so --prune would delete all %d of them", trial.Dir, cmp.Or(trial.Prefix, "/"), len(r.Deleted))
+		if !p.writer.DryRun {
+			return err
+		}
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
+	}
+	question := fmt.Sprintf("delete %s from %s (%s)", units.Plural(len(r.Deleted), "file"), trial.Dir, cliutil.Printable(cliutil.Some(r.Deleted, namesShown)))
+	return cliutil.Confirm(cmd, p.writer.DryRun || !cliutil.MustConfirm(cmd, p.yes), question)
+}
+
+func (p *puller) print(out io.Writer, r *keydir.Result, index uint64) error {
+	report := pullReport{
+		Index: index, DryRun: p.writer.DryRun, Created: orEmpty(r.Created), Updated: orEmpty(r.Updated), Deleted: orEmpty(r.Deleted),
+		Unchanged: r.Unchanged, Skipped: orEmpty(r.Skipped), Failed: append([]keydir.Failure{}, r.Failed...),
+	}
+	switch {
+	case p.conn.JSON && p.watch:
+		return json.NewEncoder(out).Encode(report)
+	case p.conn.JSON:
+		return cliutil.WriteJSON(out, report)
+	}
+	return cliutil.Buffered(out, func(w io.Writer) error {
+		list := func(action keysync.Action, names []string) {
+			for _, name := range names {
+				fmt.Fprintf(w, "%s %s\n", action, cliutil.Printable(name))
+			}
+		}
+		list(keysync.Delete, r.Deleted)
+		list(keysync.Create, r.Created)
+		list(keysync.Update, r.Updated)
+		format := "%d created, %d updated, %d deleted, %d unchanged, at index %d\n"
+		if report.DryRun {
+			format = "dry run: %d to create, %d to update, %d to delete, %d unchanged, at index %d\n"
+		}
+		_, err := fmt.Fprintf(w, format, len(r.Created), len(r.Updated), len(r.Deleted), r.Unchanged, index)
+		return err
+	})
+}

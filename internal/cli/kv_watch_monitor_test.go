@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/holdfast-db/holdfast/client"
+)
+
+// checkResult is what a cluster responds to one check of a watchMonitor.
+type checkResult struct {
+	filtered, denied, hangs bool
+	err                     error
+}
+
+// scriptedChecks gives one result to each check, and closes exhausted at the check after the last.
+type scriptedChecks struct {
+	results   []checkResult
+	current   checkResult
+	exhausted chan struct{}
+}
+
+func (s *scriptedChecks) Keys(ctx context.Context, _, _ string, _ ...client.ReadOption) ([]string, client.Meta, error) {
+	if len(s.results) == 0 {
+		close(s.exhausted)
+		s.current = checkResult{hangs: true}
+	} else {
+		s.current, s.results = s.results[0], s.results[1:]
+	}
+	if s.current.hangs {
+		<-ctx.Done()
+		return nil, client.Meta{}, context.Cause(ctx)
+	}
+	return nil, client.Meta{Filtered: s.current.filtered}, s.current.err
+}
+
+func (s *scriptedChecks) Authorize(context.Context, string, ...client.Permission) ([]client.Decision, client.Meta, error) {
+	return []client.Decision{{Allow: !s.current.denied}}, client.Meta{}, nil
+}
+
+func TestWatchMonitor_ReportsEachProblemOnce(t *testing.T) {
+	const (
+		unreadable = "warning: changes may be delayed, because the keys cannot be read: "
+		omitted    = "warning: changes to some keys are omitted because the token lacks permission to read them\n"
+	)
+	down, hidden := checkResult{err: errors.New("the issuer is down")}, checkResult{filtered: true, denied: true}
+	for name, tt := range map[string]struct {
+		results []checkResult
+		want    string
+	}{
+		"an outage":                  {[]checkResult{{}, down, down, {}}, unreadable + "the issuer is down\nholdfast: the keys can be read again\n"},
+		"nodes that hang":            {[]checkResult{{hangs: true}}, unreadable + "no node has responded in time\n"},
+		"hidden keys":                {[]checkResult{{}, hidden, hidden}, omitted},
+		"lost rights, but no keys":   {[]checkResult{{}, {denied: true}, {denied: true}}, omitted},
+		"narrow rights hide no keys": {[]checkResult{{denied: true}, {denied: true}}, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var out strings.Builder
+			script := &scriptedChecks{results: tt.results, exhausted: make(chan struct{})}
+			stop := (&watchMonitor{client: script, out: &out}).start(t.Context())
+			<-script.exhausted
+			if stop(); out.String() != tt.want {
+				t.Errorf("%s: got:\n%swant:\n%s", name, &out, tt.want)
+			}
+		})
+	}
+}

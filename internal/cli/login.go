@@ -1,0 +1,157 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+func newLogin() *cobra.Command {
+	var (
+		conn         cliutil.Conn
+		method, sink string
+		meta         []string
+		renew        bool
+	)
+	cmd := &cobra.Command{
+		Use:   "login --method NAME --bearer-token-file FILE",
+		Short: "Exchange a JWT for a short-lived ACL token",
+		Long: `Exchange a JWT, such as the token of a Kubernetes service account, for a
+short-lived ACL token. Print its secret, or write it to --token-sink-file.
+
+With --renew, keep running, and replace the file with a new token whenever half
+of the token's lifetime has passed. The JWT is read again each time.
+
+Other commands log in by themselves with --auth-method and --bearer-token-file.`,
+		Example: `  export HOLDFAST_TOKEN=$(holdfast login --method ci --bearer-token-file jwt)
+  holdfast login --method k8s --bearer-token-file jwt \
+    --token-sink-file /run/holdfast/token --renew`,
+		Args: cliutil.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			how := client.Login{AuthMethod: cmp.Or(method, conn.AuthMethod), BearerTokenFile: conn.BearerTokenFile, Meta: map[string]string{}}
+			for _, pair := range meta {
+				key, value, ok := strings.Cut(pair, "=")
+				if !ok {
+					return problem.New("write it as KEY=VALUE", "invalid --meta %q", pair)
+				}
+				how.Meta[key] = value
+			}
+			switch {
+			case how.AuthMethod == "" || how.BearerTokenFile == "":
+				return problem.New("specify the auth method, and the file with the JWT", "--method or --bearer-token-file is missing")
+			case sink != "" && filepath.Clean(sink) == filepath.Clean(how.BearerTokenFile):
+				return problem.New("use two different files", "--token-sink-file would overwrite the JWT")
+			case renew && sink == "":
+				return problem.New("specify the file that is to be kept up to date", "--renew needs --token-sink-file")
+			}
+			conn.AuthMethod = how.AuthMethod
+			c, err := conn.Open()
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			if sink == "" {
+				t, _, err := c.Login(cmd.Context(), how)
+				if err != nil {
+					return err
+				}
+				return conn.Line(cmd, t, "%s", t.SecretID)
+			}
+			var root *string // of the first token
+			login := func() (time.Duration, error) {
+				t, err := loginToFile(cmd.Context(), c, how, sink, root)
+				if err != nil {
+					return 0, err
+				}
+				root = &t.Root
+				return t.ExpirationTime.Sub(t.CreateTime), conn.Line(cmd, t, "wrote token %s to %s; it expires at %s", t.AccessorID, sink, t.ExpirationTime.Local().Format(time.DateTime))
+			}
+			life, err := login()
+			if err == nil && renew {
+				keepLoggedIn(cmd, life, login)
+			}
+			return err
+		},
+	}
+	fs := cmd.Flags()
+	fs.StringVar(&method, "method", "", "`name` of the auth method (default: --auth-method)")
+	fs.StringVar(&sink, "token-sink-file", "", "`file` to write the secret to, with mode 0600, instead of printing it")
+	fs.StringArrayVar(&meta, "meta", nil, "`KEY=VALUE` to add to the token's description (repeatable)")
+	fs.BoolVar(&renew, "renew", false, "keep running, and renew the token in --token-sink-file")
+	conn.Add(cmd)
+	return cmd
+}
+
+// loginToFile logs in, and atomically replaces the file at path with the secret. It returns the token
+// without its secret. It creates its temporary file first, so that a wrong path costs no token. If root
+// is not nil, the token must have that root prefix, because the file's readers would not notice a change.
+func loginToFile(ctx context.Context, c *client.Client, how client.Login, path string, root *string) (client.Token, error) {
+	if there, err := os.Lstat(path); err == nil && !there.Mode().IsRegular() {
+		return client.Token{}, problem.New("name a regular file, or a new one", "%s is not a regular file", path)
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // with mode 0600
+	if err != nil {
+		return client.Token{}, problem.File(path, err)
+	}
+	defer func() { _, _ = f.Close(), os.Remove(f.Name()) }() // both fail harmlessly after a commit
+	t, _, err := c.Login(ctx, how)
+	if err != nil {
+		return t, err
+	}
+	if root != nil && t.Root != *root {
+		return client.Token{}, problem.New("restart this command and the programs that read the file", "the login now gives the root prefix %q instead of %q", t.Root, *root)
+	}
+	if _, err = f.WriteString(t.SecretID); err == nil {
+		err = atomicfile.Commit(f, path)
+	}
+	if t.SecretID = ""; err != nil {
+		return t, problem.File(path, err)
+	}
+	return t, nil
+}
+
+// keepLoggedIn calls login whenever half of the last token's lifetime has passed, until the command
+// is interrupted. It retries after every failure, because the JWT or the auth method may be repaired.
+func keepLoggedIn(cmd *cobra.Command, life time.Duration, login func() (time.Duration, error)) {
+	backoff := retry.Backoff{Min: time.Second, Max: 30 * time.Second}
+	for pause := life / 2; retry.Sleep(cmd.Context(), pause); {
+		life, err := login()
+		if err == nil {
+			pause = life / 2
+			backoff.Reset()
+		} else if pause = backoff.Next(); !errors.Is(err, context.Canceled) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning: cannot renew the token, and will try again:", cliutil.Explain(err))
+		}
+	}
+}
+
+func newLogout() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "logout",
+		Short:   "Delete the token that a login has created",
+		Long:    `Delete the token in --token or HOLDFAST_TOKEN, which a login must have created.`,
+		Example: `  CONSUL_HTTP_TOKEN_FILE=/run/holdfast/token holdfast logout`,
+	}
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+		if token, _ := conn.Secret(); token == "" {
+			return problem.New("set --token or HOLDFAST_TOKEN", "there is no token to log out")
+		}
+		if _, err := c.Logout(cmd.Context()); err != nil {
+			return err
+		}
+		return conn.Line(cmd, writeReport{OK: true}, "logged out")
+	})
+}

@@ -1,0 +1,157 @@
+// Package document converts YAML, JSON and .env files to keys, and keys back to such files.
+//
+// Each scalar becomes one key, whose name is its path in the document and whose value is its text
+// as it was typed. The key's flags record what the text alone does not say, such as the difference
+// between the number 42 and the string "42". A list or an empty map also has a marker, which is a
+// key whose name ends in a slash. Comments and the order of a map's names are not kept.
+package document
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// Format is the syntax of a document.
+type Format string
+
+// The supported formats.
+const (
+	YAML Format = "yaml"
+	JSON Format = "json"
+	Env  Format = "env"
+)
+
+// FormatOf returns the format that a file's name indicates, or "" if it indicates none.
+func FormatOf(path string) Format {
+	name := strings.ToLower(filepath.Base(path))
+	switch ext := filepath.Ext(name); {
+	case ext == ".yaml", ext == ".yml":
+		return YAML
+	case ext == ".json":
+		return JSON
+	case ext == ".env", strings.HasPrefix(name, ".env."):
+		return Env
+	}
+	return ""
+}
+
+// Parse returns the keys of a document in UTF-8, with names that begin with prefix. The prefix is
+// empty or ends in a slash. Only Key, Value and Flags are set. An empty document has no keys.
+func Parse(format Format, text []byte, prefix string) ([]command.Record, error) {
+	lineEndings := []string{"\r\n", "\n", "\r", "\n"}
+	if format == Env {
+		lineEndings = append([]string{envCarriageReturn, envCarriageReturn}, lineEndings...)
+	}
+	source := strings.NewReplacer(lineEndings...).Replace(string(text))
+	if i := strings.IndexByte(source, 0); i >= 0 {
+		return nil, problem.New("check that this is a text file, and save it as UTF-8", "line %d contains a zero byte", lineAt(source, i))
+	}
+	if strings.TrimSpace(source) == "" {
+		return nil, nil
+	}
+	if strings.HasPrefix(source, "```") {
+		return nil, problem.New("remove it and the closing one", "line 1 is a Markdown code fence")
+	}
+	var root *node
+	var err error
+	switch format {
+	case YAML:
+		root, err = parseYAML(source)
+	case JSON:
+		root, err = parseJSON(source)
+	case Env:
+		root, err = parseEnv(source)
+	default:
+		err = fmt.Errorf("unknown format %q", format)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !root.kind.isContainer() {
+		return nil, problem.New("check the format, or store the file as one value with holdfast kv put KEY @FILE",
+			"line %d: the document is a single value, not a map or a list", root.line)
+	}
+	var f flattener
+	if err := f.addContainer(prefix, member{node: root}, true); err != nil {
+		return nil, err
+	}
+	return f.records, nil
+}
+
+// Render returns the document that consists of the given keys, whose names begin with prefix. A key
+// that Parse did not produce is a string.
+func Render(format Format, records []command.Record, prefix string) ([]byte, error) {
+	root, err := buildTree(records, prefix)
+	if err != nil {
+		return nil, err
+	}
+	switch format {
+	case YAML:
+		return renderYAML(root)
+	case JSON:
+		return renderJSON(root)
+	case Env:
+		return renderEnv(root)
+	}
+	return nil, fmt.Errorf("unknown format %q", format)
+}
+
+// Superseded returns the names of the stored keys that cannot remain when a document is loaded over
+// them. Maps are merged, and every other value is replaced as a whole. Otherwise a list that has
+// become shorter would keep its old tail.
+func Superseded(loaded, stored []command.Record, prefix string) map[string]bool {
+	before, after := shapesOf(stored, prefix), shapesOf(loaded, prefix)
+	superseded := map[string]bool{}
+	for _, r := range stored {
+		name := strings.TrimPrefix(r.Key, prefix)
+		for _, path := range pathsTo(name) {
+			now, present := after[path]
+			isOldScalar := path == name+"/"
+			if present && (now != kindMap || before[path] == kindList || isOldScalar) {
+				superseded[r.Key] = true
+			}
+		}
+	}
+	return superseded
+}
+
+// shapesOf returns the kind of each value that the keys describe, by its path from pathsTo.
+func shapesOf(records []command.Record, prefix string) map[string]kind {
+	shapes := map[string]kind{}
+	for _, r := range records {
+		name := strings.TrimPrefix(r.Key, prefix)
+		k, _ := decodeFlags(r.Flags)
+		for _, path := range pathsTo(name) {
+			_, known := shapes[path]
+			switch {
+			case path == name && k == kindList:
+				shapes[path] = kindList
+			case known:
+			case path == name+"/":
+				shapes[path] = kindString
+			default:
+				shapes[path] = kindMap
+			}
+		}
+	}
+	return shapes
+}
+
+// pathsTo returns the paths from the root, which is "", to a key. All others end in a slash, so that
+// a scalar and a container with the same name have the same path.
+func pathsTo(name string) []string {
+	paths := []string{""}
+	for segment := range strings.SplitAfterSeq(name, "/") {
+		if segment != "" {
+			paths = append(paths, paths[len(paths)-1]+strings.TrimSuffix(segment, "/")+"/")
+		}
+	}
+	return paths
+}
+
+// lineAt returns the number of the line that contains the byte at offset.
+func lineAt(source string, offset int) int { return 1 + strings.Count(source[:offset], "\n") }

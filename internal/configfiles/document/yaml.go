@@ -1,0 +1,294 @@
+package document
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"io"
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// typedElsewhere matches scalars that the yaml package may take for strings, but other parsers do
+// not: the Booleans, base 60 numbers and dates of YAML 1.1, and numbers that overflow 64 bits.
+var typedElsewhere = regexp.MustCompile(`^((?i:y|n|yes|no|on|off)|=|<<|\d{4}-\d\d?-\d\d?([Tt ]+\d.*)?|` +
+	`[-+]?((\d[\d_]*(:[0-5]?\d)*(\.[\d_]*)?|\.\d[\d_]*)([eE][-+]?\d+)?|0[box][\da-fA-F_]+))$`)
+
+// plainTag returns the tag of text as a scalar without quotes.
+func plainTag(text string) string { return (&yaml.Node{Kind: yaml.ScalarNode, Value: text}).ShortTag() }
+
+// needsQuotes reports whether some parser takes text without quotes for anything but a string.
+func needsQuotes(text string) bool {
+	return plainTag(text) != "!!str" || typedElsewhere.MatchString(text)
+}
+
+// version12 matches a document that declares YAML 1.2. The yaml package accepts only the directive for
+// 1.1, and the difference does not matter for scalars that are stored as they were typed.
+var version12 = regexp.MustCompile(`^((?:[ \t]*(?:#.*)?\n)*%YAML[ \t]+1\.)2\b`)
+
+func parseYAML(source string) (*node, error) {
+	source = version12.ReplaceAllString(source, "${1}1")
+	root, found := &node{kind: kindMap}, false
+	for d := yaml.NewDecoder(strings.NewReader(source)); ; {
+		var doc yaml.Node
+		err := d.Decode(&doc)
+		if errors.Is(err, io.EOF) {
+			return root, nil
+		}
+		if err != nil {
+			return nil, explainYAML(source, err)
+		}
+		top := doc.Content[0]
+		if top.Tag == "!!null" && top.Value == "" { // a separator with nothing after it
+			continue
+		}
+		if found {
+			return nil, problem.New("put each document in its own file", "line %d: a second YAML document begins", doc.Line)
+		}
+		found = true
+		restoreStringTags(top, source)
+		if root, err = (&yamlConverter{converted: map[*yaml.Node]*node{}}).convert(top); err != nil {
+			return nil, err
+		}
+	}
+}
+
+var (
+	tabIndent      = regexp.MustCompile(`(?m)^ *\t[ \t]*[^\s#]`)
+	controlChar    = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f]`)
+	pastedSpace    = regexp.MustCompile(`(?m)(:|^ *-)\x{a0}`)
+	decimalInteger = regexp.MustCompile(`^[-+]?\d+$`)
+	unknownAlias   = regexp.MustCompile(`^unknown anchor '(.*)' referenced`)
+)
+
+// explainYAML adds the line and the cause to those errors of the yaml package that lack them.
+func explainYAML(source string, err error) error {
+	message := strings.TrimPrefix(err.Error(), "yaml: ")
+	if at := tabIndent.FindStringIndex(source); at != nil && (strings.Contains(message, "tab character") || strings.Contains(message, "cannot start any token")) {
+		return problem.New("indent with spaces", "line %d is indented with a tab, which YAML does not allow", lineAt(source, at[0]))
+	}
+	if at := controlChar.FindStringIndex(source); at != nil {
+		return problem.New("remove it", "line %d contains the control character %q", lineAt(source, at[0]), source[at[0]:at[1]])
+	}
+	if at := pastedSpace.FindStringIndex(source); at != nil {
+		return pastedSpaceError(lineAt(source, at[0]))
+	}
+	if strings.Contains(message, "incompatible YAML document") {
+		return problem.New("remove the directive", "the %%YAML directive names a version other than 1.1 and 1.2")
+	}
+	if at := strings.Index(source, `\/`); at >= 0 && strings.Contains(message, "unknown escape") {
+		return problem.New("write / without the backslash, or use --format json for JSON", `line %d: the escape \/ is not supported in YAML`, lineAt(source, at))
+	}
+	if m := unknownAlias.FindStringSubmatch(message); m != nil {
+		return problem.New("define the anchor first, or put the value in quotes", "line %d: %s", lineAt(source, max(0, strings.Index(source, "*"+m[1]))), message)
+	}
+	if !strings.HasPrefix(message, "line ") { // the package omits the number of the first line
+		message = "line 1: " + message
+	}
+	return problem.New("correct the YAML syntax at or after that line", "%s", message)
+}
+
+// restoreStringTags gives the tag !!str to the scalars under top that have the tag "!", which means the
+// same. The yaml package drops that tag, but a scalar's position still points at it.
+func restoreStringTags(top *yaml.Node, source string) {
+	if !strings.Contains(source, "! ") {
+		return
+	}
+	var lines [][]rune
+	for line := range strings.Lines(source) {
+		lines = append(lines, []rune(line))
+	}
+	for queue := []*yaml.Node{top}; len(queue) > 0; queue = queue[1:] {
+		y := queue[0]
+		queue = append(queue, y.Content...)
+		if y.Kind != yaml.ScalarNode || y.Style != 0 || y.Value == "" || y.Line > len(lines) {
+			continue
+		}
+		if line := lines[y.Line-1]; y.Column <= len(line) && line[y.Column-1] == '!' {
+			y.Tag, y.Style = "!!str", yaml.TaggedStyle
+		}
+	}
+}
+
+// pastedSpaceError rejects a no-break space after a colon or a dash. The line looks like part of a map
+// or a list, but YAML takes it for text.
+func pastedSpaceError(line int) error {
+	return problem.New("use an ordinary space, or put the text in quotes", "line %d: a no-break space (U+00A0) follows a colon or a dash", line)
+}
+
+// yamlConverter converts the nodes of the yaml package, and resolves aliases and merges.
+type yamlConverter struct {
+	// converted lets all aliases of an anchor share one node. The value is nil during the conversion.
+	converted map[*yaml.Node]*node
+	merged    int
+}
+
+func (c *yamlConverter) convert(y *yaml.Node) (n *node, err error) {
+	if y.Kind == yaml.AliasNode {
+		if n, seen := c.converted[y.Alias]; seen && n == nil {
+			return nil, problem.New("remove the alias", "line %d: *%s refers to a value that contains it", y.Line, y.Value)
+		} else if seen {
+			return n, nil
+		}
+		return c.convert(y.Alias)
+	}
+	c.converted[y] = nil
+	switch {
+	case y.Kind == yaml.ScalarNode:
+		n, err = convertScalar(y)
+	case y.Tag == "!!map":
+		n, err = c.convertMap(y)
+	case y.Tag == "!!seq":
+		n, err = c.convertList(y)
+	default:
+		err = unsupportedTag(y)
+	}
+	c.converted[y] = n
+	return n, err
+}
+
+func unsupportedTag(y *yaml.Node) error {
+	return problem.New("remove the tag, or put the whole value in quotes", "line %d: the tag %s cannot be stored in a key", y.Line, y.Tag)
+}
+
+func convertScalar(y *yaml.Node) (*node, error) {
+	n := &node{text: y.Value, line: y.Line}
+	switch tagged := y.Style&yaml.TaggedStyle != 0; {
+	case y.Style == 0 && pastedSpace.MatchString(y.Value):
+		return nil, pastedSpaceError(y.Line)
+	case y.Style == 0 && needsQuotes(y.Value):
+		n.kind = kindPlain
+	case !tagged || y.Tag == "!!str":
+	case y.Tag == "!!binary":
+		b, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(y.Value), ""))
+		if err != nil {
+			return nil, problem.New("correct the value", "line %d: the !!binary value is not base64", y.Line)
+		}
+		n.kind, n.text = kindBinary, string(b)
+	case y.Tag == "!!float" && decimalInteger.MatchString(y.Value):
+		n.kind, n.text = kindPlain, y.Value+".0" // so that it stays a float without its tag
+	case y.Tag == plainTag(y.Value):
+		n.kind = kindPlain
+	default:
+		return nil, unsupportedTag(y)
+	}
+	return n, nil
+}
+
+func (c *yamlConverter) convertList(y *yaml.Node) (*node, error) {
+	n := &node{kind: kindList, line: y.Line}
+	for _, element := range y.Content {
+		value, err := c.convert(element)
+		if err != nil {
+			return nil, err
+		}
+		n.pushElement(value)
+	}
+	return n, nil
+}
+
+func (c *yamlConverter) convertMap(y *yaml.Node) (*node, error) {
+	n := &node{kind: kindMap, line: y.Line}
+	var merges []member
+	for i := 0; i < len(y.Content); i += 2 {
+		key := y.Content[i]
+		name, nameErr := c.convert(key)
+		value, err := c.convert(y.Content[i+1])
+		if err := cmp.Or(nameErr, err); err != nil {
+			return nil, err
+		}
+		m := member{name: name.text, plainName: name.kind == kindPlain, nameLine: key.Line, node: value}
+		switch first, _ := utf8.DecodeRuneInString(m.name); {
+		case key.Tag == "!!merge" && len(merges) > 0:
+			err = problem.New("merge several maps with <<: [*a, *b]", "line %d: << is already defined on line %d", key.Line, merges[0].nameLine)
+		case key.Tag == "!!merge":
+			merges = append(merges, m)
+		case name.kind != kindString && name.kind != kindPlain:
+			err = problem.New("put a value such as {{ x }} in quotes", "line %d: a map, a list or binary data is used as a name", key.Line)
+		case key.Style == 0 && (unicode.IsSpace(first) || first == '\ufeff' || first == '\u200b'):
+			// Text that was pasted from a web page looks indented, but YAML puts it at the top level.
+			err = problem.New("indent with ordinary spaces", "line %d: the name begins with the invisible character %U", key.Line, first)
+		default:
+			err = n.add(m)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if len(merges) > 0 {
+		return n, c.merge(n, merges[0])
+	}
+	return n, nil
+}
+
+// merge adds to n the members of a map or a list of maps whose names n does not have yet.
+func (c *yamlConverter) merge(n *node, from member) error {
+	sources := []member{from}
+	if from.kind == kindList {
+		sources = from.members
+	}
+	for _, source := range sources {
+		if source.kind != kindMap {
+			return problem.New("refer to a map, as in <<: *defaults", "line %d: only maps can be merged", from.nameLine)
+		}
+		if c.merged += len(source.members); c.merged > 10*maxKeys {
+			return errTooLarge
+		}
+		for _, m := range source.members {
+			if _, overridden := n.positions[m.name]; !overridden {
+				n.push(m)
+			}
+		}
+	}
+	return nil
+}
+
+func renderYAML(root *node) ([]byte, error) {
+	var b bytes.Buffer
+	e := yaml.NewEncoder(&b)
+	e.SetIndent(2)
+	err := cmp.Or(e.Encode(toYAML(root)), e.Close())
+	return b.Bytes(), err
+}
+
+func toYAML(n *node) *yaml.Node {
+	if !n.kind.isContainer() {
+		return scalarToYAML(n.kind, n.text)
+	}
+	y := &yaml.Node{Kind: yaml.SequenceNode}
+	if n.kind == kindMap {
+		y.Kind = yaml.MappingNode
+	}
+	for _, m := range n.members {
+		switch {
+		case n.kind == kindList:
+		case m.plainName:
+			y.Content = append(y.Content, scalarToYAML(kindPlain, m.name))
+		default:
+			y.Content = append(y.Content, scalarToYAML(kindString, m.name))
+		}
+		y.Content = append(y.Content, toYAML(m.node))
+	}
+	return y
+}
+
+// unsafeInBlock matches text that the yaml package does not reproduce exactly without double quotes.
+var unsafeInBlock = regexp.MustCompile(`^[\s\p{Z}\x{200b}\x{feff}]|[\x{85}\x{2028}\x{2029}]`)
+
+func scalarToYAML(k kind, text string) *yaml.Node {
+	y := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
+	switch {
+	case k == kindBinary || !utf8.ValidString(text):
+		y.Tag, y.Value = "!!binary", base64.StdEncoding.EncodeToString([]byte(text))
+	case k == kindString && needsQuotes(text), unsafeInBlock.MatchString(text), pastedSpace.MatchString(text):
+		y.Style = yaml.DoubleQuotedStyle
+	}
+	return y
+}

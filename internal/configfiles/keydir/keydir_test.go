@@ -1,0 +1,193 @@
+package keydir
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// tree creates a directory from entries of the form "file=value" and "link>target".
+func tree(t *testing.T, entries string) string {
+	t.Helper()
+	dir := t.TempDir()
+	for e := range strings.FieldsSeq(entries) {
+		at := strings.IndexAny(e, "=>")
+		name := filepath.Join(dir, e[:at])
+		must(t, os.MkdirAll(filepath.Dir(name), 0o755))
+		if e[at] == '>' {
+			must(t, os.Symlink(e[at+1:], name))
+		} else {
+			must(t, os.WriteFile(name, []byte(e[at+1:]), 0o600))
+		}
+	}
+	return dir
+}
+
+// wantTree compares a directory with entries in the form of tree. An empty directory is "name/".
+func wantTree(t *testing.T, dir, want string) {
+	t.Helper()
+	var got []string
+	must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, err error) error {
+		full := filepath.Join(dir, name)
+		if target, err := os.Readlink(full); err == nil {
+			got = append(got, name+">"+target)
+		} else if value, err := os.ReadFile(full); err == nil {
+			got = append(got, name+"="+string(value))
+		} else if entries, _ := os.ReadDir(full); len(entries) == 0 {
+			got = append(got, name+"/")
+		}
+		return err
+	}))
+	if strings.Join(got, " ") != want {
+		t.Errorf("the directory has %q, want %q", got, want)
+	}
+}
+
+// write calls w.Write with keys of the form "key=value", and returns the names that failed.
+func write(t *testing.T, w *Writer, keys string) (failed string) {
+	t.Helper()
+	var records []command.Record
+	for e := range strings.FieldsSeq(keys) {
+		key, value, _ := strings.Cut(e, "=")
+		records = append(records, command.Record{Key: key, Value: []byte(value)})
+	}
+	r, err := w.Write(records)
+	must(t, err)
+	var names []string
+	for _, f := range r.Failed {
+		names = append(names, f.Name)
+	}
+	slices.Sort(names)
+	return strings.Join(names, " ")
+}
+
+func TestRead_SelectsFiles(t *testing.T) {
+	const messy = "a=1 a~=x .a.swp=x #a#=x .git/config=x .env=2 d/b.md=3 d/c=4"
+	for _, c := range []struct {
+		tree   string
+		filter Filter
+		want   string
+	}{
+		{messy, Filter{}, "p/a=1 p/d/b.md=3 p/d/c=4"},
+		{messy, Filter{Hidden: true, Exclude: []string{"*.md", "./d/c"}}, "p/.env=2 p/a=1"},
+		{"d/a=1 e>d f>d/a", Filter{}, "p/d/a=1 p/e/a=1 p/f=1"},
+		{"..2026_01/a=1 ..2026_01/d/b=2 ..2025_01/a=old ..data>..2026_01 a>..data/a", Filter{Hidden: true}, "p/a=1 p/d/b=2"},
+		{"a=1 ..data>..", Filter{}, "p/a=1"},
+	} {
+		contents, err := Read(tree(t, c.tree), "p/", c.filter)
+		must(t, err)
+		var got []string
+		for _, r := range contents.Records {
+			got = append(got, r.Key+"="+string(r.Value))
+		}
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%s: got %q, want %q", c.tree, got, c.want)
+		}
+	}
+}
+
+func TestRead_RejectsWhatItCannotStore(t *testing.T) {
+	pipe, large := tree(t, ""), tree(t, "a=")
+	must(t, syscall.Mkfifo(filepath.Join(pipe, "a"), 0o600))
+	must(t, os.Truncate(filepath.Join(large, "a"), maxFileSize+1))
+	for dir, want := range map[string]string{
+		tree(t, "a>"+tree(t, "secret=x")):      "leads outside",
+		tree(t, "a>.git/config .git/config=x"): "version control",
+		tree(t, "a>missing"):                   "cannot follow",
+		tree(t, "d/a>.."):                      "contains it",
+		filepath.Join(pipe, "missing"):         "no such file",
+		filepath.Join(pipe, "a"):               "not a directory",
+		pipe:                                   "not a regular file",
+		large:                                  "no value can have more",
+	} {
+		if _, err := Read(dir, "", Filter{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestWriter_StaysInsideTheDirectory(t *testing.T) {
+	top := tree(t, "in/dir>../out in/file>../out/a in/stale>../out out/a=1")
+	w := &Writer{Dir: filepath.Join(top, "in"), Prune: true, Filter: Filter{Hidden: true}}
+	failed := write(t, w, "../out/a=x /abs=x a//b=x dir/a=x file=2 .GIT/hooks/x=x both=x both/a=3 marker/= full/=x")
+	if want := "../out/a /abs a//b both dir/a full/"; failed != want {
+		t.Errorf("failed: %q, want %q", failed, want)
+	}
+	wantTree(t, top, "in/both/a=3 in/dir>../out in/file=2 in/marker/ out/a=1")
+}
+
+func TestWriter_DeletesOnlyItsOwnFilesWithoutPrune(t *testing.T) {
+	w := &Writer{Dir: tree(t, "mine=1")}
+	write(t, w, "a=1 d/e/b=2 edited=3")
+	must(t, os.WriteFile(filepath.Join(w.Dir, "edited"), []byte("4"), 0o600))
+	if failed := write(t, w, "a/b=5"); failed != "edited" {
+		t.Errorf("failed: %q", failed)
+	}
+	wantTree(t, w.Dir, "a/b=5 edited=4 mine=1")
+}
+
+func TestWriter_PrunesAllButSkippedNames(t *testing.T) {
+	const before = ".git/config=1 a=2 d/e/b=3 keep.md=4 old/c=5"
+	w := &Writer{Dir: tree(t, before), Prune: true, DryRun: true, Filter: Filter{Exclude: []string{"*.md"}}}
+	for _, want := range []string{before, ".git/config=1 a/b=6 d=7 keep.md=4"} {
+		if failed := write(t, w, "a/b=6 d=7"); failed != "" {
+			t.Errorf("failed: %q", failed)
+		}
+		wantTree(t, w.Dir, want)
+		w.DryRun = false
+	}
+}
+
+func TestWriter_ReplacesFilesWithSafeModes(t *testing.T) {
+	w := &Writer{Dir: tree(t, "old=1 same=1")}
+	stat := func(name string, want fs.FileMode) fs.FileInfo {
+		t.Helper()
+		info, err := os.Stat(filepath.Join(w.Dir, name))
+		if must(t, err); info.Mode().Perm() != want {
+			t.Errorf("%s has mode %v, want %v", name, info.Mode(), want)
+		}
+		return info
+	}
+	must(t, os.Chmod(filepath.Join(w.Dir, "old"), 0o640))
+	old, same := stat("old", 0o640), stat("same", 0o600)
+	write(t, w, "d/new=1 old=2 same=1")
+	if os.SameFile(old, stat("old", 0o640)) || !os.SameFile(same, stat("same", 0o600)) {
+		t.Error("a changed file must be replaced, and an unchanged one kept")
+	}
+	stat("d", 0o700)
+	stat("d/new", 0o600)
+	w.Mode = 0o644
+	write(t, w, "e/new=1 same=1")
+	stat("e", 0o755)
+	stat("same", 0o644)
+}
+
+func TestWriter_DetectsNamesThatDifferOnlyInCase(t *testing.T) {
+	w := &Writer{Dir: tree(t, ""), lstat: func(root *os.Root, name string) (fs.FileInfo, error) {
+		entries, _ := listDir(root, path.Dir(name))
+		for _, e := range entries {
+			if strings.EqualFold(e.Name(), path.Base(name)) {
+				return e.Info()
+			}
+		}
+		return nil, fs.ErrNotExist
+	}}
+	if failed := write(t, w, "A=1 a=2 D/b=3 d/c=4"); failed != "a d/c" {
+		t.Errorf("failed: %q", failed)
+	}
+	wantTree(t, w.Dir, "A=1 D/b=3")
+}

@@ -1,0 +1,132 @@
+package keysync
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// The limits of a transaction in the HTTP API.
+const (
+	MaxTxnOps   = 128
+	MaxTxnBytes = 512 << 10
+)
+
+// opOverhead is an upper bound on the JSON of an operation without its key and value.
+const opOverhead = 112
+
+// Writer is the part of *client.Client that Apply uses.
+type Writer interface {
+	Txn(ctx context.Context, ops []client.TxnOp, opts ...client.WriteOption) (client.TxnResult, client.Meta, error)
+	Put(ctx context.Context, key string, value []byte, opts ...client.WriteOption) (bool, client.Meta, error)
+}
+
+// ConflictError reports that a key was changed after the plan was made.
+type ConflictError struct{ Key string }
+
+func (e *ConflictError) Error() string { return fmt.Sprintf("another client has changed %q", e.Key) }
+
+// step is one atomic write. A step that exceeds MaxTxnBytes has one operation, and is sent as a put.
+type step struct {
+	ops     []client.TxnOp
+	bytes   int
+	changes int
+}
+
+// add appends op if it fits, and reports whether it did.
+func (s *step) add(op client.TxnOp) bool {
+	key, _ := json.Marshal(op.Key) // a string always marshals
+	size := opOverhead + len(key) + base64.StdEncoding.EncodedLen(len(op.Value))
+	if len(s.ops) == MaxTxnOps || len(s.ops) > 0 && s.bytes+size > MaxTxnBytes {
+		return false
+	}
+	s.ops, s.bytes = append(s.ops, op), s.bytes+size
+	if op.Verb.Writes() {
+		s.changes++
+	}
+	return true
+}
+
+// Steps returns the number of writes that Apply makes. The plan is atomic if that is at most 1.
+func (p *Plan) Steps() int { return len(p.steps()) }
+
+func (p *Plan) steps() []step {
+	var puts, deletes []client.TxnOp
+	for _, c := range p.Changes {
+		op := client.TxnOp{Verb: command.VerbCAS, Key: c.Key, Value: c.New.Value, Flags: c.New.Flags, Index: c.Old.ModifyRevision}
+		if c.Action == Delete {
+			op.Verb = command.VerbDeleteCAS
+			deletes = append(deletes, op)
+		} else {
+			puts = append(puts, op)
+		}
+	}
+	// Only the nodes know their limit on values. The largest value goes first, so that they reject it
+	// before anything has changed. Deletes go last, so that an interrupted rename loses nothing.
+	slices.SortStableFunc(puts, func(a, b client.TxnOp) int { return cmp.Compare(len(b.Value), len(a.Value)) })
+	var steps []step
+	for _, op := range slices.Concat(puts, deletes) {
+		if len(steps) == 0 || !steps[len(steps)-1].add(op) {
+			steps = append(steps, step{})
+			steps[len(steps)-1].add(op)
+		}
+	}
+	// Two concurrent plans that change different keys would leave a state that neither desired, so the
+	// room that remains is used to check the other keys.
+	for _, r := range p.Unchanged {
+		if len(steps) == 0 || !steps[len(steps)-1].add(client.TxnOp{Verb: command.VerbCheckIndex, Key: r.Key, Index: r.ModifyRevision}) {
+			break
+		}
+	}
+	return steps
+}
+
+// Apply makes the plan's changes, each on the condition that its key is as the plan found it. It
+// returns the number of changes that are known to be applied, even if it fails, and the metadata of
+// the last write. The options apply to the last write only.
+func (p *Plan) Apply(ctx context.Context, w Writer, last ...client.WriteOption) (applied int, meta client.Meta, err error) {
+	steps := p.steps()
+	for i, s := range steps {
+		opts := []client.WriteOption{client.Once()}
+		if i == len(steps)-1 {
+			opts = append(opts, last...)
+		}
+		if meta, err = s.apply(ctx, w, opts); err != nil {
+			return applied, meta, err
+		}
+		applied += s.changes
+	}
+	return applied, meta, nil
+}
+
+func (s *step) apply(ctx context.Context, w Writer, opts []client.WriteOption) (client.Meta, error) {
+	if op := s.ops[0]; s.bytes > MaxTxnBytes {
+		ok, meta, err := w.Put(ctx, op.Key, op.Value, append(opts, client.CAS(op.Index), client.Flags(op.Flags))...)
+		if err == nil && !ok {
+			err = &ConflictError{Key: op.Key}
+		}
+		return meta, err
+	}
+	result, meta, err := w.Txn(ctx, s.ops, opts...)
+	if err != nil || result.OK {
+		return meta, err
+	}
+	if len(result.Errors) == 0 || result.Errors[0].OpIndex < 0 || result.Errors[0].OpIndex >= len(s.ops) {
+		return meta, fmt.Errorf("%s rolled the transaction back without naming an operation", meta.Address)
+	}
+	first := result.Errors[0]
+	if !failedCondition.MatchString(first.What) {
+		return meta, fmt.Errorf("cannot change %q: %s", s.ops[first.OpIndex].Key, first.What)
+	}
+	return meta, &ConflictError{Key: s.ops[first.OpIndex].Key}
+}
+
+// failedCondition matches the messages of failed conditions. They are Consul's, and do not change.
+var failedCondition = regexp.MustCompile(`index is stale|failed index check|doesn't exist`)
