@@ -24,6 +24,8 @@ func TestWebUI_EverydayTasks(t *testing.T) {
 		"edit": edit, "two people": twoPeople, "kinds and files": kindsAndFiles, "rearrange": rearrange, "past": past,
 		"keyboard and search": keyboardAndSearch, "rights": rights, "locks": locks, "line ends": lineEnds, "mirrored": mirrored,
 		"flags in conflicts": flagsInConflicts, "folder changes before delete": folderChangesBeforeDelete, "export comes back": exportComesBack,
+		"enter is safe": enterIsSafe, "indent and copy": indentAndCopy, "line numbers": lineNumbers, "tree and counts": treeAndCounts,
+		"source changes": sourceChanges,
 	} {
 		t.Run(name, func(t *testing.T) { job(c.in(t)) })
 	}
@@ -36,9 +38,9 @@ func edit(c cluster) {
 	p.types("Value", `{"a": 1}`).clicks("Review and save").types(reason, "Köln 日本").clicks("Save").sees("Reason Köln 日本")
 	c.has("edit/a.json", `{"a": 1}`)
 
-	c.put("edit/b.yaml?flags=18446744073709551615", "\uFEFFa: 1\r\nb: 2\r\n")
+	c.put("edit/b.yaml?flags=18446744073709551615&ttl=5h", "\uFEFFa: 1\r\nb: 2\r\n")
 	p.opens("edit/edit/b.yaml").types("Value", "a: b: c").clicks("Review and save").sees("not valid YAML").clicks("Cancel")
-	p.types("Value", "a: 1\nb: 3\n").clicks("Review and save").sees("− b: 2", "+ b: 3").clicks("Save").sees("Edit value")
+	p.types("Value", "a: 1\nb: 3\n").clicks("Review and save").sees("− b: 2", "+ b: 3").clicks("Save").sees("Time to live 5h", "Expires")
 	c.has("edit/b.yaml", "\uFEFFa: 1\r\nb: 3\r\n")
 	c.answers("kv/edit/b.yaml?", `"Flags":18446744073709551615`)
 
@@ -105,9 +107,11 @@ func rearrange(c cluster) {
 	p := c.editor().opens("keys/from/dir/").clicks("Next page").sees("129 ok").clicks("Previous page").sees("099 ok")
 	p.opens("keys/from/").clicks("Select from/a", "Select from/dir/", "Move or rename…")
 	p.types("Destination folder", "from/dir/x").clicks("Move").sees("cannot be copied or moved into itself")
-	p.types("Destination folder", "to").clicks("Move").sees("Moved 131 keys, and skipped 1 key")
-	c.has("to/dir/007", "taken", "to/dir/129", "ok", "to/dir/large", large)
-	c.answers("kv/from/?keys", `["from/b","from/dir/007"]`)
+	p.types("Destination folder", "to").clicks("Move").sees("to/dir/007", "Moved 1 key before the error")
+	c.has("to/dir/007", "taken", "to/dir/129", missing, "from/dir/129", "ok")
+	p.clicks("Overwrite existing keys", "Move").sees("Moved 132 keys")
+	c.has("to/dir/007", "ok", "to/dir/129", "ok", "to/dir/large", large)
+	c.answers("kv/from/?keys", `["from/b"]`)
 	c.answers("kv/to/a?", `"Flags":18446744073709551615`)
 
 	p.opens("key/from/b").clicks("Copy…").types("New name (full path)", "to/c").clicks("Copy").sees("to/c Download")
@@ -119,6 +123,21 @@ func rearrange(c cluster) {
 	c.put("to/c", "later")
 	p.clicks("Undo").sees("133 keys ·")
 	c.has("to/a", "a", "to/dir/large", large, "to/c", "later")
+}
+
+// sourceChanges moves a folder that needs several steps, while another client writes to the part of
+// it that has already been moved.
+func sourceChanges(c cluster) {
+	for i := range 10 {
+		c.put(fmt.Sprintf("busy/k%d", i), strings.Repeat("v", 512<<10))
+	}
+	p := c.editor().opens("keys/").clicks("Select busy/", "Move or rename…").types("New name (full path)", "quiet/")
+	p.finds(`window.fetch = (send => async (url, options) => {
+		if (url.includes("v1/move") && JSON.parse(options.body).After) await send("../v1/kv/busy/a", { ...options, body: "late" });
+		return send(url, options);
+	})(window.fetch)`)
+	p.clicks("Move").sees("busy/ changed meanwhile", "Moved 10 keys").misses("Try again")
+	c.answers("kv/busy/?keys", `["busy/a"]`)
 }
 
 func past(c cluster) {
@@ -165,7 +184,7 @@ func keyboardAndSearch(c cluster) {
 func rights(c cluster) {
 	c.put("team/own/k", "ours", "team/shared", "v", "team/secret", "v")
 	team := c.as("Team", `key_prefix "team/own/" { policy = "write" } key "team/shared" { policy = "read" }`)
-	p := team.visitor(address(c.node)).sees("requires an ACL token").clicks("Log in").types("Token", "wrong").clicks("Log in").sees("The token does not exist")
+	p := team.visitor(address(c.node)).sees("requires an ACL token").misses("0 keys").clicks("Log in").types("Token", "wrong").clicks("Log in").sees("The token does not exist")
 	p.types("Token", team.token).clicks("Log in").misses("Log in")
 	p.opens("key/team/own/k").sees("ours").misses("Edit value").edits().sees("Edit value")
 	p.opens("keys/team/").sees("2 keys").misses("secret", "New key", "Delete")

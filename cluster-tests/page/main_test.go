@@ -16,6 +16,7 @@ import (
 var (
 	all      = flag.Bool("all", false, "also run the tests that take minutes")
 	pictures = flag.String("pictures", "", "directory for a picture of each view")
+	variants = flag.Bool("variants", false, "with -pictures, also take each view on a phone and in the other theme")
 	port     = flag.Int("port", 29000, "the first of twenty ports for the cluster")
 	timeout  = flag.Duration("patience", 2*time.Minute, "how long anything may take")
 )

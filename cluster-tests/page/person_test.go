@@ -126,6 +126,14 @@ func (p person) types(name, text string) person {
 	return p
 }
 
+// pastes pastes the clipboard into the field that has the focus.
+func (p person) pastes() person {
+	p.t.Helper()
+	_, err := chromedp.Call(p.tab, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: "keyDown", Commands: []string{"paste"}})
+	check(p.t, err)
+	return p
+}
+
 // opens navigates to a link, after the node has caught up with all writes so far.
 func (p person) opens(link string) person {
 	p.t.Helper()
@@ -148,7 +156,8 @@ func (p person) uploads(name, content string) person {
 	return p.finds(`document.querySelector("[type=file]")`).do(chromedp.SetUploadFiles(chromedp.CSS("[type=file]"), []string{file}))
 }
 
-// downloads clicks a control and returns the contents of the downloaded file.
+// downloads clicks a control and returns the contents of the downloaded file, whose name may be a
+// pattern.
 func (p person) downloads(control, name string) string {
 	p.t.Helper()
 	dir := p.t.TempDir()
@@ -159,7 +168,11 @@ func (p person) downloads(control, name string) string {
 	p.clicks(control)
 	var content []byte
 	eventually(p.t, func() error {
-		if content, err = os.ReadFile(filepath.Join(dir, name)); len(content) == 0 {
+		files, _ := filepath.Glob(filepath.Join(dir, name))
+		if len(files) == 0 {
+			return fmt.Errorf("%s has not come", name)
+		}
+		if content, err = os.ReadFile(files[0]); len(content) == 0 {
 			return fmt.Errorf("%s has not come: %v", name, err)
 		}
 		return nil

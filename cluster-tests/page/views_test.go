@@ -74,6 +74,8 @@ func TestEveryView(t *testing.T) {
 	p.sees("backup in sync", "vault in sync", "to-staging send done").inspects("jobs")
 
 	p.opens("sites/").sees("The cluster is healthy").finds(`document.querySelector(".chart path").getAttribute("d").split("L").length > 4`)
+	p.sees("Served by n1").until(`void document.querySelector(".plots").scrollIntoView()`).inspects("charts")
+	p.until(`void document.querySelector("main").scrollTo(0, 0)`)
 	c.dev("cut", "west")
 	p.sees("Site west is cut off").finds(`document.querySelector(".chart.warn")`).inspects("cluster")
 	onCall.at("w1").reader().opensAtOnce("sites/").sees("cannot reach a leader", "its data is up to").clicks("Switch theme").inspects("cut-off")
@@ -84,11 +86,20 @@ func (p person) inspects(view string) person {
 	p.t.Helper()
 	const otherTheme = `document.querySelector("#theme").click()`
 	p.step("inspects").picture(view)
-	p.until(otherTheme).step("inspects").do(chromedp.EmulateViewport(375, 740)).step("inspects")
+	p.until(otherTheme).step("inspects").variant(view, "wide-other")
+	p.do(chromedp.EmulateViewport(375, 740)).step("inspects").variant(view, "phone-other")
 	if view == "folder" {
 		p.picture("phone")
 	}
-	return p.until(otherTheme).do(chromedp.EmulateViewport(1280, 800))
+	p.until(otherTheme).variant(view, "phone")
+	return p.do(chromedp.EmulateViewport(1280, 800))
+}
+
+// variant takes a picture that is not part of the manual, if -variants is set.
+func (p person) variant(view, name string) {
+	if *variants && view != "" {
+		p.picture(view + "-" + name)
+	}
 }
 
 func (p person) picture(name string) {

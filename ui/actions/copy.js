@@ -1,53 +1,28 @@
-// Copying, moving and renaming keys. Existing keys are never overwritten, and a move deletes the old key only if the
-// new one was written.
+// Copying, moving and renaming keys. The node does the work, and overwrites nothing unless the user asks for it.
 
-import { body, checkName, fromBase64, getKey, path, read, transact, write } from "../kit/api.js";
+import { checkName, request } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
-import { lastPart, name, plural } from "../kit/format.js";
-import { field, input, notice, toast } from "../kit/parts.js";
-
-// A transaction is limited to 128 operations and 512 KiB, and moving a key takes two operations.
-const keysAtOnce = 64;
-const bytesAtOnce = 500_000;
+import { lastPart, number, plural } from "../kit/format.js";
+import { field, input, toast } from "../kit/parts.js";
 
 const asFolder = (text) => text.replace(/[^/]$/, "$&/");
 
-/** pagesOf yields the records of a key or folder in pages, all read at the same revision. */
-async function* pagesOf({ Key, Folder }, signal) {
-  const query = { stale: false, consistent: true };
-  if (!Folder) yield [await getKey(Key, query, signal)].filter(Boolean);
-  for (let more = Folder; more;) {
-    const reply = await read(path("kv", Key), { ...query, recurse: true, limit: keysAtOnce }, signal);
-    const records = await body(reply) ?? [];
-    query.rev ??= reply.headers.get("X-Holdfast-Applied");
-    query.after = records.at(-1)?.Key;
-    more = reply.headers.has("X-Holdfast-More");
-    yield records;
+/**
+ * steps copies or moves a key or folder, and yields the result of each atomic step. The routes take no idempotency
+ * key, because repeating a request resumes it.
+ */
+async function* steps(route, what, options) {
+  let step = {};
+  do {
+    const body = JSON.stringify({ ...what, After: step.After, Progress: step.Progress });
+    step = await (await request(route, { ...options, method: "PUT", body })).json();
+    yield step;
+  } while (step.After);
+  if (step.SourceChanged) {
+    const hint = `Compare it with ${what.To || "the top level"} before you overwrite anything.`;
+    throw Object.assign(new Error(`The folder ${what.From} changed meanwhile`), { code: "source_changed", hint });
   }
-}
-
-/** carry copies or moves each record to the key in its "to" field, and returns the records that it had to skip. */
-async function carry(records, move, options) {
-  if (records.length === 0) return [];
-  const steps = records.map(({ Key, to, Value, Flags, ModifyIndex }) =>
-    [{ Verb: "cas", Key: to, Value, Flags, Index: 0 }, ...(move ? [{ Verb: "delete-cas", Key, Index: ModifyIndex }] : [])]);
-  if (new Blob([JSON.stringify(steps)]).size > bytesAtOnce) {
-    if (records.length === 1) return await carryLarge(records[0], move, options) ? [] : records;
-    const half = records.length >> 1;
-    return [...await carry(records.slice(0, half), move, options), ...await carry(records.slice(half), move, options)];
-  }
-  const { errors } = await transact(steps.flat(), options);
-  if (errors.length === 0) return [];
-  const left = new Set(errors.map((error) => records[Math.floor(error.OpIndex / steps[0].length)]));
-  return [...left, ...await carry(records.filter((record) => !left.has(record)), move, options)];
-}
-
-/** carryLarge copies or moves a value that is too large for a transaction, using separate requests. */
-async function carryLarge({ Key, to, Value, Flags, ModifyIndex }, move, options) {
-  const happened = async (key, request) => (await write(path("kv", key), { ...options, ...request })).json();
-  return await happened(to, { query: { cas: 0, flags: Flags }, body: fromBase64(Value) })
-    && (!move || happened(Key, { method: "DELETE", query: { cas: ModifyIndex } }));
 }
 
 function targetOf(entry, to, several) {
@@ -58,37 +33,36 @@ function targetOf(entry, to, several) {
   return target;
 }
 
-/**
- * copy asks for a destination and copies or moves the entries there. If no key was skipped, it returns the new name of
- * the first entry.
- */
+/** copy asks for a destination and copies or moves the entries there. It returns the new name of the first entry. */
 export function copy(entries, { move = false, folder = "" } = {}) {
   const several = entries.length > 1;
-  const [verb, did] = move ? ["Move", "Moved"] : ["Copy", "Copied"];
+  const [route, verb, did] = move ? ["move", "Move", "Moved"] : ["copy", "Copy", "Copied"];
+  let finished = 0; // the entries that are done, which another attempt must not repeat
+  let done = 0;
 
-  async function run({ to, reason, signal, say }) {
+  async function run({ to, overwrite, reason, signal, say }) {
     const targets = entries.map((entry) => targetOf(entry, to, several));
     const inside = several && entries.find((entry) => entry.Folder && asFolder(to).startsWith(entry.Key));
     if (inside) throw new Error(`Choose a folder outside of ${inside.Key}`);
-    let [done, left, example] = [0, 0, undefined];
+    if (!move) [finished, done] = [0, 0]; // The sources still exist, and the destination may have changed.
     try {
-      for (const [i, entry] of entries.entries()) {
-        for await (const page of pagesOf(entry, signal)) {
-          const records = page.map((record) => ({ ...record, to: targets[i] + record.Key.slice(entry.Key.length) }));
-          const stays = (record) => !record.to || (move && record.Session);
-          const stayed = [...records.filter(stays), ...await carry(records.filter((record) => !stays(record)), move, { reason, signal })];
-          done += records.length - stayed.length;
-          left += stayed.length;
-          example ??= stayed[0]?.Key;
-          say(`${did} ${plural(done, "key")}…`);
+      for (; finished < entries.length; finished++) {
+        const { Key, Folder = false } = entries[finished];
+        const what = { From: Key, To: targets[finished], Recurse: Folder, InSteps: Folder, Overwrite: Boolean(overwrite) };
+        let total = done;
+        for await (const step of steps(route, what, { reason, signal })) {
+          total += step.Total ?? 0;
+          done += step.Keys;
+          say(`${did} ${number(done)} of ${plural(Math.max(done, total), "key")}…`);
         }
       }
     } catch (error) {
-      throw Object.assign(error, done && { outcome: `${did} ${plural(done, "key")} before the error. Try again for the remaining keys.` });
+      if (error.code === "key_exists") error.hint = "Choose another name, or select Overwrite existing keys.";
+      const advice = error.code === "source_changed" ? "" : " before the error. Try again for the remaining keys";
+      throw Object.assign(error, done && { outcome: `${did} ${plural(done, "key")}${advice}.` });
     }
-    const summary = `${did} ${plural(done, "key")}`;
-    toast(left ? notice("warn", `${summary}, and skipped ${plural(left, "key")}`, "such as ", name(example), ": the destination already exists, or the key is locked or has just changed.") : summary);
-    return left ? undefined : targets[0];
+    toast(`${did} ${plural(done, "key")}`);
+    return targets[0];
   }
 
   return dialog({
@@ -96,10 +70,11 @@ export function copy(entries, { move = false, folder = "" } = {}) {
     writes: true,
     content: [
       field(several ? "Destination folder" : "New name (full path)", input({ name: "to", value: several ? folder : entries[0].Key, autofocus: true })),
-      h("p.muted", "Existing keys are never overwritten. The history stays with the old name. ",
-        (several || entries[0].Folder) && `Keys are written in batches of up to ${keysAtOnce}, so keep this tab open.`),
-      reasonField(),
+      h("label", h("input", { type: "checkbox", name: "overwrite" }), " Overwrite existing keys"),
+      h("p.muted", "The history stays with the old name. ",
+        (several || entries[0].Folder) && "A folder of up to 10,000 keys and 4 MiB is written in one atomic step. For a larger one, keep this tab open."),
+      reasonField(undefined, false),
     ],
-    choices: [{ label: verb, run }],
+    choices: [{ label: verb, risky: ({ overwrite }) => overwrite, run }],
   });
 }

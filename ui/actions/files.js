@@ -74,12 +74,12 @@ export function importFolder(prefix) {
     title: "Import keys",
     writes: true,
     content: [
-      field("Export file (JSON or NDJSON)", h("input", { type: "file", name: "file", required: true, onchange: look })),
+      field("Export file (JSON or NDJSON)", h("input", { type: "file", name: "file", required: true, autofocus: true, onchange: look })),
       prefix && field("Key names", under),
       example,
       notice("info", "Existing keys with the same names are overwritten.", "Their old values stay in the history. Other keys are not changed."),
       reasonField("", false),
     ],
-    choices: [{ label: "Import", run: upload }],
+    choices: [{ label: "Import", risky: () => true, run: upload }],
   });
 }

@@ -31,7 +31,7 @@ export async function showAccount(mayLeave) {
   const out = await dialog({
     title: Description || "Your token",
     content: facts({ "Accessor ID": AccessorID, Policies: names(Policies), Roles: names(Roles), "Root prefix": Root, Expires: moment(ExpirationTime, "never") }),
-    choices: [{ label: "Log out", run: () => true }],
+    choices: [{ label: "Log out", risky: () => true, run: () => true }],
     cancel: "Close",
   });
   if (!out || !await mayLeave()) return;

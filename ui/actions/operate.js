@@ -13,7 +13,7 @@ function order({ label, kind, method, target, query, done, ...question }) {
     toast(done);
     pulse();
   }
-  return dialog({ ...question, choices: [{ label, kind, run }] });
+  return dialog({ ...question, choices: [{ label, kind, risky: () => true, run }] });
 }
 
 export const handOver = ({ ID, Name }) => order({

@@ -10,13 +10,13 @@ import { readValue } from "../kit/value.js";
 
 /**
  * save writes bytes to key with a check-and-set against base, which is the record that the user has seen, or null for
- * a new key. It keeps the existing flags unless flags is given. It returns {done} if editing is finished, {theirs} if
- * the user wants to continue editing with that record as the new base, and undefined if the user cancels.
+ * a new key. It keeps the TTL, and the flags unless flags is given. It returns {done} if editing is finished, {theirs}
+ * if the user wants to continue editing with that record as the new base, and undefined if the user cancels.
  */
 export async function save({ key, base, bytes, flags, warning, reason }) {
   const over = (seen) => async (form) => {
     reason = form.reason ?? reason;
-    const query = { cas: seen?.ModifyIndex ?? 0, flags: flags ?? (seen ?? base)?.Flags };
+    const query = { cas: seen?.ModifyIndex ?? 0, flags: flags ?? (seen ?? base)?.Flags, ttl: (seen ?? base)?.TTL };
     const reply = await write(path("kv", key), { query, body: bytes, reason, signal: form.signal });
     if (!await reply.json()) return { conflict: await newest(key, form.signal) };
     toast(`Saved ${key}`);
@@ -29,11 +29,12 @@ export async function save({ key, base, bytes, flags, warning, reason }) {
     content: [
       warning,
       base?.Session && notice("warn", "This key is locked by a session.", "Saving changes the value while the session still holds the lock."),
+      base?.TTL && h("p", `Saving restarts the key's time to live of ${base.TTL}.`),
       flags && flags !== (base?.Flags ?? "0") && h("p", `The flags will be set to ${flags}.`),
       h("div.card.scrolls", difference(fromBase64(base?.Value), bytes)),
       reasonField(reason),
     ],
-    choices: [{ label: warning ? "Save anyway" : "Save", run: over(base) }],
+    choices: [{ label: warning ? "Save anyway" : "Save", kind: warning ? "danger" : "primary", risky: () => base?.Session, run: over(base) }],
   });
   while (outcome?.conflict) outcome = await choose(key, base, bytes, outcome.conflict, over(outcome.conflict.theirs));
   return outcome;

@@ -23,7 +23,7 @@ async function undo(prefix, options, progress) {
   const found = { steps: [], keys: 0, create: 0, revert: 0, delete: 0, left: 0, ofOthers: 0 };
   for await (const line of records(await request(path("undo", prefix), options))) {
     if (line.Errors?.length) throw new Refusal(line.Errors[0].status, line.Errors[0]);
-    if (line.Summary) return found;
+    if (line.Summary) return { ...found, alreadyDone: line.Summary.Skipped ?? 0 };
     if (!line.Key) continue;
     if (found.steps.length < stepsShown) found.steps.push(line);
     found[line.Action]++;
@@ -36,12 +36,13 @@ async function undo(prefix, options, progress) {
 
 /**
  * carryOut applies an undo and retries across leader changes. A retry with the same index makes only the remaining
- * changes, but reports the totals.
+ * changes, so the keys that it finds done are added to the total.
  */
 async function carryOut(prefix, options, progress) {
   for (let tried = 1; ; tried++) {
     try {
-      return await undo(prefix, { ...options, method: "PUT" }, progress);
+      const done = await undo(prefix, { ...options, method: "PUT" }, progress);
+      return tried > 1 ? { ...done, keys: done.keys + done.alreadyDone } : done;
     } catch (error) {
       if (tried === tries || ![500, 503].includes(error.status)) throw error;
       progress("(waiting for the cluster)…");
@@ -56,7 +57,7 @@ async function carryOut(prefix, options, progress) {
  */
 async function undeleteKey(key, revision, reason) {
   const was = await getKey(key, { rev: revision - 1 });
-  const reply = was && await write(path("kv", key), { query: { cas: 0, flags: was.Flags }, body: fromBase64(was.Value), reason });
+  const reply = was && await write(path("kv", key), { query: { cas: 0, flags: was.Flags, ttl: was.TTL }, body: fromBase64(was.Value), reason });
   return { keys: 1, left: await reply?.json() ? 0 : 1 };
 }
 

@@ -104,7 +104,8 @@ export async function search(prefix, query, signal, progress) {
   throw new Error("The response was interrupted.");
 }
 
-const uncertain = ["outcome_unknown", "request_cancelled", "peer_failed", "internal"];
+/** uncertain lists the codes of the errors after which a write may have been applied. */
+export const uncertain = ["outcome_unknown", "request_cancelled", "peer_failed", "internal"];
 const repeatFor = 60_000;
 
 /**

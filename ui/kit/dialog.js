@@ -9,19 +9,34 @@ import { pulse, state } from "./state.js";
  * canceled. Each choice is {label, kind, run}, and Enter selects the first. run receives the values of the named
  * controls in content, an abort signal, and a say function for reporting progress. If run fails, the dialog stays open
  * and keeps its input.
+ *
+ * Enter does not select a first choice that is dangerous, unless the user has typed a confirmation: the user has to
+ * press its button. A choice is dangerous if its kind is "danger", or if its optional function risky returns true for
+ * the values of the controls.
  */
 export function dialog({ title, content, choices = [], cancel = "Cancel", wide = false, writes = false }) {
   const work = new AbortController();
   const progress = h("span.muted", { role: "status" });
   const trouble = h("div", { role: "alert" });
   const buttons = choices.map(({ label, kind = "primary" }) => h(`button.${kind}`, label));
-  const box = h(`dialog.${wide ? "wide" : ""}`, { "aria-label": title }, h("form", { onsubmit },
+  const dismiss = button(cancel, () => box.close());
+  const box = h(`dialog.${wide ? "wide" : ""}`, { "aria-label": title }, h("form", { onsubmit, onkeypress },
     h("h2", title),
     h("div.content", writes && state.cutOff && cutOffWarning(), content),
     trouble,
-    h("footer", progress, buttons, button(cancel, () => box.close()))));
+    h("footer", progress, buttons, dismiss)));
   let result;
   let busy = false;
+
+  const values = () => Object.fromEntries(new FormData(box.firstChild));
+  const dangerous = () => !("confirm" in values()) && Boolean(choices[0]?.kind === "danger" || choices[0]?.risky?.(values()));
+
+  /** onkeypress holds back the event with which Enter in a field submits the form. */
+  function onkeypress(event) {
+    if (event.key !== "Enter" || !event.target.matches("input:not([type=file]), select") || !dangerous()) return;
+    event.preventDefault();
+    if (!busy) fill(progress, `To continue, choose ${choices[0].label}.`);
+  }
 
   function setBusy(now) {
     busy = now;
@@ -41,7 +56,7 @@ export function dialog({ title, content, choices = [], cancel = "Cancel", wide =
     setBusy(true);
     fill(trouble);
     try {
-      result = await choices[buttons.indexOf(event.submitter)].run({ ...Object.fromEntries(new FormData(event.target)), signal: work.signal, say });
+      result = await choices[buttons.indexOf(event.submitter)].run({ ...values(), signal: work.signal, say });
       box.close();
     } catch (error) {
       fill(trouble, failure(error));
@@ -51,6 +66,7 @@ export function dialog({ title, content, choices = [], cancel = "Cancel", wide =
     if (writes) pulse();
   }
 
+  dismiss.autofocus = dangerous(); // A field with autofocus comes earlier, and takes precedence.
   document.body.append(box);
   box.showModal();
   return new Promise((resolve) => box.addEventListener("close", () => {

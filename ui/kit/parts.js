@@ -37,6 +37,9 @@ export function failure({ code, message, outcome, hint }) {
 
 export const empty = (what, ...more) => h("div.empty", h("strong", what), h("p", more));
 
+/** askToLogIn takes the place of an empty list, when that is empty because the user has not logged in. */
+export const askToLogIn = () => empty("This cluster requires an ACL token", button("Log in", () => $("#account").click(), { kind: "primary" }));
+
 /**
  * toast shows a notification. Plain text disappears by itself. Any other toast stays until it is dismissed or
  * replaced.
@@ -86,12 +89,17 @@ export function form(submit, ...controls) {
 
 /**
  * table renders a table. Each column is a title or [title, class], and each row is an array of cells. Falsy columns
- * are omitted.
+ * are omitted. On a phone, columns of the class "aside" are hidden. If the others may not fit, each row becomes a
+ * block of labeled cells.
  */
 export function table(label, columns, rows) {
-  const cells = (tag, row) => columns.map((column, i) => column && h(`${tag}.${Array.isArray(column) ? column[1] : ""}`, row[i]));
-  return h("div.card.scrolls", h("table", { "aria-label": label },
-    h("thead", h("tr", cells("th", columns.map((column) => (Array.isArray(column) ? column[0] : column))))),
+  const titles = columns.map((column) => (Array.isArray(column) ? column[0] : column));
+  const classes = columns.map((column) => (Array.isArray(column) && column[1]) || "");
+  const onPhone = classes.filter((kind, i) => columns[i] && !kind.includes("aside"));
+  const stacks = onPhone.length > (onPhone.includes("clipped") ? 3 : 2);
+  const cells = (tag, row) => columns.map((column, i) => column && h(`${tag}.${classes[i]}`, { "data-title": stacks && typeof titles[i] === "string" && titles[i] }, row[i]));
+  return h("div.card.scrolls", h(`table.${stacks ? "stacks" : ""}`, { "aria-label": label },
+    h("thead", h("tr", cells("th", titles))),
     h("tbody", rows.map((row) => h("tr", cells("td", row))))));
 }
 

@@ -41,8 +41,8 @@ const holdsNone = (prefix) => Boolean(prefix && state.edge?.subset?.every((part)
  */
 export const held = (prefix) => ({ held: Boolean(state.edge) && !holdsNone(prefix) });
 
-// There are three events: "pulse" fires after each status poll, "data" when keys have changed, and "subset" when an
-// edge has begun to hold other prefixes.
+// There are four events: "pulse" fires after each status poll, "data" when keys have changed, "subset" when an edge
+// has begun to hold other prefixes, and "administered" when the user has changed a token, a quota or the like.
 const events = new EventTarget();
 export const emit = (type) => events.dispatchEvent(new Event(type));
 export const on = (type, listener, signal) => events.addEventListener(type, listener, { signal });
@@ -131,6 +131,19 @@ async function withoutTokens(questions) {
  * it returns true and leaves the decision to the read itself.
  */
 export const mayRead = (resource, name) => authorize([["read", resource, name]]).then(([answer]) => answer.Allow, () => true);
+
+/**
+ * sightOf tells whether a list or a count can be incomplete, because the node leaves out what the token may not read.
+ * It returns "all" if the token is known to have read permission for the resource, and otherwise "some", or "anonymous"
+ * if the user has not logged in.
+ */
+export async function sightOf(resource, name) {
+  if (await authorize([["read", resource, name]]).then(([answer]) => answer.Allow, () => false)) return "all";
+  return state.user ? "some" : "anonymous";
+}
+
+/** readable is the qualifier that follows a count, for each result of sightOf. */
+export const readable = { all: "", some: " that your token can read", anonymous: " that you can read without logging in" };
 
 /**
  * writeRights returns {writable, mirror} for each [resource, name]. Nothing is writable while edit mode is off. Neither

@@ -2,7 +2,8 @@
 
 import { fromBase64, request } from "./api.js";
 import { fill, h } from "./dom.js";
-import { button } from "./parts.js";
+import { indentJSON } from "./json.js";
+import { button, failure } from "./parts.js";
 
 /**
  * textPart is the number of characters of text, and hexPart the number of bytes of binary data, that are shown at a
@@ -11,7 +12,7 @@ import { button } from "./parts.js";
 export const textPart = 32_768;
 const hexPart = 4096;
 
-export const kinds = { text: "Text", json: "JSON", yaml: "YAML", hex: "Hex", picture: "Image" };
+export const kinds = { text: "Text", json: "JSON", indented: "JSON, indented", yaml: "YAML", hex: "Hex", picture: "Image" };
 
 /** textOf decodes bytes as UTF-8 and keeps any byte order mark. It returns null if the bytes are not text. */
 export function textOf(bytes) {
@@ -93,25 +94,38 @@ export function inParts(count, partAt) {
   return h("div", count > 1 && h("div.strip", label, button("Previous part", () => turn(-1)), button("Next part", () => turn(1))), shown);
 }
 
+function showText(language, text) {
+  const cut = (part) => part * textPart + (/[\udc00-\udfff]/.test(text[part * textPart]) ? 1 : 0); // never split a surrogate pair
+  return inParts(Math.ceil(text.length / textPart), (i) => h("pre", coloured(language, text.slice(cut(i), cut(i + 1)))));
+}
+
+function showIndented(text) {
+  try {
+    return showText("json", indentJSON(text));
+  } catch (error) {
+    return [h("div.strip", failure(error)), showText("json", text)];
+  }
+}
+
 /**
- * readValue returns a record's bytes, the formats in which they can be shown, the most likely format, and a function
- * that renders them.
+ * readValue returns a record's bytes, their text or null, the formats in which they can be shown, the most likely
+ * format, and a function that renders them.
  */
 export function readValue({ Key, Value }) {
   const bytes = fromBase64(Value);
   const text = textOf(bytes);
   const type = pictureType(bytes);
-  const cut = (part) => part * textPart + (/[\udc00-\udfff]/.test(text[part * textPart]) ? 1 : 0); // never split a surrogate pair
   return {
     bytes,
-    possible: [...(type ? ["picture"] : []), ...(text === null ? [] : ["text", "json", "yaml"]), "hex"],
+    text,
+    possible: [...(type ? ["picture"] : []), ...(text === null ? [] : ["text", "json", "indented", "yaml"]), "hex"],
     likely: (type && "picture") ?? (text === null ? "hex" : languageOf(Key, text)),
     show(kind) {
       if (bytes.length === 0) return h("p.empty", "The value is empty.");
       // An img element runs no scripts and fetches nothing, whatever an SVG contains.
       if (kind === "picture") return h("div.picture", h("img", { src: `data:image/${type};base64,${Value}`, alt: `The image in ${Key}` }));
       if (kind === "hex") return inParts(Math.ceil(bytes.length / hexPart), (i) => h("pre.hex", hexLines(bytes, i * hexPart, (i + 1) * hexPart).join("\n")));
-      return inParts(Math.ceil(text.length / textPart), (i) => h("pre", coloured(kind, text.slice(cut(i), cut(i + 1)))));
+      return kind === "indented" ? showIndented(text) : showText(kind, text);
     },
   };
 }

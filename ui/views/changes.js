@@ -3,9 +3,9 @@
 import { lines, parse, path, request } from "../kit/api.js";
 import { fill, h, pause, render } from "../kit/dom.js";
 import { author, moment, name, number } from "../kit/format.js";
-import { badge, button, empty, failure, form, heading, input, linkButton, select, table } from "../kit/parts.js";
+import { askToLogIn, badge, button, empty, failure, form, heading, input, linkButton, select, table } from "../kit/parts.js";
 import { go, link } from "../kit/route.js";
-import { held, pulse, state } from "../kit/state.js";
+import { held, pulse, readable, sightOf, state } from "../kit/state.js";
 import { glimpse } from "../kit/value.js";
 
 const kept = 200; // the maximum number of rows
@@ -40,7 +40,8 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
   const [top, list] = [h("div"), h("div.stack")];
   const has = (wanted, ...texts) => texts.join("\n").toLowerCase().includes(wanted.toLowerCase());
   const matches = (c) => has(text, c.KV.Key) && has(who, ...Object.values(c.Author ?? {})) && (!kind || kindOf(c) === kind);
-  await pulse();
+  const [sight] = await Promise.all([sightOf("key_prefix", prefix), pulse()]);
+  const nothing = () => (sight === "anonymous" ? askToLogIn() : empty(`No matching changes${readable[sight]} yet`, "New changes appear here as they happen."));
   let from = Math.max(1, state.revision - reach + 1);
   let [rows, place, stream, trouble, timer] = [[], null, null, null, null];
   let [paused, atOldest] = [false, from === 1];
@@ -56,7 +57,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       rows.length === kept ? `The latest ${kept} changes` : `Since revision ${number(from)}`,
       !atOldest && rows.length < kept && linkButton("Show older changes", link("changes", prefix, { ...query, reach: reach * 10 })),
       button(paused ? "Resume" : "Pause", switchPause)));
-    render(list, trouble && failure(trouble), rows.length === 0 ? !trouble && empty("No matching changes yet", "New changes appear here as they happen.") :
+    render(list, trouble && failure(trouble), rows.length === 0 ? !trouble && nothing() :
       table("Changes", [["Time", "tight"], ["Change", "tight"], ["Key", "named"], ["Value", "clipped"], ["Author", "aside"], ["Reason", "aside"], ["Revision", "figure"]], rows.map(cells)));
   }
 

@@ -1,4 +1,4 @@
-// The cluster view: current problems, a map of the sites, each member's staleness over the last hour, and the edges.
+// The cluster view: current problems, a map of the sites, charts of the last hour, the members, and the edges.
 
 import { handOver, pauseCopy, promote, removeMember, resumeCopy } from "../actions/operate.js";
 import { get } from "../kit/api.js";
@@ -7,6 +7,7 @@ import { moment, number, plural, size, span } from "../kit/format.js";
 import { badge, button, heading, icon, notice, table } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { mayRead, mayWrite, silentAfter, state } from "../kit/state.js";
+import { charts } from "./charts.js";
 import { edgeSection, surveyEdges } from "./edges.js";
 import { findings, isDown, spareVotes } from "./findings.js";
 
@@ -158,6 +159,7 @@ export default async function showCluster({ root, query, signal, live }) {
         state.edge && button("Refresh", refreshAll)),
       h("div.stack", verdict(known)),
       map(known, mayOperate),
+      charts(known, maySeeCopy),
       members(known, mayOperate, mayPause));
   }
 
@@ -192,6 +194,12 @@ export default async function showCluster({ root, query, signal, live }) {
     return overWAN;
   }
 
+  async function refreshTraffic() {
+    Object.assign(known, await get("agent/traffic", {}, signal).then((traffic) => ({ traffic, trafficFailure: null }), (trafficFailure) => ({ trafficFailure })));
+    return known.traffic?.Samples.length && !known.trafficFailure ? sampleSeconds * 1000 : 0;
+  }
+
+  if (maySeeCopy) poll(refreshTraffic); // The node has these figures itself, even if it is an edge or is cut off.
   if (state.edge) return poll(refreshAll);
   poll(refreshMembers);
   // These requests are larger and may wait for other nodes, so they run less often and do not delay the map.

@@ -5,10 +5,12 @@ import { checkName, fromBase64, getKey } from "../kit/api.js";
 import { compare, difference } from "../kit/diff.js";
 import { fill, h, render } from "../kit/dom.js";
 import { size } from "../kit/format.js";
+import { indentJSON } from "../kit/json.js";
 import { button, crumbs, empty, field, heading, input, linkButton, mirrored, notice, select, toast } from "../kit/parts.js";
 import { draft, go, link } from "../kit/route.js";
 import { state, writeRights } from "../kit/state.js";
-import { coloured, kinds, languageOf, problemOf, textOf, textPart } from "../kit/value.js";
+import { numberedArea } from "../kit/textarea.js";
+import { kinds, languageOf, problemOf, textOf, textPart } from "../kit/value.js";
 
 const largestValue = 32 << 20; // the highest limit that a node can be configured with
 
@@ -29,31 +31,27 @@ function withLineEnds(text, original) {
   return text.replaceAll("\n", () => kept[line++] || usual);
 }
 
-/**
- * textBox returns an editor that consists of a textarea on top of a syntax-highlighted copy of its text. If the text
- * is not edited, the editor returns the original bytes unchanged.
- */
+/** textBox returns the editor of a value. If the text is not edited, the editor returns the original bytes unchanged. */
 function textBox(key) {
-  const likeness = h("pre", { "aria-hidden": "true" });
-  const area = h("textarea", { "aria-label": "Value", spellcheck: "false", autocapitalize: "off", oninput: paint, onscroll: follow });
-  const choice = select({ "aria-label": "Format", onchange: paint }, { "": "Detect format", text: kinds.text, json: kinds.json, yaml: kinds.yaml });
-  const element = h("div.editor", likeness, area);
+  const choice = select({ "aria-label": "Format", onchange: () => paint() }, { "": "Detect format", text: kinds.text, json: kinds.json, yaml: kinds.yaml });
   const language = () => choice.value || languageOf(key(), area.value);
+  const { element, area, paint } = numberedArea("Value", language);
   let loaded;
 
-  function follow() {
-    likeness.scrollTop = area.scrollTop;
-  }
-
-  function paint() {
-    const short = area.value.length <= textPart;
-    element.classList.toggle("painted", short);
-    render(likeness, short && coloured(language(), `${area.value}\n`));
-    follow();
+  function indent() {
+    const text = indentJSON(area.value);
+    area.focus();
+    if (text === area.value) return;
+    area.select();
+    // Unlike an assignment, insertText can be undone with Ctrl+Z. It is too slow for a long text.
+    if (text.length > textPart || !document.execCommand("insertText", false, text)) area.value = text;
+    area.setSelectionRange(0, 0);
+    area.scrollTop = 0;
+    paint();
   }
 
   return {
-    element, choice, area, language,
+    element, choice, area, language, indent,
     edited: () => area.value !== loaded.text,
     load(bytes) {
       const text = textOf(bytes);
@@ -131,7 +129,7 @@ export default async function showEditor({ root, view, key: named, signal, live 
     heading(crumbs(named), null, linkButton("Cancel", back), button("Review and save", review, { kind: "primary", key: "Control+S" })),
     isNew && field("Name of the new key", nameInput),
     news, theirChange,
-    h("div.card.grows", h("div.strip", h("label.muted", "Flags ", flagsInput), box.choice, button("Upload a file…", () => file.click()), file), box.element));
+    h("div.card.grows", h("div.strip", h("label.muted", "Flags ", flagsInput), box.choice, button("Indent JSON", box.indent), button("Upload a file…", () => file.click()), file), box.element));
   (isNew ? nameInput : box.area).focus();
 
   if (isNew) return;

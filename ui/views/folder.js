@@ -1,11 +1,11 @@
 // The paginated listing of a folder, in its current state or at a past revision.
 
 import { count, search } from "../kit/api.js";
-import { $, fill, h, render } from "../kit/dom.js";
+import { fill, h, render } from "../kit/dom.js";
 import { author, moment, name, number, parentOf, plural, size } from "../kit/format.js";
-import { badge, button, crumbs, empty, excerpt, form, heading, icon, input, linkButton, mirrored, notice, table } from "../kit/parts.js";
+import { askToLogIn, badge, button, crumbs, empty, excerpt, form, heading, icon, input, linkButton, mirrored, notice, table } from "../kit/parts.js";
 import { go, link, linkTo } from "../kit/route.js";
-import { held, holdsAll, state, writeRights } from "../kit/state.js";
+import { held, holdsAll, readable, sightOf, state, writeRights } from "../kit/state.js";
 
 const page = 100; // small enough that a selection fits in one transaction
 
@@ -32,24 +32,26 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
     tools), list);
 
   live("data", async () => {
-    const [found, amount] = await Promise.all([
+    const [found, amount, sight] = await Promise.all([
       search(under, { ...filter, ...held(under), separator: "/", limit: page, after, rev }, signal),
       !rev && count(prefix, held(prefix), signal),
+      sightOf("key_prefix", prefix),
     ]);
     const [own, all, ...each] = await writeRights(["key", prefix], ["key_prefix", prefix], ...found.matches.map((e) => [e.Folder ? "key_prefix" : "key", e.Key]));
     const entries = found.matches.map((e, i) => ({ ...e, ...each[i] }));
-    shown = { amount, entries, mayAdd: own.writable, mayAll: all.writable, mirror: own.mirror, more: found.More };
+    shown = { amount, sight, entries, mayAdd: own.writable, mayAll: all.writable, mirror: own.mirror, more: found.More };
     draw();
     if (!performance.getEntriesByName("folder shown").length) performance.mark("folder shown");
   });
 
   function draw() {
-    const { amount, mayAdd, mayAll, entries } = shown;
+    const { amount, mayAdd, mayAll, entries, sight } = shown;
+    const blind = sight !== "all" && (amount ? amount.Keys === 0 : entries.length === 0 && !begins && !after); // The folder may well have keys.
     render(top,
-      heading(crumbs(prefix, rev), amount && `${plural(amount.Keys, "key")} · ${size(amount.Bytes)}${holdsAll(prefix) ? "" : " at this edge"}`,
+      heading(crumbs(prefix, rev), amount && !blind && `${plural(amount.Keys, "key")}${readable[sight]} · ${size(amount.Bytes)}${holdsAll(prefix) ? "" : " at this edge"}`,
         linkButton("Changes", link("changes", prefix)),
         button("Point in time…", async () => (await action("undo")).chooseMoment(prefix)),
-        button("Export", async () => (await action("files")).exportFolder(prefix, rev)),
+        !blind && button("Export", async () => (await action("files")).exportFolder(prefix, rev)),
         mayAdd && !rev && [
           button("Import…", async () => (await action("files")).importFolder(prefix)),
           linkButton("New key", link("new", prefix), { kind: "primary", key: "n" }),
@@ -114,9 +116,11 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
   }
 
   function nothing() {
-    if (state.guarded && !state.user) return empty("This cluster requires an ACL token", button("Log in", () => $("#account").click(), { kind: "primary" }));
-    if (!holdsAll(under)) return empty(`This edge holds no keys here${state.guarded ? " that your token can read" : ""}`, "The cluster may have others.");
-    return empty(state.guarded ? "No keys here that your token can read" : "No keys here",
+    const { sight, amount } = shown;
+    if (sight === "anonymous" && !amount?.Keys) return askToLogIn();
+    if (!holdsAll(under)) return empty(`This edge holds no keys here${readable[sight]}`, "The cluster may have others.");
+    if (begins && amount?.Keys) return empty(["No name here begins with ", name(begins)], sight !== "all" && `Only the keys${readable[sight]} are listed.`);
+    return empty(`No keys here${readable[sight]}`,
       !rev && !shown.mayAdd && (state.editing ? "To open a folder that your token can write to, type its name above with a / at the end." : "Turn on Edit to create or import keys."));
   }
 

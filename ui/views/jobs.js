@@ -1,10 +1,12 @@
 // The cluster's background work: the continuous backup, journals, and jobs between clusters.
 
+import { jobActions, showJob, startJob } from "../actions/jobs.js";
+import { loadStyles, recordTable } from "../kit/admin.js";
 import { get } from "../kit/api.js";
 import { fill, h, render } from "../kit/dom.js";
 import { moment, name, number, plural, size, span } from "../kit/format.js";
-import { badge, empty, facts, heading, notice, table } from "../kit/parts.js";
-import { mayRead, state } from "../kit/state.js";
+import { badge, button, empty, facts, heading, notice, table } from "../kit/parts.js";
+import { mayRead, mayWrite, state } from "../kit/state.js";
 import { ofBackup, ofJobs, ofJournals, sourceOf } from "./findings.js";
 
 const tones = { level: "good", done: "good", following: "good", running: "info", switching: "info", behind: "warn", waiting: "warn", silent: "bad", failing: "bad", failed: "bad" };
@@ -13,14 +15,16 @@ const stateOf = ({ State }) => badge(State === "level" ? "in sync" : State, tone
 
 const startedBy = (what, command) => empty(what, "To set one up, see ", h("code", command), ".");
 
-function coverage(intervals = []) {
+/** coverage renders the restorable intervals as a table. */
+export function coverage(intervals = []) {
   return intervals.length > 0 && table("Restorable", ["Restorable from", "Since", "Until", ["Revisions", "figure"]],
     intervals.map((i) => [h("strong", sourceOf(i)), moment(i.First.Time), moment(i.Until), `${number(i.First.Revision)} to ${number(i.Last.Revision)}`]));
 }
 
 const backup = (status) => h("div.stack", settings(status), coverage(status.Coverage));
 
-function settings({ Settings, Node, Site, Journal, Check }) {
+/** settings renders the settings and the state of the backup. */
+export function settings({ Settings, Node, Site, Journal, Check }) {
   if (!Settings) return startedBy("No backup is configured", "holdfast backup --help");
   return h("div.card", h("div.strip", name(Settings.To), Journal && stateOf(Journal)), facts({
     "Written by": Node ? `${Node} at ${Site}` : "no node",
@@ -38,12 +42,13 @@ function journals(all) {
     all.map((j) => [h("strong", j.Name), stateOf(j), j.Location, moment(j.Oldest), lacks(j), number(j.Durable.Revision), size(j.Bytes)]));
 }
 
-function jobs(all) {
+function jobs(all, writable) {
   if (all.length === 0) return startedBy("No jobs", "holdfast mirror --help");
   const end = ({ Addresses, Prefix }) => h("div", h("span.muted", `${Addresses?.join(",") ?? "this cluster"}/`), name(Prefix));
   const keys = (counts) => Object.entries(counts).filter(([what, n]) => n && !what.endsWith("Bytes")).map(([what, n]) => `${number(n)} ${what.toLowerCase()}`).join(", ");
-  return table("Jobs", ["Name", "Kind", "State", "From", "To", "Keys", ["Created", "aside"]], all.map((j) => [
-    h("strong", j.ID), j.Kind, [stateOf(j), j.Lag?.Seconds > 0 && ` ${span(j.Lag.Seconds * 1000)} behind`], end(j.From), j.To.map(end), keys(j.Counts), moment(j.Created),
+  return recordTable("Jobs", ["Name", "Kind", "State", "From", "To", "Keys", ["Actions", "figure"]], all.map((j) => [
+    h("strong", j.ID), j.Kind, [stateOf(j), j.Lag?.Seconds > 0 && ` ${span(j.Lag.Seconds * 1000)} behind`], end(j.From), j.To.map(end), keys(j.Counts),
+    h("div.actions", button("Details", () => showJob(j), { "aria-label": `Details of ${j.ID}` }), writable && jobActions(j)),
   ]));
 }
 
@@ -53,6 +58,8 @@ export default async function showJobs({ root, signal, live }) {
   fill(root, heading("Jobs"));
   if (state.edge) return root.append(empty("An edge has no information about jobs", "To see backups, journals, transfers and mirrors, open the web UI of a voter or a learner."));
   if (!await mayRead("operator")) return root.append(empty("Your token has no permission to view jobs", "It needs ", h("code", 'operator = "read"'), "."));
+  const [[writable]] = await Promise.all([mayWrite(["operator"]), loadStyles()]);
+  fill(root, heading("Jobs", "", writable && button("Start a job…", startJob, { kind: "primary", key: "n" })));
   const top = root.appendChild(h("div.stack"));
   const wrong = [];
   sections.forEach(([title, target, show, findings], i) => {
@@ -63,7 +70,7 @@ export default async function showJobs({ root, signal, live }) {
         if (state.cutOff) throw new Error("This information comes from the leader, which this node cannot reach.");
         const answer = await get(target, {}, signal);
         wrong[i] = [...findings(answer)];
-        render(place, show(answer));
+        render(place, show(answer, writable));
       } catch (error) {
         wrong[i] = [];
         render(place, empty("Unavailable", error.message));

@@ -3,9 +3,10 @@
 import { copy } from "../actions/copy.js";
 import { remove } from "../actions/delete.js";
 import { get, getKey, path } from "../kit/api.js";
+import { copyText } from "../kit/clipboard.js";
 import { download, fill, h } from "../kit/dom.js";
 import { author, lastPart, moment, number, parentOf, size } from "../kit/format.js";
-import { button, crumbs, empty, facts, heading, keyTabs, linkButton, mirrored, notice, select } from "../kit/parts.js";
+import { button, crumbs, empty, facts, heading, keyTabs, linkButton, mirrored, notice, select, toast } from "../kit/parts.js";
 import { go, link } from "../kit/route.js";
 import { writeRights } from "../kit/state.js";
 import { kinds, readValue } from "../kit/value.js";
@@ -15,13 +16,14 @@ export default function showKey({ root, key, query: { rev, as }, signal, live })
   live("data", async () => {
     const record = await getKey(key, { rev }, signal);
     const revision = record?.ModifyIndex ?? 0;
-    if (revision === drawn) return;
+    const version = `${revision} ${record?.Expires}`; // A renewal does not change the revision.
+    if (version === drawn) return;
     const [[{ writable, mirror }], changes] = await Promise.all([
       writeRights(["key", key]),
       record && get(path("history", key), { limit: 1, to: revision }, signal).catch(() => null), // A new replica may not have the history yet.
     ]);
     const value = record && readValue(record);
-    drawn = revision;
+    drawn = version;
     fill(root,
       heading(crumbs(key, rev), null,
         record && button("Download", () => download(lastPart(key), value.bytes)),
@@ -29,7 +31,7 @@ export default function showKey({ root, key, query: { rev, as }, signal, live })
       keyTabs(key, "key"),
       mirrored(mirror),
       rev && notice("info", `Showing this key as of revision ${number(rev)}.`, h("a", { href: link("key", key) }, "Show the current state")),
-      record ? [about(record, changes?.[0]), card(value)] : empty("Key not found", "If the key was deleted, its earlier values are on the History tab."));
+      record ? [about(record, changes?.[0]), card(record, value)] : empty("Key not found", "If the key was deleted, its earlier values are on the History tab."));
   });
 
   function changers({ Key, ModifyIndex, Session }, { bytes }) {
@@ -46,15 +48,21 @@ export default function showKey({ root, key, query: { rev, as }, signal, live })
     ];
   }
 
-  function card(value) {
+  function card({ Value }, value) {
     const kind = value.possible.includes(as) ? as : value.likely;
     const content = h("div", value.show(kind));
     const onchange = ({ target }) => {
       history.replaceState(null, "", link("key", key, { rev, as: (as = target.value) }));
       fill(content, value.show(as));
     };
+    const binary = value.text === null;
+    const copyValue = async () => {
+      await copyText(binary ? Value : value.text);
+      toast(binary ? "Copied the value as Base64" : "Copied the value");
+    };
     return h("div.card",
       h("div.strip", h("span.muted", size(value.bytes.length)),
+        value.bytes.length > 0 && button(binary ? "Copy as Base64" : "Copy value", copyValue),
         select({ "aria-label": "Show as", onchange }, Object.fromEntries(value.possible.map((k) => [k, kinds[k]])), kind)),
       content);
   }
@@ -68,5 +76,7 @@ const about = (record, change) => facts({
   Revision: number(record.ModifyIndex),
   "Created at revision": number(record.CreateIndex),
   Flags: record.Flags !== "0" && record.Flags,
+  "Time to live": record.TTL,
+  Expires: record.Expires && moment(record.Expires),
   Lock: record.Session && h("a", { href: link("locks", record.Key) }, "held by a session"),
 });

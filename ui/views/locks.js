@@ -4,9 +4,9 @@ import { get, path, write } from "../kit/api.js";
 import { dialog } from "../kit/dialog.js";
 import { h, render } from "../kit/dom.js";
 import { name, number, plural, span } from "../kit/format.js";
-import { badge, button, empty, heading, icon, notice, table } from "../kit/parts.js";
+import { askToLogIn, badge, button, empty, heading, icon, notice, table } from "../kit/parts.js";
 import { link } from "../kit/route.js";
-import { held, mayWrite, state } from "../kit/state.js";
+import { held, mayWrite, readable, sightOf, state } from "../kit/state.js";
 
 const page = 200; // sessions
 const waitersShown = 10;
@@ -19,7 +19,9 @@ const end = (s) => dialog({
   choices: [{ label: "Destroy session", kind: "danger", run: ({ signal }) => write(`session/destroy/${encodeURIComponent(s.ID)}`, { signal }) }],
 });
 
-export default function showLocks({ root, key: prefix, signal, live }) {
+export default async function showLocks({ root, key: prefix, signal, live }) {
+  const [ofKeys, ofSessions] = await Promise.all([sightOf("key_prefix", prefix), sightOf("session_prefix", "")]);
+  const noLocks = ofKeys === "all" && !state.edge ? "No locks are held" : `No locks on the keys${state.edge ? " of this edge" : ""}${readable[ofKeys]}`;
   let limit = page;
   const refresh = live("pulse", async () => {
     const [{ Locks, More, Partial }, all] = await Promise.all([get(path("locks", prefix), held(prefix), signal), get("session/list", {}, signal)]);
@@ -33,17 +35,19 @@ export default function showLocks({ root, key: prefix, signal, live }) {
       limit += page;
       refresh();
     };
+    const title = ["Locks", prefix && [" under ", name(prefix)]];
+    if (ofKeys === "anonymous" && Locks.length + all.length === 0) return render(root, heading(title), askToLogIn());
     render(root,
-      heading(["Locks", prefix && [" under ", name(prefix)]], `${More ? "The first " : ""}${plural(Locks.length, "lock")} · ${plural(all.length, "session")}${state.edge ? " at this edge" : ""}`),
+      heading(title, `${More ? "The first " : ""}${plural(Locks.length, "lock")}${readable[ofKeys]} · ${plural(all.length, "session")}${readable[ofSessions]}${state.edge ? " at this edge" : ""}`),
       h("div", Partial && notice("info", "The list of waiters may be incomplete.", state.edge ? "An edge knows only its own waiting clients, and the sessions of its own site." : "Some nodes have not reported their waiting clients.")),
-      Locks.length === 0 ? empty(state.edge ? "No locks on the keys of this edge" : "No locks are held") : table("Locks", [["Key", "named"], "Held by", "Waiters (unordered)"],
+      Locks.length === 0 ? empty(noLocks) : table("Locks", [["Key", "named"], "Held by", "Waiters (unordered)"],
         Locks.sort((a, b) => a.Key.localeCompare(b.Key)).map((lock) => [
           h("a.item", { href: link("key", lock.Key) }, icon("lock"), name(lock.Key)),
           badge(called(lock.Session), "good"),
           lock.Waiters.length ? waiters(lock.Waiters) : h("span.muted", "no waiters"),
         ])),
       h("h2", "Sessions"),
-      sessions.length === 0 ? empty("No sessions") : table("Sessions", ["Name", ["ID", "aside"], "Node", "TTL", "Lock delay", "On expiry", mayEnd.includes(true) && ["Action", "figure"]],
+      sessions.length === 0 ? empty(`No sessions${readable[ofSessions]}`) : table("Sessions", ["Name", ["ID", "aside"], "Node", "TTL", "Lock delay", "On expiry", mayEnd.includes(true) && ["Action", "figure"]],
         sessions.map((s, i) => [
           s.Name || "–", h("code", s.ID), s.Node, s.TTL || "none", span(s.LockDelay / 1e6), s.Behavior === "delete" ? "deletes its keys" : "releases its locks",
           mayEnd[i] && button("Destroy…", () => end(s), { kind: "danger", "aria-label": `Destroy ${called(s.ID)}` }),

@@ -3,9 +3,9 @@
 import { search } from "../kit/api.js";
 import { fill, h, render } from "../kit/dom.js";
 import { name, number, plural, size } from "../kit/format.js";
-import { button, crumbs, excerpt, form, heading, icon, input, linkButton, select, table } from "../kit/parts.js";
+import { askToLogIn, button, crumbs, excerpt, form, heading, icon, input, linkButton, select, table } from "../kit/parts.js";
 import { go, link, linkTo } from "../kit/route.js";
-import { held, holdsAll } from "../kit/state.js";
+import { held, holdsAll, readable, sightOf } from "../kit/state.js";
 
 const limit = 200;
 
@@ -23,12 +23,13 @@ export default async function showSearch({ root, key: prefix, query: { q, in: wh
     status, list);
   if (!q) return;
 
+  const sight = await sightOf("key_prefix", prefix);
   let counts = "0 matches";
   let drawn = 0;
   const tell = (text, action) => render(status, action, h("span.muted", text));
 
   function progress({ matches, Scanned }) {
-    counts = `${plural(matches.length, "match", "matches")} in ${plural(Scanned, "key")}`;
+    counts = `${plural(matches.length, "match", "matches")} in ${plural(Scanned, "key")}${readable[sight]}`;
     tell(`${counts} so far…`, button("Stop", () => stop.abort()));
     if (matches.length === drawn) return;
     drawn = matches.length;
@@ -39,6 +40,10 @@ export default async function showSearch({ root, key: prefix, query: { q, in: wh
   try {
     progress({ matches: [], Scanned: 0 });
     const found = await search(prefix, { ...query, ...held(prefix), limit }, AbortSignal.any([signal, stop.signal]), progress);
+    if (sight === "anonymous" && !found.Scanned) {
+      fill(status);
+      return fill(list, askToLogIn());
+    }
     progress(found);
     if (found.More) tell(`${counts}, and there are more.`, linkButton("Next matches", link("search", prefix, { ...query, after: found.matches.at(-1).Key })));
     else tell(`${counts}.`);

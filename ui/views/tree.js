@@ -14,6 +14,7 @@ const open = new Map([["", page]]);
 
 export default function showTree({ root, key, query: { rev }, signal, live }) {
   const way = [];
+  let revealed = false;
   for (let step = key; step; step = parentOf(step)) {
     way.push(step);
     if (step.endsWith("/") && !step.startsWith("/") && !open.has(step)) open.set(step, page);
@@ -46,9 +47,19 @@ export default function showTree({ root, key, query: { rev }, signal, live }) {
       more && h("li", button("More…", () => show(prefix, limit + page), { kind: "plain.item" })));
   }
 
+  /** reveal scrolls to the open key if it is out of view. It does so once, so that a refresh does not undo the user's scrolling. */
+  function reveal() {
+    const item = root.querySelector("[aria-current]")?.getBoundingClientRect();
+    if (revealed || !item?.height) return;
+    revealed = true;
+    const pane = root.getBoundingClientRect();
+    if (item.top < pane.top || item.bottom > pane.bottom) root.scrollTop += item.top - pane.top - (pane.height - item.height) / 2;
+  }
+
   const refresh = live("data", async () => {
     try {
       render(root, await list(""));
+      reveal();
     } catch (error) {
       if (!signal.aborted) way.forEach((step) => open.delete(step)); // An invalid name in one URL must not break later views.
       throw error;

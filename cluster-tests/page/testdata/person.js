@@ -1,7 +1,7 @@
 // The eyes and hands of a test. Each function gives what is in the way, or nothing. Controls are found by the names
 // that a screen reader speaks.
 (() => {
-  const scope = () => document.querySelector("dialog[open]") ?? document.body;
+  const scope = () => [...document.querySelectorAll("dialog[open]")].at(-1) ?? document.body;
   const text = () => document.body.innerText.replace(/\s+/g, " ");
   const nameOf = (e) => (e.ariaLabel ?? (e.labels?.[0]?.querySelector("span") ?? e.labels?.[0] ?? e).textContent).trim();
   const controls = () => [...scope().querySelectorAll("a, button, input, select, textarea")].filter((e) => e.checkVisibility());
@@ -28,6 +28,7 @@
       e.focus();
       e.click();
     }),
+    focuses: using((e) => e.focus()),
     selects: using((e) => {
       e.focus();
       e.select();
@@ -46,6 +47,7 @@
         ...written.filter((e) => contrast(e) < 4.5).map((e) => `a contrast of ${contrast(e).toFixed(2)}: ${e.outerHTML}`),
         ...controls().filter((e) => !nameOf(e)).map((e) => `no name: ${e.outerHTML}`),
         ...[...document.querySelectorAll("html, main, dialog")].filter((e) => e.scrollWidth > e.clientWidth).map((e) => `${e.tagName} scrolls sideways`),
+        ...[...scope().querySelectorAll(".scrolls:has(> table)")].filter((e) => e.scrollWidth > e.clientWidth).map((e) => `the table ${e.firstChild.ariaLabel} is cut off`),
         ...text().match(/undefined|NaN|\[object/g) ?? [],
       ].join("\n");
     },

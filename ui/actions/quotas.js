@@ -1,0 +1,38 @@
+// Creating, editing and deleting quotas.
+
+import { consistent } from "../kit/admin.js";
+import { get, path } from "../kit/api.js";
+import { h } from "../kit/dom.js";
+import { limitField, sideBySide, sizeField, textField } from "../kit/fields.js";
+import { name, plural, size } from "../kit/format.js";
+import { toast } from "../kit/parts.js";
+import { deleteRecord, editRecord, send } from "./records.js";
+
+const noun = "quota";
+
+const load = async ({ Prefix }, signal) => (await get("quotas", consistent, signal)).find((quota) => quota.Prefix === Prefix);
+
+/** editQuota edits a quota, or creates one if none is given. */
+export function editQuota(existing) {
+  const [quota, isNew] = [existing ?? { Prefix: "", MaxKeys: 0, MaxBytes: 0 }, !existing];
+  const prefix = textField(quota, "Prefix", "Prefix", { placeholder: "all keys", autofocus: isNew, disabled: !isNew, hint: "The quota covers all keys that begin with it, such as team-a/." });
+  const keys = limitField(quota, "MaxKeys", "Maximum number of keys");
+  const bytes = sizeField(quota, "MaxBytes", "Maximum size", { hint: "For example, 100 MiB." });
+  return editRecord({
+    noun, title: isNew ? "New quota" : "Edit the quota", record: quota, isNew, load,
+    fields: [prefix, keys, bytes],
+    content: [
+      prefix.node, sideBySide(keys, bytes),
+      h("p.muted", !isNew && `The prefix now has ${plural(quota.Keys, "key")} and ${size(quota.Bytes)}. `, "A limit below the usage deletes nothing, but writes that add to the usage are rejected."),
+    ],
+    async save({ Prefix, MaxKeys, MaxBytes }, signal) {
+      await send("PUT", path("quotas", Prefix), { json: { MaxKeys, MaxBytes }, signal });
+      toast("Saved the quota");
+    },
+  });
+}
+
+export const deleteQuota = (quota) => deleteRecord({
+  noun, title: "Delete this quota?", record: quota, target: path("quotas", quota.Prefix), load,
+  content: h("p", quota.Prefix ? ["The keys under ", h("code", name(quota.Prefix))] : "All keys", " are kept, and this quota no longer limits them."),
+});

@@ -1,0 +1,92 @@
+// Creating, editing and deleting the records that administrators manage, without losing anyone's changes.
+
+import { request, uncertain } from "../kit/api.js";
+import { dialog } from "../kit/dialog.js";
+import { fill, h } from "../kit/dom.js";
+import { readAll } from "../kit/fields.js";
+import { table, toast } from "../kit/parts.js";
+import { emit } from "../kit/state.js";
+
+/** The properties that change without anyone editing them. */
+const volatile = ["Hash", "ModifyIndex", "LastUsed", "LastAddress", "SecretID", "Updated", "Override", "Keys", "Bytes"];
+
+const same = (a, b) => JSON.stringify(a) === JSON.stringify(b);
+
+const differences = (a, b) => Object.keys({ ...a, ...b }).filter((property) => !volatile.includes(property) && !same(a[property], b[property]));
+
+const unwritten = (error) => Object.assign(error, { outcome: "Nothing was written." });
+
+const conflict = (message, hint) => unwritten(Object.assign(new Error(message), { hint }));
+
+/**
+ * send makes an administrative change and returns the response. It never retries, because these requests have no
+ * idempotency key. json is a request body to encode.
+ */
+export async function send(method, target, { json, ...options } = {}) {
+  try {
+    const reply = await request(target, { method, body: JSON.stringify(json), ...options });
+    emit("administered");
+    return reply;
+  } catch (error) {
+    const unknown = error.code ? uncertain.includes(error.code) : !error.status || error.status >= 500;
+    throw unknown ? Object.assign(error, { outcome: "The change may have been applied. Check before you try again." }) : unwritten(error);
+  }
+}
+
+/** latestOf calls load, and returns null if the record does not exist. */
+const latestOf = (load, ...args) => load(...args).catch((error) => (/^Requested \w+ does not exist/.test(error.message) ? null : Promise.reject(unwritten(error))));
+
+function describe(value) {
+  if (Array.isArray(value)) return value.map((entry) => entry.Name ?? describe(entry)).join(", ");
+  return typeof value === "object" ? JSON.stringify(value) : String(value ?? "none");
+}
+
+/**
+ * editRecord shows a form for a record, and resolves to the result of save once the record is saved.
+ *
+ * Only the fields that the user has changed are applied to the record, so all other properties stay as they are, even
+ * those that the form does not know. load(record, signal) reads the latest version first. If another administrator has
+ * changed it, the form shows that change and writes nothing until the user saves again. For a new record, load only
+ * checks that its name is unused, and may be omitted. save(record, signal) writes the record.
+ */
+export function editRecord({ noun, record, isNew, fields, content, load, save, ...options }) {
+  const initial = fields.map((f) => f.read());
+  const theirs = h("div");
+  let base = record;
+
+  async function run({ signal }) {
+    const changes = readAll(fields.filter((f, i) => !same(f.read(), initial[i])));
+    const latest = load && await latestOf(load, { ...base, ...changes }, signal);
+    if (isNew && latest) throw conflict(`This ${noun} already exists`, "Cancel, and edit the existing one.");
+    if (!isNew && !latest) throw conflict(`This ${noun} no longer exists`);
+    const changed = isNew ? [] : differences(base, latest);
+    base = latest ?? base;
+    if (changed.length === 0) return save({ ...base, ...changes }, signal);
+    fill(theirs, table("Their changes", ["Changed meanwhile", "New value", "If you save again"], changed.map((property) =>
+      [h("strong", property), h("code.whole", describe(latest[property])), property in changes ? "yours replaces it" : "it is kept"])));
+    requestAnimationFrame(() => theirs.scrollIntoView({ block: "nearest" }));
+    throw conflict(`Someone else changed this ${noun} while you were editing`, "Review their changes above, then save again or cancel.");
+  }
+
+  return dialog({
+    writes: true, ...options,
+    content: [content ?? fields.map((f) => f.node), theirs],
+    choices: [{ label: isNew ? "Create" : "Save", run }],
+  });
+}
+
+/** deleteRecord asks for confirmation and deletes a record, unless it has changed since the user saw it. */
+export function deleteRecord({ noun, record, target, load, label = "Delete", done = `Deleted the ${noun}`, ...options }) {
+  async function run({ signal }) {
+    const latest = await latestOf(load, record, signal);
+    if (!latest) throw conflict(`This ${noun} no longer exists`);
+    // A list may leave out some properties, so the index decides if there is one.
+    if (record.ModifyIndex ? record.ModifyIndex !== latest.ModifyIndex : differences(record, latest).length > 0) {
+      emit("administered");
+      throw conflict(`Someone else has just changed this ${noun}`, "Cancel, and review it first.");
+    }
+    await send("DELETE", target, { query: { cas: record.ModifyIndex }, signal });
+    toast(done);
+  }
+  return dialog({ writes: true, ...options, choices: [{ label, kind: "danger", run }] });
+}

@@ -1,0 +1,39 @@
+// The list of quotas with their usage.
+
+import { deleteQuota, editQuota } from "../actions/quotas.js";
+import { by, notAtEdge, rowButton, showRecords } from "../kit/admin.js";
+import { fill, h, svg } from "../kit/dom.js";
+import { name, number, parentOf, size } from "../kit/format.js";
+import { badge, icon } from "../kit/parts.js";
+import { link } from "../kit/route.js";
+import { mayRead, state } from "../kit/state.js";
+
+const warnAt = 80; // percent, as in the alert
+
+function usage(used, limit, format) {
+  if (!limit) return [format(used), h("span.muted", " (no limit)")];
+  const percent = Math.floor(used * 100 / limit);
+  const tone = percent >= 100 ? "bad" : percent >= warnAt ? "warn" : "info";
+  return h("div.usage",
+    h("div", h("span", format(used), h("span.muted", ` of ${format(limit)}`)), " ", badge(`${number(percent)} %`, tone)),
+    svg(`svg.${tone}`, { "aria-hidden": "true" }, svg("rect", { width: `${Math.min(100, used * 100 / limit)}%`, height: "100%" })));
+}
+
+function keysOf(prefix) {
+  const folder = parentOf(`${prefix}*`);
+  return h("a.item", { href: link("keys", folder, { begins: prefix.slice(folder.length) }) }, icon("folder"), prefix ? name(prefix) : "All keys");
+}
+
+export default async function showQuotas(view) {
+  if (state.edge) return fill(view.root, notAtEdge("quotas"));
+  const seesAll = await mayRead("operator");
+  showRecords(view, {
+    nouns: ["quota", "quotas"], target: "quotas", resource: "operator", create: editQuota, order: by("Prefix"),
+    about: ["A write that would exceed a quota is rejected. Deletes always work.", !seesAll && " Only the quotas of keys that you may read are listed."],
+    none: seesAll ? "A quota limits the number and the size of the keys under a prefix." : "No quota applies to the keys that you may read.",
+    words: (q) => [q.Prefix],
+    columns: ["Prefix", "Keys", "Size"],
+    row: (q) => [keysOf(q.Prefix), usage(q.Keys, q.MaxKeys, number), usage(q.Bytes, q.MaxBytes, size)],
+    actions: (q, writable) => (writable ? [rowButton("Edit", q.Prefix || "all keys", () => editQuota(q)), rowButton("Delete", q.Prefix || "all keys", () => deleteQuota(q), "danger")] : []),
+  });
+}
