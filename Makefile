@@ -38,7 +38,7 @@ WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 SEEDS ?= 1000
 SEED  ?= 0
 
-.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-scale bench-switchover bench-feed bench-watch bench-backup bench-security bench-idle bench-edges bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
+.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-scale bench-switchover bench-feed bench-watch bench-backup bench-quotas bench-security bench-idle bench-edges bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -81,7 +81,7 @@ page-test-all: ## also test every view, failures, operator actions and a million
 	$(PAGE_TEST) -v -all -patience 10m
 
 pictures: ## take the screenshots in docs/images/ui
-	$(PAGE_TEST) -run '^(TestEveryView|TestWebUI_Edges)$$' -all -pictures $(CURDIR)/docs/images/ui
+	$(PAGE_TEST) -run '^(TestEveryView|TestAdmin_EveryView|TestWebUI_Edges)$$' -all -pictures $(CURDIR)/docs/images/ui
 
 HOURS ?= 0
 jepsen: image-context ## run every workload under every fault on real processes (about an hour); HOURS=n continues with new seeds
@@ -135,8 +135,15 @@ bench-backup: ## measure the cost of journals and the speed of restores
 bench-send: ## measure copying and comparing between clusters
 	go test -run '^TestMeasureSend$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(SEND_FLAGS)
 
+.PHONY: bench-expiry
+bench-expiry: ## measure how 1,000,000 keys that expire together delay other writes
+	go test -run '^TestMeasureExpiry$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(EXPIRY_FLAGS)
+
 migrate-test: bin/peers/etcd ## import from and export to a real etcd, and Consul if it is in the PATH
 	go test -run '^TestMigrate' -count 1 -timeout 1h -v ./cluster-tests -migrate
+
+bench-quotas: ## measure the cost of quotas, and the effect of a team that is over its limits
+	go test -run '^TestMeasureQuotas$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 
 bench-security: ## measure the cost of TLS and ACLs
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests -measure

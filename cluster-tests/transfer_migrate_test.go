@@ -111,7 +111,17 @@ func TestMigrateEtcd(t *testing.T) {
 	}
 	ask("lease/grant", object{"ID": 7, "TTL": 3600})
 	ask("kv/put", object{"key": []byte("/e/\xff"), "value": []byte("1"), "lease": 7})
-	c.expectStatus(0, "import --id e --from "+store+"//e", "/e/%FF  copied without its session or lease", "leases are not copied: 1 (0000000000000007)")
+	c.expectStatus(0, "import --id e --from "+store+"//e", "/e/%FF  copied without its session, lease or TTL", "leases are not copied: 1 (0000000000000007)")
+
+	t.Log("a key with a lease has no TTL, and is deleted when the lease ends")
+	ask("lease/grant", object{"ID": 8, "TTL": 3600})
+	ask("kv/put", object{"key": []byte("/e/leased"), "value": []byte("1"), "lease": 8})
+	has("e/leased", "1")
+	if rec, _, err := clientOf(t, c.nodes...).Get(t.Context(), "e/leased"); err != nil || rec.TTL != 0 {
+		t.Errorf("the key has the TTL %v, %v", rec.TTL, err)
+	}
+	ask("lease/revoke", object{"ID": 8})
+	has("e/leased", "")
 
 	t.Log("each change arrives, in order")
 	for i := range 50 {

@@ -1,6 +1,7 @@
 package clustertests
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -68,6 +69,7 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := startCluster(t, append(slices.Clone(voters), threeSites[3]), withBinary(old))
+	c.bin = now // for the CLI; each restart names the node's binary
 	for i := range 200 {
 		if w := put(c.nodes[i%4], fmt.Sprintf("before/%d", i), strings.Repeat(fmt.Sprint(i), 50), ""); !w.ok {
 			t.Fatalf("%+v", w)
@@ -87,6 +89,11 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 			restart(n, old)
 		}
 		restart(n, now)
+		if n != leader {
+			c.expect(n, false, "protocol version 7", "kv", "put", "--ttl", "1h", "expiring", "1")
+			c.expect(n, false, "protocol version 7", "kv", "incr", "expiring")
+			c.expect(leader, false, "does not support counters or TTLs", "kv", "incr", "expiring")
+		}
 		if i == 1 || n == leader { // a downgrade works, even after all nodes are upgraded
 			restart(n, old)
 			restart(n, now)
@@ -104,6 +111,20 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 			}
 		}
 	}
+
+	t.Log("after the first TTL, a downgrade is refused and does no harm")
+	c.expect(leader, false, "", "kv", "get", "expiring")
+	c.expectSoon(leader, true, "", "kv", "put", "--ttl", "1h", "expiring", "1")
+	c.waitInSync(30 * time.Second)
+	learner := c.nodes[3]
+	c.stop(learner)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	if out, err := exec.CommandContext(ctx, old, learner.args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "requires version 7") {
+		t.Errorf("the old release: %v\n%s", err, out)
+	}
+	c.start(learner)
+	c.waitReady(learner)
 }
 
 func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
@@ -165,7 +186,7 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 // also holds answers.json, with the bodies and indexes that the voter returned for some requests.
 func TestUpgrade_OpensTheDataOfEachRelease(t *testing.T) {
 	t.Parallel()
-	for _, format := range []string{"format-3", "format-4"} {
+	for _, format := range []string{"format-3", "format-4", "format-5"} {
 		t.Run(format, func(t *testing.T) { checkStoredData(t, "testdata/"+format+".tar.gz") })
 	}
 }
@@ -203,11 +224,25 @@ func checkStoredData(t *testing.T, stored string) {
 		}
 		if err != nil || status != http.StatusOK {
 			t.Errorf("%s: status %d, %v", path, status, err)
-		} else if !reflect.DeepEqual(now, was.Body) || header.Get("X-Consul-Index") != was.Index {
+		} else if resetExpires(now, was.Body); !reflect.DeepEqual(now, was.Body) || header.Get("X-Consul-Index") != was.Index {
 			t.Errorf("%s: at index %s, want %s: %.2000s", path, header.Get("X-Consul-Index"), was.Index, body)
 		}
 	}
 	if w := put(n, "after", "1", ""); !w.ok {
 		t.Errorf("a write: %+v", w)
+	}
+}
+
+// resetExpires gives each record in the list now the Expires of its counterpart in was, if its own is
+// later. A TTL does not run while the cluster is stopped.
+func resetExpires(now, was any) {
+	current, _ := now.([]any)
+	stored, _ := was.([]any)
+	for i := range min(len(current), len(stored)) {
+		a, _ := current[i].(map[string]any)
+		b, _ := stored[i].(map[string]any)
+		if later, ok := a["Expires"].(string); ok && later > fmt.Sprint(b["Expires"]) {
+			a["Expires"] = b["Expires"]
+		}
 	}
 }

@@ -3,11 +3,11 @@ package main
 // plants lists the bugs. docs/TESTING.md says which checker must find each one.
 var plants = []plant{
 	{"clock-in-apply", "fsm/kv.go", `	case command.PutAlways:
-		return command.Result{OK: true}, b.Set(c.Key, c.Value, c.Flags)`, `	case command.PutAlways:
+		return set(b, c)`, `	case command.PutAlways:
 		if planted.Bug("clock-in-apply") {
 			c.Flags = uint64(time.Now().UnixNano())
 		}
-		return command.Result{OK: true}, b.Set(c.Key, c.Value, c.Flags)`},
+		return set(b, c)`},
 	{"proof-renewed-by-a-relay", "readreplica/edge/server_fetch.go", `			held := now.Steady - arrived`, `			held := now.Steady - arrived
 			if planted.Bug("proof-renewed-by-a-relay") && len(ss.source.route().Path) > 1 {
 				proof = now

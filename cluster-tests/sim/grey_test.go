@@ -54,3 +54,15 @@ func progressScenario(seed uint64, f fault.Fault) *scenario {
 	s.steps = []fault.Step{{Fault: f, For: f.MaxDuration, Seed: seed}}
 	return s
 }
+
+// With this seed, the link to a former leader is just fast enough for one response from the new
+// leader, but too slow to catch up. The node must not become ready.
+func TestReadiness_DoesNotReturnAfterOneResponseOverASlowLink(t *testing.T) {
+	faults, err := fault.Named("grey-leader-in-trickle")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out := simulate(t, progressScenario(1798327691, faults[0])); len(out.failures) > 0 {
+		t.Errorf("%s\nhistory and logs: %s", out, out.dir)
+	}
+}

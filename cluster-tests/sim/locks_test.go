@@ -129,6 +129,7 @@ func (w *contender) holdsWithin(d time.Duration) {
 
 func (w *contender) unlock() {
 	w.cluster.t.Helper()
+	w.holdsWithin(time.Second) // this also orders the read of w.lock after its write
 	w.cluster.must(w.lock.Unlock(w.cluster.ctx))
 }
 

@@ -318,7 +318,15 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 		return err
 	}
 	w.alive("clients stopped")
-	if err := c.awaitInSync(recoverTime); err != nil {
+	if s.rewinds {
+		limited, cancel := context.WithTimeout(ctx, recoverTime)
+		defer cancel()
+		err = workload.AwaitLeaderContact(limited, workload.Members(c.nodes()))
+	}
+	if err == nil {
+		err = c.awaitInSync(recoverTime)
+	}
+	if err != nil {
 		return errors.Join(err, os.WriteFile(filepath.Join(o.dir, "stacks"), stacks(), 0o600))
 	}
 	if !checked {

@@ -135,10 +135,14 @@ func CheckEdges(ctx context.Context, nodes []*Node, rewound bool, dataDir func(n
 			for i := 0; err == nil && i < len(subset); i++ {
 				err = samePrefix(ctx, nodes[0], n, subset[i], rewound)
 			}
+			var kept []Entry // none if a restore has removed them
+			if err == nil {
+				kept, _, err = nodes[0].list(ctx, keptFolder, consistent)
+			}
 			if err != nil {
 				return err
 			}
-			return checkFiles(n, dataDir(n.Name), subset)
+			return checkFiles(n, dataDir(n.Name), subset, len(kept) > 0)
 		}); err != nil {
 			return err
 		}
@@ -182,7 +186,8 @@ func samePrefix(ctx context.Context, member, edge *Node, prefix string, rewound 
 }
 
 // checkFiles verifies that an edge's files have the values of exactly the folders in its subset.
-func checkFiles(edge *Node, dir string, subset command.Subset) error {
+// hasKept says whether the cluster has any key in the folder that every edge holds.
+func checkFiles(edge *Node, dir string, subset command.Subset, hasKept bool) error {
 	found := map[string]string{} // file by folder
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -201,7 +206,7 @@ func checkFiles(edge *Node, dir string, subset command.Subset) error {
 			return &Divergence{fmt.Sprintf("%s has values of %s in its file %s, although they are outside its subset", edge, folder, file)}
 		}
 	}
-	if _, ok := found[keptFolder]; err == nil && !ok {
+	if _, ok := found[keptFolder]; err == nil && hasKept && !ok {
 		return fmt.Errorf("the files of %s lack the values of %s, so searching them proves nothing", edge, keptFolder)
 	}
 	return err

@@ -47,6 +47,7 @@ type Follow struct {
 	Prefix, After string
 	Init          bool
 	From          uint64
+	AtEdge        bool // set for a stream that is read from an edge
 }
 
 // Event is one event of a stream. ID is the position from which a client would resume after it.
@@ -183,6 +184,7 @@ func lastFed(dir int) string { return fmt.Sprintf("feeds/%d/last", dir) }
 
 // read reads a random number of events from a stream, or fewer if the stream ends or ctx is done.
 func (f *follower) read(ctx context.Context, e *Env, n *Node) (ok bool) {
+	f.in.AtEdge = n.Edge
 	p := e.History.Call(history.Op{Workload: "feeds", Client: f.id, Node: n.Name, Name: "stream", In: f.in})
 	path := n.URL + "/v1/changes/" + f.in.Prefix + "?stream"
 	if f.in.Init {
@@ -423,7 +425,11 @@ func (j *feedChecker) event(f *followed, in Follow, e Event) (kind, text string)
 		if f.k < 0 {
 			needed++
 		}
-		if f.placed && (e.Oldest <= needed || e.Oldest > j.past.From) {
+		// If the cluster's history begins right after an edge's revision, the edge cannot verify its own
+		// revisions. It then ends all streams, with an event that has its new revision. The checker does
+		// not know the edge's old revision, so it accepts such an event whenever history was compacted.
+		unverified := in.AtEdge && e.Index > 0 && e.Oldest > 1
+		if f.placed && (e.Oldest <= needed && !unverified || e.Oldest > j.past.From) {
 			return "compacted without cause", fmt.Sprintf("index %d was needed, and history goes back to %d", needed, j.past.From)
 		}
 		*f = followed{}

@@ -80,6 +80,20 @@ func TestFeedsCheck_FindsEachAnomaly(t *testing.T) {
 			wantAnomalies(t, NewFeeds(), m, c.kinds...)
 		})
 	}
+	t.Run("only an edge may end a stream whose changes are still in history", func(t *testing.T) {
+		for _, c := range []struct {
+			atEdge   bool
+			revision uint64
+			accepted bool
+		}{{true, 9, true}, {true, 0, false}, {false, 9, false}} {
+			j := feedChecker{past: &keyHistory{}}
+			j.past.From = 3
+			ended := Event{Name: "compacted", Oldest: 3, Change: Change{Index: c.revision}}
+			if kind, _ := j.event(&followed{placed: true, index: 5}, Follow{AtEdge: c.atEdge}, ended); (kind == "") != c.accepted {
+				t.Errorf("%+v: got the anomaly %q", c, kind)
+			}
+		}
+	})
 	t.Run("a change names the wrong one before", func(t *testing.T) {
 		var m testHistory
 		m.op(0, 1, "edit", []Edit{{Target: x, Value: "0.0"}}, uint64(2))

@@ -97,6 +97,23 @@ func AwaitInSync(ctx context.Context, nodes []*Node) (Status, error) {
 	}
 }
 
+// AwaitLeaderContact waits until each node has served a consistent read. If all voters were rolled
+// back, a learner rightly holds the abandoned history until then, so its lineage cannot be compared yet.
+func AwaitLeaderContact(ctx context.Context, nodes []*Node) error {
+	for _, n := range nodes {
+		for {
+			a, err := n.DoContext(ctx, http.MethodGet, "/v1/kv/?count&consistent", nil)
+			if err == nil && (a.Status == http.StatusOK || a.Status == http.StatusNotFound) {
+				break
+			}
+			if !retry.Sleep(ctx, 20*time.Millisecond) {
+				return fmt.Errorf("%s serves no consistent read: status %d, %.200s, error %v", n, a.Status, a.Body, err)
+			}
+		}
+	}
+	return nil
+}
+
 // CheckInSync waits until all nodes are in sync, and then compares their contents with SameContents.
 func CheckInSync(ctx context.Context, nodes []*Node) error {
 	s, err := AwaitInSync(ctx, nodes)

@@ -13,6 +13,8 @@ type txnOp struct {
 	Value     []byte `json:",omitempty"`
 	Session   string `json:",omitempty"`
 	Index     uint64 `json:",omitempty"`
+
+	Delta, Min, Max *int64 `json:",omitempty"`
 }
 
 // txnBody returns the request body for PUT /v1/txn.

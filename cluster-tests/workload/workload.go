@@ -218,6 +218,22 @@ func (e *Env) loop(ctx context.Context, r *rand.Rand, nodes []*Node, request fun
 	}
 }
 
+// slowPace is the pause that loopSlowly adds to the think time.
+const slowPace = 100 * time.Millisecond
+
+// loopSlowly is like loop over all nodes, for a client that needs only a few requests a second.
+func (e *Env) loopSlowly(ctx context.Context, r *rand.Rand, request func(n *Node, seq int)) {
+	for seq := 0; retry.Sleep(ctx, slowPace); seq++ {
+		n, release, ok := e.Pick(ctx, r, e.Nodes)
+		if !ok {
+			return
+		}
+		request(n, seq)
+		release()
+		e.Pause(ctx, r)
+	}
+}
+
 // each runs n clients concurrently, numbered from 0, and waits for all of them.
 func (e *Env) each(n int, client func(id int)) {
 	var running sync.WaitGroup
@@ -231,7 +247,7 @@ func (e *Env) each(n int, client func(id int)) {
 func All() []Workload {
 	return []Workload{
 		NewSet(), NewRegister(), NewJournal(), NewCounter(), NewCausal(), NewAppend(), NewBank(), NewLongFork(),
-		NewLocks(), NewSemaphores(), NewWatches(), NewFeeds(), NewBackups(), NewRestores(),
+		NewLocks(), NewSemaphores(), NewWatches(), NewFeeds(), NewExpiry(), NewIncrements(), NewBackups(), NewRestores(),
 	}
 }
 

@@ -1,0 +1,99 @@
+package clustertests
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/devtools/bench"
+)
+
+// TestMeasureQuotas measures what quotas cost, and how much a team that is over its limits delays
+// another one. Run it with make bench-quotas.
+//
+// The effects are smaller than the drift in the machine's performance, so one cluster takes short
+// turns with and without the cause, in random order.
+func TestMeasureQuotas(t *testing.T) {
+	requireMeasureFlag(t, "make bench-quotas")
+	c := startCluster(t, voters, func(c *cluster) { c.extra = []string{"--acl", "--acl-default", "allow"} })
+	admin, _, err := clientOf(t, c.waitLeader()).BootstrapACL(t.Context(), "")
+	c.must(err)
+	api, err := client.New(client.Config{Addresses: []string{c.waitLeader().http}, Token: admin.SecretID})
+	c.must(err)
+	defer api.Close()
+	turn := &peersTurn{t: t, system: &ownSystem{cluster: c}}
+	load := func(connections int, length time.Duration) bench.Config {
+		turn.seed++
+		cfg := turn.config(bench.Put, turn.system.leader(), connections)
+		cfg.WarmUp, cfg.Duration = length/4, length
+		return cfg
+	}
+
+	fmt.Print("\n| Measurement | Median ratio | Quartiles |\n|---|--:|--:|\n")
+	enabled := false
+	printRatios("Write throughput with 100 quotas", 41, func(with bool) float64 {
+		if with != enabled {
+			setQuotas(c, api, with)
+			enabled = with
+		}
+		cfg := load(64, 400*time.Millisecond)
+		cfg.ValueSize += int(turn.seed % 16) // values of the same size would not change the usage
+		return turn.bench(cfg).Operations[0].PerSecond
+	})
+
+	_, err = api.SetQuota(t.Context(), "greedy/", command.QuotaLimits{MaxKeys: 1})
+	c.must(err)
+	rate := 100.0
+	limited, _, err := api.PutToken(t.Context(), client.Token{RateLimit: &rate})
+	c.must(err)
+	for _, greedy := range []struct{ over, token, prefix string }{{"its rate limit", limited.SecretID, "fast/"}, {"its quota", "", "greedy/"}} {
+		printRatios("p99 of writes beside a team over "+greedy.over, 11, func(with bool) float64 {
+			var running sync.WaitGroup
+			defer running.Wait()
+			if with {
+				cfg := load(128, time.Second)
+				cfg.Token, cfg.Prefix = greedy.token, greedy.prefix
+				running.Go(func() {
+					if res, err := bench.Run(t.Context(), cfg); err != nil || len(res.Operations[0].Errors) == 0 {
+						t.Errorf("the greedy team was not rejected: %+v, %v", res, err)
+					}
+				})
+			}
+			return turn.bench(load(4, time.Second)).Operations[0].Milliseconds.P99
+		})
+	}
+}
+
+// setQuotas creates or removes 100 quotas, two of which contain the keys of the benchmark.
+func setQuotas(c *cluster, api *client.Client, create bool) {
+	prefixes := []string{"", "bench/"}
+	for len(prefixes) < 100 {
+		prefixes = append(prefixes, fmt.Sprintf("team-%d/", len(prefixes)))
+	}
+	for _, prefix := range prefixes {
+		var err error
+		if create {
+			_, err = api.SetQuota(c.t.Context(), prefix, command.QuotaLimits{MaxKeys: 1 << 30, MaxBytes: 1 << 40})
+		} else {
+			_, err = api.DeleteQuota(c.t.Context(), prefix)
+		}
+		c.must(err)
+	}
+}
+
+// printRatios prints a table row with the ratio of measure(true) to measure(false) over several rounds.
+func printRatios(name string, rounds int, measure func(with bool) float64) {
+	var ratios []float64
+	for range rounds {
+		first := rand.N(2) == 0
+		of := map[bool]float64{first: measure(first), !first: measure(!first)}
+		ratios = append(ratios, of[true]/of[false])
+	}
+	slices.Sort(ratios)
+	fmt.Printf("| %s | %.2f | %.2f to %.2f |\n", name, median(ratios), ratios[rounds/4], ratios[rounds*3/4])
+}
