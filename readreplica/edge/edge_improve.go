@@ -17,6 +17,12 @@ func (f *finder) improve(ctx context.Context, u *upstream) *upstream {
 	// Dialing members uses the WAN, so the pause grows while it brings nothing.
 	redial := retry.Backoff{Min: 2 * time.Second, Max: 30 * time.Minute}
 	nextDial, wasFresh := time.Now().Add(jitter(redial.Next())), true
+	// New edges that start together may each begin a copy over the WAN before they can see each other,
+	// so an edge without data looks again soon.
+	pause := retry.Backoff{Min: improvePeriod, Max: improvePeriod}
+	if f.edge.cfg.Replica.State().Head.Revision == 0 {
+		pause.Min = firstSurvey / 2
+	}
 	for {
 		if better := f.betterSibling(ctx, u); better != nil {
 			return better
@@ -45,7 +51,7 @@ func (f *finder) improve(ctx context.Context, u *upstream) *upstream {
 			}
 			nextDial = time.Now().Add(jitter(wait))
 		}
-		if !retry.Sleep(ctx, improvePeriod) {
+		if !retry.Sleep(ctx, pause.Next()) {
 			return nil
 		}
 	}

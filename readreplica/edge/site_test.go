@@ -46,6 +46,25 @@ func TestSite_SharesOneLinkAfterASimultaneousStart(t *testing.T) {
 	})
 }
 
+func TestSite_SoonAbandonsASecondFirstCopy(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.fill("old/", 300, 1000)
+		shop := w.addEdges("shop", 2)
+		w.throttle("shop", 30_000)
+		w.cut(shop[:1], shop[1:])
+		launch(shop...)
+		w.within(settleTime, "both edges copy from the member", func() bool {
+			return wanBytes(shop[0]) > 10_000 && wanBytes(shop[1]) > 10_000
+		})
+		w.heal()
+		// A survey that began before the LAN was healed may still take its full second.
+		w.within(1500*time.Millisecond, "one edge follows the other", func() bool {
+			return shop[0].upstream() == shop[1].name || shop[1].upstream() == shop[0].name
+		})
+	})
+}
+
 func TestSite_ReplacesItsRelayWithinFiveSeconds(t *testing.T) {
 	for name, fault := range map[string]func(*host){"killed": (*host).kill, "power loss": (*host).losePower, "hanging": (*host).hang} {
 		t.Run(name, func(t *testing.T) {
