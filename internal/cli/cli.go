@@ -71,6 +71,7 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	addBuiltins(root)
 	cmd, normalized, err := normalizeArgs(root, args)
 	if err == nil {
+		parseNumbersAsDecimal(cmd)
 		recordRepeats(cmd)
 		root.SetArgs(append([]string{}, normalized...)) // cobra would replace nil with os.Args
 		cmd, err = root.ExecuteContextC(context.WithValue(ctx, agentcmd.ArgsKey{}, args))

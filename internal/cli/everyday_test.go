@@ -12,6 +12,7 @@ import (
 func TestEverydayCommands_WorkAgainstANode(t *testing.T) {
 	startBootstrapped(t)
 	t.Run("kv edit", testKVEdit)
+	t.Run("kv incr", testKVIncr)
 	t.Run("kv tree", testKVTree)
 	t.Run("session create", testSessionCreate)
 	t.Run("acl token create", testTokenForPrefix)
@@ -71,6 +72,17 @@ func testKVEdit(t *testing.T) {
 		if string(kept) != c.kept {
 			t.Errorf("%s: the file has %q, want %q", name, kept, c.kept)
 		}
+	}
+}
+
+func testKVIncr(t *testing.T) {
+	for by, want := range map[string]string{"3": "3", "00": "0", "010": "10", "-010": "-10", "+010": "10", "0x10": "16"} {
+		if got := mustSucceed(t, "kv", "incr", "incr/"+by, "--by="+by); strings.TrimSpace(got) != want {
+			t.Errorf("--by=%s gives %q, want %s", by, got, want)
+		}
+	}
+	if r := cli(t, "", "kv", "incr", "incr/010", "--max", "010"); r.status == 0 || !strings.Contains(r.err, "above the maximum of 10") {
+		t.Errorf("an increment beyond --max: %+v", r)
 	}
 }
 

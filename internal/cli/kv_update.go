@@ -19,11 +19,11 @@ type ttlFlag time.Duration
 
 func (f *ttlFlag) Set(text string) error {
 	ttl, err := units.ParseDuration(text)
-	if err == nil {
-		err = command.CheckTTL(ttl)
+	if err != nil || command.CheckTTL(ttl) != nil {
+		return errors.New("a duration from 1s to 10 years, such as 90s, 12h or 30d")
 	}
 	*f = ttlFlag(ttl)
-	return err
+	return nil
 }
 
 func (f *ttlFlag) String() string { return command.FormatTTL(time.Duration(*f)) }

@@ -148,6 +148,35 @@ func TestFlags_MayBeRepeatedIfNothingIsLost(t *testing.T) {
 	}
 }
 
+func TestFlags_ReadZeroPaddedNumbersAsDecimal(t *testing.T) {
+	checked := 0
+	eachCommand(newRoot(nil), func(cmd *cobra.Command) {
+		parseNumbersAsDecimal(cmd)
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if !strings.Contains(f.Value.Type(), "int") {
+				return
+			}
+			checked++
+			for text, want := range map[string]string{"010": "10", "0089": "89", "100": "100"} {
+				if err := f.Value.Set(text); err != nil || f.Value.String() != want {
+					t.Errorf("%s --%s %s gives %s, %v", cmd.CommandPath(), f.Name, text, f.Value, err)
+				}
+			}
+		})
+	})
+	if checked == 0 {
+		t.Error("no flag takes a number")
+	}
+}
+
+func TestTTLFlag_NamesTheValidRange(t *testing.T) {
+	for _, ttl := range []string{"500ms", "60", "11y"} {
+		if r := cli(t, "", "kv", "put", "k", "v", "--ttl", ttl); r.status == 0 || !strings.Contains(r.err, "use a duration from 1s to 10 years") {
+			t.Errorf("--ttl %s: %+v", ttl, r)
+		}
+	}
+}
+
 func TestAwaitFlag_AllowsTheSitePrefixOnEachName(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "asked for "+r.URL.Query().Get("await"), http.StatusBadRequest)
