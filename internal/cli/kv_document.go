@@ -49,9 +49,13 @@ holdfast kv sync.`,
 			if err != nil {
 				return err
 			}
-			return flags.run(cmd, prefix, planSource{name: name, records: records, options: func(stored []command.Record) keysync.Options {
-				return keysync.Options{Conflicts: document.Superseded(records, stored, prefix), Delete: func(string) bool { return flags.prune }}
-			}})
+			return flags.run(cmd, prefix, planSource{
+				name: name, records: records,
+				options: func(stored []command.Record) keysync.Options {
+					return keysync.Options{Conflicts: document.Superseded(records, stored, prefix), Delete: func(string) bool { return flags.prune }}
+				},
+				replaced: func(stored []command.Record) []string { return document.Replaced(records, stored, prefix) },
+			})
 		},
 	}
 	flags.add(cmd, "file")

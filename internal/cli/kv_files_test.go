@@ -151,6 +151,15 @@ func TestKVFiles(t *testing.T) {
 		kv("pull", "team", dir, "--prune", token).wantError(t, "needs to read all keys")
 		kv("sync", dir, "team", token).wantResult(t, 0, "cannot read all keys")
 		kv("sync", dirWith(t, map[string]string{"b": "1"}), "team", token).wantResult(t, 1, "nothing was changed", "ermission")
+
+		cli(t, `key_prefix "part/" { policy = "write" } key "part/h/2" { policy = "deny" }`, "acl", "policy", "put", "part", "-")
+		token = "--token=" + tokenFrom(t, "acl", "token", "create", "--policy=part").SecretID
+		cli(t, "h: [1, 2, 3]", "kv", "load", "--format=yaml", "-", "part").wantResult(t, 0, "4 created")
+		for _, file := range []string{"h: [9]", "h: [1, 2]", "h: text", "h: {x: 1}"} {
+			cli(t, file, "kv", "load", "--format=yaml", "-", "part", token).wantError(t, `replaces the value at "part/h/"`)
+		}
+		cli(t, "other: [1]", "kv", "load", "--format=yaml", "-", "part", token).wantResult(t, 0, "2 created", "cannot read all keys")
+
 		t.Setenv("CONSUL_HTTP_TOKEN", "")
 		kv("pull", "team", dir, "--prune", "--allow-empty").wantError(t, "needs to read all keys")
 	})

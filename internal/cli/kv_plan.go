@@ -67,6 +67,8 @@ type planSource struct {
 	options func(stored []command.Record) keysync.Options
 	// ignores, unless nil, reports whether a stored key is outside the scope of the command.
 	ignores func(key string) bool
+	// replaced, unless nil, returns the prefixes whose keys are replaced as a whole even without --prune.
+	replaced func(stored []command.Record) []string
 }
 
 // planReport is the JSON output of kv sync and kv load.
@@ -141,7 +143,13 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	if err != nil {
 		return nil, err
 	}
-	if err := checkVisible(cmd, f.conn, c, prefix, meta, f.prune); err != nil {
+	hidden := hidesKeys(cmd, f.conn, c, prefix, meta)
+	if hidden && !f.prune && source.replaced != nil {
+		if err := checkReplaceable(cmd, f.conn, c, source.name, source.replaced(listed)); err != nil {
+			return nil, err
+		}
+	}
+	if err := checkVisible(cmd, prefix, hidden, f.prune); err != nil {
 		return nil, err
 	}
 	var stored []command.Record
@@ -171,14 +179,34 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	return plan, nil
 }
 
-// checkVisible warns if ACLs hide keys under prefix. With prune that is an error, because the command
-// cannot tell a hidden key from a missing one.
-func checkVisible(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta, prune bool) error {
-	hidden := meta.Filtered
-	if !conn.Authenticates() { // a node does not tell such a client that it has filtered a response
-		decisions, _, err := c.Authorize(cmd.Context(), "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
-		hidden = hidden || err == nil && len(decisions) == 1 && !decisions[0].Allow
+// hidesKeys reports whether ACLs may have hidden keys from the listing of prefix that returned meta.
+func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta) bool {
+	if meta.Filtered || conn.Authenticates() {
+		return meta.Filtered
 	}
+	// A node does not tell a client without a token that it has filtered a response.
+	decisions, _, err := c.Authorize(cmd.Context(), "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
+	return err == nil && len(decisions) == 1 && !decisions[0].Allow
+}
+
+// checkReplaceable fails if ACLs hide keys under one of the prefixes that the file replaces, because
+// those keys would remain as a part of the new value.
+func checkReplaceable(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, file string, prefixes []string) error {
+	for _, prefix := range prefixes {
+		_, meta, err := c.List(cmd.Context(), prefix, client.Consistent())
+		if err != nil {
+			return err
+		}
+		if hidesKeys(cmd, conn, c, prefix, meta) {
+			return problem.New("set --token to a token that can, or leave that value out", "%s replaces the value at %q, but the token cannot read all of its keys", file, cmp.Or(prefix, "/"))
+		}
+	}
+	return nil
+}
+
+// checkVisible warns if keys under prefix are hidden. With prune that is an error, because the command
+// cannot tell a hidden key from a missing one.
+func checkVisible(cmd *cobra.Command, prefix string, hidden, prune bool) error {
 	switch {
 	case hidden && prune:
 		return problem.New("set --token to a token that can, or remove --prune", "--prune needs to read all keys under %q, and the token cannot", cmp.Or(prefix, "/"))

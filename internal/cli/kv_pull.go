@@ -63,7 +63,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, complete bool, writ
 		first := !started
 		newlyFiltered := meta.Filtered && !filtered
 		if started, filtered = true, meta.Filtered; first || complete || newlyFiltered {
-			if err := checkVisible(cmd, f.conn, c, prefix, meta, complete); err != nil {
+			if err := checkVisible(cmd, prefix, hidesKeys(cmd, f.conn, c, prefix, meta), complete); err != nil {
 				return err
 			}
 		}

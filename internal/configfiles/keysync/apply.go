@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -58,21 +59,29 @@ func (s *step) add(op client.TxnOp) bool {
 func (p *Plan) Steps() int { return len(p.steps()) }
 
 func (p *Plan) steps() []step {
-	var puts, deletes []client.TxnOp
+	var puts, deletes, markers []client.TxnOp
 	for _, c := range p.Changes {
 		op := client.TxnOp{Verb: command.VerbCAS, Key: c.Key, Value: c.New.Value, Flags: c.New.Flags, Index: c.Old.ModifyRevision}
 		if c.Action == Delete {
 			op.Verb = command.VerbDeleteCAS
+		}
+		switch {
+		case c.Action != Create && strings.HasSuffix(c.Key, "/"):
+			markers = append(markers, op)
+		case c.Action == Delete:
 			deletes = append(deletes, op)
-		} else {
+		default:
 			puts = append(puts, op)
 		}
 	}
 	// Only the nodes know their limit on values. The largest value goes first, so that they reject it
-	// before anything has changed. Deletes go last, so that an interrupted rename loses nothing.
+	// before anything has changed. Deletes follow the puts, so that an interrupted rename loses nothing.
 	slices.SortStableFunc(puts, func(a, b client.TxnOp) int { return cmp.Compare(len(b.Value), len(a.Value)) })
+	// A key that ends in a slash describes the keys below it, for example as a list. It changes after
+	// them, so that the plan that follows an interruption still knows what they are.
+	slices.Reverse(markers)
 	var steps []step
-	for _, op := range slices.Concat(puts, deletes) {
+	for _, op := range slices.Concat(puts, deletes, markers) {
 		if len(steps) == 0 || !steps[len(steps)-1].add(op) {
 			steps = append(steps, step{})
 			steps[len(steps)-1].add(op)
