@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -119,6 +120,20 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 			if s := m.n.Load().Status(); s.Ready {
 				t.Error("it calls itself ready")
 			}
+			eventually(t, "the leader reports it as unhealthy", func() bool {
+				h, err := c.leader().n.Load().Health(t.Context())
+				return err == nil && !h.Healthy && slices.ContainsFunc(h.Members, func(x command.MemberHealth) bool {
+					return x.ID == m.id.ID && !x.Healthy && strings.Contains(x.UnhealthyBecause, "diverged")
+				})
+			})
+			eventually(t, "the list of sites shows it as degraded", func() bool {
+				sites, _, _ := c.leader().n.Load().Sites(t.Context())
+				return slices.ContainsFunc(sites, func(site command.Site) bool {
+					return slices.ContainsFunc(site.Servers, func(s command.Server) bool {
+						return s.ID == m.id.ID && strings.Contains(s.Degraded, "diverged")
+					})
+				})
+			})
 
 			// Writes continue during the repair, so some of them must be applied on top of the
 			// state transfer.
@@ -142,6 +157,10 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 			if got := m.replica.ReplicaStatus().LastCatchUp; got.Kind != command.CopyFull {
 				t.Errorf("it was repaired by %+v", got)
 			}
+			eventually(t, "the cluster is healthy again", func() bool {
+				h, err := c.leader().n.Load().Health(t.Context())
+				return err == nil && h.Healthy
+			})
 			m.stop()
 			m.clearFaults()
 			m.start()

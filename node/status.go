@@ -263,6 +263,9 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 			lineage := view.Lineage()
 			disk := re.disk.Disk()
 			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), re.availability.currentProblem().text
+			if re.verifier.Diverged() != 0 {
+				s.Degraded = divergedReason
+			}
 			s.Applied, s.Lineage, s.LastContact = view.Revision(), hex.EncodeToString(lineage[:]), "0s"
 			if s.Leader {
 				s.Lag = command.Lag{}

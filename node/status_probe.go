@@ -22,6 +22,7 @@ type prober struct {
 	verifier  interface {
 		recordReport(id string, r Report, applied uint64) comparison
 		applyComparison(r Report, v comparison)
+		Diverged() uint64
 	}
 	reads interface {
 		answerIndex(ctx context.Context, from string, lease bool) ([]byte, error)
@@ -74,12 +75,17 @@ func (pb *prober) sendCompact(ctx context.Context, r Report) (p ReadIndex, rest 
 	return p, rest[1:], nil
 }
 
+// divergedReason is what the other nodes say about a member that serves no reads until it is repaired.
+const divergedReason = "its replica has diverged from the leader's"
+
 func (pb *prober) report(staleness time.Duration, known bool) Report {
 	disk := pb.disk.Disk()
 	r := Report{LastIndex: pb.cluster.LastIndex(), LastTerm: pb.cluster.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: pb.cfg.LeaderPriority, HistoryFrom: pb.state.HistoryFrom()}
 	// Report only the problems that the leader cannot see. It knows when it commits nothing, and
 	// the arrival of the report proves that it is reachable.
-	if p := pb.availability.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
+	if pb.verifier.Diverged() != 0 {
+		r.Degraded = divergedReason
+	} else if p := pb.availability.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
 		r.Degraded = p.text
 	}
 	if known {
