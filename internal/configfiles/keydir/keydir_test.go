@@ -152,6 +152,18 @@ func TestWriter_PrunesAllButSkippedNames(t *testing.T) {
 	}
 }
 
+// A run that is killed may have deleted the files of a directory, but not the directory.
+func TestWriter_PrunesOnlyTheEmptyDirectoriesThatBlockAFile(t *testing.T) {
+	w := &Writer{Dir: t.TempDir(), Prune: true}
+	for _, dir := range []string{"a", "d/x/y", "other"} {
+		must(t, os.MkdirAll(filepath.Join(w.Dir, dir), 0o700))
+	}
+	if failed := write(t, w, "a=1 d=2"); failed != "" {
+		t.Errorf("failed: %q", failed)
+	}
+	wantTree(t, w.Dir, "a=1 d=2 other/")
+}
+
 func TestWriter_ReplacesFilesWithSafeModes(t *testing.T) {
 	w := &Writer{Dir: tree(t, "old=1 same=1")}
 	stat := func(name string, want fs.FileMode) fs.FileInfo {

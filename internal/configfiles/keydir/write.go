@@ -133,7 +133,7 @@ func (p *pass) collect(records []command.Record) {
 // run deletes first, because a deleted file may be in the way of a new directory or the reverse.
 func (p *pass) run() {
 	if p.Prune {
-		p.prune(".")
+		p.prune(".", false)
 	} else {
 		p.deleteKnown()
 	}
@@ -155,8 +155,9 @@ func (p *pass) wants(name string) bool {
 }
 
 // prune deletes the files under dir that have no key, and the directories that this leaves empty. It
-// does not follow links. It reports whether it has deleted every entry of dir, and at least one.
-func (p *pass) prune(dir string) (emptied bool) {
+// does not follow links. It reports whether it has deleted every entry of dir, and at least one. If a
+// file needs the place of dir or of a parent, inTheWay is true, and an empty dir counts as emptied too.
+func (p *pass) prune(dir string, inTheWay bool) (emptied bool) {
 	entries, err := listDir(p.root, dir)
 	p.check(dir+"/", err)
 	left := len(entries)
@@ -164,7 +165,8 @@ func (p *pass) prune(dir string) (emptied bool) {
 		switch name := path.Join(dir, e.Name()); {
 		case p.Filter.Skips(name):
 		case e.IsDir():
-			if p.prune(name) && !p.folders[name] && p.remove(name) == nil {
+			_, isFile := p.files[name]
+			if p.prune(name, inTheWay || isFile) && !p.folders[name] && p.remove(name) == nil {
 				left--
 			}
 		case p.wants(name), e.Type() == fs.ModeSymlink && p.folders[name]:
@@ -174,7 +176,7 @@ func (p *pass) prune(dir string) (emptied bool) {
 			}
 		}
 	}
-	return left == 0 && len(entries) > 0
+	return left == 0 && (len(entries) > 0 || inTheWay)
 }
 
 // deleteKnown deletes the files whose keys have disappeared since an earlier pass.
