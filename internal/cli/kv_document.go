@@ -49,13 +49,9 @@ holdfast kv sync.`,
 			if err != nil {
 				return err
 			}
-			return flags.run(cmd, prefix, planSource{
-				name: name, records: records,
-				options: func(stored []command.Record) keysync.Options {
-					return keysync.Options{Conflicts: document.Superseded(records, stored, prefix), Delete: func(string) bool { return flags.prune }}
-				},
-				replaced: func(stored []command.Record) []string { return document.Replaced(records, stored, prefix) },
-			})
+			return flags.run(cmd, prefix, planSource{name: name, records: records, replaces: true, options: func(stored []command.Record) keysync.Options {
+				return keysync.Options{Conflicts: document.Superseded(records, stored, prefix), Delete: func(string) bool { return flags.prune }}
+			}})
 		},
 	}
 	flags.add(cmd, "file")

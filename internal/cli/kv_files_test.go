@@ -152,13 +152,19 @@ func TestKVFiles(t *testing.T) {
 		kv("sync", dir, "team", token).wantResult(t, 0, "cannot read all keys")
 		kv("sync", dirWith(t, map[string]string{"b": "1"}), "team", token).wantResult(t, 1, "nothing was changed", "ermission")
 
-		cli(t, `key_prefix "part/" { policy = "write" } key "part/h/2" { policy = "deny" }`, "acl", "policy", "put", "part", "-")
-		token = "--token=" + tokenFrom(t, "acl", "token", "create", "--policy=part").SecretID
-		cli(t, "h: [1, 2, 3]", "kv", "load", "--format=yaml", "-", "part").wantResult(t, 0, "4 created")
-		for _, file := range []string{"h: [9]", "h: [1, 2]", "h: text", "h: {x: 1}"} {
-			cli(t, file, "kv", "load", "--format=yaml", "-", "part", token).wantError(t, `replaces the value at "part/h/"`)
+		cli(t, "{h: [1, 2, 3], m: {x: 1}}", "kv", "load", "--format=yaml", "-", "part").wantResult(t, 0, "5 created")
+		for i, c := range []struct{ rules, file string }{
+			{`key_prefix "part/" { policy = "write" } key "part/h/2" { policy = "deny" }`, "h: [9]"},
+			{`key "part/h/0" { policy = "write" }`, "h: {0: 7}"},
+			{`key "part/m" { policy = "write" }`, "m: text"},
+		} {
+			policy := fmt.Sprint("part", i)
+			cli(t, c.rules, "acl", "policy", "put", policy, "-")
+			token = "--token=" + tokenFrom(t, "acl", "token", "create", "--policy="+policy).SecretID
+			cli(t, c.file, "kv", "load", "--format=yaml", "-", "part", token).wantError(t, "kv load needs to read all keys")
 		}
-		cli(t, "other: [1]", "kv", "load", "--format=yaml", "-", "part", token).wantResult(t, 0, "2 created", "cannot read all keys")
+		token = "--token=" + tokenFrom(t, "acl", "token", "create", "--write-prefix=part/m/").SecretID
+		cli(t, "x: 2", "kv", "load", "--format=yaml", "-", "part/m", token).wantResult(t, 0, "1 updated")
 
 		t.Setenv("CONSUL_HTTP_TOKEN", "")
 		kv("pull", "team", dir, "--prune", "--allow-empty").wantError(t, "needs to read all keys")

@@ -67,8 +67,8 @@ type planSource struct {
 	options func(stored []command.Record) keysync.Options
 	// ignores, unless nil, reports whether a stored key is outside the scope of the command.
 	ignores func(key string) bool
-	// replaced, unless nil, returns the prefixes whose keys are replaced as a whole even without --prune.
-	replaced func(stored []command.Record) []string
+	// replaces is true if the source can supersede other keys, which the command must therefore see.
+	replaces bool
 }
 
 // planReport is the JSON output of kv sync and kv load.
@@ -144,10 +144,8 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		return nil, err
 	}
 	hidden := hidesKeys(cmd, f.conn, c, prefix, meta)
-	if hidden && !f.prune && source.replaced != nil {
-		if err := checkReplaceable(cmd, f.conn, c, source.name, source.replaced(listed)); err != nil {
-			return nil, err
-		}
+	if hidden && source.replaces {
+		return nil, problem.New("set --token to a token that can, or load the values under a longer prefix", "%s needs to read all keys under %q, and the token cannot", cmd.CommandPath(), cmp.Or(prefix, "/"))
 	}
 	if err := checkVisible(cmd, prefix, hidden, f.prune); err != nil {
 		return nil, err
@@ -187,21 +185,6 @@ func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix s
 	// A node does not tell a client without a token that it has filtered a response.
 	decisions, _, err := c.Authorize(cmd.Context(), "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
 	return err == nil && len(decisions) == 1 && !decisions[0].Allow
-}
-
-// checkReplaceable fails if ACLs hide keys under one of the prefixes that the file replaces, because
-// those keys would remain as a part of the new value.
-func checkReplaceable(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, file string, prefixes []string) error {
-	for _, prefix := range prefixes {
-		_, meta, err := c.List(cmd.Context(), prefix, client.Consistent())
-		if err != nil {
-			return err
-		}
-		if hidesKeys(cmd, conn, c, prefix, meta) {
-			return problem.New("set --token to a token that can, or leave that value out", "%s replaces the value at %q, but the token cannot read all of its keys", file, cmp.Or(prefix, "/"))
-		}
-	}
-	return nil
 }
 
 // checkVisible warns if keys under prefix are hidden. With prune that is an error, because the command

@@ -8,9 +8,7 @@ package document
 
 import (
 	"fmt"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -119,20 +117,6 @@ func Superseded(loaded, stored []command.Record, prefix string) map[string]bool 
 		}
 	}
 	return superseded
-}
-
-// Replaced returns the prefixes of the lists and maps that loading a document replaces as a whole,
-// in order. It leaves out those that are inside another one.
-func Replaced(loaded, stored []command.Record, prefix string) (prefixes []string) {
-	before, after := shapesOf(stored, prefix), shapesOf(loaded, prefix)
-	for _, path := range slices.Sorted(maps.Keys(after)) {
-		was, now := before[path], after[path]
-		replaced := was == kindList || now == kindList || was == kindMap && now != kindMap
-		if n := len(prefixes); replaced && (n == 0 || !strings.HasPrefix(prefix+path, prefixes[n-1])) {
-			prefixes = append(prefixes, prefix+path)
-		}
-	}
-	return prefixes
 }
 
 // shapesOf returns the kind of each value that the keys describe, by its path from pathsTo.

@@ -186,14 +186,6 @@ func TestRender_QuotesEnvForTheShell(t *testing.T) {
 	}
 }
 
-func TestReplaced_NamesTheOutermostContainers(t *testing.T) {
-	stored := parse(t, YAML, "{a: [[1]], b: {x: 1}, c: {x: 1}, d: 1, e: [1]}")
-	loaded := parse(t, YAML, "{a: {0: [2]}, b: 1, c: {x: 2, z: []}, d: {x: 1}}")
-	if got, want := strings.Join(Replaced(loaded, stored, "p/"), " "), "p/a/ p/b/ p/c/z/"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
 func TestSuperseded_MergesOnlyMaps(t *testing.T) {
 	stored := parse(t, YAML, "{kept: {a: 1}, list: [1, 2], toMap: 1, toScalar: {a: 1}, listToMap: [1], other: [1]}")
 	loaded := parse(t, YAML, "{kept: {b: 1}, list: [], toMap: {a: 1}, toScalar: 1, listToMap: {a: 1}}")
