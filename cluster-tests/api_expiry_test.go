@@ -13,7 +13,7 @@ func TestCLI_TTLsCountersAndCopies(t *testing.T) {
 	run := c.expectStatus
 	run(0, "kv put --ttl 1s short 1")
 	run(0, "kv put --ttl 1h app/a text")
-	run(1, "kv put --ttl 10ms app/a 1", "minimum of 1s")
+	run(1, "kv put --ttl 10ms app/a 1", "from 1s to 10 years")
 	run(0, "kv list --long app/", "EXPIRES", "1h0m0s")
 	run(0, "kv renew app/a", "renewed app/a for 1h0m0s, until 2")
 	run(0, "kv renew --ttl 2d app/a --json", `"48h0m0s"`)
