@@ -77,6 +77,7 @@ type Server struct {
 	//   - "leader", "voter" or "learner".
 	//   - "spare": a spare that does not currently vote.
 	//   - "catching-up", "unreachable" or "paused".
+	//   - "diverged": see ErrDiverged.
 	//   - "failed": its disk has failed.
 	//   - "stalled": its disk does not respond.
 	//   - "fenced": see ErrFenced. Only the node itself reports this state.
@@ -227,7 +228,7 @@ type Link struct {
 // time since the current leader's process started.
 type Replica struct {
 	ID, Name, Site string
-	// Status is "level" (caught up), "catching-up", "paused" or "unreachable".
+	// Status is "level" (caught up), "catching-up", "paused", "diverged" or "unreachable".
 	Status string
 	// LastSeenTimestamp is when data last arrived from the learner (RFC 3339), or empty if none
 	// has. LastRequest is the kind of its last request: "probe", "read", "write", "renew", "join",

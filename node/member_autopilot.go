@@ -133,11 +133,11 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 		}
 		return st
 	}
+	r, heard := p.hm.reports.get(m.ID)
 	if p.hm.transport.Link(m.ID).Paused {
-		st.CaughtUp, st.Reason = false, "it is paused" // its silence is intended
+		st.CaughtUp, st.Reason, st.Degraded = false, "it is paused", r.diverged() // its silence is intended
 		return st
 	}
-	r, heard := p.hm.reports.get(m.ID)
 	if !heard {
 		st.Silent, st.CaughtUp, st.Reason = p.hm.cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
 		return st
@@ -148,6 +148,8 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 		st.Reason, st.Degraded = fault.Describe(p.hm.cluster.nameOf).Problem, true
 	case st.Silent > reportGrace+pilot.LastContactThreshold:
 		st.Reason = fmt.Sprintf("its last report was %v ago", (p.hm.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
+	case r.diverged():
+		st.Reason, st.Degraded = divergedReason, true
 	case r.Degraded != "":
 		st.Reason, st.Degraded = r.Degraded, true
 	case faulty:

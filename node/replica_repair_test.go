@@ -117,8 +117,8 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 				t.Errorf("wrong contents are exported: %v", err)
 			}
 			eventually(t, "it is settled who is right", func() bool { return !m.n.Load().MayLead() })
-			if s := m.n.Load().Status(); s.Ready {
-				t.Error("it calls itself ready")
+			if s := m.n.Load().Status(); s.Ready || s.Degraded == "" {
+				t.Errorf("it calls itself ready, or not degraded: %+v", s)
 			}
 			eventually(t, "the leader reports it as unhealthy", func() bool {
 				h, err := c.leader().n.Load().Health(t.Context())
@@ -126,14 +126,19 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 					return x.ID == m.id.ID && !x.Healthy && strings.Contains(x.UnhealthyBecause, "diverged")
 				})
 			})
-			eventually(t, "the list of sites shows it as degraded", func() bool {
+			eventually(t, "the list of sites shows it as diverged", func() bool {
 				sites, _, _ := c.leader().n.Load().Sites(t.Context())
 				return slices.ContainsFunc(sites, func(site command.Site) bool {
 					return slices.ContainsFunc(site.Servers, func(s command.Server) bool {
-						return s.ID == m.id.ID && strings.Contains(s.Degraded, "diverged")
+						return s.ID == m.id.ID && s.State == "diverged" && strings.Contains(s.Degraded, "diverged")
 					})
 				})
 			})
+			if m == learner {
+				if all, err := c.leader().n.Load().Replicas(t.Context()); err != nil || len(all) != 1 || all[0].Status != "diverged" {
+					t.Errorf("the leader's list of replicas: %+v, %v", all, err)
+				}
+			}
 
 			// Writes continue during the repair, so some of them must be applied on top of the
 			// state transfer.

@@ -95,6 +95,8 @@ func (re *reporter) Status() command.NodeStatus {
 	s.Degraded, s.FaultyLinks = re.availability.problem(links, now).text, re.cluster.describeLinks(links.Faulty(re.id))
 	if re.pauser.Paused() {
 		s.Degraded = "replication to this node is paused"
+	} else if re.verifier.Diverged() != 0 {
+		s.Degraded = divergedReason
 	}
 	switch failure := re.Failure(); {
 	case failure != nil:
@@ -223,6 +225,8 @@ func (v *memberView) state() string {
 		return "unreachable"
 	case v.report.Disk.Down():
 		return string(v.report.Disk)
+	case v.report.diverged():
+		return "diverged"
 	case v.lag.Entries > caughtUpEntries, v.lag.Entries > 0 && v.report.Degraded != "":
 		return "catching-up"
 	}
@@ -263,9 +267,6 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 			lineage := view.Lineage()
 			disk := re.disk.Disk()
 			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), re.availability.currentProblem().text
-			if re.verifier.Diverged() != 0 {
-				s.Degraded = divergedReason
-			}
 			s.Applied, s.Lineage, s.LastContact = view.Revision(), hex.EncodeToString(lineage[:]), "0s"
 			if s.Leader {
 				s.Lag = command.Lag{}
@@ -281,6 +282,8 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 				s.State = string(s.Disk)
 			case re.pauser.Paused():
 				s.State = "paused"
+			case re.verifier.Diverged() != 0:
+				s.State, s.Degraded = "diverged", divergedReason
 			}
 		} else {
 			// A new leader has no reports yet, and other nodes never get any.

@@ -75,7 +75,8 @@ func (pb *prober) sendCompact(ctx context.Context, r Report) (p ReadIndex, rest 
 	return p, rest[1:], nil
 }
 
-// divergedReason is what the other nodes say about a member that serves no reads until it is repaired.
+// divergedReason is the Report.Degraded of a member that serves no reads until it is repaired. The
+// leader recognizes it by its text, which therefore must not change.
 const divergedReason = "its replica has diverged from the leader's"
 
 func (pb *prober) report(staleness time.Duration, known bool) Report {

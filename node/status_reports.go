@@ -114,6 +114,10 @@ func (r *reported) confirms(revision, applied uint64) bool {
 	return r.equal != 0 && (r.equal >= revision || r.equalApplied >= applied)
 }
 
+// diverged reports whether the member's state is known to differ from the leader's. The member may
+// know that although this leader no longer has the history to compare it.
+func (r *reported) diverged() bool { return r.differs != 0 || r.Degraded == divergedReason }
+
 // reportGrace is how long a member may go without reporting before it counts as silent. Members
 // report twice a second.
 const reportGrace = 700 * time.Millisecond

@@ -253,8 +253,8 @@ func (c *checker) compareParts() {
 	}
 }
 
-// leftovers adds a note for each leftover file. The note says whether the node removes the file at
-// its next start, or the operator has to remove it.
+// leftovers adds a note for each file that unfinished work has left. The note says what the node does
+// about it at its next start, or that the operator has to remove it.
 func (c *checker) leftovers() {
 	for _, name := range c.names {
 		what := ""
@@ -263,6 +263,8 @@ func (c *checker) leftovers() {
 			what = "an unfinished state transfer; the next start removes it"
 		case name == datadir.DeltaFile:
 			what = "an incremental state transfer that may not be in the state file yet; the next start applies it"
+		case name == datadir.DivergedFile:
+			what = "the state has diverged from the leader's; the node serves no reads until it has fetched the leader's state"
 		case name == datadir.RewriteFile:
 			what = "an unfinished rewrite of the state file; the next start removes it"
 		case name == datadir.ScratchDir:

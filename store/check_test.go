@@ -522,6 +522,14 @@ func TestCheck_ReportsCrashLeftoversAsNotes(t *testing.T) {
 	}
 }
 
+func TestCheck_NotesThatTheStateHasDiverged(t *testing.T) {
+	dir := stoppedNode(t, raftlog.WAL, 1)
+	storetest.Write(t, filepath.Join(dir, datadir.DivergedFile), []byte("7\n"))
+	if _, problems, notes := checked(t, dir); len(problems) > 0 || len(notes) != 1 || notes[0].File != datadir.DivergedFile {
+		t.Errorf("problems %+v, notes %+v", problems, notes)
+	}
+}
+
 // The commit marker may be ahead of the state file if a saved delta holds the missing changes.
 // Check must report data loss only if that delta is corrupt.
 func TestCheck_CountsSavedDeltaAsPartOfTheState(t *testing.T) {

@@ -19,7 +19,7 @@ const perEdge = 15;
 
 function toneOf(s) {
   if (s.State === "unknown") return "";
-  if (isDown(s)) return "bad";
+  if (isDown(s) || s.State === "diverged") return "bad";
   return ["paused", "catching-up"].includes(s.State) || !(s.age <= silentAfter) ? "warn" : "good";
 }
 
