@@ -43,7 +43,8 @@ type CopyResult struct {
 //
 // Up to [command.CopyStepKeys] keys and [command.CopyStepBytes] bytes are copied atomically. A
 // larger prefix takes several steps, which readers see one at a time. If such a copy fails, the
-// result says how far it got, and calling Copy again resumes it. The Meta is that of the last step.
+// result reports its progress, and calling Copy again resumes it. The returned Meta describes the
+// last step.
 //
 // Copy returns [command.ErrKeyNotFound] if there is no source key, and [command.ErrKeyExists] if a
 // target key has different contents and o.Overwrite is not set. It returns [ErrSourceChanged] if it

@@ -9,7 +9,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// The tasks in this file cover the editor's aids, the keyboard in dialogs, and what the views say
+// This file tests the features of the value editor, keyboard input in dialogs, and the messages
 // about keys that the user may not read.
 
 func enterIsSafe(c cluster) {

@@ -21,8 +21,8 @@ import (
 //   - All keys are gone in the end, at every node.
 type Expiry struct{}
 
-// ExpiringKey is the Op.In of a "put" or a "renew". The Op.Out of a put is its revision, and that of
-// a renewal is whether the key still existed. Clients renew a key only after its put was acknowledged.
+// ExpiringKey is the input of a "put" or "renew" operation. A put returns its revision, and a renewal
+// returns whether the key still existed. Clients renew a key only after its put was acknowledged.
 type ExpiringKey struct {
 	Key string
 	TTL time.Duration
@@ -123,7 +123,7 @@ func (w *Expiry) Finish(ctx context.Context, e *Env) error {
 	return nil
 }
 
-// lifetime is what the acknowledged writes of a key promise.
+// lifetime records how long a key must exist, according to its acknowledged writes.
 type lifetime struct {
 	ExpiringKey
 	revision uint64     // of the put

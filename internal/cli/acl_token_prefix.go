@@ -63,7 +63,7 @@ func (f *grantFlags) policies(cmd *cobra.Command, root string) (all []client.Pol
 // generatedPolicy returns a policy with one rule. Its name follows from the rule, so that tokens
 // with the same access share a policy.
 func generatedPolicy(label, resource, prefix, access string) client.Policy {
-	// HCL would take ${ for the start of an expression, and not unquote what follows.
+	// Escape "$", because HCL reads "${" as the start of an expression, in which it decodes no escapes.
 	rules := fmt.Sprintf("%s %s { policy = %q }\n", resource, strings.ReplaceAll(strconv.Quote(prefix), "$", `\u0024`), access)
 	label = strings.Trim(document.VariableName(label), "_")
 	sum := sha256.Sum256([]byte(rules))

@@ -67,7 +67,8 @@ type planSource struct {
 	options func(stored []command.Record) keysync.Options
 	// ignores, unless nil, reports whether a stored key is outside the scope of the command.
 	ignores func(key string) bool
-	// replaces is true if the source can supersede other keys, which the command must therefore see.
+	// replaces is true if a new value can delete the keys of an old one, as a shorter list does. The
+	// token must then be able to read all keys under the prefix.
 	replaces bool
 }
 
