@@ -8,7 +8,11 @@ import "time"
 //
 // The level of a cluster is the lowest level of its members. The cluster rejects a joining node
 // with a lower level, and no node proposes a command that needs a higher one.
-const Level = 7
+const Level = 8
+
+// LevelFleets is the lowest command level that supports the settings for large numbers of sites:
+// labels, site patterns and placeholders in tokens and quotas, and limits on the history of edges.
+const LevelFleets = 8
 
 // LevelExpiry is the lowest command level that supports keys with a TTL, and counters.
 const LevelExpiry = 7

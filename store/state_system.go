@@ -166,21 +166,21 @@ func (s *State) Level() uint32 {
 func (s *State) LevelUsed() (uint32, error) {
 	// This fails to compile when command.Level is raised. Add the new level to levelOfSetting, or a
 	// member could be downgraded to a version that cannot read the state.
-	const _ = uint(command.LevelExpiry - command.Level)
-	if level := s.current.Load().meta.Level; level > 0 {
-		return level, nil
+	const _ = uint(command.LevelFleets - command.Level)
+	meta := s.current.Load().meta
+	used := max(meta.Level, firstReleaseLevel)
+	if meta.Authored {
+		used = max(used, command.LevelTokens)
 	}
 	v, err := s.view()
 	if err != nil {
 		return 0, err
 	}
 	defer v.Close()
-	if queues, err := v.exists(QueuesUsed); err != nil || queues {
-		return command.LevelQueues, err
-	}
-	used := uint32(firstReleaseLevel)
-	if s.current.Load().meta.Authored {
-		used = command.LevelTokens
+	if queues, err := v.exists(QueuesUsed); err != nil {
+		return 0, err
+	} else if queues {
+		used = max(used, command.LevelQueues)
 	}
 	err = v.Settings("", "", func(s command.Setting) bool {
 		used = max(used, levelOfSetting(s))
