@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,8 +22,8 @@ const (
 	SettingProofsRequired = SettingsOfSites + "proofs-required"
 )
 
-// sitePlaceholder stands for the name of the site in a prefix of a SitePolicy.
-const sitePlaceholder = "{site}"
+// SitePlaceholder stands for the name of a site in a key or a prefix.
+const SitePlaceholder = "{site}"
 
 // MaxSubsetPrefixes is the maximum number of SitePolicy.Prefixes.
 const MaxSubsetPrefixes = 256
@@ -30,7 +31,8 @@ const MaxSubsetPrefixes = 256
 // SitePolicy restricts what can be changed through the nodes of a remote site, and which keys its edges hold. The
 // leader enforces the former, and the node that feeds an edge the latter. The home site is never restricted.
 type SitePolicy struct {
-	// Site is the name of a site, or a pattern in which * matches any text.
+	// Site selects the sites: it is a name, a pattern in which * matches any text, or a label such
+	// as region=north. See ValidateSiteSelector.
 	Site string
 	// ReadOnly forbids all changes.
 	ReadOnly bool `json:",omitempty"`
@@ -40,7 +42,7 @@ type SitePolicy struct {
 	// ReadOnly or WritePrefixes is set, they are also the only prefixes that the site may change. A site with such a
 	// policy can have only edges, because members hold all keys.
 	Prefixes []string `json:",omitempty"`
-	// Unrestricted exempts the site from the patterns that match it.
+	// Unrestricted exempts the site from the less specific policies that select it.
 	Unrestricted bool `json:",omitempty"`
 }
 
@@ -52,9 +54,10 @@ func (p *SitePolicy) Validate() error {
 			kinds++
 		}
 	}
+	if err := ValidateSiteSelector(p.Site); err != nil {
+		return err
+	}
 	switch {
-	case !NamePattern.MatchString(strings.ReplaceAll(p.Site, "*", "x")):
-		return fmt.Errorf("%.80q is not a site name or pattern: use up to 63 letters, digits, dots, dashes, underscores and *, beginning with a letter, a digit or *", p.Site)
 	case kinds > 1, kinds == 0 && len(p.Prefixes) == 0:
 		return errors.New("a policy must have prefixes, or exactly one of read-only, write prefixes and unrestricted")
 	case p.Unrestricted && len(p.Prefixes) > 0:
@@ -63,13 +66,13 @@ func (p *SitePolicy) Validate() error {
 		return fmt.Errorf("it has %d prefixes, and the limit is %d", len(p.Prefixes), MaxSubsetPrefixes)
 	}
 	for _, prefix := range slices.Concat(p.WritePrefixes, p.Prefixes) {
-		switch literal := strings.ReplaceAll(prefix, sitePlaceholder, ""); {
+		switch literal := strings.ReplaceAll(prefix, SitePlaceholder, ""); {
 		case prefix == "":
 			return errors.New("a prefix is empty, which would allow all keys")
 		case len(prefix) > MaxKey || prefix[0] == '/' || prefix[0] < ' ':
 			return fmt.Errorf("no key can begin with %.80q", prefix)
 		case strings.ContainsAny(literal, "{}"):
-			return fmt.Errorf("the prefix %q has a placeholder other than %s", prefix, sitePlaceholder)
+			return fmt.Errorf("the prefix %q has a placeholder other than %s", prefix, SitePlaceholder)
 		case strings.Contains(literal, "*"):
 			return fmt.Errorf("the prefix %q contains *, but prefixes are matched literally", prefix)
 		}
@@ -77,23 +80,8 @@ func (p *SitePolicy) Validate() error {
 	return nil
 }
 
-// Matches reports whether the policy's name or pattern matches a site.
+// Matches reports whether the policy selects a site that has no labels.
 func (p *SitePolicy) Matches(site string) bool { return MatchSite(p.Site, site) }
-
-// MatchSite reports whether a site matches a name, or a pattern in which * matches any text.
-func MatchSite(pattern, site string) bool {
-	parts := strings.Split(pattern, "*")
-	rest, ok := strings.CutPrefix(site, parts[0])
-	if len(parts) == 1 {
-		return site == pattern
-	}
-	for _, part := range parts[1 : len(parts)-1] {
-		var found bool
-		_, rest, found = strings.Cut(rest, part)
-		ok = ok && found
-	}
-	return ok && strings.HasSuffix(rest, parts[len(parts)-1])
-}
 
 // AllowsPrefix reports whether a site may change all keys that begin with a prefix, which may be a whole key.
 func (p *SitePolicy) AllowsPrefix(site, prefix string) bool {
@@ -102,7 +90,7 @@ func (p *SitePolicy) AllowsPrefix(site, prefix string) bool {
 		writable = p.Prefixes
 	}
 	return p.Unrestricted || slices.ContainsFunc(writable, func(allowed string) bool {
-		return strings.HasPrefix(prefix, strings.ReplaceAll(allowed, sitePlaceholder, site))
+		return strings.HasPrefix(prefix, strings.ReplaceAll(allowed, SitePlaceholder, site))
 	})
 }
 
@@ -113,7 +101,7 @@ func (p *SitePolicy) Subset(site string) Subset {
 	}
 	prefixes := make([]string, len(p.Prefixes))
 	for i, prefix := range p.Prefixes {
-		prefixes[i] = strings.ReplaceAll(prefix, sitePlaceholder, site)
+		prefixes[i] = strings.ReplaceAll(prefix, SitePlaceholder, site)
 	}
 	return NewSubset(prefixes...)
 }
@@ -137,7 +125,7 @@ func (p *SitePolicy) Describe(site string) string {
 	if site == "" {
 		return text
 	}
-	return strings.ReplaceAll(text, sitePlaceholder, site)
+	return strings.ReplaceAll(text, SitePlaceholder, site)
 }
 
 // SitePolicies holds all policies of a cluster, ordered by name.
@@ -156,18 +144,30 @@ func ReadSitePolicies(v View) (SitePolicies, error) {
 	return all, errors.Join(err, invalid)
 }
 
-// For returns the policy that applies to a remote site, or nil. A policy with the site's exact name
-// takes precedence. Otherwise For chooses the matching pattern with the most characters other than
-// *, and the first one if several tie.
-func (all SitePolicies) For(site string) (best *SitePolicy) {
-	literals := func(p *SitePolicy) int { return len(p.Site) - strings.Count(p.Site, "*") }
+// For is like Select for a site that has no labels.
+func (all SitePolicies) For(site string) *SitePolicy { return all.Select(site, nil) }
+
+// Select returns the policy that applies to a remote site with the given labels, or nil. A policy
+// with the site's exact name takes precedence. Otherwise Select chooses the matching selector with
+// the most labels, then the one whose pattern has the most characters other than *, and then the
+// first one.
+func (all SitePolicies) Select(site string, labels Labels) (best *SitePolicy) {
 	for i := range all {
 		switch p := &all[i]; {
 		case p.Site == site:
 			return p
-		case p.Matches(site) && (best == nil || literals(p) > literals(best)):
+		case SelectsSite(p.Site, site, labels) && (best == nil || p.CompareSpecificity(best) > 0):
 			best = p
 		}
 	}
 	return best
+}
+
+// CompareSpecificity returns a positive number if p takes precedence over o for a site that both
+// select by pattern or label, a negative number if o does, and 0 if the order of their names decides.
+func (p *SitePolicy) CompareSpecificity(o *SitePolicy) int {
+	literals := func(pattern string) int { return len(pattern) - strings.Count(pattern, "*") }
+	patternP, labelsP := SplitSiteSelector(p.Site)
+	patternO, labelsO := SplitSiteSelector(o.Site)
+	return cmp.Or(cmp.Compare(len(labelsP), len(labelsO)), cmp.Compare(literals(patternP), literals(patternO)))
 }
