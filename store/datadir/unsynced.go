@@ -141,10 +141,25 @@ func eachFile(path string, do func(name string) error) error {
 			if err == nil && fi.Mode().IsRegular() && name != filepath.Join(path, MarkerFile) {
 				err = do(name)
 			}
-			if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, fs.ErrNotExist) {
+			if err != nil && !inaccessible(err) {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// inaccessible reports whether err means that a file is gone, or that this user may not open it. A
+// call on the open file that is not permitted, as under a system call filter, is another matter.
+func inaccessible(err error) bool {
+	e, ok := errors.AsType[*fs.PathError](err)
+	return ok && (e.Op == "open" || e.Op == "stat") && (errors.Is(e, fs.ErrPermission) || errors.Is(e, fs.ErrNotExist))
+}
+
+// syncRemedy returns the advice for an error of syncOrReload.
+func syncRemedy(err error) string {
+	if e, ok := errors.AsType[*os.SyscallError](err); ok && errors.Is(e, fs.ErrPermission) {
+		return "allow the system call " + e.Syscall + " (SystemCallFilter= in systemd)"
+	}
+	return "check the disk"
 }

@@ -58,7 +58,7 @@ func cached(f *os.File, size int64) (bool, error) {
 			return false, err
 		}
 		if errno != 0 {
-			return false, errno
+			return false, os.NewSyscallError("mincore", errno)
 		}
 		for _, h := range held {
 			if h&1 != 0 {
