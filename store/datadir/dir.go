@@ -127,6 +127,9 @@ type Dir struct {
 // A missing or empty directory is initialized with id. For any other directory, id must be the
 // identity that Inspect returned. If Open rejects the directory, it leaves it unchanged and returns
 // a one-line error with a cause and a remedy, as Inspect does.
+//
+// Open needs no write to open the existing directory of an edge, whose disk may therefore be full or
+// read-only.
 func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	if log == nil {
 		log = hclog.NewNullLogger()
@@ -145,9 +148,12 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := syncOrReload(path); err != nil {
+	if err := syncOrReload(path); err != nil && found.Edge {
+		// An edge acknowledges nothing, so it may serve data that a power loss could still destroy.
+		log.Warn("cannot sync the data directory", "error", err)
+	} else if err != nil {
 		_ = Unlock(lock)
-		return nil, &Error{Path: path, Cause: "cannot be synced or reread from disk", Remedy: "check the disk", Err: err}
+		return nil, &Error{Path: path, Cause: "cannot be synced or reread from disk", Remedy: syncRemedy(err), Err: err}
 	}
 	// Inspect again, because another process could have changed the directory before we locked it.
 	found, ok, err = Inspect(path)
@@ -224,9 +230,10 @@ func makeDir(path string) error {
 }
 
 // lockDir takes the directory's exclusive lock, which the operating system releases however the
-// process exits. It writes the process ID into the lock file for use in error messages.
+// process exits. If the disk allows, it writes the process ID into the lock file for use in error
+// messages.
 func lockDir(path string) (*os.File, error) {
-	f, err := os.OpenFile(filepath.Join(path, LockFile), os.O_RDWR|os.O_CREATE, FileMode)
+	f, err := openLock(filepath.Join(path, LockFile))
 	if err != nil {
 		return nil, &Error{Path: path, Cause: "cannot be locked", Remedy: "give this user write permission", Err: err}
 	}
@@ -245,6 +252,18 @@ func lockDir(path string) (*os.File, error) {
 		fmt.Fprintln(f, os.Getpid()) // informational only, so errors are ignored
 	}
 	return f, nil
+}
+
+// openLock opens or creates a lock file. It opens the file for reading if it cannot be written,
+// because that is enough to lock it.
+func openLock(name string) (*os.File, error) {
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, FileMode)
+	if err != nil {
+		if f, readErr := os.Open(name); readErr == nil {
+			return f, nil
+		}
+	}
+	return f, err
 }
 
 // wasRemoved reports whether the open file f has been removed from its directory.

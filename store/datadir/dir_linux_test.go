@@ -92,12 +92,9 @@ func wantRemedyInPlace(t *testing.T, err error, cause, remedy string) {
 	}
 }
 
-func TestOpen_AdvisesRemountingReadOnlyDisk(t *testing.T) {
-	dir := wholeDir(t, raftlog.WAL)
-	id, _, err := Inspect(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+// mountReadOnly makes dir read-only until the test ends.
+func mountReadOnly(t *testing.T, dir string) {
+	t.Helper()
 	if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
 		t.Skipf("SKIPPED: a mount needs root: %v", err)
 	}
@@ -109,6 +106,43 @@ func TestOpen_AdvisesRemountingReadOnlyDisk(t *testing.T) {
 	if err := unix.Mount("", dir, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestOpen_LocksEdgeDirectoryOnReadOnlyDisk(t *testing.T) {
+	dir, id := t.TempDir(), NewEdgeIdentity("till", "shop")
+	d, err := Open(dir, id, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Close()
+	storetest.Write(t, filepath.Join(dir, UnsyncedFile), nil) // the last write before the remount failed
+	mountReadOnly(t, dir)
+	if d, err = Open(dir, id, nil); err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	_, err = Open(dir, id, nil)
+	storetest.WantOneLine(t, err, "is in use")
+	if err := d.CheckUsable(); !errors.Is(err, unix.EROFS) {
+		t.Errorf("CheckUsable = %v, want the error of a read-only disk", err)
+	}
+}
+
+// A system call filter makes mincore fail with EPERM, which must not pass for another user's file.
+func TestEachFile_ReportsForbiddenSystemCall(t *testing.T) {
+	err := eachFile(wholeDir(t, raftlog.WAL), func(string) error { return os.NewSyscallError("mincore", unix.EPERM) })
+	if err == nil || !strings.Contains(syncRemedy(err), "allow the system call mincore") {
+		t.Errorf("got %v, with the remedy %q", err, syncRemedy(err))
+	}
+}
+
+func TestOpen_AdvisesRemountingReadOnlyDisk(t *testing.T) {
+	dir := wholeDir(t, raftlog.WAL)
+	id, _, err := Inspect(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mountReadOnly(t, dir)
 	_, _, err = Inspect(dir)
 	wantRemedyInPlace(t, err, "read-only file system", "mount its file system read-write")
 	_, err = Open(dir, id, nil)

@@ -24,7 +24,8 @@ const copyRemedy = "copy the whole directory again from the stopped node, or sta
 //
 // Inspect returns an *Error if:
 //
-//   - the path is not a writable directory, or the directory holds unrelated files;
+//   - the path is not a directory, or the directory holds unrelated files;
+//   - the directory is not writable, unless it belongs to an edge, which can still serve its data;
 //   - a newer release wrote the directory, or a restore into it has not finished;
 //   - the identity is corrupt; or
 //   - the directory is incomplete, because the identity or another required file is missing, a file
@@ -61,7 +62,7 @@ func inspectOnce(path string) (Identity, bool, error) {
 	case !fi.IsDir():
 		return fail(nil, "choose another --data-dir", "is not a directory")
 	}
-	if err := mayWrite(path); err != nil {
+	if err := mayWrite(path); err != nil && !isEdge(path) {
 		return fail(err, addOtherDirRemedy(path, "give this user write permission"), "is not writable")
 	}
 	entries, err := os.ReadDir(path)
@@ -115,6 +116,12 @@ func inspectOnce(path string) (Identity, bool, error) {
 		return fail(nil, copyRemedy, "is incomplete: %s %s", part, DescribeError(err))
 	}
 	return id, true, nil
+}
+
+// isEdge reports whether the directory at path belongs to an edge.
+func isEdge(path string) bool {
+	id, err := ReadIdentity(path)
+	return err == nil && id.Edge
 }
 
 // addOtherDirRemedy extends remedy with the advice to choose another directory, unless path may
