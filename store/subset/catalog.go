@@ -1,13 +1,11 @@
 package subset
 
 import (
-	"crypto/sha256"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
+	"slices"
 	"strings"
-	"sync"
-
-	"github.com/tidwall/btree"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -38,18 +36,11 @@ type Entry = command.Setting
 // Catalog is the part of an edge's state that has no history: the cluster's identity and members,
 // the site's subset and sessions, and the settings that the site needs, such as its tokens.
 //
-// A Catalog is immutable and safe for concurrent use. The nil Catalog is empty.
+// A Catalog is immutable and safe for concurrent use. The nil Catalog is empty. Changing a catalog,
+// and comparing two, takes time in proportion to their difference.
 type Catalog struct {
-	// copying guards entries.Copy, which marks the nodes of the original as shared.
-	copying sync.Mutex
-	entries *btree.Map[string, digested]
-	digest  uint64
-}
-
-// digested is an entry with its share of the catalog's digest.
-type digested struct {
-	Entry
-	digest uint64
+	// No name is in both trees. shared is empty unless the catalog is a result of Over.
+	own, shared *treap
 }
 
 // CatalogDiff turns one catalog into another.
@@ -58,76 +49,126 @@ type CatalogDiff struct {
 	Delete []string
 }
 
-// With returns the catalog that results from applying d to c. The two share most of their memory.
+// NameRange is the names that are at least From and less than To. An empty To means no limit.
+type NameRange struct{ From, To string }
+
+// orEmpty returns c, or an empty catalog in place of nil.
+func (c *Catalog) orEmpty() Catalog {
+	if c == nil {
+		return Catalog{}
+	}
+	return *c
+}
+
+// With returns the catalog that results from applying d to c, beginning with its deletes. The two
+// share most of their memory.
 func (c *Catalog) With(d CatalogDiff) *Catalog {
-	next := &Catalog{entries: new(btree.Map[string, digested])}
-	if c != nil {
-		c.copying.Lock()
-		next.entries, next.digest = c.entries.Copy(), c.digest
-		c.copying.Unlock()
-	}
+	next := c.orEmpty()
 	for _, name := range d.Delete {
-		old, _ := next.entries.Delete(name)
-		next.digest -= old.digest
+		next.own, next.shared = next.own.without(name), next.shared.without(name)
 	}
-	for _, e := range d.Put {
-		sum := sha256.Sum256(AppendEntry(nil, e))
-		digest := binary.BigEndian.Uint64(sum[:])
-		old, _ := next.entries.Set(e.Name, digested{e, digest})
-		next.digest += digest - old.digest
+	items := make([]*item, 0, len(d.Put))
+	for _, e := range slices.Backward(d.Put) { // the last entry with a name counts
+		items, next.shared = append(items, newItem(e)), next.shared.without(e.Name)
 	}
-	return next
+	slices.SortStableFunc(items, func(a, b *item) int { return strings.Compare(a.Name, b.Name) })
+	next.own = next.own.union(buildTreap(slices.CompactFunc(items, func(a, b *item) bool { return a.Name == b.Name })))
+	return &next
+}
+
+// Over returns a catalog with the entries of both c and shared, without copying either. A member
+// uses it to store the entries that all sites get only once. The two must have no name in common,
+// and neither may be a result of Over.
+func (c *Catalog) Over(shared *Catalog) *Catalog {
+	return &Catalog{own: c.orEmpty().own, shared: shared.orEmpty().own}
 }
 
 // Digest returns a hash of the catalog's entries. It is 0 for an empty catalog.
 func (c *Catalog) Digest() uint64 {
-	if c == nil {
-		return 0
+	digest, _ := c.Summarize(NameRange{})
+	return digest
+}
+
+// Summarize returns the digest and the number of the entries in a range. The digest is the sum of the
+// entries' own digests.
+func (c *Catalog) Summarize(r NameRange) (digest uint64, entries int) {
+	s := c.orEmpty().own.within(r).plus(c.orEmpty().shared.within(r))
+	return s.sum, s.count
+}
+
+// Divide divides a range into at most n adjacent ranges that have about equally many entries.
+func (c *Catalog) Divide(r NameRange, n int) (parts []NameRange) {
+	t := c.orEmpty().own.union(c.orEmpty().shared)
+	first, entries := t.before(r.From).count, t.within(r).count
+	n = min(n, entries)
+	for i := 1; i < n; i++ {
+		rank := first + i*entries/n
+		cut := shortestAbove(t.nameAt(rank-1), t.nameAt(rank))
+		parts, r.From = append(parts, NameRange{r.From, cut}), cut
 	}
-	return c.digest
+	return append(parts, r)
+}
+
+// shortestAbove returns the shortest prefix of high that is greater than low.
+func shortestAbove(low, high string) string {
+	n := 0
+	for n < len(low) && low[n] == high[n] {
+		n++
+	}
+	return high[:n+1]
 }
 
 // Get returns the entry with the given name.
 func (c *Catalog) Get(name string) (e Entry, ok bool) {
-	d, ok := c.get(name)
-	return d.Entry, ok
+	if i := c.get(name); i != nil {
+		return i.Entry, true
+	}
+	return e, false
 }
 
-func (c *Catalog) get(name string) (d digested, ok bool) {
-	if c == nil {
-		return d, false
-	}
-	return c.entries.Get(name)
+func (c *Catalog) get(name string) *item {
+	return cmp.Or(c.orEmpty().own.get(name), c.orEmpty().shared.get(name))
 }
 
 // Scan calls fn for each entry whose name begins with prefix and is greater than after, in the
 // order of their names, until fn returns false.
 func (c *Catalog) Scan(prefix, after string, fn func(Entry) bool) {
-	c.scan(max(prefix, after), func(d digested) bool {
-		return strings.HasPrefix(d.Name, prefix) && (d.Name == after || fn(d.Entry))
+	c.ScanRange(NameRange{From: max(prefix, after)}, func(e Entry, _ uint64) bool {
+		return strings.HasPrefix(e.Name, prefix) && (e.Name == after || fn(e))
 	})
 }
 
-func (c *Catalog) scan(from string, fn func(digested) bool) {
-	if c != nil {
-		c.entries.Ascend(from, func(_ string, d digested) bool { return fn(d) })
+// ScanRange calls fn for each entry in a range and its digest, in the order of their names, until fn
+// returns false.
+func (c *Catalog) ScanRange(r NameRange, fn func(e Entry, digest uint64) bool) {
+	var own, shared treapCursor
+	own.seek(c.orEmpty().own, r.From)
+	shared.seek(c.orEmpty().shared, r.From)
+	for len(own)+len(shared) > 0 {
+		first := &own
+		if len(own) == 0 || len(shared) > 0 && shared.current().Name < own.current().Name {
+			first = &shared
+		}
+		if t := first.current(); r.To != "" && t.Name >= r.To || !fn(t.Entry, t.digest) {
+			return
+		}
+		first.next()
 	}
 }
 
-// DiffFrom returns the difference that turns old into c.
+// DiffFrom returns the difference that turns old into c. Both of its lists are ordered by name.
 func (c *Catalog) DiffFrom(old *Catalog) (d CatalogDiff) {
-	c.scan("", func(e digested) bool {
-		if was, _ := old.get(e.Name); was.digest != e.digest {
-			d.Put = append(d.Put, e.Entry)
+	names := appendDiffering(nil, c.orEmpty().own, old.orEmpty().own)
+	names = appendDiffering(names, c.orEmpty().shared, old.orEmpty().shared)
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		switch is, was := c.get(name), old.get(name); {
+		case is == nil:
+			d.Delete = append(d.Delete, name)
+		case was == nil || was.digest != is.digest: // otherwise it has only moved to the other tree
+			d.Put = append(d.Put, is.Entry)
 		}
-		return true
-	})
-	old.scan("", func(e digested) bool {
-		if _, ok := c.get(e.Name); !ok {
-			d.Delete = append(d.Delete, e.Name)
-		}
-		return true
-	})
+	}
 	return d
 }
 
