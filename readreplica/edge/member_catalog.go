@@ -9,163 +9,372 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 // This file decides which settings and sessions a site gets. Whatever it does not name never leaves
 // the members.
 
-// concernsEdges reports whether a change of a setting may change the catalog of any site.
-func concernsEdges(name string) bool {
-	ofTokens := strings.HasPrefix(name, command.SettingsOfTokens) && !strings.HasPrefix(name, command.SettingsOfUses)
-	return ofTokens || strings.HasPrefix(name, command.SettingsOfSites) || name == command.SettingTLS
+// catalogs holds the subset and the catalog of every site that has edges. It is updated from the
+// names of the settings and sessions that have changed, and reads only those.
+type catalogs struct {
+	home     string
+	members  []command.Member
+	policies command.SitePolicies
+	labels   command.SiteLabels
+	tokens   *acl.Distribution
+
+	// shared holds the entries that all sites get.
+	shared *subset.Catalog
+	sites  map[string]*site
+	// siteOfSetting holds the site of each edge's record and join token, by the name of the setting.
+	// It includes removed edges, so that they can be told of their removal.
+	siteOfSetting map[string]string
+	// sessions holds the IDs of each node's sessions, and nodeOfSession is its inverse. They cover
+	// all nodes, because a session may be older than the edge that it names.
+	sessions      map[string]map[string]bool
+	nodeOfSession map[string]string
+
+	// pending holds the changes of entries during an update, by site or acl.Everywhere, and by name.
+	// A nil entry is a delete.
+	pending map[string]map[string]*subset.Entry
 }
 
-// rebuild computes the subset and the catalog of every site that has edges, and wakes those for
-// which either has changed. since is passed to trackPrefixes.
-func (x *index) rebuild(v MemberView, since uint64) (err error) {
-	if x.policies, err = command.ReadSitePolicies(v); err != nil {
-		return err
+// site is a member's record of a site that has edges.
+type site struct {
+	subset command.Subset
+	// catalog consists of the site's own entries and catalogs.shared.
+	catalog, own *subset.Catalog
+	edges        int
+	changed      wake.Signal
+}
+
+// touched names the records that have changed since the last update of the catalogs.
+type touched struct {
+	settings, sessions map[string]bool
+	members            bool
+}
+
+// add notes a change, if it may concern any catalog.
+func (t *touched) add(c subset.Touched) {
+	switch {
+	case c.Kind == subset.TouchedMember:
+		t.members = true
+	case c.Kind == subset.TouchedSession:
+		t.sessions = withName(t.sessions, c.Name)
+	case c.Kind == subset.TouchedSetting && concernsEdges(c.Name):
+		t.settings = withName(t.settings, c.Name)
 	}
-	if x.members, err = v.Members(); err != nil {
-		return err
+}
+
+// withName adds a copy of name to a set, which may be nil.
+func withName(set map[string]bool, name string) map[string]bool {
+	if set == nil {
+		set = map[string]bool{}
 	}
-	x.home = v.Cluster().HomeSite
-	common, own, siteOfEdge, err := readEntries(v, x.members)
-	if err != nil {
-		return err
+	set[strings.Clone(name)] = true
+	return set
+}
+
+// concernsEdges reports whether a change of a setting may change the catalog of any site.
+func concernsEdges(name string) bool {
+	return acl.IsDistributed(name) || strings.HasPrefix(name, command.SettingsOfSites) || name == command.SettingTLS
+}
+
+// readCatalogs computes the catalogs from all settings and sessions of v.
+func readCatalogs(v MemberView) (*catalogs, error) {
+	c := &catalogs{
+		tokens: acl.NewDistribution(), sites: map[string]*site{}, siteOfSetting: map[string]string{},
+		sessions: map[string]map[string]bool{}, nodeOfSession: map[string]string{},
 	}
-	base := (*subset.Catalog)(nil).With(subset.CatalogDiff{Put: common})
-	old := x.sites
-	x.sites, x.siteOfEdge, x.siteOfSession = map[string]*site{}, map[string]*site{}, map[string]*site{}
-	for edge, name := range siteOfEdge {
-		s := x.sites[name]
-		if s == nil {
-			if s = old[name]; s == nil {
-				s = &site{}
-			}
-			x.sites[name] = s
-			x.fill(s, name, base, own[name])
+	var invalid error
+	t := touched{members: true}
+	err := v.Settings("", "", func(s command.Setting) bool {
+		if acl.IsDistributed(s.Name) {
+			invalid = c.tokens.Put(s) // there may be too many to look each up again
+		} else {
+			t.add(subset.Touched{Kind: subset.TouchedSetting, Name: s.Name})
 		}
-		x.siteOfEdge[edge] = s
+		return invalid == nil
+	})
+	if err := errors.Join(err, invalid, v.Sessions(func(s command.Session) bool { c.putSession(&s); return true })); err != nil {
+		return nil, err
 	}
-	for name, s := range old {
-		if x.sites[name] == nil {
-			s.changed.Notify()
-		}
-	}
-	x.trackPrefixes(since)
-	return nil
+	_, err = c.update(v, t)
+	return c, err
 }
 
 // policyOf returns the policy that applies to a site, or nil. The home site has none.
-func (x *index) policyOf(site string) *command.SitePolicy {
-	if site == x.home {
+func (c *catalogs) policyOf(site string) *command.SitePolicy {
+	if site == c.home {
 		return nil
 	}
-	return x.policies.For(site)
+	return c.policies.Select(site, c.labels[site])
 }
 
-// fill sets a site's subset and catalog from its policy, the entries for all sites, and its own.
-func (x *index) fill(s *site, name string, base *subset.Catalog, own []subset.Entry) {
-	policy := x.policyOf(name)
-	s.subset = policy.Subset(name)
-	own = append(own, subset.Entry{Name: subset.EntrySubset, Value: bytesutil.MustJSON(s.subset)})
-	if policy != nil {
-		own = append(own, subset.Entry{Name: subset.EntryOfSetting + command.SettingsOfSitePolicies + policy.Site, Value: bytesutil.MustJSON(policy), ModifyRevision: 1})
-	}
-	if catalog := base.With(subset.CatalogDiff{Put: own}); catalog.Digest() != s.catalog.Digest() {
-		s.catalog = catalog
-		s.changed.Notify()
-	}
-	for _, e := range own {
-		if id, ok := strings.CutPrefix(e.Name, subset.EntryOfSession); ok {
-			x.siteOfSession[id] = s
+// update brings the catalogs to the state v, and wakes the sites whose catalogs have changed. It
+// reports whether a site has come or gone, or has another subset. After an error, c is unusable.
+func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err error) {
+	for id := range t.sessions {
+		if err := c.updateSession(v, id); err != nil {
+			return false, err
 		}
 	}
-}
-
-// readEntries returns the catalog entries that all sites get, those that each site gets, and the
-// site of each edge. Removed edges are included, so that they can be told of their removal.
-func readEntries(v MemberView, members []command.Member) (common []subset.Entry, own map[string][]subset.Entry, siteOfEdge map[string]string, err error) {
-	everywhere, bySite, err := acl.BySite(v)
-	if err != nil {
-		return nil, nil, nil, err
-	}
-	if bySite == nil {
-		bySite = map[string][]command.Setting{}
-	}
-	siteOfEdge = map[string]string{}
-	err = v.Settings(command.SettingsOfSites, "", func(s command.Setting) bool {
-		var of struct{ Site string }
-		switch edge, isEdge := strings.CutPrefix(s.Name, command.SettingsOfEdges); {
-		case strings.HasPrefix(s.Name, command.SettingsOfLockouts):
-			everywhere = append(everywhere, s) // an edge checks its upstreams against them, too
-		case !isEdge && !strings.HasPrefix(s.Name, command.SettingsOfJoinTokens), json.Unmarshal(s.Value, &of) != nil:
-		default:
-			if bySite[of.Site] = append(bySite[of.Site], s); isEdge {
-				siteOfEdge[edge] = of.Site
-			}
+	if t.members {
+		if err := c.updateCluster(v); err != nil {
+			return false, err
 		}
-		return true
+	}
+	allSites := t.members // the home site may have changed
+	sites := map[string]bool{}
+	for name := range t.settings {
+		s, err := readSetting(v, name)
+		if err != nil {
+			return false, err
+		}
+		switch labeled, isLabels := strings.CutPrefix(name, command.SettingsOfSiteLabels); {
+		case acl.IsDistributed(name) && s == nil:
+			c.tokens.Delete(name)
+		case acl.IsDistributed(name):
+			err = c.tokens.Put(*s)
+		case name == command.SettingTLS, strings.HasPrefix(name, command.SettingsOfLockouts):
+			c.placeSetting(acl.Everywhere, name, s) // an edge checks its upstreams against them, too
+		case strings.HasPrefix(name, command.SettingsOfEdges), strings.HasPrefix(name, command.SettingsOfJoinTokens):
+			err = c.updateSettingOfSite(v, name, s, sites)
+		case strings.HasPrefix(name, command.SettingsOfSitePolicies):
+			allSites = true
+		case isLabels:
+			sites[labeled], err = true, c.updateLabels(labeled, s)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	if allSites {
+		if c.policies, err = command.ReadSitePolicies(v); err != nil {
+			return false, err
+		}
+		for name := range c.sites {
+			sites[name] = true
+		}
+	}
+	for name := range sites {
+		changed, err := c.updateSite(v, name)
+		if err != nil {
+			return false, err
+		}
+		subsetsChanged = subsetsChanged || changed
+	}
+	c.tokens.Changes(func(p acl.Placement) {
+		if p.Withdrawn {
+			c.place(p.Site, subset.EntryOfSetting+p.Name, nil)
+		} else {
+			c.placeSetting(p.Site, p.Name, &p.Setting)
+		}
 	})
-	tls, at, failed := v.Setting(command.SettingTLS)
-	if at > 0 {
-		everywhere = append(everywhere, command.Setting{Name: command.SettingTLS, Value: tls, ModifyRevision: at})
-	}
-	info := subset.ClusterInfo{Cluster: v.Cluster(), Members: members, Forks: v.Forks()}
-	common = append(settingEntries(everywhere), subset.Entry{Name: subset.EntryCluster, Value: bytesutil.MustJSON(info)})
-	own = map[string][]subset.Entry{}
-	for name, settings := range bySite {
-		own[name] = settingEntries(settings)
-	}
-	return common, own, siteOfEdge, errors.Join(err, failed, v.Sessions(func(s command.Session) bool {
-		if name, ok := siteOfEdge[s.Node]; ok {
-			own[name] = append(own[name], sessionEntry(&s))
+	c.commit()
+	return subsetsChanged, nil
+}
+
+// readSetting returns a setting, or nil if it does not exist. The result is a copy, so that a catalog
+// does not keep the store's buffers in memory.
+func readSetting(v MemberView, name string) (found *command.Setting, err error) {
+	// An exact match can only be the first setting with the name as its prefix.
+	err = v.Settings(name, "", func(s command.Setting) bool {
+		if s.Name == name {
+			s.Name, s.Value = name, slices.Clone(s.Value)
+			found = &s
 		}
-		return true
-	}))
+		return false
+	})
+	return found, err
 }
 
-// settingEntries converts settings to entries. It copies the values, so that a catalog does not
-// keep the store's buffers in memory.
-func settingEntries(settings []command.Setting) []subset.Entry {
-	entries := make([]subset.Entry, len(settings))
-	for i, s := range settings {
-		s.Name, s.Value = subset.EntryOfSetting+s.Name, slices.Clone(s.Value)
-		entries[i] = s
+func (c *catalogs) updateCluster(v MemberView) (err error) {
+	c.home = v.Cluster().HomeSite
+	c.members, err = v.Members()
+	info := subset.ClusterInfo{Cluster: v.Cluster(), Members: c.members, Forks: v.Forks()}
+	c.place(acl.Everywhere, subset.EntryCluster, &subset.Entry{Value: bytesutil.MustJSON(info)})
+	return err
+}
+
+// updateLabels records the labels of a site from their setting, which may be nil.
+func (c *catalogs) updateLabels(site string, s *command.Setting) (err error) {
+	if s == nil {
+		delete(c.labels, site)
+		return nil
 	}
-	return entries
+	if c.labels == nil {
+		c.labels = command.SiteLabels{}
+	}
+	c.labels[site], err = command.DecodeLabels(site, s.Value)
+	return err
 }
 
-func sessionEntry(s *command.Session) subset.Entry {
-	return subset.Entry{Name: subset.EntryOfSession + s.ID, Value: bytesutil.MustJSON(s), CreateRevision: s.CreateRevision, ModifyRevision: s.CreateRevision}
-}
-
-// updateSessions updates the catalogs for the sessions with the given IDs, which have been created
-// or destroyed.
-func (x *index) updateSessions(v MemberView, ids map[string]bool) error {
-	for id := range ids {
-		session, err := v.Session(id)
-		switch s := x.siteOfEdge[session.Node]; {
-		case errors.Is(err, command.ErrSessionNotFound):
-			if s := x.siteOfSession[id]; s != nil {
-				delete(x.siteOfSession, id)
-				s.change(subset.CatalogDiff{Delete: []string{subset.EntryOfSession + id}})
-			}
-		case err != nil:
+// updateSettingOfSite places the record of an edge or a join token, which is nil if it was deleted,
+// at the site that it names. It adds the sites that have gained or lost an edge to regrouped.
+func (c *catalogs) updateSettingOfSite(v MemberView, name string, s *command.Setting, regrouped map[string]bool) error {
+	var of struct{ Site string }
+	if s != nil && json.Unmarshal(s.Value, &of) != nil {
+		of.Site = "" // an invalid record belongs to no site
+	}
+	from, to := c.siteOfSetting[name], of.Site
+	if from != "" {
+		c.placeSetting(from, name, nil)
+		delete(c.siteOfSetting, name)
+	}
+	if to != "" {
+		c.placeSetting(to, name, s)
+		c.siteOfSetting[name] = to
+	}
+	edge, isEdge := strings.CutPrefix(name, command.SettingsOfEdges)
+	if !isEdge || from == to {
+		return nil
+	}
+	if from != "" {
+		c.sites[from].edges--
+		regrouped[from] = true
+		for id := range c.sessions[edge] {
+			c.place(from, subset.EntryOfSession+id, nil)
+		}
+	}
+	if to == "" {
+		return nil
+	}
+	if c.sites[to] == nil {
+		c.sites[to] = &site{}
+	}
+	c.sites[to].edges++
+	regrouped[to] = true
+	for id := range c.sessions[edge] {
+		if err := c.updateSession(v, id); err != nil {
 			return err
-		case s != nil:
-			x.siteOfSession[id] = s
-			s.change(subset.CatalogDiff{Put: []subset.Entry{sessionEntry(&session)}})
 		}
 	}
 	return nil
 }
 
-func (s *site) change(d subset.CatalogDiff) {
-	s.catalog = s.catalog.With(d)
-	s.changed.Notify()
+// updateSite derives a site's subset and tokens from the policies and its labels, or drops the site if
+// it has no edges. It reports whether the subset has changed.
+func (c *catalogs) updateSite(v MemberView, name string) (changed bool, err error) {
+	s := c.sites[name]
+	switch {
+	case s == nil:
+		return false, nil
+	case s.edges == 0:
+		c.tokens.DeleteSite(name)
+		delete(c.sites, name)
+		s.changed.Notify()
+		return true, nil
+	case s.own == nil: // a new site, whose join tokens are older than its first edge
+		for setting, site := range c.siteOfSetting {
+			if site == name {
+				if err := c.copySetting(v, name, setting); err != nil {
+					return false, err
+				}
+			}
+		}
+	}
+	const policies = subset.EntryOfSetting + command.SettingsOfSitePolicies
+	s.own.Scan(policies, "", func(e subset.Entry) bool { c.place(name, e.Name, nil); return true })
+	policy := c.policyOf(name)
+	if policy != nil {
+		c.place(name, policies+policy.Site, &subset.Entry{Value: bytesutil.MustJSON(policy), ModifyRevision: 1})
+	}
+	old := s.subset
+	s.subset = policy.Subset(name)
+	c.place(name, subset.EntrySubset, &subset.Entry{Value: bytesutil.MustJSON(s.subset)})
+	c.tokens.PutSite(name, c.labels[name])
+	return !slices.Equal(old, s.subset), c.copySetting(v, name, command.SettingsOfSiteLabels+name)
+}
+
+// updateSession reads a session that may have been created or destroyed.
+func (c *catalogs) updateSession(v MemberView, id string) error {
+	s, err := v.Session(id)
+	if err != nil && !errors.Is(err, command.ErrSessionNotFound) {
+		return err
+	}
+	if node, known := c.nodeOfSession[id]; known && (err != nil || node != s.Node) {
+		delete(c.nodeOfSession, id)
+		if delete(c.sessions[node], id); len(c.sessions[node]) == 0 {
+			delete(c.sessions, node)
+		}
+		if site := c.siteOfSetting[command.SettingsOfEdges+node]; site != "" {
+			c.place(site, subset.EntryOfSession+id, nil)
+		}
+	}
+	if err == nil {
+		c.putSession(&s)
+	}
+	return nil
+}
+
+func (c *catalogs) putSession(s *command.Session) {
+	c.nodeOfSession[s.ID], c.sessions[s.Node] = s.Node, withName(c.sessions[s.Node], s.ID)
+	if site := c.siteOfSetting[command.SettingsOfEdges+s.Node]; site != "" {
+		c.place(site, subset.EntryOfSession+s.ID, &subset.Entry{Value: bytesutil.MustJSON(s), CreateRevision: s.CreateRevision, ModifyRevision: s.CreateRevision})
+	}
+}
+
+// copySetting gives a site the current state of a setting.
+func (c *catalogs) copySetting(v MemberView, site, name string) error {
+	s, err := readSetting(v, name)
+	c.placeSetting(site, name, s)
+	return err
+}
+
+// placeSetting is like place, for the entry of a setting.
+func (c *catalogs) placeSetting(site, name string, s *command.Setting) {
+	c.place(site, subset.EntryOfSetting+name, s)
+}
+
+// place notes that a site gets the entry e under a name, or loses that entry if e is nil.
+func (c *catalogs) place(site, name string, e *subset.Entry) {
+	if c.pending == nil {
+		c.pending = map[string]map[string]*subset.Entry{}
+	}
+	if c.pending[site] == nil {
+		c.pending[site] = map[string]*subset.Entry{}
+	}
+	c.pending[site][name] = e
+}
+
+// commit applies the pending changes, and wakes the sites that they concern.
+func (c *catalogs) commit() {
+	changed := map[string]*site{}
+	for name, entries := range c.pending {
+		if s := c.sites[name]; s != nil && applyEntries(&s.own, entries) {
+			changed[name] = s
+		}
+	}
+	if applyEntries(&c.shared, c.pending[acl.Everywhere]) {
+		changed = c.sites
+	}
+	for _, s := range changed {
+		s.catalog = s.own.Over(c.shared)
+		s.changed.Notify()
+	}
+	c.pending = nil
+}
+
+// applyEntries puts the entries into a catalog, and deletes those that are nil. It reports whether
+// the catalog has changed.
+func applyEntries(catalog **subset.Catalog, entries map[string]*subset.Entry) bool {
+	if len(entries) == 0 {
+		return false
+	}
+	var d subset.CatalogDiff
+	for name, e := range entries {
+		if e == nil {
+			d.Delete = append(d.Delete, name)
+		} else {
+			d.Put = append(d.Put, subset.Entry{Name: name, Value: e.Value, CreateRevision: e.CreateRevision, ModifyRevision: e.ModifyRevision})
+		}
+	}
+	old := *catalog
+	*catalog = old.With(d)
+	return (*catalog).Digest() != old.Digest()
 }
 
 // recordIn returns the record of an edge in a catalog, or the zero value.

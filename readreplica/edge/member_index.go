@@ -5,10 +5,8 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -28,21 +26,9 @@ type index struct {
 	head subset.Head
 	// generation increases whenever the state does not continue the one that the index has read.
 	generation uint64
-	home       string
-	members    []command.Member
-	policies   command.SitePolicies
-	sites      map[string]*site
-	// siteOfEdge is keyed by the names of edges, and siteOfSession by the IDs of their sessions.
-	siteOfEdge, siteOfSession map[string]*site
-	prefixes                  map[string]*prefixLog
-	lengths                   []int // the distinct lengths of the keys of prefixes, ascending
-}
-
-// site is the index's record of a site that has edges.
-type site struct {
-	subset  command.Subset
-	catalog *subset.Catalog
-	changed wake.Signal
+	catalogs
+	prefixes map[string]*prefixLog
+	lengths  []int // the distinct lengths of the keys of prefixes, ascending
 }
 
 // prefixLog lists the recent revisions that changed a key under one prefix.
@@ -81,15 +67,18 @@ func (x *index) restart(v MemberView, head subset.Head) error {
 		s.changed.Notify()
 	}
 	x.generation++
-	x.sites, x.prefixes = nil, nil
+	x.catalogs, x.prefixes = catalogs{}, nil
 	from := max(head.Oldest, head.Restored, head.Revision-min(head.Revision, maxIndexStep))
 	for _, f := range v.Forks() {
 		from = max(from, f.Begins)
 	}
-	if err := x.rebuild(v, from); err != nil {
+	all, err := readCatalogs(v)
+	if err != nil {
 		return err
 	}
-	err := v.ScanTouched(from, func(t subset.Touched) bool {
+	x.catalogs = *all
+	x.trackPrefixes(from)
+	err = v.ScanTouched(from, func(t subset.Touched) bool {
 		if t.Kind == subset.TouchedKey {
 			x.noteKey(t.Name, t.Revision)
 		}
@@ -97,35 +86,30 @@ func (x *index) restart(v MemberView, head subset.Head) error {
 	})
 	if errors.Is(err, command.ErrHistoryAway) {
 		x.prefixes = nil
-		return x.rebuild(v, head.Revision)
+		x.trackPrefixes(head.Revision)
+		return nil
 	}
 	return err
 }
 
 // read adds the changes of v after the given revision to the index.
 func (x *index) read(v MemberView, after uint64) error {
-	var rebuild bool
-	sessions := map[string]bool{}
-	err := v.ScanTouched(after, func(t subset.Touched) bool {
-		switch t.Kind {
-		case subset.TouchedKey:
+	var others touched
+	if err := v.ScanTouched(after, func(t subset.Touched) bool {
+		if t.Kind == subset.TouchedKey {
 			x.noteKey(t.Name, t.Revision)
-		case subset.TouchedSession:
-			sessions[strings.Clone(t.Name)] = true
-		case subset.TouchedSetting:
-			rebuild = rebuild || concernsEdges(t.Name)
-		case subset.TouchedMember:
-			rebuild = true
+		} else {
+			others.add(t)
 		}
 		return true
-	})
-	switch {
-	case err != nil:
+	}); err != nil {
 		return err
-	case rebuild:
-		return x.rebuild(v, v.Revision())
 	}
-	return x.updateSessions(v, sessions)
+	subsetsChanged, err := x.update(v, others)
+	if subsetsChanged {
+		x.trackPrefixes(v.Revision())
+	}
+	return err
 }
 
 // noteKey records a change of a key, and wakes the sites that hold it.

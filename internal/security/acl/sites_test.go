@@ -1,6 +1,7 @@
 package acl
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -40,27 +41,36 @@ func (all settings) Settings(prefix, after string, fn func(command.Setting) bool
 	return nil
 }
 
-func TestBySite_SelectsTokensWithWhatTheyReferTo(t *testing.T) {
+func TestDistribution_SelectsTokensWithWhatTheyReferTo(t *testing.T) {
 	policy := func(id string) *command.SettingsChange { return PutPolicy(nil, &Policy{ID: id, Name: id}) }
 	all := settingsOf(
 		policy("shared"), policy("shops"), policy("public"), policy("unused"),
 		PutRole(nil, &Role{ID: "r", Name: "till", Policies: []string{"shops", "shared", "deleted"}}),
 		PutRole(nil, &Role{ID: "unused", Name: "unused", Policies: []string{"unused"}}),
 		Bootstrap(0, &Token{Secret: "h0", Accessor: "a0", Policies: []string{ManagementPolicy, "shared"}}),
-		PutToken(nil, &Token{Secret: "h1", Accessor: "a1", Sites: []string{"one", "two"}, Roles: []string{"r"}, Expires: time.Now()}),
+		PutToken(nil, &Token{Secret: "h1", Accessor: "a1", Sites: []string{"o*", "one", "name=two"}, Roles: []string{"r"}, Expires: time.Now()}),
 		PutToken(nil, &Token{Secret: "h2", Accessor: "a2", Sites: []string{"two"}, Certificates: []string{"c"}}),
 		PutToken(nil, &Token{Secret: "anon", Accessor: Anonymous, Sites: []string{"three"}, Policies: []string{"public"}}),
 	)
 	all[spaceUses+"a0"] = []byte("{}")
-	everywhere, bySite, err := BySite(all)
-	if err != nil {
-		t.Fatal(err)
+	d := NewDistribution()
+	for _, site := range []string{"one", "two", "three", "four"} {
+		d.PutSite(site, command.Labels{"name": site})
 	}
-	bySite["everywhere"] = everywhere
+	for name, value := range all {
+		if IsDistributed(name) {
+			if err := d.Put(command.Setting{Name: name, Value: value}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	var placements []Placement
+	d.Changes(func(p Placement) { placements = append(placements, p) })
+	slices.SortFunc(placements, func(a, b Placement) int { return strings.Compare(a.Name, b.Name) })
 	got := map[string]string{}
-	for site, list := range bySite {
-		for _, s := range list {
-			got[site] += " " + strings.TrimPrefix(s.Name, command.SettingsOfTokens)
+	for _, p := range placements {
+		if !p.Withdrawn {
+			got[cmp.Or(p.Site, "everywhere")] += " " + strings.TrimPrefix(p.Name, command.SettingsOfTokens)
 		}
 	}
 	want := map[string]string{
@@ -71,6 +81,14 @@ func TestBySite_SelectsTokensWithWhatTheyReferTo(t *testing.T) {
 	}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %q\nwant %q", got, want)
+	}
+
+	for name := range all {
+		d.Delete(name)
+	}
+	d.Changes(func(Placement) {})
+	if n := len(d.records) + len(d.byName) + len(d.byPattern); n != 1 {
+		t.Errorf("without any settings, %d records and selectors remain; want only that of the bootstrap", n)
 	}
 }
 
