@@ -163,6 +163,8 @@ type ReplicaStatus struct {
 	Degraded string `json:",omitempty"`
 	// FaultyLinks lists the node's links that do not carry full-size messages.
 	FaultyLinks []FaultyLink `json:",omitempty"`
+	// ClockProblem says how the host's clock is wrong, if a learner or an edge does not use it.
+	ClockProblem string `json:",omitempty"`
 	// TLS is the status of the node's certificate, or nil if it has none.
 	TLS *TLSState `json:",omitempty"`
 	// Edge is set if the node is an edge.

@@ -35,6 +35,7 @@ const (
 	methodCompactProbe    uint8 = 19  // like methodProbe, from another site; see answerCompactProbe
 	methodReplicas        uint8 = 30  // nothing -> []command.Replica; leader only
 	methodLag             uint8 = 35  // nothing -> command.LagHistory
+	methodTime            uint8 = 38  // nothing -> the time on the called node's clock; sent to the leader
 	methodWaiters         uint8 = 36  // nothing -> command.Waiters of the called node
 	methodAllWaiters      uint8 = 37  // nothing -> command.Waiters of all members; sent to the leader
 	methodHealth          uint8 = 20  // nothing -> command.Health; leader only
@@ -160,6 +161,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return encodeResult(n.reporter.replicas())
 	case methodLag:
 		return json.Marshal(n.reporter.lagLog.history())
+	case methodTime:
+		return encodeResult(hostTime())
 	case methodWaiters:
 		return json.Marshal(n.sessions.lockWaiters.List(n.env.cfg.Clock.Steady()))
 	case methodAllWaiters:

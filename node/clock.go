@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"time"
 )
 
@@ -42,3 +43,11 @@ type SystemClock struct{}
 
 // Wall implements Clock.
 func (SystemClock) Wall() time.Time { return time.Now() }
+
+// HomeTime returns the time on the leader's clock.
+func (n *Node) HomeTime(ctx context.Context) (time.Time, error) {
+	return queryLeader(ctx, &n.router, methodTime, hostTime)
+}
+
+// hostTime serves methodTime. It reads the clock by which a voter checks tokens and certificates.
+func hostTime() (time.Time, error) { return time.Now().UTC(), nil }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
@@ -83,11 +84,37 @@ const persistInterval = 10 * time.Millisecond
 func (r *Reader) Proof() (t node.Instant, ok bool) { return r.proof.get() }
 
 // Prove records that the state has every write that was acknowledged before t. It also persists the
-// wall-clock time of that proof, for use after a restart.
+// wall-clock time of that proof, for use after a restart. That time replaces a later one, which
+// came from a clock that was ahead.
 func (r *Reader) Prove(t node.Instant) {
-	if r.proof.prove(t) && t.Wall.Sub(r.state.LastCertified()) >= persistInterval {
-		r.state.Certify(t.Wall)
+	if !r.proof.prove(t) {
+		return
 	}
+	wall := t.Wall
+	if home := r.cfg.HomeClock; home != nil {
+		wall = home.Earliest().Add(-age(t, r.clock))
+	}
+	if wall.Sub(r.state.LastCertified()).Abs() >= persistInterval {
+		r.state.Certify(wall)
+	}
+}
+
+// FreshAsOf returns the stored time of the last freshness proof. It returns the zero time if there
+// is none, or if that time is in the future and so would make the state look fresher than it is.
+func (r *Reader) FreshAsOf() time.Time {
+	t := r.state.LastCertified()
+	if t.Sub(r.now()) > homeclock.Tolerance {
+		return time.Time{}
+	}
+	return t
+}
+
+// now returns the wall-clock time with which stored times can be compared.
+func (r *Reader) now() time.Time {
+	if home := r.cfg.HomeClock; home != nil {
+		return home.Now()
+	}
+	return r.clock.Wall()
 }
 
 // Read calls fn with a view of the state that satisfies o, and returns the revision and staleness
@@ -288,6 +315,12 @@ func (r *Reader) evaluate(fn func(command.View) error) (revision, oldest uint64,
 	return view.Revision(), view.OldestRevision(), fn(view)
 }
 
+// unknownContact is the time since the last contact that a learner or an edge reports after a
+// restart, until it hears from the leader. Consul's clients take that time as the staleness, and it
+// has no value for "unknown". No clock on the host can prove how long the node was off: a host
+// without a clock battery often continues from the time at which it stopped.
+const unknownContact = 100 * 365 * 24 * time.Hour
+
 func (r *Reader) info(asOf node.Instant, known bool) command.ReadInfo {
 	self := r.node.Self()
 	info := command.ReadInfo{Node: self.Name, Site: self.Site, Revision: r.state.Revision(), Oldest: r.state.OldestRevision(), StalenessKnown: known, KnownLeader: r.node.KnowsLeader()}
@@ -296,11 +329,13 @@ func (r *Reader) info(asOf node.Instant, known bool) command.ReadInfo {
 	if known {
 		info.Staleness = age(asOf, r.clock)
 	} else {
-		info.FreshAsOf = r.state.LastCertified()
-		if !heard && !info.FreshAsOf.IsZero() {
-			// This process has never heard from the leader, so the last contact was before the
-			// restart and may be long ago.
-			contact = max(contact, r.clock.Wall().Sub(info.FreshAsOf))
+		info.FreshAsOf = r.FreshAsOf()
+		switch {
+		case heard || r.state.LastCertified().IsZero():
+		case r.node.Learner() || info.FreshAsOf.IsZero():
+			contact = unknownContact
+		default: // the last contact was before the restart
+			contact = max(contact, r.now().Sub(info.FreshAsOf))
 		}
 	}
 	info.LastContact = contact

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -33,6 +34,8 @@ type Config struct {
 	// AskLeader makes a learner serve default reads as a voter does, by checking with the leader.
 	// Otherwise a learner treats them as ReadStale.
 	AskLeader bool
+	// HomeClock, if set, replaces the host's wall clock for the stored time of a freshness proof.
+	HomeClock *homeclock.Clock
 	Log       hclog.Logger
 }
 
@@ -251,7 +254,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 	if t, ok := r.proof.get(); ok {
 		s.Staleness = (age(t, r.clock) + time.Millisecond - 1).Milliseconds() // an upper bound: round up
 	}
-	if t := r.state.LastCertified(); !t.IsZero() {
+	if t := r.FreshAsOf(); !t.IsZero() {
 		s.FreshAsOf = t.UTC().Format(time.RFC3339Nano)
 	}
 	failure, limit := r.node.Failure(), r.contactLimit()

@@ -44,8 +44,8 @@ func TestLastCertified_SurvivesCrash(t *testing.T) {
 		t.Error("a new state is certified")
 	}
 	at := time.Unix(1000, 5)
+	s.Certify(at.Add(time.Hour)) // by a clock that was ahead
 	s.Certify(at)
-	s.Certify(at.Add(-time.Second)) // the time never moves back
 	putKey(t, s, "a", "1")
 	if got := openTestState(t, StateConfig{Dir: copyOfFiles(t, s)}).LastCertified(); !got.Equal(at) {
 		t.Errorf("certified at %v", got)

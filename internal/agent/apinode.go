@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
 )
@@ -16,6 +17,7 @@ type apiNode struct {
 	replica      *readreplica.Replica
 	certificates *certificates // nil without TLS
 	unguarded    *atomic.Bool
+	clock        *homeclock.Clock // nil on a voter or a spare
 }
 
 func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
@@ -25,6 +27,7 @@ func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status := s.replica.ReplicaStatus()
 	status.Refused, status.Unguarded = s.RefusedBecause(), s.unguarded.Load()
+	status.ClockProblem = s.clock.Problem()
 	if s.certificates != nil {
 		tls := s.certificates.state()
 		status.TLS = &tls

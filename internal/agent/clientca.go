@@ -58,9 +58,13 @@ func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, 
 	if trust, err := a.current(); trust == nil {
 		return err
 	}
+	now := conf.Time
+	if now == nil {
+		now = time.Now
+	}
 	check := func(peer *pki.Peer) error {
 		trust, _ := a.current()
-		if err := peer.Check(trust, time.Now()); err != nil {
+		if err := peer.Check(trust, now()); err != nil {
 			return err
 		}
 		return admit(peer.Chain[0])
@@ -68,10 +72,10 @@ func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, 
 	conf.ClientAuth = tls.RequireAndVerifyClientCert
 	base := conf.Clone()
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		now := base.Clone()
+		next := base.Clone()
 		trust, _ := a.current()
-		now.ClientCAs = trust.Pool()
-		now.VerifyConnection = func(cs tls.ConnectionState) error { // also runs for resumed sessions
+		next.ClientCAs = trust.Pool()
+		next.VerifyConnection = func(cs tls.ConnectionState) error { // also runs for resumed sessions
 			peer := &pki.Peer{Chain: cs.PeerCertificates, Usage: x509.ExtKeyUsageClientAuth}
 			if err := check(peer); err != nil {
 				return err
@@ -79,7 +83,7 @@ func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, 
 			a.open.Store(hello.Conn, peer)
 			return nil
 		}
-		return now, nil
+		return next, nil
 	}
 	go retry.Every(ctx, recheckPeriod, func() {
 		a.read(file, log)

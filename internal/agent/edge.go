@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/docs"
@@ -108,13 +109,13 @@ func (r *edgeRun) newEdge() error {
 		Listener: conns.listener(listener), Dial: conns.dialer(dial), HasCertificate: r.certificates.present,
 		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Problem: r.problem,
 		Siblings: r.loadSiblings(), SaveSiblings: r.saveSiblings,
-		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, Clock: r.host.Clock, Log: r.log,
+		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, HomeClock: r.clock(), Clock: r.host.Clock, Log: r.log,
 	})
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
 		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Edges: r.edge, Edge: r.edge, Logins: r.edge,
 		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI,
-		Metrics: slices.Concat(edgeMetrics(r.edge, r.replica), r.certificates.metrics()), Log: r.log.Named("http"),
+		Metrics: slices.Concat(edgeMetrics(r.edge, r.replica), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
 	}, apiEdge{r.edge, r})
 	return nil
 }
@@ -122,6 +123,7 @@ func (r *edgeRun) newEdge() error {
 // serve follows the cluster and serves clients until the edge has to stop. Requests that are under
 // way may still use the upstream, so the API stops first.
 func (r *edgeRun) serve() {
+	r.keepTime(r.edge, time.Unix(0, r.replica.State().Head.Wall), r.replica.LastCertified())
 	following, stopFollowing := context.WithCancel(context.Background())
 	followed, served := make(chan error, 1), make(chan error, 1)
 	r.background.Go(func() { followed <- r.edge.Run(following) })
@@ -200,7 +202,7 @@ func (r *edgeRun) problem() string {
 			return "its certificate cannot be renewed: " + p
 		}
 	}
-	return ""
+	return r.clock().Problem()
 }
 
 // enforcePeerRules closes the edge's connections that --allow-nodes or the cluster's TLS setting no
@@ -223,7 +225,7 @@ type apiEdge struct {
 
 func (a apiEdge) ReplicaStatus() command.ReplicaStatus {
 	status := a.Edge.ReplicaStatus()
-	status.Unguarded = a.run.isUnguarded()
+	status.Unguarded, status.ClockProblem = a.run.isUnguarded(), a.run.clock().Problem()
 	if c := a.run.certificates; c != nil {
 		status.TLS = new(c.state())
 	}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
@@ -26,6 +27,8 @@ type nodeInfo struct {
 	replica atomic.Pointer[subset.Replica]
 	// certificates is nil without TLS, and until the certificates are set up.
 	certificates atomic.Pointer[certificates]
+	// clock is nil on a voter or a spare, and until the identity is known.
+	clock atomic.Pointer[homeclock.Clock]
 
 	learning sync.Mutex
 	learned  []command.Fork // guarded by learning: forks reported before the node existed

@@ -232,7 +232,7 @@ func (r *nodeRun) identify() error {
 		r.cfg.Role, r.cfg.Home, r.promoted = command.RoleVoter, true, false
 	}
 	a.self = selfOf(r.cfg, a.identity.ID)
-	return nil
+	return r.loadClock()
 }
 
 func (r *nodeRun) listenForNodes() (err error) {
@@ -359,15 +359,15 @@ func (r *nodeRun) newNode() error {
 		}
 	}()
 	cfg := r.cfg
-	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, Log: r.log.Named("replica")}, n)
-	front := apiNode{n, r.replica, r.certificates, &r.unguarded}
+	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
+	front := apiNode{n, r.replica, r.certificates, &r.unguarded, r.clock()}
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.edges = edge.NewMemberServer(feedingMember{front}, r.log.Named("edges"))
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
 		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Lockouts: n, Logins: n, Edges: n, Quotas: r.state.Quotas, Dial: r.host.dial,
-		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics()), Log: r.log.Named("http"),
+		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
 	}, front)
 	return nil
 }
@@ -377,6 +377,8 @@ func (r *nodeRun) newNode() error {
 func (r *nodeRun) serve() {
 	r.transport.Serve(r.node)
 	r.node.Start()
+	_, written := r.state.Stamp()
+	r.keepTime(r.node, written, r.state.LastCertified())
 	r.replica.Start()
 	r.recovery.nodeUp()
 	r.background.Go(r.syncTLSSetting)

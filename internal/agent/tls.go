@@ -407,6 +407,7 @@ func (r *nodeRun) allEncrypted() bool {
 func (r *nodeRun) clientTLSConfig() (*tls.Config, error) {
 	conf := &tls.Config{
 		MinVersion: tls.VersionTLS12,
+		Time:       r.now,
 		NextProtos: []string{"http/1.1"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 			c := r.info.certificates.Load()

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -55,6 +56,8 @@ type Config struct {
 	VerifyPeriod time.Duration
 	// AskLeader makes default reads consistent, as readreplica.Config.AskLeader does.
 	AskLeader bool
+	// HomeClock is passed to readreplica.Config. It may be nil.
+	HomeClock *homeclock.Clock
 	Clock     node.Clock
 	Log       hclog.Logger
 }
@@ -101,7 +104,7 @@ func New(cfg Config) *Edge {
 	}
 	e := &Edge{cfg: cfg, log: cfg.Log}
 	e.ctx, e.stop = context.WithCancel(context.Background())
-	e.reader = readreplica.NewReader(readreplica.Config{AskLeader: cfg.AskLeader}, e, replicaState{cfg.Replica})
+	e.reader = readreplica.NewReader(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: cfg.HomeClock}, e, replicaState{cfg.Replica})
 	e.relay = &relay{edge: e}
 	e.relay.lastChange.Store(cfg.Replica.State().Head.Revision)
 	e.server = newServer(cfg.Self.Name, e, e.relay, cfg.Log)

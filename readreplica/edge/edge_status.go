@@ -160,7 +160,7 @@ func (e *Edge) ReplicaStatus() command.ReplicaStatus {
 	if age, ok := e.LastContact(); ok {
 		s.Staleness, s.SecondsSinceLastSuccess = (age + time.Millisecond - 1).Milliseconds(), int64(age/time.Second)
 	}
-	if t := e.cfg.Replica.LastCertified(); !t.IsZero() {
+	if t := e.reader.FreshAsOf(); !t.IsZero() {
 		s.FreshAsOf = t.UTC().Format(time.RFC3339Nano)
 	}
 	s.Edge.Fetching = slices.DeleteFunc(state.Catalog.Subset(), state.Served().Covers)
@@ -203,6 +203,11 @@ func askBriefly[T any](ctx context.Context, e *Edge, kind string) (result T, ok 
 	defer cancel()
 	result, err := fromJSON[T](e.ask(ctx, query{Kind: kind}))
 	return result, err == nil
+}
+
+// HomeTime returns the time on the leader's clock.
+func (e *Edge) HomeTime(ctx context.Context) (time.Time, error) {
+	return fromJSON[time.Time](e.ask(ctx, query{Kind: queryTime}))
 }
 
 // LagHistory returns the lag of the members during the last hour. It is empty while the edge is cut off.

@@ -32,6 +32,7 @@ type Member interface {
 	Replicas(ctx context.Context) ([]command.Replica, error)
 	Health(ctx context.Context) (command.Health, error)
 	LagHistory(ctx context.Context) command.LagHistory
+	HomeTime(ctx context.Context) (time.Time, error)
 	Edges(ctx context.Context, sites string) (command.Edges, error)
 	Login(ctx context.Context, l command.Login) (json.RawMessage, error)
 }
@@ -210,6 +211,8 @@ func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte,
 		return toJSON(m.member.Health(ctx))
 	case queryLag:
 		return toJSON(m.member.LagHistory(ctx), nil)
+	case queryTime:
+		return toJSON(m.member.HomeTime(ctx))
 	case queryEdges:
 		return toJSON(m.member.Edges(ctx, q.Arg))
 	case queryLogin:

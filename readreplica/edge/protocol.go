@@ -138,6 +138,7 @@ const (
 	queryReplicas = "replicas" // nothing -> []command.Replica
 	queryHealth   = "health"   // nothing -> command.Health
 	queryLag      = "lag"      // nothing -> command.LagHistory
+	queryTime     = "time"     // nothing -> the time on the leader's clock
 	queryEdges    = "edges"    // site pattern -> command.Edges
 	queryLogin    = "login"    // command.Login as JSON -> the leader's response
 	querySession  = "session"  // session ID -> null, or command.ErrOutsideSubset

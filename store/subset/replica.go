@@ -76,20 +76,20 @@ func (r *Replica) WaitRevision(ctx context.Context, rev uint64) error {
 	}
 }
 
-// Certify records the wall time at which the current state was known to be fresh, unless a later
-// time has been recorded. The time survives a process crash immediately, and a power loss after the
-// next commit.
+// Certify records the wall time at which the current state was known to be fresh. It replaces the
+// recorded time even if that is later, because the clock may have been ahead. The time survives a
+// process crash immediately, and a power loss after the next commit.
 func (r *Replica) Certify(wall time.Time) {
 	r.publishing.Lock()
 	defer r.publishing.Unlock()
-	if r.closed.Load() || wall.IsZero() || wall.UnixNano() <= r.certified.Load() {
+	if r.closed.Load() || wall.IsZero() {
 		return
 	}
 	r.certified.Store(wall.UnixNano())
 	_ = r.saveProgress(r.current.Load()) // after a restart, an older time only overstates the staleness
 }
 
-// LastCertified returns the latest time passed to Certify, including before a restart, or the zero
+// LastCertified returns the last time passed to Certify, including before a restart, or the zero
 // time if there is none.
 func (r *Replica) LastCertified() time.Time {
 	if wall := r.certified.Load(); wall != 0 {
@@ -124,7 +124,7 @@ func (r *Replica) saveProgress(s *snapshot) error {
 func (r *Replica) publish(s *snapshot) {
 	r.publishing.Lock()
 	defer r.publishing.Unlock()
-	if r.certified.Load() > s.meta.certified { // Certify was called during the commit
+	if r.certified.Load() != s.meta.certified { // Certify was called during the commit
 		_ = r.saveProgress(s) // as in Certify
 	}
 	r.replace(s)

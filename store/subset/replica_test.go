@@ -29,8 +29,8 @@ func TestReplica_KeepsItsStateAcrossACrash(t *testing.T) {
 	must(t, s.Commit(headAt(2), command.Subset{"a/"}))
 	must(t, r.Apply(Update{Head: headAt(3), Changes: []command.Change{deleted(3, "a/1")}}))
 	must(t, r.Apply(Update{Head: headAt(9)}))
+	r.Certify(time.Unix(500, 0)) // by a clock that was ahead
 	r.Certify(time.Unix(100, 0))
-	r.Certify(time.Unix(50, 0))
 
 	again := open(t, crashed(t, r))
 	wantContents(t, again, "a/2=two a/3=three")

@@ -1,0 +1,238 @@
+// Package homeclock tells a learner or an edge what time it is at the home site.
+//
+// A host at a remote site may have no clock battery and no time server, so its clock can start in
+// 1970 or years ahead. The validity of certificates and tokens and the time of a freshness proof
+// must not depend on such a clock. A Clock therefore follows the host's clock only while nothing
+// contradicts it, and otherwise counts on from the last time that it trusted. It never sets the
+// host's clock.
+package homeclock
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+const (
+	// Tolerance is the difference up to which two clocks agree.
+	Tolerance = 5 * time.Second
+	// minReported is the smallest correction that counts as a problem.
+	minReported = time.Minute
+	// maxDrift bounds how far the monotonic clock may run ahead during a long outage.
+	maxDrift = day
+	// maxLeap is the longest time for which a node is believed to have been off. If the host's clock
+	// has advanced by more, it is taken to be wrong.
+	maxLeap = year
+
+	day  = 24 * time.Hour
+	year = 365 * day
+)
+
+// Host provides the clocks of the host. It has the methods of node.Clock.
+type Host interface {
+	Steady() time.Duration
+	Wall() time.Time
+}
+
+// Clock is the host's clock, corrected by what the node knows about the time at the home site. It
+// is safe for concurrent use.
+type Clock struct {
+	host     Host
+	updating sync.Mutex // serializes the replacement of state
+	state    atomic.Pointer[state]
+}
+
+// state is what a Clock knows at one instant.
+type state struct {
+	steady time.Duration // the instant, on the monotonic clock
+	// earliest is a time from the home site plus the time for which the node has run since. The true
+	// time is not before it. It is zero if the home site has never given a time.
+	earliest time.Time
+	// assumed is the last result of Now plus the time for which the node has run since, or zero.
+	assumed time.Time
+	// asked is set once this process has tried to get the time from the home site, and compared once
+	// that has succeeded.
+	asked, compared bool
+	// offset is how far the host's clock was ahead of earliest at that comparison, and wrong is set
+	// if the two disagreed.
+	offset time.Duration
+	wrong  bool
+}
+
+// New returns a Clock that knows nothing yet, and so follows the host's clock.
+func New(host Host) *Clock {
+	c := &Clock{host: host}
+	c.state.Store(&state{steady: host.Steady()})
+	return c
+}
+
+// read returns the state advanced to this instant, and the time on the host's clock.
+func (c *Clock) read() (s state, host time.Time) {
+	s = *c.state.Load()
+	elapsed := c.host.Steady() - s.steady
+	s.steady += elapsed
+	if !s.earliest.IsZero() {
+		s.earliest = s.earliest.Add(elapsed)
+	}
+	if !s.assumed.IsZero() {
+		s.assumed = s.assumed.Add(elapsed)
+	}
+	return s, c.host.Wall().Round(0)
+}
+
+// update changes the state with fn, and returns the new state.
+func (c *Clock) update(fn func(s *state, host time.Time)) state {
+	c.updating.Lock()
+	defer c.updating.Unlock()
+	s, host := c.read()
+	fn(&s, host)
+	c.state.Store(&s)
+	return s
+}
+
+// checked reports whether the host's clock was compared with the home site's, and has not jumped since.
+func (s *state) checked(host time.Time) bool {
+	return s.compared && (host.Sub(s.earliest)-s.offset).Abs() <= Tolerance
+}
+
+// now returns the best estimate of the time.
+func (s *state) now(host time.Time) time.Time {
+	if s.checked(host) {
+		if s.wrong {
+			return s.earliest
+		}
+		return host
+	}
+	if s.earliest.IsZero() {
+		return host
+	}
+	known := s.earliest
+	if s.assumed.After(known) {
+		known = s.assumed
+	}
+	if host.Before(s.earliest.Add(-Tolerance)) || !s.assumed.IsZero() && host.Sub(known) > maxLeap {
+		return known
+	}
+	return host
+}
+
+// Now returns the best estimate of the time at the home site. If c is nil, as on a voter, it
+// returns the time on the host's clock.
+func (c *Clock) Now() time.Time {
+	if c == nil {
+		return time.Now()
+	}
+	s, host := c.read()
+	return s.now(host)
+}
+
+// Earliest returns a time that has certainly been reached at the home site. If the home site cannot
+// tell its time, because it runs an earlier version, Earliest returns Now.
+func (c *Clock) Earliest() time.Time {
+	s, host := c.read()
+	if s.earliest.IsZero() || s.asked && !s.compared {
+		return s.now(host)
+	}
+	return s.earliest
+}
+
+// A Reading is a time that a node at the home site has given in a response.
+type Reading struct {
+	home           time.Time
+	sent, received time.Duration // on the monotonic clock
+}
+
+// Time returns the time that the node has given.
+func (r Reading) Time() time.Time { return r.home }
+
+// Measure calls ask, which requests the time from a node at the home site.
+func (c *Clock) Measure(ask func() (time.Time, error)) (Reading, error) {
+	sent := c.host.Steady()
+	home, err := ask()
+	return Reading{home: home.Round(0), sent: sent, received: c.host.Steady()}, err
+}
+
+// Agrees reports whether a reading confirms the host's clock.
+func (c *Clock) Agrees(r Reading) bool {
+	s, host := c.read()
+	return r.agrees(s.steady, host)
+}
+
+func (r Reading) agrees(steady time.Duration, host time.Time) bool {
+	lead := host.Sub(r.home)
+	return lead >= steady-r.received-Tolerance && lead <= steady-r.sent+Tolerance
+}
+
+// Set corrects the clock by a reading, and reports whether it has done so. It ignores a reading
+// that is long before an earlier one, unless the host's clock is there too. The clock at the home
+// site is then the wrong one, and following it would revive expired tokens.
+func (c *Clock) Set(r Reading) (accepted bool) {
+	c.update(func(s *state, host time.Time) {
+		home, past := r.home.Add(s.steady-r.received), s.earliest.Add(-maxDrift)
+		if accepted = !home.Before(past) || host.Before(past); accepted {
+			*s = state{steady: s.steady, earliest: home, assumed: home, asked: true, compared: true, offset: host.Sub(home), wrong: !r.agrees(s.steady, host)}
+		}
+	})
+	return accepted
+}
+
+// Seed gives a clock without a record the times that the node's replica has: the leader's time at
+// its last revision, and the time of its last freshness proof. Either may be zero.
+func (c *Clock) Seed(written, proven time.Time) {
+	c.update(func(s *state, _ time.Time) {
+		if s.earliest.IsZero() && written.Unix() > 0 {
+			s.earliest = written
+		}
+		if s.assumed.IsZero() {
+			s.assumed = proven
+		}
+	})
+}
+
+// Correction returns how far Now is ahead of the host's clock. It is 0 while the host's clock is
+// trusted, and if c is nil.
+func (c *Clock) Correction() time.Duration {
+	if c == nil {
+		return 0
+	}
+	s, host := c.read()
+	return s.now(host).Sub(host)
+}
+
+// Problem describes what is wrong with the host's clock, or returns "". The text does not change
+// as time passes. c may be nil.
+func (c *Clock) Problem() string {
+	if c == nil {
+		return ""
+	}
+	s, host := c.read()
+	correction := s.now(host).Sub(host)
+	if correction.Abs() < minReported {
+		return ""
+	}
+	direction, reference := "behind", "the last time that this node knew"
+	if correction < 0 {
+		direction = "ahead of"
+	}
+	if s.checked(host) {
+		reference = "the home site's"
+	}
+	return fmt.Sprintf("the host's clock is about %s %s %s, so the node does not use it: set the clock, and run NTP", roughly(correction.Abs()), direction, reference)
+}
+
+// roughly formats a duration of at least a minute in one unit.
+func roughly(d time.Duration) string {
+	unit, name := time.Minute, "minute"
+	switch {
+	case d >= 2*year:
+		unit, name = year, "year"
+	case d >= 2*day:
+		unit, name = day, "day"
+	case d >= 2*time.Hour:
+		unit, name = time.Hour, "hour"
+	}
+	return units.Plural(int(d.Round(unit)/unit), name)
+}

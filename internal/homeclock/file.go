@@ -1,0 +1,57 @@
+package homeclock
+
+import (
+	"encoding/binary"
+	"errors"
+	"os"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// The file holds a CRC-32C of the rest, followed by state.earliest and state.assumed in Unix
+// milliseconds, or 0 for a zero time. All are big-endian.
+const fileSize = 4 + 8 + 8
+
+// Load restores the times that Save has stored at path. The node's time off is unknown, so the clock
+// counts on from there. A file that is missing or corrupt is ignored.
+func (c *Clock) Load(path string) {
+	b, err := os.ReadFile(path)
+	if err != nil || len(b) < fileSize || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:fileSize]) {
+		return
+	}
+	c.update(func(s *state, _ time.Time) { s.earliest, s.assumed = decodeTime(b[4:]), decodeTime(b[12:]) })
+}
+
+// Save stores the time at path, so that a wrong clock at the next start cannot take the node back.
+// It creates the file only if create is true. It overwrites the file without a sync, so that frequent
+// calls do not wear out a flash disk. A power loss may therefore leave an earlier time.
+func (c *Clock) Save(path string, create bool) error {
+	s := c.update(func(s *state, host time.Time) { s.assumed = s.now(host) })
+	b := appendTime(appendTime(make([]byte, 4, fileSize), s.earliest), s.assumed)
+	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
+	flags := os.O_WRONLY
+	if create {
+		flags |= os.O_CREATE
+	}
+	f, err := os.OpenFile(path, flags, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(b)
+	return errors.Join(err, f.Close())
+}
+
+func appendTime(b []byte, t time.Time) []byte {
+	if t.IsZero() {
+		return binary.BigEndian.AppendUint64(b, 0)
+	}
+	return binary.BigEndian.AppendUint64(b, uint64(t.UnixMilli()))
+}
+
+func decodeTime(b []byte) time.Time {
+	if ms := int64(binary.BigEndian.Uint64(b)); ms != 0 {
+		return time.UnixMilli(ms)
+	}
+	return time.Time{}
+}
