@@ -8,8 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // DefaultCacheHeartbeat is the default value of CacheOptions.Heartbeat.
@@ -39,7 +37,8 @@ type CacheOptions struct {
 // Reads never wait and never fail. While no node responds, they return the last known state, whose
 // age grows. Each state that the cache shows is the state of the prefix at one revision, so a
 // transaction is visible either completely or not at all. The cache returns to an earlier revision
-// only if the cluster itself was rebuilt or rolled back.
+// only if the cluster itself was rebuilt or rolled back. It leaves a node that is cut off if another
+// server is fresher, and reports its problems to Config.OnHealth.
 type Cache struct {
 	view    atomic.Pointer[CacheView]
 	failure atomic.Pointer[error]
@@ -65,29 +64,15 @@ func (c *Client) Cache(ctx context.Context, prefix string, o CacheOptions) (*Cac
 	}
 	o.Heartbeat = cmp.Or(o.Heartbeat, DefaultCacheHeartbeat)
 	cache := &Cache{done: make(chan struct{})}
-	f := &cacheFollower{c: c, cache: cache, prefix: prefix, options: o}
-	for backoff := (retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ; {
-		err := f.load(ctx)
-		if err == nil {
-			break
-		}
-		if ctx.Err() == nil {
-			if !isTemporary(err) && !needsReload(err) {
-				return nil, err
-			}
-			f.report(err)
-		}
-		if !backoff.Wait(ctx) {
-			if last := cache.Err(); last != nil {
-				return nil, fmt.Errorf("%w: %w", context.Cause(ctx), last)
-			}
-			return nil, context.Cause(ctx)
-		}
+	f := &cacheFollower{follower: c.newFollower(prefix, ""), cache: cache, options: o}
+	if err := f.start(ctx); err != nil {
+		f.close()
+		return nil, err
 	}
-	f.report(nil)
 	ctx, cache.stop = context.WithCancel(context.WithoutCancel(ctx))
 	go func() {
 		defer close(cache.done)
+		defer f.close()
 		f.run(ctx)
 	}()
 	return cache, nil

@@ -16,10 +16,6 @@ import (
 // resumes at another node. It then follows the prefix with blocking requests for lists of changes.
 // Unlike a stream, such a response ends at the end of a revision and states the node's staleness.
 
-// maxFollowedStaleness is the staleness above which a cache tries the next node. It is well above
-// that of an idle edge behind a relay.
-const maxFollowedStaleness = 10 * time.Second
-
 var (
 	// errReload means that the cached records are no basis for the changes that a node has sent.
 	errReload = errors.New("the cluster's history or the token's permissions have changed")
@@ -36,9 +32,8 @@ func needsReload(err error) bool {
 
 // cacheFollower updates a Cache. Only one goroutine uses it at a time.
 type cacheFollower struct {
-	c       *Client
+	*follower
 	cache   *Cache
-	prefix  string
 	options CacheOptions
 	state   *cacheState // nil until the first load is complete
 }
@@ -50,6 +45,29 @@ type cacheState struct {
 	freshAsOf time.Time
 	cluster   string        // empty if the node is too old to report it
 	last      *responseInfo // the last list of changes; nil if there was none yet
+}
+
+// start loads the cache for the first time. It retries temporary failures until ctx is done.
+func (f *cacheFollower) start(ctx context.Context) error {
+	for backoff := (retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ; {
+		err := f.load(ctx)
+		if err == nil {
+			f.report(nil)
+			return nil
+		}
+		if ctx.Err() == nil {
+			if !isTemporary(err) && !needsReload(err) {
+				return err
+			}
+			f.report(err)
+		}
+		if !backoff.Wait(ctx) {
+			if last := f.cache.Err(); last != nil {
+				return fmt.Errorf("%w: %w", context.Cause(ctx), last)
+			}
+			return context.Cause(ctx)
+		}
+	}
 }
 
 // run keeps the cache up to date until ctx is done.
@@ -81,8 +99,13 @@ func (f *cacheFollower) run(ctx context.Context) {
 
 // report records the result of an attempt.
 func (f *cacheFollower) report(err error) {
-	if err == nil && f.cache.Err() == nil {
-		return
+	if err != nil {
+		f.failed(err)
+	} else {
+		f.succeeded(f.state.last.meta)
+		if f.cache.Err() == nil {
+			return
+		}
 	}
 	f.cache.failure.Store(&err)
 	if f.options.OnError != nil {
@@ -111,9 +134,7 @@ func (f *cacheFollower) load(ctx context.Context) (err error) {
 	old := f.state
 	var next *cacheState
 	if old == nil {
-		if next, err = f.list(ctx, nil); errors.Is(err, command.ErrNoLeader) {
-			next, err = f.list(ctx, nil, Stale())
-		}
+		next, err = f.list(ctx, nil)
 	} else if next, err = f.list(ctx, old, Stale()); err == errOlderListing {
 		// Only the leader can tell a node that lags from a cluster that was rolled back.
 		next, err = f.list(ctx, nil, Consistent())
@@ -146,7 +167,7 @@ func (f *cacheFollower) list(ctx context.Context, floor *cacheState, opts ...Rea
 	o := read(opts)
 	o.query.Set("init", "")
 	s := new(cacheState)
-	w := watcher{c: f.c, request: o.request("/v1/changes/" + f.prefix)}
+	w := watcher{c: f.c, follower: f.follower, onlyLists: true, request: o.request("/v1/changes/" + f.prefix)}
 	w.request.accept = acceptStream
 	w.fn = func(e Event) error {
 		revision, _, _ := strings.Cut(e.ID, "@")
@@ -176,6 +197,8 @@ func (f *cacheFollower) advance(ctx context.Context, s *cacheState, opts ...Read
 		return false, err
 	case a.meta.Filtered && !f.options.Partial:
 		return false, f.forbiddenError(a.meta.Address, "the token")
+	case f.leavesStale(ctx, a.meta):
+		return f.advance(ctx, s)
 	case !s.continuesWith(&a):
 		return false, errReload
 	}
@@ -187,13 +210,9 @@ func (f *cacheFollower) advance(ctx context.Context, s *cacheState, opts ...Read
 		}
 	}
 	s.revision, s.last = max(s.revision+1, a.next)-1, &a
-	// The node's staleness applies to the cache only if the cache has all that the node had. The
-	// node measured it at an unknown time after the request was sent.
-	if asOf := sent.Add(-a.meta.Staleness); a.meta.StalenessKnown && s.revision >= a.meta.Applied && asOf.After(s.freshAsOf) {
+	// The node's staleness applies to the cache only if the cache has all that the node had.
+	if asOf := a.meta.freshAsOf(sent); s.revision >= a.meta.Applied && asOf.After(s.freshAsOf) {
 		s.freshAsOf = asOf
-	}
-	if !a.meta.StalenessKnown || a.meta.Staleness > maxFollowedStaleness {
-		f.c.skipServer(server{address: a.meta.Address})
 	}
 	return len(changes) > 0, nil
 }

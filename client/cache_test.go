@@ -117,6 +117,8 @@ func (l *cachedCluster) respond(r *http.Request) (*http.Response, error) {
 		fmt.Fprintf(w, `[{"Allow":%v}]`, !l.anonymous)
 	case q.Has("consistent") && !n.cutAt.IsZero():
 		fail(http.StatusServiceUnavailable, command.ErrNoLeader.Code)
+	case q.Has("keys"):
+		fmt.Fprint(w, "[]")
 	case q.Has("init"):
 		l.listings++
 		state := map[string]cachedChange{}
@@ -242,7 +244,7 @@ func TestCache_IsNotFreshUntilItHasCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newCachedCluster(t, "x=1", "x=2")
 		c, _ := New(Config{Addresses: []string{"a"}, HTTP: &http.Client{Transport: stream(l.respond)}})
-		f, s := cacheFollower{c: c}, new(cacheState)
+		f, s := cacheFollower{follower: c.newFollower("", "")}, new(cacheState)
 		for _, fresh := range []bool{false, true} {
 			if _, err := f.advance(t.Context(), s); err != nil || s.freshAsOf.IsZero() == fresh {
 				t.Errorf("at revision %d, the state is fresh as of %v: %v", s.revision, s.freshAsOf, err)

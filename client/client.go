@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // DefaultAddress is the default address of a server's HTTP API.
@@ -68,6 +69,10 @@ type Config struct {
 	// requests are not multiplexed. The HTTP client must not follow redirects of writes, because
 	// that turns a PUT into a GET.
 	HTTP *http.Client
+	// OnHealth, if not nil, is called when the client's caches, watches, locks or calls of Follow
+	// stop being up to date, when the kind of problem changes, and when all of them have recovered.
+	// Calls do not overlap. They delay those followers, so OnHealth must not block or stop one.
+	OnHealth func(FollowerHealth)
 }
 
 // Client is a client of one Holdfast cluster. Create it with [New].
@@ -84,6 +89,8 @@ type Client struct {
 	http    *http.Client
 	// current is the index in servers of the server that the next request tries first.
 	current atomic.Int64
+	moved   wake.Signal // notified when a failure or a stale server has changed current
+	health  healthReporter
 	seen    revisionTracker
 	watches watchGroups
 	// shared holds the multiplexed connections. It is nil if Config.HTTP is set.
@@ -129,6 +136,7 @@ func New(cfg Config) (*Client, error) {
 		shared = &sharedConns{cfg: cfg, token: cfg.Token, dial: dialTo(dialer, cfg.TLS), pools: map[string]*multiplex.Pool{}}
 	}
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, http: cfg.HTTP, shared: shared}
+	c.health.report, c.health.problems = cfg.OnHealth, map[*follower]FollowerHealth{}
 	if cfg.Login != nil {
 		if cfg.Token != "" {
 			return nil, errors.New("set only one of Token and Login")
@@ -304,6 +312,7 @@ type request struct {
 	isLogin bool
 
 	scope scope
+	only  *server // if not nil, the only server to try
 }
 
 // getRequest returns a GET request without options.

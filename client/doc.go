@@ -63,6 +63,12 @@
 // failure such as [command.ErrPeer]. Pass [Once] or [IdempotencyKey] to let the client retry such a
 // write safely.
 //
+// A refusal that concerns only one node or its site, such as that of an edge that does not hold the
+// key, fails over for that request only.
+//
+// Caches, watches, locks and [Client.Follow] also leave a node that is cut off from the leader if
+// another server is fresher. [Config].OnHealth reports when they are not up to date.
+//
 // [Client.Self], [Client.ReplicaStatus], [Client.Metrics] and [Client.Ready] describe the first
 // server that responds, and do not fail over if that server returns an error.
 //

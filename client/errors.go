@@ -42,6 +42,9 @@ type Error struct {
 	// foreign is set if the response came from a server other than Holdfast, so the request had no
 	// effect.
 	foreign bool
+	// local is set if the refusal concerns only the node that gave it, or that node's site. The field
+	// inconclusive is set too if another server, which might have accepted the request, did not respond.
+	local, inconclusive bool
 	// notFound holds the metadata of a 404 response for a missing key, and is nil otherwise.
 	notFound *Meta
 }
@@ -65,13 +68,13 @@ func (e *Error) throttled() bool {
 	return e.Code == "" && (e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout)
 }
 
-// temporary reports whether the HTTP status indicates that a retry may succeed. An exceeded quota is
-// not temporary, because someone must act on it.
+// temporary reports whether a retry may succeed. An exceeded quota is not temporary, because someone
+// must act on it.
 func (e *Error) temporary() bool {
 	if e.Code == command.ErrQuotaExceeded.Code {
 		return false
 	}
-	return e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout
+	return e.inconclusive || e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout
 }
 
 // UnreachableError is returned when no Holdfast node responded to a request: each server could not
@@ -105,6 +108,12 @@ func (e *UnreachableError) Unwrap() []error {
 		errs = append(errs, t.Err)
 	}
 	return errs
+}
+
+// isLocalRefusal reports whether err is a refusal that concerns only the node that gave it.
+func isLocalRefusal(err error) bool {
+	e, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
+	return ok && e.local
 }
 
 // notFoundMeta returns the metadata of the response if err is a 404 for a missing key, and nil
@@ -150,9 +159,12 @@ const codeLetters = "abcdefghijklmnopqrstuvwxyz_"
 // errors and the plain text that proxies and other servers send.
 func readError(s server, res *http.Response) error {
 	b, _ := io.ReadAll(io.LimitReader(res.Body, maxErrorBody))
-	var wire struct{ Error, Message, Hint string }
+	var wire struct {
+		Error, Message, Hint string
+		Local                bool
+	}
 	if json.Unmarshal(b, &wire) != nil || wire.Message == "" || strings.Trim(wire.Error, codeLetters) != "" {
-		wire.Error, wire.Hint = res.Header.Get("X-Holdfast-Error"), ""
+		wire.Error, wire.Hint, wire.Local = res.Header.Get("X-Holdfast-Error"), "", false
 		wire.Message = strings.Join(strings.Fields(string(b)), " ")
 	}
 	if wire.Message == "" || strings.Contains(res.Header.Get("Content-Type"), "html") {
@@ -170,6 +182,7 @@ func readError(s server, res *http.Response) error {
 		Applied:  meta.Applied,
 		Oldest:   meta.Oldest,
 		sentinel: sentinelOf(wire.Error),
+		local:    wire.Local || res.StatusCode == http.StatusMisdirectedRequest,
 	}
 	switch {
 	case res.StatusCode == http.StatusNotFound && meta.Index > 0:

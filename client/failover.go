@@ -73,7 +73,7 @@ func (e *Error) failure() failure {
 		return f
 	}
 	switch {
-	case e.foreign, e.throttled():
+	case e.local, e.foreign, e.throttled():
 		return elsewhere
 	case e.fromProxy(), e.Code == codeCutOff, e.Status == http.StatusServiceUnavailable:
 		return uncertain
@@ -136,6 +136,8 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 	servers := *c.servers.Load()
 	if r.scope == firstSeed {
 		servers = c.seeds[:1]
+	} else if r.only != nil {
+		servers = []server{*r.only}
 	}
 	var (
 		first     = int(c.current.Load())
@@ -165,8 +167,8 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		if fromNode && (failed == final || r.scope != anyServer) {
 			return err
 		}
-		if fromNode && apiErr.Status == http.StatusMisdirectedRequest {
-			// The edge is healthy, so later requests start there again.
+		if fromNode && apiErr.local {
+			// The node is healthy, so later requests start there again.
 			rejection = cmp.Or(rejection, err)
 			continue
 		}
@@ -182,6 +184,9 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			unreached = append(unreached, Try{Address: s.address, Err: err})
 		}
 	}
+	if refusal, ok := rejection.(*Error); ok {
+		refusal.inconclusive = refusal.local && len(unreached) > 0
+	}
 	if rejection != nil {
 		return rejection
 	}
@@ -192,7 +197,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 // already moved on from s.
 func (c *Client) skipServer(s server) {
 	servers, at := *c.servers.Load(), c.current.Load()
-	if n := int64(len(servers)); servers[at%n].address == s.address {
-		c.current.CompareAndSwap(at, (at+1)%n)
+	if n := int64(len(servers)); n > 1 && servers[at%n].address == s.address && c.current.CompareAndSwap(at, (at+1)%n) {
+		c.moved.Notify()
 	}
 }

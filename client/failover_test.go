@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // codesByMeaning classifies every error code that a node can return.
@@ -296,50 +295,5 @@ func TestDiscover_ForgetsConnectionsOfRemovedNodes(t *testing.T) {
 	}
 	if n := len(c.shared.pools); n != 1 {
 		t.Errorf("%d connection pools for one discovered node", n)
-	}
-}
-
-func TestWatch_LeavesASilentNodeThatIsNotReady(t *testing.T) {
-	for name, tc := range map[string]struct {
-		ready, cutOff bool
-		opts          []ReadOption
-		want          error
-	}{
-		"not ready":                       {want: errEnough},
-		"ready":                           {ready: true, want: context.DeadlineExceeded},
-		"cut-off learner":                 {ready: true, cutOff: true, want: context.DeadlineExceeded},
-		"consistent at a cut-off learner": {ready: true, cutOff: true, opts: []ReadOption{Consistent()}, want: errEnough},
-		"consistent at a healthy node":    {ready: true, opts: []ReadOption{Consistent()}, want: context.DeadlineExceeded},
-		"stale by request":                {opts: []ReadOption{Stale()}, want: context.DeadlineExceeded},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			others := scripted(func(w http.ResponseWriter, r *http.Request) error {
-				if r.Host == "b:1" {
-					_, _ = io.WriteString(w, putEvent("1.0", 1))
-				} else if !tc.ready || tc.cutOff && r.URL.Query().Has("strict") {
-					rejectPlain(503, "not_ready")(w, r)
-				}
-				return nil
-			})
-			c := others.client(t)
-			c.http.Transport = stream(func(r *http.Request) (*http.Response, error) {
-				if r.Host == "b:1" || r.URL.Path == "/readyz" {
-					return others.RoundTrip(r)
-				}
-				body, feed := io.Pipe()
-				go func() { // sends heartbeats, and no events
-					defer feed.Close()
-					for active := true; active; active = retry.Sleep(r.Context(), heartbeatInterval) {
-						_, _ = io.WriteString(feed, ":\n\n")
-					}
-				}()
-				return &http.Response{StatusCode: 200, Header: http.Header{}, Body: body}, nil
-			})
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute+time.Second)
-			defer cancel()
-			if err := c.Watch(ctx, "", Start{}, func(Event) error { return errEnough }, tc.opts...); !errors.Is(err, tc.want) {
-				t.Errorf("%s: got %v, want %v", name, err, tc.want)
-			}
-		})
 	}
 }

@@ -97,7 +97,8 @@ func isTemporary(err error) bool {
 //
 // The holder must be able to read the key. Lock returns [command.ErrOutsideSubset] if none of the
 // servers holds it. A lock counts as lost as soon as reads of its key are rejected permanently, or
-// after they have failed for the TTL.
+// after they have failed for the TTL. Config.OnHealth reports such failures, and those of renewals,
+// while the lock is still held.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	o.TTL = cmp.Or(o.TTL, 15*time.Second)
 	for queued := true; ; {
@@ -183,16 +184,19 @@ func (l *Lock) watch(ttl time.Duration) {
 	if !retry.Sleep(l.ctx, monitorDelay) {
 		return
 	}
+	f := l.c.newFollower(l.Key, "")
+	defer f.close()
 	var index uint64
 	for {
-		rec, meta, err := l.c.Get(l.ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession)
+		rec, meta, err := l.awaitChange(index)
 		if !settlesLock(err) {
-			rec, meta, err = l.reread(ttl)
+			rec, meta, err = l.reread(f, ttl)
 		}
 		switch {
 		case l.ctx.Err() != nil:
 			return
 		case err == nil && rec.Session == l.Session && (l.index == 0 || rec.LockIndex == l.index):
+			f.succeeded(meta)
 			index, l.index = meta.Index, rec.LockIndex
 		case err == nil, errors.Is(err, command.ErrKeyNotFound):
 			l.cancel(ErrLockLost)
@@ -204,6 +208,22 @@ func (l *Lock) watch(ttl time.Duration) {
 	}
 }
 
+// awaitChange reads the key when it has changed after index. It fails if the client moves to another
+// server meanwhile, because a node that is cut off would hold the read without seeing any change.
+func (l *Lock) awaitChange(index uint64) (command.Record, Meta, error) {
+	ctx, cancel := context.WithCancelCause(l.ctx)
+	defer cancel(nil)
+	moved := l.c.moved.Wait()
+	go func() {
+		select {
+		case <-moved:
+			cancel(errMoved)
+		case <-ctx.Done():
+		}
+	}()
+	return l.c.Get(ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession)
+}
+
 // settlesLock reports whether a read that ended with err needs no retry, because it succeeded or
 // was rejected permanently.
 func settlesLock(err error) bool {
@@ -212,15 +232,16 @@ func settlesLock(err error) bool {
 }
 
 // reread retries a failed read of the key for up to ttl, and returns the last result.
-func (l *Lock) reread(ttl time.Duration) (command.Record, Meta, error) {
+func (l *Lock) reread(f *follower, ttl time.Duration) (command.Record, Meta, error) {
 	for deadline := time.Now().Add(ttl); retry.Sleep(l.ctx, minRetryDelay); {
 		// Limit each attempt, so that a server that hangs leaves time to try the next one.
 		bounded, cancel := context.WithTimeout(l.ctx, ttl/3)
 		rec, meta, err := l.c.Get(bounded, l.Key, Consistent())
 		cancel()
-		if settlesLock(err) || time.Now().After(deadline) {
+		if settlesLock(err) || time.Now().After(deadline) || l.ctx.Err() != nil {
 			return rec, meta, err
 		}
+		f.failed(err)
 	}
 	return command.Record{}, Meta{}, context.Cause(l.ctx)
 }

@@ -37,6 +37,8 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 			return context.Cause(ctx)
 		case err != nil && !isTemporary(err), o.Try && (errors.Is(err, command.ErrDataFull) || errors.Is(err, command.ErrDiskFull)):
 			return err
+		case (first || o.Try) && isLocalRefusal(err): // Do not wait for a server that may never respond.
+			return err
 		case l.ctx.Err() != nil:
 			return context.Cause(l.ctx)
 		case err != nil:

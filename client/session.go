@@ -130,6 +130,8 @@ func (c *Client) sessions(ctx context.Context, r request) ([]Session, Meta, erro
 // has passed since the last successful renewal. After that the session may have expired, so it
 // returns the last error.
 func (c *Client) renewPeriodically(ctx context.Context, id string, ttl time.Duration) error {
+	f := c.newFollower("", "")
+	defer f.close()
 	renewed := time.Now()
 	for next := ttl / 3; retry.Sleep(ctx, next); {
 		sent := time.Now()
@@ -141,10 +143,12 @@ func (c *Client) renewPeriodically(ctx context.Context, id string, ttl time.Dura
 		case ctx.Err() != nil:
 			return nil
 		case err == nil:
+			f.succeeded(Meta{}) // The leader has confirmed the renewal, however stale the node is.
 			renewed, next = sent, ttl/3
 		case time.Since(renewed) >= ttl || !isTemporary(err):
 			return err
 		default:
+			f.failed(err)
 			next = min(ttl/10, time.Second) - time.Since(sent)
 		}
 	}

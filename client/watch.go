@@ -4,8 +4,8 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"time"
 
@@ -62,9 +62,9 @@ const heartbeatInterval = 15 * time.Second
 // Watch blocks, and never returns nil. It returns the context's cause when ctx is done, and fn's
 // error, unchanged, if fn fails. It also returns an error if it cannot connect at first, or if a
 // server rejects the watch permanently. After the first connection, it retries temporary failures
-// indefinitely and resumes at another server. It also leaves a server that is no longer ready,
-// unless [Stale] or [MaxStale] is given. A learner or edge that is cut off from the cluster is still
-// ready, and only a watch with [Consistent] leaves it.
+// indefinitely and resumes at another server. It leaves a node that is cut off if another server is
+// fresher, and otherwise follows that node's replica. Config.OnHealth reports this. If no node can
+// reach a leader, a watch without [Consistent] or [MaxStale] also starts from a node's replica.
 //
 // If the watch cannot continue without a gap, Watch returns an [*Error] that matches
 // [command.ErrCompacted]. Either the next revision has been compacted, or the error's Rebuilt field
@@ -80,14 +80,14 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 	if start.Init {
 		o.query.Set("init", "")
 	}
-	w := watcher{c: c, fn: fn, request: o.request("/v1/changes/" + prefix)}
+	w := watcher{c: c, fn: fn, prefix: prefix, request: o.request("/v1/changes/" + prefix)}
 	w.request.accept, w.resumed = acceptStream, start.After != ""
 	w.request.lastEventID, w.subset, _ = strings.Cut(start.After, subsetSeparator)
 	w.group = c.watches.enter(w.request)
 	defer c.watches.leave(w.group)
 	w.publishedBefore = w.group.published.Load()
 	for {
-		if err := w.run(ctx); err != errJoined {
+		if err := w.runAsFollower(ctx); err != errJoined {
 			return err
 		}
 		if err := w.followShared(ctx); err != nil {
@@ -96,24 +96,39 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 	}
 }
 
+// runAsFollower calls run with a follower of its own.
+func (w *watcher) runAsFollower(ctx context.Context) error {
+	w.follower = w.c.newFollower(w.prefix, w.request.query)
+	defer w.follower.close()
+	return w.run(ctx)
+}
+
 // run reads the watcher's own streams until the watch ends or has joined a shared stream.
 func (w *watcher) run(ctx context.Context) error {
 	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
-	for w.ended = nil; ; {
+	for {
+		w.ended = nil
 		before := w.events
 		err := w.c.failover(ctx, w.request, func(s server) (bool, error) { return true, w.follow(ctx, s) })
 		apiErr, refused := err.(*Error) // errors.As would also match inside an UnreachableError.
 		switch {
+		case w.ended == errMoved:
+			continue
 		case w.ended != nil:
 			return w.ended
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
+		case needsReplica(w.request.query, err):
+			w.request.query.Set("stale", "")
+			w.request.defaultMode = false
+			continue
 		case w.c.lostToken(err): // The next attempt logs in.
 		case !w.connected, isMisconfigured(err), refused && !apiErr.temporary():
 			return err
 		case w.events > before:
 			backoff.Reset()
 		}
+		w.follower.failed(err)
 		if !backoff.Wait(ctx) {
 			return context.Cause(ctx)
 		}
@@ -124,6 +139,7 @@ func (w *watcher) run(ctx context.Context) error {
 type watcher struct {
 	c         *Client
 	fn        func(Event) error
+	prefix    string
 	request   request
 	connected bool
 	resumed   bool   // the watch continues an earlier one
@@ -131,6 +147,11 @@ type watcher struct {
 	subset    string // identifies the held part of the prefix; empty if the server holds all of it
 	events    int
 	ended     error // if not nil, the error that run returns
+
+	follower *follower
+	// onlyLists is set if the watcher lists the keys for a cache, which decides itself whether it can
+	// use the result.
+	onlyLists bool
 
 	// group is nil for the watcher that reads a shared stream on behalf of the group.
 	group *watchGroup
@@ -152,6 +173,10 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		return dog.cause(err)
 	}
 	defer func() { _ = res.Body.Close() }()
+	meta := parseMeta(s, res.Header)
+	if dog.timer.Stop(); w.leavesStale(ctx, meta) {
+		return nil
+	}
 	w.request.defaultMode = false                             // Reconnects resume after the last event, so they need no monotonic read check.
 	if id := res.Header.Get("X-Holdfast-Cluster"); id != "" { // Older nodes omit this header.
 		if w.cluster != "" && w.cluster != id {
@@ -162,13 +187,14 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 	}
 	subset := res.Header.Get("X-Holdfast-Held-Subset")
 	if (w.connected || w.resumed) && subset != w.subset {
-		w.ended = subsetChangedError(s, parseMeta(s, res.Header).Applied)
+		w.ended = subsetChangedError(s, meta.Applied)
 		return nil
 	}
 	w.subset = subset
 	dog.limit = heartbeatInterval + w.c.timeout
+	dog.reset()
 	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, 64<<10), id: w.request.lastEventID}
-	for heard := time.Now(); ; heard = time.Now() {
+	for checked := time.Now(); ; {
 		err := r.next()
 		w.connected = w.connected || r.begun
 		if err != nil {
@@ -190,33 +216,53 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 			w.ended = errJoined
 			return nil
 		}
-		if len(r.data) == 0 && time.Since(heard) > heartbeatInterval/2 {
-			if err := w.checkReady(ctx, s); err != nil {
+		if w.isCheckDue(time.Since(checked), len(r.data) == 0) {
+			dog.timer.Stop()
+			if err := w.checkNode(ctx, s); err != nil || w.ended != nil {
 				return err
 			}
+			checked = time.Now()
 			dog.reset()
 		}
 	}
 }
 
-// checkReady returns an error if the watch should leave a server that sends only heartbeats. A
-// voter that is cut off or cannot apply changes still sends heartbeats, but reports that it is not
-// ready. A learner that is cut off is ready for default reads, and fails only the strict check.
-func (w *watcher) checkReady(ctx context.Context, s server) error {
-	if len(*w.c.servers.Load()) == 1 || w.request.query.Has("stale") {
-		return nil
+// isCheckDue reports whether to check the stream's node, given the time since the last check. A node
+// that is cut off still sends heartbeats, and a stream does not state the node's staleness.
+func (w *watcher) isCheckDue(since time.Duration, heartbeat bool) bool {
+	interval := checkInterval
+	switch {
+	case w.follower.stale: // An event suggests that the node has recovered.
+		interval = time.Second
+	case heartbeat: // It may be slightly early.
+		interval /= 2
 	}
-	ctx, cancel := context.WithTimeout(ctx, w.c.timeout)
-	defer cancel()
-	r := getRequest("/readyz")
-	if w.request.query.Has("consistent") {
-		r.query.Set("strict", "")
-	}
-	_, _, err := w.c.fetchOnce(ctx, s, r, nil)
-	if errors.Is(err, command.ErrNotReady) {
+	return since > interval && w.follower.needsProbes()
+}
+
+// checkNode probes the stream's node. It returns an error if the node cannot serve the keys any more,
+// and sets w.ended if the client has moved to a fresher server.
+func (w *watcher) checkNode(ctx context.Context, s server) error {
+	meta, err := w.follower.probe(ctx, s)
+	if err == nil {
+		w.leavesStale(ctx, meta)
+	} else if e, ok := err.(*Error); ok && e.Status >= http.StatusInternalServerError {
 		return err
 	}
-	return nil
+	return nil // The stream itself shows whether the node responds and accepts the token.
+}
+
+// leavesStale passes the state of the stream's node to the follower. If the client moves to a fresher
+// server, leavesStale sets w.ended and returns true.
+func (w *watcher) leavesStale(ctx context.Context, m Meta) bool {
+	if w.follower.leavesStale(ctx, m) {
+		w.ended = errMoved
+		return true
+	}
+	if !w.onlyLists {
+		w.follower.succeeded(m)
+	}
+	return false
 }
 
 // deliver decodes an event and passes it to the watch's callback. If the first result is not nil,

@@ -149,7 +149,7 @@ func (g *watchGroup) startStream(ctx context.Context, w watcher) {
 	}
 	go func() {
 		defer close(s.done)
-		_ = w.run(ctx) // Each subscriber gets the error from its own stream.
+		_ = w.runAsFollower(ctx) // Each subscriber gets the error from its own stream.
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		// Heartbeats may have moved this position past the last event, which may be compacted by now.

@@ -99,8 +99,8 @@ func (l *changeLog) wantStreams(n int) {
 	}
 }
 
-// follower is a watch that records the revisions that it receives, and overwrites each event.
-type follower struct {
+// testWatch is a watch that records the revisions that it receives, and overwrites each event.
+type testWatch struct {
 	t    *testing.T
 	stop context.CancelFunc
 	hold chan struct{} // the callback waits until it is closed
@@ -109,9 +109,9 @@ type follower struct {
 	err  error
 }
 
-func (l *changeLog) follow(prefix string, held bool, opts ...ReadOption) *follower {
+func (l *changeLog) follow(prefix string, held bool, opts ...ReadOption) *testWatch {
 	ctx, stop := context.WithCancel(l.t.Context())
-	f := &follower{t: l.t, stop: stop, hold: make(chan struct{})}
+	f := &testWatch{t: l.t, stop: stop, hold: make(chan struct{})}
 	if !held {
 		close(f.hold)
 	}
@@ -137,7 +137,7 @@ func (l *changeLog) follow(prefix string, held bool, opts ...ReadOption) *follow
 	return f
 }
 
-func (f *follower) want(revisions string, err error) {
+func (f *testWatch) want(revisions string, err error) {
 	f.t.Helper()
 	synctest.Wait()
 	f.mu.Lock()
@@ -198,7 +198,7 @@ func TestWatch_SlowCallbackDelaysOnlyItsOwnWatch(t *testing.T) {
 func TestWatch_SharedStreamResumesOrReportsToEachWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newChangeLog(t)
-		both := []*follower{l.follow("", false), l.follow("", false)}
+		both := []*testWatch{l.follow("", false), l.follow("", false)}
 		l.put(1)
 		l.put(-1)
 		l.put(-1)

@@ -52,6 +52,8 @@ it gets a signal instead. A signal cannot change the environment of a running
 process, so COMMAND must then read the new values from Holdfast itself. COMMAND
 keeps running while the cluster is unreachable.
 
+` + followHelp + `
+
 Exit status: that of COMMAND, or 128 plus the signal number if a signal killed
 it; 125 if the keys cannot be read or used; 126 if COMMAND cannot be run; 127 if
 it is not found; 1 if the command line is invalid.`,
@@ -109,6 +111,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	if err != nil {
 		return err
 	}
+	conn.OnHealth = reportKeys(cmd.ErrOrStderr())
 	c, err := conn.Open()
 	if err != nil {
 		return cliutil.WithStatus(execFailed, err)

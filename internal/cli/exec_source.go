@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,11 +18,8 @@ import (
 )
 
 const (
-	// execStaleWarning is the age of its keys above which exec prints a warning. It is well above the
-	// age at an idle edge.
-	execStaleWarning = 30 * time.Second
-	// execCheckInterval is how often exec checks that age, and retries a failed read.
-	execCheckInterval = time.Second
+	// execRetryDelay is the time after which exec retries a failed read.
+	execRetryDelay = time.Second
 	// maxDebounces limits the delay that constant changes cause, as a multiple of --debounce.
 	maxDebounces = 10
 )
@@ -41,7 +37,6 @@ type envSource struct {
 	logsIn    bool // the client gets its token from a login
 
 	caches []*client.Cache // one for each prefix
-	warned bool            // the user has been told that the keys may be out of date
 }
 
 // open loads the keys, and returns the first environment.
@@ -55,37 +50,19 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, late)
 		defer cancel()
 	}
-	// The wait may be long, so say what it is for. Later failures are left to checkHealth.
-	failures, loaded := make(chan error, 1), make(chan error, 1)
-	go func() { loaded <- s.load(ctx, func(err error) { wake.TrySend(failures, err) }) }()
-	var err error
-	select {
-	case failure := <-failures:
-		fmt.Fprintln(s.log, "warning: waiting for the cluster:", cliutil.Explain(failure))
-		err = <-loaded
-	case err = <-loaded:
-	}
-	if err != nil {
-		return nil, err
+	for _, prefix := range s.flags.prefixes {
+		cache, err := s.c.Cache(ctx, prefix, client.CacheOptions{})
+		if err != nil {
+			return nil, err
+		}
+		s.caches = append(s.caches, cache)
 	}
 	if limit := s.flags.maxStale; limit > 0 {
 		if age, known := s.age(); age > limit {
 			return nil, problem.New("check the node with holdfast status", "%w", command.ErrTooStale.With("%s, and --max-stale is %v", describeKeyAge(age, known), limit))
 		}
 	}
-	s.checkHealth()
 	return s.read(ctx)
-}
-
-func (s *envSource) load(ctx context.Context, onError func(error)) error {
-	for _, prefix := range s.flags.prefixes {
-		cache, err := s.c.Cache(ctx, prefix, client.CacheOptions{OnError: onError})
-		if err != nil {
-			return err
-		}
-		s.caches = append(s.caches, cache)
-	}
-	return nil
 }
 
 func (s *envSource) close() {
@@ -130,15 +107,10 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 			}
 		}()
 	}
-	check := time.NewTicker(execCheckInterval)
-	defer check.Stop()
 	for rejected := ""; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-check.C:
-			s.checkHealth()
-			continue
 		case <-changed:
 		}
 		debounce(ctx, changed, s.flags.debounce)
@@ -156,7 +128,7 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 			}
 			// Nothing else announces that the cluster or the program is back.
 			if errors.Is(err, errKeysUnavailable) || cliutil.ExitStatus(err) > execFailed {
-				retry.Sleep(ctx, execCheckInterval)
+				retry.Sleep(ctx, execRetryDelay)
 				wake.TrySend(changed, struct{}{})
 			}
 			continue
@@ -201,24 +173,4 @@ func describeKeyAge(age time.Duration, known bool) string {
 		return "the age of the keys is unknown"
 	}
 	return fmt.Sprintf("the keys may be %v old", age.Round(time.Millisecond))
-}
-
-// checkHealth tells the user when the keys stop being kept up to date, and when that is over.
-func (s *envSource) checkHealth() {
-	var err error
-	for _, cache := range s.caches {
-		err = cmp.Or(err, cache.Err())
-	}
-	age, known := s.age()
-	unhealthy := err != nil || age > execStaleWarning
-	switch {
-	case unhealthy == s.warned:
-	case err != nil:
-		fmt.Fprintln(s.log, "warning: the command keeps running, but changes of the keys cannot be followed:", cliutil.Explain(err))
-	case unhealthy:
-		fmt.Fprintf(s.log, "warning: %s, because the node is not in contact with the leader\n", describeKeyAge(age, known))
-	default:
-		fmt.Fprintln(s.log, "holdfast: the keys are up to date again")
-	}
-	s.warned = unhealthy
 }

@@ -100,7 +100,7 @@ func TestExec_RejectsInvalidCommandLines(t *testing.T) {
 	}
 }
 
-// execProcess is holdfast exec in a process of its own, which it may replace or send signals to.
+// execProcess is holdfast in a process of its own, which it may replace or send signals to.
 type execProcess struct {
 	t      *testing.T
 	cmd    *exec.Cmd
@@ -109,13 +109,18 @@ type execProcess struct {
 
 func startExec(t *testing.T, flags string, line ...string) *execProcess {
 	t.Helper()
+	return startProcess(t, append(strings.Fields("exec "+flags+" --"), line...)...)
+}
+
+func startProcess(t *testing.T, args ...string) *execProcess {
+	t.Helper()
 	p := &execProcess{t: t, output: filepath.Join(t.TempDir(), "output")}
 	out, err := os.Create(p.output)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer out.Close()
-	p.cmd = exec.Command(os.Args[0], append(strings.Fields("exec "+flags+" --"), line...)...)
+	p.cmd = exec.Command(os.Args[0], args...)
 	p.cmd.Env, p.cmd.Stdout, p.cmd.Stderr = append(os.Environ(), fakeAgents+"=1"), out, out
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := p.cmd.Start(); err != nil {
@@ -127,7 +132,7 @@ func startExec(t *testing.T, flags string, line ...string) *execProcess {
 			_ = p.cmd.Wait()
 		}
 		if t.Failed() {
-			t.Logf("exec %s printed:\n%s", flags, p.printed())
+			t.Logf("%q printed:\n%s", args, p.printed())
 		}
 	})
 	return p
@@ -140,7 +145,7 @@ func (p *execProcess) printed() string {
 
 func (p *execProcess) await(text string) {
 	p.t.Helper()
-	eventually(p.t, "exec prints "+text, func() bool { return strings.Contains(p.printed(), text) })
+	eventually(p.t, "the process prints "+text, func() bool { return strings.Contains(p.printed(), text) })
 }
 
 func (p *execProcess) wantExit(status int, text string) {

@@ -115,7 +115,9 @@ func newKVRender() *cobra.Command {
 		Short: "Print the keys under a prefix as YAML, JSON or .env",
 		Long: `Print the keys under PREFIX as one document. Keys from holdfast kv load get their
 original types back, and all other keys are strings. A file that --output names
-is replaced atomically, and only if its contents differ.`,
+is replaced atomically, and only if its contents differ.
+
+` + followHelp + "\n\n" + newerFilesHelp,
 		Example: `  holdfast kv render app/
   holdfast kv render --format env app/env/
   holdfast kv render --watch --output /etc/app/config.json app/`,
@@ -137,23 +139,39 @@ is replaced atomically, and only if its contents differ.`,
 			if flags.watch && output == "-" {
 				return problem.New("name a file with --output", "--watch needs a file to keep current")
 			}
-			return flags.run(cmd, prefix, false, func(records []command.Record, _ client.Meta) error {
-				text, err := document.Render(cmp.Or(format, document.YAML), records, prefix)
-				if err != nil || output != "-" && fileHolds(output, text) {
-					return err
-				}
-				_, err = cliutil.WriteOutput(cmd, output, func(w io.Writer) error {
-					_, err := w.Write(text)
-					return err
-				})
-				return err
-			})
+			return flags.run(cmd, prefix, renderTarget(cmd, cmp.Or(format, document.YAML), prefix, output))
 		},
 	}
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: yaml, json or env (default: from the name of --output, or else yaml)")
 	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
 	return cmd
+}
+
+// renderTarget returns the target that writes keys as one document to output.
+func renderTarget(cmd *cobra.Command, format document.Format, prefix, output string) followTarget {
+	return followTarget{
+		write: func(records []command.Record, _ client.Meta) error {
+			text, err := document.Render(format, records, prefix)
+			if err != nil || output != "-" && fileHolds(output, text) {
+				return err
+			}
+			_, err = cliutil.WriteOutput(cmd, output, func(w io.Writer) error {
+				_, err := w.Write(text)
+				return err
+			})
+			return err
+		},
+		replaces: func(records []command.Record) []string {
+			if output == "-" {
+				return nil
+			}
+			if text, err := document.Render(format, records, prefix); err != nil || fileHolds(output, text) {
+				return nil
+			}
+			return []string{output}
+		},
+	}
 }
 
 // fileHolds reports whether path is a regular file with the given contents. Such a file is not

@@ -8,8 +8,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -37,19 +40,31 @@ func (f *followFlags) add(cmd *cobra.Command, target string) {
 	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX")
 }
 
-// run passes the keys under prefix to write, and with --watch does so again after each change. If
-// complete is set, it fails unless the token can read all of them.
+// followTarget is the file or directory that a command writes keys to.
+type followTarget struct {
+	// complete makes the command fail unless the token can read all keys under the prefix.
+	complete bool
+	write    func([]command.Record, client.Meta) error
+	// replaces returns the paths of the files that write would change or delete. They need not exist.
+	replaces func([]command.Record) []string
+}
+
+// errWritten ends a command without --watch after its only update.
+var errWritten = errors.New("the keys are written")
+
+// run writes the keys under prefix to the target, and with --watch does so again after each change.
 //
-// Once a watch has begun, an error of write is only a warning, because the next change may correct it.
-func (f *followFlags) run(cmd *cobra.Command, prefix string, complete bool, write func([]command.Record, client.Meta) error) error {
+// Once a watch has begun, a failed write is only a warning, because the next change may correct it.
+func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget) error {
 	if f.watch && cmd.Flags().Changed("rev") {
 		return problem.New("remove one of them", "--watch follows the current state, and cannot be used with --rev")
 	}
+	f.conn.OnHealth = reportKeys(cmd.ErrOrStderr())
 	c, opts, err := f.reads.open(cmd, &f.conn)
 	if err != nil {
 		return err
 	}
-	started, filtered, lastWarning := false, false, ""
+	started, written, filtered, lastWarning := false, false, false, ""
 	warn := func(err error) {
 		if text := cliutil.Explain(err); text != lastWarning {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", text)
@@ -62,8 +77,8 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, complete bool, writ
 	update := func(records []command.Record, meta client.Meta) error {
 		first := !started
 		newlyFiltered := meta.Filtered && !filtered
-		if started, filtered = true, meta.Filtered; first || complete || newlyFiltered {
-			if err := checkVisible(cmd, prefix, hidesKeys(cmd, f.conn, c, prefix, meta), complete); err != nil {
+		if started, filtered = true, meta.Filtered; first || target.complete || newlyFiltered {
+			if err := checkVisible(cmd, prefix, hidesKeys(cmd, f.conn, c, prefix, meta), target.complete); err != nil {
 				return err
 			}
 		}
@@ -72,7 +87,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, complete bool, writ
 				if cmd.Context().Err() == nil {
 					warn(err)
 				}
-				return keysync.ErrListAgain
+				return client.ErrListAgain
 			}
 		}
 		previous = records
@@ -80,11 +95,11 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, complete bool, writ
 		empty := !f.allowEmpty && !slices.ContainsFunc(records, func(r command.Record) bool { return r.Key != prefix || r.Flags != 0 })
 		err := problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(prefix, "/"))
 		if !empty {
-			err = write(records, meta)
+			err = target.write(records, meta)
 		}
 		switch {
 		case err == nil:
-			lastWarning = ""
+			written, lastWarning = true, ""
 		case !f.watch || first && !empty:
 			return err
 		default:
@@ -92,20 +107,59 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, complete bool, writ
 		}
 		return nil
 	}
-	if !f.watch {
+	if f.reads.rev > 0 {
 		records, meta, err := c.List(cmd.Context(), prefix, opts...)
 		if err != nil {
 			return err
 		}
 		return update(records, meta)
 	}
-	err = keysync.Follow(cmd.Context(), c, prefix, opts, update, func(err error) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the files may be out of date until a retry succeeds: %s\n", cliutil.Plain(err.Error()))
-	})
-	if cmd.Context().Err() != nil {
-		return nil // an interrupt is the normal way to stop
+	err = c.Follow(cmd.Context(), prefix, func(l *client.Listing) error {
+		// Later listings are never older than the one that was written.
+		if !written && !f.reads.consistent {
+			if err := f.protectNewerFiles(cmd, l, target); err != nil {
+				if !f.watch || cmd.Context().Err() != nil {
+					return err
+				}
+				warn(err)
+				return nil
+			}
+		}
+		if err := update(l.Records, l.Meta); err != nil || f.watch {
+			return err
+		}
+		return errWritten
+	}, opts...)
+	if err == errWritten || f.watch && cmd.Context().Err() != nil { // an interrupt is the normal way to stop
+		return nil
 	}
 	return err
+}
+
+// fileTimeResolution is the coarsest resolution of modification times, that of FAT.
+const fileTimeResolution = 2 * time.Second
+
+// protectNewerFiles checks whether writing l would replace a file that was modified after l was last
+// known to be current, and so may come from a later revision. If so, it replaces l with a listing that
+// the leader has confirmed, or returns an error. With --stale it only warns.
+func (f *followFlags) protectNewerFiles(cmd *cobra.Command, l *client.Listing, target followTarget) error {
+	newer := slices.DeleteFunc(target.replaces(l.Records), func(path string) bool {
+		info, err := os.Stat(path)
+		return err != nil || !info.Mode().IsRegular() || info.ModTime().Add(fileTimeResolution).Before(l.FreshAsOf)
+	})
+	if len(newer) == 0 {
+		return nil
+	}
+	names := cliutil.Printable(cliutil.Some(newer, namesShown))
+	if f.reads.stale {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the keys at node %s may be older than %s, which --stale replaces\n", l.Meta.Node, names)
+		return nil
+	}
+	if err := l.Confirm(cmd.Context()); err == nil || !isUnavailable(err) || cmd.Context().Err() != nil {
+		return err
+	}
+	return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("wait until the node can reach the leader, or add --stale to replace the files anyway",
+		"%w", command.ErrTooStale.With("nothing was written, because the keys at node %s may be older than %s", l.Meta.Node, names)))
 }
 
 // confirmDeleted returns an error unless the keys that are in before but not in now have been deleted.
@@ -164,7 +218,9 @@ only by their owner, unless --mode is set. Hidden names, editors' backups and
 
 With --watch, the command keeps DIR current until it is interrupted, and deletes
 a file when it sees that its key is deleted. Other files are deleted only with
---prune.`,
+--prune.
+
+` + followHelp + "\n\n" + newerFilesHelp,
 		Example: `  holdfast kv pull app/ ./config
   holdfast kv pull --watch --prune --mode 0644 app/ /etc/app`,
 		Args: cliutil.Args(2, 2),
@@ -172,8 +228,10 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			if err := p.configure(args[0], args[1]); err != nil {
 				return err
 			}
-			return p.run(cmd, p.writer.Prefix, p.writer.Prune, func(records []command.Record, meta client.Meta) error {
-				return p.write(cmd, records, meta)
+			return p.run(cmd, p.writer.Prefix, followTarget{
+				complete: p.writer.Prune,
+				write:    func(records []command.Record, meta client.Meta) error { return p.write(cmd, records, meta) },
+				replaces: p.replaces,
 			})
 		},
 	}
@@ -236,21 +294,38 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 	return problem.New("correct the causes above, or skip those names with --exclude", "%s could not be updated", units.Plural(len(r.Failed), "file"))
 }
 
+// trial returns what the first write of records would do.
+func (p *puller) trial(records []command.Record) (*keydir.Result, error) {
+	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: p.writer.Prune, DryRun: true}
+	return w.Write(records)
+}
+
+// replaces implements followTarget.replaces.
+func (p *puller) replaces(records []command.Record) (paths []string) {
+	r, err := p.trial(records)
+	if err != nil {
+		return nil // The write fails in the same way.
+	}
+	for _, name := range slices.Concat(r.Updated, r.Deleted) {
+		paths = append(paths, filepath.Join(p.writer.Dir, name))
+	}
+	return paths
+}
+
 // confirmPrune guards against a mistyped directory or prefix before any file is deleted.
 func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) error {
-	trial := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: true, DryRun: true}
-	r, err := trial.Write(records)
+	r, err := p.trial(records)
 	if err != nil || len(r.Deleted) == 0 {
 		return err
 	}
 	if len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty) {
-		err := problem.New("check the path and the prefix, or add --force", "none of the files in %s has a key under %q, so --prune would delete all %d of them", trial.Dir, cmp.Or(trial.Prefix, "/"), len(r.Deleted))
+		err := problem.New("check the path and the prefix, or add --force", "none of the files in %s has a key under %q, so --prune would delete all %d of them", p.writer.Dir, cmp.Or(p.writer.Prefix, "/"), len(r.Deleted))
 		if !p.writer.DryRun {
 			return err
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
 	}
-	question := fmt.Sprintf("delete %s from %s (%s)", units.Plural(len(r.Deleted), "file"), trial.Dir, cliutil.Printable(cliutil.Some(r.Deleted, namesShown)))
+	question := fmt.Sprintf("delete %s from %s (%s)", units.Plural(len(r.Deleted), "file"), p.writer.Dir, cliutil.Printable(cliutil.Some(r.Deleted, namesShown)))
 	return cliutil.Confirm(cmd, p.writer.DryRun || !cliutil.MustConfirm(cmd, p.yes), question)
 }
 

@@ -37,9 +37,11 @@ interrupted. With --json, each line is a JSON object with the full value. If a
 node fails, the watch continues at the next address in --http-addr without
 missing or repeating a change. To resume later, pass a line's ID to --after.
 
-Every 15 seconds, the command checks that it can still read the keys. It warns
-on standard error if it cannot, or if the token has lost the right to some. A
-loss of rights that begins and ends between two checks is not reported.
+` + followHelp + `
+
+Every 15 seconds, the command checks its token, and warns if it has lost the
+right to read some keys. A loss that begins and ends between two checks is not
+reported.
 
 If the cluster was rebuilt from a snapshot file, rolled back to a backup, or
 moved to a home site that lacks changes already printed, the command reports
@@ -51,15 +53,17 @@ this on standard error and prints the current keys, as with --init.`,
 			if start.Init && start.From > 0 {
 				return problem.New("remove one of them", "--init starts from the current state, and cannot be used with --from")
 			}
+			stderr := &lockedWriter{w: cmd.ErrOrStderr()}
+			conn.OnHealth = reportKeys(stderr)
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
 				return err
 			}
 			prefix := strings.Join(args, "")
 			warnIfTokenMissing(cmd, conn, c, prefix)
-			m := watchMonitor{client: c, prefix: prefix, opts: opts, out: cmd.ErrOrStderr()}
+			m := watchMonitor{client: c, prefix: prefix, held: reads.held, out: stderr}
 			if conn.Authenticates() {
-				_ = m.checkRights(cmd.Context()) // the watch reports the same error
+				m.check(cmd.Context())
 			}
 			defer m.start(cmd.Context())()
 			print := printEvent
@@ -80,7 +84,7 @@ this on standard error and prints the current keys, as with --init.`,
 				case !errors.As(err, &lost) || !lost.Rebuilt:
 					return err
 				}
-				m.say("holdfast: %v; printing the current keys", lost)
+				fmt.Fprintf(stderr, "holdfast: %v; printing the current keys\n", lost)
 				start = client.Start{Init: true}
 			}
 		},

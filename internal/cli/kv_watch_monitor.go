@@ -2,15 +2,12 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -23,19 +20,16 @@ type watchChecker interface {
 	Authorize(ctx context.Context, accessor string, permissions ...client.Permission) ([]client.Decision, client.Meta, error)
 }
 
-// watchMonitor tells the user when the silence of kv watch does not mean that nothing has changed. The
-// stream cannot show that: the client retries it indefinitely, and the server omits the keys that
-// the token may not read.
+// watchMonitor tells the user when the token of kv watch loses rights. The stream cannot show that,
+// because the server omits the keys that the token may not read.
 type watchMonitor struct {
 	client watchChecker
 	prefix string
-	opts   []client.ReadOption
-
-	mu  sync.Mutex
-	out io.Writer // guarded by mu
+	held   bool
+	out    io.Writer
 
 	// The results of the last check. covered is set if the token may read every possible key of the prefix.
-	filtered, covered, failing bool
+	filtered, covered bool
 }
 
 // start runs checks in the background until ctx is done or stop is called.
@@ -50,26 +44,18 @@ func (m *watchMonitor) start(ctx context.Context) (stop func()) {
 	return func() { cancel(); running.Wait() }
 }
 
-// check reports each interruption once, and also its end.
+// check warns if ACLs have begun to hide keys from the token. It ignores errors, which the watch
+// reports itself.
 func (m *watchMonitor) check(ctx context.Context) {
-	limited, cancel := context.WithTimeoutCause(ctx, watchCheckInterval, errors.New("no node has responded in time"))
+	ctx, cancel := context.WithTimeout(ctx, watchCheckInterval)
 	defer cancel()
-	err := m.checkRights(limited)
-	switch {
-	case ctx.Err() != nil:
-	case err != nil && !m.failing:
-		m.say("warning: changes may be delayed, because the keys cannot be read: %s", cliutil.Plain(err.Error()))
-	case err == nil && m.failing:
-		m.say("holdfast: the keys can be read again")
+	opts := []client.ReadOption{client.Stale(), client.Limit(1)}
+	if m.held {
+		opts = append(opts, client.Held())
 	}
-	m.failing = err != nil
-}
-
-// checkRights warns if ACLs have begun to hide keys from the token.
-func (m *watchMonitor) checkRights(ctx context.Context) error {
-	_, meta, err := m.client.Keys(ctx, m.prefix, "", append(slices.Clip(m.opts), client.Limit(1))...)
+	_, meta, err := m.client.Keys(ctx, m.prefix, "", opts...)
 	if err != nil {
-		return err
+		return
 	}
 	// A listing is marked as filtered only while a hidden key exists, so check the rules too. That
 	// fails if the node has no ACLs.
@@ -78,15 +64,19 @@ func (m *watchMonitor) checkRights(ctx context.Context) error {
 		lost, m.covered = m.covered && !d[0].Allow, d[0].Allow
 	}
 	if lost || meta.Filtered && !m.filtered {
-		m.say("warning: changes to some keys are omitted because the token lacks permission to read them")
+		fmt.Fprintln(m.out, "warning: changes to some keys are omitted because the token lacks permission to read them")
 	}
 	m.filtered = meta.Filtered
-	return nil
 }
 
-// say prints a line. It is safe to call while checks are running.
-func (m *watchMonitor) say(format string, args ...any) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	fmt.Fprintf(m.out, format+"\n", args...)
+// lockedWriter lets several goroutines write to w.
+type lockedWriter struct {
+	mu sync.Mutex
+	w  io.Writer // guarded by mu
+}
+
+func (l *lockedWriter) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.w.Write(p)
 }

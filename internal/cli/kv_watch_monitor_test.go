@@ -42,20 +42,17 @@ func (s *scriptedChecks) Authorize(context.Context, string, ...client.Permission
 }
 
 func TestWatchMonitor_ReportsEachProblemOnce(t *testing.T) {
-	const (
-		unreadable = "warning: changes may be delayed, because the keys cannot be read: "
-		omitted    = "warning: changes to some keys are omitted because the token lacks permission to read them\n"
-	)
+	const omitted = "warning: changes to some keys are omitted because the token lacks permission to read them\n"
 	down, hidden := checkResult{err: errors.New("the issuer is down")}, checkResult{filtered: true, denied: true}
 	for name, tt := range map[string]struct {
 		results []checkResult
 		want    string
 	}{
-		"an outage":                  {[]checkResult{{}, down, down, {}}, unreadable + "the issuer is down\nholdfast: the keys can be read again\n"},
-		"nodes that hang":            {[]checkResult{{hangs: true}}, unreadable + "no node has responded in time\n"},
-		"hidden keys":                {[]checkResult{{}, hidden, hidden}, omitted},
-		"lost rights, but no keys":   {[]checkResult{{}, {denied: true}, {denied: true}}, omitted},
-		"narrow rights hide no keys": {[]checkResult{{denied: true}, {denied: true}}, ""},
+		"an outage":                    {[]checkResult{{}, down, {hangs: true}, {}}, ""},
+		"hidden keys around an outage": {[]checkResult{hidden, down, hidden}, omitted},
+		"hidden keys":                  {[]checkResult{{}, hidden, hidden}, omitted},
+		"lost rights, but no keys":     {[]checkResult{{}, {denied: true}, {denied: true}}, omitted},
+		"narrow rights hide no keys":   {[]checkResult{{denied: true}, {denied: true}}, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var out strings.Builder

@@ -46,6 +46,9 @@ If the lock is lost or holdfast receives a termination signal, COMMAND and its
 child processes get SIGTERM. Any that remain get SIGKILL 5 seconds after the
 lock is lost or COMMAND exits, or on a second signal.
 
+If a node fails or is cut off, the command continues at the next address in
+--http-addr. It warns while no node can confirm the lock.
+
 COMMAND's environment has HOLDFAST_LOCK_KEY, HOLDFAST_LOCK_SESSION and
 HOLDFAST_LOCK_FENCE. The last is a fencing token, which increases with each
 holder even if the key is deleted. The protected resource can reject requests
@@ -71,6 +74,7 @@ it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.
 			if cmd.Flags().Changed("lock-delay") {
 				opts.LockDelay = &delay
 			}
+			conn.OnHealth = reportLock(cmd.ErrOrStderr())
 			c, err := conn.Open()
 			if err != nil {
 				return err

@@ -22,7 +22,8 @@ import (
 // Conn holds the flags that select the cluster that a command connects to, and the command's output
 // format.
 type Conn struct {
-	DialTimeout time.Duration // zero means the client's default; no flag sets it
+	DialTimeout time.Duration               // zero means the client's default; no flag sets it
+	OnHealth    func(client.FollowerHealth) // see client.Config; no flag sets it
 
 	Addresses []string
 	Token     string
@@ -75,7 +76,7 @@ func (f *Conn) Open() (*client.Client, error) {
 		}
 		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile}
 	}
-	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout})
+	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout, OnHealth: f.OnHealth})
 	if err != nil {
 		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}

@@ -1,0 +1,148 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	// StalenessLimit is the staleness above which a node counts as cut off. It is well above the
+	// staleness of an idle edge behind a relay.
+	StalenessLimit = 10 * time.Second
+	// checkInterval is the longest time for which a follower waits at a node without checking it.
+	checkInterval = 15 * time.Second
+	// probeTimeout limits the time that a server has to state its staleness.
+	probeTimeout = 5 * time.Second
+	// searchInterval is the pause after a search that has found no fresher server.
+	searchInterval = 5 * time.Second
+)
+
+// errMoved ends a stream or a read because the client has moved to another server.
+var errMoved = errors.New("the client has moved to another server")
+
+// follower decides for a cache, a watch, a lock or a call of Follow whether its node is stale, moves
+// the client to a fresher server, and reports to Config.OnHealth. Its user passes it the result of
+// each attempt, from one goroutine at a time, and must call close.
+type follower struct {
+	c *Client
+	// prefix and held describe the followed keys. Only a server that serves them is worth moving to.
+	prefix string
+	held   bool
+
+	failures   int  // consecutive
+	stale      bool // the last response that was used came from a stale node
+	nextSearch time.Time
+}
+
+// newFollower returns a follower of the keys that are read with the given prefix and query.
+func (c *Client) newFollower(prefix string, q query) *follower {
+	return &follower{c: c, prefix: prefix, held: q.Has("held")}
+}
+
+// isStale reports whether a response comes from a node that counts as cut off.
+func (m Meta) isStale() bool {
+	return m.Node != "" && (!m.StalenessKnown || m.Staleness > StalenessLimit)
+}
+
+// freshAsOf returns a time before which all acknowledged writes are included in the response to a
+// request that was sent at the given time. It returns zero if the staleness is unknown.
+func (m Meta) freshAsOf(sent time.Time) time.Time {
+	if !m.StalenessKnown {
+		return time.Time{}
+	}
+	// The node measured its staleness at an unknown time after the request was sent.
+	return sent.Add(-m.Staleness)
+}
+
+// succeeded records that the follower has used a response.
+func (f *follower) succeeded(m Meta) {
+	f.failures, f.stale = 0, m.isStale()
+	f.c.health.set(f, FollowerHealth{Stale: f.stale, Meta: m})
+}
+
+// failed records an attempt that will be retried. It reports a single failure only if that was a
+// timeout, because an immediate retry usually repairs a broken connection.
+func (f *follower) failed(err error) {
+	if f.failures++; f.failures > 1 || errors.Is(err, context.DeadlineExceeded) {
+		f.c.health.set(f, FollowerHealth{Err: err})
+	}
+}
+
+// close withdraws the follower's problem, if it has one.
+func (f *follower) close() { f.c.health.forget(f) }
+
+// leavesStale moves the client to a fresher server if m comes from a stale one, and reports whether
+// it did. It takes the first server that is not stale, or else the one with the highest revision.
+func (f *follower) leavesStale(ctx context.Context, m Meta) bool {
+	servers := *f.c.servers.Load()
+	if !m.isStale() || len(servers) == 1 || time.Now().Before(f.nextSearch) {
+		return false
+	}
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	responses := make([]chan Meta, len(servers))
+	for i, s := range servers {
+		responses[i] = make(chan Meta, 1)
+		probes.Go(func() {
+			defer close(responses[i])
+			if s.address == m.Address {
+				return
+			}
+			if other, err := f.probe(ctx, s); err == nil {
+				responses[i] <- other
+			}
+		})
+	}
+	best, applied := -1, m.Applied
+	for i := range servers {
+		other, responded := <-responses[i]
+		if responded && !other.isStale() {
+			best = i
+			break
+		}
+		if other.Applied > applied {
+			best, applied = i, other.Applied
+		}
+	}
+	// The pause also follows a move, in case the follower's own requests fail at the new server.
+	f.nextSearch = time.Now().Add(searchInterval)
+	if best >= 0 {
+		f.c.current.Store(int64(best))
+		f.c.moved.Notify()
+	}
+	return best >= 0
+}
+
+// probe returns the revision and the staleness with which s serves the followed keys.
+func (f *follower) probe(ctx context.Context, s server) (Meta, error) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	r := request{method: http.MethodGet, path: "/v1/kv/" + f.prefix, query: "keys=&limit=1&stale=", only: &s}
+	if f.held {
+		r.query.Set("held", "")
+	}
+	a, err := f.c.doRead(ctx, r, new([]string))
+	if errors.Is(err, command.ErrKeyNotFound) {
+		err = nil
+	}
+	return a.meta, err
+}
+
+// needsProbes reports whether anything depends on the staleness of the follower's node. If not, a
+// follower whose responses do not state it need not probe the node.
+func (f *follower) needsProbes() bool {
+	return f.c.health.report != nil || len(*f.c.servers.Load()) > 1
+}
+
+// needsReplica reports whether a read with the query q failed only because the node's default
+// consistency mode needs a leader. A follower then reads the node's replica instead.
+func needsReplica(q query, err error) bool {
+	return isDefaultMode(q) && errors.Is(err, command.ErrNoLeader)
+}

@@ -1,0 +1,68 @@
+package client
+
+import "sync"
+
+// FollowerHealth tells whether a client's caches, watches, locks and calls of [Client.Follow] are up
+// to date. See Config.OnHealth.
+type FollowerHealth struct {
+	// Err is set if no server serves one of them. The client keeps retrying.
+	Err error
+	// Stale is set if one of them uses a node whose staleness is unknown or above [StalenessLimit],
+	// because no other server is fresher. The keys are then those of that node's replica.
+	Stale bool
+	// Meta names that node and gives its staleness, if Stale is set.
+	Meta Meta
+}
+
+// OK reports whether there is no problem.
+func (h FollowerHealth) OK() bool { return h.Err == nil && !h.Stale }
+
+// severity orders the states of health.
+func (h FollowerHealth) severity() int {
+	switch {
+	case h.Err != nil:
+		return 2
+	case h.Stale:
+		return 1
+	}
+	return 0
+}
+
+// healthReporter combines the health of a client's followers, and reports when the worst changes.
+type healthReporter struct {
+	report func(FollowerHealth) // nil if Config.OnHealth is
+
+	mu       sync.Mutex
+	problems map[*follower]FollowerHealth // guarded by mu
+	reported int                          // the severity of the last report; guarded by mu
+}
+
+func (r *healthReporter) set(f *follower, h FollowerHealth) {
+	if r.report == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if h.OK() {
+		delete(r.problems, f)
+	} else {
+		r.problems[f] = h
+	}
+	var worst FollowerHealth
+	for _, problem := range r.problems {
+		if problem.severity() > worst.severity() {
+			worst = problem
+		}
+	}
+	if worst.severity() != r.reported {
+		r.reported = worst.severity()
+		r.report(worst)
+	}
+}
+
+// forget drops the problem of a follower that has ended. That is no recovery, so it reports nothing.
+func (r *healthReporter) forget(f *follower) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.problems, f)
+}

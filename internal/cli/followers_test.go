@@ -1,0 +1,297 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+// runningFollower is one follower of the key of a followedCluster.
+type runningFollower struct {
+	version  func() int // the value that it uses, or 0
+	messages func() string
+}
+
+// lastNumber returns the number in the last match of pattern, or 0.
+func lastNumber(pattern, text string) (n int) {
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		n, _ = strconv.Atoi(match[1])
+	}
+	return n
+}
+
+func versionInFile(path string) func() int {
+	return func() int {
+		text, _ := os.ReadFile(path)
+		return lastNumber(`(\d+)`, string(text))
+	}
+}
+
+var allFollowers = map[string]func(t *testing.T, c *followedCluster, addresses string) runningFollower{
+	"kv pull": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
+		dir := t.TempDir()
+		p := startProcess(t, "kv", "pull", "--http-addr", addresses, "--watch", "--prune", "app/", dir)
+		return runningFollower{versionInFile(filepath.Join(dir, "version")), p.printed}
+	},
+	"kv render": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
+		file := filepath.Join(t.TempDir(), "app.env")
+		p := startProcess(t, "kv", "render", "--http-addr", addresses, "--watch", "--output", file, "app/")
+		return runningFollower{versionInFile(file), p.printed}
+	},
+	"kv watch": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
+		p := startProcess(t, "kv", "watch", "--http-addr", addresses, "--init", "app/")
+		return runningFollower{func() int { return lastNumber(`version = (\d+)`, p.printed()) }, p.printed}
+	},
+	"exec": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
+		p := startExec(t, "--prefix app/ --restart --debounce 1ms --http-addr "+addresses, "sh", "-c", "echo version=$VERSION; exec sleep 60")
+		return runningFollower{func() int { return lastNumber(`version=(\d+)`, p.printed()) }, p.printed}
+	},
+	"lock": func(t *testing.T, c *followedCluster, addresses string) runningFollower {
+		p := startProcess(t, "lock", "--http-addr", addresses, "--ttl", "1m", "app/version", "--", "sleep", "60")
+		return runningFollower{func() int {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			return c.lockSaw
+		}, p.printed}
+	},
+	"Cache": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
+		var messages atomic.Value
+		messages.Store("")
+		c, err := client.New(client.Config{Addresses: strings.Split(addresses, ","), OnHealth: func(h client.FollowerHealth) {
+			var line strings.Builder
+			reportKeys(&line)(h)
+			messages.Store(fmt.Sprint(messages.Load(), &line))
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(c.Close)
+		cache, err := c.Cache(t.Context(), "app/", client.CacheOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(cache.Close)
+		return runningFollower{func() int {
+			r, _ := cache.View().Get("app/version")
+			return lastNumber(`(\d+)`, string(r.Value))
+		}, func() string { return messages.Load().(string) }}
+	},
+}
+
+// situation lets a test change a cluster, and check how a follower reacts.
+type situation struct {
+	*testing.T
+	*followedCluster
+	runningFollower
+	start func(...*followedNode)
+	least int // the version that the follower has reached
+}
+
+// await waits until ok returns true, and checks meanwhile that the follower does not go back in time.
+func (s *situation) await(what string, ok func() bool) {
+	s.Helper()
+	eventually(s.T, what, func() bool {
+		done := ok()
+		if v := s.version(); 0 < v && v < s.least {
+			s.Fatalf("the follower uses version %d, and must not be before %d", v, s.least)
+		}
+		return done
+	})
+}
+
+func (s *situation) reaches(version int) {
+	s.Helper()
+	s.await(fmt.Sprint("the follower has version ", version), func() bool { return s.version() == version })
+	s.least = version
+}
+
+func (s *situation) warns() {
+	s.Helper()
+	s.await("the follower warns", func() bool { return strings.Contains(s.messages(), "warning: ") })
+}
+
+func (s *situation) recovers() {
+	s.Helper()
+	s.await("the follower reports its recovery", func() bool { return strings.Contains(s.messages(), " again\n") })
+}
+
+func (s *situation) hasNotWarned() {
+	s.Helper()
+	if strings.Contains(s.messages(), "warning") {
+		s.Errorf("the follower has printed:\n%s", s.messages())
+	}
+}
+
+func TestFollowers_BehaveAlike(t *testing.T) {
+	startsAtNext := func(state nodeState) func(*situation) {
+		return func(s *situation) {
+			s.set(s.a, state)
+			s.write()
+			s.least = 2
+			s.start(s.a, s.b)
+			s.reaches(2)
+			s.hasNotWarned()
+		}
+	}
+	movesToNext := func(state nodeState) func(*situation) {
+		return func(s *situation) {
+			s.start(s.a, s.b)
+			s.reaches(1)
+			s.set(s.a, state)
+			s.write()
+			s.reaches(2)
+			s.hasNotWarned()
+		}
+	}
+	waitsForItsNode := func(state nodeState) func(*situation) {
+		return func(s *situation) {
+			s.start(s.a)
+			s.reaches(1)
+			s.set(s.a, state)
+			s.write()
+			s.warns()
+			s.reaches(1)
+			s.set(s.a, healthy)
+			s.reaches(2)
+			s.recovers()
+		}
+	}
+	startsFromReplica := func(state nodeState) func(*situation) {
+		return func(s *situation) {
+			s.set(s.a, state)
+			s.set(s.b, down)
+			s.write()
+			s.start(s.a, s.b)
+			s.reaches(1)
+			s.warns()
+			s.set(s.a, healthy)
+			s.reaches(2)
+			s.recovers()
+		}
+	}
+	waitsForFirst := func(second nodeState) func(*situation) {
+		return func(s *situation) {
+			s.set(s.b, second)
+			s.write()
+			s.start(s.a, s.b)
+			s.reaches(2)
+			s.set(s.a, down)
+			s.warns()
+			s.set(s.a, healthy)
+			s.set(s.b, healthy)
+			s.write()
+			s.reaches(3)
+			s.recovers()
+		}
+	}
+	for _, c := range []struct {
+		name     string
+		noLeader bool // a lock cannot be acquired
+		run      func(*situation)
+	}{
+		{name: "skips a node that is cut off", run: startsAtNext(cutOff)},
+		{name: "skips an edge without the key", run: startsAtNext(outsideSubset)},
+		{name: "skips another site", run: startsAtNext(otherSite)},
+		{name: "leaves a node that is cut off", run: movesToNext(cutOff)},
+		{name: "leaves a node that is down", run: movesToNext(down)},
+		{name: "leaves an edge that loses the key", run: movesToNext(outsideSubset)},
+		{name: "leaves a site that rejects its token", run: movesToNext(otherSite)},
+		{name: "stays at its only learner", run: waitsForItsNode(cutOff)},
+		{name: "stays at its only voter", run: waitsForItsNode(cutOffVoter)},
+		{name: "outlasts an outage", run: waitsForItsNode(down)},
+		{name: "starts at a learner that is cut off", noLeader: true, run: startsFromReplica(cutOff)},
+		{name: "starts at a voter that is cut off", noLeader: true, run: startsFromReplica(cutOffVoter)},
+		{name: "does not go back to an older node", run: waitsForFirst(cutOff)},
+		{name: "does not take another site's refusal as final", run: waitsForFirst(otherSite)},
+		{name: "takes the fresher of two nodes that are cut off", noLeader: true, run: func(s *situation) {
+			s.set(s.a, cutOff)
+			s.write()
+			s.set(s.b, cutOff)
+			s.least = 2
+			s.start(s.a, s.b)
+			s.reaches(2)
+			s.warns()
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			// The followers mostly wait, so they run at once, whatever the number of CPUs.
+			var running sync.WaitGroup
+			defer running.Wait()
+			for name, start := range allFollowers {
+				if c.noLeader && name == "lock" {
+					continue
+				}
+				running.Go(func() {
+					t.Run(name, func(t *testing.T) {
+						s := &situation{T: t, followedCluster: newFollowedCluster(t)}
+						s.start = func(nodes ...*followedNode) {
+							var addresses []string
+							for _, n := range nodes {
+								addresses = append(addresses, n.address)
+							}
+							s.runningFollower = start(t, s.followedCluster, strings.Join(addresses, ","))
+						}
+						c.run(s)
+					})
+				})
+			}
+		})
+	}
+}
+
+func TestKVFiles_KeepsFilesThatMayBeNewerThanTheKeys(t *testing.T) {
+	for _, command := range []string{"pull app/ DIR", "pull --prune app/ DIR", "render --format env --output DIR/version app/"} {
+		for _, state := range []nodeState{cutOff, justCutOff, cutOffVoter} {
+			c, dir := newFollowedCluster(t), t.TempDir()
+			file := filepath.Join(dir, "version")
+			args := func(flags string) []string {
+				return strings.Fields("kv " + strings.ReplaceAll(command, "DIR", dir) + " --http-addr " + flags)
+			}
+			want := func(flags string, status, version int, message string) {
+				t.Helper()
+				r := cli(t, "", args(flags)...)
+				if got := versionInFile(file)(); r.status != status || got != version || !strings.Contains(r.err, message) {
+					t.Errorf("%q in state %d: the file has version %d, want %d: %+v", args(flags), state, got, version, r)
+				}
+			}
+			c.set(c.a, state)
+			c.write()
+			want(c.a.address, 0, 1, "")
+			want(c.a.address, 0, 1, "")
+			want(c.b.address, 0, 2, "")
+			want(c.a.address, cliutil.ExitUnavailable, 2, "add --stale")
+			want(c.a.address+","+c.b.address, 0, 2, "")
+			want(c.a.address+" --stale", 0, 1, "may be older than "+file)
+
+			want(c.b.address, 0, 2, "")
+			if state == cutOff {
+				p := startProcess(t, args(c.a.address+" --watch")...)
+				p.await("nothing was written")
+				_ = p.cmd.Process.Kill()
+			}
+			if err := os.Chtimes(file, time.Time{}, time.Now().Add(-time.Hour)); err != nil {
+				t.Fatal(err)
+			}
+			want(c.a.address, 0, 1, "")
+		}
+	}
+}
+
+func TestKVPull_DoesNotPruneFilesThatMayBeNewerThanTheKeys(t *testing.T) {
+	c, dir := newFollowedCluster(t), dirWith(t, map[string]string{"version": "1", "added": "later"})
+	c.set(c.a, cutOff)
+	r := cli(t, "", "kv", "pull", "--http-addr", c.a.address, "--prune", "--yes", "app/", dir)
+	if r.status != cliutil.ExitUnavailable || !fileHolds(filepath.Join(dir, "added"), []byte("later")) {
+		t.Errorf("%+v", r)
+	}
+}
