@@ -265,6 +265,8 @@ func (c *checker) leftovers() {
 			what = "an incremental state transfer that may not be in the state file yet; the next start applies it"
 		case name == datadir.DivergedFile:
 			what = "the state has diverged from the leader's; the node serves no reads until it has fetched the leader's state"
+		case name == datadir.ReplacementDir:
+			what = "a new copy of the data that a learner was fetching; the next start uses it if it is complete, and otherwise removes it"
 		case name == datadir.RewriteFile:
 			what = "an unfinished rewrite of the state file; the next start removes it"
 		case name == datadir.ScratchDir:

@@ -57,6 +57,12 @@ type stateFile struct {
 	cache atomic.Pointer[readCache]
 	// fatal, once set, is the reason why nothing in the file can be trusted.
 	fatal atomic.Pointer[error]
+	// rewound makes readers see the transaction before the newest one. The file is then read-only.
+	rewound bool
+	// missingLinks is set if the file is read-only, and so keeps a partial flush. It maps each change of
+	// that flush that recreates a key whose delete was compacted to that delete, so that readers can
+	// follow the key's changes back to before the flush.
+	missingLinks map[schema.Position]schema.Position
 	// disk monitors each write transaction. It may be nil.
 	disk *disk.Disk
 	// step tells the disk monitor that the current write transaction is making progress. Only the

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 )
 
@@ -177,7 +178,10 @@ func (f *stateFile) joinOrBegin() (*readTx, error) {
 			r.release()
 			return f.checkTxID(id)
 		}
-		r.pages = f.sums.View(r.tx)
+		if r.pages = f.sums.View(r.tx); f.rewound && !r.pages.Rewind() {
+			r.release()
+			return command.ErrDamaged.With("the state file has no earlier header")
+		}
 		return nil
 	})
 	if err != nil {

@@ -68,6 +68,12 @@ func TestOpenState_RollsBackPartialFlush(t *testing.T) {
 				t.Fatal(err)
 			}
 
+			hiding := openReadOnly(t, filepath.Dir(ahead)) // it cannot roll the changes back
+			m.check(t, hiding, r)
+			if err := hiding.Close(); err != nil {
+				t.Fatal(err)
+			}
+
 			opened := openTestState(t, StateConfig{Dir: filepath.Dir(ahead), BufferAge: time.Hour})
 			if opened.appliedIndex() != before {
 				t.Fatalf("opened at entry %d; want %d", opened.appliedIndex(), before)

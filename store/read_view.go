@@ -391,6 +391,9 @@ func (o *overlay) follow(key string, l located, rev uint64, steps int) (located,
 		} else if err := o.load(l.at, key, &c); err != nil {
 			return located{}, false, err
 		}
+		if c.Prev.IsZero() && o.limit > 0 {
+			c.Prev = o.file.file.missingLinks[l.at]
+		}
 		if c.Prev.IsZero() || c.Prev.Rev < o.oldest && c.Created() {
 			return located{}, false, nil // the predecessor is at most a compacted delete
 		}

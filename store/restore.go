@@ -72,6 +72,8 @@ func (b *Batch) Restore(c *command.Restore) (revision uint64, err error) {
 		return 0, b.err
 	case b.done:
 		return 0, command.ErrStopping.With("batch has ended")
+	case b.s.readOnly:
+		return 0, b.fail(errReadOnly)
 	case len(b.pending()) > 0:
 		panic("store: Restore with a revision still open")
 	}

@@ -97,6 +97,8 @@ type State struct {
 	// afterwards.
 	started      uint64
 	startedClean bool
+	// readOnly is set by OpenStateReadOnly. Such a state runs no goroutines.
+	readOnly bool
 
 	// applying is held by the current batch, and during a swap.
 	applying sync.Mutex
@@ -160,16 +162,10 @@ type flushCounters struct {
 // swapped in. It returns command.ErrDamaged if the file is truncated or does not match its
 // checksums.
 func OpenState(cfg StateConfig) (*State, error) {
-	cfg, err := cfg.validate()
+	s, err := newState(cfg)
 	if err != nil {
 		return nil, err
 	}
-	s := &State{
-		cfg: cfg, log: cfg.Log,
-		flushSignal: make(chan struct{}, 1),
-		applied:     newWaitlist(), revised: newWaitlist(), corruptionFound: make(chan struct{}, 1), omitsPast: pastDominates,
-	}
-	s.ctx, s.stop = context.WithCancel(context.Background())
 	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadir.IncomingDir)); err != nil {
 		return nil, fmt.Errorf("remove unfinished state transfer: %w", err)
 	}
@@ -179,7 +175,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadir.ScratchDir)); err != nil {
 		return nil, fmt.Errorf("remove unfinished restore: %w", err)
 	}
-	file, m, members, err := openStateFile(filepath.Join(cfg.Dir, datadir.StateFile), cfg.MaxData)
+	file, m, members, err := openStateFile(filepath.Join(cfg.Dir, datadir.StateFile), s.cfg.MaxData)
 	if err != nil {
 		return nil, err
 	}
@@ -211,6 +207,21 @@ func OpenState(cfg StateConfig) (*State, error) {
 	s.running.Go(s.runRewriter)
 	s.running.Go(s.runScrub)
 	s.running.Go(s.runReclaimer)
+	return s, nil
+}
+
+// newState returns a State that has no file yet.
+func newState(cfg StateConfig) (*State, error) {
+	cfg, err := cfg.validate()
+	if err != nil {
+		return nil, err
+	}
+	s := &State{
+		cfg: cfg, log: cfg.Log,
+		flushSignal: make(chan struct{}, 1),
+		applied:     newWaitlist(), revised: newWaitlist(), corruptionFound: make(chan struct{}, 1), omitsPast: pastDominates,
+	}
+	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
 
@@ -258,6 +269,9 @@ func (s *State) Close() error {
 	s.revised.close()
 	s.watches.WakeAll()
 	s.running.Wait()
+	if s.readOnly {
+		return s.retireWithin(s.current.Load().file, retireLimit)
+	}
 	if s.transfers.receiving.TryLock() { // otherwise ReceiveTransfer cleans up
 		s.dropIncoming()
 		s.transfers.receiving.Unlock()
@@ -270,7 +284,7 @@ func (s *State) Close() error {
 	err := s.flushOnce()
 	s.flushing.Lock() // wait for a running swap
 	defer s.flushing.Unlock()
-	err = cmp.Or(err, s.retireWithin(s.current.Load().file, 15*time.Second))
+	err = cmp.Or(err, s.retireWithin(s.current.Load().file, retireLimit))
 	err = cmp.Or(err, s.marker.Close(err == nil))
 	if errors.Is(err, command.ErrDamaged) {
 		// The Raft log still has the changes that could not be flushed, and the next start handles
@@ -283,6 +297,9 @@ func (s *State) Close() error {
 	}
 	return nil
 }
+
+// retireLimit is how long Close waits for open views.
+const retireLimit = 15 * time.Second
 
 // retireWithin closes the file after its last view is closed. If a view stays open beyond limit,
 // the file stays mapped, because unmapping it under a reader would crash the process.
@@ -330,6 +347,9 @@ func (s *State) usable() error {
 	}
 	if s.isClosed() {
 		return command.ErrStopping
+	}
+	if s.readOnly {
+		return errReadOnly
 	}
 	return nil
 }
@@ -497,7 +517,7 @@ func (s *State) checkMarkerWrite(err error) error {
 // LastCertified returns the latest time passed to Certify, including before a restart, or the zero
 // time if there is none.
 func (s *State) LastCertified() time.Time {
-	if wall := s.marker.LastWall(); wall != 0 {
+	if wall := s.certifiedAt(s.marker.LastWall(), &s.current.Load().meta); wall != 0 {
 		return time.Unix(0, wall)
 	}
 	return time.Time{}

@@ -35,6 +35,9 @@ import (
 //   - command.ErrNotRepaired if a repair lacks the corrupt data. Nothing is repaired.
 //   - command.ErrDiskFull if the transfer does not fit on the disk.
 func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats, error) {
+	if s.readOnly {
+		return TransferStats{}, errReadOnly
+	}
 	if !s.transfers.receiving.TryLock() {
 		return TransferStats{}, errors.New("receive state transfer: another transfer is in progress")
 	}

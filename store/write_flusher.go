@@ -28,7 +28,13 @@ func (s *State) bufferBound() int64 {
 // it does not count a received delta and one batch that is larger than the buffer, provided that
 // the other changes fit within the buffer limit. The delta and the batch are in memory already, and
 // waiting for their flush would stall all other writes.
+//
+// It does not block while the log is replayed at startup on a full or read-only disk, because the node
+// would never begin to serve.
 func (s *State) waitForBuffer() error {
+	if s.appliedIndex() <= s.started && (s.readOnly || s.cfg.Disk.IsFull()) {
+		return nil
+	}
 	for {
 		progress := s.progress.Wait()
 		ver := s.current.Load()
@@ -58,7 +64,7 @@ func (s *State) Flush(ctx context.Context) error {
 		if s.durable.Load().seq >= seq {
 			return nil
 		}
-		if err := s.Err(); err != nil {
+		if err := s.usable(); err != nil {
 			return err
 		}
 		s.wantDurable(seq)

@@ -14,6 +14,7 @@
 //	delta.copy      a received delta that may not be in state.db yet
 //	rewrite.db      a new state file that is smaller, or has the backfilled history
 //	archives/       snapshot files that are being verified, and state files built from them
+//	replacement/    a new data directory that a learner is fetching to replace this one
 //	restoring       a restore is writing the directory, or was interrupted
 //	diverged        the state differs from the leader's, and is not served until it is repaired
 //	unsynced        a write has failed, so the next start must not trust the page cache
@@ -61,6 +62,7 @@ const (
 	DeltaFile       = "delta.copy"
 	RewriteFile     = "rewrite.db"
 	ScratchDir      = "archives"
+	ReplacementDir  = "replacement"
 	LockFile        = "lock"
 	RestoringFile   = "restoring"
 	SiblingsFile    = "siblings.json"
@@ -86,12 +88,15 @@ type Error struct {
 	Err    error  // the underlying system error, if any
 }
 
-func (e *Error) Error() string {
+func (e *Error) Error() string { return e.Problem() + "; " + cmp.Or(disk.Remedy(e.Err), e.Remedy) }
+
+// Problem returns the text of the error without the remedy.
+func (e *Error) Problem() string {
 	s := fmt.Sprintf("data directory %s %s", e.Path, e.Cause)
 	if e.Err != nil {
 		s += ": " + disk.PlainCause(e.Err)
 	}
-	return s + "; " + cmp.Or(disk.Remedy(e.Err), e.Remedy)
+	return s
 }
 
 // Unwrap returns the underlying system error.
@@ -102,6 +107,8 @@ type Dir struct {
 	path string
 	log  hclog.Logger
 	lock *os.File
+	// readOnly is set by OpenReadOnly.
+	readOnly bool
 	// hook lets tests simulate crashes. If set, it is called with the name of the step after each
 	// change on disk during a write of the identity or a conversion of the log. An error from it
 	// stops the operation at that step.
@@ -363,8 +370,11 @@ func (d *Dir) Disk() *disk.Disk { return d.disk }
 
 // CheckUsable reports whether a restart from this directory may succeed after a write has failed. It
 // returns nil if the path still leads to a complete, writable directory of this node. It blocks on
-// disk I/O.
+// disk I/O. After OpenReadOnly, the directory need not be complete.
 func (d *Dir) CheckUsable() error {
+	if d.readOnly {
+		return d.CheckWritable()
+	}
 	found, ok, err := Inspect(d.path)
 	if err != nil {
 		return err
@@ -479,6 +489,9 @@ func (d *Dir) change(what string, fn func(id *Identity)) error {
 func (d *Dir) writeLocked(id Identity) error {
 	if d.closed {
 		return os.ErrClosed
+	}
+	if id.ID == "" {
+		return errNoIdentity
 	}
 	defer d.disk.Begin("write "+IdentityFile, disk.Background)()
 	d.notePartsLocked(&id)

@@ -17,7 +17,11 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-const copyRemedy = "copy the whole directory again from the stopped node, or start with an empty --data-dir so that the node joins as a new member"
+// The remedies for an incomplete directory, and for a corrupt identity.
+const (
+	copyRemedy     = "copy the whole directory again from the stopped node, or start with an empty --data-dir so that the node joins as a new member"
+	identityRemedy = "restore the file from a copy, or start with an empty --data-dir so that the node joins as a new member"
+)
 
 // Inspect examines a data directory without creating, changing or locking anything. ok is false if
 // the directory is missing or empty and can be created.
@@ -101,7 +105,7 @@ func inspectOnce(path string) (Identity, bool, error) {
 	case errors.Is(err, fs.ErrPermission), disk.Remedy(err) != "":
 		return fail(err, "give this user read permission", "has an %s that cannot be read", IdentityFile)
 	case err != nil:
-		return fail(err, "restore the file from a copy, or start with an empty --data-dir so that the node joins as a new member", "has a corrupt %s", IdentityFile)
+		return fail(err, identityRemedy, "has a corrupt %s", IdentityFile)
 	case id.Format > EdgeFormat:
 		return fail(nil, "run the newer release instead", "was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, EdgeFormat)
 	}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
@@ -102,6 +103,18 @@ func FinishEmpty(path string) (done bool, err error) {
 // empty removes the directory's contents. It removes the identity last, after the other removals
 // are durable.
 func empty(path string) error {
+	if err := removeContents(path); err != nil {
+		return err
+	}
+	if err := os.Remove(filepath.Join(path, IdentityFile)); err != nil {
+		return err
+	}
+	return atomicfile.Sync(path)
+}
+
+// removeContents durably removes everything in the directory except the identity, the lock, the
+// certificates, the files that were set aside, and the entries named in keep.
+func removeContents(path string, keep ...string) error {
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return err
@@ -109,17 +122,12 @@ func empty(path string) error {
 	for _, e := range entries {
 		switch name := e.Name(); {
 		case name == IdentityFile, name == LockFile, name == "lost+found", name == CertificatesName, strings.HasPrefix(name, AsidePrefix):
+		case slices.Contains(keep, name):
 		default:
 			if err := os.RemoveAll(filepath.Join(path, name)); err != nil {
 				return err
 			}
 		}
-	}
-	if err := atomicfile.Sync(path); err != nil {
-		return err
-	}
-	if err := os.Remove(filepath.Join(path, IdentityFile)); err != nil {
-		return err
 	}
 	return atomicfile.Sync(path)
 }

@@ -86,11 +86,7 @@ func CheckStable(dir, node string, report func(Finding)) (term uint64) {
 // index that the node's state includes.
 func Check(dir, kind string, term, applied uint64, report func(Finding)) Contents {
 	c := &logChecker{dir: dir, file: PathOf(kind), term: term, applied: applied, report: report}
-	if kind == WAL {
-		c.wal()
-	} else {
-		c.boltLog()
-	}
+	c.check(kind)
 	return c.found
 }
 
@@ -100,8 +96,17 @@ type logChecker struct {
 	file          string // the file that is being read
 	term, applied uint64
 	report        func(Finding)
+	visit         func(*raft.Log) // if set, receives each entry that can be read
 	found         Contents
 	highest       uint64 // highest term of the entries so far
+}
+
+func (c *logChecker) check(kind string) {
+	if kind == WAL {
+		c.wal()
+	} else {
+		c.boltLog()
+	}
 }
 
 func (c *logChecker) failed(file string, err error) { c.report(Finding{File: file, Err: err}) }
@@ -160,6 +165,9 @@ func (c *logChecker) entry(index uint64, l *raft.Log, err error) {
 		c.at(index, fmt.Sprintf("the entry has term %d, but the node's current term is %d", l.Term, c.term))
 	}
 	c.highest = max(c.highest, l.Term)
+	if c.visit != nil {
+		c.visit(l)
+	}
 }
 
 // gap reports that the entries between two indexes are missing. A boltdb log may have gaps, so

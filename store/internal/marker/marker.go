@@ -26,7 +26,7 @@ import (
 
 // File is an open commit marker. It is safe for concurrent use.
 type File struct {
-	file *os.File
+	file *os.File   // nil if the marker is only in memory
 	Disk *disk.Disk // monitors each write; may be nil, and must be set before use
 
 	// certified is the latest time passed to SetWall. It lets readers avoid mu, which a hanging
@@ -110,6 +110,20 @@ func Read(r io.ReaderAt) (newest Slot, found bool, invalid int) {
 	return newest, found, invalid
 }
 
+// ReadFile returns the newest valid slot of the marker file at path, or the zero Slot if there is none.
+func ReadFile(path string) Slot {
+	b, _ := os.ReadFile(path) // what was read before an error may still hold a valid slot
+	newest, _, _ := Read(bytes.NewReader(b))
+	return newest
+}
+
+// InMemory returns a marker that starts at slot and is not stored. It must not be synced or closed.
+func InMemory(slot Slot) *File {
+	m := &File{slot: slot}
+	m.certified.Store(slot.Wall)
+	return m
+}
+
 // Open opens or creates the marker file. last is the slot that the previous process left, and found
 // is false if no slot is valid. If last.Index is below minIndex, Open raises it. Before it returns,
 // Open durably records last.Index together with the given boot ID.
@@ -136,6 +150,9 @@ func Open(path, boot string, minIndex uint64) (m *File, last Slot, found bool, e
 
 // writeLocked writes the current slot to the operating system.
 func (m *File) writeLocked() error {
+	if m.file == nil {
+		return nil
+	}
 	defer m.Disk.Begin("write the commit marker", disk.Urgent)()
 	next := m.slot
 	next.Seq++

@@ -1,0 +1,110 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
+)
+
+func openReadOnly(t testing.TB, dir string) *State {
+	t.Helper()
+	s, err := OpenStateReadOnly(StateConfig{Dir: dir, MaxData: 1 << 28})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Close() })
+	return s
+}
+
+func TestOpenStateReadOnly_ServesIntactKeysWhicheverPageIsTorn(t *testing.T) {
+	const keys = 60
+	value := func(i int) string { return fmt.Sprint(i, strings.Repeat(".", 300)) }
+	from := openTestState(t, StateConfig{})
+	for i := range keys {
+		putKey(t, from, fmt.Sprint("k", i), value(i))
+	}
+	mustFlush(t, from)
+	putKey(t, from, "last", "flush")
+	certified := time.Unix(1000, 0)
+	from.Certify(certified)
+	if err := from.Close(); err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(from.cfg.Dir)); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(dir, datadir.StateFile)
+	whole, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	size, wentBack, servedNone := os.Getpagesize(), 0, 0
+	for page := range len(bytes.TrimRight(whole, "\x00"))/size + 1 {
+		torn := slices.Clone(whole)
+		clear(torn[page*size:][:512])
+		storetest.Write(t, path, torn)
+		before := storetest.Tree(t, dir)
+		s, served := openReadOnly(t, dir), 0
+		for i := range keys {
+			if rec, err := s.Get(fmt.Sprint("k", i)); err == nil && string(rec.Value) == value(i) {
+				served++
+			} else if !errors.Is(err, command.ErrDamaged) {
+				t.Errorf("page %d: k%d is %.10q, %v", page, i, rec.Value, err)
+			}
+		}
+		if served == 0 {
+			servedNone++
+		}
+		want := certified
+		if s.Revision() < from.Revision() {
+			wentBack++
+			_, want = s.Stamp()
+		}
+		if got := s.LastCertified(); !got.Equal(want) {
+			t.Errorf("page %d: revision %d is fresh as of %v, want %v", page, s.Revision(), got, want)
+		}
+		if err := s.Close(); err != nil || storetest.Tree(t, dir) != before {
+			t.Fatalf("page %d: the directory was changed, or Close failed: %v", page, err)
+		}
+	}
+	if wentBack != 3 {
+		t.Errorf("%d pages led to the previous transaction, want the header, the root and the metadata", wentBack)
+	}
+	if servedNone > 2 {
+		t.Errorf("%d pages hide all keys, want at most the roots of the keys and the history", servedNone)
+	}
+}
+
+func TestOpenStateReadOnly_AppliesSavedDeltaAndBatchesInMemory(t *testing.T) {
+	from, to := twins(t)
+	putKey(t, from, "k1", "new")
+	dir := copyOfFiles(t, to)
+	storetest.Write(t, filepath.Join(dir, datadir.DeltaFile), transferFor(t, from, to.CopyRequest(false)))
+	before := storetest.Tree(t, dir)
+	s := openReadOnly(t, dir)
+	putKey(t, s, "k2", "replayed")
+	for key, want := range map[string]string{"k1": "new", "k2": "replayed"} {
+		rec, err := s.Get(key)
+		wantValue(t, rec, err, want)
+	}
+	if err := s.Flush(t.Context()); !errors.Is(err, errReadOnly) {
+		t.Errorf("Flush = %v", err)
+	}
+	if _, err := s.ReceiveTransfer(t.Context(), bytes.NewReader(writeCopy(t, from))); !errors.Is(err, errReadOnly) {
+		t.Errorf("ReceiveTransfer = %v", err)
+	}
+	if err := s.Close(); err != nil || storetest.Tree(t, dir) != before {
+		t.Errorf("the directory was changed, or Close failed: %v", err)
+	}
+}
