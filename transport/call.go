@@ -313,14 +313,14 @@ func (l *callLink) failPending() {
 	}
 }
 
-// checkIdle runs at every ping interval. It fails the link with errIdle if the link has been unused
-// for too long, or is retired and has no calls left.
-func (l *callLink) checkIdle() error {
+// checkIdle runs at every ping interval. It reports whether no call is waiting. It fails the link with
+// errIdle if the link has been unused for too long, or is retired and has no calls left.
+func (l *callLink) checkIdle() (unused bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.used || len(l.waiting) > 0 {
 		l.used, l.idle = false, 0
-		return nil
+		return len(l.waiting) == 0, nil
 	}
 	limit := callIdle
 	if l.to.id == "" && l.shaper != nil {
@@ -328,9 +328,9 @@ func (l *callLink) checkIdle() error {
 	}
 	if l.idle += l.t.cfg.PingInterval; l.idle >= limit || l.retired.Load() {
 		l.err, l.maySent = errIdle, l.base
-		return errIdle
+		return true, errIdle
 	}
-	return nil
+	return true, nil
 }
 
 // hedgeAfter is how long Ask lets a connection stay silent before it repeats the request on a new

@@ -63,13 +63,15 @@ var (
 // link is a connection that carries frames. Any number of goroutines append frames to one buffer,
 // and a single writer goroutine passes the buffer to the kernel. Both sides send pings, so each
 // side receives data at least once per ping interval, even while it is sending bulk data itself. On
-// a quiet link (see raft_quiet.go), calls and their responses replace most pings.
+// a quiet link (see raft_quiet.go), calls and their responses replace most pings, and a connection
+// without calls omits them as well.
 type link struct {
 	*conn
 	epoch time.Time // base time for ping timestamps
 
-	reads atomic.Uint64 // number of reads that returned data
-	wake  chan struct{} // tells the writer that buf is no longer empty
+	reads     atomic.Uint64 // number of reads that returned data
+	receiving atomic.Bool   // the body of a frame is arriving
+	wake      chan struct{} // tells the writer that buf is no longer empty
 
 	mu       sync.Mutex  // guards the fields below
 	buf      []byte      // frames not yet taken by the writer
@@ -138,15 +140,16 @@ func (l *link) withdraw(start uint64) bool {
 }
 
 // writeLoop writes buffered frames and pings until the link fails. It calls onTick at every ping
-// interval, and stops if onTick returns an error.
-func (l *link) writeLoop(onTick func() error) error {
+// interval, which reports whether no call is in progress. It stops if onTick returns an error.
+func (l *link) writeLoop(onTick func() (unused bool, err error)) error {
 	ticker := time.NewTicker(l.t.cfg.PingInterval)
 	defer ticker.Stop()
 	// Count silence in ticks rather than elapsed time. After the process was suspended, the reader
 	// then has a chance to run before the peer is declared dead.
 	var silent int
 	var heard uint64
-	var crowded int // number of further writes that expect concurrent callers
+	var resting bool // the last ping was omitted because the connection was unused
+	var crowded int  // number of further writes that expect concurrent callers
 	if l.shaper != nil && l.dialed {
 		l.ping() // replaces the handshake's estimate of the round-trip time
 	}
@@ -158,13 +161,19 @@ func (l *link) writeLoop(onTick func() error) error {
 		case <-ticker.C:
 			if now := l.reads.Load(); now != heard {
 				heard, silent = now, 0
-			} else if silent++; silent >= int(l.deadAfter()/l.t.cfg.PingInterval) {
+			} else if !resting {
+				silent++
+			}
+			if silent >= int(l.deadAfter()/l.t.cfg.PingInterval) {
 				return errSilent
 			}
-			if err := onTick(); err != nil {
+			unused, err := onTick()
+			if err != nil {
 				return err
 			}
-			if !l.skipPing() || silent > 0 {
+			unused = unused && !l.receiving.Load()
+			skip := l.skipPing(unused) && silent == 0
+			if resting = skip && unused; !skip {
 				l.ping()
 			}
 		}
@@ -244,14 +253,14 @@ func (l *link) fail(err error) {
 	l.Close()
 }
 
-// skipPing is called whenever a ping is due. It reports whether calls on a quiet link have made
-// that ping unnecessary.
-func (l *link) skipPing() bool {
+// skipPing is called whenever a ping is due. It reports whether a quiet link can do without it,
+// because calls have shown that the connection works, or because nothing depends on that now.
+func (l *link) skipPing(unused bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	calling := l.calling
 	l.calling = false
-	return calling && l.peer.quiet.skips(l.pinged)
+	return (calling || unused) && l.peer.quiet.skips(l.pinged)
 }
 
 func (l *link) ping() {
@@ -299,9 +308,11 @@ func (l *link) readFrames(fn func(frame) error) error {
 		}
 		if n > 0 {
 			f.body = make([]byte, n)
+			l.receiving.Store(true)
 			if _, err := io.ReadFull(r, f.body); err != nil {
 				return err
 			}
+			l.receiving.Store(false)
 		}
 		if l.handleControl(f) {
 			continue

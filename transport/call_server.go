@@ -37,12 +37,19 @@ func (t *Transport) serveCalls(c *conn) error {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
 	l := &servedLink{link: newLink(c), ctx: ctx, calls: make(map[uint64]context.CancelFunc)}
-	if !t.spawn(func() { l.fail(l.writeLoop(func() error { return nil })) }) {
+	if !t.spawn(func() { l.fail(l.writeLoop(l.isUnused)) }) {
 		return nil
 	}
 	err := l.readFrames(l.handleFrame)
 	l.fail(err)
 	return err
+}
+
+// isUnused reports whether no call is in progress. It never fails.
+func (l *servedLink) isUnused() (bool, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.calls) == 0, nil
 }
 
 // handleFrame passes a request frame to a worker, or cancels the call that a cancel frame names.

@@ -9,7 +9,7 @@ import (
 // the other is alive. While such calls succeed and the learner is in sync, the link between the two
 // is quiet: the leader's responses serve as its heartbeats, and the other messages that carry no
 // news are sent only once per quietCheckInterval. Those are Raft's heartbeats, its empty
-// AppendEntries requests, and the pings on the call connection.
+// AppendEntries requests, and the pings on the call connections in both directions.
 //
 // A link stays quiet only until the next call is overdue, so a fault restores the usual traffic,
 // and with it the usual timeouts. No response is made up for the leader's Raft instance, which just
