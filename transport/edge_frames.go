@@ -66,11 +66,18 @@ func (l *EdgeLink) send(ctx context.Context, f edgeFrame) (sent bool, err error)
 	return true, nil
 }
 
+// edgeFirstWrite is the size of the first write of a frame to another site. With TLS it is a record of
+// its own, so the peer soon learns that a large frame is arriving. It fits in one packet.
+const edgeFirstWrite = 1 << 10
+
 // write writes b to the connection, at no more than the link's rate limit unless b is small.
 func (l *EdgeLink) write(b []byte) (err error) {
 	paced := l.limit != nil && len(b) >= minCompressSize
-	for len(b) > 0 && err == nil {
+	for first := l.compress; len(b) > 0 && err == nil; first = false {
 		n := len(b)
+		if first {
+			n = min(n, edgeFirstWrite)
+		}
 		if paced {
 			n = min(n, l.limit.Burst(), max(int(l.limit.Limit())/4, 1))
 			if err := l.limit.WaitN(l.ctx, n); err != nil {
@@ -160,12 +167,14 @@ func (r *edgeReader) next() (f edgeFrame, err error) {
 	if size > maxCall {
 		return f, errTooLarge
 	}
+	r.l.receiving.Store(true)
 	// Grow the buffer as the data arrives, so that a false length costs no memory.
 	body := bytes.NewBuffer(make([]byte, 0, min(size, maxRecord)+bytes.MinRead))
 	if _, err := io.CopyN(body, r.buf, int64(size)); err != nil {
 		return f, err
 	}
 	f.body, r.began = body.Bytes(), -1
+	r.l.receiving.Store(false)
 	if head[0]&edgeCompressed != 0 {
 		f.body, err = inflate(f.body)
 	}

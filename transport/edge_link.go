@@ -29,6 +29,10 @@ const (
 	// edgePingTimeout is how long an edge waits for any data after a ping, in addition to three
 	// round trips. It is doubled for an upstream at another site.
 	edgePingTimeout = time.Second
+	// edgeFrameTimeout replaces that timeout while a frame from another site is arriving. The response
+	// to the ping has to wait for the frame, whose bytes a slow link delivers in bursts: TLS holds them
+	// back until a record is complete, and TCP until a lost packet has been sent again.
+	edgeFrameTimeout = 15 * time.Second
 	// edgeSlowFrame is how long a frame may take to arrive before the receiver confirms that it is
 	// arriving.
 	edgeSlowFrame = 500 * time.Millisecond
@@ -61,6 +65,7 @@ type EdgeLink struct {
 	out       *recordWriter // nil on an encrypted connection
 	writing   chan struct{} // held while a frame is written
 	signaling atomic.Bool   // a ping or an edgeAlive frame is waiting to be written
+	receiving atomic.Bool   // a frame has begun to arrive
 
 	opened              time.Time
 	lastHeard, lastSent atomic.Int64  // as times since opened
@@ -230,8 +235,14 @@ func (l *EdgeLink) monitor() {
 		}
 		heard := l.lastHeard.Load()
 		l.signal(edgePing)
-		if retry.Sleep(l.ctx, timeout) && l.lastHeard.Load() == heard {
-			l.fail(errEdgeSilent)
+		limit := timeout
+		if l.compress && l.receiving.Load() {
+			limit = max(limit, edgeFrameTimeout)
+		}
+		for deadline := time.Now().Add(limit); retry.Sleep(l.ctx, min(timeout, time.Until(deadline))) && l.lastHeard.Load() == heard; {
+			if !time.Now().Before(deadline) {
+				l.fail(errEdgeSilent)
+			}
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -38,6 +39,11 @@ type edgePair struct {
 // withEdgePair runs a test on a link with a round trip of 40 ms. The upstream is a member at another
 // site, unless sameSite is set.
 func withEdgePair(t *testing.T, sameSite bool, handle edgeHandler, test func(*testing.T, edgePair)) {
+	withWrappedEdgePair(t, sameSite, func(nc net.Conn) net.Conn { return nc }, handle, test)
+}
+
+// withWrappedEdgePair is like withEdgePair, but wraps both ends of the connection.
+func withWrappedEdgePair(t *testing.T, sameSite bool, wrap func(net.Conn) net.Conn, handle edgeHandler, test func(*testing.T, edgePair)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := edgePair{net: simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: 20 * time.Millisecond} })}
 		p.host, p.upstream = p.net.AddHost("edge", "shop"), p.net.AddHost("up", "home").Begin()
@@ -52,6 +58,7 @@ func withEdgePair(t *testing.T, sameSite bool, handle edgeHandler, test func(*te
 			if err != nil {
 				return err
 			}
+			nc = wrap(nc)
 			_, theirs, _ := readGreeting(nc) // a failure makes acceptEdge fail
 			l, err := acceptEdge(nc, purposeEdge, greeting{Hello: self, Records: true}, theirs)
 			if err != nil {
@@ -61,7 +68,7 @@ func withEdgePair(t *testing.T, sameSite bool, handle edgeHandler, test func(*te
 		})
 		nc, err := p.host.Begin().Dial(t.Context(), "up:1")
 		if err == nil {
-			p.EdgeLink, err = DialEdge(t.Context(), nc, edgeHello("edge", "shop"))
+			p.EdgeLink, err = DialEdge(t.Context(), wrap(nc), edgeHello("edge", "shop"))
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -167,6 +174,53 @@ func TestEdgeLink_SurvivesASlowFrameInEitherDirection(t *testing.T) {
 			})
 		})
 	}
+}
+
+// wholeRecords delivers data as TLS does: in records of up to 16 KiB, and only once a record is complete.
+type wholeRecords struct {
+	net.Conn
+	unread []byte
+}
+
+func (c *wholeRecords) Write(b []byte) (int, error) {
+	for record := range slices.Chunk(b, 16<<10) {
+		if _, err := c.Conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(record))), record...)); err != nil {
+			return 0, err
+		}
+	}
+	return len(b), nil
+}
+
+func (c *wholeRecords) Read(b []byte) (int, error) {
+	if len(c.unread) == 0 {
+		var size uint16
+		if err := binary.Read(c.Conn, binary.BigEndian, &size); err != nil {
+			return 0, err
+		}
+		c.unread = make([]byte, size)
+		if _, err := io.ReadFull(c.Conn, c.unread); err != nil {
+			return 0, err
+		}
+	}
+	n := copy(b, c.unread)
+	c.unread = c.unread[n:]
+	return n, nil
+}
+
+func TestEdgeLink_SurvivesLongPausesWithinAResponse(t *testing.T) {
+	large := incompressible(200_000)
+	handle := func(context.Context, uint8, []byte) ([]byte, error) { return large, nil }
+	withWrappedEdgePair(t, false, func(nc net.Conn) net.Conn { return &wholeRecords{Conn: nc} }, handle, func(t *testing.T, p edgePair) {
+		p.net.SetGrey(map[simnet.Direction]simnet.Grey{{From: "up", To: "edge"}: {Rate: 2000}})
+		if b, err := p.Call(t.Context(), 1, nil, 0); err != nil || !bytes.Equal(b, large) {
+			t.Fatalf("got %d bytes and %v", len(b), err)
+		}
+		time.AfterFunc(10*time.Second, func() { p.net.Block([]simnet.Direction{{From: "up", To: "edge"}}) })
+		began := time.Now()
+		if _, err := p.Call(t.Context(), 1, nil, 0); !errors.Is(err, errEdgeSilent) || time.Since(began) > 10*time.Second+edgeAbandonedAfter {
+			t.Errorf("a link that is cut within a response has returned %v after %v", err, time.Since(began))
+		}
+	})
 }
 
 func TestEdgeLink_TellsASlowHandlerFromASilentUpstream(t *testing.T) {
