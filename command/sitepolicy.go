@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // The names of the settings for remote sites. A restore only adds settings that the cluster lacks,
@@ -44,6 +45,22 @@ type SitePolicy struct {
 	Prefixes []string `json:",omitempty"`
 	// Unrestricted exempts the site from the less specific policies that select it.
 	Unrestricted bool `json:",omitempty"`
+	// HistoryAge, if it is set, is a duration such as "10m". The site's edges then hold only the history of that
+	// time. It does not affect members.
+	HistoryAge string `json:",omitempty"`
+}
+
+// MinHistoryAge is the lowest SitePolicy.HistoryAge. With less history, an edge's change streams could
+// not resume after a brief interruption.
+const MinHistoryAge = time.Minute
+
+// HistoryLimit returns the policy's HistoryAge, or 0 if it has none. p may be nil.
+func (p *SitePolicy) HistoryLimit() time.Duration {
+	if p == nil || p.HistoryAge == "" {
+		return 0
+	}
+	age, _ := time.ParseDuration(p.HistoryAge) // Validate rejects an invalid one
+	return age
 }
 
 // Validate returns an error that says what is wrong with the policy, or nil.
@@ -62,6 +79,8 @@ func (p *SitePolicy) Validate() error {
 		return errors.New("a policy must have prefixes, or exactly one of read-only, write prefixes and unrestricted")
 	case p.Unrestricted && len(p.Prefixes) > 0:
 		return errors.New("an unrestricted site cannot be limited to prefixes")
+	case p.HistoryAge != "" && p.HistoryLimit() < MinHistoryAge:
+		return fmt.Errorf("the history age %.80q is not a duration of at least one minute, such as 10m or 24h", p.HistoryAge)
 	case len(p.Prefixes) > MaxSubsetPrefixes:
 		return fmt.Errorf("it has %d prefixes, and the limit is %d", len(p.Prefixes), MaxSubsetPrefixes)
 	}
@@ -120,6 +139,9 @@ func (p *SitePolicy) Describe(site string) string {
 		parts = append(parts, "unrestricted")
 	case len(p.WritePrefixes) > 0:
 		parts = append(parts, "writes only under "+strings.Join(p.WritePrefixes, ", "))
+	}
+	if p.HistoryAge != "" {
+		parts = append(parts, "edges keep "+p.HistoryAge+" of history")
 	}
 	text := strings.Join(parts, "; ")
 	if site == "" {

@@ -79,6 +79,9 @@ func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
 			if m.Level < command.LevelSites {
 				return command.ErrCommandLevel.With("%s runs version %s, which does not support site policies", m.Name, m.Version)
 			}
+			if m.Level < command.LevelFleets && p.HistoryAge != "" {
+				return command.ErrCommandLevel.With("%s runs version %s, which cannot limit the history of edges", m.Name, m.Version)
+			}
 			if m.Level < command.LevelEdges && len(p.Prefixes) > 0 {
 				return command.ErrCommandLevel.With("%s runs version %s, which does not support the prefixes of edge sites", m.Name, m.Version)
 			}

@@ -196,6 +196,9 @@ const firstReleaseLevel = command.LevelTokens - 1
 func levelOfSetting(s command.Setting) uint32 {
 	switch {
 	case strings.HasPrefix(s.Name, command.SettingsOfSites):
+		if policy, _ := decodeSitePolicy(s.Name, string(s.Value)); policy.HistoryAge != "" {
+			return command.LevelFleets
+		}
 		if needsLevelEdges(s.Name, string(s.Value)) {
 			return command.LevelEdges
 		}

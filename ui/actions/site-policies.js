@@ -41,6 +41,7 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
       textField(policy, "Site", "Site or pattern", { required: true, autofocus: isNew, disabled: !isNew, hint: "In a pattern such as shop-*, the * matches any text." }),
       writesField(policy),
       linesField(policy, "Prefixes", "Prefixes that its edges hold", { rows: 3, placeholder: "all keys", hint: "One per line. Edges drop all other keys. A site with such prefixes cannot have voters or learners." }),
+      textField(policy, "HistoryAge", "History that its edges hold", { placeholder: "as much as the members", hint: "A duration of at least a minute, such as 10m or 24h." }),
     ],
     async save(json, signal) {
       await send("PUT", path("site-policies", json.Site), { json, signal });
