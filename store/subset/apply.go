@@ -39,6 +39,10 @@ func (r *Replica) Apply(u Update) error {
 		if len(u.Changes) == 0 && u.Catalog.isEmpty() {
 			return r.applyHead(s, u.Head)
 		}
+		if len(u.Changes) == 0 && s.isRescued() && r.Damaged() != nil {
+			r.applyInMemory(s, &u)
+			return nil
+		}
 		return r.applyRecords(s, &u)
 	})
 	if err != nil {
@@ -214,6 +218,11 @@ var errUnwritable = errors.New("the file must be rewritten")
 // commit calls fn to change the file and a copy of its meta, and syncs the result. It returns a
 // reader of the new commit. If the file accepts no more commits, it is first replaced by a copy.
 func (r *Replica) commit(fn func(*writer, *meta) error) (*reader, meta, error) {
+	if s := r.current.Load(); s.isRescued() {
+		if err := r.reopen(s); err != nil {
+			return nil, s.meta, err
+		}
+	}
 	s := r.current.Load()
 	rd, m, err := r.commitTo(s, fn)
 	if !errors.Is(err, errUnwritable) && !errors.Is(err, bolterrors.ErrMaxSizeReached) {
@@ -249,7 +258,7 @@ func (r *Replica) checkWritable(rd *reader) error {
 	current := false
 	err := rd.file.check(func() error {
 		last, err := rd.lastCommit()
-		if current = last.TxID == uint64(rd.tx.ID()); err == nil && current {
+		if current = last.TxID == rd.commit.TxID; err == nil && current {
 			err = rd.checkFreelist()
 		}
 		return err

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
@@ -70,64 +68,6 @@ func corruptText(t *testing.T, path, text string) {
 			return
 		}
 		overwrite(t, path, from, text[0]^0x20)
-	}
-}
-
-// wantIntactOrEmpty opens a corrupt file, and reports whether Open has removed it.
-func (f *intactFile) wantIntactOrEmpty(t *testing.T, dir, what string, data []byte) (removed bool) {
-	storetest.Write(t, filepath.Join(dir, replicaName), data)
-	var log strings.Builder
-	r, err := Open(dir, hclog.New(&hclog.LoggerOptions{Output: &log}))
-	if err != nil {
-		t.Fatalf("%s: %v", what, err)
-	}
-	defer r.Close()
-	if r.State().Generation == 0 {
-		if contents(t, r) != "" || r.State().Head != (Head{}) || !r.LastCertified().IsZero() || strings.Count(log.String(), "[ERROR]") != 1 {
-			t.Fatalf("%s: the empty replica has state %+v, and the log is %q", what, r.State(), log.String())
-		}
-		return true
-	}
-	for i := range 4 { // writes reveal a corrupt list of free pages
-		if s := r.State(); contents(t, r) != f.contents || s.Head != f.state.Head || s.Catalog.Subset().String() != "all keys" {
-			t.Fatalf("%s: wrong data after %d writes", what, i)
-		}
-		must(t, r.Apply(Update{Head: f.state.Head, Catalog: CatalogDiff{Put: []Entry{jsonEntry("x", i)}}}))
-	}
-	if err := boltfile.Verify(r.path(replicaName)); err != nil {
-		t.Fatalf("%s: %v after writes", what, err)
-	}
-	return false
-}
-
-func TestOpen_RemovesACorruptReplica(t *testing.T) {
-	f, dir, removed := newIntactFile(t), t.TempDir(), 0
-	f.flips(func(offset int, flipped byte) {
-		data := bytes.Clone(f.data)
-		data[offset] = flipped
-		if f.wantIntactOrEmpty(t, dir, fmt.Sprintf("byte %d set to %#x", offset, flipped), data) {
-			removed++
-		}
-	})
-	for size := 0; size < len(f.data); size += 2048 {
-		if !f.wantIntactOrEmpty(t, dir, fmt.Sprint("truncated to ", size), f.data[:size]) {
-			t.Errorf("a file that was truncated to %d bytes was accepted", size)
-		}
-	}
-	if removed < 100 {
-		t.Errorf("only %d flipped bits were detected", removed)
-	}
-}
-
-func TestOpen_DetectsALostWrite(t *testing.T) {
-	f, dir, size := newIntactFile(t), t.TempDir(), os.Getpagesize()
-	// Each page is replaced by each other one, as if that had been its earlier content.
-	for to := 2 * size; to < len(f.data); to += size {
-		for from := 2 * size; from < len(f.data); from += size {
-			data := bytes.Clone(f.data)
-			copy(data[to+8:to+size], f.data[from+8:]) // keeps the page's ID
-			f.wantIntactOrEmpty(t, dir, fmt.Sprintf("page %d replaced by page %d", to/size, from/size), data)
-		}
 	}
 }
 
@@ -240,7 +180,7 @@ func TestOpen_DetectsAFreelistThatOverlapsAnotherPage(t *testing.T) {
 		if last, _ := rd.lastCommit(); last.Freelist+1 < last.Pages {
 			tried++
 			overwrite(t, filepath.Join(dir, replicaName), int(last.Freelist*rd.pageSize)+12, 1)
-			if open(t, dir).State().Generation != 0 {
+			if open(t, dir).Damaged() == nil {
 				t.Fatalf("page %d was accepted with an overflow page", last.Freelist)
 			}
 		}

@@ -23,6 +23,11 @@ type cursor struct {
 	key   []byte
 	value []byte // refers to the mapped file
 	err   error
+
+	// In a tree's remains, index is the position of the record, and lost is set if its body is corrupt
+	// or missing. skipping is set while gaps are ignored.
+	index          int
+	lost, skipping bool
 }
 
 func (t *tree) cursor() cursor { return cursor{path: path{tree: t, levels: make([]level, 0, 4)}} }
@@ -53,6 +58,9 @@ func (c *cursor) read() error {
 
 // advance moves to the following record.
 func (c *cursor) advance() (err error) {
+	if c.path.tree.remains != nil {
+		return c.moveInRemains(c.key, c.index+1)
+	}
 	if c.ok, err = c.path.step(1); err != nil || !c.ok {
 		return err
 	}
@@ -64,14 +72,19 @@ func (c *cursor) next() { c.do(c.advance) }
 
 // skip is like next, but also continues after the record or the page that has caused an error.
 func (c *cursor) skip() {
-	c.err = nil
+	c.err, c.skipping = nil, true
 	c.next()
+	c.skipping = false
 }
 
 // seek moves to the first record whose key is at least key. It also verifies the record before that
 // one, because a corrupt key could have led the search past its target.
 func (c *cursor) seek(key []byte) {
 	c.do(func() error {
+		if r := c.path.tree.remains; r != nil {
+			i, _ := r.search(key)
+			return c.moveInRemains(key, i)
+		}
 		c.key = c.key[:0]
 		if err := c.path.seek(key); err != nil {
 			return err
@@ -102,8 +115,8 @@ func (c *cursor) in(table byte) bool { return c.ok && c.key[0] == table }
 // it. decode reports whether it has succeeded.
 func (c *cursor) decode(fn func(*bytesutil.Fields)) bool {
 	c.do(func() error {
-		if !isBodyIntact(c.value) {
-			return errChecksum
+		if c.lost || !isBodyIntact(c.value) {
+			return c.corruptBody()
 		}
 		f := bytesutil.Fields{Left: c.value[sumsSize:]}
 		if fn(&f); f.Failed() || len(f.Left) > 0 {
@@ -112,6 +125,17 @@ func (c *cursor) decode(fn func(*bytesutil.Fields)) bool {
 		return nil
 	})
 	return c.ok
+}
+
+// corruptBody records that the body of the record is corrupt or missing. The error that it returns
+// names the key of a version, whereas the recorded one, which appears in the status, does not.
+func (c *cursor) corruptBody() error {
+	f := c.path.tree.file
+	err := f.corrupt(errChecksum)
+	if v := (version{}); v.decode(c.key) {
+		err = command.ErrDamaged.With("key %q at revision %d is corrupt in %s", v.key, v.at.Revision, f.name)
+	}
+	return err
 }
 
 // eachIndexed calls fn, in order, for each position from the given one on and the key that changed

@@ -19,6 +19,7 @@
 //
 //	replica.db    the replica, synced before a change becomes visible
 //	replica.head  the head and the time of the last freshness proof, if they are newer than replica.db; not synced
+//	replica.spare a second copy of the records that all keys depend on; not synced for each commit
 //	replica.work  the working copy of a Sync; removed by Open
 //	replica.new   the next replica.db while it is built; removed by Open
 //
@@ -34,9 +35,17 @@
 //
 // Each record has one checksum for its key and one for its value. The record m holds the number of
 // the other records and the sum of their checksums. Open verifies the page structure, every record
-// and these totals, and replaces a corrupt replica with an empty one.
+// and these totals.
 //
 // Reads verify each record that they use, and both neighbors of each key that they search for. They
 // do not use bbolt's cursors, which would follow a corrupt page into an endless recursion. Corruption
 // that they find is reported as command.ErrDamaged, and the next Sync repairs it.
+//
+// A file that is corrupt or cannot be written is never changed or removed, except by the Commit that
+// replaces it. Open and Replica.Check rescue it instead: they collect its intact records, also from
+// leaves that no branch leads to any more, and list them in memory as the tree's remains. The index
+// names the versions that are missing, and the totals show whether it has named them all. A read
+// fails only if it needs a missing version, or crosses a gap whose content is unknown. If the losses
+// of the newest commit cannot be determined, the previous commit is served, with its own head and
+// freshness proof.
 package subset

@@ -59,8 +59,7 @@ func TestEntry_RoundTrips(t *testing.T) {
 }
 
 func TestHeadFile_HoldsTheLargestProgress(t *testing.T) {
-	h, err := openHeadFile(t.TempDir() + "/head")
-	must(t, err)
+	h := &headFile{path: t.TempDir() + "/head"}
 	defer h.close()
 	want := progress{commit: math.MaxUint64, head: largestHead(), certified: math.MinInt64}
 	must(t, h.write(want))

@@ -101,6 +101,7 @@ func TestReplica_RecoversFromAnyFailedOperation(t *testing.T) {
 func TestReplica_DoesNotSyncAHeadOrAProof(t *testing.T) {
 	disk := faultfs.Mount(t)
 	r := openHolding(t, disk.Path(), "")
+	r.Certify(time.Unix(99, 0)) // only the first proof is synced
 	before := disk.Ops()
 	must(t, r.Apply(Update{Head: Head{Revision: 9, Oldest: 9}}))
 	r.Certify(time.Unix(100, 0))

@@ -20,6 +20,7 @@ import (
 const (
 	replicaName = "replica.db"
 	headName    = "replica.head"
+	spareName   = "replica.spare"
 	workName    = "replica.work"
 	newName     = "replica.new"
 	fileMode    = 0o600
@@ -167,8 +168,10 @@ func (f *file) end(tx *bbolt.Tx) { _ = f.guardLocks(tx.Rollback) }
 // reader is a read transaction that any number of goroutines can share.
 type reader struct {
 	*tree
-	tx   *bbolt.Tx
-	refs atomic.Int64
+	commit boltfile.Meta
+	refs   atomic.Int64
+	// done is called when the last reference is released.
+	done func()
 }
 
 // read starts a reader with one reference. The caller must hold a reference to f.
@@ -177,7 +180,18 @@ func (f *file) read() (*reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{tree: t, tx: tx}
+	r := &reader{tree: t, done: func() {
+		f.end(tx)
+		f.release()
+	}}
+	if err := f.check(func() error {
+		// bbolt has just used the page, so it is valid. It alternates between the two.
+		r.commit, _ = boltfile.ParseMeta(t.data[uint64(tx.ID()%2)*t.pageSize:])
+		return nil
+	}); err != nil {
+		f.end(tx)
+		return nil, err
+	}
 	r.refs.Store(1)
 	f.refs.Add(1)
 	return r, nil
@@ -195,14 +209,16 @@ func (r *reader) acquire() bool {
 
 func (r *reader) release() {
 	if r.refs.Add(-1) == 0 {
-		r.file.end(r.tx)
-		r.file.release()
+		r.done()
 	}
 }
 
 // removeFiles removes those of the files that exist.
 func removeFiles(paths ...string) (first error) {
 	for _, path := range paths {
+		if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
+			continue // on a read-only file system, Remove fails even for a missing file
+		}
 		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 			first = cmp.Or(first, fmt.Errorf("remove a file of the replica: %w", err))
 		}

@@ -11,7 +11,10 @@ import (
 // headFile stores the progress that changes no record. It is written without a sync, so it survives
 // a crash of the process. After a power loss it may be older or invalid, and the replica then
 // continues from its last commit.
-type headFile struct{ f *os.File }
+type headFile struct {
+	path string
+	f    *os.File // nil until the first write
+}
 
 // progress is the content of the head file. It is valid only for the commit that it names.
 type progress struct {
@@ -23,14 +26,9 @@ type progress struct {
 // headFileSize is the fixed size of the file. It fits in one sector, and is written in one call.
 const headFileSize = 256
 
-func openHeadFile(path string) (headFile, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, fileMode)
-	return headFile{f}, err
-}
-
-func (h headFile) read() (p progress, ok bool) {
-	b := make([]byte, headFileSize)
-	if _, err := h.f.ReadAt(b, 0); err != nil || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) {
+func (h *headFile) read() (p progress, ok bool) {
+	b, err := os.ReadFile(h.path)
+	if b = b[:min(len(b), headFileSize)]; err != nil || len(b) < headFileSize || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) {
 		return p, false
 	}
 	f := bytesutil.Fields{Left: b[4:]}
@@ -38,12 +36,22 @@ func (h headFile) read() (p progress, ok bool) {
 	return p, !f.Failed()
 }
 
-func (h headFile) write(p progress) error {
+func (h *headFile) write(p progress) (err error) {
+	if h.f == nil {
+		if h.f, err = os.OpenFile(h.path, os.O_RDWR|os.O_CREATE, fileMode); err != nil {
+			return err
+		}
+	}
 	b := binary.AppendUvarint(make([]byte, 4, headFileSize), p.commit)
 	b = binary.AppendVarint(p.head.Append(b), p.certified)[:headFileSize]
 	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
-	_, err := h.f.WriteAt(b, 0)
+	_, err = h.f.WriteAt(b, 0)
 	return err
 }
 
-func (h headFile) close() error { return cmp.Or(h.f.Sync(), h.f.Close()) }
+func (h *headFile) close() error {
+	if h.f == nil {
+		return nil
+	}
+	return cmp.Or(h.f.Sync(), h.f.Close())
+}

@@ -37,7 +37,10 @@ func (m *meta) numbers() []*uint64 {
 // putMeta completes m for this transaction, and stores it. It must be the last write.
 func (w *writer) putMeta(m *meta) {
 	m.commit, m.totals = rand.Uint64(), w.totals
-	var b []byte
+	w.put([]byte{tableMeta}, m.encode())
+}
+
+func (m *meta) encode() (b []byte) {
 	for _, n := range m.numbers() {
 		b = binary.AppendUvarint(b, *n)
 	}
@@ -45,7 +48,7 @@ func (w *writer) putMeta(m *meta) {
 	for _, prefix := range m.held {
 		b = bytesutil.AppendText(b, prefix)
 	}
-	w.put([]byte{tableMeta}, b)
+	return b
 }
 
 func (m *meta) decode(f *bytesutil.Fields) {
@@ -60,6 +63,15 @@ func (m *meta) decode(f *bytesutil.Fields) {
 
 func (w *writer) putFormat(number uint64) {
 	w.put([]byte{tableFormat}, binary.AppendUvarint(nil, number))
+}
+
+// checkFormat returns an error unless this version can read a file of the given format.
+func checkFormat(number uint64) error {
+	if number != format && number != expiryFormat {
+		return fmt.Errorf("it has format %d, but this version of Holdfast reads formats up to %d; "+
+			"upgrade Holdfast, or delete the file so that the edge fetches its keys again", number, expiryFormat)
+	}
+	return nil
 }
 
 // decodeSingle decodes the only record of a table.
@@ -78,9 +90,8 @@ func (t *tree) load() (m meta, catalog *Catalog, err error) {
 	if err := t.decodeSingle(tableFormat, func(f *bytesutil.Fields) { number = f.Uvarint() }); err != nil {
 		return m, nil, err
 	}
-	if number != format && number != expiryFormat {
-		return m, nil, fmt.Errorf("it has format %d, but this version of Holdfast reads formats up to %d; "+
-			"upgrade Holdfast, or delete the file so that the edge fetches its keys again", number, expiryFormat)
+	if err := checkFormat(number); err != nil {
+		return m, nil, err
 	}
 	if err := t.file.check(t.checkFreelist); err != nil {
 		return m, nil, err

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -17,7 +18,8 @@ import (
 )
 
 // Open opens or creates the replica in dir, which only one process may use. It verifies the whole
-// replica, and replaces a corrupt one with an empty one. log may be nil.
+// replica. If that is corrupt, or if the disk cannot be written, Open leaves the file as it is and
+// returns a replica that serves what can be read; see Damaged and DiskError. log may be nil.
 func Open(dir string, log hclog.Logger) (*Replica, error) {
 	if log == nil {
 		log = hclog.NewNullLogger()
@@ -35,44 +37,56 @@ func (r *Replica) open() error {
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
-	s, err := r.load()
-	if errors.Is(err, command.ErrDamaged) {
-		r.log.Error("removing the corrupt replica; the edge serves no keys until it has fetched them again", "error", err)
-		err = cmp.Or(removeFiles(r.path(replicaName)), fs.ErrNotExist)
+	spare := readSpare(r.path(spareName))
+	s, cause := r.loadOrCreate()
+	if cause != nil {
+		var err error
+		if s, err = r.rescueFile(spare); err != nil {
+			return err
+		}
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		s, err = r.rewrite(nil, meta{}, nil)
+	if errors.Is(cause, command.ErrDamaged) {
+		s.reader.file.note(cause)
+		cause = nil
 	}
-	if err != nil {
-		return err
-	}
-	if err = removeFiles(r.path(workName), r.path(newName)); err == nil {
-		r.headFile, err = openHeadFile(r.path(headName))
-	}
-	if err != nil {
-		s.reader.release()
-		return err
-	}
+	r.setDiskError(cmp.Or(cause, removeFiles(r.path(workName), r.path(newName)), checkDisk(r.dir)))
+	r.headFile = headFile{path: r.path(headName)}
 	if p, ok := r.headFile.read(); ok && p.commit == s.meta.commit {
 		s.Head, s.meta.head, s.meta.certified = p.head, p.head, p.certified
+	} else if spare != nil && spare.meta.commit == s.meta.commit {
+		s.Head, s.meta.head, s.meta.certified = spare.meta.head, spare.meta.head, spare.meta.certified
 	}
 	r.certified.Store(s.meta.certified)
 	r.current.Store(s)
+	r.saveSpare(s, false)
 	return nil
+}
+
+// loadOrCreate opens the file for writing, and creates it if it is missing.
+func (r *Replica) loadOrCreate() (*snapshot, error) {
+	s, err := r.load()
+	if errors.Is(err, fs.ErrNotExist) {
+		return r.rewrite(nil, meta{}, nil)
+	}
+	return s, err
 }
 
 // load opens and verifies the existing file.
 func (r *Replica) load() (*snapshot, error) {
 	path := r.path(replicaName)
+	// The last process may have stopped before it had synced its last commit or rename.
+	if err := syncWritable(path); err != nil {
+		return nil, err
+	}
+	if err := atomicfile.Sync(r.dir); err != nil {
+		return nil, err
+	}
 	if err := cmp.Or(boltfile.CheckMetas(path), boltfile.Verify(path)); err != nil {
-		if _, ok := errors.AsType[*fs.PathError](err); ok || disk.Remedy(err) != "" || errors.Is(err, command.ErrDamaged) {
+		_, ofSystem := errors.AsType[*fs.PathError](err)
+		if ofSystem = ofSystem || disk.Remedy(err) != ""; ofSystem && !errors.Is(err, syscall.EIO) || errors.Is(err, command.ErrDamaged) {
 			return nil, err // an error of the system does not show that the file is corrupt
 		}
 		return nil, command.ErrDamaged.With("%s: %v", replicaName, err)
-	}
-	// The last process may have stopped before it had synced its last commit or rename.
-	if err := cmp.Or(atomicfile.Sync(path), atomicfile.Sync(r.dir)); err != nil {
-		return nil, err
 	}
 	f, err := openDurable(path, hclog.NewNullLogger()) // the caller logs corruption
 	if err != nil {
@@ -90,6 +104,15 @@ func (r *Replica) load() (*snapshot, error) {
 	}
 	f.log = r.log
 	return newSnapshot(rd, m, catalog, decodeCatalog(catalog)), nil
+}
+
+// syncWritable syncs a file, and fails if it cannot be opened for writing.
+func syncWritable(path string) error {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(f.Sync(), f.Close())
 }
 
 // Close closes the replica, after a running write has ended. Later views and writes fail with
@@ -117,7 +140,7 @@ func (r *Replica) Erase() error {
 	if !r.closed.Load() {
 		return errors.New("cannot erase a replica that is open")
 	}
-	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(workName), r.path(newName)); err != nil {
+	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(spareName), r.path(workName), r.path(newName)); err != nil {
 		return err
 	}
 	return atomicfile.Sync(r.dir)

@@ -25,14 +25,19 @@ type Replica struct {
 	sync    *Sync        // the open Sync, or nil
 	// detached is set if the current snapshot's file may no longer be the one in the directory.
 	detached bool
+	// unconfined is the reader whose corruption Check has failed to confine.
+	unconfined *reader
 
 	// publishing is held while current is replaced and while the head file is written, so that the
 	// file never pairs a freshness proof with an older head.
 	publishing sync.Mutex
 	headFile   headFile
+	// proofSynced is set once the spare file has been synced with a freshness proof.
+	proofSynced bool
 
 	current         atomic.Pointer[snapshot]
 	closed          atomic.Bool
+	diskError       atomic.Pointer[error]
 	certified       atomic.Int64 // Unix nanoseconds
 	settingsChanges atomic.Uint64
 	watches         watch.Table
@@ -117,6 +122,12 @@ func (r *Replica) Stats() Stats {
 
 // saveProgress writes the head file for s. The caller holds publishing.
 func (r *Replica) saveProgress(s *snapshot) error {
+	if s.isRescued() {
+		return nil
+	}
+	if !r.proofSynced && r.certified.Load() != 0 {
+		r.saveSpare(s, true)
+	}
 	return r.headFile.write(progress{commit: s.meta.commit, head: s.Head, certified: r.certified.Load()})
 }
 
@@ -127,6 +138,7 @@ func (r *Replica) publish(s *snapshot) {
 	if r.certified.Load() != s.meta.certified { // Certify was called during the commit
 		_ = r.saveProgress(s) // as in Certify
 	}
+	r.saveSpare(s, s.reader.file != r.current.Load().reader.file)
 	r.replace(s)
 }
 

@@ -57,6 +57,7 @@ func TestReplica_IgnoresTheHeadFileOfAnotherCommit(t *testing.T) {
 	newer, err := os.ReadFile(r.path(headName))
 	must(t, err)
 	storetest.Write(t, older+"/"+headName, newer)
+	must(t, os.Remove(older+"/"+spareName))
 	if again := open(t, older); again.State().Head != (Head{}) || !again.LastCertified().IsZero() {
 		t.Errorf("an older file has head %+v, certified at %v", again.State().Head, again.LastCertified())
 	}

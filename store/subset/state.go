@@ -29,12 +29,13 @@ func (s *State) Wanted() command.Subset { return s.decoded.subset }
 type decodedCatalog struct {
 	subset  command.Subset
 	cluster ClusterInfo
+	lost    gaps
 	// epochs has only its Forks set. It provides the member's rules for the gaps between epochs.
 	epochs schema.Meta
 }
 
 func decodeCatalog(c *Catalog) *decodedCatalog {
-	d := &decodedCatalog{subset: c.Subset(), cluster: c.Cluster()}
+	d := &decodedCatalog{subset: c.Subset(), cluster: c.Cluster(), lost: c.losses()}
 	d.epochs.Forks = d.cluster.Forks
 	return d
 }

@@ -25,6 +25,8 @@ type tree struct {
 	data     []byte // the mapped file
 	pageSize uint64
 	root     []byte // the root page of the bucket; nil if there is no bucket yet
+	// remains, unless it is nil, takes the place of the pages under root.
+	remains *remains
 }
 
 // treeOf returns the tree of tx, which is valid until tx commits or ends.
@@ -32,7 +34,15 @@ func treeOf(f *file, tx *bbolt.Tx) (*tree, error) {
 	info := tx.DB().Info()
 	start := *(**byte)(unsafe.Pointer(&info.Data)) // the mapping is outside Go's heap
 	t := &tree{file: f, data: unsafe.Slice(start, tx.Size()), pageSize: uint64(info.PageSize)}
-	top, err := t.page(uint64(tx.Cursor().Bucket().Root()))
+	var err error
+	t.root, err = t.bucketRoot(uint64(tx.Cursor().Bucket().Root()))
+	return t, err
+}
+
+// bucketRoot returns the root page of the bucket, or nil if there is none. id is the root page of
+// the file.
+func (t *tree) bucketRoot(id uint64) ([]byte, error) {
+	top, err := t.page(id)
 	if err != nil {
 		return nil, err
 	}
@@ -41,17 +51,16 @@ func treeOf(f *file, tx *bbolt.Tx) (*tree, error) {
 		return nil, errPage
 	}
 	if count == 0 {
-		return t, nil
+		return nil, nil
 	}
 	e, err := boltfile.ElementAt(top, leaf, 0)
 	if err != nil || !e.Bucket || !bytes.Equal(e.Key, bucketName) || len(e.Value) < boltfile.BucketHeader {
 		return nil, errPage
 	}
-	t.root = e.Value[boltfile.BucketHeader:] // a small bucket is stored inline
 	if id := boltfile.ByteOrder.Uint64(e.Value); id != 0 {
-		t.root, err = t.page(id)
+		return t.page(id)
 	}
-	return t, err
+	return e.Value[boltfile.BucketHeader:], nil // a small bucket is stored inline
 }
 
 // page returns a page together with its overflow pages.

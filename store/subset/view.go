@@ -83,7 +83,7 @@ func (v *View) parts(prefix string) (command.Subset, error) {
 	case v.s.served.Covers(prefix):
 		return whole, nil
 	case v.partial:
-		if parts := v.s.served.Intersect(whole); len(parts) > 0 || prefix == "" {
+		if parts := v.s.served.Intersect(whole); len(parts) > 0 || prefix == "" && !v.s.hasLostSubset() {
 			return parts, nil
 		}
 	}
@@ -91,6 +91,9 @@ func (v *View) parts(prefix string) (command.Subset, error) {
 }
 
 func (v *View) errOutside(kind, name string) error {
+	if v.s.hasLostSubset() {
+		return errEntryLost
+	}
 	problem := "is outside the site's subset"
 	switch wanted := v.s.decoded.subset; {
 	case wanted.Covers(name):
@@ -147,7 +150,13 @@ func (v *View) scanChanges(prefix, after string, rev uint64, fn func(command.Cha
 }
 
 func (v *View) scanKeys(prefix, after string, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
-	return v.eachKey(prefix, after, rev, func(c *versionCursor) bool { return c.deleted || fn(c.key, c.at.Revision) })
+	return v.eachKey(prefix, after, rev, func(c *versionCursor) bool {
+		if c.records.value == nil { // the version is missing, and may have been a delete
+			c.records.do(c.records.corruptBody)
+			return false
+		}
+		return c.deleted || fn(c.key, c.at.Revision)
+	})
 }
 
 // peekRecords passes each record under prefix to fn, which must not keep its value.

@@ -1,6 +1,7 @@
 package subset
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 
@@ -12,7 +13,8 @@ func (v *View) Cluster() command.Cluster { return v.s.decoded.cluster.Cluster }
 
 // Members lists all members, ordered by ID.
 func (v *View) Members() ([]command.Member, error) {
-	return slices.Clone(v.s.decoded.cluster.Members), nil
+	_, _, err := v.s.entry(EntryCluster)
+	return slices.Clone(v.s.decoded.cluster.Members), err
 }
 
 // Forks returns, in order, where each epoch after the first began.
@@ -26,21 +28,21 @@ func (v *View) SessionsRevision() uint64 { return v.s.Head.SessionsRevision }
 
 // Session returns a session of the site, or command.ErrSessionNotFound.
 func (v *View) Session(id string) (command.Session, error) {
-	e, ok := v.s.Catalog.Get(EntryOfSession + id)
+	e, ok, err := v.s.entry(EntryOfSession + id)
 	if !ok {
-		return command.Session{}, command.ErrSessionNotFound
+		return command.Session{}, cmp.Or(err, error(command.ErrSessionNotFound))
 	}
 	return sessionOf(e)
 }
 
 // Sessions calls fn for each session of the site, in the order of their IDs, until fn returns false.
 func (v *View) Sessions(fn func(command.Session) bool) (err error) {
-	v.s.Catalog.Scan(EntryOfSession, "", func(e Entry) bool {
+	lost := v.s.scanEntries(EntryOfSession, "", func(e Entry) bool {
 		var s command.Session
 		s, err = sessionOf(e)
 		return err == nil && fn(s)
 	})
-	return err
+	return cmp.Or(err, lost)
 }
 
 func sessionOf(e Entry) (s command.Session, err error) {
@@ -54,18 +56,17 @@ func sessionOf(e Entry) (s command.Session, err error) {
 // Setting returns the value and the revision of a cluster setting. The revision is 0 if the catalog
 // does not have the setting.
 func (v *View) Setting(name string) (value []byte, revision uint64, err error) {
-	e, _ := v.s.Catalog.Get(EntryOfSetting + name)
-	return e.Value, e.ModifyRevision, nil
+	e, _, err := v.s.entry(EntryOfSetting + name)
+	return e.Value, e.ModifyRevision, err
 }
 
 // Settings calls fn for each setting of the catalog whose name begins with prefix and is greater
 // than after, in the order of their names, until fn returns false.
 func (v *View) Settings(prefix, after string, fn func(command.Setting) bool) error {
-	v.s.Catalog.Scan(EntryOfSetting+prefix, EntryOfSetting+after, func(e Entry) bool {
+	return v.s.scanEntries(EntryOfSetting+prefix, EntryOfSetting+after, func(e Entry) bool {
 		e.Name = e.Name[len(EntryOfSetting):]
 		return fn(e)
 	})
-	return nil
 }
 
 // MirrorCursor returns nil, because an edge has no cursors of mirrors.

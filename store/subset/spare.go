@@ -1,0 +1,166 @@
+package subset
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"os"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/boltfile"
+)
+
+// spare is a second copy of the few things in a commit on which all of its keys depend. It lets the
+// replica survive the loss of any one page.
+type spare struct {
+	commit boltfile.Meta
+	meta   meta
+	// free is the commit's list of free pages, or nil if that is too long.
+	free []byte
+	// index holds the newest entries of the index. They share a page with the first versions, and
+	// they name the keys whose pages a power loss is most likely to have torn.
+	index []record
+	// catalog is the commit's catalog. If that is too large, it has only EntryCluster and EntrySubset.
+	// digest is that of the whole catalog.
+	catalog *Catalog
+	digest  uint64
+}
+
+const (
+	spareFormat = 1
+	// These limit, in bytes, what each commit writes to the spare file.
+	maxSpareCatalog = 32 << 10
+	maxSpareFree    = 16 << 10
+	maxSpareIndex   = 4 << 10
+)
+
+// spareOf returns the spare of a snapshot, with its whole catalog.
+func spareOf(s *snapshot, certified int64) *spare {
+	p := &spare{commit: s.reader.commit, meta: s.meta, free: s.reader.freeList(s.reader.commit), catalog: s.Catalog, digest: s.Catalog.Digest()}
+	p.meta.certified, p.index = certified, s.reader.newestIndexed(maxSpareIndex)
+	return p
+}
+
+// newestIndexed returns copies of the last entries of the index, until their size exceeds limit or
+// one is corrupt.
+func (t *tree) newestIndexed(limit int) (records []record) {
+	_ = boltfile.Guard(replicaName, func() error {
+		p := path{tree: t}
+		if err := p.seek([]byte{tableIndex + 1}); err != nil {
+			return err
+		}
+		for limit >= 0 {
+			if moved, err := p.step(-1); err != nil || !moved {
+				return err
+			}
+			e, err := p.last().element(p.last().i)
+			if err != nil || !isKeyIntact(e.Key, e.Value) || !isBodyIntact(e.Value) || e.Key[0] != tableIndex {
+				return err
+			}
+			records = append(records, record{bytes.Clone(e.Key), bytes.Clone(e.Value), true})
+			limit -= len(e.Key) + len(e.Value)
+		}
+		return nil
+	})
+	return records
+}
+
+func (p *spare) numbers() []*uint64 {
+	c := &p.commit
+	return []*uint64{&c.Root, &c.Freelist, &c.Pages, &c.TxID, &c.Sum, &p.digest}
+}
+
+// encode returns the content of the spare file:
+//
+//	CRC-32C of the rest (4) | format | page size | numbers | meta | has free (1) | free | count | index | entries
+func (p *spare) encode() []byte {
+	b := binary.AppendUvarint(append(make([]byte, 4, 4096), spareFormat), uint64(p.commit.PageSize))
+	for _, n := range p.numbers() {
+		b = binary.AppendUvarint(b, *n)
+	}
+	b = bytesutil.AppendText(b, p.meta.encode())
+	if p.free == nil || len(p.free) > maxSpareFree {
+		b = append(b, 0)
+	} else {
+		b = bytesutil.AppendText(append(b, 1), p.free)
+	}
+	b = binary.AppendUvarint(b, uint64(len(p.index)))
+	for _, r := range p.index {
+		b = bytesutil.AppendText(bytesutil.AppendText(b, r.key), r.value)
+	}
+	start := len(b)
+	p.catalog.Scan("", "", func(e Entry) bool {
+		b = AppendEntry(b, e)
+		return len(b)-start <= maxSpareCatalog
+	})
+	if len(b)-start > maxSpareCatalog {
+		b = b[:start]
+		for _, name := range []string{EntryCluster, EntrySubset} {
+			if e, ok := p.catalog.Get(name); ok {
+				b = AppendEntry(b, e)
+			}
+		}
+	}
+	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
+	return b
+}
+
+// readSpare returns the content of the spare file, or nil if that is missing or invalid.
+func readSpare(path string) *spare {
+	b, err := os.ReadFile(path)
+	if err != nil || len(b) < 5 || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) || b[4] != spareFormat {
+		return nil
+	}
+	p, f := &spare{}, &bytesutil.Fields{Left: b[5:]}
+	p.commit.PageSize = int64(f.Uvarint())
+	for _, n := range p.numbers() {
+		*n = f.Uvarint()
+	}
+	p.meta.decode(&bytesutil.Fields{Left: f.Bytes()})
+	if f.Byte() == 1 {
+		p.free = append([]byte{}, f.Bytes()...)
+	}
+	for n := f.Uvarint(); n > 0 && !f.Failed(); n-- {
+		p.index = append(p.index, record{f.Bytes(), f.Bytes(), true})
+	}
+	var all CatalogDiff
+	for len(f.Left) > 0 && !f.Failed() {
+		all.Put = append(all.Put, DecodeEntry(f))
+	}
+	if p.catalog = p.catalog.With(all); f.Failed() {
+		return nil
+	}
+	return p
+}
+
+// write overwrites the spare file in place, which usually works on a full disk as well.
+func (p *spare) write(path string, sync bool) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, fileMode)
+	if err != nil {
+		return err
+	}
+	b := p.encode()
+	if _, err = f.WriteAt(b, 0); err == nil {
+		err = f.Truncate(int64(len(b)))
+	}
+	if err == nil && sync {
+		err = f.Sync()
+	}
+	return cmp.Or(err, f.Close())
+}
+
+// saveSpare writes the spare file for s. The caller holds publishing.
+func (r *Replica) saveSpare(s *snapshot, sync bool) {
+	if s.isRescued() {
+		return
+	}
+	certified := r.certified.Load()
+	// A replica without any proof serves no reads, so the first one must not depend on the head file.
+	sync = sync || certified != 0 && !r.proofSynced
+	if err := spareOf(s, certified).write(r.path(spareName), sync); err != nil {
+		_ = os.Remove(r.path(spareName)) // it may describe a file that has been replaced
+		r.log.Debug("cannot write the spare copy of the replica's metadata", "error", err)
+	} else if sync {
+		r.proofSynced = certified != 0
+	}
+}
