@@ -110,7 +110,9 @@ func New(cfg Config) *Edge {
 	e.server = newServer(cfg.Self.Name, e, e.relay, cfg.Log)
 	e.finder = finder{edge: e, siblings: cfg.Siblings, avoided: map[string]time.Time{}}
 	e.status.start(cfg.Log)
+	e.status.noteDisk(cfg.Replica.DiskError())
 	e.paused.Store(cfg.Paused)
+	e.endUselessPause()
 	return e
 }
 
@@ -126,6 +128,7 @@ func (e *Edge) Run(ctx context.Context) error {
 		_ = e.cfg.Listener.Close()
 	})
 	running.Go(func() { e.accept(&running) })
+	running.Go(func() { e.checkReplica(e.ctx) })
 	for e.ctx.Err() == nil {
 		changed := e.pauseChanged.Wait()
 		if e.Paused() {

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -29,12 +30,13 @@ type statusLog struct {
 	pathless time.Time
 	level    bool
 	// failures counts the rounds of dialing that have failed in a row, and failure is the last one's error.
-	failures    uint64
-	failure     error
-	loggedAt    time.Time
-	writeError  error
-	lastCatchUp command.CatchUp
-	compared    time.Time // zero until the data is found equal to an upstream's
+	failures uint64
+	failure  error
+	loggedAt time.Time
+	// writeError is that of the last write, and diskError that of the last check of the disk.
+	writeError, diskError error
+	lastCatchUp           command.CatchUp
+	compared              time.Time // zero until the data is found equal to an upstream's
 }
 
 func (s *statusLog) start(log hclog.Logger) {
@@ -135,34 +137,46 @@ func (s *statusLog) whyCutOff() string {
 }
 
 // noteWrite records that a write to the replica has failed, or that writes work again.
-func (s *statusLog) noteWrite(err error) {
+func (s *statusLog) noteWrite(err error) { s.noteFault(&s.writeError, err) }
+
+// noteDisk records the result of a check of the disk, and reports whether the disk has failed or
+// recovered since the last one.
+func (s *statusLog) noteDisk(err error) (changed bool) { return s.noteFault(&s.diskError, err) }
+
+func (s *statusLog) noteFault(field *error, err error) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case err != nil && s.writeError == nil:
+	was := s.faultLocked()
+	*field = err
+	switch is := s.faultLocked(); {
+	case is != nil && was == nil:
 		s.log.Error("cannot write to the data directory; serving the data that this edge has", "error", err)
-	case err == nil && s.writeError != nil:
+	case is == nil && was != nil:
 		s.log.Info("the data directory can be written again")
+	default:
+		return false
 	}
-	s.writeError = err
+	return true
 }
+
+func (s *statusLog) faultLocked() error { return cmp.Or(s.writeError, s.diskError) }
 
 func (s *statusLog) writeProblem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.writeError == nil {
-		return ""
+	if err := s.faultLocked(); err != nil {
+		return fmt.Sprintf("cannot write to the data directory: %v", err)
 	}
-	return fmt.Sprintf("cannot write to the data directory: %v", s.writeError)
+	return ""
 }
 
 func (s *statusLog) diskState() command.DiskState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case s.writeError == nil:
+	switch err := s.faultLocked(); {
+	case err == nil:
 		return command.DiskOK
-	case errors.Is(s.writeError, syscall.ENOSPC), errors.Is(s.writeError, syscall.EDQUOT), errors.Is(s.writeError, command.ErrDiskFull):
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT), errors.Is(err, command.ErrDiskFull):
 		return command.DiskFull
 	}
 	return command.DiskFailed

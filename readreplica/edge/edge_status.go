@@ -98,8 +98,20 @@ func (e *Edge) problem() string {
 	return text
 }
 
-// degraded returns the reason why the edge cannot write or read the current state, or "".
+// degraded returns the reasons why the edge cannot write, or cannot read all of the current state, or "".
 func (e *Edge) degraded() string {
+	reason, damage := e.whyNotCurrent(), e.cfg.Replica.Damaged()
+	switch {
+	case damage == nil:
+		return reason
+	case reason == "":
+		return damage.Error()
+	}
+	return reason + "; " + damage.Error()
+}
+
+// whyNotCurrent returns the reason why the edge cannot follow the leader, or "".
+func (e *Edge) whyNotCurrent() string {
 	switch r := e.route(); {
 	case e.Paused():
 		return command.ErrPaused.Message
@@ -140,9 +152,8 @@ func (e *Edge) Status() command.NodeStatus {
 			s.VoterRaftAddrs = append(s.VoterRaftAddrs, m.RaftAddr)
 		}
 	}
-	if s.Ready = !e.cfg.Replica.LastCertified().IsZero(); !s.Ready {
-		s.NotReadyBecause = cmp.Or(s.Degraded, "this edge is fetching its keys")
-	}
+	s.NotReadyBecause = e.whyNotReady()
+	s.Ready = s.NotReadyBecause == ""
 	return s
 }
 
