@@ -15,8 +15,9 @@ const (
 	TargetPrefix                          // all keys that start with Key, which may be empty
 	TargetSessions                        // the creation and destruction of sessions
 	TargetMembers                         // the members and the cluster's identity
-	TargetSettings                        // the cluster's settings, including ACL tokens
+	TargetSettings                        // the changes of settings for which OutdatesSettings is true
 	TargetHolder                          // the keys that one session holds after the change, and the end of that session
 	TargetLockDeadlines                   // the deadlines of the queues of locks
 	TargetExpiry                          // the deadlines of keys with a TTL
+	TargetAnySetting                      // all changes of settings, including new ACL tokens
 )

@@ -212,7 +212,7 @@ func checkSupport(v command.View, level uint32, feature string) error {
 func (x *exchange) replyACL(find func(v command.View) (any, error)) error {
 	opts, err := x.readOptions()
 	if err == nil {
-		err = x.awaitIndex(command.Target{Kind: command.TargetSettings}, opts)
+		err = x.awaitIndex(command.Target{Kind: command.TargetAnySetting}, opts)
 	}
 	if err != nil {
 		return err

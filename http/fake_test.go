@@ -187,7 +187,9 @@ func (n *fakeNode) apply(c command.Command) command.Result {
 			}
 		}
 		n.changed++
-		n.wake(func(t command.Target) bool { return t.Kind == command.TargetSettings })
+		n.wake(func(t command.Target) bool {
+			return t.Kind == command.TargetSettings || t.Kind == command.TargetAnySetting
+		})
 		changed = true
 	case *command.DeleteTree:
 		for _, key := range slices.Sorted(maps.Keys(n.records)) {

@@ -17,8 +17,15 @@ func (s *State) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 }
 
 // SettingsChanged returns a counter that increases whenever a cluster setting may have changed,
-// before any watch is woken. Settings that were read since the last increase are still current.
+// before any watch is woken. Settings that were read since the last increase are still current,
+// apart from the changes that command.OutdatesSettings exempts.
 func (s *State) SettingsChanged() uint64 { return s.settingsChanges.Load() }
+
+// outdatesSettings reports whether a change of a key must increase SettingsChanged.
+func outdatesSettings(c *schema.Change) bool {
+	name, isSetting := strings.CutPrefix(c.Rec.Key, SpaceSettings)
+	return isSetting && command.OutdatesSettings(name, c.Created())
+}
 
 // wakeWatches wakes the watches that match any of the changes, which must already be visible.
 func (s *State) wakeWatches(changes []*schema.Change) {
@@ -38,7 +45,10 @@ func (s *State) wakeWatches(changes []*schema.Change) {
 			case strings.HasPrefix(key, spaceExpiryQueue):
 				w.Target(command.Target{Kind: command.TargetExpiry})
 			case strings.HasPrefix(key, SpaceSettings):
-				w.Target(command.Target{Kind: command.TargetSettings})
+				w.Target(command.Target{Kind: command.TargetAnySetting})
+				if outdatesSettings(c) {
+					w.Target(command.Target{Kind: command.TargetSettings})
+				}
 			case strings.HasPrefix(key, SpaceStage):
 				w.Target(command.Target{Kind: command.TargetKey, Key: key})
 			case !isSystem(key):

@@ -480,7 +480,7 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 	if c.Table == schema.TableKV {
 		b.kv = b.kv || !isSystem(c.Rec.Key)
 		b.sessions = b.sessions || strings.HasPrefix(c.Rec.Key, SpaceSessions)
-		b.settings = b.settings || strings.HasPrefix(c.Rec.Key, SpaceSettings)
+		b.settings = b.settings || outdatesSettings(p)
 		b.quotas.outdated = b.quotas.outdated || strings.HasPrefix(c.Rec.Key, spaceQuotas)
 		b.seen = lookup{p.Rec.Key, inMemory(p), true}
 		delete(b.planned, p.Rec.Key)

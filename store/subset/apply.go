@@ -117,6 +117,9 @@ func (r *Replica) applyRecords(s *snapshot, u *Update) error {
 	r.publish(next)
 	if slices.Equal(next.served, s.served) {
 		r.watches.Wake(u.wake)
+		if outdatesSettings(s.Catalog, catalog) {
+			r.watches.Wake(func(w watch.Waker) { w.Target(command.Target{Kind: command.TargetSettings}) })
+		}
 	} else {
 		r.watches.WakeAll()
 	}
@@ -204,7 +207,7 @@ func (u *Update) wake(w watch.Waker) {
 func wakeEntry(w watch.Waker, name string) {
 	switch {
 	case strings.HasPrefix(name, EntryOfSetting):
-		w.Target(command.Target{Kind: command.TargetSettings})
+		w.Target(command.Target{Kind: command.TargetAnySetting})
 	case strings.HasPrefix(name, EntryOfSession):
 		w.Target(command.Target{Kind: command.TargetSessions})
 	case name == EntryCluster:

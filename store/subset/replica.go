@@ -2,6 +2,8 @@ package subset
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,7 +61,8 @@ func (r *Replica) Watch(t command.Target) (changed <-chan struct{}, stop func())
 }
 
 // SettingsChanged returns a counter that increases whenever a cluster setting may have changed,
-// before any watch is woken. Settings that were read since the last increase are still current.
+// before any watch is woken. Settings that were read since the last increase are still current,
+// apart from the changes that command.OutdatesSettings exempts.
 func (r *Replica) SettingsChanged() uint64 { return r.settingsChanges.Load() }
 
 // WaitRevision waits until views have revision rev. If the wait ends earlier, it returns the
@@ -145,11 +148,22 @@ func (r *Replica) publish(s *snapshot) {
 // replace makes s the current snapshot. The caller holds publishing.
 func (r *Replica) replace(s *snapshot) {
 	old := r.current.Swap(s)
-	if old.Catalog != s.Catalog || old.Generation != s.Generation {
+	if old.Generation != s.Generation || outdatesSettings(old.Catalog, s.Catalog) {
 		r.settingsChanges.Add(1)
 	}
 	close(old.replaced)
 	old.reader.release()
+}
+
+// outdatesSettings reports whether the step from one catalog to the next must increase SettingsChanged.
+func outdatesSettings(old, next *Catalog) bool {
+	outdates := func(entry string) bool {
+		_, existed := old.Get(entry)
+		name, isSetting := strings.CutPrefix(entry, EntryOfSetting)
+		return isSetting && command.OutdatesSettings(name, !existed) || entry == EntryLost
+	}
+	d := next.DiffFrom(old)
+	return slices.ContainsFunc(d.Delete, outdates) || slices.ContainsFunc(d.Put, func(e Entry) bool { return outdates(e.Name) })
 }
 
 // write calls fn with the current snapshot while it holds the write lock. own is the Sync that must

@@ -197,6 +197,9 @@ func TestWatch_WakesOnlyTheChangedTargets(t *testing.T) {
 		{func() error { return r.Apply(next(r, "b/1", "v")) }, "all"},
 		{func() error { return r.Apply(next(r, "a/1", "v")) }, "all key prefix"},
 		{catalog(CatalogDiff{Put: []Entry{jsonEntry(EntryOfSetting+"x", 1)}}), "settings"},
+		{catalog(CatalogDiff{Put: []Entry{jsonEntry(EntryOfSetting+command.SettingsOfSecrets+"x", 1)}}), ""},
+		{catalog(CatalogDiff{Put: []Entry{jsonEntry(EntryOfSetting+command.SettingsOfSecrets+"x", 2)}}), "settings"},
+		{catalog(CatalogDiff{Delete: []string{EntryOfSetting + command.SettingsOfSecrets + "x"}}), "settings"},
 		{catalog(CatalogDiff{Delete: []string{EntryOfSession + "x"}}), "sessions"},
 		{catalog(CatalogDiff{Put: []Entry{jsonEntry(EntryCluster, ClusterInfo{})}}), "members"},
 		{catalog(subsetDiff("b/")), everything},
@@ -214,7 +217,7 @@ func TestWatch_WakesOnlyTheChangedTargets(t *testing.T) {
 		if got := strings.Join(slices.Sorted(maps.Keys(channels)), " "); got != c.want || !isClosed(changed) {
 			t.Errorf("woke %q, want %q; Changed was closed: %t", got, c.want, isClosed(changed))
 		}
-		if c.want == "settings" && r.SettingsChanged() == settings || c.want == "all" && r.SettingsChanged() != settings {
+		if c.want == "settings" && r.SettingsChanged() == settings || (c.want == "all" || c.want == "") && r.SettingsChanged() != settings {
 			t.Errorf("SettingsChanged went from %d to %d when %q woke", settings, r.SettingsChanged(), c.want)
 		}
 	}

@@ -282,3 +282,7 @@ func (d *Distribution) Changes(fn func(Placement)) {
 	}
 	d.changed = map[placed]bool{} // a cleared map would keep its size, which iterating over it costs
 }
+
+// MayHaveCertificates reports whether the value of a setting may be a token for client certificates.
+// It is much faster than decoding the value.
+func MayHaveCertificates(value []byte) bool { return bytes.Contains(value, []byte(`"Certificates":`)) }

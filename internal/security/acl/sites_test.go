@@ -109,3 +109,23 @@ func TestReportUses_RemembersItsReportWithoutStoredUses(t *testing.T) {
 		done()
 	}
 }
+
+// A node caches the identity of the anonymous token even while that has no record.
+func TestPutToken_OutdatesSettingsOnlyIfACachedIdentityMayChange(t *testing.T) {
+	for name, test := range map[string]struct {
+		Token
+		outdates bool
+	}{
+		"a login":             {Token{Secret: Hash("s"), Accessor: "a", AuthMethod: "k8s", Expires: time.Now()}, false},
+		"the anonymous token": {Token{Secret: Hash(anonymousSecret), Accessor: Anonymous}, true},
+		"a certificate":       {Token{Secret: Hash("s"), Accessor: "a", Certificates: []string{"web"}}, true},
+	} {
+		changes := PutToken(nil, &test.Token).Changes
+		if got := slices.ContainsFunc(changes, func(c command.SettingChange) bool { return command.OutdatesSettings(c.Name, true) }); got != test.outdates {
+			t.Errorf("%s outdates the settings: %v", name, got)
+		}
+		if got := MayHaveCertificates(changes[0].Value); got != (len(test.Certificates) > 0) {
+			t.Errorf("%s may have certificates: %v", name, got)
+		}
+	}
+}
