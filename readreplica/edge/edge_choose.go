@@ -176,7 +176,8 @@ func (f *finder) catchUp(ctx context.Context, siblings []*upstream) {
 	}
 }
 
-// isFresher reports whether a sibling has newer data than this edge, or a clearly newer proof.
+// isFresher reports whether a sibling has newer data than this edge, or a clearly newer proof. If
+// this edge is corrupt, data of the same age is enough.
 func (f *finder) isFresher(u *upstream) bool {
 	mine, theirs := f.edge.cfg.Replica.State().Head, u.welcome.Head
 	switch {
@@ -184,7 +185,7 @@ func (f *finder) isFresher(u *upstream) bool {
 		return u.welcome.HasData && theirs.Epoch > mine.Epoch
 	case theirs.Revision < max(mine.Revision, mine.CatalogRevision) || theirs.Wall < mine.Wall:
 		return false
-	case theirs.Revision > mine.Revision:
+	case theirs.Revision > mine.Revision, f.edge.cfg.Replica.Damaged() != nil:
 		return true
 	}
 	proof, proven := f.edge.Proof()
