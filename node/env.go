@@ -21,15 +21,17 @@ const retryInterval = 25 * time.Millisecond
 // env is the environment that all components of a node share: the configuration, the logger, the
 // node's lifetime, and the methods that report a failure or request a restart.
 type env struct {
-	cfg     Config
-	id      string
-	log     hclog.Logger
-	ctx     context.Context // canceled when the node stops
-	cancel  context.CancelFunc
-	loops   sync.WaitGroup
-	failMu  sync.Mutex
-	failure error      // guarded by failMu
-	fatal   chan error // see Node.Fatal
+	cfg    Config
+	id     string
+	log    hclog.Logger
+	ctx    context.Context // canceled when the node stops
+	cancel context.CancelFunc
+	loops  sync.WaitGroup
+	// readOnly is set by NewReadOnly.
+	readOnly bool
+	failMu   sync.Mutex
+	failure  error      // guarded by failMu
+	fatal    chan error // see Node.Fatal
 }
 
 func newEnv(cfg Config) *env {

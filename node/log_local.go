@@ -198,3 +198,17 @@ func (ll *localLog) answerTail(t committedTail) (page tailPage, err error) {
 	}
 	return page, nil
 }
+
+// verifyTail reads the entries that the state does not cover, and returns an error if one is corrupt.
+// hashicorp/raft reads them when it starts, and would panic.
+func (ll *localLog) verifyTail() error {
+	holds, err := ll.lastHeldIndex()
+	if err != nil {
+		return err
+	}
+	_, last, err := ll.logs.Bounds()
+	for index := holds + 1; index <= last && err == nil; index++ {
+		err = ll.logStore.GetLog(index, new(raft.Log))
+	}
+	return err
+}

@@ -77,6 +77,10 @@ func (n *Node) Start() {
 	n.raft.observeLeader(n.leaderChanged)
 	n.raft.raftLog.SetHooks(n.raft.mayWriteLater, n.shortcuts.withholdEntry)
 	close(n.started)
+	if n.env.readOnly {
+		n.env.spawn(n.disk.run) // it finds the leader, to which writes are forwarded
+		return
+	}
 	for _, run := range []func(){
 		n.leadership.run,
 		n.detector.run,

@@ -53,6 +53,9 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	if err := n.promotion.enterEpoch(ctx); err != nil {
 		return nil, err
 	}
+	if err := n.localLog.verifyTail(); err != nil {
+		return nil, err
+	}
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}
@@ -68,7 +71,7 @@ type recovery struct {
 	state     StateReader
 	logs      Logs
 	transfers interface {
-		repairAtStart(ctx context.Context, repaired func() bool) error
+		repairAtStart(ctx context.Context, cause error, repaired func() bool) error
 	}
 	localLog interface {
 		applyLog(to uint64) error
@@ -96,8 +99,9 @@ func (rc *recovery) reconcileLog(ctx context.Context) error {
 	case last == 0:
 		return nil
 	case first > holds+1:
-		rc.log.Warn("entries are missing between the state and the Raft log; fetching a state transfer first", "log-first", first, "state", holds)
-		return rc.transfers.repairAtStart(ctx, func() bool {
+		rc.log.Warn("entries are missing between the state and the Raft log; a state transfer is needed first", "log-first", first, "state", holds)
+		gap := command.ErrDamaged.With("the state ends at entry %d, but the Raft log begins at entry %d", holds, first)
+		return rc.transfers.repairAtStart(ctx, gap, func() bool {
 			holds, err := rc.localLog.lastHeldIndex()
 			return err == nil && holds+1 >= first
 		})
@@ -126,7 +130,7 @@ func (rc *recovery) replay(ctx context.Context) error {
 		if errors.Is(err, command.ErrDamaged) {
 			// The node does not serve reads yet, so there is time to fetch the record from a peer.
 			rc.log.Error("found a corrupt record while replaying the Raft log", "error", err)
-			if err = rc.transfers.repairAtStart(ctx, func() bool { return len(rc.state.Damaged()) == 0 }); err == nil {
+			if err = rc.transfers.repairAtStart(ctx, err, func() bool { return len(rc.state.Damaged()) == 0 }); err == nil {
 				continue
 			}
 		}

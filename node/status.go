@@ -99,6 +99,8 @@ func (re *reporter) Status() command.NodeStatus {
 		s.Degraded = divergedReason
 	}
 	switch failure := re.Failure(); {
+	case failure != nil && re.servesDespiteDisk(s):
+		s.Ready, s.Degraded = true, failure.Error()
 	case failure != nil:
 		s.NotReadyBecause = failure.Error()
 	case s.Disk.State == command.DiskStalled:
@@ -128,6 +130,15 @@ func (re *reporter) Status() command.NodeStatus {
 		s.Ready = true
 	}
 	return s
+}
+
+// servesDespiteDisk reports whether this node, whose status is s, is a learner that stays ready although
+// its disk has failed. That is the case while it reaches no leader, because no other node of a site that
+// is cut off gets newer data either.
+func (re *reporter) servesDespiteDisk(s command.NodeStatus) bool {
+	cutOff := s.LeaderID == "" || re.availability.results(time.Now()).failure != nil
+	return cutOff && s.Disk.State == command.DiskFailed && re.cfg.Self.Role == command.RoleLearner && !re.cfg.AskLeader &&
+		s.Cluster.ID != "" && re.guard.stateError() == nil && !re.state.LastCertified().IsZero()
 }
 
 type sitesAnswer struct {

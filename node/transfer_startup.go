@@ -15,7 +15,13 @@ import (
 // until the given function reports that the state is repaired. It first requests only the missing
 // data, and then everything if that was not enough. Any member will do as the source, because the
 // local log has all later entries that this node may have acknowledged.
-func (tr *stateTransfer) repairAtStart(ctx context.Context, repaired func() bool) error {
+//
+// A learner must not wait for another member before it serves, because its site may be cut off. It
+// gets an error with the given cause instead, and can then use NewReadOnly.
+func (tr *stateTransfer) repairAtStart(ctx context.Context, cause error, repaired func() bool) error {
+	if tr.cfg.Self.Role == command.RoleLearner && tr.identity.Promotion() == nil {
+		return cause
+	}
 	for full := false; ; {
 		var problem error = errors.New("no --join address is given")
 		repairFailed := false

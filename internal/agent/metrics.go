@@ -55,7 +55,12 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 		is(command.DiskStalled, "1 while a disk operation has been running for longer than --disk-stall-limit."),
 		is(command.DiskFailed, "1 after a disk write has failed and this node has stopped taking part in the cluster."),
 		{Name: "holdfast_disk_recoveries_total", Help: "Times that this node restarted itself after a disk failure.", Counter: true, Value: func() float64 { return float64(r.starts.Load()) }},
-		{Name: "holdfast_raft_log_entry_bytes", Help: "Average size of recent Raft log entries.", Value: func() float64 { return float64(logs.EntryBytes()) }},
+		{Name: "holdfast_raft_log_entry_bytes", Help: "Average size of recent Raft log entries.", Value: func() float64 {
+			if logs == nil { // a read-only run has no log
+				return 0
+			}
+			return float64(logs.EntryBytes())
+		}},
 	},
 		copies("total", "State transfers, including resumed ones,", true, func(c transport.CopyCount) float64 { return float64(c.Streams) }),
 		copies("open", "State transfers currently being", false, func(c transport.CopyCount) float64 { return float64(c.Open) }),

@@ -21,14 +21,18 @@ type nodeInfo struct {
 	identity    datadir.Identity
 	incarnation string
 	self        command.Member
-	disk        atomic.Pointer[openDisk]
-	node        atomic.Pointer[node.Node]
+	// replacing is set if the node only fetches a new copy of the data, which any later epoch may supply.
+	replacing bool
+	disk      atomic.Pointer[openDisk]
+	node      atomic.Pointer[node.Node]
 	// replica is set on an edge, which has neither disk nor node.
 	replica atomic.Pointer[subset.Replica]
 	// certificates is nil without TLS, and until the certificates are set up.
 	certificates atomic.Pointer[certificates]
 	// clock is nil on a voter or a spare, and until the identity is known.
 	clock atomic.Pointer[homeclock.Clock]
+
+	reportedEpoch atomic.Uint64 // the latest epoch that a peer has reported through Newer
 
 	learning sync.Mutex
 	learned  []command.Fork // guarded by learning: forks reported before the node existed
@@ -37,7 +41,7 @@ type nodeInfo struct {
 type openDisk struct {
 	dir   *datadir.Dir
 	state *store.State
-	logs  *raftlog.Logs
+	logs  *raftlog.Logs // nil in a read-only run
 }
 
 // localState is the state of a member or the replica of an edge.
@@ -81,15 +85,18 @@ func (a *nodeInfo) read(fn func(command.View) error) error {
 	return fn(view)
 }
 
-// Hello returns the node's current handshake message. Before the disk is open, Starts is 0, which
-// tells peers that the node only queries them and does not take part yet.
+// Hello returns the node's current handshake message. Before the disk is open and in a read-only run,
+// Starts is 0, which tells peers that the node only queries them and does not take part.
 func (a *nodeInfo) Hello() command.Hello {
 	h := command.Hello{
 		ClusterID: a.identity.ClusterID, Epoch: a.identity.Epoch,
 		ID: a.self.ID, Name: a.self.Name, Site: a.self.Site, RaftAddr: a.self.RaftAddr, Incarnation: a.incarnation, TLS: a.certificates.Load().present(),
 	}
+	if a.replacing {
+		h.Epoch = max(h.Epoch, a.reportedEpoch.Load())
+	}
 	d := a.disk.Load()
-	if d == nil {
+	if d == nil || d.logs == nil {
 		return h
 	}
 	id := d.dir.Identity()
@@ -116,6 +123,9 @@ func (a *nodeInfo) Forks() []command.Fork {
 func (a *nodeInfo) Newer(forks []command.Fork) {
 	a.learning.Lock()
 	defer a.learning.Unlock()
+	for _, f := range forks {
+		a.reportedEpoch.Store(max(a.reportedEpoch.Load(), f.Epoch))
+	}
 	if n := a.node.Load(); n != nil {
 		n.Newer(forks)
 	} else if len(forks) > len(a.learned) {
@@ -184,7 +194,7 @@ func (a *nodeInfo) Muted() bool {
 }
 
 func (a *nodeInfo) EntryTerm(index uint64) (term uint64, ok bool) {
-	if d := a.disk.Load(); d != nil {
+	if d := a.disk.Load(); d != nil && d.logs != nil {
 		return d.logs.EntryTerm(index)
 	}
 	return 0, false
@@ -197,7 +207,7 @@ func (a *nodeInfo) HoldsEntry(index, term uint64) bool {
 
 func (a *nodeInfo) InTerm(term uint64, fn func()) bool {
 	d := a.disk.Load()
-	return d != nil && d.logs.InTerm(term, fn)
+	return d != nil && d.logs != nil && d.logs.InTerm(term, fn)
 }
 
 func (a *nodeInfo) BeforeInstall(ctx context.Context, to string) error {

@@ -59,6 +59,8 @@ type recovery struct {
 	starting      bool
 	problem       error // why the last start failed and is retried after backoff, or nil
 	confirmations int   // consecutive times that dataKept returned nil
+	// unusableStarts counts the starts in a row that have led to a read-only run on a writable disk.
+	unusableStarts int
 }
 
 // failed records a disk failure, and returns how long to wait before using the disk again.
@@ -131,6 +133,15 @@ func withRestartHint(err error) error {
 	return fmt.Errorf("%w (the node restarts automatically once its disk accepts writes)", err)
 }
 
+// monitorDisk runs a diskMonitor until the run ends.
+func (r *nodeRun) monitorDisk() error {
+	monitor := &diskMonitor{
+		cfg: r.cfg, dir: r.dir, node: r.node, log: r.log, recovery: r.recovery,
+		dataKept: func(ctx context.Context) error { return node.DataKept(ctx, r.nodeConfig, r.transport) },
+	}
+	return monitor.watch(r.ctx, r.failed)
+}
+
 // diskMonitor watches the disk during one run.
 type diskMonitor struct {
 	cfg      Config
@@ -147,8 +158,8 @@ type diskMonitor struct {
 
 // watch monitors the disk. If the disk fails, watch sends the error to the channel failed, and then
 // either restarts the node when the disk recovers, or gives up on the disk. When it gives up, it
-// returns a *diskLost, which ends the run and switches the node to the standby directory. It
-// returns nil when ctx is cancelled.
+// returns a *diskLost, which ends the run and switches the node to the standby directory. If a
+// learner finds its Raft log corrupt, watch returns an *unusable. It returns nil when ctx is cancelled.
 func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 	tick := time.NewTicker(diskPollPeriod)
 	defer tick.Stop()
@@ -162,6 +173,9 @@ func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 			return nil
 		case failure = <-failures:
 			failures = nil // the channel is closed now
+			if k.cfg.Role == command.RoleLearner && errors.Is(failure, command.ErrDamaged) {
+				return &unusable{error: failure, corrupt: true}
+			}
 			backoff := k.recovery.failed(time.Now())
 			look = time.After(backoff)
 			k.log.Error("the disk has failed", "error", failure, "next-check-in", backoff, "restarts-automatically", mayRecover(failure))

@@ -55,7 +55,7 @@ func Run(ctx context.Context, cfg Config, host Host) error {
 		return runEdge(ctx, cfg, host, r)
 	}
 	r.dataKept = dataKeptElsewhere(host, r)
-	return runAgain(ctx, cfg, host, r, runNode)
+	return runAgain(ctx, cfg, host, r, runMember)
 }
 
 // runAgain calls run repeatedly, for as long as r.nextStart asks for a restart, each time with the
@@ -89,6 +89,7 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.identify,
 		r.obtainCertificate,
 		r.listenForNodes,
+		r.configureNode,
 		r.resetIfOutdated,
 		r.runPreflight,
 		// The following steps write to the disk.
@@ -97,7 +98,8 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.openState,
 		r.newNode,
 	) {
-		r.serve()
+		r.recovery.unusableStarts = 0
+		r.serve(r.monitorDisk)
 		r.stop()
 	}
 	return r.err
@@ -140,6 +142,9 @@ type nodeRun struct {
 
 	err     error    // the first error, which the run returns
 	closers []func() // in the order in which the components were created
+
+	// readOnly is the reason why this is a read-only run (see readonly.go), or nil.
+	readOnly error
 
 	clients  *standIn
 	startup  *startup
@@ -216,7 +221,10 @@ func (r *nodeRun) listenForClients() error {
 func (r *nodeRun) identify() error {
 	a := r.info
 	if err := r.startup.step("inspect the data directory", func() (err error) { a.identity, err = identify(r.cfg); return err }); err != nil {
-		return err
+		return ifUnusable(err, false)
+	}
+	if o := a.identity.Outdated; o != nil && r.cfg.Role == command.RoleLearner && mayServeReadOnly(a.identity) {
+		return &unusable{error: o.Err(), corrupt: true}
 	}
 	r.outdated = a.identity
 	// Use a new identity to ask the cluster whether the directory may be reset.
@@ -243,9 +251,8 @@ func (r *nodeRun) listenForNodes() (err error) {
 	return nil
 }
 
-// resetIfOutdated builds the node's configuration. If the data directory is outdated, it also
-// resets the directory, so that the node joins as a new member.
-func (r *nodeRun) resetIfOutdated() error {
+// configureNode builds the node's configuration.
+func (r *nodeRun) configureNode() error {
 	cfg := r.cfg
 	r.nodeConfig = node.Config{
 		Self: r.info.self, Home: cfg.Home, BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Datacenter: cfg.Datacenter,
@@ -255,6 +262,11 @@ func (r *nodeRun) resetIfOutdated() error {
 		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, EdgeReports: r.edgeReports,
 		Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
+	return nil
+}
+
+// resetIfOutdated resets an outdated data directory, so that the node joins as a new member.
+func (r *nodeRun) resetIfOutdated() error {
 	if r.outdated.Outdated != nil && !r.startup.resetOutdated(r.outdated, r.nodeConfig, r.transport) {
 		return errStopped
 	}
@@ -285,7 +297,7 @@ func (r *nodeRun) openDir() error {
 		}
 		return err
 	}); err != nil {
-		return err
+		return ifUnusable(err, false)
 	}
 	r.disk = r.dir.Disk()
 	r.closers = append(r.closers, func() { r.close("the data directory", r.dir.Close) })
@@ -297,7 +309,7 @@ func (r *nodeRun) openDir() error {
 
 func (r *nodeRun) openLogs() error {
 	if err := r.startup.step("open the Raft log", func() (err error) { r.logs, err = r.dir.OpenLogs(r.cfg.LogStore); return err }); err != nil {
-		return err
+		return ifUnusable(err, errors.As(err, new(*datadir.Error)))
 	}
 	r.closers = append(r.closers, func() { r.close("the Raft log", r.logs.Close) })
 	return nil
@@ -310,7 +322,7 @@ func (r *nodeRun) openState() (err error) {
 		return node.FindCopy(r.ctx, r.nodeConfig, r.info.identity.ClusterID, r.transport)
 	}
 	if r.state, err = openState(r.cfg, r.startup, r.dir, r.logs, r.recovery.applied, findCopy); err != nil {
-		return err
+		return ifUnusable(err, false)
 	}
 	r.recovery.applied = 0
 	r.closers = append(r.closers, func() {
@@ -334,30 +346,23 @@ func (r *nodeRun) openState() (err error) {
 
 // newNode creates the node, and the read replica, backup service, job manager and HTTP API on top
 // of it.
-func (r *nodeRun) newNode() error {
+func (r *nodeRun) newNode() (err error) {
 	parts := node.Parts{
 		State: stateParts{r.state}, FSM: fsm.New(r.state, func(err error) { r.failed <- withRestartHint(err) }),
-		Log: r.logs.Log, Stable: r.logs.Stable, Snapshots: r.state.Snapshots(),
-		Logs: r.logs, Identity: identityParts{r.dir}, Transport: r.transport, Disk: r.disk, Failed: r.failed,
+		Snapshots: r.state.Snapshots(), Identity: identityParts{r.dir}, Transport: r.transport, Disk: r.disk, Failed: r.failed,
 	}
-	if r.host.Parts != nil {
-		parts = r.host.Parts(parts)
-	}
-	n, err := node.New(r.ctx, r.nodeConfig, parts)
-	if err == nil && r.disk.Err() != nil { // Raft starts even if the disk has failed
-		err = r.disk.Err()
-		_ = closeUnlessHung(r.disk, r.log, "Raft", n.Stop)
+	var n *node.Node
+	if r.readOnly != nil {
+		n, err = node.NewReadOnly(r.nodeConfig, parts, r.readOnly)
+	} else {
+		n, err = r.startRaft(parts)
 	}
 	if err != nil {
-		return startFailed(r.disk, r.cfg, err)
+		return err
 	}
 	r.node = n
 	r.info.setNode(n)
-	go func() { // runs until the preflight finishes
-		if err := r.preflight.await(); err != nil {
-			n.Fail(err, true)
-		}
-	}()
+	r.certifyFromState()
 	cfg := r.cfg
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
 	front := apiNode{n, r.replica, r.certificates, &r.unguarded, r.clock()}
@@ -372,9 +377,31 @@ func (r *nodeRun) newNode() error {
 	return nil
 }
 
+// startRaft creates a node that takes part in Raft, from parts and the Raft log.
+func (r *nodeRun) startRaft(parts node.Parts) (*node.Node, error) {
+	parts.Log, parts.Stable, parts.Logs = r.logs.Log, r.logs.Stable, r.logs
+	if r.host.Parts != nil {
+		parts = r.host.Parts(parts)
+	}
+	n, err := node.New(r.ctx, r.nodeConfig, parts)
+	if err == nil && r.disk.Err() != nil { // Raft starts even if the disk has failed
+		err = r.disk.Err()
+		_ = closeUnlessHung(r.disk, r.log, "Raft", n.Stop)
+	}
+	if err != nil {
+		return nil, ifUnusable(startFailed(r.disk, r.cfg, err), false)
+	}
+	go func() { // runs until the preflight finishes
+		if err := r.preflight.await(); err != nil {
+			n.Fail(err, true)
+		}
+	}()
+	return n, nil
+}
+
 // serve starts serving peers, then starts the read replica, and then serves clients. It returns
-// when the node has to stop.
-func (r *nodeRun) serve() {
+// when the node has to stop, or when watch returns, which it runs in the background.
+func (r *nodeRun) serve(watch func() error) {
 	r.transport.Serve(r.node)
 	r.node.Start()
 	_, written := r.state.Stamp()
@@ -388,12 +415,8 @@ func (r *nodeRun) serve() {
 	r.background.Go(r.watchACLBootstrap)
 	r.background.Go(func() { r.jobs.Run(r.ctx) })
 	r.background.Go(func() { r.edges.Run(r.ctx) })
-	monitor := &diskMonitor{
-		cfg: r.cfg, dir: r.dir, node: r.node, log: r.log, recovery: r.recovery,
-		dataKept: func(ctx context.Context) error { return node.DataKept(ctx, r.nodeConfig, r.transport) },
-	}
-	diskLost, served := make(chan error, 1), make(chan error, 1)
-	r.background.Go(func() { diskLost <- monitor.watch(r.ctx, r.failed) })
+	watched, served := make(chan error, 1), make(chan error, 1)
+	r.background.Go(func() { watched <- watch() })
 	go func() { served <- r.api.Serve(r.clients.Release()) }()
 	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role, "http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
 	if r.host.Serving != nil {
@@ -405,7 +428,7 @@ func (r *nodeRun) serve() {
 	case <-r.ctx.Done():
 		r.log.Info("stopping", "cause", stopCause(r.ctx))
 	case r.err = <-r.node.Fatal():
-	case r.err = <-diskLost:
+	case r.err = <-watched:
 	case r.err = <-served:
 	}
 }
@@ -476,6 +499,8 @@ func (a *preflight) within(limit time.Duration) error {
 //
 // This is safe because the node recovers the contents before it takes part again, and because its
 // log, votes and identity are intact. So it forgets nothing that it has acknowledged.
+//
+// A learner moves the file aside only if its own log can rebuild it, because it may be cut off.
 func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs, minMarker uint64, findCopy func() error) (*store.State, error) {
 	log := steps.log
 	sc := store.StateConfig{
@@ -494,6 +519,9 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 			err = fmt.Errorf("open the state: %w", err)
 		}
 		return state, err
+	}
+	if cfg.Role == command.RoleLearner && mayServeReadOnly(dir.Identity()) && !logHoldsState(logs, store.MarkedIndex(dir.Path())) {
+		return nil, problem.New("move the data directory away to join as a new member", "the state in %s is corrupt: %w", cfg.DataDir, err)
 	}
 	refusal := func(why error) error {
 		return problem.New("start another member and list its address in --join, or move the data directory away to join as a new member",
@@ -521,6 +549,16 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 	return state, nil
 }
 
+// logHoldsState reports whether the log has all entries up to the index applied, and they are intact.
+func logHoldsState(logs *raftlog.Logs, applied uint64) bool {
+	for index := range applied {
+		if _, ok := logs.EntryTerm(index + 1); !ok {
+			return false
+		}
+	}
+	return applied > 0
+}
+
 // stateParts and identityParts adapt the store's types to the interfaces of package node.
 type stateParts struct{ *store.State }
 
@@ -543,9 +581,12 @@ func (i identityParts) Paused() bool { return i.Identity().Paused }
 
 // identify reads the node's identity from its data directory, or creates a new identity if the
 // directory is empty. It writes nothing, except to complete an interrupted reset of an outdated
-// directory.
+// directory, or a replacement (see replace.go).
 func identify(cfg Config) (datadir.Identity, error) {
 	if err := datadir.EmptyOutdated(cfg.DataDir); err != nil {
+		return datadir.Identity{}, err
+	}
+	if err := datadir.FinishReplacement(cfg.DataDir); err != nil {
 		return datadir.Identity{}, err
 	}
 	id, ok, err := datadir.Inspect(cfg.DataDir)

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -37,7 +39,13 @@ func selectDataDir(cfg Config, host Host) (Config, error) {
 		return cfg, nil
 	}
 	_, used, err := datadir.Inspect(cfg.StandbyDir)
-	if err != nil {
+	switch _, broken := errors.AsType[*unusable](ifUnusable(err, false)); {
+	case err == nil:
+	case broken && cfg.Role == command.RoleLearner: // it must serve its data even so
+		newLogger(cfg, host, "").Error("the standby directory cannot be used", "error", err)
+		_, err = os.Lstat(filepath.Join(cfg.StandbyDir, datadir.IdentityFile))
+		used = err == nil
+	default:
 		return cfg, fmt.Errorf("--standby-data-dir: %w", err)
 	}
 	if !used {

@@ -1,0 +1,233 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/raftlog"
+)
+
+// A learner may hold the only copy of the data at a site that is cut off. If it cannot start from its
+// data directory, it therefore makes a read-only run, which serves whatever is intact and takes no
+// part in Raft. That run ends when the disk accepts writes again (recovery.go) or, if files are
+// corrupt, when the learner has fetched a better copy (replace.go).
+
+// unusable is the error of a run that has found the data directory corrupt or outdated, or that could
+// not write to it.
+type unusable struct {
+	error
+	corrupt bool // a working disk would not help
+}
+
+func (e *unusable) Unwrap() error { return e.error }
+
+// ifUnusable wraps the error of a startup step in *unusable, if it is about the contents of the data
+// directory or about its disk. corrupt is set if the caller knows that it is about the contents.
+func ifUnusable(err error, corrupt bool) error {
+	switch {
+	case err == nil:
+		return nil
+	case diskBroken(err), disk.Full(err), errors.Is(err, command.ErrDiskFull), errors.Is(err, fs.ErrPermission):
+		return &unusable{error: err}
+	case disk.Remedy(err) == "" && (corrupt || datadir.IsCorrupt(err) || errors.Is(err, command.ErrDamaged)):
+		return &unusable{error: err, corrupt: true}
+	}
+	return err
+}
+
+// runMember performs one run of a member. A learner whose data directory is unusable continues with a
+// read-only run.
+func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) error {
+	err := runNode(ctx, cfg, host, rec)
+	cause, ok := errors.AsType[*unusable](err)
+	if !ok || cfg.Role != command.RoleLearner || ctx.Err() != nil {
+		return err
+	}
+	rec.problem = nil // serve without delay
+	rec.unusableStarts++
+	r := &readOnlyRun{nodeRun: newNodeRun(ctx, cfg, host, rec), cause: cause}
+	return r.run()
+}
+
+// readOnlyRun is the run of a learner whose data directory is unusable.
+type readOnlyRun struct {
+	*nodeRun
+	cause *unusable
+	// replacing is set if the run fetches a new copy of the data. Otherwise it waits for the disk.
+	replacing bool
+}
+
+func (r *readOnlyRun) run() (err error) {
+	defer func() {
+		r.cancel()
+		r.background.Wait()
+		err = r.closeParts()
+	}()
+	if !r.start(r.listenForClients, r.openDir, r.openState, r.identify, r.diagnose, r.obtainCertificate, r.listenForNodes, r.configureNode) {
+		return r.err
+	}
+	if r.state == nil {
+		r.log.Error("this learner has no data that it can serve", "because", r.readOnly)
+		r.clients.SetStatus(command.Disk{State: command.DiskFailed}, r.readOnly.Error())
+		r.err = r.replace()
+		return r.err
+	}
+	if r.start(r.newNode) {
+		if r.replacing {
+			r.serve(r.replace)
+		} else {
+			r.serve(r.monitorDisk)
+		}
+		r.stop()
+	}
+	return r.err
+}
+
+func (r *readOnlyRun) openDir() error {
+	if err := r.startup.step("lock the data directory", func() (err error) {
+		r.dir, err = datadir.OpenReadOnly(r.cfg.DataDir, r.log)
+		return err
+	}); err != nil {
+		return r.cause
+	}
+	r.disk = r.dir.Disk()
+	r.disk.SetLimits(r.cfg.Disk)
+	r.closers = append(r.closers, func() { r.close("the data directory", r.dir.Close) })
+	return nil
+}
+
+// openState opens the state, and applies the entries that only the Raft log has. It leaves r.state nil
+// if the state file cannot be read at all.
+func (r *readOnlyRun) openState() error {
+	var state *store.State
+	if err := r.startup.step("read the state", func() (err error) {
+		state, err = store.OpenStateReadOnly(store.StateConfig{Dir: r.cfg.DataDir, MinMarker: r.recovery.applied, Log: r.log.Named("store")})
+		if err == nil {
+			r.replay(state)
+		}
+		return err
+	}); err != nil {
+		r.log.Debug("cannot read the state", "error", err)
+		return nil
+	}
+	r.state = state
+	r.closers = append(r.closers, func() { r.close("the state", state.Close) })
+	return nil
+}
+
+// replay applies the Raft log to the state in memory, as far towards the commit marker as it can.
+func (r *readOnlyRun) replay(state *store.State) {
+	applied, term := state.Applied()
+	marker, _ := state.Marker()
+	machine := fsm.New(state, func(error) {}) // the response has the error too
+	for _, l := range raftlog.Salvage(r.cfg.DataDir, cmp.Or(r.dir.Identity().LogStore, r.cfg.LogStore), applied, term, marker) {
+		if l.Type != raft.LogCommand && l.Type != raft.LogConfiguration {
+			continue
+		}
+		if state.Err() != nil {
+			break
+		}
+		if _, failed := machine.Apply(l).(error); failed {
+			break
+		}
+	}
+	if applied, _ = state.Applied(); applied < marker {
+		r.log.Warn("the latest changes cannot be recovered from this disk, so reads may return older data than before", "applied", applied, "known-index", marker)
+	}
+}
+
+// identify finds the learner's identity. It returns the error of the failed start if the directory is
+// not that of a learner with this name that may serve its data.
+func (r *readOnlyRun) identify() error {
+	id := r.dir.Identity()
+	if id.ID == "" && r.state != nil { // identity.json is lost, but the state lists the members
+		cluster := r.state.Head().Cluster
+		for _, m := range r.state.Members() {
+			if m.Name == r.cfg.Node && m.Role == command.RoleLearner {
+				id = datadir.Identity{Format: datadir.IdentityFormat, ID: m.ID, Name: m.Name, Site: m.Site, ClusterID: cluster.ID, Epoch: cluster.Epoch}
+			}
+		}
+	}
+	switch {
+	case !mayServeReadOnly(id), id.Name != r.cfg.Node, id.Site != r.cfg.Site,
+		r.state != nil && r.state.Head().Cluster.ID != "" && r.state.Head().Cluster.ID != id.ClusterID:
+		return r.cause
+	}
+	r.info.identity, r.info.self = id, selfOf(r.cfg, id.ID)
+	r.recovery.id = id.ID
+	if r.state != nil {
+		r.info.disk.Store(&openDisk{dir: r.dir, state: r.state})
+	}
+	return r.loadClock()
+}
+
+// mayServeReadOnly reports whether id is that of a member whose data is the cluster's, and that is not
+// becoming a voter by a site promotion.
+func mayServeReadOnly(id datadir.Identity) bool {
+	ahead := id.Outdated != nil && id.Outdated.Ahead
+	return id.Format == datadir.IdentityFormat && id.ClusterID != "" && !id.Promoted && id.Promotion == nil && !id.Emptied && !ahead
+}
+
+// unusableStartsLimit is the number of starts in a row that may fail with a disk error although a test
+// write succeeds. After that, the error is blamed on a file, as when it has a bad sector.
+const unusableStartsLimit = 3
+
+// diagnose decides how the run recovers, and sets the reason that it reports.
+func (r *readOnlyRun) diagnose() error {
+	unwritable := r.startup.step("test the disk", r.dir.CheckWritable)
+	if unwritable != nil {
+		r.recovery.unusableStarts = 0
+	}
+	r.replacing = unwritable == nil && (r.cause.corrupt || diskBroken(r.cause) && r.recovery.unusableStarts > unusableStartsLimit)
+	switch {
+	case r.replacing:
+		r.readOnly = fmt.Errorf("%s (this learner keeps its data until it has fetched a new copy from the cluster)", causeOf(r.cause))
+	case r.state == nil, unwritable == nil && errors.Is(r.cause, fs.ErrPermission):
+		return r.cause
+	case unwritable != nil && r.cause.corrupt:
+		r.readOnly = fmt.Errorf("%s, and %w", causeOf(r.cause), unwritable)
+	default:
+		r.readOnly = cmp.Or(unwritable, r.cause.error)
+	}
+	r.info.replacing = r.replacing
+	r.disk.Free() // the status shows the last measurement
+	r.disk.Fail(r.readOnly)
+	if !r.replacing {
+		r.readOnly = withRestartHint(r.readOnly)
+	}
+	return nil
+}
+
+// causeOf returns the text of err without its advice to the operator, which is for a voter.
+func causeOf(err error) string {
+	if e, ok := errors.AsType[*datadir.Error](err); ok {
+		return e.Problem()
+	}
+	if p, ok := errors.AsType[*problem.Problem](err); ok {
+		return p.Cause
+	}
+	return err.Error()
+}
+
+// certifyFromState gives a learner that has lost its commit marker a time as of which its data is
+// fresh, because it would otherwise serve nothing until it reaches the leader. A state that lists the
+// learner is complete, and has every write that was acknowledged before its last entry was proposed.
+func (r *nodeRun) certifyFromState() {
+	listed := slices.ContainsFunc(r.state.Members(), func(m command.Member) bool { return m.ID == r.info.self.ID })
+	if r.cfg.Role == command.RoleLearner && listed && r.state.LastCertified().IsZero() {
+		_, proposed := r.state.Stamp()
+		r.state.Certify(proposed)
+	}
+}

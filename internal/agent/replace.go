@@ -1,0 +1,121 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
+)
+
+// A learner whose data directory is corrupt or outdated joins the cluster again as a new member, like
+// any member whose directory is outdated (see outdated.go). It may have been a voter once, so it must
+// not keep its ID without its log and votes. Unlike a voter, it fetches the new state first, and serves
+// the old one until the new one is on its disk.
+
+// replace fetches a new copy of the data into a replacement of the data directory, and retries until it
+// succeeds. It then returns a *node.Restart, and the next run begins by moving the replacement into
+// place. It returns nil if the run ends first, and an error if the cluster has removed the learner.
+func (r *readOnlyRun) replace() error {
+	id := datadir.NewIdentity(r.cfg.Node, r.cfg.Site)
+	id.ClusterID = r.info.identity.ClusterID
+	err := r.keepTrying(func() error {
+		if _, err := r.findSource(); err != nil {
+			return err // write nothing while the site is cut off
+		}
+		return r.dir.StageReplacement(id, r.fetch)
+	}, func() bool { return true })
+	switch {
+	case err == nil:
+		r.log.Warn("rejoining the cluster as a new member", "former", r.info.self.ID, "because", causeOf(r.cause))
+		r.recovery.id, r.recovery.applied = id.ID, 0
+		return &node.Restart{Reason: "this learner has fetched a new copy of the data"}
+	case r.ctx.Err() != nil:
+		return nil
+	}
+	return err
+}
+
+// keepTrying calls try until it succeeds, the run ends, the cluster has removed the learner, or worthIt
+// returns false. It returns the last error.
+func (r *readOnlyRun) keepTrying(try func() error, worthIt func() bool) error {
+	backoff := retry.Backoff{Min: resetPause, Max: maxReplacePause}
+	for logged := ""; ; {
+		err := try()
+		if err == nil || r.ctx.Err() != nil || errors.Is(err, command.ErrRemoved) || !worthIt() {
+			return err
+		}
+		if text := err.Error(); text != logged {
+			logged = text
+			r.log.Warn("cannot fetch a new copy of the data yet; retrying", "error", err)
+		}
+		if !backoff.Wait(r.ctx) {
+			return err
+		}
+	}
+}
+
+// maxReplacePause is the longest time between two attempts to fetch a new copy.
+const maxReplacePause = 4 * resetPause
+
+// findSource returns the address of a member that confirms that a majority of the voters has the
+// cluster's data.
+func (r *readOnlyRun) findSource() (addr string, err error) {
+	if r.dir.Identity().Paused {
+		return "", command.ErrPaused
+	}
+	err = errors.New("no --join address is given")
+	for _, addr := range r.memberAddresses() {
+		if addr == r.info.self.RaftAddr {
+			continue
+		}
+		if err = node.DataKept(r.ctx, r.asking(addr), r.transport); err == nil || errors.Is(err, command.ErrRemoved) {
+			return addr, err
+		}
+	}
+	return "", err
+}
+
+// asking returns the node's configuration, with addr as the only member to contact.
+func (r *readOnlyRun) asking(addr string) node.Config {
+	cfg := r.nodeConfig
+	cfg.Join = []string{addr}
+	return cfg
+}
+
+// fetch writes a copy of the cluster's state into dir, and returns its epoch. It continues an
+// interrupted transfer when the link returns.
+func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
+	fresh, err := store.OpenState(store.StateConfig{Dir: dir, PresentFirst: true, Log: r.log.Named("store")})
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, fresh.Close()) }()
+	var source string
+	if err := r.keepTrying(func() (err error) {
+		if source, err = r.findSource(); err != nil {
+			return err
+		}
+		return node.FetchState(r.ctx, r.nodeConfig, stateParts{fresh}, r.transport, source)
+	}, func() bool { return fresh.Err() == nil }); err != nil {
+		return 0, err
+	}
+	head := fresh.Head()
+	if own := r.info.identity; head.Cluster.ID != own.ClusterID || head.Cluster.Epoch < own.Epoch {
+		return 0, fmt.Errorf("%s has not caught up with epoch %d of this cluster", source, own.Epoch)
+	}
+	// After a site promotion or a rollback of the voters, this learner may have writes that they lack.
+	if r.state != nil && (head.Cluster.Epoch > r.state.Head().Cluster.Epoch || head.Revision < r.state.Revision()) {
+		if err := r.startup.saveUnreplicated(r.state, r.asking(source), r.transport); errors.Is(err, command.ErrDamaged) {
+			r.log.Warn("cannot save the changes that the cluster may not have", "error", err)
+		} else if err != nil {
+			return 0, err
+		}
+	}
+	_, proposed := fresh.Stamp()
+	fresh.Certify(proposed) // so that it is served even if the link fails again now
+	return head.Cluster.Epoch, fresh.Err()
+}
