@@ -1,0 +1,58 @@
+package subset
+
+import (
+	"bytes"
+	"compress/gzip"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
+)
+
+func TestOpen_ReadsSpareFormat1(t *testing.T) {
+	const sample = "testdata/spare1"
+	if *writeSample {
+		r := openHolding(t, t.TempDir(), "a/")
+		must(t, r.Apply(next(r, "a/1", "one", "a/2", "two")))
+		r.Certify(time.Unix(100, 0))
+		packSample(t, r, sample)
+		storetest.Write(t, filepath.Join(sample, spareName), readFile(t, r.path(spareName)))
+	}
+	unpacked, err := gzip.NewReader(bytes.NewReader(readFile(t, filepath.Join(sample, replicaName+".gz"))))
+	must(t, err)
+	data, err := io.ReadAll(unpacked)
+	must(t, err)
+	dir := t.TempDir()
+	storetest.Write(t, filepath.Join(dir, spareName), readFile(t, filepath.Join(sample, spareName)))
+	storetest.Write(t, filepath.Join(dir, replicaName), data)
+	corruptText(t, filepath.Join(dir, replicaName), "\x02a/") // the held prefix in the record m
+	corruptText(t, filepath.Join(dir, replicaName), EntrySubset)
+	r := open(t, dir)
+	wantContents(t, r, "a/1=one a/2=two")
+	if r.Damaged() == nil || r.LastCertified().Unix() != 100 {
+		t.Errorf("certified at %v, with damage %v", r.LastCertified(), r.Damaged())
+	}
+}
+
+func TestOpen_IgnoresTheSpareOfAnotherFile(t *testing.T) {
+	old := openHolding(t, t.TempDir(), "")
+	for range 5 {
+		must(t, old.Apply(next(old, "k", "old")))
+	}
+	old.Certify(time.Unix(200, 0))
+	r := openHolding(t, t.TempDir(), "")
+	r.Certify(time.Unix(100, 0))
+	must(t, r.Apply(next(r, "k", "new")))
+	dir := crashed(t, r)
+	storetest.Write(t, filepath.Join(dir, spareName), readFile(t, old.path(spareName)))
+	olderMeta := (r.current.Load().reader.commit.TxID + 1) % 2
+	overwrite(t, filepath.Join(dir, replicaName), int(olderMeta)*os.Getpagesize()+16, 0)
+	r = open(t, dir)
+	wantContents(t, r, "k=new")
+	if r.LastCertified().Unix() != 100 {
+		t.Errorf("certified at %v", r.LastCertified())
+	}
+}
