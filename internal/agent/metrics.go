@@ -23,8 +23,8 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 	look := func(name, help string, value func(command.Disk) float64) http.Metric {
 		return http.Metric{Name: "holdfast_disk_" + name, Help: help, Value: func() float64 { return value(disk.Look()) }}
 	}
-	is := func(state command.DiskState, help string) http.Metric {
-		return look(string(state), help, func(d command.Disk) float64 { return oneIf(d.State == state) })
+	is := func(state command.DiskState) http.Metric {
+		return diskStateMetric(state, func() command.DiskState { return disk.Look().State })
 	}
 	copies := func(name, help string, counter bool, value func(transport.CopyCount) float64) []http.Metric {
 		return []http.Metric{
@@ -50,10 +50,7 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 		look("reserve_bytes", "Free space below which the disk counts as full (--disk-reserve).", func(d command.Disk) float64 { return float64(d.Reserve) }),
 		look("stalled_seconds", "How long the oldest pending disk operation has been running.", func(d command.Disk) float64 { return d.Stalled.Seconds() }),
 		look("append_seconds", "Moving average of the duration of an append to the Raft log, or 0 after 30 seconds without an append.", func(d command.Disk) float64 { return d.Latency.Seconds() }),
-		is(command.DiskSlow, "1 while appends to the Raft log take longer than --slow-disk-limit."),
-		is(command.DiskFull, "1 while there is less free space than --disk-reserve."),
-		is(command.DiskStalled, "1 while a disk operation has been running for longer than --disk-stall-limit."),
-		is(command.DiskFailed, "1 after a disk write has failed and this node has stopped taking part in the cluster."),
+		is(command.DiskSlow), is(command.DiskFull), is(command.DiskStalled), is(command.DiskFailed),
 		{Name: "holdfast_disk_recoveries_total", Help: "Times that this node restarted itself after a disk failure.", Counter: true, Value: func() float64 { return float64(r.starts.Load()) }},
 		{Name: "holdfast_raft_log_entry_bytes", Help: "Average size of recent Raft log entries.", Value: func() float64 {
 			if logs == nil { // a read-only run has no log
@@ -66,6 +63,17 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 		copies("open", "State transfers currently being", false, func(c transport.CopyCount) float64 { return float64(c.Open) }),
 		copies("bytes_total", "Network bytes of state transfers", true, func(c transport.CopyCount) float64 { return float64(c.Wire) }),
 	)
+}
+
+// diskStateMetric returns the metric that is 1 while current returns state.
+func diskStateMetric(state command.DiskState, current func() command.DiskState) http.Metric {
+	help := map[command.DiskState]string{
+		command.DiskSlow:    "1 while appends to the Raft log take longer than --slow-disk-limit.",
+		command.DiskFull:    "1 while there is less free space than --disk-reserve, or on an edge too little to write.",
+		command.DiskStalled: "1 while a disk operation has been running for longer than --disk-stall-limit, or on an edge for 2 seconds.",
+		command.DiskFailed:  "1 while the disk cannot be written, so that this node does not take part in replication.",
+	}
+	return http.Metric{Name: "holdfast_disk_" + string(state), Help: help[state], Value: func() float64 { return oneIf(current() == state) }}
 }
 
 // nodeMetrics returns the node's event counters as metrics.
@@ -89,7 +97,11 @@ func edgeMetrics(e *edge.Edge, replica *subset.Replica) []http.Metric {
 	gauge := func(name, help string, value func() float64) http.Metric {
 		return http.Metric{Name: "holdfast_edge_" + name, Help: help, Value: value}
 	}
+	is := func(state command.DiskState) http.Metric {
+		return diskStateMetric(state, func() command.DiskState { return e.Status().Disk.State })
+	}
 	return []http.Metric{
+		is(command.DiskFull), is(command.DiskStalled), is(command.DiskFailed),
 		gauge("keys", "Number of keys that this edge holds.", func() float64 { return float64(replica.Stats().Keys) }),
 		gauge("file_bytes", "Size of this edge's replica file.", func() float64 { return float64(replica.Stats().FileBytes) }),
 		gauge("hops", "Number of links between this edge and a member: 1 if it follows a member itself, and 0 while it is cut off.", func() float64 { return float64(len(e.ReplicaStatus().Edge.Path)) }),

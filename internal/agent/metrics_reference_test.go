@@ -44,6 +44,12 @@ var metricSections = []struct{ title, prefixes, note string }{
 func TestReference_Metrics(t *testing.T) {
 	// The components may be nil, because no value is read.
 	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), edgeMetrics(nil, nil), jobMetrics(nil), new(certificates).metrics()))
+	seen := map[string]bool{} // members and edges export some of the same metrics
+	all = slices.DeleteFunc(all, func(m http.MetricInfo) bool {
+		repeated := seen[m.Name]
+		seen[m.Name] = true
+		return repeated
+	})
 	var page strings.Builder
 	page.WriteString(metricsIntro)
 	for _, s := range metricSections {
