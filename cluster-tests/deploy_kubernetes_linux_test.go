@@ -250,6 +250,35 @@ func TestKubernetes(t *testing.T) {
 		k.apply("learners.yaml", "east", command.RoleLearner)
 		k.runLifecycle()
 	})
+	t.Run("edges", func(t *testing.T) {
+		k := newKubelet(t)
+		k.skipFinalCheck = true // see runLifecycle
+		secret := k.operator("tls-secret")
+		k.data["holdfast-tls"] = map[string]string{
+			"secret": secret, "join-token": k.operator("join-token", "--role", "edge", "--site", "shop-17", "--tls-secret-file", k.writeFile("secret", secret)),
+		}
+		k.apply("voters.yaml", "home", command.RoleVoter)
+		voters := slices.Clone(k.nodes)
+		k.apply("edges.yaml", "shop-17", command.RoleEdge)
+		edges := k.others(voters...)
+		haveKey := func(key string) {
+			for _, n := range edges {
+				k.wait(time.Minute, n.name+" has "+key, func() bool {
+					a, err := read(n, key, "stale")
+					return err == nil && len(a.entries) == 1
+				})
+			}
+		}
+		k.awaitAck(edges[0], "first", time.Now(), time.Minute)
+		haveKey("first")
+
+		k.kill(k.nodes...)
+		k.schedule(edges...) // with new addresses, and without the home site
+		haveKey("first")
+		k.schedule(voters...)
+		k.awaitAck(edges[1], "second", time.Now(), 2*time.Minute)
+		haveKey("second")
+	})
 	t.Run("cert-manager's", func(t *testing.T) {
 		k := newKubelet(t)
 		k.apply("voters-cert-manager.yaml", "home", command.RoleVoter)

@@ -1,13 +1,14 @@
 # The name of the site. Each Helm release is one site. Its pods, and therefore its nodes, are named
 # RELEASE-SITE-0 and so on.
 site: home
-# The role of the nodes: voter at the home site, or learner (a read replica) at a remote site.
+# The role of the nodes: voter at the home site, learner (a read replica) at a remote site, or edge at a small
+# site that needs only some keys and admits no connections.
 role: voter
 # The number of nodes. For voters, use 1, 3 or 5. Before you lower it, remove the highest-numbered nodes with
-# `holdfast operator remove-peer`.
+# `holdfast operator remove-peer`, or with `holdfast edges remove` if they are edges.
 replicas: 3
-# The peer addresses (HOST:8300) of the voters of an existing cluster. Required for learners. If the list is
-# empty, voters form a new cluster.
+# The peer addresses (HOST:8300) of the voters of an existing cluster. Required for learners and edges. If
+# the list is empty, voters form a new cluster.
 join: []
 
 image:
@@ -17,13 +18,16 @@ image:
   pullSecrets: []
 
 # Nodes connect to each other at POD.DOMAIN:8300. The domain defaults to that of the headless service. If the
-# sites are in several Kubernetes clusters, give each site a domain that resolves in all of them.
+# sites are in several Kubernetes clusters, give each site a domain that resolves in all of them. Edges need none.
 advertiseDomain: ""
 clusterDomain: cluster.local
 # Creates a LoadBalancer for the peer port of each pod, with an external-dns annotation for
 # POD.advertiseDomain.
 nodeServices:
   enabled: false
+  # Also publishes each pod's HTTP port, which `holdfast doctor` needs to examine it from another Kubernetes
+  # cluster. That port serves all keys without encryption, so this requires sourceRanges or settings.acl.
+  http: false
   # Your cloud provider's annotations that keep the load balancer internal.
   annotations: {}
   # The CIDR ranges that may connect to the load balancers.
@@ -32,7 +36,7 @@ nodeServices:
 tls:
   # The source of the TLS certificates: auto (the cluster issues its own certificates), cert-manager, or none.
   mode: auto
-  # For auto: the name of your Secret, with the key "secret" for voters and "join-token" for learners.
+  # For auto: the name of your Secret, with the key "secret" for voters and "join-token" for others.
   secretName: holdfast-tls
   # For auto: also give learners the key "secret", so that their site can be promoted to home.
   learnersHaveSecret: false
@@ -48,7 +52,8 @@ tls:
 settings:
   log-format: json
 
-# The persistent volume of each pod. An empty className selects the default StorageClass.
+# The persistent volume of each pod. An empty className selects the default StorageClass. Kubernetes rejects an
+# upgrade that changes these values; docs/guides/kubernetes.md shows how to enlarge the volumes.
 storage:
   size: 10Gi
   className: ""

@@ -2,7 +2,7 @@ site: "0042"
 replicas: 5
 image: {repository: registry.example.org/holdfast, tag: "1.0", pullSecrets: [{name: registry}]}
 advertiseDomain: holdfast.example.org
-nodeServices: {enabled: true, annotations: {example.org/internal: "true"}, sourceRanges: [10.0.0.0/8]}
+nodeServices: {enabled: true, http: true, annotations: {example.org/internal: "true"}, sourceRanges: [10.0.0.0/8]}
 tls: {mode: none}
 settings: {acl: true, history-changes: 20000000}
 storage: {className: fast}

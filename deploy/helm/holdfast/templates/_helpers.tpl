@@ -5,8 +5,21 @@
 {{- $name -}}
 {{- end -}}
 
+{{- define "holdfast.localDomain" -}}
+{{- printf "%s.%s.svc.%s" (include "holdfast.name" .) .Release.Namespace .Values.clusterDomain -}}
+{{- end -}}
+
 {{- define "holdfast.domain" -}}
-{{- .Values.advertiseDomain | default (printf "%s.%s.svc.%s" (include "holdfast.name" .) .Release.Namespace .Values.clusterDomain) -}}
+{{- .Values.advertiseDomain | default (include "holdfast.localDomain" .) -}}
+{{- end -}}
+
+{{/* The domain of the pods' HTTP addresses. It is local if advertiseDomain leads only to the peer ports. */}}
+{{- define "holdfast.httpDomain" -}}
+{{- if and .Values.nodeServices.enabled (not .Values.nodeServices.http) -}}
+{{- include "holdfast.localDomain" . -}}
+{{- else -}}
+{{- include "holdfast.domain" . -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "holdfast.labels" -}}

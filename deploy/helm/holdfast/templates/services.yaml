@@ -1,4 +1,13 @@
 {{- $name := include "holdfast.name" . -}}
+{{- with .Values.nodeServices -}}
+{{- if and .enabled (eq $.Values.role "edge") -}}
+{{- fail "no other site connects to an edge; remove nodeServices.enabled" -}}
+{{- else if and .http (not .enabled) -}}
+{{- fail "nodeServices.http requires nodeServices.enabled" -}}
+{{- else if and .http (not .sourceRanges) (ne (toString $.Values.settings.acl) "true") -}}
+{{- fail "nodeServices.http would let anyone read and write all keys; set nodeServices.sourceRanges or settings.acl" -}}
+{{- end -}}
+{{- end -}}
 # The service for clients, which selects only ready pods.
 apiVersion: v1
 kind: Service
@@ -38,7 +47,10 @@ metadata:
   name: {{ $name }}-{{ . }}
   {{- include "holdfast.metadata" $ | nindent 2 }}
   annotations:
-    external-dns.alpha.kubernetes.io/hostname: {{ $name }}-{{ . }}.{{ required "nodeServices need an advertiseDomain" $.Values.advertiseDomain }}
+    {{- $host := printf "%s-%d.%s" $name . (required "nodeServices need an advertiseDomain" $.Values.advertiseDomain) }}
+    # Each version of external-dns reads only one of these two annotations by default.
+    external-dns.kubernetes.io/hostname: {{ $host }}
+    external-dns.alpha.kubernetes.io/hostname: {{ $host }}
     {{- with $.Values.nodeServices.annotations }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
@@ -50,5 +62,8 @@ spec:
     statefulset.kubernetes.io/pod-name: {{ $name }}-{{ . }}
   ports:
     - {name: raft, port: 8300}
+    {{- if $.Values.nodeServices.http }}
+    - {name: http, port: 8500}
+    {{- end }}
 {{- end }}
 {{- end }}

@@ -8,6 +8,9 @@
 {{- if and $bundle (not $files) -}}
 {{- fail "tls.caBundle requires tls.mode=cert-manager" -}}
 {{- end -}}
+{{- if and (eq .Values.role "edge") .Values.tls.learnersHaveSecret -}}
+{{- fail "an edge must not have the cluster secret; remove tls.learnersHaveSecret" -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -73,9 +76,11 @@ spec:
             - --http=:8500
             - --raft=:8300
             - --advertise-raft=$(POD_NAME).{{ $domain }}:8300
-            - --advertise-http=$(POD_NAME).{{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:8500
+            - --advertise-http=$(POD_NAME).{{ include "holdfast.httpDomain" . }}:8500
             {{- if eq .Values.role "voter" }}
             - --home
+            {{- else if eq .Values.role "edge" }}
+            - --role=edge
             {{- end }}
             {{- range .Values.join }}
             - --join={{ . }}
