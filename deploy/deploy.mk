@@ -6,11 +6,11 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
 RELEASE            = $(or $(VERSION),$(shell sed -n 's/^var version = "\(.*\)"/\1/p' cmd/holdfast/main.go))
 TOOL_FLAGS        := -trimpath -buildvcs=false -ldflags=-w
 
-.PHONY: packages packages-test manifests chart-test kubernetes-test monitoring alerts-test examples-test
+.PHONY: packages packages-test manifests chart-test arm64-test kubernetes-test monitoring alerts-test examples-test
 
 bin/tools/%: export CGO_ENABLED := 0
-kubernetes-test alerts-test examples-test: export CGO_ENABLED := 0
-kubernetes-test alerts-test examples-test: export GOFLAGS += -trimpath -vet=off -count=1
+arm64-test kubernetes-test alerts-test examples-test: export CGO_ENABLED := 0
+arm64-test kubernetes-test alerts-test examples-test: export GOFLAGS += -trimpath -vet=off -count=1
 
 packages: bin/tools/release ## build tarballs, deb, rpm, images, SBOMs and checksums for PLATFORMS in bin/dist
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) $< -version $(RELEASE) -commit "$(COMMIT)" -out $(DIST) $(PLATFORMS)
@@ -24,6 +24,11 @@ manifests: bin/tools/helm ## regenerate deploy/kubernetes from the Helm chart
 
 chart-test: bin/tools/helm ## validate the Helm chart against the Kubernetes API types
 	deploy/helm/test
+
+# The compiler gets the same settings as in deploy/tools/release, so that `make packages` reuses the compiled packages.
+arm64-test: ## run the arm64 binary as an edge of an amd64 voter; needs qemu-user-static
+	GOOS=linux GOARCH=arm64 GOARM64=v8.0 GOFLAGS= go build -trimpath -buildvcs=false -tags $(GO_TAGS) -ldflags '-s -w' -o bin/holdfast-arm64 ./cmd/holdfast
+	go test -run '^TestARM64' -timeout 10m -v ./cluster-tests -arm64 $(CURDIR)/bin/holdfast-arm64
 
 kubernetes-test: ## run the pods of deploy/kubernetes as processes, and upgrade, move and wipe them; needs root
 	go test -run '^TestKubernetes' -timeout 20m -v ./cluster-tests -kubernetes
