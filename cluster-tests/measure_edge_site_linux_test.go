@@ -62,11 +62,12 @@ func TestMeasureEdgeSite(t *testing.T) {
 	})
 }
 
-// TestMeasureEdgeMemory measures the resident memory of an edge with 10,000 keys, including the
-// pages of its binary and of its replica file. Run it with make bench-edges.
+// TestMeasureEdgeMemory measures the memory of an edge with 10,000 keys. The limit applies to its own
+// (anonymous) memory, because the kernel can reclaim the mapped pages of the binary and of the replica
+// file. Run it with make bench-edges.
 func TestMeasureEdgeMemory(t *testing.T) {
 	requireMeasureFlag(t, "make bench-edges")
-	const keys, limit = 10_000, 40 << 20
+	const keys, limit = 10_000, 16 << 20
 	c, home := startShops(t, append(slices.Clone(voters), spec{"a", "shop-1", false, command.RoleEdge}), withTLSOn)
 	edge := c.node("a")
 	c.stop(edge)
@@ -98,8 +99,8 @@ func TestMeasureEdgeMemory(t *testing.T) {
 		return kib / 1024
 	}
 	fmt.Printf("\nan edge with %d keys: %.1f MiB resident, of which %.1f MiB are not mapped files; peak %.1f MiB\n", keys, mib("VmRSS"), mib("RssAnon"), mib("VmHWM"))
-	if mib("VmRSS") > limit>>20 {
-		t.Errorf("the edge uses more than %d MiB", limit>>20)
+	if mib("RssAnon") > limit>>20 {
+		t.Errorf("the edge uses more than %d MiB of its own memory", limit>>20)
 	}
 }
 
