@@ -70,7 +70,7 @@ this on standard error and prints the current keys, as with --init.`,
 			if conn.JSON {
 				print = printEventJSON
 			}
-			for restarted := false; ; restarted = true {
+			for restarted, warned := false, false; ; restarted = true {
 				err = c.Watch(cmd.Context(), prefix, start, func(e client.Event) error {
 					return print(cmd.OutOrStdout(), e)
 				}, opts...)
@@ -79,13 +79,17 @@ this on standard error and prints the current keys, as with --init.`,
 				case cmd.Context().Err() != nil:
 					return nil // an interrupt is the normal way to stop
 				case restarted && isUnavailable(err): // for example, the node is replacing its replica
+					if !warned { // The client reports only the failures of a watch that has begun.
+						conn.OnHealth(client.FollowerHealth{Err: err})
+					}
+					warned = true
 					retry.Sleep(cmd.Context(), watchRestartDelay)
 					continue
 				case !errors.As(err, &lost) || !lost.Rebuilt:
 					return err
 				}
 				fmt.Fprintf(stderr, "holdfast: %v; printing the current keys\n", lost)
-				start = client.Start{Init: true}
+				start, warned = client.Start{Init: true}, false
 			}
 		},
 	}

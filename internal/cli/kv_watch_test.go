@@ -82,4 +82,7 @@ func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 	if first, _, _ := strings.Cut(r.err, "\n"); first != "holdfast: revision 9.0 is not part of this cluster's history: the cluster is at revision 3; printing the current keys" {
 		t.Errorf("it says %s", r.err)
 	}
+	if !strings.Contains(r.err, "warning: waiting for the cluster") {
+		t.Errorf("the wait for the node is not reported: %s", r.err)
+	}
 }
