@@ -194,7 +194,7 @@ var importMap = []rule{
 		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
 	{"client", []string{"command", "internal/httpwire/compact", "internal/httpwire/multiplex", "internal/util/retry", "internal/util/wake"},
 		"programs that embed it must not pull in the server"},
-	{"internal/configfiles/keysync", []string{"client", "command", "internal/util/problem", "internal/util/retry"},
+	{"internal/configfiles/keysync", []string{"client", "command", "internal/util/problem"},
 		"it reads and writes like any client, so that ACLs apply to it"},
 	{"internal/agent", []string{
 		"command", "docs", "fsm", "http", "internal/backup", "internal/homeclock", "internal/peerproto", "internal/security/acl",
