@@ -2,6 +2,9 @@ package client
 
 import (
 	"context"
+	"errors"
+	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -28,6 +31,41 @@ func (c *Client) Edges(ctx context.Context, f EdgeFilter) (command.Edges, Meta, 
 		return command.Edges{Edges: []command.Edge{}}, meta, nil
 	}
 	return all, meta, err
+}
+
+// EdgeStatus asks the edge with the given name for its own status. Any voter or learner can handle
+// the request, which travels on the link that the edge has opened. The error is
+// [command.ErrUnknownEdge] if there is no such edge, [command.ErrEdgeUnreachable] if it is not connected or
+// does not respond, and [command.ErrEdgeTooOld] if it or its relay runs an older version.
+func (c *Client) EdgeStatus(ctx context.Context, name string) (command.EdgeStatus, Meta, error) {
+	return inspectEdge[command.EdgeStatus](ctx, c, name, "status", 0)
+}
+
+// EdgeLog returns the last lines of the log of the edge with the given name, at most 100 if lines is 0.
+// An edge keeps up to [command.MaxEdgeLogLines]. The errors are those of [Client.EdgeStatus].
+//
+// The lines come from a remote host, so escape their control characters before you print them.
+func (c *Client) EdgeLog(ctx context.Context, name string, lines int) (command.EdgeLog, Meta, error) {
+	if lines < 0 {
+		return command.EdgeLog{}, Meta{}, errors.New("the number of lines is negative")
+	}
+	return inspectEdge[command.EdgeLog](ctx, c, name, "log", uint64(lines))
+}
+
+// edgeWait is how long a server may wait for an edge's response.
+const edgeWait = 30 * time.Second
+
+func inspectEdge[T any](ctx context.Context, c *Client, name, part string, limit uint64) (result T, meta Meta, err error) {
+	if name == "" || strings.Contains(name, "/") {
+		return result, meta, command.ErrUnknownEdge.With("%q", name)
+	}
+	r := getRequest(edgesPath + "/" + name + "/" + part)
+	r.query.SetNonZero("limit", limit)
+	r.wait = edgeWait
+	if result, meta, err = call[T](ctx, c, r); hasCode(err, "method_not_allowed") || hasCode(err, "unknown_path") {
+		err = command.ErrCommandLevel.With("the server runs a version that cannot pass requests on to edges")
+	}
+	return result, meta, err
 }
 
 // RemoveEdge permanently removes the edge with the given name. It can connect again only with an

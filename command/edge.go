@@ -27,9 +27,12 @@ type EdgeRecord struct {
 	Version string `json:",omitempty"`
 	// Barred holds the IDs of the removed edges that had this name. They cannot connect again.
 	Barred []string `json:",omitempty"`
+	// Replaced holds the IDs of the last edges that had this name before another took it over. One of them
+	// may take it back, until the edge is removed.
+	Replaced []string `json:",omitempty"`
 }
 
-// SameAs reports whether both records describe the same edge in the same way. It ignores Barred.
+// SameAs reports whether both records describe the same edge in the same way. It ignores Barred and Replaced.
 func (r EdgeRecord) SameAs(o EdgeRecord) bool {
 	return r.ID == o.ID && r.Name == o.Name && r.Site == o.Site && r.Address == o.Address && r.HTTP == o.HTTP && r.Version == o.Version
 }
@@ -93,6 +96,8 @@ const (
 	EdgeLevel = "level"
 	// EdgeCatchingUp means that the edge is connected, and is fetching changes or its subset.
 	EdgeCatchingUp = "catching-up"
+	// EdgePaused means that the edge is connected, but an operator has paused its replication.
+	EdgePaused = "paused"
 	// EdgeUnreachable means that no member has a connection from the edge, directly or through
 	// other edges.
 	EdgeUnreachable = "unreachable"
@@ -102,7 +107,7 @@ const (
 // other edges.
 type EdgeReport struct {
 	ID string
-	// State is EdgeLevel, EdgeCatchingUp or EdgeUnreachable.
+	// State is EdgeLevel, EdgeCatchingUp, EdgePaused or EdgeUnreachable.
 	State string
 	// Upstream is the name of the node that feeds the edge, or that last fed it. It is a member or
 	// another edge of the same site.
@@ -117,7 +122,13 @@ type EdgeReport struct {
 	Staleness float64
 	// Problem describes a fault that the edge has reported, such as a disk that it cannot write.
 	Problem string `json:",omitempty"`
+	// Cloned is set if two hosts have used the edge's identity during the last CloneMemory. Problem then
+	// names them, and Applied and Staleness are unknown.
+	Cloned bool `json:",omitempty"`
 }
+
+// Connected reports whether a member has a connection from the edge, directly or through other edges.
+func (r EdgeReport) Connected() bool { return r.State != EdgeUnreachable }
 
 // Edge is the status of one edge, as /v1/edges returns it.
 type Edge struct {

@@ -209,6 +209,14 @@ var (
 		"send the request to a voter or a learner, or add the prefix to the site with holdfast sites set")
 	// ErrNotOnEdge means that an edge received a request that only members serve. Nothing was changed.
 	ErrNotOnEdge = sentinel("not_on_edge", "an edge does not serve this request", "send the request to a voter or a learner")
+	// ErrUnknownEdge means that no edge has the given name.
+	ErrUnknownEdge = sentinel("unknown_edge", "no such edge", "list the edges with holdfast edges --all")
+	// ErrEdgeUnreachable means that a request could not be passed on to an edge, or that the edge did not
+	// respond.
+	ErrEdgeUnreachable = sentinel("edge_unreachable", "edge is unreachable",
+		"try again when holdfast edges shows the edge as connected, or run holdfast status on the edge's host")
+	// ErrEdgeTooOld means that an edge, or a relay on the way to it, does not accept requests from the cluster.
+	ErrEdgeTooOld = sentinel("edge_too_old", "edge cannot be read remotely", "upgrade that edge, or run holdfast status on the edge's host")
 	// ErrNotReady means that this node does not have a complete state yet.
 	ErrNotReady = sentinel("not_ready", "node is not ready", "wait until the node has joined the cluster and caught up, or try another node")
 

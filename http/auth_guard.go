@@ -54,10 +54,11 @@ type ACL struct {
 type rule uint8
 
 const (
-	ruleNone  rule = iota // always denied, so every route must declare a rule
-	ruleOpen              // no token; the route reveals no data and no membership details
-	ruleToken             // any token except the anonymous one
-	ruleData              // the guard checks each key and session
+	ruleNone     rule = iota // always denied, so every route must declare a rule
+	ruleOpen                 // no token; the route reveals no data and no membership details
+	ruleToken                // any token except the anonymous one
+	ruleData                 // the guard checks each key and session
+	ruleEdgeRead             // agent read for the edge that the path names
 	ruleAgentRead
 	ruleAgentWrite
 	ruleOperatorRead
@@ -111,6 +112,8 @@ func (g *guard) satisfies(r rule) error {
 	switch r {
 	case ruleData:
 		return nil
+	case ruleEdgeRead:
+		return g.need(acl.Read, acl.Agent, g.x.edgeName())
 	case ruleToken:
 		if g.identity().Accessor != acl.Anonymous {
 			return nil

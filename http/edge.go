@@ -29,6 +29,10 @@ func (noEdges) RemoveEdge(_ context.Context, name string) error {
 	return command.ErrNoTarget.With("no edge is named %q", name)
 }
 
+func (noEdges) InspectEdge(_ context.Context, name string, _ int) (command.EdgeInspection, error) {
+	return command.EdgeInspection{}, command.ErrUnknownEdge.With("%q", name)
+}
+
 // getEdges serves GET /v1/edges.
 func (s *Server) getEdges(x *exchange) error {
 	behind, err := x.q.positiveNumber(paramBehind)

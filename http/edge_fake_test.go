@@ -149,6 +149,18 @@ func (r *fakeRegistry) Edges(ctx context.Context, sites string) (command.Edges, 
 	return command.Edges{Edges: edges}, nil
 }
 
+func (r *fakeRegistry) InspectEdge(_ context.Context, name string, _ int) (result command.EdgeInspection, _ error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	i := slices.IndexFunc(r.edges, func(e command.Edge) bool { return e.Name == name })
+	if i < 0 {
+		return result, command.ErrUnknownEdge
+	}
+	result.Status.Edge, result.Log.Lines = r.edges[i], []string{"first", "last"}
+	result.Status.Replica.Damaged = []command.Damage{{Problem: r.edges[i].Problem}}
+	return result, nil
+}
+
 func (r *fakeRegistry) RemoveEdge(_ context.Context, name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

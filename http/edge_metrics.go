@@ -23,35 +23,67 @@ const (
 	staleEdgeSeconds = 30
 )
 
-// edgeCounts summarizes the cluster's edges, so that the number of metrics does not grow with them.
+// edgeCounts summarizes the cluster's edges. It names only the sites that need attention, so the number of
+// series does not grow with a healthy fleet.
 type edgeCounts struct {
 	byState map[string]int
 	// fed counts the edges that are connected directly to each member.
-	fed                     map[string]int
-	unreachableSites, stale int
+	fed map[string]int
+	// lost holds 1 for each site whose edges are all unreachable.
+	lost map[string]int
+	// troubled counts the edges of each site by their trouble.
+	troubled      map[siteTrouble]int
+	stale, cloned int
+}
+
+type siteTrouble struct{ site, trouble string }
+
+func isStale(e command.Edge) bool {
+	return e.Connected() && !e.Cloned && (e.Staleness < 0 || e.Staleness > staleEdgeSeconds)
+}
+
+// troubleOf returns the label for the cause that is most likely to explain an edge's symptoms, or "" if the
+// edge is healthy.
+func troubleOf(e command.Edge) string {
+	switch {
+	case e.Cloned:
+		return "cloned"
+	case e.State == command.EdgeUnreachable, e.State == command.EdgePaused:
+		return e.State
+	case e.Problem != "":
+		return "problem"
+	case isStale(e):
+		return "stale"
+	}
+	return ""
 }
 
 func countEdges(edges []command.Edge) *edgeCounts {
-	c := &edgeCounts{byState: map[string]int{command.EdgeLevel: 0, command.EdgeCatchingUp: 0, command.EdgeUnreachable: 0}, fed: map[string]int{}}
+	c := &edgeCounts{
+		byState: map[string]int{command.EdgeLevel: 0, command.EdgeCatchingUp: 0, command.EdgePaused: 0, command.EdgeUnreachable: 0},
+		fed:     map[string]int{}, lost: map[string]int{}, troubled: map[siteTrouble]int{},
+	}
 	isEdge, reachable := map[string]bool{}, map[string]bool{}
 	for _, e := range edges {
 		isEdge[e.Name] = true
-		reachable[e.Site] = reachable[e.Site] || e.State != command.EdgeUnreachable
+		reachable[e.Site] = reachable[e.Site] || e.Connected()
 	}
 	for _, e := range edges {
-		if c.byState[e.State]++; e.State == command.EdgeUnreachable {
-			continue
-		}
-		if e.Upstream != "" && !isEdge[e.Upstream] {
+		c.byState[e.State]++
+		if e.Connected() && e.Upstream != "" && !isEdge[e.Upstream] {
 			c.fed[e.Upstream]++
 		}
-		if e.Staleness < 0 || e.Staleness > staleEdgeSeconds {
+		if isStale(e) {
 			c.stale++
 		}
-	}
-	for _, ok := range reachable {
-		if !ok {
-			c.unreachableSites++
+		if e.Cloned {
+			c.cloned++
+		}
+		if !reachable[e.Site] {
+			c.lost[e.Site] = 1
+		}
+		if trouble := troubleOf(e); trouble != "" && (reachable[e.Site] || e.Cloned) {
+			c.troubled[siteTrouble{e.Site, trouble}]++
 		}
 	}
 	return c
@@ -125,5 +157,17 @@ var edgeMetrics = []nodeMetric{
 	ofEdgesBy("edges", "Number of edges in the cluster that are in the state. Leader only.", "state", func(c *edgeCounts) map[string]int { return c.byState }),
 	ofEdgesBy("edges_fed", "Number of edges that are connected directly to the member. Leader only.", "upstream", func(c *edgeCounts) map[string]int { return c.fed }),
 	ofEdges("edges_stale", "Number of connected edges whose staleness is above 30 seconds or unknown. Leader only.", func(c *edgeCounts) int { return c.stale }),
-	ofEdges("edge_sites_unreachable", "Number of sites whose edges are all unreachable. Leader only.", func(c *edgeCounts) int { return c.unreachableSites }),
+	ofEdges("edge_sites_unreachable", "Number of sites whose edges are all unreachable. Leader only.", func(c *edgeCounts) int { return len(c.lost) }),
+	ofEdges("edges_cloned", "Number of edges whose identity is used by two hosts. Leader only.", func(c *edgeCounts) int { return c.cloned }),
+	ofEdgesBy("edge_site_unreachable", "1 for each site whose edges are all unreachable. Absent for other sites. Leader only.", "site", func(c *edgeCounts) map[string]int { return c.lost }),
+	{
+		"edge_site_troubled_edges", "Number of the site's edges that are cloned, paused or stale, report a problem, or are unreachable although others are connected. Absent while 0. Leader only.",
+		[]string{"site", "trouble"}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
+			if s.edges != nil {
+				for key, n := range s.edges.troubled {
+					put(float64(n), key.site, key.trouble)
+				}
+			}
+		},
+	},
 }

@@ -107,6 +107,60 @@ func TestEdges_ListsFiltersAndRemoves(t *testing.T) {
 	}
 }
 
+func TestInspectEdge_NeedsAgentReadOnTheEdgeAndHidesKeys(t *testing.T) {
+	r := &fakeRegistry{edges: []command.Edge{edgeAt("shop.a", "n1", 7), edgeAt("depot.a", "n1", 7)}}
+	r.edges[0].Problem = "cannot store secret/key"
+	member := newGuarded(t)
+	s := newTestServer(t, member.n, r.use, func(c *Config) { c.ACL = member.cfg.ACL })
+	const ofShops = `agent_prefix "shop" { policy = "read" }` + "\n"
+	agent, _ := member.token(ofShops)
+	reader, _ := member.token(ofShops + readAll)
+	get := func(path, token string, status int, text string) {
+		t.Helper()
+		w := ask(t, s, "GET", "/v1/edges/"+path, nil, "X-Consul-Token", token)
+		if wantCode(t, path, w, status, text); token == agent && strings.Contains(w.Body.String(), "secret") {
+			t.Errorf("%s: %s", path, w.Body)
+		}
+	}
+	get("shop.a/status", agent, 200, redactedProblem)
+	get("shop.a/status", reader, 200, "secret/key")
+	get("shop.a/log", agent, 403, "may not read all keys")
+	get("shop.a/log?limit=1", reader, 200, `{"Lines":["last"]}`)
+	get("shop.a/log?limit=0", reader, 400, "Invalid limit")
+	get("shop.b/log", reader, 404, "no such edge")
+	get("depot.a/status", reader, 403, "depot.a")
+	get("depot.a/log", reader, 403, "depot.a")
+}
+
+func TestMetrics_NameOnlyTheSitesThatNeedAttention(t *testing.T) {
+	r := &fakeRegistry{}
+	for _, name := range []string{"fine.1", "lost.1", "lost.2", "half.1", "half.2", "twice.1", "rests.1", "full.1", "slow.1"} {
+		r.edges = append(r.edges, edgeAt(name, "n1", 1))
+	}
+	r.edges[1].State, r.edges[2].State, r.edges[3].State = command.EdgeUnreachable, command.EdgeUnreachable, command.EdgeUnreachable
+	r.edges[5].MarkCloned("two hosts")
+	r.edges[6].State, r.edges[7].Problem, r.edges[8].Staleness = command.EdgePaused, "full", 31
+	synctest.Test(t, func(t *testing.T) {
+		var got []string
+		for line := range strings.Lines(ask(t, newTestServer(t, newFakeNode(), r.use), "GET", "/metrics", nil).Body.String()) {
+			if strings.HasPrefix(line, "holdfast_edge_site_") || strings.HasPrefix(line, "holdfast_edges_cloned") {
+				got = append(got, line)
+			}
+		}
+		const want = `holdfast_edge_site_troubled_edges{site="full",trouble="problem"} 1
+holdfast_edge_site_troubled_edges{site="half",trouble="unreachable"} 1
+holdfast_edge_site_troubled_edges{site="rests",trouble="paused"} 1
+holdfast_edge_site_troubled_edges{site="slow",trouble="stale"} 1
+holdfast_edge_site_troubled_edges{site="twice",trouble="cloned"} 1
+holdfast_edge_site_unreachable{site="lost"} 1
+holdfast_edges_cloned 1
+`
+		if text := strings.Join(got, ""); text != want {
+			t.Errorf("got\n%s", text)
+		}
+	})
+}
+
 func TestAwait_WaitsForEdgeSites(t *testing.T) {
 	for await, missing := range map[string]string{
 		"site:shop-1": "", "site:shop-*": "shop-2", "site:shop-1,home": "", "site:shop-*,east": "east,shop-2", "all": "east,shop-2",

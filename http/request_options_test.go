@@ -147,6 +147,8 @@ var promisesOfRoutes = map[string]string{
 	"PUT /v1/replica/resume":      "~Idempotency-Key",
 	"GET /v1/replicas":            boundedRead,
 	"GET /v1/edges":               boundedRead,
+	"GET /v1/edges/:name/status":  "",
+	"GET /v1/edges/:name/log":     "",
 	"DELETE /v1/edges/*name":      "",
 	"GET /v1/multiplex":           "",
 	"GET /v1/openapi.json":        "not checked",

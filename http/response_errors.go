@@ -116,6 +116,9 @@ var errorTable = map[string]errorRow{
 	command.ErrPaused.Code:             {status: nethttp.StatusServiceUnavailable},
 	command.ErrOutsideSubset.Code:      {status: nethttp.StatusMisdirectedRequest},
 	command.ErrNotOnEdge.Code:          {status: nethttp.StatusMisdirectedRequest},
+	command.ErrUnknownEdge.Code:        {status: nethttp.StatusNotFound},
+	command.ErrEdgeUnreachable.Code:    {status: nethttp.StatusBadGateway},
+	command.ErrEdgeTooOld.Code:         {status: nethttp.StatusConflict},
 	command.ErrNotLearner.Code:         {status: nethttp.StatusConflict},
 
 	command.ErrWrongCluster.Code:     {status: nethttp.StatusInternalServerError},

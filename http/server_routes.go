@@ -131,6 +131,8 @@ func routes() []route {
 		{method: put, path: "/v1/replica/resume", params: everywhere, handle: (*Server).resumeReplica, rule: ruleAgentWrite, edge: true},
 		{method: get, path: "/v1/replicas", params: everywhere, handle: (*Server).getReplicas, rule: ruleToken, edge: true},
 		{method: get, path: edgesPath, params: everywhere | set(paramSite, paramBehind), handle: (*Server).getEdges, rule: ruleToken, edge: true},
+		{method: get, path: edgesPath + "/:name/status", params: everywhere, handle: (*Server).getEdgeStatus, rule: ruleEdgeRead},
+		{method: get, path: edgesPath + "/:name/log", params: everywhere | set(paramLimit), handle: (*Server).getEdgeLog, rule: ruleEdgeRead},
 		{method: del, path: edgesPath + "/*name", params: everywhere, handle: (*Server).deleteEdge, rule: ruleOperatorWrite},
 		{method: get, path: multiplex.Path, params: everywhere, handle: (*Server).getMultiplex, rule: ruleOpen, edge: true},
 		{method: get, path: "/v1/openapi.json", handle: (*Server).getOpenAPI, rule: ruleOpen, edge: true},

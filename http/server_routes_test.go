@@ -41,6 +41,8 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		area = "snapshot"
 	case area == "undo":
 		area = "kv"
+	case area == "edges" && method == "GET":
+		area = "agent"
 	}
 	enough, less := "write", "read"
 	if method == "GET" && area != "snapshot" {
@@ -67,6 +69,9 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	}
 	if area == "lock" && method == "DELETE" { // it also destroys the session
 		right += `session_prefix "" { policy = "write" } `
+	}
+	if path == "/v1/edges/{name}/log" { // it can name any key
+		right += readAll
 	}
 	return right, weak
 }

@@ -245,7 +245,7 @@ func (n *Node) RemovePeer(ctx context.Context, id, address string) error {
 }
 
 // RegisterEdge records an edge that has connected to this node, and does nothing if the record is
-// unchanged. It ignores r.Barred. An edge with a new ID replaces the one with the same name and
+// unchanged. It ignores r.Barred and r.Replaced. An edge with a new ID replaces the one with the same name and
 // site, unless that one is connected. This node's own state may not show the record yet when
 // RegisterEdge returns.
 //
@@ -267,11 +267,18 @@ func (n *Node) RemoveEdge(ctx context.Context, name string) error {
 }
 
 // Edges returns the status of the registered edges whose site matches a name or a pattern, as
-// defined by command.MatchSite. It combines the Config.EdgeReports of all members that can feed
+// defined by command.MatchSite. It combines the reports of the Config.Edges of all members that can feed
 // edges, none of which is older than the call. It works without a leader, and contacts no other
 // node if no edge matches.
 func (n *Node) Edges(ctx context.Context, sites string) (command.Edges, error) {
 	return n.roster.edges.survey.Edges(ctx, sites)
+}
+
+// InspectEdge asks the edge with the given name for its status and for the last lines of its log. The
+// inquiry travels on the link that the edge has opened. It works without a leader. Its errors are
+// command.ErrUnknownEdge, command.ErrEdgeUnreachable, command.ErrEdgeTooOld and command.ErrCommandLevel.
+func (n *Node) InspectEdge(ctx context.Context, name string, lines int) (command.EdgeInspection, error) {
+	return n.roster.edges.InspectEdge(ctx, name, lines)
 }
 
 // Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no

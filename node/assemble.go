@@ -160,7 +160,7 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 	n.roster.edges = edgeRegistry{
 		env: e, state: p.State, cluster: &n.cluster, router: &n.router, writes: &n.writes, authorizer: &n.authorizer,
 		survey: edgeSurvey{
-			env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser, authorizer: &n.authorizer,
+			env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, pauser: &n.pauser, authorizer: &n.authorizer,
 		},
 	}
 	n.health = healthMonitor{

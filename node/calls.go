@@ -61,6 +61,7 @@ const (
 	methodRemoveEdge      uint8 = 111 // edgeRemoval -> nothing; leader only
 	methodEdgeReports     uint8 = 112 // site or pattern -> edgeReports of the called node
 	methodAllEdgeReports  uint8 = 113 // site or pattern -> edgeReports of all members; sent to the leader
+	methodInspectEdge     uint8 = 114 // memberInquiry -> command.EdgeInspection
 	methodLogin           uint8 = 120 // command.Login -> the response of Config.Login; leader only
 )
 
@@ -203,6 +204,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.roster.edges.survey.local(sites)) })
 	case methodAllEdgeReports:
 		return answerWith(ctx, req, n.roster.edges.survey.gather)
+	case methodInspectEdge:
+		return answerWith(ctx, req, n.roster.edges.answerInspect)
 	case methodLogin:
 		return answerWith(ctx, req, n.authorizer.answerLogin)
 	case methodJobs:

@@ -102,9 +102,8 @@ type Config struct {
 	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)
 	// Login, if set, is called on the leader for each request of [Node.Login], on any node.
 	Login func(ctx context.Context, l command.Login) (json.RawMessage, error)
-	// EdgeReports, if set, returns what this node knows about the edges that it feeds or has fed, by their names. It
-	// returns only the edges whose site matches a name or a pattern, as defined by command.MatchSite.
-	EdgeReports func(sites string) map[string]command.EdgeReport
+	// Edges, if set, knows the edges that this node feeds.
+	Edges EdgeFeed
 	// Jobs, if set, serves the requests that are sent to this node with [Node.AskJobs].
 	Jobs func(ctx context.Context, question []byte) ([]byte, error)
 	// Tracer, if set, records spans for the writes whose context has a sampled span.

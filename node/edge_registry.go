@@ -36,7 +36,7 @@ func (er *edgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) 
 	if err := validateEdge(r); err != nil {
 		return err
 	}
-	r.Barred = nil
+	r.Barred, r.Replaced = nil, nil
 	return er.router.withLeader(ctx, func(ctx context.Context, leader string) error {
 		_, err := er.router.callOn(ctx, leader, methodRegisterEdge, bytesutil.MustJSON(r), func(ctx context.Context, _ []byte) ([]byte, error) {
 			return nil, er.register(ctx, er.self(), r)
@@ -100,7 +100,7 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 	if err := er.admit(ctx, r, old.EdgeRecord); err != nil || old.SameAs(r) {
 		return err
 	}
-	r.Barred = old.Barred
+	r.Barred, r.Replaced = old.Barred, old.replacedBy(r.ID)
 	// The leader writes the record on its own behalf, whichever client or edge ctx names.
 	own, cancel := context.WithTimeout(er.ctx, er.cfg.Wait)
 	defer cancel()
@@ -140,7 +140,7 @@ func (er *edgeRegistry) admit(ctx context.Context, r, old command.EdgeRecord) er
 		if err != nil {
 			return err
 		}
-		if report := reports.of(old); isConnected(report) {
+		if report := reports.of(old); report.Connected() {
 			return command.ErrNameInUse.With("another edge named %s is connected to %s", old.Name, report.Upstream)
 		}
 	}
@@ -257,11 +257,20 @@ func (s storedEdge) replaceWith(r command.EdgeRecord) command.SettingChange {
 	return command.SettingChange{Name: command.SettingsOfEdges + r.Name, Value: bytesutil.MustJSON(r), CAS: true, Index: s.revision}
 }
 
-// removal returns the change that removes the edge. The record stays, so that the edge cannot
-// register again and a restore cannot bring it back.
+// maxReplaced limits EdgeRecord.Replaced, because a host without a persistent disk gets a new ID at every start.
+const maxReplaced = 32
+
+// replacedBy returns the value of EdgeRecord.Replaced once the edge with the given ID has the name.
+func (s storedEdge) replacedBy(id string) []string {
+	ids := slices.DeleteFunc(append(slices.Clone(s.Replaced), s.ID), func(old string) bool { return old == id || old == "" })
+	return ids[max(len(ids)-maxReplaced, 0):]
+}
+
+// removal returns the change that removes the edge and the hosts that it has replaced. The record stays,
+// so that none of them can register again and a restore cannot bring them back.
 func (s storedEdge) removal() command.SettingChange {
 	r := s.EdgeRecord
-	r.ID, r.Barred = "", append(slices.Clone(r.Barred), r.ID)
+	r.ID, r.Replaced, r.Barred = "", nil, slices.Concat(r.Barred, r.Replaced, []string{r.ID})
 	return s.replaceWith(r)
 }
 

@@ -24,6 +24,7 @@ type edgeSurvey struct {
 	state      StateReader
 	transport  monitoredCaller
 	cluster    *clusterView
+	reports    *reports
 	pauser     interface{ Paused() bool }
 	authorizer interface {
 		currentSiteRules() (*siteRules, error)
@@ -46,7 +47,7 @@ type registeredEdges struct {
 // methodAllEdgeReports.
 type edgeReports struct {
 	// ByID holds the best report of each edge.
-	ByID map[string]command.EdgeReport `json:"by_id,omitempty"`
+	ByID map[string]command.EdgeSighting `json:"by_id,omitempty"`
 	// Silent holds the sorted names of the members that did not respond.
 	Silent []string `json:"silent,omitempty"`
 }
@@ -64,9 +65,13 @@ func (es *edgeSurvey) Edges(ctx context.Context, sites string) (command.Edges, e
 	}
 	all.Edges, all.Silent = make([]command.Edge, len(records)), slices.Clone(reports.Silent)
 	for i, r := range records {
-		all.Edges[i] = command.Edge{Name: r.Name, Site: r.Site, Address: r.Address, HTTP: r.HTTP, Version: r.Version, EdgeReport: reports.of(r)}
+		all.Edges[i] = edgeOf(r, reports.of(r))
 	}
 	return all, nil
+}
+
+func edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
+	return command.Edge{Name: r.Name, Site: r.Site, Address: r.Address, HTTP: r.HTTP, Version: r.Version, EdgeReport: report}
 }
 
 // registered returns the records of the edges whose site matches a name or a pattern, ordered by
@@ -125,6 +130,7 @@ func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, er
 		if err != nil {
 			return edgeReports{}, err
 		}
+		began := time.Now()
 		responses := fanOut(feeders, func(m command.Member) edgeReports {
 			if !es.pauser.Paused() && !es.transport.Link(m.ID).Paused {
 				if reports, ok := es.ask(m.ID, methodEdgeReports, sites, surveyTimeout); ok {
@@ -137,6 +143,7 @@ func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, er
 		for range feeders {
 			all.merge(<-responses)
 		}
+		all.detectClones(time.Since(began))
 		slices.Sort(all.Silent)
 		return all, nil
 	})
@@ -150,7 +157,7 @@ func (es *edgeSurvey) otherFeeders() ([]command.Member, error) {
 		return nil, err
 	}
 	feeders := slices.DeleteFunc(slices.Clone(es.state.Members()), func(m command.Member) bool {
-		return m.ID == es.id || m.Level < command.LevelEdges || rules.restriction(m.Site) != nil
+		return m.ID == es.id || m.Level < command.LevelEdges || rules.restriction(m.Site) != nil || es.hasNoEdges(m)
 	})
 	es.silent.Range(func(id, _ any) bool {
 		if !slices.ContainsFunc(feeders, func(m command.Member) bool { return m.ID == id }) {
@@ -159,6 +166,13 @@ func (es *edgeSurvey) otherFeeders() ([]command.Member, error) {
 		return true
 	})
 	return feeders, nil
+}
+
+// hasNoEdges reports whether a member at another site has just told this leader that no edge has ever
+// connected to it. Asking it would only cost WAN traffic, at every scrape.
+func (es *edgeSurvey) hasNoEdges(m command.Member) bool {
+	r, ok := es.reports.get(m.ID)
+	return ok && r.NoEdges && m.Site != es.cfg.Self.Site && es.cfg.Clock.Steady()-r.at < 2*reportGrace
 }
 
 // ask requests reports from a member. ok is false if the member does not respond in time.
@@ -190,8 +204,9 @@ func (es *edgeSurvey) ask(id string, method uint8, sites string, timeout time.Du
 
 // local returns this node's own reports.
 func (es *edgeSurvey) local(sites string) (own edgeReports) {
-	if es.cfg.EdgeReports != nil {
-		for _, r := range es.cfg.EdgeReports(sites) {
+	if es.cfg.Edges != nil {
+		for _, r := range es.cfg.Edges.Reports(sites) {
+			r.Member = es.id
 			own.add(r)
 		}
 	}
@@ -201,7 +216,7 @@ func (es *edgeSurvey) local(sites string) (own edgeReports) {
 // of returns the report of the edge with the record r, which is unreachable if there is none.
 func (rs edgeReports) of(r command.EdgeRecord) command.EdgeReport {
 	if report, ok := rs.ByID[r.ID]; ok {
-		return report
+		return report.EdgeReport
 	}
 	return command.EdgeReport{ID: r.ID, State: command.EdgeUnreachable, LastContact: -1, Staleness: -1}
 }
@@ -213,24 +228,26 @@ func (rs *edgeReports) merge(other edgeReports) {
 	}
 }
 
-func (rs *edgeReports) add(r command.EdgeReport) {
+func (rs *edgeReports) add(r command.EdgeSighting) {
 	if rs.ByID == nil {
-		rs.ByID = map[string]command.EdgeReport{}
+		rs.ByID = map[string]command.EdgeSighting{}
 	}
-	if old, ok := rs.ByID[r.ID]; !ok || supersedes(r, old) {
-		rs.ByID[r.ID] = r
+	if known, ok := rs.ByID[r.ID]; ok {
+		known.Merge(r)
+		r = known
 	}
+	rs.ByID[r.ID] = r
 }
 
-// supersedes reports whether a describes an edge better than b. A member that is connected to the
-// edge knows best, and after it the one that has heard from the edge most recently.
-func supersedes(a, b command.EdgeReport) bool {
-	if isConnected(a) != isConnected(b) {
-		return isConnected(a)
-	}
-	return a.LastContact >= 0 && (b.LastContact < 0 || a.LastContact < b.LastContact)
-}
+// ageDrift is the most by which the speeds of their clocks make two members disagree on an age of command.CloneMemory.
+const ageDrift = command.CloneMemory / 1000
 
-func isConnected(r command.EdgeReport) bool {
-	return r.State == command.EdgeLevel || r.State == command.EdgeCatchingUp
+// detectClones compares the connections that different members have reported during a survey of the given
+// duration. It then drops them, because their ages mean nothing to a later reader.
+func (rs *edgeReports) detectClones(took time.Duration) {
+	for id, r := range rs.ByID {
+		r.DetectClone(took + ageDrift)
+		r.Connections = nil
+		rs.ByID[id] = r
+	}
 }

@@ -18,19 +18,26 @@ type fedEdges struct {
 	asked    int                             // guarded by mu
 }
 
-func (f *fedEdges) install(cfg *node.Config) {
-	member := cfg.Self.Name
-	cfg.EdgeReports = func(string) map[string]command.EdgeReport {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.asked++
-		reports := map[string]command.EdgeReport{}
-		for _, r := range f.byMember[member] {
-			r.Upstream = member
-			reports[r.ID[:strings.LastIndexByte(r.ID, '-')]] = r
-		}
-		return reports
+func (f *fedEdges) install(cfg *node.Config) { cfg.Edges = feedOf{all: f, member: cfg.Self.Name} }
+
+// feedOf is one member's part of fedEdges. It cannot pass inquiries on.
+type feedOf struct {
+	node.EdgeFeed
+	all    *fedEdges
+	member string
+}
+
+func (feedOf) HasEdges() bool { return true }
+
+func (f feedOf) Reports(string) (reports []command.EdgeSighting) {
+	f.all.mu.Lock()
+	defer f.all.mu.Unlock()
+	f.all.asked++
+	for _, r := range f.all.byMember[f.member] {
+		r.Upstream = f.member
+		reports = append(reports, command.EdgeSighting{EdgeReport: r})
 	}
+	return reports
 }
 
 func (f *fedEdges) set(member string, reports ...command.EdgeReport) {

@@ -89,6 +89,7 @@ func (pb *prober) report(staleness time.Duration, known bool) Report {
 	} else if p := pb.availability.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
 		r.Degraded = p.text
 	}
+	r.NoEdges = pb.cfg.Edges == nil || !pb.cfg.Edges.HasEdges()
 	if known {
 		r.StalenessMS = staleness.Milliseconds()
 	}

@@ -22,7 +22,10 @@ func (r *Report) encodeCompact() []byte {
 	for _, s := range []string{string(r.Disk), r.Degraded} {
 		b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
 	}
-	return b
+	if r.NoEdges {
+		return append(b, 1)
+	}
+	return append(b, 0)
 }
 
 // decodeCompactReport reverses [Report.encodeCompact].
@@ -34,6 +37,7 @@ func decodeCompactReport(b []byte) (r Report, err error) {
 	}
 	r.StalenessMS, r.DiskLatencyMS, r.Priority = f.Varint(), f.Varint(), int(f.Varint())
 	r.Disk, r.Degraded = command.DiskState(f.Bytes()), string(f.Bytes())
+	r.NoEdges = len(f.Left) > 0 && f.Byte() == 1 // older versions do not send it
 	if err := f.Err(); err != nil {
 		return Report{}, fmt.Errorf("decode a member's report: %w", err)
 	}

@@ -40,6 +40,9 @@ type edgeRun struct {
 
 // runEdge runs an edge until ctx is cancelled or the cluster removes it.
 func runEdge(ctx context.Context, cfg Config, host Host, rec *recovery) (err error) {
+	if host.Loggers == nil {
+		host.Loggers = NewLoggers(cfg, host) // they keep the recent log
+	}
 	r := &edgeRun{nodeRun: newNodeRun(ctx, cfg, host, rec)}
 	defer func() {
 		r.cancel()
@@ -103,12 +106,17 @@ func (r *edgeRun) newEdge() error {
 		return addressProblem("--raft", cfg.Raft, err)
 	}
 	r.background.Go(func() { r.enforcePeerRules(conns) })
+	starts, err := r.dir.CountStart()
+	if err != nil {
+		r.log.Debug("cannot count this start", "error", err)
+	}
 	r.edge = edge.New(edge.Config{
 		Self:       command.EdgeRecord{ID: self.ID, Name: self.Name, Site: self.Site, Address: self.RaftAddr, HTTP: self.HTTPAddr, Version: self.Version},
 		Datacenter: cfg.Datacenter, Join: cfg.Join, Replica: r.replica,
 		Listener: conns.listener(listener), Dial: conns.dialer(dial), HasCertificate: r.certificates.present,
 		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Problem: r.problem,
 		Siblings: r.loadSiblings(), SaveSiblings: r.saveSiblings,
+		Starts: starts, RecentLog: r.host.Loggers.recent.last, ReplicaStatus: func() command.ReplicaStatus { return apiEdge{r.edge, r}.ReplicaStatus() },
 		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, HomeClock: r.clock(), Clock: r.host.Clock, Log: r.log,
 	})
 	r.api = http.New(http.Config{

@@ -77,11 +77,20 @@ func (h *Host) log() io.Writer {
 }
 
 // Loggers holds the loggers of a node and of hashicorp/raft.
-type Loggers struct{ Node, Raft hclog.Logger }
+type Loggers struct {
+	Node, Raft hclog.Logger
+	recent     *recentLog // set only for an edge
+}
 
 // NewLoggers creates the loggers of a node.
 func NewLoggers(cfg Config, host Host) *Loggers {
-	return &Loggers{newLogger(cfg, host, ""), newLogger(cfg, host, "raft")}
+	l := &Loggers{}
+	if cfg.Role == command.RoleEdge {
+		l.recent = &recentLog{Writer: host.log()}
+		host.Log = l.recent
+	}
+	l.Node, l.Raft = newLogger(cfg, host, ""), newLogger(cfg, host, "raft")
+	return l
 }
 
 // SetLevel changes the level of both loggers, and of all loggers derived from them.

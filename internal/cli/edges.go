@@ -30,7 +30,8 @@ func newEdges() *cobra.Command {
 		Short: "List edges and the nodes that feed them",
 		Long: `List the edges of each site as a tree, in which an edge is indented below the
 edge that feeds it. UPSTREAM is the node that feeds the edge, or that last fed
-it. The edge has every change that concerns it up to REVISION.
+it. The edge has every change that concerns it up to REVISION. STATE is
+"cloned" if two hosts run with copies of the edge's data directory.
 
 With more than 20 sites, the command prints a summary for each member that feeds
 edges, and lists only the edges that are out of sync, stale or have a problem.
@@ -43,7 +44,7 @@ exit status is 1 if there are any.`,
 	cmd.Flags().StringVar(&filter.Site, "site", "", "sites whose edges are listed: names or patterns such as 'shop-*', separated by commas")
 	cmd.Flags().Uint64Var(&filter.Behind, "behind", 0, "list only the edges that lack this `revision`, and fail if there are any")
 	cmd.Flags().BoolVar(&all, "all", false, "list every edge, however many sites there are")
-	cmd.AddCommand(newEdgesRemove())
+	cmd.AddCommand(newEdgesStatus(), newEdgesLog(), newEdgesRemove())
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if filter.Behind == 0 && cmd.Flags().Changed("behind") {
 			return problem.New("use 1 or more", "--behind 0 is not a revision")
@@ -94,7 +95,8 @@ func newEdgesRemove() *cobra.Command {
 		Short: "Permanently remove an edge",
 		Long: `Remove an edge from the cluster. It receives no more changes, and can connect
 again only as a new edge, with an empty data directory. The edge erases its
-replica when it learns of the removal. One that is cut off keeps its data.`,
+replica when it learns of the removal. One that is cut off keeps its data.
+The same applies to its clones, and to the hosts that had its name before.`,
 		Example: `  holdfast edges remove till-1`,
 		Args:    cliutil.Args(1, 1),
 	}

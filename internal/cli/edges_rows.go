@@ -18,7 +18,17 @@ const (
 	staleEdgeSeconds = 30
 )
 
-var edgeStates = []string{command.EdgeLevel, command.EdgeCatchingUp, command.EdgeUnreachable}
+// stateCloned is shown in place of the state of a cloned edge, which describes only one of its hosts.
+const stateCloned = "cloned"
+
+var edgeStates = []string{command.EdgeLevel, command.EdgeCatchingUp, command.EdgePaused, stateCloned, command.EdgeUnreachable}
+
+func stateOf(e command.Edge) string {
+	if e.Cloned {
+		return stateCloned
+	}
+	return e.State
+}
 
 // edgeSite holds the edges of one site. It is never empty.
 type edgeSite []command.Edge
@@ -91,7 +101,7 @@ var edgeHeadings = []string{"SITE", "EDGE", "UPSTREAM", "STATE", "REVISION", "ST
 
 func edgeRow(e command.Edge, indent string) []string {
 	return []string{
-		e.Site, indent + e.Name, e.Upstream, displayState(e.State), revisionOrUnknown(e.Applied),
+		e.Site, indent + e.Name, e.Upstream, displayState(stateOf(e)), revisionOrUnknown(e.Applied),
 		secondsOrUnknown(e.Staleness), secondsOrUnknown(e.LastContact), e.Version, e.Problem,
 	}
 }
@@ -166,7 +176,7 @@ func edgeSiteRows(sites []edgeSite) [][]string {
 func describeStates(edges []command.Edge) string {
 	counts := map[string]uint64{}
 	for _, e := range edges {
-		counts[e.State]++
+		counts[stateOf(e)]++
 	}
 	var parts []string
 	for _, state := range edgeStates {

@@ -31,6 +31,10 @@ func serveEdges(t *testing.T, edges []command.Edge, policies ...command.SitePoli
 			}
 			site := r.URL.Query().Get("site")
 			body = command.Edges{Edges: slices.DeleteFunc(slices.Clone(edges), func(e command.Edge) bool { return site != "" && !command.MatchSite(site, e.Site) })}
+		case "/v1/edges/till/status":
+			body = command.EdgeStatus{Edge: edges[0], EdgeSelfReport: command.EdgeSelfReport{NotReadyBecause: forgedText, Uptime: 61.5}}
+		case "/v1/edges/till/log":
+			body = command.EdgeLog{Lines: []string{"limit " + r.URL.Query().Get("limit"), forgedText}}
 		case "/v1/sites":
 			body = []command.Site{{Name: "home", Home: true, Leader: true, Servers: []command.Server{{Name: "n1"}}}}
 		case "/v1/replicas":
@@ -52,6 +56,19 @@ func wantParts(t *testing.T, r cliResult, status int, parts ...string) {
 			t.Errorf("want status %d and %q, got %d:\n%s%s", status, part, r.status, r.out, r.err)
 		}
 	}
+}
+
+// forgedText is a text with which an edge would clear the operator's screen, and add a line of its own.
+const forgedText = "a\x1b[2J\nb"
+
+func TestEdges_ShowsClonesAndRemoteTextAsText(t *testing.T) {
+	e := edgeAt("shop", "till", "n1")
+	e.MarkCloned("two hosts")
+	serveEdges(t, []command.Edge{e})
+	wantParts(t, cli(t, "", "edges"), 0, "till n1 cloned unknown", "two hosts")
+	wantParts(t, cli(t, "", "edges", "status", "till"), 0, `Ready no: a\u001b[2J\nb`, "Uptime 1m1s", "Problem two hosts")
+	wantParts(t, cli(t, "", "edges", "log", "till", "-n", "5"), 0, `limit 5 a\u001b[2J\nb`)
+	wantParts(t, cli(t, "", "edges", "log", "till", "-n", "0"), 1, "out of range")
 }
 
 func TestEdges_PrintsTreesAndEdgesBehind(t *testing.T) {

@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"net"
 	"sync"
@@ -51,6 +52,12 @@ type Config struct {
 	SaveSiblings func([]command.EdgeRecord)
 	// Problem, which may be nil, returns a fault of this node that the cluster's operators should see.
 	Problem func() string
+	// Starts is as in command.EdgeHost.
+	Starts uint64
+	// ReplicaStatus returns the status that the edge's HTTP API serves, and RecentLog up to n of the last
+	// lines of its log. They answer the inquiries of operators at home.
+	ReplicaStatus func() command.ReplicaStatus
+	RecentLog     func(n int) []string
 	// VerifyPeriod is the longest time between two comparisons of the data with the upstream's. Zero
 	// disables them.
 	VerifyPeriod time.Duration
@@ -70,6 +77,8 @@ type Edge struct {
 	relay  *relay
 	server *Server
 	finder finder
+	// process is as in command.EdgeHost.
+	process string
 
 	// upstream is the link that the edge follows, or nil. rerouted signals a change of it or of its
 	// route.
@@ -102,7 +111,7 @@ func New(cfg Config) *Edge {
 	if cfg.Log == nil {
 		cfg.Log = hclog.NewNullLogger()
 	}
-	e := &Edge{cfg: cfg, log: cfg.Log}
+	e := &Edge{cfg: cfg, log: cfg.Log, process: rand.Text()[:8]}
 	e.ctx, e.stop = context.WithCancel(context.Background())
 	e.reader = readreplica.NewReader(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: cfg.HomeClock}, e, replicaState{cfg.Replica})
 	e.relay = &relay{edge: e}
@@ -130,23 +139,19 @@ func (e *Edge) Run(ctx context.Context) error {
 	running.Go(func() { e.accept(&running) })
 	running.Go(func() { e.checkReplica(e.ctx) })
 	for e.ctx.Err() == nil {
-		changed := e.pauseChanged.Wait()
+		changed, run := e.pauseChanged.Wait(), e.replicate
 		if e.Paused() {
-			select {
-			case <-changed:
-			case <-e.ctx.Done():
-			}
-			continue
+			run = e.standBy
 		}
-		unpaused, cancel := context.WithCancel(e.ctx)
+		unchanged, cancel := context.WithCancel(e.ctx)
 		running.Go(func() {
 			defer cancel()
 			select {
 			case <-changed:
-			case <-unpaused.Done():
+			case <-unchanged.Done():
 			}
 		})
-		err := e.replicate(unpaused)
+		err := run(unchanged)
 		cancel()
 		if err != nil {
 			return err
@@ -194,6 +199,7 @@ func (e *Edge) replicate(ctx context.Context) error {
 func (e *Edge) setUpstream(u *upstream) {
 	if u != nil {
 		u.followed, u.leave = context.WithCancel(context.Background())
+		go e.answerInquiries(u.followed, u)
 	}
 	if old := e.upstream.Swap(u); old != nil {
 		old.leave()
@@ -245,7 +251,7 @@ func (e *Edge) hello() command.Hello {
 
 // greeting returns the request of methodGreet.
 func (e *Edge) greeting() []byte {
-	return bytesutil.MustJSON(greeting{e.cfg.Self, e.cfg.Datacenter, command.Level})
+	return bytesutil.MustJSON(greeting{EdgeRecord: e.cfg.Self, Datacenter: e.cfg.Datacenter, Level: command.Level, Process: e.process, Starts: e.cfg.Starts})
 }
 
 // cluster returns the cluster's identity and members, as stored in the edge's catalog.

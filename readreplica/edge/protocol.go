@@ -26,6 +26,9 @@ const (
 	methodQuery    uint8 = 9  // query -> its result
 	methodNudge    uint8 = 10 // nothing -> nothing; ends the pending or next fetch, so that the edge can send a new report
 	methodReport   uint8 = 11 // report -> nothing; for an edge that cannot fetch at the moment
+
+	methodAwaitInquiry uint8 = 30 // nothing -> inquiry, as soon as an operator makes one
+	methodAnswer       uint8 = 31 // answer -> nothing
 )
 
 // route describes how an upstream is connected to the cluster.
@@ -62,6 +65,9 @@ type greeting struct {
 	Datacenter string
 	// Level is the sender's command level. Edges below command.LevelExpiry do not send it.
 	Level uint32 `json:",omitempty"`
+	// Process and Starts are as in command.EdgeHost.
+	Process string `json:",omitempty"`
+	Starts  uint64 `json:",omitempty"`
 }
 
 // welcome is an upstream's description of itself, from which an edge chooses whom to follow.
@@ -107,6 +113,7 @@ type plan struct {
 // report is what an edge tells its upstream about itself and the edges that it feeds.
 type report struct {
 	Problem string    `json:",omitempty"`
+	Paused  bool      `json:",omitempty"`
 	Fed     []fedEdge `json:",omitempty"`
 }
 
@@ -118,7 +125,18 @@ type fedEdge struct {
 	Behind  bool   `json:",omitempty"`
 	Applied uint64 `json:",omitempty"`
 	Problem string `json:",omitempty"`
+	Paused  bool   `json:",omitempty"`
+	// Cloned is set if the relay has seen two hosts with the edge's ID. The edge then counts as behind.
+	Cloned bool `json:",omitempty"`
+	// Host describes the edge's process, and Link is a random number that identifies its current link.
+	Host command.EdgeHost `json:",omitzero"`
+	Link uint32           `json:",omitempty"`
+	// AliveWithin, if it is not 0, is how long before this report the edge was certainly following on that link.
+	AliveWithin time.Duration `json:",omitempty"`
 }
+
+// isCatchingUp reports whether the edge is behind, and can be expected to change that soon.
+func (e fedEdge) isCatchingUp() bool { return e.Behind && !e.Paused && !e.Cloned }
 
 // renewed is the response to methodRenew.
 type renewed struct {

@@ -68,7 +68,7 @@ func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
 	if u == nil || !u.currentRoute().Home || slices.Contains(u.currentRoute().Path, record.Name) || known.SameAs(record) {
 		return nil
 	}
-	_, err := u.link.Call(ctx, methodGreet, bytesutil.MustJSON(greeting{record, r.datacenter(), command.Level}), 0)
+	_, err := u.link.Call(ctx, methodGreet, bytesutil.MustJSON(greeting{EdgeRecord: record, Datacenter: r.datacenter(), Level: command.Level}), 0)
 	if isRefusal(err) {
 		return err
 	}

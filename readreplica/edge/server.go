@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -86,28 +87,37 @@ type Server struct {
 	acked wake.Signal // an edge has acknowledged an update, or has left
 	// regrouped signals that an edge has come or gone, or has sent a new report.
 	regrouped wake.Signal
+	hasEdges  atomic.Bool
 
 	mu    sync.Mutex
-	edges map[string]*tracked // by name; guarded by mu
+	edges map[string][]*tracked // the links of each edge, oldest first, by ID; guarded by mu
 }
 
 func newServer(name string, b Backend, s source, log hclog.Logger) *Server {
-	return &Server{name: name, backend: b, source: s, log: log, scans: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), edges: map[string]*tracked{}}
+	return &Server{name: name, backend: b, source: s, log: log, scans: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), edges: map[string][]*tracked{}}
 }
 
 // session is the upstream's side of one link.
 type session struct {
 	*Server
-	link *transport.EdgeLink
-	peer command.Hello
-	// turn is held during methodBegin and methodFetch. It guards the next two fields.
+	link   *transport.EdgeLink
+	peer   command.Hello
+	serial uint32 // see fedEdge.Link
+	// turn is held during methodBegin and methodFetch. It guards the next four fields.
 	turn    chan struct{}
 	feed    feed
 	waiting bool // the edge has been reported as waiting for this relay's data
+	// responded is when the last call in turn has ended. The next call proves that the edge was still
+	// following at that time, however long it was on its way, and alive is then set to it.
+	responded, alive time.Time
 	// admitting is held while an edge is registered.
 	admitting chan struct{}
-	// report is the edge's last report. Server.mu guards it.
-	report report
+	// host and level are from the edge's greeting, and reported is its last report, beginning with the
+	// edge itself. Server.mu guards them.
+	host      command.EdgeHost
+	level     uint32
+	reported  []reportedEdge
+	inquiries inquiries
 	// hurry wakes a waiting fetch when wanted has been raised or nudged has been set.
 	hurry  wake.Signal
 	nudged atomic.Bool
@@ -125,7 +135,9 @@ type session struct {
 
 // Serve feeds the edge at the other end of a link, until the link fails or ctx is done.
 func (s *Server) Serve(ctx context.Context, l *transport.EdgeLink) {
-	ss := &session{Server: s, link: l, peer: l.Peer, turn: make(chan struct{}, 1), admitting: make(chan struct{}, 1)}
+	ss := &session{Server: s, link: l, peer: l.Peer, serial: rand.Uint32(), responded: time.Now(), turn: make(chan struct{}, 1), admitting: make(chan struct{}, 1)}
+	ss.inquiries.next, ss.inquiries.pending = make(chan inquiry), map[uint64]chan answer{}
+	s.hasEdges.Store(true)
 	err := l.Serve(ctx, ss.handle)
 	if s.leave(ss) {
 		s.log.Debug("an edge has disconnected", "edge", ss.peer.Name, "site", ss.peer.Site, "reason", err)
@@ -159,6 +171,10 @@ func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte
 		return ss.propose(ctx, req)
 	case methodRenew:
 		return ss.renew(ctx, req)
+	case methodAwaitInquiry:
+		return toJSON(ss.inquiries.await(ctx))
+	case methodAnswer:
+		return nil, ss.inquiries.receive(req)
 	case methodNudge:
 		ss.nudged.Store(true)
 		ss.hurry.Notify()
@@ -178,7 +194,11 @@ func (ss *session) inTurn(ctx context.Context, req []byte, handle func(context.C
 	if !wake.TrySend(ss.turn, struct{}{}) {
 		return nil, fmt.Errorf("%s is already waiting for an update", ss.peer.Name)
 	}
-	defer func() { <-ss.turn }()
+	ss.alive = ss.responded
+	defer func() {
+		ss.responded = time.Now()
+		<-ss.turn
+	}()
 	return handle(ctx, req)
 }
 
@@ -204,6 +224,11 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 		return w, err
 	}
 	ss.knowsTTLs.Store(g.Level >= command.LevelExpiry)
+	if own {
+		ss.Server.mu.Lock()
+		ss.host, ss.level = command.EdgeHost{Address: r.Address, Process: g.Process, Starts: g.Starts}, g.Level
+		ss.Server.mu.Unlock()
+	}
 	w.ProofAge = -1
 	if proof, ok := ss.backend.Proof(); ok {
 		w.ProofAge = proof.Age(node.Now(ss.backend.Clock()))

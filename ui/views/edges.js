@@ -14,7 +14,7 @@ const staleAfter = 30; // seconds, as in the metric of stale edges
 const noMember = "(unknown)";
 
 /** The conditions of an edge and their tones, the most severe first. */
-const tones = { unreachable: "bad", faulty: "bad", unknown: "", stale: "warn", "catching up": "warn", "in sync": "good" };
+const tones = { cloned: "bad", unreachable: "bad", faulty: "bad", unknown: "", paused: "warn", stale: "warn", "catching up": "warn", "in sync": "good" };
 const severity = Object.keys(tones);
 
 /** pathOf returns the names of the nodes through which an edge gets its changes, from the first to the edge itself. */
@@ -24,9 +24,11 @@ function pathOf(edge, byName) {
   return path;
 }
 
-function conditionOf({ State, Staleness, Problem }, unheard) {
+function conditionOf({ State, Staleness, Problem, Cloned }, unheard) {
+  if (Cloned) return "cloned";
   if (State === "unreachable") return unheard ? "unknown" : State;
   if (Problem) return "faulty";
+  if (State === "paused") return State;
   if (State !== "level") return "catching up";
   return Staleness >= 0 && Staleness <= staleAfter ? "in sync" : "stale";
 }
@@ -59,9 +61,11 @@ export function* ofEdges(edges) {
   const lost = sitesOf(edges).filter((site) => !present.has(site));
   if (lost.length) yield ["bad", `${plural(lost.length, "edge site is", "edge sites are")} cut off or down: ${some(lost)}.`, "Repair the link or start the edges. They catch up automatically."];
   for (const [condition, tone, one, many, advice] of [
+    ["cloned", "bad", "is cloned", "are cloned", "Two hosts run with copies of one data directory. Start one of them again with an empty data directory and a name of its own."],
     ["unreachable", "bad", "is unreachable", "are unreachable", "Start the edge or repair its network link. If it is permanently lost, run holdfast edges remove."],
     ["faulty", "bad", "reports a problem", "report a problem", "The list of edges shows the cause."],
     ["unknown", "warn", "has an unknown state", "have an unknown state", "A member that may be feeding these sites did not respond."],
+    ["paused", "warn", "is paused", "are paused", "Run holdfast replica resume against the edge when the pause is no longer needed."],
     ["stale", "warn", "has stale data", "have stale data", "Check the link to the site, and that the member that feeds it can reach the leader."],
     ["catching up", "info", "is catching up", "are catching up", "If this continues, check the link to the site."],
   ]) {

@@ -75,9 +75,9 @@ func (e *Edges) fetch(ctx context.Context, dial Dial, n Node) error {
 
 // edgeTroubles holds the names of the edges or sites that each cause affects.
 type edgeTroubles struct {
-	unreachableSites, splitSites   []string
-	unreachable, lagging, troubled []string
-	unknownStaleness               []string
+	unreachableSites, splitSites     []string
+	unreachable, lagging, troubled   []string
+	unknownStaleness, cloned, paused []string
 }
 
 func (e Edges) troubles() (t edgeTroubles) {
@@ -85,10 +85,14 @@ func (e Edges) troubles() (t edgeTroubles) {
 	isEdge, reachable, links := map[string]bool{}, map[string]bool{}, map[string]int{}
 	for _, edge := range e.All {
 		sites, isEdge[edge.Name] = append(sites, edge.Site), true
-		reachable[edge.Site] = reachable[edge.Site] || edge.State != command.EdgeUnreachable
+		reachable[edge.Site] = reachable[edge.Site] || edge.Connected()
 	}
 	for _, edge := range e.All {
-		switch connected := edge.State != command.EdgeUnreachable; {
+		switch connected := edge.Connected(); {
+		case edge.Cloned:
+			t.cloned = append(t.cloned, edge.Name)
+		case edge.State == command.EdgePaused:
+			t.paused = append(t.paused, edge.Name)
 		case !connected && reachable[edge.Site]:
 			t.unreachable = append(t.unreachable, edge.Name)
 		case !connected:
@@ -99,7 +103,7 @@ func (e Edges) troubles() (t edgeTroubles) {
 		case edge.Staleness > maxStaleness.Seconds():
 			t.lagging = append(t.lagging, edge.Name)
 		}
-		if edge.State != command.EdgeUnreachable && edge.Upstream != "" && !isEdge[edge.Upstream] {
+		if edge.Connected() && edge.State != command.EdgePaused && !edge.Cloned && edge.Upstream != "" && !isEdge[edge.Upstream] {
 			links[edge.Site]++
 		}
 	}
@@ -127,11 +131,15 @@ func (e Edges) diagnose(r reporter) {
 	if len(e.Silent) > 0 {
 		doubt = ", unless they connect to " + strings.Join(e.Silent, " or ") + ", which did not respond"
 	}
+	group(t.cloned, "edge", Critical, "members",
+		"run holdfast edges to see the hosts, and start one of each pair again with an empty data directory and a name of its own",
+		"two hosts use the identity of %s, so no write can be confirmed at its site")
 	group(t.unreachableSites, "site", Warning, "links", "repair each site's link to the members, or start its edges; meanwhile, only stale reads work there",
 		"the edges of %s are all unreachable%s", doubt)
 	group(t.unreachable, "edge", Warning, "members", "start each edge, or remove it with holdfast edges remove",
 		"%s cannot be reached, although other edges of the same site can%s", doubt)
-	group(t.troubled, "edge", Warning, "copies", "run holdfast edges to see the problems", "%s reported a problem")
+	group(t.paused, "edge", Warning, "lag", "run holdfast replica resume against each edge when the pause is no longer needed", "replication to %s is paused")
+	group(t.troubled, "edge", Warning, "copies", "run holdfast edges to see the problems, and holdfast edges log NAME for details", "%s reported a problem")
 	group(t.lagging, "edge", Warning, "lag", "run holdfast edges, and check each site's link and the node that feeds it", "%s may be more than %v stale", maxStaleness)
 	group(t.unknownStaleness, "edge", Warning, "lag", "run holdfast edges, and check each site's link and the node that feeds it", "the staleness of %s is unknown")
 	group(t.splitSites, "site", Warning, "links", "check that the edges of each site can reach each other at their --advertise-raft addresses",

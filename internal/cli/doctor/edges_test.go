@@ -36,15 +36,21 @@ func TestDiagnose_GroupsEdgesByCause(t *testing.T) {
 			fed.Problem, fed.Staleness = omitted, 99
 		case i == 3:
 			relay.Staleness, fed.Staleness = 31, -1
+		case i == 4:
+			fed.MarkCloned(omitted)
+		case i == 5:
+			fed.State, fed.Upstream, fed.Staleness = command.EdgePaused, "n3", 99
 		case i >= 500:
 			relay.State, fed.State, fed.Staleness = command.EdgeUnreachable, command.EdgeUnreachable, -1
 		}
 		c.Edges.All = append(c.Edges.All, relay, fed)
 	}
 	want := []string{
+		"critical s4b: two hosts use the identity of 1 edge, so no write can be confirmed at its site",
 		"warning s500, s501, s502, s503, s504 and 495 more: the edges of 500 sites are all unreachable",
 		"warning s1: at 1 site, several edges fetch from members, which multiplies the WAN traffic",
 		"warning s0b: 1 edge cannot be reached, although other edges of the same site can",
+		"warning s5b: replication to 1 edge is paused",
 		"warning s2b: 1 edge reported a problem",
 		"warning s3a: 1 edge may be more than 30s stale",
 		"warning s3b: the staleness of 1 edge is unknown",

@@ -1,0 +1,103 @@
+package command
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// CloneMemory is how long an edge counts as cloned after one of its hosts was last heard from. A host
+// that is frozen or cut off may return, and its clients may still be reading from it.
+const CloneMemory = 10 * time.Minute
+
+// EdgeHost identifies the process at the edge's end of a link. Older edges have only an Address.
+type EdgeHost struct {
+	// Address is the Address of the host's EdgeRecord.
+	Address string `json:",omitempty"`
+	// Process is a random value that the edge generates when it starts.
+	Process string `json:",omitempty"`
+	// Starts is how often the edge has started with its data directory, or 0 if it could not store that.
+	Starts uint64 `json:",omitempty"`
+}
+
+// EdgeConnection describes a link on which an edge has followed an upstream. Its times are ages in
+// seconds, so that the clocks of two nodes need not agree.
+type EdgeConnection struct {
+	EdgeHost
+	// Began is a time by which the edge had begun to follow on the link. Alive is a time at which it had
+	// not yet left the link, or -1 if none is known.
+	Began, Alive float64
+	// Open is set if the edge is still connected on the link.
+	Open bool `json:",omitempty"`
+}
+
+// outlives reports whether c was certainly alive after o had begun, if their ages may be off by slack.
+func (c EdgeConnection) outlives(o EdgeConnection, slack time.Duration) bool {
+	return c.Alive >= 0 && c.Alive+slack.Seconds() < o.Began
+}
+
+// excludes reports whether one host cannot have made both connections, however it was restarted and
+// whichever upstreams it chose.
+func (c EdgeConnection) excludes(o EdgeConnection, slack time.Duration) bool {
+	if c.outlives(o, slack) && o.outlives(c, slack) {
+		// An edge follows one link at a time. Two links of the same process mean that a running virtual
+		// machine was copied, or else that an upstream's clock has stood still, which ends its link.
+		return c.EdgeHost != o.EdgeHost || c.Open && o.Open
+	}
+	// Even if the first host froze before the second came, a restart would have raised the count. The
+	// address tells a copy from a disk that was rolled back in place.
+	return c.Address != o.Address && c.outlives(o, slack) && c.Starts > 0 && c.Starts <= o.Starts
+}
+
+// EdgeSighting is an EdgeReport with the details that members need to combine their reports.
+type EdgeSighting struct {
+	EdgeReport
+	// Member is the ID of the member that has made the report.
+	Member string `json:",omitempty"`
+	// Connections lists the links that were open during the last CloneMemory.
+	Connections []EdgeConnection `json:",omitempty"`
+}
+
+// Merge combines s with another member's sighting of the same edge. A member that is connected to the
+// edge knows best, and after it the one that has heard from the edge most recently.
+func (s *EdgeSighting) Merge(other EdgeSighting) {
+	better := other.LastContact >= 0 && (s.LastContact < 0 || other.LastContact < s.LastContact)
+	if other.Connected() != s.Connected() {
+		better = other.Connected()
+	}
+	if better {
+		*s, other = other, *s
+	}
+	s.Connections = slices.Concat(s.Connections, other.Connections)
+	switch {
+	case s.Cloned:
+	case other.Cloned:
+		s.MarkCloned(other.Problem)
+	case s.State == EdgePaused && s.Applied == 0: // only its former upstream knows how far it got
+		s.Applied, s.Staleness = other.Applied, other.Staleness
+	}
+}
+
+// DetectClone marks the edge as cloned if two of its connections prove that. slack is the most by which
+// the times at which their ages were measured may differ.
+func (s *EdgeSighting) DetectClone(slack time.Duration) {
+	for i, a := range s.Connections {
+		for j, b := range s.Connections {
+			if i == j || !a.excludes(b, slack) {
+				continue
+			}
+			where := "both at " + a.Address
+			if a.Address != b.Address {
+				where = fmt.Sprintf("at %s and %s", min(a.Address, b.Address), max(a.Address, b.Address))
+			}
+			s.MarkCloned("two hosts use copies of this edge's data directory, " + where)
+			return
+		}
+	}
+}
+
+// MarkCloned records that the edge is cloned. The progress of one host says nothing about the other, so
+// it becomes unknown.
+func (r *EdgeReport) MarkCloned(problem string) {
+	r.Cloned, r.Problem, r.Applied, r.Staleness = true, problem, 0, -1
+}

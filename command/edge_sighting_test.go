@@ -1,0 +1,53 @@
+package command
+
+import (
+	"testing"
+	"time"
+)
+
+func TestDetectClone_NeedsProof(t *testing.T) {
+	link := func(address, process string, starts uint64, began, alive float64, open bool) EdgeConnection {
+		return EdgeConnection{EdgeHost{address, process, starts}, began, alive, open}
+	}
+	first := link("a", "P", 2, 100, 50, false)
+	for name, test := range map[string]struct {
+		a, b   EdgeConnection
+		cloned bool
+	}{
+		"another upstream":                     {first, link("a", "P", 2, 49, 0, true), false},
+		"a restart at another address":         {first, link("b", "Q", 3, 49, 0, true), false},
+		"a restart that could not be counted":  {first, link("b", "Q", 0, 49, 0, true), false},
+		"a disk that was rolled back":          {first, link("a", "Q", 1, 49, 0, true), false},
+		"an overlap within the slack":          {first, link("b", "Q", 3, 50.5, 0, true), false},
+		"an upstream whose clock stood still":  {first, link("a", "P", 2, 80, 0, true), false},
+		"a link without a proof of life":       {first, link("b", "Q", 2, 80, -1, true), false},
+		"a copy after the original has frozen": {first, link("b", "Q", 2, 49, 0, true), true},
+		"a copy of a running edge":             {first, link("b", "Q", 3, 60, 0, true), true},
+		"a copy with the same address":         {first, link("a", "Q", 2, 60, 0, true), true},
+		"a copy of a running virtual machine":  {link("a", "P", 2, 100, 1, true), link("a", "P", 2, 60, 0, true), true},
+		"a copy of an older version":           {link("a", "", 0, 100, 50, false), link("b", "", 0, 60, 0, true), true},
+	} {
+		for _, both := range [][]EdgeConnection{{test.a, test.b}, {test.b, test.a}} {
+			s := EdgeSighting{EdgeReport: EdgeReport{Applied: 7}, Connections: both}
+			if s.DetectClone(time.Second); s.Cloned != test.cloned || (s.Applied == 0) != test.cloned {
+				t.Errorf("%s: %+v", name, s)
+			}
+		}
+	}
+}
+
+func TestMerge_KeepsWhatOnlyAFormerUpstreamKnows(t *testing.T) {
+	paused, gone := EdgeReport{State: EdgePaused, Staleness: -1}, EdgeReport{State: EdgeUnreachable, Applied: 7, Staleness: 60}
+	cloned := EdgeReport{State: EdgeUnreachable, Staleness: -1, Cloned: true, Problem: "two"}
+	for _, test := range []struct{ a, b, want EdgeReport }{
+		{paused, gone, EdgeReport{State: EdgePaused, Applied: 7, Staleness: 60}},
+		{EdgeReport{State: EdgeLevel, Applied: 9}, cloned, EdgeReport{State: EdgeLevel, Staleness: -1, Cloned: true, Problem: "two"}},
+	} {
+		for _, both := range [][2]EdgeReport{{test.a, test.b}, {test.b, test.a}} {
+			s := EdgeSighting{EdgeReport: both[0]}
+			if s.Merge(EdgeSighting{EdgeReport: both[1]}); s.EdgeReport != test.want {
+				t.Errorf("%+v gives %+v", both, s.EdgeReport)
+			}
+		}
+	}
+}

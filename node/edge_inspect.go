@@ -1,0 +1,95 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// inspectTimeout limits an inquiry on its way to an edge and back. It is longer than the time for which
+// the edge's upstream waits, because that one's error says more.
+const inspectTimeout = 25 * time.Second
+
+// EdgeFeed is the part of a member that feeds edges.
+type EdgeFeed interface {
+	// Reports returns what the member knows about the edges that it feeds or has fed. It returns only the
+	// edges whose site matches a name or a pattern, as defined by command.MatchSite.
+	Reports(sites string) []command.EdgeSighting
+	// HasEdges reports whether an edge has connected since the member started.
+	HasEdges() bool
+	// Inspect passes an inquiry on to an edge that the member feeds.
+	Inspect(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error)
+}
+
+// memberInquiry is the request of methodInspectEdge.
+type memberInquiry struct {
+	command.EdgeInquiry
+	// Member is the ID of the member that feeds the edge.
+	Member string
+}
+
+// InspectEdge implements [Node.InspectEdge].
+func (er *edgeRegistry) InspectEdge(ctx context.Context, name string, lines int) (result command.EdgeInspection, _ error) {
+	stored, err := er.stored(name)
+	if err != nil {
+		return result, err
+	} else if stored.ID == "" {
+		return result, command.ErrUnknownEdge.With("%.80q", name)
+	}
+	members := er.state.Members()
+	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets }); i >= 0 {
+		return result, command.ErrCommandLevel.With("%s runs version %s, which cannot pass requests on to edges", members[i].Name, members[i].Version)
+	}
+	reports, err := er.survey.collect(ctx, stored.Site)
+	if err != nil {
+		return result, err
+	}
+	report := reports.of(stored.EdgeRecord)
+	if !report.Connected() {
+		return result, errNotConnected(name, report, reports.Silent)
+	}
+	q := memberInquiry{command.EdgeInquiry{Name: name, ID: stored.ID, Lines: lines}, reports.ByID[stored.ID].Member}
+	// Remote sites may be unable to reach each other, so the leader passes the inquiry on.
+	next := q.Member
+	if leader := er.cluster.leaderID(); next != er.id && leader != er.id && leader != "" {
+		next = leader
+	}
+	result, err = er.inquireAt(ctx, next, q)
+	result.Status.Edge = edgeOf(stored.EdgeRecord, report)
+	return result, err
+}
+
+// errNotConnected returns the error for an edge that no member has a connection from.
+func errNotConnected(name string, report command.EdgeReport, silent []string) error {
+	switch {
+	case len(silent) > 0:
+		return command.ErrEdgeUnreachable.With("%s is not connected, unless to a member that did not respond, such as %s", name, silent[0])
+	case report.LastContact >= 0:
+		return command.ErrEdgeUnreachable.With("%s was last heard from %v ago", name, time.Duration(report.LastContact)*time.Second)
+	}
+	return command.ErrEdgeUnreachable.With("%s has not connected since the members started", name)
+}
+
+// answerInspect serves methodInspectEdge.
+func (er *edgeRegistry) answerInspect(ctx context.Context, q memberInquiry) (command.EdgeInspection, error) {
+	return er.inquireAt(ctx, q.Member, q)
+}
+
+// inquireAt passes an inquiry to the member with the given ID, which may be this node.
+func (er *edgeRegistry) inquireAt(ctx context.Context, id string, q memberInquiry) (command.EdgeInspection, error) {
+	if id == er.id && er.cfg.Edges == nil {
+		return command.EdgeInspection{}, command.ErrEdgeUnreachable.With("%s feeds no edges", er.cfg.Self.Name)
+	} else if id == er.id {
+		return er.cfg.Edges.Inspect(ctx, q.EdgeInquiry)
+	}
+	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(er.survey.transport, inspectTimeout))
+	defer cancel()
+	result, err := askMember[command.EdgeInspection](ctx, er.survey.transport, id, methodInspectEdge, q)
+	if _, coded := errors.AsType[*command.Error](err); err != nil && (!coded || errors.Is(err, command.ErrOutcomeUnknown)) {
+		err = command.ErrEdgeUnreachable.With("%s, which is on the way to %s, did not respond", command.NameOfID(id), q.Name)
+	}
+	return result, err
+}

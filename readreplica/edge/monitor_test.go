@@ -1,0 +1,119 @@
+package edge_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestPause_IsShownAtHomeAndCostsNoMoreTraffic(t *testing.T) {
+	for name, edges := range map[string]int{"alone": 1} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHome(1)
+				shop := w.startSite("shop", edges)
+				traffic := func() int64 {
+					time.Sleep(10 * time.Second)
+					before := wanBytes(shop...)
+					time.Sleep(time.Minute)
+					return wanBytes(shop...) - before
+				}
+				running, e, has := traffic(), shop[edges-1], n1.put("key", "old")
+				w.within(settleTime, "the write is confirmed", func() bool { return n1.reports()[e.name].Applied >= has })
+				_, _, err := e.kv().PauseReplica(w.ctx)
+				w.must(err)
+				if n1.isConfirmed("shop") {
+					w.Error("a paused edge has confirmed a write")
+				}
+				if paused := traffic(); paused > running*3/2 { // the reports are longer than fetch requests
+					w.Errorf("the site uses %d bytes a minute, and %d without the pause", paused, running)
+				}
+				if r := n1.reports()[e.name]; r.State != command.EdgePaused || r.Problem != "" || r.Applied != has {
+					w.Errorf("%+v", r)
+				}
+				if s, _, err := n1.kv().EdgeStatus(w.ctx, e.name); err != nil || s.Replica.Status != "paused" {
+					w.Errorf("%+v, %v", s, err)
+				}
+				stop(e)
+				w.within(5*time.Second, "the edge is unreachable", func() bool { return !n1.reports()[e.name].Connected() })
+				if _, _, err := n1.kv().EdgeLog(w.ctx, e.name, 0); !errors.Is(err, command.ErrEdgeUnreachable) {
+					w.Errorf("the log of a stopped edge: %v", err)
+				}
+				w.must(n1.kv().RemoveEdge(w.ctx, e.name))
+				launch(e)
+				e.expectRemoval(10*time.Second, "no such text")
+			})
+		})
+	}
+}
+
+func TestInspectEdge_WorksFromAnyMemberAndThroughRelays(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.useTLS()
+		n1 := w.startHomeWithACLs()
+		east, west := w.startLearner("east"), w.startLearner("west")
+		w.cut([]*host{east}, []*host{west})
+		shop := w.addEdges("shop", 2, n1, east)
+		w.start(shop[0])
+		shop[1].cfg.LogLevel = hclog.Trace
+		w.start(shop[1])
+		shop[1].request("GET", "/v1/kv/requested?token="+w.token, "", "", "")
+		for _, member := range []*host{n1, east, west} {
+			for _, e := range shop {
+				s, _, err := member.kv().EdgeStatus(w.ctx, e.name)
+				if err != nil || !s.Ready || s.Edge.Name != e.name || s.Replica.TLS == nil || !slices.Equal(s.Replica.Edge.Path, e.status().Edge.Path) {
+					w.Errorf("the status of %s at %s: %+v, %v", e, member, s, err)
+				}
+				log, _, err := member.kv().EdgeLog(w.ctx, e.name, 0)
+				if text := strings.Join(log.Lines, "\n"); err != nil || !strings.Contains(text, e.name+": node is up") ||
+					strings.Contains(text, w.token) || strings.Contains(text, e.cfg.TLS.JoinToken) || strings.Contains(text, "requested") {
+					w.Errorf("the log of %s at %s: %s, %v", e, member, text, err)
+				}
+			}
+		}
+		if log, _, err := west.kv().EdgeLog(w.ctx, shop[1].name, 1); err != nil || len(log.Lines) != 1 {
+			w.Errorf("one line: %q, %v", log.Lines, err)
+		}
+		if _, _, err := west.kv().EdgeStatus(w.ctx, "n1"); !errors.Is(err, command.ErrUnknownEdge) {
+			w.Errorf("a member's name: %v", err)
+		}
+		if _, _, err := shop[0].kv().EdgeStatus(w.ctx, shop[1].name); !errors.Is(err, command.ErrNotOnEdge) {
+			w.Errorf("at an edge: %v", err)
+		}
+		shop[1].hang()
+		if _, _, err := west.kv().EdgeStatus(w.ctx, shop[1].name); !errors.Is(err, command.ErrEdgeUnreachable) {
+			w.Errorf("a frozen edge: %v", err)
+		}
+	})
+}
+
+func TestScrape_AddsLittleToALearnersIdleTraffic(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		plain, feeder := w.startLearner("east"), w.startLearner("west")
+		e := w.startEdge("shop", feeder)
+		writes := func(h *host) int64 { n, _ := h.WANTraffic(); return n }
+		measure := func(each func()) (atPlain, atFeeder int64) {
+			throughout(15*time.Second, 15*time.Second, each)
+			atPlain, atFeeder = writes(plain), writes(feeder)
+			throughout(time.Minute, 15*time.Second, each)
+			return writes(plain) - atPlain, writes(feeder) - atFeeder
+		}
+		plainBefore, feederBefore := measure(func() {})
+		plainAfter, feederAfter := measure(func() {
+			if _, body := n1.request("GET", "/metrics", "", "", ""); !strings.Contains(body, `holdfast_edges{state="level"} 1`) {
+				w.Errorf("the leader does not count %s", e)
+			}
+		})
+		// Pings in every interval would take 240 writes a minute.
+		if plainAfter > plainBefore+20 || feederAfter > feederBefore+80 {
+			w.Errorf("the writes in a minute rise from %d to %d without edges, and from %d to %d with one", plainBefore, plainAfter, feederBefore, feederAfter)
+		}
+	})
+}
