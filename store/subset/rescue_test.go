@@ -413,6 +413,16 @@ func TestApply_CompletesTheCatalogOfACorruptReplica(t *testing.T) {
 	}
 }
 
+func TestExport_FailsBeforeItsFirstRecordIfAKeyIsLost(t *testing.T) {
+	r := openHolding(t, t.TempDir(), "")
+	must(t, r.Apply(next(r, "a", strings.Repeat("v", exportCost), "b", "to be corrupted")))
+	dir := crashed(t, r)
+	corruptText(t, filepath.Join(dir, replicaName), "to be corrupted")
+	r = open(t, dir)
+	wantError(t, r.Export(t.Context(), "", 0, func(rec command.Record) error { return fmt.Errorf("exported %q", rec.Key) }), command.ErrDamaged)
+	must(t, r.Export(t.Context(), "a", 0, func(command.Record) error { return nil }))
+}
+
 func TestCheck_ConfinesCorruptionThatAReadHasFound(t *testing.T) {
 	sp := newSpecimen(t, 0)
 	sp.open(t, "intact", func(map[string][]byte) {})
