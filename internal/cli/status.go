@@ -289,7 +289,11 @@ func problemRows(s command.ReplicaStatus) (rows [][]string) {
 		rows = append(rows, []string{"Diverged", fmt.Sprintf("since revision %d", at)})
 	}
 	for _, d := range s.Damaged {
-		rows = append(rows, []string{"Corrupt", fmt.Sprintf("%s from %s to %s, found at %s: %s", d.Table, d.From, d.To, d.Found.Local().Format(time.DateTime), d.Problem)})
+		text := d.Problem // an edge gives no range and no time
+		if !d.Found.IsZero() {
+			text = fmt.Sprintf("%s from %s to %s, found at %s: %s", d.Table, d.From, d.To, d.Found.Local().Format(time.DateTime), d.Problem)
+		}
+		rows = append(rows, []string{"Corrupt", text})
 	}
 	return rows
 }
