@@ -163,6 +163,7 @@ func (g *guard) identify() error {
 	who, err := g.x.s.tokens.Resolve(ctx, secret, names)
 	if errors.Is(err, acl.ErrNotFound) {
 		p := &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: err.Error(), hint: "the token does not exist, has expired or was deleted; check that you sent its secret, not its accessor ID"}
+		p.local = g.x.s.isEdge() // It holds only the tokens that are valid at its site.
 		var first uint64
 		if _, err := g.store.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 			first, err = acl.Bootstrapped(v)
@@ -215,7 +216,7 @@ func (x *exchange) limitToTokenExpiry(deadline time.Time) time.Time {
 func (g *guard) checkBindings(t *acl.Token) error {
 	reject := func(what string, where any) error {
 		return &problem{
-			status: nethttp.StatusForbidden, code: codeForbidden,
+			status: nethttp.StatusForbidden, code: codeForbidden, local: true,
 			text: fmt.Sprintf("Permission denied: token with AccessorID '%s' is not valid %s", t.Accessor, what), hint: fmt.Sprintf("the token is bound to %v", where),
 		}
 	}

@@ -19,6 +19,9 @@ type problem struct {
 	hint   string // the suggested remedy
 	// hintInText appends the hint to a plain-text response, after the text that clients match.
 	hintInText bool
+	// local marks a refusal that may concern only this node or its site, so that a client tries its
+	// next address.
+	local bool
 }
 
 func (p *problem) Error() string { return p.text }
@@ -52,6 +55,8 @@ type errorRow struct {
 	// detail uses only the error's detail as the text, because that is the wording that clients
 	// match.
 	detail bool
+	// local is the value of problem.local.
+	local bool
 }
 
 // errorTable maps each error code of package command to its response. Consul's lock clients retry
@@ -85,7 +90,9 @@ var errorTable = map[string]errorRow{
 	command.ErrNotAnswered.Code:    {status: nethttp.StatusInternalServerError},
 	command.ErrBusy.Code:           {status: nethttp.StatusServiceUnavailable},
 
-	command.ErrForbidden.Code: {status: nethttp.StatusForbidden},
+	// The leader rejects what a site may not do: use another site's session or token, or violate its
+	// policy. A node reports a denial by ACL rules itself, with a problem that is not local.
+	command.ErrForbidden.Code: {status: nethttp.StatusForbidden, local: true},
 	command.ErrIssuer.Code:    {status: nethttp.StatusBadGateway},
 	command.ErrDataFull.Code:  {status: nethttp.StatusInsufficientStorage},
 	command.ErrDiskFull.Code:  {status: nethttp.StatusInsufficientStorage},
@@ -178,7 +185,7 @@ func explain(err error) (p *problem, known bool) {
 	}
 	if e, ok := errors.AsType[*command.Error](err); ok {
 		if r, ok := errorTable[e.Code]; ok {
-			p = &problem{status: r.status, code: e.Code, text: e.Error(), hint: e.Hint}
+			p = &problem{status: r.status, code: e.Code, text: e.Error(), hint: e.Hint, local: r.local}
 			if e.Code == command.ErrWrongCertificate.Code { // the error's own hint is for a node that tries to join
 				p.hint = "send the request to a node that has a voter's certificate"
 			}
@@ -218,6 +225,9 @@ func appendProblem(b []byte, p *problem, withStatus bool) []byte {
 	b = jsonenc.AppendString(b, p.text)
 	b = append(b, `,"hint":`...)
 	b = jsonenc.AppendString(b, p.hint)
+	if p.local {
+		b = append(b, `,"local":true`...)
+	}
 	if withStatus {
 		b = append(b, `,"status":`...)
 		b = jsonenc.AppendUint(b, uint64(p.status))

@@ -28,6 +28,9 @@ Codes are stable, so programs should match the code. Messages and hints may chan
 details. A node that is at a connection limit or cannot start always responds in plain text, and sends the code in the
 ~X-Holdfast-Error~ header.
 
+A ~forbidden~ error has the field ~"local":true~ if the refusal may concern only this node or its site, as with a site
+policy, or with another site's session or token. The request had no effect, and a node at another site may accept it.
+
 ## Did my write happen?
 
 - After ~outcome_unknown~, ~request_cancelled~, ~peer_failed~ and ~internal~, the write **may have happened**. Read the

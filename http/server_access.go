@@ -297,7 +297,7 @@ func (x *exchange) checkAddress(access *Access) *problem {
 	if local || within(access.Allow, address) {
 		return nil
 	}
-	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("%s is not allowed to use this node", address), hint: "add the address to the node's --allow-clients"}
+	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, local: true, text: fmt.Sprintf("%s is not allowed to use this node", address), hint: "add the address to the node's --allow-clients"}
 }
 
 // checkOrigin rejects writes from web pages other than this node's web UI. Any page can make a

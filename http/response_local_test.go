@@ -1,0 +1,37 @@
+package http
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestForbidden_IsLocalIfAnotherSiteMayAccept(t *testing.T) {
+	member, e, edge := guardedEdge(t, "")
+	var elsewhere tokenReply
+	member.json(&elsewhere, member.root, "PUT", "/v1/acl/token", `{"Policies": [{"Name": "global-management"}], "Sites": ["east"]}`)
+	reader, _ := member.token(readAll)
+	e.propose = func(context.Context, command.Command) (command.Result, error) {
+		return command.Result{}, command.ErrForbidden.With("the session belongs to another site")
+	}
+	const unknown = "00000000-0000-4000-8000-00000000abcd"
+	for name, c := range map[string]struct {
+		server      *Server
+		path, token string
+		local       bool
+	}{
+		"another site's session":       {edge, "/v1/session/destroy/foreign", member.root, true},
+		"another site's token":         {member.Server, "/v1/kv/a", elsewhere.SecretID, true},
+		"an unknown token at an edge":  {edge, "/v1/kv/a", unknown, true},
+		"an unknown token at a member": {member.Server, "/v1/kv/a", unknown, false},
+		"a missing rule at an edge":    {edge, "/v1/kv/a", reader, false},
+		"a missing rule at a member":   {member.Server, "/v1/kv/a", reader, false},
+	} {
+		w := ask(t, c.server, "PUT", c.path, nil, "X-Consul-Token", c.token, "Accept", "application/json")
+		if w.Code != 403 || strings.Contains(w.Body.String(), `"local":true`) != c.local {
+			t.Errorf("%s: %d %s", name, w.Code, w.Body)
+		}
+	}
+}
