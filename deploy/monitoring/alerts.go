@@ -9,7 +9,31 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-type alert struct{ Name, Severity, Expr, For, Summary, Cause, Remedy string }
+type alert struct {
+	Name, Severity, Expr, For, Summary, Cause, Remedy string
+	// Node is set if each series of Expr is about one scraped node.
+	Node bool
+}
+
+// siteOfNodes has one series with the site of each node, also for a day after the node has gone down.
+const siteOfNodes = "topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))"
+
+// expr returns the rule's expression. For a node, it adds the site. The second alternative keeps the alert
+// for a node whose site is unknown.
+func (a alert) expr() string {
+	if !a.Node {
+		return a.Expr
+	}
+	return fmt.Sprintf("((%[1]s) * on (job, instance) group_left (site) %[2]s) or on (job, instance) (%[1]s)", a.Expr, siteOfNodes)
+}
+
+// summary returns the text of a notification. It begins with the site if the alert has one.
+func (a alert) summary() string {
+	if !a.Node && !strings.Contains(a.Expr, "site") {
+		return a.Summary
+	}
+	return "{{ with $labels.site }}Site {{ . }}: {{ end }}" + a.Summary
+}
 
 const (
 	runbookURL = "https://github.com/holdfast-db/holdfast/blob/main/" + runbookFile
@@ -23,8 +47,8 @@ func (s source) rules() ([]byte, error) {
 	}
 	for _, a := range s.Alerts {
 		rules = append(rules, object{
-			"alert": a.Name, "expr": a.Expr, "for": cmp.Or(a.For, "0s"), "labels": object{"severity": a.Severity},
-			"annotations": object{"summary": a.Summary, "runbook_url": runbookURL + "#" + strings.ToLower(a.Name)},
+			"alert": a.Name, "expr": a.expr(), "for": cmp.Or(a.For, "0s"), "labels": object{"severity": a.Severity},
+			"annotations": object{"summary": a.summary(), "runbook_url": runbookURL + "#" + strings.ToLower(a.Name)},
 		})
 	}
 	b := bytes.NewBufferString("# " + madeFrom + "\n")
@@ -41,6 +65,8 @@ To install the rules and the Grafana dashboards, see [Monitor a cluster](../guid
 described in [Metrics](metrics.md).
 
 The rules assume that each cluster is one Prometheus job, and that the job has "holdfast" in its name.
+An alert about a node or a site has the label "site", and its summary begins with the site's name. The rules
+add that label to the expressions below where they lack it.
 
 | Alert | Severity | Meaning |
 |---|---|---|

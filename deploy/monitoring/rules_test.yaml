@@ -22,18 +22,50 @@ tests:
       - expr: count by (job) (ALERTS{alertname="HoldfastMetricsAbsent", alertstate="firing"})
         eval_time: 25m
         exp_samples: [{labels: '{job="holdfast-a"}', value: 1}, {labels: '{job="holdfast-b"}', value: 1}]
-  - name: an edge site is unreachable, and later another edge is stale
+  - name: the alerts about edges name each site, also across a change of the leader
     interval: 1m
     input_series:
-      - {series: 'holdfast_edge_sites_unreachable{job="holdfast", instance="n1"}', values: 1x12 0x20}
-      - {series: 'holdfast_edges_stale{job="holdfast", instance="n1"}', values: 0x12 1x20}
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertname=~"HoldfastEdge.*", alertstate="firing"})
+      - {series: 'holdfast_edge_site_unreachable{job="holdfast", instance="n1", site="lost"}', values: 1x5 stale}
+      - {series: 'holdfast_edge_site_unreachable{job="holdfast", instance="n2", site="lost"}', values: _x6 1x30}
+      - {series: 'holdfast_edge_site_unreachable{job="holdfast", instance="n2", site="back"}', values: _x6 1x3 stale}
+      - {series: 'holdfast_edge_site_troubled_edges{job="holdfast", instance="n2", site="a", trouble="stale"}', values: 1x35}
+      - {series: 'holdfast_edge_site_troubled_edges{job="holdfast", instance="n2", site="b", trouble="paused"}', values: 1x35}
+      - {series: 'holdfast_edge_site_troubled_edges{job="holdfast", instance="n2", site="c", trouble="cloned"}', values: 1x35}
+      - {series: 'holdfast_edge_site_troubled_edges{job="holdfast", instance="n2", site="d", trouble="problem"}', values: 2x35}
+      - {series: 'holdfast_edge_site_troubled_edges{job="holdfast", instance="n2", site="e", trouble="unreachable"}', values: 1x35}
+    alert_rule_test:
+      - alertname: HoldfastEdgeSiteUnreachable
         eval_time: 11m
-        exp_samples: [{labels: '{alertname="HoldfastEdgeSiteUnreachable"}', value: 1}]
-      - expr: count by (alertname) (ALERTS{alertname=~"HoldfastEdge.*", alertstate="firing"})
-        eval_time: 25m
-        exp_samples: [{labels: '{alertname="HoldfastEdgeStale"}', value: 1}]
+        exp_alerts:
+          - exp_labels: {job: holdfast, severity: warning, site: lost}
+            exp_annotations:
+              summary: "Site lost: A site has edges, but none of them is connected to a member."
+              runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastedgesiteunreachable
+    promql_expr_test:
+      - expr: count by (alertname, site) (ALERTS{alertname=~"HoldfastEdge.*", alertstate="firing"})
+        eval_time: 32m
+        exp_samples:
+          - {labels: '{alertname="HoldfastEdgeSiteUnreachable", site="lost"}', value: 1}
+          - {labels: '{alertname="HoldfastEdgeStale", site="a"}', value: 1}
+          - {labels: '{alertname="HoldfastEdgeStale", site="b"}', value: 1}
+          - {labels: '{alertname="HoldfastEdgeCloned", site="c"}', value: 1}
+          - {labels: '{alertname="HoldfastEdgeProblem", site="d"}', value: 1}
+          - {labels: '{alertname="HoldfastEdgeUnreachable", site="e"}', value: 1}
+  - name: the alerts about a node name its site, also after an upgrade, and fire if the site is unknown
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_node_info{job="holdfast", instance="e1", site="east", version="1"}', values: 1x1 stale}
+      - {series: 'holdfast_node_info{job="holdfast", instance="e1", site="east", version="2"}', values: _x2 1x1 stale}
+      - {series: 'up{job="holdfast", instance="e1"}', values: 1x3 0x20}
+      - {series: 'up{job="holdfast", instance="new"}', values: 0x23}
+      - {series: 'holdfast_learner_status{job="holdfast", instance="n1", learner="e1", site="east", status="unreachable"}', values: 1x23}
+    promql_expr_test:
+      - expr: count by (alertname, instance, site) (ALERTS{alertname=~"HoldfastNodeDown|HoldfastLearner.*", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HoldfastNodeDown", instance="e1", site="east"}', value: 1}
+          - {labels: '{alertname="HoldfastNodeDown", instance="new"}', value: 1}
+          - {labels: '{alertname="HoldfastLearnerUnreachable", site="east"}', value: 1}
   - name: one of two quotas is nearly full
     interval: 1m
     input_series:

@@ -1,6 +1,7 @@
 # The source of the alerting rules, the dashboards and the runbook docs/reference/alerts.md, which `make
 # monitoring` generates. Each Prometheus job is one cluster, and has "holdfast" in its name. Each alert needs
-# a scenario in cluster-tests/alerts_linux_test.go, or a case in rules_test.yaml.
+# a scenario in cluster-tests/alerts_linux_test.go, or a case in rules_test.yaml. An alert with `node: true`
+# is about one scraped node, and the generator adds the label of its site.
 
 records:
   - record: job_route:holdfast_http_requests:rate5m
@@ -42,6 +43,7 @@ alerts:
       [Monitor a cluster](../guides/monitor.md). If you have shut down one of several clusters on purpose, silence the alert for its job.
       It resolves after one day.
   - name: HoldfastNodeDown
+    node: true
     severity: critical
     expr: up{job=~".*holdfast.*"} == 0
     for: 2m
@@ -61,6 +63,7 @@ alerts:
       A voter is down or cut off, or Prometheus has no target for it, for example because its pod cannot be scheduled.
     remedy: Run `holdfast sites` to find the voter. Restart it, or [replace it](../guides/manage-members.md).
   - name: HoldfastNodeNotReady
+    node: true
     severity: warning
     expr: holdfast_ready == 0
     for: 5m
@@ -88,6 +91,7 @@ alerts:
       leader changes than this.
     remedy: Give the voters more CPU and dedicated disks, or raise `--raft-multiplier`.
   - name: HoldfastReplicationStalled
+    node: true
     severity: warning
     expr: increase(holdfast_replication_unblocked_total[15m]) > 0
     summary: The leader had to restart replication to a member.
@@ -95,6 +99,7 @@ alerts:
     remedy: >-
       Replication recovers automatically. Report the problem as a bug, with the logs of the leader and the member.
   - name: HoldfastCopyStale
+    node: true
     severity: warning
     expr: holdfast_replica_staleness_seconds > 30 or (holdfast_replica_running unless holdfast_replica_staleness_seconds)
     for: 2m
@@ -105,7 +110,7 @@ alerts:
       See [Troubleshooting](../guides/troubleshoot.md).
   - name: HoldfastLearnerUnreachable
     severity: warning
-    expr: max by (job, learner) (holdfast_learner_status{status="unreachable"})
+    expr: max by (job, site, learner) (holdfast_learner_status{status="unreachable"})
     for: 5m
     summary: The leader cannot reach a learner.
     cause: The learner is down, or its site is cut off.
@@ -114,34 +119,60 @@ alerts:
       [remove it](../guides/manage-members.md).
   - name: HoldfastLearnerLosingLog
     severity: info
-    expr: max by (job, learner) (holdfast_learner_log_used_ratio) > 0.8
+    expr: max by (job, site, learner) (holdfast_learner_log_used_ratio) > 0.8
     for: 5m
     summary: A learner is so far behind that it will soon need a state transfer.
     cause: The learner's lag is more than 80% of the log that the leader retains.
     remedy: Restart or reconnect the learner, or raise `--log-retention` and `--log-retention-outage`.
   - name: HoldfastEdgeSiteUnreachable
     severity: warning
-    expr: max by (job) (holdfast_edge_sites_unreachable) > 0
+    expr: max by (job, site) (holdfast_edge_site_unreachable)
     for: 10m
-    summary: At least one site has edges, but none of them is connected to a member.
+    summary: A site has edges, but none of them is connected to a member.
     cause: >-
       The site's link is down, all of its edges are stopped, or the members reject them. Edges that are running keep
       serving stale reads.
     remedy: >-
-      Run `holdfast edges` to find the sites, and `holdfast doctor` at one of their edges to see the reason. If a site is
-      permanently closed, remove its edges with `holdfast edges remove`.
+      Run `holdfast edges --site SITE` to see the last contact, and `holdfast doctor` at one of the site's edges to see
+      the reason. If the site is permanently closed, remove its edges with `holdfast edges remove`.
+  - name: HoldfastEdgeUnreachable
+    severity: info
+    expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble="unreachable"})
+    for: 30m
+    summary: An edge is not connected, although other edges of its site are.
+    cause: The edge or its host is down, or it can reach neither its siblings nor a member.
+    remedy: >-
+      Run `holdfast edges --site SITE` to find the edge. Start it, or remove it with `holdfast edges remove`, because
+      waiting for its site times out meanwhile.
   - name: HoldfastEdgeStale
     severity: warning
-    expr: max by (job) (holdfast_edges_stale) > 0
+    expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble=~"stale|paused"})
     for: 10m
-    summary: An edge is connected, but its replica may be more than 30 seconds out of date.
+    summary: An edge is connected, but is paused, or its replica may be more than 30 seconds out of date.
     cause: >-
-      The site's link has too little bandwidth, the edge cannot write its disk, or the member that feeds it is cut off
+      An operator has paused the edge, the site's link has too little bandwidth, or the member that feeds it is cut off
       from the leader.
     remedy: >-
-      Run `holdfast edges` to see each stale edge with its upstream and its problem. If the edge is fetching its subset,
-      wait for it to finish.
+      Run `holdfast edges --site SITE` to find the edge, and `holdfast edges status NAME` to see its own view. If it is
+      fetching its subset, wait for it to finish.
+  - name: HoldfastEdgeProblem
+    severity: warning
+    expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble="problem"})
+    for: 10m
+    summary: An edge reports a problem of its host.
+    cause: The edge cannot write its disk, its data is corrupt, or it cannot renew its certificate.
+    remedy: Run `holdfast edges --site SITE` to see the problem, and `holdfast edges log NAME` for the details.
+  - name: HoldfastEdgeCloned
+    severity: critical
+    expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble="cloned"})
+    for: 1m
+    summary: Two hosts use the identity of one edge, so no write can be confirmed at its site.
+    cause: A disk image or a virtual machine was copied together with the edge's data directory.
+    remedy: >-
+      Run `holdfast edges --site SITE` to see the addresses of both hosts. Start one of them again with an empty data
+      directory and a name of its own. See [Repair a cloned edge](../guides/add-edges.md#repair-a-cloned-edge).
   - name: HoldfastCopyWrong
+    node: true
     severity: critical
     expr: holdfast_replica_diverged + holdfast_damaged_ranges > 0
     for: 1m
@@ -153,6 +184,7 @@ alerts:
       Make sure that the node can reach another member, and check its disk and memory. See
       [Troubleshooting](../guides/troubleshoot.md).
   - name: HoldfastDiskDown
+    node: true
     severity: critical
     expr: holdfast_disk_failed + holdfast_disk_stalled > 0
     for: 1m
@@ -162,6 +194,7 @@ alerts:
       Check the kernel log. If the disk does not recover, replace it and start the node with an empty data directory.
       See [Troubleshooting](../guides/troubleshoot.md).
   - name: HoldfastDiskSlow
+    node: true
     severity: warning
     expr: holdfast_disk_slow == 1
     for: 5m
@@ -169,6 +202,7 @@ alerts:
     cause: Other processes are using the disk, or a cloud volume has reached its IOPS limit.
     remedy: Give the node a faster or dedicated disk.
   - name: HoldfastDiskFull
+    node: true
     severity: critical
     expr: holdfast_disk_full == 1
     for: 1m
@@ -178,6 +212,7 @@ alerts:
       Delete keys, free some space, or enlarge the disk. The node recovers without a restart. See
       [Troubleshooting](../guides/troubleshoot.md).
   - name: HoldfastDiskFilling
+    node: true
     severity: warning
     expr: >-
       holdfast_disk_free_bytes < 2^30
@@ -194,6 +229,7 @@ alerts:
     cause: The keys or values under that prefix have grown. At 100%, writes that add to them fail with status 507.
     remedy: Have the owner of the prefix delete keys, or raise the quota with `holdfast quota set`.
   - name: HoldfastRequestsFail
+    node: true
     severity: warning
     expr: instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05
     for: 5m
@@ -203,6 +239,7 @@ alerts:
       Set `log-level` to `debug` in the node's configuration file, which needs no restart. Look up the logged errors
       in [Error codes](errors.md).
   - name: HoldfastFileDescriptorsLow
+    node: true
     severity: warning
     expr: process_open_fds / process_max_fds > 0.6 and on (job, instance) holdfast_ready
     for: 5m
@@ -212,6 +249,7 @@ alerts:
       which is at least three quarters of the limit.
     remedy: Raise the limit (`LimitNOFILE` in the systemd unit), or find the client that leaves connections open.
   - name: HoldfastCertificateExpiring
+    node: true
     severity: critical
     expr: holdfast_tls_certificate_expires_timestamp_seconds - time() < 7 * 86400
     for: 15m
@@ -223,6 +261,7 @@ alerts:
       Renew the certificate before it expires, because other nodes will then reject this node. See
       [Enable TLS](../guides/enable-tls.md).
   - name: HoldfastCertificateNotRenewed
+    node: true
     severity: warning
     expr: holdfast_tls_certificate_problem == 1
     for: 1h
@@ -232,6 +271,7 @@ alerts:
       Run `holdfast status` against the node, and fix the problem that it reports. Until then, the node keeps using
       its old certificate.
   - name: HoldfastClockSkew
+    node: true
     severity: warning
     expr: abs(holdfast_time_seconds - timestamp(holdfast_time_seconds)) > 5
     for: 10m
@@ -319,6 +359,7 @@ dashboards:
       - {title: Learner lag as a share of the retained log, unit: percentunit, legend: "{{learner}}", expr: "max by (learner) (holdfast_learner_log_used_ratio{$here})"}
       - {title: Quotas used, unit: percentunit, legend: "{{prefix}}", expr: "max by (prefix) (holdfast_quota_used_ratio{$here})"}
       - {title: Edges, legend: "{{state}}", expr: "max by (state) (holdfast_edges{$here})"}
+      - {title: Edge sites that need attention, legend: "{{site}} {{trouble}}", expr: "max by (site, trouble) (holdfast_edge_site_troubled_edges{$here}) or max by (site) (holdfast_edge_site_unreachable{$here})"}
       - {title: Journal lag in revisions, legend: "{{journal}}", expr: "max by (journal) (holdfast_journal_lag_revisions{$here})"}
       - {title: Journal size, unit: bytes, legend: "{{journal}}", expr: "max by (journal) (holdfast_journal_size_bytes{$here})"}
       - {title: Time since the last trial restore, unit: s, legend: age, expr: "time() - max(holdfast_backup_check_timestamp_seconds{$here} != 0)"}

@@ -27,8 +27,8 @@ groups:
       - alert: HoldfastNodeDown
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastnodedown
-          summary: Prometheus cannot scrape a node.
-        expr: up{job=~".*holdfast.*"} == 0
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}Prometheus cannot scrape a node.'
+        expr: ((up{job=~".*holdfast.*"} == 0) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (up{job=~".*holdfast.*"} == 0)
         for: 2m
         labels:
           severity: critical
@@ -43,8 +43,8 @@ groups:
       - alert: HoldfastNodeNotReady
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastnodenotready
-          summary: A node is running but is not ready to serve requests.
-        expr: holdfast_ready == 0
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node is running but is not ready to serve requests.'
+        expr: ((holdfast_ready == 0) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (holdfast_ready == 0)
         for: 5m
         labels:
           severity: warning
@@ -67,88 +67,112 @@ groups:
       - alert: HoldfastReplicationStalled
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastreplicationstalled
-          summary: The leader had to restart replication to a member.
-        expr: increase(holdfast_replication_unblocked_total[15m]) > 0
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}The leader had to restart replication to a member.'
+        expr: ((increase(holdfast_replication_unblocked_total[15m]) > 0) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (increase(holdfast_replication_unblocked_total[15m]) > 0)
         for: 0s
         labels:
           severity: warning
       - alert: HoldfastCopyStale
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastcopystale
-          summary: A node's replica may be more than 30 seconds out of date.
-        expr: holdfast_replica_staleness_seconds > 30 or (holdfast_replica_running unless holdfast_replica_staleness_seconds)
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node''s replica may be more than 30 seconds out of date.'
+        expr: ((holdfast_replica_staleness_seconds > 30 or (holdfast_replica_running unless holdfast_replica_staleness_seconds)) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (holdfast_replica_staleness_seconds > 30 or (holdfast_replica_running unless holdfast_replica_staleness_seconds))
         for: 2m
         labels:
           severity: warning
       - alert: HoldfastLearnerUnreachable
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastlearnerunreachable
-          summary: The leader cannot reach a learner.
-        expr: max by (job, learner) (holdfast_learner_status{status="unreachable"})
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}The leader cannot reach a learner.'
+        expr: max by (job, site, learner) (holdfast_learner_status{status="unreachable"})
         for: 5m
         labels:
           severity: warning
       - alert: HoldfastLearnerLosingLog
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastlearnerlosinglog
-          summary: A learner is so far behind that it will soon need a state transfer.
-        expr: max by (job, learner) (holdfast_learner_log_used_ratio) > 0.8
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A learner is so far behind that it will soon need a state transfer.'
+        expr: max by (job, site, learner) (holdfast_learner_log_used_ratio) > 0.8
         for: 5m
         labels:
           severity: info
       - alert: HoldfastEdgeSiteUnreachable
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastedgesiteunreachable
-          summary: At least one site has edges, but none of them is connected to a member.
-        expr: max by (job) (holdfast_edge_sites_unreachable) > 0
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A site has edges, but none of them is connected to a member.'
+        expr: max by (job, site) (holdfast_edge_site_unreachable)
         for: 10m
         labels:
           severity: warning
+      - alert: HoldfastEdgeUnreachable
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastedgeunreachable
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}An edge is not connected, although other edges of its site are.'
+        expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble="unreachable"})
+        for: 30m
+        labels:
+          severity: info
       - alert: HoldfastEdgeStale
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastedgestale
-          summary: An edge is connected, but its replica may be more than 30 seconds out of date.
-        expr: max by (job) (holdfast_edges_stale) > 0
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}An edge is connected, but is paused, or its replica may be more than 30 seconds out of date.'
+        expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble=~"stale|paused"})
         for: 10m
         labels:
           severity: warning
+      - alert: HoldfastEdgeProblem
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastedgeproblem
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}An edge reports a problem of its host.'
+        expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble="problem"})
+        for: 10m
+        labels:
+          severity: warning
+      - alert: HoldfastEdgeCloned
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastedgecloned
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}Two hosts use the identity of one edge, so no write can be confirmed at its site.'
+        expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble="cloned"})
+        for: 1m
+        labels:
+          severity: critical
       - alert: HoldfastCopyWrong
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastcopywrong
-          summary: A node's replica is corrupt or has diverged, and has not been repaired.
-        expr: holdfast_replica_diverged + holdfast_damaged_ranges > 0
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node''s replica is corrupt or has diverged, and has not been repaired.'
+        expr: ((holdfast_replica_diverged + holdfast_damaged_ranges > 0) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (holdfast_replica_diverged + holdfast_damaged_ranges > 0)
         for: 1m
         labels:
           severity: critical
       - alert: HoldfastDiskDown
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastdiskdown
-          summary: A node's disk has failed or is stalled.
-        expr: holdfast_disk_failed + holdfast_disk_stalled > 0
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node''s disk has failed or is stalled.'
+        expr: ((holdfast_disk_failed + holdfast_disk_stalled > 0) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (holdfast_disk_failed + holdfast_disk_stalled > 0)
         for: 1m
         labels:
           severity: critical
       - alert: HoldfastDiskSlow
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastdiskslow
-          summary: A node's writes to its Raft log are slow.
-        expr: holdfast_disk_slow == 1
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node''s writes to its Raft log are slow.'
+        expr: ((holdfast_disk_slow == 1) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (holdfast_disk_slow == 1)
         for: 5m
         labels:
           severity: warning
       - alert: HoldfastDiskFull
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastdiskfull
-          summary: A node's disk is full.
-        expr: holdfast_disk_full == 1
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node''s disk is full.'
+        expr: ((holdfast_disk_full == 1) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (holdfast_disk_full == 1)
         for: 1m
         labels:
           severity: critical
       - alert: HoldfastDiskFilling
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastdiskfilling
-          summary: A node's disk has less than 1 GiB free, or will be full within two days.
-        expr: holdfast_disk_free_bytes < 2^30 or (predict_linear(holdfast_disk_free_bytes[6h], 2 * 86400) < 0 and holdfast_disk_free_bytes offset 6h)
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node''s disk has less than 1 GiB free, or will be full within two days.'
+        expr: ((holdfast_disk_free_bytes < 2^30 or (predict_linear(holdfast_disk_free_bytes[6h], 2 * 86400) < 0 and holdfast_disk_free_bytes offset 6h)) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (holdfast_disk_free_bytes < 2^30 or (predict_linear(holdfast_disk_free_bytes[6h], 2 * 86400) < 0 and holdfast_disk_free_bytes offset 6h))
         for: 30m
         labels:
           severity: warning
@@ -163,40 +187,40 @@ groups:
       - alert: HoldfastRequestsFail
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastrequestsfail
-          summary: More than 5% of a node's API requests fail with a server error.
-        expr: instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}More than 5% of a node''s API requests fail with a server error.'
+        expr: ((instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05)
         for: 5m
         labels:
           severity: warning
       - alert: HoldfastFileDescriptorsLow
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastfiledescriptorslow
-          summary: A node uses more than 60% of its file descriptors, and may soon reject connections.
-        expr: process_open_fds / process_max_fds > 0.6 and on (job, instance) holdfast_ready
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node uses more than 60% of its file descriptors, and may soon reject connections.'
+        expr: ((process_open_fds / process_max_fds > 0.6 and on (job, instance) holdfast_ready) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (process_open_fds / process_max_fds > 0.6 and on (job, instance) holdfast_ready)
         for: 5m
         labels:
           severity: warning
       - alert: HoldfastCertificateExpiring
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastcertificateexpiring
-          summary: A node's TLS certificate expires within a week.
-        expr: holdfast_tls_certificate_expires_timestamp_seconds - time() < 7 * 86400
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node''s TLS certificate expires within a week.'
+        expr: ((holdfast_tls_certificate_expires_timestamp_seconds - time() < 7 * 86400) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (holdfast_tls_certificate_expires_timestamp_seconds - time() < 7 * 86400)
         for: 15m
         labels:
           severity: critical
       - alert: HoldfastCertificateNotRenewed
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastcertificatenotrenewed
-          summary: A node cannot load or obtain a new TLS certificate.
-        expr: holdfast_tls_certificate_problem == 1
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node cannot load or obtain a new TLS certificate.'
+        expr: ((holdfast_tls_certificate_problem == 1) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (holdfast_tls_certificate_problem == 1)
         for: 1h
         labels:
           severity: warning
       - alert: HoldfastClockSkew
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastclockskew
-          summary: A node's clock differs from the Prometheus server's by more than 5 seconds.
-        expr: abs(holdfast_time_seconds - timestamp(holdfast_time_seconds)) > 5
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A node''s clock differs from the Prometheus server''s by more than 5 seconds.'
+        expr: ((abs(holdfast_time_seconds - timestamp(holdfast_time_seconds)) > 5) * on (job, instance) group_left (site) topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))) or on (job, instance) (abs(holdfast_time_seconds - timestamp(holdfast_time_seconds)) > 5)
         for: 10m
         labels:
           severity: warning
