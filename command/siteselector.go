@@ -13,8 +13,9 @@ import (
 // selectorAnd separates the terms of a site selector.
 const selectorAnd = "+"
 
-// maxSiteSelector is the maximum length of a site selector in bytes.
-const maxSiteSelector = 255
+// maxSiteSelector is the maximum length of a site selector in bytes. It must fit into the name of a
+// site policy's setting.
+const maxSiteSelector = MaxSettingName - len(SettingsOfSitePolicies)
 
 // ValidateSiteSelector returns an error that says why a text is not a site selector, or nil.
 func ValidateSiteSelector(selector string) error {

@@ -275,6 +275,7 @@ func (s *Server) putBindingRule(x *exchange) error {
 		return err
 	}
 	b := &acl.BindingRule{ID: id, AuthMethod: r.AuthMethod, Description: r.Description, Selector: r.Selector, BindType: r.BindType, BindName: r.BindName}
+	b.PerSite = command.HasSitePlaceholder(b.BindName)
 	fill(&b.ID, newUUID())
 	x.object = &auditObject{b.ID, b.BindName}
 	at, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
@@ -292,6 +293,9 @@ func (s *Server) putBindingRule(x *exchange) error {
 			return nil, err
 		}
 		if err := checkBindingRule(v, b); err != nil {
+			return nil, err
+		}
+		if err := checkPerSiteSupport(v, b.PerSite); err != nil {
 			return nil, err
 		}
 		return acl.PutBindingRule(v, b)

@@ -50,10 +50,14 @@ type policyReply struct {
 }
 
 func policyReplyOf(p *acl.Policy) *policyReply {
-	return &policyReply{
+	r := &policyReply{
 		ID: p.ID, Name: p.Name, Description: p.Description, Rules: p.Rules, Datacenters: p.Datacenters,
 		Hash: hashOf(p), CreateIndex: p.Create, ModifyIndex: p.Modify,
 	}
+	if p.MatchesSiteLiterally() {
+		r.Warnings = []string{"an earlier version stored this policy, so {site} is matched literally; save the policy again to make it stand for the site"}
+	}
+	return r
 }
 
 // namedOrID looks up an object by name if path has the form name/NAME, and otherwise by ID.
@@ -117,9 +121,10 @@ func (s *Server) putPolicy(x *exchange) error {
 	if err == nil {
 		err = checkACLName("Policy", r.Name)
 	}
+	var rules []acl.Rule
 	var notes []string
 	if err == nil {
-		if _, notes, err = acl.Parse(r.Rules); err != nil {
+		if rules, notes, err = acl.Parse(r.Rules); err != nil {
 			err = badRequest("Invalid Policy: " + err.Error()).advise(`a rule looks like this: key_prefix "app/" { policy = "write" }`)
 		}
 	}
@@ -132,11 +137,12 @@ func (s *Server) putPolicy(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	p := &acl.Policy{ID: id, Name: r.Name, Description: r.Description, Rules: r.Rules, Datacenters: r.Datacenters}
+	p := &acl.Policy{ID: id, Name: r.Name, Description: r.Description, Rules: r.Rules, Datacenters: r.Datacenters, PerSite: acl.UsesSite(rules)}
 	if id == "" {
 		p.ID = newUUID()
 	}
 	x.object = &auditObject{p.ID, p.Name}
+	var wasLiteral bool
 	at, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
 		var old *acl.Policy
 		if id != "" {
@@ -147,7 +153,7 @@ func (s *Server) putPolicy(x *exchange) error {
 			if err := x.checkCAS(old.Modify); err != nil {
 				return nil, err
 			}
-			p.Revisions = old.Revisions
+			p.Revisions, wasLiteral = old.Revisions, old.MatchesSiteLiterally()
 		} else if err := x.checkCAS(0); err != nil {
 			return nil, err
 		}
@@ -156,13 +162,16 @@ func (s *Server) putPolicy(x *exchange) error {
 		} else if err != nil && !errors.Is(err, acl.ErrNotFound) {
 			return nil, err
 		}
-		return acl.PutPolicy(old, p), nil
+		return acl.PutPolicy(old, p), checkPerSiteSupport(v, p.PerSite)
 	})
 	if err != nil {
 		return err
 	}
 	if p.Modify = at; p.Create == 0 {
 		p.Create = at
+	}
+	if wasLiteral && p.PerSite {
+		notes = append(notes, "{site} was matched literally in this policy, and now stands for the site that receives the request")
 	}
 	reply := policyReplyOf(p)
 	reply.Warnings = notes

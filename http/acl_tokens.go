@@ -156,7 +156,7 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 			return err
 		}
 	}
-	if err := r.applyRoot(t); err != nil {
+	if err := r.applyRoot(v, t); err != nil {
 		return err
 	}
 	if r.RateLimit != nil {
@@ -187,7 +187,7 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 }
 
 // applyRoot sets the root prefix of a new token. The root of an existing token cannot be changed.
-func (r *tokenRequest) applyRoot(t *acl.Token) error {
+func (r *tokenRequest) applyRoot(v command.View, t *acl.Token) error {
 	switch {
 	case r.Root == "" || r.Root == t.Root:
 		return nil
@@ -198,8 +198,19 @@ func (r *tokenRequest) applyRoot(t *acl.Token) error {
 	case !strings.HasSuffix(r.Root, "/") || r.Root[0] == '/' || checkKey(r.Root) != nil:
 		return badRequest(fmt.Sprintf("Invalid Root: %q must be a key prefix that ends with a slash, such as team-a/", r.Root))
 	}
-	t.Root = r.Root
-	return nil
+	if _, err := command.CheckPlaceholders(r.Root); err != nil {
+		return badRequest("Invalid Root: " + err.Error())
+	}
+	t.Root, t.PerSite = r.Root, command.HasSitePlaceholder(r.Root)
+	return checkPerSiteSupport(v, t.PerSite)
+}
+
+// checkPerSiteSupport returns an error if a record uses {site}, and any member would match it literally.
+func checkPerSiteSupport(v command.View, used bool) error {
+	if !used {
+		return nil
+	}
+	return checkSupport(v, command.LevelFleets, command.SitePlaceholder+" in policies and root prefixes")
 }
 
 // applyCertificates sets the token's client certificate names. It rejects a name that is already

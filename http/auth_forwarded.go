@@ -38,6 +38,9 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 	}
 	who, err := s.identifyForwarded(ctx, f)
 	if err == nil {
+		who, err = who.At(f.Site)
+	}
+	if err == nil {
 		err = s.mayForward(ctx, who, f)
 	}
 	var p *problem
@@ -130,6 +133,12 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 		if !strings.HasPrefix(key, who.Root) {
 			return command.ErrForbidden.With("token with AccessorID '%s' has a root prefix, which %s has not applied", who.Accessor, f.Node)
 		}
+	}
+	// An older edge would let one site's request pass for the retry of another's, although the two
+	// have different roots.
+	if once, ok := f.Command.(*command.Once); ok && who.PerSite && !strings.HasSuffix(once.Key, idempotencySuffix(f.Site)) {
+		return command.ErrForbidden.With("token with AccessorID '%s' has %s in its root prefix, so its idempotency keys belong to one site, which %s does not support; upgrade that node",
+			who.Accessor, command.SitePlaceholder, f.Node)
 	}
 	g := &guard{store: s.unguarded}
 	g.found.Store(who)

@@ -21,6 +21,8 @@ func (s *Server) Transfers(a command.Author) *transfer.Server {
 			who, err := s.tokens.ResolveAccessor(ctx, a.Accessor)
 			if errors.Is(err, acl.ErrNotFound) {
 				err = command.ErrForbidden.With("the token that created the job has expired or was deleted: resume the job with another token")
+			} else if err == nil && who.DependsOnSite() {
+				return nil, command.ErrForbidden.With("a job can move between sites, so its token cannot use %s: use another token", command.SitePlaceholder)
 			}
 			return who, err
 		}

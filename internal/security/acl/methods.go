@@ -43,6 +43,8 @@ type BindingRule struct {
 	Description        string `json:",omitempty"`
 	Selector           string `json:",omitempty"`
 	BindType, BindName string
+	// PerSite is set if BindName is a root prefix with {site}.
+	PerSite bool `json:",omitempty"`
 }
 
 // AuthMethodByName returns the auth method with the given name, or ErrNotFound.

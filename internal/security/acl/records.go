@@ -102,6 +102,8 @@ type Token struct {
 	// Root is the key prefix that the token sees as the whole store. It is empty for an unconfined
 	// token.
 	Root string `json:",omitempty"`
+	// PerSite is set if {site} in Root stands for the name of a site.
+	PerSite bool `json:",omitempty"`
 	// RateLimit, if not 0, is the number of requests per second that each node serves for the token.
 	// Tokens with the same non-empty RateGroup share that limit.
 	RateLimit float64 `json:",omitempty"`
@@ -125,6 +127,8 @@ type Policy struct {
 	Description string   `json:",omitempty"`
 	Rules       string   `json:",omitempty"`
 	Datacenters []string `json:",omitempty"`
+	// PerSite is set if {site} in Rules stands for the name of a site.
+	PerSite bool `json:",omitempty"`
 }
 
 // Role is a named set of policies.

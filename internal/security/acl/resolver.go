@@ -21,6 +21,8 @@ type Identity struct {
 	// ID is the token's accessor ID.
 	ID   command.UUID
 	uses *uses
+	// sites is nil unless the identity depends on the site.
+	sites *siteIdentities
 	// Changed is the value of Resolver.Changed at the time the identity was resolved.
 	Changed uint64
 }
@@ -39,6 +41,8 @@ type Resolver struct {
 	Changed func() uint64
 	// Default is the access that applies when no rule matches.
 	Default Access
+	// Site is the name of this node's site, which {site} stands for in the identities.
+	Site string
 
 	cache atomic.Pointer[identityCache]
 	uses  sync.Map // maps accessor IDs to *uses
@@ -239,7 +243,7 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 		}
 		policies = append(policies, role.Policies...)
 	}
-	var rules []Rule
+	var rules, perSite []Rule
 	for _, id := range policies {
 		p, err := PolicyByID(v, id)
 		if errors.Is(err, ErrNotFound) {
@@ -255,10 +259,20 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 		if err != nil {
 			return nil, err
 		}
-		rules = append(rules, of...)
+		if p.PerSite {
+			perSite = append(perSite, of...)
+		} else {
+			rules = append(rules, of...)
+		}
 	}
 	seen, _ := r.uses.LoadOrStore(t.Accessor, &uses{})
-	return &Identity{Token: t, Authorizer: New(rules, r.Default), ID: command.ParseUUID(t.Accessor), uses: seen.(*uses)}, nil
+	id := &Identity{Token: t, ID: command.ParseUUID(t.Accessor), uses: seen.(*uses)}
+	if !t.PerSite && len(perSite) == 0 {
+		id.Authorizer = New(rules, r.Default)
+		return id, nil
+	}
+	id.sites = &siteIdentities{token: t, fixed: rules, perSite: perSite, defaultAccess: r.Default}
+	return id.At(r.Site)
 }
 
 // AppliesIn reports whether the policy applies in the given datacenter.

@@ -109,7 +109,10 @@ func Parse(text string) (rules []Rule, notes []string, err error) {
 			return nil, nil, errors.New("lines end with a carriage return alone, which does not end a comment; save the policy with LF or CRLF line endings")
 		}
 	}
-	return p.rules, p.notes, nil
+	if notes, err = checkPlaceholders(text, p.rules); err != nil {
+		return nil, nil, err
+	}
+	return p.rules, append(p.notes, notes...), nil
 }
 
 // parseStored reads the rules of a stored policy. It accepts every policy that an earlier version accepted.

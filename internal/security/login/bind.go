@@ -66,7 +66,7 @@ func parseBindName(b *acl.BindingRule, values map[string]string) (template, erro
 	case len(t.variables) > 1 && slices.Contains(t.literals[1:len(t.variables)], ""):
 		err = errors.New("two variables must be separated, or different claims could yield the same result")
 	case b.BindType == bindRoot && !isRoot(example):
-		err = errors.New("a root is a key prefix that ends with a slash, such as teams/${value.team}/, and has only letters, digits, '-', '_' and inner dots between its slashes")
+		err = errors.New("a root is a key prefix that ends with a slash, such as teams/${value.team}/, and has only letters, digits, '-', '_', inner dots and {site} between its slashes")
 	case b.BindType != bindRoot && !recordName.MatchString(example):
 		err = fmt.Errorf("the name of a %s has only letters, digits, '-' and '_'", b.BindType)
 	}
@@ -74,7 +74,7 @@ func parseBindName(b *acl.BindingRule, values map[string]string) (template, erro
 }
 
 func isRoot(prefix string) bool {
-	path, ok := strings.CutSuffix(prefix, "/")
+	path, ok := strings.CutSuffix(command.ExpandSite(prefix, "x"), "/")
 	return ok && len(prefix) <= command.MaxKey && !slices.ContainsFunc(strings.Split(path, "/"), func(s string) bool { return !safeValue.MatchString(s) })
 }
 
@@ -127,7 +127,7 @@ func bindOne(r acl.Records, b *acl.BindingRule, name string, fromClaims bool, t 
 		if t.Root != "" && t.Root != name {
 			return command.ErrForbidden.With("binding rule %s and another rule give the JWT different root prefixes", b.ID)
 		}
-		t.Root = name
+		t.Root, t.PerSite = name, b.PerSite
 	case bindPolicy:
 		p, err := acl.PolicyByName(r, name)
 		if err != nil {

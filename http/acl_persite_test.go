@@ -1,0 +1,140 @@
+package http
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+const shopRules = `key_prefix "shops/{site}/" { policy = "write" } key_prefix "shops/{site}/secret/" { policy = "deny" }`
+
+// at returns another node of the same cluster, at the given site.
+func (s *guarded) at(site string) *guarded {
+	n := newFakeNode()
+	n.settings, n.status.Site = s.n.settings, site
+	return &guarded{Server: newTestServer(s.t, n, func(c *Config) { c.ACL = &ACL{Default: acl.Deny} }), t: s.t, n: n, root: s.root}
+}
+
+// shopToken returns the secret of a token that may do everything under the root shops/{site}/.
+func (s *guarded) shopToken() string {
+	var token struct{ SecretID string }
+	s.json(&token, s.root, "PUT", "/v1/acl/token", `{"Root": "shops/{site}/", "Policies": [{"Name": "global-management"}]}`)
+	return token.SecretID
+}
+
+func TestSitePlaceholder_StandsForTheSiteThatReceivedTheRequest(t *testing.T) {
+	leader := newGuarded(t)
+	secret, _ := leader.token(shopRules)
+	for _, c := range []struct {
+		site, key string
+		allowed   bool
+	}{
+		{"shop-1", "shops/shop-1/a", true}, {"shop-2", "shops/shop-1/a", false}, {"shop-2", "shops/shop-2/a", true},
+		{"shop-1", "shops/shop-10/a", false}, {"shop-1", "shops/shop-1/secret/a", false},
+		{"shop-1", "shops/{site}/a", false}, {"shop-1", "shops/home/a", false},
+	} {
+		if w := ask(t, leader.at(c.site), "PUT", "/v1/kv/"+c.key, "v", "X-Consul-Token", secret); (w.Code == 200) != c.allowed {
+			t.Errorf("%s at %s: %d %s", c.key, c.site, w.Code, w.Body)
+		}
+		// The leader has one cached identity of the token for all sites.
+		_, err := leader.Authorize(t.Context(), &command.Forwarded{Command: &command.Put{Key: c.key}, Site: c.site, Proof: &command.Proof{Secret: secret}})
+		if (err == nil) != c.allowed {
+			t.Errorf("%s forwarded from %s: %v", c.key, c.site, err)
+		}
+	}
+	want(t, ask(t, leader, "PUT", "/v1/kv/shops/home/a", "v", "X-Consul-Token", secret), 200, "true")
+}
+
+func TestSitePlaceholder_GivesEachSiteItsOwnRootAndIdempotencyKeys(t *testing.T) {
+	leader := newGuarded(t)
+	secret := leader.shopToken()
+	write := func(site string) *command.Once {
+		shop := leader.at(site)
+		ask(t, shop, "PUT", "/v1/kv/closed", "yes", "X-Consul-Token", secret, "Idempotency-Key", "monday")
+		return shop.n.proposed[0].(*command.Once)
+	}
+	authorize := func(c command.Command, site string) error {
+		_, err := leader.Authorize(t.Context(), &command.Forwarded{Command: c, Site: site, Proof: &command.Proof{Secret: secret}})
+		return err
+	}
+	first, retry, other := write("shop-1"), write("shop-1"), write("shop-2")
+	if key := first.Command.(*command.Put).Key; key != "shops/shop-1/closed" || first.Key != retry.Key || first.Key == other.Key {
+		t.Errorf("wrote %s with the idempotency keys %s, %s and %s", key, first.Key, retry.Key, other.Key)
+	}
+	if err := authorize(first, "shop-1"); err != nil {
+		t.Error(err)
+	}
+	if err := authorize(first.Command, "shop-2"); !errors.Is(err, command.ErrForbidden) {
+		t.Errorf("a write under another site's root: %v", err)
+	}
+	first.Key, _, _ = strings.Cut(first.Key, "@")
+	if err := authorize(first, "shop-1"); !errors.Is(err, command.ErrForbidden) {
+		t.Errorf("the idempotency key of an older edge: %v", err)
+	}
+	if long := write(strings.Repeat("s", 63)); len(long.Key) > command.MaxOnceKey {
+		t.Errorf("the idempotency key has %d bytes", len(long.Key))
+	}
+}
+
+func TestSitePlaceholder_StaysLiteralInRecordsOfEarlierVersions(t *testing.T) {
+	s := newGuarded(t)
+	policy := &acl.Policy{ID: newUUID(), Name: "old", Rules: shopRules}
+	s.n.apply(acl.PutPolicy(nil, policy))
+	s.n.apply(acl.PutToken(nil, &acl.Token{Secret: acl.Hash("plain"), Accessor: newUUID(), Policies: []string{policy.ID}}))
+	s.n.apply(acl.PutToken(nil, &acl.Token{Secret: acl.Hash("rooted"), Accessor: newUUID(), Policies: []string{policy.ID}, Root: "shops/{site}/"}))
+	want(t, ask(t, s, "PUT", "/v1/kv/a", "v", "X-Consul-Token", "rooted"), 200, "true")
+	want(t, ask(t, s, "GET", "/v1/kv/shops/{site}/a?raw", nil, "X-Consul-Token", "plain"), 200, "v")
+	if w := ask(t, s, "PUT", "/v1/kv/shops/home/a", "v", "X-Consul-Token", "plain"); w.Code != 403 {
+		t.Errorf("the upgrade has granted access: %d", w.Code)
+	}
+	var read, saved policyReply
+	s.json(&read, s.root, "GET", "/v1/acl/policy/name/old", "")
+	s.json(&saved, s.root, "PUT", "/v1/acl/policy/"+policy.ID, string(bytesutil.MustJSON(read)))
+	if len(read.Warnings) != 1 || len(saved.Warnings) != 1 || !strings.Contains(saved.Warnings[0], "now stands for") {
+		t.Errorf("the warnings are %q, and then %q", read.Warnings, saved.Warnings)
+	}
+	want(t, ask(t, s, "PUT", "/v1/kv/shops/home/a", "v", "X-Consul-Token", "plain"), 200, "true")
+}
+
+func TestSitePlaceholder_IsRejectedIfMisspelledOrUnsupported(t *testing.T) {
+	s := newGuarded(t)
+	put := func(prefix string) string {
+		rules := `key_prefix "` + prefix + `" { policy = "read" }`
+		body, _ := json.Marshal(map[string]string{"Name": newUUID(), "Rules": rules})
+		return ask(t, s, "PUT", "/v1/acl/policy", string(body), "X-Consul-Token", s.root).Body.String()
+	}
+	root := func(prefix string) string {
+		return ask(t, s, "PUT", "/v1/acl/token", `{"Root": "`+prefix+`"}`, "X-Consul-Token", s.root).Body.String()
+	}
+	check := func(got, want string) {
+		t.Helper()
+		if !strings.Contains(got, want) {
+			t.Errorf("got %s, want %q", got, want)
+		}
+	}
+	for _, typo := range []string{"a/{Site}/", "a/${site}/", "a/{{site}}/", "a/{ site }/", "a/{site_name}/"} {
+		check(put(typo), "is not a placeholder")
+		check(root(typo), "is not a placeholder")
+	}
+	check(put("a/{region}/{site}/"), "a placeholder other than")
+	check(put("a/{site}"), "end it with a slash")
+	check(put("a/{site}-"), "end it with a slash")
+	check(put(`a/\u007bsite}/`), "without escape sequences")
+	check(put("a/{tenant}/"), `"Warnings":["{tenant}`)
+	s.n.level = command.LevelFleets - 1
+	check(put("a/{site}/"), "does not support {site}")
+	check(root("a/{site}/"), "does not support {site}")
+}
+
+func TestSitePlaceholder_IsRejectedInTheTokenOfAJob(t *testing.T) {
+	s := newGuarded(t)
+	_, accessor := s.token(shopRules)
+	if _, err := s.Transfers(command.Author{Accessor: command.ParseUUID(accessor)}).Who(t.Context()); !errors.Is(err, command.ErrForbidden) {
+		t.Errorf("got %v", err)
+	}
+}

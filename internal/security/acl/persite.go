@@ -1,0 +1,142 @@
+package acl
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// In the rules of a policy and in the root of a token, {site} stands for the site of the node that
+// received the request. Earlier versions matched that text literally, so it is a placeholder only
+// in the records that are marked PerSite. An upgrade therefore changes nobody's permissions.
+
+// UsesSite reports whether the name of any rule contains {site}.
+func UsesSite(rules []Rule) bool {
+	return slices.ContainsFunc(rules, func(r Rule) bool { return command.HasSitePlaceholder(r.Name) })
+}
+
+// MatchesSiteLiterally reports whether an earlier version has stored the policy with {site} in a rule.
+func (p *Policy) MatchesSiteLiterally() bool {
+	if p.PerSite || !command.HasSitePlaceholder(p.Rules) {
+		return false
+	}
+	rules, _ := parseStored(p.Rules) // an invalid policy has no rules
+	return UsesSite(rules)
+}
+
+// rulesAt returns a copy of the rules in which {site} is replaced with the name of a site.
+func rulesAt(rules []Rule, site string) []Rule {
+	rules = slices.Clone(rules)
+	for i := range rules {
+		rules[i].Name = command.ExpandSite(rules[i].Name, site)
+	}
+	return rules
+}
+
+// longestSite is as long as the name of a site can be.
+var longestSite = strings.Repeat("x", 63)
+
+// checkPlaceholders validates the placeholders in the rules of a new policy, whose source is text.
+// It returns warnings about those that may be mistakes.
+func checkPlaceholders(text string, rules []Rule) (notes []string, err error) {
+	for _, r := range rules {
+		warning, err := command.CheckPlaceholders(r.Name)
+		_, after, found := strings.Cut(r.Name, command.SitePlaceholder)
+		// The prefix has no end if the name of a longer site could continue it.
+		open := found && r.Prefix && !strings.ContainsFunc(command.ExpandSite(after, ""), func(c rune) bool { return !command.NamePattern.MatchString("x" + string(c)) })
+		switch {
+		case err != nil:
+			return nil, err
+		case r.limitOnly: // a copy of the previous rule
+		case open && r.Resource == Key:
+			return nil, fmt.Errorf("the prefix %q would also match the keys of a site whose name begins with this site's name; end it with a slash", r.Name)
+		case open && after == "":
+			notes = append(notes, fmt.Sprintf("the prefix %q also matches the nodes of a site whose name begins with this site's name", r.Name))
+		case warning != "":
+			notes = append(notes, warning)
+		}
+	}
+	if !UsesSite(rules) {
+		return notes, nil
+	}
+	// A member expands the parsed rules, and an edge gets the expanded text. Both must agree.
+	switch expanded, err := parseStored(command.ExpandSite(text, longestSite)); {
+	case err != nil:
+		return nil, fmt.Errorf("with a long site name in place of %s, %w", command.SitePlaceholder, err)
+	case UsesSite(expanded):
+		return nil, fmt.Errorf("write %s without escape sequences", command.SitePlaceholder)
+	}
+	return notes, nil
+}
+
+// siteIdentities holds what the identities of one token have in common, if its root or its rules
+// depend on the site.
+type siteIdentities struct {
+	token          *Token
+	fixed, perSite []Rule
+	defaultAccess  Access
+	bySite         sync.Map // maps the name of a site to its *Authorizer
+}
+
+// DependsOnSite reports whether the token's root or any of its policies uses {site}.
+func (i *Identity) DependsOnSite() bool { return i.sites != nil }
+
+// At returns the identity that the token has at a site. The Resolver returns identities for its own
+// site, so only the leader needs At, for the requests that other nodes forward.
+func (i *Identity) At(site string) (*Identity, error) {
+	s := i.sites
+	if s == nil {
+		return i, nil
+	}
+	if !command.NamePattern.MatchString(site) {
+		return nil, command.ErrForbidden.With("the token uses %s, and %.80q is not a valid site name", command.SitePlaceholder, site)
+	}
+	rules, known := s.bySite.Load(site)
+	if !known {
+		rules, _ = s.bySite.LoadOrStore(site, New(append(rulesAt(s.perSite, site), s.fixed...), s.defaultAccess))
+	}
+	at := *i
+	at.Token, at.Authorizer = s.token.at(site), rules.(*Authorizer)
+	return &at, nil
+}
+
+// at returns the token with the root that it has at a site.
+func (t *Token) at(site string) *Token {
+	if !t.PerSite {
+		return t
+	}
+	expanded := *t
+	expanded.Root = command.ExpandSite(t.Root, site)
+	return &expanded
+}
+
+// IsPerSite reports whether a setting holds a token, a policy or a binding rule that uses {site}.
+func IsPerSite(s command.Setting) bool {
+	var record struct{ PerSite bool }
+	return strings.HasPrefix(s.Name, command.SettingsOfTokens) && bytes.Contains(s.Value, []byte(`"PerSite"`)) &&
+		json.Unmarshal(s.Value, &record) == nil && record.PerSite
+}
+
+// SettingAt returns a setting as the edges of a site must get it. If IsPerSite is true of it, {site}
+// is replaced, because an older edge would match it literally, and so ignore a rule that denies access.
+func SettingAt(s command.Setting, site string) command.Setting {
+	var (
+		t Token
+		p Policy
+	)
+	switch {
+	case !IsPerSite(s):
+	case strings.HasPrefix(s.Name, spaceTokens) && json.Unmarshal(s.Value, &t) == nil:
+		s.Value = bytesutil.MustJSON(t.at(site))
+	case strings.HasPrefix(s.Name, spacePolicies) && json.Unmarshal(s.Value, &p) == nil:
+		p.Rules = command.ExpandSite(p.Rules, site)
+		s.Value = bytesutil.MustJSON(&p)
+	}
+	return s
+}

@@ -1,0 +1,27 @@
+package acl
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// An older edge knows nothing of PerSite, so the text that it gets must name its site.
+func TestSettingAt_ExpandsOnlyRecordsThatArePerSite(t *testing.T) {
+	for perSite, want := range map[bool]string{true: "shops/shop-1/", false: "shops/{site}/"} {
+		var got struct{ Rules, Root, Description string }
+		for _, c := range []*command.SettingsChange{
+			PutPolicy(nil, &Policy{ID: "p", Name: "p", Rules: `key_prefix "shops/{site}/" { policy = "deny" }`, PerSite: perSite}),
+			PutToken(nil, &Token{Secret: "t", Root: "shops/{site}/", Description: `"PerSite" {site}`, PerSite: perSite}),
+		} {
+			s := SettingAt(command.Setting{Name: c.Changes[0].Name, Value: c.Changes[0].Value}, "shop-1")
+			if err := json.Unmarshal(s.Value, &got); err != nil || IsPerSite(s) != perSite {
+				t.Fatalf("%s: %v", s.Value, err)
+			}
+		}
+		if rules, err := parseStored(got.Rules); err != nil || rules[0].Name != want || got.Root != want || got.Description != `"PerSite" {site}` {
+			t.Errorf("PerSite %v: got %+v, %v", perSite, got, err)
+		}
+	}
+}
