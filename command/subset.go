@@ -39,6 +39,29 @@ func (s Subset) Intersect(o Subset) Subset {
 	return NewSubset(both...)
 }
 
+// Includes reports whether s has all keys of o.
+func (s Subset) Includes(o Subset) bool {
+	return !slices.ContainsFunc(o, func(prefix string) bool { return !s.Covers(prefix) })
+}
+
+// Except returns, in ascending order, the ranges of the keys that are in s but not in o. Each range
+// has its Prefix, From and To set.
+func (s Subset) Except(o Subset) (ranges []Versions) {
+	for _, prefix := range s {
+		from, end, excluded := prefix, PrefixEnd(prefix), o.Intersect(Subset{prefix})
+		for _, inner := range excluded {
+			if inner > from {
+				ranges = append(ranges, Versions{Prefix: prefix, From: from, To: inner})
+			}
+			from = PrefixEnd(inner)
+		}
+		if from != end || len(excluded) == 0 {
+			ranges = append(ranges, Versions{Prefix: prefix, From: from, To: end})
+		}
+	}
+	return ranges
+}
+
 // String describes the subset for people.
 func (s Subset) String() string {
 	switch {
@@ -66,12 +89,22 @@ type Versions struct {
 	// Below, unless it is zero, is a version of the key From that an earlier scan has yielded. The
 	// scan continues after it.
 	Below Position
+	// Newest limits the scan to the newest selected version of each key, which may be a delete.
+	Newest bool
 }
 
 // After returns the selection that continues a scan after the version c.
 func (s Versions) After(c *Change) Versions {
 	s.From, s.Below = c.Record.Key, c.At
 	return s
+}
+
+// Overlaps reports whether the keys of two selections have any in common.
+func (s Versions) Overlaps(o Versions) bool {
+	from := max(s.Prefix, s.From, o.Prefix, o.From)
+	return !slices.ContainsFunc([]string{s.To, o.To, PrefixEnd(s.Prefix), PrefixEnd(o.Prefix)}, func(end string) bool {
+		return end != "" && end <= from
+	})
 }
 
 // PrefixEnd returns the lowest string that is greater than all keys with the prefix, or "" if there

@@ -57,6 +57,10 @@ func (s *State) MomentAt(t time.Time) (command.Found, error) {
 		return command.Found{}, err
 	}
 	defer v.Close()
+	return v.momentAt(t)
+}
+
+func (v *View) momentAt(t time.Time) (_ command.Found, err error) {
 	at := func(rev uint64) (m command.Moment) {
 		if err == nil {
 			m, err = v.moment(rev)

@@ -2,6 +2,7 @@ package store
 
 import (
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -18,6 +19,13 @@ func (v *View) Head() subset.Head {
 		KVRevision: m.KVRevision, Oldest: m.Oldest, Buried: m.Buried, Restored: m.Restored.Revision,
 		CatalogRevision: m.Revision, SessionsRevision: m.SessionsRevision, MembersRevision: m.MembersRevision,
 	}
+}
+
+// RevisionAt returns the revision that was current at time t. It returns an error if this node's
+// history begins later.
+func (v *View) RevisionAt(t time.Time) (uint64, error) {
+	found, err := v.momentAt(t)
+	return found.Revision, err
 }
 
 // Forks returns, in order, where each epoch after the first began.
@@ -106,7 +114,7 @@ func (s *versionScan) firstKey() (more bool, err error) {
 		}
 		return s.key(key, l)
 	}
-	if below.Rev < s.sel.Oldest {
+	if below.Rev < s.sel.Oldest || s.sel.Newest {
 		return true, nil // no older version is selected
 	}
 	// The position may come from another node, so a mismatch does not indicate corruption.
@@ -162,7 +170,7 @@ func (s *versionScan) chain(key string, at schema.Position) (more bool, err erro
 
 // predecessor returns the position of the version before c, or zero if that is not selected.
 func (s *versionScan) predecessor(c *schema.Change) schema.Position {
-	if c.Prev.Rev < s.sel.Oldest && (c.At.Rev <= s.sel.Oldest || c.Created()) {
+	if s.sel.Newest || c.Prev.Rev < s.sel.Oldest && (c.At.Rev <= s.sel.Oldest || c.Created()) {
 		return schema.Position{}
 	}
 	return c.Prev

@@ -27,7 +27,7 @@ type Update struct {
 //
 // After an error the state is unchanged, and a later call may succeed.
 func (r *Replica) Apply(u Update) error {
-	err := r.write(nil, func(s *snapshot) error {
+	err := r.write(func(s *snapshot) error {
 		if err := u.validate(s.Head.Revision); err != nil {
 			return err
 		}
@@ -123,7 +123,7 @@ func (r *Replica) applyRecords(s *snapshot, u *Update) error {
 	} else {
 		r.watches.WakeAll()
 	}
-	if r.work != nil && (narrows(s.Catalog, catalog) || r.work.add(u.Changes) != nil) {
+	if r.work != nil && narrows(s.Catalog, catalog) {
 		r.eraseWork()
 	}
 	return nil

@@ -68,6 +68,16 @@ func DecodeChange(f *bytesutil.Fields) (c command.Change) {
 	return c
 }
 
+// AppendRange appends the encoding of a selection's range of keys to b.
+func AppendRange(b []byte, s command.Versions) []byte {
+	return AppendPosition(bytesutil.AppendText(bytesutil.AppendText(bytesutil.AppendText(b, s.Prefix), s.From), s.To), s.Below)
+}
+
+// DecodeRange reads a range that AppendRange has encoded.
+func DecodeRange(f *bytesutil.Fields) command.Versions {
+	return command.Versions{Prefix: string(f.Bytes()), From: string(f.Bytes()), To: string(f.Bytes()), Below: DecodePosition(f)}
+}
+
 // AppendPosition appends the encoding of p to b.
 func AppendPosition(b []byte, p command.Position) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(b, p.Revision), uint64(p.K))

@@ -11,7 +11,11 @@
 //
 // One goroutine changes the replica. Replica.Apply adds whole revisions. A Sync edits a working copy
 // of the versions, and then replaces the file with one that has only the selected versions, so that
-// withdrawn keys do not remain in free pages. The package starts no goroutines and sets no timers.
+// withdrawn keys do not remain in free pages. It may take only the newest version of each key, and
+// leave the older ones to Replica.Backfill. Until then, reads of that history fail with
+// command.ErrHistoryAway.
+//
+// The package starts no goroutines and sets no timers.
 // Obsolete versions are dropped in bounded steps by the calls of Apply that write to the file
 // anyway. Views ignore them until then.
 //
@@ -28,7 +32,7 @@
 //	c | name                                    an entry of the catalog
 //	f                                           the format number
 //	i | position                                the key that changed at a position
-//	m                                           the head, the held subset and the totals
+//	m                                           the head, the held subset, the totals and the unfilled ranges
 //	v | escaped key | inverted position | kind  a version, so the newest version of a key is first
 //
 // # Corruption

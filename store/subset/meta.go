@@ -16,6 +16,9 @@ const format = 1
 // expiryFormat is the format of a file that has had a key with a TTL.
 const expiryFormat = 2
 
+// backfillFormat is the format of a file while it lacks some history. It has expiryFormat afterwards.
+const backfillFormat = 3
+
 // meta describes one commit of the replica's file.
 type meta struct {
 	// commit is random, so that the head file cannot be mistaken for that of another commit.
@@ -28,6 +31,7 @@ type meta struct {
 	totals     totals
 	// compacted is the position in the index at which compaction continues.
 	compacted command.Position
+	unfilled  unfilled
 }
 
 func (m *meta) numbers() []*uint64 {
@@ -36,6 +40,13 @@ func (m *meta) numbers() []*uint64 {
 
 // putMeta completes m for this transaction, and stores it. It must be the last write.
 func (w *writer) putMeta(m *meta) {
+	if len(m.unfilled) > 0 {
+		if m.unfilled = m.unfilled.since(m.head.Oldest); len(m.unfilled) > 0 {
+			w.putFormat(backfillFormat)
+		} else {
+			w.putFormat(expiryFormat)
+		}
+	}
 	m.commit, m.totals = rand.Uint64(), w.totals
 	w.put([]byte{tableMeta}, m.encode())
 }
@@ -48,7 +59,7 @@ func (m *meta) encode() (b []byte) {
 	for _, prefix := range m.held {
 		b = bytesutil.AppendText(b, prefix)
 	}
-	return b
+	return m.unfilled.append(b)
 }
 
 func (m *meta) decode(f *bytesutil.Fields) {
@@ -57,7 +68,11 @@ func (m *meta) decode(f *bytesutil.Fields) {
 	}
 	m.head, m.certified, m.compacted = DecodeHead(f), f.Varint(), DecodePosition(f)
 	for len(f.Left) > 0 {
-		m.held = append(m.held, string(f.Bytes()))
+		if prefix := string(f.Bytes()); prefix == unfilledMark {
+			m.unfilled = decodeUnfilled(f)
+		} else {
+			m.held = append(m.held, prefix)
+		}
 	}
 }
 
@@ -67,9 +82,9 @@ func (w *writer) putFormat(number uint64) {
 
 // checkFormat returns an error unless this version can read a file of the given format.
 func checkFormat(number uint64) error {
-	if number != format && number != expiryFormat {
+	if number < format || number > backfillFormat {
 		return fmt.Errorf("it has format %d, but this version of Holdfast reads formats up to %d; "+
-			"upgrade Holdfast, or delete the file so that the edge fetches its keys again", number, expiryFormat)
+			"upgrade Holdfast, or delete the file so that the edge fetches its keys again", number, backfillFormat)
 	}
 	return nil
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/watch"
 )
 
-// Replica is the replica of an edge. One goroutine calls Apply, Adopt, BeginSync and the methods of
-// Sync. All other methods are safe for concurrent use.
+// Replica is the replica of an edge. One goroutine calls Apply, Adopt and Backfill, and begins and
+// uses a Sync. All other methods are safe for concurrent use.
 type Replica struct {
 	dir string
 	log hclog.Logger
@@ -166,18 +166,12 @@ func outdatesSettings(old, next *Catalog) bool {
 	return slices.ContainsFunc(d.Delete, outdates) || slices.ContainsFunc(d.Put, func(e Entry) bool { return outdates(e.Name) })
 }
 
-// write calls fn with the current snapshot while it holds the write lock. own is the Sync that must
-// be open, or nil if none may be.
-func (r *Replica) write(own *Sync, fn func(*snapshot) error) error {
+// write calls fn with the current snapshot while it holds the write lock.
+func (r *Replica) write(fn func(*snapshot) error) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
-	switch {
-	case r.closed.Load():
+	if r.closed.Load() {
 		return command.ErrStopping
-	case r.sync == own:
-		return fn(r.current.Load())
-	case own == nil:
-		return errSyncOpen
 	}
-	return errSyncEnded
+	return fn(r.current.Load())
 }

@@ -8,20 +8,35 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
+// origin is a file from which a rewrite copies some ranges of keys.
+type origin struct {
+	tree   *tree
+	totals totals // of the whole file
+	ranges []command.Versions
+}
+
 // rewrite replaces the replica's file with a new one, and returns its snapshot. The new file has the
 // catalog, and the versions of source that m.head and m.held select. m.totals must describe source,
 // which is nil for an empty replica.
 func (r *Replica) rewrite(source *tree, m meta, catalog *Catalog) (*snapshot, error) {
-	if source != nil {
-		// The new totals would hide any records that source has lost.
-		if err := source.verify(m.totals); err != nil {
+	if source == nil {
+		return r.rewriteFrom(m, catalog)
+	}
+	return r.rewriteFrom(m, catalog, origin{source, m.totals, m.held.Except(nil)})
+}
+
+// rewriteFrom is like rewrite, but takes the versions from several files.
+func (r *Replica) rewriteFrom(m meta, catalog *Catalog, origins ...origin) (*snapshot, error) {
+	for _, o := range origins {
+		// The new totals would hide any records that the file has lost.
+		if err := o.tree.verify(o.totals); err != nil {
 			return nil, err
 		}
 	}
 	m.keys, m.totals, m.compacted = 0, totals{}, command.Position{Revision: m.head.Oldest}
 	m.certified = r.certified.Load()
 	defer os.Remove(r.path(newName)) // exists only after an error
-	if err := r.build(source, &m, catalog); err != nil {
+	if err := r.build(origins, &m, catalog); err != nil {
 		return nil, err
 	}
 	rd, err := r.install()
@@ -32,7 +47,7 @@ func (r *Replica) rewrite(source *tree, m meta, catalog *Catalog) (*snapshot, er
 }
 
 // build writes and syncs the new file, and completes m.
-func (r *Replica) build(source *tree, m *meta, catalog *Catalog) error {
+func (r *Replica) build(origins []origin, m *meta, catalog *Catalog) error {
 	f, err := openScratch(r.path(newName), newName, r.log)
 	if err != nil {
 		return err
@@ -42,9 +57,11 @@ func (r *Replica) build(source *tree, m *meta, catalog *Catalog) error {
 	if err := f.update(&m.totals, func(w *writer) error { w.putFormat(format); return nil }); err != nil {
 		return err
 	}
-	for _, prefix := range m.held {
-		if err := copyPrefix(f, source, m, prefix); err != nil {
-			return err
+	for _, o := range origins {
+		for _, sel := range o.ranges {
+			if err := copyRange(f, o.tree, m, sel); err != nil {
+				return err
+			}
 		}
 	}
 	if err := f.update(&m.totals, func(w *writer) error {
@@ -57,11 +74,13 @@ func (r *Replica) build(source *tree, m *meta, catalog *Catalog) error {
 	return f.db.Sync()
 }
 
-// copyPrefix copies the selected versions under prefix from source to f, and counts the live keys.
-func copyPrefix(f *file, source *tree, m *meta, prefix string) error {
+// copyRange copies the versions in a range that m.head selects from source to f, and counts the live
+// keys.
+func copyRange(f *file, source *tree, m *meta, sel command.Versions) error {
+	sel.Oldest, sel.Revision = m.head.Oldest, m.head.Revision
 	b := batch{file: f, totals: &m.totals, write: (*writer).putIndexed}
 	versions, lastKey := source.versions(), ""
-	versions.eachVersion(command.Versions{Oldest: m.head.Oldest, Revision: m.head.Revision, Prefix: prefix}, func(c command.Change) bool {
+	versions.eachVersion(sel, func(c command.Change) bool {
 		if c.Record.Key != lastKey && !c.Deleted {
 			m.keys++
 		}

@@ -10,26 +10,47 @@ import (
 
 var (
 	errSyncOpen  = errors.New("a synchronization is in progress")
-	errSyncEnded = errors.New("the synchronization has ended")
+	errSyncEnded = command.ErrInvalidCommand.With("the synchronization has ended")
 )
 
-// Sync edits a working copy of a replica's versions, while views keep reading the replica. It ends
-// with a successful Commit or with Close.
-type Sync struct{ r *Replica }
+// Sync edits a working copy of a replica's versions, while views keep reading the replica and Apply
+// keeps advancing it. It ends with a successful commit, with Close, or when a prefix is withdrawn.
+type Sync struct {
+	r *Replica
+	// kept holds the keys that a commit takes from the replica instead of the working copy.
+	kept command.Subset
+}
 
-// BeginSync starts a synchronization. It continues with the working copy of the last one if that
-// was abandoned, and Apply has added its changes to that copy. Otherwise it copies the replica's
-// versions, except those that corruption has made unreadable.
-func (r *Replica) BeginSync() (*Sync, error) {
-	s := &Sync{r}
-	if err := r.write(nil, func(current *snapshot) (err error) {
+// BeginSync starts a synchronization of all keys. The working copy starts with the replica's
+// versions, except those that corruption has made unreadable, and with what an abandoned Sync has
+// fetched.
+func (r *Replica) BeginSync() (*Sync, error) { return r.beginSync(false) }
+
+// BeginExtension starts a synchronization that only adds keys to those that the replica holds. The
+// working copy starts with what an abandoned Sync has fetched. The head that is passed to a commit
+// must be the replica's.
+func (r *Replica) BeginExtension() (*Sync, error) { return r.beginSync(true) }
+
+func (r *Replica) beginSync(extend bool) (*Sync, error) {
+	s := &Sync{r: r}
+	if err := r.write(func(current *snapshot) (err error) {
+		if r.sync != nil {
+			return errSyncOpen
+		}
 		if r.work != nil && r.work.file.damaged() != nil {
 			_ = r.dropWork() // newWorkingCopy replaces the file
 		}
 		if r.work == nil {
-			if r.work, err = r.newWorkingCopy(current); err != nil {
-				return err
-			}
+			r.work, err = r.newWorkingCopy()
+		}
+		if extend {
+			s.kept = current.Held
+		} else if err == nil {
+			err = r.work.copyOnce(current)
+		}
+		if err != nil {
+			_ = r.dropWork() // the next Sync or Open tries again
+			return err
 		}
 		r.sync = s
 		return nil
@@ -39,11 +60,21 @@ func (r *Replica) BeginSync() (*Sync, error) {
 	return s, nil
 }
 
+// write is like Replica.write, but fails if the synchronization has ended.
+func (s *Sync) write(fn func(*snapshot) error) error {
+	return s.r.write(func(current *snapshot) error {
+		if s.r.sync != s {
+			return errSyncEnded
+		}
+		return fn(current)
+	})
+}
+
 // ScanVersions calls fn for each selected version in the working copy, until fn returns false. fn
 // must not call other methods of s.
 func (s *Sync) ScanVersions(sel command.Versions, fn func(command.Change) bool) error {
 	var rd *reader
-	if err := s.r.write(s, func(*snapshot) (err error) {
+	if err := s.write(func(*snapshot) (err error) {
 		rd, err = s.r.work.file.read()
 		return err
 	}); err != nil {
@@ -58,7 +89,17 @@ func (s *Sync) ScanVersions(sel command.Versions, fn func(command.Change) bool) 
 // Clear removes all versions of the keys that are at least from and less than to. An empty to means
 // no limit. After an error, some of the versions may remain.
 func (s *Sync) Clear(from, to string) error {
-	return s.r.write(s, func(*snapshot) error { return s.r.work.clear(from, to) })
+	return s.write(func(*snapshot) error { return s.r.work.clear(from, to, 0) })
+}
+
+// Rewind removes all versions after a revision.
+func (s *Sync) Rewind(revision uint64) error {
+	return s.write(func(*snapshot) error {
+		if s.r.work.newest <= revision {
+			return nil
+		}
+		return s.r.work.clear("", "", revision)
+	})
 }
 
 // Add stores versions, in any order. Each replaces its key's version at the same position. After an
@@ -67,7 +108,7 @@ func (s *Sync) Add(changes []command.Change) error {
 	if err := validateChanges(changes); err != nil {
 		return err
 	}
-	return s.r.write(s, func(*snapshot) error { return s.r.work.add(changes) })
+	return s.write(func(*snapshot) error { return s.r.work.add(changes, s.kept) })
 }
 
 // Commit replaces the replica with the versions of the working copy that are under held and that
@@ -75,17 +116,34 @@ func (s *Sync) Add(changes []command.Change) error {
 // increments the generation and wakes all watches. Afterwards no file has any other version.
 //
 // After an error the state is unchanged, and s is still open.
-func (s *Sync) Commit(head Head, held command.Subset) error {
+func (s *Sync) Commit(head Head, held command.Subset) error { return s.commit(head, held, false) }
+
+// CommitNewest is like Commit, but takes only the newest version of each key from the working copy.
+// The older ones are left to Replica.Backfill.
+func (s *Sync) CommitNewest(head Head, held command.Subset) error { return s.commit(head, held, true) }
+
+func (s *Sync) commit(head Head, held command.Subset, newest bool) error {
 	r := s.r
-	if err := r.write(s, func(current *snapshot) error {
+	if err := s.write(func(current *snapshot) error {
 		rd, err := r.work.file.read()
 		if err != nil {
 			return err
 		}
 		defer rd.release()
 		head.Oldest = min(head.Oldest, head.Revision)
-		m := meta{head: head, held: command.NewSubset(held...), generation: current.Generation + 1, totals: r.work.totals}
-		next, err := r.rewrite(rd.tree, m, current.Catalog)
+		m := meta{head: head, held: command.NewSubset(held...), generation: current.Generation + 1}
+		origins := []origin{{rd.tree, r.work.totals, m.held.Except(s.kept)}}
+		if kept := m.held.Intersect(s.kept); len(kept) > 0 {
+			origins = append(origins, origin{current.reader.tree, current.meta.totals, kept.Except(nil)})
+			m.unfilled = current.meta.unfilled.within(kept)
+		}
+		for i := 0; newest && i < len(origins[0].ranges); i++ {
+			fetched := &origins[0].ranges[i]
+			fetched.Revision = head.Revision
+			m.unfilled = append(m.unfilled, *fetched)
+			fetched.Newest = true
+		}
+		next, err := r.rewriteFrom(m, current.Catalog, origins...)
 		if err == nil {
 			r.beginGeneration(next)
 		}
@@ -111,7 +169,10 @@ func (s *Sync) Close() error {
 // not decrease. It rewrites the file only if keys are withdrawn, or if the file has changes after
 // the new head.
 func (r *Replica) Adopt(head Head, held command.Subset) error {
-	if err := r.write(nil, func(s *snapshot) error {
+	if err := r.write(func(s *snapshot) error {
+		if r.sync != nil {
+			return errSyncOpen
+		}
 		next, err := r.adopt(s, s.successor(head), command.NewSubset(held...))
 		if err == nil {
 			r.beginGeneration(next)
@@ -132,7 +193,7 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 		return nil, err
 	}
 	if withdrawn {
-		return r.rewrite(s.reader.tree, meta{head: head, held: held, generation: s.Generation + 1, totals: s.meta.totals}, s.Catalog)
+		return r.rewrite(s.reader.tree, meta{head: head, held: held, generation: s.Generation + 1, totals: s.meta.totals, unfilled: s.meta.unfilled.within(held)}, s.Catalog)
 	}
 	rd, m, err := r.commit(func(_ *writer, m *meta) error {
 		m.head, m.held, m.generation = head, held, s.Generation+1
@@ -149,7 +210,6 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 
 // beginGeneration ends a synchronization by publishing its result.
 func (r *Replica) beginGeneration(next *snapshot) {
-	r.sync = nil
 	r.eraseWork()
 	r.publish(next)
 	r.watches.WakeAll()

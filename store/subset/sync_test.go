@@ -103,16 +103,17 @@ func TestSync_ClearsRangesAndReplacesVersions(t *testing.T) {
 	}
 }
 
-func TestSync_ResumesWithTheChangesAppliedMeanwhile(t *testing.T) {
+func TestSync_ResumesAnAbandonedCopy(t *testing.T) {
 	r := openHolding(t, t.TempDir(), "a")
 	s := beginSync(t, r)
 	must(t, s.Add([]command.Change{set(1, 1, "b", "fetched")}))
-	wantError(t, r.Apply(next(r)), errSyncOpen)
+	wantError(t, r.Adopt(Head{}, nil), errSyncOpen)
+	must(t, s.Add([]command.Change{set(2, 0, "b", "too new")}))
 	must(t, s.Close())
-	must(t, r.Apply(next(r, "a", "applied")))
 	resumed := beginSync(t, r)
 	must(t, s.Close()) // does not end the new Sync
-	if got := copied(t, resumed); got != "a@1=applied b@1=fetched" {
+	must(t, resumed.Rewind(1))
+	if got := copied(t, resumed); got != "b@1=fetched" {
 		t.Errorf("the copy has %q", got)
 	}
 

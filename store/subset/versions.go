@@ -109,6 +109,9 @@ func (c *versionCursor) eachVersion(sel command.Versions, fn func(command.Change
 	return c.eachKey(sel, func() bool {
 		key, last := c.key, newest
 		if key == sel.From && sel.Below.Revision > 0 {
+			if sel.Newest {
+				return true
+			}
 			if last = sel.Below; last.Before(c.at) {
 				c.seek(key, last)
 			}
@@ -120,6 +123,9 @@ func (c *versionCursor) eachVersion(sel command.Versions, fn func(command.Change
 			last = c.at
 			if change, ok := c.change(sel.Oldest); !ok || !fn(change) {
 				return false
+			}
+			if sel.Newest {
+				break
 			}
 		}
 		return true

@@ -13,9 +13,10 @@ import (
 // A view must be closed within ten seconds, because the file cannot reuse the pages that it sees.
 // It is not safe for concurrent use. The records and changes that it returned stay valid after Close.
 type View struct {
-	s       *snapshot
-	partial bool
-	closed  bool
+	s        *snapshot
+	partial  bool
+	unfilled bool // see AllowUnfilled
+	closed   bool
 }
 
 var _ command.View = (*View)(nil)

@@ -25,10 +25,17 @@ func (v *View) checkReadable(rev uint64) error {
 	return v.Given(rev)
 }
 
+// checkReadableUnder is like checkReadable, but also checks that the history of the keys under a
+// prefix has been backfilled.
+func (v *View) checkReadableUnder(prefix string, rev uint64) error {
+	return cmp.Or(v.checkReadable(rev), v.checkFilled(command.Versions{Prefix: prefix}, rev+1))
+}
+
 // GetAt is like Get, but reads the state at revision rev. It returns command.ErrCompacted if rev is
-// no longer retained, and command.ErrRevisionNotReached if rev is in the future.
+// no longer retained, command.ErrRevisionNotReached if rev is in the future, and
+// command.ErrHistoryAway if rev has not been backfilled yet.
 func (v *View) GetAt(key string, rev uint64) (command.Record, error) {
-	if err := v.checkReadable(rev); err != nil {
+	if err := cmp.Or(v.checkReadable(rev), v.checkFilled(onlyKey(key), rev+1)); err != nil {
 		return command.Record{}, err
 	}
 	return v.get(key, rev)
@@ -41,7 +48,7 @@ func (v *View) ScanAt(prefix, after string, rev uint64, fn func(command.Record) 
 
 // ScanKeysAt is like ScanAt, but does not read values.
 func (v *View) ScanKeysAt(prefix, after string, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
-	if err := v.checkReadable(rev); err != nil {
+	if err := v.checkReadableUnder(prefix, rev); err != nil {
 		return err
 	}
 	return v.scanKeys(prefix, after, rev, fn)
@@ -49,7 +56,7 @@ func (v *View) ScanKeysAt(prefix, after string, rev uint64, fn func(key string, 
 
 // ScanChangesAt is like ScanAt, but passes the change that wrote each record.
 func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.Change) bool) error {
-	if err := v.checkReadable(rev); err != nil {
+	if err := v.checkReadableUnder(prefix, rev); err != nil {
 		return err
 	}
 	return v.scanChanges(prefix, after, rev, fn)
@@ -57,13 +64,20 @@ func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.C
 
 // ScanVersions calls fn for each selected version, until fn returns false. If sel.Oldest is below
 // the compaction point, it uses the compaction point. Its errors are those of ScanAt for sel.Prefix
-// and sel.Revision.
+// and sel.Revision. It also returns command.ErrHistoryAway if it lacks any selected version.
 func (v *View) ScanVersions(sel command.Versions, fn func(command.Change) bool) error {
 	parts, err := v.parts(sel.Prefix)
 	if err = cmp.Or(v.checkReadable(sel.Revision), err); err != nil {
 		return err
 	}
 	sel.Oldest = max(sel.Oldest, v.s.Head.Oldest)
+	needed := min(sel.Oldest, sel.Revision)
+	if sel.Newest {
+		needed = sel.Revision + 1
+	}
+	if err := v.checkFilled(sel, needed); err != nil {
+		return err
+	}
 	c := v.s.reader.versions()
 	for _, sel.Prefix = range parts {
 		if !c.eachVersion(sel, fn) {
@@ -94,7 +108,7 @@ func (v *View) KVRevisionAt(rev uint64) (uint64, error) {
 // PrefixRevisionAt is like PrefixRevision, but reads the state at revision rev. Its errors are those
 // of GetAt.
 func (v *View) PrefixRevisionAt(prefix string, rev uint64) (uint64, error) {
-	if err := v.checkReadable(rev); err != nil {
+	if err := v.checkReadableUnder(prefix, rev); err != nil {
 		return 0, err
 	}
 	return v.prefixRevision(prefix, rev)
@@ -103,7 +117,7 @@ func (v *View) PrefixRevisionAt(prefix string, rev uint64) (uint64, error) {
 // ChangesAfter calls fn, in order, for each change of a key under prefix, until fn returns false. It
 // starts after the given position, and ends with revision to or with the view's revision. It returns
 // command.ErrCompacted if the first change is below the compaction point or is a restore from a
-// snapshot file.
+// snapshot file, and command.ErrHistoryAway if it has not been backfilled yet.
 func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
 	parts, err := v.parts(prefix)
 	if err != nil {
@@ -116,7 +130,10 @@ func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn
 	if to = min(to, v.Revision()); after.Revision > to || from.Revision > to {
 		return nil
 	}
-	if err := v.checkChanges(after.Revision, from.Revision); err != nil {
+	if err = v.checkChanges(after.Revision, from.Revision); err == nil && !v.unfilled {
+		err = v.checkFilled(command.Versions{Prefix: prefix}, from.Revision)
+	}
+	if err != nil {
 		return err
 	}
 	c := v.s.reader.versions()
@@ -170,19 +187,28 @@ func (v *View) Reach(after, n uint64) uint64 {
 }
 
 // KeyHistory calls fn for each retained change of key, newest first, until fn returns false. The
-// last change is the one that was current at OldestRevision, if the key existed then.
+// last change is the one that was current at OldestRevision, if the key existed then. The error
+// command.ErrHistoryAway means that older changes exist but have not been backfilled.
 func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 	if err := v.checkKey(key); err != nil {
 		return err
 	}
 	oldest := v.s.Head.Oldest
-	return v.scanKeyVersions(key, func(c command.Change) bool {
+	var missing command.Position // the predecessor of the last change
+	err := v.scanKeyVersions(key, func(c command.Change) bool {
 		created := !c.Deleted && c.Record.CreateRevision == c.At.Revision
 		if c.At.Revision <= oldest || created && c.Prev.Revision < oldest {
 			c.Prev = command.Position{}
 		}
-		return fn(c) && c.Prev.Revision > 0
+		if missing = c.Prev; !fn(c) {
+			missing = command.Position{}
+		}
+		return missing.Revision > 0
 	})
+	if err == nil && missing.Revision > 0 {
+		err = v.checkFilled(onlyKey(key), missing.Revision)
+	}
+	return err
 }
 
 func (v *View) scanKeyVersions(key string, fn func(command.Change) bool) error {
@@ -207,7 +233,7 @@ func (v *View) ChangeAt(at command.Position) (change command.Change, err error) 
 	if err = cmp.Or(err, c.err()); err != nil || found {
 		return change, err
 	}
-	if err := v.checkReadable(at.Revision); err != nil {
+	if err := cmp.Or(v.checkReadable(at.Revision), v.checkFilled(command.Versions{}, at.Revision)); err != nil {
 		return change, err
 	}
 	return change, command.ErrOutsideSubset.With("the change at revision %d.%d is outside the site's subset; this edge serves %s", at.Revision, at.K, v.s.served)

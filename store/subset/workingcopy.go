@@ -6,37 +6,41 @@ import "github.com/holdfast-db/holdfast/command"
 type workingCopy struct {
 	file   *file
 	totals totals
+	// newest is the highest revision that any version may have.
+	newest uint64
+	// copied is set once the replica's versions have been added.
+	copied bool
 }
 
-// newWorkingCopy creates a working copy with the readable versions of s.
-func (r *Replica) newWorkingCopy(s *snapshot) (*workingCopy, error) {
+// newWorkingCopy creates an empty working copy. It may return one together with an error.
+func (r *Replica) newWorkingCopy() (*workingCopy, error) {
 	f, err := openScratch(r.path(workName), workName, r.log)
 	if err != nil {
 		return nil, err
 	}
 	w := &workingCopy{file: f}
-	err = f.update(&w.totals, func(w *writer) error {
+	return w, f.update(&w.totals, func(w *writer) error {
 		w.putFormat(format)
 		return nil
 	})
-	if err == nil {
-		b := w.batch()
-		salvage(s.reader.tree, s.meta.totals.records, b.add)
-		err = b.flush()
-	}
-	if err != nil {
-		f.release()
-		_ = removeFiles(r.path(workName)) // the next BeginSync or Open tries again
-		return nil, err
-	}
-	return w, nil
 }
 
-// dropWork removes the working copy, if there is one.
+// copyOnce adds the readable versions of s, unless an earlier call has done that.
+func (w *workingCopy) copyOnce(s *snapshot) error {
+	if w.copied {
+		return nil
+	}
+	b := w.batch()
+	salvage(s.reader.tree, s.meta.totals.records, b.add)
+	w.copied = true
+	return b.flush()
+}
+
+// dropWork removes the working copy, if there is one, and ends its Sync.
 func (r *Replica) dropWork() error {
 	if r.work != nil {
 		r.work.file.release()
-		r.work = nil
+		r.work, r.sync = nil, nil
 	}
 	return removeFiles(r.path(workName))
 }
@@ -67,27 +71,34 @@ func salvage(t *tree, records uint64, fn func(command.Change) bool) {
 }
 
 func (w *workingCopy) batch() *batch {
-	return &batch{file: w.file, totals: &w.totals, write: (*writer).putVersion}
+	return &batch{file: w.file, totals: &w.totals, write: func(tx *writer, c *command.Change) {
+		w.newest = max(w.newest, c.At.Revision)
+		tx.putVersion(c)
+	}}
 }
 
-func (w *workingCopy) add(changes []command.Change) error {
+// add stores the changes of the keys that are not in skip.
+func (w *workingCopy) add(changes []command.Change, skip command.Subset) error {
 	b := w.batch()
 	for _, c := range changes {
-		if !b.add(c) {
+		if !skip.Covers(c.Record.Key) && !b.add(c) {
 			break
 		}
 	}
 	return b.flush()
 }
 
-// clear removes the versions of a range of keys, in transactions of bounded size.
-func (w *workingCopy) clear(from, to string) (err error) {
+// clear removes the versions of a range of keys that are after a revision, in transactions of bounded
+// size.
+func (w *workingCopy) clear(from, to string, after uint64) (err error) {
 	for more := true; more && err == nil; {
 		err = w.file.update(&w.totals, func(tx *writer) error {
 			c, n := tx.committed.versions(), 0
 			for c.seek(from, newest); c.ok && (to == "" || c.key < to) && n < batchRecords; c.next() {
-				tx.delete(c.records.key)
-				n++
+				if c.at.Revision > after {
+					tx.delete(c.records.key)
+					from, n = c.key, n+1
+				}
 			}
 			more = n == batchRecords
 			return c.err()
