@@ -16,7 +16,9 @@
 //	edge_dial     dialing the members
 //	edge_improve  moving to a better upstream
 //	edge_follow   fetching and applying changes
-//	edge_sync     synchronizing and verifying the subset
+//	edge_sync*    synchronizing the subset, and adding prefixes
+//	edge_backfill fetching older history
+//	edge_verify   comparing the data with the upstream's
 //	edge_api      reads, writes and queries of clients
 //	edge_status   the edge's status
 //	edge_events   the events that the edge logs

@@ -86,6 +86,8 @@ type Edge struct {
 	rerouted wake.Signal
 	// applying is when the update that is being written to the disk arrived, in Unix nanoseconds, or 0.
 	applying atomic.Int64
+	// copying is set once a synchronization has begun.
+	copying atomic.Bool
 	// doubt is set when a comparison has found a difference.
 	doubt atomic.Bool
 	// rewritten is the replica's generation that has last replaced revisions, or is about to.

@@ -45,6 +45,10 @@ type upstream struct {
 
 func (u *upstream) currentRoute() route { return *u.route.Load() }
 
+// interleaves reports whether the upstream sends updates during a synchronization, and can send the
+// newest versions of keys apart from their history.
+func (u *upstream) interleaves() bool { return u.welcome.Level >= command.LevelFleets }
+
 // close closes the link. u may be nil.
 func (u *upstream) close() {
 	if u != nil {
@@ -125,16 +129,18 @@ func compareSiblings(a, b *upstream) int {
 // An edge that already feeds others is preferred, so that a host that keeps restarting disturbs no one.
 type claim struct {
 	hasData, fresh, feeds bool
-	id                    string
+	// copying is set if the edge has no data, but has begun its first copy.
+	copying bool
+	id      string
 }
 
 func (u *upstream) claim() claim {
-	return claim{u.welcome.HasData, u.welcome.Route.Fresh, u.welcome.Feeds, u.link.Peer.ID}
+	return claim{u.welcome.HasData, u.welcome.Route.Fresh, u.welcome.Feeds, u.welcome.Copying, u.link.Peer.ID}
 }
 
 // compare is negative if c is the stronger claim.
 func (c claim) compare(o claim) int {
-	return cmp.Or(cmp.Compare(flags(o.feeds, o.fresh, o.hasData), flags(c.feeds, c.fresh, c.hasData)), cmp.Compare(c.id, o.id))
+	return cmp.Or(cmp.Compare(flags(o.copying, o.feeds, o.fresh, o.hasData), flags(c.copying, c.feeds, c.fresh, c.hasData)), cmp.Compare(c.id, o.id))
 }
 
 // keepBest returns the first of the eligible links in the given order, and closes the others. If

@@ -35,6 +35,9 @@ const (
 // errNoPath ends following a sibling that has lost its own path to a member.
 var errNoPath = errors.New("it has no path to a member")
 
+// errRestart means that the edge must send its position again.
+var errRestart = errors.New("the edge must begin again")
+
 // followUntilBetter follows u, and meanwhile verifies the data and looks for a better upstream. It
 // returns either that upstream or the error that ended the link.
 func (e *Edge) followUntilBetter(ctx context.Context, u *upstream) (better *upstream, err error) {
@@ -93,6 +96,11 @@ type follower struct {
 	from *upstream
 	once bool // see Edge.follow
 	page pageSize
+	// offered holds the prefixes that the upstream feeds.
+	offered command.Subset
+	// syncing is the running synchronization, or nil. synced is set if one has just been completed.
+	syncing *syncer
+	synced  bool
 	// partial holds the changes of a revision that has not arrived completely.
 	partial []command.Change
 	fed     []fedEdge
@@ -107,10 +115,11 @@ type follower struct {
 func (e *Edge) follow(ctx context.Context, u *upstream, once bool) error {
 	f := &follower{Edge: e, from: u, once: once}
 	for {
-		if err := f.begin(ctx); err != nil {
-			return err
+		err := f.begin(ctx)
+		if err == nil {
+			err = f.fetchAll(ctx)
 		}
-		if restart, err := f.fetchAll(ctx); !restart {
+		if !errors.Is(err, errRestart) {
 			return err
 		}
 	}
@@ -119,12 +128,11 @@ func (e *Edge) follow(ctx context.Context, u *upstream, once bool) error {
 // begin agrees with the upstream on the edge's position, and synchronizes first if necessary.
 func (f *follower) begin(ctx context.Context) error {
 	f.from.placed.Store(false)
-	f.partial = nil
 	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: 200 * time.Millisecond}
-	for synced := false; ; {
+	for {
 		state := f.cfg.Replica.State()
 		f.fed = f.server.fed() // the siblings that were level before a synchronization no longer are
-		p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Synced: synced, Report: f.report()}
+		p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Synced: f.synced, Report: f.report()}
 		p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, bytesutil.MustJSON(p.Report)
 		plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), 0))
 		if errors.Is(err, command.ErrNotReady) && f.from.link.PeerIsEdge && f.stillLeadsHome(ctx) && backoff.Wait(ctx) {
@@ -138,8 +146,10 @@ func (f *follower) begin(ctx context.Context) error {
 			return errors.Join(err, ctx.Err())
 		}
 		// The catalog comes first, so that a withdrawn token or prefix stops working at once.
-		u.head = new(withCatalogOf(state.Head, *u.head))
-		wanted := u.catalogAfter(state.Catalog).Subset()
+		u.head, f.partial = new(withCatalogOf(state.Head, *u.head)), nil
+		if f.offered = plan.Subset; f.offered == nil {
+			f.offered = u.catalogAfter(state.Catalog).Subset()
+		}
 		// A corrupt file may reject even that. The next round then sends the catalog again.
 		if err := f.apply(ctx, &u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
 			return err
@@ -147,15 +157,15 @@ func (f *follower) begin(ctx context.Context) error {
 		if plan.Later {
 			continue
 		}
-		if plan.Target == nil {
+		if f.synced = false; plan.Target == nil {
 			f.from.placed.Store(true)
 			f.rerouted.Notify()
 			return nil
 		}
-		if err := f.synchronize(ctx, *plan.Target, wanted, plan.Lost); err != nil {
+		if err := f.synchronize(ctx, &plan); err != nil {
 			return fmt.Errorf("synchronize with %s: %w", f.from.link.Peer.Name, err)
 		}
-		synced = true
+		f.synced = true
 	}
 }
 
@@ -168,40 +178,64 @@ func (f *follower) stillLeadsHome(ctx context.Context) bool {
 	return err == nil && f.finder.leadsHome(f.from)
 }
 
-// fetchAll fetches and applies updates. It reports whether the edge has to begin again.
-func (f *follower) fetchAll(ctx context.Context) (restart bool, err error) {
-	began, from := time.Now(), f.cfg.Replica.State().Head.Revision
-	var records uint64
-	for caughtUp, more := false, true; !f.doubt.Load() && f.cfg.Replica.Damaged() == nil; {
-		u, err := f.fetch(ctx, more)
-		if err != nil || u.restart {
-			return err == nil, err
+// fetchAll follows the upstream, and whenever it has caught up, fetches the prefixes and the history
+// that the edge lacks. It returns errRestart if the edge has to begin again.
+func (f *follower) fetchAll(ctx context.Context) (err error) {
+	replica := f.cfg.Replica
+	began, from, applied := time.Now(), replica.State().Head.Revision, f.counts.changes.Load()
+	for caughtUp, busy := false, true; !f.doubt.Load() && replica.Damaged() == nil; {
+		if busy, err = f.advance(ctx, busy); err != nil {
+			return err
+		} else if busy {
+			f.status.setLevel(false)
+			continue
 		}
-		if more, records = u.more, records+uint64(len(u.changes)); !more && !caughtUp {
-			caughtUp = true
-			if records > 0 && from > 0 {
-				f.status.caughtUp(command.CatchUp{Kind: command.CopyDelta, Records: records, Seconds: time.Since(began).Seconds()})
+		if records := f.counts.changes.Load() - applied; !caughtUp && records > 0 && from > 0 {
+			f.status.caughtUp(command.CatchUp{Kind: command.CopyDelta, Records: records, Seconds: time.Since(began).Seconds()})
+		}
+		if caughtUp = true; !replica.State().Held.Includes(f.offered) && f.from.interleaves() {
+			if err := f.extend(ctx); err != nil {
+				return fmt.Errorf("fetch the added prefixes from %s: %w", f.from.link.Peer.Name, err)
 			}
+			f.synced = true
+			return errRestart
 		}
-		if f.status.setLevel(!more); !more && f.status.writeProblem() != "" {
+		if f.status.setLevel(true); f.status.writeProblem() != "" {
 			f.status.noteWrite(nil) // the edge has caught up, so its disk accepts writes again
 			f.rerouted.Notify()
 		}
-		if f.once && !more {
-			return false, nil
-		}
-		if !f.once {
-			if err := f.checkRoute(); err != nil {
-				return false, err
+		for busy = true; busy && !f.doubt.Load(); {
+			if busy, err = f.backfill(ctx); err != nil {
+				return fmt.Errorf("fetch older history from %s: %w", f.from.link.Peer.Name, err)
 			}
 		}
-		limit := time.Duration(0)
-		if !more {
-			limit = ackWait
+		if f.once && !busy {
+			return nil
 		}
-		f.fed = f.server.awaitFed(ctx, f.fed, limit)
 	}
-	return true, nil
+	return errRestart
+}
+
+// advance applies the next update, and reports whether more are waiting. If hurry is set, the upstream
+// responds at once.
+func (f *follower) advance(ctx context.Context, hurry bool) (more bool, err error) {
+	u, err := f.fetch(ctx, hurry)
+	switch {
+	case err != nil:
+		return false, err
+	case u.restart:
+		return false, errRestart
+	case !f.once:
+		if err := f.checkRoute(); err != nil {
+			return false, err
+		}
+	}
+	limit := time.Duration(0)
+	if !u.more && !f.once {
+		limit = ackWait
+	}
+	f.fed = f.server.awaitFed(ctx, f.fed, limit)
+	return u.more, nil
 }
 
 // fetch gets the next update and applies it. If hurry is set, the upstream responds at once.
@@ -211,7 +245,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 	switch {
 	case hurry:
 		req.wait = 0
-	case link.PeerIsEdge, slices.ContainsFunc(f.fed, func(e fedEdge) bool { return e.Behind }):
+	case link.PeerIsEdge, slices.ContainsFunc(f.fed, fedEdge.isCatchingUp):
 		req.wait = siblingWait
 	}
 	if report := bytesutil.MustJSON(f.report()); !bytes.Equal(report, f.reported) {
@@ -235,7 +269,12 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 		f.status.rerouted(f.upstream.Load())
 		f.rerouted.Notify()
 	}
-	if err := f.apply(ctx, &u); err != nil {
+	if s := f.syncing; s == nil {
+		err = f.apply(ctx, &u)
+	} else if err = s.apply(ctx, &u); !s.advancesReplica || s.rewrites {
+		return u, err // the update proves nothing about what clients read
+	}
+	if err != nil {
 		return u, err
 	}
 	if u.hasProof {
@@ -264,27 +303,41 @@ func (f *follower) checkRoute() error {
 
 // apply writes the whole revisions and the catalog of an update to the replica.
 func (f *follower) apply(ctx context.Context, u *update) error {
-	state := f.cfg.Replica.State()
-	next := subset.Update{Head: state.Head, Catalog: u.catalog}
-	if u.head != nil {
-		next.Head = *u.head
-		compaction{state.Head.Oldest, state.Head.Buried}.applyTo(&next.Head)
-	}
-	if u.newCatalog {
-		next.Catalog = u.catalogAfter(state.Catalog).DiffFrom(state.Catalog)
+	head, changes := f.wholeRevisions(f.cfg.Replica.State().Head, u)
+	return f.store(ctx, head, changes, u)
+}
+
+// wholeRevisions returns the head that follows from an update, and the changes up to it. It keeps the
+// others for the next call.
+func (f *follower) wholeRevisions(old subset.Head, u *update) (head subset.Head, changes []command.Change) {
+	if head = old; u.head != nil {
+		head = *u.head
+		compaction{old.Oldest, old.Buried}.applyTo(&head)
 	}
 	f.partial = append(f.partial, u.changes...)
 	whole := len(f.partial)
-	for whole > 0 && f.partial[whole-1].At.Revision > next.Head.Revision {
+	for whole > 0 && f.partial[whole-1].At.Revision > head.Revision {
 		whole--
 	}
 	if whole > 0 {
-		next.Changes, f.partial = f.partial[:whole], slices.Clone(f.partial[whole:])
-		f.relay.lastChange.Store(next.Changes[whole-1].At.Revision)
-	} else if next.Head == state.Head && !u.changesCatalog() {
+		changes, f.partial = f.partial[:whole], slices.Clone(f.partial[whole:])
+	}
+	return head, changes
+}
+
+// store writes a head, the changes up to it, and the catalog of an update to the replica.
+func (f *follower) store(ctx context.Context, head subset.Head, changes []command.Change, u *update) error {
+	state := f.cfg.Replica.State()
+	next := subset.Update{Head: head, Changes: changes, Catalog: u.catalog}
+	if u.newCatalog {
+		next.Catalog = u.catalogAfter(state.Catalog).DiffFrom(state.Catalog)
+	}
+	if len(changes) > 0 {
+		f.relay.lastChange.Store(changes[len(changes)-1].At.Revision)
+	} else if head == state.Head && !u.changesCatalog() {
 		return nil
 	}
-	f.counts.changes.Add(uint64(whole))
+	f.counts.changes.Add(uint64(len(changes)))
 	err := f.persist(ctx, func() error {
 		f.applying.Store(time.Now().UnixNano())
 		defer f.applying.Store(0)

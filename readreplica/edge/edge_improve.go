@@ -66,7 +66,8 @@ func (f *finder) betterSibling(ctx context.Context, u *upstream) *upstream {
 		return nil
 	}
 	fed := e.server.fed()
-	mine := claim{e.cfg.Replica.State().Head.Revision > 0 && e.status.writeProblem() == "", r.Fresh, len(fed) > 0, e.cfg.Self.ID}
+	hasData := e.cfg.Replica.State().Head.Revision > 0
+	mine := claim{hasData && e.status.writeProblem() == "", r.Fresh, len(fed) > 0, !hasData && e.copying.Load(), e.cfg.Self.ID}
 	siblings := f.survey(ctx, fed)
 	better := keepBest(siblings, func(s *upstream) bool {
 		return f.isRelay(s) && (u.link.PeerIsEdge || s.claim().compare(mine) < 0)

@@ -162,7 +162,7 @@ func (e *Edge) ReplicaStatus() command.ReplicaStatus {
 	state, r := e.cfg.Replica.State(), e.route()
 	s := command.ReplicaStatus{
 		Running: !e.Paused(), Mode: string(command.RoleEdge), SecondsSinceLastSuccess: -1, Staleness: -1,
-		Applied: state.Head.Revision, AppliedIndex: state.Head.Revision, Disk: e.diskState(), Degraded: e.degraded(),
+		Applied: state.Head.Revision, AppliedIndex: state.Head.Revision, HistoryFrom: e.cfg.Replica.HistoryFrom(), Disk: e.diskState(), Degraded: e.degraded(),
 		Edge: &command.EdgeState{Subset: state.Served(), Path: r.Path},
 	}
 	if state.Head.Lineage != (command.Lineage{}) {

@@ -55,7 +55,7 @@ func (s *Server) Inspect(ctx context.Context, q command.EdgeInquiry) (none comma
 	if links := s.edges[q.ID]; links != nil {
 		t = *currentOf(copyOf(links))
 	}
-	older := t.via != nil && t.via.level < command.LevelFleets
+	older := t.via != nil && t.via.level.Load() < command.LevelFleets
 	s.mu.Unlock()
 	switch {
 	case !t.isOpen():

@@ -42,6 +42,7 @@ type MemberView interface {
 	View
 	Head() subset.Head
 	Forks() []command.Fork
+	RevisionAt(t time.Time) (uint64, error)
 	ScanTouched(after uint64, fn func(subset.Touched) bool) error
 }
 
@@ -90,8 +91,9 @@ type memberSource struct {
 	self   command.Member
 	needed chan struct{} // closed when the index is first used
 
-	mu    sync.Mutex
-	index *index // guarded by mu; nil until it is first used
+	mu      sync.Mutex
+	index   *index        // guarded by mu; nil until it is first used
+	history historyLimits // guarded by mu
 
 	routeMu  sync.Mutex
 	routed   route     // guarded by routeMu
@@ -131,7 +133,8 @@ func (m *memberSource) open(name string) (o *offer, err error) {
 		if s == nil {
 			return fmt.Errorf("site %s has no registered edge", name)
 		}
-		o = &offer{view: v, head: x.head, catalog: s.catalog, subset: s.subset, generation: x.generation, spans: x.spans(s), changed: s.changed.Wait()}
+		head := m.history.headFor(x, v, x.policyOf(name), m.member.Clock().Wall())
+		o = &offer{view: v, head: head, catalog: s.catalog, subset: s.subset, generation: x.generation, spans: x.spans(s), changed: s.changed.Wait()}
 		return nil
 	})
 	return o, err
@@ -197,6 +200,8 @@ func (m *memberSource) route() route {
 }
 
 func (m *memberSource) datacenter() string { return m.member.Status().Cluster.Datacenter }
+
+func (m *memberSource) isCopying() bool { return false }
 
 func (m *memberSource) rerouted() <-chan struct{} { return nil }
 

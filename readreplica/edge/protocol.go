@@ -77,6 +77,10 @@ type welcome struct {
 	// HasData is false for a relay that is still fetching its first copy.
 	HasData bool
 	Head    subset.Head
+	// Copying is set if such a relay has begun to fetch that copy.
+	Copying bool `json:",omitempty"`
+	// Level is the upstream's command level. Nodes below command.LevelFleets do not send it.
+	Level uint32 `json:",omitempty"`
 	// Feeds is set if the upstream is a relay that other edges follow.
 	Feeds bool `json:",omitempty"`
 	// ProofAge is the age of the upstream's freshness proof, or negative if it has none.
@@ -105,6 +109,10 @@ type plan struct {
 	Target *subset.Head `json:",omitempty"`
 	// Lost is set if the edge has revisions that are not in the cluster's history.
 	Lost bool `json:",omitempty"`
+	// Subset, if it is set, is the part of the site's subset that a relay has so far.
+	Subset command.Subset `json:",omitempty"`
+	// HistoryFrom is set if a relay is still backfilling the history up to that revision.
+	HistoryFrom uint64 `json:",omitempty"`
 	// Later is set by a relay that is still fetching the site's keys. The edge applies the catalog,
 	// and sends its position again.
 	Later bool `json:",omitempty"`

@@ -138,18 +138,31 @@ func decodeUpdate(b []byte, err error) (u update, _ error) {
 	return u, f.Err()
 }
 
-// rangeRequest names ranges of keys, in ascending order. All have the same Oldest and Revision.
+// rangeRequest names ranges of keys, in ascending order. All have the same Oldest, Revision and
+// Newest.
 type rangeRequest struct {
-	maxBytes int // for methodVersions
-	ranges   []command.Versions
+	ranges []command.Versions
+	// maxBytes and older are for methodVersions. older leaves out the newest version of each key.
+	maxBytes int
+	older    bool
 }
+
+// The flags in the last byte of an encoded rangeRequest. Nodes below command.LevelFleets neither send
+// nor read that byte.
+const (
+	rangesNewest = 1 << iota
+	rangesOlder
+)
 
 func (r *rangeRequest) encode() []byte {
 	b := binary.AppendUvarint(nil, uint64(r.maxBytes>>10))
 	b = binary.AppendUvarint(binary.AppendUvarint(b, r.ranges[0].Oldest), r.ranges[0].Revision)
 	b = binary.AppendUvarint(b, uint64(len(r.ranges)))
 	for _, s := range r.ranges {
-		b = subset.AppendPosition(bytesutil.AppendText(bytesutil.AppendText(bytesutil.AppendText(b, s.Prefix), s.From), s.To), s.Below)
+		b = subset.AppendRange(b, s)
+	}
+	if has := flags(r.ranges[0].Newest, r.older); has != 0 {
+		b = append(b, has)
 	}
 	return b
 }
@@ -158,13 +171,32 @@ func decodeRangeRequest(b []byte) (rangeRequest, error) {
 	f := &bytesutil.Fields{Left: b}
 	r := rangeRequest{maxBytes: decodePageSize(f)}
 	oldest, revision := f.Uvarint(), f.Uvarint()
-	r.ranges = decodeList(f, func(f *bytesutil.Fields) command.Versions {
-		return command.Versions{Oldest: oldest, Revision: revision, Prefix: decodeString(f), From: decodeString(f), To: decodeString(f), Below: subset.DecodePosition(f)}
-	})
+	r.ranges = decodeList(f, subset.DecodeRange)
 	if len(r.ranges) == 0 || len(r.ranges) > maxRanges {
 		f.Fail("the expected number of ranges")
 	}
+	var has byte
+	if len(f.Left) > 0 {
+		has = f.Byte()
+	}
+	for i := range r.ranges {
+		r.ranges[i].Oldest, r.ranges[i].Revision, r.ranges[i].Newest = oldest, revision, has&rangesNewest != 0
+	}
+	r.older = has&rangesOlder != 0
 	return r, f.Err()
+}
+
+// decodeHashes decodes the response to methodHashes for n ranges, unless the call has failed.
+func decodeHashes(b []byte, n int, err error) ([]rangeHash, compaction, error) {
+	if err != nil {
+		return nil, compaction{}, err
+	}
+	f := &bytesutil.Fields{Left: b}
+	seen, hashes := decodeCompaction(f), make([]rangeHash, n)
+	for i := range hashes {
+		copy(hashes[i][:], f.Take(len(rangeHash{})))
+	}
+	return hashes, seen, f.Err()
 }
 
 // compaction is an upstream's compaction point, with the matching subset.Head.Buried. Every

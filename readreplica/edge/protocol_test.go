@@ -27,7 +27,7 @@ var (
 		catalog: subset.CatalogDiff{Put: []subset.Entry{{Name: subset.EntrySubset, Value: []byte(`["in/"]`)}}, Delete: []string{"gone"}},
 		encoded: subset.AppendChange(nil, &exampleChange),
 	}
-	exampleRanges = rangeRequest{minPage, []command.Versions{{Oldest: 1, Revision: 7, Prefix: "in/", From: "in/a", To: "in/z", Below: command.Position{Revision: 3, K: 1}}}}
+	exampleRanges = rangeRequest{maxBytes: minPage, older: true, ranges: []command.Versions{{Oldest: 1, Revision: 7, Prefix: "in/", From: "in/a", To: "in/z", Below: command.Position{Revision: 3, K: 1}}}}
 )
 
 func TestUpdate_DecodesToWhatWasEncoded(t *testing.T) {
@@ -84,6 +84,7 @@ func TestSegments_SeparateHeldKeysFromNewOnes(t *testing.T) {
 		for _, s := range segments(c.wanted, c.held) {
 			got = append(got, s.From+".."+s.To)
 		}
+		slices.Sort(got)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("from %q to %q: got %q, want %q", c.held, c.wanted, got, c.want)
 		}

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"hash"
@@ -56,16 +57,24 @@ type rangeHash [16]byte
 type hasher struct {
 	sum     hash.Hash
 	scratch []byte
+	// anonymous leaves out the authors, which a snapshot file does not have. They would make all keys
+	// differ after a restore. Nodes below command.LevelFleets include them.
+	anonymous bool
 }
 
-func newHasher() *hasher { return &hasher{sum: sha256.New()} }
+func newHasher(anonymous bool) *hasher { return &hasher{sum: sha256.New(), anonymous: anonymous} }
 
-// add hashes a version. It leaves out the fields that a node forgets when it compacts older ones.
-func (h *hasher) add(c *command.Change) {
+// add hashes a version, and returns its encoded size. It leaves out the fields that a node forgets
+// when it compacts older versions.
+func (h *hasher) add(c *command.Change) int {
 	stable := *c
 	stable.Prev, stable.Wall = command.Position{}, time.Time{}
+	if h.anonymous {
+		stable.Author = nil
+	}
 	h.scratch = subset.AppendChange(h.scratch[:0], &stable)
 	h.sum.Write(h.scratch)
+	return len(h.scratch)
 }
 
 // take returns the hash of the versions that were added since the last call.
@@ -75,8 +84,7 @@ func (h *hasher) take() rangeHash {
 }
 
 // hashRange returns the hash of the selected versions.
-func hashRange(ctx context.Context, scan scanFunc, sel command.Versions) (rangeHash, error) {
-	h := newHasher()
+func hashRange(ctx context.Context, h *hasher, scan scanFunc, sel command.Versions) (rangeHash, error) {
 	err := scanInSteps(ctx, scan, sel, func(c *command.Change) bool { h.add(c); return true })
 	return h.take(), err
 }
@@ -87,7 +95,7 @@ type pageSize struct{ bytes int }
 
 const pageTime = 500 * time.Millisecond
 
-func (p *pageSize) get() int { return max(p.bytes, 4*minPage) }
+func (p *pageSize) get() int { return cmp.Or(p.bytes, 4*minPage) }
 
 // note records that a full response took the given time beyond the link's round trip.
 func (p *pageSize) note(took time.Duration) {
@@ -95,6 +103,6 @@ func (p *pageSize) note(took time.Duration) {
 	case took < pageTime/2:
 		p.bytes = min(2*p.get(), maxPage)
 	case took > pageTime:
-		p.bytes = p.get() / 2
+		p.bytes = max(p.get()/2, minPage)
 	}
 }

@@ -31,11 +31,10 @@ func (r *relay) open(string) (*offer, error) {
 		return nil, err
 	}
 	v.AllowPartial()
+	v.AllowUnfilled() // planFor checks that an edge needs none of the missing changes
 	state := v.State()
 	o := &offer{view: v, head: state.Head, catalog: state.Catalog, generation: state.Generation + 1, changed: changed}
-	if slices.Equal(state.Held, state.Wanted()) {
-		o.subset = state.Held
-	}
+	o.subset, o.partial, o.historyFrom = state.Served(), !slices.Equal(state.Served(), state.Wanted()), v.HistoryFrom
 	o.spans = func(after uint64) iter.Seq[span] {
 		return func(yield func(span) bool) {
 			if after < o.head.Revision {
@@ -101,6 +100,8 @@ func (r *relay) route() route {
 }
 
 func (r *relay) datacenter() string { return r.edge.cfg.Datacenter }
+
+func (r *relay) isCopying() bool { return r.edge.copying.Load() }
 
 func (r *relay) rerouted() <-chan struct{} { return r.edge.rerouted.Wait() }
 

@@ -43,6 +43,8 @@ type source interface {
 	// concerns it, and whether it lacks nothing.
 	applied(site string, p progress) (revision uint64, level bool)
 	datacenter() string
+	// isCopying reports whether a relay has begun a synchronization since its start.
+	isCopying() bool
 	route() route
 	// rerouted returns a channel that is closed when the route may have changed. It is nil if no such
 	// change is urgent.
@@ -55,8 +57,11 @@ type offer struct {
 	view    View
 	head    subset.Head
 	catalog *subset.Catalog
-	// subset holds the site's prefixes. It is nil on a relay that does not have all of them yet.
-	subset command.Subset
+	// subset holds the site's prefixes, or those that a relay has so far. partial is set in that case.
+	subset  command.Subset
+	partial bool
+	// historyFrom is nil on a member. On a relay it is subset.View.HistoryFrom.
+	historyFrom func(command.Subset) uint64
 	// generation changes when the state is replaced, after which the positions of edges must be
 	// checked again.
 	generation uint64
@@ -112,17 +117,17 @@ type session struct {
 	responded, alive time.Time
 	// admitting is held while an edge is registered.
 	admitting chan struct{}
-	// host and level are from the edge's greeting, and reported is its last report, beginning with the
-	// edge itself. Server.mu guards them.
+	// host is from the edge's greeting, and reported is its last report, beginning with the edge
+	// itself. Server.mu guards them.
 	host      command.EdgeHost
-	level     uint32
 	reported  []reportedEdge
 	inquiries inquiries
 	// hurry wakes a waiting fetch when wanted has been raised or nudged has been set.
 	hurry  wake.Signal
 	nudged atomic.Bool
-	// knowsTTLs is set if the edge can decode a change that has a TTL.
-	knowsTTLs atomic.Bool
+	// level is the edge's command level, or 0 if that is below command.LevelExpiry.
+	level   atomic.Uint32
+	running sync.WaitGroup
 
 	mu       sync.Mutex
 	admitted bool // guarded by mu
@@ -139,10 +144,15 @@ func (s *Server) Serve(ctx context.Context, l *transport.EdgeLink) {
 	ss.inquiries.next, ss.inquiries.pending = make(chan inquiry), map[uint64]chan answer{}
 	s.hasEdges.Store(true)
 	err := l.Serve(ctx, ss.handle)
+	ss.running.Wait()
 	if s.leave(ss) {
 		s.log.Debug("an edge has disconnected", "edge", ss.peer.Name, "site", ss.peer.Site, "reason", err)
 	}
 }
+
+// interleaves reports whether the edge fetches updates while it synchronizes, and adds prefixes and
+// history while it follows.
+func (ss *session) interleaves() bool { return ss.level.Load() >= command.LevelFleets }
 
 func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte, error) {
 	if method == methodGreet {
@@ -223,10 +233,10 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	if err := ss.admitInTurn(ctx, r); err != nil {
 		return w, err
 	}
-	ss.knowsTTLs.Store(g.Level >= command.LevelExpiry)
 	if own {
+		ss.level.Store(g.Level)
 		ss.Server.mu.Lock()
-		ss.host, ss.level = command.EdgeHost{Address: r.Address, Process: g.Process, Starts: g.Starts}, g.Level
+		ss.host = command.EdgeHost{Address: r.Address, Process: g.Process, Starts: g.Starts}
 		ss.Server.mu.Unlock()
 	}
 	w.ProofAge = -1
@@ -239,6 +249,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	}
 	defer o.view.Close()
 	w.Route, w.Cluster, w.Head, w.HasData, w.Siblings = ss.source.route(), o.view.Cluster(), o.head, o.head.Revision > 0, edgesIn(o.catalog)
+	w.Level, w.Copying = command.Level, !w.HasData && ss.source.isCopying()
 	w.Feeds = len(w.Route.Path) > 1 && len(ss.fed()) > 0
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -271,7 +282,7 @@ func (ss *session) open() (*offer, error) {
 		o.view.Close()
 		return nil, err
 	}
-	if !ss.knowsTTLs.Load() {
+	if ss.level.Load() < command.LevelExpiry {
 		o.view = withoutTTLs{o.view}
 	}
 	return o, nil

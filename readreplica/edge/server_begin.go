@@ -24,12 +24,12 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 		return nil, err
 	}
 	ss.setPlaced(false)
-	result, err := ss.plan(&p, false)
+	result, err := ss.plan(ctx, &p, false)
 	if errors.Is(err, errUnconfirmed) {
 		if _, err := ss.readConsistently(ctx); err != nil {
 			return nil, fmt.Errorf("%s is behind this edge or has a different history, and cannot reach the leader: %v", ss.name, err)
 		}
-		result, err = ss.plan(&p, true)
+		result, err = ss.plan(ctx, &p, true)
 	}
 	if errors.Is(err, command.ErrNotReady) || err == nil && result.Later {
 		// The edge waits for this relay and asks again, so it must not appear to be unreachable.
@@ -47,37 +47,45 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 
 // plan compares an edge's position with the current state, and resets the feed accordingly.
 // confirmed is true if a consistent read has succeeded since the position arrived.
-func (ss *session) plan(p *position, confirmed bool) (result plan, err error) {
+func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (result plan, err error) {
 	o, err := ss.open()
 	if err != nil {
 		return result, err
 	}
 	defer o.view.Close()
-	f := &ss.feed
+	f, ready := &ss.feed, ss.canFeed(o, p)
 	switch {
-	case o.subset == nil && p.Head.Epoch == o.head.Epoch && p.Head.CatalogRevision < o.head.CatalogRevision:
+	case !ready && p.Head.Epoch == o.head.Epoch && p.Head.CatalogRevision < o.head.CatalogRevision:
 		u := update{head: &o.head, catalog: o.catalog.DiffFrom(nil), newCatalog: true}
 		return plan{Catalog: u.encode(), Later: true}, nil
-	case o.subset == nil:
+	case !ready:
 		return result, command.ErrNotReady.With("%s is still fetching the site's keys", ss.name)
 	case p.Head.Epoch > o.head.Epoch:
 		return result, fmt.Errorf("%s is in epoch %d, but this edge has followed epoch %d", ss.name, o.head.Epoch, p.Head.Epoch)
-	case p.Synced && ss.inGeneration(o) && p.Head.Revision == f.head.Revision && slices.Equal(p.Held, o.subset):
+	case p.Synced && ss.inGeneration(o) && p.Head.Revision == f.head.Revision && ss.canFollow(o, p):
 	default:
 		// If this node's state was replaced, what it has sent before may have been wrong.
 		p.Doubt = p.Doubt || f.catalog != nil && !ss.inGeneration(o)
-		if result, err = planFor(p, o, confirmed); err != nil {
+		if result, err = planFor(p, o, confirmed, ss.canFollow(o, p)); err != nil {
 			return result, err
 		}
 	}
-	old := f.catalog
+	old, keys, earlier, sent := f.catalog, f.subset, f.backlog, f.sent
 	*f = feed{head: p.Head, subset: o.subset, catalog: o.catalog}
 	if result.Target != nil {
 		f.head = *result.Target
-	} else {
+	} else if f.complete = slices.Equal(p.Held, o.subset); f.complete {
 		f.acked = progress{revision: p.Head.Revision, catalog: p.Catalog, generation: o.generation, subset: o.subset}
 	}
 	f.sent = command.EndOf(f.head.Revision)
+	if p.Synced && result.Target == nil && f.sent == sent && ss.inGeneration(o) && slices.Equal(o.subset, keys) {
+		f.backlog = earlier // it may have changes that have been compacted since
+	} else if earlier.close(); !f.complete && ss.interleaves() {
+		f.backlog = ss.startBacklog(ctx, o, f.sent)
+	}
+	if result.HistoryFrom = o.unfilledUpTo(o.subset); o.partial {
+		result.Subset = o.subset
+	}
 	u := update{head: &o.head}
 	switch p.Catalog {
 	case o.catalog.Digest():
@@ -93,8 +101,34 @@ func (ss *session) plan(p *position, confirmed bool) (result plan, err error) {
 	return result, nil
 }
 
-// planFor decides whether an edge at p must synchronize, and to which head.
-func planFor(p *position, o *offer, confirmed bool) (plan, error) {
+// canFeed reports whether o has enough to feed an edge at p. A relay that is still fetching prefixes or
+// history can feed the edges that hold no other prefixes, if they know how to add the rest later.
+func (ss *session) canFeed(o *offer, p *position) bool {
+	switch {
+	case o.head.Revision == 0 || len(o.subset) == 0:
+		return false
+	case !ss.interleaves():
+		return !o.partial && o.unfilledUpTo(o.subset) == 0
+	}
+	return o.subset.Includes(p.Held.Intersect(o.catalog.Subset()))
+}
+
+// canFollow reports whether the prefixes that an edge holds allow it to follow o.
+func (ss *session) canFollow(o *offer, p *position) bool {
+	return slices.Equal(p.Held, o.subset) || ss.interleaves() && o.subset.Includes(p.Held)
+}
+
+// unfilledUpTo returns the last revision of which a relay may lack changes of some keys, or 0.
+func (o *offer) unfilledUpTo(keys command.Subset) uint64 {
+	if o.historyFrom == nil {
+		return 0
+	}
+	return o.historyFrom(keys)
+}
+
+// planFor decides whether an edge at p must synchronize, and to which head. canFollow is false if it
+// must do so because of the prefixes that it holds.
+func planFor(p *position, o *offer, confirmed, canFollow bool) (plan, error) {
 	at := p.Head.Revision
 	ahead := max(at, p.Head.CatalogRevision) > o.head.Revision
 	lineage, err := o.view.LineageAt(at)
@@ -114,9 +148,9 @@ func planFor(p *position, o *offer, confirmed bool) (plan, error) {
 			target.Oldest = target.Revision
 		}
 		return plan{Target: &target, Lost: true}, nil
-	case at == 0 || at < max(o.head.Oldest, o.head.Restored):
+	case at == 0 || at < max(o.head.Oldest, o.head.Restored, o.unfilledUpTo(p.Held)):
 		return plan{Target: &target}, nil
-	case comparable && !p.Doubt && slices.Equal(p.Held, o.subset):
+	case comparable && !p.Doubt && canFollow:
 		return plan{}, nil
 	}
 	// Synchronize at the edge's own revision, at which it should already have most of the data.

@@ -89,6 +89,9 @@ func (ss *session) scanner(ctx context.Context, seen *compaction) scanFunc {
 			return command.ErrOutsideSubset.With("site %s no longer holds %q", ss.peer.Site, sel.Prefix)
 		}
 		*seen = compaction{o.head.Oldest, o.head.Buried}
+		if sel.Oldest = max(sel.Oldest, o.head.Oldest); ss.interleaves() {
+			sel.Revision = max(sel.Revision, o.head.Oldest) // the edge gets the changes in between as updates
+		}
 		return o.view.ScanVersions(sel, fn)
 	}
 }
@@ -102,7 +105,7 @@ func (ss *session) hashes(ctx context.Context, b []byte) ([]byte, error) {
 	var seen compaction
 	var all []byte
 	for _, sel := range req.ranges {
-		h, err := hashRange(ctx, ss.scanner(ctx, &seen), sel)
+		h, err := hashRange(ctx, newHasher(ss.interleaves()), ss.scanner(ctx, &seen), sel)
 		if err != nil {
 			return nil, fmt.Errorf("hash the keys under %q: %w", sel.Prefix, err)
 		}
@@ -126,7 +129,15 @@ func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
 		full     bool
 	)
 	for _, sel := range req.ranges {
+		var key string // the last key whose newest version has been passed
+		if sel.Below.Revision > 0 {
+			key = sel.From
+		}
 		err := scanInSteps(ctx, ss.scanner(ctx, &seen), sel, func(c *command.Change) bool {
+			if req.older && c.Record.Key != key {
+				key = c.Record.Key
+				return true
+			}
 			if full = len(page) >= req.maxBytes; !full {
 				page = subset.AppendChange(page, c)
 			}

@@ -24,6 +24,10 @@ type feed struct {
 	// sent is the position up to which all changes were sent. It is after head.Revision while a
 	// revision is sent in parts.
 	sent command.Position
+	// backlog is set from a synchronization until the edge has caught up.
+	backlog *backlog
+	// complete is set if the edge has all of subset. Otherwise it acknowledges nothing.
+	complete bool
 	// acked is what the edge has acknowledged, and offered what it will have with the last update.
 	acked, offered progress
 }
@@ -73,6 +77,10 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 			u.proof, u.hasProof, ss.feed.offered.proof = held-held/driftShare-proof.Age(now), true, proof
 			fallthrough
 		case u != nil:
+			if f := &ss.feed; req.wait > 0 && !u.more { // the edge has nothing else to do
+				f.backlog.close()
+				f.backlog = nil
+			}
 			return u.encode(), nil
 		}
 		select {
@@ -89,7 +97,7 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 
 // acknowledge records that the edge has applied the last update.
 func (ss *session) acknowledge(encoded []byte) error {
-	if f := &ss.feed; f.offered.revision > 0 {
+	if f := &ss.feed; f.complete && f.offered.revision > 0 {
 		f.acked = f.offered
 	}
 	if len(encoded) > 0 {
@@ -136,11 +144,15 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	}
 	defer o.view.Close()
 	f := &ss.feed
-	if !ss.isPlaced(o) || !slices.Equal(o.subset, f.subset) {
+	synchronizing := f.backlog != nil && ss.inGeneration(o)
+	if !synchronizing && !ss.isPlaced(o) || !slices.Equal(o.subset, f.subset) {
 		return &update{restart: true}, nil, nil
 	}
-	u, head := &update{}, o.head
-	reached, err := collect(o, f.sent, maxBytes, u)
+	u, head, read := &update{}, o.head, collect
+	if f.backlog != nil {
+		read = f.backlog.collect
+	}
+	reached, err := read(o, f.sent, maxBytes, u)
 	if errors.Is(err, command.ErrCompacted) {
 		return &update{restart: true}, nil, nil
 	} else if err != nil {
