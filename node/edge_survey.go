@@ -168,8 +168,8 @@ func (es *edgeSurvey) otherFeeders() ([]command.Member, error) {
 	return feeders, nil
 }
 
-// hasNoEdges reports whether a member at another site has just told this leader that no edge has ever
-// connected to it. Asking it would only cost WAN traffic, at every scrape.
+// hasNoEdges reports whether a member at another site has just told this leader that it knows of
+// no edges. Asking it would only cost WAN traffic, at every scrape.
 func (es *edgeSurvey) hasNoEdges(m command.Member) bool {
 	r, ok := es.reports.get(m.ID)
 	return ok && r.NoEdges && m.Site != es.cfg.Self.Site && es.cfg.Clock.Steady()-r.at < 2*reportGrace

@@ -30,7 +30,7 @@ type Report struct {
 	// Degraded is the reason why the member cannot get writes committed or read the current state.
 	// It is empty if the member can do both.
 	Degraded string `json:"degraded,omitempty"`
-	// NoEdges is set if no edge has connected to the member since it started.
+	// NoEdges is set if no edge is connected to the member, and none has followed it since it started.
 	NoEdges bool `json:"no_edges,omitempty"`
 }
 

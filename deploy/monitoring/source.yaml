@@ -359,7 +359,7 @@ dashboards:
       - {title: Learner lag as a share of the retained log, unit: percentunit, legend: "{{learner}}", expr: "max by (learner) (holdfast_learner_log_used_ratio{$here})"}
       - {title: Quotas used, unit: percentunit, legend: "{{prefix}}", expr: "max by (prefix) (holdfast_quota_used_ratio{$here})"}
       - {title: Edges, legend: "{{state}}", expr: "max by (state) (holdfast_edges{$here})"}
-      - {title: Edge sites that need attention, legend: "{{site}} {{trouble}}", expr: "max by (site, trouble) (holdfast_edge_site_troubled_edges{$here}) or max by (site) (holdfast_edge_site_unreachable{$here})"}
+      - {title: Edge sites that need attention, legend: "{{site}} {{trouble}}", expr: "max by (site, trouble) (holdfast_edge_site_troubled_edges{$here}) or max by (site) (holdfast_edge_site_unreachable{$here}) or on () 0 * max(holdfast_edges{$here})"}
       - {title: Journal lag in revisions, legend: "{{journal}}", expr: "max by (journal) (holdfast_journal_lag_revisions{$here})"}
       - {title: Journal size, unit: bytes, legend: "{{journal}}", expr: "max by (journal) (holdfast_journal_size_bytes{$here})"}
       - {title: Time since the last trial restore, unit: s, legend: age, expr: "time() - max(holdfast_backup_check_timestamp_seconds{$here} != 0)"}

@@ -92,7 +92,7 @@ type Server struct {
 	acked wake.Signal // an edge has acknowledged an update, or has left
 	// regrouped signals that an edge has come or gone, or has sent a new report.
 	regrouped wake.Signal
-	hasEdges  atomic.Bool
+	links     atomic.Int64 // the number of open links
 
 	mu    sync.Mutex
 	edges map[string][]*tracked // the links of each edge, oldest first, by ID; guarded by mu
@@ -142,7 +142,8 @@ type session struct {
 func (s *Server) Serve(ctx context.Context, l *transport.EdgeLink) {
 	ss := &session{Server: s, link: l, peer: l.Peer, serial: rand.Uint32(), responded: time.Now(), turn: make(chan struct{}, 1), admitting: make(chan struct{}, 1)}
 	ss.inquiries.next, ss.inquiries.pending = make(chan inquiry), map[uint64]chan answer{}
-	s.hasEdges.Store(true)
+	s.links.Add(1)
+	defer s.links.Add(-1)
 	err := l.Serve(ctx, ss.handle)
 	ss.running.Wait()
 	if s.leave(ss) {

@@ -36,8 +36,12 @@ func (s *Server) Reports(sites string) (all []command.EdgeSighting) {
 	return all
 }
 
-// HasEdges reports whether an edge has connected since the Server was created.
-func (s *Server) HasEdges() bool { return s.hasEdges.Load() }
+// HasEdges reports whether an edge is connected, or has ever followed this Server.
+func (s *Server) HasEdges() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.edges) > 0 || s.links.Load() > 0
+}
 
 // sighting returns the status of the edge that has the given links.
 func (s *Server) sighting(links []tracked) command.EdgeSighting {
