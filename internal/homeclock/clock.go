@@ -139,6 +139,12 @@ func (c *Clock) Earliest() time.Time {
 	return s.earliest
 }
 
+// HasPassed reports whether t is long before a time that the home site has given.
+func (c *Clock) HasPassed(t time.Time) bool {
+	s, _ := c.read()
+	return t.Before(s.earliest.Add(-maxDrift))
+}
+
 // A Reading is a time that a node at the home site has given in a response.
 type Reading struct {
 	home           time.Time

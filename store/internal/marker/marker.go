@@ -29,7 +29,7 @@ type File struct {
 	file *os.File   // nil if the marker is only in memory
 	Disk *disk.Disk // monitors each write; may be nil, and must be set before use
 
-	// certified is the latest time passed to SetWall. It lets readers avoid mu, which a hanging
+	// certified is the last time passed to SetWall. It lets readers avoid mu, which a hanging
 	// write may hold.
 	certified atomic.Int64
 
@@ -176,23 +176,20 @@ func (m *File) SetIndex(index uint64) error {
 	return m.writeLocked()
 }
 
-// SetWall records that the state was fresh at wall, in Unix nanoseconds. It ignores times that are
-// not later than the recorded time. It returns command.ErrStopping after Close.
+// SetWall records that the state was fresh at wall, in Unix nanoseconds. It replaces the recorded
+// time even if that is later. It returns command.ErrStopping after Close.
 func (m *File) SetWall(wall int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
 		return command.ErrStopping
 	}
-	if wall <= m.slot.Wall {
-		return nil
-	}
 	m.slot.Wall = wall
 	m.certified.Store(wall)
 	return m.writeLocked()
 }
 
-// LastWall returns the latest time passed to SetWall, including before a restart. It never waits
+// LastWall returns the last time passed to SetWall, including before a restart. It never waits
 // for the disk.
 func (m *File) LastWall() int64 { return m.certified.Load() }
 

@@ -1,0 +1,139 @@
+package homeclock
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// skewedHost is a host in virtual time whose wall clock is off by an adjustable amount.
+type skewedHost struct{ skew atomic.Int64 }
+
+func (h *skewedHost) set(skew time.Duration) { h.skew.Store(int64(skew)) }
+func (h *skewedHost) Wall() time.Time        { return time.Now().Add(time.Duration(h.skew.Load())) }
+func (h *skewedHost) Steady() time.Duration  { return time.Since(time.Unix(0, 0)) }
+
+// fakeHome is a home site with the true time, or one that fails if err is set.
+type fakeHome struct {
+	err   error
+	asked atomic.Int64
+}
+
+func (*fakeHome) KnowsLeader() bool { return true }
+func (h *fakeHome) HomeTime(context.Context) (time.Time, error) {
+	h.asked.Add(1)
+	return time.Now(), h.err
+}
+
+func wantOff(t *testing.T, what string, got time.Time, want time.Duration) {
+	t.Helper()
+	if off := time.Until(got); off != want {
+		t.Errorf("%s is off by %v, want %v", what, off, want)
+	}
+}
+
+func TestClock_DistrustsAnImpossibleClockAfterARestart(t *testing.T) {
+	const outage, off = 10 * day, time.Hour
+	for _, c := range []struct {
+		skew, want time.Duration
+		problem    string
+	}{
+		{0, 0, ""},
+		{-30 * year, -off, "about 30 years behind the last time"},
+		{9 * year, -off, "about 9 years ahead of the last time"},
+		{40 * day, 40 * day, ""}, // the node may have been off for that long
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
+			restart := func(off time.Duration) *Clock {
+				time.Sleep(off)
+				next := New(host)
+				next.Load(path)
+				return next
+			}
+			save := func(clock *Clock) {
+				if err := clock.Save(path, true); err != nil {
+					t.Fatal(err)
+				}
+			}
+			clock := New(host)
+			clock.compare(t.Context(), &fakeHome{})
+			save(clock)
+			save(restart(outage)) // only the host's clock has seen this time pass
+			host.set(c.skew)
+			clock = restart(off)
+			wantOff(t, "Now", clock.Now(), c.want)
+			wantOff(t, "Earliest", clock.Earliest(), -outage-off)
+			if p := clock.Problem(); !strings.Contains(p, c.problem) || (p == "") != (c.problem == "") {
+				t.Errorf("the problem is %q, want %q", p, c.problem)
+			}
+			save(clock)
+			host.set(0)
+			wantOff(t, "with the host's clock repaired, Now", restart(0).Now(), 0)
+		})
+	}
+}
+
+func TestFollow_CorrectsEveryJumpAndIsOtherwiseQuiet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		host, home := new(skewedHost), new(fakeHome)
+		clock := New(host)
+		go clock.Follow(t.Context(), home, hclog.NewNullLogger())
+		for _, skew := range []time.Duration{-30 * year, 3 * day, -time.Hour, 0} {
+			host.set(skew)
+			time.Sleep(2 * pollPeriod)
+			if wantOff(t, "Now", clock.Now(), 0); clock.Correction() != -skew {
+				t.Errorf("the correction is %v for a skew of %v", clock.Correction(), skew)
+			}
+		}
+		home.asked.Store(0)
+		if time.Sleep(comparePeriod * 3 / 2); home.asked.Load() != 1 {
+			t.Errorf("asked %d times, want 1", home.asked.Load())
+		}
+	})
+}
+
+func TestEarliest_UsesTheHostsClockIfHomeCannotTellTheTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := New(new(skewedHost))
+		clock.Seed(time.Now().Add(-2*year), time.Time{}) // an idle cluster
+		wantOff(t, "Now", clock.Now(), 0)
+		clock.compare(t.Context(), &fakeHome{err: errors.New("unknown method")})
+		wantOff(t, "Earliest", clock.Earliest(), 0)
+	})
+}
+
+func TestSet_IgnoresAHomeSiteThatHasGoneBackInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := New(new(skewedHost))
+		clock.compare(t.Context(), &fakeHome{})
+		r, _ := clock.Measure(func() (time.Time, error) { return time.Unix(60, 0), nil })
+		clock.Set(r)
+		wantOff(t, "Now", clock.Now(), 0)
+	})
+}
+
+func TestLoad_ReadsTheReleasedFormatAndIgnoresCorruption(t *testing.T) {
+	sample, _ := hex.DecodeString("ad1ee5a1" + "000001a000000000" + "000001a000001000")
+	synctest.Test(t, func(t *testing.T) {
+		for _, want := range []time.Time{time.UnixMilli(0x1a000001000), time.Now()} {
+			path, clock := filepath.Join(t.TempDir(), "clock"), New(new(skewedHost))
+			if err := os.WriteFile(path, sample, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if clock.Load(path); !clock.Now().Equal(want) {
+				t.Errorf("got %v, want %v", clock.Now(), want)
+			}
+			sample[9] ^= 1
+		}
+	})
+}
