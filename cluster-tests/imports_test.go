@@ -222,7 +222,8 @@ var importMap = []rule{
 	{"internal/cli/agentcmd", []string{
 		"command", "http", "internal/agent", "internal/cli/cliutil", "internal/cli/otlp",
 		"internal/devtools/cutnet", "internal/devtools/devcluster", "internal/security/pki",
-		"internal/util/problem", "internal/util/retry", "node", "readreplica/edge", "store/disk", "transport",
+		"internal/util/problem", "internal/util/retry", "node", "readreplica/edge", "store/datadir", "store/disk",
+		"transport",
 	},
 		"it turns flags into the configuration of an agent"},
 	{"internal/cli/doctor", []string{

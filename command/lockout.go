@@ -37,10 +37,13 @@ func (l Lockout) Name() string {
 	return l.Site + "/" + l.Node
 }
 
-// LockoutSetting returns the setting that holds the lockout with the given Name. If the name is too
-// long for a setting, its end is replaced by "#" and a hash. No site or node has "#" in its name.
-func LockoutSetting(name string) string {
-	setting := SettingsOfLockouts + name
+// LockoutSetting returns the setting that holds the lockout with the given Name.
+func LockoutSetting(name string) string { return fitSettingName(SettingsOfLockouts, name) }
+
+// fitSettingName returns prefix followed by name. If that is too long for a setting, its end is
+// replaced by "#" and a hash. No site or node has "#" in its name.
+func fitSettingName(prefix, name string) string {
+	setting := prefix + name
 	if len(setting) <= MaxSettingName {
 		return setting
 	}

@@ -20,6 +20,12 @@ const (
 	TLSMoving = "moving"
 )
 
+// The range of the lifetime of the certificates that a cluster issues.
+const (
+	MinCertificateLifetime = time.Hour
+	MaxCertificateLifetime = 5 * 365 * 24 * time.Hour
+)
+
 // Credential is the identity that a certificate proves for the node at the other end of a
 // connection.
 type Credential struct {
@@ -57,6 +63,9 @@ type TLSState struct {
 	// Name is the identity of the node according to the certificate.
 	Name    string    `json:",omitempty"`
 	Expires time.Time `json:",omitzero"`
+	// Invalid is true if the certificate or its CA has expired or is not yet valid. Other nodes then
+	// reject this node, which still serves stale reads.
+	Invalid bool `json:",omitempty"`
 	// Authorities lists the fingerprints of the trusted CAs.
 	Authorities []string `json:",omitempty"`
 	// Problem is the reason why the certificate could not be renewed. It is empty while no renewal

@@ -15,6 +15,8 @@ type Lockouts interface {
 	LiftLockout(ctx context.Context, name string) error
 	RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error
 	RevokeJoinToken(ctx context.Context, id string) error
+	Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error)
+	CancelReadmission(ctx context.Context, name string) error
 }
 
 const (
@@ -66,18 +68,26 @@ func (x *exchange) decodeAdmission(into any) error {
 	return nil
 }
 
+// checkSiteAndNode validates the fields with which a request names a node or a site.
+func checkSiteAndNode(site, node string) error {
+	switch {
+	case site+node == "":
+		return badRequest("Site, Node or both must be set")
+	case site != "" && !command.NamePattern.MatchString(site):
+		return badRequest(fmt.Sprintf("Invalid Site: %.80q is not a site name", site))
+	case node != "" && !nodeNameOrID.MatchString(node):
+		return badRequest(fmt.Sprintf("Invalid Node: %.80q is not the name or ID of a node", node))
+	}
+	return nil
+}
+
 func putLockout(l Lockouts, x *exchange) (any, error) {
 	var r command.LockoutRequest
 	if err := x.decodeAdmission(&r); err != nil {
 		return nil, err
 	}
-	switch {
-	case r.Site+r.Node == "":
-		return nil, badRequest("Site, Node or both must be set")
-	case r.Site != "" && !command.NamePattern.MatchString(r.Site):
-		return nil, badRequest(fmt.Sprintf("Invalid Site: %.80q is not a site name", r.Site))
-	case r.Node != "" && !nodeNameOrID.MatchString(r.Node):
-		return nil, badRequest(fmt.Sprintf("Invalid Node: %.80q is not the name or ID of a node", r.Node))
+	if err := checkSiteAndNode(r.Site, r.Node); err != nil {
+		return nil, err
 	}
 	result, err := l.LockOut(x.r.Context(), r)
 	x.noteChange("lockout", nil, result.Lockout)

@@ -18,6 +18,10 @@ func (willingLockouts) LockOut(_ context.Context, r command.LockoutRequest) (com
 func (willingLockouts) LiftLockout(context.Context, string) error                      { return nil }
 func (willingLockouts) RecordJoinToken(context.Context, command.JoinTokenRecord) error { return nil }
 func (willingLockouts) RevokeJoinToken(context.Context, string) error                  { return nil }
+func (willingLockouts) CancelReadmission(context.Context, string) error                { return nil }
+func (willingLockouts) Readmit(_ context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
+	return command.Readmission{Site: r.Site, Node: r.Node}, nil
+}
 
 const joinTokenFields = `"Role":"learner","Expires":"2030-01-01T00:00:00Z"`
 
@@ -26,6 +30,8 @@ func TestLockoutRoutes_NameTheInvalidField(t *testing.T) {
 	long := strings.Repeat("x", 64)
 	for _, c := range []struct{ path, body, want string }{
 		{lockoutsPath, `{}`, "Site, Node or both"},
+		{readmissionsPath, `{}`, "Site, Node or both"},
+		{readmissionsPath, `{"Site":"east","TTL":"721h"}`, "Invalid TTL"},
 		{lockoutsPath, `{"Site":"` + long + `","Force":true}`, "Invalid Site"},
 		{lockoutsPath, `{"Site":"east","Node":"e 1"}`, "Invalid Node"},
 		{joinTokensPath, `{"ID":"T","Site":"` + long + `",` + joinTokenFields + `}`, "ID, Site, Role and Expires"},

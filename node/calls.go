@@ -57,6 +57,7 @@ const (
 	methodJournals        uint8 = 74  // nothing -> []command.Journal; leader only
 	methodJobs            uint8 = 90  // the request and response of Config.Jobs
 	methodAdmission       uint8 = 100 // admissionChange -> command.LockoutResult; leader only
+	methodReadmission     uint8 = 101 // readmissionChange -> command.Readmission; leader only
 	methodRegisterEdge    uint8 = 110 // command.EdgeRecord -> nothing; leader only
 	methodRemoveEdge      uint8 = 111 // edgeRemoval -> nothing; leader only
 	methodEdgeReports     uint8 = 112 // site or pattern -> edgeReports of the called node
@@ -196,6 +197,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return answerWith(ctx, req, func(_ context.Context, c taskClaim) (bool, error) { return n.tasks.grantLease(from.ID, c) })
 	case methodAdmission:
 		return n.lockouts.answerAdmission(ctx, from, req)
+	case methodReadmission:
+		return n.lockouts.answerReadmission(ctx, from, req)
 	case methodRegisterEdge:
 		return n.roster.edges.answerRegister(ctx, from, req)
 	case methodRemoveEdge:

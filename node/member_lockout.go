@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -78,11 +79,15 @@ func errIgnoresLockouts(m command.Member) error {
 
 // answerAdmission serves methodAdmission, which only voters and spares may send.
 func (lo *lockouts) answerAdmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
-	mayVote := func(m command.Member) bool { return m.ID == from.ID && m.Role.MayVote() }
-	if from.MayOnlyLearn || !slices.ContainsFunc(lo.state.Members(), mayVote) {
+	if !lo.mayVote(from) {
 		return nil, command.ErrNoTarget.With("%s is a learner: send requests about lockouts and join tokens to a voter", from.Name)
 	}
 	return answerWith(ctx, req, lo.changeAdmission)
+}
+
+// mayVote reports whether a peer is a voter or a spare.
+func (lo *lockouts) mayVote(peer command.Hello) bool {
+	return !peer.MayOnlyLearn && slices.ContainsFunc(lo.state.Members(), func(m command.Member) bool { return m.ID == peer.ID && m.Role.MayVote() })
 }
 
 // changeAdmission applies a change of lockouts or join tokens on the leader. It holds the
@@ -165,6 +170,13 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 			result.Warnings = append(result.Warnings, fmt.Sprintf("%s at site %s is not locked out. If you meant that node, repeat the lockout with its site.", m.Name, m.Site))
 		}
 	}
+	sessions, err := lo.sessionsWarning(targets)
+	if err != nil {
+		return result, err
+	}
+	if sessions != "" {
+		result.Warnings = append(result.Warnings, sessions)
+	}
 	targets = slices.DeleteFunc(targets, func(m command.Member) bool { return m.Role == command.RoleEdge })
 	for _, m := range targets {
 		if err := lo.roster.checkQuorumWithout(ctx, m.ID); err != nil {
@@ -190,6 +202,39 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 		}
 	}
 	return result, lo.roster.removeFormerMembers(ctx)
+}
+
+// maxNamedSessions is the number of sessions that a lockout's warning names.
+const maxNamedSessions = 10
+
+// sessionsWarning describes the sessions that were created at the given nodes, or returns "" if there are
+// none. A lockout does not destroy them. Their clients may run on other hosts and renew them at another
+// node, and a client that is cut off relies on its locks until its session's TTL has passed.
+func (lo *lockouts) sessionsWarning(nodes []command.Member) (string, error) {
+	view, err := lo.state.View()
+	if err != nil {
+		return "", err
+	}
+	defer view.Close()
+	var ids []string
+	lasting := 0
+	err = view.Sessions(func(s command.Session) bool {
+		if slices.ContainsFunc(nodes, func(m command.Member) bool { return m.Name == s.Node }) {
+			if ids = append(ids, s.ID); s.Lifetime() == 0 {
+				lasting++
+			}
+		}
+		return true
+	})
+	if err != nil || len(ids) == 0 {
+		return "", err
+	}
+	named := strings.Join(ids[:min(len(ids), maxNamedSessions)], ", ")
+	if len(ids) > maxNamedSessions {
+		named += " and others that 'holdfast session list' shows"
+	}
+	return fmt.Sprintf("The lockout does not end the sessions of the removed nodes, or release their locks (%d in all, and %d without a TTL, which never expire). "+
+		"Once their clients have stopped, end each with 'holdfast session destroy ID': %s.", len(ids), lasting, named), nil
 }
 
 // withEdges returns the members followed by the edges, which it describes as members with the role
@@ -302,8 +347,8 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 const expiredTokenRetention = 24 * time.Hour
 
 // revokedTokenRetention is how long the record of a revoked join token is kept after the token has
-// expired. It outlasts the certificates issued for the token, which are valid for 30 days.
-const revokedTokenRetention = 30*24*time.Hour + expiredTokenRetention
+// expired. It outlasts the certificates issued for the token, whatever their lifetime is.
+const revokedTokenRetention = command.MaxCertificateLifetime + expiredTokenRetention
 
 // storeJoinToken merges t into the token's record, and deletes the records of tokens that have long expired.
 func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord, edges []storedEdge) error {

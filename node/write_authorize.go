@@ -185,7 +185,7 @@ func (az *authorizer) authorizeCall(ctx context.Context, from command.Hello, met
 	switch method {
 	case methodRenew:
 		f.Action, f.Command = command.ActionRenew, &command.SessionDestroy{ID: string(req)}
-	case methodTransfer, methodRemove, methodRemoveEdge, methodAdmission:
+	case methodTransfer, methodRemove, methodRemoveEdge, methodReadmission, methodAdmission:
 		f.Action = command.ActionOperate
 	case methodAckJournal:
 		var ack struct{ Name string }

@@ -206,8 +206,10 @@ func (r *edgeRun) problem() string {
 		return unguardedWarning
 	}
 	if r.certificates != nil {
-		if p := r.certificates.keeper.State().Problem; p != "" {
-			return "its certificate cannot be renewed: " + p
+		if s := r.certificates.keeper.State(); s.Invalid {
+			return s.Problem
+		} else if s.Problem != "" {
+			return "its certificate cannot be renewed: " + s.Problem
 		}
 	}
 	return r.clock().Problem()

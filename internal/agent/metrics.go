@@ -2,7 +2,6 @@ package agent
 
 import (
 	"slices"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
@@ -118,9 +117,12 @@ func (c *certificates) metrics() []http.Metric {
 	}
 	return []http.Metric{
 		{Name: "holdfast_tls_certificate_expires_timestamp_seconds", Help: "Time at which the node's certificate expires (Unix time).", Value: func() float64 { return max(float64(c.keeper.State().Expires.Unix()), 0) }},
-		{Name: "holdfast_tls_certificate_days_left", Help: "Days until the node's certificate expires. It is renewed after two thirds of its lifetime.", Value: func() float64 { return max(time.Until(c.keeper.State().Expires).Hours()/24, 0) }},
-		{Name: "holdfast_tls_certificate_problem", Help: "1 while certificate renewal is overdue or the certificate files are invalid. The previous certificate stays in use.", Value: func() float64 {
+		{Name: "holdfast_tls_certificate_days_left", Help: "Days until the node's certificate expires. It is renewed after two thirds of its lifetime.", Value: func() float64 { return max(c.keeper.State().Expires.Sub(c.keeper.Now()).Hours()/24, 0) }},
+		{Name: "holdfast_tls_certificate_problem", Help: "1 while the certificate is not valid, its renewal is overdue or the certificate files are invalid. The previous certificate stays in use.", Value: func() float64 {
 			return oneIf(c.state().Problem != "")
+		}},
+		{Name: "holdfast_tls_nodes_awaiting_readmission", Help: "Number of learners and edges that are waiting for holdfast operator readmit, because their certificate has expired. It is 0 on an edge.", Value: func() float64 {
+			return float64(c.admission.countWaiting())
 		}},
 	}
 }

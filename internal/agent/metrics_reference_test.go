@@ -25,7 +25,7 @@ lineage. To compare lineages, run ~holdfast sites~ and look at nodes that have t
 // metricSections lists the sections of the page. A metric belongs to the first section that has a
 // prefix of its name.
 var metricSections = []struct{ title, prefixes, note string }{
-	{"Node", "node_ ready degraded link_ start_time time_ revision", ""},
+	{"Node", "node_ ready degraded link_ start_time time_ clock_ revision", ""},
 	{"Raft and leadership", "raft_ leadership_ replication_ read_index_", ""},
 	{"Replica", "replica_ damaged_", "These metrics describe the replica of the node that is scraped."},
 	{"Learners", "learner_", "The leader exports these metrics for each learner."},
@@ -43,7 +43,7 @@ var metricSections = []struct{ title, prefixes, note string }{
 
 func TestReference_Metrics(t *testing.T) {
 	// The components may be nil, because no value is read.
-	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), edgeMetrics(nil, nil), jobMetrics(nil), new(certificates).metrics()))
+	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), edgeMetrics(nil, nil), jobMetrics(nil), new(certificates).metrics(), new(nodeRun).clockMetrics()))
 	seen := map[string]bool{} // members and edges export some of the same metrics
 	all = slices.DeleteFunc(all, func(m http.MetricInfo) bool {
 		repeated := seen[m.Name]

@@ -45,6 +45,9 @@ type TLS struct {
 	// JoinToken.
 	Secret, SecretFile string
 	JoinToken          string
+	// Lifetime is the validity period of the certificates that a node with the secret issues, or 0 for
+	// the default.
+	Lifetime time.Duration
 	// CertFile, KeyFile and CAFile are read with TLSFiles.
 	CertFile, KeyFile, CAFile string
 	// ClientCAFile, if set, holds the CAs from which clients of the HTTPS port must have a
@@ -91,6 +94,7 @@ func (r *nodeRun) obtainCertificate() error {
 		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg), ServesHTTPS: r.cfg.HTTPS != "",
 		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
 		Cluster: r.members, IsEdge: c.admission.isEdge, Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.notifyChanged, Log: c.log,
+		HasData: r.hasData(), Clock: r.clock(), Lifetime: cfg.Lifetime, CheckNode: c.admission.CheckNode, Readmissions: c.admission,
 	}
 	if cfg.Mode == TLSFiles {
 		keep.CertFile, keep.KeyFile, keep.CAFile = cfg.CertFile, cfg.KeyFile, cfg.CAFile
@@ -99,20 +103,25 @@ func (r *nodeRun) obtainCertificate() error {
 	if info, err := os.Stat(cfg.SecretFile); err == nil && pki.SecretExposed(info) {
 		c.log.Warn("other users on this host can read the cluster secret; restrict the file with chmod 600", "file", cfg.SecretFile)
 	}
+	if r.cfg.Role == command.RoleEdge && (cfg.Secret != "" || cfg.SecretFile != "") {
+		c.log.Warn("this edge has the cluster secret, with which a thief could act as a voter; restart it with a join token instead, and then replace the secret")
+	}
 	for logged := ""; ; {
-		err := c.keeper.Begin(r.ctx)
+		err := c.begin(r.ctx, keep.HasData)
 		if err == nil {
 			break
 		}
 		if r.ctx.Err() != nil {
 			return errStopped
 		}
-		if cfg.Mode == TLSFiles || cfg.Secret != "" || cfg.SecretFile != "" || pki.IsRejected(err) {
+		// A node with data serves it even if its stored certificate is corrupt or cannot be replaced.
+		_, missing := os.Stat(keep.KeptFile)
+		if cfg.Mode == TLSFiles || cfg.Secret != "" || cfg.SecretFile != "" || pki.IsRejected(err) && (!keep.HasData || missing != nil) {
 			return problem.New(certificateRemedy(&cfg), "%s has no certificate: %w", r.cfg.Node, err)
 		}
-		if !c.joinedWithTLS && !c.required.Load() {
-			// The node is already a member of a cluster that may not use TLS yet, so it can
-			// continue without a certificate for now.
+		if keep.HasData || !c.joinedWithTLS && !c.required.Load() {
+			// The node can serve its data, or is a member of a cluster that may not use TLS yet. It
+			// has no connections to other nodes if the cluster requires TLS.
 			r.log.Warn("cannot get a certificate yet; continuing without one", "because", err)
 			break
 		}
@@ -131,6 +140,26 @@ func (r *nodeRun) obtainCertificate() error {
 	r.info.certificates.Store(c)
 	r.background.Go(func() { c.keeper.Run(r.ctx) })
 	return nil
+}
+
+// hasData reports whether the node is a learner or an edge that has run before, and so may have data
+// that its site needs.
+func (r *nodeRun) hasData() bool {
+	id := r.info.identity
+	return !r.cfg.Role.MayVote() && (id.ClusterID != "" || id.Edge && id.Starts > 0)
+}
+
+// beginLimit is how long a node with data delays its start to request a certificate.
+const beginLimit = 3 * time.Second
+
+// begin makes one attempt to get the node's first certificate.
+func (c *certificates) begin(ctx context.Context, hasData bool) error {
+	if hasData {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, beginLimit)
+		defer cancel()
+	}
+	return c.keeper.Begin(ctx)
 }
 
 // certificateRemedy returns advice for a node that cannot get a certificate.

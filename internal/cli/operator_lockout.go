@@ -33,7 +33,8 @@ func newLockoutAdd() *cobra.Command {
 		Long: `Remove a host or all hosts of a site from the cluster. Their connections close
 within seconds. Their certificates, and all join tokens created for the site so
 far, become invalid. A replacement can join with a join token or a certificate
-that is issued afterwards.
+that is issued afterwards. Their sessions and locks stay in place, and the
+command lists them.
 
 Send the command to a voter. If the host can still get in, for example because
 it held the cluster secret, the command fails and lists the remaining steps. The

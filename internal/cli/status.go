@@ -262,6 +262,9 @@ func tlsRows(s *command.TLSState) (rows [][]string) {
 	if s.Name == "" {
 		return [][]string{{"Certificate", "none yet: " + s.Problem}}
 	}
+	if s.Invalid {
+		return [][]string{{"Certificate", s.Name + ", not valid: " + s.Problem}}
+	}
 	rows = append(rows, []string{"Certificate", fmt.Sprintf("%s, expires in %d days", s.Name, int(time.Until(s.Expires).Hours()/24))})
 	if s.Problem != "" {
 		rows = append(rows, []string{"Not renewed", s.Problem})
@@ -275,6 +278,9 @@ func tlsRows(s *command.TLSState) (rows [][]string) {
 func problemRows(s command.ReplicaStatus) (rows [][]string) {
 	if s.Degraded != "" {
 		rows = append(rows, []string{"Degraded", s.Degraded})
+	}
+	if s.ClockProblem != "" {
+		rows = append(rows, []string{"Clock", s.ClockProblem})
 	}
 	for _, l := range s.FaultyLinks {
 		rows = append(rows, []string{"Faulty link", l.Problem})

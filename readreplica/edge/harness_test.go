@@ -105,6 +105,7 @@ type host struct {
 	cfg   agent.Config
 	parts func(node.Parts) node.Parts
 	tap   tap
+	skew  time.Duration // the error of its wall clock, from the next start
 
 	process *simnet.Process
 	cancel  context.CancelFunc
@@ -225,7 +226,7 @@ func launch(hosts ...*host) {
 		h.Boot()
 		ctx, cancel := context.WithCancel(context.Background())
 		h.process, h.cancel, h.exited = h.Begin(), cancel, make(chan struct{})
-		cfg, env := h.cfg, agent.Host{Listen: h.process.Listen, Dial: h.tap.dialer(h.process.Dial), Clock: bubbleClock{}, Parts: h.parts, Log: &h.w.log}
+		cfg, env := h.cfg, agent.Host{Listen: h.process.Listen, Dial: h.tap.dialer(h.process.Dial), Clock: bubbleClock{h.skew}, Parts: h.parts, Log: &h.w.log}
 		go func() {
 			defer close(h.exited)
 			h.err = agent.Run(ctx, cfg, env)
@@ -234,9 +235,9 @@ func launch(hosts ...*host) {
 }
 
 // bubbleClock is a node.Clock in virtual time.
-type bubbleClock struct{}
+type bubbleClock struct{ skew time.Duration }
 
-func (bubbleClock) Wall() time.Time       { return time.Now().Round(0) }
+func (c bubbleClock) Wall() time.Time     { return time.Now().Round(0).Add(c.skew) }
 func (bubbleClock) Steady() time.Duration { return time.Since(time.Unix(0, 0)) }
 
 // start starts the nodes, and waits until each serves consistent reads.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -40,6 +41,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 	})
 	cliutil.InSection(flags, "TLS flags", func(fs *pflag.FlagSet) {
 		AddTLSFlags(fs, &f.tlsMode, &f.TLS)
+		fs.DurationVar(&f.TLS.Lifetime, "tls-cert-lifetime", pki.Lifetime, "lifetime of the certificates that this node issues with the cluster secret; they are renewed after two thirds of it")
 		fs.StringVar(&f.TLS.ClientCAFile, "client-ca", "", "`file` with the CA certificates that verify clients; makes --https require a client certificate (mTLS)")
 	})
 	cliutil.InSection(flags, "ACL and audit flags", func(fs *pflag.FlagSet) {

@@ -5,7 +5,9 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -56,6 +58,8 @@ func (c *Config) checkTLS(mode string) error {
 		return problem.New("add --https", "--client-ca applies only to the HTTPS port, which is not set")
 	case t.Mode == agent.TLSAuto && c.BootstrapExpect > 0 && t.SecretFile == "" && t.Secret == "":
 		return problem.New("create one with holdfast operator tls-secret, and copy it to every voter", "the first voters need the cluster secret, in --tls-secret-file or %s", SecretVariable)
+	case t.Lifetime != pki.Lifetime && (t.Mode != agent.TLSAuto || t.SecretFile == "" && t.Secret == ""):
+		return problem.New("set it on the voters, with --tls auto", "--tls-cert-lifetime applies only to a node that issues certificates with the cluster secret")
 	}
-	return nil
+	return inRange("--tls-cert-lifetime", t.Lifetime, command.MinCertificateLifetime, command.MaxCertificateLifetime)
 }

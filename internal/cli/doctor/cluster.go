@@ -24,6 +24,7 @@ const (
 
 func (c Cluster) diagnose(r reporter) {
 	c.Edges.diagnose(r)
+	c.Readmissions.diagnose(r)
 	if c.atEdges() {
 		r.add(Note, "members", "to check the rest of the cluster, set --http-addr to a voter or a learner", "only edges responded, so the members and the other sites were not checked")
 		return
@@ -105,7 +106,9 @@ func (n Node) diagnose(r reporter) {
 	}
 	n.diagnoseEdgeLink(r)
 	n.diagnoseAvailability(r)
-	if n.ClockOffset.Abs() > maxClockOffset {
+	if n.Replica.ClockProblem != "" {
+		r.add(Warning, "clocks", "set the clock of the node's host, and run NTP there", "%s", n.Replica.ClockProblem)
+	} else if n.ClockOffset.Abs() > maxClockOffset {
 		r.add(Warning, "clocks", "run NTP on both hosts, because the expiry of certificates and tokens depends on the clock", "the node's clock differs from this host's by %v", n.ClockOffset.Round(time.Second))
 	}
 	if n.Replica.Unguarded {
@@ -114,15 +117,27 @@ func (n Node) diagnose(r reporter) {
 	if n.Replica.Refused != "" && n.Replica.Status != "level" { // a new node briefly rejects the leader
 		r.add(Critical, "members", "read the node's log", "another node rejects this node: %s", n.Replica.Refused)
 	}
-	if tls := n.Replica.TLS; tls != nil {
-		diagnoseExpiry(r, tls.Expires)
-		if tls.Problem != "" {
-			r.add(Warning, "certificates", "check the node's cluster secret, join token or certificate files", "cannot renew the certificate: %s", tls.Problem)
-		}
-	}
+	n.diagnoseCertificate(r)
 	n.diagnoseDisk(r)
 	n.diagnoseReplica(r)
 	n.diagnoseLimits(r)
+}
+
+func (n Node) diagnoseCertificate(r reporter) {
+	tls := n.Replica.TLS
+	if tls == nil {
+		return
+	}
+	if tls.Invalid {
+		r.add(Critical, "certificates", "check the node's clock; if it is right, replace the certificate files, or with --tls auto run holdfast operator readmit at a voter", "%s", tls.Problem)
+		return
+	}
+	if n.Replica.ClockProblem == "" { // otherwise this host's clock may be the wrong one
+		diagnoseExpiry(r, tls.Expires)
+	}
+	if tls.Problem != "" {
+		r.add(Warning, "certificates", "check the node's cluster secret, join token or certificate files", "cannot renew the certificate: %s", tls.Problem)
+	}
 }
 
 func diagnoseExpiry(r reporter, expires time.Time) {

@@ -50,6 +50,8 @@ func TestDiagnose(t *testing.T) {
 		{func() { c.Jobs.All = []Job{{State: command.JobDone}, {State: command.JobFailed}} }, "warning jobs cluster"},
 		{func() { n2.ClusterID = "d" }, "critical members n2"},
 		{func() { n2.ClockOffset = -time.Minute }, "warning clocks n2"},
+		{func() { n2.Replica.ClockProblem = "the host's clock is behind" }, "warning clocks n2"},
+		{func() { n2.Replica.TLS = &command.TLSState{Invalid: true, Problem: "not yet valid"} }, "critical certificates n2"},
 		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, 2) }, "warning certificates n2"},
 		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, -2) }, "critical certificates n2"},
 		{func() { n2.Replica.Staleness = 60_000 }, "warning lag n2"},

@@ -23,6 +23,8 @@ type Cluster struct {
 	Backups Backups
 	Jobs    Jobs
 	Edges   Edges
+	// Readmissions is examined only if the cluster uses TLS.
+	Readmissions Readmissions `json:",omitzero"`
 }
 
 // Node holds the information collected from one node.
@@ -91,7 +93,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 	c.examineEdges(ctx, dial, timeout)
 	c.Backups.Unexamined = "no leader is known"
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return !n.isEdge() && hasLeader(n.sites) }); i >= 0 {
-		const requests = 4 // roughly the number that the two fetches make
+		const requests = 5 // roughly the number that the fetches make
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
 		c.Backups = Backups{}
@@ -100,6 +102,11 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		}
 		if err := c.Jobs.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
 			c.Jobs.Unexamined, c.Jobs.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
+		}
+		if c.Nodes[i].Replica.TLS != nil {
+			if err := c.Readmissions.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
+				c.Readmissions.Unexamined = cliutil.Plain(err.Error())
+			}
 		}
 	}
 	return c

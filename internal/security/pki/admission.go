@@ -25,6 +25,14 @@ type Admission interface {
 	UseToken(ctx context.Context, t command.JoinTokenRecord) error
 }
 
+// Readmissions is the cluster's record of which nodes may renew an expired certificate.
+type Readmissions interface {
+	// Readmitted reports whether an operator has readmitted a node. If not, it records that the node is waiting.
+	Readmitted(ctx context.Context, n command.ExpiredNode) (bool, error)
+	// Renewed records that the node with the given ID is no longer waiting, if it was.
+	Renewed(ctx context.Context, id string)
+}
+
 // ErrTryElsewhere marks a temporary Admission error. Another node, or this node at a later time,
 // may still issue the certificate.
 var ErrTryElsewhere = errors.New("this node cannot issue the certificate now")
@@ -103,6 +111,12 @@ func splitHosts(hosts []string) (names []string, addresses []net.IP) {
 		}
 	}
 	return names, addresses
+}
+
+func isAddress(host string) bool { return net.ParseIP(host) != nil }
+
+func containsHost(hosts []string, host string) bool {
+	return slices.ContainsFunc(hosts, func(h string) bool { return canonicalHost(h) == canonicalHost(host) })
 }
 
 func canonicalHost(host string) string {

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/hmac"
@@ -23,8 +24,8 @@ import (
 )
 
 const (
-	// Lifetime is the validity period of the certificates that an Authority issues. Nodes renew a
-	// certificate after two thirds of that time.
+	// Lifetime is the default validity period of the certificates that an Authority issues. Nodes
+	// renew a certificate after two thirds of its validity period.
 	Lifetime = 30 * 24 * time.Hour
 	// clockSkew is the tolerated difference between the clocks of hosts. Certificates are backdated
 	// by this much.
@@ -52,6 +53,8 @@ type Authority struct {
 	Cert  *x509.Certificate
 	key   *ecdsa.PrivateKey
 	token []byte // signs join tokens
+	// lifetime is the validity period of the certificates that it issues, or 0 for Lifetime.
+	lifetime time.Duration
 }
 
 // caCache maps secrets to their *Authority, so that a restart within the process does not repeat
@@ -129,7 +132,7 @@ func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []stri
 		SerialNumber: new(big.Int).SetBytes(serial[:]),
 		Subject:      pkix.Name{CommonName: name.Node},
 		NotBefore:    now.Add(-clockSkew),
-		NotAfter:     now.Add(Lifetime),
+		NotAfter:     now.Add(cmp.Or(a.lifetime, Lifetime)),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		URIs:         []*url.URL{name.URI(), enrollmentURI(e)},
@@ -179,6 +182,13 @@ func ParseSecrets(b []byte) (Authorities, error) {
 		return nil, errors.New("it contains no cluster secret")
 	}
 	return list, nil
+}
+
+// withLifetime returns the same CAs, but their certificates are valid for the given time.
+func (l Authorities) withLifetime(lifetime time.Duration) Authorities {
+	signer := *l[0] // the original is shared through caCache
+	signer.lifetime = lifetime
+	return append(Authorities{&signer}, l[1:]...)
 }
 
 // Issue returns the certificate chain for a node: the leaf, the signing CA cross-signed by each

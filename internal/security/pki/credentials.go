@@ -19,8 +19,8 @@ type Credentials struct {
 	// Name is the node identity in the certificate.
 	Name Name
 	*Trust
-	// expires is the earliest expiry time in the chain from the certificate to a trusted CA.
-	expires time.Time
+	// valid is the validity of the chain from the certificate to a trusted CA.
+	valid validity
 	// secrets is the text of the cluster secrets, if this node issued the certificate itself.
 	secrets []byte
 }
@@ -28,6 +28,19 @@ type Credentials struct {
 // newCredentials returns credentials after checking that key matches the leaf of chain, and that
 // the chain is valid under trust.
 func newCredentials(chain [][]byte, key crypto.PrivateKey, trust *Trust, now time.Time) (*Credentials, error) {
+	c, err := newUndatedCredentials(chain, key, trust, now)
+	if err == nil {
+		err = c.checkDates(now)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// newUndatedCredentials is like newCredentials, but also accepts a chain that has expired or is not
+// yet valid.
+func newUndatedCredentials(chain [][]byte, key crypto.PrivateKey, trust *Trust, now time.Time) (*Credentials, error) {
 	c := &Credentials{Certificate: tls.Certificate{Certificate: chain, PrivateKey: key}, Trust: trust}
 	if len(chain) == 0 {
 		return nil, errors.New("no certificate found")
@@ -46,29 +59,31 @@ func newCredentials(chain [][]byte, key crypto.PrivateKey, trust *Trust, now tim
 	if c.Name, err = NameOf(leaf); err != nil {
 		return nil, err
 	}
-	if c.expires, err = trust.Verify(parsed, x509.ExtKeyUsageAny, now); err != nil {
+	if c.valid, err = trust.validityOf(parsed, x509.ExtKeyUsageAny, now); err != nil {
 		return nil, err
 	}
 	return c, nil
 }
 
 // Expires returns the time at which the certificate, or a certificate that it depends on, expires.
-func (c *Credentials) Expires() time.Time { return c.expires }
+func (c *Credentials) Expires() time.Time { return c.valid.until }
+
+// checkDates returns an error if the certificate has expired or is not yet valid at the time now.
+func (c *Credentials) checkDates(now time.Time) error {
+	return c.valid.checkDates(c.Certificate.Leaf, now)
+}
 
 // renewAt returns the time at which two thirds of the validity period have passed.
 func (c *Credentials) renewAt() time.Time {
-	return c.expires.Add(-c.expires.Sub(c.Certificate.Leaf.NotBefore) / 3)
+	return c.Expires().Add(-c.Expires().Sub(c.Certificate.Leaf.NotBefore) / 3)
 }
 
-// coversHosts reports whether the certificate lists all of the given DNS names and IP addresses.
-func (c *Credentials) coversHosts(hosts []string) bool {
+// missingHosts returns those of the given DNS names and IP addresses that the certificate does not list.
+func (c *Credentials) missingHosts(hosts []string) []string {
 	leaf := c.Certificate.Leaf
-	for _, host := range hosts {
-		if host != "" && !slices.Contains(leaf.DNSNames, host) && !slices.ContainsFunc(leaf.IPAddresses, net.ParseIP(host).Equal) {
-			return false
-		}
-	}
-	return true
+	return slices.DeleteFunc(slices.Clone(hosts), func(host string) bool {
+		return host == "" || slices.Contains(leaf.DNSNames, host) || slices.ContainsFunc(leaf.IPAddresses, net.ParseIP(host).Equal)
+	})
 }
 
 // verify checks that chain leads to a trusted CA and is valid at the time now, for any key usage.
@@ -80,12 +95,7 @@ func (t *Trust) verify(chain []*x509.Certificate, now time.Time) error {
 // explain turns a verification error into a message that names the certificate's owner and the
 // problem.
 func explain(leaf *x509.Certificate, err error) error {
-	var invalid x509.CertificateInvalidError
-	var unknown x509.UnknownAuthorityError
-	switch {
-	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Errorf("the certificate of %s has expired or is not yet valid: it is valid from %s to %s", subjectName(leaf), leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
-	case errors.As(err, &unknown):
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
 		return fmt.Errorf("the certificate of %s was issued by an untrusted CA: %s", subjectName(leaf), leaf.Issuer)
 	}
 	return fmt.Errorf("cannot verify the certificate of %s: %w", subjectName(leaf), err)

@@ -43,6 +43,11 @@ const (
 type enrollRequest struct {
 	Request []byte `json:"csr"`
 	Token   string `json:"token,omitempty"`
+	// OptionalAddresses lets the issuer omit the IP addresses that another site uses, instead of
+	// rejecting the request. Edges set it, because the LANs of small sites often have the same addresses.
+	OptionalAddresses bool `json:"optional_addresses,omitempty"`
+	// Time asks for the time instead of a certificate.
+	Time bool `json:"time,omitempty"`
 }
 
 type enrollResponse struct {
@@ -51,10 +56,18 @@ type enrollResponse struct {
 	Refusal     string   `json:"refusal,omitempty"`
 	// Elsewhere is set with Refusal if another node may be able to issue the certificate.
 	Elsewhere bool `json:"elsewhere,omitempty"`
+	// Waiting is set with Refusal if the certificate has expired, and the node is not readmitted yet.
+	Waiting bool `json:"waiting,omitempty"`
+	// Time and Signatures respond to a request for the time; see Keeper.tellTime.
+	Time       time.Time `json:"time,omitzero"`
+	Signatures [][]byte  `json:"signatures,omitempty"`
 }
 
 // errRejected means that no certificate can be obtained, and that retrying will not help.
 var errRejected = errors.New("cannot obtain a certificate")
+
+// errNotReadmitted means that an expired certificate can be renewed once an operator allows it.
+var errNotReadmitted = errors.New("the node is waiting for an operator to run 'holdfast operator readmit' at the home site")
 
 // enrolledSource obtains credentials from a node that has the cluster secret. It authenticates with
 // a join token the first time, and with its current certificate after that. It stores the
@@ -66,6 +79,9 @@ type enrolledSource struct {
 	// key is the private key for the next certificate. Retries use the same key, because a
 	// single-use join token is valid only for the key with which it was first used.
 	key *ecdsa.PrivateKey
+	// renewed is set once this source has obtained a certificate. That certificate has all the hosts
+	// that the issuer allows.
+	renewed bool
 }
 
 func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
@@ -75,11 +91,12 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 			return nil, err
 		}
 	}
-	usable := s.have != nil && s.have.Name.Node == s.cfg.ID && now.Before(s.have.Expires())
+	// A node with data starts with its certificate whatever the dates are.
+	usable := s.have != nil && s.have.Name.Node == s.cfg.ID && (s.cfg.HasData || s.have.valid.contains(now))
 	due := !usable || s.cfg.Token != "" && !allows(s.have.Name.Role, s.cfg.role())
 	// Startup does not wait for a routine renewal, because the site may be cut off.
 	if !due && !starting {
-		due = stale || !now.Before(s.have.renewAt()) || !s.have.coversHosts(s.cfg.Hosts)
+		due = stale || !s.have.valid.contains(now) || !now.Before(s.have.renewAt()) || s.lacksHosts()
 		// A certificate issued after a change of node ID names the previous ID as its predecessor.
 		// Once the new ID is a member, renew the certificate to drop that reference. Otherwise the
 		// reference would get the node rejected if autopilot removed the node temporarily.
@@ -89,7 +106,7 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	if due {
 		var next *Credentials
 		if next, problem = s.renew(ctx, now, stale); problem == nil {
-			s.have, s.key = next, nil
+			s.have, s.key, s.renewed = next, nil, true
 		} else if !usable {
 			return nil, problem
 		}
@@ -101,6 +118,25 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 		s.stored = s.have
 	}
 	return s.have, problem
+}
+
+// lacksHosts reports whether the certificate should be renewed to add one of the node's hosts. An edge
+// needs its IP addresses only for HTTPS.
+func (s *enrolledSource) lacksHosts() bool {
+	needed := func(host string) bool { return s.cfg.ServesHTTPS || s.cfg.Role != command.RoleEdge || !isAddress(host) }
+	return !s.renewed && slices.ContainsFunc(s.have.missingHosts(s.cfg.Hosts), needed)
+}
+
+// tokenExpired reports whether the join token has expired. It often stays in the node's settings.
+func (s *enrolledSource) tokenExpired(now time.Time) bool {
+	token, err := ParseToken(s.cfg.Token)
+	return err == nil && now.After(token.Expires)
+}
+
+// tokenAllowsMore reports whether the join token allows a host that the node's certificate lacks.
+func (s *enrolledSource) tokenAllowsMore() bool {
+	token, _ := ParseToken(s.cfg.Token) // an invalid token allows nothing
+	return slices.ContainsFunc(s.have.missingHosts(s.cfg.Hosts), func(host string) bool { return containsHost(token.Hosts, host) })
 }
 
 // restore loads the credentials from before this start. It prefers those in Config.Last, which are
@@ -126,13 +162,20 @@ func (s *enrolledSource) restore(now time.Time) (err error) {
 // offer with the same set of CAs is also used only as a fallback.
 func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
 	var best *Credentials
+	var rejection error
 	last := errors.New("no member address is known: set one with --join")
 	for _, address := range s.cfg.Members() {
 		next, err := s.ask(ctx, address, now)
 		if err != nil {
+			if errors.Is(err, errNotReadmitted) {
+				return nil, errNotReadmitted
+			}
 			if errors.Is(err, errRejected) {
-				last = fmt.Errorf("%w (asked %s)", err, address)
-				break
+				// A member that runs an earlier version rejects every certificate with wrong dates.
+				if rejection = fmt.Errorf("%w (asked %s)", err, address); s.have == nil || s.have.valid.contains(now) {
+					break
+				}
+				continue
 			}
 			if last = fmt.Errorf("the certificate request to %s failed: %w", address, err); ctx.Err() != nil {
 				break
@@ -149,23 +192,23 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 		}
 	}
 	if best == nil {
-		return nil, last
+		return nil, cmp.Or(rejection, last)
 	}
 	return best, nil
 }
 
-// ask requests a certificate from the node at address. If both a valid certificate and a join token
+// ask requests a certificate from the node at address. If both a certificate and a join token
 // are available, it tries both. Either can fail: the certificate may be from a retired CA or belong
 // to a removed member, and the token may have expired.
 func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time) (*Credentials, error) {
-	before := s.have != nil && now.Before(s.have.Expires())
+	before := s.have != nil && (now.Before(s.have.Expires()) || s.have.Name.Role != command.RoleVoter) // a voter cannot be readmitted
 	switch {
 	case s.cfg.Token == "" && !before:
 		return nil, fmt.Errorf("%w: the previous one expired at %s: start the node with a new --join-token", errRejected, s.have.Expires().Format(time.RFC3339))
-	case s.cfg.Token == "" || !before:
+	case s.cfg.Token == "" || !before || s.have.Name.Node == s.cfg.ID && s.tokenExpired(now):
 		return s.enroll(ctx, address, now, before)
 	}
-	own := s.have.Name.Node == s.cfg.ID
+	own := s.have.Name.Node == s.cfg.ID && !s.tokenAllowsMore()
 	next, err := s.enroll(ctx, address, now, own)
 	if err == nil || ctx.Err() != nil {
 		return next, err
@@ -227,13 +270,16 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 	if err != nil {
 		return nil, err
 	}
-	ask := enrollRequest{Request: csr}
+	ask := enrollRequest{Request: csr, OptionalAddresses: s.cfg.Role == command.RoleEdge}
 	if !byCertificate {
 		ask.Token = s.cfg.Token
 	}
 	var response enrollResponse
 	if err := exchange(conn, ask, &response); err != nil {
 		return nil, err
+	}
+	if response.Waiting {
+		return nil, errNotReadmitted
 	}
 	if response.Elsewhere {
 		return nil, errors.New(response.Refusal)
@@ -348,7 +394,7 @@ func readCredentials(path string, now time.Time) (*Credentials, error) {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 	}
-	c, err := newCredentials(chain, key, newTrust(authorities), now)
+	c, err := newUndatedCredentials(chain, key, newTrust(authorities), now)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

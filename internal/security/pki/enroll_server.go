@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -48,10 +49,20 @@ func (k *Keeper) Enroll(ctx context.Context, conn *tls.Conn, admission Admission
 	if err := json.NewDecoder(&limited{conn, maxEnrollBytes}).Decode(&ask); err != nil {
 		return err
 	}
+	if ask.Time {
+		response, err := k.tellTime(conn.ConnectionState())
+		if err != nil {
+			response = &enrollResponse{Refusal: err.Error()}
+		}
+		return json.NewEncoder(conn).Encode(response)
+	}
 	name, response, err := k.certify(ctx, conn, ask, admission)
-	if err != nil {
+	switch {
+	case errors.Is(err, errNotReadmitted): // the leader has logged it, and the node keeps asking
+		response, err = &enrollResponse{Refusal: err.Error(), Waiting: true}, nil
+	case err != nil:
 		response = &enrollResponse{Refusal: err.Error(), Elsewhere: errors.Is(err, errNoSecret) || errors.Is(err, ErrTryElsewhere)}
-	} else {
+	default:
 		k.cfg.Log.Info("issued a node certificate", "for", name, "address", conn.RemoteAddr())
 	}
 	return errors.Join(err, json.NewEncoder(conn).Encode(response))
@@ -82,9 +93,10 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if enrollment.Cleared, err = admission.LatestLockout(); err != nil {
 		return name, nil, err
 	}
-	now := time.Now()
+	now := k.Now()
 	var token JoinToken
 	var granted []string
+	var expired *command.ExpiredNode
 	if ask.Token != "" {
 		if token, err = authorities.Accept(ask.Token, now); err != nil {
 			return name, nil, err
@@ -95,9 +107,13 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 		}
 		enrollment.Token, granted = token.ID, token.Hosts
 	} else {
-		had, err := k.mayRenew(conn.ConnectionState(), name, admission)
+		had, dates, err := k.mayRenew(conn.ConnectionState(), name, admission)
 		if err != nil {
 			return name, nil, err
+		}
+		if dates != nil && dates.expired {
+			from, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
+			expired = &command.ExpiredNode{ID: had.Node, Site: had.Site, Expired: dates.until, Address: from}
 		}
 		leaf := conn.ConnectionState().PeerCertificates[0]
 		previous := EnrollmentOf(leaf)
@@ -118,12 +134,20 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if err := admission.CheckNode(name.Credential(), enrollment); err != nil {
 		return name, nil, err
 	}
+	checkHosts := func(hosts ...string) error {
+		return cmp.Or(k.checkNames(name, hosts, granted, conn.RemoteAddr()), k.checkReserved(name, hosts, granted, conn.RemoteAddr()))
+	}
 	hosts := hostsOf(request.DNSNames, request.IPAddresses)
-	if err := k.checkNames(name, hosts, conn.RemoteAddr()); err != nil {
+	if ask.OptionalAddresses {
+		hosts = slices.DeleteFunc(hosts, func(host string) bool { return isAddress(host) && checkHosts(host) != nil })
+	}
+	if err := checkHosts(hosts...); err != nil {
 		return name, nil, err
 	}
-	if err := k.checkReserved(name, hosts, granted, conn.RemoteAddr()); err != nil {
-		return name, nil, err
+	if expired != nil {
+		if readmitted, err := k.cfg.Readmissions.Readmitted(ctx, *expired); err != nil || !readmitted {
+			return name, nil, cmp.Or(err, errNotReadmitted)
+		}
 	}
 	if ask.Token != "" { // This comes last, so that a rejected request does not use up the token.
 		use := token.Record()
@@ -136,6 +160,9 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if err != nil {
 		return name, nil, err
 	}
+	if expired == nil && k.cfg.Readmissions != nil {
+		k.cfg.Readmissions.Renewed(ctx, name.Node)
+	}
 	response = &enrollResponse{Chain: chain}
 	for _, a := range authorities {
 		response.Authorities = append(response.Authorities, a.Cert.Raw)
@@ -145,8 +172,9 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 
 // checkNames rejects a certificate request whose names would let the requester impersonate a member
 // of another site, whether toward other nodes or toward clients. The request's source address is
-// always allowed, even if another member shares it.
-func (k *Keeper) checkNames(name Name, hosts []string, from net.Addr) error {
+// always allowed, even if another member shares it, and so are the names in granted; see
+// checkReserved.
+func (k *Keeper) checkNames(name Name, hosts, granted []string, from net.Addr) error {
 	if slices.ContainsFunc(hosts, func(host string) bool { return strings.Contains(host, "*") }) {
 		return errors.New("a node certificate cannot contain wildcard host names")
 	}
@@ -163,25 +191,33 @@ func (k *Keeper) checkNames(name Name, hosts []string, from net.Addr) error {
 		}
 		host, _, _ := net.SplitHostPort(m.RaftAddr)
 		if host != own && host != "localhost" && !net.ParseIP(host).IsLoopback() &&
-			slices.ContainsFunc(hosts, func(asked string) bool { return strings.EqualFold(asked, host) }) {
-			return fmt.Errorf("%s is the host of %s at site %s: give the node a host name and addresses of its own", host, m.Name, m.Site)
+			containsHost(hosts, host) && !containsHost(granted, host) {
+			return fmt.Errorf("%s is the host of %s at site %s: give the node a host name and addresses of its own, or allow it with 'holdfast operator join-token --allow-host %[1]s'", host, m.Name, m.Site)
 		}
 	}
 	return nil
 }
 
-// mayRenew checks that the requester presented a valid certificate for the same node, and returns
-// the name in it. It compares node names instead of IDs, because a node that rejoins keeps its name
-// but gets a new ID.
-func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, admission Admission) (had Name, err error) {
-	if err := k.verify(cs); err != nil {
-		return had, err
+// mayRenew checks that the requester presented a certificate for the same node, and returns the name
+// in it. It compares node names instead of IDs, because a node that rejoins keeps its name but gets a
+// new ID.
+//
+// The certificate of a learner or an edge may have wrong dates, which mayRenew then returns. One that
+// has expired needs a readmission. One that is not yet valid was issued while a clock was ahead. It
+// needs none, because it would become valid by itself.
+func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, admission Admission) (had Name, dates *datesError, err error) {
+	invalid := k.verify(cs)
+	if dates, _ = errors.AsType[*datesError](invalid); invalid != nil && dates == nil {
+		return had, nil, invalid
 	}
 	if had, err = NameOf(cs.PeerCertificates[0]); err != nil {
-		return had, err
+		return had, nil, err
+	}
+	if dates != nil && (had.Role == command.RoleVoter || dates.expired && k.cfg.Readmissions == nil) {
+		return had, nil, invalid
 	}
 	if had.Site != name.Site || !allows(had.Role, name.Role) || command.NameOfID(had.Node) != command.NameOfID(name.Node) {
-		return had, fmt.Errorf("the certificate of %s cannot be used to request a certificate for %s", had, name)
+		return had, nil, fmt.Errorf("the certificate of %s cannot be used to request a certificate for %s", had, name)
 	}
-	return had, admission.CheckNode(had.Credential(), EnrollmentOf(cs.PeerCertificates[0]))
+	return had, dates, admission.CheckNode(had.Credential(), EnrollmentOf(cs.PeerCertificates[0]))
 }

@@ -1,11 +1,14 @@
 package pki
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -27,10 +31,19 @@ type Config struct {
 	Hosts          []string
 	// ServesHTTPS is set if the node also presents the certificate to HTTPS clients.
 	ServesHTTPS bool
+	// HasData is set for a learner or an edge that has run before. It starts even if its certificate
+	// has expired or is not yet valid, so that it can serve its site.
+	HasData bool
+	// Clock, if set, gives the time by which certificates are verified. The Keeper corrects it if it is
+	// too wrong for the node to connect. Otherwise the host's clock is used.
+	Clock *homeclock.Clock
 
 	// Secret, or the file SecretFile, holds the cluster secrets, one per line. The CAs of all
 	// secrets are trusted, and the first one signs.
 	Secret, SecretFile string
+	// Lifetime is the validity period of the certificates that this node issues. If it is 0, the
+	// constant Lifetime applies.
+	Lifetime time.Duration
 	// CertFile, KeyFile and CAFile are the paths of externally managed PEM files.
 	CertFile, KeyFile, CAFile string
 	// If there are neither secrets nor files, the node enrolls with a node that has the secret.
@@ -50,6 +63,10 @@ type Config struct {
 	// IsEdge, if set, reports whether an edge with the given ID is registered. Renewals treat such an
 	// edge like a member.
 	IsEdge func(id string) bool
+	// CheckNode, if set, is Admission.CheckNode. The node takes no time from a voter that it rejects.
+	CheckNode func(command.Credential, command.Enrollment) error
+	// Readmissions, if set, decides whether this node renews a certificate that has expired.
+	Readmissions Readmissions
 
 	// Changed, if set, is called after the credentials have changed.
 	Changed func()
@@ -86,6 +103,9 @@ type Keeper struct {
 	source  source
 	current atomic.Pointer[Credentials]
 	stale   chan struct{} // signaled when a peer's CAs differ from this node's
+	// misdated is signaled when a peer's certificate has wrong dates, and corrected when the clock has
+	// been corrected.
+	misdated, corrected chan struct{}
 	// reserved is a set of reservation values, one for each host name seen in a voter's
 	// certificate. This node does not issue certificates for those names to other sites; see
 	// checkReserved.
@@ -97,7 +117,7 @@ type Keeper struct {
 
 // New returns a Keeper without credentials. Call Begin to obtain them.
 func New(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, stale: make(chan struct{}, 1)}
+	k := &Keeper{cfg: cfg, stale: make(chan struct{}, 1), misdated: make(chan struct{}, 1), corrected: make(chan struct{}, 1)}
 	if cfg.Last == nil {
 		k.cfg.Last = new(atomic.Pointer[Credentials])
 	}
@@ -126,6 +146,11 @@ func IsRejected(err error) bool { return errors.Is(err, errRejected) || errors.I
 
 // Run keeps the credentials up to date until ctx is done.
 func (k *Keeper) Run(ctx context.Context) {
+	if k.cfg.Clock != nil {
+		var watching sync.WaitGroup
+		defer watching.Wait()
+		watching.Go(func() { k.watchClock(ctx) })
+	}
 	period, minPause := refreshPeriod, shortestPause
 	if k.cfg.CertFile != "" || k.cfg.SecretFile != "" {
 		period, minPause = filePeriod, filePeriod
@@ -139,6 +164,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	for {
 		select {
 		case <-time.After(pause):
+		case <-k.corrected:
 		case <-k.stale:
 			stale = true
 			// Peers can trigger this signal at any rate, so limit the refreshes that it causes.
@@ -167,7 +193,7 @@ func (k *Keeper) Run(ctx context.Context) {
 // problem. stale indicates that the cluster may have newer CAs.
 func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 	old := k.current.Load()
-	next, err := k.source.load(ctx, time.Now(), stale)
+	next, err := k.source.load(ctx, k.Now(), stale)
 	if next != nil && next != old {
 		k.reserveHosts(next.Name, next.Certificate.Leaf)
 		k.current.Store(next)
@@ -177,18 +203,7 @@ func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 			k.cfg.Changed()
 		}
 	}
-	problem := ""
-	if err != nil {
-		problem = err.Error()
-	} else if c := k.Current(); c != nil && time.Until(c.Expires()) < warnBefore && time.Now().After(c.renewAt()) {
-		problem = "the certificate expires soon, and no newer one is available"
-	}
-	warning := "cannot renew the node certificate; still using the previous one"
-	if c := k.Current(); problem == "" && c != nil && k.cfg.ServesHTTPS {
-		if err := checkServesHTTPS(c); err != nil {
-			warning, problem = "the certificate is not usable for --https", err.Error()
-		}
-	}
+	warning, problem := k.diagnose(err)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if problem != k.problem && problem != "" && k.Current() != nil {
@@ -197,6 +212,50 @@ func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 	k.problem = problem
 	return err
 }
+
+// diagnose returns what is wrong with the current credentials, and a heading for the log. renewal is
+// the error of the last attempt to renew them. problem is empty if nothing is wrong.
+func (k *Keeper) diagnose(renewal error) (warning, problem string) {
+	const notRenewed, notForHTTPS = "cannot renew the node certificate; still using the previous one", "the certificate is not usable for --https"
+	c, now := k.Current(), k.Now()
+	switch {
+	case c != nil && !c.valid.contains(now):
+		problem = c.checkDates(now).Error()
+		if renewal != nil {
+			problem += "; " + renewal.Error()
+		} else if k.cfg.CertFile != "" {
+			problem += "; if the clock is right, replace the certificate files"
+		}
+		return "the node certificate is not valid, so other nodes and HTTPS clients reject it", problem
+	case renewal != nil:
+		return notRenewed, renewal.Error()
+	case c.Expires().Sub(now) < warnBefore && now.After(c.renewAt()):
+		return notRenewed, "the certificate expires soon, and no newer one is available"
+	case !k.cfg.ServesHTTPS:
+		return "", ""
+	}
+	if err := checkServesHTTPS(c); err != nil {
+		return notForHTTPS, err.Error()
+	}
+	if s, ok := k.source.(*enrolledSource); ok && s.renewed {
+		if missing := strings.Join(c.missingHosts(k.cfg.Hosts), ","); missing != "" {
+			return notForHTTPS, fmt.Sprintf("the certificate omits %s, which another site uses: let HTTPS clients use a host name, "+
+				"or start the node with a token from 'holdfast operator join-token --allow-host %[1]s'", missing)
+		}
+	}
+	return "", ""
+}
+
+// Check returns an error if the node has no certificate, or if peers would reject it for its dates.
+func (k *Keeper) Check() error {
+	if c := k.Current(); c != nil {
+		return c.checkDates(k.Now())
+	}
+	return errors.New("this node has no certificate")
+}
+
+// Now returns the time by which the node verifies certificates.
+func (k *Keeper) Now() time.Time { return k.cfg.Clock.Now() }
 
 // Current returns the current credentials, or nil if there are none yet.
 func (k *Keeper) Current() *Credentials { return k.current.Load() }
@@ -210,6 +269,9 @@ func (k *Keeper) State() command.TLSState {
 		return command.TLSState{Problem: k.problem}
 	}
 	s := command.TLSState{Name: c.Name.String(), Expires: c.Expires(), Problem: k.problem}
+	if err := c.checkDates(k.Now()); err != nil {
+		s.Invalid, s.Problem = true, cmp.Or(s.Problem, err.Error())
+	}
 	for _, a := range c.Authorities {
 		s.Authorities = append(s.Authorities, Fingerprint(a))
 	}
@@ -224,7 +286,10 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 		return errors.New("the peer presented no certificate")
 	}
 	leaf := cs.PeerCertificates[0]
-	err := c.verify(cs.PeerCertificates, time.Now())
+	err := c.verify(cs.PeerCertificates, k.Now())
+	if _, ok := errors.AsType[*datesError](err); ok {
+		wake.TrySend(k.misdated, struct{}{})
+	}
 	var name Name
 	if err == nil {
 		name, err = NameOf(leaf)

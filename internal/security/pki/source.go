@@ -3,6 +3,7 @@ package pki
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -24,6 +25,16 @@ type source interface {
 	// has changed. stale indicates that the cluster may have newer CAs. If load returns both
 	// credentials and an error, the credentials are still usable.
 	load(ctx context.Context, now time.Time, stale bool) (*Credentials, error)
+}
+
+// adopt returns the credentials for a chain from the node's own files or secret. A learner or an
+// edge that has data or already runs takes a chain with wrong dates if it has no better one, because
+// it must keep serving its site.
+func (c *Config) adopt(chain [][]byte, key crypto.PrivateKey, trust *Trust, now time.Time) (*Credentials, error) {
+	if last := c.Last.Load(); !c.Role.MayVote() && (last == nil && c.HasData || last != nil && !last.valid.contains(now)) {
+		return newUndatedCredentials(chain, key, trust, now)
+	}
+	return newCredentials(chain, key, trust, now)
 }
 
 // secretSource issues the node's own certificate from the cluster secret.
@@ -63,6 +74,7 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 		}
 		return nil, err
 	}
+	authorities = authorities.withLifetime(s.cfg.Lifetime)
 	key, err := newKey()
 	if err != nil {
 		return nil, err
@@ -79,7 +91,7 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	have, err := newCredentials(chain, key, newTrust(authorities.Roots()), now)
+	have, err := s.cfg.adopt(chain, key, newTrust(authorities.Roots()), now)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +139,7 @@ func (s *fileSource) readFiles(now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.cfg.CAFile, err)
 	}
-	have, err := newCredentials(pair.Certificate, pair.PrivateKey, trust, now)
+	have, err := s.cfg.adopt(pair.Certificate, pair.PrivateKey, trust, now)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.cfg.CertFile, err)
 	}

@@ -79,24 +79,14 @@ func (t *Trust) Pool() *x509.CertPool { return t.roots }
 // to a trusted CA through the rest of the chain. The current time is passed as now. Verify returns
 // the time at which the path to the CA expires, or the latest such time if there are several paths.
 func (t *Trust) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (expires time.Time, err error) {
-	leaf, intermediates := chain[0], x509.NewCertPool()
-	for _, c := range chain[1:] {
-		intermediates.AddCert(c)
+	v, err := t.validityOf(chain, usage, now)
+	if err == nil {
+		err = v.checkDates(chain[0], now)
 	}
-	paths, err := leaf.Verify(x509.VerifyOptions{Roots: t.roots, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}})
 	if err != nil {
-		return expires, explain(leaf, err)
+		return time.Time{}, err
 	}
-	if paths = slices.DeleteFunc(paths, t.revoked); len(paths) == 0 {
-		return expires, fmt.Errorf("the certificate of %s was revoked by its CA", subjectName(leaf))
-	}
-	for _, path := range paths {
-		first := slices.MinFunc(path, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-		if first.NotAfter.After(expires) {
-			expires = first.NotAfter
-		}
-	}
-	return expires, nil
+	return v.until, nil
 }
 
 // revoked reports whether any certificate in path is on its issuer's revocation list. The lists

@@ -3,7 +3,6 @@ package tlsnet
 import (
 	"crypto/x509"
 	"errors"
-	"time"
 
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
@@ -28,7 +27,7 @@ func (n *Network) track(c *Conn) error {
 // certificate has expired, Recheck closes all connections, because peers that run an earlier
 // version would leave them open. Calls must not overlap.
 func (n *Network) Recheck() {
-	own, now := n.cfg.Keeper.Current(), time.Now()
+	own, now := n.cfg.Keeper.Current(), n.cfg.Keeper.Now()
 	n.open.Range(func(key, _ any) bool {
 		c := key.(*Conn)
 		err := c.peer.Check(own.Trust, now)

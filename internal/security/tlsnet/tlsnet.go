@@ -72,6 +72,9 @@ const (
 // Dial connects to the node port at address. If the peer does not use TLS and Config.Plain allows
 // it, Dial returns an unencrypted connection.
 func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if err := n.cfg.Keeper.Check(); err != nil && !n.cfg.Plain() {
+		return nil, err // every peer would reject the node, so save the traffic
+	}
 	if n.cfg.Keeper.Current() == nil {
 		return n.cfg.Dialer(ctx, address)
 	}
@@ -206,7 +209,7 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	begun := &peekedConn{Conn: raw, first: first[:]}
 	// Without a certificate, behave like a node that does not support TLS.
 	if n.cfg.Keeper.Current() == nil {
-		if first[0] == handshakeRecord {
+		if first[0] == handshakeRecord || !n.cfg.Plain() {
 			return nil, nil
 		}
 		return begun, nil

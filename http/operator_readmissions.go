@@ -1,0 +1,37 @@
+package http
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const readmissionsPath = "/v1/operator/readmissions"
+
+func listReadmissions(v command.View) (command.Readmissions, error) {
+	return command.ReadReadmissions(v, time.Now())
+}
+
+func putReadmission(l Lockouts, x *exchange) (any, error) {
+	var r command.ReadmissionRequest
+	if err := x.decodeAdmission(&r); err != nil {
+		return nil, err
+	}
+	if err := checkSiteAndNode(r.Site, r.Node); err != nil {
+		return nil, err
+	}
+	if _, ok := r.Lifetime(); !ok {
+		return nil, badRequest(fmt.Sprintf("Invalid TTL: %.80q is not a duration from 1m to 720h", r.TTL))
+	}
+	result, err := l.Readmit(x.r.Context(), r)
+	x.noteChange("readmission", nil, result)
+	return result, err
+}
+
+func deleteReadmission(l Lockouts, x *exchange) (any, error) {
+	name := strings.TrimPrefix(x.r.URL.Path, readmissionsPath+"/")
+	x.noteChange("readmission", name, nil)
+	return true, l.CancelReadmission(x.r.Context(), name)
+}

@@ -1,0 +1,162 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// readmissionChange is the request of methodReadmission. Exactly one field is set.
+type readmissionChange struct {
+	Readmit *command.ReadmissionRequest `json:"readmit,omitempty"`
+	Cancel  string                      `json:"cancel,omitempty"`
+	Expired *command.ExpiredNode        `json:"expired,omitempty"`
+	Renewed string                      `json:"renewed,omitempty"`
+}
+
+// Readmit lets a learner or an edge, or all those of a site, renew an expired certificate for a
+// limited time. It returns command.ErrNoTarget if the request matches no such node.
+func (n *Node) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
+	return n.lockouts.askReadmission(ctx, readmissionChange{Readmit: &r})
+}
+
+// CancelReadmission deletes the readmission with the given name. Certificates that were renewed
+// under it stay valid.
+func (n *Node) CancelReadmission(ctx context.Context, name string) error {
+	_, err := n.lockouts.askReadmission(ctx, readmissionChange{Cancel: name})
+	return err
+}
+
+// CheckReadmitted reports whether a node may renew its expired certificate. If it may not, the leader
+// records that it is waiting. The error is command.ErrWrongCertificate if the node cannot be readmitted.
+func (n *Node) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
+	r, err := n.lockouts.askReadmission(ctx, readmissionChange{Expired: &e})
+	return err == nil && r.Site != "", err
+}
+
+// ForgetExpired deletes the record that the node with the given name is waiting for a readmission.
+func (n *Node) ForgetExpired(ctx context.Context, name string) error {
+	_, err := n.lockouts.askReadmission(ctx, readmissionChange{Renewed: name})
+	return err
+}
+
+func (lo *lockouts) askReadmission(ctx context.Context, c readmissionChange) (command.Readmission, error) {
+	if m, ok := lo.cluster.member(lo.cluster.leaderID()); ok && m.Level < command.LevelFleets {
+		return command.Readmission{}, command.ErrCommandLevel.With("the leader %s runs version %s, which cannot readmit nodes", m.Name, m.Version)
+	}
+	return askLeader(ctx, lo.router, methodReadmission, c, lo.changeReadmission)
+}
+
+// answerReadmission serves methodReadmission, which only voters and spares may send.
+func (lo *lockouts) answerReadmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+	if !lo.mayVote(from) {
+		return nil, command.ErrNoTarget.With("%s is a learner: send requests about readmissions to a voter", from.Name)
+	}
+	return answerWith(ctx, req, lo.changeReadmission)
+}
+
+// changeReadmission applies a readmissionChange on the leader. It holds the membership lock, so that it
+// sees every lockout and removal that has been acknowledged.
+func (lo *lockouts) changeReadmission(ctx context.Context, c readmissionChange) (result command.Readmission, err error) {
+	unlock, err := lo.roster.lockMembers(ctx)
+	if err != nil {
+		return result, err
+	}
+	defer unlock()
+	if _, err := lo.health.leaderHealth(); err != nil { // fails on any node but the leader
+		return result, err
+	}
+	view, err := lo.state.View()
+	if err != nil {
+		return result, err
+	}
+	stored, storedErr := command.StoredReadmissions(view)
+	edges, edgesErr := readStoredEdges(view)
+	view.Close()
+	if err := cmp.Or(storedErr, edgesErr); err != nil {
+		return result, err
+	}
+	nodes := slices.DeleteFunc(withEdges(lo.state.Members(), edges), func(m command.Member) bool { return m.Role.MayVote() })
+	switch {
+	case c.Readmit != nil:
+		return lo.readmit(ctx, *c.Readmit, stored, nodes)
+	case c.Expired != nil:
+		return lo.checkReadmitted(ctx, *c.Expired, stored, nodes)
+	case c.Renewed != "":
+		return result, lo.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfExpiredNodes + c.Renewed, Delete: true})
+	case !slices.ContainsFunc(stored.Readmitted, func(r command.Readmission) bool { return r.Name() == c.Cancel }):
+		return result, command.ErrNoTarget.With("there is no readmission named %q", c.Cancel)
+	}
+	return result, lo.changeSettings(ctx, command.SettingChange{Name: command.ReadmissionSetting(c.Cancel), Delete: true})
+}
+
+// readmit records a readmission, and deletes the records that have become obsolete. nodes holds the
+// cluster's learners and edges.
+func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes []command.Member) (r command.Readmission, err error) {
+	i := slices.IndexFunc(nodes, func(m command.Member) bool {
+		return (request.Site == "" || request.Site == m.Site) && (request.Node == "" || request.Node == m.Name || request.Node == m.ID)
+	})
+	ttl, _ := request.Lifetime() // the API has validated it
+	switch {
+	case !lo.cfg.OwnCA:
+		return r, command.ErrNoTarget.With("the cluster does not issue certificates, because it does not run with --tls auto: with --tls files, replace the node's certificate files")
+	case i < 0:
+		return r, command.ErrNoTarget.With("no learner or edge matches %q: a node that was removed or locked out needs a new join token", cmp.Or(request.Node, request.Site))
+	}
+	now := time.Now() // the clock by which certificates expire
+	r = command.Readmission{Site: nodes[i].Site, Until: now.Add(ttl).UTC().Truncate(time.Second)}
+	if request.Node != "" {
+		r.Node = nodes[i].Name
+	}
+	changes := []command.SettingChange{{Name: command.ReadmissionSetting(r.Name()), Value: bytesutil.MustJSON(r)}}
+	for _, old := range stored.Readmitted {
+		if old.Name() != r.Name() && now.After(old.Until) {
+			changes = append(changes, command.SettingChange{Name: command.ReadmissionSetting(old.Name()), Delete: true})
+		}
+	}
+	for _, e := range stored.Waiting {
+		if !slices.ContainsFunc(nodes, func(m command.Member) bool { return m.ID == e.ID }) {
+			changes = append(changes, command.SettingChange{Name: command.SettingsOfExpiredNodes + e.Name, Delete: true})
+		}
+	}
+	if err := lo.changeSettings(ctx, changes[:min(len(changes), maxReadmissionChanges)]...); err != nil {
+		return r, err
+	}
+	lo.log.Info("readmitted a node or site", "name", r.Name(), "until", r.Until.Format(time.RFC3339))
+	return r, nil
+}
+
+// maxReadmissionChanges limits the settings that one readmission changes. The next one deletes the
+// remaining obsolete records.
+const maxReadmissionChanges = 32
+
+// checkReadmitted returns the readmission that covers e. If there is none, it records that e is waiting,
+// and returns the zero value.
+func (lo *lockouts) checkReadmitted(ctx context.Context, e command.ExpiredNode, stored command.Readmissions, nodes []command.Member) (r command.Readmission, err error) {
+	i := slices.IndexFunc(nodes, func(m command.Member) bool { return m.ID == e.ID && m.Site == e.Site })
+	if i < 0 {
+		return r, command.ErrWrongCertificate.With("the certificate of %s has expired, and the cluster has no such learner or edge: start the node with a new --join-token", e.ID)
+	}
+	e.Name, e.Since = nodes[i].Name, time.Now().UTC().Truncate(time.Second)
+	setting := command.SettingsOfExpiredNodes + e.Name
+	for _, r := range stored.Readmitted {
+		if r.Covers(e, time.Now()) {
+			// The write also confirms that this node still leads, and so knows of any cancellation.
+			if err = lo.changeSettings(ctx, command.SettingChange{Name: setting, Delete: true}); err == nil {
+				lo.log.Info("a readmitted node is renewing its expired certificate", "node", e.Name, "site", e.Site, "address", e.Address)
+			}
+			return r, err
+		}
+	}
+	if slices.ContainsFunc(stored.Waiting, func(w command.ExpiredNode) bool { return w.ID == e.ID }) {
+		return r, nil
+	}
+	if err = lo.changeSettings(ctx, command.SettingChange{Name: setting, Value: bytesutil.MustJSON(e)}); err == nil {
+		lo.log.Warn("a node's certificate has expired; readmit it with holdfast operator readmit", "node", e.Name, "site", e.Site, "address", e.Address)
+	}
+	return r, err
+}
