@@ -58,6 +58,46 @@ func TestEdge_WithFullDiskHandsOverAndDownloadsOnce(t *testing.T) {
 	})
 }
 
+// remount changes the flags of the file system that onSmallDisk has mounted.
+func (h *host) remount(flags uintptr) {
+	h.w.must(syscall.Mount("", filepath.Dir(h.cfg.DataDir), "", syscall.MS_REMOUNT|flags, ""))
+}
+
+func TestEdge_RestartsCutOffOnADiskThatItCannotWrite(t *testing.T) {
+	for state, metric := range map[command.DiskState]string{command.DiskFull: "holdfast_disk_full", command.DiskFailed: "holdfast_disk_failed"} {
+		t.Run(string(state), func(t *testing.T) {
+			simulate(t, func(w *world) {
+				w.useTLS()
+				n1 := w.startHomeWithACLs()
+				n1.put("k", "old")
+				e := w.addEdges("shop-1", 1)[0]
+				fail, mend := onSmallDisk(e)
+				if state == command.DiskFailed {
+					fail, mend = func() { e.remount(syscall.MS_RDONLY) }, func() { e.remount(0) }
+				}
+				w.start(e)
+				w.cutOff("shop-1")
+				stop(e)
+				fail()
+				launch(e)
+				w.awaitValue(settleTime, "k", "old", e)
+				e.expectMetric(metric, "1")
+				if s := e.status(); s.Disk != state || !strings.Contains(s.Degraded, "cannot write") || !e.isReady("") {
+					w.Errorf("ready: %v, status: %+v", e.isReady(""), s)
+				}
+
+				w.heal()
+				w.within(settleTime, "home knows", func() bool { return strings.Contains(n1.reports()[e.name].Problem, "cannot write") })
+				mend()
+				w.within(settleTime, "the problem is gone", func() bool { return n1.reports()[e.name].Problem == "" })
+				e.expectMetric(metric, "0")
+				n1.put("k", "new")
+				w.awaitValue(settleTime, "k", "new", e)
+			})
+		})
+	}
+}
+
 func TestEdge_WithFullDiskStillLearnsOfItsRemoval(t *testing.T) {
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)

@@ -33,6 +33,10 @@ func (r *relay) open(string) (*offer, error) {
 	v.AllowPartial()
 	v.AllowUnfilled() // planFor checks that an edge needs none of the missing changes
 	state := v.State()
+	if state.HasLostEntries() { // a sibling would delete its own copies of them
+		v.Close()
+		return nil, command.ErrDamaged.With("%s has lost some of the site's tokens or settings", r.edge.cfg.Self.Name)
+	}
 	o := &offer{view: v, head: state.Head, catalog: state.Catalog, generation: state.Generation + 1, changed: changed}
 	o.subset, o.partial, o.historyFrom = state.Served(), !slices.Equal(state.Served(), state.Wanted()), v.HistoryFrom
 	o.spans = func(after uint64) iter.Seq[span] {

@@ -1,0 +1,179 @@
+package edge_test
+
+import (
+	"bytes"
+	"errors"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// corrupt changes one byte of each occurrence of text in an edge's replica, which may be open.
+func (h *host) corrupt(text string) {
+	h.w.Helper()
+	f, err := os.OpenFile(filepath.Join(h.cfg.DataDir, "replica.db"), os.O_RDWR, 0)
+	h.w.must(err)
+	defer f.Close()
+	data, err := os.ReadFile(f.Name())
+	h.w.must(err)
+	if !bytes.Contains(data, []byte(text)) {
+		h.w.Fatalf("the replica of %s does not contain %q", h, text)
+	}
+	_, err = f.WriteAt(bytes.ReplaceAll(data, []byte(text), []byte("\x01"+text[1:])), 0)
+	h.w.must(err)
+}
+
+// expectDamaged fails the test unless err says that stored data is corrupt.
+func (w *world) expectDamaged(what string, err error) {
+	w.Helper()
+	if !errors.Is(err, command.ErrDamaged) {
+		w.Errorf("%s: error %v, want %v", what, err, command.ErrDamaged)
+	}
+}
+
+// expectMetric fails the test unless the host exports a metric with the value.
+func (h *host) expectMetric(name, value string) {
+	h.w.Helper()
+	if _, all := h.request(http.MethodGet, "/metrics", "", "X-Consul-Token", h.w.token); !strings.Contains(all, "\n"+name+" "+value+"\n") {
+		h.w.Errorf("%s does not export %s %s", h, name, value)
+	}
+}
+
+func (h *host) isReady(query string) bool {
+	status, _ := h.request(http.MethodGet, "/readyz"+query, "", "", "")
+	return status == http.StatusOK
+}
+
+func TestEdge_ServesAllButACorruptKeyWhileCutOffAndRepairsItLater(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.fill("k/", 200, 1<<10)
+		n1.put("a", "1")
+		n1.put("b", "older")
+		n1.put("c", "3")
+		e := w.startEdge("shop-1")
+		n1.put("b", "to be corrupted")
+		w.awaitValue(settleTime, "b", "to be corrupted", e)
+		w.cutOff("shop-1")
+		stop(e)
+		e.corrupt("to be corrupted")
+		launch(e)
+
+		w.awaitValue(settleTime, "a", "1", e)
+		e.expect("c", "3")
+		_, _, err := e.kv().Get(w.ctx, "b")
+		w.expectDamaged("a read of the key", err)
+		_, _, err = e.kv().List(w.ctx, "")
+		w.expectDamaged("a list", err)
+		e.expectMetric("holdfast_damaged_ranges", "1")
+		if s := e.status(); s.Status != "damaged" || !strings.Contains(s.Degraded, "corrupt") || !e.isReady("") || e.isReady("?strict") {
+			w.Errorf("ready: %v, strictly: %v, status: %+v", e.isReady(""), e.isReady("?strict"), s)
+		}
+
+		before := wanBytes(e)
+		w.heal()
+		w.awaitValue(settleTime, "b", "to be corrupted", e)
+		w.within(settleTime, "the edge is in sync", func() bool { return e.status().Status == "level" })
+		if used := wanBytes(e) - before; used > 100<<10 {
+			w.Errorf("the repair has used %d bytes", used)
+		}
+		w.awaitEqual(settleTime, "", n1, e)
+	})
+}
+
+func TestEdge_RepairsACorruptKeyFromASiblingWhileCutOff(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.startHome(1).put("k", "to be corrupted")
+		edges := w.startSite("shop-1", 2)
+		w.awaitOneLink(settleTime, edges...)
+		w.cutOff("shop-1")
+		stop(edges...) // neither has a freshness proof afterwards
+		edges[1].corrupt("to be corrupted")
+		launch(edges...)
+		w.awaitValue(settleTime, "k", "to be corrupted", edges...)
+	})
+}
+
+func TestEdge_FailsClosedWhileAPolicyIsLost(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("secret", "v")
+		var others []client.Token
+		for i := range 100 { // more than the spare file holds
+			others = append(others, n1.createToken("till-"+strconv.Itoa(i)))
+		}
+		deny, _, err := n1.kv().PutPolicy(w.ctx, client.Policy{Name: "deny", Description: "to be corrupted", Rules: `key "secret" { policy = "deny" }`})
+		w.must(err)
+		token, _, err := n1.kv().PutToken(w.ctx, client.Token{Policies: append(others[0].Policies, client.Link{ID: deny.ID})})
+		w.must(err)
+		edges := w.startSite("shop-1", 2)
+		e, behind := edges[0], edges[1]
+		stop(behind)
+		n1.put("newer", "v")
+		w.awaitValue(settleTime, "newer", "v", e)
+		w.cutOff("shop-1")
+		stop(e)
+		e.corrupt("to be corrupted")
+		launch(e, behind)
+		w.awaitValue(settleTime, "secret", "v", e, behind)
+		time.Sleep(10 * time.Second)
+
+		read := func(h *host, t client.Token) error {
+			_, _, err := h.as(t.SecretID).Get(w.ctx, "secret")
+			return err
+		}
+		w.expectDamaged("a token with the lost policy", read(e, token))
+		w.must(read(e, others[1]))
+		if err := read(behind, token); !errors.Is(err, command.ErrForbidden) {
+			w.Errorf("the sibling has taken over the incomplete catalog: %v", err)
+		}
+		w.heal()
+		w.within(settleTime, "the policy is back", func() bool {
+			err := read(e, token)
+			if err == nil {
+				w.Fatal("the token may read the key during the repair")
+			}
+			return errors.Is(err, command.ErrForbidden) && e.status().Status == "level"
+		})
+	})
+}
+
+func TestPause_EndsIfTheEdgeHasLostItsReplica(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.startHomeWithACLs().put("k", "v")
+		e := w.startEdge("shop-1")
+		_, _, err := e.kv().PauseReplica(w.ctx)
+		w.must(err)
+		stop(e)
+		w.must(os.Remove(filepath.Join(e.cfg.DataDir, "replica.db")))
+		launch(e)
+		w.awaitValue(settleTime, "k", "v", e)
+		stop(e)
+		w.start(e) // serves consistent reads, so the pause has not returned
+	})
+}
+
+func TestEdge_ThatAsksTheLeaderIsNotReadyWhileCutOff(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.startHome(1)
+		edges := w.addEdges("shop-1", 2)
+		asking, local := edges[0], edges[1]
+		asking.cfg.AskLeader = true
+		w.start(edges...)
+		w.within(settleTime, "the edge is ready", func() bool { return asking.isReady("") })
+		w.cutOff("shop-1")
+		w.within(time.Minute, "the edge is not ready", func() bool { return !asking.isReady("") })
+		if !local.isReady("") {
+			w.Error("the edge that reads locally is not ready")
+		}
+		w.heal()
+		w.within(settleTime, "the edge is ready again", func() bool { return asking.isReady("") })
+	})
+}
