@@ -270,6 +270,15 @@ alerts:
     remedy: >-
       Run `holdfast status` against the node, and fix the problem that it reports. Until then, the node keeps using
       its old certificate.
+  - name: HoldfastNodeAwaitsReadmission
+    severity: critical
+    expr: max by (job) (holdfast_tls_nodes_awaiting_readmission) > 0
+    for: 5m
+    summary: A learner or an edge cannot connect, because its certificate has expired.
+    cause: Its site was cut off for longer than the certificate lasted. The link works again.
+    remedy: >-
+      Run `holdfast operator readmit list`. If you still control the hosts,
+      [readmit them](../guides/expired-certificates.md#readmit-a-site).
   - name: HoldfastClockSkew
     node: true
     severity: warning

@@ -216,6 +216,14 @@ groups:
         for: 1h
         labels:
           severity: warning
+      - alert: HoldfastNodeAwaitsReadmission
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastnodeawaitsreadmission
+          summary: A learner or an edge cannot connect, because its certificate has expired.
+        expr: max by (job) (holdfast_tls_nodes_awaiting_readmission) > 0
+        for: 5m
+        labels:
+          severity: critical
       - alert: HoldfastClockSkew
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastclockskew
