@@ -131,7 +131,6 @@ func (f *follower) begin(ctx context.Context) error {
 	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: 200 * time.Millisecond}
 	for {
 		state := f.cfg.Replica.State()
-		f.fed = f.server.fed() // the siblings that were level before a synchronization no longer are
 		p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Synced: f.synced, Report: f.report()}
 		p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, bytesutil.MustJSON(p.Report)
 		plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), 0))
@@ -378,7 +377,6 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 
 // sendReport sends the edge's report if it has changed. It is for the times when the edge does not fetch.
 func (f *follower) sendReport(ctx context.Context) error {
-	f.fed = f.server.fed()
 	report := bytesutil.MustJSON(f.report())
 	if bytes.Equal(report, f.reported) {
 		return nil
@@ -394,4 +392,9 @@ func (e *Edge) isStalled() bool {
 	return since != 0 && time.Since(time.Unix(0, since)) > stallLimit
 }
 
-func (f *follower) report() report { return report{Problem: f.problem(), Fed: f.fed} }
+// report returns the report for a request that is about to be sent. It must not be older than the last
+// response, because the upstream takes it as proof that the siblings were alive then.
+func (f *follower) report() report {
+	f.fed = f.server.fed()
+	return report{Problem: f.problem(), Fed: f.fed}
+}

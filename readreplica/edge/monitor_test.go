@@ -13,7 +13,7 @@ import (
 )
 
 func TestPause_IsShownAtHomeAndCostsNoMoreTraffic(t *testing.T) {
-	for name, edges := range map[string]int{"alone": 1} {
+	for name, edges := range map[string]int{"alone": 1, "behind a relay": 2} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
 				n1 := w.startHome(1)
