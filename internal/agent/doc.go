@@ -20,4 +20,5 @@
 //	jobs.go       sends and mirrors
 //	metrics.go    the components' metrics
 //	logfilter.go  suppression of repeated warnings
+//	recentlog.go  the last lines of an edge's log
 package agent

@@ -177,7 +177,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	d := &Dir{path: path, log: log.Named("store"), lock: lock, id: id, SegmentBytes: raftlog.SegmentBytes}
 	d.disk = disk.New(path, d.log, func() { markUnsynced(path) })
 	if ok && id.Edge {
-		d.setLocked(id) // no peer counts an edge's starts, and it must start even if its disk is full
+		d.setLocked(id) // an edge must start even if its disk is full; see CountStart
 		return d, nil
 	}
 	id.Starts++

@@ -33,7 +33,7 @@ type Identity struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
 	Site string `json:"site"`
-	// Edge is set if the directory belongs to an edge. Of the fields below, an edge uses only Paused.
+	// Edge is set if the directory belongs to an edge. Of the fields below, an edge uses only Paused and Starts.
 	Edge bool `json:"edge,omitempty"`
 	// ClusterID and Epoch identify the cluster that the node belongs to. They are zero until the
 	// node has joined one.
