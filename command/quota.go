@@ -2,7 +2,9 @@ package command
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
+	"strings"
 )
 
 // LevelQuotas is the lowest command level that supports quotas, and the rate limits of tokens.
@@ -28,8 +30,38 @@ type QuotaUsage struct{ Keys, Bytes uint64 }
 // Quota is a quota with its current usage. A key counts toward every quota whose prefix it starts with.
 type Quota struct {
 	Prefix string
+	// PerSite is set if {site} in Prefix stands for the name of any site. Each site then has an
+	// allowance with these limits, and the quota has no usage of its own.
+	PerSite bool `json:",omitempty"`
+	// From and Site are set if this is the allowance of a site. From is the prefix of the per-site quota.
+	From string `json:",omitempty"`
+	Site string `json:",omitempty"`
 	QuotaLimits
 	QuotaUsage
+}
+
+// ValidatePerSiteQuota returns an error unless prefix has exactly one {site}, followed by a slash.
+func ValidatePerSiteQuota(prefix string) error {
+	switch _, after, _ := strings.Cut(prefix, SitePlaceholder); {
+	case HasSitePlaceholder(after):
+		return fmt.Errorf("the prefix %.80q has %s more than once", prefix, SitePlaceholder)
+	case !strings.HasPrefix(after, "/"):
+		return fmt.Errorf("in the prefix %.80q, a slash must follow %s", prefix, SitePlaceholder)
+	}
+	return nil
+}
+
+// AllowanceOf returns the prefix and the site of the allowance that a key counts toward, given the
+// prefix of a per-site quota. ok is false if the key is outside of that quota. The state machine
+// depends on the result, so changing it, or NamePattern, needs a new command level.
+func AllowanceOf(perSite, key string) (prefix, site string, ok bool) {
+	before, after, _ := strings.Cut(perSite, SitePlaceholder)
+	rest, ok := strings.CutPrefix(key, before)
+	site, _, _ = strings.Cut(rest, "/")
+	if !ok || !strings.HasPrefix(rest[len(site):], after) || !NamePattern.MatchString(site) {
+		return "", "", false
+	}
+	return key[:len(before)+len(site)+len(after)], site, true
 }
 
 // Used returns the fraction of the quota that is in use, by the limit that is closer. It exceeds 1 if
@@ -75,6 +107,9 @@ func ExceededQuota(err error) (prefix string, ok bool) {
 type QuotaSet struct {
 	Prefix string
 	Limits QuotaLimits
+	// PerSite makes {site} in Prefix a placeholder. Without it, as in the entries of earlier versions,
+	// that text is matched literally.
+	PerSite bool `json:",omitempty"`
 }
 
 // Kind implements Command.

@@ -132,8 +132,12 @@ func (*Expire) traits() Traits {
 	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelExpiry}
 }
 
-func (*QuotaSet) traits() Traits {
-	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelQuotas}
+func (c *QuotaSet) traits() Traits {
+	t := Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelQuotas}
+	if c.PerSite {
+		t.Level = LevelFleets
+	}
+	return t
 }
 
 func (c *Transfer) traits() Traits {

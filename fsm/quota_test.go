@@ -13,7 +13,7 @@ import (
 )
 
 func quotaOf(prefix string, keys, bytes uint64) *command.QuotaSet {
-	return &command.QuotaSet{Prefix: prefix, Limits: command.QuotaLimits{MaxKeys: keys, MaxBytes: bytes}}
+	return &command.QuotaSet{Prefix: prefix, PerSite: command.HasSitePlaceholder(prefix), Limits: command.QuotaLimits{MaxKeys: keys, MaxBytes: bytes}}
 }
 
 // quotas returns the quotas, after checking their usage against a scan of the keys.
@@ -93,6 +93,50 @@ func TestQuota_BelowTheUsageStillAllowsShrinkingAndMirrors(t *testing.T) {
 	}
 }
 
+func TestQuota_GivesEachSiteItsOwnAllowance(t *testing.T) {
+	m := newMachine(t)
+	for _, c := range []command.Command{
+		putOf("shops/a/1", "", 0), quotaOf("shops/{site}/", 1, 20), quotaOf("shops/large/", 2, 0),
+		putOf("shops/ab/1", "", 0), putOf("shops/large/1", "", 0), putOf("shops/large/2", "", 0), putOf("shops/a", "", 0),
+		session("s", 0, command.BehaviorRelease), session("t", 0, command.BehaviorRelease), &command.Lock{Key: "shops/a/1", Session: "s"},
+	} {
+		m.must(c)
+	}
+	for prefix, c := range map[string]command.Command{
+		"shops/ab/":    putOf("shops/ab/2", "", 0),
+		"shops/large/": putOf("shops/large/3", "", 0),
+		"shops/new/":   &command.PutMany{KVs: []command.KV{{Key: "shops/new/1"}, {Key: "shops/new/2"}}},
+		"shops/a/":     &command.Lock{Key: "shops/a/1", Session: "t", Wait: true, Value: make([]byte, 20)},
+	} {
+		if got, _ := command.ExceededQuota(m.do(c).Err); got != prefix {
+			t.Errorf("%+v exceeds the quota %q, want %q", c, got, prefix)
+		}
+	}
+	var listed []string
+	for _, q := range m.quotas() {
+		listed = append(listed, q.Prefix+":"+q.Site)
+	}
+	if got := strings.Join(listed, " "); got != "shops/a/:a shops/ab/:ab shops/large/: shops/{site}/:" {
+		t.Errorf("got the quotas %s", got)
+	}
+	if level, err := m.s.LevelUsed(); level != command.LevelFleets {
+		t.Errorf("the state requires level %d: %v", level, err)
+	}
+}
+
+// The log of an earlier version must replay with the same results.
+func TestQuota_MatchesSiteLiterallyUnlessItIsPerSite(t *testing.T) {
+	m := newMachine(t)
+	literal := quotaOf("shops/{site}/", 1, 0)
+	literal.PerSite = false
+	for _, c := range []command.Command{literal, putOf("shops/a/1", "", 0), putOf("shops/a/2", "", 0), putOf("shops/{site}/1", "", 0)} {
+		m.must(c)
+	}
+	if res := m.do(putOf("shops/{site}/2", "", 0)); !errors.Is(res.Err, command.ErrQuotaExceeded) {
+		t.Errorf("got %+v", res)
+	}
+}
+
 func TestQuota_KeepsALargeValueOutOfALockQueue(t *testing.T) {
 	m := newMachine(t)
 	for _, c := range []command.Command{quotaOf("", 0, 10), session("s", 0, command.BehaviorRelease), session("t", 0, command.BehaviorRelease), &command.Lock{Key: "k", Session: "s"}} {
@@ -143,7 +187,8 @@ func TestQuota_RevertedCommandsLeaveNoTrace(t *testing.T) {
 		for range 8 {
 			switch r.IntN(16) {
 			case 0:
-				commands = append(commands, quotaOf(prefix(), r.Uint64N(5), r.Uint64N(3)*15))
+				limited := []string{prefix(), prefix(), "{site}/", "{site}/b/", "a/{site}/"}[r.IntN(5)]
+				commands = append(commands, quotaOf(limited, r.Uint64N(5), r.Uint64N(3)*15))
 			case 1:
 				commands = append(commands, &command.Compact{Revision: all.s.Revision()})
 			default:

@@ -1,8 +1,10 @@
 package http
 
 import (
+	"cmp"
 	"fmt"
 	nethttp "net/http"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -27,7 +29,7 @@ func (s *Server) getQuotas(x *exchange) error {
 	visible := []command.Quota{}
 	for _, q := range all {
 		if x.seesQuota(q.Prefix) {
-			q.Prefix = strings.TrimPrefix(q.Prefix, x.root())
+			q.Prefix, q.From = strings.TrimPrefix(q.Prefix, x.root()), strings.TrimPrefix(q.From, x.root())
 			visible = append(visible, q)
 		}
 	}
@@ -86,11 +88,22 @@ func (x *exchange) changeQuota(limits command.QuotaLimits, described string, imp
 	if err := checkKey(prefix); err != nil {
 		return err
 	}
+	c := &command.QuotaSet{Prefix: prefix, Limits: limits}
+	// A quota that an earlier version has stored can be removed, whatever its prefix is.
+	if limits != (command.QuotaLimits{}) {
+		_, err := command.CheckPlaceholders(prefix)
+		if c.PerSite = command.HasSitePlaceholder(prefix); c.PerSite && err == nil {
+			err = command.ValidatePerSiteQuota(prefix)
+		}
+		if err != nil {
+			return badRequest("Invalid quota: " + err.Error()).advise("a quota for each site has a prefix such as shops/{site}/")
+		}
+	}
 	x.object = &auditObject{ID: prefix, Name: described}
 	if x.auditing() {
 		x.noteChange("quota", x.quotaForAudit(prefix), limitsForAudit(limits))
 	}
-	switch res, err := x.propose(&command.QuotaSet{Prefix: prefix, Limits: limits}); {
+	switch res, err := x.propose(c); {
 	case err != nil:
 		return err
 	case !res.OK:
@@ -109,7 +122,7 @@ func (x *exchange) quotaForAudit(prefix string) any {
 		return "<unknown>"
 	}
 	for _, q := range all {
-		if q.Prefix == prefix {
+		if q.Prefix == prefix && q.From == "" {
 			return q.QuotaLimits
 		}
 	}
@@ -122,6 +135,24 @@ func limitsForAudit(limits command.QuotaLimits) any {
 		return nil
 	}
 	return limits
+}
+
+// maxExportedAllowances limits the series of per-site quotas, because any client can create more
+// allowances by writing keys.
+const maxExportedAllowances = 2000
+
+// exportedQuotas returns the quotas that have metrics: all that were set, and the fullest allowances.
+func exportedQuotas(all []command.Quota) []command.Quota {
+	var set, allowances []command.Quota
+	for _, q := range all {
+		if q.From == "" {
+			set = append(set, q)
+		} else {
+			allowances = append(allowances, q)
+		}
+	}
+	slices.SortStableFunc(allowances, func(a, b command.Quota) int { return cmp.Compare(b.Used(), a.Used()) })
+	return append(set, allowances[:min(len(allowances), maxExportedAllowances)]...)
 }
 
 // perQuota returns a gauge that every member exports for each quota.

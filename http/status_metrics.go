@@ -277,7 +277,8 @@ func (c *nodeCollector) Describe(out chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *nodeCollector) Collect(out chan<- prometheus.Metric) {
 	s := &scrape{node: c.node.Status(), replica: c.node.ReplicaStatus()}
-	s.quotas, _ = c.quotas() // other metrics report a state that cannot be read
+	quotas, _ := c.quotas() // other metrics report a state that cannot be read
+	s.quotas = exportedQuotas(quotas)
 	if s.node.State == "Leader" {
 		// On the leader this call is local. It fails only if leadership was just lost.
 		s.learners, _ = c.node.Replicas(context.Background())

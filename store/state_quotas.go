@@ -31,7 +31,18 @@ type quotaTable struct {
 	usage []command.QuotaUsage
 	// parents holds, for each quota, the index of the closest quota that contains it, or -1.
 	parents []int
+
+	sites allowances
 }
+
+// storedQuota is the value of a quota's setting.
+type storedQuota struct {
+	command.QuotaLimits
+	PerSite bool `json:",omitempty"`
+}
+
+// size returns the number of quotas that were set. The allowances of sites do not count.
+func (t *quotaTable) size() int { return len(t.quotas) + len(t.sites.quotas) }
 
 func (t *quotaTable) describes(m *schema.Meta) bool {
 	return t.loaded && t.revision == m.Revision && t.lineage == command.Lineage(m.Lineage)
@@ -50,11 +61,22 @@ func (t *quotaTable) quota(i int) *command.Quota {
 	return &q
 }
 
-// list returns all quotas with their usage.
+// list returns all quotas with their usage, and the allowances of the sites that have keys, sorted by prefix.
 func (t *quotaTable) list() (all []command.Quota) {
 	for i := range t.quotas {
 		all = append(all, *t.quota(i))
 	}
+	if len(t.sites.quotas) == 0 {
+		return all
+	}
+	all = append(all, t.sites.quotas...)
+	t.sites.used.Scan(func(prefix string, a allowance) bool {
+		if !t.overrides(prefix) {
+			all = append(all, *t.sites.get(prefix, a.quota))
+		}
+		return true
+	})
+	slices.SortFunc(all, func(a, b command.Quota) int { return strings.Compare(a.Prefix, b.Prefix) })
 	return all
 }
 
@@ -75,11 +97,16 @@ func (o *overlay) loadQuotas(m *schema.Meta, known *quotaTable) (quotaTable, err
 	var bad error
 	err := o.scanRecords(spaceQuotas, "", func(rec command.Record) bool {
 		q := command.Quota{Prefix: strings.Clone(rec.Key[len(spaceQuotas):])}
-		if bad = json.Unmarshal(rec.Value, &q.QuotaLimits); bad != nil {
+		var stored storedQuota
+		if bad = json.Unmarshal(rec.Value, &stored); bad != nil {
 			bad = command.ErrDamaged.With("quota %q: %v", q.Prefix, bad)
 		}
-		t.parents = append(t.parents, t.innermost(q.Prefix))
-		t.quotas = append(t.quotas, q)
+		if q.QuotaLimits, q.PerSite = stored.QuotaLimits, stored.PerSite; q.PerSite {
+			t.sites.quotas = append(t.sites.quotas, q)
+		} else {
+			t.parents = append(t.parents, t.innermost(q.Prefix))
+			t.quotas = append(t.quotas, q)
+		}
 		return bad == nil
 	})
 	t.usage, err = make([]command.QuotaUsage, len(t.quotas)), errors.Join(err, bad)
@@ -90,6 +117,9 @@ func (o *overlay) loadQuotas(m *schema.Meta, known *quotaTable) (quotaTable, err
 		} else {
 			u.Keys, u.Bytes, err = o.treeSize(m, prefix)
 		}
+	}
+	if err == nil {
+		err = o.countAllowances(&t.sites, &known.sites)
 	}
 	return t, err
 }
@@ -129,14 +159,17 @@ func (s *State) Quotas() ([]command.Quota, error) {
 // batchQuotas holds a batch's quota table, and the undo information for the current command.
 type batchQuotas struct {
 	quotaTable
-	// copied is set once the batch has its own copy of the usage.
-	copied bool
+	// copied and copiedSites are set once the batch has its own copy of the usage of the quotas, and
+	// of the allowances.
+	copied, copiedSites bool
 
 	// enforcing is set between BeginQuotas and EnforceQuotas. The other fields are valid only then.
 	enforcing bool
 	meta      schema.Meta      // the batch's metadata before the command
 	touched   []touchedQuota   // the quotas whose usage the command has changed
 	replaced  []*schema.Change // the memtable entries that the command's changes have replaced, in order
+
+	touchedSites []touchedAllowance // like touched
 }
 
 type touchedQuota struct {
@@ -146,9 +179,10 @@ type touchedQuota struct {
 
 // count adds a number of keys and bytes, both of which may be negative, to the quotas that contain key.
 func (t *batchQuotas) count(key string, keys, bytes int) {
-	if len(t.quotas) == 0 || isSystem(key) || keys == 0 && bytes == 0 {
+	if t.size() == 0 || isSystem(key) || keys == 0 && bytes == 0 {
 		return
 	}
+	t.countAllowances(key, keys, bytes)
 	for i := t.innermost(key); i >= 0; i = t.parents[i] {
 		if !t.copied {
 			t.usage, t.copied = slices.Clone(t.usage), true
@@ -180,12 +214,12 @@ func (b *Batch) SetQuota(c *command.QuotaSet) (ok bool, err error) {
 	name := spaceQuotas + c.Prefix
 	_, exists, err := b.Modified(name)
 	switch remove := c.Limits == (command.QuotaLimits{}); {
-	case err != nil, !exists && (remove || len(b.quotas.quotas) >= command.MaxQuotas):
+	case err != nil, !exists && (remove || b.quotas.size() >= command.MaxQuotas):
 		return false, err
 	case remove:
 		b.Delete(name)
 	default:
-		_ = b.Set(name, bytesutil.MustJSON(c.Limits), 0) // loadQuotas returns the error
+		_ = b.Set(name, bytesutil.MustJSON(storedQuota{c.Limits, c.PerSite}), 0) // loadQuotas returns the error
 	}
 	return true, b.loadQuotas()
 }
@@ -196,28 +230,41 @@ func (b *Batch) SetQuota(c *command.QuotaSet) (ok bool, err error) {
 func (b *Batch) QuotaRefusal(key string, size int) (*command.Error, error) {
 	t := &b.quotas
 	l, exists, err := b.lookupKey(key)
-	for i := t.innermost(key); i >= 0 && err == nil; i = t.parents[i] {
-		after := t.usage[i]
+	if err != nil {
+		return nil, b.fail(err)
+	}
+	var containing []*command.Quota
+	for i := t.innermost(key); i >= 0; i = t.parents[i] {
+		containing = append(containing, t.quota(i))
+	}
+	for prefix, i := range t.sites.containing(key) {
+		if !t.overrides(prefix) {
+			containing = append(containing, t.sites.get(prefix, i))
+		}
+	}
+	for _, q := range containing {
+		after := q.QuotaUsage
 		if after.Bytes += uint64(size); exists && !l.deleted {
 			after.Bytes -= l.valueSize()
 		} else {
 			after.Keys, after.Bytes = after.Keys+1, after.Bytes+uint64(len(key))
 		}
-		if refusal := t.quota(i).Refusal(after); refusal != nil {
+		if refusal := q.Refusal(after); refusal != nil {
 			return refusal, nil
 		}
 	}
-	return nil, b.fail(err)
+	return nil, nil
 }
 
 // BeginQuotas starts a command that quotas apply to. The pending revision must be empty. The caller
 // must change only keys and system records, and then call EnforceQuotas before Step.
 func (b *Batch) BeginQuotas() error {
-	if err := b.loadQuotas(); err != nil || len(b.quotas.quotas) == 0 {
+	if err := b.loadQuotas(); err != nil || b.quotas.size() == 0 {
 		return err
 	}
 	t := &b.quotas
-	t.enforcing, t.meta, t.touched, t.replaced = true, b.meta, t.touched[:0], t.replaced[:0]
+	t.enforcing, t.meta = true, b.meta
+	t.touched, t.touchedSites, t.replaced = t.touched[:0], t.touchedSites[:0], t.replaced[:0]
 	return nil
 }
 
@@ -229,15 +276,30 @@ func (b *Batch) EnforceQuotas() (refusal *command.Error) {
 		return nil
 	}
 	t.enforcing = false
+	if refusal = t.refusal(); refusal != nil {
+		b.revert()
+	}
+	return refusal
+}
+
+// refusal returns the error of the first quota or allowance that the current command exceeds, or nil.
+func (t *batchQuotas) refusal() *command.Error {
 	for _, u := range t.touched {
 		q := t.quotas[u.index]
 		q.QuotaUsage = u.before
-		if refusal = q.Refusal(t.usage[u.index]); refusal != nil {
-			b.revert()
-			break
+		if refusal := q.Refusal(t.usage[u.index]); refusal != nil {
+			return refusal
 		}
 	}
-	return refusal
+	for _, u := range t.touchedSites {
+		q := t.sites.get(u.prefix, u.quota)
+		after := q.QuotaUsage
+		q.QuotaUsage = u.before
+		if refusal := q.Refusal(after); refusal != nil && !t.overrides(u.prefix) {
+			return refusal
+		}
+	}
+	return nil
 }
 
 // revert drops the pending revision.
@@ -248,6 +310,9 @@ func (b *Batch) revert() {
 	}
 	for _, u := range t.touched {
 		t.usage[u.index] = u.before
+	}
+	for _, u := range t.touchedSites {
+		t.sites.set(u.prefix, u.quota, u.before)
 	}
 	b.top.truncate(b.closed, t.replaced)
 	b.meta, b.seen, b.planned = t.meta, lookup{}, nil

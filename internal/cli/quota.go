@@ -51,9 +51,13 @@ you do not give stays as it is, and 0 removes it.
 
 A write that would exceed a limit fails and changes nothing. Deletes, and other
 writes that add nothing, always work. Quotas may be nested, and a write must
-fit into all that contain its keys.`,
-		Example: `  holdfast quota set team-a/ --keys 10000 --bytes 100MiB`,
-		Args:    cliutil.Args(1, 1),
+fit into all that contain its keys.
+
+With {site} in PREFIX, each site gets an allowance of its own with these limits.
+A quota with exactly one site's prefix replaces that site's allowance.`,
+		Example: `  holdfast quota set team-a/ --keys 10000 --bytes 100MiB
+  holdfast quota set 'shops/{site}/' --bytes 10MiB`,
+		Args: cliutil.Args(1, 1),
 	}
 	cmd.Flags().Uint64Var(&keys, "keys", 0, "maximum number of keys")
 	cmd.Flags().Var(&bytes, "bytes", "maximum total size of the keys and their values, without history")
@@ -79,13 +83,21 @@ fit into all that contain its keys.`,
 		if _, err := c.SetQuota(cmd.Context(), prefix, q.QuotaLimits); err != nil {
 			return err
 		}
-		if q, err = findQuota(cmd, c, prefix); err != nil {
+		all, _, err := c.Quotas(cmd.Context(), client.Consistent())
+		if err != nil {
 			return fmt.Errorf("the quota is set, but its usage is unknown: %w", err)
 		}
+		if q = quotaIn(all, prefix); command.HasSitePlaceholder(prefix) && !q.PerSite && q.QuotaLimits != (command.QuotaLimits{}) {
+			return problem.New("upgrade all members, and set the quota again", "this node runs an earlier version, which matches {site} literally, so the quota limits no site")
+		}
+		if warning, _ := command.CheckPlaceholders(prefix); warning != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning)
+		}
+		all = slices.DeleteFunc(all, func(a command.Quota) bool { return !q.PerSite || a.From != prefix })
 		if prefix != "" && !strings.HasSuffix(prefix, "/") {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %q does not end with a slash, so the quota also covers keys such as %q\n", prefix, prefix+"2/key")
 		}
-		if q.Used() > 1 {
+		if q.Used() > 1 || slices.ContainsFunc(all, func(a command.Quota) bool { return a.Used() > 1 }) {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning: the keys already exceed the quota; they stay, but writes that add to them fail")
 		}
 		return conn.Table(cmd, q, quotaRows(q))
@@ -95,10 +107,15 @@ fit into all that contain its keys.`,
 // findQuota returns the current quota of prefix, which has no limits if it does not exist.
 func findQuota(cmd *cobra.Command, c *client.Client, prefix string) (command.Quota, error) {
 	all, _, err := c.Quotas(cmd.Context(), client.Consistent())
+	return quotaIn(all, prefix), err
+}
+
+// quotaIn is like findQuota for a list of quotas.
+func quotaIn(all []command.Quota, prefix string) command.Quota {
 	if i := slices.IndexFunc(all, func(q command.Quota) bool { return q.Prefix == prefix }); i >= 0 {
-		return all[i], nil
+		return all[i]
 	}
-	return command.Quota{Prefix: prefix}, err
+	return command.Quota{Prefix: prefix}
 }
 
 func newQuotaList() *cobra.Command {
@@ -106,7 +123,8 @@ func newQuotaList() *cobra.Command {
 		Use:   "list",
 		Short: "List the quotas with their usage",
 		Long: `List the quotas with their usage. A token without operator:read sees only the
-quotas whose keys it may all read.`,
+quotas whose keys it may all read. For a quota with {site}, the list also has the
+allowance of each site that has keys.`,
 		Example: `  holdfast quota list`,
 		Args:    cliutil.Args(0, 0),
 	}
@@ -117,6 +135,11 @@ quotas whose keys it may all read.`,
 		}
 		if len(all) == 0 {
 			return conn.Line(cmd, all, "no quotas, or none that this token may see")
+		}
+		for _, q := range all {
+			if command.HasSitePlaceholder(q.Prefix) && !q.PerSite {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: an earlier version stored the quota %q, so {site} is matched literally; set it again to limit each site\n", q.Prefix)
+			}
 		}
 		return conn.Table(cmd, all, quotaRows(all...))
 	})
@@ -130,7 +153,17 @@ func quotaRows(quotas ...command.Quota) [][]string {
 		return format(used) + " of " + format(limit)
 	}
 	rows := [][]string{{"PREFIX", "KEYS", "BYTES", "USED"}}
+	eachSite := func(format func(uint64) string, limit uint64) string {
+		if limit == 0 {
+			return "no limit"
+		}
+		return format(limit) + " per site"
+	}
 	for _, q := range quotas {
+		if q.PerSite {
+			rows = append(rows, []string{q.Prefix, eachSite(units.Count, q.MaxKeys), eachSite(units.Bytes, q.MaxBytes), "-"})
+			continue
+		}
 		percent := math.Floor(100*q.Used() + 1e-9) // 100% only if the quota is full
 		rows = append(rows, []string{
 			cmp.Or(q.Prefix, wholeStore), usage(units.Count, q.Keys, q.MaxKeys), usage(units.Bytes, q.Bytes, q.MaxBytes), fmt.Sprintf("%.0f%%", percent),

@@ -10,12 +10,12 @@ import { deleteRecord, editRecord, send } from "./records.js";
 
 const noun = "quota";
 
-const load = async ({ Prefix }, signal) => (await get("quotas", consistent, signal)).find((quota) => quota.Prefix === Prefix);
+const load = async ({ Prefix }, signal) => (await get("quotas", consistent, signal)).find((quota) => quota.Prefix === Prefix && !quota.From);
 
-/** editQuota edits a quota, or creates one if none is given. */
-export function editQuota(existing) {
-  const [quota, isNew] = [existing ?? { Prefix: "", MaxKeys: 0, MaxBytes: 0 }, !existing];
-  const prefix = textField(quota, "Prefix", "Prefix", { placeholder: "all keys", autofocus: isNew, disabled: !isNew, hint: "The quota covers all keys that begin with it, such as team-a/." });
+/** editQuota edits a quota, or creates one if none is given. A new one starts with the values of `like`. */
+export function editQuota(existing, like) {
+  const [quota, isNew] = [existing ?? { Prefix: like?.Prefix ?? "", MaxKeys: like?.MaxKeys ?? 0, MaxBytes: like?.MaxBytes ?? 0 }, !existing];
+  const prefix = textField(quota, "Prefix", "Prefix", { placeholder: "all keys", autofocus: isNew, disabled: !isNew, hint: "The quota covers all keys that begin with it, such as team-a/. With shops/{site}/, each site gets these limits." });
   const keys = limitField(quota, "MaxKeys", "Maximum number of keys");
   const bytes = sizeField(quota, "MaxBytes", "Maximum size", { hint: "For example, 100 MiB." });
   return editRecord({
@@ -23,7 +23,7 @@ export function editQuota(existing) {
     fields: [prefix, keys, bytes],
     content: [
       prefix.node, sideBySide(keys, bytes),
-      h("p.muted", !isNew && `The prefix now has ${plural(quota.Keys, "key")} and ${size(quota.Bytes)}. `, "A limit below the usage deletes nothing, but writes that add to the usage are rejected."),
+      h("p.muted", !isNew && !quota.PerSite && `The prefix now has ${plural(quota.Keys, "key")} and ${size(quota.Bytes)}. `, "A limit below the usage deletes nothing, but writes that add to the usage are rejected."),
     ],
     async save({ Prefix, MaxKeys, MaxBytes }, signal) {
       await send("PUT", path("quotas", Prefix), { json: { MaxKeys, MaxBytes }, signal });

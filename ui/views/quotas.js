@@ -19,6 +19,20 @@ function usage(used, limit, format) {
     svg(`svg.${tone}`, { "aria-hidden": "true" }, svg("rect", { width: `${Math.min(100, used * 100 / limit)}%`, height: "100%" })));
 }
 
+const eachSite = (limit, format) => (limit ? [format(limit), h("span.muted", " per site")] : h("span.muted", "no limit"));
+
+function row(q) {
+  if (q.PerSite) return [h("span.item", icon("folder"), name(q.Prefix)), eachSite(q.MaxKeys, number), eachSite(q.MaxBytes, size)];
+  return [keysOf(q.Prefix), usage(q.Keys, q.MaxKeys, number), usage(q.Bytes, q.MaxBytes, size)];
+}
+
+function actions(q, writable) {
+  if (!writable) return [];
+  // The allowance of a site is not a record. A new quota with its prefix replaces it.
+  if (q.From) return [rowButton("Override", q.Prefix, () => editQuota(null, q))];
+  return [rowButton("Edit", q.Prefix || "all keys", () => editQuota(q)), rowButton("Delete", q.Prefix || "all keys", () => deleteQuota(q), "danger")];
+}
+
 function keysOf(prefix) {
   const folder = parentOf(`${prefix}*`);
   return h("a.item", { href: link("keys", folder, { begins: prefix.slice(folder.length) }) }, icon("folder"), prefix ? name(prefix) : "All keys");
@@ -33,7 +47,6 @@ export default async function showQuotas(view) {
     none: seesAll ? "A quota limits the number and the size of the keys under a prefix." : "No quota applies to the keys that you may read.",
     words: (q) => [q.Prefix],
     columns: ["Prefix", "Keys", "Size"],
-    row: (q) => [keysOf(q.Prefix), usage(q.Keys, q.MaxKeys, number), usage(q.Bytes, q.MaxBytes, size)],
-    actions: (q, writable) => (writable ? [rowButton("Edit", q.Prefix || "all keys", () => editQuota(q)), rowButton("Delete", q.Prefix || "all keys", () => deleteQuota(q), "danger")] : []),
+    row, actions,
   });
 }
