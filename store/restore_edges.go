@@ -39,21 +39,54 @@ func hasMembersName(members []command.Member, name, value string) bool {
 	return ok && slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == edge.Name })
 }
 
-// checkAddedSubsets returns command.ErrArchive if a policy that a restore adds would limit a remote
-// site with members to a subset, which only edges can hold. The maps hold the cluster's settings
-// and the added ones, by name.
-func checkAddedSubsets(present, added map[string]string, home string, members []command.Member) error {
-	merged := maps.Clone(present)
-	maps.Copy(merged, added)
-	var policies command.SitePolicies
-	for _, name := range slices.Sorted(maps.Keys(merged)) {
-		if p, ok := decodeSitePolicy(name, merged[name]); ok {
+// sitePoliciesIn returns the site policies among the settings, which the map holds by name.
+func sitePoliciesIn(settings map[string]string) (policies command.SitePolicies) {
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		if p, ok := decodeSitePolicy(name, settings[name]); ok {
 			policies = append(policies, p)
 		}
 	}
+	return policies
+}
+
+// checkAddedLabels returns command.ErrArchive if a setting that a restore adds gives a site labels with
+// which the cluster's policies would let it hold or change more. The site has no labels so far.
+func checkAddedLabels(policies command.SitePolicies, name, value string) error {
+	site, ok := strings.CutPrefix(name, command.SettingsOfSiteLabels)
+	if !ok {
+		return nil
+	}
+	labels, err := command.DecodeLabels(site, []byte(value))
+	if err != nil {
+		return command.ErrArchive.With("%v", err)
+	}
+	next := policies.Select(site, labels)
+	if gain := command.SiteGain(site, policies.Select(site, nil), next); gain != "" {
+		return command.ErrArchive.With("its labels %s would let site %s %s, under the cluster's policy %q: "+
+			"first run 'holdfast sites label' for %[2]q, or 'holdfast sites unset' for %[4]q", labels, site, gain, next.Site)
+	}
+	return nil
+}
+
+// checkAddedSubsets returns command.ErrArchive if the policies and labels that a restore adds would
+// limit a remote site with members to a subset, which only edges can hold. The maps hold the
+// cluster's settings and the added ones, by name.
+func checkAddedSubsets(present, added map[string]string, home string, members []command.Member) error {
+	merged := maps.Clone(present)
+	maps.Copy(merged, added)
+	policies := sitePoliciesIn(merged)
 	for _, m := range members {
-		if p := policies.For(m.Site); m.Site != home && p != nil && len(p.Prefixes) > 0 && added[command.SettingsOfSitePolicies+p.Site] != "" {
-			return command.ErrArchive.With("its site policy %q (%s) would apply to site %s, whose member %s holds all keys: "+
+		setting := command.SettingsOfSiteLabels + m.Site
+		labels, err := command.DecodeLabels(m.Site, []byte(merged[setting]))
+		if err != nil {
+			return err
+		}
+		p := policies.Select(m.Site, labels)
+		if m.Site == home || p == nil || len(p.Prefixes) == 0 {
+			continue
+		}
+		if added[command.SettingsOfSitePolicies+p.Site] != "" || added[setting] != "" && command.SelectsByLabel(p.Site) {
+			return command.ErrArchive.With("the site policy %q (%s) would apply to site %s, whose member %s holds all keys: "+
 				"first remove the site's members, or run 'holdfast sites set' for %[3]q", p.Site, p.Describe(""), m.Site, m.Name)
 		}
 	}

@@ -28,7 +28,7 @@ import (
 //     first client to ask would get a token with full rights.
 //   - Journals, the backup, jobs and mirrors are kept. See command.SettingsOfBackups and
 //     SettingsOfMoves.
-//   - Lockouts, join token records, site policies and edges are merged. See AddedSiteSettings.
+//   - Lockouts, join token records, site policies, site labels and edges are merged. See AddedSiteSettings.
 
 const (
 	tlsSettingKey = SpaceSettings + command.SettingTLS
@@ -62,27 +62,31 @@ func mergedByRestore(key string) bool {
 	return strings.HasPrefix(key, spaceSites) && key != SpaceSettings+command.SettingProofsRequired
 }
 
-// AddedSiteSettings returns the sorted names of the lockouts, join token records, site policies and
-// edges that a restore adds, because the snapshot file has them and the cluster does not. The first
+// AddedSiteSettings returns the sorted names of the lockouts, join token records, site policies,
+// site labels and edges that a restore adds, because the snapshot file has them and the cluster does not. The first
 // map holds the cluster's settings and the second the snapshot file's, both by name. The cluster
 // keeps the record of a removed edge, so that edge is not added again.
 //
 // A restore must not lift a restriction. AddedSiteSettings therefore fails with command.ErrArchive
 // if an added policy could override one of the cluster's current patterns that restrict sites,
-// unless the policy is read-only and the pattern does not limit the keys that a site holds.
+// unless the policy is read-only and the pattern does not limit the keys that a site holds. It
+// also fails if added labels would let a site hold or change more than the cluster's policies allow now.
 func AddedSiteSettings(present, archived map[string]string) (added []string, err error) {
+	policies := sitePoliciesIn(present)
 	for _, name := range slices.Sorted(maps.Keys(archived)) {
 		if _, exists := present[name]; exists || !mergedByRestore(SpaceSettings+name) || isLockedOutEdge(present, name, archived[name]) {
 			continue
 		}
 		added = append(added, name)
+		if err := checkAddedLabels(policies, name, archived[name]); err != nil {
+			return nil, err
+		}
 		policy, ok := decodeSitePolicy(name, archived[name])
 		if !ok {
 			continue
 		}
-		for other, value := range present {
-			pattern, ok := decodeSitePolicy(other, value)
-			if ok && !pattern.Unrestricted && (!policy.ReadOnly || len(pattern.Prefixes) > 0) && mayOverride(policy, pattern) {
+		for _, pattern := range policies {
+			if !pattern.Unrestricted && (!policy.ReadOnly || len(pattern.Prefixes) > 0) && mayOverride(policy, pattern) {
 				return nil, command.ErrArchive.With("its site policy %q (%s) would override the cluster's policy %q (%s): "+
 					"first run 'holdfast sites set' for %[1]q, or 'holdfast sites unset' for %[3]q",
 					policy.Site, policy.Describe(""), pattern.Site, pattern.Describe(""))
@@ -99,15 +103,24 @@ func decodeSitePolicy(name, value string) (p command.SitePolicy, ok bool) {
 }
 
 // mayOverride reports whether p could take precedence over the other policy for some site. If both
-// policies use wildcards, it may return true even though no such site exists.
+// policies use wildcards or labels, it may return true even though no such site exists.
 func mayOverride(p, other command.SitePolicy) bool {
-	a, b := strings.Split(p.Site, "*"), strings.Split(other.Site, "*")
-	if len(a) == 1 {
-		return other.Matches(p.Site)
+	if command.IsSiteName(other.Site) || !command.IsSiteName(p.Site) && p.CompareSpecificity(&other) < 0 {
+		return false
+	}
+	patternA, labelsA := command.SplitSiteSelector(p.Site)
+	patternB, labelsB := command.SplitSiteSelector(other.Site)
+	for key, value := range labelsA {
+		if required, ok := labelsB[key]; ok && required != value {
+			return false
+		}
+	}
+	a, b := strings.Split(patternA, "*"), strings.Split(patternB, "*")
+	if len(a) == 1 || len(b) == 1 {
+		return command.MatchSite(patternA, patternB) || command.MatchSite(patternB, patternA)
 	}
 	endA, endB := a[len(a)-1], b[len(b)-1]
-	return len(b) > 1 && len(strings.Join(a, "")) >= len(strings.Join(b, "")) &&
-		(strings.HasPrefix(a[0], b[0]) || strings.HasPrefix(b[0], a[0])) &&
+	return (strings.HasPrefix(a[0], b[0]) || strings.HasPrefix(b[0], a[0])) &&
 		(strings.HasSuffix(endA, endB) || strings.HasSuffix(endB, endA))
 }
 
@@ -132,7 +145,10 @@ func (p *preservedState) addSiteSettings(records []command.Record, members []com
 		if !hasMembersName(members, name, archived[name]) {
 			added[name] = archived[name]
 		}
-		if needsLevelEdges(name, added[name]) {
+		switch {
+		case levelOfSetting(command.Setting{Name: name, Value: []byte(added[name])}) == command.LevelFleets:
+			level, what = command.LevelFleets, "site labels, or site policies with labels or a history limit"
+		case level < command.LevelEdges && needsLevelEdges(name, added[name]):
 			level, what = command.LevelEdges, "edges or site policies with prefixes"
 		}
 	}
@@ -158,6 +174,7 @@ type restoredTotals struct {
 	snapshotTotals
 	changed   bool // a record is dropped or unlocked
 	hasTokens bool
+	fleets    bool // a setting other than those in sites requires command.LevelFleets
 	uses      map[string]bool
 	// sites holds the snapshot file's site settings. They are not included in the totals, because
 	// the current state decides which of them are restored.
@@ -180,6 +197,9 @@ func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 	case strings.HasPrefix(rec.Key, spaceTokens):
 		k.hasTokens = true
 	}
+	if name, ok := strings.CutPrefix(rec.Key, SpaceSettings); ok && levelOfSetting(command.Setting{Name: name, Value: rec.Value}) == command.LevelFleets {
+		k.fleets = true
+	}
 	k.changed, rec.Session = k.changed || rec.Session != "", ""
 	return k.snapshotTotals.add(at, rec)
 }
@@ -196,6 +216,9 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		}
 		if level := s.Level(); a.info.Format == snapshotExpiryFormat && level < command.LevelExpiry {
 			return command.ErrCommandLevel.With("the snapshot file has keys with a TTL, which require protocol version %d, but a member supports only version %d", command.LevelExpiry, level)
+		}
+		if level := s.Level(); a.totals.fleets && level < command.LevelFleets {
+			return command.ErrCommandLevel.With("the snapshot file has tokens, policies or quotas with {site} or site selectors, which require protocol version %d, but a member supports only version %d", command.LevelFleets, level)
 		}
 		p, err := s.preservedState()
 		if err != nil {

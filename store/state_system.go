@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"strings"
@@ -195,8 +196,10 @@ const firstReleaseLevel = command.LevelTokens - 1
 // levelOfSetting returns the lowest command level at which members honor a setting.
 func levelOfSetting(s command.Setting) uint32 {
 	switch {
+	case isPerSite(s), strings.HasPrefix(s.Name, command.SettingsOfSiteLabels):
+		return command.LevelFleets
 	case strings.HasPrefix(s.Name, command.SettingsOfSites):
-		if policy, _ := decodeSitePolicy(s.Name, string(s.Value)); policy.HistoryAge != "" {
+		if policy, _ := decodeSitePolicy(s.Name, string(s.Value)); policy.HistoryAge != "" || command.SelectsByLabel(policy.Site) {
 			return command.LevelFleets
 		}
 		if needsLevelEdges(s.Name, string(s.Value)) {
@@ -216,6 +219,13 @@ func levelOfSetting(s command.Setting) uint32 {
 		return firstReleaseLevel + 1
 	}
 	return firstReleaseLevel
+}
+
+// isPerSite reports whether a setting is a quota or an ACL record in which {site} is a placeholder.
+func isPerSite(s command.Setting) bool {
+	var record struct{ PerSite bool }
+	return (strings.HasPrefix(s.Name, command.SettingsOfQuotas) || strings.HasPrefix(s.Name, command.SettingsOfTokens)) &&
+		bytes.Contains(s.Value, []byte(`"PerSite"`)) && json.Unmarshal(s.Value, &record) == nil && record.PerSite
 }
 
 // SpaceCursors holds each mirror's cursor under the mirror's ID. Cursors are not settings, because
