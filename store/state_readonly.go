@@ -91,11 +91,35 @@ func salvageStateFile(path string, reserve int64) (*stateVersion, error) {
 		}
 		return nil, fmt.Errorf("read state file %s: %w", path, err)
 	}
-	err = pages.Guard(func() error {
-		return f.read(func(t *fileTx) (err error) { ver.ahead, err = t.linkPartialFlush(ver.meta.Revision); return err })
-	})
-	ver.ahead = ver.ahead || err != nil // a corrupt end of the history may hide a partial flush
+	isAhead := func(check func(*fileTx, uint64) (bool, error)) error {
+		return pages.Guard(func() error {
+			return f.read(func(t *fileTx) (err error) { ver.ahead, err = check(t, ver.meta.Revision); return err })
+		})
+	}
+	// If the end of the history is corrupt, the pointers show whether readers could see a partial flush.
+	if isAhead((*fileTx).linkPartialFlush) != nil && isAhead((*fileTx).pointsAfter) != nil {
+		ver.ahead = true
+	}
 	return ver, nil
+}
+
+// pointsAfter reports whether the pointer of any key refers to a change after the given revision.
+func (t *fileTx) pointsAfter(revision uint64) (bool, error) {
+	for _, table := range [][]byte{schema.BucketKeys, schema.BucketTombs} {
+		cursor, err := t.cursor(table)
+		if err != nil {
+			return false, err
+		}
+		for err = cursor.Seek(nil); err == nil && cursor.Key != nil; err = cursor.Next() {
+			if p, err := schema.DecodePointer(cursor.Key, cursor.Value); err != nil || p.At.Rev > revision {
+				return true, err
+			}
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
 }
 
 // linkPartialFlush reports whether the file has changes after the given revision, and fills
