@@ -42,7 +42,7 @@ func (f Fault) in(group string) Fault {
 // returns f alone if f cannot be combined or no such fault exists.
 func withCompanion(f Fault, faults []Fault, rng *rand.Rand) Fault {
 	fit := slices.DeleteFunc(slices.Clone(faults), func(o Fault) bool { return !o.ReturnsAtOnce || o.Group == f.Group || o.Group == "composed" })
-	if f.Interrupts != "" || f.Rewinds || f.Group == "member" || f.Group == "composed" || len(fit) == 0 {
+	if f.Interrupts != "" || f.Rewinds || f.Group == "member" || f.Group == blackoutGroup || f.Group == "composed" || len(fit) == 0 {
 		return f
 	}
 	o := fit[rng.IntN(len(fit))]

@@ -9,8 +9,8 @@ import (
 
 const edgeGroup = "edge"
 
-// NeedsEdges reports whether a fault needs a site with three edges.
-func NeedsEdges(f Fault) bool { return f.Group == edgeGroup }
+// NeedsEdges reports whether a fault needs edges, of which most need a site with three.
+func NeedsEdges(f Fault) bool { return f.Group == edgeGroup || f.Name == edgeBlackout }
 
 // Edges is implemented by targets that can have edges.
 type Edges interface {

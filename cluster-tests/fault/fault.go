@@ -24,6 +24,7 @@
 //	descriptors.go  file descriptor exhaustion
 //	power.go        power loss, which drops unsynced data
 //	edges.go        faults of edges, their relays and their subsets
+//	blackout.go     a site that loses its link and its power together
 //	composed.go     combinations of faults
 //
 // The package uses time only through package time and contexts, and randomness only through seeded
@@ -96,7 +97,7 @@ type Ability struct {
 }
 
 // abilities lists the optional interfaces that the function Heal goes through.
-var abilities = []*Ability{siteLinks, greyLinks, clocks, phases, memberships, logStores, snapshots, rebuilds, transfers, backups, disks, power, crowds, descriptors, edges}
+var abilities = []*Ability{siteLinks, greyLinks, clocks, phases, memberships, logStores, snapshots, rebuilds, transfers, backups, disks, power, crowds, descriptors, edges, canaries}
 
 // can returns the Ability of targets that implement the interface I.
 func can[I any](name string, heal func(context.Context, I) error) *Ability {
@@ -155,7 +156,7 @@ func (f Fault) CheckTarget(t Target) error {
 
 // All returns all faults.
 func All() []Fault {
-	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, edgeFaults, composedFaults)
+	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, edgeFaults, blackoutFaults, composedFaults)
 }
 
 // Groups returns the names of all groups of faults, in the order in which they appear in All.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
@@ -336,9 +337,13 @@ func (c *Cluster) close() error {
 }
 
 // wentBack reports the members that restarted with an older disk than their peers remember,
-// although no fault rolled a disk back. Such a member acknowledged data that was not durable.
-func (c *Cluster) wentBack() (found []string) {
+// although none of the faults rolled a disk back or tore its files. Such a member acknowledged data
+// that was not durable.
+func (c *Cluster) wentBack(faults []fault.Record) (found []string) {
 	for _, m := range c.members {
+		if slices.ContainsFunc(faults, func(r fault.Record) bool { return fault.IsBlackout(r.Fault) && slices.Contains(r.Nodes, m.Name) }) {
+			continue
+		}
 		if log, err := os.ReadFile(m.log.Name()); err == nil && !c.rolledBack && strings.Contains(string(log), command.ErrWentBack.Message) {
 			found = append(found, fmt.Sprintf("the disk of %s is older than what peers have seen", m.Name))
 		}

@@ -163,6 +163,9 @@ func newScenario(seed uint64, o options) *scenario {
 	fitting := slices.DeleteFunc(slices.Clone(o.faults), func(f fault.Fault) bool {
 		return !s.plan.supports(f) || fault.IsGrey(f) && f.MinDuration > o.length // fault.Plan would stop at a fault that is too long
 	})
+	if slices.ContainsFunc(s.workloads, workload.Alone) { // it may restore the cluster
+		fitting = slices.DeleteFunc(fitting, func(f fault.Fault) bool { return fault.IsBlackout(f.Name) })
+	}
 	fitting = limitDiskFaults(fault.ThinGrey(fitting, r), r)
 	if s.plan.edges.limited > 0 {
 		s.workloads, fitting = append(s.workloads, workload.NewSubsets()), favorEdgeFaults(fitting, forEdges)
@@ -182,8 +185,9 @@ func (p *plan) supports(f fault.Fault) bool {
 // checksum, and corruption of that page would then go undetected until the next scrub.
 func limitDiskFaults(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 	changes := r.IntN(2) == 0
+	pages := slices.ContainsFunc(faults, func(f fault.Fault) bool { return f.Group == "pages" })
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool {
-		return changes && (f.Group == "power" || f.Group == "disks") || !changes && f.Group == "pages"
+		return changes && (f.Group == "power" || f.Group == "disks" || pages && fault.IsBlackout(f.Name)) || !changes && f.Group == "pages"
 	})
 }
 
@@ -344,7 +348,7 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	}
 	w.alive("judged")
 	err = end()
-	o.failures = append(o.failures, c.wentBack()...)
+	o.failures = append(o.failures, c.wentBack(o.faults)...)
 	select {
 	case what := <-c.died:
 		err = errors.Join(errors.New(what), err)

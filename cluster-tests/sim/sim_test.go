@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"runtime/debug"
@@ -55,7 +56,7 @@ func TestSimOnDisks(t *testing.T) {
 }
 
 func runSeeds(t *testing.T, seeds int, o options) {
-	o.length, o.edgesEvery = *length, *edgesEvery
+	o.length, o.edgesEvery = *length, cmp.Or(o.edgesEvery, *edgesEvery)
 	if *loads != "" {
 		o.workloads = strings.Split(*loads, ",")
 	}

@@ -37,6 +37,9 @@ func (*Subsets) Name() string { return "subsets" }
 // LimitedSite is the site whose edges hold only a subset. Edges at other sites hold all keys.
 const LimitedSite = "kiosk"
 
+// CanaryFolder holds the keys with which faults check what a node serves. Every edge holds it.
+const CanaryFolder = "canaries/"
+
 // The folders of Subsets. The policy names the second either by itself or, together with the third,
 // through their parent.
 const (
@@ -58,6 +61,7 @@ func marker(folder string) string { return "value in " + folder }
 // workloads, and as many optional folders of Subsets as breadth says, from 0 to 2.
 func SetSubset(ctx context.Context, member *Node, breadth int) error {
 	policy := command.SitePolicy{Site: LimitedSite, Prefixes: []string{keptFolder, innerFolder, "subsets/optional/"}[:breadth+1]}
+	policy.Prefixes = append(policy.Prefixes, CanaryFolder)
 	for _, w := range All() {
 		policy.Prefixes = append(policy.Prefixes, w.Name()+"/")
 	}
