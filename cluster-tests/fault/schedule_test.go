@@ -30,6 +30,7 @@ type fakeTarget struct {
 	wrong   map[string]bool // has a wrong wall clock
 	scarce  map[string]bool // is out of file descriptors
 	edge    EdgeStatus      // of every edge
+	keys    fakeKeys
 	calls   int
 	fail    func(call string) error // if set, decides the error of each call
 }
