@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -37,14 +38,23 @@ func (e *unusable) Unwrap() error { return e.error }
 // directory or about its disk. corrupt is set if the caller knows that it is about the contents.
 func ifUnusable(err error, corrupt bool) error {
 	switch {
-	case err == nil:
-		return nil
-	case diskBroken(err), disk.Full(err), errors.Is(err, command.ErrDiskFull), errors.Is(err, fs.ErrPermission):
+	case err == nil, atomicfile.Scarce(err):
+	case causedByDisk(err):
 		return &unusable{error: err}
-	case disk.Remedy(err) == "" && (corrupt || datadir.IsCorrupt(err) || errors.Is(err, command.ErrDamaged)):
+	case corrupt, datadir.IsCorrupt(err), errors.Is(err, command.ErrDamaged):
 		return &unusable{error: err, corrupt: true}
 	}
 	return err
+}
+
+// causedByDisk reports whether err comes from the disk rather than from the contents of a file.
+func causedByDisk(err error) bool {
+	for e := err; e != nil; e = errors.Unwrap(e) {
+		if disk.Remedy(e) != "" { // it recognizes some errors only by the end of their text
+			return true
+		}
+	}
+	return disk.Full(err) || errors.Is(err, command.ErrDiskFull) || errors.Is(err, fs.ErrPermission)
 }
 
 // runMember performs one run of a member. A learner whose data directory is unusable continues with a
