@@ -21,9 +21,6 @@ const (
 
 	// maxLoginMeta limits the JSON of a login's Meta, which becomes part of the token's description.
 	maxLoginMeta = 512
-	// maxWorkloadTokens limits the tokens of one workload, so that a login loop cannot fill the state.
-	// All pods of a Kubernetes service account are one workload.
-	maxWorkloadTokens = 10_000
 	// loginSweepInterval is how often the leader deletes the expired tokens of logins.
 	loginSweepInterval = 10 * time.Second
 )
@@ -146,7 +143,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 	if err != nil {
 		return nil, err
 	}
-	secret := newUUID()
+	secret, term := newUUID(), s.status.Status().Term
 	var (
 		t       acl.Token
 		reply   tokenReply
@@ -157,10 +154,12 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 		if version, err = grant(v, m, claims, &t); err != nil {
 			return err
 		}
-		policies, err := namesOfPolicies(v)
-		roles, failed := namesOfRoles(v)
+		if err := s.workloads.admit(v, term, &t); err != nil {
+			return err
+		}
+		policies, roles, err := namesOfLinks(v, &t)
 		reply = tokenReplyOf(&t, policies, roles)
-		return cmp.Or(err, failed)
+		return err
 	})
 	if err != nil {
 		return nil, err
@@ -210,12 +209,27 @@ func grant(v command.View, m *acl.AuthMethod, claims *login.Claims, t *acl.Token
 	if t.Name, err = login.TokenName(m, claims); err != nil {
 		return 0, command.ErrDamaged.With("auth method %q: %v", m.Name, err)
 	}
-	if n, err := acl.CountLogins(v, m.Name, t.Workload); err != nil {
-		return 0, err
-	} else if n >= maxWorkloadTokens {
-		return 0, command.ErrBusy.With("the JWT's subject already has %d tokens; reuse tokens, or log out", n)
-	}
 	return acl.MethodVersion(v, m.Name)
+}
+
+// namesOfLinks returns the names of the policies and the roles that grant has given to t, by ID.
+func namesOfLinks(v command.View, t *acl.Token) (policies, roles map[string]string, err error) {
+	policies, roles = map[string]string{}, map[string]string{}
+	for _, id := range t.Policies {
+		p, err := acl.PolicyByID(v, id)
+		if err != nil {
+			return nil, nil, err
+		}
+		policies[id] = p.Name
+	}
+	for _, id := range t.Roles {
+		role, err := acl.RoleByID(v, id)
+		if err != nil {
+			return nil, nil, err
+		}
+		roles[id] = role.Name
+	}
+	return policies, roles, nil
 }
 
 // storeLogin commits t, and fails if its auth method no longer has the given version afterwards. A

@@ -207,6 +207,7 @@ type Server struct {
 	rates          tokenRates
 	tokens         *acl.Resolver  // nil if ACLs are off
 	verifier       login.Verifier // used only on the leader
+	workloads      workloadLimit  // used only on the leader
 	// scopesByToken is set once all members run a version that gives each token its own namespace
 	// of idempotency keys.
 	scopesByToken atomic.Bool

@@ -2,7 +2,6 @@ package acl
 
 import (
 	"encoding/json"
-	"errors"
 	"strconv"
 	"strings"
 	"time"
@@ -20,7 +19,7 @@ const (
 	spaceMethods  = command.SettingsOfLogins + "method/"
 	spaceBindings = command.SettingsOfLogins + "rule/"
 	spaceVersions = command.SettingsOfLogins + "version/"
-	spaceLogins   = command.SettingsOfLogins + "token/"
+	spaceLogins   = command.SettingsOfLoginTokens
 )
 
 // AuthMethod says which JWTs may be exchanged for tokens. Package login interprets it.
@@ -169,27 +168,31 @@ func SweepLogins(r Records, now time.Time) (c *command.SettingsChange, more bool
 
 // deleteIndexed deletes the login tokens that an index lists, up to the first entry that is not due.
 func deleteIndexed(r Records, index string, due func(entry string) bool) (c *command.SettingsChange, more bool, err error) {
-	var hashes []string
-	err = r.Settings(index, "", func(s command.Setting) bool {
-		if !due(strings.TrimPrefix(s.Name, index)) {
-			return false
+	c = &command.SettingsChange{}
+	// Read the index in parts, because it may list far more tokens than one change deletes.
+	for after, deleted := "", 0; ; {
+		var hashes []string
+		if err := r.Settings(index, after, func(s command.Setting) bool {
+			if !due(strings.TrimPrefix(s.Name, index)) {
+				return false
+			}
+			after, hashes = strings.Clone(s.Name), append(hashes, string(s.Value))
+			return len(hashes) < maxLoginsPerChange
+		}); err != nil || len(hashes) == 0 {
+			return c, false, err
 		}
-		hashes = append(hashes, string(s.Value))
-		return true
-	})
-	c, deleted := &command.SettingsChange{}, 0
-	for _, hash := range hashes {
-		t, failed := TokenBySecret(r, hash)
-		if failed != nil {
-			return nil, false, errors.Join(err, failed)
-		}
-		if t.AuthMethod == "" {
-			continue
-		}
-		c.Changes = append(c.Changes, DeleteToken(t).Changes...)
-		if deleted++; deleted == maxLoginsPerChange {
-			return c, true, err
+		for _, hash := range hashes {
+			t, err := TokenBySecret(r, hash)
+			if err != nil {
+				return nil, false, err
+			}
+			if t.AuthMethod == "" {
+				continue
+			}
+			c.Changes = append(c.Changes, DeleteToken(t).Changes...)
+			if deleted++; deleted == maxLoginsPerChange {
+				return c, true, nil
+			}
 		}
 	}
-	return c, false, err
 }

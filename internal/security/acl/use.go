@@ -39,6 +39,8 @@ type uses struct {
 	// reported is the time of the use that this node last reported. An edge has no other record of
 	// it, because it does not hold the stored uses. It is guarded by mu.
 	reported time.Time
+	// ignoreUntil is the time, in Unix seconds, until which ReportUses does not look up the token.
+	ignoreUntil atomic.Int64
 }
 
 // Used records a use of the token, and reports whether it is the first since this node started. It
@@ -59,18 +61,26 @@ func (i *Identity) Used(now time.Time, address func() netip.Addr) (first bool) {
 // or nil if the stored uses are recent enough. The caller must call done after the change has been
 // applied. ReportUses also drops the local records of deleted tokens.
 func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func(), err error) {
-	reported := map[*uses]Use{}
+	reported, now := map[*uses]Use{}, time.Now().Unix()
 	r.uses.Range(func(accessor, value any) bool {
+		u := value.(*uses)
+		if now < u.ignoreUntil.Load() {
+			return true
+		}
 		t, failed := TokenByAccessor(v, accessor.(string))
 		if errors.Is(failed, ErrNotFound) {
 			r.uses.Delete(accessor)
 		}
-		// The tokens of logins live too briefly for their last use to be worth a write. A full report
-		// does not end the loop, so that all deleted tokens are dropped.
-		if failed != nil || t.AuthMethod != "" || len(reported) == maxUsesPerChange {
+		if failed == nil && t.AuthMethod != "" {
+			// The tokens of logins live too briefly for their last use to be worth a write, and are too
+			// many to look up in every round.
+			u.ignoreUntil.Store(min(t.Expires.Unix(), now+int64(usePrecision/time.Second)))
 			return true
 		}
-		u := value.(*uses)
+		// A full report does not end the loop, so that all deleted tokens are dropped.
+		if failed != nil || len(reported) == maxUsesPerChange {
+			return true
+		}
 		u.mu.Lock()
 		last, due := u.last, u.unreported && u.last.At.Sub(u.reported) >= usePrecision
 		u.mu.Unlock()
