@@ -34,7 +34,8 @@ type Token struct {
 	Description string
 	Policies    []Link
 	Roles       []Link
-	// Sites, if not empty, restricts the token to nodes at these sites. Addresses, if not empty,
+	// Sites, if not empty, restricts the token to nodes at these sites, each given as a name, a
+	// pattern such as "shop-*" or a label such as "region=north". Addresses, if not empty,
 	// restricts it to clients with these IP addresses or in these CIDR ranges.
 	Sites     []string `json:",omitzero"`
 	Addresses []string `json:",omitzero"`

@@ -195,7 +195,7 @@ func TestToken_EnforcesSiteAndAddressBindings(t *testing.T) {
 
 func TestPutToken_RejectsSitesThatNoNodeCanHave(t *testing.T) {
 	s := newGuarded(t)
-	for _, site := range []string{"", "shop-*", "east,west", "east ", "-east", strings.Repeat("s", 64)} {
+	for _, site := range []string{"", "region=", "east,west", "east ", "-east", strings.Repeat("s", 64)} {
 		w := ask(t, s, "PUT", "/v1/acl/token", `{"Sites": ["home", "`+site+`"]}`, "X-Consul-Token", s.root)
 		if w.Code != 400 || !strings.Contains(w.Body.String(), "Invalid Sites") {
 			t.Errorf("%q: %d %s", site, w.Code, w.Body)
@@ -205,9 +205,9 @@ func TestPutToken_RejectsSitesThatNoNodeCanHave(t *testing.T) {
 
 // Earlier versions stored any site name, and a program may send back the token that it has read.
 func TestPutToken_KeepsAnInvalidSiteThatIsAlreadyStored(t *testing.T) {
-	token := acl.Token{Sites: []string{"shop-*"}}
-	r := tokenRequest{Sites: []string{"shop-*", "east"}}
-	if err := r.applySites(&token); err != nil || !slices.Equal(token.Sites, r.Sites) {
+	token := acl.Token{Sites: []string{"shop 1"}}
+	r := tokenRequest{Sites: []string{"shop 1", "east"}}
+	if err := r.applySites(nil, &token); err != nil || !slices.Equal(token.Sites, r.Sites) {
 		t.Errorf("got %q, %v", token.Sites, err)
 	}
 }

@@ -119,18 +119,28 @@ func (d *ttl) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// applySites binds t to the sites of the request, if it has that field. A name that t already has
-// is not validated, because earlier versions accepted any name.
-func (r *tokenRequest) applySites(t *acl.Token) error {
-	for _, site := range r.Sites {
-		if !command.NamePattern.MatchString(site) && !slices.Contains(t.Sites, site) {
-			return badRequest(fmt.Sprintf("Invalid Sites: %.80q is not a site name", site)).
-				advise("list each site by its name, as holdfast sites shows it; patterns are not supported")
+// applySites binds t to the site selectors of the request, if it has that field. An entry that t
+// already has is not validated, because earlier versions accepted any text.
+func (r *tokenRequest) applySites(v command.View, t *acl.Token) error {
+	if r.Sites == nil {
+		return nil
+	}
+	for _, selector := range r.Sites {
+		if slices.Contains(t.Sites, selector) {
+			continue
+		}
+		if err := command.ValidateSiteSelector(selector); err != nil {
+			return badRequest("Invalid Sites: " + err.Error())
+		}
+		if !command.IsSiteName(selector) {
+			if err := checkSupport(v, command.LevelFleets, "patterns and labels in the sites of a token"); err != nil {
+				return err
+			}
+			t.BySelector = true
 		}
 	}
-	if r.Sites != nil {
-		t.Sites = r.Sites
-	}
+	t.Sites = r.Sites
+	t.BySelector = t.BySelector && slices.ContainsFunc(t.Sites, func(s string) bool { return !command.IsSiteName(s) })
 	return nil
 }
 
@@ -142,7 +152,7 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	if r.Rules != "" {
 		return badRequest("Invalid token: a token cannot have Rules").advise("put the rules in a policy, and add that policy to the token")
 	}
-	if err := r.applySites(t); err != nil {
+	if err := r.applySites(v, t); err != nil {
 		return err
 	}
 	if t.Policies, err = policyIDs(v, r.Policies); err != nil {

@@ -111,10 +111,15 @@ func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*
 		return s.tokens.Resolve(ctx, secret, nil)
 	}
 	who, err := s.tokens.ResolveAccessor(ctx, f.Author.Accessor)
+	if err != nil || f.Voter || f.Lenient {
+		return who, err
+	}
 	// A client certificate cannot be forwarded. By binding the certificate's token to a site, the
 	// operator trusts the nodes of that site to have verified the certificate.
-	if err != nil || f.Voter || f.Lenient || len(who.Certificates) > 0 && slices.Contains(who.Sites, f.Site) {
-		return who, err
+	if len(who.Certificates) > 0 && len(who.Sites) > 0 {
+		if valid, err := s.isValidAt(ctx, who.Token, f.Site); valid || err != nil {
+			return who, err
+		}
 	}
 	return nil, command.ErrForbidden.With("%s did not forward the secret of the token with AccessorID '%s'; to write with a client certificate at site %s, bind its token to that site",
 		f.Node, who.Accessor, f.Site)
@@ -123,7 +128,9 @@ func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*
 // mayForward returns an error unless the client's token allows a forwarded request. It repeats the
 // checks that the forwarding node should have made.
 func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.Forwarded) error {
-	if len(who.Sites) > 0 && !slices.Contains(who.Sites, f.Site) {
+	if valid, err := s.isValidAt(ctx, who.Token, f.Site); err != nil {
+		return err
+	} else if !valid {
 		return command.ErrForbidden.With("token with AccessorID '%s' is not valid at site %s", who.Accessor, f.Site)
 	}
 	if len(who.Addresses) > 0 && f.Action == command.ActionWrite && command.IsData(f.Command) && (f.Author == nil || !within(who.Addresses, f.Author.Address)) {

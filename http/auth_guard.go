@@ -221,7 +221,10 @@ func (g *guard) checkBindings(t *acl.Token) error {
 		}
 	}
 	if len(t.Sites) > 0 {
-		if site := g.x.s.status.Status().Site; !slices.Contains(t.Sites, site) {
+		site := g.x.s.status.Status().Site
+		if valid, err := g.x.s.isValidAt(g.x.r.Context(), t, site); err != nil {
+			return err
+		} else if !valid {
 			return reject("at site "+site, t.Sites)
 		}
 	}
@@ -231,6 +234,20 @@ func (g *guard) checkBindings(t *acl.Token) error {
 		}
 	}
 	return nil
+}
+
+// isValidAt reports whether a token may be used at a site. It reads the site's labels only if they
+// can make a difference.
+func (s *Server) isValidAt(ctx context.Context, t *acl.Token, site string) (valid bool, err error) {
+	if valid = t.ValidAt(site, nil); valid || !slices.ContainsFunc(t.Sites, command.SelectsByLabel) {
+		return valid, nil
+	}
+	err = s.readTokens(ctx, false, func(v command.View) error {
+		labels, err := command.ReadLabels(v, site)
+		valid = err == nil && t.ValidAt(site, labels)
+		return err
+	})
+	return valid, err
 }
 
 // tokenWatch notifies a waiting request that its token may have expired or changed. The caller must

@@ -227,7 +227,7 @@ func (f *tokenFlags) add(cmd *cobra.Command) {
 	fs.StringVar(&f.description, "description", "", "description of the token")
 	fs.StringSliceVar(&f.policies, "policy", nil, "policies to attach, by name (comma-separated or repeated)")
 	fs.StringSliceVar(&f.roles, "role", nil, "roles to attach, by name (comma-separated or repeated)")
-	fs.StringSliceVar(&f.sites, "site", nil, "sites at which the token is valid (default: all)")
+	fs.StringSliceVar(&f.sites, "site", nil, "sites at which the token is valid, as names, patterns (shop-*) or labels (region=north) (default: all)")
 	fs.StringSliceVar(&f.from, "from", nil, "client IP addresses or CIDR ranges from which the token is valid (default: all)")
 	fs.StringSliceVar(&f.certificates, "certificate", nil, "client certificate names that authenticate as this token")
 	fs.Float64Var(&f.rate, "rate-limit", 0, "requests per second that each node serves for the token; 0 means no limit")

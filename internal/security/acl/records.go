@@ -28,9 +28,9 @@ import (
 //	acl/role-name/NAME     the ID of the role with that name
 //	acl/bootstrap          exists after bootstrapping; a reset must specify its revision
 const (
-	spaceTokens    = "acl/token/"
-	spaceAccessors = "acl/accessor/"
-	spaceExpiries  = "acl/expiry/"
+	spaceTokens    = command.SettingsOfSecrets
+	spaceAccessors = command.SettingsOfAccessors
+	spaceExpiries  = command.SettingsOfExpiries
 	spaceNames     = "acl/certificate/"
 	spacePolicies  = "acl/policy/"
 	spaceRoles     = "acl/role/"
@@ -95,10 +95,12 @@ type Token struct {
 	Local       bool     `json:",omitempty"`
 	Created     time.Time
 	Expires     time.Time `json:",omitzero"`
-	// Sites and Addresses, if not empty, restrict the token to nodes at these sites and to clients
-	// in these address ranges.
+	// Sites and Addresses, if not empty, restrict the token to nodes at the sites that these
+	// selectors match, and to clients in these address ranges.
 	Sites     []string       `json:",omitempty"`
 	Addresses []netip.Prefix `json:",omitempty"`
+	// BySelector records that a pattern or a label was put into Sites, which older members do not match.
+	BySelector bool `json:",omitempty"`
 	// Root is the key prefix that the token sees as the whole store. It is empty for an unconfined
 	// token.
 	Root string `json:",omitempty"`
