@@ -12,9 +12,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// history describes all changes under a prefix, or returns the error.
+// history describes all retained changes under a prefix, or returns the error.
 func (h *host) history(prefix string) (all string, err error) {
-	_, _, err = h.kv().Changes(h.w.ctx, prefix, client.Span{From: 1}, func(c client.Change) error {
+	_, meta, _ := h.w.voters[0].kv().History(h.w.ctx, prefix+"any", client.Span{}) // for the compaction point
+	_, _, err = h.kv().Changes(h.w.ctx, prefix, client.Span{From: meta.Oldest + 1}, func(c client.Change) error {
 		all += fmt.Sprintln(c.Index, c.Op, c.Record, c.Prev, c.Time)
 		return nil
 	})
