@@ -88,11 +88,12 @@ type Client struct {
 	timeout time.Duration
 	http    *http.Client
 	// current is the index in servers of the server that the next request tries first.
-	current atomic.Int64
-	moved   wake.Signal // notified when a failure or a stale server has changed current
-	health  healthReporter
-	seen    revisionTracker
-	watches watchGroups
+	current  atomic.Int64
+	moved    wake.Signal // notified when a failure or a stale server has changed current
+	health   healthReporter
+	seen     revisionTracker
+	rootSite rootSite
+	watches  watchGroups
 	// shared holds the multiplexed connections. It is nil if Config.HTTP is set.
 	shared *sharedConns
 }
@@ -280,6 +281,8 @@ type Meta struct {
 	// Edge reports that the responding node is an edge. It is set only by Sites, Edges,
 	// Sessions and ReplicaStatus.
 	Edge bool
+
+	rootSite string // the value of headerRootSite
 }
 
 // request describes an API request independently of the server and the connection that carry it.
@@ -499,6 +502,9 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	}
 	if token := c.tokenFor(&r); token != "" {
 		req.Header.Set("X-Consul-Token", token)
+	}
+	if site := c.rootSite.get(); site != "" {
+		req.Header.Set(headerRootSite, site)
 	}
 	if c.reason != "" && !r.reads {
 		req.Header.Set("X-Holdfast-Reason", c.reason)

@@ -95,7 +95,8 @@ func (f *follower) leavesStale(ctx context.Context, m Meta) bool {
 			if s.address == m.Address {
 				return
 			}
-			if other, err := f.probe(ctx, s); err == nil {
+			// Rules with {site} can hide the keys from the token at another site.
+			if other, err := f.probe(ctx, s); err == nil && (m.Filtered || !other.Filtered) {
 				responses[i] <- other
 			}
 		})

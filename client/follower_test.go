@@ -189,3 +189,32 @@ func TestLock_OutlastsARefusalOfItsSessionByAnotherSite(t *testing.T) {
 		}
 	})
 }
+
+func TestFollow_DoesNotMoveToASiteWhereItsTokenHasOtherKeys(t *testing.T) {
+	for _, root := range []bool{true, false} { // whether {site} is in the token's root, or in its rules
+		synctest.Test(t, func(t *testing.T) {
+			c, _ := New(Config{Addresses: []string{"shop", "home"}, HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
+				w, site := httptest.NewRecorder(), r.URL.Host
+				w.Header().Set("X-Holdfast-Node", site)
+				w.Header().Set("X-Holdfast-Staleness", map[string]string{"shop": "60000", "home": "0"}[site])
+				if expected := r.Header.Get(headerRootSite); expected != "" && expected != site {
+					http.Error(w, `{"error":"forbidden","message":"other keys","local":true}`, http.StatusForbidden)
+					return w.Result(), nil
+				}
+				if root {
+					w.Header().Set(headerRootSite, site)
+				} else {
+					w.Header().Set("X-Consul-Results-Filtered-By-ACLs", fmt.Sprint(site == "home"))
+				}
+				_, _ = io.WriteString(w, "[]")
+				return w.Result(), nil
+			})}})
+			_ = c.Follow(t.Context(), "", func(l *Listing) error {
+				if l.Meta.Node != "shop" {
+					t.Errorf("root %v: got the keys of %s", root, l.Meta.Node)
+				}
+				return errEnough
+			})
+		})
+	}
+}

@@ -62,6 +62,8 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.MissingCount = int(number(value))
 		case "X-Holdfast-Held":
 			m.Held = value == "true"
+		case headerRootSite:
+			m.rootSite = value
 		case "X-Holdfast-Edge":
 			m.Edge = value == "true"
 		case "X-Holdfast-Fresh-As-Of":

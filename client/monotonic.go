@@ -70,13 +70,13 @@ func (c *Client) fetch(ctx context.Context, s server, r request, buf []byte) (re
 func (c *Client) tryMonotonic(r *request, try func() (Meta, error)) error {
 	revisions := func() (index, applied uint64, err error) {
 		meta, err := try()
-		if err == nil {
-			return meta.Index, meta.Applied, nil
-		}
 		if missing := notFoundMeta(err); missing != nil {
-			return missing.Index, missing.Applied, err
+			meta = *missing
+		} else if err != nil {
+			return 0, 0, err
 		}
-		return 0, 0, err
+		c.rootSite.note(meta.rootSite)
+		return meta.Index, meta.Applied, err
 	}
 	seen := c.seen.revision.Load()
 	index, applied, err := revisions()

@@ -147,6 +147,9 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 	if r.idempotencyKey != "" {
 		ask.Fields = ask.Fields.With("Idempotency-Key", r.idempotencyHeader())
 	}
+	if site := c.rootSite.get(); site != "" {
+		ask.Fields = ask.Fields.With(headerRootSite, site)
+	}
 	a, sent, err := pool.Do(ctx, &ask, plain)
 	if err == nil && a.Status >= 300 && a.Status != r.acceptStatus {
 		err = readError(s, a.Response())

@@ -101,6 +101,11 @@ func (x *exchange) authorize(rt *route) error {
 	}
 	first := g.identity().Used(x.start, func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
 	x.login = (first || x.r.URL.Path == selfPath) && g.identity().Accessor != acl.Anonymous
+	if g.identity().PerSite {
+		if err := x.checkRootSite(); err != nil {
+			return err
+		}
+	}
 	if root := g.identity().Root; root != "" {
 		x.store = rooted{g, root}
 	}
@@ -332,7 +337,7 @@ func (g *guard) deny(permission, missing string, decided *acl.Rule, why string) 
 		why += "; this rule would allow it: " + missing
 	}
 	return &problem{
-		status: nethttp.StatusForbidden, code: codeForbidden,
+		status: nethttp.StatusForbidden, code: codeForbidden, local: g.identity().DependsOnSite(),
 		text: "Permission denied: " + text + " lacks permission '" + permission + implicit, hint: why, hintInText: true,
 	}
 }

@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -34,4 +35,19 @@ func TestForbidden_IsLocalIfAnotherSiteMayAccept(t *testing.T) {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 		}
 	}
+}
+
+func TestRootSite_KeepsAClientFromAnotherSitesKeys(t *testing.T) {
+	home := newGuarded(t)
+	secret, shop := home.shopToken(), home.at("shop-1")
+	put := func(s *guarded, key, token, site string) *httptest.ResponseRecorder {
+		return ask(t, s, "PUT", "/v1/kv/"+key, "v", "X-Consul-Token", token, headerRootSite, site, "Accept", "application/json")
+	}
+	wantHeaders(t, put(shop, "a", secret, ""), headerRootSite, "shop-1")
+	want(t, put(shop, "a", secret, "shop-1"), 200, "true")
+	wantCode(t, "another site", put(home, "a", secret, "shop-1"), 403, `"local":true`)
+	wantHeaders(t, put(home, "a", home.root, "shop-1"), headerRootSite, "")
+
+	rules, _ := home.token(shopRules)
+	wantCode(t, "rules with {site}", put(home, "shops/shop-1/a", rules, ""), 403, `"local":true`)
 }
