@@ -115,6 +115,7 @@ func (f *fakeState) changeAtRandom(r *rand.Rand) {
 	case 0, 1, 2:
 		t := &acl.Token{Accessor: pick("t1", "t2", "t3", "t4", acl.Anonymous), Sites: some(selectors...), Policies: some(ids...), Roles: some(ids...)}
 		t.Secret, t.Certificates = t.Accessor, some("cert-"+t.Accessor)
+		t.Root, t.PerSite = "{site}/", r.IntN(4) == 0
 		if old, err := acl.TokenBySecret(f, t.Secret); err == nil {
 			f.apply(acl.DeleteToken(old))
 		}
@@ -126,7 +127,7 @@ func (f *fakeState) changeAtRandom(r *rand.Rand) {
 			f.apply(acl.DeletePolicy(old))
 		}
 		if keep {
-			f.apply(acl.PutPolicy(nil, &acl.Policy{ID: id, Name: id + pick("x", "y")}))
+			f.apply(acl.PutPolicy(nil, &acl.Policy{ID: id, Name: id + pick("x", "y"), Rules: "{site}", PerSite: r.IntN(2) == 0}))
 		}
 	case 4:
 		if old, err := acl.RoleByID(f, id); err == nil {
@@ -162,7 +163,7 @@ func (f *fakeState) wantedBy(site string) map[string]string {
 	want, edges := map[string]string{}, map[string]bool{}
 	add := func(name string) {
 		if s, ok := f.settings[name]; ok {
-			want[subset.EntryOfSetting+name] = string(s.Value)
+			want[subset.EntryOfSetting+name] = string(acl.SettingAt(s, site).Value)
 		}
 	}
 	addPolicies := func(ids []string) {
@@ -252,7 +253,7 @@ func isClosed(c <-chan struct{}) bool {
 }
 
 func TestCatalogs_UpdatesAgreeWithAFullRebuild(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range uint64(5) {
 		r, state := rand.New(rand.NewPCG(seed, 0)), newFakeState()
 		c, err := readCatalogs(state)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Everywhere stands for all sites in a Placement.
@@ -34,6 +35,8 @@ type Distribution struct {
 	// byName and byPattern hold the tokens that have a selector among their sites. The former has
 	// the selectors that are the name of a site, and the latter all others.
 	byName, byPattern map[string]map[*record]bool
+	// perSite holds the records that each site gets in its own version; see SettingAt.
+	perSite map[*record]bool
 	// changed holds the placements that may have changed since the last call of Changes.
 	changed map[placed]bool
 }
@@ -46,7 +49,7 @@ type placed struct {
 // record is a setting that exists, or that another one refers to.
 type record struct {
 	command.Setting
-	exists bool
+	exists, perSite bool
 	// needs lists the settings that go wherever this one goes.
 	needs []string
 	// token is set if the setting is a token.
@@ -70,7 +73,7 @@ type holder struct {
 // NewDistribution returns a Distribution without settings and sites.
 func NewDistribution() *Distribution {
 	d := &Distribution{
-		sites: map[string]command.Labels{}, records: map[string]*record{}, changed: map[placed]bool{},
+		sites: map[string]command.Labels{}, records: map[string]*record{}, changed: map[placed]bool{}, perSite: map[*record]bool{},
 		byName: map[string]map[*record]bool{}, byPattern: map[string]map[*record]bool{},
 	}
 	d.refer(Everywhere, 1, bootstrapped)
@@ -86,7 +89,7 @@ func IsDistributed(name string) bool {
 // Put adds or replaces a setting for which IsDistributed is true. It keeps a copy of s.
 func (d *Distribution) Put(s command.Setting) error {
 	s.Name, s.Value = strings.Clone(s.Name), bytes.Clone(s.Value)
-	next := record{Setting: s, exists: true}
+	next := record{Setting: s, exists: true, perSite: IsPerSite(s)}
 	if err := next.decode(); err != nil {
 		return command.ErrDamaged.With("setting %q: %v", s.Name, err)
 	}
@@ -105,6 +108,13 @@ func (r *record) decode() (err error) {
 	case strings.HasPrefix(r.Name, spaceTokens):
 		var t Token
 		err = json.Unmarshal(r.Value, &t)
+		if r.perSite && t.AuthMethod != "" && len(t.Sites) == 0 {
+			// Logins create too many tokens to copy each for all sites. An edge expands {site} by itself,
+			// unless it is so old that it does not match patterns either, and so rejects this version.
+			shared := t
+			shared.Sites = []string{"*"}
+			r.Value, r.perSite = bytesutil.MustJSON(&shared), false
+		}
 		r.token = &tokenRecord{sites: t.Sites, anonymous: t.Accessor == Anonymous, brings: slices.Concat(
 			[]string{r.Name, spaceAccessors + t.Accessor}, under(spaceNames, t.Certificates), under(spaceRoles, t.Roles), under(spacePolicies, t.Policies),
 		)}
@@ -131,6 +141,12 @@ func under(prefix string, names []string) (all []string) {
 // replace gives a record new contents, and moves its references.
 func (d *Distribution) replace(next record) {
 	r := d.record(next.Name)
+	if delete(d.perSite, r); next.perSite {
+		d.perSite[r] = true
+	}
+	if _, everywhere := r.find(Everywhere); everywhere && (r.perSite || next.perSite) {
+		d.changeAtAllSites(r)
+	}
 	if r.token != nil {
 		d.countToken(r, -1)
 	}
@@ -199,6 +215,11 @@ func (d *Distribution) PutSite(site string, labels command.Labels) {
 	}
 	if d.sites[site] = labels; !known {
 		d.referToAll(site, 1, d.byName[site])
+		for r := range d.perSite {
+			if _, everywhere := r.find(Everywhere); everywhere {
+				d.changed[placed{site, r}] = true
+			}
+		}
 	}
 	for selector, tokens := range d.byPattern {
 		switch was, is := known && command.SelectsSite(selector, site, old), command.SelectsSite(selector, site, labels); {
@@ -241,13 +262,36 @@ func (d *Distribution) refer(site string, by int, names ...string) {
 			continue
 		}
 		d.changed[placed{site, r}] = true
-		if site == Everywhere { // the setting moves from single sites to all, or back
+		if site == Everywhere && r.perSite {
+			d.changeAtAllSites(r)
+		} else if site == Everywhere { // the setting moves from single sites to all, or back
 			for _, h := range r.holders {
 				d.changed[placed{h.site, r}] = true
 			}
 		}
 		d.refer(site, by, r.needs...)
 	}
+}
+
+func (d *Distribution) changeAtAllSites(r *record) {
+	for site := range d.sites {
+		d.changed[placed{site, r}] = true
+	}
+}
+
+// isPlacedAt reports whether the setting belongs to a single site, or to Everywhere.
+func (r *record) isPlacedAt(site string) bool {
+	_, held := r.find(site)
+	_, everywhere := r.find(Everywhere)
+	switch {
+	case !r.exists:
+		return false
+	case site == Everywhere:
+		return everywhere && !r.perSite
+	case r.perSite:
+		return held || everywhere
+	}
+	return held && !everywhere
 }
 
 // find returns the position of a site among the record's holders, and whether it is one.
@@ -269,11 +313,12 @@ func (d *Distribution) record(name string) *record {
 // call.
 func (d *Distribution) Changes(fn func(Placement)) {
 	for p := range d.changed {
-		_, held := p.find(p.site)
-		_, everywhere := p.find(Everywhere)
-		if p.exists && held && (p.site == Everywhere || !everywhere) {
+		switch placed := p.isPlacedAt(p.site); {
+		case placed && p.perSite:
+			fn(Placement{Site: p.site, Setting: SettingAt(p.Setting, p.site)})
+		case placed:
 			fn(Placement{Site: p.site, Setting: p.Setting})
-		} else {
+		default:
 			fn(Placement{Site: p.site, Setting: command.Setting{Name: p.Name}, Withdrawn: true})
 		}
 		if !p.exists && len(p.holders) == 0 {

@@ -129,3 +129,22 @@ func TestPutToken_OutdatesSettingsOnlyIfACachedIdentityMayChange(t *testing.T) {
 		}
 	}
 }
+
+func TestDistribution_SharesTheTokenOfALoginWhoseRootHasTheSite(t *testing.T) {
+	d := NewDistribution()
+	d.PutSite("shop", nil)
+	put := PutToken(nil, &Token{Secret: "h", Accessor: "a", AuthMethod: "tills", Root: "{site}/", PerSite: true}).Changes[0]
+	if err := d.Put(command.Setting{Name: put.Name, Value: put.Value}); err != nil {
+		t.Fatal(err)
+	}
+	shared := settings{}
+	d.Changes(func(p Placement) {
+		if p.Site == Everywhere {
+			shared[p.Name] = p.Value
+		}
+	})
+	// An older edge looks for its site's name among the token's sites.
+	if token, err := TokenBySecret(shared, "h"); err != nil || !token.PerSite || !token.ValidAt("shop", nil) || !slices.Equal(token.Sites, []string{"*"}) {
+		t.Errorf("all sites get %+v, %v", token, err)
+	}
+}
