@@ -21,6 +21,7 @@
 //	edge_verify   comparing the data with the upstream's
 //	edge_paused   the link of a paused edge
 //	inquiry       operators' requests for an edge's status and log, for both sides
+//	edge_catalog  reconciling the catalog with an upstream's
 //	edge_api      reads, writes and queries of clients
 //	edge_status   the edge's status
 //	edge_events   the events that the edge logs

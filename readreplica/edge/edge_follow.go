@@ -131,7 +131,7 @@ func (f *follower) begin(ctx context.Context) error {
 	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: 200 * time.Millisecond}
 	for {
 		state := f.cfg.Replica.State()
-		p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Synced: f.synced, Report: f.report()}
+		p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Report: f.report()}
 		p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, bytesutil.MustJSON(p.Report)
 		plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), 0))
 		if errors.Is(err, command.ErrNotReady) && f.from.link.PeerIsEdge && f.stillLeadsHome(ctx) && backoff.Wait(ctx) {
@@ -141,13 +141,16 @@ func (f *follower) begin(ctx context.Context) error {
 		if err == nil && u.head == nil {
 			err = fmt.Errorf("%s sent a plan without a head", f.from.link.Peer.Name)
 		}
+		if err == nil {
+			err = f.closeGap(ctx, &u)
+		}
 		if err != nil {
 			return errors.Join(err, ctx.Err())
 		}
 		// The catalog comes first, so that a withdrawn token or prefix stops working at once.
 		u.head, f.partial = new(withCatalogOf(state.Head, *u.head)), nil
 		if f.offered = plan.Subset; f.offered == nil {
-			f.offered = u.catalogAfter(state.Catalog).Subset()
+			f.offered = u.catalogAfter(f.cfg.Replica.State().Catalog).Subset()
 		}
 		// A corrupt file may reject even that. The next round then sends the catalog again.
 		if err := f.apply(ctx, &u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
@@ -267,6 +270,9 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 		f.from.route.Store(&r)
 		f.status.rerouted(f.upstream.Load())
 		f.rerouted.Notify()
+	}
+	if err := f.closeGap(ctx, &u); err != nil {
+		return u, err
 	}
 	if s := f.syncing; s == nil {
 		err = f.apply(ctx, &u)

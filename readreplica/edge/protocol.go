@@ -26,6 +26,7 @@ const (
 	methodQuery    uint8 = 9  // query -> its result
 	methodNudge    uint8 = 10 // nothing -> nothing; ends the pending or next fetch, so that the edge can send a new report
 	methodReport   uint8 = 11 // report -> nothing; for an edge that cannot fetch at the moment
+	methodCatalog  uint8 = 20 // catalogRequest -> catalogPage; after a plan or an update with a gap
 
 	methodAwaitInquiry uint8 = 30 // nothing -> inquiry, as soon as an operator makes one
 	methodAnswer       uint8 = 31 // answer -> nothing
@@ -94,6 +95,8 @@ type position struct {
 	Head    subset.Head
 	Held    command.Subset
 	Catalog uint64 // digest
+	// Reconciles is set if the edge can close a catalogGap. Edges below command.LevelFleets cannot.
+	Reconciles bool `json:",omitempty"`
 	// Synced is set if the edge has just carried out the plan that it got on this link.
 	Synced bool `json:",omitempty"`
 	// Doubt is set if the edge has found corruption or a difference, and wants to synchronize.

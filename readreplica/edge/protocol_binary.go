@@ -47,6 +47,8 @@ type update struct {
 	// catalog is the difference to the edge's catalog, or to an empty one if newCatalog is set.
 	catalog    subset.CatalogDiff
 	newCatalog bool
+	// gap says what catalog leaves out. The edge must close it before it applies the update.
+	gap catalogGap
 	// proof, if hasProof is set, is the time of the upstream's freshness proof for the state after
 	// this update, counted from the arrival of the request.
 	proof    time.Duration
@@ -67,10 +69,11 @@ const (
 	updateNewCatalog
 	updateProof
 	updateRoute
+	updateGap
 )
 
 func (u *update) changesCatalog() bool {
-	return u.newCatalog || len(u.catalog.Put) > 0 || len(u.catalog.Delete) > 0
+	return u.newCatalog || u.gap != gapNone || len(u.catalog.Put) > 0 || len(u.catalog.Delete) > 0
 }
 
 // catalogAfter returns the catalog of an edge that had old and has applied u.
@@ -92,19 +95,15 @@ func flags(set ...bool) (b byte) {
 }
 
 func (u *update) encode() []byte {
-	b := []byte{flags(u.restart, u.more, u.head != nil, u.changesCatalog(), u.newCatalog, u.hasProof, len(u.route) > 0)}
+	b := []byte{flags(u.restart, u.more, u.head != nil, u.changesCatalog(), u.newCatalog, u.hasProof, len(u.route) > 0, u.gap != gapNone)}
 	if u.head != nil {
 		b = u.head.Append(b)
 	}
 	if u.changesCatalog() {
-		b = binary.AppendUvarint(b, uint64(len(u.catalog.Put)))
-		for _, e := range u.catalog.Put {
-			b = subset.AppendEntry(b, e)
-		}
-		b = binary.AppendUvarint(b, uint64(len(u.catalog.Delete)))
-		for _, name := range u.catalog.Delete {
-			b = bytesutil.AppendText(b, name)
-		}
+		b = appendDiff(b, u.catalog)
+	}
+	if u.gap != gapNone {
+		b = append(b, byte(u.gap))
 	}
 	if u.hasProof {
 		b = binary.AppendVarint(b, u.proof.Microseconds()-1) // never round toward a later time
@@ -126,7 +125,10 @@ func decodeUpdate(b []byte, err error) (u update, _ error) {
 		u.head = new(subset.DecodeHead(f))
 	}
 	if has&updateCatalog != 0 {
-		u.catalog = subset.CatalogDiff{Put: decodeList(f, subset.DecodeEntry), Delete: decodeList(f, decodeString)}
+		u.catalog = decodeDiff(f)
+	}
+	if has&updateGap != 0 {
+		u.gap = decodeGap(f)
 	}
 	if u.hasProof = has&updateProof != 0; u.hasProof {
 		u.proof = time.Duration(f.Varint()) * time.Microsecond

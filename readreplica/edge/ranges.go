@@ -16,6 +16,8 @@ const (
 	// larger.
 	minPage = 8 << 10
 	maxPage = 2 << 20
+	// initialPage is the size of a response until the speed of a link is known.
+	initialPage = 4 * minPage
 	// maxRanges is the number of ranges in one request.
 	maxRanges = command.MaxSubsetPrefixes
 	// scanStep is the number of bytes that a scan reads before it closes its view and opens another.
@@ -95,7 +97,7 @@ type pageSize struct{ bytes int }
 
 const pageTime = 500 * time.Millisecond
 
-func (p *pageSize) get() int { return cmp.Or(p.bytes, 4*minPage) }
+func (p *pageSize) get() int { return cmp.Or(p.bytes, initialPage) }
 
 // note records that a full response took the given time beyond the link's round trip.
 func (p *pageSize) note(took time.Duration) {

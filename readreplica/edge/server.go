@@ -108,9 +108,10 @@ type session struct {
 	link   *transport.EdgeLink
 	peer   command.Hello
 	serial uint32 // see fedEdge.Link
-	// turn is held during methodBegin and methodFetch. It guards the next four fields.
+	// turn is held during methodBegin, methodFetch and methodCatalog. It guards the next five fields.
 	turn    chan struct{}
 	feed    feed
+	catalog catalogFeed
 	waiting bool // the edge has been reported as waiting for this relay's data
 	// responded is when the last call in turn has ended. The next call proves that the edge was still
 	// following at that time, however long it was on its way, and alive is then set to it.
@@ -170,6 +171,8 @@ func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte
 		return ss.inTurn(ctx, req, ss.begin)
 	case methodFetch:
 		return ss.inTurn(ctx, req, ss.fetch)
+	case methodCatalog:
+		return ss.inTurn(ctx, req, ss.catalogPage)
 	case methodReport:
 		return ss.inTurn(ctx, req, func(_ context.Context, req []byte) ([]byte, error) { return nil, ss.receiveReport(req) })
 	case methodHashes:

@@ -53,10 +53,13 @@ func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (resul
 		return result, err
 	}
 	defer o.view.Close()
+	if err := ss.catalog.check(p, o); err != nil {
+		return result, err
+	}
 	f, ready := &ss.feed, ss.canFeed(o, p)
 	switch {
 	case !ready && p.Head.Epoch == o.head.Epoch && p.Head.CatalogRevision < o.head.CatalogRevision:
-		u := update{head: &o.head, catalog: o.catalog.DiffFrom(nil), newCatalog: true}
+		u := ss.catalog.begin(p, o)
 		return plan{Catalog: u.encode(), Later: true}, nil
 	case !ready:
 		return result, command.ErrNotReady.With("%s is still fetching the site's keys", ss.name)
@@ -65,13 +68,13 @@ func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (resul
 	case p.Synced && ss.inGeneration(o) && p.Head.Revision == f.head.Revision && ss.canFollow(o, p):
 	default:
 		// If this node's state was replaced, what it has sent before may have been wrong.
-		p.Doubt = p.Doubt || f.catalog != nil && !ss.inGeneration(o)
+		p.Doubt = p.Doubt || f.subset != nil && !ss.inGeneration(o)
 		if result, err = planFor(p, o, confirmed, ss.canFollow(o, p)); err != nil {
 			return result, err
 		}
 	}
-	old, keys, earlier, sent := f.catalog, f.subset, f.backlog, f.sent
-	*f = feed{head: p.Head, subset: o.subset, catalog: o.catalog}
+	keys, earlier, sent := f.subset, f.backlog, f.sent
+	*f = feed{head: p.Head, subset: o.subset}
 	if result.Target != nil {
 		f.head = *result.Target
 	} else if f.complete = slices.Equal(p.Held, o.subset); f.complete {
@@ -86,14 +89,7 @@ func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (resul
 	if result.HistoryFrom = o.unfilledUpTo(o.subset); o.partial {
 		result.Subset = o.subset
 	}
-	u := update{head: &o.head}
-	switch p.Catalog {
-	case o.catalog.Digest():
-	case old.Digest():
-		u.catalog = o.catalog.DiffFrom(old)
-	default:
-		u.catalog, u.newCatalog = o.catalog.DiffFrom(nil), true
-	}
+	u := ss.catalog.begin(p, o)
 	result.Catalog = u.encode()
 	ss.mu.Lock()
 	defer ss.mu.Unlock()

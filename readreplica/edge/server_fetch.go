@@ -17,10 +17,9 @@ import (
 // feed is what an upstream has sent to an edge. An edge that fails to apply an update sends its
 // position again, so its next fetch acknowledges all of this.
 type feed struct {
-	subset  command.Subset
-	head    subset.Head
-	catalog *subset.Catalog
-	route   []byte
+	subset command.Subset
+	head   subset.Head
+	route  []byte
 	// sent is the position up to which all changes were sent. It is after head.Revision while a
 	// revision is sent in parts.
 	sent command.Position
@@ -161,8 +160,8 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	if u.more = reached != command.EndOf(head.Revision); u.more {
 		head = headWithin(o, f.head, reached)
 	}
-	if o.catalog.Digest() != f.catalog.Digest() {
-		u.catalog = o.catalog.DiffFrom(f.catalog)
+	if u.catalog, u.gap = ss.catalog.advance(o, maxBytes); u.gap != gapNone {
+		u.more, u.head = true, &head // the catalog may change further while the edge closes the gap
 	}
 	route := bytesutil.MustJSON(ss.source.route())
 	if !bytes.Equal(route, f.route) {
@@ -175,7 +174,7 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	if head != f.head {
 		u.head = &head
 	}
-	f.head, f.catalog, f.route, f.sent = head, o.catalog, route, reached
+	f.head, f.route, f.sent = head, route, reached
 	f.offered = progress{revision: head.Revision, catalog: o.catalog.Digest(), generation: o.generation, subset: o.subset, proof: f.offered.proof}
 	return u, nil, nil
 }

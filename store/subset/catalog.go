@@ -21,6 +21,8 @@ const (
 	EntryCluster = "cluster"
 	// EntrySubset holds the command.Subset that the site should have, as JSON.
 	EntrySubset = "subset"
+	// EntryPartial exists while an edge has yet to fetch some of the site's tokens and sessions.
+	EntryPartial = "partial"
 )
 
 // ClusterInfo describes the cluster that an edge follows.
