@@ -21,29 +21,10 @@ func (r *Replica) Export(ctx context.Context, prefix string, rev uint64, fn func
 	if rev == 0 {
 		e.revision = began.Head.Revision
 	}
-	if r.Damaged() != nil {
-		// Once a response has begun, an error can only interrupt it, which does not tell the client why.
-		if err := e.run(ctx, func(command.Record) error { return nil }); err != nil {
-			return err
-		}
-	}
-	return e.run(ctx, fn)
-}
-
-// export is one call of Export.
-type export struct {
-	r                    *Replica
-	generation, revision uint64
-	prefix, after        string
-	page                 []command.Record
-}
-
-// run exports all records. It changes only its own copy of e.
-func (e export) run(ctx context.Context, fn func(command.Record) error) error {
 	for more := true; more; {
 		var err error
 		if more, err = e.nextPage(); err != nil {
-			return fmt.Errorf("export %q at revision %d: %w", e.prefix, e.revision, err)
+			return fmt.Errorf("export %q at revision %d: %w", prefix, e.revision, err)
 		}
 		for _, rec := range e.page {
 			if err := ctx.Err(); err != nil {
@@ -55,6 +36,14 @@ func (e export) run(ctx context.Context, fn func(command.Record) error) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// export is one call of Export.
+type export struct {
+	r                    *Replica
+	generation, revision uint64
+	prefix, after        string
+	page                 []command.Record
 }
 
 func (e *export) nextPage() (more bool, err error) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"sort"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -13,6 +14,8 @@ import (
 type remains struct {
 	records []record // ordered by key
 	gaps    gaps
+	// lostKeys lists, in order, the keys of which a version is corrupt or missing.
+	lostKeys []string
 }
 
 // record is one record of the remains.
@@ -70,4 +73,35 @@ func (c *cursor) moveInRemains(from []byte, i int) error {
 	}
 	c.index, c.key, c.value, c.lost = i, append(c.key[:0], next.key...), next.value, !next.intact
 	return nil
+}
+
+// checkAhead returns the error that a scan would reach in the remains if it ran to its end. values
+// is set if the scan reads values. A large response is streamed in pages, and after the first one an
+// error can only interrupt it, which does not tell the client why.
+func (v *View) checkAhead(prefix, after string, rev uint64, values bool) error {
+	r := v.s.reader.remains
+	if r == nil {
+		return nil
+	}
+	parts, err := v.parts(prefix)
+	if err != nil {
+		return err
+	}
+	c := v.s.reader.versions()
+	for _, part := range parts {
+		from := max(part, after+"\x00")
+		var to []byte
+		if end := command.PrefixEnd(part); end != "" {
+			to = version{key: end, at: newest}.encode()
+		}
+		for i, _ := slices.BinarySearch(r.lostKeys, from); i < len(r.lostKeys) && strings.HasPrefix(r.lostKeys[i], part); i++ {
+			if c.seek(r.lostKeys[i], command.EndOf(rev)) && c.records.lost && (c.records.value == nil || values && !c.deleted) {
+				return c.records.corruptBody()
+			}
+		}
+		if r.gaps.overlap(version{key: from, at: newest}.encode(), to) {
+			return errGap
+		}
+	}
+	return c.err()
 }

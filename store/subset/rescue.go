@@ -241,6 +241,11 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 	}
 	r.records = append(r.records, added...)
 	slices.SortFunc(r.records, func(a, b record) int { return bytes.Compare(a.key, b.key) })
+	for _, rec := range r.records {
+		if v := (version{}); !rec.intact && v.decode(rec.key) {
+			r.lostKeys = append(r.lostKeys, v.key)
+		}
+	}
 	return nil
 }
 

@@ -413,14 +413,18 @@ func TestApply_CompletesTheCatalogOfACorruptReplica(t *testing.T) {
 	}
 }
 
-func TestExport_FailsBeforeItsFirstRecordIfAKeyIsLost(t *testing.T) {
+func TestView_FailsAScanAtOnceIfItWouldReachALostKey(t *testing.T) {
 	r := openHolding(t, t.TempDir(), "")
-	must(t, r.Apply(next(r, "a", strings.Repeat("v", exportCost), "b", "to be corrupted")))
+	must(t, r.Apply(next(r, "a", "1", "b", "to be corrupted", "c", "3", "d", "to be corrupted, but old")))
+	must(t, r.Apply(next(r, "d", "4")))
 	dir := crashed(t, r)
 	corruptText(t, filepath.Join(dir, replicaName), "to be corrupted")
-	r = open(t, dir)
-	wantError(t, r.Export(t.Context(), "", 0, func(rec command.Record) error { return fmt.Errorf("exported %q", rec.Key) }), command.ErrDamaged)
-	must(t, r.Export(t.Context(), "a", 0, func(command.Record) error { return nil }))
+	v := view(t, open(t, dir))
+	onePage := func(command.Record) bool { return false }
+	wantError(t, v.Scan("", "", onePage), command.ErrDamaged)
+	must(t, v.Scan("a", "", onePage))
+	must(t, v.Scan("", "b", onePage))
+	must(t, v.ScanKeys("", "", func(string, uint64) bool { return true }))
 }
 
 func TestCheck_ConfinesCorruptionThatAReadHasFound(t *testing.T) {

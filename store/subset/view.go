@@ -141,6 +141,9 @@ func (v *View) eachKey(prefix, after string, rev uint64, fn func(*versionCursor)
 }
 
 func (v *View) scanChanges(prefix, after string, rev uint64, fn func(command.Change) bool) error {
+	if err := v.checkAhead(prefix, after, rev, true); err != nil {
+		return err
+	}
 	return v.eachKey(prefix, after, rev, func(c *versionCursor) bool {
 		if c.deleted {
 			return true
@@ -151,13 +154,10 @@ func (v *View) scanChanges(prefix, after string, rev uint64, fn func(command.Cha
 }
 
 func (v *View) scanKeys(prefix, after string, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
-	return v.eachKey(prefix, after, rev, func(c *versionCursor) bool {
-		if c.records.value == nil { // the version is missing, and may have been a delete
-			c.records.do(c.records.corruptBody)
-			return false
-		}
-		return c.deleted || fn(c.key, c.at.Revision)
-	})
+	if err := v.checkAhead(prefix, after, rev, false); err != nil {
+		return err
+	}
+	return v.eachKey(prefix, after, rev, func(c *versionCursor) bool { return c.deleted || fn(c.key, c.at.Revision) })
 }
 
 // peekRecords passes each record under prefix to fn, which must not keep its value.
