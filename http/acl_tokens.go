@@ -297,9 +297,9 @@ const bySecretHash = "sha256:"
 
 // unexpiredToken looks up a token by calling the function find with id. It reports an expired token
 // as not found, although the token may still be stored.
-func unexpiredToken(v command.View, find func(acl.Records, string) (*acl.Token, error), id string) (*acl.Token, error) {
+func (s *Server) unexpiredToken(v command.View, find func(acl.Records, string) (*acl.Token, error), id string) (*acl.Token, error) {
 	t, err := find(v, id)
-	if err == nil && !t.Expires.IsZero() && !t.Expires.After(time.Now()) {
+	if err == nil && !t.Expires.IsZero() && !t.Expires.After(s.tokens.Time()) {
 		err = acl.ErrNotFound
 	}
 	if err != nil {
@@ -323,7 +323,7 @@ func (s *Server) getToken(x *exchange) error {
 		find = acl.TokenBySecret
 	}
 	return x.replyACL(func(v command.View) (any, error) {
-		t, err := unexpiredToken(v, find, id)
+		t, err := s.unexpiredToken(v, find, id)
 		if err != nil {
 			return nil, err
 		}
@@ -354,7 +354,7 @@ func (s *Server) getTokens(x *exchange) error {
 		all, err := acl.Tokens(v)
 		replies := make([]tokenReply, 0, len(all))
 		for _, t := range all {
-			if t.Expires.IsZero() || t.Expires.After(x.start) {
+			if t.Expires.IsZero() || t.Expires.After(s.tokens.Time()) {
 				if r := tokenReplyOf(t, policies, roles); r.matches(&x.q) {
 					err = errors.Join(err, r.addLastUse(v))
 					replies = append(replies, r)
@@ -394,7 +394,7 @@ func (s *Server) putToken(x *exchange) error {
 		return badRequest(fmt.Sprintf("Token Accessor ID in URL and payload do not match: %s and %s", accessor, r.AccessorID))
 	}
 	var (
-		now    = x.start.UTC()
+		now    = s.tokens.Time().UTC()
 		secret string // only this response reveals it
 		t      *acl.Token
 		reply  any
@@ -424,7 +424,7 @@ func (s *Server) putToken(x *exchange) error {
 	at, err := x.changeACL(x.store, func(v command.View) (c *command.SettingsChange, err error) {
 		var old *acl.Token
 		if accessor != "" {
-			if old, err = unexpiredToken(v, acl.TokenByAccessor, accessor); err != nil {
+			if old, err = s.unexpiredToken(v, acl.TokenByAccessor, accessor); err != nil {
 				return nil, err
 			}
 			if err = x.checkCAS(old.Modify); err != nil {

@@ -41,6 +41,8 @@ func (g *guard) identity() *acl.Identity { return g.found.Load() }
 
 // ACL configures token-based authorization.
 type ACL struct {
+	// Now returns the time by which tokens expire. If it is nil, the host's clock is used.
+	Now func() time.Time
 	// Default is the access to resources that no rule matches.
 	Default acl.Access
 	// Reset reports whether an operator on this host has requested a second bootstrap. It returns
@@ -99,7 +101,7 @@ func (x *exchange) authorize(rt *route) error {
 	if err := x.checkTokenRate(); err != nil {
 		return err
 	}
-	first := g.identity().Used(x.start, func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
+	first := g.identity().Used(x.s.tokens.Time(), func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
 	x.login = (first || x.r.URL.Path == selfPath) && g.identity().Accessor != acl.Anonymous
 	if g.identity().PerSite {
 		if err := x.checkRootSite(); err != nil {
@@ -151,7 +153,7 @@ func (x *exchange) secret() string {
 // has not expired and no cluster setting has changed since the token was looked up.
 func (g *guard) current() bool {
 	who := g.admitted.Load()
-	return who != nil && who == g.identity() && who.Changed == g.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Expired(time.Now()))
+	return who != nil && who == g.identity() && who.Changed == g.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Expired(g.x.s.tokens.Time()))
 }
 
 // identify resolves the client's token, and checks its bindings and the route's rule. It does
@@ -210,11 +212,16 @@ func (x *exchange) stillAllowed() bool {
 // limitToTokenExpiry returns deadline or the expiry time of the request's token, whichever is
 // earlier.
 func (x *exchange) limitToTokenExpiry(deadline time.Time) time.Time {
-	if x.guard != nil && x.guard.identity().Expired(deadline) {
-		return x.guard.identity().Expires
+	if x.guard != nil && !x.guard.identity().Expires.IsZero() {
+		if left := x.guard.timeLeft(); left < time.Until(deadline) {
+			return time.Now().Add(left)
+		}
 	}
 	return deadline
 }
+
+// timeLeft returns the time until the request's token expires. The token must have an expiry time.
+func (g *guard) timeLeft() time.Duration { return g.identity().Expires.Sub(g.x.s.tokens.Time()) }
 
 // checkBindings rejects a token that is bound to other sites, or to address ranges that do not
 // contain the client.
@@ -277,7 +284,7 @@ func (x *exchange) watchToken() (tokenWatch, error) {
 		return tokenWatch{changed, stop}, nil
 	}
 	either := make(chan struct{})
-	ctx, cancel := context.WithDeadline(x.r.Context(), g.identity().Expires)
+	ctx, cancel := context.WithTimeout(x.r.Context(), g.timeLeft())
 	go func() { // exits at the latest when the watch is stopped
 		defer close(either)
 		select {

@@ -41,6 +41,8 @@ type Resolver struct {
 	Changed func() uint64
 	// Default is the access that applies when no rule matches.
 	Default Access
+	// Now returns the time by which tokens expire. If it is nil, the host's clock is used.
+	Now func() time.Time
 	// Site is the name of this node's site, which {site} stands for in the identities.
 	Site string
 
@@ -111,7 +113,7 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 		}
 		known.put(func() { known.bySecret[sum] = id })
 	}
-	return id.unlessExpired()
+	return r.unlessExpired(id)
 }
 
 // ResolveAccessor is like Resolve, but looks up the token by its accessor ID.
@@ -125,7 +127,7 @@ func (r *Resolver) ResolveAccessor(ctx context.Context, accessor command.UUID) (
 		}
 		known.put(func() { known.byID[accessor] = id })
 	}
-	return id.unlessExpired()
+	return r.unlessExpired(id)
 }
 
 // resolveCertificate returns the identity for the names in a client certificate. It consults only
@@ -145,7 +147,7 @@ func (r *Resolver) resolveCertificate(ctx context.Context, names []string) (*Ide
 	if id == nil {
 		return nil, ErrNotFound
 	}
-	return id.unlessExpired()
+	return r.unlessExpired(id)
 }
 
 // SeekCertificate looks up the token of a client certificate with a consistent read, and reports
@@ -205,8 +207,16 @@ func (r *Resolver) find(ctx context.Context, known *identityCache, look func(v c
 	return id, nil
 }
 
-func (i *Identity) unlessExpired() (*Identity, error) {
-	if !i.Expires.IsZero() && i.Expired(time.Now()) {
+// Time returns the time by which tokens expire.
+func (r *Resolver) Time() time.Time {
+	if r == nil || r.Now == nil {
+		return time.Now()
+	}
+	return r.Now()
+}
+
+func (r *Resolver) unlessExpired(i *Identity) (*Identity, error) {
+	if !i.Expires.IsZero() && i.Expired(r.Time()) {
 		return nil, ErrNotFound
 	}
 	return i, nil
@@ -223,7 +233,7 @@ func (r *Resolver) ByAccessor(v command.View, accessor string) (*Identity, error
 	if err != nil {
 		return nil, err
 	}
-	return i.unlessExpired()
+	return r.unlessExpired(i)
 }
 
 // identify builds the identity for the token with the given hash from its policies and roles.

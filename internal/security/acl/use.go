@@ -61,7 +61,7 @@ func (i *Identity) Used(now time.Time, address func() netip.Addr) (first bool) {
 // or nil if the stored uses are recent enough. The caller must call done after the change has been
 // applied. ReportUses also drops the local records of deleted tokens.
 func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func(), err error) {
-	reported, now := map[*uses]Use{}, time.Now().Unix()
+	reported, now := map[*uses]Use{}, r.Time().Unix()
 	r.uses.Range(func(accessor, value any) bool {
 		u := value.(*uses)
 		if now < u.ignoreUntil.Load() {

@@ -1,0 +1,301 @@
+package edge_test
+
+import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
+)
+
+const (
+	day = 24 * time.Hour
+	// to1970 takes a clock from the start of virtual time to 1970.
+	to1970     = -10957 * day
+	yearsAhead = 9 * 365 * day
+)
+
+// restartWithSkew stops hosts, and starts them again after a time with their clocks off by skew.
+func restartWithSkew(off, skew time.Duration, hosts ...*host) {
+	stop(hosts...)
+	time.Sleep(off)
+	for _, h := range hosts {
+		h.skew = skew
+	}
+	launch(hosts...)
+}
+
+// awaitStaleRead waits until each host serves the key "key", and returns the last response.
+func (w *world) awaitStaleRead(hosts ...*host) (meta client.Meta) {
+	w.Helper()
+	for _, h := range hosts {
+		w.within(5*time.Second, h.name+" serves its data", func() bool {
+			var err error
+			_, meta, err = h.kv().Get(w.ctx, "key", client.Stale())
+			return err == nil
+		})
+	}
+	return meta
+}
+
+// awaitConnected waits until each host can serve a consistent read.
+func (w *world) awaitConnected(hosts ...*host) {
+	w.Helper()
+	for _, h := range hosts {
+		w.within(3*time.Minute, h.name+" is connected", func() bool {
+			_, _, err := h.kv().Get(w.ctx, "key", client.Consistent())
+			return err == nil
+		})
+	}
+}
+
+func TestWrongClock_SiteServesAndReconnects(t *testing.T) {
+	// A clock that is 100 days ahead is plausible, and makes every certificate look expired.
+	for name, skew := range map[string]time.Duration{"1970": to1970, "100 days ahead": 100 * day, "years ahead": yearsAhead} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				w.useTLS()
+				n1 := w.startHome(1)
+				n1.put("key", "value")
+				withSecret := w.add("west1", "west", command.RoleLearner)
+				withSecret.cfg.TLS = n1.cfg.TLS
+				w.start(withSecret)
+				remote := []*host{w.startEdge("shop"), w.startLearner("east"), withSecret}
+				time.Sleep(5 * time.Second)
+				stop(w.hosts...)
+				stopped := time.Now()
+				restartWithSkew(2*day, skew, remote...)
+				for _, h := range remote {
+					if meta := w.awaitStaleRead(h); meta.StalenessKnown || meta.FreshAsOf.IsZero() || meta.FreshAsOf.After(stopped) || meta.LastContact < time.Since(stopped) {
+						w.Errorf("%s understates its staleness: %+v", h, meta)
+					}
+					if s := h.status(); skew != 100*day && s.ClockProblem == "" || skew == 100*day && h != withSecret && !strings.Contains(s.TLS.Problem, "clock") {
+						w.Errorf("%s does not blame the clock: %q, %+v", h, s.ClockProblem, s.TLS)
+					}
+				}
+				w.start(n1) // with a certificate that is newer than anything that the others have seen
+				w.awaitConnected(remote...)
+				time.Sleep(10 * time.Second)
+				for _, h := range remote {
+					s := h.status()
+					fresh, _ := time.Parse(time.RFC3339Nano, s.FreshAsOf)
+					if age := time.Since(fresh); age < 0 || age > 5*time.Second || !strings.Contains(s.ClockProblem, "the home site's") || s.TLS.Problem != "" {
+						w.Errorf("%s is fresh as of %v ago, and reports %q and %+v", h, age, s.ClockProblem, s.TLS)
+					}
+				}
+			})
+		})
+	}
+}
+
+// useTLSFiles gives each node a certificate in files.
+func (w *world) useTLSFiles() {
+	authorities, err := pki.ParseSecrets([]byte(clusterSecret))
+	w.must(err)
+	write := func(kind string, der []byte) string {
+		path := filepath.Join(w.TempDir(), "pem")
+		w.must(os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
+		return path
+	}
+	w.configure = func(cfg *agent.Config) {
+		public, private, err := ed25519.GenerateKey(nil)
+		w.must(err)
+		key, err := x509.MarshalPKCS8PrivateKey(private)
+		w.must(err)
+		chain, err := authorities.Issue(public, pki.Name{Site: cfg.Site, Role: cfg.Role, Node: cfg.Node}, nil, time.Now())
+		w.must(err)
+		cfg.TLS = agent.TLS{Mode: agent.TLSFiles, CertFile: write("CERTIFICATE", chain[0]), KeyFile: write("PRIVATE KEY", key), CAFile: write("CERTIFICATE", chain[1])}
+	}
+}
+
+func TestWrongClock_SiteReconnectsWithCertificateFiles(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.useTLSFiles()
+		n1 := w.startHome(1)
+		n1.put("key", "value")
+		remote := []*host{w.startEdge("shop"), w.startLearner("east")}
+		for _, skew := range []time.Duration{100 * day, to1970} {
+			stop(w.hosts...)
+			restartWithSkew(2*day, skew, remote...)
+			w.awaitStaleRead(remote...)
+			w.configure(&n1.cfg) // renews its certificate
+			w.start(n1)
+			w.awaitConnected(remote...)
+		}
+	})
+}
+
+func TestFreshAsOf_IsNotSpoiltByAClockThatWasAhead(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.put("key", "value")
+		remote := []*host{w.startEdge("shop"), w.startLearner("east")}
+		restartWithSkew(0, time.Hour, remote...)
+		w.awaitConnected(remote...)
+		time.Sleep(10 * time.Second)
+		stop(w.hosts...)
+		stopped := time.Now()
+		restartWithSkew(2*time.Hour, 0, remote...)
+		for _, h := range remote {
+			if early := stopped.Sub(w.awaitStaleRead(h).FreshAsOf); early < 0 || early > 10*time.Second {
+				w.Errorf("%s is fresh as of %v before it stopped", h, early)
+			}
+		}
+	})
+}
+
+func TestTokens_ExpireByTheHomeSitesTime(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		expiring := func(ttl time.Duration) string {
+			token, _, err := n1.kv().PutToken(w.ctx, client.Token{Policies: n1.createToken(ttl.String()).Policies, ExpirationTTL: client.Duration(ttl)})
+			w.must(err)
+			return token.SecretID
+		}
+		short, long := expiring(time.Hour), expiring(20*time.Hour)
+		remote := []*host{w.startEdge("shop"), w.startLearner("east")}
+		time.Sleep(5 * time.Second)
+		stop(n1)
+		restartWithSkew(2*time.Hour, 0, remote...)
+		for _, skew := range []time.Duration{to1970, yearsAhead, 0} {
+			w.awaitStaleRead(remote...)
+			restartWithSkew(0, skew, remote...)
+			w.awaitStaleRead(remote...)
+			for _, h := range remote {
+				if _, _, err := h.as(short).Get(w.ctx, "key", client.Stale()); !errors.Is(err, command.ErrForbidden) {
+					w.Errorf("with a skew of %v, %s responds to an expired token with %v", skew, h, err)
+				}
+				if _, _, err := h.as(long).Get(w.ctx, "key", client.Stale()); err != nil {
+					w.Errorf("with a skew of %v, %s rejects a valid token: %v", skew, h, err)
+				}
+			}
+		}
+	})
+}
+
+func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.useTLS()
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		shop, east := w.startSite("shop", 3), w.startLearner("east")
+		lockedOut, removed := shop[1], shop[2]
+		stop(w.hosts...)
+		restartWithSkew(2*pki.Lifetime, 0, lockedOut, removed, east)
+		restartWithSkew(0, to1970, shop[0])
+		w.awaitStaleRead(shop[0], east)
+		w.start(n1)
+		waiting := func() (names string) {
+			all, _, err := n1.kv().Readmissions(w.ctx)
+			w.must(err)
+			for _, n := range all.Waiting {
+				names += n.Name + " "
+			}
+			return names
+		}
+		w.within(3*time.Minute, "all nodes are waiting", func() bool { return waiting() == "east1 shop-1 shop-2 shop-3 " })
+		w.within(time.Second, "the learner says why", func() bool { return strings.Contains(east.status().TLS.Problem, "operator readmit") })
+
+		_, _, err := n1.kv().LockOut(w.ctx, command.LockoutRequest{Node: lockedOut.name})
+		w.must(err)
+		err = n1.kv().RemoveEdge(w.ctx, removed.name)
+		w.must(err)
+		if _, _, err := n1.kv().Readmit(w.ctx, command.ReadmissionRequest{Node: removed.name}); !errors.Is(err, command.ErrNoTarget) {
+			w.Errorf("the readmission of a removed edge: %v", err)
+		}
+		_, _, err = n1.kv().Readmit(w.ctx, command.ReadmissionRequest{Site: "shop"})
+		w.must(err)
+		w.awaitConnected(shop[0])
+
+		// Neither a readmission that was cancelled nor one that has ended counts.
+		w.cutOff("east")
+		for _, r := range []command.ReadmissionRequest{{Node: east.name, TTL: "1m"}, {Site: "east"}} {
+			_, _, err = n1.kv().Readmit(w.ctx, r)
+			w.must(err)
+		}
+		_, err = n1.kv().CancelReadmission(w.ctx, "east")
+		w.must(err)
+		time.Sleep(time.Minute)
+		w.heal()
+		time.Sleep(90 * time.Second)
+		for _, h := range []*host{lockedOut, removed, east} {
+			if s := h.status().TLS; !s.Invalid {
+				w.Errorf("%s has a valid certificate: %+v", h, s)
+			}
+		}
+		if got := waiting(); got != "east1 " {
+			w.Errorf("waiting: %s", got)
+		}
+		_, _, err = n1.kv().Readmit(w.ctx, command.ReadmissionRequest{Node: east.name})
+		w.must(err)
+		if w.awaitConnected(east); waiting() != "" {
+			w.Errorf("still waiting: %s", waiting())
+		}
+	})
+}
+
+func TestReadmit_WorksThroughAVoterThatDoesNotLead(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.useTLS()
+		withTLS := w.configure
+		w.configure = func(cfg *agent.Config) { withTLS(cfg); cfg.ACL.Enabled = true }
+		n1 := w.startHome(3)
+		token, _, err := n1.kv().BootstrapACL(w.ctx, "")
+		w.must(err)
+		w.token = token.SecretID
+		n1.put("key", "value")
+		e := w.startEdge("shop")
+		time.Sleep(5 * time.Second) // until the leader verifies forwarded requests
+		stop(w.hosts...)
+		time.Sleep(2 * pki.Lifetime)
+		w.start(w.voters...)
+		i := slices.IndexFunc(w.voters, func(h *host) bool { return h.status().Mode != "leader" })
+		w.cut([]*host{e}, slices.Delete(slices.Clone(w.voters), i, i+1))
+		_, _, err = w.voters[i].kv().Readmit(w.ctx, command.ReadmissionRequest{Site: "shop"})
+		w.must(err)
+		launch(e)
+		w.awaitConnected(e)
+	})
+}
+
+func TestEdge_ServesWithACorruptCertificateFile(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.useTLS()
+		n1 := w.startHome(1)
+		n1.put("key", "value")
+		e := w.startEdge("shop")
+		stop(w.hosts...)
+		w.must(os.WriteFile(filepath.Join(e.cfg.DataDir, ".tls", "node.pem"), nil, 0o600))
+		launch(e)
+		w.awaitStaleRead(e)
+		if s := e.status().TLS; s.Name != "" || s.Problem == "" {
+			w.Errorf("the edge reports %+v", s)
+		}
+		w.start(n1)
+		w.awaitConnected(e) // its join token is still valid
+	})
+}
+
+func TestLockOut_NamesTheSessionsThatRemain(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		e := w.startEdge("shop")
+		id, _, err := e.kv().CreateSession(w.ctx, client.Session{})
+		w.must(err)
+		result, _, err := n1.kv().LockOut(w.ctx, command.LockoutRequest{Node: e.name})
+		if w.must(err); !strings.Contains(strings.Join(result.Warnings, "\n"), id) {
+			w.Errorf("the warnings are %q", result.Warnings)
+		}
+	})
+}
