@@ -20,7 +20,7 @@ func TestDetectClone_NeedsProof(t *testing.T) {
 		"a disk that was rolled back":          {first, link("a", "Q", 1, 49, 0, true), false},
 		"an overlap within the slack":          {first, link("b", "Q", 3, 50.5, 0, true), false},
 		"an upstream whose clock stood still":  {first, link("a", "P", 2, 80, 0, true), false},
-		"a link without a proof of life":       {first, link("b", "Q", 2, 80, -1, true), false},
+		"a link without a proof of life":       {first, link("a", "Q", 3, 80, -1, true), false},
 		"a copy after the original has frozen": {first, link("b", "Q", 2, 49, 0, true), true},
 		"a copy of a running edge":             {first, link("b", "Q", 3, 60, 0, true), true},
 		"a copy with the same address":         {first, link("a", "Q", 2, 60, 0, true), true},

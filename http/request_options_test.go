@@ -151,7 +151,7 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/replicas":            boundedRead,
 	"GET /v1/edges":               boundedRead,
 	"GET /v1/edges/:name/status":  "",
-	"GET /v1/edges/:name/log":     "",
+	"GET /v1/edges/:name/log":     "~limit",
 	"DELETE /v1/edges/*name":      "",
 	"GET /v1/multiplex":           "",
 	"GET /v1/openapi.json":        "not checked",

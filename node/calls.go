@@ -63,6 +63,7 @@ const (
 	methodEdgeReports     uint8 = 112 // site or pattern -> edgeReports of the called node
 	methodAllEdgeReports  uint8 = 113 // site or pattern -> edgeReports of all members; sent to the leader
 	methodInspectEdge     uint8 = 114 // memberInquiry -> command.EdgeInspection
+	methodDeflatedReports uint8 = 115 // like methodEdgeReports, with the response as a DEFLATE stream
 	methodLogin           uint8 = 120 // command.Login -> the response of Config.Login; leader only
 )
 
@@ -205,6 +206,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return n.roster.edges.answerRemove(ctx, req)
 	case methodEdgeReports:
 		return serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.roster.edges.survey.local(sites)) })
+	case methodDeflatedReports:
+		return serve(req, n.roster.edges.survey.answerCompressed)
 	case methodAllEdgeReports:
 		return answerWith(ctx, req, n.roster.edges.survey.gather)
 	case methodInspectEdge:

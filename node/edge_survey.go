@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 )
 
@@ -133,7 +134,11 @@ func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, er
 		began := time.Now()
 		responses := fanOut(feeders, func(m command.Member) edgeReports {
 			if !es.pauser.Paused() && !es.transport.Link(m.ID).Paused {
-				if reports, ok := es.ask(m.ID, methodEdgeReports, sites, surveyTimeout); ok {
+				method := methodEdgeReports
+				if m.Site != es.cfg.Self.Site && m.Level >= command.LevelFleets {
+					method = methodDeflatedReports
+				}
+				if reports, ok := es.ask(m.ID, method, sites, surveyTimeout); ok {
 					return reports
 				}
 			}
@@ -187,7 +192,13 @@ func (es *edgeSurvey) ask(id string, method uint8, sites string, timeout time.Du
 		defer close(response)
 		ctx, cancel := context.WithTimeout(es.ctx, anySiteTimeout(es.transport, timeout))
 		defer cancel()
-		reports, err := askMember[edgeReports](ctx, es.transport, id, method, sites)
+		reports, err := callJSON[edgeReports](id, sites, func(req []byte) ([]byte, error) {
+			b, err := es.transport.Call(ctx, id, method, req)
+			if err == nil && method == methodDeflatedReports {
+				return bytesutil.Inflate(b, maxEdgeReports)
+			}
+			return b, err
+		})
 		if err != nil {
 			es.silent.Store(id, true)
 			return
@@ -200,6 +211,14 @@ func (es *edgeSurvey) ask(id string, method uint8, sites string, timeout time.Du
 	case <-giveUp:
 	}
 	return reports, ok
+}
+
+// maxEdgeReports limits the size of a member's reports in bytes, after decompression.
+const maxEdgeReports = 64 << 20
+
+// answerCompressed serves methodDeflatedReports.
+func (es *edgeSurvey) answerCompressed(sites string) ([]byte, error) {
+	return bytesutil.Deflate(bytesutil.MustJSON(es.local(sites))), nil
 }
 
 // local returns this node's own reports.

@@ -108,10 +108,10 @@ func TestAsk_RepeatsRequestWhenConnectionIsStuck(t *testing.T) {
 	if _, err := a.Call(within(t, testTimeout), "b", 1, nil); err != nil {
 		t.Errorf("a call behind it: %v", err)
 	}
-	if err := stuck.checkIdle(); err != nil {
+	if _, err := stuck.checkIdle(); err != nil {
 		t.Errorf("a connection in use ends with %v", err)
 	}
-	if err := stuck.checkIdle(); err == nil {
+	if _, err := stuck.checkIdle(); err == nil {
 		t.Error("a connection that was replaced stays")
 	}
 }

@@ -3,14 +3,13 @@ package transport
 import (
 	"bufio"
 	"bytes"
-	"compress/flate"
 	"context"
 	"encoding/binary"
-	"fmt"
 	"io"
 	"net"
-	"sync"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // After the handshake, an edge link carries frames:
@@ -42,7 +41,7 @@ func (l *EdgeLink) send(ctx context.Context, f edgeFrame) (sent bool, err error)
 		return false, errTooLarge
 	}
 	if l.compress && len(f.body) >= minCompressSize {
-		if small := deflate(f.body); float64(len(small)) <= maxCompressedRatio*float64(len(f.body)) {
+		if small := bytesutil.Deflate(f.body); float64(len(small)) <= maxCompressedRatio*float64(len(f.body)) {
 			f.kind, f.body = f.kind|edgeCompressed, small
 		}
 	}
@@ -176,33 +175,7 @@ func (r *edgeReader) next() (f edgeFrame, err error) {
 	f.body, r.began = body.Bytes(), -1
 	r.l.receiving.Store(false)
 	if head[0]&edgeCompressed != 0 {
-		f.body, err = inflate(f.body)
+		f.body, err = bytesutil.Inflate(f.body, maxCall)
 	}
 	return f, err
-}
-
-var deflaters = sync.Pool{New: func() any {
-	w, _ := flate.NewWriter(nil, flate.BestSpeed) // the level is valid
-	return w
-}}
-
-func deflate(plain []byte) []byte {
-	var out bytes.Buffer
-	w := deflaters.Get().(*flate.Writer)
-	defer deflaters.Put(w)
-	w.Reset(&out)
-	_, _ = w.Write(plain) // a bytes.Buffer does not fail
-	_ = w.Close()
-	return out.Bytes()
-}
-
-func inflate(small []byte) ([]byte, error) {
-	plain, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(small)), maxCall+1))
-	if err == nil && len(plain) > maxCall {
-		err = errTooLarge
-	}
-	if err != nil {
-		return nil, fmt.Errorf("decompress a frame: %w", err)
-	}
-	return plain, nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 type edgeHandler = func(ctx context.Context, method uint8, req []byte) ([]byte, error)
@@ -341,13 +342,13 @@ func encodeEdgeFrame(kind uint8, length int, body []byte) []byte {
 }
 
 func TestEdgeLink_RejectsMalformedFrames(t *testing.T) {
-	valid, expanding := encodeEdgeFrame(edgeRequest, 1, []byte("x")), deflate(make([]byte, maxCall+1))
+	valid, expanding := encodeEdgeFrame(edgeRequest, 1, []byte("x")), bytesutil.Deflate(make([]byte, maxCall+1))
 	for name, c := range map[string]struct {
 		frame []byte
 		want  string
 	}{
 		"too long":             {encodeEdgeFrame(edgeRequest, maxCall+1, nil), errTooLarge.Error()},
-		"too long when plain":  {encodeEdgeFrame(edgeRequest|edgeCompressed, len(expanding), expanding), errTooLarge.Error()},
+		"too long when plain":  {encodeEdgeFrame(edgeRequest|edgeCompressed, len(expanding), expanding), "exceeds 64 MiB"},
 		"invalid compression":  {encodeEdgeFrame(edgeRequest|edgeCompressed, 1, []byte{0xff}), "decompress"},
 		"truncated":            {encodeEdgeFrame(edgeRequest, maxCall, nil), errEdgeLinkClosed.Error()},
 		"an overflowing count": {append([]byte{edgeRequest, 1}, bytes.Repeat([]byte{0xff}, 11)...), "overflow"},
@@ -359,7 +360,7 @@ func TestEdgeLink_RejectsMalformedFrames(t *testing.T) {
 }
 
 func FuzzEdgeLink_Serve(f *testing.F) {
-	small := deflate([]byte("request"))
+	small := bytesutil.Deflate([]byte("request"))
 	f.Add(encodeEdgeFrame(edgeRequest|edgeCompressed, len(small), small))
 	f.Add(append(encodeEdgeFrame(edgePing, 0, nil), encodeEdgeFrame(99, 1, []byte("x"))...))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -16,6 +16,8 @@ const sampleSeconds = 10;
 const overWAN = 60_000;
 /** perEdge is the time that each edge adds between two requests for the list of edges. */
 const perEdge = 15;
+/** viaRemoteMember is the least time between two such requests if they make the leader ask a member over the WAN. */
+const viaRemoteMember = 30_000;
 
 function toneOf(s) {
   if (s.State === "unknown") return "";
@@ -185,7 +187,9 @@ export default async function showCluster({ root, query, signal, live }) {
   async function refreshEdges() {
     Object.assign(known, await loadEdges(signal));
     drawEdges(known);
-    return known.edges.length ? Math.min(known.edges.length * perEdge, 60_000) : sampleSeconds * 1000;
+    const remote = new Set(known.sites?.filter((site) => !site.Home).flatMap((site) => site.Servers.map((s) => s.Name)));
+    const least = known.edges.some((e) => remote.has(e.member)) ? viaRemoteMember : 0;
+    return known.edges.length ? Math.min(Math.max(known.edges.length * perEdge, least), 60_000) : sampleSeconds * 1000;
   }
 
   async function refreshAll() {

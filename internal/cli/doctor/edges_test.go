@@ -50,8 +50,8 @@ func TestDiagnose_GroupsEdgesByCause(t *testing.T) {
 		"warning s500, s501, s502, s503, s504 and 495 more: the edges of 500 sites are all unreachable",
 		"warning s1: at 1 site, several edges fetch from members, which multiplies the WAN traffic",
 		"warning s0b: 1 edge cannot be reached, although other edges of the same site can",
-		"warning s5b: replication to 1 edge is paused",
 		"warning s2b: 1 edge reported a problem",
+		"warning s5b: replication to 1 edge is paused",
 		"warning s3a: 1 edge may be more than 30s stale",
 		"warning s3b: the staleness of 1 edge is unknown",
 	}
