@@ -13,7 +13,8 @@ const edgesPath = "/v1/edges"
 
 // EdgeFilter selects edges. The zero value selects all of them.
 type EdgeFilter struct {
-	// Site is the name of a site, or a pattern in which * matches any text.
+	// Site is the name of a site, a pattern in which * matches any text, or a label such as
+	// region=north. See [command.ValidateSiteSelector].
 	Site string
 	// Behind, if not zero, selects only the edges that have not confirmed that revision.
 	Behind uint64

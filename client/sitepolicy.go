@@ -15,13 +15,13 @@ func (c *Client) SitePolicies(ctx context.Context, opts ...ReadOption) (command.
 	return call[command.SitePolicies](ctx, c, read(opts).request(sitePoliciesPath))
 }
 
-// SetSitePolicy creates or replaces the policy of a site, or of all sites that match a pattern.
+// SetSitePolicy creates or replaces the policy of a site, or of all sites that match a pattern or have a label.
 // After it returns, the leader rejects writes that the policy forbids with [command.ErrForbidden].
 func (c *Client) SetSitePolicy(ctx context.Context, p command.SitePolicy) (Meta, error) {
 	return withoutValue(callJSON[bool](ctx, c, request{method: http.MethodPut, path: sitePoliciesPath + "/" + p.Site, write: true}, p))
 }
 
-// DeleteSitePolicy removes the policy that has exactly the given name or pattern.
+// DeleteSitePolicy removes the policy that has exactly the given name, pattern or label.
 func (c *Client) DeleteSitePolicy(ctx context.Context, site string) (Meta, error) {
 	return c.delete(ctx, sitePoliciesPath+"/"+site)
 }

@@ -133,6 +133,8 @@ func (r EdgeReport) Connected() bool { return r.State != EdgeUnreachable }
 // Edge is the status of one edge, as /v1/edges returns it.
 type Edge struct {
 	Name, Site string
+	// Labels are those of the edge's site.
+	Labels Labels `json:",omitempty"`
 	// Address, HTTP and Version are those of the edge's EdgeRecord.
 	Address, HTTP, Version string
 	EdgeReport

@@ -91,3 +91,46 @@ func DecodeLabels(site string, value []byte) (labels Labels, err error) {
 	}
 	return labels, nil
 }
+
+// LabelChange changes some labels of one site, and keeps the others.
+type LabelChange struct {
+	// Set holds the labels to add or replace, and Remove the keys of those to remove.
+	Set    Labels   `json:",omitempty"`
+	Remove []string `json:",omitempty"`
+	// AllowWider permits a change that puts the site under a policy with which it holds or may
+	// change more than before. Without it, such a change is rejected.
+	AllowWider bool `json:",omitempty"`
+}
+
+// Apply returns the labels that result from the change, or an error that says what is wrong with it.
+func (c *LabelChange) Apply(old Labels) (Labels, error) {
+	if len(c.Set)+len(c.Remove) == 0 {
+		return nil, errors.New("no label is set or removed")
+	}
+	labels := Labels{}
+	maps.Copy(labels, old)
+	maps.Copy(labels, c.Set)
+	for _, key := range c.Remove {
+		if _, both := c.Set[key]; both {
+			return nil, fmt.Errorf("the label %.80q is both set and removed", key)
+		}
+		if !NamePattern.MatchString(key) {
+			return nil, fmt.Errorf("%.80q is not the key of a label", key)
+		}
+		delete(labels, key)
+	}
+	return labels, labels.Validate()
+}
+
+// LabeledSite is the outcome of a LabelChange.
+type LabeledSite struct {
+	Site   string
+	Labels Labels
+	// Policy is the site policy that applies to the site now, or nil.
+	Policy *SitePolicy `json:",omitempty"`
+}
+
+// ChangesLabels reports whether a command changes the labels of any site.
+func ChangesLabels(c Command) bool {
+	return slices.ContainsFunc(TraitsOf(c).Settings, func(s SettingChange) bool { return strings.HasPrefix(s.Name, SettingsOfSiteLabels) })
+}

@@ -58,6 +58,7 @@ type Site struct {
 	Servers []Server
 	// Policy is the site policy that applies to the site, or nil.
 	Policy *SitePolicy `json:",omitempty"`
+	Labels Labels      `json:",omitempty"`
 }
 
 // Server is the status of one member, as far as the responding node knows it.

@@ -184,7 +184,11 @@ func (c *SettingsChange) traits() Traits {
 	others := slices.ContainsFunc(c.Changes, func(s SettingChange) bool {
 		return !strings.HasPrefix(s.Name, SettingsOfUses) && !strings.HasPrefix(s.Name, SettingsOfOutcomes)
 	})
-	return Traits{Right: RightACL, Growth: GrowsNothing, FromLearner: !others, Settings: c.Changes}
+	t := Traits{Right: RightACL, Growth: GrowsNothing, FromLearner: !others, Settings: c.Changes}
+	if len(c.Changes) == 1 && strings.HasPrefix(c.Changes[0].Name, SettingsOfSiteLabels) {
+		t.Right, t.Level = RightOperator, LevelFleets
+	}
+	return t
 }
 
 func (c *SettingPut) traits() Traits {

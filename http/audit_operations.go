@@ -47,6 +47,7 @@ var operatorActions = map[string]string{
 	"PUT /v1/replica/resume":                loggedElsewhere,
 	"PUT " + sitePoliciesPath + "/*name":    loggedElsewhere,
 	"DELETE " + sitePoliciesPath + "/*name": loggedElsewhere,
+	"PUT " + siteLabelsPath + "/*name":      loggedElsewhere,
 	"PUT " + quotasPath + "/*prefix":        loggedElsewhere,
 	"DELETE " + quotasPath + "/*prefix":     loggedElsewhere,
 	"DELETE /v1/journal/state/*name":        loggedElsewhere,

@@ -39,7 +39,11 @@ func (s *Server) getEdges(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	all, err := s.cfg.Edges.Edges(x.r.Context(), cmp.Or(x.q.get(paramSite), allSites))
+	sites, err := parseSelector(cmp.Or(x.q.get(paramSite), allSites))
+	if err != nil {
+		return err
+	}
+	all, err := s.cfg.Edges.Edges(x.r.Context(), sites)
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,8 @@ func sitePolicyRoutes(everywhere params) []route {
 		{method: nethttp.MethodGet, path: sitePoliciesPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSitePolicies, rule: ruleToken, edge: true},
 		{method: nethttp.MethodPut, path: sitePoliciesPath + "/*name", params: everywhere, handle: (*Server).putSitePolicy, rule: ruleOperatorWrite},
 		{method: nethttp.MethodDelete, path: sitePoliciesPath + "/*name", params: everywhere, handle: (*Server).deleteSitePolicy, rule: ruleOperatorWrite},
+		{method: nethttp.MethodGet, path: siteLabelsPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSiteLabels, rule: ruleToken, edge: true},
+		{method: nethttp.MethodPut, path: siteLabelsPath + "/*name", params: everywhere, handle: (*Server).putSiteLabels, rule: ruleOperatorWrite},
 	}
 }
 
@@ -34,7 +36,7 @@ func (x *exchange) addSitePolicies(sites []command.Site) {
 	all, _ := x.readSitePolicies(command.ReadOptions{Mode: command.ReadStale})
 	for i := range sites {
 		if !sites[i].Home {
-			sites[i].Policy = all.For(sites[i].Name)
+			sites[i].Policy = all.Select(sites[i].Name, sites[i].Labels)
 		}
 	}
 }
@@ -48,8 +50,8 @@ func (s *Server) getSitePolicies(x *exchange) error {
 	return x.replyOrFail(x.readSitePolicies(o))
 }
 
-// putSitePolicy serves PUT /v1/site-policies/NAME, which replaces the policy of a site or a
-// pattern.
+// putSitePolicy serves PUT /v1/site-policies/NAME, which replaces the policy of a site, a
+// pattern or a label.
 func (s *Server) putSitePolicy(x *exchange) error {
 	p := command.SitePolicy{Site: x.pathArg()}
 	err := x.decodeSetting("Site policy", decodeStrictly, &p)
@@ -79,6 +81,9 @@ func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
 			if m.Level < command.LevelSites {
 				return command.ErrCommandLevel.With("%s runs version %s, which does not support site policies", m.Name, m.Version)
 			}
+			if m.Level < command.LevelFleets && command.SelectsByLabel(p.Site) {
+				return command.ErrCommandLevel.With("%s runs version %s, which does not support site labels", m.Name, m.Version)
+			}
 			if m.Level < command.LevelFleets && p.HistoryAge != "" {
 				return command.ErrCommandLevel.With("%s runs version %s, which cannot limit the history of edges", m.Name, m.Version)
 			}
@@ -104,19 +109,28 @@ func checkMembersKeepAllKeys(v command.View, name string, p *command.SitePolicy)
 		after = append(after, *p)
 		slices.SortFunc(after, func(a, b command.SitePolicy) int { return cmp.Compare(a.Site, b.Site) })
 	}
+	labels, err := command.ReadSiteLabels(v)
+	if err != nil {
+		return err
+	}
 	members, err := v.Members()
 	for _, m := range members {
-		was, is := before.For(m.Site), after.For(m.Site)
+		was, is := before.Select(m.Site, labels[m.Site]), after.Select(m.Site, labels[m.Site])
 		if m.Site == v.Cluster().HomeSite || is == nil || len(is.Prefixes) == 0 || is.Site != name && was != nil && was.Site == is.Site {
 			continue
 		}
-		hint := "exempt the site with a policy of its own, such as holdfast sites set " + m.Site + " --unrestricted, or replace its members with edges"
-		if is.Site == m.Site {
-			hint = "replace the site's members with edges, or use --write-prefix, which limits only writes"
-		}
-		return badRequest(fmt.Sprintf("Invalid site policy: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", is.Site, m.Site, m.Name)).advise(hint)
+		return errSubsetOfMember("Invalid site policy", is, &m)
 	}
 	return err
+}
+
+// errSubsetOfMember returns the error for a change that would put the site of m under p, a policy with prefixes.
+func errSubsetOfMember(title string, p *command.SitePolicy, m *command.Member) error {
+	hint := "exempt the site with a policy of its own, such as holdfast sites set " + m.Site + " --unrestricted, or replace its members with edges"
+	if p.Site == m.Site {
+		hint = "replace the site's members with edges, or use --write-prefix, which limits only writes"
+	}
+	return badRequest(fmt.Sprintf("%s: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", title, p.Site, m.Site, m.Name)).advise(hint)
 }
 
 // deleteSitePolicy serves DELETE /v1/site-policies/NAME.
@@ -125,8 +139,9 @@ func (s *Server) deleteSitePolicy(x *exchange) error {
 	all, err := x.readSitePolicies(command.ReadOptions{Mode: command.ReadConsistent})
 	if err == nil && !slices.ContainsFunc(all, func(p command.SitePolicy) bool { return p.Site == name }) {
 		missing := &problem{status: nethttp.StatusNotFound, code: "unknown_site", text: "No site policy has that name", hint: "list the policies with holdfast sites policies"}
-		if p := all.For(name); p != nil {
-			missing.hint = "the pattern " + p.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
+		labels, _, _ := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.Labels, error) { return command.ReadLabels(v, name) })
+		if p := all.Select(name, labels); p != nil {
+			missing.hint = "the policy " + p.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
 		}
 		err = missing
 	}

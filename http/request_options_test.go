@@ -134,10 +134,12 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/operator/tls":                     boundedRead,
 	"PUT /v1/operator/tls":                     "Idempotency-Key",
 
+	"GET /v1/site-labels":            boundedRead,
 	"GET /v1/site-policies":          boundedRead,
 	"GET /v1/quotas":                 boundedRead,
 	"PUT /v1/quotas/*prefix":         "",
 	"DELETE /v1/quotas/*prefix":      "",
+	"PUT /v1/site-labels/*name":      "",
 	"PUT /v1/site-policies/*name":    "",
 	"DELETE /v1/site-policies/*name": "",
 

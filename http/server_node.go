@@ -95,8 +95,8 @@ type Operator interface {
 // EdgeRegistry reports on the cluster's edges, and removes them. The rule of each route decides
 // which tokens may use it.
 type EdgeRegistry interface {
-	// Edges returns the status of the edges of the sites that match a name or a pattern, as defined
-	// by command.MatchSite. The pattern "*" selects all edges.
+	// Edges returns the status of the edges of the sites that match a selector, as defined
+	// by command.SelectsSite. The pattern "*" selects all edges.
 	Edges(ctx context.Context, sites string) (command.Edges, error)
 	// RemoveEdge permanently removes the edge with the given name.
 	RemoveEdge(ctx context.Context, name string) error

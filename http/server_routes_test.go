@@ -31,7 +31,7 @@ func TestRoutes_RequireTheirACLRule(t *testing.T) {
 // not. Both are empty if any token is enough.
 func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	area := strings.Split(strings.TrimPrefix(path, "/v1"), "/")[1]
-	if area == "sites" || area == "revision" || area == "lag" || area == "syntax" || area == "replicas" || path == "/v1/edges" || path == "/v1/agent/members" || path == "/v1/site-policies" {
+	if area == "sites" || area == "revision" || area == "lag" || area == "syntax" || area == "replicas" || path == "/v1/edges" || path == "/v1/agent/members" || path == "/v1/site-policies" || path == "/v1/site-labels" {
 		return "", ""
 	}
 	switch {
@@ -52,7 +52,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "locks", "txn", "copy", "move", "transfer", "bulk", "history", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
-		`operator = "?" `:                     {"operator", "jobs", "mirrors", "site-policies", "quotas", "edges"},
+		`operator = "?" `:                     {"operator", "jobs", "mirrors", "site-policies", "site-labels", "quotas", "edges"},
 		`acl = "?" `:                          {"acl", "snapshot"},
 	} {
 		access := "write"

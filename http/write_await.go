@@ -32,20 +32,23 @@ const (
 	allSites = "*"
 )
 
-// siteSet selects sites by their names, or by patterns.
+// siteSet holds site selectors, and has the sites that any of them matches.
 type siteSet []string
 
-// parseSiteSet parses a comma-separated list of names and patterns. It returns nil if any is empty.
-func parseSiteSet(list string) siteSet {
-	set := siteSet(strings.Split(list, ","))
-	if slices.Contains(set, "") {
-		return nil
+// parseSiteSet parses a comma-separated list of selectors. It returns nil if any is empty.
+func parseSiteSet(list string) (set siteSet, err error) {
+	for text := range strings.SplitSeq(list, ",") {
+		selector, err := parseSelector(text)
+		if selector == "" {
+			return nil, err
+		}
+		set = append(set, selector)
 	}
-	return set
+	return set, nil
 }
 
-func (set siteSet) has(site string) bool {
-	return slices.ContainsFunc(set, func(pattern string) bool { return command.MatchSite(pattern, site) })
+func (set siteSet) has(site string, labels command.Labels) bool {
+	return slices.ContainsFunc(set, func(selector string) bool { return command.SelectsSite(selector, site, labels) })
 }
 
 // awaitedSites describes the sites that must have applied a write before the node responds.
@@ -56,7 +59,7 @@ type awaitedSites struct {
 	wait   time.Duration
 }
 
-// parseAwait parses the await parameter. It fails for a name or pattern that matches no site, so
+// parseAwait parses the await parameter. It fails for a selector that matches no site, so
 // that the error is reported before anything is written.
 func (x *exchange) parseAwait() (a awaitedSites, err error) {
 	v := x.q.get(paramAwait)
@@ -72,9 +75,12 @@ func (x *exchange) parseAwait() (a awaitedSites, err error) {
 		return a, nil
 	}
 	list, ok := strings.CutPrefix(v, "site:")
-	if a.sites = parseSiteSet(list); !ok || a.sites == nil {
+	if a.sites, err = parseSiteSet(list); ok && err != nil {
+		return a, err
+	}
+	if !ok || a.sites == nil {
 		return a, badRequest("Invalid await: " + strconv.Quote(v) + " must be none, all or site:NAME").
-			advise("NAME may be a pattern or a list, as in site:shop-*,east")
+			advise("NAME may be a pattern, a label or a list, as in site:shop-*,region=north,east")
 	}
 	return a, x.s.checkSitesExist(x.r.Context(), a.sites)
 }
@@ -86,7 +92,7 @@ func (x *exchange) siteWait() (time.Duration, error) {
 	return wait, err
 }
 
-// checkSitesExist returns an error unless each name or pattern matches a site. It asks for the
+// checkSitesExist returns an error unless each selector matches a site. It asks for the
 // edges only if the members leave a doubt.
 func (s *Server) checkSitesExist(ctx context.Context, set siteSet) error {
 	p := newSiteProgress()
@@ -109,7 +115,10 @@ func (s *Server) getApplied(x *exchange) error {
 	if err == nil {
 		wait, err = x.siteWait()
 	}
-	set := parseSiteSet(name)
+	var set siteSet
+	if err == nil {
+		set, err = parseSiteSet(name)
+	}
 	if err == nil && set == nil {
 		err = badRequest("Invalid site: " + strconv.Quote(name) + " contains an empty name")
 	}
@@ -185,14 +194,15 @@ func pollInterval(took time.Duration, nodes int) time.Duration {
 type siteProgress struct {
 	byNode map[string]uint64 // by ID
 	bySite map[string]uint64 // the minimum over the site's nodes
+	labels command.SiteLabels
 }
 
 func newSiteProgress() siteProgress {
-	return siteProgress{byNode: map[string]uint64{}, bySite: map[string]uint64{}}
+	return siteProgress{byNode: map[string]uint64{}, bySite: map[string]uint64{}, labels: command.SiteLabels{}}
 }
 
-func (p siteProgress) add(site, id string, applied uint64) {
-	p.byNode[id] = applied
+func (p siteProgress) add(site string, labels command.Labels, id string, applied uint64) {
+	p.byNode[id], p.labels[site] = applied, labels
 	if lowest, ok := p.bySite[site]; !ok || applied < lowest {
 		p.bySite[site] = applied
 	}
@@ -208,14 +218,14 @@ func (p siteProgress) missing(revision uint64) (list string, count int) {
 	return strings.Join(sites[:min(len(sites), maxMissingSites)], ","), len(sites)
 }
 
-// unmatched returns the names and patterns in set that match none of the sites.
+// unmatched returns the selectors in set that match none of the sites.
 func (p siteProgress) unmatched(set siteSet) siteSet {
 	return slices.DeleteFunc(slices.Clone(set), func(pattern string) bool {
 		if _, ok := p.bySite[pattern]; ok {
 			return true
 		}
 		for site := range p.bySite {
-			if command.MatchSite(pattern, site) {
+			if command.SelectsSite(pattern, site, p.labels[site]) {
 				return true
 			}
 		}
@@ -223,7 +233,7 @@ func (p siteProgress) unmatched(set siteSet) siteSet {
 	})
 }
 
-// checkMatches returns an error if a name or pattern in set matches none of the sites.
+// checkMatches returns an error if a selector in set matches none of the sites.
 func (p siteProgress) checkMatches(set siteSet) error {
 	if rest := p.unmatched(set); len(rest) > 0 {
 		return &problem{
@@ -249,9 +259,9 @@ func (s *Server) progressOf(ctx context.Context, set siteSet) (siteProgress, err
 func (s *Server) addMembers(ctx context.Context, set siteSet, p siteProgress) error {
 	sites, _, err := s.status.Sites(ctx)
 	for _, site := range sites {
-		if set.has(site.Name) {
+		if set.has(site.Name, site.Labels) {
 			for _, server := range site.Servers {
-				p.add(site.Name, server.ID, server.Applied)
+				p.add(site.Name, site.Labels, server.ID, server.Applied)
 			}
 		}
 	}
@@ -269,8 +279,8 @@ func (s *Server) addEdges(ctx context.Context, set siteSet, p siteProgress) erro
 			return err
 		}
 		for _, e := range all.Edges {
-			if set.has(e.Site) {
-				p.add(e.Site, e.ID, e.Applied)
+			if set.has(e.Site, e.Labels) {
+				p.add(e.Site, e.Labels, e.ID, e.Applied)
 			}
 		}
 	}

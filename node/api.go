@@ -267,11 +267,11 @@ func (n *Node) RemoveEdge(ctx context.Context, name string) error {
 }
 
 // Edges returns the status of the registered edges whose site matches a name or a pattern, as
-// defined by command.MatchSite. It combines the reports of the Config.Edges of all members that can feed
+// defined by command.SelectsSite. It combines the reports of the Config.Edges of all members that can feed
 // edges, none of which is older than the call. It works without a leader, and contacts no other
 // node if no edge matches.
 func (n *Node) Edges(ctx context.Context, sites string) (command.Edges, error) {
-	return n.roster.edges.survey.Edges(ctx, sites)
+	return n.roster.edges.survey.selected(ctx, sites)
 }
 
 // InspectEdge asks the edge with the given name for its status and for the last lines of its log. The

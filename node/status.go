@@ -309,6 +309,9 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 		site := byName[m.Site]
 		if site == nil {
 			site = &command.Site{Name: m.Site, Home: m.Site == home}
+			if site.Labels, err = command.ReadLabels(view, m.Site); err != nil {
+				return nil, 0, err
+			}
 			byName[m.Site] = site
 		}
 		site.Leader = site.Leader || s.Leader

@@ -17,6 +17,7 @@ type siteRules struct {
 	changed, term uint64 // State.SettingsChanged and the Raft term when they were read
 	home          string // the home site, which changes only with the term
 	policies      command.SitePolicies
+	labels        command.SiteLabels
 	// proofsRequired is true if command.SettingProofsRequired is set, so that forwarded requests
 	// must carry the client's credentials.
 	proofsRequired bool
@@ -51,6 +52,9 @@ func (az *authorizer) currentSiteRules() (*siteRules, error) {
 	if rules.policies, err = command.ReadSitePolicies(v); err != nil {
 		return nil, err
 	}
+	if rules.labels, err = command.ReadSiteLabels(v); err != nil {
+		return nil, err
+	}
 	_, since, err := v.Setting(command.SettingProofsRequired)
 	if err != nil {
 		return nil, err
@@ -67,7 +71,7 @@ func (az *authorizer) requiresProofs() bool {
 
 // restriction returns the policy that restricts a site, or nil.
 func (r *siteRules) restriction(site string) *command.SitePolicy {
-	if p := r.policies.For(site); p != nil && !p.Unrestricted && site != r.home {
+	if p := r.policies.Select(site, r.labels[site]); p != nil && !p.Unrestricted && site != r.home {
 		return p
 	}
 	return nil
@@ -140,6 +144,10 @@ func (az *authorizer) authorize(ctx context.Context, from command.Hello, f comma
 	f.Proof, f.Voter, f.Lenient = command.ProofOf(ctx), az.votesAtHome(from, rules.home), !rules.proofsRequired
 	if f.Action == command.ActionWrite && f.Proof == nil && az.isHousekeeping(from.ID, f.Command) {
 		return nil, nil
+	}
+	// Labels select policies and tokens, so a site that could label itself could choose its own rights.
+	if f.Site != rules.home && !f.Voter && command.ChangesLabels(f.Command) {
+		return nil, command.ErrForbidden.With("labels can be changed only at the home site %s, and %s is at site %s", rules.home, f.Node, f.Site)
 	}
 	author, err := az.applyPolicyAndACL(ctx, rules.restriction(f.Site), &f)
 	if err != nil {

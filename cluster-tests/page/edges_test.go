@@ -15,7 +15,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-const edgeFilter = "Filter by site, edge or state"
+const edgeFilter = "Filter by site, label, edge or state"
 
 // proxy forwards requests to a node, and counts them by path.
 type proxy struct {

@@ -41,7 +41,7 @@ exit status is 1 if there are any.`,
 		Example: `  holdfast edges
   holdfast edges --site 'shop-*' --behind 1200`,
 	}
-	cmd.Flags().StringVar(&filter.Site, "site", "", "sites whose edges are listed: names or patterns such as 'shop-*', separated by commas")
+	cmd.Flags().StringVar(&filter.Site, "site", "", "sites whose edges are listed: names, patterns such as 'shop-*' or labels such as region=north, separated by commas")
 	cmd.Flags().Uint64Var(&filter.Behind, "behind", 0, "list only the edges that lack this `revision`, and fail if there are any")
 	cmd.Flags().BoolVar(&all, "all", false, "list every edge, however many sites there are")
 	cmd.AddCommand(newEdgesStatus(), newEdgesLog(), newEdgesRemove())
@@ -65,7 +65,7 @@ exit status is 1 if there are any.`,
 	})
 }
 
-// edgesAt returns the edges of the sites that match a comma-separated list of names and patterns, or
+// edgesAt returns the edges of the sites that match a comma-separated list of selectors, or
 // all edges if the list is empty. It fails if an item of the list matches no edge.
 func edgesAt(ctx context.Context, c *client.Client, sites string) (command.Edges, error) {
 	patterns := strings.Split(sites, ",")
@@ -78,12 +78,12 @@ func edgesAt(ctx context.Context, c *client.Client, sites string) (command.Edges
 		return list, err
 	}
 	for _, pattern := range patterns {
-		if !slices.ContainsFunc(list.Edges, func(e command.Edge) bool { return command.MatchSite(pattern, e.Site) }) {
+		if !slices.ContainsFunc(list.Edges, func(e command.Edge) bool { return command.SelectsSite(pattern, e.Site, e.Labels) }) {
 			return list, problem.New("holdfast edges --all lists the sites that have edges", "no edge is at a site that matches %q", pattern)
 		}
 	}
 	list.Edges = slices.DeleteFunc(list.Edges, func(e command.Edge) bool {
-		return !slices.ContainsFunc(patterns, func(pattern string) bool { return command.MatchSite(pattern, e.Site) })
+		return !slices.ContainsFunc(patterns, func(pattern string) bool { return command.SelectsSite(pattern, e.Site, e.Labels) })
 	})
 	return list, nil
 }

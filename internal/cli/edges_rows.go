@@ -97,12 +97,12 @@ func isHealthyEdge(e command.Edge) bool {
 	return e.State == command.EdgeLevel && e.Problem == "" && e.Staleness >= 0 && e.Staleness <= staleEdgeSeconds
 }
 
-var edgeHeadings = []string{"SITE", "EDGE", "UPSTREAM", "STATE", "REVISION", "STALENESS", "LAST CONTACT", "VERSION", "PROBLEM"}
+var edgeHeadings = []string{"SITE", "EDGE", "UPSTREAM", "STATE", "REVISION", "STALENESS", "LAST CONTACT", "VERSION", "LABELS", "PROBLEM"}
 
 func edgeRow(e command.Edge, indent string) []string {
 	return []string{
 		e.Site, indent + e.Name, e.Upstream, displayState(stateOf(e)), revisionOrUnknown(e.Applied),
-		secondsOrUnknown(e.Staleness), secondsOrUnknown(e.LastContact), e.Version, e.Problem,
+		secondsOrUnknown(e.Staleness), secondsOrUnknown(e.LastContact), e.Version, e.Labels.String(), e.Problem,
 	}
 }
 
@@ -118,7 +118,7 @@ func flatEdgeRows(edges []command.Edge) [][]string {
 	for _, e := range edges {
 		rows = append(rows, edgeRow(e, ""))
 	}
-	return rows
+	return withoutEmptyColumn(rows, "LABELS")
 }
 
 func edgeTreeRows(sites []edgeSite) [][]string {
@@ -132,7 +132,7 @@ func edgeTreeRows(sites []edgeSite) [][]string {
 			rows = append(rows, edgeRow(e, indent))
 		})
 	}
-	return rows
+	return withoutEmptyColumn(rows, "LABELS")
 }
 
 // upstreamRows counts the sites and edges that each member feeds, directly or through relays.
@@ -152,24 +152,30 @@ func upstreamRows(sites []edgeSite) [][]string {
 	return rows
 }
 
-// edgeSiteRows describes each site by its edge that is furthest behind.
+var edgeSiteHeadings = []string{"EDGE SITE", "EDGES", "UPSTREAM", "REVISION", "STALENESS"}
+
 func edgeSiteRows(sites []edgeSite) [][]string {
-	rows := [][]string{{"EDGE SITE", "EDGES", "UPSTREAM", "REVISION", "STALENESS"}}
+	rows := [][]string{edgeSiteHeadings}
 	for _, site := range sites {
-		var members []string
-		applied, staleness := site[0].Applied, 0.0
-		for _, e := range site {
-			if member := site.memberOf(&e); member != "" && !slices.Contains(members, member) {
-				members = append(members, member)
-			}
-			applied = min(applied, e.Applied)
-			if staleness >= 0 && (e.Staleness < 0 || e.Staleness > staleness) {
-				staleness = e.Staleness
-			}
-		}
-		rows = append(rows, []string{site.name(), describeStates(site), strings.Join(members, ", "), revisionOrUnknown(applied), secondsOrUnknown(staleness)})
+		rows = append(rows, site.row())
 	}
 	return rows
+}
+
+// row describes the site by its edge that is furthest behind.
+func (s edgeSite) row() []string {
+	var members []string
+	applied, staleness := s[0].Applied, 0.0
+	for _, e := range s {
+		if member := s.memberOf(&e); member != "" && !slices.Contains(members, member) {
+			members = append(members, member)
+		}
+		applied = min(applied, e.Applied)
+		if staleness >= 0 && (e.Staleness < 0 || e.Staleness > staleness) {
+			staleness = e.Staleness
+		}
+	}
+	return []string{s.name(), describeStates(s), strings.Join(members, ", "), revisionOrUnknown(applied), secondsOrUnknown(staleness)}
 }
 
 // describeStates counts edges by their state, as in "2 in sync, 1 unreachable".

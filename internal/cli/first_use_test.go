@@ -52,7 +52,7 @@ func TestMarkReachability(t *testing.T) {
 		{Name: "n3", State: "unknown", LastContact: "20ms"},
 		{Name: "e1", State: "unknown", LastContact: "never"},
 	}
-	markReachability([]command.Site{{Servers: servers}}, []command.FaultyLink{{From: "n1", To: "n2"}})
+	markReachability([]listedSite{{Site: command.Site{Servers: servers}}}, []command.FaultyLink{{From: "n1", To: "n2"}})
 	for i, want := range []string{"voter", "unreachable", "reachable", "unknown"} {
 		if servers[i].State != want {
 			t.Errorf("%s is %s, want %s", servers[i].Name, servers[i].State, want)

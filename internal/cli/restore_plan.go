@@ -148,11 +148,11 @@ func compareSettings(current, restored io.Reader) ([]settingChange, error) {
 	return changes, nil
 }
 
-// describeSiteSetting returns the change that adds a lockout, a join token record, a site policy or an edge.
+// describeSiteSetting returns the change that adds a lockout, a join token record, a site policy, labels or an edge.
 func describeSiteSetting(name string) settingChange {
 	for prefix, kind := range map[string]string{
 		command.SettingsOfLockouts: "lockout", command.SettingsOfJoinTokens: "join token record", command.SettingsOfSitePolicies: "site policy",
-		command.SettingsOfEdges: "edge record",
+		command.SettingsOfEdges: "edge record", command.SettingsOfSiteLabels: "site labels",
 	} {
 		if rest, ok := strings.CutPrefix(name, prefix); ok {
 			return settingChange{"create", kind, rest}

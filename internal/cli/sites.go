@@ -28,26 +28,27 @@ node can respond, even while it is cut off.
 and STATE what it is doing now. PROTOCOL is the protocol version of its binary
 (Level in JSON). With ACLs, any valid token may list the sites.
 
-Sites with edges follow in a second table, which the JSON output omits. See
-"holdfast edges" for details.`,
+Sites with edges follow in a second table, and so do sites that have labels but
+no nodes yet. See "holdfast edges" for details.`,
 		Example: `  holdfast sites`,
 	}
-	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies())
+	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies(), newSitesLabel())
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
-		sites, _, err := c.Sites(cmd.Context())
+		sites, meta, err := allSites(cmd, c)
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(sites, func(s command.Site) bool { return s.Leader }) {
+		if !slices.ContainsFunc(sites, func(s listedSite) bool { return s.Leader }) {
 			explainNoLeader(cmd, conn, c, sites)
 		}
-		return membersAndEdges(cmd, conn, c, sites, siteRows(sites), 1)
+		addPolicies(cmd, c, sites, meta)
+		return printSites(cmd, conn, sites)
 	})
 }
 
 // explainNoLeader warns that the node knows no leader, or no members at all. For the table, it also
 // fills in the states that only a leader reports.
-func explainNoLeader(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, sites []command.Site) {
+func explainNoLeader(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, sites []listedSite) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
 	defer cancel()
 	if len(sites) == 0 {
@@ -67,7 +68,7 @@ func explainNoLeader(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, s
 
 // markReachability replaces the state "unknown" with "reachable" or "unreachable" where the
 // responding node's own contacts and faulty links show which applies.
-func markReachability(sites []command.Site, faulty []command.FaultyLink) {
+func markReachability(sites []listedSite, faulty []command.FaultyLink) {
 	for _, site := range sites {
 		for i := range site.Servers {
 			s := &site.Servers[i]
@@ -82,8 +83,8 @@ func markReachability(sites []command.Site, faulty []command.FaultyLink) {
 	}
 }
 
-func siteRows(sites []command.Site) [][]string {
-	rows := [][]string{{"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG", "LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION", "PROTOCOL"}}
+func siteRows(sites []listedSite) [][]string {
+	rows := [][]string{{"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG", "LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION", "PROTOCOL", "LABELS"}}
 	for _, site := range sites {
 		name := site.Name
 		if site.Home {
@@ -93,11 +94,11 @@ func siteRows(sites []command.Site) [][]string {
 		}
 		for _, s := range site.Servers {
 			rows = append(rows, []string{
-				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version, protocolVersion(s),
+				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version, protocolVersion(s), site.Labels.String(),
 			})
 		}
 	}
-	return rows
+	return withoutEmptyColumn(rows, "LABELS")
 }
 
 // serverState returns a server's state for display. It appends "(degraded)" if the server cannot

@@ -23,9 +23,9 @@ func newSitesSet() *cobra.Command {
 		Use:   "set SITE",
 		Short: "Restrict what a remote site can change, and which keys its edges hold",
 		Long: `Set the policy of a remote site, replacing any existing policy. SITE may be a
-pattern in which * matches any text. The leader enforces the policy with or
-without ACLs, and rejects the writes that it forbids. The home site is never
-restricted.
+pattern in which * matches any text, or a label such as region=north. The leader
+enforces the policy with or without ACLs, and rejects the writes that it forbids.
+The home site is never restricted.
 
 With --prefix, the site's edges hold only the keys under those prefixes. The site
 can then change only those keys, unless --read-only or --write-prefix says
@@ -35,12 +35,13 @@ the policy, because a policy without --prefix lets the edges hold all keys.
 Only TLS between nodes proves which site a node is at. Without it, a policy
 prevents mistakes, but an intruder can claim to be at another site.
 
-A policy with the site's own name takes precedence over patterns, and a longer
-pattern over a shorter one. A restricted site cannot change settings, tokens,
-jobs or members.`,
+One policy applies to each site: the one with its name, or else the one with the
+most labels, then the longest pattern, then the first in alphabetical order.
+A restricted site cannot change settings, tokens, jobs or members.`,
 		Example: `  holdfast sites set east --read-only
   holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'
-  holdfast sites set 'shop-*' --prefix config/ --prefix 'shops/{site}/'`,
+  holdfast sites set 'shop-*' --prefix config/ --prefix 'shops/{site}/'
+  holdfast sites set 'shop-*+ring=canary' --prefix config/ --prefix canary/`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			policy.Site = args[0]
@@ -65,7 +66,7 @@ jobs or members.`,
 	cmd.Flags().BoolVar(&policy.ReadOnly, "read-only", false, "reject all writes through the site")
 	cmd.Flags().StringArrayVar(&policy.WritePrefixes, "write-prefix", nil, "key prefix that the site may change; {site} stands for its name (repeatable)")
 	cmd.Flags().StringVar(&policy.HistoryAge, "history-age", "", "maximum age of the history that the site's edges hold, as a `duration` of at least 1m; by default they hold as much as the members")
-	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the patterns that match it")
+	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
 	return cmd
 }
 
@@ -103,7 +104,7 @@ func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, 
 	}
 	report := fmt.Sprintf("changed the site policies at revision %d", meta.Index)
 	// A policy without prefixes also changes a subset, if it overrides a pattern that has them.
-	if hasPrefixes(before.For(name)) || hasPrefixes(after.For(name)) {
+	if hasPrefixes(policyOf(before, name)) || hasPrefixes(policyOf(after, name)) {
 		report += fmt.Sprintf("; check that the edges have it with holdfast edges --behind %d", meta.Index)
 	}
 	w := cmd.OutOrStdout()
@@ -115,6 +116,11 @@ func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, 
 	return err
 }
 
+// policyOf returns the policy that applies to a typical site among those that a selector matches, or nil.
+func policyOf(all command.SitePolicies, selector string) *command.SitePolicy {
+	return all.Select(command.SplitSiteSelector(selector))
+}
+
 func hasPrefixes(p *command.SitePolicy) bool { return p != nil && len(p.Prefixes) > 0 }
 
 // warnIfWidened warns if a change of the named policy gives all keys to edges that held a subset.
@@ -122,28 +128,33 @@ func warnIfWidened(cmd *cobra.Command, c *client.Client, name string, before, af
 	if !slices.ContainsFunc(before, func(p command.SitePolicy) bool { return hasPrefixes(&p) }) {
 		return
 	}
-	// The name stands for the sites that match it, including those that have no edges yet.
-	candidates := []string{name}
-	for _, site := range fetchEdgeSites(cmd, c) {
-		candidates = append(candidates, site.name())
+	var (
+		widened []string
+		was     *command.SitePolicy // the former policy of the first of them
+	)
+	check := func(shown, site string, labels command.Labels) {
+		if old := before.Select(site, labels); !old.Subset(site).Covers("") && after.Select(site, labels).Subset(site).Covers("") {
+			widened, was = append(widened, shown), cmp.Or(was, old)
+		}
 	}
-	widened := slices.DeleteFunc(candidates, func(site string) bool {
-		return before.For(site).Subset(site).Covers("") || !after.For(site).Subset(site).Covers("")
-	})
+	// The name stands for the sites that match it, including those that have no edges yet.
+	pattern, labels := command.SplitSiteSelector(name)
+	if check(name, pattern, labels); len(widened) == 0 {
+		for _, site := range fetchEdgeSites(cmd, c) {
+			check(site.name(), site.name(), site[0].Labels)
+		}
+	}
 	if len(widened) == 0 {
 		return
-	}
-	was := before.For(widened[0])
-	if widened[0] == name {
-		widened = widened[:1]
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "warning: the edges of %s now receive ALL keys, instead of only those under %s; to limit them again, run holdfast sites set with --prefix\n",
 		cliutil.Some(widened, maxListedSites), strings.Join(was.Prefixes, ", "))
 }
 
-// unknownSiteWarning returns a warning if name is neither a pattern nor one of the sites.
-func unknownSiteWarning(name string, sites []command.Site) string {
-	if strings.Contains(name, "*") {
+// unknownSiteWarning returns a warning if a selector is a name, but not that of one of the sites. The
+// warning ends with outcome, unless a site has a similar name.
+func unknownSiteWarning(name string, sites []listedSite, outcome string) string {
+	if !command.IsSiteName(name) {
 		return ""
 	}
 	var known []string
@@ -153,14 +164,14 @@ func unknownSiteWarning(name string, sites []command.Site) string {
 		}
 		known = append(known, site.Name)
 	}
-	return fmt.Sprintf("warning: no site is named %s; %s", name, cliutil.DidYouMean(name, known, "", "the policy will apply when such a site joins"))
+	return fmt.Sprintf("warning: no site is named %s; %s", name, cliutil.DidYouMean(name, known, "", outcome))
 }
 
 func newSitesUnset() *cobra.Command {
 	var conn cliutil.Conn
 	cmd := &cobra.Command{
 		Use:     "unset SITE",
-		Short:   "Remove the policy of a site or pattern",
+		Short:   "Remove the policy of a site, pattern or label",
 		Example: "  holdfast sites unset east",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -192,19 +203,18 @@ func newSitesPolicies() *cobra.Command {
 
 // sitesWithPolicies returns the sites of the members and of the edges. An edge knows only the policy
 // of its own site, so for an edge it returns only that site.
-func sitesWithPolicies(cmd *cobra.Command, c *client.Client) ([]command.Site, error) {
-	sites, meta, err := c.Sites(cmd.Context())
+func sitesWithPolicies(cmd *cobra.Command, c *client.Client) ([]listedSite, error) {
+	sites, meta, err := allSites(cmd, c)
 	if err != nil {
 		return nil, err
 	}
 	if meta.Edge {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this node is an edge, which knows only the policy of its own site")
-		return []command.Site{{Name: meta.Site}}, nil
-	}
-	for _, edges := range fetchEdgeSites(cmd, c) {
-		if !slices.ContainsFunc(sites, func(s command.Site) bool { return s.Name == edges.name() }) {
-			sites = append(sites, command.Site{Name: edges.name()})
+		own := listedSite{Site: command.Site{Name: meta.Site}}
+		if i := slices.IndexFunc(sites, func(s listedSite) bool { return s.Name == meta.Site }); i >= 0 {
+			own = sites[i]
 		}
+		return []listedSite{own}, nil
 	}
 	return sites, nil
 }
@@ -220,7 +230,7 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client,
 	if err != nil {
 		return err
 	}
-	if warning := unknownSiteWarning(justSet, sites); justSet != "" && warning != "" {
+	if warning := unknownSiteWarning(justSet, sites, "the policy will apply when such a site joins"); justSet != "" && warning != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), warning)
 	}
 	if len(all) == 0 {
@@ -230,7 +240,7 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client,
 	for i := range all {
 		var names []string
 		for _, site := range sites {
-			if !site.Home && all.For(site.Name) == &all[i] {
+			if !site.Home && all.Select(site.Name, site.Labels) == &all[i] {
 				names = append(names, site.Name)
 			}
 		}

@@ -38,7 +38,7 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
   return editRecord({
     noun, title: isNew ? "New site policy" : `Edit the site policy ${policy.Site}`, record: policy, isNew, load,
     fields: [
-      textField(policy, "Site", "Site or pattern", { required: true, autofocus: isNew, disabled: !isNew, hint: "In a pattern such as shop-*, the * matches any text." }),
+      textField(policy, "Site", "Site or pattern", { required: true, autofocus: isNew, disabled: !isNew, hint: "In a pattern such as shop-*, the * matches any text. A label such as region=north selects the sites that have it." }),
       writesField(policy),
       linesField(policy, "Prefixes", "Prefixes that its edges hold", { rows: 3, placeholder: "all keys", hint: "One per line. Edges drop all other keys. A site with such prefixes cannot have voters or learners." }),
       textField(policy, "HistoryAge", "History that its edges hold", { placeholder: "as much as the members", hint: "A duration of at least a minute, such as 10m or 24h." }),
@@ -52,5 +52,5 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
 
 export const deleteSitePolicy = (policy) => deleteRecord({
   noun, title: `Delete the site policy ${policy.Site}?`, record: policy, target: path("site-policies", policy.Site), load,
-  content: notice("warn", "Its sites fall back to the next pattern that matches them.", "If there is none, they may change every key, and their edges fetch all keys."),
+  content: notice("warn", "Its sites fall back to the next policy that matches them.", "If there is none, they may change every key, and their edges fetch all keys."),
 });

@@ -8,7 +8,7 @@ import { badge, button, heading, icon, notice, table } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { mayRead, mayWrite, silentAfter, state } from "../kit/state.js";
 import { charts } from "./charts.js";
-import { edgeSection, surveyEdges } from "./edges.js";
+import { edgeSection, siteLabels, surveyEdges } from "./edges.js";
 import { findings, isDown, spareVotes } from "./findings.js";
 
 const sampleSeconds = 10;
@@ -63,7 +63,7 @@ function map(cluster, mayOperate) {
   const place = (site, [tone, label]) => h("section.card.site",
     h("h2", site.Name, badge(label, tone), site.Name === state.site && h("small", "you are here"),
       mayOperate && !cluster.led && cluster.self?.State !== "paused" && !site.Home && button("Promote…", () => promote(site.Name), { kind: "danger.far", "aria-label": `Promote ${site.Name}` })),
-    h("ul", site.Servers.map(member)));
+    siteLabels(site), h("ul", site.Servers.map(member)));
   const line = (site, i) => {
     const y = (100 * (i + 0.5)) / far.length;
     return svg(`path.${lineTo(site, cluster)[0]}`, { d: `M0 50C55 50 45 ${y} 100 ${y}` });

@@ -90,9 +90,14 @@ function upstreams(edges, chosen, choose) {
     ]));
 }
 
+const labelsOf = ({ Labels = {} }) => Object.entries(Labels).map(([key, value]) => `${key}=${value}`);
+
+/** siteLabels renders the labels of a site, or of an edge's site. */
+export const siteLabels = (holder) => labelsOf(holder).length > 0 && h("div", h("small.muted", labelsOf(holder).join(" ")));
+
 const edgeTable = (edges) => table("Edges", ["Site", "Path to the edge", "State", ["Revision", "figure.aside"], ["Staleness", "figure"], ["Version", "aside"]],
   edges.map((e) => [
-    e.Site,
+    [e.Site, siteLabels(e)],
     h("div.path", e.path.slice(0, -1).map((node) => [h("span.muted", `${node} →`), " "]), h("strong", e.Name)),
     [badge(e.condition, tones[e.condition]), e.Problem && h("div", h("small", e.Problem))],
     e.Applied ? number(e.Applied) : "unknown", ageOf(e.Staleness), e.Version,
@@ -108,13 +113,16 @@ function policyTable(policies) {
   ];
 }
 
-/** matchesSite reports whether a site matches the name or pattern of a policy, which has no special characters but . and *. */
+/** matchesSite reports whether a site matches a name or a pattern, which has no special characters but . and *. */
 const matchesSite = (pattern, site) => new RegExp(`^${pattern.replaceAll(".", "\\.").replaceAll("*", ".*")}$`).test(site);
+
+/** selects reports whether a selector, such as shop-*+region=north, matches the site of an edge. */
+const selects = (selector, edge) => selector.split("+").every((term) => (term.includes("=") ? labelsOf(edge).includes(term) : matchesSite(term, edge.Site)));
 
 /** edgeSection renders into root, and returns a function that updates it with {edges, policies}. */
 export function edgeSection(root, { filter = "", via = "" }) {
   const [top, list] = [h("div.stack"), h("div.stack")];
-  const label = "Filter by site, edge or state";
+  const label = "Filter by site, label, edge or state";
   const bar = h("div.bar", { hidden: true }, input({ type: "search", value: filter, placeholder: label, "aria-label": label, oninput: ({ target }) => choose(target.value, via) }));
   let [known, first] = [{}, 0];
   fill(root, top, bar, list);
@@ -139,9 +147,9 @@ export function edgeSection(root, { filter = "", via = "" }) {
     const { edges = [], policies = [] } = known;
     const has = (...texts) => texts.some((text) => text.toLowerCase().includes(filter.trim().toLowerCase()));
     const member = edges.some((e) => e.member === via) && via; // A member without edges has no button to clear the choice.
-    const matching = edges.filter((e) => (!member || e.member === member) && has(e.Site, e.Name, e.condition));
+    const matching = edges.filter((e) => (!member || e.member === member) && has(e.Site, e.Name, e.condition, ...labelsOf(e)));
     const sites = sitesOf(matching);
-    const applying = policies.filter((p) => has(p.Site) || (p.Site.includes("*") ? sites.some((site) => matchesSite(p.Site, site)) : sites.includes(p.Site)));
+    const applying = policies.filter((p) => has(p.Site) || (/[*=]/.test(p.Site) ? matching.some((e) => selects(p.Site, e)) : sites.includes(p.Site)));
     if (first >= matching.length) first = 0;
     bar.hidden = edges.length === 0 && policies.length <= policiesShown && !filter;
     render(top, edges.length > 0 && [

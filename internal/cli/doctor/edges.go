@@ -65,7 +65,7 @@ func (e *Edges) fetch(ctx context.Context, dial Dial, n Node) error {
 	}
 	for _, edge := range e.All {
 		atHome := slices.ContainsFunc(n.sites, func(s command.Site) bool { return s.Home && s.Name == edge.Site })
-		if !atHome && policies.For(edge.Site).Subset(edge.Site).Covers("") {
+		if !atHome && policies.Select(edge.Site, edge.Labels).Subset(edge.Site).Covers("") {
 			e.WithoutSubset = append(e.WithoutSubset, edge.Site)
 		}
 	}

@@ -1,0 +1,31 @@
+package client
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const siteLabelsPath = "/v1/site-labels"
+
+// SiteLabels returns the labels of all sites that have any. An edge knows only those of its own
+// site. A server that is too old to support labels is reported as having none.
+func (c *Client) SiteLabels(ctx context.Context, opts ...ReadOption) (command.SiteLabels, Meta, error) {
+	all, meta, err := call[command.SiteLabels](ctx, c, read(opts).request(siteLabelsPath))
+	if hasCode(err, "unknown_path") {
+		return command.SiteLabels{}, meta, nil
+	}
+	return all, meta, err
+}
+
+// LabelSite sets and removes labels of the named site, which need not have any nodes yet. The request
+// must go to a member at the home site. It fails if the new labels select a site policy with which
+// the site holds or may change more than before, unless change.AllowWider is set.
+func (c *Client) LabelSite(ctx context.Context, site string, change command.LabelChange) (command.LabeledSite, Meta, error) {
+	path, err := keyPath(siteLabelsPath+"/", "site", site)
+	if err != nil {
+		return command.LabeledSite{}, Meta{}, err
+	}
+	return callJSON[command.LabeledSite](ctx, c, request{method: http.MethodPut, path: path, write: true}, change)
+}

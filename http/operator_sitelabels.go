@@ -1,0 +1,116 @@
+package http
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+const siteLabelsPath = "/v1/site-labels"
+
+// getSiteLabels serves GET /v1/site-labels.
+func (s *Server) getSiteLabels(x *exchange) error {
+	o, err := x.readOptions()
+	if err != nil {
+		return err
+	}
+	all, _, err := readFrom(x, o, func(v command.View) (command.SiteLabels, error) { return command.ReadSiteLabels(v) })
+	return x.replyOrFail(all, err)
+}
+
+// putSiteLabels serves PUT /v1/site-labels/NAME, which sets and removes labels of one site.
+func (s *Server) putSiteLabels(x *exchange) error {
+	site := x.pathArg()
+	if !command.NamePattern.MatchString(site) {
+		return badRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site)).advise("send one request for each site, or use holdfast sites label")
+	}
+	var change command.LabelChange
+	if err := x.decodeSetting("Labels", decodeStrictly, &change); err != nil {
+		return err
+	}
+	for range maxACLAttempts {
+		plan, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (labelPlan, error) { return planLabels(v, site, &change) })
+		if err != nil {
+			return err
+		}
+		x.object = &auditObject{ID: site, Name: plan.Labels.String()}
+		res, err := x.propose(&command.SettingsChange{Changes: []command.SettingChange{
+			{Name: command.SettingsOfSiteLabels + site, Value: bytesutil.MustJSON(plan.Labels), CAS: true, Index: plan.revision},
+		}})
+		if err != nil {
+			return err
+		}
+		if res.OK {
+			x.logAction("changed the labels of a site", "site", site, "now", plan.Labels.String())
+			return x.replyValue(&plan.LabeledSite)
+		}
+	}
+	return command.ErrBusy.With("the change kept conflicting with concurrent changes of the site's labels")
+}
+
+// labelPlan is the outcome that a change of labels has if their setting is still at revision.
+type labelPlan struct {
+	command.LabeledSite
+	revision uint64
+}
+
+// planLabels applies a change to the labels that a site has in v, and checks its effect on the site's policy.
+func planLabels(v command.View, site string, change *command.LabelChange) (plan labelPlan, err error) {
+	if err := checkSupport(v, command.LevelFleets, "site labels"); err != nil {
+		return plan, err
+	}
+	value, revision, err := v.Setting(command.SettingsOfSiteLabels + site)
+	if err != nil {
+		return plan, err
+	}
+	old, err := command.DecodeLabels(site, value)
+	if err != nil {
+		return plan, err
+	}
+	plan.Site, plan.revision = site, revision
+	if plan.Labels, err = change.Apply(old); err != nil {
+		return plan, badRequest("Invalid labels: " + err.Error())
+	}
+	policies, err := command.ReadSitePolicies(v)
+	if err != nil || site == v.Cluster().HomeSite {
+		return plan, err
+	}
+	was := policies.Select(site, old)
+	if plan.Policy = policies.Select(site, plan.Labels); plan.Policy == was {
+		return plan, nil
+	}
+	members, err := v.Members()
+	for _, m := range members {
+		if m.Site == site && plan.Policy != nil && len(plan.Policy.Prefixes) > 0 {
+			return plan, errSubsetOfMember("Invalid labels", plan.Policy, &m)
+		}
+	}
+	if gain := command.SiteGain(site, was, plan.Policy); gain != "" && !change.AllowWider {
+		return plan, badRequest(fmt.Sprintf("Invalid labels: site %s would %s, because it would go from %s to %s", site, gain, describePolicy(was, site), describePolicy(plan.Policy, site))).
+			advise("if that is intended, repeat the change with --allow-wider (AllowWider in the API)")
+	}
+	return plan, err
+}
+
+// describePolicy names the policy of a site, which may be nil, and says what it allows.
+func describePolicy(p *command.SitePolicy, site string) string {
+	if p == nil {
+		return "no policy (all keys)"
+	}
+	return fmt.Sprintf("the policy %s (%s)", p.Site, p.Describe(site))
+}
+
+// parseSelector returns the site selector in a parameter. A + that was not escaped in the query
+// arrives as a space. A name or a pattern is not validated, because an invalid one matches no site.
+func parseSelector(text string) (string, error) {
+	if !command.SelectsByLabel(text) {
+		return text, nil
+	}
+	text = strings.ReplaceAll(text, " ", "+")
+	if err := command.ValidateSiteSelector(text); err != nil {
+		return "", badRequest("Invalid site: " + err.Error())
+	}
+	return text, nil
+}

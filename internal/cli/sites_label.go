@@ -1,0 +1,131 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+func newSitesLabel() *cobra.Command {
+	var (
+		conn   cliutil.Conn
+		change command.LabelChange
+	)
+	cmd := &cobra.Command{
+		Use:   "label SITES [KEY=VALUE...]",
+		Short: "Set or remove the labels of sites",
+		Long: `Set or remove labels, and keep the other labels of the sites. SITES is a list of
+names, patterns and labels, separated by commas. A name may be that of a site
+that has no nodes yet. A pattern or a label selects only the sites that exist now.
+
+A label such as region=north selects sites wherever a pattern does. To require
+several labels, join them with +, as in region=north+ring=canary.
+
+Labels can select a site's policy. A change with which a site would hold or
+could change more than before is rejected, unless you give --allow-wider. Labels
+can be changed only through a member at the home site.`,
+		Example: `  holdfast sites label shop-17 region=north ring=canary
+  holdfast sites label 'shop-2*,shop-30' region=south
+  holdfast sites label ring=canary --remove ring`,
+		Args: cliutil.Args(1, 1+command.MaxLabels),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if change.Set, err = parseLabels(args[1:]); err == nil {
+				_, err = change.Apply(nil)
+			}
+			if err != nil {
+				return problem.New("see holdfast sites label --help for examples", "%w", err)
+			}
+			c, err := conn.Open()
+			if err != nil {
+				return err
+			}
+			sites, err := selectSites(cmd, c, args[0])
+			if err != nil {
+				return err
+			}
+			return labelSites(cmd, &conn, c, sites, change)
+		},
+	}
+	conn.Add(cmd)
+	conn.AddReason(cmd)
+	cmd.Flags().StringSliceVar(&change.Remove, "remove", nil, "`key` of a label to remove (repeatable)")
+	cmd.Flags().BoolVar(&change.AllowWider, "allow-wider", false, "accept that a site then holds, or may change, more than before")
+	return cmd
+}
+
+// parseLabels parses arguments of the form KEY=VALUE.
+func parseLabels(args []string) (command.Labels, error) {
+	labels := command.Labels{}
+	for _, arg := range args {
+		key, value, ok := strings.Cut(arg, "=")
+		if !ok {
+			return nil, fmt.Errorf("%q is not a label: write KEY=VALUE, or remove a label with --remove KEY", arg)
+		}
+		if _, twice := labels[key]; twice {
+			return nil, fmt.Errorf("the label %q is given twice", key)
+		}
+		labels[key] = value
+	}
+	return labels, nil
+}
+
+// selectSites returns the sorted names of the sites that a comma-separated list of selectors stands for.
+func selectSites(cmd *cobra.Command, c *client.Client, list string) (names []string, err error) {
+	sites, _, err := allSites(cmd, c)
+	if err != nil {
+		return nil, err
+	}
+	for selector := range strings.SplitSeq(list, ",") {
+		if err := command.ValidateSiteSelector(selector); err != nil {
+			return nil, err
+		}
+		found := len(names)
+		for _, site := range sites {
+			if command.SelectsSite(selector, site.Name, site.Labels) {
+				names = append(names, site.Name)
+			}
+		}
+		switch {
+		case len(names) > found:
+		case command.IsSiteName(selector):
+			names = append(names, selector)
+			fmt.Fprintln(cmd.ErrOrStderr(), unknownSiteWarning(selector, sites, "the labels will apply when such a site joins"))
+		default:
+			return nil, problem.New("holdfast sites lists the sites and their labels", "no site matches %q", selector)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names))), nil
+}
+
+// labelSites applies a change to each site, and prints the sites that it has changed. It stops at
+// the first error.
+func labelSites(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, sites []string, change command.LabelChange) (failure error) {
+	var done []command.LabeledSite
+	rows := [][]string{{"SITE", "LABELS", "POLICY", "ALLOWS"}}
+	for _, name := range sites {
+		site, _, err := c.LabelSite(cmd.Context(), name, change)
+		if failure = err; err != nil {
+			break
+		}
+		policy, allows := "none", "everything"
+		if site.Policy != nil {
+			policy, allows = site.Policy.Site, site.Policy.Describe(name)
+		}
+		done, rows = append(done, site), append(rows, []string{name, cmp.Or(site.Labels.String(), "none"), policy, allows})
+	}
+	if len(done) == 0 {
+		return failure
+	}
+	if failure != nil {
+		failure = fmt.Errorf("changed only the %d listed sites of %d, and stopped at %s: %w", len(done), len(sites), sites[len(done)], failure)
+	}
+	return cmp.Or(failure, wideTable(cmd, conn, done, rows, 0))
+}

@@ -1,0 +1,27 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// selected returns the status and the labels of the edges whose site matches a selector. The members
+// are asked only by the selector's pattern, so that they need not agree on the labels.
+func (es *edgeSurvey) selected(ctx context.Context, selector string) (command.Edges, error) {
+	pattern, _ := command.SplitSiteSelector(selector)
+	all, err := es.Edges(ctx, pattern)
+	if err != nil || len(all.Edges) == 0 {
+		return all, err
+	}
+	rules, err := es.authorizer.currentSiteRules()
+	if err != nil {
+		return command.Edges{}, err
+	}
+	for i := range all.Edges {
+		all.Edges[i].Labels = rules.labels[all.Edges[i].Site]
+	}
+	all.Edges = slices.DeleteFunc(all.Edges, func(e command.Edge) bool { return !command.SelectsSite(selector, e.Site, e.Labels) })
+	return all, nil
+}
