@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -111,7 +112,7 @@ func openStateFile(path string, reserve int64) (_ *stateFile, m schema.Meta, mem
 		case f.db != nil:
 			_ = f.close()
 		case f.handle != nil:
-			_ = f.handle.Close() // releases the file lock if bbolt panicked
+			_ = datadir.Unlock(f.handle) // if bbolt panicked, its mapping would keep the file locked
 		}
 	}()
 	err = pages.Guard(func() (err error) {

@@ -108,3 +108,33 @@ func TestOpenStateReadOnly_AppliesSavedDeltaAndBatchesInMemory(t *testing.T) {
 		t.Errorf("the directory was changed, or Close failed: %v", err)
 	}
 }
+
+// A learner opens its state read-only, and a voter repairs it, only after command.ErrDamaged.
+func TestOpenState_ReportsTornPageAsCorruptionWhileChecksumsAreBehind(t *testing.T) {
+	s := openTestState(t, StateConfig{})
+	putKey(t, s, "k1", "v")
+	mustFlush(t, s)
+	const sumsName = datadir.StateFile + ".sums"
+	sums, err := os.ReadFile(filepath.Join(s.cfg.Dir, sumsName))
+	if err != nil {
+		t.Fatal(err)
+	}
+	putKey(t, s, "k2", "v")
+	mustFlush(t, s)
+	whole, err := os.ReadFile(filepath.Join(s.cfg.Dir, datadir.StateFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for at := 0; at < len(bytes.TrimRight(whole, "\x00")); at += os.Getpagesize() {
+		dir, torn := t.TempDir(), slices.Clone(whole)
+		clear(torn[at:][:512])
+		storetest.Write(t, filepath.Join(dir, datadir.StateFile), torn)
+		storetest.Write(t, filepath.Join(dir, sumsName), sums)
+		if opened, err := OpenState(StateConfig{Dir: dir, MaxData: 1 << 28}); err == nil {
+			opened.Close()
+		} else if !errors.Is(err, command.ErrDamaged) {
+			t.Errorf("torn at byte %d: %v", at, err)
+		}
+		openReadOnly(t, dir)
+	}
+}

@@ -289,13 +289,16 @@ func (s *Checksums) addTree(t *sumTable, v *View, id uint64, tables bool, depth 
 	s.addPage(t, v, id)
 	page := v.data[id*v.size : (id+v.span(id))*v.size]
 	leaf, count, err := boltfile.Elements(page)
-	if err != nil || leaf && !tables {
-		return err
+	if err != nil {
+		return v.corrupt(id, "is malformed")
+	}
+	if leaf && !tables {
+		return nil
 	}
 	for i := range count {
 		e, err := boltfile.ElementAt(page, leaf, i)
 		if err != nil {
-			return err
+			return v.corrupt(id, "is malformed")
 		}
 		switch {
 		case !leaf:
