@@ -50,7 +50,7 @@ type CheckStats struct {
 
 const (
 	hintState  = "start the node, which repairs its replica from another node; if that fails, move the directory away so that the node joins as a new member"
-	hintRejoin = "move the directory away so that the node joins as a new member"
+	hintRejoin = "start the node if it is a learner, which fetches a new copy by itself; otherwise move the directory away so that the node joins as a new member"
 )
 
 // Check reads the whole data directory of a stopped node and calls report for each finding, file by

@@ -161,6 +161,8 @@ func (n Node) diagnoseDisk(r reporter) {
 		need = "a second copy of the replica while the edge synchronizes"
 	}
 	switch state := n.Replica.Disk; {
+	case state == command.DiskFailed && n.Replica.Mode == "learner":
+		r.add(Critical, "disks", "read the node's log and the kernel log; the learner recovers by itself once its disk and its link work, so keep its data directory while its site is cut off", "the disk has %s", state)
 	case state.Down():
 		r.add(Critical, "disks", "read the kernel log; if the disk does not recover, replace it and start the node with an empty data directory", "the disk has %s", state)
 	case state == command.DiskFull:
