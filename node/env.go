@@ -27,8 +27,8 @@ type env struct {
 	ctx    context.Context // canceled when the node stops
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
-	// readOnly is set by NewReadOnly.
-	readOnly bool
+	// readOnly is nil unless the node was made by NewReadOnly.
+	readOnly *ReadOnly
 	failMu   sync.Mutex
 	failure  error      // guarded by failMu
 	fatal    chan error // see Node.Fatal

@@ -124,7 +124,7 @@ func (pe *peers) Check(peer command.Hello) error {
 	} else if peer.TLS {
 		pe.learnerCertificates.Store(peer.ID, false)
 	}
-	if pe.readOnly || pe.checkedBefore(peer) { // a read-only node accepts no data from any peer
+	if pe.readOnly != nil || pe.checkedBefore(peer) { // a read-only node accepts no data from any peer
 		return nil
 	}
 	// The check writes to the disk. While the disk hangs, each connection attempt would leave a

@@ -77,7 +77,7 @@ func (n *Node) Start() {
 	n.raft.observeLeader(n.leaderChanged)
 	n.raft.raftLog.SetHooks(n.raft.mayWriteLater, n.shortcuts.withholdEntry)
 	close(n.started)
-	if n.env.readOnly {
+	if n.env.readOnly != nil {
 		n.env.spawn(n.disk.run) // it finds the leader, to which writes are forwarded
 		return
 	}

@@ -8,22 +8,29 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
+// ReadOnly says why a node cannot use its data directory.
+type ReadOnly struct {
+	Why error
+	// Replacing is set if the node's owner fetches a new copy of the data whenever it reaches the cluster.
+	Replacing bool
+}
+
 // NewReadOnly returns a node that only serves the state in parts, because its data directory cannot be
-// used for the given reason. The node behaves like one whose disk has failed: it serves stale reads and
+// used. The node behaves like one whose disk has failed: it serves stale reads and
 // forwards writes, but takes no part in Raft. It has no log, so parts needs no Log, Stable or Logs.
-func NewReadOnly(cfg Config, parts Parts, why error) (*Node, error) {
+func NewReadOnly(cfg Config, parts Parts, ro ReadOnly) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	empty := raft.NewInmemStore()
-	parts.Log, parts.Stable, parts.Logs = empty, empty, noLogs{why}
+	parts.Log, parts.Stable, parts.Logs = empty, empty, noLogs{ro.Why}
 	n := assemble(cfg, parts)
-	n.env.readOnly = true
+	n.env.readOnly = &ro
 	// Other components read the configuration from Raft, so it is started and shut down at once.
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}
-	n.disk.diskFailed(why)
+	n.disk.diskFailed(ro.Why)
 	return n, nil
 }
 

@@ -134,10 +134,11 @@ func (re *reporter) Status() command.NodeStatus {
 
 // servesDespiteDisk reports whether this node, whose status is s, is a learner that stays ready although
 // its disk has failed. That is the case while it reaches no leader, because no other node of a site that
-// is cut off gets newer data either.
+// is cut off gets newer data either, and while it fetches a new copy, as for any state transfer.
 func (re *reporter) servesDespiteDisk(s command.NodeStatus) bool {
 	cutOff := s.LeaderID == "" || re.availability.results(time.Now()).failure != nil
-	return cutOff && s.Disk.State == command.DiskFailed && re.cfg.Self.Role == command.RoleLearner && !re.cfg.AskLeader &&
+	replacing := re.readOnly != nil && re.readOnly.Replacing
+	return (cutOff || replacing) && s.Disk.State == command.DiskFailed && re.cfg.Self.Role == command.RoleLearner && !re.cfg.AskLeader &&
 		s.Cluster.ID != "" && re.guard.stateError() == nil && !re.state.LastCertified().IsZero()
 }
 

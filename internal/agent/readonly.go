@@ -75,8 +75,6 @@ func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) error 
 type readOnlyRun struct {
 	*nodeRun
 	cause *unusable
-	// replacing is set if the run fetches a new copy of the data. Otherwise it waits for the disk.
-	replacing bool
 }
 
 func (r *readOnlyRun) run() (err error) {
@@ -95,7 +93,7 @@ func (r *readOnlyRun) run() (err error) {
 		return r.err
 	}
 	if r.start(r.newNode) {
-		if r.replacing {
+		if r.info.replacing {
 			r.serve(r.replace)
 		} else {
 			r.serve(r.monitorDisk)
@@ -200,9 +198,9 @@ func (r *readOnlyRun) diagnose() error {
 	if unwritable != nil {
 		r.recovery.unusableStarts = 0
 	}
-	r.replacing = unwritable == nil && (r.cause.corrupt || diskBroken(r.cause) && r.recovery.unusableStarts > unusableStartsLimit)
+	r.info.replacing = unwritable == nil && (r.cause.corrupt || diskBroken(r.cause) && r.recovery.unusableStarts > unusableStartsLimit)
 	switch {
-	case r.replacing:
+	case r.info.replacing:
 		r.readOnly = fmt.Errorf("%s (this learner keeps its data until it has fetched a new copy from the cluster)", causeOf(r.cause))
 	case r.state == nil, unwritable == nil && errors.Is(r.cause, fs.ErrPermission):
 		return r.cause
@@ -211,10 +209,9 @@ func (r *readOnlyRun) diagnose() error {
 	default:
 		r.readOnly = cmp.Or(unwritable, r.cause.error)
 	}
-	r.info.replacing = r.replacing
 	r.disk.Free() // the status shows the last measurement
 	r.disk.Fail(r.readOnly)
-	if !r.replacing {
+	if !r.info.replacing {
 		r.readOnly = withRestartHint(r.readOnly)
 	}
 	return nil

@@ -353,7 +353,7 @@ func (r *nodeRun) newNode() (err error) {
 	}
 	var n *node.Node
 	if r.readOnly != nil {
-		n, err = node.NewReadOnly(r.nodeConfig, parts, r.readOnly)
+		n, err = node.NewReadOnly(r.nodeConfig, parts, node.ReadOnly{Why: r.readOnly, Replacing: r.info.replacing})
 	} else {
 		n, err = r.startRaft(parts)
 	}
