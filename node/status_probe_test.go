@@ -23,6 +23,10 @@ func TestCompactReport_CarriesEveryField(t *testing.T) {
 		if got, err := decodeCompactReport(append(b, "a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("got %+v, %v; want %+v", got, err, want)
 		}
+		b, want.NoEdges = b[:len(b)-1], false // as an older version sends it
+		if got, err := decodeCompactReport(b); err != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("from an older version: got %+v, %v; want %+v", got, err, want)
+		}
 		for n := range len(b) {
 			if _, err := decodeCompactReport(b[:n]); err == nil {
 				t.Fatalf("accepted the first %d of %d bytes", n, len(b))
