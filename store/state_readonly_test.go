@@ -126,15 +126,18 @@ func TestOpenState_ReportsTornPageAsCorruptionWhileChecksumsAreBehind(t *testing
 		t.Fatal(err)
 	}
 	for at := 0; at < len(bytes.TrimRight(whole, "\x00")); at += os.Getpagesize() {
-		dir, torn := t.TempDir(), slices.Clone(whole)
+		torn := slices.Clone(whole)
 		clear(torn[at:][:512])
-		storetest.Write(t, filepath.Join(dir, datadir.StateFile), torn)
-		storetest.Write(t, filepath.Join(dir, sumsName), sums)
-		if opened, err := OpenState(StateConfig{Dir: dir, MaxData: 1 << 28}); err == nil {
-			opened.Close()
-		} else if !errors.Is(err, command.ErrDamaged) {
-			t.Errorf("torn at byte %d: %v", at, err)
+		for _, sums := range [][]byte{sums, nil} { // one transaction behind, or lost
+			dir := t.TempDir()
+			storetest.Write(t, filepath.Join(dir, datadir.StateFile), torn)
+			storetest.Write(t, filepath.Join(dir, sumsName), sums)
+			if opened, err := OpenState(StateConfig{Dir: dir, MaxData: 1 << 28}); err == nil {
+				opened.Close()
+			} else if !errors.Is(err, command.ErrDamaged) {
+				t.Errorf("torn at byte %d: %v", at, err)
+			}
+			openReadOnly(t, dir)
 		}
-		openReadOnly(t, dir)
 	}
 }
