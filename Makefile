@@ -145,6 +145,10 @@ migrate-test: bin/peers/etcd ## import from and export to a real etcd, and Consu
 bench-quotas: ## measure the cost of quotas, and the effect of a team that is over its limits
 	go test -run '^TestMeasureQuotas$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 
+.PHONY: bench-login
+bench-login: ## measure the cost of a login with 10 and with 100,000 live tokens
+	go test -run '^$$' -bench '^BenchmarkLogin$$' -benchtime 1000x -timeout 30m ./readreplica/edge
+
 bench-security: ## measure the cost of TLS and ACLs
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 

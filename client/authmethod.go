@@ -11,6 +11,9 @@ type AuthMethod struct {
 	MaxTokenTTL     Duration `json:",omitzero"`
 	TokenLocality   string   `json:",omitempty"`
 	TokenNameFormat string   `json:",omitempty"`
+	// TokenScope is "site" if each token is valid only at the site of its login, and "cluster" if it
+	// is valid at every site. Empty means "cluster" for a new method, and keeps the scope in an update.
+	TokenScope string `json:",omitempty"`
 	// TokenRateLimit is the number of requests per second that each node serves for all tokens with
 	// the same issuer and subject. In an update, nil keeps the limit and 0 removes it.
 	TokenRateLimit *float64 `json:",omitempty"`

@@ -108,11 +108,15 @@ func (c *Client) tokenFor(r *request) string {
 // needsLogin reports whether the token for r is yet to be obtained from Config.Login.
 func (c *Client) needsLogin(r *request) bool { return c.login != nil && r.token == "" && !r.isLogin }
 
-// lostToken reports whether err says that a token from Config.Login has expired or was deleted. The
-// request then had no effect, and can succeed after another login.
+// lostToken reports whether err says that a token from Config.Login has expired, was deleted, or is
+// bound to another site than that of the node. The request then had no effect, and can succeed after
+// another login.
 func (c *Client) lostToken(err error) bool {
 	e, ok := err.(*Error)
-	return ok && c.login != nil && e.Status == http.StatusForbidden && strings.TrimPrefix(e.Message, "Permission denied: ") == "ACL not found"
+	if !ok || c.login == nil || e.Status != http.StatusForbidden {
+		return false
+	}
+	return strings.TrimPrefix(e.Message, "Permission denied: ") == "ACL not found" || strings.Contains(e.Message, "' is not valid at site ")
 }
 
 // loginPause is the time after a failed login in which no other is tried.

@@ -14,4 +14,13 @@ type Login struct {
 	Meta map[string]string `json:",omitempty"`
 	// Logout, if not empty, is the secret of the token to delete. The other fields are then ignored.
 	Logout string `json:",omitempty"`
+	// Site is the site of the node that received the login. A member sets it only for an edge that it
+	// feeds, from the edge's link. The leader verifies that, and otherwise sets it to the member's site.
+	Site string `json:",omitempty"`
 }
+
+// The scopes of the tokens that an auth method creates.
+const (
+	TokenScopeCluster = "cluster" // valid at every site
+	TokenScopeSite    = "site"    // valid only at the site of the login
+)

@@ -102,7 +102,7 @@ func (x *exchange) passLogin(l command.Login) (*tokenReply, error) {
 }
 
 // ServeLogin is called on the leader for each login and logout, whichever node has received it. It
-// trusts nothing in l, and returns the JSON form of the token that it has created or deleted.
+// trusts nothing in l but the site, and returns the JSON form of the token that it has created or deleted.
 func (s *Server) ServeLogin(ctx context.Context, l command.Login) (json.RawMessage, error) {
 	if s.tokens == nil {
 		return nil, command.ErrNotReady.With("the leader runs without --acl")
@@ -134,6 +134,10 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 	} else if err != nil {
 		return nil, err
 	}
+	if m.TokenScope == command.TokenScopeSite && !command.NamePattern.MatchString(l.Site) {
+		// Among a token's sites, it could be taken for a pattern.
+		return nil, command.ErrForbidden.With("auth method %q binds tokens to the site of the login, and %.80q is not a site name", m.Name, l.Site)
+	}
 	config, err := login.ParseConfig(m.Config)
 	if err != nil {
 		return nil, command.ErrDamaged.With("auth method %q: %v", m.Name, err)
@@ -150,7 +154,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 		version uint64
 	)
 	err = s.readTokens(ctx, false, func(v command.View) (err error) {
-		t = newLoginToken(m, claims, l.Meta, secret)
+		t = newLoginToken(m, claims, l, secret)
 		if version, err = grant(v, m, claims, &t); err != nil {
 			return err
 		}
@@ -172,7 +176,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 }
 
 // newLoginToken returns the token for a verified login, without any rights.
-func newLoginToken(m *acl.AuthMethod, claims *login.Claims, meta map[string]string, secret string) acl.Token {
+func newLoginToken(m *acl.AuthMethod, claims *login.Claims, l command.Login, secret string) acl.Token {
 	now := time.Now().UTC()
 	t := acl.Token{
 		Secret: acl.Hash(secret), Accessor: newUUID(), Description: "token created via login", Local: m.TokenLocality != "global",
@@ -181,9 +185,12 @@ func newLoginToken(m *acl.AuthMethod, claims *login.Claims, meta map[string]stri
 	if claims.Subject != "" {
 		t.Description += fmt.Sprintf(" as %.200q", claims.Subject)
 	}
-	if len(meta) > 0 {
-		b, _ := json.Marshal(meta) // cannot fail
+	if len(l.Meta) > 0 {
+		b, _ := json.Marshal(l.Meta) // cannot fail
 		t.Description += ": " + string(b)
+	}
+	if m.TokenScope == command.TokenScopeSite {
+		t.Sites = []string{l.Site}
 	}
 	if m.TokenRateLimit > 0 {
 		t.RateLimit, t.RateGroup = m.TokenRateLimit, "login/"+m.Name+"/"+t.Workload

@@ -231,3 +231,15 @@ func TestWorkloadLimit_CountsOnlyWhenTheLimitMayBeReached(t *testing.T) {
 		t.Error("the logins at another leader do not count")
 	}
 }
+
+func TestPutAuthMethod_KeepsTheTokenScopeUnlessItIsGiven(t *testing.T) {
+	s := newLoginServer(t)
+	const config = `"Type": "jwt", "Config": {"JWKSURL": "https://issuer.test", "AllowAnyAudience": true}}`
+	for _, step := range [][2]string{{"", "cluster"}, {"site", "site"}, {"", "site"}, {"cluster", "cluster"}} {
+		var m methodReply
+		if s.json(&m, s.root, "PUT", "/v1/acl/auth-method/k8s", fmt.Sprintf(`{"TokenScope": %q, `, step[0])+config); m.TokenScope != step[1] {
+			t.Errorf("after an update with the scope %q, the scope is %q", step[0], m.TokenScope)
+		}
+	}
+	want(t, ask(t, s, "PUT", "/v1/acl/auth-method/k8s", `{"TokenScope": "local", `+config, "X-Consul-Token", s.root), 400, `Invalid Auth Method: TokenScope must be "cluster" or "site"`)
+}

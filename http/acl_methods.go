@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -30,8 +31,9 @@ type methodReply struct {
 	DisplayName, Description string          `json:",omitempty"`
 	MaxTokenTTL              login.Duration  `json:",omitempty"`
 	TokenLocality            string          `json:",omitempty"`
+	TokenScope               string          `json:",omitempty"` // empty keeps the value, because Consul's clients do not know the field
 	TokenNameFormat          string          `json:",omitempty"`
-	TokenRateLimit           *float64        `json:",omitempty"` // nil keeps the value, because Consul's clients do not know the field
+	TokenRateLimit           *float64        `json:",omitempty"` // nil keeps the value, too
 	Config                   json.RawMessage `json:",omitempty"`
 	CreateIndex, ModifyIndex uint64
 	Namespace, Partition     string `json:",omitempty"`
@@ -41,6 +43,7 @@ func methodReplyOf(m *acl.AuthMethod) *methodReply {
 	r := &methodReply{
 		Name: m.Name, Type: m.Type, DisplayName: m.DisplayName, Description: m.Description, MaxTokenTTL: login.Duration(m.MaxTokenTTL),
 		TokenLocality: m.TokenLocality, TokenNameFormat: m.TokenNameFormat, Config: m.Config, CreateIndex: m.Create, ModifyIndex: m.Modify,
+		TokenScope: cmp.Or(m.TokenScope, command.TokenScopeCluster),
 	}
 	if m.TokenRateLimit > 0 {
 		r.TokenRateLimit = &m.TokenRateLimit
@@ -59,6 +62,9 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 		Name: r.Name, Type: r.Type, DisplayName: r.DisplayName, Description: r.Description, MaxTokenTTL: time.Duration(r.MaxTokenTTL),
 		TokenLocality: r.TokenLocality, TokenNameFormat: r.TokenNameFormat,
 	}
+	if r.TokenScope != command.TokenScopeCluster {
+		m.TokenScope = r.TokenScope
+	}
 	if r.TokenRateLimit != nil {
 		m.TokenRateLimit = *r.TokenRateLimit
 	}
@@ -73,6 +79,8 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 		return invalid("MaxTokenTTL must be between %v and %v", minLoginTTL, maxLoginTTL)
 	case !slices.Contains([]string{"", "local", "global"}, m.TokenLocality):
 		return invalid(`TokenLocality must be "local" or "global"`)
+	case m.TokenScope != "" && m.TokenScope != command.TokenScopeSite:
+		return invalid("TokenScope must be %q or %q", command.TokenScopeCluster, command.TokenScopeSite)
 	case m.TokenRateLimit != 0 && m.TokenRateLimit < minTokenRate:
 		return invalid("TokenRateLimit must be 0, or at least %g requests per second", minTokenRate)
 	}
@@ -148,11 +156,19 @@ func (s *Server) putAuthMethod(x *exchange) error {
 			if m.Revisions = old.Revisions; r.TokenRateLimit == nil {
 				m.TokenRateLimit = old.TokenRateLimit
 			}
+			if r.TokenScope == "" {
+				m.TokenScope = old.TokenScope
+			}
 		case name != "" || !errors.Is(err, acl.ErrNotFound):
 			return nil, missing("auth method", err)
 		}
 		if err := x.checkCAS(m.Modify); err != nil {
 			return nil, err
+		}
+		if m.TokenScope != "" {
+			if err := checkSupport(v, command.LevelFleets, "binding the tokens of logins to a site"); err != nil {
+				return nil, err
+			}
 		}
 		rules, err := acl.BindingRules(v, m.Name)
 		if err != nil {

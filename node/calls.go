@@ -213,7 +213,9 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodInspectEdge:
 		return answerWith(ctx, req, n.roster.edges.answerInspect)
 	case methodLogin:
-		return answerWith(ctx, req, n.authorizer.answerLogin)
+		return answerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
+			return n.authorizer.answerLogin(ctx, from, l)
+		})
 	case methodJobs:
 		return n.tasks.answerJobs(ctx, req)
 	case methodTasks:

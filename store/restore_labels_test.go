@@ -60,6 +60,10 @@ func TestLevelOfSetting_CoversLabelsAndPlaceholders(t *testing.T) {
 		{"sites/policy/ring=canary", `{"Site":"ring=canary","ReadOnly":true}`, command.LevelFleets},
 		{"acl/token/x", `{"Root":"{site}/","PerSite":true}`, command.LevelFleets},
 		{"acl/token/x", `{"Root":"{site}/"}`, command.LevelTokens},
+		{"acl/token/x", `{"Sites":["shop-*"],"BySelector":true}`, command.LevelFleets},
+		{"acl/token/x", `{"Sites":["shop-*"]}`, command.LevelTokens},
+		{"acl/auth/method/x", `{"TokenScope":"site"}`, command.LevelFleets},
+		{"acl/auth/method/x", `{"Name":"x"}`, command.LevelLogins},
 		{"quota/{site}/", `{"MaxKeys":1,"PerSite":true}`, command.LevelFleets},
 		{"quota/{site}/", `{"MaxKeys":1}`, command.LevelQuotas},
 	} {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -31,8 +32,9 @@ its configuration in JSON, with the same fields as in Consul:
   }
 
 No login succeeds until you add a rule with "holdfast acl binding-rule create".`,
-		Example: `  holdfast acl auth-method create ci ci.json --max-token-ttl 15m`,
-		Args:    cliutil.Args(2, 2),
+		Example: `  holdfast acl auth-method create ci ci.json --max-token-ttl 15m
+  holdfast acl auth-method create tills tills.json --token-scope site`,
+		Args: cliutil.Args(2, 2),
 	})
 	update := newMethodWrite(true, &cobra.Command{
 		Use:   "update NAME [FILE]",
@@ -51,6 +53,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 	description := fs.String("description", "", "description of the auth method")
 	nameFormat := fs.String("token-name-format", "", "`template` for the names of tokens, such as ${value.team}")
 	ttl := fs.Duration("max-token-ttl", 0, "lifetime of tokens, up to 24h (default 1h)")
+	scope := fs.String("token-scope", "", "`scope` in which tokens are valid: cluster, or site for only the site of the login (default cluster)")
 	rate := fs.Float64("token-rate-limit", 0, "`requests` per second that each node serves for one JWT subject; 0 means no limit")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		m, write, done := client.AuthMethod{Name: args[0], Type: "jwt"}, c.CreateAuthMethod, "created"
@@ -69,6 +72,12 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 		setIfGiven(cmd, "token-name-format", &m.TokenNameFormat, *nameFormat)
 		setIfGiven(cmd, "max-token-ttl", &m.MaxTokenTTL, client.Duration(*ttl))
 		setIfGiven(cmd, "token-rate-limit", &m.TokenRateLimit, rate)
+		if cmd.Flags().Changed("token-scope") {
+			if *scope != command.TokenScopeCluster && *scope != command.TokenScopeSite {
+				return problem.New("use cluster or site", "--token-scope cannot be %q", *scope)
+			}
+			m.TokenScope = *scope
+		}
 		if m, _, err = write(cmd.Context(), m); err != nil {
 			return err
 		}
@@ -119,9 +128,9 @@ func newMethodList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		rows := [][]string{{"NAME", "TYPE", "TTL", "RATE", "DESCRIPTION"}}
+		rows := [][]string{{"NAME", "TYPE", "TTL", "RATE", "SCOPE", "DESCRIPTION"}}
 		for _, m := range all {
-			rows = append(rows, []string{m.Name, m.Type, methodTTL(&m), methodRate(&m), m.Description})
+			rows = append(rows, []string{m.Name, m.Type, methodTTL(&m), methodRate(&m), cmp.Or(m.TokenScope, command.TokenScopeCluster), m.Description})
 		}
 		return wideTable(cmd, conn, all, rows, 0)
 	})

@@ -38,7 +38,7 @@ const (
 
 // world is a set of whole nodes on a simulated network, in virtual time.
 type world struct {
-	*testing.T
+	testing.TB
 	ctx     context.Context
 	net     *simnet.Network
 	http    *http.Client
@@ -56,7 +56,7 @@ type world struct {
 // simulate runs a test in an empty world. The test fails if a goroutine outlives the nodes.
 func simulate(t *testing.T, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, ctx: t.Context(), random: rand.NewChaCha8([32]byte{})}
+		w := &world{TB: t, ctx: t.Context(), random: rand.NewChaCha8([32]byte{})}
 		w.net = simnet.New(1, func(a, b *simnet.Host) simnet.Link {
 			if a.Site != b.Site && a.Site != "" && b.Site != "" {
 				return simnet.Link{Latency: wanLatency}

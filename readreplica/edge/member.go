@@ -225,6 +225,7 @@ func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte,
 		if err != nil {
 			return nil, err
 		}
+		l.Site = site // from the link, whatever the edge claims
 		return m.member.Login(ctx, l)
 	case querySession:
 		return toJSON[any](nil, m.checkSession(ctx, site, q.Arg))

@@ -30,6 +30,7 @@ type AuthMethod struct {
 	Description     string        `json:",omitempty"`
 	MaxTokenTTL     time.Duration `json:",omitempty"`
 	TokenLocality   string        `json:",omitempty"`
+	TokenScope      string        `json:",omitempty"` // command.TokenScopeSite, or empty for the cluster
 	TokenNameFormat string        `json:",omitempty"`
 	TokenRateLimit  float64       `json:",omitempty"`
 	Config          json.RawMessage

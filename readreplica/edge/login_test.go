@@ -1,0 +1,63 @@
+package edge_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/login/logintest"
+)
+
+// addAuthMethod creates the auth method "tills", whose tokens may write all keys, and returns the
+// issuer of its JWTs.
+func (h *host) addAuthMethod(scope string) *logintest.Issuer {
+	h.w.Helper()
+	issuer, c := logintest.New("https://issuer.test"), h.kv()
+	_, _, err := c.PutPolicy(h.w.ctx, client.Policy{Name: "till", Rules: `key_prefix "" { policy = "write" }`})
+	h.w.must(err)
+	_, _, err = c.CreateAuthMethod(h.w.ctx, client.AuthMethod{Name: "tills", Type: "jwt", TokenScope: scope, Config: map[string]any{
+		"JWTValidationPubKeys": []string{issuer.PublicKey()}, "JWTSupportedAlgs": []string{"ES256"}, "BoundAudiences": []string{logintest.Audience},
+	}})
+	h.w.must(err)
+	_, _, err = c.PutBindingRule(h.w.ctx, client.BindingRule{AuthMethod: "tills", BindType: "policy", BindName: "till"})
+	h.w.must(err)
+	return issuer
+}
+
+func bearer(jwt string) func(context.Context) (string, error) {
+	return func(context.Context) (string, error) { return jwt, nil }
+}
+
+func TestLogin_BindsTheTokenToItsSite(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.useTLS()
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		how := client.Login{AuthMethod: "tills", BearerToken: bearer(n1.addAuthMethod(command.TokenScopeSite).JWT("till", nil))}
+		east := w.startLearner("east")
+		hosts := slices.Concat([]*host{n1, east}, w.startSite("shop", 2), []*host{w.startEdge("depot")})
+		for _, at := range hosts {
+			token, _, err := at.as("").Login(w.ctx, how)
+			if w.must(err); !slices.Equal(token.Sites, []string{at.Site}) {
+				w.Errorf("a login at %s is bound to %q", at, token.Sites)
+			}
+			for _, h := range hosts {
+				if _, _, err := h.as(token.SecretID).Put(w.ctx, "key", nil); (err == nil) != (h.Site == at.Site) || err != nil && !errors.Is(err, command.ErrForbidden) {
+					w.Errorf("with a token from %s, %s responds with %v", at, h, err)
+				}
+			}
+		}
+
+		// A client that fails over to another site logs in there.
+		c, err := client.New(client.Config{Addresses: []string{hosts[4].cfg.HTTP, n1.cfg.HTTP}, HTTP: w.http, Login: &how})
+		w.must(err)
+		_, _, err = c.Get(w.ctx, "key")
+		w.must(err)
+		stop(hosts[4])
+		_, _, err = c.Get(w.ctx, "key")
+		w.must(err)
+	})
+}
