@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -59,5 +60,38 @@ func TestLogin_BindsTheTokenToItsSite(t *testing.T) {
 		stop(hosts[4])
 		_, _, err = c.Get(w.ctx, "key")
 		w.must(err)
+	})
+}
+
+func TestTokens_FollowTheLabelsOfSites(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		hosts := []*host{w.startEdge("shop1"), w.startEdge("shop2"), w.startLearner("east")}
+		shops, north := n1.createToken("shops", "shop*"), n1.createToken("north", "region=north")
+		expect := func(when string, token client.Token, valid ...*host) {
+			w.Helper()
+			time.Sleep(4 * wanLatency)
+			for _, h := range hosts {
+				_, _, read := h.as(token.SecretID).Get(w.ctx, "key", client.Stale())
+				_, _, write := h.as(token.SecretID).Put(w.ctx, "key", nil)
+				if want := slices.Contains(valid, h); (read == nil) != want || (write == nil) != want {
+					w.Errorf("%s, %s responds to a read with %v, and to a write with %v", when, h, read, write)
+				}
+			}
+		}
+		label := func(site, region string) {
+			_, _, err := n1.kv().LabelSite(w.ctx, site, command.LabelChange{Set: command.Labels{"region": region}})
+			w.must(err)
+		}
+		expect("with a pattern", shops, hosts[0], hosts[1])
+		expect("without labels", north)
+		label("shop1", "north")
+		label("east", "north")
+		expect("after two sites were labeled", north, hosts[0], hosts[2])
+		label("shop1", "south")
+		label("shop2", "north")
+		label("east", "south")
+		expect("after the labels were changed", north, hosts[1])
 	})
 }
