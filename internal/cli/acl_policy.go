@@ -48,6 +48,9 @@ func newPolicyRead() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		for _, w := range p.Warnings {
+			_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+w)
+		}
 		return conn.LineTo(cliutil.DataOutput(cmd), p, "%s", p.Rules)
 	})
 }

@@ -109,5 +109,8 @@ func ensurePolicy(cmd *cobra.Command, c *client.Client, p client.Policy) error {
 		return problem.New("check it with holdfast acl policy read, and then attach it with --policy or delete it",
 			"the policy %s has been edited, and may not grant the requested access", p.Name)
 	}
+	if len(stored.Warnings) > 0 {
+		return problem.New("check it with holdfast acl policy read", "the policy %s may not grant the requested access: %s", p.Name, stored.Warnings[0])
+	}
 	return nil
 }

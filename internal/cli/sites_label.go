@@ -2,7 +2,9 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -79,7 +81,7 @@ func parseLabels(args []string) (command.Labels, error) {
 
 // selectSites returns the sorted names of the sites that a comma-separated list of selectors stands for.
 func selectSites(cmd *cobra.Command, c *client.Client, list string) (names []string, err error) {
-	sites, _, err := allSites(cmd, c)
+	sites, err := labeledSites(cmd.Context(), c)
 	if err != nil {
 		return nil, err
 	}
@@ -103,6 +105,34 @@ func selectSites(cmd *cobra.Command, c *client.Client, list string) (names []str
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(names))), nil
+}
+
+// labeledSites returns the names and labels of all sites. Unlike allSites it fails if it cannot list
+// them all, because a pattern would otherwise select only some of its sites.
+func labeledSites(ctx context.Context, c *client.Client) (sites []listedSite, err error) {
+	labels, _, err := c.SiteLabels(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ofMembers, _, err := c.Sites(ctx)
+	if err != nil {
+		return nil, err
+	}
+	edges, _, err := c.Edges(ctx, client.EdgeFilter{})
+	if err != nil {
+		return nil, err
+	}
+	names := slices.Collect(maps.Keys(labels))
+	for _, site := range ofMembers {
+		names = append(names, site.Name)
+	}
+	for _, e := range edges.Edges {
+		names = append(names, e.Site)
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		sites = append(sites, listedSite{Site: command.Site{Name: name, Labels: labels[name]}})
+	}
+	return sites, nil
 }
 
 // labelSites applies a change to each site, and prints the sites that it has changed. It stops at
