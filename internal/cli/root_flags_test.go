@@ -72,7 +72,7 @@ var declaredCommands = map[string]commandFlags{
 	"operator join-token list": {}, "operator join-token revoke": {},
 	"operator tls": {}, "operator transfer-leader": {notEmpty: "id"},
 	"replica pause": {}, "replica resume": {}, "replica status": {}, "replicas": {}, "sites": {}, "status": {},
-	"edges": {}, "edges remove": {}, "sites set": {}, "sites unset": {}, "sites policies": {},
+	"edges": {}, "edges remove": {}, "sites set": {}, "sites unset": {}, "sites policies": {}, "sites label": {},
 	"kv sync": {notEmpty: "await journaled exclude"}, "kv pull": {notEmpty: "exclude mode"}, "kv load": {notEmpty: "await journaled"}, "kv render": {notEmpty: "output"},
 	"doctor": {}, "support-bundle": {}, "version": {},
 }
