@@ -105,7 +105,9 @@ func TestEdges_SummarizesManySites(t *testing.T) {
 	serveEdges(t, edges, command.SitePolicy{Site: "shop-*", Prefixes: []string{"config/"}})
 	wantParts(t, cli(t, "", "edges"), 0, "e0 500 1000 1,000 in sync", "shop-001b", "the disk is full", "!shop-000")
 	wantParts(t, cli(t, "", "edges", "--all"), 0, "shop-999b")
-	wantParts(t, cli(t, "", "sites"), 0, "1,000 edge sites with 2,000 edges: 2,000 in sync", "!shop-")
+	wantParts(t, cli(t, "", "replicas"), 0, "1,000 edge sites with 2,000 edges: 2,000 in sync", "!shop-")
+	wantParts(t, cli(t, "", "sites"), 0, "shop-000", "shop-999")
+	wantParts(t, cli(t, "", "sites", "--json"), 0, `"shop-000"`, `"shop-999"`)
 	wantParts(t, cli(t, "", "sites", "policies"), 0, "holds only config/", "shop-019 and 980 more")
 }
 

@@ -26,11 +26,7 @@ func allSites(cmd *cobra.Command, c *client.Client) ([]listedSite, client.Meta, 
 		return []listedSite{}, meta, err
 	}
 	others := map[string]listedSite{}
-	labels, _, err := c.SiteLabels(cmd.Context(), client.Stale())
-	if err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot list the labels: %s\n", cliutil.Plain(err.Error()))
-	}
-	for name, l := range labels {
+	for name, l := range fetchLabels(cmd, c, ofMembers) {
 		others[name] = listedSite{Site: command.Site{Name: name, Labels: l}}
 	}
 	for _, edges := range fetchEdgeSites(cmd, c) {
@@ -47,6 +43,20 @@ func allSites(cmd *cobra.Command, c *client.Client) ([]listedSite, client.Meta, 
 		sites = append(sites, site)
 	}
 	return sites, meta, nil
+}
+
+// fetchLabels returns the labels of all sites, given the sites of the members. It prints a warning if
+// they cannot be listed.
+func fetchLabels(cmd *cobra.Command, c *client.Client, sites []command.Site) command.SiteLabels {
+	supported := func(s command.Server) bool { return s.Level >= command.LevelFleets }
+	if !slices.ContainsFunc(sites, func(site command.Site) bool { return slices.ContainsFunc(site.Servers, supported) }) {
+		return nil
+	}
+	labels, _, err := c.SiteLabels(cmd.Context(), client.Stale())
+	if err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot list the labels: %s\n", cliutil.Plain(err.Error()))
+	}
+	return labels
 }
 
 // addPolicies fills in the policies of the sites that have no members. An edge, which meta tells
