@@ -345,7 +345,11 @@ func (c *cluster) launch(n *node) error {
 	}
 	cmd := exec.Command(program, args...)
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.Env = append(os.Environ(), c.env...)
+	env, err := c.agentEnv(n)
+	if err != nil {
+		return errors.Join(err, log.Close())
+	}
+	cmd.Env = append(os.Environ(), env...)
 	cmd.SysProcAttr = dieWithParent()
 	run := cmd.Start
 	if n.clock != nil {

@@ -49,10 +49,25 @@ func (c *cluster) soon(what string, is func() bool) {
 	}
 }
 
-// withTLSOn enables TLS on all nodes and gives each the cluster's secret.
+// withTLSOn enables TLS on all nodes and gives each member the cluster's secret; see agentEnv.
 func withTLSOn(c *cluster) {
 	c.secure = []string{"--tls", "auto"}
 	c.env = append(c.env, "HOLDFAST_TLS_SECRET="+testSecret)
+}
+
+// agentEnv returns the variables of a node's process. An edge may not have the cluster's secret, so it
+// gets a join token in its place.
+func (c *cluster) agentEnv(n *node) ([]string, error) {
+	i := slices.Index(c.env, "HOLDFAST_TLS_SECRET="+testSecret)
+	if i < 0 || !n.isEdge() {
+		return c.env, nil
+	}
+	authorities, err := pki.ParseSecrets([]byte(testSecret))
+	if err != nil {
+		return nil, err
+	}
+	token, err := authorities.NewToken(command.RoleEdge, n.site, time.Now().Add(time.Hour))
+	return slices.Replace(slices.Clone(c.env), i, i+1, "HOLDFAST_JOIN_TOKEN="+token), err
 }
 
 const testSecret = "the secret of a cluster under test"
