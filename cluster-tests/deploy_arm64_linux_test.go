@@ -41,9 +41,12 @@ func TestARM64_EdgeFollowsAnAMD64Voter(t *testing.T) {
 	if *arm64Flag == "" {
 		t.Skip("needs -arm64")
 	}
-	c := newCluster(t, []spec{voters[0], {"till", "shop-1", false, command.RoleEdge}}, withTLSOn)
+	c := newCluster(t, []spec{voters[0], {"till", "shop-1", false, command.RoleEdge}})
 	c.skipFinalCheck = true // The test compares the nodes itself.
 	voter, edge, ctx := c.nodes[0], c.nodes[1], t.Context()
+	secret := c.newSecret()
+	voter.args = append(voter.args, "--tls", "auto", "--tls-secret-file", secret)
+	edge.args = append(edge.args, joinWith(c.operator("join-token", "--role", "edge", "--site", edge.site, "--tls-secret-file", secret))...)
 	edge.bin = c.emulated(*arm64Flag)
 	startEdge := func() {
 		c.start(edge)
