@@ -41,6 +41,7 @@ func TestMeasureEdgeFleet(t *testing.T) {
 	requireMeasureFlag(t, "make bench-edges")
 	c := startCluster(t, threeSites, withTLSOn)
 	leader := c.waitLeader()
+	c.monitor()
 	f := newFleet(t, c, leader)
 	leaderCost := func() time.Duration {
 		before := c.processorTime(leader)

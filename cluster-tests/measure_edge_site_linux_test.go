@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,7 +15,7 @@ import (
 )
 
 // TestMeasureEdgeSite measures the WAN traffic of sites with 1, 3 and 10 edges, when idle and under
-// load, with default settings and TLS. Run it with make bench-edges.
+// load, with default settings, TLS, Prometheus and an open web UI. Run it with make bench-edges.
 func TestMeasureEdgeSite(t *testing.T) {
 	requireMeasureFlag(t, "make bench-edges")
 	sizes := []int{1, 3, 10}
@@ -27,18 +26,16 @@ func TestMeasureEdgeSite(t *testing.T) {
 		}
 	}
 	l := newLab(t, specs)
+	var shops []string
 	for _, size := range sizes {
+		shops = append(shops, shopOf(size))
 		l.join("home", shopOf(size), idleRoundTrip, 0)
 	}
-	c, home := startShops(t, specs, inLab(l), withTLSOn)
+	c, home := startShops(t, specs, inLab(l))
+	c.monitor()
+	c.keepUIOpen()
 	measure := func(load string, run func()) []wanTraffic {
-		traffic := make([]wanTraffic, len(sizes))
-		var counting sync.WaitGroup
-		once := sync.OnceFunc(run)
-		for i, size := range sizes {
-			counting.Go(func() { traffic[i] = l.measureWAN(shopOf(size), once) })
-		}
-		counting.Wait()
+		traffic := l.measureSites(shops, run)
 		for i, size := range sizes {
 			ratio := traffic[i].megabytesPerDay() / traffic[0].megabytesPerDay()
 			fmt.Printf("%s, %2d edges: %v (%.2f times)\n", load, size, traffic[i], ratio)
@@ -68,7 +65,7 @@ func TestMeasureEdgeSite(t *testing.T) {
 func TestMeasureEdgeMemory(t *testing.T) {
 	requireMeasureFlag(t, "make bench-edges")
 	const keys, limit = 10_000, 16 << 20
-	c, home := startShops(t, append(slices.Clone(voters), spec{"a", "shop-1", false, command.RoleEdge}), withTLSOn)
+	c, home := startShops(t, append(slices.Clone(voters), spec{"a", "shop-1", false, command.RoleEdge}))
 	edge := c.node("a")
 	c.stop(edge)
 	c.wipe(edge)
@@ -113,11 +110,26 @@ func randomValue() []byte {
 	return value
 }
 
+// newClusterWithEdges returns a cluster with TLS whose members have the secret, and whose edges have join
+// tokens. It starts no node.
+func newClusterWithEdges(t *testing.T, specs []spec, opts ...option) *cluster {
+	c := newCluster(t, specs, opts...)
+	c.skipFinalCheck = true // an idle edge does not follow the revisions that do not concern it at once
+	secret := c.newSecret()
+	for _, n := range c.nodes {
+		if n.isEdge() {
+			n.args = append(n.args, joinWith(c.operator("join-token", "--role", "edge", "--site", n.site, "--tls-secret-file", secret))...)
+		} else {
+			n.args = append(n.args, "--tls", "auto", "--tls-secret-file", secret)
+		}
+	}
+	return c
+}
+
 // startShops starts a cluster in which the sites shop-* hold a subset, and returns it with a client
 // of the home site.
 func startShops(t *testing.T, specs []spec, opts ...option) (*cluster, *client.Client) {
-	c := newCluster(t, specs, opts...)
-	c.skipFinalCheck = true // an idle edge does not follow the revisions that do not concern it at once
+	c := newClusterWithEdges(t, specs, opts...)
 	for _, n := range c.nodes {
 		c.start(n)
 	}

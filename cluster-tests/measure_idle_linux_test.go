@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,20 +20,49 @@ const (
 	idleRoundTrip = 40 * time.Millisecond
 )
 
-// TestMeasureIdle measures the WAN traffic of an idle learner with default settings and TLS. Run it
-// with make bench-idle.
+// TestMeasureIdle measures the WAN traffic of idle learners with default settings and TLS, as more and more
+// monitoring is added. The learner at west feeds three edges of its site, so the leader asks it about them.
+// Run it with make bench-idle.
 func TestMeasureIdle(t *testing.T) {
 	requireMeasureFlag(t, "make bench-idle")
 	const limit = 100 // MB a day
-	specs := append(slices.Clone(voters), spec{"e1", "east", false, command.RoleLearner})
-	l := newLab(t, specs)
-	l.join("home", "east", idleRoundTrip, 0)
-	startCluster(t, specs, inLab(l), withTLSOn)
-	idle := l.measureIdle("east", idleWindow)
-	fmt.Printf("\nAn idle learner: %v\n", idle)
-	if idle.megabytesPerDay() > limit {
-		t.Errorf("an idle learner costs more than %d MB a day", limit)
+	sites := []string{"east", "west"}
+	specs := append(slices.Clone(voters), spec{"e1", "east", false, command.RoleLearner}, spec{"w1", "west", false, command.RoleLearner})
+	for i := range 3 {
+		specs = append(specs, spec{fmt.Sprint("till", i), "west", false, command.RoleEdge})
 	}
+	l := newLab(t, specs)
+	for _, site := range sites {
+		l.join("home", site, idleRoundTrip, 0)
+	}
+	c := newClusterWithEdges(t, specs, inLab(l))
+	for _, n := range c.nodes {
+		for i, arg := range n.args {
+			if arg == "--join" && n.role == command.RoleEdge {
+				n.args[i+1] = c.node("w1").raft
+			}
+		}
+		c.start(n)
+		if n.learner() {
+			c.waitReady(n) // or an edge would fall back to a voter
+		}
+	}
+	fmt.Println()
+	var idle []wanTraffic
+	for _, step := range []struct {
+		name  string
+		start func()
+	}{{"no monitoring", func() {}}, {"Prometheus", c.monitor}, {"Prometheus and the web UI", c.keepUIOpen}} {
+		step.start()
+		time.Sleep(idleSettle)
+		idle = l.measureSites(sites, func() { time.Sleep(idleWindow) })
+		fmt.Printf("%s: a learner %v; one that feeds three edges %v\n", step.name, idle[0], idle[1])
+		if max(idle[0].megabytesPerDay(), idle[1].megabytesPerDay()) > limit {
+			t.Errorf("with %s, an idle learner costs more than %d MB a day", step.name, limit)
+		}
+	}
+	doctor := l.measureWAN("east", c.doctorAtHome)
+	fmt.Printf("one run of doctor: %.0f kB\n", (float64(doctor.bytes)-float64(idle[0].bytes)*doctor.during.Seconds()/idle[0].during.Seconds())/1e3)
 }
 
 // wanTraffic is the traffic on a site's link during some time, in both directions. The bytes are
@@ -50,12 +80,15 @@ func (w wanTraffic) String() string {
 	return fmt.Sprintf("%.1f MB a day, %.1f packets per second", w.megabytesPerDay(), float64(w.packets)/w.during.Seconds())
 }
 
-// measureIdle lets the nodes settle, and then counts the traffic on a site's link for the given
-// time. The site may have any number and kind of nodes.
-func (l *lab) measureIdle(site string, window time.Duration) wanTraffic {
-	l.t.Helper()
-	time.Sleep(idleSettle)
-	return l.measureWAN(site, func() { time.Sleep(window) })
+// measureSites is like measureWAN for several sites at once.
+func (l *lab) measureSites(sites []string, run func()) []wanTraffic {
+	traffic, once := make([]wanTraffic, len(sites)), sync.OnceFunc(run)
+	var counting sync.WaitGroup
+	for i, site := range sites {
+		counting.Go(func() { traffic[i] = l.measureWAN(site, once) })
+	}
+	counting.Wait()
+	return traffic
 }
 
 // measureWAN returns the traffic on a site's link while the given function runs.
