@@ -91,8 +91,9 @@ b     └ b2    b1        unreachable  5         unknown    1.0s          1     
 	wantParts(t, cli(t, "", "edges", "--site", "a,typo"), 1, `no edge is at a site that matches "typo"`)
 	for _, name := range []string{"sites", "replicas"} {
 		wantParts(t, cli(t, "", name), 0, "a 3 in sync e1 9 2.0s", "b 1 in sync, 1 unreachable - 5 unknown")
-		wantParts(t, cli(t, "", name, "--json"), 0, "!a1", "!EDGE")
 	}
+	wantParts(t, cli(t, "", "replicas", "--json"), 0, "!a1", "!EDGE")
+	wantParts(t, cli(t, "", "sites", "--json"), 0, `"Name": "b"`, "a1", "!EDGE")
 }
 
 func TestEdges_SummarizesManySites(t *testing.T) {
