@@ -1,0 +1,32 @@
+package node_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node"
+)
+
+func TestLogin_LeaderVerifiesTheSite(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, func(cfg *node.Config) {
+			cfg.Login = func(_ context.Context, l command.Login) (json.RawMessage, error) { return json.Marshal(l.Site) }
+		})
+		east, west := c.add("e1", "east", command.RoleLearner).n.Load(), c.add("w1", "west", command.RoleLearner).n.Load()
+		c.setPolicy(command.SitePolicy{Site: "west", ReadOnly: true})
+		for _, test := range []struct {
+			at            *node.Node
+			claimed, want string // want is empty if the leader must reject the claim
+		}{
+			{east, "", `"east"`}, {west, "", `"west"`}, {east, "shop", `"shop"`}, {east, "west", ""}, {west, "shop", ""},
+		} {
+			got, err := test.at.Login(t.Context(), command.Login{Site: test.claimed})
+			if string(got) != test.want || errors.Is(err, command.ErrForbidden) != (test.want == "") {
+				t.Errorf("a login at %s for the site %q gets %s, %v", test.at.Self().Name, test.claimed, got, err)
+			}
+		}
+	})
+}
