@@ -135,9 +135,24 @@ func decodeIdentity(b []byte) (Identity, error) {
 	return id, nil
 }
 
-// ReadIdentity reads and verifies the identity file in dir.
+// spareIdentityFile is an edge's second copy of its identity. A member has none, because an outdated
+// copy could make it forget a promise, whereas an edge promises nothing.
+const spareIdentityFile = "identity.spare"
+
+// ReadIdentity reads and verifies the identity file in dir. If an edge's is corrupt, it reads the
+// spare copy.
 func ReadIdentity(dir string) (Identity, error) {
-	b, err := os.ReadFile(filepath.Join(dir, IdentityFile))
+	id, err := readIdentityFile(filepath.Join(dir, IdentityFile))
+	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, os.ErrPermission) {
+		if spare, err := readIdentityFile(filepath.Join(dir, spareIdentityFile)); err == nil && spare.Edge {
+			return spare, nil
+		}
+	}
+	return id, err
+}
+
+func readIdentityFile(name string) (Identity, error) {
+	b, err := os.ReadFile(name)
 	if err != nil {
 		return Identity{}, err
 	}
@@ -151,6 +166,12 @@ func writeIdentity(dir string, id Identity, step func(string) error) error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.WriteSteps(filepath.Join(dir, IdentityFile), filepath.Join(dir, IdentityTmpFile), b, FileMode,
-		func(name string) error { return step(name + " " + IdentityTmpFile) })
+	write := func(file string) error {
+		return atomicfile.WriteSteps(filepath.Join(dir, file), filepath.Join(dir, IdentityTmpFile), b, FileMode,
+			func(name string) error { return step(name + " " + IdentityTmpFile) })
+	}
+	if err = write(IdentityFile); err == nil && id.Edge {
+		_ = write(spareIdentityFile) // the next start tries again
+	}
+	return err
 }
