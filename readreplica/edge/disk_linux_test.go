@@ -3,6 +3,7 @@ package edge_test
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -112,5 +113,78 @@ func TestEdge_WithFullDiskStillLearnsOfItsRemoval(t *testing.T) {
 		}
 		w.must(n1.kv().RemoveEdge(w.ctx, e.name))
 		w.within(10*time.Second, "the edge exits", e.hasExited)
+	})
+}
+
+func TestEdge_AppliesRevocationsThatItCannotStore(t *testing.T) {
+	for _, fault := range []string{"full", "read-only"} {
+		t.Run(fault, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHomeWithACLs()
+				n1.limit("shop", "kept/", "withdrawn/")
+				n1.put("kept/key", "value")
+				n1.put("withdrawn/key", "value")
+				token := n1.createToken("leaked", "shop")
+				e := w.addEdges("shop", 1)[0]
+				fail, mend := onSmallDisk(e)
+				w.start(e)
+				if fault == "read-only" {
+					stop(e)
+					e.remount(syscall.MS_RDONLY)
+					mend = func() { e.remount(0) }
+					launch(e)
+				} else {
+					fail()
+				}
+				value := w.noise(400 << 10)
+				n1.put("kept/large", value)
+				w.within(10*time.Second, "the write fails", func() bool { return n1.reports()[e.name].Problem != "" })
+				time.Sleep(10 * time.Second)
+
+				works := func() bool { _, _, err := e.as(token.SecretID).Get(w.ctx, "kept/key"); return err == nil }
+				if !works() {
+					w.Fatal("the token does not work before it is deleted")
+				}
+				_, err := n1.kv().DeleteToken(w.ctx, token.AccessorID)
+				w.must(err)
+				n1.limit("shop", "kept/")
+				expectRevoked := func() {
+					w.Helper()
+					w.within(5*time.Second, "the prefix is withdrawn", func() bool { return slices.Equal(e.status().Edge.Subset, []string{"kept/"}) })
+					if e.expect("kept/key", "value"); works() {
+						w.Fatal("the deleted token works")
+					}
+				}
+				expectRevoked()
+				w.cutOff("shop")
+				mend()
+				time.Sleep(5 * time.Second) // until the edge has checked its disk
+				stop(e)
+				launch(e)
+				expectRevoked()
+				w.heal()
+				w.awaitValue(settleTime, "kept/large", value, e)
+			})
+		})
+	}
+}
+
+func TestEdge_RestartsCutOffWithACorruptIdentity(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.put("key", "old")
+		e := w.startEdge("shop")
+		id := n1.reports()[e.name].ID
+		w.cutOff("shop")
+		stop(e)
+		w.must(os.WriteFile(filepath.Join(e.cfg.DataDir, "identity.json"), make([]byte, 200), 0o600))
+		launch(e)
+		w.awaitValue(settleTime, "key", "old", e)
+		w.heal()
+		n1.put("key", "new")
+		w.awaitValue(settleTime, "key", "new", e)
+		if now := n1.reports()[e.name].ID; now != id {
+			w.Errorf("the edge %s has become %s", id, now)
+		}
 	})
 }

@@ -41,7 +41,7 @@ func (f *follower) closeGap(ctx context.Context, u *update) error {
 		head = page.head
 	}
 	u.catalog, u.newCatalog, u.gap = r.catalog.DiffFrom(f.cfg.Replica.State().Catalog), false, gapNone
-	u.head = new(withCatalogOf(*u.head, head))
+	u.head = new(u.head.WithCatalogOf(head))
 	return nil
 }
 

@@ -104,6 +104,8 @@ type follower struct {
 	// partial holds the changes of a revision that has not arrived completely.
 	partial []command.Change
 	fed     []fedEdge
+	// unwritable is set while a write is being retried.
+	unwritable bool
 	// reported is the last report that was sent, and pathless the time since which the upstream has had
 	// no path to a member.
 	reported []byte
@@ -130,31 +132,21 @@ func (f *follower) begin(ctx context.Context) error {
 	f.from.placed.Store(false)
 	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: 200 * time.Millisecond}
 	for {
-		state := f.cfg.Replica.State()
-		p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Report: f.report()}
-		p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, bytesutil.MustJSON(p.Report)
-		plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), 0))
+		plan, u, err := f.sendPosition(ctx)
 		if errors.Is(err, command.ErrNotReady) && f.from.link.PeerIsEdge && f.stillLeadsHome(ctx) && backoff.Wait(ctx) {
 			continue // the relay is fetching the data, and a second copy would only slow it down
-		}
-		u, err := decodeUpdate(plan.Catalog, err)
-		if err == nil && u.head == nil {
-			err = fmt.Errorf("%s sent a plan without a head", f.from.link.Peer.Name)
-		}
-		if err == nil {
-			err = f.closeGap(ctx, &u)
 		}
 		if err != nil {
 			return errors.Join(err, ctx.Err())
 		}
-		// The catalog comes first, so that a withdrawn token or prefix stops working at once.
-		u.head, f.partial = new(withCatalogOf(state.Head, *u.head)), nil
-		if f.offered = plan.Subset; f.offered == nil {
-			f.offered = u.catalogAfter(f.cfg.Replica.State().Catalog).Subset()
-		}
-		// A corrupt file may reject even that. The next round then sends the catalog again.
+		// The catalog comes first, so that a withdrawn token or prefix stops working at once. A corrupt
+		// file may reject even that, and then gets it with its repair.
+		f.partial = nil
 		if err := f.apply(ctx, &u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
 			return err
+		}
+		if f.offered = plan.Subset; f.offered == nil {
+			f.offered = f.cfg.Replica.State().Wanted()
 		}
 		if plan.Later {
 			continue
@@ -169,6 +161,23 @@ func (f *follower) begin(ctx context.Context) error {
 		}
 		f.synced = true
 	}
+}
+
+// sendPosition sends the edge's position, which makes the upstream continue from there. It returns the
+// upstream's plan, and the update that brings the catalog up to date.
+func (f *follower) sendPosition(ctx context.Context) (_ plan, u update, _ error) {
+	state := f.cfg.Replica.State()
+	p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Report: f.report()}
+	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, bytesutil.MustJSON(p.Report)
+	plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), 0))
+	if u, err = decodeUpdate(plan.Catalog, err); err != nil {
+		return plan, u, err
+	} else if u.head == nil {
+		return plan, u, fmt.Errorf("%s sent a plan without a head", f.from.link.Peer.Name)
+	}
+	err = f.closeGap(ctx, &u)
+	u.head = new(state.Head.WithCatalogOf(*u.head))
+	return plan, u, err
 }
 
 // stillLeadsHome asks the upstream whether it still has a path to a member.
@@ -344,9 +353,15 @@ func (f *follower) store(ctx context.Context, head subset.Head, changes []comman
 	}
 	f.counts.changes.Add(uint64(len(changes)))
 	err := f.persist(ctx, func() error {
+		if now := f.cfg.Replica.State().Head; now != state.Head {
+			next.Head = next.Head.WithCatalogOf(now)
+		}
 		f.applying.Store(time.Now().UnixNano())
 		defer f.applying.Store(0)
-		return f.cfg.Replica.Apply(next)
+		err := f.cfg.Replica.Apply(next)
+		// The replica has taken the catalog in any case, and may have a newer one at the next attempt.
+		next.Catalog = subset.CatalogDiff{}
+		return err
 	})
 	if u.changesCatalog() {
 		f.finder.knownSiblings() // saves them
@@ -355,30 +370,63 @@ func (f *follower) store(ctx context.Context, head subset.Head, changes []comman
 }
 
 // persist calls write until it succeeds or the link is done. Retrying here keeps the data in memory,
-// whereas a new link would download it again. Meanwhile the edge reports its problem, and offers its
-// siblings no path, so that another takes over.
+// whereas a new link would download it again. Meanwhile the edge reports its problem, keeps its catalog
+// up to date, and offers its siblings no path, so that another takes over. It then has to begin again,
+// so persist returns errRestart if write has succeeded only after a failure.
 func (f *follower) persist(ctx context.Context, write func() error) error {
-	backoff := retry.Backoff{Min: 250 * time.Millisecond, Max: remoteWait}
-	for failed := false; ; failed = true {
-		err := write()
-		if _, coded := errors.AsType[*command.Error](err); coded && !errors.Is(err, command.ErrDiskFull) || err == nil && !failed {
-			return err
-		}
+	err := write()
+	switch {
+	case !isDiskFault(err):
+		return err
+	case f.unwritable:
+		return nil // this is a catalog that has arrived during the retries, and it has taken effect
+	}
+	f.unwritable = true
+	defer func() { f.unwritable = false }()
+	for backoff := (retry.Backoff{Min: 250 * time.Millisecond, Max: remoteWait}); isDiskFault(err); err = write() {
 		f.status.noteWrite(err)
+		f.status.setLevel(false)
 		f.rerouted.Notify()
-		if err == nil || f.once {
+		if f.once {
 			return err
 		}
-		// Send the report every time, because the response tells the edge if it has been removed.
-		f.status.setLevel(false)
-		f.reported = nil
-		if err := f.sendReport(ctx); err != nil {
+		if err := f.refreshCatalog(ctx); err != nil {
 			return err
 		}
 		if !backoff.Wait(ctx) {
 			return err
 		}
 	}
+	if err != nil {
+		return err
+	}
+	f.status.noteWrite(nil)
+	f.rerouted.Notify()
+	return errRestart
+}
+
+// isDiskFault reports whether a write has failed because of the disk, and may succeed later.
+func isDiskFault(err error) bool {
+	_, coded := errors.AsType[*command.Error](err)
+	return err != nil && (!coded || errors.Is(err, command.ErrDiskFull))
+}
+
+// refreshCatalog gets the catalog without any changes of keys. The response also tells the edge if it
+// has been removed.
+func (f *follower) refreshCatalog(ctx context.Context) error {
+	plan, u, err := f.sendPosition(ctx)
+	if errors.Is(err, command.ErrNotReady) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if plan.Target != nil || plan.Later {
+		f.from.placed.Store(false)
+	}
+	if err := f.store(ctx, *u.head, nil, &u); !errors.Is(err, command.ErrDamaged) {
+		return err
+	}
+	return nil
 }
 
 // sendReport sends the edge's report if it has changed. It is for the times when the edge does not fetch.

@@ -167,7 +167,7 @@ func (s *syncer) apply(ctx context.Context, u *update) error {
 		return nil
 	}
 	// If a corrupt file rejects the catalog, the upstream sends it again with the next plan.
-	if err := s.store(ctx, withCatalogOf(s.cfg.Replica.State().Head, head), nil, u); !errors.Is(err, command.ErrDamaged) {
+	if err := s.store(ctx, s.cfg.Replica.State().Head.WithCatalogOf(head), nil, u); !errors.Is(err, command.ErrDamaged) {
 		return err
 	}
 	return nil

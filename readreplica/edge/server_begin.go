@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 // errUnconfirmed means that an edge may know more than its upstream, and that only the leader can
@@ -150,18 +149,12 @@ func planFor(p *position, o *offer, confirmed, canFollow bool) (plan, error) {
 		return plan{}, nil
 	}
 	// Synchronize at the edge's own revision, at which it should already have most of the data.
-	target = withCatalogOf(p.Head, o.head)
+	target = p.Head.WithCatalogOf(o.head)
 	compaction{o.head.Oldest, o.head.Buried}.applyTo(&target)
 	if !comparable {
 		target.Lineage = command.Lineage{}
 	}
 	return plan{Target: &target}, nil
-}
-
-// withCatalogOf returns h with the fields that describe the catalog taken from newer.
-func withCatalogOf(h, newer subset.Head) subset.Head {
-	h.CatalogRevision, h.SessionsRevision, h.MembersRevision = newer.CatalogRevision, newer.SessionsRevision, newer.MembersRevision
-	return h
 }
 
 func (ss *session) setPlaced(placed bool) {

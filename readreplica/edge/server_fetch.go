@@ -223,7 +223,7 @@ func headWithin(o *offer, old subset.Head, reached command.Position) subset.Head
 		whole--
 	}
 	if whole <= old.Revision {
-		return withCatalogOf(old, o.head)
+		return old.WithCatalogOf(o.head)
 	}
 	h := o.head
 	h.Revision, h.Wall = whole, old.Wall

@@ -25,7 +25,9 @@ type Update struct {
 // syncs it to disk first. A new head alone is only written to the operating system. The replica
 // keeps its compaction point if that of the update is lower.
 //
-// After an error the state is unchanged, and a later call may succeed.
+// After an error the keys are unchanged, and a later call may succeed. The catalog takes effect even if
+// it cannot be written, so that a failing disk does not keep a withdrawn token or prefix working. The
+// next call that succeeds stores it.
 func (r *Replica) Apply(u Update) error {
 	err := r.write(func(s *snapshot) error {
 		if err := u.validate(s.Head.Revision); err != nil {
@@ -36,14 +38,18 @@ func (r *Replica) Apply(u Update) error {
 		if slices.ContainsFunc(u.Changes, notHeld) {
 			u.Changes = slices.DeleteFunc(slices.Clone(u.Changes), notHeld)
 		}
-		if len(u.Changes) == 0 && u.Catalog.isEmpty() {
+		if len(u.Changes) == 0 && u.Catalog.isEmpty() && (r.stored == nil || r.Damaged() != nil) {
 			return r.applyHead(s, u.Head)
 		}
 		if len(u.Changes) == 0 && s.isRescued() && r.Damaged() != nil {
-			r.applyInMemory(s, &u)
+			r.applyInMemory(u.Head, u.Catalog)
 			return nil
 		}
-		return r.applyRecords(s, &u)
+		err := r.applyRecords(s, &u)
+		if err != nil && !u.Catalog.isEmpty() {
+			r.applyInMemory(s.Head.WithCatalogOf(u.Head), u.Catalog)
+		}
+		return err
 	})
 	if err != nil {
 		return fmt.Errorf("apply revision %d to the replica: %w", u.Head.Revision, err)
@@ -244,6 +250,9 @@ func (r *Replica) commitTo(s *snapshot, fn func(*writer, *meta) error) (*reader,
 		return nil, m, err
 	}
 	if err := f.update(&m.totals, func(w *writer) error {
+		if r.stored != nil {
+			w.putCatalog(s.Catalog.DiffFrom(r.stored.Catalog))
+		}
 		err := fn(w, &m)
 		m.certified = r.certified.Load()
 		w.putMeta(&m)
@@ -252,6 +261,9 @@ func (r *Replica) commitTo(s *snapshot, fn func(*writer, *meta) error) (*reader,
 		return nil, m, err
 	}
 	rd, err := f.read()
+	if err == nil {
+		r.stored = nil
+	}
 	return rd, m, err
 }
 

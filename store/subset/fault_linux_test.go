@@ -38,6 +38,12 @@ func summary(t *testing.T, r *Replica) string {
 	return fmt.Sprint(s.Head, s.Held, s.Generation, s.Catalog.Digest(), contents(t, r))
 }
 
+// keysSummary is like summary, but leaves out the catalog, which takes effect even if a write fails.
+func keysSummary(t *testing.T, r *Replica) string {
+	s := r.State()
+	return fmt.Sprint(s.Head.WithCatalogOf(Head{}), s.Held, s.Generation, contents(t, r))
+}
+
 // summaryAfterPowerLoss opens what a power loss after the given number of operations leaves.
 func summaryAfterPowerLoss(t *testing.T, disk *faultfs.FS, ops int, seed uint64) string {
 	left := disk.Crash(ops, seed)
@@ -79,9 +85,10 @@ func TestReplica_RecoversFromAnyFailedOperation(t *testing.T) {
 			disk := faultfs.Mount(t)
 			r := open(t, disk.Path())
 			disk.Fail(faultfs.Fault{At: at, Err: errno})
-			for i, step := range durableSteps {
+			for _, step := range durableSteps {
+				before := keysSummary(t, r)
 				if err := step(r); err != nil {
-					if summary(t, r) != summaries[i] || r.Damaged() != nil {
+					if keysSummary(t, r) != before || r.Damaged() != nil {
 						t.Fatalf("%v in operation %s has changed the replica: %v", errno, disk.Met(), err)
 					}
 					if err := step(r); err != nil {

@@ -32,6 +32,12 @@ type Head struct {
 	CatalogRevision, SessionsRevision, MembersRevision uint64
 }
 
+// WithCatalogOf returns h with the fields that describe the catalog taken from newer.
+func (h Head) WithCatalogOf(newer Head) Head {
+	h.CatalogRevision, h.SessionsRevision, h.MembersRevision = newer.CatalogRevision, newer.SessionsRevision, newer.MembersRevision
+	return h
+}
+
 // numbers returns the fields that are encoded as uvarints, in their order.
 func (h *Head) numbers() []*uint64 {
 	return []*uint64{&h.Revision, &h.Epoch, &h.KVRevision, &h.Oldest, &h.Buried, &h.Restored, &h.CatalogRevision, &h.SessionsRevision, &h.MembersRevision}

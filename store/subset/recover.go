@@ -78,19 +78,27 @@ func (res *rescued) describeLosses(entries bool) (text string) {
 	return text
 }
 
-// applyInMemory applies an update without changes to a rescued snapshot. A corrupt replica thereby
-// stops accepting withdrawn tokens at once, and the Sync that repairs it stores a complete catalog.
-func (r *Replica) applyInMemory(s *snapshot, u *Update) {
-	next := s.withHead(u.Head)
-	catalog := s.Catalog.With(u.Catalog)
-	r.publish(newSnapshot(next.reader, next.meta, catalog, decodeCatalog(catalog)))
+// applyInMemory changes the head and the catalog of a replica that cannot be written, so that it stops
+// accepting withdrawn tokens at once. The next commit, or the Sync that repairs the file, stores them.
+func (r *Replica) applyInMemory(head Head, d CatalogDiff) {
+	s := r.current.Load()
+	if r.stored == nil {
+		r.stored = &storedCatalog{s.Catalog}
+	}
+	next, catalog := s.withHead(head), s.Catalog.With(d)
+	r.publishing.Lock()
+	r.replace(newSnapshot(next.reader, next.meta, catalog, decodeCatalog(catalog)))
+	r.publishing.Unlock()
 	r.watches.WakeAll()
+	if r.work != nil && narrows(s.Catalog, catalog) {
+		r.eraseWork()
+	}
 }
 
 // Check looks for a disk that is full or read-only, and recovers from faults as far as that needs no
-// upstream. It confines corruption that a read has found to the records that are lost, and opens the
-// file for writing once the disk allows it. Check should be called every few seconds. It is cheap
-// unless it has something to recover from.
+// upstream. It confines corruption that a read has found to the records that are lost, and once the
+// disk allows it, opens the file for writing and stores a catalog that is only in memory. Check should
+// be called every few seconds. It is cheap unless it has something to recover from.
 func (r *Replica) Check() {
 	r.writing.Lock()
 	defer r.writing.Unlock()
@@ -105,6 +113,8 @@ func (r *Replica) Check() {
 		if err = r.reopen(s); errors.Is(err, command.ErrDamaged) {
 			err = nil
 		}
+	case r.Damaged() == nil && r.stored != nil:
+		err = r.applyRecords(s, &Update{Head: s.Head})
 	}
 	r.setDiskError(cmp.Or(err, checkDisk(r.dir)))
 }
@@ -141,7 +151,8 @@ func (r *Replica) reopen(s *snapshot) error {
 	if loaded.meta.commit != s.meta.commit && (s.meta.commit != 0 || loaded.Generation != 0) {
 		return f.corrupt(errors.New("the file has been replaced"))
 	}
-	r.publish(loaded.withHead(s.Head))
+	next := loaded.withHead(s.Head)
+	r.publish(newSnapshot(next.reader, next.meta, s.Catalog, s.decoded))
 	return nil
 }
 

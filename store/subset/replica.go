@@ -27,6 +27,8 @@ type Replica struct {
 	sync    *Sync        // the open Sync, or nil
 	// detached is set if the current snapshot's file may no longer be the one in the directory.
 	detached bool
+	// stored is the catalog in the file while the current one exists only in memory, and otherwise nil.
+	stored *storedCatalog
 	// unconfined is the reader whose corruption Check has failed to confine.
 	unconfined *reader
 
@@ -44,6 +46,9 @@ type Replica struct {
 	settingsChanges atomic.Uint64
 	watches         watch.Table
 }
+
+// storedCatalog wraps a catalog, which may itself be nil.
+type storedCatalog struct{ *Catalog }
 
 // State returns the current state. It takes no lock.
 func (r *Replica) State() *State { return &r.current.Load().State }

@@ -43,6 +43,7 @@ func (r *Replica) rewriteFrom(m meta, catalog *Catalog, origins ...origin) (*sna
 	if err != nil {
 		return nil, err
 	}
+	r.stored = nil
 	return newSnapshot(rd, m, catalog, decodeCatalog(catalog)), nil
 }
 
