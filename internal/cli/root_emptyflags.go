@@ -41,6 +41,7 @@ var flagsThatNeedValues = map[string][]string{
 	"import":                   {"from"},
 	"journal":                  {"recipient", "to"},
 	"journal write":            {"recipient"},
+	"operator readmit":         {"node"},
 	"kv incr":                  {"idempotency-key"},
 	"kv pull":                  {"exclude", "mode"},
 	"kv render":                {"output"},
