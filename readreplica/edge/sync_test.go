@@ -58,7 +58,7 @@ func TestSynchronize_ServesCurrentValuesBeforeHistory(t *testing.T) {
 		launch(shop[0])
 		w.awaitValue(2*time.Second, "menu", menu, shop[0])
 		launch(shop[1])
-		w.awaitValue(2*time.Second, "menu", menu, shop[1])
+		w.awaitValue(5*time.Second, "menu", menu, shop[1]) // its registration has to reach the relay first
 		for _, h := range shop {
 			for _, path := range []string{"history/menu", "changes/?from=1"} {
 				if status, body := h.request("GET", "/v1/"+path, "", "", ""); status != 503 || h.status().HistoryFrom == 0 {
