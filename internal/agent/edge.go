@@ -212,7 +212,10 @@ func (r *edgeRun) problem() string {
 			return "its certificate cannot be renewed: " + s.Problem
 		}
 	}
-	return r.clock().Problem()
+	if problem := r.clock().Problem(); problem != "" || !r.cfg.TLS.HasSecret() {
+		return problem
+	}
+	return secretAtEdgeWarning
 }
 
 // enforcePeerRules closes the edge's connections that --allow-nodes or the cluster's TLS setting no

@@ -103,8 +103,8 @@ func (r *nodeRun) obtainCertificate() error {
 	if info, err := os.Stat(cfg.SecretFile); err == nil && pki.SecretExposed(info) {
 		c.log.Warn("other users on this host can read the cluster secret; restrict the file with chmod 600", "file", cfg.SecretFile)
 	}
-	if r.cfg.Role == command.RoleEdge && (cfg.Secret != "" || cfg.SecretFile != "") {
-		c.log.Warn("this edge has the cluster secret, with which a thief could act as a voter; restart it with a join token instead, and then replace the secret")
+	if r.cfg.Role == command.RoleEdge && cfg.HasSecret() {
+		c.log.Warn(secretAtEdgeWarning)
 	}
 	for logged := ""; ; {
 		err := c.begin(r.ctx, keep.HasData)
@@ -114,9 +114,11 @@ func (r *nodeRun) obtainCertificate() error {
 		if r.ctx.Err() != nil {
 			return errStopped
 		}
-		// A node with data serves it even if its stored certificate is corrupt or cannot be replaced.
+		// A node with data serves it even if its stored certificate is corrupt or cannot be replaced, and
+		// if the files that it was given are unusable, unless it would then fall back to plaintext.
 		_, missing := os.Stat(keep.KeptFile)
-		if cfg.Mode == TLSFiles || cfg.Secret != "" || cfg.SecretFile != "" || pki.IsRejected(err) && (!keep.HasData || missing != nil) {
+		local := cfg.Mode == TLSFiles || cfg.HasSecret()
+		if local && (!keep.HasData || c.plainAllowed()) || !local && pki.IsRejected(err) && (!keep.HasData || missing != nil) {
 			return problem.New(certificateRemedy(&cfg), "%s has no certificate: %w", r.cfg.Node, err)
 		}
 		if keep.HasData || !c.joinedWithTLS && !c.required.Load() {
@@ -403,6 +405,11 @@ func (r *nodeRun) anyPeerPlain() bool {
 	}
 	return false
 }
+
+// HasSecret reports whether the node has the cluster secret.
+func (t *TLS) HasSecret() bool { return t.Mode == TLSAuto && (t.Secret != "" || t.SecretFile != "") }
+
+const secretAtEdgeWarning = "this edge has the cluster secret, with which a thief could act as a voter; restart it with a join token instead, and then replace the secret"
 
 func (c *certificates) setRequired(required bool) error {
 	defer c.required.Store(required)

@@ -135,6 +135,30 @@ func TestWrongClock_SiteReconnectsWithCertificateFiles(t *testing.T) {
 	})
 }
 
+// The files may come from an agent that needs the home site too.
+func TestCertificateFiles_MayBeMissingWhenASiteRestarts(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.useTLSFiles()
+		n1 := w.startHome(1)
+		n1.put("key", "value")
+		remote := []*host{w.startEdge("shop"), w.startLearner("east")}
+		time.Sleep(10 * time.Second) // until the cluster requires TLS
+		stop(remote...)
+		for _, h := range remote {
+			w.must(os.Rename(h.cfg.TLS.CertFile, h.cfg.TLS.CertFile+".away"))
+		}
+		launch(remote...)
+		w.awaitStaleRead(remote...)
+		for _, h := range remote {
+			if s := h.status(); s.Staleness >= 0 || !strings.Contains(s.TLS.Problem, h.cfg.TLS.CertFile) {
+				w.Errorf("%s has a staleness of %d ms, and reports %+v", h, s.Staleness, s.TLS)
+			}
+			w.must(os.Rename(h.cfg.TLS.CertFile+".away", h.cfg.TLS.CertFile))
+		}
+		w.awaitConnected(remote...)
+	})
+}
+
 func TestFreshAsOf_IsNotSpoiltByAClockThatWasAhead(t *testing.T) {
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)

@@ -1,15 +1,10 @@
 package agentcmd
 
 import (
-	"os"
-	"path/filepath"
-
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/readreplica/edge"
-	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // memberFlags lists the flags that configure parts of a node that an edge does not have.
@@ -19,14 +14,10 @@ var memberFlags = []string{
 	"log-store", "disk-stall-limit", "slow-disk-limit", "disk-reserve", "standby-data-dir", "standby-after",
 }
 
-// checkEdgeSecret rejects the cluster secret on an edge. Earlier versions accepted it, so an edge that
-// has run before still starts with it, and only logs a warning.
+// checkEdgeSecret makes --validate reject the cluster secret on an edge. The edge itself still starts
+// with it, as in earlier releases, and reports it as a problem.
 func (c *Config) checkEdgeSecret(flags *pflag.FlagSet) error {
-	if c.TLS.Mode != agent.TLSAuto || c.TLS.SecretFile == "" && c.TLS.Secret == "" {
-		return nil
-	}
-	validating, _ := flags.GetBool("validate")
-	if _, err := os.Stat(filepath.Join(c.DataDir, datadir.IdentityFile)); err == nil && !validating {
+	if validating, _ := flags.GetBool("validate"); !validating || !c.TLS.HasSecret() {
 		return nil
 	}
 	return problem.New("remove --tls-secret-file and "+SecretVariable+", and give the edge a token from holdfast operator join-token --role edge",

@@ -3,28 +3,19 @@ package agentcmd
 import (
 	"context"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func TestCommand_ChecksTheClusterSecretAndTheLifetime(t *testing.T) {
 	t.Setenv(SecretVariable, "")
-	used := t.TempDir()
-	if err := os.WriteFile(filepath.Join(used, datadir.IdentityFile), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
 	const secret, rejected = " --tls-secret-file secret", "must not have the cluster secret"
 	for flags, want := range map[string]string{
-		"--role edge" + secret:                               rejected,
-		"--role edge --validate --data-dir " + used + secret: rejected,
-		"--role edge --data-dir " + used + secret:            "", // an earlier version has accepted it
-		"--tls-cert-lifetime 8760h" + secret:                 "",
-		"--tls-cert-lifetime 5m" + secret:                    "out of range",
-		"--tls-cert-lifetime 8760h":                          "applies only to a node that issues certificates",
+		"--role edge --validate" + secret:    rejected,
+		"--role edge" + secret:               "", // an earlier release has accepted it
+		"--tls-cert-lifetime 8760h" + secret: "",
+		"--tls-cert-lifetime 5m" + secret:    "out of range",
+		"--tls-cert-lifetime 8760h":          "applies only to a node that issues certificates",
 	} {
 		cmd := NewCommand(func(context.Context, Config) error { return nil })
 		cmd.SetOut(io.Discard)
