@@ -27,6 +27,9 @@ const (
 	entryVersion = 2 // no older version was ever released
 	entryHeader  = 1 + 8 + 8 + 8
 	kindHasID    = 0x80
+	// fleetsEntryVersion replaces entryVersion in an entry with a command of LevelFleets. The layout
+	// is the same.
+	fleetsEntryVersion = 3
 	// kindHasAuthor was added in command level 3.
 	kindHasAuthor = 0x40
 	// hasTTL is set in the mode of a put, or in the verb of an operation, if a TTL follows its value.
@@ -73,6 +76,15 @@ func NewEntry(size int) []byte {
 	return b
 }
 
+// RequireLevel makes an encoded entry undecodable for versions below the given command level. Only
+// LevelFleets needs this. Its settings look like any other, so a member that was downgraded with such
+// an entry in its log would apply the entry and misread them.
+func RequireLevel(entry []byte, level uint32) {
+	if level >= LevelFleets {
+		entry[0] = fleetsEntryVersion
+	}
+}
+
 // SetTerm sets [Entry.Term] in an encoded entry.
 func SetTerm(entry []byte, term uint64) { binary.BigEndian.PutUint64(entry[1:], term) }
 
@@ -100,7 +112,7 @@ func DecodeEntry(b []byte) (Entry, error) {
 	if len(b) < entryHeader {
 		return Entry{}, fmt.Errorf("entry of %d bytes is shorter than its header", len(b))
 	}
-	if b[0] != entryVersion {
+	if b[0] != entryVersion && b[0] != fleetsEntryVersion {
 		return Entry{}, fmt.Errorf("entry version %d is not supported by this version of Holdfast", b[0])
 	}
 	e := Entry{

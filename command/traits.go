@@ -184,15 +184,16 @@ func (c *SettingsChange) traits() Traits {
 	others := slices.ContainsFunc(c.Changes, func(s SettingChange) bool {
 		return !strings.HasPrefix(s.Name, SettingsOfUses) && !strings.HasPrefix(s.Name, SettingsOfOutcomes)
 	})
-	t := Traits{Right: RightACL, Growth: GrowsNothing, FromLearner: !others, Settings: c.Changes}
+	t := Traits{Right: RightACL, Growth: GrowsNothing, FromLearner: !others, Settings: c.Changes, Level: levelOfChanges(c.Changes)}
 	if len(c.Changes) == 1 && strings.HasPrefix(c.Changes[0].Name, SettingsOfSiteLabels) {
-		t.Right, t.Level = RightOperator, LevelFleets
+		t.Right = RightOperator
 	}
 	return t
 }
 
 func (c *SettingPut) traits() Traits {
-	return Traits{Right: RightOperator, Growth: GrowsNothing, Settings: []SettingChange{{Name: c.Name, Value: c.Value}}}
+	changes := []SettingChange{{Name: c.Name, Value: c.Value}}
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Settings: changes, Level: levelOfChanges(changes)}
 }
 
 // traits describes a Stage. The chunks of a snapshot file are exempt from the data quota, because a

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"strings"
@@ -196,12 +195,9 @@ const firstReleaseLevel = command.LevelTokens - 1
 // levelOfSetting returns the lowest command level at which members honor a setting.
 func levelOfSetting(s command.Setting) uint32 {
 	switch {
-	case isPerSite(s), bindsToSites(s), strings.HasPrefix(s.Name, command.SettingsOfSiteLabels):
+	case command.IsFleetSetting(s.Name, s.Value):
 		return command.LevelFleets
 	case strings.HasPrefix(s.Name, command.SettingsOfSites):
-		if policy, _ := decodeSitePolicy(s.Name, string(s.Value)); policy.HistoryAge != "" || command.SelectsByLabel(policy.Site) {
-			return command.LevelFleets
-		}
 		if needsLevelEdges(s.Name, string(s.Value)) {
 			return command.LevelEdges
 		}
@@ -219,20 +215,6 @@ func levelOfSetting(s command.Setting) uint32 {
 		return firstReleaseLevel + 1
 	}
 	return firstReleaseLevel
-}
-
-// isPerSite reports whether a setting is a quota or an ACL record in which {site} is a placeholder.
-func isPerSite(s command.Setting) bool {
-	var record struct{ PerSite bool }
-	return (strings.HasPrefix(s.Name, command.SettingsOfQuotas) || strings.HasPrefix(s.Name, command.SettingsOfTokens)) &&
-		bytes.Contains(s.Value, []byte(`"PerSite"`)) && json.Unmarshal(s.Value, &record) == nil && record.PerSite
-}
-
-// bindsToSites reports whether a setting is a token that selects its sites by a pattern or a label, or
-// an auth method that binds its tokens to the site of the login. Their fields are omitted otherwise.
-func bindsToSites(s command.Setting) bool {
-	return strings.HasPrefix(s.Name, command.SettingsOfSecrets) && bytes.Contains(s.Value, []byte(`"BySelector":true`)) ||
-		strings.HasPrefix(s.Name, command.SettingsOfLogins) && bytes.Contains(s.Value, []byte(`"TokenScope":"site"`))
 }
 
 // SpaceCursors holds each mirror's cursor under the mirror's ID. Cursors are not settings, because

@@ -262,6 +262,7 @@ func (g *Group) commit(term uint64, writes []*proposal) ([]command.Result, error
 	entry := command.NewEntry(size)
 	for _, p := range writes {
 		entry = command.AppendEncoded(entry, p.Encoded)
+		command.RequireLevel(entry, p.Level)
 	}
 	stamp, wall := g.cfg.Stamp()
 	command.SetTime(entry, stamp, wall)
