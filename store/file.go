@@ -581,9 +581,12 @@ func putMeta(tx *bbolt.Tx, m schema.Meta, members []schema.Member, setMembers bo
 	if err != nil {
 		return err
 	}
-	if m.Level >= command.LevelExpiry {
+	switch {
+	case m.Level >= command.LevelFleets:
+		m.Format = schema.FleetsFormat
+	case m.Level >= command.LevelExpiry:
 		m.Format = schema.ExpiryFormat
-	} else if l.Floor > 0 || m.Authored {
+	case l.Floor > 0 || m.Authored:
 		m.Format = schema.ExtendedFormat
 	}
 	if setMembers {

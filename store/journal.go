@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"hash"
+	"math"
 	"strings"
 	"time"
 
@@ -95,6 +96,16 @@ func ReadPageUnverified(page []byte, after, through uint64, fn func(*command.Cha
 		public = c.Public(0)
 		return fn(&public)
 	})
+}
+
+// PageHasFleetSetting reports whether a history page stores a setting that requires
+// command.LevelFleets. It does not verify the page.
+func PageHasFleetSetting(page []byte) (found bool, err error) {
+	err = ReadPageUnverified(page, 0, math.MaxUint64, func(c *command.Change) error {
+		found = found || !c.Deleted && isFleetSetting(&c.Record)
+		return nil
+	})
+	return found, err
 }
 
 type pageReader struct {

@@ -317,7 +317,10 @@ func (r *restorer) record(at schema.Position, rec *command.Record) error {
 		if err := r.expiring.add(rec.Key, schema.Pointer{Deleted: true}); err != nil {
 			return err
 		}
-		r.meta.Level = command.LevelExpiry
+		r.meta.Level = max(r.meta.Level, command.LevelExpiry)
+	}
+	if isFleetSetting(rec) {
+		r.meta.Level = command.LevelFleets
 	}
 	r.last = at
 	c := schema.Change{At: at, Table: schema.TableKV, Rec: *rec}

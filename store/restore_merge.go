@@ -174,7 +174,6 @@ type restoredTotals struct {
 	snapshotTotals
 	changed   bool // a record is dropped or unlocked
 	hasTokens bool
-	fleets    bool // a setting other than those in sites requires command.LevelFleets
 	uses      map[string]bool
 	// sites holds the snapshot file's site settings. They are not included in the totals, because
 	// the current state decides which of them are restored.
@@ -197,9 +196,6 @@ func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 	case strings.HasPrefix(rec.Key, spaceTokens):
 		k.hasTokens = true
 	}
-	if name, ok := strings.CutPrefix(rec.Key, SpaceSettings); ok && levelOfSetting(command.Setting{Name: name, Value: rec.Value}) == command.LevelFleets {
-		k.fleets = true
-	}
 	k.changed, rec.Session = k.changed || rec.Session != "", ""
 	return k.snapshotTotals.add(at, rec)
 }
@@ -217,8 +213,9 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		if level := s.Level(); a.info.Format == snapshotExpiryFormat && level < command.LevelExpiry {
 			return command.ErrCommandLevel.With("the snapshot file has keys with a TTL, which require protocol version %d, but a member supports only version %d", command.LevelExpiry, level)
 		}
-		if level := s.Level(); a.totals.fleets && level < command.LevelFleets {
-			return command.ErrCommandLevel.With("the snapshot file has tokens, policies or quotas with {site} or site selectors, which require protocol version %d, but a member supports only version %d", command.LevelFleets, level)
+		// The totals reveal such settings also in a file that an older build has made from a journal.
+		if level := s.Level(); max(a.info.Format, a.totals.info.Format) == snapshotFleetsFormat && level < command.LevelFleets {
+			return command.ErrCommandLevel.With("the snapshot file has settings for many sites, such as site labels or {site}, which require protocol version %d, but a member supports only version %d", command.LevelFleets, level)
 		}
 		p, err := s.preservedState()
 		if err != nil {
@@ -351,6 +348,7 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 	t, uncounted := snapshotTotals{info: info}, all
 	if kept := &a.totals; len(p.held.Keys) == 0 {
 		t.size, t.info.Keys, t.info.Bytes, t.info.Settings = kept.size, kept.info.Keys, kept.info.Bytes, kept.info.Settings
+		t.info.Format = max(t.info.Format, kept.info.Format)
 		uncounted = present
 	}
 	if err := uncounted(t.add); err != nil {

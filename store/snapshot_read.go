@@ -314,8 +314,8 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 	if a.to.times != nil {
 		a.to.times(head.WriteTimes)
 	}
-	if a.info.Format != snapshotFormat && a.info.Format != snapshotExpiryFormat {
-		return command.ErrArchive.With("it has format %d, but this version reads formats up to %d", a.info.Format, snapshotExpiryFormat)
+	if a.info.Format < snapshotFormat || a.info.Format > snapshotFleetsFormat {
+		return command.ErrArchive.With("it has format %d, but this version reads formats up to %d", a.info.Format, snapshotFleetsFormat)
 	}
 	if a.info.Revision > math.MaxUint64/2 {
 		return command.ErrArchive.With("revision %d leaves none to go on with", a.info.Revision)
@@ -339,6 +339,11 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 			if !last.Less(at) || at.Rev > a.info.Revision {
 				return command.ErrArchive.With("key %q of revision %d.%d comes after %d.%d", rec.Key, at.Rev, at.K, last.Rev, last.K)
 			}
+			// There is no such check for snapshotFleetsFormat, because an older build that makes a
+			// snapshot file from a journal does not know when to use that format.
+			if rec.TTL != 0 && a.info.Format < snapshotExpiryFormat {
+				return command.ErrArchive.With("key %q has a TTL, which format %d does not allow", rec.Key, a.info.Format)
+			}
 			last = at
 			found.count(&rec)
 			if err := a.to.record(at, &rec); err != nil {
@@ -347,7 +352,7 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 		case itemEnd:
 			n, used := binary.Uvarint(body)
 			if used != len(body) || n != found.records() || found.Keys != a.info.Keys || found.Bytes != a.info.Bytes ||
-				found.Sessions != a.info.Sessions || found.Settings != a.info.Settings || found.Format > a.info.Format {
+				found.Sessions != a.info.Sessions || found.Settings != a.info.Settings {
 				return command.ErrArchive.With("it does not hold as much as it says")
 			}
 			if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {

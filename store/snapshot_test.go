@@ -251,7 +251,7 @@ func TestCheckArchive_RejectsMalformedFiles(t *testing.T) {
 		"a session of an odd name":   withState(t, good, header(SnapshotInfo{Sessions: 1})+string(a.record(schema.Position{Rev: 1, K: 0}, &command.Record{Key: SpaceSessions + "a/b", Value: []byte(`{"id":"a/b"}`), CreateRevision: 1}))+item(itemEnd, "\x01")),
 		"an item of an unknown kind": withState(t, good, header(SnapshotInfo{})+item('X', "")+item(itemEnd, "\x00")),
 		"a length without end":       withState(t, good, header(SnapshotInfo{})+"R\xff\xff\xff\xff\xff\xff\xff\xff\x7f"),
-		"another format":             withState(t, good, snapshotMagic+item(itemHeader, `{"Format":3}`)+item(itemEnd, "\x00")),
+		"another format":             withState(t, good, snapshotMagic+item(itemHeader, `{"Format":4}`)+item(itemEnd, "\x00")),
 		"a revision without another": withState(t, good, snapshotMagic+item(itemHeader, `{"Format":1,"Revision":18446744073709551615}`)+item(itemEnd, "\x00")),
 	} {
 		if _, _, err := CheckSnapshot(bytes.NewReader(bad), t.TempDir()); !errors.Is(err, command.ErrArchive) {

@@ -49,6 +49,9 @@ const (
 	snapshotFormat = 1
 	// snapshotExpiryFormat is the format of a file in which any record has a TTL.
 	snapshotExpiryFormat = 2
+	// snapshotFleetsFormat is the format of a file with a setting that requires command.LevelFleets.
+	// Its records may also have a TTL.
+	snapshotFleetsFormat = 3
 
 	snapshotMetaFile  = "meta.json"
 	snapshotStateFile = "state.bin"
@@ -78,10 +81,12 @@ type SnapshotInfo struct {
 	Prefix string `json:",omitempty"`
 }
 
-// count adds rec to the totals.
+// count adds rec to the totals, and raises the format to the one that rec requires.
 func (i *SnapshotInfo) count(rec *command.Record) {
-	if rec.TTL != 0 {
-		i.Format = snapshotExpiryFormat
+	if isFleetSetting(rec) {
+		i.Format = snapshotFleetsFormat
+	} else if rec.TTL != 0 {
+		i.Format = max(i.Format, snapshotExpiryFormat)
 	}
 	switch {
 	case strings.HasPrefix(rec.Key, SpaceSessions):

@@ -273,6 +273,9 @@ func (b *Batch) Put(rec command.Record) {
 	} else {
 		b.count(rec.Key, 0, len(rec.Value)-int(l.valueSize()))
 	}
+	if isFleetSetting(&rec) {
+		b.UseLevel(command.LevelFleets)
+	}
 	rec.ModifyRevision, rec.Expires = b.NextRevision(), time.Time{}
 	b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Rec: rec})
 	if ok && !l.deleted && rec.TTL == 0 {
@@ -585,7 +588,8 @@ func (b *Batch) advance(index, term uint64) bool {
 // Publish atomically makes the batch visible to views, and wakes the goroutines that wait for its
 // index or revision. It first writes the commit marker to the operating system, so that after a
 // process crash the node knows how far it must reapply the log before serving reads. Publish syncs
-// nothing. Durability comes from Flush, or from the Raft log together with the marker.
+// nothing, except for the one batch that needs flushFormat. Durability comes from Flush, or from the
+// Raft log together with the marker.
 //
 // Publish blocks while the memtables hold more than twice the buffer limit. An error means that the
 // store has failed permanently and that nothing was made visible.
@@ -617,5 +621,8 @@ func (b *Batch) Publish() error {
 		return b.fail(err)
 	}
 	b.Discard()
+	if raisesToFleets(&b.base.meta, &b.meta) {
+		s.flushFormat()
+	}
 	return s.waitForBuffer()
 }

@@ -141,6 +141,9 @@ func (w *Writer) mergeSegments(ctx context.Context, parts []File) error {
 			if err := b.follows(&f, at); err != nil && at.Revision > 0 {
 				return err
 			}
+			if b.fleets {
+				copy(data, fleetsMagic)
+			}
 			data, at = b.append(data), b.to
 		}
 	}

@@ -26,8 +26,13 @@ import (
 // self-contained, so a writer can merge segments without the secret key.
 const (
 	segmentMagic = "HFJOURNAL 1\n"
-	endSize      = 8 + 16
-	blockHead    = 2*endSize + 4
+	// fleetsMagic replaces segmentMagic in a segment that stores a setting that requires
+	// command.LevelFleets. The layout is the same, but older versions would restore the setting and
+	// misread it. Both lines have the same length.
+	fleetsMagic = "HFJOURNAL 2\n"
+
+	endSize   = 8 + 16
+	blockHead = 2*endSize + 4
 
 	// A block is finished once its page reaches blockSize, and a segment once it reaches
 	// segmentSize.
@@ -38,6 +43,7 @@ const (
 type block struct {
 	from, to command.Moment // only Revision and Lineage are stored
 	payload  []byte
+	fleets   bool // the block was read from a segment with fleetsMagic
 }
 
 func (b *block) append(to []byte) []byte {
@@ -72,6 +78,11 @@ func (s *segmentBuilder) seal() error {
 	if len(s.page) == 0 {
 		return nil
 	}
+	if fleets, err := store.PageHasFleetSetting(s.page); err != nil {
+		return err
+	} else if fleets {
+		copy(s.data, fleetsMagic)
+	}
 	var payload bytes.Buffer
 	w, err := s.recipients.encrypt(&payload)
 	if err != nil {
@@ -79,7 +90,7 @@ func (s *segmentBuilder) seal() error {
 	}
 	_, err = w.Write(s2.EncodeSnappy(nil, s.page))
 	err = cmp.Or(err, w.Close())
-	s.data = (&block{s.sealed, s.to, payload.Bytes()}).append(s.data)
+	s.data = (&block{from: s.sealed, to: s.to, payload: payload.Bytes()}).append(s.data)
 	s.page, s.sealed = s.page[:0], s.to
 	return err
 }
@@ -123,10 +134,11 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer, tru
 	}); err != nil {
 		return nil, err
 	}
-	rest, ok := bytes.CutPrefix(data.Bytes(), []byte(segmentMagic))
-	if !ok { // not reported as corruption, or a repair would quarantine an intact file
+	fleets := bytes.HasPrefix(data.Bytes(), []byte(fleetsMagic))
+	if !fleets && !bytes.HasPrefix(data.Bytes(), []byte(segmentMagic)) { // not reported as corruption, or a repair would quarantine an intact file
 		return nil, fmt.Errorf("%s has a newer format than this version of Holdfast supports", f.Name)
 	}
+	rest := data.Bytes()[len(segmentMagic):]
 	end := func(b []byte) command.Moment {
 		return command.Moment{Revision: binary.BigEndian.Uint64(b), Lineage: hex.EncodeToString(b[8:endSize])}
 	}
@@ -135,7 +147,7 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer, tru
 			return nil, f.corruptError("it is truncated in the middle of a block")
 		}
 		size := blockHead + int(binary.BigEndian.Uint32(rest[2*endSize:]))
-		all, rest = append(all, block{end(rest), end(rest[endSize:]), rest[blockHead:size]}), rest[size:]
+		all, rest = append(all, block{end(rest), end(rest[endSize:]), rest[blockHead:size], fleets}), rest[size:]
 	}
 	if len(all) == 0 || all[len(all)-1].to.Lineage != f.To.Lineage {
 		return nil, f.corruptError("it does not end at the position in its name")

@@ -72,10 +72,10 @@ type Meta struct {
 	Forks []command.Fork `json:"forks,omitempty"`
 }
 
-// DecodeMeta decodes the RecordState record. It reports ExtendedFormat and ExpiryFormat as Format.
+// DecodeMeta decodes the RecordState record. It reports all formats from Format to FleetsFormat as Format.
 func DecodeMeta(b []byte) (m Meta, err error) {
 	err = DecodeJSON("state", b, &m)
-	if m.Format == ExtendedFormat || m.Format == ExpiryFormat {
+	if m.Format > Format && m.Format <= FleetsFormat {
 		m.Format = Format
 	}
 	return m, err

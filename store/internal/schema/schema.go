@@ -30,11 +30,15 @@ const ExtendedFormat = 4
 // records may have a TTL.
 const ExpiryFormat = 5
 
+// FleetsFormat is ExpiryFormat for a state that has used command.LevelFleets (Meta.Level). Its
+// encoding is the same, but older builds would misread its settings and expose keys.
+const FleetsFormat = 6
+
 // CheckFormat returns an error unless this build can read the given format.
 func CheckFormat(format int) error {
 	switch {
 	case format > Format:
-		return fmt.Errorf("state format %d is newer than this version supports (format %d); use a newer holdfast", format, ExpiryFormat)
+		return fmt.Errorf("state format %d is newer than this version supports (format %d); use a newer holdfast", format, FleetsFormat)
 	case format < Format:
 		return fmt.Errorf("state format %d is older than this version supports (format %d); move the data directory away so that the node joins as a new member", format, Format)
 	}

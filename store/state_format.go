@@ -1,0 +1,43 @@
+package store
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+)
+
+// Builds below command.LevelFleets can decode the settings of that level, but would misread them
+// and expose keys. The leader's check of a member's level does not help if the leader itself is
+// downgraded. Each file that has such a setting therefore gets a format that those builds reject.
+
+// isFleetSetting reports whether rec is a setting that requires command.LevelFleets.
+func isFleetSetting(rec *command.Record) bool {
+	name, ok := strings.CutPrefix(rec.Key, SpaceSettings)
+	return ok && command.IsFleetSetting(name, rec.Value)
+}
+
+// raisesToFleets reports whether a change of the metadata gives the state file schema.FleetsFormat.
+func raisesToFleets(was, now *schema.Meta) bool {
+	return was.Level < command.LevelFleets && now.Level >= command.LevelFleets
+}
+
+// flushFormatLimit is the timeout of flushFormat. A flush can be stalled by a full disk or a corrupt
+// file, and the node must keep applying entries in order to recover from either.
+const flushFormatLimit = 5 * time.Second
+
+// flushFormat waits until the state file has the format that the published changes require, so that
+// no client is told of their success earlier. Until then an older build opens the file, and fails only
+// when it reaches the changes in the Raft log (see command.RequireLevel).
+func (s *State) flushFormat() {
+	if s.readOnly {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, flushFormatLimit)
+	defer cancel()
+	if err := s.Flush(ctx); err != nil && !s.isClosed() {
+		s.log.Warn("cannot write the state file in its new format yet", "format", schema.FleetsFormat, "error", err)
+	}
+}
