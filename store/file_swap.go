@@ -191,8 +191,7 @@ func (s *State) replace(n *stateVersion) {
 // retireLater moves corruption reporting and disk monitoring from the replaced file f to its
 // successor. It closes f in the background once the last view of f has been closed.
 func (s *State) retireLater(f, next *stateFile) {
-	next.corruption.attach(s.corruptionFound, s.log)
-	next.disk = s.cfg.Disk
+	s.attach(next)
 	f.corruption.retire()
 	s.transfers.retiring.Go(func() {
 		if err := f.retire(); err != nil {

@@ -41,6 +41,12 @@ func corruptFile(err error) error {
 	return &pages.CorruptionError{Table: pages.WholeFile, Problem: pages.ProblemOf(err)}
 }
 
+// rebuildBranches lets readers continue below a corrupt branch page. The page still counts as corrupt,
+// so that the file is replaced once a peer is reachable.
+func (f *stateFile) rebuildBranches() {
+	f.sums.RebuildBranches(func(err error) { _ = f.corruption.add(err) })
+}
+
 // corruptionList holds the ranges of one state file that were found corrupt and have not been
 // repaired.
 type corruptionList struct {

@@ -50,6 +50,10 @@ type StateConfig struct {
 	// PresentFirst makes an empty replica ask its peer for only the current keys and values in its
 	// first state transfer. The caller then fetches the older history with Backfill.
 	PresentFirst bool
+	// RebuildBranches lets reads continue below a corrupt branch page, which is rebuilt in memory. That
+	// takes one pass over the file, so it is for a replica that may have no peer to repair it. The page
+	// is still reported by Damaged. OpenStateReadOnly always rebuilds branches.
+	RebuildBranches bool
 	// MinMarker is an index that the caller knows to have been applied in this directory. OpenState
 	// durably raises the commit marker to it, because a failed disk may have lost the marker's last
 	// writes.
@@ -189,8 +193,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 		s.marker.Abandon()
 		return nil, fmt.Errorf("sync data directory: %w", err)
 	}
-	file.corruption.attach(s.corruptionFound, s.log)
-	file.disk = cfg.Disk
+	s.attach(file)
 	s.updateFileSize()
 	s.current.Store(&stateVersion{active: newMemtable(), meta: m, members: members, file: file})
 	s.durable.Store(&durableState{meta: m})
@@ -223,6 +226,15 @@ func newState(cfg StateConfig) (*State, error) {
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
+}
+
+// attach connects a file to the state's corruption reporting and disk monitoring.
+func (s *State) attach(f *stateFile) {
+	f.corruption.attach(s.corruptionFound, s.log)
+	f.disk = s.cfg.Disk
+	if s.cfg.RebuildBranches {
+		f.rebuildBranches()
+	}
 }
 
 // paths returns the paths of the files that stay open as long as the state does.

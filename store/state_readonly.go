@@ -26,6 +26,7 @@ var errReadOnly = errors.New("the state is open only for reading")
 // intact in a directory that OpenState rejects or cannot write to:
 //
 //   - If the newest header of the file or its metadata is corrupt, it reads the previous transaction.
+//   - It rebuilds a corrupt branch page in memory.
 //   - It hides a partial flush instead of rolling it back.
 //   - It ignores a corrupt commit marker, checksum file or saved delta.
 //
@@ -78,6 +79,7 @@ func salvageStateFile(path string, reserve int64) (*stateVersion, error) {
 	})
 	load := func() (err error) { ver.meta, ver.members, err = f.load(); return err }
 	if err == nil {
+		f.rebuildBranches()
 		if err = pages.Guard(load); errors.Is(err, command.ErrDamaged) {
 			f.rewound = true
 			f.sharing.renew()

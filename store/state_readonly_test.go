@@ -81,8 +81,8 @@ func TestOpenStateReadOnly_ServesIntactKeysWhicheverPageIsTorn(t *testing.T) {
 	if wentBack != 3 {
 		t.Errorf("%d pages led to the previous transaction, want the header, the root and the metadata", wentBack)
 	}
-	if servedNone > 2 {
-		t.Errorf("%d pages hide all keys, want at most the roots of the keys and the history", servedNone)
+	if servedNone > 1 {
+		t.Errorf("%d pages hide all keys, want at most the only leaf of the keys", servedNone)
 	}
 }
 

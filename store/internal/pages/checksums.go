@@ -32,6 +32,7 @@ type Checksums struct {
 	// adopted is set if some pages have checksums that are not yet in the checksum file.
 	adopted   atomic.Bool
 	summaries summaryCache
+	rebuilder atomic.Pointer[rebuilder] // set by RebuildBranches
 
 	// These fields belong to the writing goroutine.
 	wrote   []uint64 // pages that the last transaction wrote

@@ -92,8 +92,16 @@ func (p *node) search(key []byte) {
 // missing.
 func (v *View) Get(table []byte, root uint64, key []byte) ([]byte, error) {
 	b, err := v.lookUp(root, key, v.page)
-	if err != nil {
-		err = v.locate(table, root, key, err)
+	switch {
+	case err == nil:
+		return b, nil
+	case v.rebuilder() == nil:
+		return nil, v.locate(table, root, key, err)
+	}
+	c := pageCursor{view: v, table: table, root: root} // only a cursor rebuilds branches
+	k, b, err := c.seek(key)
+	if !bytes.Equal(k, key) {
+		return nil, err
 	}
 	return b, err
 }
@@ -220,7 +228,9 @@ func (c *pageCursor) push(id uint64) (*node, error) {
 	}
 	p, err := c.view.node(id)
 	if err != nil {
-		return nil, c.locateCorruption(id, err)
+		if p, err = c.rebuilt(id, err); err != nil {
+			return nil, c.locateCorruption(id, err)
+		}
 	}
 	if c.path == nil {
 		c.path = c.room[:0]
@@ -246,14 +256,24 @@ func (c *pageCursor) leafRange(id uint64) (from, to []byte, ok bool) {
 		return nil, nil, false
 	}
 	from, to = c.bounds()
+	return from, to, from != nil && c.hasLeafSibling()
+}
+
+// hasLeafSibling reports whether an intact leaf is next to the child that the path selects. That child
+// is then a leaf too, because all leaves have the same depth.
+func (c *pageCursor) hasLeafSibling() bool {
+	if len(c.path) == 0 {
+		return false
+	}
 	above := &c.path[len(c.path)-1]
-	for _, i := range [...]int{above.at - 1, above.at + 1} { // all leaves have the same depth
-		if i >= 0 && i < above.n && !ok {
-			beside, err := c.view.node(above.child(i))
-			ok = err == nil && beside.leaf
+	for _, i := range [...]int{above.at - 1, above.at + 1} {
+		if i >= 0 && i < above.n {
+			if beside, err := c.view.node(above.child(i)); err == nil && beside.leaf {
+				return true
+			}
 		}
 	}
-	return from, to, ok && from != nil
+	return false
 }
 
 // bounds returns the key range of the subtree that the branches on the path select. A nil bound is

@@ -20,6 +20,8 @@ type View struct {
 	root uint64 // root page of the bucket that lists the tables
 	// emptied lists the corrupt pages that this transaction has cleared for a repair.
 	emptied []uint64
+	// writable is set for the view of a write transaction.
+	writable bool
 }
 
 // View returns the pages as tx sees them. For a write transaction, these are the pages as they were
@@ -32,6 +34,7 @@ func (s *Checksums) View(tx *bbolt.Tx) View {
 	}
 	if tx.Writable() {
 		v.TxID--
+		v.writable = true
 		s.emptied = nil
 	}
 	return v
