@@ -186,8 +186,29 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 // also holds answers.json, with the bodies and indexes that the voter returned for some requests.
 func TestUpgrade_OpensTheDataOfEachRelease(t *testing.T) {
 	t.Parallel()
-	for _, format := range []string{"format-3", "format-4", "format-5"} {
+	for _, format := range []string{"format-3", "format-4", "format-5", "format-6"} {
 		t.Run(format, func(t *testing.T) { checkStoredData(t, "testdata/"+format+".tar.gz") })
+	}
+}
+
+// The samples were written by the release that introduced site labels. The snapshot file has format 3,
+// and the journal has segments of formats 1 and 2.
+func TestUpgrade_RestoredSamplesKeepTheirSiteLabels(t *testing.T) {
+	t.Parallel()
+	for _, sample := range []string{"format-3.snap", "journal-with-labels"} {
+		t.Run(sample, func(t *testing.T) {
+			c := newCluster(t, voters[:1])
+			n := c.nodes[0]
+			c.expect(n, true, "restored", "restore", "--from", "testdata/"+sample, "--data-dir", n.data, "--node", n.name, "--site", n.site)
+			c.start(n)
+			c.waitReady(n)
+			c.expect(n, true, "blue", "kv", "get", "app/colour")
+			for _, path := range []string{"/v1/site-labels", "/v1/site-policies"} {
+				if _, body, _, err := call(t.Context(), n, http.MethodGet, path, nil); err != nil || !strings.Contains(string(body), "canary") {
+					t.Errorf("%s: %s, %v", path, body, err)
+				}
+			}
+		})
 	}
 }
 
