@@ -196,6 +196,9 @@ func (r *edgeRun) isUnguarded() bool {
 // problem implements edge.Config.Problem.
 func (r *edgeRun) problem() string {
 	if _, err := os.Stat(filepath.Join(r.cfg.DataDir, datadir.IdentityFile)); errors.Is(err, fs.ErrNotExist) {
+		if _, err := datadir.ReadIdentity(r.cfg.DataDir); err == nil {
+			return datadir.IdentityFile + " is missing; the edge restores it from its spare copy when it next starts on a writable disk"
+		}
 		const text = "the data directory has been deleted or unmounted; the edge will lose its data and identity when it stops"
 		if !r.vanished.Swap(true) {
 			r.log.Error(text, "data-dir", r.cfg.DataDir)
@@ -208,6 +211,8 @@ func (r *edgeRun) problem() string {
 	if r.certificates != nil {
 		if s := r.certificates.keeper.State(); s.Invalid {
 			return s.Problem
+		} else if s.Problem != "" && !r.certificates.present() {
+			return "it has no certificate: " + s.Problem
 		} else if s.Problem != "" {
 			return "its certificate cannot be renewed: " + s.Problem
 		}

@@ -114,11 +114,11 @@ func (r *nodeRun) obtainCertificate() error {
 		if r.ctx.Err() != nil {
 			return errStopped
 		}
-		// A node with data serves it even if its stored certificate is corrupt or cannot be replaced, and
+		// A node with data serves it even if its stored certificate is lost or cannot be replaced, and
 		// if the files that it was given are unusable, unless it would then fall back to plaintext.
-		_, missing := os.Stat(keep.KeptFile)
+		_, absent := os.Stat(dir) // it exists once the node has had a certificate
 		local := cfg.Mode == TLSFiles || cfg.HasSecret()
-		if local && (!keep.HasData || c.plainAllowed()) || !local && pki.IsRejected(err) && (!keep.HasData || missing != nil) {
+		if local && (!keep.HasData || c.plainAllowed()) || !local && pki.IsRejected(err) && (!keep.HasData || errors.Is(absent, os.ErrNotExist)) {
 			return problem.New(certificateRemedy(&cfg), "%s has no certificate: %w", r.cfg.Node, err)
 		}
 		if keep.HasData || !c.joinedWithTLS && !c.required.Load() {

@@ -293,21 +293,56 @@ func TestReadmit_WorksThroughAVoterThatDoesNotLead(t *testing.T) {
 	})
 }
 
-func TestEdge_ServesWithACorruptCertificateFile(t *testing.T) {
+// tear replaces the contents of a file with zeros.
+func tear(path string) error { return os.WriteFile(path, make([]byte, 200), 0o600) }
+
+func TestStoredCertificate_MayBeLostWhenASiteRestarts(t *testing.T) {
+	for name, lose := range map[string]func(string) error{"corrupt": tear, "missing": os.Remove} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				w.useTLS()
+				w.startHome(1).put("key", "value")
+				for _, h := range []*host{w.startEdge("shop"), w.startLearner("east")} {
+					restartWithout := func(files ...string) {
+						stop(h)
+						for _, file := range files {
+							w.must(lose(filepath.Join(h.cfg.DataDir, ".tls", file)))
+						}
+						launch(h)
+						w.awaitStaleRead(h)
+					}
+					w.awaitConnected(h)
+					token := h.cfg.TLS.JoinToken
+					h.cfg.TLS.JoinToken = ""
+					for _, file := range []string{"node.pem", "node.spare", "node.pem"} { // each is restored from the other
+						restartWithout(file)
+						w.awaitConnected(h)
+					}
+					restartWithout("node.pem", "node.spare")
+					if s := h.status().TLS; s.Name != "" || !strings.Contains(s.Problem, "--join-token") {
+						w.Errorf("%s reports %+v", h, s)
+					}
+					h.cfg.TLS.JoinToken = token
+					restartWithout()
+					w.awaitConnected(h)
+				}
+			})
+		})
+	}
+}
+
+func TestTLSAuto_NeedsATokenIfTheNodeNeverHadACertificate(t *testing.T) {
 	simulate(t, func(w *world) {
-		w.useTLS()
-		n1 := w.startHome(1)
-		n1.put("key", "value")
-		e := w.startEdge("shop")
-		stop(w.hosts...)
-		w.must(os.WriteFile(filepath.Join(e.cfg.DataDir, ".tls", "node.pem"), nil, 0o600))
-		launch(e)
-		w.awaitStaleRead(e)
-		if s := e.status().TLS; s.Name != "" || s.Problem == "" {
-			w.Errorf("the edge reports %+v", s)
+		w.startHome(1).put("key", "value")
+		for _, h := range []*host{w.startEdge("shop"), w.startLearner("east")} {
+			stop(h)
+			h.cfg.TLS.Mode = agent.TLSAuto
+			launch(h)
+			if w.within(5*time.Second, "the node exits", h.hasExited); h.err == nil || !strings.Contains(h.err.Error(), "--join-token") {
+				w.Errorf("%s has exited with %v", h, h.err)
+			}
+			stop(h)
 		}
-		w.start(n1)
-		w.awaitConnected(e) // its join token is still valid
 	})
 }
 

@@ -12,15 +12,21 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// onSmallDisk moves a host's data directory to a file system of its own. It returns functions that
-// fill that file system and free the space again.
-func onSmallDisk(h *host) (fill, free func()) {
+// onDisk moves a host's data directory to a file system of its own, and returns the mount point.
+func onDisk(h *host, size string) string {
 	dir := h.w.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
 		h.w.Skipf("SKIPPED: cannot mount a file system: %v", err)
 	}
 	h.w.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
 	h.cfg.DataDir = filepath.Join(dir, "data")
+	return dir
+}
+
+// onSmallDisk is like onDisk, with a small file system. It returns functions that
+// fill that file system and free the space again.
+func onSmallDisk(h *host) (fill, free func()) {
+	dir := onDisk(h, "4m")
 	filler := filepath.Join(dir, "filler")
 	return func() { _ = os.WriteFile(filler, make([]byte, 4<<20), 0o600) }, func() { h.w.must(os.Remove(filler)) }
 }
@@ -169,22 +175,24 @@ func TestEdge_AppliesRevocationsThatItCannotStore(t *testing.T) {
 	}
 }
 
-func TestEdge_RestartsCutOffWithACorruptIdentity(t *testing.T) {
+func TestEdge_RestartsCutOffWithALostIdentity(t *testing.T) {
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		n1.put("key", "old")
 		e := w.startEdge("shop")
 		id := n1.reports()[e.name].ID
 		w.cutOff("shop")
-		stop(e)
-		w.must(os.WriteFile(filepath.Join(e.cfg.DataDir, "identity.json"), make([]byte, 200), 0o600))
-		launch(e)
-		w.awaitValue(settleTime, "key", "old", e)
+		for _, lose := range []func(string) error{tear, os.Remove} {
+			stop(e)
+			w.must(lose(filepath.Join(e.cfg.DataDir, "identity.json")))
+			launch(e)
+			w.awaitValue(settleTime, "key", "old", e)
+		}
 		w.heal()
 		n1.put("key", "new")
 		w.awaitValue(settleTime, "key", "new", e)
-		if now := n1.reports()[e.name].ID; now != id {
-			w.Errorf("the edge %s has become %s", id, now)
+		if now := n1.reports()[e.name]; now.ID != id || now.Problem != "" {
+			w.Errorf("the edge %s has become %+v", id, now)
 		}
 	})
 }

@@ -177,6 +177,9 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	d := &Dir{path: path, log: log.Named("store"), lock: lock, id: id, SegmentBytes: raftlog.SegmentBytes}
 	d.disk = disk.New(path, d.log, func() { markUnsynced(path) })
 	if ok && id.Edge {
+		if _, err := readIdentityFile(filepath.Join(path, IdentityFile)); err != nil {
+			log.Warn(IdentityFile+" is missing or corrupt; using its spare copy, and restoring it if the disk allows", "error", err)
+		}
 		d.setLocked(id) // an edge must start even if its disk is full; see CountStart
 		return d, nil
 	}

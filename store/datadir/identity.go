@@ -139,11 +139,11 @@ func decodeIdentity(b []byte) (Identity, error) {
 // copy could make it forget a promise, whereas an edge promises nothing.
 const spareIdentityFile = "identity.spare"
 
-// ReadIdentity reads and verifies the identity file in dir. If an edge's is corrupt, it reads the
-// spare copy.
+// ReadIdentity reads and verifies the identity file in dir. If an edge's is missing or corrupt, it
+// reads the spare copy.
 func ReadIdentity(dir string) (Identity, error) {
 	id, err := readIdentityFile(filepath.Join(dir, IdentityFile))
-	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, os.ErrPermission) {
+	if err != nil && !errors.Is(err, os.ErrPermission) {
 		if spare, err := readIdentityFile(filepath.Join(dir, spareIdentityFile)); err == nil && spare.Edge {
 			return spare, nil
 		}

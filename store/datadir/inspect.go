@@ -77,7 +77,7 @@ func inspectOnce(path string) (Identity, bool, error) {
 		return Identity{}, false, unfinishedRestore(path)
 	}
 
-	if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == IdentityFile }) {
+	if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == IdentityFile }) && !isEdge(path) {
 		var ours, others []string
 		for _, e := range entries {
 			switch name := e.Name(); name {

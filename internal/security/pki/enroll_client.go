@@ -116,8 +116,20 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 			return s.have, fmt.Errorf("cannot save the certificate, so it would be lost at a restart: %w", err)
 		}
 		s.stored = s.have
+		s.writeSpare()
 	}
 	return s.have, problem
+}
+
+// spareOf returns the path of the second copy of the credentials at path. A node that has lost its
+// only copy would need a new join token, and so a visit to its site.
+func spareOf(path string) string { return strings.TrimSuffix(path, filepath.Ext(path)) + ".spare" }
+
+// writeSpare stores the second copy of the credentials. If that fails, the next start tries again.
+func (s *enrolledSource) writeSpare() {
+	if err := writeCredentials(spareOf(s.cfg.KeptFile), s.have, false); err != nil {
+		s.cfg.Log.Debug("cannot store a spare copy of the certificate", "error", err)
+	}
 }
 
 // lacksHosts reports whether the certificate should be renewed to add one of the node's hosts. An edge
@@ -144,6 +156,14 @@ func (s *enrolledSource) tokenAllowsMore() bool {
 func (s *enrolledSource) restore(now time.Time) (err error) {
 	s.stored, err = readCredentials(s.cfg.KeptFile, now)
 	s.have = s.stored
+	spare, spareErr := readCredentials(spareOf(s.cfg.KeptFile), now)
+	switch {
+	case err != nil && spareErr == nil: // load writes the file again, because s.stored is nil
+		s.cfg.Log.Warn("the stored certificate is missing or corrupt; using its spare copy", "error", err)
+		s.have, err = spare, nil
+	case err == nil && (spareErr != nil || !spare.Certificate.Leaf.Equal(s.stored.Certificate.Leaf)):
+		s.writeSpare()
+	}
 	if last := s.cfg.Last.Load(); last != nil && (err != nil || last.Name.Node == s.cfg.ID) {
 		s.have = last
 	}
