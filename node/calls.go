@@ -65,6 +65,7 @@ const (
 	methodInspectEdge     uint8 = 114 // memberInquiry -> command.EdgeInspection
 	methodDeflatedReports uint8 = 115 // like methodEdgeReports, with the response as a DEFLATE stream
 	methodLogin           uint8 = 120 // command.Login -> the response of Config.Login; leader only
+	methodCheckTokens     uint8 = 121 // the request and response of Config.CheckTokens; leader only
 )
 
 // Call serves a request from another node. It implements the transport's handler, and blocks until
@@ -216,6 +217,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return answerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
 			return n.authorizer.answerLogin(ctx, from, l)
 		})
+	case methodCheckTokens:
+		return n.authorizer.answerCheckTokens(from, req)
 	case methodJobs:
 		return n.tasks.answerJobs(ctx, req)
 	case methodTasks:

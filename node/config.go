@@ -102,6 +102,9 @@ type Config struct {
 	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)
 	// Login, if set, is called on the leader for each request of [Node.Login], on any node.
 	Login func(ctx context.Context, l command.Login) (json.RawMessage, error)
+	// CheckTokens serves Node.CheckTokens on the leader, from the view v. version changes whenever a
+	// setting may have changed.
+	CheckTokens func(v command.View, version string, req []byte) ([]byte, error)
 	// Edges, if set, knows the edges that this node feeds.
 	Edges EdgeFeed
 	// Jobs, if set, serves the requests that are sent to this node with [Node.AskJobs].

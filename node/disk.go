@@ -286,7 +286,7 @@ const findLeaderPeriod = 250 * time.Millisecond
 // as the leader hint.
 func (dm *diskMonitor) findLeader() {
 	others, _ := dm.cluster.voters()
-	ctx, cancel := context.WithTimeout(dm.ctx, findLeaderPeriod)
+	ctx, cancel := context.WithTimeout(dm.ctx, findLeaderPeriod+dm.transport.RoundTrip(""))
 	defer cancel()
 	answers := fanOut(others, func(id string) (p pong) {
 		if b, err := dm.transport.Call(ctx, id, methodPing, nil); err == nil {

@@ -21,6 +21,13 @@ func (s *State) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 // apart from the changes that command.OutdatesSettings exempts.
 func (s *State) SettingsChanged() uint64 { return s.settingsChanges.Load() }
 
+// OutdateSettings increases SettingsChanged and wakes the watches of settings, although none has
+// changed in the state. It is for an owner that knows newer settings than the state has.
+func (s *State) OutdateSettings() {
+	s.settingsChanges.Add(1)
+	s.watches.Wake(func(w watch.Waker) { w.Target(command.Target{Kind: command.TargetSettings}) })
+}
+
 // outdatesSettings reports whether a change of a key must increase SettingsChanged.
 func outdatesSettings(c *schema.Change) bool {
 	name, isSetting := strings.CutPrefix(c.Rec.Key, SpaceSettings)

@@ -57,6 +57,9 @@ func (r *nodeRun) acl() *http.ACL {
 	if cfg.ACL.Allow {
 		a.Default = acl.Write
 	}
+	if cfg.Role != command.RoleEdge {
+		a.Records = r.tokenRecords
+	}
 	file := filepath.Join(cfg.DataDir, resetFile)
 	a.Reset = func() (bool, error) {
 		_, err := os.Lstat(file)

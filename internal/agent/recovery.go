@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -46,6 +47,8 @@ type recovery struct {
 	certificate atomic.Pointer[pki.Credentials]
 	// clientCA also outlives a run, because its file may be unusable at the next start.
 	clientCA clientCAs
+	// overrides holds the revocations that the node has learned of while it could not apply entries.
+	overrides acl.Overrides
 
 	starts   atomic.Uint64 // number of restarts after a disk failure
 	failedAt time.Time

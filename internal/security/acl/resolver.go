@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -39,6 +40,9 @@ type Resolver struct {
 	Read func(ctx context.Context, consistent bool, fn func(command.View) error) error
 	// Changed returns a counter that increases whenever a setting may have changed.
 	Changed func() uint64
+	// Records, if set, returns the records from which to read the token with the given hash in place
+	// of the view; see Overrides.
+	Records func(v command.View, hash string) (Records, error)
 	// Default is the access that applies when no rule matches.
 	Default Access
 	// Now returns the time by which tokens expire. If it is nil, the host's clock is used.
@@ -163,6 +167,13 @@ func (r *Resolver) readCertificate(ctx context.Context, consistent bool, names [
 	known, all := r.currentCache(), strings.Join(names, "\x00")
 	err = r.Read(ctx, consistent, func(v command.View) error {
 		t, err := TokenByCertificate(v, names)
+		if err != nil {
+			return err
+		}
+		records, err := r.recordsOf(v, t.Secret)
+		if err == nil {
+			_, err = TokenByCertificate(records, names) // an override may lack the name
+		}
 		if err == nil {
 			id, err = r.identify(v, t.Secret)
 		}
@@ -197,7 +208,7 @@ func (r *Resolver) find(ctx context.Context, known *identityCache, look func(v c
 		id, err = look(v)
 		return err
 	}
-	if err = r.Read(ctx, false, in); errors.Is(err, ErrNotFound) {
+	if err = r.Read(ctx, false, in); errors.Is(err, ErrNotFound) && !errors.Is(err, errDeleted) {
 		err = r.Read(ctx, true, in)
 	}
 	if err != nil {
@@ -236,15 +247,21 @@ func (r *Resolver) ByAccessor(v command.View, accessor string) (*Identity, error
 	return r.unlessExpired(i)
 }
 
-// identify builds the identity for the token with the given hash from its policies and roles.
-func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
-	t, err := TokenBySecret(v, hash)
-	if err != nil {
-		return nil, err
+// errDeleted is the ErrNotFound for a token that the leader has reported as deleted.
+var errDeleted = fmt.Errorf("%w", ErrNotFound)
+
+func (r *Resolver) recordsOf(v command.View, hash string) (Records, error) {
+	if r.Records == nil {
+		return v, nil
 	}
-	policies := append([]string(nil), t.Policies...)
+	return r.Records(v, hash)
+}
+
+// policiesOf returns the IDs of the policies of a token and of its roles.
+func policiesOf(r Records, t *Token) ([]string, error) {
+	policies := slices.Clone(t.Policies)
 	for _, id := range t.Roles {
-		role, err := RoleByID(v, id)
+		role, err := RoleByID(r, id)
 		if errors.Is(err, ErrNotFound) {
 			continue // The role has been deleted.
 		}
@@ -253,9 +270,28 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 		}
 		policies = append(policies, role.Policies...)
 	}
+	return policies, nil
+}
+
+// identify builds the identity for the token with the given hash from its policies and roles.
+func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
+	records, err := r.recordsOf(v, hash)
+	if err != nil {
+		return nil, err
+	}
+	t, err := TokenBySecret(records, hash)
+	if _, overridden := records.(tokenRecords); overridden && errors.Is(err, ErrNotFound) {
+		return nil, errDeleted
+	} else if err != nil {
+		return nil, err
+	}
+	policies, err := policiesOf(records, t)
+	if err != nil {
+		return nil, err
+	}
 	var rules, perSite []Rule
 	for _, id := range policies {
-		p, err := PolicyByID(v, id)
+		p, err := PolicyByID(records, id)
 		if errors.Is(err, ErrNotFound) {
 			continue
 		}

@@ -1,0 +1,55 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// overridesPeriod is how often a member that cannot apply entries asks the leader whether tokens have changed.
+const overridesPeriod = time.Second
+
+// tokenMember implements acl.Member.
+type tokenMember struct{ run *nodeRun }
+
+func (m tokenMember) CannotApply() bool { return m.run.node.CannotApply() }
+
+func (m tokenMember) OutdateSettings() { m.run.state.OutdateSettings() }
+
+func (m tokenMember) CheckTokens(ctx context.Context, c acl.TokenCheck) (changes acl.TokenChanges, err error) {
+	b, err := m.run.node.CheckTokens(ctx, bytesutil.MustJSON(c))
+	if err == nil {
+		err = json.Unmarshal(b, &changes)
+	}
+	return changes, err
+}
+
+// checkTokens implements node.Config.CheckTokens.
+func checkTokens(v command.View, version string, req []byte) ([]byte, error) {
+	var c acl.TokenCheck
+	if err := json.Unmarshal(req, &c); err != nil {
+		return nil, err
+	}
+	changes, err := c.Compare(v, version)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(changes)
+}
+
+// tokenRecords implements http.ACL.Records on a member.
+func (r *nodeRun) tokenRecords(v command.View, hash string) (acl.Records, error) {
+	return r.recovery.overrides.Records(tokenMember{r}, v, hash)
+}
+
+// refreshOverrides keeps revocations working while a member cannot apply entries. It returns when the run ends.
+func (r *nodeRun) refreshOverrides() {
+	if r.cfg.ACL.Enabled {
+		retry.Every(r.ctx, overridesPeriod, func() { r.recovery.overrides.Refresh(r.ctx, tokenMember{r}) })
+	}
+}
