@@ -199,7 +199,7 @@ var importMap = []rule{
 	{"internal/agent", []string{
 		"command", "docs", "fsm", "http", "internal/backup", "internal/homeclock", "internal/peerproto", "internal/security/acl",
 		"internal/security/pki", "internal/security/tlsnet", "internal/transfer", "internal/transfer/jobs",
-		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/wake",
+		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/retry", "internal/util/wake",
 		"node", "readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog",
 		"store/subset", "transport",
 	},
