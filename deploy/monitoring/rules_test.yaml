@@ -66,6 +66,15 @@ tests:
           - {labels: '{alertname="HoldfastNodeDown", instance="e1", site="east"}', value: 1}
           - {labels: '{alertname="HoldfastNodeDown", instance="new"}', value: 1}
           - {labels: '{alertname="HoldfastLearnerUnreachable", site="east"}', value: 1}
+  - name: a node awaits readmission, and one voter has seen it
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_tls_nodes_awaiting_readmission{job="holdfast", instance="n1"}', values: 0x10}
+      - {series: 'holdfast_tls_nodes_awaiting_readmission{job="holdfast", instance="n2"}', values: 1x10}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname="HoldfastNodeAwaitsReadmission", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="HoldfastNodeAwaitsReadmission"}', value: 1}]
   - name: one of two quotas is nearly full
     interval: 1m
     input_series:
