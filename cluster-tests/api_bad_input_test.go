@@ -44,14 +44,15 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 	t.Parallel()
 	// The agents under test try to join the first cluster. The second cluster serves the case in
 	// which --join names a cluster that the data directory does not belong to.
-	ours := startCluster(t, []spec{voters[0], threeSites[3], threeSites[4]})
+	ours := startCluster(t, []spec{voters[0], threeSites[3], threeSites[4], {"s1", "home", true, command.RoleSpare}})
 	other := startCluster(t, []spec{{"o1", "home", true, command.RoleVoter}})
-	n1, e1, w1 := ours.nodes[0], ours.nodes[1], ours.nodes[2]
+	n1, e1, w1, s1 := ours.nodes[0], ours.nodes[1], ours.nodes[2], ours.nodes[3]
 	if w := put(n1, "some", "data", ""); !w.ok {
 		t.Fatalf("put: %+v", w)
 	}
 	ours.waitInSync(10 * time.Second)
 	ours.stop(w1)
+	ours.stop(s1)
 
 	// fresh returns valid flags for a new learner in dir, followed by any additional flags given.
 	fresh := func(t *testing.T, dir string, more ...string) []string {
@@ -62,22 +63,22 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 	spoil := func(more ...string) func(*testing.T, string) []string {
 		return func(t *testing.T, dir string) []string { return fresh(t, dir, more...) }
 	}
-	// copyOf copies the data directory of the stopped node w1, calls spoil on the copy, and returns
-	// flags that start w1 on the copy.
-	copyOf := func(spoil func(t *testing.T, data string)) func(*testing.T, string) []string {
+	// copyOf copies the data directory of the stopped node n, calls spoil on the copy, and returns
+	// flags that start n on the copy.
+	copyOf := func(n *node, spoil func(t *testing.T, data string)) func(*testing.T, string) []string {
 		return func(t *testing.T, dir string) []string {
 			data := filepath.Join(dir, "data")
-			if err := os.CopyFS(data, os.DirFS(w1.data)); err != nil {
+			if err := os.CopyFS(data, os.DirFS(n.data)); err != nil {
 				t.Fatal(err)
 			}
 			if err := os.Chmod(data, 0o700); err != nil {
 				t.Fatal(err)
 			}
 			spoil(t, data)
-			return removeFlag(replaceFlag(w1.args[1:], "--data-dir", data), "--fault-switch")
+			return removeFlag(replaceFlag(n.args[1:], "--data-dir", data), "--fault-switch")
 		}
 	}
-	whole := copyOf(func(*testing.T, string) {})
+	whole := copyOf(w1, func(*testing.T, string) {})
 	with := func(args func(*testing.T, string) []string, flag, value string) func(*testing.T, string) []string {
 		return func(t *testing.T, dir string) []string { return replaceFlag(args(t, dir), flag, value) }
 	}
@@ -178,15 +179,16 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 			}
 			return fresh(t, dir, "--data-dir", dir)
 		}},
-		{name: "a copy without its identity", args: copyOf(remove("identity.json")), says: []string{"identity.json", "incomplete copy", "empty --data-dir"}},
-		{name: "a copy without its state", args: copyOf(remove("state.db")), says: []string{"state.db", "missing", "empty --data-dir"}},
-		{name: "a copy without its votes", args: copyOf(remove("stable.db")), says: []string{"stable.db", "missing", "empty --data-dir"}},
-		{name: "a copy without its log", args: copyOf(remove("log")), says: []string{"log", "missing", "empty --data-dir"}},
+		// A learner would serve what is intact and fetch a new copy, so these cases use a node at the home site.
+		{name: "a copy without its identity", args: copyOf(s1, remove("identity.json")), says: []string{"identity.json", "incomplete copy", "empty --data-dir"}},
+		{name: "a copy without its state", args: copyOf(s1, remove("state.db")), says: []string{"state.db", "missing", "empty --data-dir"}},
+		{name: "a copy without its votes", args: copyOf(s1, remove("stable.db")), says: []string{"stable.db", "missing", "empty --data-dir"}},
+		{name: "a copy without its log", args: copyOf(s1, remove("log")), says: []string{"log", "missing", "empty --data-dir"}},
 		// The end of the state file is unused room for growth, so the cut must be near the start to
 		// lose data.
-		{name: "a copy with the beginning of its state", args: copyOf(cutShort("state.db", 12<<10)), says: []string{"state.db", "empty --data-dir"}},
-		{name: "a copy with half of its identity", args: copyOf(cutShort("identity.json", 100)), says: []string{"identity.json", "corrupt"}},
-		{name: "a data directory of a newer release", args: copyOf(makeNewer), says: []string{"newer release", "has format 1000"}},
+		{name: "a copy with the beginning of its state", args: copyOf(s1, cutShort("state.db", 12<<10)), says: []string{"state.db", "empty --data-dir"}},
+		{name: "a copy with half of its identity", args: copyOf(s1, cutShort("identity.json", 100)), says: []string{"identity.json", "corrupt"}},
+		{name: "a data directory of a newer release", args: copyOf(w1, makeNewer), says: []string{"newer release", "has format 1000"}},
 		{name: "a data directory of another node", args: with(whole, "--node", "x9"), says: []string{"w1", "x9", "--node"}},
 		{name: "a data directory from another site", args: with(whole, "--site", "north"), says: []string{"west", "north", "--site"}},
 		{name: "a data directory in use", says: []string{"in use"}, watch: filepath.Join(e1.data, "identity.json"), args: func(t *testing.T, dir string) []string {
