@@ -162,14 +162,14 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 			})
 			return err
 		},
-		replaces: func(records []command.Record) []string {
-			if output == "-" {
+		changes: func(records []command.Record) []fileChange {
+			if output == "-" || isEmptyFile(output) {
 				return nil
 			}
 			if text, err := document.Render(format, records, prefix); err != nil || fileHolds(output, text) {
 				return nil
 			}
-			return []string{output}
+			return []fileChange{{output, output}}
 		},
 	}
 }
