@@ -196,7 +196,7 @@ func TestFollowers_BehaveAlike(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name     string
-		noLeader bool // a lock cannot be acquired
+		noLeader bool // a lock cannot be acquired or kept
 		run      func(*situation)
 	}{
 		{name: "skips a node that is cut off", run: startsAtNext(cutOff)},
@@ -209,6 +209,28 @@ func TestFollowers_BehaveAlike(t *testing.T) {
 		{name: "stays at its only learner", run: waitsForItsNode(cutOff)},
 		{name: "stays at its only voter", run: waitsForItsNode(cutOffVoter)},
 		{name: "outlasts an outage", run: waitsForItsNode(down)},
+		{name: "waits for an edge to hold the key again", noLeader: true, run: waitsForItsNode(outsideSubset)},
+		{name: "does not go back to an older node after an edge loses the key", noLeader: true, run: func(s *situation) {
+			s.set(s.b, cutOff)
+			s.write()
+			s.start(s.a, s.b)
+			s.reaches(2)
+			s.set(s.a, outsideSubset)
+			s.warns()
+			s.set(s.b, healthy)
+			s.write()
+			s.reaches(3)
+		}},
+		{name: "names a rejected token as the cause", noLeader: true, run: func(s *situation) {
+			s.set(s.b, down)
+			s.start(s.a, s.b)
+			s.reaches(1)
+			s.set(s.a, otherSite)
+			s.warns()
+			if text := s.messages(); !strings.Contains(text, "access is denied") || strings.Contains(text, "waiting for the cluster") {
+				s.Errorf("the follower has printed:\n%s", text)
+			}
+		}},
 		{name: "starts at a learner that is cut off", noLeader: true, run: startsFromReplica(cutOff)},
 		{name: "starts at a voter that is cut off", noLeader: true, run: startsFromReplica(cutOffVoter)},
 		{name: "does not go back to an older node", run: waitsForFirst(cutOff)},
@@ -293,5 +315,47 @@ func TestKVPull_DoesNotPruneFilesThatMayBeNewerThanTheKeys(t *testing.T) {
 	r := cli(t, "", "kv", "pull", "--http-addr", c.a.address, "--prune", "--yes", "app/", dir)
 	if r.status != cliutil.ExitUnavailable || !fileHolds(filepath.Join(dir, "added"), []byte("later")) {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestKVPull_DoesNotRecreateFilesThatMayHaveBeenDeleted(t *testing.T) {
+	c := newFollowedCluster(t)
+	c.set(c.a, cutOff)
+	pull := func(dir string, status, version int, flags ...string) {
+		t.Helper()
+		r := cli(t, "", append([]string{"kv", "pull", "--http-addr", c.a.address, "app/", dir}, flags...)...)
+		if got := versionInFile(filepath.Join(dir, "version"))(); r.status != status || got != version {
+			t.Errorf("the file has version %d, want %d: %+v", got, version, r)
+		}
+	}
+	pull(filepath.Join(t.TempDir(), "missing"), 0, 1)
+	pull(dirWith(t, map[string]string{".git/HEAD": "skipped", "empty": ""}), 0, 1)
+
+	dir := dirWith(t, map[string]string{"sub/other": "kept"})
+	pull(dir, cliutil.ExitUnavailable, 0)
+	pull(dir, 0, 1, "--stale")
+
+	// Nothing was deleted from this directory after the node was cut off.
+	dir = dirWith(t, map[string]string{"other": "kept"})
+	if err := os.Chtimes(dir, time.Time{}, time.Now().Add(-time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	pull(dir, 0, 1)
+}
+
+func TestKVFiles_AlwaysReplacesAnEmptyFile(t *testing.T) {
+	c := newFollowedCluster(t)
+	c.set(c.a, cutOff)
+	for command, want := range map[string]struct{ status, version int }{
+		"pull app/ DIR": {0, 1},
+		"render --format env --output DIR/version app/": {0, 1},
+		"pull --prune --yes app/ DIR":                   {cliutil.ExitUnavailable, 1},
+		"pull --prune --dry-run app/ DIR":               {cliutil.ExitUnavailable, 0},
+	} {
+		dir := dirWith(t, map[string]string{"version": "", "added": "later"})
+		r := cli(t, "", strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --http-addr "+c.a.address)...)
+		if r.status != want.status || versionInFile(filepath.Join(dir, "version"))() != want.version || !fileHolds(filepath.Join(dir, "added"), []byte("later")) {
+			t.Errorf("%s: %+v", command, r)
+		}
 	}
 }

@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -14,25 +16,27 @@ in --http-addr. If there is none, it uses the node's replica and warns on
 standard error.`
 
 // newerFilesHelp is the part of the help that the commands that write keys to files share.
-const newerFilesHelp = `If a file would be replaced by keys that may be older than it, and no leader can
-confirm them, nothing is written unless --stale is set.`
+const newerFilesHelp = `If the keys may be older than the existing files, and no leader can confirm them,
+only empty files are replaced unless --stale is set.`
 
 // reportKeys returns the client.Config.OnHealth of a command that follows keys.
 func reportKeys(w io.Writer) func(client.FollowerHealth) {
-	return reportHealth(w, "waiting for the cluster, because changes of the keys cannot be followed", "the keys are up to date again")
+	return reportHealth(w, "changes of the keys cannot be followed", "the keys are up to date again")
 }
 
 // reportLock returns the client.Config.OnHealth of a command that holds a lock or waits for one.
 func reportLock(w io.Writer) func(client.FollowerHealth) {
-	return reportHealth(w, "waiting for the cluster, because the lock cannot be confirmed", "the lock is confirmed again")
+	return reportHealth(w, "the lock cannot be confirmed", "the lock is confirmed again")
 }
 
 // reportHealth returns a function that prints one line for each change of health.
 func reportHealth(w io.Writer, failing, recovered string) func(client.FollowerHealth) {
 	return func(h client.FollowerHealth) {
 		switch {
+		case errors.Is(h.Err, command.ErrForbidden):
+			fmt.Fprintf(w, "warning: %s, because access is denied: %s\n", failing, cliutil.Explain(h.Err))
 		case h.Err != nil:
-			fmt.Fprintf(w, "warning: %s: %s\n", failing, cliutil.Explain(h.Err))
+			fmt.Fprintf(w, "warning: waiting for the cluster, because %s: %s\n", failing, cliutil.Explain(h.Err))
 		case h.Stale:
 			fmt.Fprintf(w, "warning: the keys may be out of date (%s), because node %s at %s is not in contact with the leader\n", age(h.Meta), h.Meta.Node, h.Meta.Address)
 		default:

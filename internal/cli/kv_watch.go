@@ -1,16 +1,21 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -45,7 +50,11 @@ reported.
 
 If the cluster was rebuilt from a snapshot file, rolled back to a backup, or
 moved to a home site that lacks changes already printed, the command reports
-this on standard error and prints the current keys, as with --init.`,
+this on standard error and prints the current keys, as with --init.
+
+With --init and without --after, it does the same if the changes that it needs
+have been compacted, or if an edge no longer holds the prefix. It then prints a
+delete for each key that it has printed and that is no longer listed.`,
 		Example: `  holdfast kv watch app/
   holdfast kv watch app/ --init --json`,
 		Args: cliutil.Args(0, 1),
@@ -54,7 +63,11 @@ this on standard error and prints the current keys, as with --init.`,
 				return problem.New("remove one of them", "--init starts from the current state, and cannot be used with --from")
 			}
 			stderr := &lockedWriter{w: cmd.ErrOrStderr()}
-			conn.OnHealth = reportKeys(stderr)
+			var unhealthy atomic.Bool
+			conn.OnHealth = func(h client.FollowerHealth) {
+				unhealthy.Store(!h.OK())
+				reportKeys(stderr)(h)
+			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
 				return err
@@ -63,34 +76,20 @@ this on standard error and prints the current keys, as with --init.`,
 			warnIfTokenMissing(cmd, conn, c, prefix)
 			m := watchMonitor{client: c, prefix: prefix, held: reads.held, out: stderr}
 			if conn.Authenticates() {
-				m.check(cmd.Context())
+				// A node that hangs must not delay the start.
+				ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+				m.check(ctx)
+				cancel()
 			}
 			defer m.start(cmd.Context())()
-			print := printEvent
+			w := keyWatch{c: c, prefix: prefix, opts: opts, held: reads.held, out: cmd.OutOrStdout(), log: stderr, unhealthy: &unhealthy, format: printEvent}
 			if conn.JSON {
-				print = printEventJSON
+				w.format = printEventJSON
 			}
-			for restarted, warned := false, false; ; restarted = true {
-				err = c.Watch(cmd.Context(), prefix, start, func(e client.Event) error {
-					return print(cmd.OutOrStdout(), e)
-				}, opts...)
-				var lost *client.Error
-				switch {
-				case cmd.Context().Err() != nil:
-					return nil // an interrupt is the normal way to stop
-				case restarted && isUnavailable(err): // for example, the node is replacing its replica
-					if !warned { // The client reports only the failures of a watch that has begun.
-						conn.OnHealth(client.FollowerHealth{Err: err})
-					}
-					warned = true
-					retry.Sleep(cmd.Context(), watchRestartDelay)
-					continue
-				case !errors.As(err, &lost) || !lost.Rebuilt:
-					return err
-				}
-				fmt.Fprintf(stderr, "holdfast: %v; printing the current keys\n", lost)
-				start, warned = client.Start{Init: true}, false
+			if start.Init && start.After == "" {
+				w.keys = map[string]bool{}
 			}
+			return w.run(cmd.Context(), start)
 		},
 	}
 	conn.Add(cmd)
@@ -102,7 +101,112 @@ this on standard error and prints the current keys, as with --init.`,
 	return cmd
 }
 
-// watchRestartDelay is the time between the attempts to list the keys of a replaced history.
+// keyWatch holds the state of kv watch.
+type keyWatch struct {
+	c        *client.Client
+	prefix   string
+	opts     []client.ReadOption
+	held     bool
+	out, log io.Writer
+	format   func(io.Writer, client.Event) error
+	// unhealthy is set while the client reports a problem, such as a stale node.
+	unhealthy *atomic.Bool
+
+	// keys holds the keys that exist according to the output, and whether the latest listing or a later
+	// change has confirmed each. It is nil unless the output has begun with all keys.
+	keys     map[string]bool
+	lastID   string // of the last line
+	revision uint64 // the highest that was printed since the cluster's history was last replaced
+}
+
+// run prints events until ctx is done, and lists the keys again if the watch cannot continue.
+func (w *keyWatch) run(ctx context.Context, start client.Start) error {
+	err := w.c.Watch(ctx, w.prefix, start, w.print, w.opts...)
+	for ctx.Err() == nil {
+		lost, _ := errors.AsType[*client.Error](err)
+		switch {
+		case lost != nil && lost.Rebuilt:
+			w.revision = 0
+		case w.keys == nil || w.lastID == "":
+			return err
+		case !errors.Is(err, command.ErrCompacted) && !errors.Is(err, command.ErrOutsideSubset):
+			return err
+		}
+		fmt.Fprintf(w.log, "holdfast: %v; printing the current keys\n", lost)
+		err = w.resync(ctx)
+	}
+	return nil // an interrupt is the normal way to stop
+}
+
+// resync waits until a node serves the prefix, and then watches it from the current state.
+func (w *keyWatch) resync(ctx context.Context) error {
+	for key := range w.keys {
+		w.keys[key] = false
+	}
+	report := reportKeys(w.log)
+	for began, warned := false, false; ; warned = true {
+		err := w.checkNotBehind(ctx)
+		if err == nil {
+			err = w.c.Watch(ctx, w.prefix, client.Start{Init: true}, func(e client.Event) error {
+				if !began && warned && !w.unhealthy.Load() {
+					report(client.FollowerHealth{})
+				}
+				began = true
+				return w.print(e)
+			}, w.opts...)
+		}
+		// For example, the node is replacing its replica.
+		waits := isUnavailable(err) || w.keys != nil && errors.Is(err, command.ErrOutsideSubset)
+		if !retry.Sleep(ctx, watchRestartDelay) || began || !waits {
+			return err
+		}
+		if !warned { // The client reports only the failures of a watch that has begun.
+			report(client.FollowerHealth{Err: err})
+		}
+	}
+}
+
+// checkNotBehind returns an error if a listing would be older than the output.
+func (w *keyWatch) checkNotBehind(ctx context.Context) error {
+	if w.revision == 0 {
+		return nil
+	}
+	opts := []client.ReadOption{client.Limit(1)}
+	if w.held {
+		opts = append(opts, client.Held())
+	}
+	_, meta, err := w.c.Keys(ctx, w.prefix, "", append(opts, client.Stale())...)
+	if err == nil && meta.Applied < w.revision {
+		// Only the leader can tell a node that lags from a cluster that was rolled back.
+		_, _, err = w.c.Keys(ctx, w.prefix, "", append(opts, client.Consistent())...)
+	}
+	return err
+}
+
+// print prints e. At the end of a listing, it first prints a delete for each key that has disappeared.
+func (w *keyWatch) print(e client.Event) error {
+	switch {
+	case w.keys == nil:
+	case e.Op == client.OpDelete:
+		delete(w.keys, e.Record.Key)
+	case e.Op != client.OpSync:
+		w.keys[e.Record.Key] = true
+	default:
+		for _, key := range slices.Sorted(maps.Keys(w.keys)) {
+			if w.keys[key] {
+				continue
+			}
+			gone := client.Change{Index: e.Index, Op: client.OpDelete, Record: command.Record{Key: key}}
+			if err := w.print(client.Event{ID: w.lastID, Change: gone}); err != nil {
+				return err
+			}
+		}
+	}
+	w.lastID, w.revision = e.ID, max(w.revision, e.Index)
+	return w.format(w.out, e)
+}
+
+// watchRestartDelay is the time between the attempts to list the keys again.
 const watchRestartDelay = 250 * time.Millisecond
 
 // isUnavailable reports whether err means that no node is available to serve the request.

@@ -20,7 +20,7 @@ func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
 		"id: 7.2\nevent: delete\ndata: {\"Index\":7,\"Op\":\"delete\",\"KV\":{\"Key\":\"a/b\"}}\n\n" +
 		"id:\nevent: compacted\ndata: {\"Oldest\":9}\n\n"
 	asked := serveFixed(t, http.StatusOK, nil, stream)
-	r := cli(t, "", "kv", "watch", "a/", "--init")
+	r := cli(t, "", "kv", "watch", "a/", "--init", "--after", "4")
 	if want := "4  -  put     a/b = one\n5  -  sync\n6  2026-01-02 03:04:05  lock    a/b = two\\n\n7  -  delete  a/b\n"; r.out != want || *asked != "/v1/changes/a/?init=" {
 		t.Errorf("asked for %s:\n%s", *asked, r.out)
 	}
@@ -84,5 +84,36 @@ func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 	}
 	if !strings.Contains(r.err, "warning: waiting for the cluster") {
 		t.Errorf("the wait for the node is not reported: %s", r.err)
+	}
+}
+
+func TestKVWatch_InitResyncsAfterCompaction(t *testing.T) {
+	put := func(id, key string) string {
+		return fmt.Sprintf("id: %s\nevent: put\ndata: {\"Index\":2,\"Op\":\"put\",\"KV\":{\"Key\":%q,\"Value\":\"b25l\"}}\n\n", id, key)
+	}
+	streams := []string{
+		put("3@a", "a") + put("3@b", "b") + "id: 3\nevent: sync\ndata: {\"Index\":3}\n\nid:\nevent: compacted\ndata: {\"Oldest\":7}\n\n",
+		put("9@b", "b") + "id: 9\nevent: sync\ndata: {\"Index\":9}\n\n",
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Query().Has("keys"):
+			w.Header().Set("X-Holdfast-Applied", "9")
+			_, _ = io.WriteString(w, "[]")
+		case r.URL.Path != "/v1/changes/" || len(streams) == 0:
+			http.Error(w, `{"error":"forbidden","message":"ACL not found"}`, http.StatusForbidden)
+		default:
+			_, _ = io.WriteString(w, streams[0])
+			streams = streams[1:]
+		}
+	}))
+	defer server.Close()
+	r := cli(t, "", "kv", "watch", "--init", "--http-addr", server.Listener.Addr().String())
+	const want = "2  -  put     a = one\n2  -  put     b = one\n3  -  sync\n2  -  put     b = one\n9  -  delete  a\n9  -  sync\n"
+	if r.out != want || r.status != 1 || !strings.Contains(r.err, "printing the current keys") {
+		t.Errorf("%+v", r)
+	}
+	if strings.Contains(r.err, "waiting for the cluster") {
+		t.Errorf("the cluster is blamed for a deleted token: %s", r.err)
 	}
 }
