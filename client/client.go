@@ -51,6 +51,11 @@ type Config struct {
 	// Login, if not nil, is used instead of Token. The client then logs in at its first request, and
 	// again before each token expires. Watches, caches, sessions and locks continue with the new token.
 	Login *Login
+	// RootSite matters only for a token with {site} in its root prefix, whose keys differ from site
+	// to site. It names the site whose keys the client uses; the nodes of other sites refuse its
+	// requests. If it is empty, that is the site of the first address. The client then cannot fail
+	// over until that address has responded once, unless the token was created for a single site.
+	RootSite string
 	// Reason is an optional note, such as a ticket number, that the cluster records in the history
 	// of every key that this client changes. It must be a single line of at most command.MaxReason
 	// bytes.
@@ -105,10 +110,13 @@ type server struct {
 }
 
 // New returns a client for the given configuration. It does not connect to any server. It returns
-// an error only if an address, cfg.Login or cfg.Reason is invalid.
+// an error only if an address, cfg.Login, cfg.RootSite or cfg.Reason is invalid.
 func New(cfg Config) (*Client, error) {
 	if err := command.CheckReason(cfg.Reason); err != nil {
 		return nil, fmt.Errorf("invalid reason: %w", err)
+	}
+	if cfg.RootSite != "" && !command.NamePattern.MatchString(cfg.RootSite) {
+		return nil, fmt.Errorf("the root site %.80q is not the name of a site", cfg.RootSite)
 	}
 	if len(cfg.Addresses) == 0 {
 		cfg.Addresses = []string{DefaultAddress}
@@ -137,6 +145,7 @@ func New(cfg Config) (*Client, error) {
 		shared = &sharedConns{cfg: cfg, token: cfg.Token, dial: dialTo(dialer, cfg.TLS), pools: map[string]*multiplex.Pool{}}
 	}
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, http: cfg.HTTP, shared: shared}
+	c.rootSite.note(cfg.RootSite)
 	c.health.report, c.health.problems = cfg.OnHealth, map[*follower]FollowerHealth{}
 	if cfg.Login != nil {
 		if cfg.Token != "" {
@@ -503,7 +512,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	if token := c.tokenFor(&r); token != "" {
 		req.Header.Set("X-Consul-Token", token)
 	}
-	if site := c.rootSite.get(); site != "" {
+	if site := c.expectedRootSite(&s); site != "" {
 		req.Header.Set(headerRootSite, site)
 	}
 	if c.reason != "" && !r.reads {
@@ -517,6 +526,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		return nil, wrote.Load(), err
 	}
 	if res.StatusCode >= 300 && res.StatusCode != r.acceptStatus {
+		c.rootSite.note(res.Header.Get(headerRootSite))
 		err = readError(s, res)
 		_ = res.Body.Close()
 		return nil, true, err

@@ -5,9 +5,13 @@ import "sync/atomic"
 // headerRootSite names the site that {site} stands for in the root prefix of the client's token.
 const headerRootSite = "X-Holdfast-Root-Site"
 
-// rootSite keeps a client whose token has {site} in its root prefix at the first site that has served
-// it. The same names are other keys at any other site, whose nodes refuse a request that has
-// headerRootSite. The zero value is ready to use.
+// unknownRootSite is the value of headerRootSite from a client that has failed over before it has
+// learned its site. A node then refuses a token that has other keys at other sites.
+const unknownRootSite = "?"
+
+// rootSite keeps a client whose token has {site} in its root prefix at one site: Config.RootSite, or
+// else the site of its first address. The same names are other keys at any other site, whose nodes
+// refuse a request that has headerRootSite. The zero value is ready to use.
 type rootSite struct{ name atomic.Pointer[string] }
 
 // note records the site that a response names, unless one is recorded already.
@@ -17,10 +21,13 @@ func (r *rootSite) note(site string) {
 	}
 }
 
-// get returns the value of headerRootSite for a request, or "" if it needs none.
-func (r *rootSite) get() string {
-	if name := r.name.Load(); name != nil {
+// expectedRootSite returns the value of headerRootSite for a request to s, or "" if it needs none.
+func (c *Client) expectedRootSite(s *server) string {
+	if name := c.rootSite.name.Load(); name != nil {
 		return *name
 	}
-	return ""
+	if s.base.Host == c.seeds[0].base.Host {
+		return ""
+	}
+	return unknownRootSite
 }

@@ -147,12 +147,14 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 	if r.idempotencyKey != "" {
 		ask.Fields = ask.Fields.With("Idempotency-Key", r.idempotencyHeader())
 	}
-	if site := c.rootSite.get(); site != "" {
+	if site := c.expectedRootSite(&s); site != "" {
 		ask.Fields = ask.Fields.With(headerRootSite, site)
 	}
 	a, sent, err := pool.Do(ctx, &ask, plain)
 	if err == nil && a.Status >= 300 && a.Status != r.acceptStatus {
-		err = readError(s, a.Response())
+		res := a.Response()
+		c.rootSite.note(res.Header.Get(headerRootSite))
+		err = readError(s, res)
 	}
 	return a, sent, err
 }

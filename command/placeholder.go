@@ -3,6 +3,7 @@ package command
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -18,6 +19,11 @@ func ExpandSite(text, site string) string { return strings.ReplaceAll(text, Site
 
 // HasSitePlaceholder reports whether text contains SitePlaceholder.
 func HasSitePlaceholder(text string) bool { return strings.Contains(text, SitePlaceholder) }
+
+// MentionsSite reports whether text contains SitePlaceholder or a misspelling of it.
+func MentionsSite(text string) bool {
+	return HasSitePlaceholder(text) || slices.ContainsFunc(placeholderLike.FindAllString(text, -1), misspelledSite.MatchString)
+}
 
 // CheckPlaceholders returns an error if a name or a prefix has a misspelled SitePlaceholder, or has
 // other braces beside a correct one. Keys may contain braces, so any other word in braces is valid
@@ -36,4 +42,12 @@ func CheckPlaceholders(name string) (warning string, err error) {
 		return "", fmt.Errorf("%.80q has a placeholder other than %s", name, SitePlaceholder)
 	}
 	return warning, nil
+}
+
+// MatchesLongerSites reports whether a prefix with SitePlaceholder can also match the names that belong
+// to a site with a longer name, as shops/{site} at shop-1 matches shops/shop-10/. That is so unless a
+// character that no site's name has, such as a slash, follows the placeholder somewhere.
+func MatchesLongerSites(prefix string) bool {
+	_, after, found := strings.Cut(prefix, SitePlaceholder)
+	return found && !strings.ContainsFunc(ExpandSite(after, ""), func(c rune) bool { return !NamePattern.MatchString("x" + string(c)) })
 }

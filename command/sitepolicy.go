@@ -91,7 +91,7 @@ func (p *SitePolicy) Validate() error {
 		case len(prefix) > MaxKey || prefix[0] == '/' || prefix[0] < ' ':
 			return fmt.Errorf("no key can begin with %.80q", prefix)
 		case strings.ContainsAny(literal, "{}"):
-			return fmt.Errorf("the prefix %q has a placeholder other than %s", prefix, SitePlaceholder)
+			return fmt.Errorf("the prefix %q has a placeholder other than %s; write %[2]s for the name of the site", prefix, SitePlaceholder)
 		case strings.Contains(literal, "*"):
 			return fmt.Errorf("the prefix %q contains *, but prefixes are matched literally", prefix)
 		}

@@ -106,7 +106,7 @@ func (x *exchange) authorize(rt *route) error {
 	first := g.identity().Used(x.s.tokens.Time(), func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
 	x.login = (first || x.r.URL.Path == selfPath) && g.identity().Accessor != acl.Anonymous
 	if g.identity().PerSite {
-		if err := x.checkRootSite(); err != nil {
+		if err := x.checkRootSite(g.identity().Token); err != nil {
 			return err
 		}
 	}

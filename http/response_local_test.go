@@ -48,6 +48,17 @@ func TestRootSite_KeepsAClientFromAnotherSitesKeys(t *testing.T) {
 	wantCode(t, "another site", put(home, "a", secret, "shop-1"), 403, `"local":true`)
 	wantHeaders(t, put(home, "a", home.root, "shop-1"), headerRootSite, "")
 
+	// A client that does not know its site is served only if its token is valid at no other.
+	wantCode(t, "an unknown site", put(shop, "a", secret, "?"), 403, "--root-site")
+	want(t, put(shop, "a", home.root, "?"), 200, "true")
+	for sites, status := range map[string]int{`"shop-1"`: 200, `"shop-*"`: 403, `"shop-1", "shop-2"`: 403} {
+		var token tokenReply
+		home.json(&token, home.root, "PUT", "/v1/acl/token", `{"Root": "shops/{site}/", "Policies": [{"Name": "global-management"}], "Sites": [`+sites+`]}`)
+		if w := put(home.at("shop-1"), "a", token.SecretID, "?"); w.Code != status {
+			t.Errorf("a token for %s: %d %s", sites, w.Code, w.Body)
+		}
+	}
+
 	rules, _ := home.token(shopRules)
 	wantCode(t, "rules with {site}", put(home, "shops/shop-1/a", rules, ""), 403, `"local":true`)
 }

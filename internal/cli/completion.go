@@ -102,7 +102,7 @@ func completionClient(cmd *cobra.Command) (*client.Client, error) {
 		return nil, err
 	}
 	text := func(name string) string { value, _ := cmd.Flags().GetString(name); return value }
-	conn := cliutil.Conn{Token: text("token"), TLS: client.TLS{
+	conn := cliutil.Conn{Token: text("token"), RootSite: text("root-site"), TLS: client.TLS{
 		CAFile: text("ca-file"), CAPath: text("ca-path"), CertFile: text("client-cert"), KeyFile: text("client-key"), ServerName: text("tls-server-name"),
 	}}
 	conn.Addresses, _ = cmd.Flags().GetStringSlice("http-addr")

@@ -27,6 +27,7 @@ type Conn struct {
 
 	Addresses []string
 	Token     string
+	RootSite  string
 	Reason    string
 	TLS       client.TLS
 	JSON      bool
@@ -40,6 +41,7 @@ func (f *Conn) Add(cmd *cobra.Command) {
 	InSection(cmd.Flags(), ConnectionFlags, func(fs *pflag.FlagSet) {
 		fs.StringSliceVar(&f.Addresses, "http-addr", []string{client.DefaultAddress}, "comma-separated `addresses` of nodes, tried in order until one can serve the request")
 		fs.StringVar(&f.Token, "token", "", "ACL token to send with each request")
+		fs.StringVar(&f.RootSite, "root-site", "", "`site` whose keys to use if the token's root prefix has {site} (default: the site of the first address)")
 		fs.StringVar(&f.AuthMethod, "auth-method", "", "`name` of the auth method to log in with, if there is no token")
 		fs.StringVar(&f.BearerTokenFile, "bearer-token-file", "", "`file` with the JWT to log in with")
 		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify https:// addresses; does not turn on TLS")
@@ -69,6 +71,9 @@ func (f *Conn) Open() (*client.Client, error) {
 	if err := command.CheckReason(f.Reason); err != nil {
 		return nil, problem.New("use one short line, such as a ticket number", "invalid --reason: %w", err)
 	}
+	if f.RootSite != "" && !command.NamePattern.MatchString(f.RootSite) {
+		return nil, problem.New("check --root-site and HOLDFAST_ROOT_SITE", "%.80q is not the name of a site", f.RootSite)
+	}
 	var login *client.Login
 	if token == "" && (f.AuthMethod != "" || f.BearerTokenFile != "") {
 		if f.AuthMethod == "" || f.BearerTokenFile == "" {
@@ -76,7 +81,7 @@ func (f *Conn) Open() (*client.Client, error) {
 		}
 		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile}
 	}
-	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout, OnHealth: f.OnHealth})
+	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout, OnHealth: f.OnHealth})
 	if err != nil {
 		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}

@@ -47,9 +47,8 @@ var longestSite = strings.Repeat("x", 63)
 func checkPlaceholders(text string, rules []Rule) (notes []string, err error) {
 	for _, r := range rules {
 		warning, err := command.CheckPlaceholders(r.Name)
-		_, after, found := strings.Cut(r.Name, command.SitePlaceholder)
-		// The prefix has no end if the name of a longer site could continue it.
-		open := found && r.Prefix && !strings.ContainsFunc(command.ExpandSite(after, ""), func(c rune) bool { return !command.NamePattern.MatchString("x" + string(c)) })
+		_, after, _ := strings.Cut(r.Name, command.SitePlaceholder)
+		open := r.Prefix && command.MatchesLongerSites(r.Name)
 		switch {
 		case err != nil:
 			return nil, err
@@ -116,6 +115,12 @@ func (t *Token) at(site string) *Token {
 	return &expanded
 }
 
+// IsForOneSite reports whether an operator has bound the token to a single site. A login does not
+// count, because it binds its token to whichever site the client has reached.
+func (t *Token) IsForOneSite() bool {
+	return t.AuthMethod == "" && len(t.Sites) == 1 && command.IsSiteName(t.Sites[0])
+}
+
 // IsPerSite reports whether a setting holds a token, a policy or a binding rule that uses {site}.
 func IsPerSite(s command.Setting) bool {
 	var record struct{ PerSite bool }
@@ -133,6 +138,11 @@ func SettingAt(s command.Setting, site string) command.Setting {
 	switch {
 	case !IsPerSite(s):
 	case strings.HasPrefix(s.Name, spaceTokens) && json.Unmarshal(s.Value, &t) == nil:
+		if !t.IsForOneSite() && (len(t.Sites) == 0 || slices.Contains(t.Sites, site)) {
+			// An older edge would serve a client that has failed over from another site. It matches
+			// no pattern, and so rejects this version of the token.
+			t.Sites = []string{"*"}
+		}
 		s.Value = bytesutil.MustJSON(t.at(site))
 	case strings.HasPrefix(s.Name, spacePolicies) && json.Unmarshal(s.Value, &p) == nil:
 		p.Rules = command.ExpandSite(p.Rules, site)

@@ -2,6 +2,7 @@ package acl
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -22,6 +23,17 @@ func TestSettingAt_ExpandsOnlyRecordsThatArePerSite(t *testing.T) {
 		}
 		if rules, err := parseStored(got.Rules); err != nil || rules[0].Name != want || got.Root != want || got.Description != `"PerSite" {site}` {
 			t.Errorf("PerSite %v: got %+v, %v", perSite, got, err)
+		}
+	}
+}
+
+// An older edge would serve a client that has failed over from another site. It matches no pattern.
+func TestSettingAt_KeepsRootsOfSeveralSitesFromOlderEdges(t *testing.T) {
+	for sites, want := range map[string]string{"": "*", "shop-1 shop-2": "*", "shop-1": "shop-1", "ring=canary shop-2": "ring=canary shop-2"} {
+		c := PutToken(nil, &Token{Secret: "t", Root: "shops/{site}/", PerSite: true, Sites: strings.Fields(sites)}).Changes[0]
+		var got Token
+		if err := json.Unmarshal(SettingAt(command.Setting{Name: c.Name, Value: c.Value}, "shop-1").Value, &got); err != nil || strings.Join(got.Sites, " ") != want {
+			t.Errorf("sites %q became %q, want %q: %v", sites, got.Sites, want, err)
 		}
 	}
 }
