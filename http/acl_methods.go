@@ -334,6 +334,9 @@ func checkBindingRule(v command.View, b *acl.BindingRule) error {
 	}
 	config, err := login.ParseConfig(m.Config)
 	if err == nil {
+		err = login.CheckPlaceholders(b)
+	}
+	if err == nil {
 		err = config.CheckRule(b)
 	}
 	if err != nil {

@@ -138,3 +138,22 @@ func TestSitePlaceholder_IsRejectedInTheTokenOfAJob(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestBindingRule_RejectsMisplacedSitePlaceholders(t *testing.T) {
+	s := newLoginServer(t)
+	for rule, want := range map[bindingReply]string{
+		binds("policy", "team-a", `value.ns == "{site}"`):  "matched literally",
+		binds("policy", "team-a", `value.ns != "{Site}"`):  "matched literally",
+		binds("policy", "team-a", `value.ns == "${site}"`): "matched literally",
+		binds("root", "shops/${site}/", ""):                "write {site}",
+		binds("root", "shops/{{site}}/", ""):               "write {site}",
+		binds("root", "shops/{site}-${value.ns}/", ""):     "a slash must separate",
+	} {
+		if w := s.putRule(rule); w.Code != 400 || !strings.Contains(w.Body.String(), want) {
+			t.Errorf("%+v: %d %s", rule, w.Code, w.Body)
+		}
+	}
+	if w := s.putRule(binds("root", "shops/{site}/${value.ns}/", `any list.groups as g { g == "site" }`)); w.Code != 200 {
+		t.Errorf("%d %s", w.Code, w.Body)
+	}
+}

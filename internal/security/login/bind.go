@@ -21,7 +21,10 @@ const (
 // maxBindName limits the BindName of a rule, and the TokenNameFormat of a method.
 const maxBindName = 256
 
-var recordName = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
+var (
+	recordName = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
+	variable   = regexp.MustCompile(`\$\{value\.[^}]*\}`)
+)
 
 // emptyClaims returns the claims of a JWT that has none of the mapped claims.
 func (c *Config) emptyClaims() *Claims {
@@ -50,6 +53,24 @@ func (c *Config) CheckRule(b *acl.BindingRule) error {
 	}
 	if _, err := parseBindName(b, claims.variables()); err != nil {
 		return fmt.Errorf("invalid BindName: %w", err)
+	}
+	return nil
+}
+
+// CheckPlaceholders returns an error if a rule has {site} where it would not stand for one site. Unlike
+// CheckRule it is only for rules that are being saved, because earlier versions accepted any selector.
+func CheckPlaceholders(b *acl.BindingRule) error {
+	if command.MentionsSite(b.Selector) {
+		return errors.New("invalid Selector: {site} would be matched literally, because a selector sees only the claims of the JWT; use {site} in the root prefix or in the rules of a policy")
+	}
+	name := variable.ReplaceAllString(b.BindName, "\x00")
+	if _, err := command.CheckPlaceholders(strings.ReplaceAll(name, "\x00", "...")); err != nil {
+		return fmt.Errorf("invalid BindName: %w", err)
+	}
+	for part := range strings.SplitSeq(name, "/") {
+		if b.BindType == bindRoot && command.HasSitePlaceholder(part) && strings.Contains(part, "\x00") {
+			return errors.New("invalid BindName: a slash must separate {site} from a claim, or the claim could yield the root of another site")
+		}
 	}
 	return nil
 }
