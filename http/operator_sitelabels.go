@@ -87,9 +87,8 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 			return plan, errSubsetOfMember("Invalid labels", plan.Policy, &m)
 		}
 	}
-	if gain := command.SiteGain(site, was, plan.Policy); gain != "" && !change.AllowWider {
-		return plan, badRequest(fmt.Sprintf("Invalid labels: site %s would %s, because it would go from %s to %s", site, gain, describePolicy(was, site), describePolicy(plan.Policy, site))).
-			advise("if that is intended, repeat the change with --allow-wider (AllowWider in the API)")
+	if err == nil && !change.AllowWider {
+		err = checkNoGain("Invalid labels", site, was, plan.Policy, "AllowWider")
 	}
 	return plan, err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	nethttp "net/http"
 	"slices"
 
@@ -15,8 +16,8 @@ const sitePoliciesPath = "/v1/site-policies"
 func sitePolicyRoutes(everywhere params) []route {
 	return []route{
 		{method: nethttp.MethodGet, path: sitePoliciesPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSitePolicies, rule: ruleToken, edge: true},
-		{method: nethttp.MethodPut, path: sitePoliciesPath + "/*name", params: everywhere, handle: (*Server).putSitePolicy, rule: ruleOperatorWrite},
-		{method: nethttp.MethodDelete, path: sitePoliciesPath + "/*name", params: everywhere, handle: (*Server).deleteSitePolicy, rule: ruleOperatorWrite},
+		{method: nethttp.MethodPut, path: sitePoliciesPath + "/*name", params: everywhere | set(paramForce), handle: (*Server).putSitePolicy, rule: ruleOperatorWrite},
+		{method: nethttp.MethodDelete, path: sitePoliciesPath + "/*name", params: everywhere | set(paramForce), handle: (*Server).deleteSitePolicy, rule: ruleOperatorWrite},
 		{method: nethttp.MethodGet, path: siteLabelsPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSiteLabels, rule: ruleToken, edge: true},
 		{method: nethttp.MethodPut, path: siteLabelsPath + "/*name", params: everywhere, handle: (*Server).putSiteLabels, rule: ruleOperatorWrite},
 	}
@@ -91,15 +92,18 @@ func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
 				return command.ErrCommandLevel.With("%s runs version %s, which does not support the prefixes of edge sites", m.Name, m.Version)
 			}
 		}
-		return cmp.Or(err, checkMembersKeepAllKeys(v, p.Site, p))
+		return cmp.Or(err, x.checkPolicyChange(v, p.Site, p))
 	})
 	return err
 }
 
-// checkMembersKeepAllKeys rejects a change of the named policy that would limit a site with members
-// to a subset, because a member holds all keys. A nil p removes the policy. A site whose policy
-// stays the same is not checked, so that several such sites can be corrected one at a time.
-func checkMembersKeepAllKeys(v command.View, name string, p *command.SitePolicy) error {
+// checkPolicyChange checks the effect on the sites of replacing the named policy with p, or of
+// removing it if p is nil.
+func (x *exchange) checkPolicyChange(v command.View, name string, p *command.SitePolicy) error {
+	allowWider, err := x.q.boolean(paramForce)
+	if err != nil {
+		return err
+	}
 	before, err := command.ReadSitePolicies(v)
 	if err != nil {
 		return err
@@ -113,6 +117,38 @@ func checkMembersKeepAllKeys(v command.View, name string, p *command.SitePolicy)
 	if err != nil {
 		return err
 	}
+	if err := checkMembersKeepAllKeys(v, name, before, after, labels); err != nil || allowWider {
+		return err
+	}
+	// Only a site with labels can have a policy that selects by label.
+	byLabel := func(p *command.SitePolicy) bool { return p != nil && command.SelectsByLabel(p.Site) }
+	for _, site := range slices.Sorted(maps.Keys(labels)) {
+		was, is := before.Select(site, labels[site]), after.Select(site, labels[site])
+		if site == v.Cluster().HomeSite || !byLabel(was) && !byLabel(is) {
+			continue
+		}
+		if err := checkNoGain("Invalid site policy", site, was, is, "force"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkNoGain rejects a change with which a site would hold or could change more than before. The
+// argument override says how a client of the API permits that.
+func checkNoGain(title, site string, was, is *command.SitePolicy, override string) error {
+	gain := command.SiteGain(site, was, is)
+	if gain == "" {
+		return nil
+	}
+	return badRequest(fmt.Sprintf("%s: site %s would %s, because it would go from %s to %s", title, site, gain, describePolicy(was, site), describePolicy(is, site))).
+		advise("if that is intended, repeat the change with --allow-wider (" + override + " in the API)")
+}
+
+// checkMembersKeepAllKeys rejects a change of the named policy that would limit a site with members
+// to a subset, because a member holds all keys. A site whose policy stays the same is not checked,
+// so that several such sites can be corrected one at a time.
+func checkMembersKeepAllKeys(v command.View, name string, before, after command.SitePolicies, labels command.SiteLabels) error {
 	members, err := v.Members()
 	for _, m := range members {
 		was, is := before.Select(m.Site, labels[m.Site]), after.Select(m.Site, labels[m.Site])
@@ -147,7 +183,7 @@ func (s *Server) deleteSitePolicy(x *exchange) error {
 	}
 	if err == nil {
 		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
-			return checkMembersKeepAllKeys(v, name, nil)
+			return x.checkPolicyChange(v, name, nil)
 		})
 	}
 	if err != nil {

@@ -59,7 +59,7 @@ can be changed only through a member at the home site.`,
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	cmd.Flags().StringSliceVar(&change.Remove, "remove", nil, "`key` of a label to remove (repeatable)")
-	cmd.Flags().BoolVar(&change.AllowWider, "allow-wider", false, "accept that a site then holds, or may change, more than before")
+	cmd.Flags().BoolVar(&change.AllowWider, "allow-wider", false, allowWiderHelp)
 	return cmd
 }
 

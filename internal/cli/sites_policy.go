@@ -14,10 +14,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
+const allowWiderHelp = "accept that a site then holds, or may change, more than before"
+
 func newSitesSet() *cobra.Command {
 	var (
-		conn   cliutil.Conn
-		policy command.SitePolicy
+		conn       cliutil.Conn
+		policy     command.SitePolicy
+		allowWider bool
 	)
 	cmd := &cobra.Command{
 		Use:   "set SITE",
@@ -37,7 +40,11 @@ prevents mistakes, but an intruder can claim to be at another site.
 
 One policy applies to each site: the one with its name, or else the one with the
 most labels, then the longest pattern, then the first in alphabetical order.
-A restricted site cannot change settings, tokens, jobs or members.`,
+A restricted site cannot change settings, tokens, jobs or members.
+
+If a site's old or new policy selects by label, and the site would hold or could
+change more than before, the change is rejected unless you give --allow-wider.
+So is a new prefix such as shops/{site}, which gives shop-1 the keys of shop-10.`,
 		Example: `  holdfast sites set east --read-only
   holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'
   holdfast sites set 'shop-*' --prefix config/ --prefix 'shops/{site}/'
@@ -52,11 +59,11 @@ A restricted site cannot change settings, tokens, jobs or members.`,
 			if err != nil {
 				return err
 			}
-			if err := changeSitePolicy(cmd, &conn, c, policy.Site, &policy); err != nil {
+			if err := changeSitePolicy(cmd, &conn, c, policy.Site, &policy, allowWider); err != nil {
 				return err
 			}
-			warnOfPrefixes(cmd, "--prefix", "also holds", policy.Prefixes)
-			warnOfPrefixes(cmd, "--write-prefix", "can also write", policy.WritePrefixes)
+			warnOfPrefixes(cmd, "--prefix", policy.Prefixes)
+			warnOfPrefixes(cmd, "--write-prefix", policy.WritePrefixes)
 			return printSitePolicies(cmd, &conn, c, policy.Site)
 		},
 	}
@@ -67,15 +74,41 @@ A restricted site cannot change settings, tokens, jobs or members.`,
 	cmd.Flags().StringArrayVar(&policy.WritePrefixes, "write-prefix", nil, "key prefix that the site may change; {site} stands for its name (repeatable)")
 	cmd.Flags().StringVar(&policy.HistoryAge, "history-age", "", "maximum age of the history that the site's edges hold, as a `duration` of at least 1m; by default they hold as much as the members")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
+	cmd.Flags().BoolVar(&allowWider, "allow-wider", false, allowWiderHelp)
 	return cmd
 }
 
-// warnOfPrefixes warns of the values of a flag that are valid but probably mistaken. The argument
-// effect says what the flag grants to a site.
-func warnOfPrefixes(cmd *cobra.Command, flag, effect string, prefixes []string) {
+// checkNewPrefixes rejects the prefixes of p that misuse {site}. The API accepts them, as earlier
+// versions did. So does this check if the stored policy has them, so that it can still be edited.
+func checkNewPrefixes(p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
+	var kept []string
+	if i := slices.IndexFunc(stored, func(old command.SitePolicy) bool { return old.Site == p.Site }); i >= 0 {
+		kept = slices.Concat(stored[i].Prefixes, stored[i].WritePrefixes)
+	}
+	for _, prefix := range slices.Concat(p.Prefixes, p.WritePrefixes) {
+		if slices.Contains(kept, prefix) {
+			continue
+		}
+		if _, err := command.CheckPlaceholders(prefix); err != nil {
+			return err
+		}
+		if command.MatchesLongerSites(prefix) && !allowWider {
+			return problem.New(fmt.Sprintf("write %q, or give --allow-wider if that is intended", prefix+"/"), overlappingPrefix, prefix)
+		}
+	}
+	return nil
+}
+
+// overlappingPrefix is the format of the message about a prefix for which command.MatchesLongerSites is true.
+const overlappingPrefix = "the prefix %q also gives a site the keys of the sites whose names begin with its own"
+
+// warnOfPrefixes warns of the values of a flag that are valid but probably mistaken.
+func warnOfPrefixes(cmd *cobra.Command, flag string, prefixes []string) {
 	for _, prefix := range prefixes {
-		if strings.HasSuffix(prefix, "{site}") {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: with %q, a site %s the keys of a site whose name begins with its own; end it with a slash\n", prefix, effect)
+		if _, err := command.CheckPlaceholders(prefix); err != nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v\n", err)
+		} else if command.MatchesLongerSites(prefix) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+overlappingPrefix+"; end it with a slash\n", prefix)
 		}
 		if strings.Contains(prefix, "/,") {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %q is one prefix that contains a comma; repeat %s to give several\n", prefix, flag)
@@ -85,19 +118,27 @@ func warnOfPrefixes(cmd *cobra.Command, flag, effect string, prefixes []string) 
 
 // changeSitePolicy replaces the named policy with p, or removes it if p is nil, and prints the
 // revision of the change.
-func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, p *command.SitePolicy) error {
+func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, p *command.SitePolicy, allowWider bool) error {
 	before, _, err := c.SitePolicies(cmd.Context())
 	if err != nil {
 		return err
 	}
 	after := slices.DeleteFunc(slices.Clone(before), func(p command.SitePolicy) bool { return p.Site == name })
-	var meta client.Meta
-	if p == nil {
-		meta, err = c.DeleteSitePolicy(cmd.Context(), name)
-	} else {
-		meta, err = c.SetSitePolicy(cmd.Context(), *p)
+	if p != nil {
+		if err := checkNewPrefixes(p, before, allowWider); err != nil {
+			return err
+		}
 		after = append(after, *p)
 		slices.SortFunc(after, func(a, b command.SitePolicy) int { return cmp.Compare(a.Site, b.Site) })
+	}
+	var meta client.Meta
+	switch {
+	case allowWider:
+		meta, err = c.WidenSitePolicy(cmd.Context(), name, p)
+	case p == nil:
+		meta, err = c.DeleteSitePolicy(cmd.Context(), name)
+	default:
+		meta, err = c.SetSitePolicy(cmd.Context(), *p)
 	}
 	if err != nil {
 		return err
@@ -168,10 +209,18 @@ func unknownSiteWarning(name string, sites []listedSite, outcome string) string 
 }
 
 func newSitesUnset() *cobra.Command {
-	var conn cliutil.Conn
+	var (
+		conn       cliutil.Conn
+		allowWider bool
+	)
 	cmd := &cobra.Command{
-		Use:     "unset SITE",
-		Short:   "Remove the policy of a site, pattern or label",
+		Use:   "unset SITE",
+		Short: "Remove the policy of a site, pattern or label",
+		Long: `Remove the policy of a site, pattern or label. Its sites fall back to the next
+policy that selects them. A site without a policy holds and may change all keys.
+
+If a site's old or new policy selects by label, and the site would hold or could
+change more than before, the change is rejected unless you give --allow-wider.`,
 		Example: "  holdfast sites unset east",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -179,7 +228,7 @@ func newSitesUnset() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := changeSitePolicy(cmd, &conn, c, args[0], nil); err != nil {
+			if err := changeSitePolicy(cmd, &conn, c, args[0], nil, allowWider); err != nil {
 				return err
 			}
 			return printSitePolicies(cmd, &conn, c, "")
@@ -187,6 +236,7 @@ func newSitesUnset() *cobra.Command {
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
+	cmd.Flags().BoolVar(&allowWider, "allow-wider", false, allowWiderHelp)
 	return cmd
 }
 

@@ -3,7 +3,7 @@
 import { consistent } from "../kit/admin.js";
 import { get, path } from "../kit/api.js";
 import { h } from "../kit/dom.js";
-import { linesField, textField } from "../kit/fields.js";
+import { flagField, linesField, textField } from "../kit/fields.js";
 import { field, notice, select, toast } from "../kit/parts.js";
 import { deleteRecord, editRecord, send } from "./records.js";
 
@@ -42,9 +42,10 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
       writesField(policy),
       linesField(policy, "Prefixes", "Prefixes that its edges hold", { rows: 3, placeholder: "all keys", hint: "One per line. Edges drop all other keys. A site with such prefixes cannot have voters or learners." }),
       textField(policy, "HistoryAge", "History that its edges hold", { placeholder: "as much as the members", hint: "A duration of at least a minute, such as 10m or 24h." }),
+      flagField("force", "Let sites that a label selects hold or change more than before"),
     ],
-    async save(json, signal) {
-      await send("PUT", path("site-policies", json.Site), { json, signal });
+    async save({ force, ...json }, signal) {
+      await send("PUT", path("site-policies", json.Site), { json, query: { force }, signal });
       toast(`Saved the site policy ${json.Site}`);
     },
   });
@@ -52,5 +53,6 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
 
 export const deleteSitePolicy = (policy) => deleteRecord({
   noun, title: `Delete the site policy ${policy.Site}?`, record: policy, target: path("site-policies", policy.Site), load,
+  query: { force: true }, // the user has confirmed the warning below
   content: notice("warn", "Its sites fall back to the next policy that matches them.", "If there is none, they may change every key, and their edges fetch all keys."),
 });

@@ -1,0 +1,51 @@
+package http
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestSitePolicy_ChangeWithLabelsMustNotWidenASite(t *testing.T) {
+	const config, more = `{"Prefixes": ["config/"]}`, `{"Prefixes": ["config/", "more/"]}`
+	s := newGuarded(t)
+	s.n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
+		if put, ok := c.(*command.SettingPut); ok {
+			c = &command.SettingsChange{Changes: []command.SettingChange{{Name: put.Name, Value: put.Value}}}
+		}
+		return s.n.apply(c), nil
+	}
+	want200 := func(method, path, body string) {
+		t.Helper()
+		if w := ask(t, s, method, path, body, "X-Consul-Token", s.root); w.Code != 200 {
+			t.Fatalf("%s %s: %d %s", method, path, w.Code, w.Body)
+		}
+	}
+	want200("PUT", siteLabelsPath+"/shop-1", `{"Set": {"region": "north", "ring": "canary"}}`)
+	for _, c := range []struct{ method, name, body, gain string }{
+		{"PUT", "shop-*", config, ""},
+		{"PUT", "shop-*", more, ""}, // no label selects either policy
+		{"PUT", "region=south", `{"Unrestricted": true}`, ""},
+		{"PUT", "region=north", `{"ReadOnly": true}`, "hold more keys"},
+		{"PUT", "region=north", `{"Prefixes": ["config/"], "ReadOnly": true}`, ""},
+		{"PUT", "region=north", config, "change more keys"},
+		{"PUT", "region=north+ring=canary", more, "hold more keys"},
+		{"DELETE", "region=north+ring=canary", "", ""},
+		{"PUT", "shop-1", more, "hold more keys"},
+		{"PUT", "shop-1", `{"Prefixes": ["config/a/"]}`, ""},
+		{"DELETE", "shop-1", "", "hold more keys"},
+		{"DELETE", "shop-*", "", ""},
+		{"DELETE", "region=north", "", "no policy (all keys)"},
+	} {
+		path := sitePoliciesPath + "/" + c.name
+		if c.gain != "" {
+			if w := ask(t, s, c.method, path, c.body, "X-Consul-Token", s.root); w.Code != 400 || !strings.Contains(w.Body.String(), c.gain) {
+				t.Fatalf("%+v: %d %s", c, w.Code, w.Body)
+			}
+			path += "?force"
+		}
+		want200(c.method, path, c.body)
+	}
+}
