@@ -42,6 +42,9 @@ type Token struct {
 	// Root, if not empty, is a key prefix such as "team-a/" that the token sees as the whole store.
 	// It cannot be changed after the token is created.
 	Root string `json:",omitempty"`
+	// PerSite is set by the server if {site} in Root stands for the name of a site. It does not in a
+	// token that an earlier version has created.
+	PerSite bool `json:",omitempty"`
 	// RateLimit is the number of requests per second that each node serves for the token. In an update,
 	// nil keeps the current limit and 0 removes it.
 	RateLimit *float64 `json:",omitempty"`

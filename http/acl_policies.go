@@ -50,14 +50,18 @@ type policyReply struct {
 }
 
 func policyReplyOf(p *acl.Policy) *policyReply {
-	r := &policyReply{
+	return &policyReply{
 		ID: p.ID, Name: p.Name, Description: p.Description, Rules: p.Rules, Datacenters: p.Datacenters,
-		Hash: hashOf(p), CreateIndex: p.Create, ModifyIndex: p.Modify,
+		Hash: hashOf(p), CreateIndex: p.Create, ModifyIndex: p.Modify, Warnings: policyWarnings(p),
 	}
+}
+
+// policyWarnings returns the warnings about a stored policy.
+func policyWarnings(p *acl.Policy) []string {
 	if p.MatchesSiteLiterally() {
-		r.Warnings = []string{"an earlier version stored this policy, so {site} is matched literally; save the policy again to make it stand for the site"}
+		return []string{"an earlier version stored this policy, so {site} is matched literally; save the policy again to make it stand for the site"}
 	}
-	return r
+	return nil
 }
 
 // namedOrID looks up an object by name if path has the form name/NAME, and otherwise by ID.
@@ -103,10 +107,11 @@ func (s *Server) getPolicies(x *exchange) error {
 			Datacenters              []string `json:",omitempty"`
 			Hash                     []byte
 			CreateIndex, ModifyIndex uint64
+			Warnings                 []string `json:",omitempty"`
 		}
 		entries := make([]entry, 0, len(all))
 		for _, p := range all {
-			entries = append(entries, entry{p.ID, p.Name, p.Description, p.Datacenters, hashOf(p), p.Create, p.Modify})
+			entries = append(entries, entry{p.ID, p.Name, p.Description, p.Datacenters, hashOf(p), p.Create, p.Modify, policyWarnings(p)})
 		}
 		return entries, err
 	})

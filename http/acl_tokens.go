@@ -36,6 +36,7 @@ type tokenReply struct {
 	Local                             bool
 	Sites, Addresses                  []string   `json:",omitempty"`
 	Root                              string     `json:",omitempty"`
+	PerSite                           bool       `json:",omitempty"`
 	RateLimit                         float64    `json:",omitempty"`
 	AuthMethod, Name                  string     `json:",omitempty"`
 	LastUsed                          *time.Time `json:",omitempty"`
@@ -51,7 +52,7 @@ func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
 	r := tokenReply{
 		AccessorID: t.Accessor, SecretID: hidden, Description: t.Description, Policies: linksOf(t.Policies, policies), Roles: linksOf(t.Roles, roles),
 		ServiceIdentities: t.Identities["ServiceIdentities"], NodeIdentities: t.Identities["NodeIdentities"], TemplatedPolicies: t.Identities["TemplatedPolicies"],
-		Local: t.Local, Sites: t.Sites, Addresses: rangesOf(t.Addresses), Root: t.Root, RateLimit: t.RateLimit, Certificates: t.Certificates, CreateTime: t.Created, Hash: hashOf(t), CreateIndex: t.Create, ModifyIndex: t.Modify,
+		Local: t.Local, Sites: t.Sites, Addresses: rangesOf(t.Addresses), Root: t.Root, PerSite: t.PerSite, RateLimit: t.RateLimit, Certificates: t.Certificates, CreateTime: t.Created, Hash: hashOf(t), CreateIndex: t.Create, ModifyIndex: t.Modify,
 		AuthMethod: t.AuthMethod, Name: t.Name,
 	}
 	if !t.Expires.IsZero() {
@@ -105,7 +106,7 @@ type tokenRequest struct {
 	Rules string
 	// The remaining fields are ignored. Clients send them back when they update a token that they have read.
 	CreateIndex, ModifyIndex, CreateTime, Hash, LastUsed, LastAddress json.RawMessage
-	Name, Legacy, AuthMethod, AuthMethodNamespace                     json.RawMessage
+	Name, Legacy, AuthMethod, AuthMethodNamespace, PerSite            json.RawMessage
 }
 
 // ttl is a login.Duration whose error names the field ExpirationTTL.

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -318,6 +319,14 @@ func newTokenUpdate() *cobra.Command {
 }
 
 func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *tokenFlags, accessor string) (err error) {
+	if err := checkPlaceholderSupport(cmd.Context(), c, slices.Concat(flags.grants.read, flags.grants.write, []string{flags.root})...); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(flags.sites, func(s string) bool { return !command.IsSiteName(s) }) {
+		if err := checkFleetSupport(cmd.Context(), c, "a pattern or a label in --site"); err != nil {
+			return err
+		}
+	}
 	for {
 		var t client.Token
 		if accessor != "" {
@@ -338,6 +347,7 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 		if err != nil {
 			return err
 		}
+		warnOfUnmatchedSites(cmd, c, flags.sites)
 		if accessor == "" {
 			return printNewToken(cmd, conn, t)
 		}

@@ -59,6 +59,9 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		setIfGiven(cmd, "selector", &b.Selector, *selector)
 		setIfGiven(cmd, "bind-type", &b.BindType, *bindType)
 		setIfGiven(cmd, "bind-name", &b.BindName, *bindName)
+		if err := checkPlaceholderSupport(cmd.Context(), c, *selector, *bindName); err != nil {
+			return err
+		}
 		if b, _, err = c.PutBindingRule(cmd.Context(), b); err != nil {
 			return err
 		}

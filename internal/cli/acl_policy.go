@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 func newACLPolicy() *cobra.Command {
@@ -78,6 +79,16 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 			}
 			c, err := conn.Open()
 			if err != nil {
+				return err
+			}
+			names := []string{rules}
+			if parsed, _, err := acl.Parse(rules); err == nil { // a comment may mention {site}
+				names = nil
+				for _, r := range parsed {
+					names = append(names, r.Name)
+				}
+			}
+			if err := checkPlaceholderSupport(cmd.Context(), c, names...); err != nil {
 				return err
 			}
 			p, found, err := findPolicy(cmd, c, args[0])

@@ -4,11 +4,60 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 func TestSites_ShowsTheProtocolVersion(t *testing.T) {
 	serveFixed(t, http.StatusOK, nil, `[{"Name":"home","Leader":true,"Servers":[{"Name":"n1","Version":"1.0.0","Level":3}]}]`)
 	if r := cli(t, "", "sites"); !strings.Contains(r.out, "VERSION  PROTOCOL\n") || !strings.HasSuffix(r.out, "1.0.0    3\n") {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestSitesSet_RejectsNewPrefixesThatMisuseThePlaceholder(t *testing.T) {
+	n := serveEdges(t, []command.Edge{}, command.SitePolicy{Site: "old-*", Prefixes: []string{"a/{site}", "b/${site}/"}})
+	for args, want := range map[string]string{
+		"shop-* --prefix shops/${site}/ --allow-wider": "write {site}",
+		"shop-* --prefix shops/{Site}/":                "write {site}",
+		"shop-* --write-prefix shops/{{site}}/":        "write {site}",
+		"shop-* --prefix shops/{site}":                 "shops/{site}/",
+		"shop-* --write-prefix shops/{site}-":          "shops/{site}-/",
+		"old-* --prefix c/{site}":                      "--allow-wider",
+	} {
+		if r := cli(t, "", strings.Fields("sites set "+args)...); r.status == 0 || !strings.Contains(r.err, want) || strings.Contains(strings.Join(n.take(), ""), "PUT") {
+			t.Errorf("%s: %+v", args, r)
+		}
+	}
+	for _, args := range []string{"old-* --prefix a/{site}", "old-* --prefix b/${site}/", "shop-* --prefix a/{site} --allow-wider"} {
+		wantParts(t, cli(t, "", strings.Fields("sites set "+args)...), 0, "warning:", "changed the site policies")
+	}
+}
+
+func TestCLI_SendsNoFleetSettingToAnOlderCluster(t *testing.T) {
+	n := serveEdges(t, nil)
+	for _, args := range []string{
+		"acl policy put till -", "acl token create --root shops/{site}/", "acl token create --write-prefix shops/{site}/",
+		"acl token create --write-prefix a/ --site shop-*", "quota set shops/{site}/ --keys 1", "quota set shops/{Site}/ --keys 1",
+		`acl binding-rule create --method m --bind-type role --bind-name r --selector value.a=="{site}"`,
+	} {
+		r := cli(t, `key_prefix "shops/{site}/" { policy = "deny" }`, strings.Fields(args)...)
+		if r.status == 0 || !strings.Contains(r.err, "protocol version 8") || strings.Contains(strings.Join(n.take(), ""), "PUT") {
+			t.Errorf("%s: %+v", args, r)
+		}
+	}
+}
+
+func TestCLI_ChecksSelectorsAgainstTheSites(t *testing.T) {
+	startBootstrapped(t)
+	run := func(args string) cliResult { return cli(t, "", strings.Fields(args)...) }
+	wantParts(t, run("sites label shop-1 region=north"), 0, "shop-1")
+	wantParts(t, run("acl token create --site region=north,shop-*,home"), 0, "!warning")
+	wantParts(t, run("acl token create --site region=nort,shpo-*,shop1,shop-1"), 0, `"region=nort"`, `"shpo-*"`, "did you mean shop-1")
+
+	wantParts(t, run("sites set region=north --prefix config/"), 0, "!warning")
+	for _, args := range []string{"sites set region=north --prefix config/ --prefix more/", "sites unset region=north"} {
+		wantParts(t, run(args), 1, "site shop-1 would hold more keys", "--allow-wider")
+		wantParts(t, run(args+" --allow-wider"), 0, "changed the site policies")
 	}
 }

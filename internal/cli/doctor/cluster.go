@@ -44,6 +44,7 @@ func (c Cluster) diagnose(r reporter) {
 	}
 	c.Backups.diagnose(r)
 	c.Jobs.diagnose(r)
+	c.Placeholders.diagnose(r)
 	voters, versions := 0, map[string][]string{}
 	for _, s := range c.servers() {
 		versions[s.Version] = append(versions[s.Version], s.Name)

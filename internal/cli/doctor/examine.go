@@ -18,11 +18,12 @@ import (
 
 // Cluster holds the information collected from the nodes. It contains no keys, values or secrets.
 type Cluster struct {
-	Sites   []command.Site // the leader's view, if the leader responded
-	Nodes   []Node
-	Backups Backups
-	Jobs    Jobs
-	Edges   Edges
+	Sites        []command.Site // the leader's view, if the leader responded
+	Nodes        []Node
+	Backups      Backups
+	Jobs         Jobs
+	Edges        Edges
+	Placeholders Placeholders `json:",omitzero"`
 	// Readmissions is examined only if the cluster uses TLS.
 	Readmissions Readmissions `json:",omitzero"`
 }
@@ -93,7 +94,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 	c.examineEdges(ctx, dial, timeout)
 	c.Backups.Unexamined = "no leader is known"
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return !n.isEdge() && hasLeader(n.sites) }); i >= 0 {
-		const requests = 5 // roughly the number that the fetches make
+		const requests = 10 // roughly the number that the fetches make
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
 		c.Backups = Backups{}
@@ -107,6 +108,10 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 			if err := c.Readmissions.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
 				c.Readmissions.Unexamined = cliutil.Plain(err.Error())
 			}
+		}
+		older := slices.ContainsFunc(c.servers(), func(s command.Server) bool { return s.Level < command.LevelFleets })
+		if err := c.Placeholders.fetch(ctx, dial, c.Nodes[i].Address, older); err != nil {
+			c.Placeholders.Unexamined, c.Placeholders.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
 		}
 	}
 	return c

@@ -1,0 +1,117 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// Placeholders lists the stored settings in which {site} does not stand for exactly one site. It only
+// counts the quotas, because their prefixes name keys.
+type Placeholders struct {
+	// Unexamined is the reason why some of the settings could not be listed.
+	Unexamined string `json:",omitempty"`
+	denied     bool   // the token lacks permission
+	Quotas     int    `json:",omitempty"`
+	// The lists hold the names or the IDs of the settings.
+	SitePolicies, Policies, Tokens, BindingRules []string `json:",omitempty"`
+}
+
+// fetch examines the settings. older is set if any member is below command.LevelFleets, and so does
+// not say which ACL policies match {site} literally.
+func (p *Placeholders) fetch(ctx context.Context, dial Dial, address string, older bool) error {
+	c, err := dial(address)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	quotas, _, quotasErr := c.Quotas(ctx)
+	for _, q := range quotas {
+		if !q.PerSite && command.MentionsSite(q.Prefix) {
+			p.Quotas++
+		}
+	}
+	sitePolicies, _, sitesErr := c.SitePolicies(ctx)
+	misused := func(prefix string) bool {
+		_, err := command.CheckPlaceholders(prefix)
+		return err != nil || command.MatchesLongerSites(prefix)
+	}
+	for _, policy := range sitePolicies {
+		if slices.ContainsFunc(slices.Concat(policy.Prefixes, policy.WritePrefixes), misused) {
+			p.SitePolicies = append(p.SitePolicies, policy.Site)
+		}
+	}
+	for _, err := range []error{quotasErr, sitesErr, p.fetchACLs(ctx, c, older)} {
+		// A node that lacks a route, or runs without ACLs, has no such settings in effect.
+		if e, ok := errors.AsType[*client.Error](err); err != nil && !(ok && (e.Code == "unknown_path" || e.Code == "acl_disabled")) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *Placeholders) fetchACLs(ctx context.Context, c *client.Client, older bool) error {
+	policies, _, err := c.Policies(ctx)
+	if err != nil {
+		return err
+	}
+	for _, policy := range policies {
+		if older && len(policy.Warnings) == 0 {
+			if policy, _, err = c.Policy(ctx, policy.Name); err != nil {
+				return err
+			}
+		}
+		if len(policy.Warnings) > 0 || (&acl.Policy{Rules: policy.Rules}).MatchesSiteLiterally() {
+			p.Policies = append(p.Policies, policy.Name)
+		}
+	}
+	tokens, _, err := c.Tokens(ctx)
+	if err != nil {
+		return err
+	}
+	for _, t := range tokens {
+		if !t.PerSite && command.MentionsSite(t.Root) {
+			p.Tokens = append(p.Tokens, t.AccessorID)
+		}
+	}
+	rules, _, err := c.BindingRules(ctx, "")
+	for _, b := range rules {
+		if command.MentionsSite(b.Selector) {
+			p.BindingRules = append(p.BindingRules, b.ID)
+		}
+	}
+	return err
+}
+
+func (p Placeholders) diagnose(r reporter) {
+	const check, upgraded = "settings", "when all members have protocol version 8, "
+	if p.Unexamined != "" {
+		remedy := unexaminedRemedy(false)
+		if p.denied {
+			remedy = "use a --token that has acl read permission"
+		}
+		r.add(Note, check, remedy, "cannot check all settings for a {site} that has no effect: %s", p.Unexamined)
+	}
+	if p.Quotas > 0 {
+		r.add(Warning, check, upgraded+"find them with holdfast quota list and set them again", "{site} is matched literally, and limits no site, in %s", units.Plural(p.Quotas, "quota"))
+	}
+	for _, found := range []struct {
+		names           []string
+		problem, remedy string
+	}{
+		{p.Policies, "{site} is matched literally in these ACL policies", upgraded + "save them again with holdfast acl policy put"},
+		{p.Tokens, "{site} is matched literally in the root prefix of these tokens, so all sites share their keys", upgraded + "replace the tokens"},
+		{p.BindingRules, "{site} is matched literally in the selector of these binding rules", "remove it with holdfast acl binding-rule update --selector"},
+		{p.SitePolicies, "a prefix misspells {site}, or also covers the keys of sites with longer names, in these site policies", "set them again with prefixes such as shops/{site}/"},
+	} {
+		if len(found.names) > 0 {
+			r.add(Warning, check, found.remedy, "%s: %s", found.problem, cliutil.Some(found.names, maxNamed))
+		}
+	}
+}
