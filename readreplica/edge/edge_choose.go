@@ -182,13 +182,15 @@ func (f *finder) catchUp(ctx context.Context, siblings []*upstream) {
 	}
 }
 
-// isFresher reports whether a sibling has newer data than this edge, or a clearly newer proof. If
-// this edge is corrupt, data of the same age is enough.
+// isFresher reports whether a sibling has newer keys or a newer catalog than this edge, or a clearly
+// newer proof. If this edge is corrupt, data of the same age is enough.
 func (f *finder) isFresher(u *upstream) bool {
 	mine, theirs := f.edge.cfg.Replica.State().Head, u.welcome.Head
 	switch {
 	case !u.welcome.HasData || theirs.Epoch != mine.Epoch:
 		return u.welcome.HasData && theirs.Epoch > mine.Epoch
+	case theirs.CatalogRevision > max(theirs.Revision, mine.CatalogRevision):
+		return true // it may have revocations, although it could not get or store the keys that came with them
 	case theirs.Revision < max(mine.Revision, mine.CatalogRevision) || theirs.Wall < mine.Wall:
 		return false
 	case theirs.Revision > mine.Revision, f.edge.cfg.Replica.Damaged() != nil:

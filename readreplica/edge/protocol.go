@@ -116,8 +116,8 @@ type plan struct {
 	Subset command.Subset `json:",omitempty"`
 	// HistoryFrom is set if a relay is still backfilling the history up to that revision.
 	HistoryFrom uint64 `json:",omitempty"`
-	// Later is set by a relay that is still fetching the site's keys. The edge applies the catalog,
-	// and sends its position again.
+	// Later is set by a relay that has a newer catalog than the edge, but cannot feed it keys. The edge
+	// applies the catalog, and sends its position again.
 	Later bool `json:",omitempty"`
 }
 

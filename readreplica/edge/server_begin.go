@@ -57,7 +57,7 @@ func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (resul
 	}
 	f, ready := &ss.feed, ss.canFeed(o, p)
 	switch {
-	case !ready && p.Head.Epoch == o.head.Epoch && p.Head.CatalogRevision < o.head.CatalogRevision:
+	case (!ready || p.isAheadOf(o)) && p.Head.Epoch == o.head.Epoch && p.Head.CatalogRevision < o.head.CatalogRevision:
 		u := ss.catalog.begin(p, o)
 		return plan{Catalog: u.encode(), Later: true}, nil
 	case !ready:
@@ -121,14 +121,18 @@ func (o *offer) unfilledUpTo(keys command.Subset) uint64 {
 	return o.historyFrom(keys)
 }
 
+// isAheadOf reports whether the edge knows of a revision whose keys o lacks.
+func (p *position) isAheadOf(o *offer) bool {
+	return max(p.Head.Revision, p.Head.CatalogRevision) > o.head.Revision
+}
+
 // planFor decides whether an edge at p must synchronize, and to which head. canFollow is false if it
 // must do so because of the prefixes that it holds.
 func planFor(p *position, o *offer, confirmed, canFollow bool) (plan, error) {
 	at := p.Head.Revision
-	ahead := max(at, p.Head.CatalogRevision) > o.head.Revision
 	lineage, err := o.view.LineageAt(at)
 	comparable := err == nil && lineage != command.Lineage{} && p.Head.Lineage != command.Lineage{}
-	lost := ahead || o.view.Given(at) != nil || comparable && lineage != p.Head.Lineage
+	lost := p.isAheadOf(o) || o.view.Given(at) != nil || comparable && lineage != p.Head.Lineage
 	// Without lineages, only the time shows that the edge has seen a newer history than this node,
 	// such as the one after a rollback of the home site.
 	doubtful := !comparable && p.Head.Wall > o.head.Wall
