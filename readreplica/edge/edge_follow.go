@@ -95,7 +95,9 @@ type follower struct {
 	*Edge
 	from *upstream
 	once bool // see Edge.follow
-	page pageSize
+	// paused is set if the follower serves a paused edge, which fetches only the catalog.
+	paused bool
+	page   pageSize
 	// offered holds the prefixes that the upstream feeds.
 	offered command.Subset
 	// syncing is the running synchronization, or nil. synced is set if one has just been completed.
@@ -449,6 +451,9 @@ func (e *Edge) isStalled() bool {
 // report returns the report for a request that is about to be sent. It must not be older than the last
 // response, because the upstream takes it as proof that the siblings were alive then.
 func (f *follower) report() report {
+	if f.paused {
+		return report{Problem: f.problem(), Paused: true}
+	}
 	f.fed = f.server.fed()
 	return report{Problem: f.problem(), Fed: f.fed}
 }

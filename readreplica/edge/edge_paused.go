@@ -1,7 +1,9 @@
 package edge
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"time"
 
@@ -10,9 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// standBy keeps a link on which a paused edge fetches nothing, so that operators at home can tell it from
-// an edge that is down, and can read its status and log. It returns nil when ctx is done, or
-// command.ErrRemoved.
+// standBy keeps a link on which a paused edge fetches no keys. The edge still gets revocations, and
+// operators at home can tell it from an edge that is down, and can read its status and log. It returns
+// nil when ctx is done, or command.ErrRemoved.
 func (e *Edge) standBy(ctx context.Context) error {
 	f := &e.finder
 	redial := retry.Backoff{Min: 250 * time.Millisecond, Max: time.Minute}
@@ -37,7 +39,8 @@ func (e *Edge) standBy(ctx context.Context) error {
 	return nil
 }
 
-// reportPause keeps telling u that the edge is paused, until that fails or there is a better upstream.
+// reportPause keeps telling u that the edge is paused, and keeps the catalog up to date, until that fails
+// or there is a better upstream.
 func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -46,9 +49,13 @@ func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
 	if u.link.PeerIsEdge {
 		period = siblingWait
 	}
+	f := &follower{Edge: e, from: u, paused: true}
 	for {
-		r := report{Paused: true, Problem: e.problem()}
-		if _, err := u.link.Call(ctx, methodReport, bytesutil.MustJSON(r), 0); err != nil || !retry.Sleep(ctx, period) {
+		digest, err := u.link.Call(ctx, methodReport, bytesutil.MustJSON(f.report()), 0)
+		if err == nil && !bytes.Equal(digest, binary.BigEndian.AppendUint64(nil, e.cfg.Replica.State().Catalog.Digest())) {
+			err = f.refreshCatalog(ctx)
+		}
+		if err != nil && !errors.Is(err, errRestart) || !retry.Sleep(ctx, period) {
 			return err
 		}
 		if u.link.PeerIsEdge {

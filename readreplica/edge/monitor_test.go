@@ -9,8 +9,48 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 )
+
+func TestPause_HoldsBackKeysButNotRevocations(t *testing.T) {
+	for name, edges := range map[string]int{"alone": 1, "behind a relay": 2} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHomeWithACLs()
+				n1.put("key", "old")
+				tokens := []client.Token{n1.createToken("first"), n1.createToken("second")}
+				e := w.startSite("shop", edges)[edges-1]
+				_, _, err := e.kv().PauseReplica(w.ctx)
+				w.must(err)
+				for _, token := range tokens {
+					time.Sleep(10 * time.Second)
+					n1.put("key", "value")
+					_, _, err = e.as(token.SecretID).Get(w.ctx, "key")
+					w.must(err)
+					_, err = n1.kv().DeleteToken(w.ctx, token.AccessorID)
+					w.must(err)
+					w.within(5*time.Second, "the token is rejected", func() bool {
+						_, _, err := e.as(token.SecretID).Get(w.ctx, "key")
+						return err != nil
+					})
+					e.expect("key", "old")
+					if r := n1.reports()[e.name]; r.State != command.EdgePaused || n1.isConfirmed("shop") {
+						w.Errorf("%+v", r)
+					}
+					stop(e)
+					launch(e)
+				}
+				operator, _, err := n1.kv().PutToken(w.ctx, client.Token{Policies: []client.Link{{Name: "global-management"}}})
+				w.must(err)
+				time.Sleep(10 * time.Second)
+				_, _, err = e.as(operator.SecretID).ResumeReplica(w.ctx)
+				w.must(err)
+				e.expect("key", "value", client.Consistent())
+			})
+		})
+	}
+}
 
 func TestPause_IsShownAtHomeAndCostsNoMoreTraffic(t *testing.T) {
 	for name, edges := range map[string]int{"alone": 1, "behind a relay": 2} {

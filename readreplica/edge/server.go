@@ -174,7 +174,7 @@ func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte
 	case methodCatalog:
 		return ss.inTurn(ctx, req, ss.catalogPage)
 	case methodReport:
-		return ss.inTurn(ctx, req, func(_ context.Context, req []byte) ([]byte, error) { return nil, ss.receiveReport(req) })
+		return ss.inTurn(ctx, req, ss.serveReport)
 	case methodHashes:
 		return ss.hashes(ctx, req)
 	case methodVersions:

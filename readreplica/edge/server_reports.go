@@ -3,6 +3,7 @@ package edge
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"maps"
 	"slices"
 	"time"
@@ -19,6 +20,31 @@ const (
 	// report does not change while its siblings are healthy.
 	aliveStep = 3 * siblingWait
 )
+
+// serveReport serves methodReport. It responds with the digest of the site's catalog, from which a paused
+// edge learns that its own is outdated.
+func (ss *session) serveReport(_ context.Context, req []byte) ([]byte, error) {
+	if err := ss.receiveReport(req); err != nil {
+		return nil, err
+	}
+	o, err := ss.open()
+	if err != nil {
+		return nil, err
+	}
+	defer o.view.Close()
+	if ss.isPaused() { // it has sent its position only to get the catalog
+		ss.feed.backlog.close()
+		ss.feed.backlog = nil
+	}
+	return binary.BigEndian.AppendUint64(nil, o.catalog.Digest()), nil
+}
+
+// isPaused reports whether the session's edge was paused at its last report.
+func (ss *session) isPaused() bool {
+	ss.Server.mu.Lock()
+	defer ss.Server.mu.Unlock()
+	return len(ss.reported) > 0 && ss.reported[0].Paused
+}
 
 // Reports returns the last known status of each edge whose site matches a pattern.
 func (s *Server) Reports(sites string) (all []command.EdgeSighting) {
