@@ -5,14 +5,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // SettingsOfEdges is the prefix of the settings that hold each EdgeRecord under its Name.
 const SettingsOfEdges = SettingsOfSites + "edge/"
 
 // EdgeRecord is the cluster's record of an edge. An edge is not a member, so the record is a
-// setting. It changes only when the edge first connects, changes its address or version, or is
-// removed.
+// setting. It changes only when the edge first connects, changes its address or version, is cloned,
+// or is removed.
 type EdgeRecord struct {
 	// ID consists of the name and a random part that is generated with the data directory. It is
 	// empty if the edge was removed.
@@ -30,9 +31,25 @@ type EdgeRecord struct {
 	// Replaced holds the IDs of the last edges that had this name before another took it over. One of them
 	// may take it back, until the edge is removed.
 	Replaced []string `json:",omitempty"`
+	// Clone is the last evidence of a second host with the edge's name or ID.
+	Clone EdgeClone `json:",omitzero"`
 }
 
-// SameAs reports whether both records describe the same edge in the same way. It ignores Barred and Replaced.
+// EdgeClone records that two hosts have run as one edge. It is stored so that the report outlasts restarts
+// of the members.
+type EdgeClone struct {
+	Problem string
+	// Seen is the time on the leader's clock at which both hosts were last known to run.
+	Seen time.Time
+	// Proven is false while the only evidence is that a new host was denied the name. The host that has
+	// the name may be dead although its link still seems open.
+	Proven bool `json:",omitempty"`
+}
+
+// IsRecent reports whether the evidence still counts at the given time.
+func (c EdgeClone) IsRecent(now time.Time) bool { return now.Sub(c.Seen).Abs() < CloneMemory }
+
+// SameAs reports whether both records describe the same edge in the same way. It ignores Barred, Replaced and Clone.
 func (r EdgeRecord) SameAs(o EdgeRecord) bool {
 	return r.ID == o.ID && r.Name == o.Name && r.Site == o.Site && r.Address == o.Address && r.HTTP == o.HTTP && r.Version == o.Version
 }
@@ -122,7 +139,7 @@ type EdgeReport struct {
 	Staleness float64
 	// Problem describes a fault that the edge has reported, such as a disk that it cannot write.
 	Problem string `json:",omitempty"`
-	// Cloned is set if two hosts have used the edge's identity during the last CloneMemory. Problem then
+	// Cloned is set if two hosts have used the edge's name or ID during the last CloneMemory. Problem then
 	// names them, and Applied and Staleness are unknown.
 	Cloned bool `json:",omitempty"`
 }

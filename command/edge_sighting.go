@@ -16,8 +16,6 @@ type EdgeHost struct {
 	Address string `json:",omitempty"`
 	// Process is a random value that the edge generates when it starts.
 	Process string `json:",omitempty"`
-	// Starts is how often the edge has started with its data directory, or 0 if it could not store that.
-	Starts uint64 `json:",omitempty"`
 }
 
 // EdgeConnection describes a link on which an edge has followed an upstream. Its times are ages in
@@ -37,16 +35,12 @@ func (c EdgeConnection) outlives(o EdgeConnection, slack time.Duration) bool {
 }
 
 // excludes reports whether one host cannot have made both connections, however it was restarted and
-// whichever upstreams it chose.
+// whichever upstreams it chose. A host that is never heard from after the other has begun proves nothing,
+// because it may be dead, and the other may have been restored from its disk image.
 func (c EdgeConnection) excludes(o EdgeConnection, slack time.Duration) bool {
-	if c.outlives(o, slack) && o.outlives(c, slack) {
-		// An edge follows one link at a time. Two links of the same process mean that a running virtual
-		// machine was copied, or else that an upstream's clock has stood still, which ends its link.
-		return c.EdgeHost != o.EdgeHost || c.Open && o.Open
-	}
-	// Even if the first host froze before the second came, a restart would have raised the count. The
-	// address tells a copy from a disk that was rolled back in place.
-	return c.Address != o.Address && c.outlives(o, slack) && c.Starts > 0 && c.Starts <= o.Starts
+	// An edge follows one link at a time. Two links of the same process mean that a running virtual
+	// machine was copied, or else that an upstream's clock has stood still, which ends its link.
+	return c.outlives(o, slack) && o.outlives(c, slack) && (c.EdgeHost != o.EdgeHost || c.Open && o.Open)
 }
 
 // EdgeSighting is an EdgeReport with the details that members need to combine their reports.
@@ -56,6 +50,8 @@ type EdgeSighting struct {
 	Member string `json:",omitempty"`
 	// Connections lists the links that were open during the last CloneMemory.
 	Connections []EdgeConnection `json:",omitempty"`
+	// CloneAge is the number of seconds since both hosts of a cloned edge were last known to run.
+	CloneAge float64 `json:",omitempty"`
 }
 
 // Merge combines s with another member's sighting of the same edge. A member that is connected to the
@@ -70,9 +66,9 @@ func (s *EdgeSighting) Merge(other EdgeSighting) {
 	}
 	s.Connections = slices.Concat(s.Connections, other.Connections)
 	switch {
-	case s.Cloned:
 	case other.Cloned:
-		s.MarkCloned(other.Problem)
+		s.NoteClone(other.Problem, other.CloneAge)
+	case s.Cloned:
 	case s.State == EdgePaused && s.Applied == 0: // only its former upstream knows how far it got
 		s.Applied, s.Staleness = other.Applied, other.Staleness
 	}
@@ -83,16 +79,39 @@ func (s *EdgeSighting) Merge(other EdgeSighting) {
 func (s *EdgeSighting) DetectClone(slack time.Duration) {
 	for i, a := range s.Connections {
 		for j, b := range s.Connections {
-			if i == j || !a.excludes(b, slack) {
-				continue
+			if a.EdgeHost != b.EdgeHost {
+				b.Began = s.processAge(b) // a process also runs between its links
 			}
-			where := "both at " + a.Address
-			if a.Address != b.Address {
-				where = fmt.Sprintf("at %s and %s", min(a.Address, b.Address), max(a.Address, b.Address))
+			if i != j && a.excludes(b, slack) {
+				s.NoteClone("two hosts use copies of this edge's data directory, "+DescribeHosts(a.Address, b.Address), max(a.Alive, b.Alive))
 			}
-			s.MarkCloned("two hosts use copies of this edge's data directory, " + where)
-			return
 		}
+	}
+}
+
+// processAge returns the Began of the first connection that the process of c has made.
+func (s *EdgeSighting) processAge(c EdgeConnection) float64 {
+	for _, o := range s.Connections {
+		if c.Process != "" && o.EdgeHost == c.EdgeHost {
+			c.Began = max(c.Began, o.Began)
+		}
+	}
+	return c.Began
+}
+
+// DescribeHosts returns the part of a cloned edge's Problem that names the addresses of its hosts.
+func DescribeHosts(a, b string) string {
+	if a == b {
+		return "both at " + a
+	}
+	return fmt.Sprintf("at %s and %s", min(a, b), max(a, b))
+}
+
+// NoteClone marks the edge as cloned, unless it has newer evidence of that. age is as in CloneAge.
+func (s *EdgeSighting) NoteClone(problem string, age float64) {
+	if !s.Cloned || age < s.CloneAge {
+		s.MarkCloned(problem)
+		s.CloneAge = age
 	}
 }
 

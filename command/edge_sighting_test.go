@@ -6,26 +6,24 @@ import (
 )
 
 func TestDetectClone_NeedsProof(t *testing.T) {
-	link := func(address, process string, starts uint64, began, alive float64, open bool) EdgeConnection {
-		return EdgeConnection{EdgeHost{address, process, starts}, began, alive, open}
+	link := func(address, process string, began, alive float64, open bool) EdgeConnection {
+		return EdgeConnection{EdgeHost{address, process}, began, alive, open}
 	}
-	first := link("a", "P", 2, 100, 50, false)
+	first := link("a", "P", 100, 50, false)
 	for name, test := range map[string]struct {
 		a, b   EdgeConnection
 		cloned bool
 	}{
-		"another upstream":                     {first, link("a", "P", 2, 49, 0, true), false},
-		"a restart at another address":         {first, link("b", "Q", 3, 49, 0, true), false},
-		"a restart that could not be counted":  {first, link("b", "Q", 0, 49, 0, true), false},
-		"a disk that was rolled back":          {first, link("a", "Q", 1, 49, 0, true), false},
-		"an overlap within the slack":          {first, link("b", "Q", 3, 50.5, 0, true), false},
-		"an upstream whose clock stood still":  {first, link("a", "P", 2, 80, 0, true), false},
-		"a link without a proof of life":       {first, link("a", "Q", 3, 80, -1, true), false},
-		"a copy after the original has frozen": {first, link("b", "Q", 2, 49, 0, true), true},
-		"a copy of a running edge":             {first, link("b", "Q", 3, 60, 0, true), true},
-		"a copy with the same address":         {first, link("a", "Q", 2, 60, 0, true), true},
-		"a copy of a running virtual machine":  {link("a", "P", 2, 100, 1, true), link("a", "P", 2, 60, 0, true), true},
-		"a copy of an older version":           {link("a", "", 0, 100, 50, false), link("b", "", 0, 60, 0, true), true},
+		"another upstream":                    {first, link("a", "P", 49, 0, true), false},
+		"a restored image at another address": {first, link("b", "Q", 49, 0, true), false},
+		"a restart":                           {first, link("a", "Q", 49, 0, true), false},
+		"an overlap within the slack":         {first, link("b", "Q", 50.5, 0, true), false},
+		"an upstream whose clock stood still": {first, link("a", "P", 80, 0, true), false},
+		"a link without a proof of life":      {first, link("a", "Q", 80, -1, true), false},
+		"a copy of a running edge":            {first, link("b", "Q", 60, 0, true), true},
+		"a copy with the same address":        {first, link("a", "Q", 60, 0, true), true},
+		"a copy of a running virtual machine": {link("a", "P", 100, 1, true), link("a", "P", 60, 0, true), true},
+		"a copy of an older version":          {link("a", "", 100, 50, false), link("b", "", 60, 0, true), true},
 	} {
 		for _, both := range [][]EdgeConnection{{test.a, test.b}, {test.b, test.a}} {
 			s := EdgeSighting{EdgeReport: EdgeReport{Applied: 7}, Connections: both}

@@ -245,7 +245,7 @@ func (n *Node) RemovePeer(ctx context.Context, id, address string) error {
 }
 
 // RegisterEdge records an edge that has connected to this node, and does nothing if the record is
-// unchanged. It ignores r.Barred and r.Replaced. An edge with a new ID replaces the one with the same name and
+// unchanged. It ignores r.Barred, r.Replaced and r.Clone. An edge with a new ID replaces the one with the same name and
 // site, unless that one is connected. This node's own state may not show the record yet when
 // RegisterEdge returns.
 //

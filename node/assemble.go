@@ -161,6 +161,7 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 		env: e, state: p.State, cluster: &n.cluster, router: &n.router, writes: &n.writes, authorizer: &n.authorizer,
 		survey: edgeSurvey{
 			env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, pauser: &n.pauser, authorizer: &n.authorizer,
+			writes: &n.writes,
 		},
 	}
 	n.health = healthMonitor{

@@ -36,7 +36,7 @@ func (er *edgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) 
 	if err := validateEdge(r); err != nil {
 		return err
 	}
-	r.Barred, r.Replaced = nil, nil
+	r.Barred, r.Replaced, r.Clone = nil, nil, command.EdgeClone{}
 	return er.router.withLeader(ctx, func(ctx context.Context, leader string) error {
 		_, err := er.router.callOn(ctx, leader, methodRegisterEdge, bytesutil.MustJSON(r), func(ctx context.Context, _ []byte) ([]byte, error) {
 			return nil, er.register(ctx, er.self(), r)
@@ -97,10 +97,13 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 	if err != nil {
 		return err
 	}
-	if err := er.admit(ctx, r, old.EdgeRecord); err != nil || old.SameAs(r) {
+	if err := er.admit(ctx, r, old); err != nil || old.SameAs(r) {
 		return err
 	}
-	r.Barred, r.Replaced = old.Barred, old.replacedBy(r.ID)
+	r.Barred, r.Replaced, r.Clone = old.Barred, old.replacedBy(r.ID), old.Clone
+	if r.ID != old.ID && !old.Clone.Proven {
+		r.Clone = command.EdgeClone{} // the new host has only waited for the link of a dead one to time out
+	}
 	// The leader writes the record on its own behalf, whichever client or edge ctx names.
 	own, cancel := context.WithTimeout(er.ctx, er.cfg.Wait)
 	defer cancel()
@@ -115,7 +118,7 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 }
 
 // admit returns an error if r may not take the place of old, the stored record of the same name.
-func (er *edgeRegistry) admit(ctx context.Context, r, old command.EdgeRecord) error {
+func (er *edgeRegistry) admit(ctx context.Context, r command.EdgeRecord, old storedEdge) error {
 	removed, err := er.cluster.isRemoved(r.ID)
 	if err != nil {
 		return err
@@ -134,13 +137,14 @@ func (er *edgeRegistry) admit(ctx context.Context, r, old command.EdgeRecord) er
 	switch {
 	case old.ID == "":
 	case old.Site != r.Site:
-		return errNameOfEdge(old)
+		return errNameOfEdge(old.EdgeRecord)
 	case old.ID != r.ID:
 		reports, err := er.survey.collect(ctx, old.Site)
 		if err != nil {
 			return err
 		}
-		if report := reports.of(old); report.Connected() {
+		if report := reports.of(old.EdgeRecord); report.Connected() {
+			er.survey.noteRival(old, r)
 			return command.ErrNameInUse.With("another edge named %s is connected to %s", old.Name, report.Upstream)
 		}
 	}
@@ -270,6 +274,7 @@ func (s storedEdge) replacedBy(id string) []string {
 // so that none of them can register again and a restore cannot bring them back.
 func (s storedEdge) removal() command.SettingChange {
 	r := s.EdgeRecord
+	r.Clone = command.EdgeClone{}
 	r.ID, r.Replaced, r.Barred = "", nil, slices.Concat(r.Barred, r.Replaced, []string{r.ID})
 	return s.replaceWith(r)
 }

@@ -26,6 +26,7 @@ type edgeSurvey struct {
 	transport  monitoredCaller
 	cluster    *clusterView
 	reports    *reports
+	writes     commandProposer
 	pauser     interface{ Paused() bool }
 	authorizer interface {
 		currentSiteRules() (*siteRules, error)
@@ -40,8 +41,8 @@ type edgeSurvey struct {
 
 // registeredEdges caches the registry until a setting changes.
 type registeredEdges struct {
-	changed uint64               // State.SettingsChanged before the records were read
-	records []command.EdgeRecord // ordered by site and name
+	changed uint64       // State.SettingsChanged before the records were read
+	records []storedEdge // ordered by site and name
 }
 
 // edgeReports holds the reports of one or more members. It is the response of methodEdgeReports and
@@ -66,7 +67,7 @@ func (es *edgeSurvey) Edges(ctx context.Context, sites string) (command.Edges, e
 	}
 	all.Edges, all.Silent = make([]command.Edge, len(records)), slices.Clone(reports.Silent)
 	for i, r := range records {
-		all.Edges[i] = edgeOf(r, reports.of(r))
+		all.Edges[i] = edgeOf(r.EdgeRecord, reports.of(r.EdgeRecord))
 	}
 	return all, nil
 }
@@ -77,7 +78,7 @@ func edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
 
 // registered returns the records of the edges whose site matches a name or a pattern, ordered by
 // site and name.
-func (es *edgeSurvey) registered(sites string) (matching []command.EdgeRecord, err error) {
+func (es *edgeSurvey) registered(sites string) (matching []storedEdge, err error) {
 	changed, cached := es.state.SettingsChanged(), es.registry.Load()
 	if cached == nil || cached.changed != changed {
 		view, err := es.state.View()
@@ -86,10 +87,10 @@ func (es *edgeSurvey) registered(sites string) (matching []command.EdgeRecord, e
 		}
 		defer view.Close()
 		cached = &registeredEdges{changed: changed}
-		if cached.records, err = command.ReadEdges(view); err != nil {
+		if cached.records, err = readStoredEdges(view); err != nil {
 			return nil, err
 		}
-		slices.SortStableFunc(cached.records, func(a, b command.EdgeRecord) int { return cmp.Compare(a.Site, b.Site) })
+		slices.SortStableFunc(cached.records, func(a, b storedEdge) int { return cmp.Compare(a.Site, b.Site) })
 		es.registry.Store(cached)
 	}
 	for _, r := range cached.records {
@@ -149,6 +150,11 @@ func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, er
 			all.merge(<-responses)
 		}
 		all.detectClones(time.Since(began))
+		edges, err := es.registered(sites)
+		if err != nil {
+			return edgeReports{}, err
+		}
+		es.reconcileClones(&all, edges)
 		slices.Sort(all.Silent)
 		return all, nil
 	})

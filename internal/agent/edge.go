@@ -106,8 +106,7 @@ func (r *edgeRun) newEdge() error {
 		return addressProblem("--raft", cfg.Raft, err)
 	}
 	r.background.Go(func() { r.enforcePeerRules(conns) })
-	starts, err := r.dir.CountStart()
-	if err != nil {
+	if err := r.dir.CountStart(); err != nil {
 		r.log.Debug("cannot count this start", "error", err)
 	}
 	r.edge = edge.New(edge.Config{
@@ -116,7 +115,7 @@ func (r *edgeRun) newEdge() error {
 		Listener: conns.listener(listener), Dial: conns.dialer(dial), HasCertificate: r.certificates.present,
 		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Problem: r.problem,
 		Siblings: r.loadSiblings(), SaveSiblings: r.saveSiblings,
-		Starts: starts, RecentLog: r.host.Loggers.recent.last, ReplicaStatus: func() command.ReplicaStatus { return apiEdge{r.edge, r}.ReplicaStatus() },
+		RecentLog: r.host.Loggers.recent.last, ReplicaStatus: func() command.ReplicaStatus { return apiEdge{r.edge, r}.ReplicaStatus() },
 		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, HomeClock: r.clock(), Clock: r.host.Clock, Log: r.log,
 	})
 	r.api = http.New(http.Config{

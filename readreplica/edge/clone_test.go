@@ -70,24 +70,129 @@ func TestClone_IsReportedAndDoesNotSatisfyAwait(t *testing.T) {
 	}
 }
 
-func TestClone_IsReportedIfTheOriginalFrozeFirstUntilItIsForgotten(t *testing.T) {
+// namesake adds a host with the name of an edge and an empty data directory, without starting it.
+func (w *world) namesake(original *host, join ...*host) *host {
+	h := w.addEdges(original.Site, 1, join...)[0]
+	h.cfg.Node = original.name
+	return h
+}
+
+// awaitCloned waits until this member reports two hosts as one cloned edge.
+func (h *host) awaitCloned(a, b *host) {
+	h.w.Helper()
+	h.w.within(20*time.Second, "the clone is reported", func() bool { return h.reports()[a.cfg.Node].Cloned })
+	if p := h.reports()[a.cfg.Node].Problem; !strings.Contains(p, a.cfg.Raft) || !strings.Contains(p, b.cfg.Raft) {
+		h.w.Errorf("the problem is %q", p)
+	}
+	if h.isConfirmed(a.Site) {
+		h.w.Error("a cloned edge has confirmed a write")
+	}
+}
+
+func TestClone_IsASecondHostWithTheSameName(t *testing.T) {
+	// Each case returns the host that has the name, and the one that is rejected.
+	for name, start := range map[string]func(w *world) (holder, rejected *host){
+		"that is new": func(w *world) (*host, *host) {
+			e := w.startEdge("shop")
+			h := w.namesake(e)
+			launch(h)
+			return e, h
+		},
+		"that was displaced while it was cut off": func(w *world) (*host, *host) {
+			e := w.startSite("shop", 2)[1]
+			w.cut([]*host{e}, w.hosts)
+			h := w.namesake(e)
+			w.start(h)
+			w.heal()
+			return h, e
+		},
+		"that can reach only an edge that the first one feeds": func(w *world) (*host, *host) {
+			chain := w.startChain("shop", 2)
+			h := w.namesake(chain[0], chain[1])
+			w.cut([]*host{h}, append(chain[:1:1], w.voters...))
+			launch(h)
+			return chain[0], h
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				if name == "that is new" {
+					w.useTLS()
+				}
+				w.startHome(2).awaitCloned(start(w))
+			})
+		})
+	}
+}
+
+func TestClone_IsNotTheReplacementOfADeadHost(t *testing.T) {
+	for name, replace := range map[string]func(*world, *host, ...*host) *host{"from its image": (*world).clone, "with an empty disk": (*world).namesake} {
+		for edges := 1; edges <= 2; edges++ {
+			t.Run(fmt.Sprintf("%s, as one of %d edges", name, edges), func(t *testing.T) {
+				simulate(t, func(w *world) {
+					n1 := w.startHome(1)
+					old := w.startSite("shop", edges)[edges-1]
+					stop(old)
+					successor := replace(w, old)
+					w.start(old)
+					time.Sleep(10 * time.Second)
+					old.losePower() // its link lingers
+					launch(successor)
+					throughout(20*time.Second, 500*time.Millisecond, func() {
+						if r := n1.reports()[old.name]; r.Cloned {
+							w.Fatalf("%+v", r)
+						}
+					})
+					if !n1.isConfirmed("shop") {
+						w.Errorf("%+v", n1.reports())
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestClone_IsReportedIfTheHostsTakeTurns(t *testing.T) {
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		original := w.startEdge("shop")
-		stop(original)
 		twin := w.clone(original)
-		w.start(original)
-		original.hang()
-		w.start(twin)
-		time.Sleep(command.CloneMemory - time.Minute)
-		if n1.isConfirmed("shop") || !n1.reports()[original.name].Cloned {
-			w.Fatalf("%+v", n1.reports())
-		}
+		w.cut([]*host{original}, w.voters)
 		time.Sleep(time.Minute)
-		if !n1.isConfirmed("shop") {
-			w.Errorf("long after the original was last heard from: %+v", n1.reports())
-		}
+		w.start(twin)
+		time.Sleep(10 * time.Second)
+		w.heal()
+		w.cut([]*host{twin}, w.voters)
+		n1.awaitCloned(original, twin)
 	})
+}
+
+func TestClone_OutlastsRestartsOfTheMembersUntilItIsForgotten(t *testing.T) {
+	for name, add := range map[string]func(*world, *host, ...*host) *host{"a copy": (*world).clone, "the same name": (*world).namesake} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHome(1)
+				original := w.startEdge("shop")
+				twin := add(w, original)
+				launch(twin)
+				n1.awaitCloned(original, twin)
+				time.Sleep(3 * time.Minute)
+				n1.awaitCloned(original, twin)
+				original.hang()
+				stop(n1)
+				w.start(n1)
+				n1.awaitCloned(original, twin)
+				time.Sleep(command.CloneMemory - 2*time.Minute)
+				if r := n1.reports()[original.name]; !r.Cloned || r.Address != twin.cfg.Raft {
+					w.Errorf("%+v", r)
+				}
+				time.Sleep(2 * time.Minute)
+				if !n1.isConfirmed("shop") {
+					w.Errorf("long after the original was last heard from: %+v", n1.reports())
+				}
+			})
+		})
+	}
 }
 
 func TestClone_IsNotARestartOrAChangeOfTheUpstream(t *testing.T) {
@@ -156,7 +261,7 @@ func TestReports_KeepTheSuccessorOfAFrozenHost(t *testing.T) {
 		want := n1.reports()[old.name].ID
 		old.process.Resume()
 		throughout(15*time.Second, time.Second, func() {
-			if r := n1.reports()[old.name]; r.ID != want || !r.Connected() || r.Cloned {
+			if r := n1.reports()[old.name]; r.ID != want || !r.Connected() {
 				w.Fatalf("%+v", r)
 			}
 		})

@@ -52,8 +52,6 @@ type Config struct {
 	SaveSiblings func([]command.EdgeRecord)
 	// Problem, which may be nil, returns a fault of this node that the cluster's operators should see.
 	Problem func() string
-	// Starts is as in command.EdgeHost.
-	Starts uint64
 	// ReplicaStatus returns the status that the edge's HTTP API serves, and RecentLog up to n of the last
 	// lines of its log. They answer the inquiries of operators at home.
 	ReplicaStatus func() command.ReplicaStatus
@@ -253,7 +251,7 @@ func (e *Edge) hello() command.Hello {
 
 // greeting returns the request of methodGreet.
 func (e *Edge) greeting() []byte {
-	return bytesutil.MustJSON(greeting{EdgeRecord: e.cfg.Self, Datacenter: e.cfg.Datacenter, Level: command.Level, Process: e.process, Starts: e.cfg.Starts})
+	return bytesutil.MustJSON(greeting{EdgeRecord: e.cfg.Self, Datacenter: e.cfg.Datacenter, Level: command.Level, Process: e.process})
 }
 
 // cluster returns the cluster's identity and members, as stored in the edge's catalog.

@@ -68,8 +68,11 @@ func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
 		return err
 	}
 	u := r.edge.upstream.Load()
-	if u == nil || !u.currentRoute().Home || slices.Contains(u.currentRoute().Path, record.Name) || known.SameAs(record) {
+	if u == nil || !u.currentRoute().Home || known.SameAs(record) {
 		return nil
+	}
+	if rival := known.ID != "" && known.ID != record.ID; !rival && slices.Contains(u.currentRoute().Path, record.Name) {
+		return nil // it feeds this edge, and so registers itself
 	}
 	_, err := u.link.Call(ctx, methodGreet, bytesutil.MustJSON(greeting{EdgeRecord: record, Datacenter: r.datacenter(), Level: command.Level}), 0)
 	if isRefusal(err) {

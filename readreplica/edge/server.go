@@ -240,7 +240,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	if own {
 		ss.level.Store(g.Level)
 		ss.Server.mu.Lock()
-		ss.host = command.EdgeHost{Address: r.Address, Process: g.Process, Starts: g.Starts}
+		ss.host = command.EdgeHost{Address: r.Address, Process: g.Process}
 		ss.Server.mu.Unlock()
 	}
 	w.ProofAge = -1

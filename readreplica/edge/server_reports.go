@@ -96,7 +96,7 @@ func (s *Server) sighting(links []tracked) command.EdgeSighting {
 			c.Alive = seconds(now.Sub(l.alive))
 		}
 		if sighting.Connections = append(sighting.Connections, c); l.cloned {
-			sighting.MarkCloned(l.problem)
+			sighting.NoteClone(l.problem, max(c.Alive, 0))
 		}
 	}
 	sighting.DetectClone(0)
@@ -125,6 +125,8 @@ func (s *Server) fed() (edges []fedEdge) {
 		}
 		if r := s.sighting(links); r.Cloned {
 			e.Cloned, e.Behind, e.Problem = true, true, r.Problem
+			// The bound covers both hosts, so that the upstream knows the age of the evidence.
+			e.AliveWithin = max(e.AliveWithin, time.Duration(r.CloneAge*float64(time.Second)).Truncate(aliveStep)+aliveStep)
 		} else if applied, level := s.source.applied(t.site, t.progress); !level {
 			e.Behind, e.Applied = true, applied
 		}

@@ -133,7 +133,7 @@ func cut(text string) string { return text[:min(len(text), maxText)] }
 
 // addLinkLocked begins to track a new link of an edge, and forgets the links that no longer matter.
 func (s *Server) addLinkLocked(e fedEdge, site string) *tracked {
-	host := command.EdgeHost{Address: cut(e.Host.Address), Process: cut(e.Host.Process), Starts: e.Host.Starts}
+	host := command.EdgeHost{Address: cut(e.Host.Address), Process: cut(e.Host.Process)}
 	t := &tracked{name: cut(e.Name), id: e.ID, site: site, host: host, link: e.Link, began: time.Now()}
 	links := s.edges[e.ID]
 	if len(links) == 0 { // the edge may be the successor of others with its name

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	// cloneRefresh is how often the leader renews the stored evidence of a clone.
+	cloneRefresh = time.Minute
+	// maxCloneChanges limits the records that one survey changes. The next survey changes the rest.
+	maxCloneChanges = 64
+)
+
+// noteRival stores that the host r was denied the name of the connected edge old. Such a host keeps trying,
+// and serves whatever data it has.
+func (es *edgeSurvey) noteRival(old storedEdge, r command.EdgeRecord) {
+	now := es.cfg.Clock.Wall()
+	if now.Sub(old.Clone.Seen).Abs() < cloneRefresh {
+		return
+	}
+	old.Clone = command.EdgeClone{
+		Problem: "two hosts use this edge's name, " + command.DescribeHosts(old.Address, r.Address) + "; " + r.ID + " is rejected",
+		Seen:    now.UTC(), Proven: old.Clone.Proven && old.Clone.IsRecent(now),
+	}
+	es.storeClones(old.replaceWith(old.EdgeRecord))
+}
+
+// reconcileClones adds the stored evidence of clones to the reports. On the leader, it also stores the
+// evidence that is only in the reports.
+func (es *edgeSurvey) reconcileClones(reports *edgeReports, edges []storedEdge) {
+	now := es.cfg.Clock.Wall()
+	var changes []command.SettingChange
+	for _, e := range edges {
+		clone, sighting := e.Clone, reports.ByID[e.ID]
+		// An edge that has applied the record of its rival was running at the same time as that host.
+		clone.Proven = clone.IsRecent(now) && (clone.Proven || sighting.Applied >= e.revision)
+		seen := now.Add(-time.Duration(sighting.CloneAge * float64(time.Second)))
+		if sighting.Cloned && (!clone.Proven || seen.Sub(clone.Seen) >= cloneRefresh) {
+			clone = command.EdgeClone{Problem: sighting.Problem, Seen: seen.UTC(), Proven: true}
+		}
+		if !clone.Proven || !clone.IsRecent(now) {
+			continue
+		}
+		if !sighting.Cloned {
+			sighting.EdgeReport = reports.of(e.EdgeRecord)
+			sighting.NoteClone(clone.Problem, now.Sub(clone.Seen).Seconds())
+			reports.add(sighting)
+		}
+		if clone != e.Clone && len(changes) < maxCloneChanges {
+			e.Clone = clone
+			changes = append(changes, e.replaceWith(e.EdgeRecord))
+		}
+	}
+	if len(changes) > 0 && es.cluster.isLeader() {
+		es.storeClones(changes...)
+	}
+}
+
+// storeClones commits changes of EdgeRecord.Clone. If that fails, the next survey or the rival's next
+// attempt repeats it.
+func (es *edgeSurvey) storeClones(changes ...command.SettingChange) {
+	ctx, cancel := context.WithTimeout(es.ctx, surveyTimeout)
+	defer cancel()
+	if err := commitIfUnchanged(ctx, es.writes, changes...); err != nil {
+		es.log.Debug("cannot store that an edge is cloned", "error", err)
+	}
+}
