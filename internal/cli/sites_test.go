@@ -2,6 +2,7 @@ package cli
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -60,4 +61,18 @@ func TestCLI_ChecksSelectorsAgainstTheSites(t *testing.T) {
 		wantParts(t, run(args), 1, "site shop-1 would hold more keys", "--allow-wider")
 		wantParts(t, run(args+" --allow-wider"), 0, "changed the site policies")
 	}
+}
+
+func TestCLI_FailsOverOnlyToTheSiteOfItsRoot(t *testing.T) {
+	l, _ := startBootstrapped(t)
+	secret := tokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/").SecretID
+	down := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	down.Close()
+	put := func(flags ...string) cliResult {
+		return cli(t, "", append([]string{"kv", "put", "a", "v", "--token", secret, "--http-addr", down.URL + "," + l.cfg.HTTP}, flags...)...)
+	}
+	wantParts(t, put(), 1, "--root-site")
+	wantParts(t, put("--root-site", "shop-1"), 1, `the keys of site "shop-1"`)
+	wantParts(t, put("--root-site", "home"), 0, "!denied")
+	wantParts(t, cli(t, "", "doctor"), 0, "!{site}")
 }

@@ -3,12 +3,12 @@ package doctor
 import (
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -56,6 +56,9 @@ func (p *Placeholders) fetch(ctx context.Context, dial Dial, address string, old
 	return nil
 }
 
+// quoted matches the strings in the rules of an ACL policy, which include the names of the rules.
+var quoted = regexp.MustCompile(`"(?:[^"\\\n]|\\.)*"`)
+
 func (p *Placeholders) fetchACLs(ctx context.Context, c *client.Client, older bool) error {
 	policies, _, err := c.Policies(ctx)
 	if err != nil {
@@ -67,7 +70,7 @@ func (p *Placeholders) fetchACLs(ctx context.Context, c *client.Client, older bo
 				return err
 			}
 		}
-		if len(policy.Warnings) > 0 || (&acl.Policy{Rules: policy.Rules}).MatchesSiteLiterally() {
+		if len(policy.Warnings) > 0 || slices.ContainsFunc(quoted.FindAllString(policy.Rules, -1), command.HasSitePlaceholder) {
 			p.Policies = append(p.Policies, policy.Name)
 		}
 	}
