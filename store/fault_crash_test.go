@@ -122,6 +122,9 @@ func TestCorruptRecord_FailsEveryKindOfRead(t *testing.T) {
 	putKey(t, s, "a", "kept")
 	putKey(t, s, "b", "to be damaged")
 	putKey(t, s, "c", "kept")
+	for range 4 { // a state does not open if the page of its newest revision is corrupt
+		putKey(t, s, "d", string(make([]byte, os.Getpagesize())))
+	}
 	mustFlush(t, s)
 	dir := copyOfFiles(t, s)
 	flip(t, filepath.Join(dir, datadir.StateFile), "to be damaged")
@@ -152,7 +155,7 @@ func TestCorruptRecord_FailsEveryKindOfRead(t *testing.T) {
 	}
 	// A full transfer from a peer repairs the state.
 	from := openTestState(t, StateConfig{})
-	for i, value := range []string{"kept", "healed", "kept"} {
+	for i, value := range []string{"kept", "healed", "kept", "4", "5", "6", "7"} {
 		putKey(t, from, string(rune('a'+i)), value)
 	}
 	receiveCopy(t, s, writeCopy(t, from))

@@ -102,7 +102,7 @@ func openStateFile(path string, reserve int64) (_ *stateFile, m schema.Meta, mem
 			return nil, schema.Meta{}, nil, fmt.Errorf("create state file %s: %w", path, err)
 		}
 	}
-	f := &stateFile{sums: pages.NewChecksums(path)}
+	f := &stateFile{sums: pages.NewChecksums(path, schema.IsIntact)}
 	if err := f.sums.Load(path, made); err != nil {
 		return nil, schema.Meta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
 	}

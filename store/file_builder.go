@@ -130,7 +130,7 @@ func (b *builder) open() error {
 	}
 	sealed := b.bulk.file
 	b.keys = b.bulk.keys.Records
-	b.bulk, b.sums = bulk{}, pages.NewChecksums(b.path)
+	b.bulk, b.sums = bulk{}, pages.NewChecksums(b.path, schema.IsIntact)
 	db, err := bbolt.Open(b.path, 0o600, &bbolt.Options{
 		FreelistType: bbolt.FreelistMapType, NoSync: true, NoGrowSync: true, NoStatistics: true, InitialMmapSize: int(b.reserve),
 	})

@@ -240,3 +240,58 @@ func TestOpenState_ReadsPastATornBranchOnlyIfConfigured(t *testing.T) {
 		t.Error("the state never opened")
 	}
 }
+
+func TestOpenStateReadOnly_VerifiesPagesThatHaveNoChecksum(t *testing.T) {
+	d, size := newDeepState(t), os.Getpagesize()
+	for id, kind := range d.types {
+		if kind != "leaf" && kind != "branch" && kind != "freelist" {
+			continue
+		}
+		used := len(bytes.TrimRight(d.file[id*size:][:size], "\x00"))
+		for _, from := range []int{boltfile.PageHeader, used / 2, used - 8} {
+			file := slices.Clone(d.file)
+			clear(file[id*size:][from:size])
+			storetest.Write(t, filepath.Join(d.dir, datadir.StateFile), file)
+			storetest.Write(t, filepath.Join(d.dir, datadir.StateFile+pages.ChecksumSuffix), nil)
+			name := fmt.Sprintf("%s %d is torn at byte %d", kind, id, from)
+			if failed := d.compareReadOnly(t, name); kind != "leaf" && failed > 0 {
+				t.Errorf("%s: %d reads failed", name, failed)
+			}
+		}
+	}
+}
+
+func TestOpenState_DoesNotAdoptTheChecksumOfATornPage(t *testing.T) {
+	s, size := openTestState(t, StateConfig{}), os.Getpagesize()
+	read := func(suffix string) []byte {
+		b, err := os.ReadFile(filepath.Join(s.cfg.Dir, datadir.StateFile+suffix))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	putKey(t, s, "first", "v")
+	mustFlush(t, s)
+	behind := read(pages.ChecksumSuffix)
+	putKey(t, s, "second", "v")
+	mustFlush(t, s)
+	whole := read("")
+	for at := 2 * size; at < len(bytes.TrimRight(whole, "\x00")); at += size {
+		for _, sums := range [][]byte{behind, nil} {
+			dir, torn := t.TempDir(), slices.Clone(whole)
+			clear(torn[at:][boltfile.PageHeader:size])
+			storetest.Write(t, filepath.Join(dir, datadir.StateFile), torn)
+			storetest.Write(t, filepath.Join(dir, datadir.StateFile+pages.ChecksumSuffix), sums)
+			for range 2 { // the second start finds the checksums that the first has saved
+				opened, err := OpenState(StateConfig{Dir: dir, MaxData: 1 << 28})
+				if err == nil {
+					_, err = opened.Get("second")
+					opened.Close()
+				}
+				if err != nil && !errors.Is(err, command.ErrDamaged) {
+					t.Errorf("page %d, with %d bytes of checksums: %v", at/size, len(sums), err)
+				}
+			}
+		}
+	}
+}

@@ -75,7 +75,7 @@ func salvageStateFile(path string, reserve int64) (*stateVersion, error) {
 		if f.db, err = bbolt.Open(path, 0, options); err != nil {
 			return err
 		}
-		return f.db.View(func(tx *bbolt.Tx) error { f.sums = pages.Salvage(path, tx); return nil })
+		return f.db.View(func(tx *bbolt.Tx) error { f.sums = pages.Salvage(path, tx, schema.IsIntact); return nil })
 	})
 	load := func() (err error) { ver.meta, ver.members, err = f.load(); return err }
 	if err == nil {

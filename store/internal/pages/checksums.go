@@ -19,8 +19,7 @@ import (
 // After each commit, a walk over these pages updates the checksums. Until that walk is done,
 // readers of the new transaction trust any page that was free before.
 //
-// If a file came without checksums, each page gets one from its first reader. Until then only the
-// checksums of the records and pointers protect the page.
+// If a file came without checksums, each page gets one from its first reader; see adopt.
 
 // Checksums holds the checksums of a file's pages. Any number of readers may use it concurrently
 // with the single goroutine that writes the file.
@@ -33,6 +32,7 @@ type Checksums struct {
 	adopted   atomic.Bool
 	summaries summaryCache
 	rebuilder atomic.Pointer[rebuilder] // set by RebuildBranches
+	isIntact  func(key, value []byte) bool
 
 	// These fields belong to the writing goroutine.
 	wrote   []uint64 // pages that the last transaction wrote
@@ -55,9 +55,10 @@ func (b bitmap) has(i uint64) bool {
 func (b bitmap) set(i uint64)   { atomic.OrUint64(&b[i>>6], 1<<(i&63)) }
 func (b bitmap) clear(i uint64) { atomic.AndUint64(&b[i>>6], ^uint64(1<<(i&63))) }
 
-// NewChecksums returns an empty set of checksums for the state file at path.
-func NewChecksums(path string) *Checksums {
-	s := &Checksums{file: &sumsFile{path: path + ChecksumSuffix}}
+// NewChecksums returns an empty set of checksums for the state file at path. isIntact verifies a
+// record of any table, and is called for pages that have no checksum.
+func NewChecksums(path string, isIntact func(key, value []byte) bool) *Checksums {
+	s := &Checksums{isIntact: isIntact, file: &sumsFile{path: path + ChecksumSuffix}}
 	s.table.Store(&sumTable{})
 	return s
 }
@@ -101,30 +102,39 @@ func (t *sumTable) markUsed(m *boltfile.Meta, list []byte) error {
 	return err
 }
 
-// reset discards all checksums, because they do not match the current file. It computes new ones at
-// once only if the file is small.
-func (s *Checksums) reset(v *View, m *boltfile.Meta) error {
+// catchUp moves the checksums to a transaction that this process has not written. It keeps those of
+// unchanged pages if the transaction directly follows the last recorded one, and otherwise discards
+// them all. It adopts the other pages at once only if they are few.
+func (s *Checksums) catchUp(v *View, m *boltfile.Meta) error {
 	list, err := v.freelist(m)
 	if err != nil {
 		return err
 	}
-	t := newSumTable(m.Pages)
-	if err := t.markUsed(m, list); err != nil {
+	old, t := s.table.Load(), newSumTable(m.Pages)
+	if !v.isWellFormed(m.Freelist, list) || t.markUsed(m, list) != nil {
 		return v.corrupt(m.Freelist, "is not a valid list of free pages")
 	}
-	for id := uint64(2); id < m.Pages && m.Pages <= eagerSumPages; id++ {
-		t.sums[id] = pageSum(v.data[id*v.size : (id+1)*v.size])
-	}
+	follows := s.behind && v.TxID == s.tx.Load()+1
 	s.wrote, s.behind = s.wrote[:0], false
+	for id := uint64(2); id < m.Pages; id++ {
+		switch {
+		case follows && old.used.has(id):
+			t.sums[id] = old.sum(id)
+		case t.used.has(id) && (follows || m.Pages <= eagerSumPages):
+			s.wrote = append(s.wrote, id)
+		}
+	}
 	s.summaries.dropAll()
 	s.table.Store(t)
 	s.tx.Store(v.TxID)
-	s.file.close() // the next save rewrites it
+	v.adoptAll(s.wrote)
+	if !follows {
+		s.file.close() // the next save rewrites it
+	}
 	return nil
 }
 
-// eagerSumPages is the file size, in pages, up to which the reset method computes all checksums
-// immediately.
+// eagerSumPages is the file size, in pages, up to which catchUp computes all checksums immediately.
 const eagerSumPages = 256
 
 // resume loads the saved checksums k. The other arguments are the meta page and the freelist page
@@ -179,27 +189,16 @@ func (s *Checksums) Close() {
 // checksum also detects a page that was written to the wrong place.
 func pageSum(page []byte) uint32 { return max(bytesutil.CRC32C(0, page), 1) }
 
-// matches reports whether page id, as transaction tx sees it, matches its checksum. It computes the
-// checksum of a used page that has none.
-func (s *Checksums) matches(tx, id uint64, page []byte) bool {
+// matches reports whether page id, as transaction tx sees it, matches its checksum. If the page has
+// none, ok is true and known is false.
+func (s *Checksums) matches(tx, id uint64, page []byte) (ok, known bool) {
 	latest := s.tx.Load()
 	t := s.table.Load()
-	used := t.used.has(id)
-	if !used && tx > latest {
-		return true // newly written, and not yet recorded
+	if !t.used.has(id) && tx > latest {
+		return true, true // newly written, and not yet recorded
 	}
-	if id >= uint64(len(t.sums)) {
-		return false
-	}
-	sum := atomic.LoadUint32(&t.sums[id])
-	switch {
-	case sum != 0:
-		return sum == pageSum(page)
-	case used: // the page cannot be reused while the transaction is open
-		atomic.CompareAndSwapUint32(&t.sums[id], 0, pageSum(page))
-		s.adopted.Store(true)
-	}
-	return true
+	sum := t.sum(id)
+	return id < uint64(len(t.sums)) && (sum == 0 || sum == pageSum(page)), sum != 0
 }
 
 // TxID returns the last transaction that the checksums cover.
@@ -216,10 +215,10 @@ func (s *Checksums) Update(tx *bbolt.Tx) (err error) {
 	switch {
 	case !ok:
 		err = v.corrupt(v.TxID%2, "is not the header that was written")
-	case v.TxID == s.tx.Load()+1:
+	case v.TxID == s.tx.Load()+1 && !s.behind:
 		err = s.applyTx(&v, &m)
 	default:
-		err = s.reset(&v, &m)
+		err = s.catchUp(&v, &m)
 	}
 	if err == nil {
 		s.save(m.Sum)
@@ -247,9 +246,8 @@ func (s *Checksums) applyTx(v *View, m *boltfile.Meta) error {
 		if !t.used.has(id) {
 			continue
 		}
-		// The transaction freed this page, so it still has its old contents, unless a transaction
-		// that was interrupted by a power loss has overwritten it since.
-		if sum := t.sum(id); sum != 0 && !s.behind && sum != pageSum(v.data[id*v.size:(id+1)*v.size]) && !slices.Contains(s.emptied, id) {
+		// The transaction freed this page, so it still has its old contents.
+		if sum := t.sum(id); sum != 0 && sum != pageSum(v.data[id*v.size:(id+1)*v.size]) && !slices.Contains(s.emptied, id) {
 			bad = id
 		}
 		t.used.clear(id)
@@ -259,7 +257,6 @@ func (s *Checksums) applyTx(v *View, m *boltfile.Meta) error {
 		return err
 	}
 	s.tx.Store(v.TxID)
-	s.behind = false
 	if bad != 0 {
 		return v.corrupt(bad, "was already corrupt when it was updated")
 	}

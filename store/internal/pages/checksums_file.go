@@ -370,7 +370,7 @@ func VerifyNewFile(path string) error { return verifyFile(path, true) }
 var errNoChecksums = errors.New("its checksums could not be saved")
 
 func verifyFile(path string, complete bool) error {
-	s := NewChecksums(path)
+	s := NewChecksums(path, nil) // no page is adopted
 	switch err := s.Load(path, false); {
 	case err == nil && s.tx.Load() == 0 && complete:
 		return errNoChecksums

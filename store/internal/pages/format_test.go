@@ -104,11 +104,13 @@ func TestBoltFormat_PagesHaveTheExpectedBytes(t *testing.T) {
 	}))
 }
 
+func anyRecord(_, _ []byte) bool { return true }
+
 // Checksums depend on bbolt never overwriting a page that is in use, and on its freelist naming
 // every page that is not. Reads depend on the order and the layout of the tree.
 func TestBoltFormat_ViewAndChecksumsFollowRandomWrites(t *testing.T) {
 	db := openBolt(t, os.Getpagesize())
-	sums := NewChecksums(db.Path())
+	sums := NewChecksums(db.Path(), anyRecord)
 	defer sums.Close()
 	must(t, db.View(sums.Update))
 	r := rand.New(rand.NewPCG(1, 2))
@@ -133,6 +135,8 @@ func TestBoltFormat_ViewAndChecksumsFollowRandomWrites(t *testing.T) {
 		must(t, db.View(func(tx *bbolt.Tx) error {
 			v := sums.View(tx)
 			must(t, errors.Join(v.VerifyTable(testTable), v.VerifyFreelist()))
+			lost := Salvage(db.Path()+".none", tx, anyRecord).View(tx) // each page must be adoptable
+			must(t, errors.Join(lost.VerifyTable(testTable), lost.VerifyFreelist()))
 			root, err := v.Root(testTable)
 			must(t, err)
 			ours, theirs := v.Cursor(testTable, root), tx.Bucket(testTable).Cursor()

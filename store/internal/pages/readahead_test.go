@@ -15,7 +15,7 @@ func TestLeavesOf_FindsTheLeafOfEachKey(t *testing.T) {
 	must(t, err)
 	defer db.Close()
 	must(t, db.View(func(tx *bbolt.Tx) error {
-		sums := NewChecksums(path)
+		sums := NewChecksums(path, anyRecord)
 		defer sums.Close()
 		must(t, sums.Load(path, false))
 		v := sums.View(tx)

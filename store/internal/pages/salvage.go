@@ -9,13 +9,13 @@ import (
 // Salvage returns the checksums for reading the state file at path, which may be corrupt and is never
 // written. tx is a read transaction of that file. Unlike Load, Salvage needs no intact freelist, and
 // accepts a file that has lost its newest header. The checksum file is never written either.
-func Salvage(path string, tx *bbolt.Tx) *Checksums {
-	s := NewChecksums(path)
+func Salvage(path string, tx *bbolt.Tx, isIntact func(key, value []byte) bool) *Checksums {
+	s := NewChecksums(path, isIntact)
 	s.file.path = ""
 	if s.Load(path, false) == nil && s.TxID() != 0 && Guard(func() error { return s.Update(tx) }) == nil {
 		return s
 	}
-	s = NewChecksums(path)
+	s = NewChecksums(path, isIntact)
 	s.file.path = ""
 	v := s.View(tx)
 	m, _ := v.header() // bbolt has just accepted it

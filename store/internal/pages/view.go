@@ -66,16 +66,21 @@ func (v *View) check(id uint64) error {
 	if slices.Contains(v.emptied, id) {
 		return nil
 	}
+	complete := true
 	for i, n := uint64(0), uint64(1); i < n; i++ {
 		from := (id + i) * v.size
 		if from >= uint64(len(v.data)) {
 			return v.corrupt(id, "extends beyond the end of the file")
 		}
 		page := v.data[from : from+v.size]
-		if !v.sums.matches(v.TxID, id+i, page) || i == 0 && boltfile.ByteOrder.Uint64(page) != id {
+		ok, known := v.sums.matches(v.TxID, id+i, page)
+		if !ok || i == 0 && boltfile.ByteOrder.Uint64(page) != id {
 			return v.corrupt(id+i, "does not match its checksum")
 		}
-		n = v.span(id) // trustworthy now that the first page is verified
+		n, complete = v.span(id), complete && known
+	}
+	if !complete {
+		return v.adopt(id)
 	}
 	return nil
 }

@@ -76,6 +76,21 @@ func DecodeJSON(what string, b []byte, v any) error {
 	return nil
 }
 
+// IsIntact reports whether value is a valid record for key in any of the buckets.
+func IsIntact(key, value []byte) bool {
+	if len(key) == PositionSize && VerifyChange(PositionFromBound(key), value) == nil {
+		return true
+	}
+	if _, err := DecodePointer(key, value); err == nil {
+		return true
+	}
+	switch string(key) {
+	case string(RecordState), string(RecordMembers), string(RecordLocal):
+		return DecodeJSON(string(key), value, new(json.RawMessage)) == nil
+	}
+	return false
+}
+
 // BytesOf returns the bytes of key without copying them. The result must not be modified.
 func BytesOf(key string) []byte { return unsafe.Slice(unsafe.StringData(key), len(key)) }
 
