@@ -9,7 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // onDisk moves a host's data directory to a file system of its own, and returns the mount point.
@@ -193,6 +196,30 @@ func TestEdge_RestartsCutOffWithALostIdentity(t *testing.T) {
 		w.awaitValue(settleTime, "key", "new", e)
 		if now := n1.reports()[e.name]; now.ID != id || now.Problem != "" {
 			w.Errorf("the edge %s has become %+v", id, now)
+		}
+	})
+}
+
+func TestSite_RestartsOnAReadOnlyDiskWithoutItsLockFile(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.put("key", "value")
+		for _, h := range []*host{w.addEdges("shop", 1)[0], w.add("east-1", "east", command.RoleLearner, n1)} {
+			onDisk(h, "400m")
+			w.start(h)
+			w.awaitConnected(h)
+			stop(h)
+			w.must(os.Remove(filepath.Join(h.cfg.DataDir, datadir.LockFile)))
+			h.remount(syscall.MS_RDONLY)
+			launch(h)
+			w.awaitStaleRead(h)
+			h.remount(0)
+			_, shared := datadir.LockShared(h.cfg.DataDir)
+			if _, err := datadir.OpenReadOnly(h.cfg.DataDir, hclog.NewNullLogger()); err == nil || shared == nil {
+				w.Fatalf("the directory of %s is not locked: %v, %v", h, err, shared)
+			}
+			n1.put("key", h.name)
+			w.awaitValue(time.Minute, "key", h.name, h)
 		}
 	})
 }

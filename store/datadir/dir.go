@@ -242,8 +242,18 @@ func makeDir(path string) error {
 // lockDir takes the directory's exclusive lock, which the operating system releases however the
 // process exits. If the disk allows, it writes the process ID into the lock file for use in error
 // messages.
+//
+// If the lock file is missing and the disk cannot create it, lockDir locks the directory itself. Each
+// kind of holder looks for the other kind after it has taken its own lock.
 func lockDir(path string) (*os.File, error) {
-	f, err := openLock(filepath.Join(path, LockFile))
+	name := filepath.Join(path, LockFile)
+	f, err := openLock(name)
+	other := path
+	if _, absent := os.Lstat(name); disk.Remedy(err) != "" && errors.Is(absent, fs.ErrNotExist) {
+		if dir, dirErr := os.Open(path); dirErr == nil {
+			f, err, other = dir, nil, name
+		}
+	}
 	if err != nil {
 		return nil, &Error{Path: path, Cause: "cannot be locked", Remedy: "give this user write permission", Err: err}
 	}
@@ -254,6 +264,10 @@ func lockDir(path string) (*os.File, error) {
 		}
 		return nil, &Error{Path: path, Cause: "is in use by " + lockHolder(f), Remedy: "stop that process, or choose another --data-dir"}
 	}
+	if isLocked(other) {
+		_ = Unlock(f)
+		return nil, inUse(path)
+	}
 	if wasRemoved(f) { // A failed Create removes the file, and a lock on it then excludes no other process.
 		_ = Unlock(f)
 		return nil, &Error{Path: path, Cause: "was in use by another process a moment ago", Remedy: "try again"}
@@ -262,6 +276,20 @@ func lockDir(path string) (*os.File, error) {
 		fmt.Fprintln(f, os.Getpid()) // informational only, so errors are ignored
 	}
 	return f, nil
+}
+
+// isLocked reports whether a process holds an exclusive lock on the named file or directory.
+func isLocked(name string) bool {
+	f, err := os.Open(name)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = Unlock(f) }()
+	return errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
+}
+
+func inUse(path string) error {
+	return &Error{Path: path, Cause: "is in use by another process", Remedy: "stop the node that uses it"}
 }
 
 // openLock opens or creates a lock file. It opens the file for reading if it cannot be written,
@@ -288,8 +316,11 @@ func wasRemoved(f *os.File) bool {
 
 // LockShared keeps nodes from opening the directory until the returned file is passed to Unlock. It
 // changes nothing on disk. It returns nil if the lock file is missing, as it may be in a copy of
-// the directory, because no node can be using such a directory.
+// the directory, and no node is using the directory.
 func LockShared(dir string) (*os.File, error) {
+	if isLocked(dir) {
+		return nil, inUse(dir)
+	}
 	f, err := os.Open(filepath.Join(dir, LockFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
