@@ -129,8 +129,15 @@ func (re *reporter) Status() command.NodeStatus {
 	default:
 		s.Ready = true
 	}
+	// The details of the corruption name keys, and /readyz needs no token.
+	if re.cfg.Self.Role == command.RoleLearner && len(re.state.Damaged()) > 0 {
+		s.Degraded = strings.TrimPrefix(s.Degraded+"; "+corruptReason, "; ")
+	}
 	return s
 }
+
+// corruptReason is part of the Degraded status of a learner until its corruption has been repaired.
+const corruptReason = "state.db has a corrupt page or record, so reads of some keys may fail until another member has repaired it"
 
 // servesDespiteDisk reports whether this node, whose status is s, is a learner that stays ready although
 // its disk has failed. That is the case while it reaches no leader, because no other node of a site that

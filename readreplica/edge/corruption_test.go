@@ -16,9 +16,12 @@ import (
 )
 
 // corrupt changes one byte of each occurrence of text in an edge's replica, which may be open.
-func (h *host) corrupt(text string) {
+func (h *host) corrupt(text string) { h.corruptIn("replica.db", text) }
+
+// corruptIn is like corrupt for any file of the data directory.
+func (h *host) corruptIn(name, text string) {
 	h.w.Helper()
-	f, err := os.OpenFile(filepath.Join(h.cfg.DataDir, "replica.db"), os.O_RDWR, 0)
+	f, err := os.OpenFile(filepath.Join(h.cfg.DataDir, name), os.O_RDWR, 0)
 	h.w.must(err)
 	defer f.Close()
 	data, err := os.ReadFile(f.Name())
@@ -176,4 +179,74 @@ func TestEdge_ThatAsksTheLeaderIsNotReadyWhileCutOff(t *testing.T) {
 		w.heal()
 		w.within(settleTime, "the edge is ready again", func() bool { return asking.isReady("") })
 	})
+}
+
+func TestLearner_ReportsACorruptKeyWhileCutOff(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.put("secret-name", "to be corrupted")
+		n1.fill("k/", 20, 1<<10)
+		n1.put("key", "value")
+		h := w.startLearner("east")
+		w.awaitConnected(h)
+		w.cutOff("east")
+		stop(h)
+		h.corruptIn("state.db", "to be corrupted")
+		launch(h)
+		w.awaitStaleRead(h)
+		_, _, err := h.kv().Get(w.ctx, "secret-name")
+		w.expectDamaged("a read of the key", err)
+		time.Sleep(time.Minute)
+		_, strict := h.request(http.MethodGet, "/readyz?strict", "", "", "")
+		for _, text := range []string{strict, h.status().Degraded} {
+			if !strings.Contains(text, "corrupt") || !strings.Contains(text, "cut off") || strings.Contains(text, "secret-name") || !h.isReady("") {
+				w.Errorf("ready: %v, because: %s", h.isReady(""), text)
+			}
+		}
+		w.heal()
+		w.awaitValue(time.Minute, "secret-name", "to be corrupted", h)
+		w.within(time.Minute, "the learner is healthy", func() bool { return h.isReady("?strict") })
+	})
+}
+
+func TestLearner_KeepsAnUnreadableStateFileAndRecoversWithTheLink(t *testing.T) {
+	size := os.Getpagesize()
+	for name, c := range map[string]struct {
+		spoil func([]byte) []byte
+		says  string // empty if the learner serves its keys
+	}{
+		"header 0":     {func(b []byte) []byte { clear(b[:size]); return b }, ""},
+		"header 1":     {func(b []byte) []byte { clear(b[size:][:size]); return b }, ""},
+		"both headers": {func(b []byte) []byte { clear(b[:2*size]); return b }, "no valid header"},
+		"truncated":    {func(b []byte) []byte { return b[:2*size] }, "is truncated"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHome(1)
+				n1.put("key", "old")
+				h := w.startLearner("east")
+				n1.put("key", "new")
+				w.awaitValue(settleTime, "key", "new", h)
+				w.cutOff("east")
+				stop(h)
+				path := filepath.Join(h.cfg.DataDir, "state.db")
+				file, err := os.ReadFile(path)
+				w.must(err)
+				file = c.spoil(file)
+				w.must(os.WriteFile(path, file, 0o600))
+				launch(h)
+				time.Sleep(time.Minute)
+				if c.says == "" {
+					h.expect("key", "new")
+				} else if _, text := h.request(http.MethodGet, "/readyz", "", "", ""); !strings.Contains(text, c.says) {
+					w.Errorf("/readyz says %s", text)
+				} else if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, file) {
+					w.Errorf("the file was changed: %v", err)
+				}
+				w.heal()
+				n1.put("key", "newest")
+				w.awaitValue(2*time.Minute, "key", "newest", h)
+			})
+		})
+	}
 }
