@@ -58,7 +58,11 @@ func (r *Replica) open() error {
 	}
 	r.certified.Store(s.meta.certified)
 	r.current.Store(s)
-	r.saveSpare(s, false)
+	if r.spareCatalog = s.Catalog; spare.hasLaterCatalog(s) {
+		r.applyInMemory(s.Head.WithCatalogOf(spare.meta.head), spare.catalog.DiffFrom(s.Catalog))
+	} else {
+		r.saveSpare(s, false)
+	}
 	return nil
 }
 

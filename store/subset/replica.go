@@ -38,6 +38,8 @@ type Replica struct {
 	headFile   headFile
 	// proofSynced is set once the spare file has been synced with a freshness proof.
 	proofSynced bool
+	// spareCatalog is the catalog of the last commit that was published or opened.
+	spareCatalog *Catalog
 
 	current         atomic.Pointer[snapshot]
 	closed          atomic.Bool
@@ -146,9 +148,15 @@ func (r *Replica) publish(s *snapshot) {
 	if r.certified.Load() != s.meta.certified { // Certify was called during the commit
 		_ = r.saveProgress(s) // as in Certify
 	}
-	r.saveSpare(s, s.reader.file != r.current.Load().reader.file)
+	// If the header of this commit is torn later, only the spare keeps Open from falling back to the
+	// previous commit, which may have a token that this one has deleted.
+	r.saveSpare(s, s.reader.file != r.current.Load().reader.file || withdraws(r.spareCatalog, s.Catalog))
+	r.spareCatalog = s.Catalog
 	r.replace(s)
 }
+
+// withdraws reports whether the step from one catalog to the next may take access away.
+func withdraws(old, next *Catalog) bool { return outdatesSettings(old, next) || narrows(old, next) }
 
 // replace makes s the current snapshot. The caller holds publishing.
 func (r *Replica) replace(s *snapshot) {

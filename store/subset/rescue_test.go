@@ -132,6 +132,10 @@ func (sp *specimen) compare(t *testing.T, what string, r *Replica) (o outcome) {
 	case revision != m.revision:
 		t.Fatalf("%s: the replica is at revision %d", what, revision)
 	}
+	settings := m.settings
+	if r.State().Head.CatalogRevision == sp.last.revision { // the spare may have kept the newest catalog
+		settings = sp.last.settings
+	}
 	if at := r.LastCertified(); at.IsZero() || at.After(m.certified) {
 		t.Fatalf("%s: revision %d claims to be fresh as of %v", what, m.revision, at.Unix())
 	}
@@ -171,12 +175,12 @@ func (sp *specimen) compare(t *testing.T, what string, r *Replica) (o outcome) {
 	err = v.ScanVersions(command.Versions{Revision: m.revision, Prefix: specimenKey(7)}, func(command.Change) bool { history++; return true })
 	failed("ScanVersions", history == int(m.revision-specimenOldest+1), err)
 
-	for _, name := range slices.Sorted(maps.Keys(m.settings)) {
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		value, _, err := v.Setting(name)
-		if failed("Setting "+name, string(value) == m.settings[name] && v.Cluster().Datacenter == "dc1", err) {
+		if failed("Setting "+name, string(value) == settings[name] && v.Cluster().Datacenter == "dc1", err) {
 			o.settings = append(o.settings, name)
 		}
-		if m.settings[name] != "" {
+		if settings[name] != "" {
 			names = append(names, name)
 		}
 	}

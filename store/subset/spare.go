@@ -41,6 +41,13 @@ func spareOf(s *snapshot, certified int64) *spare {
 	return p
 }
 
+// hasLaterCatalog reports whether p, which may be nil, has the whole catalog of a commit after s, which
+// the file has lost.
+func (p *spare) hasLaterCatalog(s *snapshot) bool {
+	return p != nil && p.meta.commit != s.meta.commit && p.meta.generation == s.meta.generation &&
+		p.meta.head.CatalogRevision > s.Head.CatalogRevision && p.catalog.Digest() == p.digest
+}
+
 // newestIndexed returns copies of the last entries of the index, until their size exceeds limit or
 // one is corrupt.
 func (t *tree) newestIndexed(limit int) (records []record) {

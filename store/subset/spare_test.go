@@ -56,3 +56,31 @@ func TestOpen_IgnoresTheSpareOfAnotherFile(t *testing.T) {
 		t.Errorf("certified at %v", r.LastCertified())
 	}
 }
+
+func TestOpen_RevivesNoTokenIfAHeaderIsTornOrOutdated(t *testing.T) {
+	const token = EntryOfSetting + "token"
+	r := openHolding(t, t.TempDir(), "")
+	u := next(r, "k", "v")
+	u.Catalog.Put = []Entry{jsonEntry(token, "secret")}
+	must(t, r.Apply(u))
+	before, size := readFile(t, r.path(replicaName)), os.Getpagesize()
+	u = next(r)
+	u.Catalog.Delete = []string{token}
+	must(t, r.Apply(u))
+	for header := range 2 {
+		for name, page := range map[string][]byte{"torn": make([]byte, size), "outdated": before[header*size:][:size]} {
+			dir, file := crashed(t, r), readFile(t, r.path(replicaName))
+			copy(file[header*size:], page)
+			storetest.Write(t, filepath.Join(dir, replicaName), file)
+			for start := range 2 {
+				opened := open(t, dir)
+				wantContents(t, opened, "k=v")
+				if _, ok := opened.State().Catalog.Get(token); ok {
+					t.Errorf("header %d is %s: the token is back at start %d", header, name, start)
+				}
+				opened.Check()
+				must(t, opened.Close())
+			}
+		}
+	}
+}
