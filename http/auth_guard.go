@@ -43,6 +43,8 @@ func (g *guard) identity() *acl.Identity { return g.found.Load() }
 type ACL struct {
 	// Now returns the time by which tokens expire. If it is nil, the host's clock is used.
 	Now func() time.Time
+	// Expired, if set, is acl.Resolver.Expired.
+	Expired func(time.Time)
 	// Records, if set, is acl.Resolver.Records.
 	Records func(v command.View, hash string) (acl.Records, error)
 	// Default is the access to resources that no rule matches.

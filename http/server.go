@@ -250,7 +250,7 @@ func New(cfg Config, n Node) *Server {
 	s.copies = semaphore.NewWeighted(maxCopies)
 	s.admission = newAdmission(cfg.MaxValue)
 	if cfg.ACL != nil {
-		s.tokens = &acl.Resolver{Read: s.readTokens, Changed: n.SettingsChanged, Records: cfg.ACL.Records, Default: cfg.ACL.Default, Now: cfg.ACL.Now, Site: n.Status().Site}
+		s.tokens = &acl.Resolver{Read: s.lookUpTokens, Changed: n.SettingsChanged, Records: cfg.ACL.Records, Default: cfg.ACL.Default, Now: cfg.ACL.Now, Expired: cfg.ACL.Expired, Site: n.Status().Site}
 		s.verifier.FetchFailed = func(method string, err error) {
 			s.log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
 		}

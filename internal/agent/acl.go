@@ -53,7 +53,7 @@ func (r *nodeRun) acl() *http.ACL {
 	if !cfg.ACL.Enabled {
 		return nil
 	}
-	a := &http.ACL{Default: acl.Deny, Now: r.now}
+	a := &http.ACL{Default: acl.Deny, Now: r.clock().Latest, Expired: r.clock().Expired}
 	if cfg.ACL.Allow {
 		a.Default = acl.Write
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -41,7 +40,7 @@ func (r *nodeRun) loadClock() error {
 // clock returns the node's clock. It is nil on a voter or a spare.
 func (r *nodeRun) clock() *homeclock.Clock { return r.info.clock.Load() }
 
-// now returns the time by which the node checks the expiry of tokens and certificates.
+// now returns the time by which the node checks the validity of certificates.
 func (r *nodeRun) now() time.Time { return r.clock().Now() }
 
 // keepTime compares the node's clock with the home site's and records the time, until the run ends.
@@ -60,11 +59,20 @@ func (r *nodeRun) keepTime(home homeclock.Home, written, proven time.Time) {
 	// The run does not wait for this goroutine, because the disk may hang. Only the first write
 	// creates the file, so that none appears at the mount point of a disk that has gone.
 	go func() {
-		for first := true; r.ctx.Err() == nil; first = false {
-			if err := clock.Save(path, first); err != nil && first {
+		tick := time.NewTicker(period)
+		defer tick.Stop()
+		for first, urgent := true, false; ; first = false {
+			if err := clock.Save(path, first, urgent); err != nil && first {
 				log.Debug("cannot record the time", "error", err)
 			}
-			retry.Sleep(r.ctx, period)
+			select {
+			case <-tick.C:
+				urgent = false
+			case <-clock.Urgent():
+				urgent = true
+			case <-r.ctx.Done():
+				return
+			}
 		}
 	}()
 }

@@ -43,6 +43,9 @@ type Clock struct {
 	host     Host
 	updating sync.Mutex // serializes the replacement of state
 	state    atomic.Pointer[state]
+	// synced is the latest expiry, in Unix nanoseconds, that Expired has asked to be made durable.
+	synced atomic.Int64
+	urgent chan struct{} // signaled by Expired
 }
 
 // state is what a Clock knows at one instant.
@@ -53,6 +56,9 @@ type state struct {
 	earliest time.Time
 	// assumed is the last result of Now plus the time for which the node has run since, or zero.
 	assumed time.Time
+	// recorded is the time that the previous run has saved plus the time for which the node has run
+	// since. It is zero once the home site has given its time.
+	recorded time.Time
 	// asked is set once this process has tried to get the time from the home site, and compared once
 	// that has succeeded.
 	asked, compared bool
@@ -64,7 +70,7 @@ type state struct {
 
 // New returns a Clock that knows nothing yet, and so follows the host's clock.
 func New(host Host) *Clock {
-	c := &Clock{host: host}
+	c := &Clock{host: host, urgent: make(chan struct{}, 1)}
 	c.state.Store(&state{steady: host.Steady()})
 	return c
 }
@@ -79,6 +85,9 @@ func (c *Clock) read() (s state, host time.Time) {
 	}
 	if !s.assumed.IsZero() {
 		s.assumed = s.assumed.Add(elapsed)
+	}
+	if !s.recorded.IsZero() {
+		s.recorded = s.recorded.Add(elapsed)
 	}
 	return s, c.host.Wall().Round(0)
 }
@@ -127,6 +136,23 @@ func (c *Clock) Now() time.Time {
 	}
 	s, host := c.read()
 	return s.now(host)
+}
+
+// Latest is like Now, but a restart never takes it back while the node is cut off, even if the host's
+// clock now shows a plausible earlier time. Tokens expire by this time, so that they stay expired.
+func (c *Clock) Latest() time.Time {
+	if c == nil {
+		return time.Now()
+	}
+	s, host := c.read()
+	return s.latest(host)
+}
+
+func (s *state) latest(host time.Time) time.Time {
+	if now := s.now(host); s.asked || now.After(s.recorded) {
+		return now
+	}
+	return s.recorded
 }
 
 // Earliest returns a time that has certainly been reached at the home site. If the home site cannot
@@ -198,14 +224,14 @@ func (c *Clock) Seed(written, proven time.Time) {
 	})
 }
 
-// Correction returns how far Now is ahead of the host's clock. It is 0 while the host's clock is
+// Correction returns how far Latest is ahead of the host's clock. It is 0 while the host's clock is
 // trusted, and if c is nil.
 func (c *Clock) Correction() time.Duration {
 	if c == nil {
 		return 0
 	}
 	s, host := c.read()
-	return s.now(host).Sub(host)
+	return s.latest(host).Sub(host)
 }
 
 // Problem describes what is wrong with the host's clock, or returns "". The text does not change
@@ -215,7 +241,7 @@ func (c *Clock) Problem() string {
 		return ""
 	}
 	s, host := c.read()
-	correction := s.now(host).Sub(host)
+	correction := s.latest(host).Sub(host)
 	if correction.Abs() < minReported {
 		return ""
 	}

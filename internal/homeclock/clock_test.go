@@ -61,7 +61,7 @@ func TestClock_DistrustsAnImpossibleClockAfterARestart(t *testing.T) {
 				return next
 			}
 			save := func(clock *Clock) {
-				if err := clock.Save(path, true); err != nil {
+				if err := clock.Save(path, true, false); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -81,6 +81,25 @@ func TestClock_DistrustsAnImpossibleClockAfterARestart(t *testing.T) {
 			wantOff(t, "with the host's clock repaired, Now", restart(0).Now(), 0)
 		})
 	}
+}
+
+func TestLatest_GoesBackAfterARestartOnlyIfHomeSaysSo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
+		clock := New(host)
+		clock.compare(t.Context(), &fakeHome{})
+		for _, skew := range []time.Duration{40 * day, time.Hour, 0, -30 * year} {
+			if err := clock.Save(path, true, true); err != nil {
+				t.Fatal(err)
+			}
+			host.set(skew)
+			clock = New(host)
+			clock.Load(path)
+			wantOff(t, "Latest", clock.Latest(), 40*day)
+		}
+		clock.compare(t.Context(), &fakeHome{})
+		wantOff(t, "Latest", clock.Latest(), 0)
+	})
 }
 
 func TestFollow_CorrectsEveryJumpAndIsOtherwiseQuiet(t *testing.T) {

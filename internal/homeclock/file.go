@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // The file holds a CRC-32C of the rest, followed by state.earliest and state.assumed in Unix
@@ -20,14 +21,19 @@ func (c *Clock) Load(path string) {
 	if err != nil || len(b) < fileSize || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:fileSize]) {
 		return
 	}
-	c.update(func(s *state, _ time.Time) { s.earliest, s.assumed = decodeTime(b[4:]), decodeTime(b[12:]) })
+	c.update(func(s *state, _ time.Time) {
+		s.earliest, s.assumed = decodeTime(b[4:]), decodeTime(b[12:])
+		if !s.earliest.IsZero() { // otherwise nothing has kept the host's clock from being years ahead
+			s.recorded = s.assumed
+		}
+	})
 }
 
 // Save stores the time at path, so that a wrong clock at the next start cannot take the node back.
-// It creates the file only if create is true. It overwrites the file without a sync, so that frequent
-// calls do not wear out a flash disk. A power loss may therefore leave an earlier time.
-func (c *Clock) Save(path string, create bool) error {
-	s := c.update(func(s *state, host time.Time) { s.assumed = s.now(host) })
+// It creates the file only if create is true. Unless sync is true, it only overwrites the file, so
+// that frequent calls do not wear out a flash disk. A power loss may then leave an earlier time.
+func (c *Clock) Save(path string, create, sync bool) error {
+	s := c.update(func(s *state, host time.Time) { s.assumed = s.latest(host) })
 	b := appendTime(appendTime(make([]byte, 4, fileSize), s.earliest), s.assumed)
 	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
 	flags := os.O_WRONLY
@@ -38,9 +44,26 @@ func (c *Clock) Save(path string, create bool) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(b)
+	if _, err = f.Write(b); err == nil && sync {
+		err = f.Sync()
+	}
 	return errors.Join(err, f.Close())
 }
+
+// Expired notes that a token that expired at t has been rejected. It signals Urgent unless it has done
+// so for that time or a later one. c may be nil.
+func (c *Clock) Expired(t time.Time) {
+	if c == nil {
+		return
+	}
+	if t.UnixNano() > c.synced.Load() {
+		c.synced.Store(t.UnixNano()) // a race only causes another sync
+		wake.TrySend(c.urgent, struct{}{})
+	}
+}
+
+// Urgent returns a channel that is signaled when the time should be saved with a sync.
+func (c *Clock) Urgent() <-chan struct{} { return c.urgent }
 
 func appendTime(b []byte, t time.Time) []byte {
 	if t.IsZero() {

@@ -192,7 +192,7 @@ func TestTokens_ExpireByTheHomeSitesTime(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		stop(n1)
 		restartWithSkew(2*time.Hour, 0, remote...)
-		for _, skew := range []time.Duration{to1970, yearsAhead, 0} {
+		for _, skew := range []time.Duration{to1970, yearsAhead, -90 * time.Minute, 0} {
 			w.awaitStaleRead(remote...)
 			restartWithSkew(0, skew, remote...)
 			w.awaitStaleRead(remote...)

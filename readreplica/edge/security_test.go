@@ -213,3 +213,39 @@ func TestLockout_RemovesEdges(t *testing.T) {
 		other.expect("later", "SUBSEQUENT", client.Consistent())
 	})
 }
+
+func TestTokens_ThatASiteLacksAreRejectedPromptlyWhileCutOff(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		deleted := n1.createToken("deleted")
+		remote := []*host{w.startEdge("shop"), w.startLearner("east")}
+		expect := func(secret string, want error) {
+			w.Helper()
+			for _, h := range remote {
+				began := time.Now()
+				_, _, err := h.as(secret).Get(w.ctx, "key", client.Stale())
+				if took := time.Since(began); !errors.Is(err, want) || took > 3*time.Second {
+					w.Errorf("%s responds after %v with %v, want %v", h, took, err, want)
+				}
+			}
+		}
+		expect(deleted.SecretID, nil)
+		_, err := n1.kv().DeleteToken(w.ctx, deleted.AccessorID)
+		w.must(err)
+		time.Sleep(time.Second)
+		w.cutOff("shop")
+		w.cutOff("east")
+		for range 2 { // before and after the nodes have noticed
+			expect(deleted.SecretID, command.ErrForbidden)
+			for _, h := range remote {
+				began := time.Now()
+				_, text := h.request("GET", "/v1/kv/key?stale", "", "X-Consul-Token", "unknown")
+				if took := time.Since(began); !strings.Contains(text, "No cluster leader") || took > 3*time.Second {
+					w.Errorf("%s responds to an unknown token after %v with %s", h, took, text)
+				}
+			}
+			time.Sleep(time.Minute)
+		}
+	})
+}

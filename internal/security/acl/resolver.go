@@ -47,6 +47,8 @@ type Resolver struct {
 	Default Access
 	// Now returns the time by which tokens expire. If it is nil, the host's clock is used.
 	Now func() time.Time
+	// Expired, if set, is called with the expiry of each token that is rejected because of it.
+	Expired func(time.Time)
 	// Site is the name of this node's site, which {site} stands for in the identities.
 	Site string
 
@@ -55,6 +57,8 @@ type Resolver struct {
 
 	mu     sync.Mutex
 	parsed map[string]parsedPolicy // by ID, guarded by mu
+	// seen holds the hashes of secrets that the local state has had a token for. It is guarded by mu.
+	seen map[[sha256.Size]byte]bool
 }
 
 // maxCached limits the cached identities, and the cached policies. A full cache is emptied.
@@ -99,7 +103,8 @@ type parsedPolicy struct {
 
 // Resolve returns the identity for a secret. If secret is empty, it uses the names in the client's
 // certificate, and falls back to the anonymous token. It returns ErrNotFound if the token has
-// expired, or exists neither locally nor at the leader.
+// expired, or exists neither locally nor at the leader. If the leader cannot be asked, it does so only
+// for a token that it has resolved before.
 func (r *Resolver) Resolve(ctx context.Context, secret string, certified []string) (*Identity, error) {
 	if secret == "" && len(certified) > 0 {
 		if id, err := r.resolveCertificate(ctx, certified); !errors.Is(err, ErrNotFound) {
@@ -112,13 +117,37 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 	id := known.get(func() *Identity { return known.bySecret[sum] })
 	if id == nil {
 		var err error
-		if id, err = r.find(ctx, known, func(v command.View) (*Identity, error) { return r.identify(v, Hash(secret)) }); err != nil {
+		id, err = r.find(ctx, known, func(v command.View) (*Identity, error) { return r.identify(v, Hash(secret)) })
+		if errors.As(err, new(unconfirmed)) && r.hasSeen(sum) {
+			return nil, ErrNotFound // the token is not one that has yet to arrive, so it was deleted
+		} else if err != nil {
 			return nil, err
 		}
+		r.noteSeen(sum)
 		known.put(func() { known.bySecret[sum] = id })
 	}
 	return r.unlessExpired(id)
 }
+
+func (r *Resolver) hasSeen(sum [sha256.Size]byte) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.seen[sum]
+}
+
+func (r *Resolver) noteSeen(sum [sha256.Size]byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.seen == nil || len(r.seen) >= maxCached {
+		r.seen = map[[sha256.Size]byte]bool{}
+	}
+	r.seen[sum] = true
+}
+
+// unconfirmed is the error of a consistent read for a token that the local state lacks.
+type unconfirmed struct{ error }
+
+func (e unconfirmed) Unwrap() error { return e.error }
 
 // ResolveAccessor is like Resolve, but looks up the token by its accessor ID.
 func (r *Resolver) ResolveAccessor(ctx context.Context, accessor command.UUID) (*Identity, error) {
@@ -209,7 +238,13 @@ func (r *Resolver) find(ctx context.Context, known *identityCache, look func(v c
 		return err
 	}
 	if err = r.Read(ctx, false, in); errors.Is(err, ErrNotFound) && !errors.Is(err, errDeleted) {
-		err = r.Read(ctx, true, in)
+		if err = r.Read(ctx, true, in); err != nil && !errors.Is(err, ErrNotFound) {
+			// The token may have arrived meanwhile, although the node is still behind.
+			if r.Read(ctx, false, in) != nil {
+				return nil, unconfirmed{err}
+			}
+			err = nil
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -228,6 +263,9 @@ func (r *Resolver) Time() time.Time {
 
 func (r *Resolver) unlessExpired(i *Identity) (*Identity, error) {
 	if !i.Expires.IsZero() && i.Expired(r.Time()) {
+		if r.Expired != nil {
+			r.Expired(i.Expires)
+		}
 		return nil, ErrNotFound
 	}
 	return i, nil

@@ -1,0 +1,39 @@
+package http
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// The time, in addition to four round trips, for which a learner or an edge tries to look up a token
+// at the leader. The shorter one applies while it knows no leader, and is enough for an election.
+const (
+	lookupWait           = 2 * time.Second
+	leaderlessLookupWait = time.Second
+)
+
+// lookUpTokens implements acl.Resolver.Read. It is like readTokens, but a learner or an edge soon gives
+// up on the leader. Being cut off or behind is normal there, and most requests need no leader. So
+// does a member whose disk has failed, because it cannot catch up.
+func (s *Server) lookUpTokens(ctx context.Context, newest bool, fn func(command.View) error) error {
+	if !newest {
+		return s.readTokens(ctx, false, fn)
+	}
+	status := s.status.Status()
+	if status.State != "Learner" && status.Disk.State != command.DiskFailed {
+		return s.readTokens(ctx, true, fn)
+	}
+	wait := lookupWait
+	if status.LeaderID == "" {
+		wait = leaderlessLookupWait
+	}
+	short, cancel := context.WithTimeout(ctx, wait+4*status.RoundTrip)
+	defer cancel()
+	err := s.readTokens(short, true, fn)
+	if err != nil && short.Err() != nil && ctx.Err() == nil {
+		return command.ErrNoLeader.With("this node is cut off from the leader, or behind it")
+	}
+	return err
+}
