@@ -167,7 +167,7 @@ alerts:
     expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble="cloned"})
     for: 1m
     summary: Two hosts use the identity of one edge, so no write can be confirmed at its site.
-    cause: A disk image or a virtual machine was copied together with the edge's data directory.
+    cause: The edge's configuration or data directory was copied to a second host, or a host that was replaced is running again.
     remedy: >-
       Run `holdfast edges --site SITE` to see the addresses of both hosts. Start one of them again with an empty data
       directory and a name of its own. See [Repair a cloned edge](../guides/add-edges.md#repair-a-cloned-edge).

@@ -25,7 +25,7 @@ const (
 	methodRenew    uint8 = 8  // forwarded, session ID -> renewed
 	methodQuery    uint8 = 9  // query -> its result
 	methodNudge    uint8 = 10 // nothing -> nothing; ends the pending or next fetch, so that the edge can send a new report
-	methodReport   uint8 = 11 // report -> nothing; for an edge that cannot fetch at the moment
+	methodReport   uint8 = 11 // report -> digest of the catalog; for an edge that cannot fetch at the moment
 	methodCatalog  uint8 = 20 // catalogRequest -> catalogPage; after a plan or an update with a gap
 
 	methodAwaitInquiry uint8 = 30 // nothing -> inquiry, as soon as an operator makes one
@@ -66,9 +66,8 @@ type greeting struct {
 	Datacenter string
 	// Level is the sender's command level. Edges below command.LevelExpiry do not send it.
 	Level uint32 `json:",omitempty"`
-	// Process and Starts are as in command.EdgeHost.
+	// Process is as in command.EdgeHost.
 	Process string `json:",omitempty"`
-	Starts  uint64 `json:",omitempty"`
 }
 
 // welcome is an upstream's description of itself, from which an edge chooses whom to follow.
@@ -143,6 +142,7 @@ type fedEdge struct {
 	Host command.EdgeHost `json:",omitzero"`
 	Link uint32           `json:",omitempty"`
 	// AliveWithin, if it is not 0, is how long before this report the edge was certainly following on that link.
+	// For a cloned edge, it covers both hosts.
 	AliveWithin time.Duration `json:",omitempty"`
 }
 
