@@ -107,7 +107,7 @@ func (s *syncer) differing(ctx context.Context, ranges []hashedRange) ([]hashedR
 	}
 	var theirs []rangeHash
 	for some := range slices.Chunk(asked, maxRanges) {
-		b, _, err := s.callWhileFollowing(ctx, methodHashes, &rangeRequest{ranges: some})
+		b, _, err := s.callWhileFollowing(ctx, methodHashes, (&rangeRequest{ranges: some}).encode())
 		hashes, seen, err := decodeHashes(b, len(some), err)
 		if err != nil {
 			return nil, err
@@ -208,7 +208,7 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 	for n < min(len(ranges), maxRanges) && ranges[n].Revision == ranges[0].Revision && ranges[n].From > ranges[n-1].From {
 		n++
 	}
-	b, took, err := f.callWhileFollowing(ctx, methodVersions, &rangeRequest{maxBytes: f.page.get(), ranges: ranges[:n], older: older})
+	b, took, err := f.receivePage(ctx, &rangeRequest{maxBytes: f.page.get(), ranges: ranges[:n], older: older})
 	if err != nil {
 		return p, err
 	}
@@ -229,12 +229,12 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 
 // callWhileFollowing makes a call about ranges, and returns the response and the time that it took.
 // Meanwhile it applies the upstream's updates, and does not return while more of them are waiting.
-func (f *follower) callWhileFollowing(ctx context.Context, method uint8, req *rangeRequest) (response []byte, took time.Duration, err error) {
+func (f *follower) callWhileFollowing(ctx context.Context, method uint8, req []byte) (response []byte, took time.Duration, err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	began, encoded, done := time.Now(), req.encode(), make(chan struct{})
+	began, done := time.Now(), make(chan struct{})
 	go func() {
 		defer close(done)
-		response, err = f.from.link.Call(ctx, method, encoded, 0)
+		response, err = f.from.link.Call(ctx, method, req, 0)
 		took = time.Since(began)
 	}()
 	failure := f.followUntil(ctx, done)

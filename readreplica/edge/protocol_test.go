@@ -136,7 +136,7 @@ func FuzzServer(f *testing.F) {
 		methodHashes: exampleRanges.encode(), methodVersions: exampleRanges.encode(), methodQuery: bytesutil.MustJSON(query{Kind: querySites}),
 		methodPropose: command.AppendProposal(appendForwarded(f.Context(), nil, "peer"), &command.Proposal{Command: &command.Put{Key: "in/key"}}),
 	}
-	for method := range methodNudge + 2 {
+	for method := range methodNextPart + 2 {
 		f.Add(method, valid[method])
 		f.Add(method, valid[method][:len(valid[method])/2])
 	}

@@ -123,6 +123,7 @@ type session struct {
 	host      command.EdgeHost
 	reported  []reportedEdge
 	inquiries inquiries
+	unsent    unsentParts
 	// hurry wakes a waiting fetch when wanted has been raised or nudged has been set.
 	hurry  wake.Signal
 	nudged atomic.Bool
@@ -179,6 +180,8 @@ func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte
 		return ss.hashes(ctx, req)
 	case methodVersions:
 		return ss.versions(ctx, req)
+	case methodNextPart:
+		return ss.unsent.next(req)
 	case methodConfirm:
 		return ss.confirm(ctx)
 	case methodPropose:

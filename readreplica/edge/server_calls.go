@@ -114,7 +114,7 @@ func (ss *session) hashes(ctx context.Context, b []byte) ([]byte, error) {
 	return append(seen.append(nil), all...), nil
 }
 
-// versions serves methodVersions. The response is
+// versions serves methodVersions. The page, which unsentParts may divide, is
 //
 //	compaction | number of ranges that are complete (uvarint) | changes
 func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
@@ -151,5 +151,8 @@ func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
 		}
 		complete++
 	}
-	return append(binary.AppendUvarint(seen.append(nil), complete), page...), nil
+	if page = append(binary.AppendUvarint(seen.append(nil), complete), page...); ss.interleaves() {
+		return ss.unsent.first(page, req.maxBytes), nil
+	}
+	return page, nil
 }

@@ -236,3 +236,21 @@ func TestSitePolicy_LimitsTheHistoryOfEdges(t *testing.T) {
 		}
 	})
 }
+
+func TestSubset_HeldKeysFlowWhileALargeValueIsAdded(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.limit("shop", "config/")
+		n1.put("config/price", "old")
+		image := w.noise(500_000)
+		n1.put("menu/image", image)
+		e := w.startEdge("shop")
+		w.throttle("shop", 20_000)
+		before := wanBytes(e)
+		n1.limit("shop", "config/", "menu/")
+		w.within(settleTime, "the value is on its way", func() bool { return wanBytes(e) > before+100_000 })
+		n1.put("config/price", "new")
+		w.awaitValue(4*time.Second, "config/price", "new", e)
+		w.awaitValue(settleTime, "menu/image", image, e)
+	})
+}
