@@ -54,7 +54,8 @@ type Cache struct {
 // command.ErrForbidden if the token may not read the whole prefix. ctx applies only to this first
 // load. Afterwards the cache retries all failures, and reports them through [Cache.Err].
 //
-// The first state includes the client's earlier writes, unless no node can reach a leader.
+// The first state includes the client's earlier writes, unless no node can reach a leader. If ctx has
+// a deadline, each node gets half of the remaining time for that.
 func (c *Client) Cache(ctx context.Context, prefix string, o CacheOptions) (*Cache, error) {
 	if strings.HasPrefix(prefix, "/") {
 		return nil, leadingSlashError("prefix", prefix)

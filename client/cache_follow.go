@@ -191,7 +191,7 @@ func (f *cacheFollower) list(ctx context.Context, floor *cacheState, opts ...Rea
 // unchanged if it fails.
 func (f *cacheFollower) advance(ctx context.Context, s *cacheState, opts ...ReadOption) (changed bool, err error) {
 	sent := time.Now()
-	changes, a, err := f.c.changes(ctx, "/v1/changes/"+f.prefix, Span{From: s.revision + 1}, read(append(opts, Stale())))
+	changes, a, err := f.c.changes(ctx, "/v1/changes/"+f.prefix, Span{From: s.revision + 1}, read(append(opts, Stale(), withPings)))
 	switch {
 	case err != nil:
 		return false, err

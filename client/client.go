@@ -15,6 +15,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -99,6 +100,9 @@ type Client struct {
 	seen     revisionTracker
 	rootSite rootSite
 	watches  watchGroups
+	// lastPings maps an address to a channel that holds the time of its last successful ping. The channel
+	// is empty while a ping is in progress.
+	lastPings sync.Map
 	// shared holds the multiplexed connections. It is nil if Config.HTTP is set.
 	shared *sharedConns
 }
@@ -313,6 +317,8 @@ type request struct {
 	// largeResponse marks a request whose response is unbounded. It bypasses the multiplexed
 	// connections, where it would delay other requests.
 	largeResponse bool
+	// pings marks a request of a follower, which leaves a server that hangs. See failoverPinging.
+	pings bool
 	// idempotencyKey, if not empty, makes a write safe to repeat.
 	idempotencyKey string
 	wait           time.Duration // how long the server may hold the request
@@ -434,8 +440,7 @@ func (c *Client) delete(ctx context.Context, path string) (Meta, error) {
 // tryAll sends r to each server at most once, and decodes the first successful response into v.
 func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, error) {
 	var got responseInfo
-	err := c.failover(ctx, r, func(s server) (sent bool, err error) {
-		ctx := ctx
+	try := func(ctx context.Context, s server) (sent bool, err error) {
 		if end, ok := ctx.Deadline(); !ok || time.Until(end) > c.timeout+r.wait {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, c.timeout+r.wait)
@@ -462,7 +467,13 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		}
 		got = responseInfo{meta: meta, next: res.next, hasTTL: res.hasTTL, cluster: res.cluster, history: res.history}
 		return true, nil
-	})
+	}
+	var err error
+	if r.pings {
+		err = c.failoverPinging(ctx, r, nil, try)
+	} else {
+		err = c.failover(ctx, r, func(s server) (bool, error) { return try(ctx, s) })
+	}
 	return got, err
 }
 

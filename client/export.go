@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync/atomic"
 	"time"
 )
 
@@ -95,6 +96,8 @@ type watchdog struct {
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 	limit  time.Duration
+	// received, if not nil, counts the reads that have returned data.
+	received *atomic.Int64
 }
 
 // newWatchdog returns a watchdog and its context. The context is canceled with errStalled if reset
@@ -132,7 +135,9 @@ type watchedReader struct {
 func (r watchedReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
 	if n > 0 && r.dog != nil {
-		r.dog.reset()
+		if r.dog.reset(); r.dog.received != nil {
+			r.dog.received.Add(1)
+		}
 	}
 	return n, err
 }

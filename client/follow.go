@@ -111,7 +111,7 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 func (f *follower) list(ctx context.Context, opts ...ReadOption) (*Listing, error) {
 	for {
 		sent := time.Now()
-		records, meta, err := f.c.List(ctx, f.prefix, opts...)
+		records, meta, err := f.c.List(ctx, f.prefix, append(slices.Clip(opts), withPings)...)
 		if err != nil {
 			return nil, err
 		}

@@ -85,7 +85,8 @@ func (f *follower) leavesStale(ctx context.Context, m Meta) bool {
 	}
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	ctx, cancel := context.WithCancel(ctx)
+	// A server that hangs must not use up the time that the caller has for the stale one.
+	ctx, cancel := context.WithTimeout(ctx, shareOfDeadline(ctx, 4, probeTimeout))
 	defer cancel()
 	responses := make([]chan Meta, len(servers))
 	for i, s := range servers {

@@ -164,7 +164,7 @@ func (c *Client) createLockSession(ctx context.Context, o LockOptions) (id strin
 	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
 	// The request has no idempotency key, because a busy lock would fill the cluster's store of results.
 	// It fails over like a read. A repeat may leave an extra session, which holds nothing and expires.
-	if id, _, err = c.createSession(bounded, request{method: http.MethodPut}, s); err != nil && ctx.Err() != nil {
+	if id, _, err = c.createSession(bounded, request{method: http.MethodPut, pings: true}, s); err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	return id, err
@@ -221,7 +221,7 @@ func (l *Lock) awaitChange(index uint64) (command.Record, Meta, error) {
 		case <-ctx.Done():
 		}
 	}()
-	return l.c.Get(ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession)
+	return l.c.Get(ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession, withPings)
 }
 
 // settlesLock reports whether a read that ended with err needs no retry, because it succeeded or
@@ -236,7 +236,7 @@ func (l *Lock) reread(f *follower, ttl time.Duration) (command.Record, Meta, err
 	for deadline := time.Now().Add(ttl); retry.Sleep(l.ctx, minRetryDelay); {
 		// Limit each attempt, so that a server that hangs leaves time to try the next one.
 		bounded, cancel := context.WithTimeout(l.ctx, ttl/3)
-		rec, meta, err := l.c.Get(bounded, l.Key, Consistent())
+		rec, meta, err := l.c.Get(bounded, l.Key, Consistent(), withPings)
 		cancel()
 		if settlesLock(err) || time.Now().After(deadline) || l.ctx.Err() != nil {
 			return rec, meta, err

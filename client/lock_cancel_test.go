@@ -25,7 +25,7 @@ func TestLock_DestroysASessionThatIsCreatedAfterItsContextHasEnded(t *testing.T)
 					case r.Method == http.MethodDelete && r.URL.Query().Get("session") == "s":
 						destroyed = true
 						io.WriteString(w, "false")
-					case r.URL.Path != "/v1/session/create":
+					case r.URL.Path != "/v1/session/create" && r.URL.Path != "/healthz":
 						t.Errorf("unexpected request %s %s", r.Method, r.URL)
 					case retry.Sleep(r.Context(), latency):
 						io.WriteString(w, `{"ID":"s"}`)

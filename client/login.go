@@ -57,7 +57,7 @@ func (c *Client) Login(ctx context.Context, l Login) (Token, Meta, error) {
 		return Token{}, Meta{}, fmt.Errorf("read the bearer token: %w", err)
 	}
 	// A login is safe to repeat, so it is not marked as a write.
-	r := request{method: http.MethodPost, path: "/v1/acl/login", contentType: "application/json", isLogin: true}
+	r := request{method: http.MethodPost, path: "/v1/acl/login", contentType: "application/json", isLogin: true, pings: true}
 	t, meta, err := callJSON[Token](ctx, c, r, map[string]any{"AuthMethod": l.AuthMethod, "BearerToken": strings.TrimSpace(jwt), "Meta": l.Meta})
 	if err == nil && (t.SecretID == "" || t.ExpirationTime == nil) {
 		err = fmt.Errorf("%s responded to a login without a token that expires", meta.Address)

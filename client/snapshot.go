@@ -143,5 +143,6 @@ func (c *Client) ping(ctx context.Context, s server) error {
 	if err != nil {
 		return err
 	}
+	_, _ = io.CopyN(io.Discard, res.Body, max(0, min(res.ContentLength, maxErrorBody))) // keeps the connection
 	return res.Body.Close()
 }

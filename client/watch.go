@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -106,10 +108,13 @@ func (w *watcher) runAsFollower(ctx context.Context) error {
 // run reads the watcher's own streams until the watch ends or has joined a shared stream.
 func (w *watcher) run(ctx context.Context) error {
 	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
-	for {
+	for lostToken := false; ; {
 		w.ended = nil
 		before := w.events
-		err := w.c.failover(ctx, w.request, func(s server) (bool, error) { return true, w.follow(ctx, s) })
+		var received atomic.Int64
+		err := w.c.failoverPinging(ctx, w.request, received.Load, func(ctx context.Context, s server) (bool, error) {
+			return true, w.follow(ctx, s, &received)
+		})
 		apiErr, refused := err.(*Error) // errors.As would also match inside an UnreachableError.
 		switch {
 		case w.ended == errMoved:
@@ -128,7 +133,11 @@ func (w *watcher) run(ctx context.Context) error {
 		case w.events > before:
 			backoff.Reset()
 		}
-		w.follower.failed(err)
+		// A token that one login replaces is no problem to report.
+		lostBefore := lostToken
+		if lostToken = w.c.lostToken(err); !lostToken || lostBefore {
+			w.follower.failed(err)
+		}
 		if !backoff.Wait(ctx) {
 			return context.Cause(ctx)
 		}
@@ -165,13 +174,25 @@ type watcher struct {
 
 // follow reads events from s until the stream fails, and returns that error. It returns nil if the
 // watch must stop, in which case w.ended is set.
-func (w *watcher) follow(ctx context.Context, s server) error {
-	ctx, dog := newWatchdog(ctx, w.c.timeout+w.request.wait)
-	defer dog.stop()
-	res, _, err := w.c.send(ctx, s, w.request, dog)
-	if err != nil {
-		return dog.cause(err)
+func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) error {
+	limit := w.c.timeout + w.request.wait
+	if w.onlyLists && w.request.defaultMode {
+		// A voter holds the request while it has no leader. Leave time for other servers and for a replica.
+		limit = shareOfDeadline(ctx, 2, limit)
 	}
+	ctx, dog := newWatchdog(ctx, limit)
+	defer dog.stop()
+	dog.received = received
+	res, _, err := w.c.send(ctx, s, w.request, dog)
+	if err = dog.cause(err); errors.Is(err, errStalled) && limit < w.c.timeout {
+		return &Error{
+			Address: s.address, Status: http.StatusInternalServerError, Code: command.ErrNoLeader.Code, sentinel: command.ErrNoLeader,
+			Message: fmt.Sprintf("%s has not confirmed the keys with a leader within %v", s.address, limit.Round(time.Millisecond)),
+		}
+	} else if err != nil {
+		return err
+	}
+	received.Add(1)
 	defer func() { _ = res.Body.Close() }()
 	meta := parseMeta(s, res.Header)
 	if dog.timer.Stop(); w.leavesStale(ctx, meta) {

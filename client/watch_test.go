@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -183,6 +184,9 @@ func TestWatch_SurvivesOutagesAndSilentServers(t *testing.T) {
 		began := time.Now()
 		var tries []time.Duration
 		c, err := New(Config{Addresses: []string{"a"}, Timeout: 5 * time.Second, HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
+			if r.URL.Path == "/healthz" { // Only the stream's connection is silent.
+				return httptest.NewRecorder().Result(), nil
+			}
 			now := time.Since(began)
 			tries = append(tries, now)
 			if now > 0 && now < 5*time.Minute {
