@@ -211,14 +211,15 @@ func (c *Clock) Set(r Reading) (accepted bool) {
 	return accepted
 }
 
-// Seed gives a clock without a record the times that the node's replica has: the leader's time at
+// Seed completes the record of a clock with the times that the node's replica has: the leader's time at
 // its last revision, and the time of its last freshness proof. Either may be zero.
 func (c *Clock) Seed(written, proven time.Time) {
 	c.update(func(s *state, _ time.Time) {
 		if s.earliest.IsZero() && written.Unix() > 0 {
 			s.earliest = written
 		}
-		if s.assumed.IsZero() {
+		// The record is saved less often than the proof, so it may be a little older.
+		if s.assumed.IsZero() || proven.After(s.assumed) && proven.Sub(s.assumed) <= maxDrift {
 			s.assumed = proven
 		}
 	})
