@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // The file holds a CRC-32C of the rest, followed by state.earliest and state.assumed in Unix
@@ -58,7 +57,10 @@ func (c *Clock) Expired(t time.Time) {
 	}
 	if t.UnixNano() > c.synced.Load() {
 		c.synced.Store(t.UnixNano()) // a race only causes another sync
-		wake.TrySend(c.urgent, struct{}{})
+		select {
+		case c.urgent <- struct{}{}:
+		default:
+		}
 	}
 }
 
