@@ -49,7 +49,7 @@ func Plural[N int | uint64](n N, one string) string {
 	if n == 1 {
 		return "1 " + one
 	}
-	if stem, ok := strings.CutSuffix(one, "y"); ok && !strings.HasSuffix(stem, "e") {
+	if stem, ok := strings.CutSuffix(one, "y"); ok && strings.TrimRight(stem, "aeou") == stem {
 		return Count(uint64(n)) + " " + stem + "ies"
 	}
 	return Count(uint64(n)) + " " + one + "s"
