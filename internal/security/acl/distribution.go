@@ -89,7 +89,8 @@ func IsDistributed(name string) bool {
 // Put adds or replaces a setting for which IsDistributed is true. It keeps a copy of s.
 func (d *Distribution) Put(s command.Setting) error {
 	s.Name, s.Value = strings.Clone(s.Name), bytes.Clone(s.Value)
-	next := record{Setting: s, exists: true, perSite: IsPerSite(s)}
+	_, bySelector := selectorToken(s)
+	next := record{Setting: s, exists: true, perSite: IsPerSite(s) || bySelector}
 	if err := next.decode(); err != nil {
 		return command.ErrDamaged.With("setting %q: %v", s.Name, err)
 	}

@@ -128,8 +128,17 @@ func IsPerSite(s command.Setting) bool {
 		json.Unmarshal(s.Value, &record) == nil && record.PerSite
 }
 
-// SettingAt returns a setting as the edges of a site must get it. If IsPerSite is true of it, {site}
+// selectorToken returns the token in a setting, if a pattern or a label selects its sites. It leaves out the
+// anonymous token, because that is also sent to the sites at which it is not valid.
+func selectorToken(s command.Setting) (t Token, ok bool) {
+	ok = strings.HasPrefix(s.Name, spaceTokens) && bytes.Contains(s.Value, []byte(`"BySelector"`)) && json.Unmarshal(s.Value, &t) == nil
+	return t, ok && t.BySelector && len(t.Sites) > 0 && t.Accessor != Anonymous
+}
+
+// SettingAt returns a setting that a site needs, as its edges must get it. If IsPerSite is true of it, {site}
 // is replaced, because an older edge would match it literally, and so ignore a rule that denies access.
+// Any other token that selects the site by a pattern or a label also names it, because an older edge
+// matches only names.
 func SettingAt(s command.Setting, site string) command.Setting {
 	var (
 		t Token
@@ -137,6 +146,10 @@ func SettingAt(s command.Setting, site string) command.Setting {
 	)
 	switch {
 	case !IsPerSite(s):
+		if t, ok := selectorToken(s); ok && !slices.Contains(t.Sites, site) {
+			t.Sites = append(t.Sites, site)
+			s.Value = bytesutil.MustJSON(&t)
+		}
 	case strings.HasPrefix(s.Name, spaceTokens) && json.Unmarshal(s.Value, &t) == nil:
 		if !t.IsForOneSite() && (len(t.Sites) == 0 || slices.Contains(t.Sites, site)) {
 			// An older edge would serve a client that has failed over from another site. It matches

@@ -2,6 +2,7 @@ package acl
 
 import (
 	"encoding/json"
+	"maps"
 	"strings"
 	"testing"
 
@@ -35,5 +36,29 @@ func TestSettingAt_KeepsRootsOfSeveralSitesFromOlderEdges(t *testing.T) {
 		if err := json.Unmarshal(SettingAt(command.Setting{Name: c.Name, Value: c.Value}, "shop-1").Value, &got); err != nil || strings.Join(got.Sites, " ") != want {
 			t.Errorf("sites %q became %q, want %q: %v", sites, got.Sites, want, err)
 		}
+	}
+}
+
+// An older edge matches no pattern, so binding a token to one must not lock out that edge's clients.
+func TestDistribution_NamesTheSiteInTokensThatSelectItByPattern(t *testing.T) {
+	d := NewDistribution()
+	d.PutSite("shop-1", nil)
+	d.PutSite("depot", nil)
+	for _, token := range []*Token{{Secret: "till", Accessor: "a"}, {Secret: "anonymous", Accessor: Anonymous}} {
+		token.Sites, token.BySelector = []string{"shop-*"}, true
+		c := PutToken(nil, token).Changes[0]
+		if err := d.Put(command.Setting{Name: c.Name, Value: c.Value}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got := map[string]string{}
+	d.Changes(func(p Placement) {
+		var token Token
+		if !p.Withdrawn && json.Unmarshal(p.Value, &token) == nil {
+			got[strings.TrimPrefix(p.Name, spaceTokens)+"@"+p.Site] = strings.Join(token.Sites, " ")
+		}
+	})
+	if want := map[string]string{"till@shop-1": "shop-* shop-1", "anonymous@" + Everywhere: "shop-*"}; !maps.Equal(got, want) {
+		t.Errorf("got the sites %q, want %q", got, want)
 	}
 }
