@@ -84,7 +84,7 @@ func StoredReadmissions(v View) (all Readmissions, err error) {
 }
 
 // ReadReadmissions returns the readmissions that are in force at the time now, and the waiting nodes
-// that still belong to the cluster.
+// that can still be readmitted.
 func ReadReadmissions(v View, now time.Time) (Readmissions, error) {
 	current := Readmissions{Readmitted: []Readmission{}, Waiting: []ExpiredNode{}}
 	all, err := StoredReadmissions(v)
@@ -96,18 +96,39 @@ func ReadReadmissions(v View, now time.Time) (Readmissions, error) {
 			current.Readmitted = append(current.Readmitted, r)
 		}
 	}
-	members, err := v.Members()
-	if err != nil {
-		return current, err
-	}
 	for _, n := range all.Waiting {
-		edge, err := ReadEdge(v, n.Name)
-		if err != nil {
+		if ok, err := n.Readmissible(v); err != nil {
 			return current, err
-		}
-		if edge.ID == n.ID || slices.ContainsFunc(members, func(m Member) bool { return m.ID == n.ID }) {
+		} else if ok {
 			current.Waiting = append(current.Waiting, n)
 		}
 	}
 	return current, nil
+}
+
+// Readmissible reports whether the node is a member or an edge, or may join again. The latter is true
+// of a learner that autopilot cleaned up during an outage, unless another node has taken its name or
+// a lockout at its site may apply to it.
+func (n ExpiredNode) Readmissible(v View) (bool, error) {
+	name := NameOfID(n.ID)
+	members, err := v.Members()
+	if err != nil {
+		return false, err
+	}
+	edge, err := ReadEdge(v, name)
+	if err != nil {
+		return false, err
+	}
+	if edge.ID == n.ID || slices.ContainsFunc(members, func(m Member) bool { return m.ID == n.ID }) {
+		return true, nil
+	}
+	if edge.Name != "" || slices.ContainsFunc(members, func(m Member) bool { return m.Name == name }) {
+		return false, nil
+	}
+	if removed, err := v.Barred(n.ID); removed || err != nil {
+		return false, err
+	}
+	lockouts, err := Lockouts(v)
+	mayApply := func(l Lockout) bool { return l.Site == n.Site && !slices.Contains(l.Kept, n.ID) }
+	return err == nil && !slices.ContainsFunc(lockouts, mayApply), err
 }

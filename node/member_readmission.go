@@ -75,12 +75,15 @@ func (lo *lockouts) changeReadmission(ctx context.Context, c readmissionChange) 
 		return result, err
 	}
 	stored, storedErr := command.StoredReadmissions(view)
-	edges, edgesErr := readStoredEdges(view)
+	expired := stored.Waiting
+	if c.Expired != nil {
+		expired = []command.ExpiredNode{*c.Expired}
+	}
+	nodes, nodesErr := readmissibleNodes(view, expired)
 	view.Close()
-	if err := cmp.Or(storedErr, edgesErr); err != nil {
+	if err := cmp.Or(storedErr, nodesErr); err != nil {
 		return result, err
 	}
-	nodes := slices.DeleteFunc(withEdges(lo.state.Members(), edges), func(m command.Member) bool { return m.Role.MayVote() })
 	switch {
 	case c.Readmit != nil:
 		return lo.readmit(ctx, *c.Readmit, stored, nodes)
@@ -94,8 +97,30 @@ func (lo *lockouts) changeReadmission(ctx context.Context, c readmissionChange) 
 	return result, lo.changeSettings(ctx, command.SettingChange{Name: command.ReadmissionSetting(c.Cancel), Delete: true})
 }
 
-// readmit records a readmission, and deletes the records that have become obsolete. nodes holds the
-// cluster's learners and edges.
+// readmissibleNodes returns the cluster's learners and edges, and those of the expired nodes that are
+// no longer members but may join again.
+func readmissibleNodes(v command.View, expired []command.ExpiredNode) ([]command.Member, error) {
+	members, membersErr := v.Members()
+	edges, edgesErr := readStoredEdges(v)
+	if err := cmp.Or(membersErr, edgesErr); err != nil {
+		return nil, err
+	}
+	nodes := withEdges(members, edges)
+	for _, e := range expired {
+		if slices.ContainsFunc(nodes, func(m command.Member) bool { return m.ID == e.ID }) {
+			continue
+		}
+		if ok, err := e.Readmissible(v); err != nil {
+			return nil, err
+		} else if ok {
+			nodes = append(nodes, command.Member{ID: e.ID, Name: command.NameOfID(e.ID), Site: e.Site, Role: command.RoleLearner})
+		}
+	}
+	return slices.DeleteFunc(nodes, func(m command.Member) bool { return m.Role.MayVote() }), nil
+}
+
+// readmit records a readmission, and deletes the records that have become obsolete. nodes is the
+// result of readmissibleNodes.
 func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes []command.Member) (r command.Readmission, err error) {
 	i := slices.IndexFunc(nodes, func(m command.Member) bool {
 		return (request.Site == "" || request.Site == m.Site) && (request.Node == "" || request.Node == m.Name || request.Node == m.ID)
