@@ -246,6 +246,10 @@ func (c *Clock) Problem() string {
 	if correction.Abs() < minReported {
 		return ""
 	}
+	if s.now(host).Equal(host) { // the home site's time does not contradict the clock, so the record may be wrong instead
+		return fmt.Sprintf("the host's clock is about %s behind the time that it showed before a restart, by which tokens still expire: "+
+			"set the clock; if it is right, stop the node and delete .clock in its data directory", roughly(correction))
+	}
 	direction, reference := "behind", "the last time that this node knew"
 	if correction < 0 {
 		direction = "ahead of"

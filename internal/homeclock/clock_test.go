@@ -96,6 +96,10 @@ func TestLatest_GoesBackAfterARestartOnlyIfHomeSaysSo(t *testing.T) {
 			clock = New(host)
 			clock.Load(path)
 			wantOff(t, "Latest", clock.Latest(), 40*day)
+			// Setting the clock does not help if it is the record that is wrong.
+			if p, plausible := clock.Problem(), skew == time.Hour || skew == 0; strings.Contains(p, "delete .clock") != plausible {
+				t.Errorf("with a skew of %v, the problem is %q", skew, p)
+			}
 		}
 		clock.compare(t.Context(), &fakeHome{})
 		wantOff(t, "Latest", clock.Latest(), 0)
