@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -24,11 +25,14 @@ func (e *Edge) standBy(ctx context.Context) error {
 		if u == nil && (len(f.knownSiblings()) < 2 || time.Since(paused) > 2*giveWay) {
 			u, err = f.dialMembers(ctx, f.candidates())
 		}
-		if began := time.Now(); u != nil {
-			err = e.reportPause(ctx, u)
-			u.close()
-			if time.Since(began) > silentAfter {
+		for u != nil {
+			began := time.Now()
+			if u, err = e.standByUntilBetter(ctx, u); time.Since(began) > silentAfter {
 				redial.Reset()
+			}
+			if errors.Is(err, command.ErrRemoved) {
+				u.close()
+				break
 			}
 		}
 		if errors.Is(err, command.ErrRemoved) {
@@ -39,12 +43,26 @@ func (e *Edge) standBy(ctx context.Context) error {
 	return nil
 }
 
-// reportPause keeps telling u that the edge is paused, and keeps the catalog up to date, until that fails
-// or there is a better upstream.
-func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
+// standByUntilBetter reports to u, and meanwhile looks for a better upstream. It closes u, and returns
+// either that upstream or the error that ended the link.
+func (e *Edge) standByUntilBetter(ctx context.Context, u *upstream) (better *upstream, err error) {
+	defer u.close()
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	go e.answerInquiries(ctx, u)
+	var running sync.WaitGroup
+	running.Go(func() {
+		defer cancel()
+		better = e.finder.improve(ctx, u)
+	})
+	err = e.reportPause(ctx, u)
+	cancel()
+	running.Wait()
+	return better, err
+}
+
+// reportPause keeps telling u that the edge is paused, and keeps the catalog and the route up to date,
+// until that fails or a sibling can take the place of u.
+func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
 	period := remoteWait
 	if u.link.PeerIsEdge {
 		period = siblingWait
@@ -55,15 +73,24 @@ func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
 		if err == nil && !bytes.Equal(digest, binary.BigEndian.AppendUint64(nil, e.cfg.Replica.State().Catalog.Digest())) {
 			err = f.refreshCatalog(ctx)
 		}
-		if err != nil && !errors.Is(err, errRestart) || !retry.Sleep(ctx, period) {
+		if err != nil && !errors.Is(err, errRestart) {
 			return err
 		}
-		if u.link.PeerIsEdge {
-			if w, err := fromJSON[welcome](u.link.Call(ctx, methodGreet, e.greeting(), 0)); err != nil || !w.Route.Home {
+		if u.link.PeerIsEdge || len(digest) == 0 { // see serveReport
+			w, err := fromJSON[welcome](u.link.Call(ctx, methodGreet, e.greeting(), 0))
+			if err != nil || !w.Route.Home {
 				return err
 			}
-		} else if sibling := e.finder.siblingWithPath(ctx); sibling != nil {
-			sibling.close()
+			u.route.Store(&w.Route)
+		}
+		if !retry.Sleep(ctx, period) {
+			return nil
+		}
+		if u.link.PeerIsEdge {
+			continue
+		}
+		sibling := e.finder.siblingWithPath(ctx)
+		if sibling.close(); sibling != nil && (sibling.currentRoute().Fresh || !u.currentRoute().Fresh) {
 			return nil // the site needs only one link over the WAN
 		}
 	}

@@ -52,6 +52,44 @@ func TestPause_HoldsBackKeysButNotRevocations(t *testing.T) {
 	}
 }
 
+func TestPause_LeavesAnUpstreamThatNoLongerFollows(t *testing.T) {
+	for name, cutOff := range map[string]bool{"paused": false, "cut off": true} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHomeWithACLs()
+				n1.put("key", "old")
+				token := n1.createToken("till")
+				learner := w.startLearner("east")
+				e := w.startEdge("shop", learner)
+				w.within(time.Minute, "the edge follows the learner", func() bool { return e.upstream() == learner.name })
+				_, _, err := e.kv().PauseReplica(w.ctx)
+				w.must(err)
+				rejects := func() bool {
+					_, _, err := e.as(token.SecretID).Get(w.ctx, "key")
+					return err != nil
+				}
+				throughout(10*time.Second, time.Second, func() {
+					if rejects() {
+						w.Fatal("the token is rejected before its deletion")
+					}
+				})
+				if cutOff {
+					w.cut([]*host{learner}, []*host{n1})
+				} else {
+					_, _, err = learner.kv().PauseReplica(w.ctx)
+					w.must(err)
+				}
+				n1.put("key", "new")
+				_, err = n1.kv().DeleteToken(w.ctx, token.AccessorID)
+				w.must(err)
+				w.within(45*time.Second, "the token is rejected", rejects)
+				e.expect("key", "old")
+				w.within(settleTime, "home shows the pause", func() bool { return n1.reports()[e.name].State == command.EdgePaused })
+			})
+		})
+	}
+}
+
 func TestPause_IsShownAtHomeAndCostsNoMoreTraffic(t *testing.T) {
 	for name, edges := range map[string]int{"alone": 1, "behind a relay": 2} {
 		t.Run(name, func(t *testing.T) {

@@ -25,7 +25,7 @@ const (
 	methodRenew    uint8 = 8  // forwarded, session ID -> renewed
 	methodQuery    uint8 = 9  // query -> its result
 	methodNudge    uint8 = 10 // nothing -> nothing; ends the pending or next fetch, so that the edge can send a new report
-	methodReport   uint8 = 11 // report -> digest of the catalog; for an edge that cannot fetch at the moment
+	methodReport   uint8 = 11 // report -> digest of the catalog, or nothing; for an edge that cannot fetch at the moment
 	methodNextPart uint8 = 12 // see unsentParts; for a versionsPage with a large value
 	methodCatalog  uint8 = 20 // catalogRequest -> catalogPage; after a plan or an update with a gap
 

@@ -128,8 +128,10 @@ type session struct {
 	hurry  wake.Signal
 	nudged atomic.Bool
 	// level is the edge's command level, or 0 if that is below command.LevelExpiry.
-	level   atomic.Uint32
-	running sync.WaitGroup
+	level atomic.Uint32
+	// toldFresh is route.Fresh as of the last welcome, or the last report of a paused edge.
+	toldFresh atomic.Bool
+	running   sync.WaitGroup
 
 	mu       sync.Mutex
 	admitted bool // guarded by mu
@@ -256,6 +258,9 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	}
 	defer o.view.Close()
 	w.Route, w.Cluster, w.Head, w.HasData, w.Siblings = ss.source.route(), o.view.Cluster(), o.head, o.head.Revision > 0, edgesIn(o.catalog)
+	if own {
+		ss.toldFresh.Store(w.Route.Fresh)
+	}
 	w.Level, w.Copying = command.Level, !w.HasData && ss.source.isCopying()
 	w.Feeds = len(w.Route.Path) > 1 && len(ss.fed()) > 0
 	ss.mu.Lock()

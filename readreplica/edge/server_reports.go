@@ -22,7 +22,8 @@ const (
 )
 
 // serveReport serves methodReport. It responds with the digest of the site's catalog, from which a paused
-// edge learns that its own is outdated.
+// edge learns that its own is outdated. Such an edge gets no updates of the route, so the digest is left
+// out once whenever route.Fresh has changed. The edge then asks for both the route and the catalog.
 func (ss *session) serveReport(_ context.Context, req []byte) ([]byte, error) {
 	if err := ss.receiveReport(req); err != nil {
 		return nil, err
@@ -35,6 +36,9 @@ func (ss *session) serveReport(_ context.Context, req []byte) ([]byte, error) {
 	if ss.isPaused() { // it has sent its position only to get the catalog
 		ss.feed.backlog.close()
 		ss.feed.backlog = nil
+		if fresh := ss.source.route().Fresh; ss.toldFresh.Swap(fresh) != fresh {
+			return nil, nil
+		}
 	}
 	return binary.BigEndian.AppendUint64(nil, o.catalog.Digest()), nil
 }
