@@ -49,7 +49,7 @@ func runEdge(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.background.Wait()
 		err = r.closeParts()
 	}()
-	if r.start(r.listenForClients, r.identify, r.obtainCertificate, r.openDir, r.openReplica, r.newEdge) {
+	if r.start(r.listenForClients, r.identify, r.checkAddresses, r.obtainCertificate, r.openDir, r.openReplica, r.newEdge) {
 		r.serve()
 	}
 	return r.err
@@ -104,6 +104,11 @@ func (r *edgeRun) newEdge() error {
 	listener, err := listen(cfg.Raft)
 	if err != nil {
 		return addressProblem("--raft", cfg.Raft, err)
+	}
+	// A start that failed here has created the data directory, so only the replica shows that there is data.
+	if err := r.tolerateAbsent(r.replica.State().Head.Revision > 0); err != nil {
+		_ = listener.Close()
+		return err
 	}
 	r.background.Go(func() { r.enforcePeerRules(conns) })
 	if err := r.dir.CountStart(); err != nil {
@@ -215,6 +220,9 @@ func (r *edgeRun) problem() string {
 		} else if s.Problem != "" {
 			return "its certificate cannot be renewed: " + s.Problem
 		}
+	}
+	if problem := r.absentAddress(); problem != "" {
+		return problem
 	}
 	if problem := r.clock().Problem(); problem != "" || !r.cfg.TLS.HasSecret() {
 		return problem

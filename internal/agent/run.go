@@ -87,6 +87,7 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 	if r.start(
 		r.listenForClients,
 		r.identify,
+		r.checkAddresses,
 		r.obtainCertificate,
 		r.listenForNodes,
 		r.configureNode,
@@ -147,6 +148,7 @@ type nodeRun struct {
 	readOnly error
 
 	clients  *standIn
+	late     []*lateListener // the ports whose addresses were absent at the start
 	startup  *startup
 	outdated datadir.Identity // the stored identity; reset if its Outdated is set
 	// promoted is true if the stored identity records a promotion of this site to the home site,
@@ -191,7 +193,7 @@ func (r *nodeRun) closeParts() error {
 func (r *nodeRun) listenForClients() error {
 	var listeners []net.Listener
 	if r.cfg.HTTP != "" {
-		l, err := r.host.listen(r.cfg.HTTP)
+		l, err := r.listen("--http", r.cfg.HTTP)
 		if err != nil {
 			return addressProblem("--http", r.cfg.HTTP, err)
 		}
@@ -202,7 +204,7 @@ func (r *nodeRun) listenForClients() error {
 		if err != nil {
 			return problem.New("check --client-ca", "cannot verify client certificates: %w", err)
 		}
-		l, err := r.host.listen(r.cfg.HTTPS)
+		l, err := r.listen("--https", r.cfg.HTTPS)
 		if err != nil {
 			return addressProblem("--https", r.cfg.HTTPS, err)
 		}
@@ -248,7 +250,7 @@ func (r *nodeRun) listenForNodes() (err error) {
 		return err
 	}
 	r.closers = append(r.closers, func() { r.close("the peer port", r.transport.Close) })
-	return nil
+	return r.checkAddresses()
 }
 
 // configureNode builds the node's configuration.

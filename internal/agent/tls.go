@@ -243,7 +243,7 @@ func (r *nodeRun) peerNetwork() (func(address string) (net.Listener, error), fun
 	r.ranges = &nodeRanges{allowed: func() []netip.Prefix { return r.access().Nodes }, host: hostAddresses(), log: r.log, loggedAt: map[netip.Addr]time.Time{}}
 	dial := r.ranges.dialer(r.host.dial)
 	listen := func(address string) (net.Listener, error) {
-		l, err := r.host.listen(address)
+		l, err := r.listen("--raft", address)
 		if err != nil {
 			return nil, err
 		}

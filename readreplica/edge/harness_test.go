@@ -106,6 +106,8 @@ type host struct {
 	parts func(node.Parts) node.Parts
 	tap   tap
 	skew  time.Duration // the error of its wall clock, from the next start
+	// absent holds the addresses on which it cannot listen, each with the error.
+	absent sync.Map
 
 	process *simnet.Process
 	cancel  context.CancelFunc
@@ -226,7 +228,14 @@ func launch(hosts ...*host) {
 		h.Boot()
 		ctx, cancel := context.WithCancel(context.Background())
 		h.process, h.cancel, h.exited = h.Begin(), cancel, make(chan struct{})
-		cfg, env := h.cfg, agent.Host{Listen: h.process.Listen, Dial: h.tap.dialer(h.process.Dial), Clock: bubbleClock{h.skew}, Parts: h.parts, Log: &h.w.log}
+		process := h.process
+		listen := func(address string) (net.Listener, error) {
+			if err, ok := h.absent.Load(address); ok {
+				return nil, &net.OpError{Op: "listen", Net: "tcp", Err: err.(error)}
+			}
+			return process.Listen(address)
+		}
+		cfg, env := h.cfg, agent.Host{Listen: listen, Dial: h.tap.dialer(h.process.Dial), Clock: bubbleClock{h.skew}, Parts: h.parts, Log: &h.w.log}
 		go func() {
 			defer close(h.exited)
 			h.err = agent.Run(ctx, cfg, env)
