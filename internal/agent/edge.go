@@ -49,7 +49,7 @@ func runEdge(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.background.Wait()
 		err = r.closeParts()
 	}()
-	if r.start(r.listenForClients, r.identify, r.checkAddresses, r.obtainCertificate, r.openDir, r.openReplica, r.newEdge) {
+	if r.start(r.listenForClients, r.identify, r.checkAddresses, r.obtainCertificate, r.openDir, r.openReplica, r.checkMissingCertificate, r.newEdge) {
 		r.serve()
 	}
 	return r.err

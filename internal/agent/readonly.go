@@ -83,7 +83,7 @@ func (r *readOnlyRun) run() (err error) {
 		r.background.Wait()
 		err = r.closeParts()
 	}()
-	if !r.start(r.listenForClients, r.openDir, r.openState, r.identify, r.checkAddresses, r.diagnose, r.obtainCertificate, r.listenForNodes, r.configureNode) {
+	if !r.start(r.listenForClients, r.openDir, r.openState, r.identify, r.checkAddresses, r.diagnose, r.obtainCertificate, r.checkMissingCertificate, r.listenForNodes, r.configureNode) {
 		return r.err
 	}
 	if r.state == nil {

@@ -97,6 +97,7 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.openDir,
 		r.openLogs,
 		r.openState,
+		r.checkMissingCertificate,
 		r.newNode,
 	) {
 		r.recovery.unusableStarts = 0

@@ -74,6 +74,9 @@ type certificates struct {
 	// it is true.
 	required atomic.Bool
 	marker   string
+	// missing is the error of a node with data that cannot get a certificate and has no directory for
+	// one. See checkMissingCertificate.
+	missing error
 }
 
 // enrollPause is the time between attempts to get the first certificate.
@@ -116,10 +119,12 @@ func (r *nodeRun) obtainCertificate() error {
 		}
 		// A node with data serves it even if its stored certificate is lost or cannot be replaced, and
 		// if the files that it was given are unusable, unless it would then fall back to plaintext.
-		_, absent := os.Stat(dir) // it exists once the node has had a certificate
 		local := cfg.Mode == TLSFiles || cfg.HasSecret()
-		if local && (!keep.HasData || c.plainAllowed()) || !local && pki.IsRejected(err) && (!keep.HasData || errors.Is(absent, os.ErrNotExist)) {
-			return problem.New(certificateRemedy(&cfg), "%s has no certificate: %w", r.cfg.Node, err)
+		if local && (!keep.HasData || c.plainAllowed()) || !local && pki.IsRejected(err) && !keep.HasData {
+			return r.noCertificate(err)
+		}
+		if _, absent := os.Stat(dir); !local && pki.IsRejected(err) && errors.Is(absent, os.ErrNotExist) {
+			c.missing = r.noCertificate(err)
 		}
 		if keep.HasData || !c.joinedWithTLS && !c.required.Load() {
 			// The node can serve its data, or is a member of a cluster that may not use TLS yet. It
@@ -141,6 +146,22 @@ func (r *nodeRun) obtainCertificate() error {
 	r.certificates = c
 	r.info.certificates.Store(c)
 	r.background.Go(func() { c.keeper.Run(r.ctx) })
+	return nil
+}
+
+// noCertificate returns the error with which a node stops because it cannot get a certificate.
+func (r *nodeRun) noCertificate(cause error) error {
+	return problem.New(certificateRemedy(&r.cfg.TLS), "%s has no certificate: %w", r.cfg.Node, cause)
+}
+
+// checkMissingCertificate decides, once the state is open, whether a node without a directory for
+// its certificate may run. If the cluster requires TLS, the node has lost the directory, and serves
+// its data. Otherwise it stops, because TLS is being enabled without a valid join token, and the node
+// would continue in plaintext.
+func (r *nodeRun) checkMissingCertificate() error {
+	if setting, _ := r.info.tlsSetting(); r.certificates != nil && setting != command.TLSRequired {
+		return r.certificates.missing
+	}
 	return nil
 }
 
@@ -292,7 +313,7 @@ func (c *certificates) plainAllowed() bool {
 	case command.TLSOptional, command.TLSMoving:
 		return true
 	}
-	return !c.joinedWithTLS && !c.required.Load()
+	return !c.joinedWithTLS && !c.required.Load() && c.missing == nil
 }
 
 // tlsSetting returns the cluster's TLS setting and its revision. The setting is empty if it is
