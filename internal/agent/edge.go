@@ -33,6 +33,8 @@ type edgeRun struct {
 	edge    *edge.Edge
 	// erase is set if the replica must be deleted when the run ends.
 	erase bool
+	// identityUnsaved is set if the identity was taken from the replica, and has not been stored.
+	identityUnsaved bool
 	// vanished is set once the loss of the data directory has been logged.
 	vanished atomic.Bool
 	saving   sync.Mutex // held while the list of siblings is written
@@ -55,9 +57,57 @@ func runEdge(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 	return r.err
 }
 
-// openDir opens the data directory. An edge keeps no reserve of disk space, because it can always
-// fetch its data again.
+// identify loads or creates the edge's identity. If both copies are lost, it takes the identity from
+// the replica, and opens the data directory to do so.
+func (r *edgeRun) identify() error {
+	path := r.cfg.DataDir
+	if err := r.startup.step("inspect the data directory", func() (err error) {
+		if datadir.LacksIdentity(path) && subset.Exists(path) {
+			r.dir, err = datadir.OpenLostEdge(path, r.identityInReplica, r.log)
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	if r.dir == nil {
+		return r.nodeRun.identify()
+	}
+	r.closers = append(r.closers, func() { r.keepFirst(r.dir.Close()) })
+	id := r.dir.Identity()
+	r.log.Warn(datadir.IdentityFile+" and its spare copy are missing or corrupt; using the identity in the replica, and restoring them if the disk allows", "id", id.ID)
+	r.info.identity, r.info.self, r.identityUnsaved = id, selfOf(r.cfg, id.ID), true
+	return r.loadClock()
+}
+
+// identityInReplica returns the identity with which the replica lists this edge.
+func (r *edgeRun) identityInReplica() (id datadir.Identity, err error) {
+	cfg := r.cfg
+	replica, err := subset.Open(cfg.DataDir, r.log.Named("store"))
+	if err != nil {
+		return id, fmt.Errorf("open the replica: %w", err)
+	}
+	defer func() { _ = replica.Close() }() // openReplica reports the problems of the disk
+	view, err := replica.View()
+	if err != nil {
+		return id, err
+	}
+	defer view.Close()
+	record, _ := command.ReadEdge(view, cfg.Node) // an unreadable record describes no edge
+	if record.ID == "" || record.Site != cfg.Site {
+		return id, problem.New("check --node and --site, or move the data directory away to join as a new edge",
+			"data directory %s has no intact %s, and its replica lists no edge %s at site %s", cfg.DataDir, datadir.IdentityFile, cfg.Node, cfg.Site)
+	}
+	id = datadir.NewEdgeIdentity(cfg.Node, cfg.Site)
+	id.ID, id.Starts = record.ID, 1
+	return id, nil
+}
+
+// openDir opens the data directory, unless identify has done so. An edge keeps no reserve of disk
+// space, because it can always fetch its data again.
 func (r *edgeRun) openDir() error {
+	if r.dir != nil {
+		return nil
+	}
 	if err := r.startup.step("open the data directory", func() (err error) {
 		r.dir, err = datadir.Open(r.cfg.DataDir, r.info.identity, r.log)
 		return err
@@ -113,6 +163,8 @@ func (r *edgeRun) newEdge() error {
 	r.background.Go(func() { r.enforcePeerRules(conns) })
 	if err := r.dir.CountStart(); err != nil {
 		r.log.Debug("cannot count this start", "error", err)
+	} else {
+		r.identityUnsaved = false
 	}
 	r.edge = edge.New(edge.Config{
 		Self:       command.EdgeRecord{ID: self.ID, Name: self.Name, Site: self.Site, Address: self.RaftAddr, HTTP: self.HTTPAddr, Version: self.Version},
@@ -199,6 +251,9 @@ func (r *edgeRun) isUnguarded() bool {
 
 // problem implements edge.Config.Problem.
 func (r *edgeRun) problem() string {
+	if r.identityUnsaved && datadir.LacksIdentity(r.cfg.DataDir) {
+		return datadir.IdentityFile + " is missing or corrupt; the edge restores it from its replica when it next starts on a writable disk"
+	}
 	if _, err := os.Stat(filepath.Join(r.cfg.DataDir, datadir.IdentityFile)); errors.Is(err, fs.ErrNotExist) {
 		if _, err := datadir.ReadIdentity(r.cfg.DataDir); err == nil {
 			return datadir.IdentityFile + " is missing; the edge restores it from its spare copy when it next starts on a writable disk"

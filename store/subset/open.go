@@ -31,6 +31,12 @@ func Open(dir string, log hclog.Logger) (*Replica, error) {
 	return r, nil
 }
 
+// Exists reports whether dir holds the file of a replica.
+func Exists(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, replicaName))
+	return err == nil
+}
+
 func (r *Replica) path(name string) string { return filepath.Join(r.dir, name) }
 
 func (r *Replica) open() error {
