@@ -47,6 +47,12 @@ func (s *Server) postLogin(x *exchange) error {
 		return err
 	}
 	reply, err := x.passLogin(l)
+	if err == nil && reply.PerSite {
+		// Only the token shows whether the binding rules give this workload a root prefix with {site}.
+		if err = x.checkRootSite(&acl.Token{AuthMethod: l.AuthMethod}); err != nil {
+			_, _ = x.passLogin(command.Login{Logout: reply.SecretID}) // otherwise it expires unused
+		}
+	}
 	if err != nil {
 		x.failedLogin = &failedLogin{l.AuthMethod, err.Error()}
 		return err

@@ -243,3 +243,26 @@ func TestPutAuthMethod_KeepsTheTokenScopeUnlessItIsGiven(t *testing.T) {
 	}
 	want(t, ask(t, s, "PUT", "/v1/acl/auth-method/k8s", `{"TokenScope": "local", `+config, "X-Consul-Token", s.root), 400, `Invalid Auth Method: TokenScope must be "cluster" or "site"`)
 }
+
+func TestLogin_IsRejectedAtAnotherRootSite(t *testing.T) {
+	for root, perSite := range map[string]bool{"shops/{site}/": true, "shops/": false} {
+		s := newLoginServer(t, binds("policy", "team-a", ""), binds("root", root, ""))
+		site := s.n.status.Site
+		body := fmt.Sprintf(`{"AuthMethod": "k8s", "BearerToken": %q}`, s.issuer.JWT("a", map[string]any{"app": "web"}))
+		for _, expected := range []string{"", site, "shop-1", unknownRootSite} {
+			before := s.stored(command.SettingsOfTokens)
+			w := ask(t, s, "POST", loginPath, body, headerRootSite, expected, "Accept", "application/json")
+			switch {
+			case perSite && expected != "" && expected != site:
+				wantCode(t, "the root site "+expected, w, 403, `"local":true`)
+				if after := s.stored(command.SettingsOfTokens); after != before {
+					t.Errorf("the root site %s: the login left %d settings behind", expected, after-before)
+				}
+			case w.Code != 200:
+				t.Errorf("the root %s with the root site %q: %d %s", root, expected, w.Code, w.Body)
+			case perSite:
+				wantHeaders(t, w, headerRootSite, site)
+			}
+		}
+	}
+}
