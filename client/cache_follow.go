@@ -165,6 +165,7 @@ func (f *cacheFollower) publish(changed bool) {
 // as the listing turns out to be of an earlier revision of the same cluster.
 func (f *cacheFollower) list(ctx context.Context, floor *cacheState, opts ...ReadOption) (*cacheState, error) {
 	o := read(opts)
+	withPings(&o)
 	o.query.Set("init", "")
 	s := new(cacheState)
 	w := watcher{c: f.c, follower: f.follower, onlyLists: true, request: o.request("/v1/changes/" + f.prefix)}
@@ -219,7 +220,7 @@ func (f *cacheFollower) advance(ctx context.Context, s *cacheState, opts ...Read
 
 // continuesWith reports whether the changes in a response can be applied to s.
 func (s *cacheState) continuesWith(a *responseInfo) bool {
-	if s.cluster != "" && a.cluster != "" && s.cluster != a.cluster {
+	if s.cluster != "" && a.meta.cluster != "" && s.cluster != a.meta.cluster {
 		return false
 	}
 	if s.last == nil {

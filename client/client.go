@@ -99,6 +99,7 @@ type Client struct {
 	health   healthReporter
 	seen     revisionTracker
 	rootSite rootSite
+	cluster  followedCluster
 	watches  watchGroups
 	// lastPings maps an address to a channel that holds the time of its last successful ping. The channel
 	// is empty while a ping is in progress.
@@ -150,6 +151,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, http: cfg.HTTP, shared: shared}
 	c.rootSite.note(cfg.RootSite)
+	c.cluster.surveyor, c.cluster.addresses = make(chan struct{}, 1), map[string]addressCluster{}
 	c.health.report, c.health.problems = cfg.OnHealth, map[*follower]FollowerHealth{}
 	if cfg.Login != nil {
 		if cfg.Token != "" {
@@ -296,6 +298,7 @@ type Meta struct {
 	Edge bool
 
 	rootSite string // the value of headerRootSite
+	cluster  string // the cluster's ID, if the response states it
 }
 
 // request describes an API request independently of the server and the connection that carry it.
@@ -319,6 +322,8 @@ type request struct {
 	largeResponse bool
 	// pings marks a request of a follower, which leaves a server that hangs. See failoverPinging.
 	pings bool
+	// isProbe marks a read with which a follower checks a server.
+	isProbe bool
 	// idempotencyKey, if not empty, makes a write safe to repeat.
 	idempotencyKey string
 	wait           time.Duration // how long the server may hold the request
@@ -357,9 +362,8 @@ type responseInfo struct {
 	next    uint64 // revision at which the next page of changes starts; 0 if there is none
 	hasTTL  bool   // the node has confirmed the TTL of a write
 	compact bool   // the body is in the encoding of package compact
-	// The remaining fields are set for lists of changes. cluster is the cluster's ID, and history
-	// changes when the responding edge replaces revisions that it has served.
-	cluster string
+	// history is set for lists of changes. It changes when the responding edge replaces revisions that
+	// it has served.
 	history uint64
 }
 
@@ -465,7 +469,7 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		if r.query.Has("journaled") && meta.Journaled == "" {
 			meta.AwaitTimeout = true // Older nodes ignore the parameter and report no timeout.
 		}
-		got = responseInfo{meta: meta, next: res.next, hasTTL: res.hasTTL, cluster: res.cluster, history: res.history}
+		got = responseInfo{meta: meta, next: res.next, hasTTL: res.hasTTL, history: res.history}
 		return true, nil
 	}
 	var err error

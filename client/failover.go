@@ -146,7 +146,10 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 	)
 	for i := range servers {
 		s := servers[(first+i)%len(servers)]
-		sent, err := try(s)
+		sent, err := false, errOtherCluster
+		if r.scope == firstSeed || !c.cluster.skips(s) {
+			sent, err = try(s)
+		}
 		if err == nil {
 			return nil
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -37,6 +38,7 @@ type follower struct {
 	failures   int  // consecutive
 	stale      bool // the last response that was used came from a stale node
 	nextSearch time.Time
+	stopSurvey func() // nil until the survey has started
 }
 
 // newFollower returns a follower of the keys that are read with the given prefix and query.
@@ -62,7 +64,17 @@ func (m Meta) freshAsOf(sent time.Time) time.Time {
 // succeeded records that the follower has used a response.
 func (f *follower) succeeded(m Meta) {
 	f.failures, f.stale = 0, m.isStale()
-	f.c.health.set(f, FollowerHealth{Stale: f.stale, Meta: m})
+	if f.stopSurvey == nil && m.cluster != "" && len(*f.c.servers.Load()) > 1 {
+		ctx, cancel := context.WithCancel(context.Background())
+		var survey sync.WaitGroup
+		survey.Go(func() { f.survey(ctx) })
+		f.stopSurvey = func() { cancel(); survey.Wait() }
+	}
+	h := FollowerHealth{Stale: f.stale, Meta: m}
+	if f.stale {
+		h.OtherCluster = strings.Join(f.c.otherClusterAddresses(), ",")
+	}
+	f.c.health.set(f, h)
 }
 
 // failed records an attempt that will be retried. It reports a single failure only if that was a
@@ -73,11 +85,17 @@ func (f *follower) failed(err error) {
 	}
 }
 
-// close withdraws the follower's problem, if it has one.
-func (f *follower) close() { f.c.health.forget(f) }
+// close ends the follower's survey, and withdraws its problem, if it has one.
+func (f *follower) close() {
+	if f.stopSurvey != nil {
+		f.stopSurvey()
+	}
+	f.c.health.forget(f)
+}
 
 // leavesStale moves the client to a fresher server if m comes from a stale one, and reports whether
 // it did. It takes the first server that is not stale, or else the one with the highest revision.
+// The probe of a server of another cluster fails; see followedCluster.
 func (f *follower) leavesStale(ctx context.Context, m Meta) bool {
 	servers := *f.c.servers.Load()
 	if !m.isStale() || len(servers) == 1 || time.Now().Before(f.nextSearch) {
@@ -126,15 +144,20 @@ func (f *follower) leavesStale(ctx context.Context, m Meta) bool {
 func (f *follower) probe(ctx context.Context, s server) (Meta, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	r := request{method: http.MethodGet, path: "/v1/kv/" + f.prefix, query: "keys=&limit=1&stale=", only: &s}
-	if f.held {
-		r.query.Set("held", "")
-	}
-	a, err := f.c.doRead(ctx, r, new([]string))
+	a, err := f.c.doRead(ctx, f.probeRequest(s), new([]string))
 	if errors.Is(err, command.ErrKeyNotFound) {
 		err = nil
 	}
 	return a.meta, err
+}
+
+// probeRequest returns the smallest read of the followed keys at s.
+func (f *follower) probeRequest(s server) request {
+	r := request{method: http.MethodGet, path: "/v1/kv/" + f.prefix, query: "keys=&limit=1&stale=", only: &s, isProbe: true}
+	if f.held {
+		r.query.Set("held", "")
+	}
+	return r
 }
 
 // needsProbes reports whether anything depends on the staleness of the follower's node. If not, a

@@ -12,6 +12,9 @@ type FollowerHealth struct {
 	Stale bool
 	// Meta names that node and gives its staleness, if Stale is set.
 	Meta Meta
+	// OtherCluster is a comma-separated list of the addresses that the followers skip because they
+	// belong to another cluster. It is set only together with Stale.
+	OtherCluster string
 }
 
 // OK reports whether there is no problem.

@@ -34,7 +34,7 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 		case "X-Holdfast-Ttl":
 			a.hasTTL = true
 		case "X-Holdfast-Cluster":
-			a.cluster = value
+			m.cluster = value
 		case "X-Holdfast-History":
 			a.history = number(value)
 		case "X-Holdfast-Node":

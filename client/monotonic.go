@@ -50,6 +50,10 @@ func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (
 		}
 		return parseMeta(s, res.Header), nil
 	})
+	if err == errOtherCluster && res != nil {
+		_ = res.Body.Close()
+		res = nil
+	}
 	return res, sent, err
 }
 
@@ -74,6 +78,11 @@ func (c *Client) tryMonotonic(r *request, try func() (Meta, error)) error {
 			meta = *missing
 		} else if err != nil {
 			return 0, 0, err
+		}
+		if follows := r.pings && r.reads; meta.cluster != "" && (follows || r.isProbe) {
+			if err := c.cluster.note(meta, follows); err != nil {
+				return 0, 0, err
+			}
 		}
 		c.rootSite.note(meta.rootSite)
 		return meta.Index, meta.Applied, err

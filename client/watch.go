@@ -78,6 +78,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 		return leadingSlashError("prefix", prefix)
 	}
 	o := read(opts)
+	withPings(&o)
 	o.query.SetNonZero("from", start.From)
 	if start.Init {
 		o.query.Set("init", "")
@@ -198,8 +199,8 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 	if dog.timer.Stop(); w.leavesStale(ctx, meta) {
 		return nil
 	}
-	w.request.defaultMode = false                             // Reconnects resume after the last event, so they need no monotonic read check.
-	if id := res.Header.Get("X-Holdfast-Cluster"); id != "" { // Older nodes omit this header.
+	w.request.defaultMode = false     // Reconnects resume after the last event, so they need no monotonic read check.
+	if id := meta.cluster; id != "" { // Older nodes omit this header.
 		if w.cluster != "" && w.cluster != id {
 			w.ended = w.rebuiltError(s, 0, "this is a different cluster")
 			return nil

@@ -40,6 +40,8 @@ type instantView struct {
 	n *instant
 }
 
+func (instantView) Cluster() command.Cluster { return command.Cluster{} }
+
 func (v instantView) Get(string) (command.Record, error) { return v.n.record, nil }
 
 // sink is a ResponseWriter that discards the body. Its only cost is the header map.

@@ -29,6 +29,8 @@ type keyRead struct {
 	locked bool
 	// index is the X-Consul-Index of the response.
 	index uint64
+	// cluster is the ID of the cluster whose state was read.
+	cluster string
 	listing
 	// These fields cache the method values readOne and readList, so that they are allocated only
 	// once per pooled exchange.
@@ -44,8 +46,9 @@ type pastView struct {
 	revision, kv uint64
 }
 
-// asOf returns v, or a view of the earlier revision that the request asks for.
+// asOf returns v, or a view of the earlier revision that the request asks for. It records v's cluster.
 func (r *keyRead) asOf(v command.View) (command.View, error) {
+	r.cluster = v.Cluster().ID
 	if r.past == 0 {
 		return v, nil
 	}
@@ -122,6 +125,9 @@ func (s *Server) getKey(x *exchange) error {
 		s.barriers.noteRead(x.start)
 	}
 	tag := x.readHeaders(&info, max(x.read.index, 1))
+	if listing || x.q.has(paramConsistent) { // the reads with which clients follow keys and locks
+		x.clusterHeader(x.read.cluster)
+	}
 	if x.read.found && !listing {
 		x.setHeader("Etag", tag)
 	}

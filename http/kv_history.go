@@ -194,7 +194,7 @@ func (s *Server) getChanges(x *exchange) error {
 	deadline := x.start.Add(opts.Wait)
 	for waiting := opts.Wait > 0; ; {
 		info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
-			x.clusterHeader(v)
+			x.clusterHeader(v.Cluster().ID)
 			c.begin()
 			err := c.gather(v, prefix)
 			index = min(c.next-1, v.Revision())

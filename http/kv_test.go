@@ -727,3 +727,12 @@ func TestKeyOf_DropsLeadingSlashesExceptForLegacyKeys(t *testing.T) {
 	want(t, ask(t, s, "PUT", "/v1/kv//old", value("2")), 200, "true")
 	want(t, ask(t, s, "GET", "/v1/kv/?keys", nil), 200, `["by-bulk","by-path","old"]`)
 }
+
+func TestGetKey_NamesTheClusterForFollowers(t *testing.T) {
+	n := newFakeNode()
+	n.cluster = "c"
+	s := newTestServer(t, n)
+	for query, id := range map[string]string{"recurse": "c", "keys&stale": "c", "consistent": "c", "stale": ""} {
+		wantHeaders(t, ask(t, s, "GET", "/v1/kv/a?"+query, nil), "X-Holdfast-Cluster", id)
+	}
+}

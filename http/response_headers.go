@@ -34,8 +34,8 @@ func (x *exchange) oldestHeader(info *command.ReadInfo) {
 
 // clusterHeader sets the header with the cluster ID. Clients need it because a position in one
 // cluster's history is meaningless in another cluster.
-func (x *exchange) clusterHeader(v command.View) {
-	if id := v.Cluster().ID; id != "" {
+func (x *exchange) clusterHeader(id string) {
+	if id != "" {
 		x.setHeader("X-Holdfast-Cluster", id)
 	}
 }

@@ -96,7 +96,7 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	var applied uint64
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 		applied = v.Revision()
-		x.clusterHeader(v)
+		x.clusterHeader(v.Cluster().ID)
 		if !placed {
 			return nil
 		}

@@ -1,0 +1,132 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// errOtherCluster is the error of an attempt at a server that the client's followers must not use.
+var errOtherCluster = errors.New("the node belongs to another cluster than the one that this client follows")
+
+// unnamedCluster stands for the cluster of a node that is too old to state it.
+const unnamedCluster = "?"
+
+// followedCluster keeps a client's followers with the cluster that first served one of them. They
+// change to another cluster only if it replaces that one at one of its addresses, as after a rebuild.
+type followedCluster struct {
+	// surveyor has an element while a follower runs a survey.
+	surveyor chan struct{}
+
+	mu        sync.Mutex
+	id        string                    // empty until a node has stated it; guarded by mu
+	addresses map[string]addressCluster // guarded by mu
+}
+
+// addressCluster is what the client knows about the cluster at one address.
+type addressCluster struct {
+	last     string // the cluster in the last response
+	followed string // the last cluster at this address that the client has followed
+}
+
+// isOther reports whether the address belongs to neither the cluster id nor a replacement of it.
+func (a addressCluster) isOther(id string) bool {
+	return a.last != "" && a.last != id && (a.followed == "" || a.followed == a.last)
+}
+
+// note records the cluster in a response, and returns errOtherCluster if followers must not use the
+// response. Otherwise, if follow is set, that cluster is the followed one from now on.
+func (fc *followedCluster) note(m Meta, follow bool) error {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	a := fc.addresses[m.Address]
+	defer func() { fc.addresses[m.Address] = a }()
+	if a.last = m.cluster; a.last == "" {
+		a.followed = cmp.Or(a.followed, unnamedCluster)
+		return nil
+	}
+	if fc.id != "" && a.isOther(fc.id) {
+		return errOtherCluster
+	}
+	if follow {
+		fc.id = a.last
+	}
+	if a.last == fc.id {
+		a.followed = fc.id
+	}
+	return nil
+}
+
+// state reports whether an address has ever served a followed cluster, and whether it belongs to
+// another cluster now.
+func (fc *followedCluster) state(address string) (served, other bool) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	a := fc.addresses[address]
+	return a.followed != "", a.isOther(fc.id)
+}
+
+// skips reports whether no request may go to s. That needs a survey, which notices when s joins the
+// followed cluster.
+func (fc *followedCluster) skips(s server) bool {
+	if len(fc.surveyor) == 0 {
+		return false
+	}
+	_, other := fc.state(s.address)
+	return other
+}
+
+// otherClusterAddresses returns the addresses that are known to belong to another cluster.
+func (c *Client) otherClusterAddresses() (others []string) {
+	for _, s := range *c.servers.Load() {
+		if _, other := c.cluster.state(s.address); other {
+			others = append(others, s.address)
+		}
+	}
+	return others
+}
+
+// survey finds out the cluster of each server until ctx is done. Only a client that has seen an
+// address before a rebuild can tell the rebuilt cluster from an unrelated one. The followers of a
+// client take turns, so that only one of them sends requests.
+func (f *follower) survey(ctx context.Context) {
+	select {
+	case f.c.cluster.surveyor <- struct{}{}:
+		defer func() { <-f.c.cluster.surveyor }()
+	case <-ctx.Done():
+		return
+	}
+	var refused sync.Map // repeating these requests would only fill audit logs
+	for active := true; active; active = retry.Sleep(ctx, checkInterval) {
+		var requests sync.WaitGroup
+		for _, s := range *f.c.servers.Load() {
+			served, other := f.c.cluster.state(s.address)
+			if _, skip := refused.Load(s.address); other || !served && !skip {
+				requests.Go(func() {
+					if isRejected(f.identify(ctx, s)) {
+						refused.Store(s.address, true)
+					}
+				})
+			}
+		}
+		requests.Wait()
+	}
+}
+
+// identify records the cluster of s. Unlike probe, it affects neither the client's current server,
+// nor its login, nor the revision that it has seen.
+func (f *follower) identify(ctx context.Context, s server) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	res, _, err := f.c.sendOnce(ctx, s, f.probeRequest(s), nil)
+	if missing := notFoundMeta(err); missing != nil {
+		return f.c.cluster.note(*missing, false)
+	} else if err != nil {
+		return err
+	}
+	defer func() { _ = res.Body.Close() }()
+	return f.c.cluster.note(parseMeta(s, res.Header), false)
+}
