@@ -8,6 +8,7 @@
 //
 //	protocol*     the calls of an edge, and their encodings
 //	ranges        hashing and scanning key ranges, for both sides
+//	parts         sending large changes in parts, and resuming them, for both sides
 //	server*       the upstream's side of a link
 //	member*       a member as an upstream: its index of changes, and each site's catalog
 //	relay         an edge as an upstream

@@ -89,11 +89,12 @@ type Edge struct {
 	// doubt is set when a comparison has found a difference.
 	doubt atomic.Bool
 	// rewritten is the replica's generation that has last replaced revisions, or is about to.
-	rewritten atomic.Uint64
-	confirms  flight.Group[node.ReadIndex]
-	waiters   node.WaiterList
-	counts    counters
-	status    statusLog
+	rewritten  atomic.Uint64
+	confirms   flight.Group[node.ReadIndex]
+	waiters    node.WaiterList
+	counts     counters
+	status     statusLog
+	unfinished unfinished
 
 	paused       atomic.Bool
 	pauseChanged wake.Signal

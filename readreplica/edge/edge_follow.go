@@ -103,8 +103,6 @@ type follower struct {
 	// syncing is the running synchronization, or nil. synced is set if one has just been completed.
 	syncing *syncer
 	synced  bool
-	// partial holds the changes of a revision that has not arrived completely.
-	partial []command.Change
 	fed     []fedEdge
 	// unwritable is set while a write is being retried.
 	unwritable bool
@@ -143,7 +141,6 @@ func (f *follower) begin(ctx context.Context) error {
 		}
 		// The catalog comes first, so that a withdrawn token or prefix stops working at once. A corrupt
 		// file may reject even that, and then gets it with its repair.
-		f.partial = nil
 		if err := f.apply(ctx, &u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
 			return err
 		}
@@ -169,13 +166,16 @@ func (f *follower) begin(ctx context.Context) error {
 // upstream's plan, and the update that brings the catalog up to date.
 func (f *follower) sendPosition(ctx context.Context) (_ plan, u update, _ error) {
 	state := f.cfg.Replica.State()
-	p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Report: f.report()}
+	p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Resume: f.unfinished.feedPoint(), Report: f.report()}
 	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, bytesutil.MustJSON(p.Report)
 	plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), 0))
 	if u, err = decodeUpdate(plan.Catalog, err); err != nil {
 		return plan, u, err
 	} else if u.head == nil {
 		return plan, u, fmt.Errorf("%s sent a plan without a head", f.from.link.Peer.Name)
+	}
+	if !plan.Resumes {
+		f.unfinished.changes, f.unfinished.parts = nil, nil
 	}
 	err = f.closeGap(ctx, &u)
 	u.head = new(state.Head.WithCatalogOf(*u.head))
@@ -255,6 +255,10 @@ func (f *follower) advance(ctx context.Context, hurry bool) (more bool, err erro
 func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 	link := f.from.link
 	req := fetchRequest{wait: remoteWait, maxBytes: f.page.get()}
+	if s := f.syncing; s != nil && s.rounds > 1 {
+		// Keys keep changing while they are fetched. Larger updates skip fewer of them, so that the rounds end.
+		req.maxBytes <<= min(s.rounds-1, 8)
+	}
 	switch {
 	case hurry:
 		req.wait = 0
@@ -270,7 +274,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 		return u, err
 	}
 	took := f.Clock().Steady() - sent.Steady
-	if hurry && u.more {
+	if hurry && u.more && req.maxBytes == f.page.get() {
 		f.page.note(took - link.RoundTrip())
 	}
 	if len(u.route) > 0 {
@@ -283,6 +287,9 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 		f.rerouted.Notify()
 	}
 	if err := f.closeGap(ctx, &u); err != nil {
+		return u, err
+	}
+	if err := f.unfinished.join(&u); err != nil {
 		return u, err
 	}
 	if s := f.syncing; s == nil {
@@ -330,13 +337,13 @@ func (f *follower) wholeRevisions(old subset.Head, u *update) (head subset.Head,
 		head = *u.head
 		compaction{old.Oldest, old.Buried}.applyTo(&head)
 	}
-	f.partial = append(f.partial, u.changes...)
-	whole := len(f.partial)
-	for whole > 0 && f.partial[whole-1].At.Revision > head.Revision {
+	all := append(f.unfinished.changes, u.changes...)
+	whole := len(all)
+	for whole > 0 && all[whole-1].At.Revision > head.Revision {
 		whole--
 	}
-	if whole > 0 {
-		changes, f.partial = f.partial[:whole], slices.Clone(f.partial[whole:])
+	if f.unfinished.changes = all; whole > 0 {
+		changes, f.unfinished.changes = all[:whole], slices.Clone(all[whole:])
 	}
 	return head, changes
 }

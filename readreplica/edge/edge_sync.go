@@ -26,6 +26,10 @@ type syncer struct {
 	rewrites bool
 	// latest is the highest revision at which the upstream may have read a range.
 	latest uint64
+	// skipped covers the keys of which the upstream has left out changes during this round of comparisons,
+	// and rounds counts the rounds before it.
+	skipped []keySpan
+	rounds  int
 
 	records, bytes uint64 // fetched so far
 }
@@ -101,16 +105,10 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 	s.copying.Store(true)
 	s.syncing = s
 	defer func() { s.syncing = nil }()
-	for _, sel := range ranges {
-		if err := s.reconcile(ctx, sel); err != nil {
-			return err
-		}
+	if err := s.reconcileAll(ctx, ranges); err != nil {
+		return err
 	}
-	for s.head.Revision < s.latest {
-		if _, err := s.advance(ctx, true); err != nil {
-			return err
-		}
-	}
+	s.unfinished.page, s.unfinished.pageAt = nil, resumePoint{}
 	if s.rewrites {
 		s.rewritten.Store(old.Generation + 1)
 	}
@@ -153,6 +151,7 @@ func segments(wanted, held command.Subset) []command.Versions {
 // replica gets only the catalog, so that a withdrawn token stops working at once.
 func (s *syncer) apply(ctx context.Context, u *update) error {
 	head, changes := s.wholeRevisions(s.head, u)
+	s.skipped = coalesce(append(s.skipped, u.skipped...))
 	if err := s.persist(ctx, func() error { return s.work.Add(changes) }); err != nil {
 		return err
 	}

@@ -35,6 +35,33 @@ func (s *syncer) current(sel command.Versions) command.Versions {
 	return sel
 }
 
+// reconcileAll makes ranges of keys in the working copy equal to the upstream's at s.head.
+func (s *syncer) reconcileAll(ctx context.Context, all []command.Versions) (err error) {
+	for ranges := all; len(ranges) > 0; {
+		for _, sel := range ranges {
+			if err := s.reconcile(ctx, sel); err != nil {
+				return err
+			}
+		}
+		for more := false; more || s.head.Revision < s.latest; {
+			if more, err = s.advance(ctx, true); err != nil {
+				return err
+			}
+		}
+		ranges = nil
+		for _, span := range s.skipped {
+			for _, sel := range all {
+				if sel, ok := span.within(sel); ok {
+					ranges = append(ranges, sel)
+				}
+			}
+		}
+		s.skipped = nil
+		s.rounds++
+	}
+	return nil
+}
+
 // reconcile makes a range of keys in the working copy equal to the upstream's.
 func (s *syncer) reconcile(ctx context.Context, sel command.Versions) error {
 	for done := false; !done; {
@@ -208,13 +235,23 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 	for n < min(len(ranges), maxRanges) && ranges[n].Revision == ranges[0].Revision && ranges[n].From > ranges[n-1].From {
 		n++
 	}
-	b, took, err := f.receivePage(ctx, &rangeRequest{maxBytes: f.page.get(), ranges: ranges[:n], older: older})
+	req := rangeRequest{maxBytes: f.page.get(), ranges: ranges[:n], older: older}
+	if f.from.interleaves() {
+		req.resume = f.unfinished.pageAt
+	}
+	b, took, err := f.callWhileFollowing(ctx, methodVersions, req.encode())
 	if err != nil {
 		return p, err
 	}
 	fields := &bytesutil.Fields{Left: b}
-	p.seen, p.size = decodeCompaction(fields), len(b)
+	p.seen = decodeCompaction(fields)
 	complete := fields.Uvarint()
+	if f.from.interleaves() {
+		if fields.Left, took, err = f.receiveParts(ctx, fields.Left, took); err != nil {
+			return p, err
+		}
+	}
+	p.size = len(fields.Left)
 	if p.changes = decodeChanges(fields); fields.Failed() || complete > uint64(n) || complete == 0 && len(p.changes) == 0 {
 		return p, fmt.Errorf("%s sent an invalid page of keys", f.from.link.Peer.Name)
 	}

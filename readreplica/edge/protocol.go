@@ -100,7 +100,9 @@ type position struct {
 	// Synced is set if the edge has just carried out the plan that it got on this link.
 	Synced bool `json:",omitempty"`
 	// Doubt is set if the edge has found corruption or a difference, and wants to synchronize.
-	Doubt  bool `json:",omitempty"`
+	Doubt bool `json:",omitempty"`
+	// Resume identifies the changes after Head that the edge has received, but could not apply yet.
+	Resume resumePoint `json:",omitzero"`
 	Report report
 }
 
@@ -119,6 +121,8 @@ type plan struct {
 	// Later is set by a relay that has a newer catalog than the edge, but cannot feed it keys. The edge
 	// applies the catalog, and sends its position again.
 	Later bool `json:",omitempty"`
+	// Resumes is set if the next update continues at position.Resume.
+	Resumes bool `json:",omitempty"`
 }
 
 // report is what an edge tells its upstream about itself and the edges that it feeds.

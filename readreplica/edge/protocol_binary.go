@@ -55,12 +55,17 @@ type update struct {
 	hasProof bool
 	route    []byte // JSON; empty if it has not changed
 
-	// The upstream sets encoded, and the edge gets changes.
-	encoded []byte
-	changes []command.Change
+	// skipped covers the keys whose changes were left out. See batch.
+	skipped []keySpan
+	// encoded holds the changes. If continued is set, it is only a part of them, and the next update
+	// has the next part. The edge decodes them into changes.
+	encoded   []byte
+	continued bool
+	changes   []command.Change
 }
 
-// The flags in the first byte of an encoded update.
+// The flags in the uvarint with which an encoded update begins. Edges below command.LevelFleets read it
+// as a byte, and get none of the flags from updateGap on.
 const (
 	updateRestart = 1 << iota
 	updateMore
@@ -70,6 +75,8 @@ const (
 	updateProof
 	updateRoute
 	updateGap
+	updateSkipped
+	updateContinued
 )
 
 func (u *update) changesCatalog() bool {
@@ -95,7 +102,8 @@ func flags(set ...bool) (b byte) {
 }
 
 func (u *update) encode() []byte {
-	b := []byte{flags(u.restart, u.more, u.head != nil, u.changesCatalog(), u.newCatalog, u.hasProof, len(u.route) > 0, u.gap != gapNone)}
+	has := uint64(flags(u.restart, u.more, u.head != nil, u.changesCatalog(), u.newCatalog, u.hasProof, len(u.route) > 0, u.gap != gapNone))
+	b := binary.AppendUvarint(nil, has|uint64(flags(len(u.skipped) > 0, u.continued))<<8)
 	if u.head != nil {
 		b = u.head.Append(b)
 	}
@@ -111,6 +119,12 @@ func (u *update) encode() []byte {
 	if len(u.route) > 0 {
 		b = bytesutil.AppendText(b, u.route)
 	}
+	if len(u.skipped) > 0 {
+		b = binary.AppendUvarint(b, uint64(len(u.skipped)))
+		for _, s := range u.skipped {
+			b = bytesutil.AppendText(bytesutil.AppendText(b, s.first), s.last)
+		}
+	}
 	return bytesutil.AppendLarge(b, u.encoded)
 }
 
@@ -119,7 +133,7 @@ func decodeUpdate(b []byte, err error) (u update, _ error) {
 		return u, err
 	}
 	f := &bytesutil.Fields{Left: b}
-	has := f.Byte()
+	has := f.Uvarint()
 	u.restart, u.more, u.newCatalog = has&updateRestart != 0, has&updateMore != 0, has&updateNewCatalog != 0
 	if has&updateHead != 0 {
 		u.head = new(subset.DecodeHead(f))
@@ -136,7 +150,10 @@ func decodeUpdate(b []byte, err error) (u update, _ error) {
 	if has&updateRoute != 0 {
 		u.route = f.Bytes()
 	}
-	u.changes = decodeChanges(f)
+	if has&updateSkipped != 0 {
+		u.skipped = decodeList(f, func(f *bytesutil.Fields) keySpan { return keySpan{decodeString(f), decodeString(f)} })
+	}
+	u.encoded, u.continued = f.Left, has&updateContinued != 0
 	return u, f.Err()
 }
 
@@ -144,16 +161,18 @@ func decodeUpdate(b []byte, err error) (u update, _ error) {
 // Newest.
 type rangeRequest struct {
 	ranges []command.Versions
-	// maxBytes and older are for methodVersions. older leaves out the newest version of each key.
+	// The other fields are for methodVersions. older leaves out the newest version of each key.
 	maxBytes int
 	older    bool
+	resume   resumePoint
 }
 
-// The flags in the last byte of an encoded rangeRequest. Nodes below command.LevelFleets neither send
-// nor read that byte.
+// The flags that follow the ranges of an encoded rangeRequest. Nodes below command.LevelFleets neither
+// send nor read them.
 const (
 	rangesNewest = 1 << iota
 	rangesOlder
+	rangesResume
 )
 
 func (r *rangeRequest) encode() []byte {
@@ -163,8 +182,11 @@ func (r *rangeRequest) encode() []byte {
 	for _, s := range r.ranges {
 		b = subset.AppendRange(b, s)
 	}
-	if has := flags(r.ranges[0].Newest, r.older); has != 0 {
+	if has := flags(r.ranges[0].Newest, r.older, r.resume.Size > 0); has != 0 {
 		b = append(b, has)
+	}
+	if r.resume.Size > 0 {
+		b = bytesutil.AppendText(binary.AppendUvarint(b, uint64(r.resume.Size)), r.resume.Hash)
 	}
 	return b
 }
@@ -180,6 +202,11 @@ func decodeRangeRequest(b []byte) (rangeRequest, error) {
 	var has byte
 	if len(f.Left) > 0 {
 		has = f.Byte()
+	}
+	if has&rangesResume != 0 {
+		if r.resume = (resumePoint{int(min(f.Uvarint(), maxParted)), f.Bytes()}); r.resume.Size == 0 {
+			f.Fail("the size of the received parts")
+		}
 	}
 	for i := range r.ranges {
 		r.ranges[i].Oldest, r.ranges[i].Revision, r.ranges[i].Newest = oldest, revision, has&rangesNewest != 0

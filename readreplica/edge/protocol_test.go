@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"net"
@@ -27,13 +28,15 @@ var (
 		catalog: subset.CatalogDiff{Put: []subset.Entry{{Name: subset.EntrySubset, Value: []byte(`["in/"]`)}}, Delete: []string{"gone"}},
 		encoded: subset.AppendChange(nil, &exampleChange),
 	}
-	exampleRanges = rangeRequest{maxBytes: minPage, older: true, ranges: []command.Versions{{Oldest: 1, Revision: 7, Prefix: "in/", From: "in/a", To: "in/z", Below: command.Position{Revision: 3, K: 1}}}}
+	exampleRanges = rangeRequest{maxBytes: minPage, older: true, resume: resumePointOf([]byte("part")), ranges: []command.Versions{{Oldest: 1, Revision: 7, Prefix: "in/", From: "in/a", To: "in/z", Below: command.Position{Revision: 3, K: 1}}}}
 )
 
 func TestUpdate_DecodesToWhatWasEncoded(t *testing.T) {
 	want := exampleUpdate
-	want.encoded, want.changes, want.proof = nil, []command.Change{exampleChange}, want.proof-time.Microsecond
-	if got, err := decodeUpdate(exampleUpdate.encode(), nil); err != nil || !reflect.DeepEqual(got, want) {
+	want.skipped, want.continued = []keySpan{{"a", "b"}}, true
+	encoded := want.encode()
+	want.proof -= time.Microsecond
+	if got, err := decodeUpdate(encoded, nil); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v\nwant %+v", got, err, want)
 	}
 }
@@ -43,14 +46,11 @@ func FuzzDecodeUpdate(f *testing.F) {
 	f.Add((&update{restart: true}).encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		u, err := decodeUpdate(b, nil)
-		if err != nil {
+		if err != nil || new(unfinished).join(&u) != nil {
 			return
 		}
-		for i := range u.changes {
-			u.encoded = subset.AppendChange(u.encoded, &u.changes[i])
-		}
 		again, err := decodeUpdate(u.encode(), nil)
-		if err != nil || !reflect.DeepEqual(again.head, u.head) || !reflect.DeepEqual(again.changes, u.changes) || !reflect.DeepEqual(again.catalog, u.catalog) {
+		if err != nil || !reflect.DeepEqual(again.head, u.head) || !bytes.Equal(again.encoded, u.encoded) || !reflect.DeepEqual(again.catalog, u.catalog) {
 			t.Errorf("%+v was encoded as %+v, %v", u, again, err)
 		}
 	})

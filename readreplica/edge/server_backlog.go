@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 const (
@@ -72,34 +73,37 @@ func (b *backlog) fill(o *offer) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for b.end.Before(command.EndOf(o.head.Revision)) && b.bytes < maxBacklog {
-		var u update
-		reached, err := collect(o, b.end, minPage, &u)
+		next := batch{held: o.subset, maxBytes: minPage}
+		reached, err := collect(o, b.end, &next)
 		if err != nil {
 			return err
 		}
-		if b.end = reached; len(u.encoded) > 0 {
-			b.chunks, b.bytes = append(b.chunks, chunk{u.encoded, reached}), b.bytes+len(u.encoded)+chunkCost
+		if b.end = reached; len(next.encoded) > 0 {
+			b.chunks, b.bytes = append(b.chunks, chunk{next.encoded, reached}), b.bytes+len(next.encoded)+chunkCost
 		}
 	}
 	return nil
 }
 
 // collect is like the function collect, for the position that its last call has returned.
-func (b *backlog) collect(o *offer, after command.Position, maxBytes int, u *update) (reached command.Position, err error) {
+func (b *backlog) collect(o *offer, after command.Position, into *batch) (reached command.Position, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for reached = after; len(b.chunks) > 0; b.chunks = b.chunks[1:] {
 		c := b.chunks[0]
-		if len(u.encoded) >= maxBytes || c.reached.Revision > o.head.Revision {
+		if into.isFull() || c.reached.Revision > o.head.Revision {
 			return reached, nil
 		}
-		u.encoded, reached = append(u.encoded, c.encoded...), c.reached
+		for _, change := range decodeChanges(&bytesutil.Fields{Left: c.encoded}) {
+			into.add(&change)
+		}
+		reached = c.reached
 		b.chunks[0], b.bytes = chunk{}, b.bytes-len(c.encoded)-chunkCost
 	}
 	if b.end.Revision > o.head.Revision {
 		return command.EndOf(o.head.Revision), nil
 	}
-	if reached, err = collect(o, b.end, maxBytes, u); err == nil {
+	if reached, err = collect(o, b.end, into); err == nil {
 		b.end = reached
 	}
 	return reached, err

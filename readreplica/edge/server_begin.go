@@ -73,14 +73,17 @@ func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (resul
 		}
 	}
 	keys, earlier, sent := f.subset, f.backlog, f.sent
-	*f = feed{head: p.Head, subset: o.subset}
+	if *f = (feed{head: p.Head, subset: o.subset, held: o.subset}); ss.interleaves() {
+		f.held = o.subset.Intersect(p.Held)
+	}
 	if result.Target != nil {
 		f.head = *result.Target
 	} else if f.complete = slices.Equal(p.Held, o.subset); f.complete {
 		f.acked = progress{revision: p.Head.Revision, catalog: p.Catalog, generation: o.generation, subset: o.subset}
 	}
 	f.sent = command.EndOf(f.head.Revision)
-	if p.Synced && result.Target == nil && f.sent == sent && ss.inGeneration(o) && slices.Equal(o.subset, keys) {
+	result.Resumes = result.Target == nil && f.resume(o, p.Resume)
+	if p.Synced && result.Target == nil && !result.Resumes && f.sent == sent && ss.inGeneration(o) && slices.Equal(o.subset, keys) {
 		f.backlog = earlier // it may have changes that have been compacted since
 	} else if earlier.close(); !f.complete && ss.interleaves() {
 		f.backlog = ss.startBacklog(ctx, o, f.sent)

@@ -114,7 +114,7 @@ func (ss *session) hashes(ctx context.Context, b []byte) ([]byte, error) {
 	return append(seen.append(nil), all...), nil
 }
 
-// versions serves methodVersions. The page, which unsentParts may divide, is
+// versions serves methodVersions. The response, whose changes unsentParts may divide, is
 //
 //	compaction | number of ranges that are complete (uvarint) | changes
 func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
@@ -138,7 +138,8 @@ func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
 				key = c.Record.Key
 				return true
 			}
-			if full = len(page) >= req.maxBytes; !full {
+			// A large value begins a page, so that the same page can be resumed on another link.
+			if full = len(page) >= req.maxBytes || len(page) > 0 && len(c.Record.Value) > req.maxBytes; !full {
 				page = subset.AppendChange(page, c)
 			}
 			return !full
@@ -151,8 +152,9 @@ func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
 		}
 		complete++
 	}
-	if page = append(binary.AppendUvarint(seen.append(nil), complete), page...); ss.interleaves() {
-		return ss.unsent.first(page, req.maxBytes), nil
+	response := binary.AppendUvarint(seen.append(nil), complete)
+	if ss.interleaves() {
+		return ss.unsent.appendFirst(response, page, &req), nil
 	}
-	return page, nil
+	return append(response, page...), nil
 }

@@ -18,11 +18,14 @@ import (
 // position again, so its next fetch acknowledges all of this.
 type feed struct {
 	subset command.Subset
-	head   subset.Head
-	route  []byte
-	// sent is the position up to which all changes were sent. It is after head.Revision while a
-	// revision is sent in parts.
-	sent command.Position
+	// held is as in batch.
+	held  command.Subset
+	head  subset.Head
+	route []byte
+	// sent is the position up to which all changes were sent, or are in unsent. It is after head.Revision
+	// while a revision or a change is sent in parts.
+	sent   command.Position
+	unsent []byte
 	// backlog is set from a synchronization until the edge has caught up.
 	backlog *backlog
 	// complete is set if the edge has all of subset. Otherwise it acknowledges nothing.
@@ -147,17 +150,20 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	if !synchronizing && !ss.isPlaced(o) || !slices.Equal(o.subset, f.subset) {
 		return &update{restart: true}, nil, nil
 	}
-	u, head, read := &update{}, o.head, collect
-	if f.backlog != nil {
-		read = f.backlog.collect
-	}
-	reached, err := read(o, f.sent, maxBytes, u)
+	b := batch{held: f.held, maxBytes: maxBytes}
+	reached, err := f.collect(o, &b)
 	if errors.Is(err, command.ErrCompacted) {
 		return &update{restart: true}, nil, nil
 	} else if err != nil {
 		return nil, nil, err
 	}
-	if u.more = reached != command.EndOf(head.Revision); u.more {
+	u, head := &update{encoded: b.encoded, skipped: coalesce(b.skipped)}, o.head
+	if ss.interleaves() {
+		u.encoded, f.unsent = cutPart(b.encoded, maxBytes)
+	}
+	if u.continued = len(f.unsent) > 0; u.continued {
+		u.more, head = true, f.head.WithCatalogOf(o.head)
+	} else if u.more = reached != command.EndOf(head.Revision); u.more {
 		head = headWithin(o, f.head, reached)
 	}
 	if u.catalog, u.gap = ss.catalog.advance(o, maxBytes); u.gap != gapNone {
@@ -167,7 +173,7 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	if !bytes.Equal(route, f.route) {
 		u.route = route
 	}
-	if !due && !u.more && len(u.encoded) == 0 && !u.changesCatalog() && u.route == nil && !ss.isWanted(f.head.Revision, head.Revision) {
+	if !due && !u.more && len(u.encoded) == 0 && len(u.skipped) == 0 && !u.changesCatalog() && u.route == nil && !ss.isWanted(f.head.Revision, head.Revision) {
 		f.sent = reached
 		return nil, o.changed, nil
 	}
@@ -179,16 +185,29 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	return u, nil, nil
 }
 
-// collect adds to u the site's changes after the given position, and returns the position that it
-// has reached. It stops early at maxBytes or after searchTime.
-func collect(o *offer, after command.Position, maxBytes int, u *update) (reached command.Position, err error) {
+// collect adds to b the next changes to send, and returns the position that they reach.
+func (f *feed) collect(o *offer, b *batch) (reached command.Position, err error) {
+	switch {
+	case len(f.unsent) > 0:
+		b.encoded = f.unsent
+		return f.sent, nil
+	case f.backlog != nil:
+		return f.backlog.collect(o, f.sent, b)
+	}
+	return collect(o, f.sent, b)
+}
+
+// collect adds to b the site's changes after the given position, and returns the position that it
+// has reached. It stops early when b is full, or after searchTime.
+func collect(o *offer, after command.Position, b *batch) (reached command.Position, err error) {
 	began, full := time.Now(), false
 	add := func(c command.Change) bool {
 		if !o.subset.Covers(c.Record.Key) {
 			return true
 		}
-		if full = len(u.encoded) >= maxBytes; !full {
-			u.encoded, reached = subset.AppendChange(u.encoded, &c), c.At
+		if full = b.isFull(); !full {
+			b.add(&c)
+			reached = c.At
 		}
 		return !full
 	}

@@ -36,7 +36,11 @@ func TestSynchronize_ConvergesAfterRandomIncidents(t *testing.T) {
 						w.must(err)
 						c.Index = meta.Index
 					} else {
-						c.Record.Value = []byte(w.noise(1 + r.IntN(2000)))
+						size := 2000
+						if r.IntN(40) == 0 {
+							size = 80_000 // is skipped under an added prefix, and is otherwise sent in parts
+						}
+						c.Record.Value = []byte(w.noise(1 + r.IntN(size)))
 						c.Index = n1.put(c.Record.Key, string(c.Record.Value))
 					}
 					writes = append(writes, c)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
 // history describes all retained changes under a prefix, or returns the error.
@@ -252,5 +253,69 @@ func TestSubset_HeldKeysFlowWhileALargeValueIsAdded(t *testing.T) {
 		n1.put("config/price", "new")
 		w.awaitValue(4*time.Second, "config/price", "new", e)
 		w.awaitValue(settleTime, "menu/image", image, e)
+	})
+}
+
+func TestSubset_HeldKeysFlowWhileAnAddedPrefixIsWritten(t *testing.T) {
+	const size = 600_000
+	for name, write := range map[string]func(n1 *host){
+		"small values":  func(n1 *host) { n1.fill("menu/", size/1000, 1000) },
+		"a large value": func(n1 *host) { n1.put("menu/image", n1.w.noise(size-100_000)) },
+	} {
+		for when, add := range map[string]func(w *world, n1, e *host){
+			"while the site is cut off": func(w *world, n1, e *host) {
+				w.cutOff("shop")
+				w.within(settleTime, "the link is lost", func() bool { return e.upstream() == "" })
+				write(n1)
+				n1.limit("shop", "config/", "menu/")
+				w.heal()
+				w.within(settleTime, "the link is back", func() bool { return e.upstream() != "" })
+			},
+			"while the prefix is fetched": func(w *world, n1, e *host) {
+				before := wanBytes(e)
+				n1.limit("shop", "config/", "menu/")
+				w.within(settleTime, "the prefix is on its way", func() bool { return wanBytes(e) > before+40_000 })
+				write(n1)
+			},
+		} {
+			t.Run(name+" "+when, func(t *testing.T) {
+				simulate(t, func(w *world) {
+					n1 := w.startHome(1)
+					n1.limit("shop", "config/")
+					n1.put("config/price", "old")
+					n1.fill("menu/old/", 100, 1000)
+					e := w.startEdge("shop")
+					w.throttle("shop", 30_000)
+					before := wanBytes(e)
+					add(w, n1, e)
+					n1.put("config/price", "new")
+					w.awaitValue(6*time.Second, "config/price", "new", e)
+					w.awaitEqual(settleTime, "menu/", n1, e)
+					if used := wanBytes(e) - before; used > size*3/2 {
+						w.Errorf("%d bytes have crossed the WAN for %d bytes of values", used, size)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestSubset_AddsAPrefixWhoseLargeValueKeepsChanging(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.limit("shop", "config/")
+		n1.fill("menu/", 200, 1000)
+		e := w.startEdge("shop")
+		// The link is fast enough for the writes, but comparing and fetching the value takes longer than it lasts.
+		w.throttle("shop", 60_000)
+		w.net.SetLink("shop", simnet.Link{Latency: 200 * time.Millisecond})
+		n1.limit("shop", "config/", "menu/")
+		for began := time.Now(); !slices.Contains(e.status().Edge.Subset, "menu/"); time.Sleep(time.Second) {
+			if time.Since(began) > time.Minute {
+				w.Fatal("the prefix is never added")
+			}
+			n1.put("menu/image", w.noise(40_000))
+		}
+		w.awaitEqual(settleTime, "menu/", n1, e)
 	})
 }
