@@ -324,6 +324,8 @@ type request struct {
 	pings bool
 	// isProbe marks a read with which a follower checks a server.
 	isProbe bool
+	// lockKey is the key of the lock that makes the request, which then goes only to the followed cluster.
+	lockKey string
 	// idempotencyKey, if not empty, makes a write safe to repeat.
 	idempotencyKey string
 	wait           time.Duration // how long the server may hold the request
@@ -449,6 +451,11 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, c.timeout+r.wait)
 			defer cancel()
+		}
+		if r.lockKey != "" {
+			if err := c.checkCluster(ctx, s, r.lockKey); err != nil {
+				return false, err
+			}
 		}
 		buf := responseBuffers.Get().(*[]byte)
 		defer responseBuffers.Put(buf)

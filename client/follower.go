@@ -64,7 +64,7 @@ func (m Meta) freshAsOf(sent time.Time) time.Time {
 // succeeded records that the follower has used a response.
 func (f *follower) succeeded(m Meta) {
 	f.failures, f.stale = 0, m.isStale()
-	if f.stopSurvey == nil && m.cluster != "" && len(*f.c.servers.Load()) > 1 {
+	if f.stopSurvey == nil && len(*f.c.servers.Load()) > 1 && f.c.cluster.isKnown() {
 		ctx, cancel := context.WithCancel(context.Background())
 		var survey sync.WaitGroup
 		survey.Go(func() { f.survey(ctx) })

@@ -95,6 +95,8 @@ func isTemporary(err error) bool {
 // cannot create one. If ctx ends while the session is being created, Lock waits up to a second for the
 // response, so that it can destroy the session.
 //
+// Like other followers, Lock skips the addresses of another cluster than the one that it first reached.
+//
 // The holder must be able to read the key. Lock returns [command.ErrOutsideSubset] if none of the
 // servers holds it. A lock counts as lost as soon as reads of its key are rejected permanently, or
 // after they have failed for the TTL. Config.OnHealth reports such failures, and those of renewals,
@@ -120,14 +122,14 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 // lockWithNewSession creates a session and acquires the lock with it. If queued is set, it uses the
 // lock's queue unless the server has none.
 func (c *Client) lockWithNewSession(ctx context.Context, key string, o LockOptions, queued bool) (*Lock, error) {
-	id, err := c.createLockSession(ctx, o)
+	id, err := c.createLockSession(ctx, key, o)
 	if err != nil {
 		return nil, fmt.Errorf("create a session: %w", err)
 	}
 	l := &Lock{Key: key, Session: id, c: c, queued: queued}
 	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	l.background.Go(func() {
-		if err := c.renewPeriodically(l.ctx, id, o.TTL); err != nil {
+		if err := c.renewPeriodically(l.ctx, id, key, o.TTL); err != nil {
 			l.cancel(fmt.Errorf("%w: %w", ErrLockLost, err))
 		}
 	})
@@ -144,7 +146,7 @@ const sessionGrace = time.Second
 
 // createLockSession creates the session of a lock. If ctx ends in the meantime, it waits a little
 // longer for the response, because the session cannot be destroyed without its ID.
-func (c *Client) createLockSession(ctx context.Context, o LockOptions) (id string, err error) {
+func (c *Client) createLockSession(ctx context.Context, key string, o LockOptions) (id string, err error) {
 	if ctx.Err() != nil {
 		return "", context.Cause(ctx)
 	}
@@ -164,7 +166,7 @@ func (c *Client) createLockSession(ctx context.Context, o LockOptions) (id strin
 	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
 	// The request has no idempotency key, because a busy lock would fill the cluster's store of results.
 	// It fails over like a read. A repeat may leave an extra session, which holds nothing and expires.
-	if id, _, err = c.createSession(bounded, request{method: http.MethodPut, pings: true}, s); err != nil && ctx.Err() != nil {
+	if id, _, err = c.createSession(bounded, request{method: http.MethodPut, pings: true, lockKey: key}, s); err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	return id, err

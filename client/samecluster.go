@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"sync"
 
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -60,6 +61,13 @@ func (fc *followedCluster) note(m Meta, follow bool) error {
 	return nil
 }
 
+// isKnown reports whether a node has stated the followed cluster.
+func (fc *followedCluster) isKnown() bool {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	return fc.id != ""
+}
+
 // state reports whether an address has ever served a followed cluster, and whether it belongs to
 // another cluster now.
 func (fc *followedCluster) state(address string) (served, other bool) {
@@ -106,7 +114,7 @@ func (f *follower) survey(ctx context.Context) {
 			served, other := f.c.cluster.state(s.address)
 			if _, skip := refused.Load(s.address); other || !served && !skip {
 				requests.Go(func() {
-					if isRejected(f.identify(ctx, s)) {
+					if isRejected(f.c.identify(ctx, s, f.probeRequest(s), false)) {
 						refused.Store(s.address, true)
 					}
 				})
@@ -116,17 +124,34 @@ func (f *follower) survey(ctx context.Context) {
 	}
 }
 
-// identify records the cluster of s. Unlike probe, it affects neither the client's current server,
-// nor its login, nor the revision that it has seen.
-func (f *follower) identify(ctx context.Context, s server) error {
+// checkCluster returns an error unless s may get a request of the lock on key. A lock must know the
+// cluster in advance, because it writes. That costs one read for each address in the life of a client.
+func (c *Client) checkCluster(ctx context.Context, s server, key string) error {
+	if len(*c.servers.Load()) == 1 {
+		return nil
+	}
+	if served, other := c.cluster.state(s.address); served && !other {
+		return nil
+	}
+	path, err := keyPath("/v1/kv/", "key", key)
+	if err != nil {
+		return err
+	}
+	// The holder reads the key in the same way, and other reads of one key do not state the cluster.
+	return c.identify(ctx, s, request{method: http.MethodGet, path: path, query: "consistent="}, true)
+}
+
+// identify sends the read r to s, and passes the response to followedCluster.note. Unlike probe, it
+// affects neither the client's current server, nor its login, nor the revision that it has seen.
+func (c *Client) identify(ctx context.Context, s server, r request, follow bool) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	res, _, err := f.c.sendOnce(ctx, s, f.probeRequest(s), nil)
+	res, _, err := c.sendOnce(ctx, s, r, nil)
 	if missing := notFoundMeta(err); missing != nil {
-		return f.c.cluster.note(*missing, false)
+		return c.cluster.note(*missing, follow)
 	} else if err != nil {
 		return err
 	}
 	defer func() { _ = res.Body.Close() }()
-	return f.c.cluster.note(parseMeta(s, res.Header), false)
+	return c.cluster.note(parseMeta(s, res.Header), follow)
 }

@@ -135,3 +135,59 @@ func TestClient_SendsNoWriteToAnotherClusterWhileItFollows(t *testing.T) {
 		})
 	})
 }
+
+func TestLock_StaysWithItsClusterWhileItWaits(t *testing.T) {
+	for name, tc := range map[string]struct {
+		phases []string // the nodes a and b, for 40 s each; the lock is free from the second phase on
+		want   string   // the node that grants the lock
+	}{
+		"down":                          {[]string{"one two", "- two", "- two"}, ""},
+		"the other cluster starts late": {[]string{"one -", "- two", "- two", "- two"}, ""},
+		"another node of the cluster":   {[]string{"one one", "- one"}, "b"},
+		"rebuilt":                       {[]string{"one one", "- two", "- two"}, "b"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			const phase = 40 * time.Second
+			began, granted := time.Now(), ""
+			describe := func(host string) string {
+				return strings.Fields(tc.phases[min(int(time.Since(began)/phase), len(tc.phases)-1)])[host[0]-'a']
+			}
+			c, _ := New(Config{Addresses: []string{"a", "b"}, HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
+				res, err := clusterNodes(describe)(r)
+				if q := r.URL.Query(); err == nil && !q.Has("keys") && !q.Has("consistent") {
+					res.Header.Del("X-Holdfast-Cluster")
+				}
+				if err != nil || r.Method != http.MethodPut {
+					return res, err
+				}
+				// A session's ID is the name of its cluster.
+				cluster, body := describe(r.URL.Host), "[]"
+				switch {
+				case r.URL.Path == "/v1/session/create":
+					body = fmt.Sprintf(`{"ID":%q}`, cluster)
+				case r.URL.Path == "/v1/session/renew/"+cluster:
+					body = fmt.Sprintf(`[{"ID":%q}]`, cluster)
+				case !strings.HasPrefix(r.URL.Path, "/v1/lock/"):
+				case r.URL.Query().Get("session") != cluster:
+					res.StatusCode, body = http.StatusInternalServerError, `{"error":"invalid_session","message":"invalid session"}`
+				case time.Since(began) < phase:
+					body = "false"
+					retry.Sleep(r.Context(), queueWait)
+				default:
+					body, granted = "true", r.URL.Host
+				}
+				res.Body = io.NopCloser(strings.NewReader(body))
+				return res, nil
+			})}})
+			ctx, cancel := context.WithTimeout(t.Context(), phase*time.Duration(len(tc.phases)))
+			defer cancel()
+			l, err := c.Lock(ctx, "job", LockOptions{})
+			if err == nil {
+				_ = l.Unlock(ctx)
+			}
+			if granted != tc.want || tc.want == "" && !strings.Contains(fmt.Sprint(err), "another cluster") {
+				t.Errorf("%s: granted by %q, want %q: %v", name, granted, tc.want, err)
+			}
+		})
+	}
+}

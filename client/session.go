@@ -89,7 +89,12 @@ func (c *Client) DestroySessionWith(ctx context.Context, id string, opts ...Writ
 // RenewSession restarts the TTL of a session and returns the session. It returns
 // [command.ErrSessionNotFound] if the session has expired or was destroyed.
 func (c *Client) RenewSession(ctx context.Context, id string) (Session, Meta, error) {
-	return c.oneSession(ctx, request{method: http.MethodPut, path: "/v1/session/renew/" + id})
+	return c.oneSession(ctx, renewal(id, ""))
+}
+
+// renewal returns the request that renews a session. lockKey is as in request.
+func renewal(id, lockKey string) request {
+	return request{method: http.MethodPut, path: "/v1/session/renew/" + id, lockKey: lockKey}
 }
 
 // Session returns the session with the given ID, or [command.ErrSessionNotFound].
@@ -125,19 +130,19 @@ func (c *Client) sessions(ctx context.Context, r request) ([]Session, Meta, erro
 	return list, meta, nil
 }
 
-// renewPeriodically renews a session until ctx is done, and then returns nil. It returns
+// renewPeriodically renews the session of the lock on key until ctx is done, and then returns nil. It returns
 // command.ErrSessionNotFound if the session no longer exists. It retries temporary errors until ttl
 // has passed since the last successful renewal. After that the session may have expired, so it
 // returns the last error.
-func (c *Client) renewPeriodically(ctx context.Context, id string, ttl time.Duration) error {
-	f := c.newFollower("", "")
+func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time.Duration) error {
+	f := c.newFollower(key, "")
 	defer f.close()
 	renewed := time.Now()
 	for next := ttl / 3; retry.Sleep(ctx, next); {
 		sent := time.Now()
 		// Limit each attempt, so that a server that hangs leaves time to try the next one.
 		bounded, cancel := context.WithTimeout(ctx, min(ttl/3, ttl-time.Since(renewed)))
-		_, _, err := c.RenewSession(bounded, id)
+		_, _, err := c.oneSession(bounded, renewal(id, key))
 		cancel()
 		switch {
 		case ctx.Err() != nil:
