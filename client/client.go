@@ -56,6 +56,7 @@ type Config struct {
 	// to site. It names the site whose keys the client uses; the nodes of other sites refuse its
 	// requests. If it is empty, that is the site of the first address. The client then cannot fail
 	// over until that address has responded once, unless the token was created for a single site.
+	// A first address that is a proxy or a load balancer needs RootSite.
 	RootSite string
 	// Reason is an optional note, such as a ticket number, that the cluster records in the history
 	// of every key that this client changes. It must be a single line of at most command.MaxReason
@@ -534,9 +535,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	if token := c.tokenFor(&r); token != "" {
 		req.Header.Set("X-Consul-Token", token)
 	}
-	if site := c.expectedRootSite(&s); site != "" {
-		req.Header.Set(headerRootSite, site)
-	}
+	req.Header.Set(headerRootSite, c.expectedRootSite(&s))
 	if c.reason != "" && !r.reads {
 		req.Header.Set("X-Holdfast-Reason", c.reason)
 	}

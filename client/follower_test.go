@@ -197,7 +197,7 @@ func TestFollow_DoesNotMoveToASiteWhereItsTokenHasOtherKeys(t *testing.T) {
 				w, site := httptest.NewRecorder(), r.URL.Host
 				w.Header().Set("X-Holdfast-Node", site)
 				w.Header().Set("X-Holdfast-Staleness", map[string]string{"shop": "60000", "home": "0"}[site])
-				if expected := r.Header.Get(headerRootSite); expected != "" && expected != site {
+				if expected := r.Header.Get(headerRootSite); expected != firstRootSite && expected != site {
 					http.Error(w, `{"error":"forbidden","message":"other keys","local":true}`, http.StatusForbidden)
 					return w.Result(), nil
 				}

@@ -5,9 +5,13 @@ import "sync/atomic"
 // headerRootSite names the site that {site} stands for in the root prefix of the client's token.
 const headerRootSite = "X-Holdfast-Root-Site"
 
-// unknownRootSite is the value of headerRootSite from a client that has failed over before it has
-// learned its site. A node then refuses a token that has other keys at other sites.
-const unknownRootSite = "?"
+// The values of headerRootSite from a client that has not yet learned its site.
+const (
+	// firstRootSite is sent to the first address, whose node then names its own site.
+	firstRootSite = "*"
+	// unknownRootSite is sent to the others, which refuse a token that has other keys at other sites.
+	unknownRootSite = "?"
+)
 
 // rootSite keeps a client whose token has {site} in its root prefix at one site: Config.RootSite, or
 // else the site of its first address. The same names are other keys at any other site, whose nodes
@@ -21,13 +25,13 @@ func (r *rootSite) note(site string) {
 	}
 }
 
-// expectedRootSite returns the value of headerRootSite for a request to s, or "" if it needs none.
+// expectedRootSite returns the value of headerRootSite for a request to s.
 func (c *Client) expectedRootSite(s *server) string {
 	if name := c.rootSite.name.Load(); name != nil {
 		return *name
 	}
 	if s.base.Host == c.seeds[0].base.Host {
-		return ""
+		return firstRootSite
 	}
 	return unknownRootSite
 }

@@ -27,7 +27,7 @@ func TestClient_NeverUsesTheRootOfAnotherSite(t *testing.T) {
 			if first && test.first == 0 {
 				return nil, errors.New("connection refused")
 			}
-			if expected := r.Header.Get(headerRootSite); expected != "" && expected != site {
+			if expected := r.Header.Get(headerRootSite); expected != firstRootSite && expected != site {
 				http.Error(w, `{"error":"forbidden","message":"other keys","local":true}`, http.StatusForbidden)
 				return w.Result(), nil
 			}

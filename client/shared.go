@@ -25,16 +25,18 @@ type sharedConns struct {
 }
 
 // pool returns the connection pool for s, or nil if requests to s must use plain HTTP. A
-// connection has one token, so requests with any other token must.
-func (c *sharedConns) pool(s *server, token string) *multiplex.Pool {
+// connection has one token, so requests with any other token must. It also has one value of
+// headerRootSite, so the pool is replaced when the client has learned its site.
+func (c *sharedConns) pool(s *server, token, rootSite string) *multiplex.Pool {
 	if c == nil {
 		return nil
 	}
+	fits := func(p *multiplex.Pool) bool { return p == nil || p.Header[headerRootSite][0] == rootSite }
 	c.mu.RLock()
 	pool, known := c.pools[s.address]
 	known = known && token == c.token
 	c.mu.RUnlock()
-	if known {
+	if known && fits(pool) {
 		return pool
 	}
 	c.mu.Lock()
@@ -42,17 +44,20 @@ func (c *sharedConns) pool(s *server, token string) *multiplex.Pool {
 	if token != c.token {
 		return nil
 	}
-	if _, known := c.pools[s.address]; !known {
-		c.pools[s.address] = c.newPool(s.base)
+	if pool, known = c.pools[s.address]; !known || !fits(pool) {
+		if known {
+			pool.Close()
+		}
+		c.pools[s.address] = c.newPool(s.base, rootSite)
 	}
 	return c.pools[s.address]
 }
 
-func (c *sharedConns) newPool(base url.URL) *multiplex.Pool {
+func (c *sharedConns) newPool(base url.URL, rootSite string) *multiplex.Pool {
 	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &base}); err != nil || proxy != nil {
 		return nil
 	}
-	h := http.Header{"Accept": {acceptResponse}}
+	h := http.Header{"Accept": {acceptResponse}, headerRootSite: {rootSite}}
 	if c.token != "" {
 		h.Set("X-Consul-Token", c.token)
 	}
@@ -136,7 +141,7 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		a, err := multiplex.ReadAnswer(res, buf)
 		return a, true, err
 	}
-	pool := c.shared.pool(&s, c.tokenFor(&r))
+	pool := c.shared.pool(&s, c.tokenFor(&r), c.expectedRootSite(&s))
 	if pool == nil || r.largeResponse || r.stream != nil || r.accept != "" {
 		return plain()
 	}
@@ -146,9 +151,6 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 	}
 	if r.idempotencyKey != "" {
 		ask.Fields = ask.Fields.With("Idempotency-Key", r.idempotencyHeader())
-	}
-	if site := c.expectedRootSite(&s); site != "" {
-		ask.Fields = ask.Fields.With(headerRootSite, site)
 	}
 	a, sent, err := pool.Do(ctx, &ask, plain)
 	if err == nil && a.Status >= 300 && a.Status != r.acceptStatus {

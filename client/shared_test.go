@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -160,5 +161,28 @@ func TestMultiplexing_CarriesOnlyShortLists(t *testing.T) {
 	}
 	if n := sharedFor("long/", 20); n > 1 {
 		t.Errorf("a long list was tried %d times on a shared connection", n)
+	}
+}
+
+func TestClient_NamesItsRootSiteOnSharedConnections(t *testing.T) {
+	s := &multiplexServer{stopping: make(chan struct{})}
+	s.handler = func(w http.ResponseWriter, r *http.Request) {
+		if site := r.Header.Get(headerRootSite); site != "shop-1" && site != firstRootSite {
+			t.Errorf("a request names the site %q", site)
+		}
+		if r.URL.Path == "/v1/kv/last" && r.Header.Get(headerRootSite) != "shop-1" {
+			t.Error("the client has not learned its site")
+		}
+		w.Header().Set(headerRootSite, "shop-1")
+		_, _ = w.Write([]byte("true"))
+	}
+	srv := httptest.NewServer(s)
+	defer srv.Close()
+	defer close(s.stopping)
+	c, _ := New(Config{Addresses: []string{srv.URL}})
+	defer c.Close()
+	s.crowd(t, c, 100)
+	if _, _, err := c.Put(t.Context(), "last", nil); err != nil {
+		t.Error(err)
 	}
 }

@@ -39,23 +39,33 @@ func (s *Server) postLogin(x *exchange) error {
 	if err := x.decodeACLBody("Login request", &r); err != nil {
 		return err
 	}
-	l := command.Login{AuthMethod: r.AuthMethod, BearerToken: strings.TrimSpace(r.BearerToken), Meta: r.Meta}
+	method, named, _ := strings.Cut(r.AuthMethod, "@")
+	l := command.Login{AuthMethod: method, BearerToken: strings.TrimSpace(r.BearerToken), Meta: r.Meta}
 	if why := invalidLogin(l); why != "" {
 		return badRequest("Invalid login: " + why)
 	}
 	if err := checkScope(r.Namespace, r.Partition); err != nil {
 		return err
 	}
+	if named != "" && !command.NamePattern.MatchString(named) {
+		return badRequest("Invalid login: the text after the @ in AuthMethod is not the name of a site")
+	}
+	if err := x.checkNamedSite(named); err != nil {
+		return err
+	}
 	reply, err := x.passLogin(l)
 	if err == nil && reply.PerSite {
 		// Only the token shows whether the binding rules give this workload a root prefix with {site}.
-		if err = x.checkRootSite(&acl.Token{AuthMethod: l.AuthMethod}); err != nil {
+		if err = x.checkRootSite(named != "", "name of the auth method"); err != nil {
 			_, _ = x.passLogin(command.Login{Logout: reply.SecretID}) // otherwise it expires unused
 		}
 	}
 	if err != nil {
 		x.failedLogin = &failedLogin{l.AuthMethod, err.Error()}
 		return err
+	}
+	if reply.PerSite || named != "" {
+		reply.SecretID += "@" + s.status.Status().Site
 	}
 	return x.replyValue(reply)
 }

@@ -249,11 +249,11 @@ func TestLogin_IsRejectedAtAnotherRootSite(t *testing.T) {
 		s := newLoginServer(t, binds("policy", "team-a", ""), binds("root", root, ""))
 		site := s.n.status.Site
 		body := fmt.Sprintf(`{"AuthMethod": "k8s", "BearerToken": %q}`, s.issuer.JWT("a", map[string]any{"app": "web"}))
-		for _, expected := range []string{"", site, "shop-1", unknownRootSite} {
+		for _, expected := range []string{"", "*", site, "shop-1", unknownRootSite} {
 			before := s.stored(command.SettingsOfTokens)
 			w := ask(t, s, "POST", loginPath, body, headerRootSite, expected, "Accept", "application/json")
 			switch {
-			case perSite && expected != "" && expected != site:
+			case perSite && expected != "*" && expected != site:
 				wantCode(t, "the root site "+expected, w, 403, `"local":true`)
 				if after := s.stored(command.SettingsOfTokens); after != before {
 					t.Errorf("the root site %s: the login left %d settings behind", expected, after-before)
@@ -265,4 +265,21 @@ func TestLogin_IsRejectedAtAnotherRootSite(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestLogin_TakesTheRootSiteFromTheMethodAndPutsItInTheSecret(t *testing.T) {
+	s := newLoginServer(t, binds("policy", "team-a", ""), binds("root", "shops/{site}/", ""))
+	logIn := func(method string) *httptest.ResponseRecorder {
+		body := fmt.Sprintf(`{"AuthMethod": %q, "BearerToken": %q}`, method, s.issuer.JWT("a", map[string]any{"app": "web"}))
+		return ask(t, s, "POST", loginPath, body, "Accept", "application/json")
+	}
+	wantCode(t, "no site", logIn("k8s"), 403, "append @home")
+	wantCode(t, "another site", logIn("k8s@shop-1"), 403, `"local":true`)
+	var token tokenReply
+	if w := logIn("k8s@home"); json.Unmarshal(w.Body.Bytes(), &token) != nil || !strings.HasSuffix(token.SecretID, "@home") {
+		t.Fatalf("%d %s", w.Code, w.Body)
+	}
+	s.json(new(tokenReply), token.SecretID, "GET", selfPath, "")
+	wantCode(t, "a failover", ask(t, s.at("shop-1"), "GET", selfPath, nil, "X-Consul-Token", token.SecretID, "Accept", "application/json"), 403, "home")
+	want(t, ask(t, s, "POST", logoutPath, nil, "X-Consul-Token", token.SecretID), 200, "true")
 }

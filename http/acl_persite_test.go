@@ -55,7 +55,7 @@ func TestSitePlaceholder_GivesEachSiteItsOwnRootAndIdempotencyKeys(t *testing.T)
 	secret := leader.shopToken()
 	write := func(site string) *command.Once {
 		shop := leader.at(site)
-		ask(t, shop, "PUT", "/v1/kv/closed", "yes", "X-Consul-Token", secret, "Idempotency-Key", "monday")
+		ask(t, shop, "PUT", "/v1/kv/closed", "yes", "X-Consul-Token", secret+"@"+site, "Idempotency-Key", "monday")
 		return shop.n.proposed[0].(*command.Once)
 	}
 	authorize := func(c command.Command, site string) error {
@@ -155,5 +155,35 @@ func TestBindingRule_RejectsMisplacedSitePlaceholders(t *testing.T) {
 	}
 	if w := s.putRule(binds("root", "shops/{site}/${value.ns}/", `any list.groups as g { g == "site" }`)); w.Code != 200 {
 		t.Errorf("%d %s", w.Code, w.Body)
+	}
+}
+
+func TestSitePlaceholder_GivesEachSiteItsOwnSessions(t *testing.T) {
+	leader := newGuarded(t)
+	byRules, _ := leader.token(shopRules + ` session_prefix "" { policy = "write" }`)
+	for _, secret := range []string{leader.shopToken(), byRules} {
+		create := func(site string) string {
+			w := ask(t, leader.at(site), "PUT", "/v1/session/create", "{}", "X-Consul-Token", secret+"@"+site, "Idempotency-Key", "till")
+			if w.Code != 200 {
+				t.Fatalf("%d %s", w.Code, w.Body)
+			}
+			return w.Body.String()
+		}
+		if first, retry, other := create("shop-1"), create("shop-1"), create("shop-2"); first != retry || first == other {
+			t.Errorf("got the sessions %s and %s at one site, and %s at another", first, retry, other)
+		}
+	}
+}
+
+func TestSitePlaceholder_KeepsTheIdempotencyKeysOfATokenForOneSite(t *testing.T) {
+	leader := newGuarded(t)
+	var token tokenReply
+	leader.json(&token, leader.root, "PUT", "/v1/acl/token", `{"Root": "shops/{site}/", "Policies": [{"Name": "global-management"}], "Sites": ["shop-1"]}`)
+	shop := leader.at("shop-1")
+	ask(t, shop, "PUT", "/v1/kv/closed", "yes", "X-Consul-Token", token.SecretID, "Idempotency-Key", "monday")
+	// An older edge of the site derives the same key, and the leader accepts it.
+	once := shop.n.proposed[0].(*command.Once)
+	if _, err := leader.Authorize(t.Context(), &command.Forwarded{Command: once, Site: "shop-1", Proof: &command.Proof{Secret: token.SecretID}}); err != nil || strings.Contains(once.Key, "@") {
+		t.Errorf("the key %s: %v", once.Key, err)
 	}
 }

@@ -143,7 +143,7 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 	}
 	// An older edge would let one site's request pass for the retry of another's, although the two
 	// have different roots.
-	if once, ok := f.Command.(*command.Once); ok && who.PerSite && !strings.HasSuffix(once.Key, idempotencySuffix(f.Site)) {
+	if once, ok := f.Command.(*command.Once); ok && who.PerSite && !who.IsForOneSite() && !strings.HasSuffix(once.Key, idempotencySuffix(f.Site)) {
 		return command.ErrForbidden.With("token with AccessorID '%s' has %s in its root prefix, so its idempotency keys belong to one site, which %s does not support; upgrade that node",
 			who.Accessor, command.SitePlaceholder, f.Node)
 	}

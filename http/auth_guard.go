@@ -107,10 +107,8 @@ func (x *exchange) authorize(rt *route) error {
 	}
 	first := g.identity().Used(x.s.tokens.Time(), func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
 	x.login = (first || x.r.URL.Path == selfPath) && g.identity().Accessor != acl.Anonymous
-	if g.identity().PerSite {
-		if err := x.checkRootSite(g.identity().Token); err != nil {
-			return err
-		}
+	if err := x.checkTokenSite(); err != nil {
+		return err
 	}
 	if root := g.identity().Root; root != "" {
 		x.store = rooted{g, root}
@@ -142,8 +140,14 @@ func (g *guard) satisfies(r rule) error {
 	return g.need(need.access, need.resource, name)
 }
 
-// secret returns the token secret from the request's headers or query, or "" if there is none.
+// secret returns the secret of the request's token, or "" if there is none.
 func (x *exchange) secret() string {
+	secret, _ := cutSite(x.presentedSecret())
+	return secret
+}
+
+// presentedSecret returns the secret as it is in the request's headers or query, where a site may follow it.
+func (x *exchange) presentedSecret() string {
 	if token := headerValue(x.r.Header, "X-Consul-Token"); token != "" {
 		return token
 	}

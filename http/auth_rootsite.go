@@ -3,37 +3,77 @@ package http
 import (
 	"fmt"
 	nethttp "net/http"
-
-	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"strings"
 )
 
+// A token with {site} in its root prefix has other keys under the same names at each site. So that
+// failing over cannot give a client another site's keys, each request must say which site it means:
+// in headerRootSite, or after an @ in its secret or in the auth method of its login.
+
 // headerRootSite names the site that {site} stands for in the root prefix of a request's token. A
-// client returns it with its later requests, so that failing over cannot give it another site's keys.
+// client returns it with its later requests.
 const headerRootSite = "X-Holdfast-Root-Site"
 
-// unknownRootSite is the value of headerRootSite from a client that has failed over before it has
-// learned its site.
-const unknownRootSite = "?"
+// The values of headerRootSite from a client that has not yet learned its site.
+const (
+	// firstRootSite means that this node is the client's first address, and so decides its site.
+	firstRootSite = "*"
+	// unknownRootSite means that the client has failed over.
+	unknownRootSite = "?"
+)
+
+// cutSite splits SECRET@SITE. Any other text is returned whole, because a mirror may forward it to
+// a cluster whose secrets are not UUIDs.
+func cutSite(presented string) (secret, site string) {
+	if secret, site, found := strings.Cut(presented, "@"); found && uuidForm.MatchString(secret) {
+		return secret, site
+	}
+	return presented, ""
+}
+
+// checkTokenSite rejects the request if its token may be meant for another site.
+func (x *exchange) checkTokenSite() error {
+	_, named := cutSite(x.presentedSecret())
+	if err := x.checkNamedSite(named); err != nil || !x.identity().PerSite {
+		return err
+	}
+	return x.checkRootSite(named != "" || x.identity().IsForOneSite(), "token's secret")
+}
+
+// checkNamedSite rejects the request if the client has named a site, and this node is at another.
+func (x *exchange) checkNamedSite(named string) error {
+	if named == "" {
+		return nil
+	}
+	if site := x.s.status.Status().Site; named != site {
+		return refusedHere("send the request to a node at the client's own site", "the client uses the keys of site %.80q, and this node is at site %s", named, site)
+	}
+	return nil
+}
 
 // checkRootSite sets headerRootSite, or rejects the request if the client may expect another site. It
-// must only be called for a token whose root prefix has {site}.
-func (x *exchange) checkRootSite(t *acl.Token) error {
+// must only be called for a token whose root prefix has {site}. certain is set if the request needs no
+// header, and credential says to what the client can append its site.
+func (x *exchange) checkRootSite(certain bool, credential string) error {
 	site := x.s.status.Status().Site
-	switch expected := headerValue(x.r.Header, headerRootSite); {
-	case expected == "", expected == site, expected == unknownRootSite && t.IsForOneSite():
-	case expected == unknownRootSite:
-		return &problem{
-			status: nethttp.StatusForbidden, code: codeForbidden, local: true,
-			text: fmt.Sprintf("Permission denied: the client's first address has not served it, and this node at site %s may have other keys under the token's root prefix", site),
-			hint: "to let the client fail over within its site, name that site with --root-site (RootSite in the Go client)",
+	switch expected := headerValue(x.r.Header, headerRootSite); expected {
+	case "", firstRootSite, unknownRootSite:
+		// Behind a proxy, a client's first address may lead to another site each time.
+		if !certain && (expected != firstRootSite || proxied(x.r.Header)) {
+			// The text has a remedy too, because Consul's clients get no hint.
+			return refusedHere("the CLI also takes the site from --root-site, and the Go client from RootSite",
+				"the token's root prefix has other keys at each site, and the request names no site; if the client belongs to this one, append @%s to the %s", site, credential)
 		}
 	default:
-		return &problem{
-			status: nethttp.StatusForbidden, code: codeForbidden, local: true,
-			text: fmt.Sprintf("Permission denied: the client uses the keys of site %.80q, and at site %s its token's root prefix has other keys", expected, site),
-			hint: "send the request to a node at the client's own site",
+		if err := x.checkNamedSite(expected); err != nil {
+			return err
 		}
 	}
 	x.setHeader(headerRootSite, site)
 	return nil
+}
+
+// refusedHere returns a denial after which a client can try its next address.
+func refusedHere(hint, format string, args ...any) error {
+	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, local: true, text: "Permission denied: " + fmt.Sprintf(format, args...), hint: hint}
 }

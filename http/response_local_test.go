@@ -43,7 +43,7 @@ func TestRootSite_KeepsAClientFromAnotherSitesKeys(t *testing.T) {
 	put := func(s *guarded, key, token, site string) *httptest.ResponseRecorder {
 		return ask(t, s, "PUT", "/v1/kv/"+key, "v", "X-Consul-Token", token, headerRootSite, site, "Accept", "application/json")
 	}
-	wantHeaders(t, put(shop, "a", secret, ""), headerRootSite, "shop-1")
+	wantHeaders(t, put(shop, "a", secret, "*"), headerRootSite, "shop-1")
 	want(t, put(shop, "a", secret, "shop-1"), 200, "true")
 	wantCode(t, "another site", put(home, "a", secret, "shop-1"), 403, `"local":true`)
 	wantHeaders(t, put(home, "a", home.root, "shop-1"), headerRootSite, "")
@@ -61,4 +61,29 @@ func TestRootSite_KeepsAClientFromAnotherSitesKeys(t *testing.T) {
 
 	rules, _ := home.token(shopRules)
 	wantCode(t, "rules with {site}", put(home, "shops/shop-1/a", rules, ""), 403, `"local":true`)
+}
+
+func TestRootSite_MustBeNamedByAClientWithoutTheHeader(t *testing.T) {
+	home := newGuarded(t)
+	secret, shop := home.shopToken(), home.at("shop-1")
+	put := func(s *guarded, token string, headers ...string) *httptest.ResponseRecorder {
+		return ask(t, s, "PUT", "/v1/kv/a", "v", append(headers, "X-Consul-Token", token, "Accept", "application/json")...)
+	}
+	wantCode(t, "no site", put(shop, secret), 403, "append @shop-1")
+	wantCode(t, "another site", put(shop, secret+"@shop-2"), 403, `"local":true`)
+	wantCode(t, "two sites", put(shop, secret+"@shop-2", headerRootSite, "shop-1"), 403, `"local":true`)
+	wantCode(t, "an empty site", put(shop, secret+"@"), 403, "append @shop-1")
+	wantCode(t, "a load balancer", put(shop, secret, headerRootSite, "*", "X-Forwarded-For", "10.0.0.1"), 403, "append @shop-1")
+	if len(shop.n.proposed) > 0 {
+		t.Fatalf("wrote %v", shop.n.proposed)
+	}
+	want(t, put(shop, secret+"@shop-1"), 200, "true")
+	want(t, put(shop, secret+"@shop-1", headerRootSite, "?"), 200, "true")
+	want(t, ask(t, shop, "GET", "/v1/kv/a?raw&token="+secret+"@shop-1", nil), 200, "v")
+	want(t, put(home, home.root+"@home"), 200, "true")
+	wantCode(t, "any token with another site", put(home, home.root+"@shop-1"), 403, `"local":true`)
+
+	var own tokenReply
+	home.json(&own, home.root, "PUT", "/v1/acl/token", `{"Root": "shops/{site}/", "Policies": [{"Name": "global-management"}], "Sites": ["shop-1"]}`)
+	want(t, put(home.at("shop-1"), own.SecretID), 200, "true")
 }

@@ -38,15 +38,15 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 // storedIdempotencyKey converts a client's idempotency key to the name under which the result of
 // the request is stored. In a cluster with tokens, each token has its own namespace of idempotency
 // keys. The name is derived from the token's secret, so that a node without ACLs computes the same
-// name. A token that uses {site} has a namespace at each site, because the sites that share it must
-// not get each other's results.
+// name. A token that uses {site} at several sites has a namespace at each, because they must not
+// get each other's results.
 //
 // Older versions derive the name only from the key and the token's root prefix. To recognize a
 // retry throughout an upgrade, this old name is used until all members are upgraded, and afterwards
 // if a result is still stored under it.
 func (x *exchange) storedIdempotencyKey(key string) string {
 	scoped := func(scope string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(scope+"\x00"+key))) }
-	if who := x.identity(); who != nil && who.DependsOnSite() {
+	if who := x.identity(); who != nil && who.DependsOnSite() && !who.IsForOneSite() {
 		return scoped(who.Secret) + idempotencySuffix(x.s.status.Status().Site)
 	}
 	stored, token := key, ""

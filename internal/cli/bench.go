@@ -2,6 +2,8 @@ package cli
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -12,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -104,6 +108,11 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 			cfg.Token, cfg.ValueSize = conn.Token, int(valueSize)
 			if conn.AuthMethod != "" || conn.BearerTokenFile != "" {
 				if cfg.Token, err = conn.SecretOrLogin(); err != nil {
+					return err
+				}
+			}
+			if cfg.Target == bench.Holdfast && cfg.Token != "" {
+				if cfg.Token, err = secretWithSite(cmd.Context(), conn, cfg.Token); err != nil {
 					return err
 				}
 			}
@@ -262,4 +271,23 @@ func cpuTime(whose string, c bench.CPU) string {
 		text += " (" + strings.Join(c.Problems, "; ") + ")"
 	}
 	return strings.TrimSpace(whose + " " + text)
+}
+
+// secretWithSite appends the client's site to a secret whose token has {site} in its root prefix,
+// because the load's requests have no other way to name it.
+func secretWithSite(ctx context.Context, conn cliutil.Conn, secret string) (string, error) {
+	conn.Token = secret
+	c, err := conn.Open()
+	if err != nil {
+		return "", err
+	}
+	defer c.Close()
+	t, meta, err := c.Token(ctx, "self", client.Stale())
+	switch {
+	case errors.Is(err, command.ErrForbidden):
+		return "", err
+	case t.PerSite && !strings.Contains(secret, "@"):
+		return secret + "@" + meta.Site, nil
+	}
+	return secret, nil // the benchmark reports any other failure
 }

@@ -76,3 +76,14 @@ func TestCLI_FailsOverOnlyToTheSiteOfItsRoot(t *testing.T) {
 	wantParts(t, put("--root-site", "home"), 0, "!denied")
 	wantParts(t, cli(t, "", "doctor"), 0, "!{site}")
 }
+
+func TestBench_UsesTheRootOfOneSite(t *testing.T) {
+	startBootstrapped(t)
+	secret := tokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/").SecretID
+	run := func(flags ...string) cliResult {
+		return cli(t, "", append([]string{"bench", "--token", secret, "--duration", "200ms", "--warm-up", "0s", "--keys", "2"}, flags...)...)
+	}
+	wantParts(t, run("--root-site", "home"), 0, "!denied")
+	wantParts(t, run(), 0, "!denied")
+	wantParts(t, run("--root-site", "shop-1"), 1, "shop-1")
+}
