@@ -44,6 +44,8 @@ type stateFile struct {
 	committed atomic.Int64
 	// corruption lists the ranges that were found corrupt.
 	corruption corruptionList
+	// settings is empty unless a read of a setting has met a corrupt page of the keys table.
+	settings settingsIndex
 	// sums are the checksums of the file's pages.
 	sums *pages.Checksums
 	// tables caches the root pages of the tables for the last transaction that was read.

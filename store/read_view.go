@@ -22,7 +22,8 @@ import (
 type View struct {
 	overlay
 	version *stateVersion
-	ownTx   fileTx // storage for overlay.file
+	ownTx   fileTx     // storage for overlay.file
+	spare   *spareFile // nil unless the view rescues settings
 	// wall is the time of revision wallRevision, which wallOf has looked up last.
 	wall         int64
 	wallRevision uint64
@@ -206,6 +207,8 @@ type overlay struct {
 	// limit, if not 0, is the revision to read at. The file may hold later revisions.
 	limit uint64
 	file  *fileTx
+	// replacement, if set, takes the place of the file's tables of pointers in scans.
+	replacement *keyTree
 	// open starts the file transaction on first use. It is nil if file was set from the start.
 	open func() (*fileTx, error)
 }
@@ -486,12 +489,16 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 			sources = append(sources, source{tree: l.keys.Iter()})
 		}
 	}
-	keys, err := t.cursor(schema.BucketKeys)
-	if err != nil {
-		return err
+	if o.replacement != nil {
+		sources = append(sources, source{tree: o.replacement.Iter()})
+	} else {
+		keys, err := t.cursor(schema.BucketKeys)
+		if err != nil {
+			return err
+		}
+		sources = append(sources, source{file: keys})
 	}
-	sources = append(sources, source{file: keys})
-	if withDeleted || o.limit > 0 {
+	if o.replacement == nil && (withDeleted || o.limit > 0) {
 		tombs, err := t.cursor(schema.BucketTombs)
 		if err != nil {
 			return err

@@ -209,14 +209,14 @@ func TestOpenState_ReadsPastATornBranchOnlyIfConfigured(t *testing.T) {
 	for _, id := range d.branches {
 		for _, rebuild := range []bool{false, true} {
 			d.write(t, d.sums, id)
-			s, err := OpenState(StateConfig{Dir: d.dir, MaxData: 1 << 28, RebuildBranches: rebuild})
+			s, err := OpenState(StateConfig{Dir: d.dir, MaxData: 1 << 28, Rescue: rebuild})
 			if errors.Is(err, command.ErrDamaged) {
 				continue // the page leads to the newest revision
 			} else if err != nil {
 				t.Fatal(err)
 			}
 			opened++
-			name := fmt.Sprintf("page %d, RebuildBranches %t", id, rebuild)
+			name := fmt.Sprintf("page %d, Rescue %t", id, rebuild)
 			if failed := d.compare(t, s, name); failed == 0 != rebuild {
 				t.Errorf("%s: %d reads failed", name, failed)
 			}

@@ -50,10 +50,11 @@ type StateConfig struct {
 	// PresentFirst makes an empty replica ask its peer for only the current keys and values in its
 	// first state transfer. The caller then fetches the older history with Backfill.
 	PresentFirst bool
-	// RebuildBranches lets reads continue below a corrupt branch page, which is rebuilt in memory. That
-	// takes one pass over the file, so it is for a replica that may have no peer to repair it. The page
-	// is still reported by Damaged. OpenStateReadOnly always rebuilds branches.
-	RebuildBranches bool
+	// Rescue lets reads continue below a corrupt branch page, and lets reads of settings continue past
+	// any one corrupt page. That takes a spare file and one pass over the state file, so it is for a
+	// replica that may have no peer to repair it. The page is still reported by Damaged.
+	// OpenStateReadOnly always rescues.
+	Rescue bool
 	// MinMarker is an index that the caller knows to have been applied in this directory. OpenState
 	// durably raises the commit marker to it, because a failed disk may have lost the marker's last
 	// writes.
@@ -103,6 +104,7 @@ type State struct {
 	startedClean bool
 	// readOnly is set by OpenStateReadOnly. Such a state runs no goroutines.
 	readOnly bool
+	spare    *spareFile // nil without StateConfig.Rescue
 
 	// applying is held by the current batch, and during a swap.
 	applying sync.Mutex
@@ -224,6 +226,9 @@ func newState(cfg StateConfig) (*State, error) {
 		flushSignal: make(chan struct{}, 1),
 		applied:     newWaitlist(), revised: newWaitlist(), corruptionFound: make(chan struct{}, 1), omitsPast: pastDominates,
 	}
+	if cfg.Rescue {
+		s.spare = newSpareFile(cfg.Dir)
+	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
@@ -232,8 +237,9 @@ func newState(cfg StateConfig) (*State, error) {
 func (s *State) attach(f *stateFile) {
 	f.corruption.attach(s.corruptionFound, s.log)
 	f.disk = s.cfg.Disk
-	if s.cfg.RebuildBranches {
+	if s.cfg.Rescue {
 		f.rebuildBranches()
+		s.outdateSpare()
 	}
 }
 
@@ -403,6 +409,7 @@ func (s *State) view() (*View, error) {
 	if ver.ahead {
 		v.limit = ver.meta.Revision
 	}
+	v.spare = s.spare
 	return v, nil
 }
 

@@ -26,7 +26,7 @@ var errReadOnly = errors.New("the state is open only for reading")
 // intact in a directory that OpenState rejects or cannot write to:
 //
 //   - If the newest header of the file or its metadata is corrupt, it reads the previous transaction.
-//   - It rebuilds a corrupt branch page in memory.
+//   - It rebuilds a corrupt branch page in memory, and rescues settings; see StateConfig.Rescue.
 //   - It hides a partial flush instead of rolling it back.
 //   - It ignores a corrupt commit marker, checksum file or saved delta.
 //
@@ -34,6 +34,7 @@ var errReadOnly = errors.New("the state is open only for reading")
 // memory, so that the caller can apply the Raft log up to Marker, unless Err returns an error. As long
 // as the state has not reached that index, LastCertified is no later than the time of its last entry.
 func OpenStateReadOnly(cfg StateConfig) (*State, error) {
+	cfg.Rescue = true
 	s, err := newState(cfg)
 	if err != nil {
 		return nil, err

@@ -107,7 +107,12 @@ func (v *View) SessionsRevision() uint64 { return v.version.meta.SessionsRevisio
 // Setting returns the value and the revision of a cluster setting. The revision is 0 if the setting
 // does not exist.
 func (v *View) Setting(name string) (value []byte, revision uint64, err error) {
-	rec, err := v.Get(SpaceSettings + name)
+	key := SpaceSettings + name
+	rec, err := v.Get(key)
+	if v.mayRescue(err) {
+		rec = command.Record{}
+		err = v.rescueSettings(key, "", key, func(r command.Record) bool { rec = r; return false })
+	}
 	if errors.Is(err, command.ErrKeyNotFound) {
 		return nil, 0, nil
 	}
@@ -120,9 +125,15 @@ func (v *View) Settings(prefix, after string, fn func(command.Setting) bool) err
 	if after != "" {
 		after = SpaceSettings + after
 	}
-	return v.Scan(SpaceSettings+prefix, after, func(rec command.Record) bool {
+	visit := func(rec command.Record) bool {
+		after = rec.Key
 		return fn(command.Setting{Name: rec.Key[len(SpaceSettings):], Value: rec.Value, CreateRevision: rec.CreateRevision, ModifyRevision: rec.ModifyRevision})
-	})
+	}
+	err := v.Scan(SpaceSettings+prefix, after, visit)
+	if v.mayRescue(err) {
+		return v.rescueSettings(SpaceSettings+prefix, after, "", visit)
+	}
+	return err
 }
 
 // Remembers reports whether the result of the write with the given idempotency key is still stored.

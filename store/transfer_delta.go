@@ -423,6 +423,9 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *transferState)
 	s.mu.Unlock()
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
+	if !small {
+		s.outdateSpare()
+	}
 	s.watches.WakeAll() // deltas are rare, so do not work out which keys changed
 	s.wakeFlusher()
 	return nil

@@ -93,6 +93,7 @@ func (s *State) runFlusher() {
 	compactor := compactor{s: s}
 	for !s.isClosed() {
 		timer.Stop()
+		s.renewSpare()
 		wait := time.Duration(-1)
 		if due, ok := s.flushDue(); ok && due <= 0 {
 			_ = s.flushOnce() // the error is recorded in the State
@@ -173,6 +174,7 @@ func (s *State) flushOnce() error {
 	s.mu.Unlock()
 
 	start := time.Now()
+	s.appendToSpare(ver.active)
 	if err := s.writeMemtable(ver); err != nil {
 		return err
 	}

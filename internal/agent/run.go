@@ -509,7 +509,7 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 	log := steps.log
 	sc := store.StateConfig{
 		Dir: dir.Path(), ScrubPeriod: cfg.ScrubPeriod, PresentFirst: cfg.Role == command.RoleLearner, MinMarker: minMarker,
-		RebuildBranches: cfg.Role == command.RoleLearner, Disk: dir.Disk(), Log: log.Named("store"),
+		Rescue: cfg.Role == command.RoleLearner, Disk: dir.Disk(), Log: log.Named("store"),
 	}
 	open := func() (state *store.State, err error) {
 		err = steps.step("open the state", func() (err error) { state, err = store.OpenState(sc); return err })

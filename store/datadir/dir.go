@@ -57,6 +57,7 @@ const (
 	IdentityFile    = "identity.json"
 	IdentityTmpFile = "identity.json.tmp"
 	StateFile       = "state.db"
+	StateSpareFile  = "state.db.spare"
 	MarkerFile      = "marker"
 	IncomingDir     = "incoming"
 	DeltaFile       = "delta.copy"

@@ -83,7 +83,7 @@ func inspectOnce(path string) (Identity, bool, error) {
 			switch name := e.Name(); name {
 			case StateFile, MarkerFile, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile, IncomingDir, DeltaFile, ScratchDir:
 				ours = append(ours, name)
-			case LockFile, IdentityTmpFile, disk.BallastName, disk.BallastName + ".new", disk.ProbeName, UnsyncedFile, StateFile + pages.ChecksumSuffix, "lost+found":
+			case LockFile, IdentityTmpFile, disk.BallastName, disk.BallastName + ".new", disk.ProbeName, UnsyncedFile, StateFile + pages.ChecksumSuffix, StateSpareFile, StateSpareFile + ".new", "lost+found":
 				// These are left by an interrupted first start, or by the file system.
 			default:
 				if !strings.HasPrefix(name, ".") && !strings.HasPrefix(name, AsidePrefix) {
