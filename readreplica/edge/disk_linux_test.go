@@ -166,6 +166,15 @@ func TestEdge_AppliesRevocationsThatItCannotStore(t *testing.T) {
 				}
 				expectRevoked()
 				w.cutOff("shop")
+				if fault == "full" {
+					stop(e)
+					launch(e)
+					w.awaitValue(settleTime, "kept/key", "value", e)
+					expectRevoked()
+				}
+				if s := e.status(); strings.Contains(s.Degraded, "cannot record revocations") != (fault == "read-only") {
+					w.Errorf("the edge is degraded because %q", s.Degraded)
+				}
 				mend()
 				time.Sleep(5 * time.Second) // until the edge has checked its disk
 				stop(e)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -100,14 +101,17 @@ func (e *Edge) problem() string {
 
 // degraded returns the reasons why the edge cannot write, or cannot read all of the current state, or "".
 func (e *Edge) degraded() string {
-	reason, damage := e.whyNotCurrent(), e.cfg.Replica.Damaged()
-	switch {
-	case damage == nil:
-		return reason
-	case reason == "":
-		return damage.Error()
+	var reasons []string
+	if reason := e.whyNotCurrent(); reason != "" {
+		reasons = append(reasons, reason)
 	}
-	return reason + "; " + damage.Error()
+	if damage := e.cfg.Replica.Damaged(); damage != nil {
+		reasons = append(reasons, damage.Error())
+	}
+	if len(reasons) > 0 && e.cfg.Replica.MayForgetRevocations() {
+		reasons = append(reasons, "this edge cannot record revocations, so after a restart it may accept a deleted token until it has a link")
+	}
+	return strings.Join(reasons, "; ")
 }
 
 // whyNotCurrent returns the reason why the edge cannot follow the leader, or "".

@@ -21,11 +21,12 @@
 //
 // # Files
 //
-//	replica.db    the replica, synced before a change becomes visible
-//	replica.head  the head and the time of the last freshness proof, if they are newer than replica.db; not synced
-//	replica.spare a second copy of the records that all keys depend on; synced if a commit may withdraw access
-//	replica.work  the working copy of a Sync; removed by Open
-//	replica.new   the next replica.db while it is built; removed by Open
+//	replica.db        the replica, synced before a change becomes visible
+//	replica.head      the head and the time of the last freshness proof, if they are newer than replica.db; not synced
+//	replica.spare     a second copy of the records that all keys depend on; synced if a commit may withdraw access
+//	replica.unstored  reserved space for changes of the catalog that cannot be committed
+//	replica.work      the working copy of a Sync; removed by Open
+//	replica.new       the next replica.db while it is built; removed by Open
 //
 // The bbolt files have one bucket. The first byte of a record's key names its table:
 //
@@ -51,5 +52,5 @@
 // names the versions that are missing, and the totals show whether it has named them all. A read
 // fails only if it needs a missing version, or crosses a gap whose content is unknown. If the losses
 // of the newest commit cannot be determined, the previous commit is served, with its own head and
-// freshness proof, but with the newest catalog if the spare has all of that.
+// freshness proof, but with the newest catalog if the spare or the file has all of that.
 package subset

@@ -18,12 +18,13 @@ import (
 
 // The names of the files in the directory.
 const (
-	replicaName = "replica.db"
-	headName    = "replica.head"
-	spareName   = "replica.spare"
-	workName    = "replica.work"
-	newName     = "replica.new"
-	fileMode    = 0o600
+	replicaName  = "replica.db"
+	headName     = "replica.head"
+	spareName    = "replica.spare"
+	unstoredName = "replica.unstored"
+	workName     = "replica.work"
+	newName      = "replica.new"
+	fileMode     = 0o600
 )
 
 const (

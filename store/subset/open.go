@@ -51,13 +51,14 @@ func (r *Replica) open() error {
 			return err
 		}
 	}
+	var damage error
 	if errors.Is(cause, command.ErrDamaged) {
-		s.reader.file.note(cause)
-		cause = nil
+		damage, cause = cause, nil
 	}
 	r.setDiskError(cmp.Or(cause, removeFiles(r.path(workName), r.path(newName)), checkDisk(r.dir)))
 	r.headFile = headFile{path: r.path(headName)}
-	if p, ok := r.headFile.read(); ok && p.commit == s.meta.commit {
+	p, ok := r.headFile.read()
+	if ok && p.commit == s.meta.commit {
 		s.Head, s.meta.head, s.meta.certified = p.head, p.head, p.certified
 	} else if spare != nil && spare.meta.commit == s.meta.commit {
 		s.Head, s.meta.head, s.meta.certified = spare.meta.head, spare.meta.head, spare.meta.certified
@@ -65,10 +66,17 @@ func (r *Replica) open() error {
 	r.certified.Store(s.meta.certified)
 	r.current.Store(s)
 	if r.spareCatalog = s.Catalog; spare.hasLaterCatalog(s) {
-		r.applyInMemory(s.Head.WithCatalogOf(spare.meta.head), spare.catalog.DiffFrom(s.Catalog))
+		r.setInMemory(s.Head.WithCatalogOf(spare.meta.head), spare.catalog.DiffFrom(s.Catalog))
+	} else if damage != nil && (spare == nil || spare.meta.commit != s.meta.commit) {
+		r.salvageCatalog(p)
 	} else {
 		r.saveSpare(s, false)
 	}
+	if damage != nil {
+		s.reader.file.note(damage)
+	}
+	r.loadUnstored(spare)
+	r.forgetful.Store(reserveUnstored(r.path(unstoredName)) != nil)
 	return nil
 }
 
@@ -150,7 +158,7 @@ func (r *Replica) Erase() error {
 	if !r.closed.Load() {
 		return errors.New("cannot erase a replica that is open")
 	}
-	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(spareName), r.path(workName), r.path(newName)); err != nil {
+	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(spareName), r.path(unstoredName), r.path(workName), r.path(newName)); err != nil {
 		return err
 	}
 	return atomicfile.Sync(r.dir)

@@ -81,6 +81,14 @@ func (res *rescued) describeLosses(entries bool) (text string) {
 // applyInMemory changes the head and the catalog of a replica that cannot be written, so that it stops
 // accepting withdrawn tokens at once. The next commit, or the Sync that repairs the file, stores them.
 func (r *Replica) applyInMemory(head Head, d CatalogDiff) {
+	old := r.current.Load().Catalog
+	if r.setInMemory(head, d); withdraws(old, r.current.Load().Catalog) {
+		r.saveUnstored()
+	}
+}
+
+// setInMemory is like applyInMemory, but writes nothing.
+func (r *Replica) setInMemory(head Head, d CatalogDiff) {
 	s := r.current.Load()
 	if r.stored == nil {
 		r.stored = &storedCatalog{s.Catalog}
@@ -115,6 +123,9 @@ func (r *Replica) Check() {
 		}
 	case r.Damaged() == nil && r.stored != nil:
 		err = r.applyRecords(s, &Update{Head: s.Head})
+	}
+	if r.forgetful.Load() {
+		r.saveUnstored()
 	}
 	r.setDiskError(cmp.Or(err, checkDisk(r.dir)))
 }

@@ -43,6 +43,7 @@ type Replica struct {
 
 	current         atomic.Pointer[snapshot]
 	closed          atomic.Bool
+	forgetful       atomic.Bool // see MayForgetRevocations
 	diskError       atomic.Pointer[error]
 	certified       atomic.Int64 // Unix nanoseconds
 	settingsChanges atomic.Uint64

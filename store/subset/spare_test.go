@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,6 +82,60 @@ func TestOpen_RevivesNoTokenIfAHeaderIsTornOrOutdated(t *testing.T) {
 				opened.Check()
 				must(t, opened.Close())
 			}
+		}
+	}
+}
+
+// The previous release wrote no spare file.
+func TestOpen_RevivesNoTokenSilentlyWithoutASpare(t *testing.T) {
+	const token = EntryOfSetting + "acl/token/hash"
+	for _, keys := range []int{1, 200} {
+		r := openHolding(t, t.TempDir(), "")
+		u := next(r, numbered("k", keys, "value")...)
+		u.Catalog.Put = []Entry{jsonEntry(token, "secret"), jsonEntry(EntryOfSetting+"kept", "secret")}
+		must(t, r.Apply(u))
+		u = next(r, "z", "value")
+		u.Catalog.Delete = []string{token}
+		must(t, r.Apply(u))
+		r.Certify(time.Unix(100, 0))
+		whole, size := readFile(t, r.path(replicaName)), os.Getpagesize()
+		for at := 0; at < len(bytes.TrimRight(whole, "\x00")); at += size {
+			dir, file := crashed(t, r), bytes.Clone(whole)
+			clear(file[at:][:size])
+			storetest.Write(t, filepath.Join(dir, replicaName), file)
+			must(t, os.Remove(filepath.Join(dir, spareName)))
+			opened := open(t, dir)
+			if _, back := opened.State().Catalog.Get(token); back {
+				hadCatalog := bytes.Contains(whole[at:][:size], []byte(EntryOfSetting+"kept"))
+				if err := opened.Damaged(); !hadCatalog || err == nil || !strings.Contains(err.Error(), "deleted token") {
+					t.Errorf("%d keys, page %d: the token is back, and the damage is %v", keys, at/size, err)
+				}
+			}
+			must(t, opened.Close())
+		}
+	}
+}
+
+func TestOpen_KeepsRevocationsThatACorruptFileCouldNotStore(t *testing.T) {
+	const token = EntryOfSetting + "token"
+	r := openHolding(t, t.TempDir(), "")
+	u := next(r, "k", "intact", "z", "to be corrupted")
+	u.Catalog.Put = []Entry{jsonEntry(token, "secret")}
+	must(t, r.Apply(u))
+	must(t, r.Apply(next(r, "l", "later")))
+	dir := crashed(t, r)
+	corruptText(t, filepath.Join(dir, replicaName), "to be corrupted")
+	r = open(t, dir)
+	u = next(r)
+	u.Catalog.Delete = []string{token}
+	u.Catalog.Put = []Entry{jsonEntry(EntryOfSession+"large", strings.Repeat("x", unstoredSlot))}
+	must(t, r.Apply(u))
+	for _, torn := range []int{10, unstoredSlot + 10} {
+		dir = crashed(t, r)
+		overwrite(t, filepath.Join(dir, unstoredName), torn, ^readFile(t, filepath.Join(dir, unstoredName))[torn])
+		opened := open(t, dir)
+		if _, back := opened.State().Catalog.Get(token); back || opened.Damaged() == nil || opened.MayForgetRevocations() {
+			t.Errorf("with byte %d torn, the token is back: %v; the damage is %v", torn, back, opened.Damaged())
 		}
 	}
 }
