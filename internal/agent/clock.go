@@ -62,7 +62,7 @@ func (r *nodeRun) keepTime(home homeclock.Home, written, proven time.Time) {
 		tick := time.NewTicker(period)
 		defer tick.Stop()
 		for first, urgent := true, false; ; first = false {
-			if err := clock.Save(path, first, urgent); err != nil && first {
+			if err := clock.Save(path, first, first || urgent); err != nil && first {
 				log.Debug("cannot record the time", "error", err)
 			}
 			select {

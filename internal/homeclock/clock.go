@@ -23,6 +23,9 @@ const (
 	minReported = time.Minute
 	// maxDrift bounds how far the monotonic clock may run ahead during a long outage.
 	maxDrift = day
+	// maxSetback is the largest step back across a restart that is not taken for a correction of the
+	// host's clock. It bounds how early tokens expire after a start with a clock that was ahead.
+	maxSetback = day
 	// maxLeap is the longest time for which a node is believed to have been off. If the host's clock
 	// has advanced by more, it is taken to be wrong.
 	maxLeap = year
@@ -138,8 +141,9 @@ func (c *Clock) Now() time.Time {
 	return s.now(host)
 }
 
-// Latest is like Now, but a restart never takes it back while the node is cut off, even if the host's
-// clock now shows a plausible earlier time. Tokens expire by this time, so that they stay expired.
+// Latest is like Now, but a restart does not take it back by up to a day while the node is cut off, as
+// it would on a host that starts with the time that it last saved. Tokens expire by this time, so that
+// they stay expired. A plausible clock that has gone back further is taken to have been corrected.
 func (c *Clock) Latest() time.Time {
 	if c == nil {
 		return time.Now()
@@ -149,7 +153,7 @@ func (c *Clock) Latest() time.Time {
 }
 
 func (s *state) latest(host time.Time) time.Time {
-	if now := s.now(host); s.asked || now.After(s.recorded) {
+	if now := s.now(host); s.asked || now.After(s.recorded) || s.recorded.Sub(now) > maxSetback {
 		return now
 	}
 	return s.recorded
@@ -215,12 +219,16 @@ func (c *Clock) Set(r Reading) (accepted bool) {
 // its last revision, and the time of its last freshness proof. Either may be zero.
 func (c *Clock) Seed(written, proven time.Time) {
 	c.update(func(s *state, _ time.Time) {
-		if s.earliest.IsZero() && written.Unix() > 0 {
+		// The record may be much older than the replica, if it could not be written. A revision that is
+		// later than the proof was written while the leader's clock was wrong.
+		if written.Unix() > 0 && (s.earliest.IsZero() || written.After(s.earliest) && written.Before(proven)) {
 			s.earliest = written
 		}
-		// The record is saved less often than the proof, so it may be a little older.
-		if s.assumed.IsZero() || proven.After(s.assumed) && proven.Sub(s.assumed) <= maxDrift {
+		if s.assumed.IsZero() || proven.After(s.assumed) && proven.Sub(s.assumed) <= maxLeap {
 			s.assumed = proven
+			if !s.earliest.IsZero() && !s.compared {
+				s.recorded = proven
+			}
 		}
 	})
 }
@@ -248,16 +256,16 @@ func (c *Clock) Problem() string {
 	}
 	if s.now(host).Equal(host) { // the home site's time does not contradict the clock, so the record may be wrong instead
 		return fmt.Sprintf("the host's clock is about %s behind the time that it showed before a restart, by which tokens still expire: "+
-			"set the clock; if it is right, stop the node and delete .clock in its data directory", roughly(correction))
+			"set the clock; if it is right, tokens expire that much too early until the node reaches the home site", roughly(correction))
 	}
-	direction, reference := "behind", "the last time that this node knew"
+	direction, reference, risk := "behind", "the last time that this node knew", ", and may accept tokens that expired while it was off or could not write to its disk"
 	if correction < 0 {
 		direction = "ahead of"
 	}
 	if s.checked(host) {
-		reference = "the home site's"
+		reference, risk = "the home site's", ""
 	}
-	return fmt.Sprintf("the host's clock is about %s %s %s, so the node does not use it: set the clock, and run NTP", roughly(correction.Abs()), direction, reference)
+	return fmt.Sprintf("the host's clock is about %s %s %s, so the node does not use it%s: set the clock, and run NTP", roughly(correction.Abs()), direction, reference, risk)
 }
 
 // roughly formats a duration of at least a minute in one unit.

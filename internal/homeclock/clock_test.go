@@ -83,22 +83,31 @@ func TestClock_DistrustsAnImpossibleClockAfterARestart(t *testing.T) {
 	}
 }
 
-func TestLatest_GoesBackAfterARestartOnlyIfHomeSaysSo(t *testing.T) {
+func TestLatest_GoesBackAfterARestartOnlyIfTheClockWasCorrected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
 		clock := New(host)
 		clock.compare(t.Context(), &fakeHome{})
-		for _, skew := range []time.Duration{40 * day, time.Hour, 0, -30 * year} {
+		for _, c := range []struct {
+			skew, want time.Duration
+			problem    string
+		}{
+			{200 * day, 200 * day, ""},
+			{200*day - time.Hour, 200 * day, "before a restart"},
+			{-30 * year, 200 * day, "may accept tokens that expired"},
+			{time.Hour, time.Hour, ""},
+			{-30 * year, time.Hour, "may accept tokens that expired"},
+			{0, time.Hour, "before a restart"},
+		} {
 			if err := clock.Save(path, true, true); err != nil {
 				t.Fatal(err)
 			}
-			host.set(skew)
+			host.set(c.skew)
 			clock = New(host)
 			clock.Load(path)
-			wantOff(t, "Latest", clock.Latest(), 40*day)
-			// Setting the clock does not help if it is the record that is wrong.
-			if p, plausible := clock.Problem(), skew == time.Hour || skew == 0; strings.Contains(p, "delete .clock") != plausible {
-				t.Errorf("with a skew of %v, the problem is %q", skew, p)
+			wantOff(t, "Latest", clock.Latest(), c.want)
+			if p := clock.Problem(); !strings.Contains(p, c.problem) || (p == "") != (c.problem == "") {
+				t.Errorf("with a skew of %v, the problem is %q", c.skew, p)
 			}
 		}
 		clock.compare(t.Context(), &fakeHome{})
@@ -157,6 +166,25 @@ func TestLoad_ReadsTheReleasedFormatAndIgnoresCorruption(t *testing.T) {
 				t.Errorf("got %v, want %v", clock.Now(), want)
 			}
 			sample[9] ^= 1
+		}
+	})
+}
+
+func TestSeed_AdvancesARecordThatCouldNotBeWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
+		clock := New(host)
+		clock.compare(t.Context(), &fakeHome{})
+		if err := clock.Save(path, true, true); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(30 * day)
+		for _, skew := range []time.Duration{-30 * year, -20 * day, -time.Hour} {
+			host.set(skew)
+			clock = New(host)
+			clock.Load(path)
+			clock.Seed(time.Now().Add(-2*day), time.Now())
+			wantOff(t, "Latest", clock.Latest(), 0)
 		}
 	})
 }

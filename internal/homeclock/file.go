@@ -13,12 +13,21 @@ import (
 // milliseconds, or 0 for a zero time. All are big-endian.
 const fileSize = 4 + 8 + 8
 
+// spareSuffix is appended to the name of the file to name its second copy.
+const spareSuffix = ".spare"
+
 // Load restores the times that Save has stored at path. The node's time off is unknown, so the clock
-// counts on from there. A file that is missing or corrupt is ignored.
+// counts on from there. If the file is missing or corrupt, Load tries its spare copy.
 func (c *Clock) Load(path string) {
+	if !c.load(path) {
+		c.load(path + spareSuffix)
+	}
+}
+
+func (c *Clock) load(path string) bool {
 	b, err := os.ReadFile(path)
 	if err != nil || len(b) < fileSize || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:fileSize]) {
-		return
+		return false
 	}
 	c.update(func(s *state, _ time.Time) {
 		s.earliest, s.assumed = decodeTime(b[4:]), decodeTime(b[12:])
@@ -26,6 +35,7 @@ func (c *Clock) Load(path string) {
 			s.recorded = s.assumed
 		}
 	})
+	return true
 }
 
 // Save stores the time at path, so that a wrong clock at the next start cannot take the node back.
@@ -35,6 +45,10 @@ func (c *Clock) Save(path string, create, sync bool) error {
 	s := c.update(func(s *state, host time.Time) { s.assumed = s.latest(host) })
 	b := appendTime(appendTime(make([]byte, 4, fileSize), s.earliest), s.assumed)
 	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
+	return errors.Join(write(path, b, create, sync), write(path+spareSuffix, b, create, sync))
+}
+
+func write(path string, b []byte, create, sync bool) error {
 	flags := os.O_WRONLY
 	if create {
 		flags |= os.O_CREATE

@@ -194,6 +194,10 @@ func TestTokens_ExpireByTheHomeSitesTime(t *testing.T) {
 		restartWithSkew(2*time.Hour, 0, remote...)
 		for _, skew := range []time.Duration{to1970, yearsAhead, -90 * time.Minute, 0} {
 			w.awaitStaleRead(remote...)
+			stop(remote...)
+			for _, h := range remote {
+				w.must(os.Truncate(filepath.Join(h.cfg.DataDir, ".clock"), 0))
+			}
 			restartWithSkew(0, skew, remote...)
 			w.awaitStaleRead(remote...)
 			for _, h := range remote {
@@ -203,6 +207,15 @@ func TestTokens_ExpireByTheHomeSitesTime(t *testing.T) {
 				if _, _, err := h.as(long).Get(w.ctx, "key", client.Stale()); err != nil {
 					w.Errorf("with a skew of %v, %s rejects a valid token: %v", skew, h, err)
 				}
+			}
+		}
+		for _, skew := range []time.Duration{200 * day, 0} {
+			restartWithSkew(0, skew, remote...)
+			w.awaitStaleRead(remote...)
+		}
+		for _, h := range remote {
+			if _, _, err := h.as(long).Get(w.ctx, "key", client.Stale()); err != nil {
+				w.Errorf("%s rejects a valid token after its clock was corrected: %v", h, err)
 			}
 		}
 	})
