@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -11,21 +13,41 @@ import (
 // tokenCheckTimeout limits a call of CheckTokens at the home site. A client's request may wait for it.
 const tokenCheckTimeout = 2 * time.Second
 
-// CannotApply reports whether a failed or stalled disk, or corruption, keeps this node from applying entries.
+// CannotApply reports whether a failed or stalled disk, corruption or a pause keeps this node from applying entries.
 func (n *Node) CannotApply() bool {
-	return n.Failure() != nil || n.disk.diskProblem() != nil || n.guard.awaitsRepair()
+	return n.Failure() != nil || n.disk.diskProblem() != nil || n.guard.awaitsRepair() || n.pauser.Paused()
 }
 
 // CheckTokens passes a request to Config.CheckTokens on the leader, and returns its response. It does
 // not wait for a leader, and does not retry.
 func (n *Node) CheckTokens(ctx context.Context, req []byte) ([]byte, error) {
-	leader := n.cluster.leaderID()
-	if leader == "" || leader == n.env.id || n.pauser.Paused() {
-		return nil, command.ErrNoLeader
-	}
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(n.router.transport, tokenCheckTimeout))
 	defer cancel()
-	return n.router.callMember(ctx, leader, methodCheckTokens, req)
+	for _, id := range n.possibleLeaders() {
+		if answer, err := n.router.callMember(ctx, id, methodCheckTokens, req); !errors.Is(err, command.ErrNotLeader) {
+			return answer, err
+		}
+	}
+	return nil, command.ErrNoLeader
+}
+
+// possibleLeaders returns the other members that may be the leader, the most likely first. Raft on a
+// paused learner knows no leader, but the leader keeps asking the learner whether it is still paused.
+func (n *Node) possibleLeaders() (ids []string) {
+	if !n.pauser.Paused() {
+		if leader := n.cluster.leaderID(); leader != "" && leader != n.env.id {
+			return []string{leader}
+		}
+		return nil
+	}
+	heard := map[string]time.Time{}
+	for _, m := range n.cluster.state.Members() {
+		if at := n.cluster.transport.Link(m.ID).LastContact; m.Role.MayVote() && time.Since(at) < anySiteTimeout(n.router.transport, command.SilentAfter) {
+			ids, heard[m.ID] = append(ids, m.ID), at
+		}
+	}
+	slices.SortFunc(ids, func(a, b string) int { return heard[b].Compare(heard[a]) })
+	return ids
 }
 
 // answerCheckTokens serves methodCheckTokens. Only members may call it, because they store all tokens anyway.

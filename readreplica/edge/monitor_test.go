@@ -52,6 +52,41 @@ func TestPause_HoldsBackKeysButNotRevocations(t *testing.T) {
 	}
 }
 
+func TestPause_HoldsBackKeysButNotRevocationsAtALearner(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "old")
+		tokens := []client.Token{n1.createToken("first"), n1.createToken("second")}
+		h := w.startLearner("east")
+		_, _, err := h.kv().PauseReplica(w.ctx)
+		w.must(err)
+		for _, token := range tokens {
+			time.Sleep(time.Minute)
+			n1.put("key", "value")
+			_, _, err = h.as(token.SecretID).Get(w.ctx, "key")
+			w.must(err)
+			_, err = n1.kv().DeleteToken(w.ctx, token.AccessorID)
+			w.must(err)
+			w.within(5*time.Second, "the token is rejected", func() bool {
+				_, _, err := h.as(token.SecretID).Get(w.ctx, "key")
+				return errors.Is(err, command.ErrForbidden)
+			})
+			h.expect("key", "old")
+			stop(h)
+			launch(h)
+		}
+		operator, _, err := n1.kv().PutToken(w.ctx, client.Token{Policies: []client.Link{{Name: "global-management"}}})
+		w.must(err)
+		time.Sleep(time.Minute)
+		if _, _, err := h.as(tokens[0].SecretID).Get(w.ctx, "key"); !errors.Is(err, command.ErrForbidden) {
+			w.Errorf("after a restart, the deleted token gets %v", err)
+		}
+		_, _, err = h.as(operator.SecretID).ResumeReplica(w.ctx)
+		w.must(err)
+		w.awaitValue(time.Minute, "key", "value", h)
+	})
+}
+
 func TestPause_LeavesAnUpstreamThatNoLongerFollows(t *testing.T) {
 	for name, cutOff := range map[string]bool{"paused": false, "cut off": true} {
 		t.Run(name, func(t *testing.T) {

@@ -14,9 +14,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A member that cannot apply entries, as when its disk has failed, would keep accepting tokens that
-// have been deleted or restricted since. It therefore compares each token that its clients use with
-// the leader's, and keeps the leader's version in memory if the two differ.
+// A member that cannot apply entries, as when its disk has failed or it is paused, would keep accepting
+// tokens that have been deleted or restricted since. It therefore compares each token that its clients
+// use with the leader's, and keeps the leader's version in memory if the two differ. That includes
+// new tokens, without which an operator who has rotated a token could not resume a paused learner.
 
 // TokenCheck is a member's request to compare tokens with the leader's.
 type TokenCheck struct {
@@ -108,7 +109,7 @@ func (t tokenRecords) Settings(prefix, after string, fn func(command.Setting) bo
 
 // Member is the node whose tokens an Overrides compares with the leader's.
 type Member interface {
-	// CannotApply reports whether a fault keeps the node from applying entries.
+	// CannotApply reports whether a fault or a pause keeps the node from applying entries.
 	CannotApply() bool
 	// CheckTokens sends the request to the leader. It fails quickly if the node is cut off.
 	CheckTokens(context.Context, TokenCheck) (TokenChanges, error)
@@ -121,7 +122,7 @@ type Member interface {
 // and it is safe for concurrent use.
 type Overrides struct {
 	mu      sync.Mutex
-	tokens  map[string]checkedToken // by the hash of the secret, guarded by mu; the member's state has each
+	tokens  map[string]checkedToken // by the hash of the secret, guarded by mu; each token exists or has existed
 	failing bool                    // guarded by mu: Member.CannotApply at the last Refresh
 }
 
@@ -133,6 +134,9 @@ type checkedToken struct {
 	// overridden is set if records takes the place of the member's state.
 	overridden bool
 	records    tokenRecords
+	// unknown is set if the member's state lacks the token. Such a token is recorded only if the leader
+	// has it, so that invalid secrets take no memory.
+	unknown bool
 }
 
 // isAfter reports whether the comparison was made with a later state than the given one.
@@ -146,11 +150,12 @@ func (o *Overrides) Records(m Member, v command.View, hash string) (Records, err
 	t, known := o.get(v, hash)
 	if !known && m.CannotApply() {
 		local, err := readTokenRecords(v, hash)
-		if err != nil || local == nil && hash != Hash(anonymousSecret) {
+		if err != nil {
 			return v, err
 		}
+		first := checkedToken{digest: local.digest(), unknown: local == nil && hash != Hash(anonymousSecret)}
 		// The result serves all requests, so it must not depend on one request's context.
-		o.check(context.Background(), m, map[string]checkedToken{hash: {digest: local.digest()}})
+		o.check(context.Background(), m, map[string]checkedToken{hash: first})
 		t, _ = o.get(v, hash)
 	}
 	if t.overridden {
@@ -230,6 +235,9 @@ func (o *Overrides) check(ctx context.Context, m Member, tokens map[string]check
 			if records, differs := changes.Changed[hash]; differs {
 				t.overridden, t.records, t.digest = true, records, records.digest()
 			}
+		}
+		if t.unknown && !t.overridden {
+			continue
 		}
 		if !o.tokens[hash].isAfter(t.epoch, t.revision) { // responses can arrive out of order
 			o.tokens[hash] = t
