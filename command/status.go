@@ -92,6 +92,8 @@ type Server struct {
 	// Degraded is the reason, as the server last reported it, why it cannot commit writes or read
 	// the current state.
 	Degraded string `json:",omitempty"`
+	// Problem is the ReplicaStatus.Problem that the server last reported.
+	Problem string `json:",omitempty"`
 	// Applied is the revision the server last reported.
 	Applied uint64
 	Lineage string // in hex, at Applied; empty if the server has not reported
@@ -166,6 +168,9 @@ type ReplicaStatus struct {
 	FaultyLinks []FaultyLink `json:",omitempty"`
 	// ClockProblem says how the host's clock is wrong, if a learner or an edge does not use it.
 	ClockProblem string `json:",omitempty"`
+	// Problem describes a fault that does not affect replication: an address on which a learner or an
+	// edge cannot listen.
+	Problem string `json:",omitempty"`
 	// TLS is the status of the node's certificate, or nil if it has none.
 	TLS *TLSState `json:",omitempty"`
 	// Edge is set if the node is an edge.

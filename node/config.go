@@ -105,6 +105,8 @@ type Config struct {
 	// CheckTokens serves Node.CheckTokens on the leader, from the view v. version changes whenever a
 	// setting may have changed.
 	CheckTokens func(v command.View, version string, req []byte) ([]byte, error)
+	// Problem, if set, returns the text for command.Server.Problem.
+	Problem func() string
 	// Edges, if set, knows the edges that this node feeds.
 	Edges EdgeFeed
 	// Jobs, if set, serves the requests that are sent to this node with [Node.AskJobs].

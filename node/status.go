@@ -183,7 +183,7 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 			return
 		}
 		s.Lag, s.Disk, s.Priority = v.lag, v.report.Disk, v.report.Priority
-		s.DiskFree, s.Degraded = v.report.FreeMiB<<20, v.report.Degraded
+		s.DiskFree, s.Degraded, s.Problem = v.report.FreeMiB<<20, v.report.Degraded, v.report.Problem
 		s.Applied, s.Lineage = v.report.Revision, hex.EncodeToString(v.report.Lineage[:])
 		s.LastContact = v.since.Round(time.Millisecond).String()
 	})

@@ -90,6 +90,9 @@ func (pb *prober) report(staleness time.Duration, known bool) Report {
 		r.Degraded = p.text
 	}
 	r.NoEdges = pb.cfg.Edges == nil || !pb.cfg.Edges.HasEdges()
+	if pb.cfg.Problem != nil {
+		r.Problem = pb.cfg.Problem()
+	}
 	if known {
 		r.StalenessMS = staleness.Milliseconds()
 	}

@@ -32,6 +32,8 @@ type Report struct {
 	Degraded string `json:"degraded,omitempty"`
 	// NoEdges is set if no edge is connected to the member, and none has followed it since it started.
 	NoEdges bool `json:"no_edges,omitempty"`
+	// Problem has the same meaning as in command.Server.
+	Problem string `json:"problem,omitempty"`
 }
 
 // reports holds the latest report of each member, on the leader.

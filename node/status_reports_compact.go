@@ -22,10 +22,11 @@ func (r *Report) encodeCompact() []byte {
 	for _, s := range []string{string(r.Disk), r.Degraded} {
 		b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
 	}
+	var noEdges byte
 	if r.NoEdges {
-		return append(b, 1)
+		noEdges = 1
 	}
-	return append(b, 0)
+	return bytesutil.AppendText(append(b, noEdges), r.Problem)
 }
 
 // decodeCompactReport reverses [Report.encodeCompact].
@@ -38,6 +39,9 @@ func decodeCompactReport(b []byte) (r Report, err error) {
 	r.StalenessMS, r.DiskLatencyMS, r.Priority = f.Varint(), f.Varint(), int(f.Varint())
 	r.Disk, r.Degraded = command.DiskState(f.Bytes()), string(f.Bytes())
 	r.NoEdges = len(f.Left) > 0 && f.Byte() == 1 // older versions do not send it
+	if len(f.Left) > 0 {                         // likewise
+		r.Problem = string(f.Bytes())
+	}
 	if err := f.Err(); err != nil {
 		return Report{}, fmt.Errorf("decode a member's report: %w", err)
 	}

@@ -18,6 +18,7 @@ type apiNode struct {
 	certificates *certificates // nil without TLS
 	unguarded    *atomic.Bool
 	clock        *homeclock.Clock // nil on a voter or a spare
+	problem      func() string
 }
 
 func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
@@ -27,7 +28,7 @@ func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status := s.replica.ReplicaStatus()
 	status.Refused, status.Unguarded = s.RefusedBecause(), s.unguarded.Load()
-	status.ClockProblem = s.clock.Problem()
+	status.ClockProblem, status.Problem = s.clock.Problem(), s.problem()
 	if s.certificates != nil {
 		tls := s.certificates.state()
 		status.TLS = &tls

@@ -305,7 +305,7 @@ type apiEdge struct {
 
 func (a apiEdge) ReplicaStatus() command.ReplicaStatus {
 	status := a.Edge.ReplicaStatus()
-	status.Unguarded, status.ClockProblem = a.run.isUnguarded(), a.run.clock().Problem()
+	status.Unguarded, status.ClockProblem, status.Problem = a.run.isUnguarded(), a.run.clock().Problem(), a.run.absentAddress()
 	if c := a.run.certificates; c != nil {
 		status.TLS = new(c.state())
 	}

@@ -84,7 +84,7 @@ func markReachability(sites []listedSite, faulty []command.FaultyLink) {
 }
 
 func siteRows(sites []listedSite) [][]string {
-	rows := [][]string{{"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG", "LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION", "PROTOCOL", "LABELS"}}
+	rows := [][]string{{"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG", "LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION", "PROTOCOL", "LABELS", "PROBLEM"}}
 	for _, site := range sites {
 		name := site.Name
 		if site.Home {
@@ -94,11 +94,11 @@ func siteRows(sites []listedSite) [][]string {
 		}
 		for _, s := range site.Servers {
 			rows = append(rows, []string{
-				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version, protocolVersion(s), site.Labels.String(),
+				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version, protocolVersion(s), site.Labels.String(), s.Problem,
 			})
 		}
 	}
-	return withoutEmptyColumn(rows, "LABELS")
+	return withoutEmptyColumn(withoutEmptyColumn(rows, "LABELS"), "PROBLEM")
 }
 
 // serverState returns a server's state for display. It appends "(degraded)" if the server cannot

@@ -279,6 +279,9 @@ func problemRows(s command.ReplicaStatus) (rows [][]string) {
 	if s.Degraded != "" {
 		rows = append(rows, []string{"Degraded", s.Degraded})
 	}
+	if s.Problem != "" {
+		rows = append(rows, []string{"Problem", s.Problem})
+	}
 	if s.ClockProblem != "" {
 		rows = append(rows, []string{"Clock", s.ClockProblem})
 	}

@@ -2,6 +2,7 @@ package edge_test
 
 import (
 	"net"
+	"net/http"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,6 +19,15 @@ func (w *world) expectExit(h *host, text string) {
 		w.Errorf("%s has exited with %v, want %q", h, h.err, text)
 	}
 	stop(h)
+}
+
+// problemOf returns text that contains the problem that another node has reported to h.
+func (h *host) problemOf(other *host) string {
+	if other.cfg.Role == command.RoleEdge {
+		return h.reports()[other.name].Problem
+	}
+	_, sites := h.request(http.MethodGet, "/v1/sites", "", "Accept", "*/*")
+	return sites
 }
 
 func TestListen_WaitsForAnAbsentAddressIfTheNodeHasData(t *testing.T) {
@@ -38,9 +48,10 @@ func TestListen_WaitsForAnAbsentAddressIfTheNodeHasData(t *testing.T) {
 					w.awaitStaleRead(h)
 					w.heal()
 					reports := func(want bool) {
-						if h.cfg.Role == command.RoleEdge {
-							w.within(time.Minute, "the report is current", func() bool { return strings.Contains(n1.reports()[h.name].Problem, "--raft") == want })
+						if h.cfg.Role == command.RoleEdge { // the leader cannot reach such a learner
+							w.within(time.Minute, "the report is current", func() bool { return strings.Contains(n1.problemOf(h), "--raft") == want })
 						}
+						w.within(settleTime, "the status is current", func() bool { return strings.Contains(h.status().Problem, "--raft") == want })
 					}
 					reports(true)
 					h.absent.Clear()
@@ -51,6 +62,13 @@ func TestListen_WaitsForAnAbsentAddressIfTheNodeHasData(t *testing.T) {
 					})
 					n1.put("other", h.name)
 					w.awaitValue(time.Minute, "other", h.name, h)
+
+					stop(h)
+					h.absent.Store(h.cfg.HTTP, cause)
+					launch(h)
+					w.within(time.Minute, "home knows", func() bool { return strings.Contains(n1.problemOf(h), "cannot listen on --http") })
+					h.absent.Clear()
+					w.within(time.Minute, "the problem is gone", func() bool { return !strings.Contains(n1.problemOf(h), "cannot listen") })
 				}
 			})
 		})
