@@ -84,8 +84,9 @@ type Edge struct {
 	rerouted wake.Signal
 	// applying is when the update that is being written to the disk arrived, in Unix nanoseconds, or 0.
 	applying atomic.Int64
-	// copying is set once a synchronization has begun.
-	copying atomic.Bool
+	// copying is set from the beginning of a synchronization until the edge has caught up. interrupted
+	// is set if a link to a member has broken during that, or during a large change.
+	copying, interrupted atomic.Bool
 	// doubt is set when a comparison has found a difference.
 	doubt atomic.Bool
 	// rewritten is the replica's generation that has last replaced revisions, or is about to.
@@ -185,6 +186,9 @@ func (e *Edge) replicate(ctx context.Context) error {
 			return err
 		}
 		e.setUpstream(nil)
+		if !u.link.PeerIsEdge && (e.copying.Load() || !e.unfinished.isEmpty()) {
+			e.interrupted.Store(true)
+		}
 		e.finder.avoid(u.address, err)
 		e.status.lost(u.link.Peer.Name, err)
 		if time.Since(began) > backoff.Max {

@@ -26,6 +26,8 @@ const (
 	firstSurvey = 250 * time.Millisecond
 	// giveWay is how long an edge without an upstream leaves the WAN to a sibling that is first in line.
 	giveWay = 1500 * time.Millisecond
+	// resumeTimeout is how long an edge with a part of a transfer dials members, although a sibling has a path.
+	resumeTimeout = 4 * time.Second
 	// avoidFor is how long a node that has failed this edge is the last choice.
 	avoidFor = 5 * time.Second
 )
@@ -84,7 +86,7 @@ func (f *finder) find(ctx context.Context) (*upstream, error) {
 		siblings := f.survey(hurried, nil)
 		stop()
 		if u := keepBest(siblings, f.leadsHome, compareSiblings); u != nil {
-			return u, nil
+			return f.resumeInsteadOf(ctx, u), nil
 		}
 		first := !slices.ContainsFunc(siblings, func(u *upstream) bool { return u.link.Peer.ID < f.edge.cfg.Self.ID })
 		f.catchUp(ctx, siblings)
@@ -105,6 +107,22 @@ func (f *finder) find(ctx context.Context) (*upstream, error) {
 		}
 	}
 	return nil, nil
+}
+
+// resumeInsteadOf returns a link to a member if this edge can resume a transfer that the sibling would have
+// to begin again. The sibling then yields. Otherwise it returns the sibling.
+func (f *finder) resumeInsteadOf(ctx context.Context, sibling *upstream) *upstream {
+	if !f.edge.interrupted.Load() || sibling.welcome.Interrupted {
+		return sibling
+	}
+	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
+	defer cancel()
+	member, _ := f.dialMembers(ctx, f.candidates())
+	if member == nil {
+		return sibling
+	}
+	sibling.close()
+	return member
 }
 
 // jitter returns a random duration between half of d and d, so that a thousand edges do not act in
@@ -131,16 +149,19 @@ type claim struct {
 	hasData, fresh, feeds bool
 	// copying is set if the edge has no data, but has begun its first copy.
 	copying bool
-	id      string
+	// interrupted is set if the edge has a part of a transfer, which another would have to fetch again.
+	interrupted bool
+	id          string
 }
 
 func (u *upstream) claim() claim {
-	return claim{u.welcome.HasData, u.welcome.Route.Fresh, u.welcome.Feeds, u.welcome.Copying, u.link.Peer.ID}
+	return claim{u.welcome.HasData, u.welcome.Route.Fresh, u.welcome.Feeds, u.welcome.Copying, u.welcome.Interrupted, u.link.Peer.ID}
 }
 
 // compare is negative if c is the stronger claim.
 func (c claim) compare(o claim) int {
-	return cmp.Or(cmp.Compare(flags(o.copying, o.feeds, o.fresh, o.hasData), flags(c.copying, c.feeds, c.fresh, c.hasData)), cmp.Compare(c.id, o.id))
+	strength := func(c claim) byte { return flags(c.copying, c.feeds, c.interrupted, c.fresh, c.hasData) }
+	return cmp.Or(cmp.Compare(strength(o), strength(c)), cmp.Compare(c.id, o.id))
 }
 
 // keepBest returns the first of the eligible links in the given order, and closes the others. If

@@ -213,6 +213,10 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 			f.synced = true
 			return errRestart
 		}
+		if !f.once {
+			f.copying.Store(false)
+			f.interrupted.Store(false)
+		}
 		if f.status.setLevel(true); f.status.writeProblem() != "" {
 			f.status.noteWrite(nil) // the edge has caught up, so its disk accepts writes again
 			f.rerouted.Notify()

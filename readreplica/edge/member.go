@@ -201,7 +201,7 @@ func (m *memberSource) route() route {
 
 func (m *memberSource) datacenter() string { return m.member.Status().Cluster.Datacenter }
 
-func (m *memberSource) isCopying() bool { return false }
+func (m *memberSource) transfer() (copying, interrupted bool) { return false, false }
 
 func (m *memberSource) rerouted() <-chan struct{} { return nil }
 

@@ -65,6 +65,8 @@ type unfinished struct {
 	pageAt resumePoint
 }
 
+func (r *unfinished) isEmpty() bool { return len(r.changes)+len(r.parts)+len(r.page) == 0 }
+
 // feedPoint returns the point at which the updates can be resumed.
 func (r *unfinished) feedPoint() resumePoint {
 	var received []byte

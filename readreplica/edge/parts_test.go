@@ -83,3 +83,31 @@ func TestEdge_GetsRevocationsWhileALargeValueArrives(t *testing.T) {
 		w.awaitValue(settleTime, "config/image", image, e)
 	})
 }
+
+func TestSite_ResumesATransferAtTheEdgeThatBeganIt(t *testing.T) {
+	const size = 500_000
+	for name, held := range map[string][]string{"an added prefix": {"config/"}, "a held value": {"config/", "menu/"}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHome(1)
+				n1.limit("shop", held...)
+				shop := w.startSite("shop", 4)
+				w.throttle("shop", 10_000)
+				before, image := wanBytes(shop...), w.noise(size)
+				n1.put("menu/image", image)
+				n1.limit("shop", "config/", "menu/")
+				arrived := func() bool { return shop[0].get("menu/image", client.Stale()) == image }
+				for !arrived() {
+					used := wanBytes(shop...)
+					if used-before > 2*size {
+						w.Fatalf("%d bytes have crossed the WAN for a value of %d bytes", used-before, size)
+					}
+					w.heal()
+					w.within(settleTime, "the link carries data", func() bool { return arrived() || wanBytes(shop...) > used+size/4 })
+					w.cutOff("shop")
+					time.Sleep(time.Minute) // all edges are dialing by then
+				}
+			})
+		})
+	}
+}

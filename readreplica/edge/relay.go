@@ -108,7 +108,9 @@ func (r *relay) route() route {
 
 func (r *relay) datacenter() string { return r.edge.cfg.Datacenter }
 
-func (r *relay) isCopying() bool { return r.edge.copying.Load() }
+func (r *relay) transfer() (copying, interrupted bool) {
+	return r.edge.copying.Load(), r.edge.interrupted.Load()
+}
 
 func (r *relay) rerouted() <-chan struct{} { return r.edge.rerouted.Wait() }
 

@@ -43,8 +43,8 @@ type source interface {
 	// concerns it, and whether it lacks nothing.
 	applied(site string, p progress) (revision uint64, level bool)
 	datacenter() string
-	// isCopying reports whether a relay has begun a synchronization since its start.
-	isCopying() bool
+	// transfer returns a relay's Edge.copying and Edge.interrupted.
+	transfer() (copying, interrupted bool)
 	route() route
 	// rerouted returns a channel that is closed when the route may have changed. It is nil if no such
 	// change is urgent.
@@ -261,7 +261,8 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	if own {
 		ss.toldFresh.Store(w.Route.Fresh)
 	}
-	w.Level, w.Copying = command.Level, !w.HasData && ss.source.isCopying()
+	copying, interrupted := ss.source.transfer()
+	w.Level, w.Copying, w.Interrupted = command.Level, !w.HasData && copying, interrupted
 	w.Feeds = len(w.Route.Path) > 1 && len(ss.fed()) > 0
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
