@@ -34,7 +34,8 @@ type followedCluster struct {
 	mu       sync.Mutex
 	revision int
 	changed  chan struct{}
-	lockSaw  int // the revision of the last read by a lock
+	locked   bool // a lock has been acquired
+	lockSaw  int  // the revision of the last read by its holder
 }
 
 type followedNode struct {
@@ -129,12 +130,17 @@ func (c *followedCluster) serve(node *followedNode, w http.ResponseWriter, r *ht
 	case strings.HasPrefix(path, "/v1/session/renew/"):
 		send([]map[string]string{{"ID": "s"}})
 	case r.Method != http.MethodGet:
+		c.mu.Lock()
+		c.locked = true
+		c.mu.Unlock()
 		send(true)
 	case q.Has("keys"):
 		send([]string{"app/version"})
 	case strings.HasPrefix(path, "/v1/kv/"):
 		c.mu.Lock()
-		c.lockSaw = n.applied
+		if c.locked {
+			c.lockSaw = n.applied
+		}
 		c.mu.Unlock()
 		send([]any{record(n.applied)})
 	case q.Has("from"):
