@@ -292,6 +292,8 @@ type Meta struct {
 	// option timed out. MissingSites is a comma-separated list of the first 20 of them.
 	MissingSites string
 	MissingCount int
+	// ClonedEdges is a comma-separated list of the first 20 cloned edges at those sites.
+	ClonedEdges string
 	// Held reports that an edge has limited a listing to the keys that it holds; see the Held option.
 	Held bool
 	// Edge reports that the responding node is an edge. It is set only by Sites, Edges,

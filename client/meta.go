@@ -60,6 +60,8 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.MissingSites = value
 		case "X-Holdfast-Missing-Count":
 			m.MissingCount = int(number(value))
+		case "X-Holdfast-Cloned-Edges":
+			m.ClonedEdges = value
 		case "X-Holdfast-Held":
 			m.Held = value == "true"
 		case headerRootSite:

@@ -19,4 +19,7 @@ type Awaited struct {
 	// ended. MissingSites is a comma-separated list of the first 20 of them.
 	MissingSites string `json:",omitempty"`
 	MissingCount int    `json:",omitempty"`
+	// ClonedEdges is a comma-separated list of the first 20 cloned edges at those sites. Such an edge
+	// cannot confirm a write.
+	ClonedEdges string `json:",omitempty"`
 }

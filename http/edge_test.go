@@ -279,3 +279,13 @@ func TestMetrics_SummarizeEdgesWithoutDelayingScrapes(t *testing.T) {
 		}
 	})
 }
+
+func TestAwait_NamesClonedEdges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &fakeRegistry{edges: []command.Edge{edgeAt("shop-1.a", "n1", 0), edgeAt("shop-1.b", "n1", 0), edgeAt("shop-2.a", "n1", 0)}}
+		r.edges[1].Cloned, r.edges[2].Cloned = true, true
+		s := newTestServer(t, newFakeNode(), r.use)
+		wantHeaders(t, ask(t, s, "PUT", "/v1/kv/a?await=site:shop-1", "v"), "X-Holdfast-Cloned-Edges", "shop-1.b")
+		wantHeaders(t, ask(t, s, "GET", "/v1/sites/shop-*/applied?index=4", nil), "X-Holdfast-Cloned-Edges", "shop-1.b,shop-2.a")
+	})
+}

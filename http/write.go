@@ -125,7 +125,7 @@ func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
 	if w.sites.wanted {
 		if p, err := x.s.awaitSites(x.r.Context(), w.sites.sites, revision, w.sites.wait); err != nil {
 			a.Await = command.AwaitTimeout
-			a.MissingSites, a.MissingCount = p.missing(revision)
+			p.noteMissing(&a, revision)
 		}
 	}
 	return a
@@ -136,7 +136,7 @@ func (x *exchange) awaitInHeaders(w waits, revision uint64) {
 	a := x.await(w, revision)
 	if a.Await == command.AwaitTimeout {
 		x.setHeader("X-Holdfast-Await", command.AwaitTimeout)
-		x.missingHeaders(a.MissingSites, a.MissingCount)
+		x.missingHeaders(a)
 	}
 	if j := w.journals; j.need > 0 {
 		h := x.w.Header()

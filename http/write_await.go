@@ -133,7 +133,9 @@ func (s *Server) getApplied(x *exchange) error {
 	st := s.status.Status()
 	x.statusHeaders(&st)
 	if err != nil {
-		x.missingHeaders(p.missing(index))
+		var a command.Awaited
+		p.noteMissing(&a, index)
+		x.missingHeaders(a)
 		return err
 	}
 	return x.replyValue(struct {
@@ -144,10 +146,13 @@ func (s *Server) getApplied(x *exchange) error {
 }
 
 // missingHeaders sets the headers that name and count the sites that lack a revision.
-func (x *exchange) missingHeaders(sites string, count int) {
-	if count > 0 {
-		x.setHeader("X-Holdfast-Missing-Sites", sites)
-		x.setHeader("X-Holdfast-Missing-Count", strconv.Itoa(count))
+func (x *exchange) missingHeaders(a command.Awaited) {
+	if a.MissingCount > 0 {
+		x.setHeader("X-Holdfast-Missing-Sites", a.MissingSites)
+		x.setHeader("X-Holdfast-Missing-Count", strconv.Itoa(a.MissingCount))
+	}
+	if a.ClonedEdges != "" {
+		x.setHeader("X-Holdfast-Cloned-Edges", a.ClonedEdges)
 	}
 }
 
@@ -195,10 +200,11 @@ type siteProgress struct {
 	byNode map[string]uint64 // by ID
 	bySite map[string]uint64 // the minimum over the site's nodes
 	labels command.SiteLabels
+	cloned map[string]bool // the names of the cloned edges
 }
 
 func newSiteProgress() siteProgress {
-	return siteProgress{byNode: map[string]uint64{}, bySite: map[string]uint64{}, labels: command.SiteLabels{}}
+	return siteProgress{byNode: map[string]uint64{}, bySite: map[string]uint64{}, labels: command.SiteLabels{}, cloned: map[string]bool{}}
 }
 
 func (p siteProgress) add(site string, labels command.Labels, id string, applied uint64) {
@@ -211,11 +217,11 @@ func (p siteProgress) add(site string, labels command.Labels, id string, applied
 // applied returns the revision that all sites have applied. There must be at least one site.
 func (p siteProgress) applied() uint64 { return slices.Min(slices.Collect(maps.Values(p.bySite))) }
 
-// missing returns the number of sites that lack a revision, and a comma-separated list of the first
-// maxMissingSites of them.
-func (p siteProgress) missing(revision uint64) (list string, count int) {
+// noteMissing sets the fields of a that describe the sites that lack a revision.
+func (p siteProgress) noteMissing(a *command.Awaited, revision uint64) {
+	first := func(names []string) string { return strings.Join(names[:min(len(names), maxMissingSites)], ",") }
 	sites := slices.DeleteFunc(slices.Sorted(maps.Keys(p.bySite)), func(site string) bool { return p.bySite[site] >= revision })
-	return strings.Join(sites[:min(len(sites), maxMissingSites)], ","), len(sites)
+	a.MissingSites, a.MissingCount, a.ClonedEdges = first(sites), len(sites), first(slices.Sorted(maps.Keys(p.cloned)))
 }
 
 // unmatched returns the selectors in set that match none of the sites.
@@ -281,6 +287,9 @@ func (s *Server) addEdges(ctx context.Context, set siteSet, p siteProgress) erro
 		for _, e := range all.Edges {
 			if set.has(e.Site, e.Labels) {
 				p.add(e.Site, e.Labels, e.ID, e.Applied)
+				if e.Cloned {
+					p.cloned[e.Name] = true
+				}
 			}
 		}
 	}

@@ -150,6 +150,7 @@ func TestAwait_NamesTheSitesThatLackTheWrite(t *testing.T) {
 			w.Header().Set("X-Holdfast-Await", "timeout")
 			w.Header().Set("X-Holdfast-Missing-Sites", "east,shop-1")
 			w.Header().Set("X-Holdfast-Missing-Count", "30")
+			w.Header().Set("X-Holdfast-Cloned-Edges", "till-1,till-2")
 		}
 		return false
 	})
@@ -157,7 +158,7 @@ func TestAwait_NamesTheSitesThatLackTheWrite(t *testing.T) {
 	if got := n.take(); len(got) != 1 || !strings.Contains(got[0], "await=all&flags=0&wait=3s") {
 		t.Errorf("sent %q", got)
 	}
-	wantParts(t, cli(t, "", "kv", "put", "a", "v", "--await", "shop-*,east"), cliutil.ExitUnavailable, "committed at index 9", "not confirmed by east, shop-1 and 28 more", "--behind 9")
+	wantParts(t, cli(t, "", "kv", "put", "a", "v", "--await", "shop-*,east"), cliutil.ExitUnavailable, "committed at index 9", "not confirmed by east, shop-1 and 28 more", "cloned edge cannot confirm writes: till-1, till-2", "--behind 9")
 }
 
 func TestReplicaStatus_ShowsTheEdge(t *testing.T) {

@@ -56,7 +56,7 @@ func (f *waitFlags) wanted() bool { return f.journals != "" || f.sites != "" }
 
 // checkWrite calls check with the metadata of a single write.
 func (f *waitFlags) checkWrite(meta client.Meta) error {
-	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled, MissingSites: meta.MissingSites, MissingCount: meta.MissingCount}
+	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled, MissingSites: meta.MissingSites, MissingCount: meta.MissingCount, ClonedEdges: meta.ClonedEdges}
 	if meta.AwaitTimeout {
 		a.Await = command.AwaitTimeout
 	}
@@ -88,6 +88,9 @@ func describeMissing(a command.Awaited) string {
 	text := "not confirmed by " + strings.Join(names, ", ")
 	if more := a.MissingCount - len(names); more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
+	}
+	if a.ClonedEdges != "" {
+		text += ", and a cloned edge cannot confirm writes: " + strings.ReplaceAll(a.ClonedEdges, ",", ", ")
 	}
 	return text
 }
