@@ -107,7 +107,8 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 			}
 		}()
 	}
-	for rejected := ""; ; {
+	warnings := retryWarner{w: s.log, prefix: "the command keeps running, and a change is not applied: "}
+	for {
 		select {
 		case <-ctx.Done():
 			return
@@ -122,10 +123,7 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			if text := cliutil.Explain(err); text != rejected {
-				rejected = text
-				fmt.Fprintln(s.log, "warning: the command keeps running, and a change is not applied:", text)
-			}
+			warnings.warn(err)
 			// Nothing else announces that the cluster or the program is back.
 			if errors.Is(err, errKeysUnavailable) || cliutil.ExitStatus(err) > execFailed {
 				retry.Sleep(ctx, execRetryDelay)
@@ -133,7 +131,7 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 			}
 			continue
 		}
-		if rejected = ""; !slices.Equal(next, env) {
+		if warnings.succeeded(); !slices.Equal(next, env) {
 			select {
 			case updates <- next:
 				env = next

@@ -79,13 +79,8 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	if err != nil {
 		return err
 	}
-	started, written, filtered, lastWarning := false, false, false, ""
-	warn := func(err error) {
-		if text := cliutil.Explain(err); text != lastWarning {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", text)
-			lastWarning = text
-		}
-	}
+	started, written, filtered := false, false, false
+	warnings := retryWarner{w: cmd.ErrOrStderr()}
 	// A node does not tell a client without a token that it has filtered a response.
 	anonymous := !f.conn.Authenticates()
 	var previous []command.Record
@@ -100,7 +95,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		if meta.Filtered || anonymous {
 			if err := confirmDeleted(cmd.Context(), c, previous, records, opts); err != nil {
 				if cmd.Context().Err() == nil {
-					warn(err)
+					warnings.warn(err)
 				}
 				return client.ErrListAgain
 			}
@@ -114,11 +109,12 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		}
 		switch {
 		case err == nil:
-			written, lastWarning = true, ""
+			written = true
+			warnings.succeeded()
 		case !f.watch || first && !empty:
 			return err
 		default:
-			warn(err)
+			warnings.warn(err)
 		}
 		return nil
 	}
@@ -136,7 +132,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 				if !f.watch || cmd.Context().Err() != nil {
 					return err
 				}
-				warn(err)
+				warnings.warn(err)
 				return nil
 			}
 		}

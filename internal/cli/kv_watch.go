@@ -54,7 +54,9 @@ this on standard error and prints the current keys, as with --init.
 
 With --init and without --after, it does the same if the changes that it needs
 have been compacted, or if an edge no longer holds the prefix. It then prints a
-delete for each key that it has printed and that is no longer listed.`,
+delete for each key that it has printed and that is no longer listed.
+Otherwise it exits with status 1, because it could not report the deletes that
+it has missed.`,
 		Example: `  holdfast kv watch app/
   holdfast kv watch app/ --init --json`,
 		Args: cliutil.Args(0, 1),
@@ -127,6 +129,8 @@ func (w *keyWatch) run(ctx context.Context, start client.Start) error {
 		switch {
 		case lost != nil && lost.Rebuilt:
 			w.revision = 0
+		case w.keys == nil && errors.Is(err, command.ErrCompacted):
+			return problem.New("start again with --init and without --after, which also continues after such a gap", "%w", err)
 		case w.keys == nil || w.lastID == "":
 			return err
 		case !errors.Is(err, command.ErrCompacted) && !errors.Is(err, command.ErrOutsideSubset):

@@ -25,7 +25,8 @@ func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
 		t.Errorf("asked for %s:\n%s", *asked, r.out)
 	}
 	// A compacted revision is an error, and the message includes the remedy.
-	if r.status != 1 || !strings.Contains(r.err, "revision has been compacted: cannot resume from revision 7.2, because the oldest retained revision is 9; ") {
+	if r.status != 1 || !strings.Contains(r.err, "revision has been compacted: cannot resume from revision 7.2, because the oldest retained revision is 9; ") ||
+		!strings.Contains(r.err, "start again with --init") {
 		t.Errorf("%d %s", r.status, r.err)
 	}
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -127,13 +126,15 @@ func loginToFile(ctx context.Context, c *client.Client, how client.Login, path s
 // is interrupted. It retries after every failure, because the JWT or the auth method may be repaired.
 func keepLoggedIn(cmd *cobra.Command, life time.Duration, login func() (time.Duration, error)) {
 	backoff := retry.Backoff{Min: time.Second, Max: 30 * time.Second}
+	warnings := retryWarner{w: cmd.ErrOrStderr(), prefix: "cannot renew the token, and will try again: "}
 	for pause := life / 2; retry.Sleep(cmd.Context(), pause); {
 		life, err := login()
 		if err == nil {
 			pause = life / 2
 			backoff.Reset()
+			warnings.succeeded()
 		} else if pause = backoff.Next(); !errors.Is(err, context.Canceled) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning: cannot renew the token, and will try again:", cliutil.Explain(err))
+			warnings.warn(err)
 		}
 	}
 }

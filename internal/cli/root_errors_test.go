@@ -175,7 +175,7 @@ func TestKV_SuggestsStaleWithoutALeader(t *testing.T) {
 func TestRemedy_SaysThatTheSiteIsCutOff(t *testing.T) {
 	const cause = "nothing was written, because e1 has been cut off from the home site for 9s"
 	got := cliutil.Remedy(&client.Error{Code: command.ErrNoLeader.Code, Hint: cause + "; " + command.ErrNoLeader.Hint})
-	if !strings.HasPrefix(got, cause+"; this site is cut off") || strings.Contains(got, "majority") {
+	if !strings.HasPrefix(got, cause+"; repair the site's link") || strings.Contains(got, "majority") {
 		t.Error(got)
 	}
 }

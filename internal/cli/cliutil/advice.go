@@ -105,7 +105,7 @@ var adviceByCode = map[string]string{
 const noTokenAdvice = "no token was given: set HOLDFAST_TOKEN or --token; a cluster gets its first token once, from holdfast acl bootstrap, and all others from holdfast acl token create"
 
 // cutOffAdvice is the advice for a request that needs the leader, at a site that is cut off.
-const cutOffAdvice = "this site is cut off, so repair its link to the home site, or set --http-addr to a node at the home site"
+const cutOffAdvice = "repair the site's link, or set --http-addr to a node at the home site"
 
 // httpTerms matches the parts of a hint that make sense only to an HTTP client: routes, methods,
 // headers and query parameters.
