@@ -45,6 +45,8 @@ type Token struct {
 	// PerSite is set by the server if {site} in Root stands for the name of a site. It does not in a
 	// token that an earlier version has created.
 	PerSite bool `json:",omitempty"`
+	// Warnings is set by the server in the result of PutToken, if Root may not work as intended.
+	Warnings []string `json:",omitempty"`
 	// RateLimit is the number of requests per second that each node serves for the token. In an update,
 	// nil keeps the current limit and 0 removes it.
 	RateLimit *float64 `json:",omitempty"`
@@ -109,6 +111,8 @@ type Decision struct {
 	Permission
 	Allow bool
 	Why   string `json:",omitempty"`
+	// Site is the site at which the decision holds. It is set if the token uses {site}, and by AuthorizeAt.
+	Site string `json:",omitempty"`
 }
 
 // BootstrapACL creates and returns the initial management token, which has all rights. It fails if
@@ -205,8 +209,15 @@ func (c *Client) DeleteRole(ctx context.Context, id string) (Meta, error) {
 // Authorize checks whether the token with the given accessor ID has each of the permissions, and
 // returns one decision for each. An empty accessor selects the client's own token.
 func (c *Client) Authorize(ctx context.Context, accessor string, permissions ...Permission) ([]Decision, Meta, error) {
+	return c.AuthorizeAt(ctx, "", accessor, permissions...)
+}
+
+// AuthorizeAt is like [Client.Authorize], but checks the token as a node at the given site would. An
+// empty site selects that of the responding node.
+func (c *Client) AuthorizeAt(ctx context.Context, site, accessor string, permissions ...Permission) ([]Decision, Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/internal/acl/authorize", contentType: "application/json"}
 	r.query.SetNonEmpty("accessor", accessor)
+	r.query.SetNonEmpty("site", site)
 	return callJSON[[]Decision](ctx, c, r, permissions)
 }
 

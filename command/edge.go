@@ -142,6 +142,8 @@ type EdgeReport struct {
 	// Cloned is set if two hosts have used the edge's name or ID during the last CloneMemory. Problem then
 	// names them, and Applied and Staleness are unknown.
 	Cloned bool `json:",omitempty"`
+	// Older is set if the edge, or a relay that feeds it, was below LevelFleets when it was last connected.
+	Older bool `json:",omitempty"`
 }
 
 // Connected reports whether a member has a connection from the edge, directly or through other edges.
@@ -155,6 +157,14 @@ type Edge struct {
 	// Address, HTTP and Version are those of the edge's EdgeRecord.
 	Address, HTTP, Version string
 	EdgeReport
+}
+
+// MayRejectSiteRoot reports whether the edge is too old for a token that has {site} in its root prefix,
+// and is valid at the edge's site. sites are the selectors of the token. An older edge cannot tell whether
+// a client has failed over from another site, so it accepts only a token for its own site alone.
+func (e Edge) MayRejectSiteRoot(sites []string) bool {
+	selects := func(selector string) bool { return SelectsSite(selector, e.Site, e.Labels) }
+	return e.Older && !slices.Equal(sites, []string{e.Site}) && (len(sites) == 0 || slices.ContainsFunc(sites, selects))
 }
 
 // Edges is the status of the edges of some or all sites.

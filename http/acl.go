@@ -41,7 +41,7 @@ func aclRoutes(everywhere, reads, writes params) []route {
 	all := []route{
 		{method: put, path: bootstrapPath, params: writes &^ set(paramCAS), handle: (*Server).bootstrapACL, rule: ruleOpen},
 		{method: get, path: "/v1/acl/replication", params: everywhere, handle: (*Server).getACLReplication, rule: ruleOpen, edge: true},
-		{method: post, path: "/v1/internal/acl/authorize", params: everywhere | set(paramAccessor), handle: (*Server).authorizeAll, rule: ruleData, edge: true},
+		{method: post, path: "/v1/internal/acl/authorize", params: everywhere | set(paramAccessor, paramSite), handle: (*Server).authorizeAll, rule: ruleData, edge: true},
 
 		{method: get, path: "/v1/acl/token/*id", params: reads, handle: (*Server).getToken, rule: ruleData, edge: true},
 		{method: put, path: "/v1/acl/token/*id", params: writes, handle: (*Server).putToken, rule: ruleACLWrite},
@@ -301,6 +301,30 @@ type authorization struct {
 	Why string `json:",omitempty"`
 	// Mirror is the ID of a mirror that blocks the write although the token allows it.
 	Mirror string `json:",omitempty"`
+	// Site is the site at which the result holds, if the token uses {site} or the request has named one.
+	Site string `json:",omitempty"`
+}
+
+// identityAtAskedSite returns the identity that a token has at the site in the site parameter, and
+// whether it is valid there. site is this node's if there is no such parameter and the token uses {site}.
+func (x *exchange) identityAtAskedSite(who *acl.Identity) (at *acl.Identity, site string, valid bool, err error) {
+	site, here := x.q.get(paramSite), x.s.status.Status().Site
+	switch {
+	case !x.q.has(paramSite) && who.DependsOnSite():
+		return who, here, true, nil
+	case !x.q.has(paramSite):
+		return who, "", true, nil
+	case !command.NamePattern.MatchString(site):
+		return nil, "", false, badRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site))
+	case site != here: // an edge has its policies with its own site filled in
+		if err := x.s.notOnEdge("checking a token at another site"); err != nil {
+			return nil, "", false, err
+		}
+	}
+	if at, err = who.At(site); err == nil {
+		valid, err = x.s.isValidAt(x.r.Context(), who.Token, site)
+	}
+	return at, site, valid, err
 }
 
 // authorizeAll serves POST /v1/internal/acl/authorize. It checks a list of permissions against the
@@ -323,6 +347,11 @@ func (s *Server) authorizeAll(x *exchange) error {
 			return err
 		}
 	}
+	own := who == x.guard.identity()
+	who, site, valid, err := x.identityAtAskedSite(who)
+	if err != nil {
+		return err
+	}
 	// The mirrors are optional information, so a failure to read them is ignored.
 	mirrors, _ := x.mirrors(command.ReadOptions{Mode: command.ReadStale})
 	for i := range asked {
@@ -335,6 +364,10 @@ func (s *Server) authorizeAll(x *exchange) error {
 		if !known && !acl.IsConsulOnly(a.Resource) {
 			return badRequest(fmt.Sprintf("Invalid resource %q: must be key, key_prefix, session, agent, operator or acl", a.Resource))
 		}
+		if a.Site = site; !valid {
+			a.Allow, a.Why = false, "the token is not valid at site "+site
+			continue
+		}
 		if !known {
 			// The resource exists only in Consul, so access is denied.
 			continue
@@ -345,7 +378,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 		}
 		if root := who.Root; root != "" {
 			switch {
-			case r == acl.Key && who == x.guard.identity():
+			case r == acl.Key && own:
 				// The token's keys are relative to its root, as in its other requests.
 				a.Segment = root + a.Segment
 			case r == acl.Key && !strings.HasPrefix(a.Segment, root), !allowedWithRoot(access, r):

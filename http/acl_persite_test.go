@@ -187,3 +187,22 @@ func TestSitePlaceholder_KeepsTheIdempotencyKeysOfATokenForOneSite(t *testing.T)
 		t.Errorf("the key %s: %v", once.Key, err)
 	}
 }
+
+func TestPutToken_NamesTheEdgesThatRejectARootForEachSite(t *testing.T) {
+	s := newGuarded(t)
+	r := &fakeRegistry{edges: []command.Edge{edgeAt("shop-1.new", "n1", 1), edgeAt("shop-2.old", "n1", 1), edgeAt("depot.old", "n1", 1)}}
+	r.edges[1].Older, r.edges[2].Older = true, true
+	s.cfg.Edges = r
+	for fields, want := range map[string]string{
+		`"Root": "shops/{site}/"`:                      "shop-2.old, depot.old",
+		`"Root": "shops/{site}/", "Sites": ["shop-*"]`: "shop-2.old",
+		`"Root": "shops/{site}/", "Sites": ["shop-2"]`: "",
+		`"Root": "shops/"`:                             "",
+	} {
+		var token tokenReply
+		s.json(&token, s.root, "PUT", "/v1/acl/token", "{"+fields+"}")
+		if got := strings.Join(token.Warnings, ""); (got == "") != (want == "") || want != "" && !strings.Contains(got, ": "+want+";") {
+			t.Errorf("%s: got %q, want the edges %q", fields, got, want)
+		}
+	}
+}

@@ -46,6 +46,8 @@ type tokenReply struct {
 	CreateTime                        time.Time
 	Hash                              []byte
 	CreateIndex, ModifyIndex          uint64
+	// Warnings is set only in the response to a write.
+	Warnings []string `json:",omitempty"`
 }
 
 func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
@@ -106,7 +108,7 @@ type tokenRequest struct {
 	Rules string
 	// The remaining fields are ignored. Clients send them back when they update a token that they have read.
 	CreateIndex, ModifyIndex, CreateTime, Hash, LastUsed, LastAddress json.RawMessage
-	Name, Legacy, AuthMethod, AuthMethodNamespace, PerSite            json.RawMessage
+	Name, Legacy, AuthMethod, AuthMethodNamespace, PerSite, Warnings  json.RawMessage
 }
 
 // ttl is a login.Duration whose error names the field ExpirationTTL.
@@ -209,8 +211,11 @@ func (r *tokenRequest) applyRoot(v command.View, t *acl.Token) error {
 	case !strings.HasSuffix(r.Root, "/") || r.Root[0] == '/' || checkKey(r.Root) != nil:
 		return badRequest(fmt.Sprintf("Invalid Root: %q must be a key prefix that ends with a slash, such as team-a/", r.Root))
 	}
-	if _, err := command.CheckPlaceholders(r.Root); err != nil {
+	// Keys may contain braces, so a word in them is certainly a mistake only in a token for many sites.
+	if warning, err := command.CheckPlaceholders(r.Root); err != nil {
 		return badRequest("Invalid Root: " + err.Error())
+	} else if warning != "" && t.BySelector {
+		return badRequest("Invalid Root: the token is for many sites, and all of its sites would share their keys: " + warning)
 	}
 	t.Root, t.PerSite = r.Root, command.HasSitePlaceholder(r.Root)
 	return checkPerSiteSupport(v, t.PerSite)
@@ -470,7 +475,39 @@ func (s *Server) putToken(x *exchange) error {
 	if shown.ModifyIndex = at; shown.CreateIndex == 0 {
 		shown.CreateIndex = at
 	}
+	shown.Warnings = s.rootWarnings(x.r.Context(), t)
 	return x.replyValue(shown)
+}
+
+// maxNamedEdges is the number of edges that a warning names.
+const maxNamedEdges = 20
+
+// rootWarnings returns the reasons why the root prefix of a token may not work as intended.
+func (s *Server) rootWarnings(ctx context.Context, t *acl.Token) []string {
+	if warning, _ := command.CheckPlaceholders(t.Root); warning != "" {
+		return []string{warning}
+	}
+	if !t.PerSite || t.IsForOneSite() {
+		return nil
+	}
+	all, err := s.cfg.Edges.Edges(ctx, allSites)
+	if err != nil {
+		return []string{"cannot check for older edges, which reject a token with {site} in its root prefix: " + err.Error()}
+	}
+	var names []string
+	for _, e := range all.Edges {
+		if e.MayRejectSiteRoot(t.Sites) {
+			names = append(names, e.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	if more := len(names) - maxNamedEdges; more > 0 {
+		names = append(names[:maxNamedEdges], fmt.Sprintf("and %d more", more))
+	}
+	return []string{"edges below protocol version 8 reject this token, and these edges or their relays are that old: " + strings.Join(names, ", ") +
+		"; upgrade them, or create a token for each of their sites"}
 }
 
 // deleteToken serves DELETE /v1/acl/token/ID.

@@ -84,25 +84,29 @@ every node logs the reset.`,
 }
 
 func newACLCan() *cobra.Command {
-	resource := "key"
+	resource, site := "key", ""
 	cmd := &cobra.Command{
 		Use:   "can TOKEN read|list|write NAME",
 		Short: "Check whether a token has a permission",
 		Long: `Check whether a token has a permission, and show the rule that decides it. TOKEN
 is an accessor ID, a secret, "anonymous", or "self" for the token that you are
-using. The exit status is 1 if the permission is denied.`,
+using. The exit status is 1 if the permission is denied.
+
+If the token uses {site}, the result holds for the site of the node that
+responds, or for the site in --site.`,
 		Example: `  holdfast acl can self write app/colour
   holdfast acl can anonymous read app/ --resource key_prefix`,
 		Args: cliutil.Args(2, 3),
 	}
 	cmd.Flags().StringVar(&resource, "resource", resource, "resource type of NAME: key, key_prefix, session, agent, operator or acl")
+	cmd.Flags().StringVar(&site, "site", "", "`name` of the site at which to check the token (default: the site of the node)")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
 			return err
 		}
 		asked := client.Permission{Resource: resource, Access: args[1], Segment: strings.Join(args[2:], "")}
-		answers, _, err := c.Authorize(cmd.Context(), accessor, asked)
+		answers, _, err := c.AuthorizeAt(cmd.Context(), site, accessor, asked)
 		if err != nil {
 			return err
 		}
@@ -112,6 +116,15 @@ using. The exit status is 1 if the permission is denied.`,
 		a, answer := answers[0], "no"
 		if a.Allow {
 			answer = "yes"
+		}
+		switch {
+		case site != "" && a.Site != site:
+			return problem.New("upgrade the node, or remove --site", "the node cannot check a token at another site")
+		case site == "" && a.Site != "":
+			fmt.Fprintln(cmd.ErrOrStderr(), "holdfast: the token uses {site}; add --site to check it at another site")
+			fallthrough
+		case site != "":
+			answer += " at site " + a.Site
 		}
 		why := cmp.Or(a.Why, "no rule matches")
 		if err := conn.Line(cmd, a, "%s: %s", answer, why); err != nil || a.Allow {
@@ -348,10 +361,18 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 			return err
 		}
 		warnOfUnmatchedSites(cmd, c, flags.sites)
+		printWarnings(cmd, t.Warnings)
 		if accessor == "" {
 			return printNewToken(cmd, conn, t)
 		}
 		return conn.Table(cmd, t, tokenRows(&t))
+	}
+}
+
+// printWarnings prints the warnings of a node about a record that it has stored.
+func printWarnings(cmd *cobra.Command, warnings []string) {
+	for _, w := range warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cliutil.Plain(w))
 	}
 }
 

@@ -96,8 +96,9 @@ func (f *grantFlags) grant(cmd *cobra.Command, c *client.Client, t *client.Token
 func ensurePolicy(cmd *cobra.Command, c *client.Client, p client.Policy) error {
 	stored, _, err := c.Policy(cmd.Context(), p.Name, client.Consistent())
 	if err != nil {
-		_, _, createErr := c.PutPolicy(cmd.Context(), p)
+		created, _, createErr := c.PutPolicy(cmd.Context(), p)
 		if createErr == nil {
+			printWarnings(cmd, created.Warnings)
 			return nil
 		}
 		// Another client may have created the same policy just now.

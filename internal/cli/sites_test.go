@@ -87,3 +87,27 @@ func TestBench_UsesTheRootOfOneSite(t *testing.T) {
 	wantParts(t, run(), 0, "!denied")
 	wantParts(t, run("--root-site", "shop-1"), 1, "shop-1")
 }
+
+func TestACLCan_ChecksTheTokenAtASite(t *testing.T) {
+	startBootstrapped(t)
+	accessor := tokenFrom(t, "acl", "token", "create", "--site", "shop-*", "--write-prefix", "shops/{site}/").AccessorID
+	can := func(key string, flags ...string) cliResult {
+		return cli(t, "", append([]string{"acl", "can", accessor, "write", key}, flags...)...)
+	}
+	wantParts(t, can("shops/shop-1/a"), 1, "no at site home", "--site")
+	wantParts(t, can("shops/shop-1/a", "--site", "shop-1"), 0, "yes at site shop-1", "!--site")
+	wantParts(t, can("shops/shop-1/a", "--site", "shop-10"), 1, "no at site shop-10")
+	wantParts(t, can("shops/depot/a", "--site", "depot"), 1, "not valid at site depot")
+	wantParts(t, can("shops/shop-1/a", "--site", "shop-*"), 1, "not the name of a site")
+	wantParts(t, cli(t, "", "acl", "can", "self", "write", "a"), 0, "yes: ", "!site")
+}
+
+func TestTokenCreate_RejectsOrWarnsOfAMistakenRoot(t *testing.T) {
+	startBootstrapped(t)
+	create := func(flags string) cliResult { return cli(t, "", strings.Fields("acl token create "+flags)...) }
+	wantParts(t, create("--root shops/${site}/"), 1, "write {site}")
+	wantParts(t, create("--root shops/{site}"), 1, "ends with a slash")
+	wantParts(t, create("--root shops/{shop}/ --site shop-*"), 1, "all of its sites would share")
+	wantParts(t, create("--root shops/{shop}/"), 0, "warning: {shop}", "matched literally")
+	wantParts(t, create("--write-prefix shops/{shop}/"), 0, "warning: {shop}", "matched literally")
+}

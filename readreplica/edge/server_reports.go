@@ -77,6 +77,7 @@ func (s *Server) HasEdges() bool {
 func (s *Server) sighting(links []tracked) command.EdgeSighting {
 	t, now := currentOf(links), time.Now()
 	r := command.EdgeReport{ID: t.id, State: command.EdgeCatchingUp, Upstream: t.upstream, LastContact: seconds(t.silence()), Staleness: -1, Problem: t.problem}
+	r.Older = t.host.Process == "" // older edges neither send it nor pass it on
 	var level bool
 	r.Applied, level = s.source.applied(t.site, t.progress)
 	if !t.progress.proof.IsZero() {

@@ -35,6 +35,8 @@ function expiryField({ ExpirationTime }) {
   return { node: h("div.stack", field("Expires", choice), date), read };
 }
 
+const warningsOf = ({ Warnings }) => Warnings && notice("warn", "Saved the token, with warnings:", Warnings.join("; "));
+
 function showSecret(token) {
   const secret = input({ class: "secret", value: token.SecretID, readonly: true, onfocus: ({ target }) => target.select() });
   const status = h("span.muted", { role: "status" });
@@ -43,6 +45,7 @@ function showSecret(token) {
     title: "The token was created",
     content: [
       notice("warn", "Copy the secret now.", "The cluster stores only its hash, so it cannot be shown again."),
+      warningsOf(token),
       field("Secret", secret),
       h("div.actions", button("Copy the secret", copy, { kind: "primary", autofocus: true }), status),
       facts({ Description: token.Description.slice(0, 200), "Accessor ID": h("code", token.AccessorID), Expires: moment(token.ExpirationTime, "never") }),
@@ -79,7 +82,7 @@ export async function editToken(token = {}) {
     save: async (json, signal) => (await send("PUT", `acl/token/${token.AccessorID ?? ""}`, { json, query: { cas: json.ModifyIndex }, signal })).json(),
   });
   if (saved && isNew) await showSecret(saved);
-  else if (saved) toast("Saved the token");
+  else if (saved) toast(warningsOf(saved) ?? "Saved the token");
 }
 
 export const deleteToken = (token) => deleteRecord({

@@ -110,7 +110,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 			}
 		}
 		older := slices.ContainsFunc(c.servers(), func(s command.Server) bool { return s.Level < command.LevelFleets })
-		if err := c.Placeholders.fetch(ctx, dial, c.Nodes[i].Address, older); err != nil {
+		if err := c.Placeholders.fetch(ctx, dial, c.Nodes[i].Address, older, c.Edges.All); err != nil {
 			c.Placeholders.Unexamined, c.Placeholders.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
 		}
 	}

@@ -21,11 +21,13 @@ type Placeholders struct {
 	Quotas     int    `json:",omitempty"`
 	// The lists hold the names or the IDs of the settings.
 	SitePolicies, Policies, Tokens, BindingRules []string `json:",omitempty"`
+	// OlderEdges lists the edges that may reject a token, or a login, with {site} in its root prefix.
+	OlderEdges []string `json:",omitempty"`
 }
 
 // fetch examines the settings. older is set if any member is below command.LevelFleets, and so does
 // not say which ACL policies match {site} literally.
-func (p *Placeholders) fetch(ctx context.Context, dial Dial, address string, older bool) error {
+func (p *Placeholders) fetch(ctx context.Context, dial Dial, address string, older bool, edges []command.Edge) error {
 	c, err := dial(address)
 	if err != nil {
 		return err
@@ -47,7 +49,7 @@ func (p *Placeholders) fetch(ctx context.Context, dial Dial, address string, old
 			p.SitePolicies = append(p.SitePolicies, policy.Site)
 		}
 	}
-	for _, err := range []error{quotasErr, sitesErr, p.fetchACLs(ctx, c, older)} {
+	for _, err := range []error{quotasErr, sitesErr, p.fetchACLs(ctx, c, older, edges)} {
 		// A node that lacks a route, or runs without ACLs, has no such settings in effect.
 		if e, ok := errors.AsType[*client.Error](err); err != nil && !(ok && (e.Code == "unknown_path" || e.Code == "acl_disabled")) {
 			return err
@@ -59,7 +61,7 @@ func (p *Placeholders) fetch(ctx context.Context, dial Dial, address string, old
 // quoted matches the strings in the rules of an ACL policy, which include the names of the rules.
 var quoted = regexp.MustCompile(`"(?:[^"\\\n]|\\.)*"`)
 
-func (p *Placeholders) fetchACLs(ctx context.Context, c *client.Client, older bool) error {
+func (p *Placeholders) fetchACLs(ctx context.Context, c *client.Client, older bool, edges []command.Edge) error {
 	policies, _, err := c.Policies(ctx)
 	if err != nil {
 		return err
@@ -78,7 +80,11 @@ func (p *Placeholders) fetchACLs(ctx context.Context, c *client.Client, older bo
 	if err != nil {
 		return err
 	}
+	var perSite [][]string // the sites of each token or rule that has {site} in its root prefix
 	for _, t := range tokens {
+		if t.PerSite {
+			perSite = append(perSite, t.Sites)
+		}
 		if !t.PerSite && command.MentionsSite(t.Root) {
 			p.Tokens = append(p.Tokens, t.AccessorID)
 		}
@@ -87,6 +93,14 @@ func (p *Placeholders) fetchACLs(ctx context.Context, c *client.Client, older bo
 	for _, b := range rules {
 		if command.MentionsSite(b.Selector) {
 			p.BindingRules = append(p.BindingRules, b.ID)
+		}
+		if command.HasSitePlaceholder(b.BindName) {
+			perSite = append(perSite, nil)
+		}
+	}
+	for _, e := range edges {
+		if e.Older && slices.ContainsFunc(perSite, e.MayRejectSiteRoot) {
+			p.OlderEdges = append(p.OlderEdges, e.Name)
 		}
 	}
 	return err
@@ -111,6 +125,7 @@ func (p Placeholders) diagnose(r reporter) {
 		{p.Policies, "{site} is matched literally in these ACL policies", upgraded + "save them again with holdfast acl policy put"},
 		{p.Tokens, "{site} is matched literally in the root prefix of these tokens, so all sites share their keys", upgraded + "replace the tokens"},
 		{p.BindingRules, "{site} is matched literally in the selector of these binding rules", "remove it with holdfast acl binding-rule update --selector"},
+		{p.OlderEdges, "edges below protocol version 8 reject the tokens and logins with {site} in their root prefix, and these edges or their relays are that old", "upgrade them, or create a token for each of their sites"},
 		{p.SitePolicies, "a prefix misspells {site}, or also covers the keys of sites with longer names, in these site policies", "set them again with prefixes such as shops/{site}/"},
 	} {
 		if len(found.names) > 0 {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // fixedBodies responds with the body that it has for the request's path.
@@ -37,8 +38,27 @@ func TestPlaceholders_FindsTheSettingsWithoutEffect(t *testing.T) {
 	} {
 		node["/v1/acl/policies"] = policies
 		var got Placeholders
-		if err := got.fetch(t.Context(), dial, "", older); err != nil || !reflect.DeepEqual(got, want) {
+		if err := got.fetch(t.Context(), dial, "", older, nil); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("older %v: got %+v, %v", older, got, err)
+		}
+	}
+}
+
+func TestPlaceholders_NamesTheEdgesThatRejectARootForEachSite(t *testing.T) {
+	older := command.EdgeReport{Older: true}
+	edges := []command.Edge{{Name: "new", Site: "shop-1"}, {Name: "till", Site: "shop-2", EdgeReport: older}, {Name: "scanner", Site: "depot", EdgeReport: older}}
+	for _, c := range []struct{ tokens, rules, want string }{
+		{`[{"PerSite": true, "Sites": ["shop-*"]}, {"PerSite": true, "Sites": ["depot"]}, {}]`, `[]`, "till"},
+		{`[]`, `[{"BindName": "shops/{site}/"}]`, "till scanner"},
+		{`[{}]`, `[{"BindName": "shops/"}]`, ""},
+	} {
+		node := fixedBodies{"/v1/quotas": "[]", "/v1/site-policies": "[]", "/v1/acl/policies": "[]", "/v1/acl/tokens": c.tokens, "/v1/acl/binding-rules": c.rules}
+		dial := func(string) (*client.Client, error) {
+			return client.New(client.Config{HTTP: &http.Client{Transport: node}})
+		}
+		var got Placeholders
+		if err := got.fetch(t.Context(), dial, "", false, edges); err != nil || strings.Join(got.OlderEdges, " ") != c.want {
+			t.Errorf("%+v: got %q, %v", c, got.OlderEdges, err)
 		}
 	}
 }
