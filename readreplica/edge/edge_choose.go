@@ -26,8 +26,8 @@ const (
 	firstSurvey = 250 * time.Millisecond
 	// giveWay is how long an edge without an upstream leaves the WAN to a sibling that is first in line.
 	giveWay = 1500 * time.Millisecond
-	// resumeTimeout is how long an edge with a part of a transfer dials members, although a sibling has a path.
-	resumeTimeout = 4 * time.Second
+	// ownLinkTimeout is how long an edge that is ahead of its siblings dials members, although one of them has a path.
+	ownLinkTimeout = 4 * time.Second
 	// avoidFor is how long a node that has failed this edge is the last choice.
 	avoidFor = 5 * time.Second
 )
@@ -86,7 +86,7 @@ func (f *finder) find(ctx context.Context) (*upstream, error) {
 		siblings := f.survey(hurried, nil)
 		stop()
 		if u := keepBest(siblings, f.leadsHome, compareSiblings); u != nil {
-			return f.resumeInsteadOf(ctx, u), nil
+			return f.ownLinkOr(ctx, u), nil
 		}
 		first := !slices.ContainsFunc(siblings, func(u *upstream) bool { return u.link.Peer.ID < f.edge.cfg.Self.ID })
 		f.catchUp(ctx, siblings)
@@ -109,13 +109,15 @@ func (f *finder) find(ctx context.Context) (*upstream, error) {
 	return nil, nil
 }
 
-// resumeInsteadOf returns a link to a member if this edge can resume a transfer that the sibling would have
-// to begin again. The sibling then yields. Otherwise it returns the sibling.
-func (f *finder) resumeInsteadOf(ctx context.Context, sibling *upstream) *upstream {
-	if !f.edge.interrupted.Load() || sibling.welcome.Interrupted {
+// ownLinkOr returns a link to a member if this edge has keys, or a part of a transfer, that the
+// sibling would have to fetch again. The sibling then yields. Otherwise it returns the sibling.
+func (f *finder) ownLinkOr(ctx context.Context, sibling *upstream) *upstream {
+	w, served := &sibling.welcome, f.edge.cfg.Replica.State().Served()
+	holdsMore := slices.ContainsFunc(w.Lacks, served.Covers)
+	if resumes := f.edge.interrupted.Load() && !w.Interrupted; !holdsMore && !resumes {
 		return sibling
 	}
-	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ownLinkTimeout)
 	defer cancel()
 	member, _ := f.dialMembers(ctx, f.candidates())
 	if member == nil {
@@ -147,6 +149,8 @@ func compareSiblings(a, b *upstream) int {
 // An edge that already feeds others is preferred, so that a host that keeps restarting disturbs no one.
 type claim struct {
 	hasData, fresh, feeds bool
+	// complete is set if the edge holds all prefixes of the site.
+	complete bool
 	// copying is set if the edge has no data, but has begun its first copy.
 	copying bool
 	// interrupted is set if the edge has a part of a transfer, which another would have to fetch again.
@@ -155,12 +159,25 @@ type claim struct {
 }
 
 func (u *upstream) claim() claim {
-	return claim{u.welcome.HasData, u.welcome.Route.Fresh, u.welcome.Feeds, u.welcome.Copying, u.welcome.Interrupted, u.link.Peer.ID}
+	return claim{u.welcome.HasData, u.welcome.Route.Fresh, u.welcome.Feeds, len(u.welcome.Lacks) == 0, u.welcome.Copying, u.welcome.Interrupted, u.link.Peer.ID}
+}
+
+// isComplete reports whether the edge holds all prefixes of its site, as far as it knows them.
+func (e *Edge) isComplete() bool {
+	state := e.cfg.Replica.State()
+	return state.Held.Includes(state.Wanted())
+}
+
+// lacking returns the prefixes of wanted that held does not cover.
+func lacking(wanted, held command.Subset) command.Subset {
+	return slices.DeleteFunc(slices.Clone(wanted), held.Covers)
 }
 
 // compare is negative if c is the stronger claim.
 func (c claim) compare(o claim) int {
-	strength := func(c claim) byte { return flags(c.copying, c.feeds, c.interrupted, c.fresh, c.hasData) }
+	strength := func(c claim) byte {
+		return flags(c.copying, c.feeds, c.interrupted, c.complete && c.hasData, c.fresh, c.hasData)
+	}
 	return cmp.Or(cmp.Compare(strength(o), strength(c)), cmp.Compare(c.id, o.id))
 }
 
@@ -203,8 +220,8 @@ func (f *finder) catchUp(ctx context.Context, siblings []*upstream) {
 	}
 }
 
-// isFresher reports whether a sibling has newer keys or a newer catalog than this edge, or a clearly
-// newer proof. If this edge is corrupt, data of the same age is enough.
+// isFresher reports whether a sibling has newer keys, more prefixes or a newer catalog than this edge, or a
+// clearly newer proof. If this edge is corrupt, data of the same age is enough.
 func (f *finder) isFresher(u *upstream) bool {
 	mine, theirs := f.edge.cfg.Replica.State().Head, u.welcome.Head
 	switch {
@@ -214,7 +231,7 @@ func (f *finder) isFresher(u *upstream) bool {
 		return true // it may have revocations, although it could not get or store the keys that came with them
 	case theirs.Revision < max(mine.Revision, mine.CatalogRevision) || theirs.Wall < mine.Wall:
 		return false
-	case theirs.Revision > mine.Revision, f.edge.cfg.Replica.Damaged() != nil:
+	case theirs.Revision > mine.Revision, f.edge.cfg.Replica.Damaged() != nil, u.interleaves() && len(u.welcome.Lacks) == 0 && !f.edge.isComplete():
 		return true
 	}
 	proof, proven := f.edge.Proof()

@@ -67,7 +67,7 @@ func (f *finder) betterSibling(ctx context.Context, u *upstream) *upstream {
 	}
 	fed := e.server.fed()
 	hasData := e.cfg.Replica.State().Head.Revision > 0
-	mine := claim{hasData && e.status.writeProblem() == "", r.Fresh, len(fed) > 0, !hasData && e.copying.Load(), e.interrupted.Load(), e.cfg.Self.ID}
+	mine := claim{hasData && e.status.writeProblem() == "", r.Fresh, len(fed) > 0, e.isComplete(), !hasData && e.copying.Load(), e.interrupted.Load(), e.cfg.Self.ID}
 	siblings := f.survey(ctx, fed)
 	better := keepBest(siblings, func(s *upstream) bool {
 		return f.isRelay(s) && (u.link.PeerIsEdge || s.claim().compare(mine) < 0)

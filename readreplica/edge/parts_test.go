@@ -111,3 +111,32 @@ func TestSite_ResumesATransferAtTheEdgeThatBeganIt(t *testing.T) {
 		})
 	}
 }
+
+func TestSite_TakesAnAddedPrefixFromTheEdgeThatHasIt(t *testing.T) {
+	for name, cutOff := range map[string]bool{"with a link": false, "while cut off": true} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				const size = 400_000
+				n1 := w.startHome(1)
+				n1.limit("shop", "config/")
+				image := w.noise(size)
+				n1.put("menu/image", image)
+				shop := w.startSite("shop", 3)
+				complete, others := shop[0], shop[1:]
+				stop(others...)
+				n1.limit("shop", "config/", "menu/")
+				w.awaitValue(settleTime, "menu/image", image, complete)
+				stop(complete)
+				w.throttle("shop", 10_000)
+				before := wanBytes(shop...)
+				launch(others...)
+				w.within(settleTime, "the others fetch the prefix", func() bool { return wanBytes(shop...) > before+50_000 })
+				if cutOff {
+					w.cutOff("shop")
+				}
+				launch(complete)
+				w.awaitValue(20*time.Second, "menu/image", image, shop...)
+			})
+		})
+	}
+}

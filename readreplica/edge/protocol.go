@@ -80,6 +80,8 @@ type welcome struct {
 	Head    subset.Head
 	// Copying is set if such a relay has begun to fetch that copy.
 	Copying bool `json:",omitempty"`
+	// Lacks holds the prefixes of the site that a relay has yet to fetch.
+	Lacks command.Subset `json:",omitempty"`
 	// Interrupted is set if a relay has a part of a transfer whose link to a member has broken.
 	Interrupted bool `json:",omitempty"`
 	// Level is the upstream's command level. Nodes below command.LevelFleets do not send it.

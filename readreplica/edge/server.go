@@ -263,6 +263,9 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	}
 	copying, interrupted := ss.source.transfer()
 	w.Level, w.Copying, w.Interrupted = command.Level, !w.HasData && copying, interrupted
+	if o.partial {
+		w.Lacks = lacking(o.catalog.Subset(), o.subset)
+	}
 	w.Feeds = len(w.Route.Path) > 1 && len(ss.fed()) > 0
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
