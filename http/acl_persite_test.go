@@ -206,3 +206,16 @@ func TestPutToken_NamesTheEdgesThatRejectARootForEachSite(t *testing.T) {
 		}
 	}
 }
+
+func TestSitePlaceholder_RecognizesARetryAtAnotherSiteIfTheKeysAreTheSame(t *testing.T) {
+	leader := newGuarded(t)
+	secret, _ := leader.token(shopRules + ` key_prefix "orders/" { policy = "write" }`)
+	stored := func(site string) string {
+		shop := leader.at(site)
+		ask(t, shop, "PUT", "/v1/kv/orders/17", "paid", "X-Consul-Token", secret, "Idempotency-Key", "order-17")
+		return shop.n.proposed[0].(*command.Once).Key
+	}
+	if first, retry := stored("shop-1"), stored("shop-2"); first != retry {
+		t.Errorf("the write has the idempotency key %s, and its retry %s", first, retry)
+	}
+}

@@ -28,7 +28,7 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 	if key == "" || len(key) > command.MaxOnceKey || !printable(key) {
 		return nil, badRequest("Invalid Idempotency-Key: it must be 1 to " + strconv.Itoa(command.MaxOnceKey) + " printable ASCII characters")
 	}
-	key = x.storedIdempotencyKey(key)
+	key = x.storedIdempotencyKey(key, c)
 	once := &command.Once{Key: key, Retention: x.s.cfg.OnceRetention, Limit: uint64(x.s.cfg.OnceBytes), Command: c}
 	sum := sha256.Sum256(command.Append(nil, c))
 	copy(once.Request[:], sum[:])
@@ -38,15 +38,16 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 // storedIdempotencyKey converts a client's idempotency key to the name under which the result of
 // the request is stored. In a cluster with tokens, each token has its own namespace of idempotency
 // keys. The name is derived from the token's secret, so that a node without ACLs computes the same
-// name. A token that uses {site} at several sites has a namespace at each, because they must not
-// get each other's results.
+// name. A token that uses {site} at several sites has a namespace at each for its sessions, and for
+// all requests if its root differs between the sites. Other writes may be retried at another site.
 //
 // Older versions derive the name only from the key and the token's root prefix. To recognize a
 // retry throughout an upgrade, this old name is used until all members are upgraded, and afterwards
 // if a result is still stored under it.
-func (x *exchange) storedIdempotencyKey(key string) string {
+func (x *exchange) storedIdempotencyKey(key string, c command.Command) string {
 	scoped := func(scope string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(scope+"\x00"+key))) }
-	if who := x.identity(); who != nil && who.DependsOnSite() && !who.IsForOneSite() {
+	_, isSession := c.(*command.SessionCreate)
+	if who := x.identity(); who != nil && (who.PerSite || isSession && who.DependsOnSite()) && !who.IsForOneSite() {
 		return scoped(who.Secret) + idempotencySuffix(x.s.status.Status().Site)
 	}
 	stored, token := key, ""
