@@ -13,8 +13,8 @@ const (
 	unknownRootSite = "?"
 )
 
-// rootSite keeps a client whose token has {site} in its root prefix at one site: Config.RootSite, or
-// else the site of its first address. The same names are other keys at any other site, whose nodes
+// rootSite keeps a client whose token uses {site} at one site: Config.RootSite, or else the site of
+// its first address. The token has other keys or other rights at any other site, whose nodes
 // refuse a request that has headerRootSite. The zero value is ready to use.
 type rootSite struct{ name atomic.Pointer[string] }
 

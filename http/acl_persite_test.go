@@ -219,3 +219,24 @@ func TestSitePlaceholder_RecognizesARetryAtAnotherSiteIfTheKeysAreTheSame(t *tes
 		t.Errorf("the write has the idempotency key %s, and its retry %s", first, retry)
 	}
 }
+
+func TestSitePlaceholder_KeepsAClientAtItsSiteIfOnlyPoliciesUseIt(t *testing.T) {
+	leader := newGuarded(t)
+	secret, _ := leader.token(shopRules)
+	for _, c := range []struct {
+		site, expected string
+		status         int
+		learned        string
+	}{
+		{"shop-1", "*", 403, "shop-1"}, // the denial keeps the client from trying its next address
+		{"shop-2", "shop-1", 403, ""},
+		{"shop-2", "shop-2", 200, "shop-2"},
+		{"shop-2", "?", 200, ""}, // its first address is down, and may be at the same site
+		{"shop-2", "", 200, ""},
+	} {
+		w := ask(t, leader.at(c.site), "PUT", "/v1/kv/shops/shop-2/a", "v", "X-Consul-Token", secret, headerRootSite, c.expected)
+		if got := w.Header().Get(headerRootSite); w.Code != c.status || got != c.learned {
+			t.Errorf("%+v: got %d with the site %q", c, w.Code, got)
+		}
+	}
+}

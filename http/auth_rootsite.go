@@ -9,6 +9,9 @@ import (
 // A token with {site} in its root prefix has other keys under the same names at each site. So that
 // failing over cannot give a client another site's keys, each request must say which site it means:
 // in headerRootSite, or after an @ in its secret or in the auth method of its login.
+//
+// If only a token's policies have {site}, a name means the same key everywhere, so a request need not
+// name its site. A client that does is still kept there, because it would have another site's rights elsewhere.
 
 // headerRootSite names the site that {site} stands for in the root prefix of a request's token. A
 // client returns it with its later requests.
@@ -34,10 +37,16 @@ func cutSite(presented string) (secret, site string) {
 // checkTokenSite rejects the request if its token may be meant for another site.
 func (x *exchange) checkTokenSite() error {
 	_, named := cutSite(x.presentedSecret())
-	if err := x.checkNamedSite(named); err != nil || !x.identity().PerSite {
+	if err := x.checkNamedSite(named); err != nil {
 		return err
 	}
-	return x.checkRootSite(named != "" || x.identity().IsForOneSite(), "token's secret")
+	switch who, expected := x.identity(), headerValue(x.r.Header, headerRootSite); {
+	case who.PerSite:
+		return x.checkRootSite(named != "" || who.IsForOneSite(), "token's secret")
+	case who.DependsOnSite() && expected != "" && expected != unknownRootSite:
+		return x.checkRootSite(true, "")
+	}
+	return nil
 }
 
 // checkNamedSite rejects the request if the client has named a site, and this node is at another.
@@ -52,7 +61,7 @@ func (x *exchange) checkNamedSite(named string) error {
 }
 
 // checkRootSite sets headerRootSite, or rejects the request if the client may expect another site. It
-// must only be called for a token whose root prefix has {site}. certain is set if the request needs no
+// must only be called for a token that uses {site}. certain is set if the request needs no
 // header, and credential says to what the client can append its site.
 func (x *exchange) checkRootSite(certain bool, credential string) error {
 	site := x.s.status.Status().Site

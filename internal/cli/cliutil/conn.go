@@ -41,7 +41,7 @@ func (f *Conn) Add(cmd *cobra.Command) {
 	InSection(cmd.Flags(), ConnectionFlags, func(fs *pflag.FlagSet) {
 		fs.StringSliceVar(&f.Addresses, "http-addr", []string{client.DefaultAddress}, "comma-separated `addresses` of nodes, tried in order until one can serve the request")
 		fs.StringVar(&f.Token, "token", "", "ACL token to send with each request")
-		fs.StringVar(&f.RootSite, "root-site", "", "`site` whose keys to use if the token's root prefix has {site} (default: the site of the first address)")
+		fs.StringVar(&f.RootSite, "root-site", "", "`site` whose keys to use if the token's root prefix or policies have {site} (default: the site of the first address)")
 		fs.StringVar(&f.AuthMethod, "auth-method", "", "`name` of the auth method to log in with, if there is no token")
 		fs.StringVar(&f.BearerTokenFile, "bearer-token-file", "", "`file` with the JWT to log in with")
 		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify https:// addresses; does not turn on TLS")
