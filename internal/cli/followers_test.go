@@ -343,14 +343,16 @@ func TestKVPull_DoesNotRecreateFilesThatMayHaveBeenDeleted(t *testing.T) {
 	pull(dir, 0, 1)
 }
 
-func TestKVFiles_AlwaysReplacesAnEmptyFile(t *testing.T) {
+func TestKVFiles_KeepAnEmptyFileThatMayBeANewerValue(t *testing.T) {
 	c := newFollowedCluster(t)
 	c.set(c.a, cutOff)
 	for command, want := range map[string]struct{ status, version int }{
-		"pull app/ DIR": {0, 1},
-		"render --format env --output DIR/version app/": {0, 1},
-		"pull --prune --yes app/ DIR":                   {cliutil.ExitUnavailable, 1},
-		"pull --prune --dry-run app/ DIR":               {cliutil.ExitUnavailable, 0},
+		"pull app/ DIR":         {cliutil.ExitUnavailable, 0},
+		"pull --stale app/ DIR": {0, 1},
+		"render --format env --allow-empty --output DIR/version app/": {cliutil.ExitUnavailable, 0},
+		"render --format env --output DIR/version app/":               {0, 1},
+		"pull --prune --yes app/ DIR":                                 {cliutil.ExitUnavailable, 0},
+		"pull --prune --dry-run app/ DIR":                             {cliutil.ExitUnavailable, 0},
 	} {
 		dir := dirWith(t, map[string]string{"version": "", "added": "later"})
 		r := cli(t, "", strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --http-addr "+c.a.address)...)

@@ -17,7 +17,7 @@ standard error.`
 
 // newerFilesHelp is the part of the help that the commands that write keys to files share.
 const newerFilesHelp = `If the keys may be older than the existing files, and no leader can confirm them,
-only empty files are replaced unless --stale is set.`
+nothing is written unless --stale is set.`
 
 // reportKeys returns the client.Config.OnHealth of a command that follows keys.
 func reportKeys(w io.Writer) func(client.FollowerHealth) {

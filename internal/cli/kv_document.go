@@ -139,7 +139,7 @@ is replaced atomically, and only if its contents differ.
 			if flags.watch && output == "-" {
 				return problem.New("name a file with --output", "--watch needs a file to keep current")
 			}
-			return flags.run(cmd, prefix, renderTarget(cmd, cmp.Or(format, document.YAML), prefix, output))
+			return flags.run(cmd, prefix, renderTarget(cmd, cmp.Or(format, document.YAML), prefix, output, flags.allowEmpty))
 		},
 	}
 	flags.add(cmd, "file")
@@ -149,7 +149,7 @@ is replaced atomically, and only if its contents differ.
 }
 
 // renderTarget returns the target that writes keys as one document to output.
-func renderTarget(cmd *cobra.Command, format document.Format, prefix, output string) followTarget {
+func renderTarget(cmd *cobra.Command, format document.Format, prefix, output string, allowEmpty bool) followTarget {
 	return followTarget{
 		write: func(records []command.Record, _ client.Meta) error {
 			text, err := document.Render(format, records, prefix)
@@ -163,7 +163,7 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 			return err
 		},
 		changes: func(records []command.Record) []fileChange {
-			if output == "-" || isEmptyFile(output) {
+			if output == "-" || isEmptyFile(output) && !allowEmpty {
 				return nil
 			}
 			if text, err := document.Render(format, records, prefix); err != nil || fileHolds(output, text) {

@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -49,16 +48,13 @@ type followTarget struct {
 	write    func([]command.Record, client.Meta) error
 	// changes returns the changes by which write could undo the write of a later revision.
 	changes func([]command.Record) []fileChange
-	// fillEmpty, if not nil, replaces only the files of length zero, and returns their number.
-	fillEmpty func([]command.Record) int
 }
 
 // fileChange is a file that would be replaced, deleted or created. The modification time of dated
 // tells when its current state arose: dated is the file itself, or the directory that it is missing from.
 type fileChange struct{ path, dated string }
 
-// isEmptyFile reports whether path is a regular file of length zero. A power cut can leave such a file
-// with a recent modification time, and any value is better than that.
+// isEmptyFile reports whether path is a regular file of length zero.
 func isEmptyFile(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.Mode().IsRegular() && info.Size() == 0
@@ -152,7 +148,7 @@ const fileTimeResolution = 2 * time.Second
 
 // protectNewerFiles checks whether writing l would undo a change that was made to the files after l was last
 // known to be current, and so may come from a later revision. If so, it replaces l with a listing that
-// the leader has confirmed, or replaces only the empty files and returns an error. With --stale it only warns.
+// the leader has confirmed, or returns an error. With --stale it only warns.
 func (f *followFlags) protectNewerFiles(cmd *cobra.Command, l *client.Listing, target followTarget) error {
 	var newer []string
 	for _, c := range target.changes(l.Records) {
@@ -175,14 +171,8 @@ func (f *followFlags) protectNewerFiles(cmd *cobra.Command, l *client.Listing, t
 	if err := l.Confirm(cmd.Context()); err == nil || !isUnavailable(err) || cmd.Context().Err() != nil {
 		return err
 	}
-	outcome := "nothing was written"
-	if target.fillEmpty != nil {
-		if n := target.fillEmpty(l.Records); n > 0 {
-			outcome += " except for " + units.Plural(n, "empty file")
-		}
-	}
 	return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("wait until the node can reach the leader, or add --stale to replace the files anyway",
-		"%w", command.ErrTooStale.With("%s, because the keys at node %s may be older than %s", outcome, l.Meta.Node, names)))
+		"%w", command.ErrTooStale.With("nothing was written, because the keys at node %s may be older than %s", l.Meta.Node, names)))
 }
 
 // confirmDeleted returns an error unless the keys that are in before but not in now have been deleted.
@@ -252,10 +242,9 @@ a file when it sees that its key is deleted. Other files are deleted only with
 				return err
 			}
 			return p.run(cmd, p.writer.Prefix, followTarget{
-				complete:  p.writer.Prune,
-				write:     func(records []command.Record, meta client.Meta) error { return p.write(cmd, records, meta) },
-				changes:   p.changes,
-				fillEmpty: p.fillEmpty,
+				complete: p.writer.Prune,
+				write:    func(records []command.Record, meta client.Meta) error { return p.write(cmd, records, meta) },
+				changes:  p.changes,
 			})
 		},
 	}
@@ -330,7 +319,7 @@ func (p *puller) changes(records []command.Record) (changes []fileChange) {
 	if err != nil {
 		return nil // The write fails in the same way.
 	}
-	for _, name := range slices.Concat(slices.DeleteFunc(r.Updated, p.isEmpty), r.Deleted) {
+	for _, name := range slices.Concat(r.Updated, r.Deleted) {
 		changes = append(changes, fileChange{p.path(name), p.path(name)})
 	}
 	if len(r.Created) == 0 || !p.isPopulated() {
@@ -351,8 +340,6 @@ func (p *puller) changes(records []command.Record) (changes []fileChange) {
 
 func (p *puller) path(name string) string { return filepath.Join(p.writer.Dir, name) }
 
-func (p *puller) isEmpty(name string) bool { return isEmptyFile(p.path(name)) }
-
 // isPopulated reports whether the directory has a file that is neither skipped nor empty.
 func (p *puller) isPopulated() (found bool) {
 	_ = fs.WalkDir(os.DirFS(p.writer.Dir), ".", func(name string, e fs.DirEntry, err error) error {
@@ -360,28 +347,13 @@ func (p *puller) isPopulated() (found bool) {
 		case err != nil: // as for lost+found
 		case skipped && e.IsDir():
 			return fs.SkipDir
-		case !skipped && !e.IsDir() && !p.isEmpty(name):
+		case !skipped && !e.IsDir() && !isEmptyFile(p.path(name)):
 			found = true
 			return fs.SkipAll
 		}
 		return nil
 	})
 	return found
-}
-
-// fillEmpty implements followTarget.fillEmpty.
-func (p *puller) fillEmpty(records []command.Record) int {
-	if p.writer.DryRun {
-		return 0
-	}
-	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Mode: p.writer.Mode}
-	r, err := w.Write(slices.DeleteFunc(slices.Clone(records), func(r command.Record) bool {
-		return len(r.Value) == 0 || !p.isEmpty(strings.TrimPrefix(r.Key, w.Prefix))
-	}))
-	if err != nil {
-		return 0
-	}
-	return len(r.Updated)
 }
 
 // confirmPrune guards against a mistyped directory or prefix before any file is deleted.
