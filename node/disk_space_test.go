@@ -181,3 +181,17 @@ func TestTrimLog_BoundsFewLargeEntriesInBytes(t *testing.T) {
 		}
 	})
 }
+
+// A node that cannot append to its log must compare its tokens with the leader's.
+func TestCannotApply_IsTrueWhileTheDiskIsFull(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, disks := withDeletedValues(t, 0)
+		m := c.followersOf(c.leader())[0]
+		for _, d := range []command.Disk{roomyDisk, fullDisk, roomyDisk} {
+			disks[m].is(d)
+			if got := m.n.Load().CannotApply(); got != (d.State == command.DiskFull) {
+				t.Errorf("got %v with the disk %+v", got, d)
+			}
+		}
+	})
+}

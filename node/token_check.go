@@ -13,9 +13,9 @@ import (
 // tokenCheckTimeout limits a call of CheckTokens at the home site. A client's request may wait for it.
 const tokenCheckTimeout = 2 * time.Second
 
-// CannotApply reports whether a failed or stalled disk, corruption or a pause keeps this node from applying entries.
+// CannotApply reports whether a failed, stalled or full disk, corruption or a pause may keep this node from applying entries.
 func (n *Node) CannotApply() bool {
-	return n.Failure() != nil || n.disk.diskProblem() != nil || n.guard.awaitsRepair() || n.pauser.Paused()
+	return n.Failure() != nil || n.disk.diskProblem() != nil || n.disk.Disk().State == command.DiskFull || n.guard.awaitsRepair() || n.pauser.Paused()
 }
 
 // CheckTokens passes a request to Config.CheckTokens on the leader, and returns its response. It does
