@@ -10,8 +10,8 @@ const (
 	SettingsOfLoginTokens = SettingsOfLogins + "token/"
 )
 
-// anonymousTokenSetting holds the anonymous token, once that has been changed.
-const anonymousTokenSetting = SettingsOfSecrets + "2f183a4e64493af3f377f745eda502363cd3e7ef6e4d266d444758de0a85fcc8"
+// SettingAnonymousToken holds the anonymous token, once that has been changed.
+const SettingAnonymousToken = SettingsOfSecrets + "2f183a4e64493af3f377f745eda502363cd3e7ef6e4d266d444758de0a85fcc8"
 
 // IsSettingOfOneToken reports whether a setting concerns only the holder of one token. While such a
 // setting is missing, no client has more rights than with it. That excludes the anonymous token,
@@ -19,7 +19,7 @@ const anonymousTokenSetting = SettingsOfSecrets + "2f183a4e64493af3f377f745eda50
 func IsSettingOfOneToken(name string) bool {
 	for _, prefix := range [...]string{SettingsOfSecrets, SettingsOfAccessors, SettingsOfExpiries, SettingsOfLoginTokens} {
 		if strings.HasPrefix(name, prefix) {
-			return name != anonymousTokenSetting
+			return name != SettingAnonymousToken
 		}
 	}
 	return false

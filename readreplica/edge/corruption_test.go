@@ -124,6 +124,7 @@ func TestEdge_FailsClosedWhileAPolicyIsLost(t *testing.T) {
 		w.cutOff("shop-1")
 		stop(e)
 		e.corrupt("to be corrupted")
+		w.must(os.Remove(filepath.Join(e.cfg.DataDir, "replica.settings")))
 		launch(e, behind)
 		w.awaitValue(settleTime, "secret", "v", e, behind)
 		time.Sleep(10 * time.Second)

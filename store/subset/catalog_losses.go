@@ -19,7 +19,9 @@ var errEntryLost = command.ErrDamaged.With("%s has lost a token, a policy, a ses
 
 // withLosses returns c with the entries of spare, which may be nil, and with a record of the gaps.
 func withLosses(c *Catalog, missing gaps, spare *spare) *Catalog {
-	if spare != nil {
+	if spare != nil && spare.hasCommon {
+		return withCommonEntries(c, missing, spare)
+	} else if spare != nil {
 		c = c.With(spare.catalog.DiffFrom(nil))
 	}
 	missing = slices.DeleteFunc(slices.Clone(missing), func(g gap) bool { return !gaps{g}.touch(tableCatalog) })
@@ -34,6 +36,24 @@ func withLosses(c *Catalog, missing gaps, spare *spare) *Catalog {
 		}
 		c, missing = (*Catalog)(nil).With(kept), gaps{{}}
 	}
+	return c.withGaps(missing)
+}
+
+// withCommonEntries is like withLosses for a spare that has all common entries, so that only tokens
+// and sessions can be lost.
+func withCommonEntries(c *Catalog, missing gaps, spare *spare) *Catalog {
+	c = c.With(spare.catalog.DiffFrom((*Catalog)(nil).With(CatalogDiff{Put: c.commonEntries()})))
+	if c.Digest() == spare.digest {
+		return c
+	}
+	if missing = missing.ofIndividuals(); len(missing) == 0 { // some page is out of date
+		c, missing = spare.catalog, gaps{{}}.ofIndividuals()
+	}
+	return c.withGaps(missing)
+}
+
+// withGaps returns c with a record of the gaps.
+func (c *Catalog) withGaps(missing gaps) *Catalog {
 	return c.With(CatalogDiff{Put: []Entry{{Name: EntryLost, Value: bytesutil.MustJSON(missing)}}})
 }
 

@@ -24,6 +24,7 @@
 //	replica.db        the replica, synced before a change becomes visible
 //	replica.head      the head and the time of the last freshness proof, if they are newer than replica.db; not synced
 //	replica.spare     a second copy of the records that all keys depend on; synced if a commit may withdraw access
+//	replica.settings  a second copy of the policies and other common entries of a catalog that is too large for the spare
 //	replica.unstored  reserved space for changes of the catalog that cannot be committed
 //	replica.work      the working copy of a Sync; removed by Open
 //	replica.new       the next replica.db while it is built; removed by Open

@@ -21,6 +21,7 @@ const (
 	replicaName  = "replica.db"
 	headName     = "replica.head"
 	spareName    = "replica.spare"
+	settingsName = "replica.settings"
 	unstoredName = "replica.unstored"
 	workName     = "replica.work"
 	newName      = "replica.new"

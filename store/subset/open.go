@@ -43,7 +43,9 @@ func (r *Replica) open() error {
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
-	spare := readSpare(r.path(spareName))
+	settings := readSettings(r.path(settingsName))
+	r.settingsDigest = settings.Digest()
+	spare := readSpare(r.path(spareName), settings)
 	s, cause := r.loadOrCreate()
 	if cause != nil {
 		var err error
@@ -158,7 +160,7 @@ func (r *Replica) Erase() error {
 	if !r.closed.Load() {
 		return errors.New("cannot erase a replica that is open")
 	}
-	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(spareName), r.path(unstoredName), r.path(workName), r.path(newName)); err != nil {
+	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(spareName), r.path(settingsName), r.path(unstoredName), r.path(workName), r.path(newName)); err != nil {
 		return err
 	}
 	return atomicfile.Sync(r.dir)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"reflect"
 
 	"golang.org/x/sys/unix"
 
@@ -59,12 +60,13 @@ func (r *Replica) snapshotOf(res *rescued, t tree, done func()) *snapshot {
 	case res.commit.Pages == 0 && len(t.data) > 0:
 		t.file.note(command.ErrDamaged.With("%s has no usable commit, so this edge serves no keys until it has fetched them again", replicaName))
 	case res.lostVersions > 0 || len(res.remains.gaps) > 0 || s.HasLostEntries():
-		t.file.note(command.ErrDamaged.With("%s has lost %s; all other data is served", replicaName, res.describeLosses(s.HasLostEntries())))
+		t.file.note(command.ErrDamaged.With("%s has lost %s", replicaName, res.describeLosses(s.decoded.lost)))
 	}
 	return s
 }
 
-func (res *rescued) describeLosses(entries bool) (text string) {
+// describeLosses says what is lost and which requests that affects. entries holds the catalog's gaps.
+func (res *rescued) describeLosses(entries gaps) (text string) {
 	add := func(lost bool, what string) {
 		if lost && text != "" {
 			text += ", and " + what
@@ -74,8 +76,13 @@ func (res *rescued) describeLosses(entries bool) (text string) {
 	}
 	add(res.lostVersions > 0, fmt.Sprintf("%d of its %d versions of keys", res.lostVersions, res.meta.totals.versions))
 	add(len(res.remains.gaps) > 0, "a range of keys")
-	add(entries, "some tokens, policies, sessions or settings")
-	return text
+	if len(entries) == 0 {
+		return text + "; all other data is served"
+	}
+	onlyIndividual := reflect.DeepEqual(entries, entries.ofIndividuals())
+	add(onlyIndividual, "some tokens or sessions")
+	add(!onlyIndividual, "some tokens, policies, sessions or settings")
+	return text + "; requests that need them fail, even for keys that are intact"
 }
 
 // applyInMemory changes the head and the catalog of a replica that cannot be written, so that it stops

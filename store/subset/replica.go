@@ -40,6 +40,8 @@ type Replica struct {
 	proofSynced bool
 	// spareCatalog is the catalog of the last commit that was published or opened.
 	spareCatalog *Catalog
+	// settingsDigest is the digest of the entries in the settings file, or 0.
+	settingsDigest uint64
 
 	current         atomic.Pointer[snapshot]
 	closed          atomic.Bool

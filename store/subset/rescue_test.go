@@ -401,6 +401,7 @@ func TestApply_CompletesTheCatalogOfACorruptReplica(t *testing.T) {
 	whole := intact.State().Catalog
 	must(t, intact.Close())
 	corruptText(t, intact.path(replicaName), "secret-05")
+	must(t, os.Remove(intact.path(settingsName)))
 	r := open(t, sp.dir)
 	wantError(t, r.Apply(next(r, "k/new", "v")), command.ErrDamaged)
 	wantError(t, r.Adopt(r.State().Head, r.State().Held), command.ErrDamaged)

@@ -20,11 +20,18 @@ type spare struct {
 	// index holds the newest entries of the index. They share a page with the first versions, and
 	// they name the keys whose pages a power loss is most likely to have torn.
 	index []record
-	// catalog is the commit's catalog. If that is too large, it has only EntryCluster and EntrySubset.
-	// digest is that of the whole catalog.
+	// catalog is the commit's catalog. If that is too large, it has only the common entries, or
+	// without a current settings file only EntryCluster and EntrySubset. digest is that of the whole
+	// catalog.
 	catalog *Catalog
 	digest  uint64
+	// hasCommon is set if catalog has been taken from the settings file.
+	hasCommon bool
 }
+
+// entryCommon names an entry that exists only in a spare file without the whole catalog. Its value is
+// the digest of the common entries.
+const entryCommon = "~common"
 
 const (
 	spareFormat = 1
@@ -77,11 +84,11 @@ func (p *spare) numbers() []*uint64 {
 	return []*uint64{&c.Root, &c.Freelist, &c.Pages, &c.TxID, &c.Sum, &p.digest}
 }
 
-// encode returns the content of the spare file:
+// encode returns the content of the spare file, and whether that has the whole catalog:
 //
 //	CRC-32C of the rest (4) | format | page size | numbers | meta | has free (1) | free | count | index | entries
-func (p *spare) encode() []byte {
-	b := binary.AppendUvarint(append(make([]byte, 4, 4096), spareFormat), uint64(p.commit.PageSize))
+func (p *spare) encode() (b []byte, whole bool) {
+	b = binary.AppendUvarint(append(make([]byte, 4, 4096), spareFormat), uint64(p.commit.PageSize))
 	for _, n := range p.numbers() {
 		b = binary.AppendUvarint(b, *n)
 	}
@@ -100,8 +107,8 @@ func (p *spare) encode() []byte {
 		b = AppendEntry(b, e)
 		return len(b)-start <= maxSpareCatalog
 	})
-	if len(b)-start > maxSpareCatalog {
-		b = b[:start]
+	if whole = len(b)-start <= maxSpareCatalog; !whole {
+		b = AppendEntry(b[:start], Entry{Name: entryCommon, Value: binary.BigEndian.AppendUint64(nil, p.catalog.commonDigest())})
 		for _, name := range []string{EntryCluster, EntrySubset} {
 			if e, ok := p.catalog.Get(name); ok {
 				b = AppendEntry(b, e)
@@ -109,11 +116,12 @@ func (p *spare) encode() []byte {
 		}
 	}
 	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
-	return b
+	return b, whole
 }
 
-// readSpare returns the content of the spare file, or nil if that is missing or invalid.
-func readSpare(path string) *spare {
+// readSpare returns the content of the spare file, or nil if that is missing or invalid. settings is
+// the content of the settings file.
+func readSpare(path string, settings *Catalog) *spare {
 	b, err := os.ReadFile(path)
 	if err != nil || len(b) < 5 || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) || b[4] != spareFormat {
 		return nil
@@ -130,23 +138,36 @@ func readSpare(path string) *spare {
 	for n := f.Uvarint(); n > 0 && !f.Failed(); n-- {
 		p.index = append(p.index, record{f.Bytes(), f.Bytes(), true})
 	}
-	var all CatalogDiff
-	for len(f.Left) > 0 && !f.Failed() {
-		all.Put = append(all.Put, DecodeEntry(f))
-	}
-	if p.catalog = p.catalog.With(all); f.Failed() {
+	if p.catalog = decodeEntries(f); p.catalog == nil {
 		return nil
+	}
+	if e, ok := p.catalog.Get(entryCommon); ok {
+		p.catalog = p.catalog.With(CatalogDiff{Delete: []string{entryCommon}})
+		if p.hasCommon = bytes.Equal(e.Value, binary.BigEndian.AppendUint64(nil, settings.Digest())); p.hasCommon {
+			p.catalog = settings
+		}
 	}
 	return p
 }
 
-// write overwrites the spare file in place, which usually works on a full disk as well.
-func (p *spare) write(path string, sync bool) error {
+// decodeEntries returns the catalog of the entries that are left in f, or nil if f fails.
+func decodeEntries(f *bytesutil.Fields) *Catalog {
+	var all CatalogDiff
+	for len(f.Left) > 0 && !f.Failed() {
+		all.Put = append(all.Put, DecodeEntry(f))
+	}
+	if f.Failed() {
+		return nil
+	}
+	return (*Catalog)(nil).With(all)
+}
+
+// writeInPlace overwrites a file in place, which usually works on a full disk as well.
+func writeInPlace(path string, b []byte, sync bool) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, fileMode)
 	if err != nil {
 		return err
 	}
-	b := p.encode()
 	if _, err = f.WriteAt(b, 0); err == nil {
 		err = f.Truncate(int64(len(b)))
 	}
@@ -156,7 +177,8 @@ func (p *spare) write(path string, sync bool) error {
 	return cmp.Or(err, f.Close())
 }
 
-// saveSpare writes the spare file for s. The caller holds publishing.
+// saveSpare writes the spare file for s, and the settings file if it needs one. The caller holds
+// publishing.
 func (r *Replica) saveSpare(s *snapshot, sync bool) {
 	if s.isRescued() {
 		return
@@ -164,10 +186,14 @@ func (r *Replica) saveSpare(s *snapshot, sync bool) {
 	certified := r.certified.Load()
 	// A replica without any proof serves no reads, so the first one must not depend on the head file.
 	sync = sync || certified != 0 && !r.proofSynced
-	if err := spareOf(s, certified).write(r.path(spareName), sync); err != nil {
+	b, whole := spareOf(s, certified).encode()
+	if err := writeInPlace(r.path(spareName), b, sync); err != nil {
 		_ = os.Remove(r.path(spareName)) // it may describe a file that has been replaced
 		r.log.Debug("cannot write the spare copy of the replica's metadata", "error", err)
 	} else if sync {
 		r.proofSynced = certified != 0
+	}
+	if !whole {
+		r.saveSettings(s.Catalog)
 	}
 }
