@@ -166,10 +166,10 @@ type ReplicaStatus struct {
 	Degraded string `json:",omitempty"`
 	// FaultyLinks lists the node's links that do not carry full-size messages.
 	FaultyLinks []FaultyLink `json:",omitempty"`
-	// ClockProblem says how the host's clock is wrong, if a learner or an edge does not use it.
+	// ClockProblem says how the clock of a learner or an edge is wrong or suspicious.
 	ClockProblem string `json:",omitempty"`
 	// Problem describes a fault that does not affect replication: an address on which a learner or an
-	// edge cannot listen.
+	// edge cannot listen, or a --client-ca file that it cannot load.
 	Problem string `json:",omitempty"`
 	// TLS is the status of the node's certificate, or nil if it has none.
 	TLS *TLSState `json:",omitempty"`

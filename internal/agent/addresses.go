@@ -56,7 +56,8 @@ func (r *nodeRun) listen(flag, address string) (net.Listener, error) {
 
 const absentWarning = "cannot listen on an address yet; retrying"
 
-// checkAddresses warns of each absent address if the node has data, and otherwise fails.
+// checkAddresses warns of each absent address and of an unusable --client-ca file if the node has data,
+// and otherwise fails.
 func (r *nodeRun) checkAddresses() error { return r.tolerateAbsent(r.hasData()) }
 
 // tolerateAbsent is like checkAddresses, for a caller that knows whether the node has data.
@@ -71,16 +72,18 @@ func (r *nodeRun) tolerateAbsent(hasData bool) error {
 			r.log.Warn(absentWarning, "flag", l.flag, "address", l.address, "error", err)
 		}
 	}
-	return nil
+	return r.checkClientCAs(hasData)
 }
 
-// absentAddress describes an address on which the node does not listen yet. It returns "" if there
-// is none.
-func (r *nodeRun) absentAddress() string {
+// portProblem describes a port on which the node does not serve yet. It returns "" if there is none.
+func (r *nodeRun) portProblem() string {
 	for _, l := range r.late {
 		if err := l.failure(); err != nil {
 			return fmt.Sprintf("it cannot listen on %s %s yet: %v", l.flag, l.address, err)
 		}
+	}
+	if err := r.recovery.clientCA.unusable(); err != nil {
+		return fmt.Sprintf("it rejects all HTTPS clients until --client-ca is valid: %v", err)
 	}
 	return ""
 }

@@ -33,6 +33,14 @@ func (a *clientCAs) current() (*pki.Trust, error) {
 	return a.trust, a.problem
 }
 
+// unusable returns why no client can be verified, or nil. It is also nil without --client-ca.
+func (a *clientCAs) unusable() error {
+	if trust, err := a.current(); trust == nil {
+		return err
+	}
+	return nil
+}
+
 func (a *clientCAs) read(file string, log hclog.Logger) {
 	text, err := pki.ReadText(file)
 	a.mu.Lock()
@@ -52,12 +60,9 @@ func (a *clientCAs) read(file string, log hclog.Logger) {
 
 // require makes conf demand a client certificate from the CAs in file. Until ctx is cancelled, it
 // reloads the file and closes connections whose certificate is no longer valid. admit can reject a
-// certificate that is otherwise valid.
-func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, admit func(*x509.Certificate) error, log hclog.Logger) error {
+// certificate that is otherwise valid. All handshakes fail until the file has been usable once.
+func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, admit func(*x509.Certificate) error, log hclog.Logger) {
 	a.read(file, log)
-	if trust, err := a.current(); trust == nil {
-		return err
-	}
 	now := conf.Time
 	if now == nil {
 		now = time.Now
@@ -72,8 +77,11 @@ func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, 
 	conf.ClientAuth = tls.RequireAndVerifyClientCert
 	base := conf.Clone()
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		trust, err := a.current()
+		if trust == nil {
+			return nil, fmt.Errorf("--client-ca: %w", err)
+		}
 		next := base.Clone()
-		trust, _ := a.current()
 		next.ClientCAs = trust.Pool()
 		next.VerifyConnection = func(cs tls.ConnectionState) error { // also runs for resumed sessions
 			peer := &pki.Peer{Chain: cs.PeerCertificates, Usage: x509.ExtKeyUsageClientAuth}
@@ -89,7 +97,6 @@ func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, 
 		a.read(file, log)
 		a.recheck(check, log)
 	})
-	return nil
 }
 
 // recheck closes the connections that fail check.

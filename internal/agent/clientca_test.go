@@ -5,12 +5,14 @@ import (
 	"crypto/x509"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
@@ -25,7 +27,7 @@ func TestClientCAs_ReloadTheirFile(t *testing.T) {
 		authorities, err := pki.ParseSecrets([]byte(pki.NewSecret() + "\n" + pki.NewSecret()))
 		must(err)
 		roots, file := authorities.Roots(), filepath.Join(t.TempDir(), "ca.pem")
-		r := &nodeRun{ctx: t.Context(), cfg: Config{TLS: TLS{ClientCAFile: file}}, log: hclog.NewNullLogger(), recovery: &recovery{}}
+		r := &nodeRun{ctx: t.Context(), cfg: Config{Role: command.RoleVoter, TLS: TLS{ClientCAFile: file}}, log: hclog.NewNullLogger(), recovery: &recovery{}}
 		if _, err := r.clientTLSConfig(); err == nil {
 			t.Error("the port opens without the file")
 		}
@@ -48,5 +50,41 @@ func TestClientCAs_ReloadTheirFile(t *testing.T) {
 		}
 		_, err = r.clientTLSConfig() // as in a restart after a disk failure
 		must(err)
+	})
+}
+
+func TestClientCAs_RejectAllHandshakesAtANodeWithDataUntilTheirFileIsValid(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		authorities, err := pki.ParseSecrets([]byte(pki.NewSecret()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, file := pki.EncodeCertificates(authorities.Roots()), filepath.Join(t.TempDir(), "ca.pem")
+		if err := os.WriteFile(file, text[:200], 0o600); err != nil {
+			t.Fatal(err)
+		}
+		r := newNodeRun(t.Context(), Config{Role: command.RoleLearner, TLS: TLS{ClientCAFile: file}}, Host{}, &recovery{})
+		port, err := r.clientTLSConfig()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.checkAddresses() == nil {
+			t.Error("a node without data starts")
+		}
+		r.info.identity.ClusterID = "cluster"
+		if err := r.checkAddresses(); err != nil {
+			t.Errorf("a node with data does not start: %v", err)
+		}
+		if _, err := port.GetConfigForClient(&tls.ClientHelloInfo{}); err == nil || !strings.Contains(r.portProblem(), file) {
+			t.Errorf("a handshake gets the error %v, and the problem is %q", err, r.portProblem())
+		}
+		if err := os.WriteFile(file, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(5 * time.Second) // virtual time
+		conf, err := port.GetConfigForClient(&tls.ClientHelloInfo{})
+		if err != nil || conf.ClientAuth != tls.RequireAndVerifyClientCert || r.portProblem() != "" {
+			t.Errorf("with a valid file, a handshake gets the error %v, and the problem is %q", err, r.portProblem())
+		}
 	})
 }

@@ -276,7 +276,7 @@ func (r *edgeRun) problem() string {
 			return "its certificate cannot be renewed: " + s.Problem
 		}
 	}
-	if problem := r.absentAddress(); problem != "" {
+	if problem := r.portProblem(); problem != "" {
 		return problem
 	}
 	if problem := r.clock().Problem(); problem != "" || !r.cfg.TLS.HasSecret() {
@@ -305,7 +305,7 @@ type apiEdge struct {
 
 func (a apiEdge) ReplicaStatus() command.ReplicaStatus {
 	status := a.Edge.ReplicaStatus()
-	status.Unguarded, status.ClockProblem, status.Problem = a.run.isUnguarded(), a.run.clock().Problem(), a.run.absentAddress()
+	status.Unguarded, status.ClockProblem, status.Problem = a.run.isUnguarded(), a.run.clock().Problem(), a.run.portProblem()
 	if c := a.run.certificates; c != nil {
 		status.TLS = new(c.state())
 	}

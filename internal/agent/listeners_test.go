@@ -55,9 +55,7 @@ func TestClientConn_ClosesWhenTheCertificateBecomesInvalid(t *testing.T) {
 			write(bundle)
 			var clients clientCAs
 			conf := &tls.Config{Certificates: []tls.Certificate{ca}, SessionTicketsDisabled: true}
-			if err := clients.require(t.Context(), conf, file, func(*x509.Certificate) error { return nil }, hclog.NewNullLogger()); err != nil {
-				t.Fatal(err)
-			}
+			clients.require(t.Context(), conf, file, func(*x509.Certificate) error { return nil }, hclog.NewNullLogger())
 			near, far := net.Pipe()
 			defer near.Close()
 			go func() { _, _ = io.Copy(io.Discard, &clientConn{tls.Server(far, conf), &clients}) }()

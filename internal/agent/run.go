@@ -148,6 +148,8 @@ type nodeRun struct {
 	// readOnly is the reason why this is a read-only run (see readonly.go), or nil.
 	readOnly error
 
+	warnedOfClientCAs bool // used only by the startup steps
+
 	clients  *standIn
 	late     []*lateListener // the ports whose addresses were absent at the start
 	startup  *startup
@@ -203,7 +205,7 @@ func (r *nodeRun) listenForClients() error {
 	if r.cfg.HTTPS != "" {
 		conf, err := r.clientTLSConfig()
 		if err != nil {
-			return problem.New("check --client-ca", "cannot verify client certificates: %w", err)
+			return err
 		}
 		l, err := r.listen("--https", r.cfg.HTTPS)
 		if err != nil {
@@ -262,7 +264,7 @@ func (r *nodeRun) configureNode() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader,
-		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.absentAddress, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
+		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.portProblem, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
 		Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
 	return nil
@@ -368,7 +370,7 @@ func (r *nodeRun) newNode() (err error) {
 	r.certifyFromState()
 	cfg := r.cfg
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
-	front := apiNode{n, r.replica, r.certificates, &r.unguarded, r.clock(), r.absentAddress}
+	front := apiNode{n, r.replica, r.certificates, &r.unguarded, r.clock(), r.portProblem}
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.edges = edge.NewMemberServer(feedingMember{front}, r.log.Named("edges"))

@@ -475,9 +475,25 @@ func (r *nodeRun) clientTLSConfig() (*tls.Config, error) {
 		},
 	}
 	if file := r.cfg.TLS.ClientCAFile; file != "" {
-		return conf, r.recovery.clientCA.require(r.ctx, conf, file, r.admitClient, r.log.Named("tls"))
+		r.recovery.clientCA.require(r.ctx, conf, file, r.admitClient, r.log.Named("tls"))
 	}
-	return conf, nil
+	if r.cfg.Role.MayVote() {
+		return conf, r.checkClientCAs(false)
+	}
+	return conf, nil // checkAddresses decides once it is known whether the node has data
+}
+
+// checkClientCAs warns of an unusable --client-ca file if the node has data, and otherwise fails.
+func (r *nodeRun) checkClientCAs(hasData bool) error {
+	switch err := r.recovery.clientCA.unusable(); {
+	case err == nil:
+	case !hasData:
+		return problem.New("check --client-ca", "cannot verify client certificates: %w", err)
+	case !r.warnedOfClientCAs:
+		r.warnedOfClientCAs = true
+		r.log.Warn("cannot load --client-ca; rejecting all HTTPS clients until the file is valid", "error", err)
+	}
+	return nil
 }
 
 // admitClient rejects a client certificate that belongs to a node that was removed or locked out. Node certificates are

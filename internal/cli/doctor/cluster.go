@@ -22,7 +22,7 @@ const (
 	minAddressSpace    = 128 << 30
 )
 
-const absentAddressRemedy = "bring the address up on the node's host, or correct the flag and restart the node"
+const portRemedy = "bring the address up or repair the file on the node's host, or correct the flag and restart the node"
 
 func (c Cluster) diagnose(r reporter) {
 	c.Edges.diagnose(r)
@@ -55,7 +55,7 @@ func (c Cluster) diagnose(r reporter) {
 			voters, severity = voters+1, Critical
 		}
 		if s.Problem != "" && !slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == s.Name && n.Replica.Problem != "" }) {
-			r.at(s.Name).add(Warning, "ports", absentAddressRemedy, "%s", s.Problem)
+			r.at(s.Name).add(Warning, "ports", portRemedy, "%s", s.Problem)
 		}
 		if c.isCutOff(s.Name) {
 			continue // diagnoseCutOff reports it
@@ -118,7 +118,7 @@ func (n Node) diagnose(r reporter) {
 		r.add(Warning, "clocks", "run NTP on both hosts, because the expiry of certificates and tokens depends on the clock", "the node's clock differs from this host's by %v", n.ClockOffset.Round(time.Second))
 	}
 	if n.Replica.Problem != "" {
-		r.add(Warning, "ports", absentAddressRemedy, "%s", n.Replica.Problem)
+		r.add(Warning, "ports", portRemedy, "%s", n.Replica.Problem)
 	}
 	if n.Replica.Unguarded {
 		r.add(Critical, "access", "restart the node with --acl", "the cluster uses ACLs, but this node allows all reads")
