@@ -26,6 +26,9 @@ const (
 	// maxSetback is the largest step back across a restart that is not taken for a correction of the
 	// host's clock. It bounds how early tokens expire after a start with a clock that was ahead.
 	maxSetback = day
+	// minSuspicious is the smallest unconfirmed jump ahead that is reported. A site is often off for a
+	// few days.
+	minSuspicious = 7 * day
 	// maxLeap is the longest time for which a node is believed to have been off. If the host's clock
 	// has advanced by more, it is taken to be wrong.
 	maxLeap = year
@@ -59,6 +62,9 @@ type state struct {
 	earliest time.Time
 	// assumed is the last result of Now plus the time for which the node has run since, or zero.
 	assumed time.Time
+	// doubted is the part of assumed that comes from jumps of the host's clock that the home site has
+	// not confirmed. The first maxSetback of each jump does not count.
+	doubted time.Duration
 	// recorded is the time that the previous run has saved plus the time for which the node has run
 	// since. It is zero once the home site has given its time.
 	recorded time.Time
@@ -126,9 +132,25 @@ func (s *state) now(host time.Time) time.Time {
 		known = s.assumed
 	}
 	if host.Before(s.earliest.Add(-Tolerance)) || !s.assumed.IsZero() && host.Sub(known) > maxLeap {
-		return known
+		// Nothing shows any more whether the node was off during a jump or the clock was wrong.
+		if credible := s.assumed.Add(-s.doubted); credible.After(s.earliest) {
+			return credible
+		}
+		return s.earliest
 	}
 	return host
+}
+
+// assume makes t the time from which the clock counts on.
+func (s *state) assume(t time.Time) {
+	switch step := t.Sub(s.assumed); {
+	case s.assumed.IsZero() || s.earliest.IsZero():
+	case step > maxSetback:
+		s.doubted += step - maxSetback
+	case step < 0:
+		s.doubted = max(s.doubted+step, 0)
+	}
+	s.assumed = t
 }
 
 // Now returns the best estimate of the time at the home site. If c is nil, as on a voter, it
@@ -225,7 +247,7 @@ func (c *Clock) Seed(written, proven time.Time) {
 			s.earliest = written
 		}
 		if s.assumed.IsZero() || proven.After(s.assumed) && proven.Sub(s.assumed) <= maxLeap {
-			s.assumed = proven
+			s.assumed, s.doubted = proven, 0
 			if !s.earliest.IsZero() && !s.compared {
 				s.recorded = proven
 			}
@@ -243,7 +265,11 @@ func (c *Clock) Correction() time.Duration {
 	return s.latest(host).Sub(host)
 }
 
-// Problem describes what is wrong with the host's clock, or returns "". The text does not change
+// Corrects reports whether the node departs from the host's clock by enough to call that clock wrong.
+// c may be nil.
+func (c *Clock) Corrects() bool { return c.Correction().Abs() >= minReported }
+
+// Problem describes what is wrong or suspicious about the host's clock, or returns "". The text does not change
 // as time passes. c may be nil.
 func (c *Clock) Problem() string {
 	if c == nil {
@@ -252,6 +278,12 @@ func (c *Clock) Problem() string {
 	s, host := c.read()
 	correction := s.latest(host).Sub(host)
 	if correction.Abs() < minReported {
+		s.assume(s.latest(host))
+		// A home site that runs an earlier version could never confirm the jump.
+		if jump := s.doubted + maxSetback; jump >= minSuspicious && (s.compared || !s.asked) {
+			return fmt.Sprintf("the host's clock has jumped about %s ahead since the home site last confirmed the time: "+
+				"unless the node was off for that long, tokens and certificates expire too early, so set the clock", roughly(jump))
+		}
 		return ""
 	}
 	if s.now(host).Equal(host) { // the home site's time does not contradict the clock, so the record may be wrong instead

@@ -47,10 +47,10 @@ func TestClock_DistrustsAnImpossibleClockAfterARestart(t *testing.T) {
 		skew, want time.Duration
 		problem    string
 	}{
-		{0, 0, ""},
-		{-30 * year, -off, "about 30 years behind the last time"},
-		{9 * year, -off, "about 9 years ahead of the last time"},
-		{40 * day, 40 * day, ""}, // the node may have been off for that long
+		{0, 0, "jumped about 10 days ahead"},
+		{-30 * year, day - outage - off, "about 30 years behind the last time"},
+		{9 * year, day - outage - off, "about 9 years ahead of the last time"},
+		{40 * day, 40 * day, "jumped about 49 days ahead"}, // the node may have been off for that long
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
@@ -92,9 +92,8 @@ func TestLatest_GoesBackAfterARestartOnlyIfTheClockWasCorrected(t *testing.T) {
 			skew, want time.Duration
 			problem    string
 		}{
-			{200 * day, 200 * day, ""},
+			{200 * day, 200 * day, "jumped"},
 			{200*day - time.Hour, 200 * day, "before a restart"},
-			{-30 * year, 200 * day, "may accept tokens that expired"},
 			{time.Hour, time.Hour, ""},
 			{-30 * year, time.Hour, "may accept tokens that expired"},
 			{0, time.Hour, "before a restart"},
@@ -187,4 +186,44 @@ func TestSeed_AdvancesARecordThatCouldNotBeWritten(t *testing.T) {
 			wantOff(t, "Latest", clock.Latest(), 0)
 		}
 	})
+}
+
+func TestSave_CarriesADayOfEachUnconfirmedJumpIntoAStartWithAnImpossibleClock(t *testing.T) {
+	for name, c := range map[string]struct {
+		skews   []time.Duration // one for each start
+		problem string          // after the last of them
+		want    time.Duration
+	}{
+		"one jump":        {[]time.Duration{200 * day}, "jumped about 200 days ahead", day},
+		"then a restart":  {[]time.Duration{200 * day, 200 * day}, "jumped about 200 days ahead", day},
+		"then corrected":  {[]time.Duration{200 * day, 0}, "", 0},
+		"off every night": {[]time.Duration{day / 2, day, 3 * day / 2, 2 * day}, "", 2 * day},
+		"off for 3 days":  {[]time.Duration{3 * day}, "", day},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
+			clock := New(host)
+			clock.compare(t.Context(), &fakeHome{})
+			restart := func(skew time.Duration) {
+				for range 2 {
+					if err := clock.Save(path, true, false); err != nil {
+						t.Fatal(err)
+					}
+				}
+				host.set(skew)
+				clock = New(host)
+				clock.Load(path)
+			}
+			for _, skew := range c.skews {
+				restart(skew)
+			}
+			if p := clock.Problem(); !strings.Contains(p, c.problem) || (p == "") != (c.problem == "") {
+				t.Errorf("%s: the problem is %q, want %q", name, p, c.problem)
+			}
+			for _, skew := range []time.Duration{-30 * year, -30 * year, 9 * year} {
+				restart(skew)
+				wantOff(t, name+": Latest", clock.Latest(), c.want)
+			}
+		})
+	}
 }

@@ -9,9 +9,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// The file holds a CRC-32C of the rest, followed by state.earliest and state.assumed in Unix
-// milliseconds, or 0 for a zero time. All are big-endian.
-const fileSize = 4 + 8 + 8
+// The file holds a CRC-32C of the next two fields, which are state.earliest and state.assumed in Unix
+// milliseconds, or 0 for a zero time. Then come state.doubted in milliseconds and a CRC-32C of all that
+// precedes it. Earlier versions read and overwrite only the first baseSize bytes. All are big-endian.
+const (
+	baseSize = 4 + 8 + 8
+	fileSize = baseSize + 8 + 4
+)
 
 // spareSuffix is appended to the name of the file to name its second copy.
 const spareSuffix = ".spare"
@@ -26,11 +30,14 @@ func (c *Clock) Load(path string) {
 
 func (c *Clock) load(path string) bool {
 	b, err := os.ReadFile(path)
-	if err != nil || len(b) < fileSize || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:fileSize]) {
+	if err != nil || len(b) < baseSize || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:baseSize]) {
 		return false
 	}
 	c.update(func(s *state, _ time.Time) {
 		s.earliest, s.assumed = decodeTime(b[4:]), decodeTime(b[12:])
+		if len(b) >= fileSize && binary.BigEndian.Uint32(b[fileSize-4:]) == bytesutil.CRC32C(0, b[:fileSize-4]) {
+			s.doubted = time.Duration(binary.BigEndian.Uint64(b[baseSize:])) * time.Millisecond
+		}
 		if !s.earliest.IsZero() { // otherwise nothing has kept the host's clock from being years ahead
 			s.recorded = s.assumed
 		}
@@ -42,9 +49,11 @@ func (c *Clock) load(path string) bool {
 // It creates the file only if create is true. Unless sync is true, it only overwrites the file, so
 // that frequent calls do not wear out a flash disk. A power loss may then leave an earlier time.
 func (c *Clock) Save(path string, create, sync bool) error {
-	s := c.update(func(s *state, host time.Time) { s.assumed = s.latest(host) })
+	s := c.update(func(s *state, host time.Time) { s.assume(s.latest(host)) })
 	b := appendTime(appendTime(make([]byte, 4, fileSize), s.earliest), s.assumed)
 	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
+	b = binary.BigEndian.AppendUint64(b, uint64(s.doubted.Milliseconds()))
+	b = binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, b))
 	return errors.Join(write(path, b, create, sync), write(path+spareSuffix, b, create, sync))
 }
 

@@ -75,7 +75,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if !ok {
 		return name, nil, errNoSecret
 	}
-	if k.cfg.Clock.Problem() != "" { // it could take an expired token or certificate for a valid one
+	if k.cfg.Clock.Corrects() { // it could take an expired token or certificate for a valid one
 		return name, nil, fmt.Errorf("%w: its host's clock is wrong", ErrTryElsewhere)
 	}
 	authorities := *s.authorities.Load()
