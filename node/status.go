@@ -140,12 +140,14 @@ func (re *reporter) Status() command.NodeStatus {
 const corruptReason = "state.db has a corrupt page or record, so reads of some keys may fail until another member has repaired it"
 
 // servesDespiteDisk reports whether this node, whose status is s, is a learner that stays ready although
-// its disk has failed. That is the case while it reaches no leader, because no other node of a site that
-// is cut off gets newer data either, and while it fetches a new copy, as for any state transfer.
+// its disk has failed. That is the case if no other member of its site gets newer data, because there is none
+// or the site is cut off, and while it fetches a new copy, as for any state transfer.
 func (re *reporter) servesDespiteDisk(s command.NodeStatus) bool {
 	cutOff := s.LeaderID == "" || re.availability.results(time.Now()).failure != nil
 	replacing := re.readOnly != nil && re.readOnly.Replacing
-	return (cutOff || replacing) && s.Disk.State == command.DiskFailed && re.cfg.Self.Role == command.RoleLearner && !re.cfg.AskLeader &&
+	self := re.cfg.Self
+	alone := !slices.ContainsFunc(re.state.Members(), func(m command.Member) bool { return m.Site == self.Site && m.Name != self.Name })
+	return (alone || cutOff || replacing) && s.Disk.State == command.DiskFailed && self.Role == command.RoleLearner && !re.cfg.AskLeader &&
 		s.Cluster.ID != "" && re.guard.stateError() == nil && !re.state.LastCertified().IsZero()
 }
 

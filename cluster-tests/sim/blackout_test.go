@@ -51,9 +51,12 @@ func (s *shop) must(err error) {
 	}
 }
 
-func newShop(t *testing.T) *shop {
+func newShop(t *testing.T) *shop { return newShopOf(t, 1) }
+
+// newShopOf is like newShop, but the site has further learners, which keep running.
+func newShopOf(t *testing.T, learners int) *shop {
 	c, err := newCluster(plan{
-		dir: t.TempDir(), voters: 1, logStore: raftlog.WAL, tls: true, sites: map[string]int{"east": 1},
+		dir: t.TempDir(), voters: 1, logStore: raftlog.WAL, tls: true, sites: map[string]int{"east": learners},
 		links:    func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: time.Millisecond} },
 		hardware: func(string) hardware { return hardware{} },
 		edit:     func(c *agent.Config) { c.LogRetention = 4 << 10 },
@@ -69,7 +72,9 @@ func newShop(t *testing.T) *shop {
 	}
 	s.must(c.WriteCanary(ctx, "old", "value of old"))
 	time.Sleep(15 * time.Second)
-	c.start(s.learner)
+	for i := range learners {
+		c.start(c.member("e" + strconv.Itoa(i+1)))
+	}
 	s.must(c.awaitInSync(formTime))
 	s.must(c.WriteCanary(ctx, "filler", "newest record"))
 	time.Sleep(3 * time.Second)
@@ -152,6 +157,30 @@ func TestLearner_ServesFromUnusableDirectoryAndRecovers(t *testing.T) {
 					mend()
 				}
 				s.wantRecovery()
+			})
+		})
+	}
+}
+
+func TestLearner_OnAReadOnlyDiskStaysReadyWithALinkOnlyIfItsSiteHasNoOtherMember(t *testing.T) {
+	for _, alone := range []bool{true, false} {
+		t.Run("alone="+strconv.FormatBool(alone), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				learners := 2
+				if alone {
+					learners = 1
+				}
+				s := newShopOf(t, learners)
+				s.mountReadOnly()
+				s.restart()
+				s.must(s.Block(t.Context(), nil))
+				time.Sleep(30 * time.Second)
+				if _, err := s.do(t.Context(), s.learner, http.MethodGet, "/readyz?strict", nil); err == nil || !strings.Contains(err.Error(), "read-only file system") {
+					t.Errorf("the strict check does not name the disk: %v", err)
+				}
+				if ready := s.Ready(t.Context(), "e1"); ready != alone {
+					t.Errorf("ready is %v", ready)
+				}
 			})
 		})
 	}
