@@ -47,7 +47,8 @@ func AllowBootstrap(dir string) error {
 	return nil
 }
 
-// acl returns the access control settings for the HTTP API, or nil if ACLs are disabled.
+// acl returns the access control settings for the HTTP API, or nil if ACLs are disabled. A run calls
+// it once, before it serves clients.
 func (r *nodeRun) acl() *http.ACL {
 	cfg := r.cfg
 	if !cfg.ACL.Enabled {
@@ -58,6 +59,7 @@ func (r *nodeRun) acl() *http.ACL {
 		a.Default = acl.Write
 	}
 	if cfg.Role != command.RoleEdge {
+		r.keepOverrides()
 		a.Records = r.tokenRecords
 	}
 	file := filepath.Join(cfg.DataDir, resetFile)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -84,6 +85,35 @@ func TestPause_HoldsBackKeysButNotRevocationsAtALearner(t *testing.T) {
 		_, _, err = h.as(operator.SecretID).ResumeReplica(w.ctx)
 		w.must(err)
 		w.awaitValue(time.Minute, "key", "value", h)
+	})
+}
+
+func TestPause_KeepsRevocationsAtALearnerThatRestartsWithoutALink(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		deleted, kept := n1.createToken("deleted"), n1.createToken("kept")
+		h := w.startLearner("east")
+		read := func(t client.Token) error {
+			_, _, err := h.as(t.SecretID).Get(w.ctx, "key")
+			return err
+		}
+		_, _, err := h.kv().PauseReplica(w.ctx)
+		w.must(err)
+		w.must(read(deleted))
+		_, err = n1.kv().DeleteToken(w.ctx, deleted.AccessorID)
+		w.must(err)
+		w.within(5*time.Second, "the token is rejected", func() bool { return errors.Is(read(deleted), command.ErrForbidden) })
+		w.cutOff("east")
+		for start := range 2 {
+			synctest.Wait()
+			stop(h)
+			launch(h)
+			w.within(time.Minute, "the other token works", func() bool { return read(kept) == nil })
+			if err := read(deleted); !errors.Is(err, command.ErrForbidden) {
+				w.Errorf("after restart %d, the deleted token gets %v", start, err)
+			}
+		}
 	})
 }
 

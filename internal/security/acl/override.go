@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // A member that cannot apply entries, as when its disk has failed or it is paused, would keep accepting
@@ -124,6 +125,7 @@ type Overrides struct {
 	mu      sync.Mutex
 	tokens  map[string]checkedToken // by the hash of the secret, guarded by mu; each token exists or has existed
 	failing bool                    // guarded by mu: Member.CannotApply at the last Refresh
+	changed wake.Signal
 }
 
 // checkedToken is the result of the latest comparison of a token.
@@ -170,6 +172,7 @@ func (o *Overrides) get(v command.View, hash string) (t checkedToken, known bool
 	defer o.mu.Unlock()
 	if t, known = o.tokens[hash]; t.overridden && !t.isAfter(v.Cluster().Epoch, v.Revision()) {
 		delete(o.tokens, hash)
+		o.changed.Notify()
 		return checkedToken{}, false
 	}
 	return t, known
@@ -240,7 +243,9 @@ func (o *Overrides) check(ctx context.Context, m Member, tokens map[string]check
 			continue
 		}
 		if !o.tokens[hash].isAfter(t.epoch, t.revision) { // responses can arrive out of order
-			o.tokens[hash] = t
+			if o.tokens[hash] = t; t.overridden {
+				o.changed.Notify()
+			}
 		}
 	}
 	return err == nil
