@@ -159,7 +159,11 @@ type claim struct {
 }
 
 func (u *upstream) claim() claim {
-	return claim{u.welcome.HasData, u.welcome.Route.Fresh, u.welcome.Feeds, len(u.welcome.Lacks) == 0, u.welcome.Copying, u.welcome.Interrupted, u.link.Peer.ID}
+	w := &u.welcome
+	return claim{
+		hasData: w.HasData, fresh: w.Route.Fresh, feeds: w.Feeds, complete: len(w.Lacks) == 0,
+		copying: w.Copying, interrupted: w.Interrupted, id: u.link.Peer.ID,
+	}
 }
 
 // isComplete reports whether the edge holds all prefixes of its site, as far as it knows them.

@@ -67,7 +67,10 @@ func (f *finder) betterSibling(ctx context.Context, u *upstream) *upstream {
 	}
 	fed := e.server.fed()
 	hasData := e.cfg.Replica.State().Head.Revision > 0
-	mine := claim{hasData && e.status.writeProblem() == "", r.Fresh, len(fed) > 0, e.isComplete(), !hasData && e.copying.Load(), e.interrupted.Load(), e.cfg.Self.ID}
+	mine := claim{
+		hasData: hasData && e.status.writeProblem() == "", fresh: r.Fresh, feeds: len(fed) > 0, complete: e.isComplete(),
+		copying: !hasData && e.copying.Load(), interrupted: e.interrupted.Load(), id: e.cfg.Self.ID,
+	}
 	siblings := f.survey(ctx, fed)
 	better := keepBest(siblings, func(s *upstream) bool {
 		return f.isRelay(s) && (u.link.PeerIsEdge || s.claim().compare(mine) < 0)
