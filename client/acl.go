@@ -212,8 +212,8 @@ func (c *Client) Authorize(ctx context.Context, accessor string, permissions ...
 	return c.AuthorizeAt(ctx, "", accessor, permissions...)
 }
 
-// AuthorizeAt is like [Client.Authorize], but checks the token as a node at the given site would. An
-// empty site selects that of the responding node.
+// AuthorizeAt is like [Client.Authorize], but checks the token as a node at the given site would. If
+// site is empty, the responding node uses its own site.
 func (c *Client) AuthorizeAt(ctx context.Context, site, accessor string, permissions ...Permission) ([]Decision, Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/internal/acl/authorize", contentType: "application/json"}
 	r.query.SetNonEmpty("accessor", accessor)

@@ -95,7 +95,7 @@ func isTemporary(err error) bool {
 // cannot create one. If ctx ends while the session is being created, Lock waits up to a second for the
 // response, so that it can destroy the session.
 //
-// Like other followers, Lock skips the addresses of another cluster than the one that it first reached.
+// Like other followers, Lock stays with the cluster that it first reached, and skips the addresses of any other.
 //
 // The holder must be able to read the key. Lock returns [command.ErrOutsideSubset] if none of the
 // servers holds it. A lock counts as lost as soon as reads of its key are rejected permanently, or

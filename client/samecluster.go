@@ -11,7 +11,7 @@ import (
 )
 
 // errOtherCluster is the error of an attempt at a server that the client's followers must not use.
-var errOtherCluster = errors.New("the node belongs to another cluster than the one that this client follows")
+var errOtherCluster = errors.New("the node belongs to another cluster, not the one that this client follows")
 
 // unnamedCluster stands for the cluster of a node that is too old to state it.
 const unnamedCluster = "?"

@@ -62,7 +62,7 @@ func (v *View) rescueSettings(prefix, after, last string, fn func(command.Record
 }
 
 // indexSettings returns the last change of each setting in the file. The first call reads all of the
-// file's history, and later ones only what has been added.
+// file's history, and later calls read only the changes since the previous call.
 func (v *View) indexSettings() (*keyTree, error) {
 	m, err := v.file.meta()
 	if err != nil {

@@ -131,7 +131,7 @@ func (r *Replica) saveUnstored() {
 }
 
 // loadUnstored applies the change that saveUnstored has recorded, if it follows the current commit or
-// that of spare, which may be nil.
+// the commit in the spare file. spare may be nil.
 func (r *Replica) loadUnstored(spare *spare) {
 	u, s := readUnstored(r.path(unstoredName)), r.current.Load()
 	if u == nil || u.commit == 0 || u.commit != s.meta.commit && (spare == nil || u.commit != spare.meta.commit || u.base != s.Catalog.Digest()) {

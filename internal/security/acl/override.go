@@ -17,8 +17,8 @@ import (
 
 // A member that cannot apply entries, as when its disk has failed or it is paused, would keep accepting
 // tokens that have been deleted or restricted since. It therefore compares each token that its clients
-// use with the leader's, and keeps the leader's version in memory if the two differ. That includes
-// new tokens, without which an operator who has rotated a token could not resume a paused learner.
+// use with the leader's, and keeps the leader's version in memory if the two differ. It also
+// accepts new tokens, so that an operator can resume a paused learner after rotating a token.
 
 // TokenCheck is a member's request to compare tokens with the leader's.
 type TokenCheck struct {
