@@ -127,7 +127,7 @@ var importMap = []rule{
 		"it makes system calls on a socket, for the server and the load generator"},
 	{"internal/httpwire/multiplex", []string{"internal/httpwire/header", "internal/util/bytesutil"},
 		"the client and the server share its frames, and nothing else"},
-	{"internal/security/acl", []string{"command", "internal/util/bytesutil"},
+	{"internal/security/acl", []string{"command", "internal/util/bytesutil", "internal/util/wake"},
 		"it evaluates rules, and leaves identifying the caller to http"},
 	{"internal/security/login", []string{"command", "internal/security/acl"},
 		"it verifies JWTs and applies binding rules, and leaves storing tokens to http"},
