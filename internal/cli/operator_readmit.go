@@ -2,6 +2,7 @@ package cli
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,12 +41,33 @@ Send the command to a voter. You can do so before the site's link returns.`,
 		if _, ok := r.Lifetime(); !ok {
 			return problem.New("use a duration from 1m to 720h", "--ttl %v is out of range", ttl)
 		}
+		// Readmitted nodes leave the list, so it is read first. An unreadable list must not block the readmission.
+		before, _, listErr := c.Readmissions(cmd.Context())
 		result, _, err := c.Readmit(cmd.Context(), r)
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, result, "%s may renew expired certificates until %s. A node that can reach a voter does so within about a minute.", result.Name(), formatTime(result.Until))
+		return conn.Line(cmd, result, "%s may renew expired certificates until %s.\n%s\n"+
+			"A node that has lost its certificate cannot ask, and needs a new join token on its host.",
+			result.Name(), formatTime(result.Until), describeWaiting(result, before.Waiting, listErr))
 	})
+}
+
+// describeWaiting says which of the waiting nodes r covers. listErr is the error from listing them.
+func describeWaiting(r command.Readmission, waiting []command.ExpiredNode, listErr error) string {
+	if listErr != nil {
+		return "The waiting nodes could not be listed: " + listErr.Error()
+	}
+	var names []string
+	for _, n := range waiting {
+		if r.Covers(n, time.Now()) {
+			names = append(names, n.Name)
+		}
+	}
+	if len(names) == 0 {
+		return "No node was waiting for this, so none is renewed until it reaches a voter and asks."
+	}
+	return "Waiting, and due to renew within about a minute: " + strings.Join(names, ", ") + "."
 }
 
 func newReadmitList() *cobra.Command {

@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestOperatorReadmit_SaysWhetherANodeHasAsked(t *testing.T) {
+	for _, tt := range []struct{ name, list, want string }{
+		{"waiting", `{"Waiting":[{"Name":"e1","Site":"shop-1"},{"Name":"e2","Site":"shop-2"}]}`, "Waiting, and due to renew within about a minute: e1."},
+		{"only another site is waiting", `{"Waiting":[{"Name":"e2","Site":"shop-2"}]}`, "No node was waiting for this"},
+		{"the list fails", `not JSON`, "could not be listed"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.Method == http.MethodGet {
+					fmt.Fprint(w, tt.list)
+				} else {
+					fmt.Fprint(w, `{"Site":"shop-1","Until":"2100-01-01T00:00:00Z"}`)
+				}
+			}))
+			defer node.Close()
+			t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
+			got := cli(t, "", "operator", "readmit", "--site", "shop-1")
+			if !strings.Contains(got.out, tt.want) || !strings.Contains(got.out, "join token") {
+				t.Errorf("got %+v, want %q and the advice on join tokens", got, tt.want)
+			}
+		})
+	}
+}
