@@ -56,7 +56,13 @@ func (s *Server) postLogin(x *exchange) error {
 	reply, err := x.passLogin(l)
 	if err == nil && reply.PerSite {
 		// Only the token shows whether the binding rules give this workload a root prefix with {site}.
-		if err = x.checkRootSite(named != "", "name of the auth method"); err != nil {
+		if named == "" {
+			err = x.requireRootSite("name of the auth method")
+		}
+		if err == nil {
+			err = x.checkRootSite()
+		}
+		if err != nil {
 			_, _ = x.passLogin(command.Login{Logout: reply.SecretID}) // otherwise it expires unused
 		}
 	}

@@ -42,9 +42,14 @@ func (x *exchange) checkTokenSite() error {
 	}
 	switch who, expected := x.identity(), headerValue(x.r.Header, headerRootSite); {
 	case who.PerSite:
-		return x.checkRootSite(named != "" || who.IsForOneSite(), "token's secret")
+		if named == "" && !who.IsForOneSite() {
+			if err := x.requireRootSite("token's secret"); err != nil {
+				return err
+			}
+		}
+		return x.checkRootSite()
 	case who.DependsOnSite() && expected != "" && expected != unknownRootSite:
-		return x.checkRootSite(true, "")
+		return x.checkRootSite()
 	}
 	return nil
 }
@@ -60,25 +65,31 @@ func (x *exchange) checkNamedSite(named string) error {
 	return nil
 }
 
-// checkRootSite sets headerRootSite, or rejects the request if the client may expect another site. It
-// must only be called for a token that uses {site}. certain is set if the request needs no
-// header, and credential says to what the client can append its site.
-func (x *exchange) checkRootSite(certain bool, credential string) error {
-	site := x.s.status.Status().Site
-	switch expected := headerValue(x.r.Header, headerRootSite); expected {
-	case "", firstRootSite, unknownRootSite:
-		// Behind a proxy, a client's first address may lead to another site each time.
-		if !certain && (expected != firstRootSite || proxied(x.r.Header)) {
-			// The text has a remedy too, because Consul's clients get no hint.
-			return refusedHere("the CLI also takes the site from --root-site, and the Go client from RootSite",
-				"the token's root prefix has other keys at each site, and the request names no site; if the client belongs to this one, append @%s to the %s", site, credential)
-		}
-	default:
+// requireRootSite rejects the request unless its header says which site the client means. credential
+// says to what the client can append its site instead.
+func (x *exchange) requireRootSite(credential string) error {
+	const hint = "the CLI also takes the site from --root-site, and the Go client from RootSite"
+	// The texts have a remedy too, because Consul's clients get no hint.
+	switch expected := headerValue(x.r.Header, headerRootSite); {
+	case expected == unknownRootSite:
+		return refusedHere(hint, "the token's root prefix has other keys at each site, and the client's first address, which decides its site, "+
+			"did not respond; append @ and the name of the client's own site to the %s", credential)
+	case expected == "", expected == firstRootSite && proxied(x.r.Header): // a proxy may lead to another site each time
+		return refusedHere(hint, "the token's root prefix has other keys at each site, and the request names no site; "+
+			"if the client belongs to this one, append @%s to the %s", x.s.status.Status().Site, credential)
+	}
+	return nil
+}
+
+// checkRootSite sets headerRootSite, or rejects the request if its header names another site. It must
+// only be called for a token that uses {site}.
+func (x *exchange) checkRootSite() error {
+	if expected := headerValue(x.r.Header, headerRootSite); expected != firstRootSite && expected != unknownRootSite {
 		if err := x.checkNamedSite(expected); err != nil {
 			return err
 		}
 	}
-	x.setHeader(headerRootSite, site)
+	x.setHeader(headerRootSite, x.s.status.Status().Site)
 	return nil
 }
 

@@ -50,6 +50,7 @@ func TestRootSite_KeepsAClientFromAnotherSitesKeys(t *testing.T) {
 
 	// A client that does not know its site is served only if its token is valid at no other.
 	wantCode(t, "an unknown site", put(shop, "a", secret, "?"), 403, "--root-site")
+	wantCode(t, "an unknown site", put(shop, "a", secret, "?"), 403, "first address")
 	want(t, put(shop, "a", home.root, "?"), 200, "true")
 	for sites, status := range map[string]int{`"shop-1"`: 200, `"shop-*"`: 403, `"shop-1", "shop-2"`: 403} {
 		var token tokenReply
