@@ -25,10 +25,19 @@ func (r *rootSite) note(site string) {
 	}
 }
 
-// expectedRootSite returns the value of headerRootSite for a request to s.
-func (c *Client) expectedRootSite(s *server) string {
+// RootSite returns the site to which the client is bound: [Config].RootSite, or else the site that a
+// node has named because the client's token uses {site}. It returns "" if there is none.
+func (c *Client) RootSite() string {
 	if name := c.rootSite.name.Load(); name != nil {
 		return *name
+	}
+	return ""
+}
+
+// expectedRootSite returns the value of headerRootSite for a request to s.
+func (c *Client) expectedRootSite(s *server) string {
+	if site := c.RootSite(); site != "" {
+		return site
 	}
 	if s.base.Host == c.seeds[0].base.Host {
 		return firstRootSite

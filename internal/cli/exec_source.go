@@ -93,6 +93,10 @@ func (s *envSource) read(ctx context.Context) ([]string, error) {
 		}
 		records[i] = slices.Values(listed)
 	}
+	// A command that uses Holdfast itself must get the keys of the same site.
+	if site := s.c.RootSite(); site != "" && (s.flags.passToken || !s.flags.clean) {
+		s.inherited[cliutil.EnvName("root-site")] = site
+	}
 	return s.flags.environment(records, s.inherited, s.line)
 }
 

@@ -204,3 +204,15 @@ func TestExec_RunsCommandsAgainstANode(t *testing.T) {
 		t.Errorf("the command was started %d times, want 2", n)
 	}
 }
+
+func TestChildCommands_StayAtTheParentsSite(t *testing.T) {
+	_, root := startBootstrapped(t)
+	cli(t, "", "kv", "put", "shops/home/app/colour", "red")
+	secret := tokenFrom(t, "acl", "token", "create", "--root=shops/{site}/", "--write-prefix=shops/{site}/", "--sessions", "--site=*", "--token", root).SecretID
+	t.Setenv(cliutil.EnvName("token"), secret)
+	for _, parent := range []string{
+		"lock l", "lock --root-site home l", "exec --prefix app/", "exec --prefix app/ --clean-env --pass-token --root-site home",
+	} {
+		startProcess(t, append(strings.Fields(parent), "--", "/bin/sh", "-c", `echo "[$HOLDFAST_ROOT_SITE]"`)...).wantExit(0, "[home]")
+	}
+}

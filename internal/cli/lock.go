@@ -89,7 +89,7 @@ it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.
 			if err != nil {
 				return cliutil.WithStatus(1, err) // other statuses are reserved for the child command
 			}
-			return runLocked(cmd, l, args[1:])
+			return runLocked(cmd, l, c.RootSite(), args[1:])
 		},
 	}
 	conn.Add(cmd)
@@ -158,13 +158,17 @@ func awaitSecondSignal(signals <-chan os.Signal, done <-chan struct{}, first fun
 	}
 }
 
-// runLocked runs a child command while holding l, and then releases l.
-func runLocked(cmd *cobra.Command, l *client.Lock, line []string) error {
+// runLocked runs a child command while holding l, and then releases l. If the lock is in the
+// keys of a site, rootSite names it, so that the child uses the same keys.
+func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, line []string) error {
 	child := exec.CommandContext(l.Context(), line[0], line[1:]...)
 	// The child is the user's own program, and may use the terminal.
 	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), termsafe.Unwrap(cmd.OutOrStdout()), termsafe.Unwrap(cmd.ErrOrStderr())
 	child.Env = append(os.Environ(),
 		"HOLDFAST_LOCK_KEY="+l.Key, "HOLDFAST_LOCK_SESSION="+l.Session, fmt.Sprint("HOLDFAST_LOCK_FENCE=", l.Fence))
+	if rootSite != "" {
+		child.Env = append(child.Env, cliutil.EnvName("root-site")+"="+rootSite)
+	}
 	// Signal all descendants, not just the child. Otherwise the processes that a script started
 	// would keep running alongside the next lock holder.
 	child.Cancel = func() error { signalDescendants(syscall.SIGTERM); return nil }
