@@ -200,6 +200,9 @@ var (
 	// current state.
 	ErrPaused = sentinel("paused", "replication to this node is paused",
 		"resume replication with holdfast replica resume, allow a stale read, or try another node")
+	// ErrNotStored means that a node cannot pause or resume replication, because it cannot write to
+	// its disk. Nothing was changed.
+	ErrNotStored = sentinel("not_stored", "this node cannot store the change on its disk", "free space on this node's disk or repair it, and retry")
 	// ErrNotLearner means that a request that applies only to learners was sent to a voter. Nothing
 	// was changed.
 	ErrNotLearner = sentinel("not_learner", "only a learner can be paused", "send the request to a learner; pausing a voter could cost the cluster its quorum")

@@ -97,6 +97,8 @@ var errorTable = map[string]errorRow{
 	command.ErrDataFull.Code:  {status: nethttp.StatusInsufficientStorage},
 	command.ErrDiskFull.Code:  {status: nethttp.StatusInsufficientStorage},
 
+	command.ErrNotStored.Code: {status: nethttp.StatusInsufficientStorage},
+
 	command.ErrQuotaExceeded.Code: {status: nethttp.StatusInsufficientStorage},
 
 	command.ErrNotANumber.Code:  {status: nethttp.StatusConflict},

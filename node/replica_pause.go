@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"sync/atomic"
 
@@ -76,7 +75,7 @@ func (ps *pauser) setPaused(paused bool) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if err := ps.identity.SetPaused(paused); err != nil {
-		return fmt.Errorf("record whether replication is paused: %w", err)
+		return command.ErrNotStored.With("%v", err)
 	}
 	if ps.on.Swap(paused) == paused {
 		return nil

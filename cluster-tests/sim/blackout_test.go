@@ -240,3 +240,33 @@ func TestLearner_DoesNotReplaceItsDirectoryAfterRemoval(t *testing.T) {
 		}
 	})
 }
+
+// pause stores a pause in the stopped learner's data directory.
+func (s *shop) pause() {
+	s.restart()
+	_, err := s.do(s.t.Context(), s.learner, http.MethodPut, "/v1/replica/pause", nil)
+	s.must(err)
+	s.must(s.kill(s.learner))
+}
+
+func TestLearner_EndsItsPauseIfItHasLostItsState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop(t)
+		s.pause()
+		s.must(os.Truncate(s.path(datadir.StateFile), 0))
+		s.restart()
+		s.wantRecovery()
+	})
+}
+
+func TestLearner_NamesTheDiskIfItCannotResume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop(t)
+		s.pause()
+		defer s.mountReadOnly()()
+		s.restart()
+		if _, err := s.do(t.Context(), s.learner, http.MethodPut, "/v1/replica/resume", nil); err == nil || !strings.Contains(err.Error(), "its disk") {
+			t.Errorf("got %v, want an error about the disk", err)
+		}
+	})
+}

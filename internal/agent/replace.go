@@ -64,7 +64,8 @@ const maxReplacePause = 4 * resetPause
 // findSource returns the address of a member that confirms that a majority of the voters has the
 // cluster's data.
 func (r *readOnlyRun) findSource() (addr string, err error) {
-	if r.dir.Identity().Paused {
+	// Without a state, a pause preserves nothing, and the learner cannot serve a request to resume.
+	if r.state != nil && r.dir.Identity().Paused {
 		return "", command.ErrPaused
 	}
 	err = errors.New("no --join address is given")

@@ -280,7 +280,7 @@ func (e *Edge) setPaused(paused bool) error {
 	}
 	if e.cfg.SavePaused != nil {
 		if err := e.cfg.SavePaused(paused); err != nil {
-			return err
+			return command.ErrNotStored.With("%v", err)
 		}
 	}
 	e.paused.Store(paused)
