@@ -47,16 +47,25 @@ func (e *Edge) followUntilBetter(ctx context.Context, u *upstream) (better *upst
 			return better, nil
 		}
 	}
+	follow := func(ctx context.Context, u *upstream) error { return e.follow(ctx, u, false) }
+	return e.untilBetter(ctx, u, follow, e.verifyPeriodically, e.keepRegistered, e.announceFed)
+}
+
+// untilBetter calls use until it returns or a better upstream than u is found. The side tasks run for
+// the same time.
+func (e *Edge) untilBetter(
+	ctx context.Context, u *upstream, use func(context.Context, *upstream) error, sideTasks ...func(context.Context, *upstream),
+) (better *upstream, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
 		defer cancel()
 		better = e.finder.improve(ctx, u)
 	})
-	running.Go(func() { e.verifyPeriodically(ctx, u) })
-	running.Go(func() { e.keepRegistered(ctx, u) })
-	running.Go(func() { e.announceFed(ctx, u) })
-	err = e.follow(ctx, u, false)
+	for _, task := range sideTasks {
+		running.Go(func() { task(ctx, u) })
+	}
+	err = use(ctx, u)
 	cancel()
 	running.Wait()
 	return better, err

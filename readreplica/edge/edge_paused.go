@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -48,16 +47,9 @@ func (e *Edge) standBy(ctx context.Context) error {
 func (e *Edge) standByUntilBetter(ctx context.Context, u *upstream) (better *upstream, err error) {
 	defer u.close()
 	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	go e.answerInquiries(ctx, u)
-	var running sync.WaitGroup
-	running.Go(func() {
-		defer cancel()
-		better = e.finder.improve(ctx, u)
-	})
-	err = e.reportPause(ctx, u)
-	cancel()
-	running.Wait()
-	return better, err
+	return e.untilBetter(ctx, u, e.reportPause)
 }
 
 // reportPause keeps telling u that the edge is paused, and keeps the catalog and the route up to date,
