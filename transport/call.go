@@ -17,13 +17,19 @@ import (
 // callIdle is how long a call connection may go unused before it is closed.
 const callIdle = 5 * time.Minute
 
-// wanAddrIdle replaces callIdle for a connection that CallAddr has opened to another site. Such a
-// connection is rarely needed once the node has joined, and its pings would double the node's idle
-// traffic.
+// wanAddrIdle replaces callIdle for a connection to another site that was opened for CallAddr or for a
+// large request. Such a connection is rarely needed, and its pings would double the node's idle traffic.
 const wanAddrIdle = 10 * time.Second
 
 // destination identifies the target of a call, either by server ID or by network address.
-type destination struct{ id, addr string }
+type destination struct {
+	id, addr string
+	bulk     bool // selects the connection for large requests to another site
+}
+
+// bulkRequest is the size above which a request to another site is sent on a second connection, and
+// paced like replication. On a slow link it would otherwise hold up session renewals and small writes.
+const bulkRequest = 16 << 10
 
 func (d destination) String() string {
 	if d.id != "" {
@@ -33,8 +39,8 @@ func (d destination) String() string {
 }
 
 // Call sends a request to the node with the given server ID and returns the response, which the
-// caller owns. Call does not retain req. All calls to one peer share a connection, and responses
-// may arrive out of order.
+// caller owns. Call does not retain req. Concurrent requests and their responses may arrive out of
+// order.
 //
 // An error from the peer's handler keeps its error code. If the request may have reached the peer
 // but no response arrived, the error matches command.ErrOutcomeUnknown. Any other error from the
@@ -57,6 +63,11 @@ func (t *Transport) call(ctx context.Context, to destination, method uint8, req 
 	c := t.caller(to)
 	for try := 1; ; try++ {
 		l, err := c.link(ctx)
+		if err == nil && len(req) > bulkRequest && l.shaper != nil && !to.bulk {
+			to.bulk = true
+			c = t.caller(to)
+			l, err = c.link(ctx)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -200,7 +211,11 @@ type waiter struct {
 func newWaiter() any { return &waiter{done: make(chan struct{}, 1)} }
 
 func newCallLink(c *conn, to destination) *callLink {
-	return &callLink{link: newLink(c), to: to, waiting: make(map[uint64]*waiter)}
+	l := &callLink{link: newLink(c), to: to, waiting: make(map[uint64]*waiter)}
+	if to.bulk && c.shaper != nil {
+		l.bulk, c.shaper = true, &wanShaper{window: c.shaper.window} // Config.WANRate does not limit calls
+	}
+	return l
 }
 
 // call sends one request and waits for the response. It returns errLinkGone if the link had already
@@ -323,7 +338,7 @@ func (l *callLink) checkIdle() (unused bool, err error) {
 		return len(l.waiting) == 0, nil
 	}
 	limit := callIdle
-	if l.to.id == "" && l.shaper != nil {
+	if (l.to.id == "" || l.bulk) && l.shaper != nil {
 		limit = wanAddrIdle
 	}
 	if l.idle += l.t.cfg.PingInterval; l.idle >= limit || l.retired.Load() {

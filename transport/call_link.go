@@ -68,6 +68,7 @@ var (
 type link struct {
 	*conn
 	epoch time.Time // base time for ping timestamps
+	bulk  bool      // this side sends large requests to another site; see bulkRequest
 
 	reads     atomic.Uint64 // number of reads that returned data
 	receiving atomic.Bool   // the body of a frame is arriving
@@ -226,6 +227,9 @@ func (l *link) writeBuffered() (frames int, err error) {
 // site, acknowledged bytes also count as progress, since the kernel may accept nothing for several
 // round trips.
 func (l *link) flush(b []byte) (done int, err error) {
+	if l.bulk {
+		return l.writeBulk(b, l.deadAfter())
+	}
 	if l.shaper != nil {
 		return writeWithProgress(l.conn, b, l.deadAfter())
 	}
@@ -282,7 +286,7 @@ func (l *link) handleControl(f frame) bool {
 		}
 		l.mu.Unlock()
 	case framePong:
-		if rtt := time.Since(l.epoch) - time.Duration(f.id); rtt > 0 {
+		if rtt := time.Since(l.epoch) - time.Duration(f.id); rtt > 0 && !l.bulk { // there, pings wait behind requests
 			l.peer.recordPing(rtt)
 		}
 	case frameVoid:

@@ -421,3 +421,28 @@ func TestReplicationRate_EstimatesProgress(t *testing.T) {
 		t.Errorf("pace %.0f though nothing was taken for a minute", pace)
 	}
 }
+
+func TestCall_LargeRequestToAnotherSiteLeavesRoomForSmallOnes(t *testing.T) {
+	n1, _, e1, b := sites(t, nil, handlerFuncs{})
+	addr, _ := b.resolve("n1")
+	uploading, release := make(chan struct{}), make(chan struct{})
+	defer close(release)
+	var passed atomic.Int64
+	var stalled atomic.Bool
+	b.set(n1.hello().ID, newRelay(t, addr, func(toServer bool, b []byte) int {
+		if toServer && passed.Add(int64(len(b))) > bulkRequest && stalled.CompareAndSwap(false, true) {
+			close(uploading)
+			<-release
+		}
+		return len(b)
+	}).addr())
+	large := later(func() error { _, err := e1.Call(t.Context(), "n1", 1, randomBytes(500_000)); return err })
+	soon(t, "the upload", uploading)
+	if _, err := e1.Call(within(t, testTimeout), "n1", 1, []byte("renew")); err != nil {
+		t.Errorf("the small call: %v", err)
+	}
+	release <- struct{}{}
+	if err := soon(t, "the large call", large); err != nil {
+		t.Errorf("the large call: %v", err)
+	}
+}

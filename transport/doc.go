@@ -42,7 +42,7 @@
 // All calls to a peer share one connection, on which responses may arrive out of order. Senders
 // append frames to a buffer, and one goroutine passes the whole buffer to the kernel in a single
 // write. Both sides send pings. When the peer falls silent, all calls that are waiting for it fail
-// together.
+// together. Large requests to another site use a second connection, which is paced like replication.
 //
 // # State transfers
 //
@@ -72,7 +72,8 @@
 //
 // An edge is not a member and has no Transport. It has one EdgeLink to its upstream, which it dials
 // itself, and which carries its calls in smaller frames and without regular pings (edge_link.go). A
-// member accepts such links on its peer port and passes them to Config.Edges.
+// member accepts such links on its peer port and passes them to Config.Edges. Between sites, large
+// frames are sent in parts, so that small ones can pass them (edge_parts.go).
 //
 // # Goroutines
 //

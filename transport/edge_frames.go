@@ -21,6 +21,7 @@ type edgeFrame struct {
 	kind, method uint8
 	id           uint64
 	body         []byte
+	whole        bool // tells send not to divide the frame
 }
 
 // The kinds of frames.
@@ -30,12 +31,15 @@ const (
 	edgeError
 	edgePing // asks for an edgeAlive frame
 	edgeAlive
+	edgePart    // holds the next bytes of a body; see edge_parts.go
+	edgeConfirm // holds, in place of a call ID, the number of parts that have arrived since the last one
+	edgeDiscard // withdraws the parts of a call
 	// edgeCompressed is a flag that is set in the kind if the body is a DEFLATE stream.
 	edgeCompressed uint8 = 0x80
 )
 
-// send writes a frame. sent is false if none of it was written. If ctx is done once writing has
-// begun, send continues, because half a frame would break the link.
+// send sends a frame, compressed and in parts where that helps. sent is false if the frame certainly
+// does not reach the peer.
 func (l *EdgeLink) send(ctx context.Context, f edgeFrame) (sent bool, err error) {
 	if len(f.body) > maxCall {
 		return false, errTooLarge
@@ -45,6 +49,15 @@ func (l *EdgeLink) send(ctx context.Context, f edgeFrame) (sent bool, err error)
 			f.kind, f.body = f.kind|edgeCompressed, small
 		}
 	}
+	if l.inParts && !f.whole && len(f.body) > minPartsUnderWay*edgePartSize {
+		return l.sendInParts(ctx, f)
+	}
+	return l.sendWhole(ctx, f)
+}
+
+// sendWhole writes a frame. sent is false if none of it was written. If ctx is done once writing has
+// begun, it continues, because half a frame would break the link.
+func (l *EdgeLink) sendWhole(ctx context.Context, f edgeFrame) (sent bool, err error) {
 	b := append(make([]byte, 0, 2+2*binary.MaxVarintLen64+len(f.body)), f.kind, f.method)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, f.id), uint64(len(f.body)))
 	b = append(b, f.body...)
@@ -102,6 +115,9 @@ type edgeReader struct {
 	// began is when the current frame began to arrive, as a time since the link was opened. It is
 	// negative between frames.
 	began time.Duration
+	// parts holds the beginnings of bodies by call ID, and partBytes is their total size.
+	parts     map[uint64][]byte
+	partBytes int
 }
 
 // edgeReadBuffer is the size of a link's read buffer. It is small because a member may have
@@ -150,12 +166,26 @@ func (r *edgeReader) arrived() {
 	}
 }
 
+// next returns the next frame whose body is complete.
 func (r *edgeReader) next() (f edgeFrame, err error) {
+	for complete := false; !complete && err == nil; {
+		if f, err = r.readFrame(); err == nil {
+			complete, err = r.assemble(&f)
+		}
+	}
+	if err == nil && f.kind&edgeCompressed != 0 {
+		f.kind &^= edgeCompressed
+		f.body, err = bytesutil.Inflate(f.body, maxCall)
+	}
+	return f, err
+}
+
+func (r *edgeReader) readFrame() (f edgeFrame, err error) {
 	var head [2]byte
 	if _, err := io.ReadFull(r.buf, head[:]); err != nil {
 		return f, err
 	}
-	f.kind, f.method = head[0]&^edgeCompressed, head[1]
+	f.kind, f.method = head[0], head[1]
 	if f.id, err = binary.ReadUvarint(r.buf); err != nil {
 		return f, err
 	}
@@ -174,8 +204,5 @@ func (r *edgeReader) next() (f edgeFrame, err error) {
 	}
 	f.body, r.began = body.Bytes(), -1
 	r.l.receiving.Store(false)
-	if head[0]&edgeCompressed != 0 {
-		f.body, err = bytesutil.Inflate(f.body, maxCall)
-	}
-	return f, err
+	return f, nil
 }

@@ -27,7 +27,7 @@ func DialEdge(ctx context.Context, nc net.Conn, self command.Hello) (l *EdgeLink
 		}
 	}()
 	began := time.Now()
-	mine := greeting{Hello: self, Edge: true, Records: !IsEncrypted(nc)}
+	mine := greeting{Hello: self, Edge: true, Records: !IsEncrypted(nc), Parts: true}
 	sum, err := writeGreeting(nc, purposeEdge, mine)
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func AcceptEdge(nc net.Conn, self command.Hello) (l *EdgeLink, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return acceptEdge(nc, p, greeting{Hello: self, Edge: true, Records: !IsEncrypted(nc)}, theirs)
+	return acceptEdge(nc, p, greeting{Hello: self, Edge: true, Records: !IsEncrypted(nc), Parts: true}, theirs)
 }
 
 // acceptEdge validates the greeting of an edge, and responds to it.
@@ -110,7 +110,7 @@ func checkEdgePeer(nc net.Conn, mine, theirs *greeting) error {
 // serveEdge completes the handshake of an edge that has connected to a member, and passes the link
 // to Config.Edges.
 func (t *Transport) serveEdge(c *conn, theirs greeting) error {
-	mine := greeting{Hello: t.hello(), Records: !IsEncrypted(c.Conn)}
+	mine := greeting{Hello: t.hello(), Records: !IsEncrypted(c.Conn), Parts: true}
 	l, err := acceptEdge(c.Conn, purposeEdge, mine, theirs)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,6 +56,9 @@ type EdgeLink struct {
 	// Peer is the node at the other end, and PeerIsEdge tells whether it is an edge or a member.
 	Peer       command.Hello
 	PeerIsEdge bool
+	// Paged lists the methods whose responses the edge sizes to suit the link, and which are therefore
+	// not sent in parts. It must be set before Serve is called.
+	Paged []uint8
 
 	conn      net.Conn
 	accepted  bool          // this node is the upstream
@@ -66,6 +70,11 @@ type EdgeLink struct {
 	writing   chan struct{} // held while a frame is written
 	signaling atomic.Bool   // a ping or an edgeAlive frame is waiting to be written
 	receiving atomic.Bool   // a frame has begun to arrive
+
+	inParts     bool // large frames are sent in parts
+	window      partWindow
+	peerRoom    *semaphore.Weighted // the bytes of parts that the peer is willing to hold
+	unconfirmed atomic.Int64        // the number of parts that have arrived and are not confirmed yet
 
 	opened              time.Time
 	lastHeard, lastSent atomic.Int64  // as times since opened
@@ -96,7 +105,9 @@ func newEdgeLink(nc net.Conn, mine, theirs *greeting, sent, received uint32) *Ed
 		writing: make(chan struct{}, 1), opened: time.Now(), called: make(chan struct{}, 1),
 	}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
-	l.reader = edgeReader{l: l, began: -1}
+	l.inParts, l.peerRoom = l.compress && mine.Parts && theirs.Parts, semaphore.NewWeighted(maxCall)
+	l.window.turn, l.window.confirmed = make(chan struct{}, 1), make(chan struct{}, 1)
+	l.reader = edgeReader{l: l, began: -1, parts: map[uint64][]byte{}}
 	l.reader.buf = bufio.NewReaderSize(&l.reader, edgeReadBuffer)
 	if mine.Records && theirs.Records {
 		seed := bytesutil.CRC32C(0, binary.BigEndian.AppendUint32(nil, sent^received))
@@ -279,7 +290,7 @@ func (l *EdgeLink) Serve(ctx context.Context, handle func(ctx context.Context, m
 			l.running.Go(func() {
 				defer room.Release(cost)
 				response, err := handle(l.ctx, f.method, f.body)
-				l.respond(f.id, response, err)
+				l.respond(f.id, f.method, response, err)
 			})
 		}
 	}
@@ -287,8 +298,8 @@ func (l *EdgeLink) Serve(ctx context.Context, handle func(ctx context.Context, m
 	return l.Err()
 }
 
-func (l *EdgeLink) respond(id uint64, response []byte, err error) {
-	f := edgeFrame{kind: edgeResponse, id: id, body: response}
+func (l *EdgeLink) respond(id uint64, method uint8, response []byte, err error) {
+	f := edgeFrame{kind: edgeResponse, id: id, body: response, whole: slices.Contains(l.Paged, method)}
 	if err == nil && len(response) > maxCall {
 		err = errTooLarge
 	}

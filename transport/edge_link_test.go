@@ -40,11 +40,12 @@ type edgePair struct {
 // withEdgePair runs a test on a link with a round trip of 40 ms. The upstream is a member at another
 // site, unless sameSite is set.
 func withEdgePair(t *testing.T, sameSite bool, handle edgeHandler, test func(*testing.T, edgePair)) {
-	withWrappedEdgePair(t, sameSite, func(nc net.Conn) net.Conn { return nc }, handle, test)
+	withWrappedEdgePair(t, sameSite, false, func(nc net.Conn) net.Conn { return nc }, handle, test)
 }
 
-// withWrappedEdgePair is like withEdgePair, but wraps both ends of the connection.
-func withWrappedEdgePair(t *testing.T, sameSite bool, wrap func(net.Conn) net.Conn, handle edgeHandler, test func(*testing.T, edgePair)) {
+// withWrappedEdgePair is like withEdgePair, but wraps both ends of the connection. If whole is set, the
+// upstream does not support parts, like that of an earlier release.
+func withWrappedEdgePair(t *testing.T, sameSite, whole bool, wrap func(net.Conn) net.Conn, handle edgeHandler, test func(*testing.T, edgePair)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := edgePair{net: simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: 20 * time.Millisecond} })}
 		p.host, p.upstream = p.net.AddHost("edge", "shop"), p.net.AddHost("up", "home").Begin()
@@ -61,7 +62,7 @@ func withWrappedEdgePair(t *testing.T, sameSite bool, wrap func(net.Conn) net.Co
 			}
 			nc = wrap(nc)
 			_, theirs, _ := readGreeting(nc) // a failure makes acceptEdge fail
-			l, err := acceptEdge(nc, purposeEdge, greeting{Hello: self, Records: true}, theirs)
+			l, err := acceptEdge(nc, purposeEdge, greeting{Hello: self, Records: true, Parts: !whole}, theirs)
 			if err != nil {
 				return err
 			}
@@ -211,7 +212,7 @@ func (c *wholeRecords) Read(b []byte) (int, error) {
 func TestEdgeLink_SurvivesLongPausesWithinAResponse(t *testing.T) {
 	large := incompressible(200_000)
 	handle := func(context.Context, uint8, []byte) ([]byte, error) { return large, nil }
-	withWrappedEdgePair(t, false, func(nc net.Conn) net.Conn { return &wholeRecords{Conn: nc} }, handle, func(t *testing.T, p edgePair) {
+	withWrappedEdgePair(t, false, true, func(nc net.Conn) net.Conn { return &wholeRecords{Conn: nc} }, handle, func(t *testing.T, p edgePair) {
 		p.net.SetGrey(map[simnet.Direction]simnet.Grey{{From: "up", To: "edge"}: {Rate: 2000}})
 		if b, err := p.Call(t.Context(), 1, nil, 0); err != nil || !bytes.Equal(b, large) {
 			t.Fatalf("got %d bytes and %v", len(b), err)
@@ -350,6 +351,9 @@ func TestEdgeLink_RejectsMalformedFrames(t *testing.T) {
 		"too long":             {encodeEdgeFrame(edgeRequest, maxCall+1, nil), errTooLarge.Error()},
 		"too long when plain":  {encodeEdgeFrame(edgeRequest|edgeCompressed, len(expanding), expanding), "exceeds 64 MiB"},
 		"invalid compression":  {encodeEdgeFrame(edgeRequest|edgeCompressed, 1, []byte{0xff}), "decompress"},
+		"a short part":         {encodeEdgeFrame(edgePart, 1, []byte("x")), "wrong size"},
+		"too many parts":       {bytes.Repeat(encodeEdgeFrame(edgePart, edgePartSize, make([]byte, edgePartSize)), maxCall/edgePartSize+1), errTooLarge.Error()},
+		"a false confirmation": {[]byte{edgeConfirm, 0, 1, 0}, errUnsentPartsConfirmed.Error()},
 		"truncated":            {encodeEdgeFrame(edgeRequest, maxCall, nil), errEdgeLinkClosed.Error()},
 		"an overflowing count": {append([]byte{edgeRequest, 1}, bytes.Repeat([]byte{0xff}, 11)...), "overflow"},
 	} {

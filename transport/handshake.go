@@ -87,6 +87,8 @@ type greeting struct {
 	Probe bool `json:"probe,omitempty"`
 	// Edge is set if the sender is an edge.
 	Edge bool `json:"edge,omitempty"`
+	// Parts is set if the sender accepts large frames in parts on an edge link.
+	Parts bool `json:"parts,omitempty"`
 	// Refusal is the accepting side's reason for rejecting the connection, encoded by
 	// command.EncodeError.
 	Refusal json.RawMessage `json:"refusal,omitempty"`

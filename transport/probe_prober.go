@@ -211,8 +211,10 @@ func withRunningTimeout(ctx context.Context, d time.Duration) (context.Context, 
 func (t *Transport) dropSilent(p *peer, since time.Time) {
 	silent := func(c *conn) bool { return c.dialed && c.opened.Before(since) && c.lastRead.Load() < since.UnixNano() }
 	t.closeConns(func(c *conn) bool { return c.peer == p && c.purpose == purposeRaft && silent(c) })
-	c := t.caller(destination{id: p.id})
-	if l := c.live.Load(); l != nil && silent(l.conn) {
-		c.retire(l)
+	for _, bulk := range []bool{false, true} {
+		c := t.caller(destination{id: p.id, bulk: bulk})
+		if l := c.live.Load(); l != nil && silent(l.conn) {
+			c.retire(l)
+		}
 	}
 }

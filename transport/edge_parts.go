@@ -1,0 +1,166 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/wake"
+)
+
+// On a slow link, a large frame would hold up session renewals and revocations for a long time. Between
+// sites it is therefore sent as a series of edgePart frames, followed by the frame itself with the end of
+// the body. Other frames, including the parts of other calls, pass in between.
+//
+// That alone would only move the queue into the kernel, a router or a proxy. So the receiver confirms
+// the parts, and the sender keeps only as many under way as the link delivers soon.
+
+const (
+	// edgePartSize is the size of a part, which takes a quarter of a second at 128 kbit/s.
+	edgePartSize = 4 << 10
+	// minPartsUnderWay is the number of parts that may be unconfirmed, however slow the link is.
+	minPartsUnderWay = 2
+)
+
+var errUnsentPartsConfirmed = errors.New("the other node has confirmed data that was not sent")
+
+// sendInParts sends a large frame. Until the end of its body is written, the frame counts as not sent,
+// and the peer is told to discard it if ctx is done.
+func (l *EdgeLink) sendInParts(ctx context.Context, f edgeFrame) (sent bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(l.ctx, cancel)()
+	size := int64(len(f.body))
+	if err = l.peerRoom.Acquire(ctx, size); err == nil {
+		defer l.peerRoom.Release(size)
+		for ; err == nil && len(f.body) > edgePartSize; f.body = f.body[edgePartSize:] {
+			if err = l.window.reserve(ctx); err == nil {
+				// The window has counted the part, so it must be written even if ctx is done.
+				_, err = l.sendWhole(l.ctx, edgeFrame{kind: edgePart, id: f.id, body: f.body[:edgePartSize]})
+			}
+		}
+		if err == nil {
+			sent, err = l.sendWhole(ctx, f)
+		}
+		if !sent {
+			_, _ = l.sendWhole(l.ctx, edgeFrame{kind: edgeDiscard, id: f.id}) // a failure ends the link
+		}
+	}
+	if err != nil && l.Err() != nil {
+		err = l.Err()
+	}
+	return sent, err
+}
+
+// partWindow limits the parts that are under way to the number that the peer has confirmed within the
+// last two round trips and maxQueueDelay. That number doubles with each round trip until the link is
+// full. Unlike window, it needs no measurements from the kernel, which sees only the path to the first proxy.
+type partWindow struct {
+	turn      chan struct{} // held by the sender that is next, so that senders alternate; capacity 1
+	confirmed chan struct{} // wakes that sender; capacity 1
+	roundTrip minRTT
+
+	mu       sync.Mutex  // guards the fields below
+	underWay []time.Time // when each unconfirmed part was sent
+	recent   []time.Time // when each of the latest parts was confirmed
+}
+
+// reserve waits until another part may be sent, and counts it as under way.
+func (w *partWindow) reserve(ctx context.Context) error {
+	select {
+	case w.turn <- struct{}{}:
+		defer func() { <-w.turn }()
+	case <-ctx.Done():
+	}
+	for ctx.Err() == nil {
+		if w.tryReserve() {
+			return nil
+		}
+		select {
+		case <-w.confirmed:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+func (w *partWindow) tryReserve() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := time.Now()
+	old, _ := slices.BinarySearchFunc(w.recent, now.Add(-2*w.roundTrip.get()-maxQueueDelay), time.Time.Compare)
+	if w.recent = w.recent[old:]; len(w.underWay) >= max(len(w.recent), minPartsUnderWay) {
+		return false
+	}
+	w.underWay = append(w.underWay, now)
+	return true
+}
+
+// confirm notes that n more parts have arrived.
+func (w *partWindow) confirm(n uint64) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if n > uint64(len(w.underWay)) {
+		return errUnsentPartsConfirmed
+	}
+	now := time.Now()
+	for _, sent := range w.underWay[:n] {
+		w.roundTrip.note(now, now.Sub(sent))
+		w.recent = append(w.recent, now)
+	}
+	w.underWay = w.underWay[n:]
+	wake.TrySend(w.confirmed, struct{}{})
+	return nil
+}
+
+// assemble handles the frames that concern parts. Any other frame gets the parts that belong in front of
+// its body, and complete is true.
+func (r *edgeReader) assemble(f *edgeFrame) (complete bool, err error) {
+	switch f.kind &^ edgeCompressed {
+	case edgeConfirm:
+		return false, r.l.window.confirm(f.id)
+	case edgePart:
+		if len(f.body) != edgePartSize {
+			return false, errors.New("the other node has sent a part of the wrong size")
+		}
+		if r.partBytes += len(f.body); r.partBytes > maxCall {
+			return false, errTooLarge
+		}
+		r.parts[f.id] = append(r.parts[f.id], f.body...)
+		r.l.confirmPart()
+		return false, nil
+	case edgeDiscard:
+		r.takeParts(f.id)
+		return false, nil
+	case edgeRequest, edgeResponse, edgeError:
+		if parts := r.takeParts(f.id); parts != nil {
+			if f.body = append(parts, f.body...); len(f.body) > maxCall {
+				return false, errTooLarge
+			}
+		}
+	}
+	return true, nil
+}
+
+// takeParts removes and returns the parts that have arrived for a call.
+func (r *edgeReader) takeParts(id uint64) []byte {
+	parts := r.parts[id]
+	delete(r.parts, id)
+	r.partBytes -= len(parts)
+	return parts
+}
+
+// confirmPart confirms a part in the background, because reading must never wait for writing. Parts that
+// arrive in the meantime are confirmed together.
+func (l *EdgeLink) confirmPart() {
+	if l.unconfirmed.Add(1) > 1 {
+		return
+	}
+	l.running.Go(func() {
+		for n := l.unconfirmed.Load(); n > 0; n = l.unconfirmed.Add(-n) {
+			_, _ = l.sendWhole(l.ctx, edgeFrame{kind: edgeConfirm, id: uint64(n)}) // a failure ends the link
+		}
+	})
+}
