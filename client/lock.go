@@ -52,6 +52,7 @@ type Lock struct {
 	Fence uint64
 
 	index      uint64 // the key's LockIndex, or 0 until it has been read
+	modified   uint64 // the key's ModifyRevision when it was last read, or 0
 	queued     bool   // the session uses the lock's queue
 	c          *Client
 	ctx        context.Context
@@ -99,8 +100,8 @@ func isTemporary(err error) bool {
 //
 // The holder must be able to read the key. Lock returns [command.ErrOutsideSubset] if none of the
 // servers holds it. A lock counts as lost as soon as reads of its key are rejected permanently, or
-// after they have failed for the TTL. Config.OnHealth reports such failures, and those of renewals,
-// while the lock is still held.
+// after they have failed for the TTL and the leader has not confirmed the holder in that time either.
+// Config.OnHealth reports such failures, and those of renewals, while the lock is still held.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	o.TTL = cmp.Or(o.TTL, 15*time.Second)
 	for queued := true; ; {
@@ -199,8 +200,8 @@ func (l *Lock) watch(ttl time.Duration) {
 			return
 		case err == nil && rec.Session == l.Session && (l.index == 0 || rec.LockIndex == l.index):
 			f.succeeded(meta)
-			index, l.index = meta.Index, rec.LockIndex
-		case err == nil, errors.Is(err, command.ErrKeyNotFound):
+			index, l.index, l.modified = meta.Index, rec.LockIndex, rec.ModifyRevision
+		case err == nil, errors.Is(err, command.ErrKeyNotFound), errors.Is(err, ErrLockLost):
 			l.cancel(ErrLockLost)
 			return
 		default:
@@ -233,9 +234,11 @@ func settlesLock(err error) bool {
 	return err == nil || errors.Is(err, command.ErrKeyNotFound) || ok && apiErr.Status >= http.StatusBadRequest && !apiErr.temporary()
 }
 
-// reread retries a failed read of the key for up to ttl, and returns the last result.
+// reread retries a failed read of the key, and returns the last result. It gives up when the leader has
+// not confirmed the lock for ttl, and returns ErrLockLost if the leader denies it.
 func (l *Lock) reread(f *follower, ttl time.Duration) (command.Record, Meta, error) {
-	for deadline := time.Now().Add(ttl); retry.Sleep(l.ctx, minRetryDelay); {
+	asked, confirmed := time.Now(), false
+	for deadline := asked.Add(ttl); retry.Sleep(l.ctx, minRetryDelay); {
 		// Limit each attempt, so that a server that hangs leaves time to try the next one.
 		bounded, cancel := context.WithTimeout(l.ctx, ttl/3)
 		rec, meta, err := l.c.Get(bounded, l.Key, Consistent(), withPings)
@@ -243,7 +246,21 @@ func (l *Lock) reread(f *follower, ttl time.Duration) (command.Record, Meta, err
 		if settlesLock(err) || time.Now().After(deadline) || l.ctx.Err() != nil {
 			return rec, meta, err
 		}
-		f.failed(err)
+		if time.Since(asked) >= ttl/4 { // Each question costs an entry in the cluster's log.
+			asked = time.Now()
+			var lost bool
+			if confirmed, lost = l.confirmAtLeader(min(ttl/3, time.Until(deadline))); lost {
+				return rec, meta, ErrLockLost
+			} else if confirmed {
+				deadline = asked.Add(ttl)
+				f.succeeded(Meta{})
+			} else if time.Now().After(deadline) {
+				return rec, meta, err
+			}
+		}
+		if !confirmed {
+			f.failed(err)
+		}
 	}
 	return command.Record{}, Meta{}, context.Cause(l.ctx)
 }

@@ -2,11 +2,13 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,6 +24,7 @@ import (
 type unreadableLock struct {
 	code           string
 	status, writes atomic.Int32
+	firstError     string // the operation at which the leader fails a transaction; it is unreachable if empty
 }
 
 func (u *unreadableLock) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -38,6 +41,17 @@ func (u *unreadableLock) RoundTrip(r *http.Request) (*http.Response, error) {
 	case r.URL.Path == "/v1/lock/k": // these nodes have no lock queues
 		w.WriteHeader(http.StatusNotFound)
 		io.WriteString(w, `{"error":"unknown_path","message":"Invalid path"}`)
+	case r.URL.Path == "/v1/txn":
+		var ops []wireOp
+		if err := json.NewDecoder(r.Body).Decode(&ops); err != nil {
+			return nil, err
+		}
+		failed := slices.IndexFunc(ops, func(op wireOp) bool { return op.KV.Verb == u.firstError })
+		if failed < 0 {
+			return nil, io.ErrUnexpectedEOF
+		}
+		w.WriteHeader(http.StatusConflict)
+		fmt.Fprintf(w, `{"Errors":[{"OpIndex":%d,"What":"failed"}]}`, failed)
 	case r.Method != http.MethodGet:
 		if r.URL.Path == "/v1/kv/k" {
 			u.writes.Add(1)
@@ -47,7 +61,7 @@ func (u *unreadableLock) RoundTrip(r *http.Request) (*http.Response, error) {
 		w.WriteHeader(status)
 		fmt.Fprintf(w, `{"error":%q,"message":"cannot read"}`, u.code)
 	default:
-		io.WriteString(w, `[{"Key":"k","Session":"s","LockIndex":1}]`)
+		io.WriteString(w, `[{"Key":"k","Session":"s","LockIndex":1,"ModifyIndex":1}]`)
 	}
 	return w.Result(), nil
 }
@@ -87,6 +101,34 @@ func TestLock_IsLostWhenKeyCannotBeRead(t *testing.T) {
 				u.status.Store(0)
 				time.Sleep(time.Second)
 			}
+			if cause := context.Cause(l.Context()); errors.Is(cause, ErrLockLost) != tc.lost {
+				t.Errorf("%s: the lock's context has the cause %v", tc.name, cause)
+			}
+		})
+	}
+}
+
+func TestLock_AsksTheLeaderWhileItsNodeIsBehind(t *testing.T) {
+	for _, tc := range []struct {
+		name, firstError string
+		behind           time.Duration
+		lost             bool
+	}{
+		{"held", "check-not-exists", 5 * time.Minute, false},
+		{"released", "check-session", 7 * time.Second, true},
+		{"perhaps acquired again", "check-index", 17 * time.Second, true},
+		{"not evaluated", "cas", 17 * time.Second, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			u := &unreadableLock{code: command.ErrBehind.Code, firstError: tc.firstError}
+			l, err := u.lock(t, "till")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer l.abandon()
+			time.Sleep(time.Second)
+			u.status.Store(http.StatusServiceUnavailable)
+			time.Sleep(tc.behind)
 			if cause := context.Cause(l.Context()); errors.Is(cause, ErrLockLost) != tc.lost {
 				t.Errorf("%s: the lock's context has the cause %v", tc.name, cause)
 			}

@@ -73,6 +73,19 @@ func (c *Client) Txn(ctx context.Context, ops []TxnOp, opts ...WriteOption) (Txn
 }
 
 func (c *Client) txn(ctx context.Context, ops []TxnOp, o writeOptions) (TxnResult, Meta, error) {
+	r, err := txnRequest(ops, o)
+	if err != nil {
+		return TxnResult{}, Meta{}, err
+	}
+	response, meta, err := call[txnResponse](ctx, c, r)
+	if err != nil {
+		return TxnResult{}, meta, err
+	}
+	return response.result(), meta, nil
+}
+
+// txnRequest returns the request that executes ops.
+func txnRequest(ops []TxnOp, o writeOptions) (request, error) {
 	wire, writes := make([]wireOp, len(ops)), false
 	for i, op := range ops {
 		kv := &wire[i].KV
@@ -84,16 +97,11 @@ func (c *Client) txn(ctx context.Context, ops []TxnOp, o writeOptions) (TxnResul
 	}
 	body, err := json.Marshal(wire)
 	if err != nil {
-		return TxnResult{}, Meta{}, err
+		return request{}, err
 	}
 	r := o.request(http.MethodPut, body)
 	r.path, r.contentType, r.write, r.acceptStatus = "/v1/txn", "application/json", writes, http.StatusConflict
 	r.reads, r.defaultMode = !writes, !writes
 	r.largeResponse = slices.ContainsFunc(ops, func(op TxnOp) bool { return op.Verb == command.VerbGetTree })
-	var response txnResponse
-	meta, err := c.doMeta(ctx, r, &response)
-	if err != nil {
-		return TxnResult{}, meta, err
-	}
-	return response.result(), meta, nil
+	return r, nil
 }
