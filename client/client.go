@@ -64,7 +64,8 @@ type Config struct {
 	Reason string
 	// Timeout limits one attempt of a request at one server, and the time for which a stream may be
 	// stalled. If a request asks the server to wait, as a blocking query does, the wait time is
-	// added. Zero means DefaultTimeout.
+	// added. Zero means DefaultTimeout, plus a second for each 4 KiB by which a request exceeds 32 KiB,
+	// because the server may have to forward it over a slow link.
 	//
 	// A server holds requests for up to 7 seconds during an election, so a shorter timeout abandons
 	// requests that would succeed. A longer timeout delays failover from a server that hangs.
@@ -93,7 +94,9 @@ type Client struct {
 	login   *loginState // nil without Config.Login
 	reason  string
 	timeout time.Duration
-	http    *http.Client
+	// allowsForSize is set if the timeout is the default, which grows with the size of a request.
+	allowsForSize bool
+	http          *http.Client
 	// current is the index in servers of the server that the next request tries first.
 	current  atomic.Int64
 	moved    wake.Signal // notified when a failure or a stale server has changed current
@@ -127,7 +130,8 @@ func New(cfg Config) (*Client, error) {
 	if len(cfg.Addresses) == 0 {
 		cfg.Addresses = []string{DefaultAddress}
 	}
-	if cfg.Timeout <= 0 {
+	allowsForSize := cfg.Timeout <= 0
+	if allowsForSize {
 		cfg.Timeout = DefaultTimeout
 	}
 	if cfg.DialTimeout <= 0 {
@@ -150,7 +154,7 @@ func New(cfg Config) (*Client, error) {
 		}
 		shared = &sharedConns{cfg: cfg, token: cfg.Token, dial: dialTo(dialer, cfg.TLS), pools: map[string]*multiplex.Pool{}}
 	}
-	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, http: cfg.HTTP, shared: shared}
+	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, allowsForSize: allowsForSize, http: cfg.HTTP, shared: shared}
 	c.rootSite.note(cfg.RootSite)
 	c.cluster.surveyor, c.cluster.addresses = make(chan struct{}, 1), map[string]addressCluster{}
 	c.health.report, c.health.problems = cfg.OnHealth, map[*follower]FollowerHealth{}
@@ -450,9 +454,13 @@ func (c *Client) delete(ctx context.Context, path string) (Meta, error) {
 func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, error) {
 	var got responseInfo
 	try := func(ctx context.Context, s server) (sent bool, err error) {
-		if end, ok := ctx.Deadline(); !ok || time.Until(end) > c.timeout+r.wait {
+		limit := c.timeout + r.wait
+		if c.allowsForSize {
+			limit += retry.UploadTime(len(r.body))
+		}
+		if end, ok := ctx.Deadline(); !ok || time.Until(end) > limit {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, c.timeout+r.wait)
+			ctx, cancel = context.WithTimeout(ctx, limit)
 			defer cancel()
 		}
 		if r.lockKey != "" {

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // router sends requests to the leader, and repeats them while there is none. Components hold it
@@ -34,11 +35,18 @@ func (rt *router) withLeader(ctx context.Context, do func(ctx context.Context, l
 	return rt.withLeaderFor(ctx, 0, do)
 }
 
-// withLeaderFor is like withLeader, but extends the timeout at a remote site by moreTrips round
-// trips.
-func (rt *router) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx context.Context, leader string) error) error {
-	ctx, cancel := rt.deadlines.WithTimeoutCause(ctx, rt.cluster.remoteTimeout(rt.cfg.Wait, 3+moreTrips), command.ErrNoLeader)
+// withLeaderFor is like withLeader, but allows for a request of the given size that has to reach
+// another site. The time for its upload extends the attempts, but not the wait for a leader.
+func (rt *router) withLeaderFor(parent context.Context, bytes int, do func(ctx context.Context, leader string) error) error {
+	timeout := rt.cluster.remoteTimeout(rt.cfg.Wait, 3+slowStartTrips(bytes))
+	ctx, cancel := rt.deadlines.WithTimeoutCause(parent, timeout, command.ErrNoLeader)
 	defer cancel()
+	attempts := ctx
+	if upload := retry.UploadTime(bytes); upload > 0 {
+		var stop context.CancelFunc
+		attempts, stop = context.WithTimeoutCause(parent, timeout+upload, command.ErrNoLeader)
+		defer stop()
+	}
 	var last error
 	for {
 		changed := rt.cluster.changes()
@@ -49,7 +57,7 @@ func (rt *router) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx 
 			return command.ErrPaused
 		}
 		if leader := rt.cluster.leaderID(); leader != "" {
-			last = do(ctx, leader)
+			last = do(attempts, leader)
 			if last == nil || !isRetryable(last) {
 				return last
 			}

@@ -76,7 +76,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		prepare() // the timeout depends on the size
 	}
 	var lost *lostWrite
-	err := pr.router.withLeaderFor(ctx, slowStartTrips(len(w.Encoded)), func(ctx context.Context, leader string) (err error) {
+	err := pr.router.withLeaderFor(ctx, len(w.Encoded), func(ctx context.Context, leader string) (err error) {
 		if tracked == nil {
 			prepare()
 		}
