@@ -78,7 +78,7 @@ func (r *Replica) open() error {
 		s.reader.file.note(damage)
 	}
 	r.loadUnstored(spare)
-	r.forgetful.Store(reserveUnstored(r.path(unstoredName)) != nil)
+	r.forgetful.Store(r.unstoredFile().Reserve() != nil)
 	return nil
 }
 

@@ -1,0 +1,42 @@
+package atomicfile
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestReserved_SurvivesAnyTornPageAndReportsAGreaterLoss(t *testing.T) {
+	const page = 4096
+	r := Reserved{Path: filepath.Join(t.TempDir(), "file"), Perm: 0o600, Format: 1, Slot: 2 * page}
+	want := bytes.Repeat([]byte("x"), r.Capacity())
+	change := func(edit func([]byte) []byte) {
+		t.Helper()
+		if err := r.Write(want); err != nil {
+			t.Fatal(err)
+		}
+		b, err := os.ReadFile(r.Path)
+		if err != nil || len(b) != 2*r.Slot {
+			t.Fatalf("the file has %d bytes: %v", len(b), err)
+		}
+		if err := os.WriteFile(r.Path, edit(b), r.Perm); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for torn := 0; torn < 2*r.Slot; torn += page {
+		change(func(b []byte) []byte { clear(b[torn:][:page]); return b })
+		if got, err := r.Read(); !bytes.Equal(got, want) {
+			t.Errorf("the torn page at %d has lost the content: %v", torn, err)
+		}
+	}
+	for _, size := range []int{0, page, 0} {
+		change(func(b []byte) []byte { return b[:size] })
+		if _, err := r.Read(); err == nil {
+			t.Errorf("a file of %d bytes counts as intact", size)
+		}
+	}
+	if r.Write(append(want, 'x')) == nil {
+		t.Error("content that exceeds a slot was accepted")
+	}
+}
