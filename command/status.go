@@ -169,7 +169,8 @@ type ReplicaStatus struct {
 	// ClockProblem says how the clock of a learner or an edge is wrong or suspicious.
 	ClockProblem string `json:",omitempty"`
 	// Problem describes a fault that does not affect replication: an address on which a learner or an
-	// edge cannot listen, or a --client-ca file that it cannot load.
+	// edge cannot listen, a --client-ca file that it cannot load, or revocations that a learner has lost
+	// or cannot record.
 	Problem string `json:",omitempty"`
 	// TLS is the status of the node's certificate, or nil if it has none.
 	TLS *TLSState `json:",omitempty"`
@@ -392,3 +393,6 @@ type FaultyLink struct {
 	// Problem describes the fault in a sentence that names both nodes.
 	Problem string
 }
+
+// MayAcceptDeletedToken is part of each ReplicaStatus.Problem that concerns a learner's revocations.
+const MayAcceptDeletedToken = "may accept a deleted token until it has a link"

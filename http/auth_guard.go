@@ -263,7 +263,7 @@ func (s *Server) isValidAt(ctx context.Context, t *acl.Token, site string) (vali
 		return valid, nil
 	}
 	err = s.readTokens(ctx, false, func(v command.View) error {
-		labels, err := command.ReadLabels(v, site)
+		labels, err := s.tokens.Labels(v, site)
 		valid = err == nil && t.ValidAt(site, labels)
 		return err
 	})

@@ -102,9 +102,8 @@ type Config struct {
 	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)
 	// Login, if set, is called on the leader for each request of [Node.Login], on any node.
 	Login func(ctx context.Context, l command.Login) (json.RawMessage, error)
-	// CheckTokens serves Node.CheckTokens on the leader, from the view v. version changes whenever a
-	// setting may have changed.
-	CheckTokens func(v command.View, version string, req []byte) ([]byte, error)
+	// CheckTokens serves Node.CheckTokens on the leader, from the view v.
+	CheckTokens func(v command.View, req []byte) ([]byte, error)
 	// Problem, if set, returns the text for command.Server.Problem.
 	Problem func() string
 	// Edges, if set, knows the edges that this node feeds.

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -52,8 +51,7 @@ func (n *Node) possibleLeaders() (ids []string) {
 
 // answerCheckTokens serves methodCheckTokens. Only members may call it, because they store all tokens anyway.
 func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte, error) {
-	rules, err := az.leaderRules()
-	if err != nil {
+	if _, err := az.leaderRules(); err != nil {
 		return nil, err
 	}
 	if _, ok := az.cluster.member(from.ID); !ok {
@@ -67,5 +65,5 @@ func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte,
 		return nil, err
 	}
 	defer v.Close()
-	return az.cfg.CheckTokens(v, fmt.Sprintf("%d/%d/%d", v.Cluster().Epoch, rules.term, rules.changed), req)
+	return az.cfg.CheckTokens(v, req)
 }

@@ -59,7 +59,7 @@ func (r *nodeRun) acl() *http.ACL {
 		a.Default = acl.Write
 	}
 	if cfg.Role != command.RoleEdge {
-		r.keepOverrides()
+		r.keepRevocations()
 		a.Records = r.tokenRecords
 	}
 	file := filepath.Join(cfg.DataDir, resetFile)

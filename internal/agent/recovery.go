@@ -49,6 +49,8 @@ type recovery struct {
 	clientCA clientCAs
 	// overrides holds the revocations that the node has learned of while it could not apply entries.
 	overrides acl.Overrides
+	// revocations records the overrides of a learner.
+	revocations revocationsFile
 
 	starts   atomic.Uint64 // number of restarts after a disk failure
 	failedAt time.Time

@@ -264,7 +264,7 @@ func (r *nodeRun) configureNode() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader,
-		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.portProblem, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
+		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.memberProblem, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
 		Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
 	return nil
@@ -370,7 +370,7 @@ func (r *nodeRun) newNode() (err error) {
 	r.certifyFromState()
 	cfg := r.cfg
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
-	front := apiNode{n, r.replica, r.certificates, &r.unguarded, r.clock(), r.portProblem}
+	front := apiNode{n, r.replica, r.certificates, &r.unguarded, r.clock(), r.memberProblem}
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.edges = edge.NewMemberServer(feedingMember{front}, r.log.Named("edges"))

@@ -4,6 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -34,15 +38,7 @@ func TestLearner_HonorsRevocationsThatItCannotApply(t *testing.T) {
 		w.awaitStaleRead(h)
 		time.Sleep(time.Second) // until it has found the leader
 
-		expect := func(want error, tokens ...client.Token) {
-			w.Helper()
-			for _, token := range tokens {
-				if _, _, err := h.as(token.SecretID).Get(w.ctx, "key", client.Stale()); !errors.Is(err, want) {
-					w.Fatalf("the token %s gets %v, want %v", token.AccessorID, err, want)
-				}
-			}
-		}
-		expect(nil, kept, watching, narrowed)
+		h.expectTokens(nil, kept, watching, narrowed)
 		waited := make(chan int, 1)
 		go func() {
 			status, _ := h.request(http.MethodGet, fmt.Sprint("/v1/kv/key?stale&wait=30s&index=", revision), "", "X-Consul-Token", watching.SecretID)
@@ -54,17 +50,19 @@ func TestLearner_HonorsRevocationsThatItCannotApply(t *testing.T) {
 			w.must(err)
 		}
 		putPolicy(narrowed.Policies[0].ID, "deny")
-		expect(command.ErrForbidden, unused)
 		w.within(3*time.Second, "the blocking query ends", func() bool { return len(waited) > 0 })
 		if status := <-waited; status != http.StatusForbidden {
 			w.Errorf("the blocking query has ended with %d", status)
 		}
 		expectRevoked := func() {
 			w.Helper()
-			expect(command.ErrForbidden, watching, unused, narrowed)
-			expect(nil, kept)
+			h.expectTokens(command.ErrForbidden, watching, unused, narrowed)
+			h.expectTokens(nil, kept)
 		}
-		expectRevoked()
+		time.Sleep(2 * time.Second)
+		if problem := h.status().Problem; !strings.Contains(problem, "cannot record revocations") {
+			w.Errorf("the status has the problem %q", problem)
+		}
 
 		w.cutOff("east")
 		time.Sleep(time.Minute)
@@ -77,7 +75,130 @@ func TestLearner_HonorsRevocationsThatItCannotApply(t *testing.T) {
 		putPolicy(narrowed.Policies[0].ID, "read")
 		w.heal()
 		w.awaitConnected(h)
-		expect(nil, kept, narrowed)
-		expect(command.ErrForbidden, watching, unused)
+		h.expectTokens(nil, kept, narrowed)
+		h.expectTokens(command.ErrForbidden, watching, unused)
+	})
+}
+
+// pausedLearner starts a learner on a disk of its own, and pauses it.
+func (w *world) pausedLearner(home *host) *host {
+	h := w.add("east-1", "east", command.RoleLearner, home)
+	onDisk(h, "400m")
+	w.start(h)
+	w.awaitConnected(h)
+	_, _, err := h.kv().PauseReplica(w.ctx)
+	w.must(err)
+	return h
+}
+
+// expectTokens checks the result of a stale read with each token.
+func (h *host) expectTokens(want error, tokens ...client.Token) {
+	h.w.Helper()
+	for _, token := range tokens {
+		if _, _, err := h.as(token.SecretID).Get(h.w.ctx, "key", client.Stale()); !errors.Is(err, want) {
+			h.w.Fatalf("the token %s gets %v, want %v", token.AccessorID, err, want)
+		}
+	}
+}
+
+func (h *host) deleteTokens(tokens ...client.Token) {
+	h.w.Helper()
+	for _, token := range tokens {
+		_, err := h.kv().DeleteToken(h.w.ctx, token.AccessorID)
+		h.w.must(err)
+	}
+}
+
+func TestLearner_LearnsOfRevocationsOfUnusedTokens(t *testing.T) {
+	for name, compacted := range map[string]bool{"from history": false, "after history was compacted": true} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				if compacted {
+					w.keepHistory(10)
+				}
+				n1 := w.startHomeWithACLs()
+				n1.put("key", "value")
+				var tokens []client.Token
+				for i := range 260 { // several ranges, and several pages of changes
+					tokens = append(tokens, n1.createToken(fmt.Sprint("token-", i)))
+				}
+				deleted, narrowed, kept := tokens[:240], tokens[240], tokens[241:]
+				labeled := n1.createToken("labeled", "ring=canary")
+				label := func(ring string) {
+					_, _, err := n1.kv().LabelSite(w.ctx, "east", command.LabelChange{Set: command.Labels{"ring": ring}})
+					w.must(err)
+				}
+				label("canary")
+				h := w.pausedLearner(n1)
+				h.expectTokens(nil, labeled)
+				late := n1.createToken("late")
+				h.expectTokens(nil, late)
+
+				w.cutOff("east")
+				n1.deleteTokens(append(slices.Clone(deleted), late)...)
+				_, err := n1.kv().DeletePolicy(w.ctx, narrowed.Policies[0].ID)
+				w.must(err)
+				label("stable")
+				if compacted {
+					last := n1.put("other", "value")
+					time.Sleep(time.Second)
+					for i := range 20 {
+						n1.put("other", fmt.Sprint(i))
+					}
+					w.within(time.Minute, "history is compacted", func() bool {
+						_, _, err := n1.kv().Get(w.ctx, "other", client.AtRevision(last, time.Second))
+						return errors.Is(err, command.ErrCompacted)
+					})
+				}
+				w.heal()
+				time.Sleep(time.Minute)
+				w.cutOff("east")
+				h.expectTokens(command.ErrForbidden, append(slices.Clone(deleted), narrowed, labeled, late)...)
+				h.expectTokens(nil, kept...)
+			})
+		})
+	}
+}
+
+func TestLearner_KeepsRevocationsOnAFullDiskAndReportsTheirLoss(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		kept, deleted := n1.createToken("kept"), n1.createToken("deleted")
+		h := w.pausedLearner(n1)
+		for i := range 3 { // the learner releases its ballast
+			_ = os.WriteFile(filepath.Join(h.cfg.DataDir, fmt.Sprint(".filler", i)), make([]byte, 400<<20), 0o600)
+			time.Sleep(10 * time.Second)
+		}
+		n1.deleteTokens(deleted)
+		time.Sleep(3 * time.Second)
+		w.cutOff("east")
+		restart := func(meanwhile func()) {
+			stop(h)
+			meanwhile()
+			launch(h)
+			w.awaitStaleRead(h)
+		}
+		restart(func() {
+			f, err := os.OpenFile(filepath.Join(h.cfg.DataDir, ".revocations"), os.O_WRONLY, 0)
+			w.must(err)
+			_, err = f.Write(make([]byte, 4096))
+			w.must(errors.Join(err, f.Close()))
+		})
+		h.expectTokens(command.ErrForbidden, deleted)
+		h.expectTokens(nil, kept)
+		if problem := h.status().Problem; problem != "" {
+			w.Errorf("the status has the problem %q", problem)
+		}
+
+		for _, meanwhile := range []func(){func() { w.must(os.Truncate(filepath.Join(h.cfg.DataDir, ".revocations"), 0)) }, func() {}} {
+			restart(meanwhile)
+			if problem := h.status().Problem; !strings.Contains(problem, "lost revocations") {
+				w.Errorf("the status has the problem %q", problem)
+			}
+		}
+		w.heal()
+		w.within(time.Minute, "the loss is repaired", func() bool { return !strings.Contains(h.status().Problem, "lost revocations") })
+		h.expectTokens(command.ErrForbidden, deleted)
 	})
 }

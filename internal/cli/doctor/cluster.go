@@ -24,6 +24,15 @@ const (
 
 const portRemedy = "bring the address up or repair the file on the node's host, or correct the flag and restart the node"
 
+// addProblem reports a node's command.ReplicaStatus.Problem.
+func (r reporter) addProblem(problem string) {
+	if strings.Contains(problem, command.MayAcceptDeletedToken) {
+		r.add(Warning, "access", "restore the node's link, repair its disk, and resume it if it is paused", "%s", problem)
+		return
+	}
+	r.add(Warning, "ports", portRemedy, "%s", problem)
+}
+
 func (c Cluster) diagnose(r reporter) {
 	c.Edges.diagnose(r)
 	c.Readmissions.diagnose(r)
@@ -55,7 +64,7 @@ func (c Cluster) diagnose(r reporter) {
 			voters, severity = voters+1, Critical
 		}
 		if s.Problem != "" && !slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == s.Name && n.Replica.Problem != "" }) {
-			r.at(s.Name).add(Warning, "ports", portRemedy, "%s", s.Problem)
+			r.at(s.Name).addProblem(s.Problem)
 		}
 		if c.isCutOff(s.Name) {
 			continue // diagnoseCutOff reports it
@@ -118,7 +127,7 @@ func (n Node) diagnose(r reporter) {
 		r.add(Warning, "clocks", "run NTP on both hosts, because the expiry of certificates and tokens depends on the clock", "the node's clock differs from this host's by %v", n.ClockOffset.Round(time.Second))
 	}
 	if n.Replica.Problem != "" {
-		r.add(Warning, "ports", portRemedy, "%s", n.Replica.Problem)
+		r.addProblem(n.Replica.Problem)
 	}
 	if n.Replica.Unguarded {
 		r.add(Critical, "access", "restart the node with --acl", "the cluster uses ACLs, but this node allows all reads")

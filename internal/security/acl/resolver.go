@@ -41,7 +41,7 @@ type Resolver struct {
 	// Changed returns a counter that increases whenever a setting may have changed.
 	Changed func() uint64
 	// Records, if set, returns the records from which to read the token with the given hash in place
-	// of the view; see Overrides.
+	// of the view. The hash is empty for the labels of sites. See Overrides.
 	Records func(v command.View, hash string) (Records, error)
 	// Default is the access that applies when no rule matches.
 	Default Access
@@ -295,6 +295,15 @@ func (r *Resolver) recordsOf(v command.View, hash string) (Records, error) {
 	return r.Records(v, hash)
 }
 
+// Labels returns the labels of a site that decide which tokens are valid there.
+func (r *Resolver) Labels(v command.View, site string) (command.Labels, error) {
+	records, err := r.recordsOf(v, "")
+	if err != nil {
+		return nil, err
+	}
+	return command.ReadLabels(records, site)
+}
+
 // policiesOf returns the IDs of the policies of a token and of its roles.
 func policiesOf(r Records, t *Token) ([]string, error) {
 	policies := slices.Clone(t.Policies)
@@ -318,7 +327,7 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 		return nil, err
 	}
 	t, err := TokenBySecret(records, hash)
-	if _, overridden := records.(tokenRecords); overridden && errors.Is(err, ErrNotFound) {
+	if errors.Is(err, ErrNotFound) && isOverridden(records, spaceTokens+hash) {
 		return nil, errDeleted
 	} else if err != nil {
 		return nil, err

@@ -1,0 +1,130 @@
+package agent
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
+)
+
+// The file in the data directory in which a learner keeps its acl.Overrides.
+const (
+	revocationsName   = ".revocations"
+	revocationsFormat = 1
+	revocationsSlot   = 1 << 20
+)
+
+// revocationsRetry is the time between attempts to write the file, and the time after which a write
+// counts as stalled.
+const revocationsRetry = 5 * time.Second
+
+var (
+	errRevocationsTooMany = fmt.Errorf("they exceed the space that %s reserves", revocationsName)
+	errRevocationsStalled = errors.New("the disk does not respond")
+)
+
+// revocationsFile is the state of that file. It outlives a run, because a write may hang.
+type revocationsFile struct {
+	writing sync.Mutex
+	failure atomic.Pointer[error] // why the file lacks overrides, or nil
+}
+
+// keepRevocations loads a learner's overrides from its data directory, and records their changes there
+// until the run ends.
+func (r *nodeRun) keepRevocations() {
+	if r.cfg.Role.MayVote() {
+		return
+	}
+	overrides := &r.recovery.overrides
+	file := atomicfile.Reserved{Path: filepath.Join(r.cfg.DataDir, revocationsName), Perm: datadir.FileMode, Format: revocationsFormat, Slot: revocationsSlot}
+	b, err := file.Read()
+	if err == nil {
+		err = overrides.Load(r.info.self.ID, b)
+		r.state.OutdateSettings()
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		overrides.SetLost(true)
+		r.log.Warn("cannot read the recorded revocations, so this node "+command.MayAcceptDeletedToken, "file", file.Path, "error", err)
+	}
+	go r.recordRevocations(file) // the run does not wait for it, because the disk may hang
+}
+
+// recordRevocations writes the file whenever the overrides change. It also does so at first, which
+// reserves the space and repairs a torn copy.
+func (r *nodeRun) recordRevocations(file atomicfile.Reserved) {
+	overrides, state := &r.recovery.overrides, &r.recovery.revocations
+	state.writing.Lock()
+	defer state.writing.Unlock()
+	for saved := []byte(nil); r.ctx.Err() == nil; {
+		changed := overrides.Changed()
+		b, fits := overrides.Encode(r.info.self.ID, file.Capacity())
+		var again <-chan time.Time
+		var err error
+		if !bytes.Equal(b, saved) {
+			if saved, err = b, state.write(file, b); err != nil {
+				saved, again = nil, time.After(revocationsRetry)
+			}
+		}
+		if err == nil && !fits {
+			err = errRevocationsTooMany
+		}
+		if err == nil {
+			state.failure.Store(nil)
+		} else if state.failure.Swap(&err) == nil {
+			r.log.Warn("cannot record revocations, so after a restart this node "+command.MayAcceptDeletedToken, "error", err)
+		}
+		select {
+		case <-changed:
+		case <-again:
+		case <-r.ctx.Done():
+		}
+	}
+}
+
+// write overwrites the file, and sets failure while that stalls.
+func (f *revocationsFile) write(file atomicfile.Reserved, b []byte) error {
+	done := make(chan error, 1)
+	go func() {
+		// No file may appear at the mount point of a disk that has gone.
+		_, err := os.Stat(filepath.Join(filepath.Dir(file.Path), datadir.IdentityFile))
+		if err == nil {
+			err = file.Write(b)
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(revocationsRetry):
+		f.failure.Store(&errRevocationsStalled)
+		return <-done
+	}
+}
+
+// revocationsProblem describes why a learner may accept a deleted token, now or after a restart. It
+// returns "" if there is no reason.
+func (r *nodeRun) revocationsProblem() string {
+	if r.recovery.overrides.Lost() {
+		return "it may have lost revocations, so it " + command.MayAcceptDeletedToken
+	}
+	if err := r.recovery.revocations.failure.Load(); err != nil {
+		return fmt.Sprintf("it cannot record revocations (%v), so after a restart it %s", *err, command.MayAcceptDeletedToken)
+	}
+	return ""
+}
+
+// memberProblem returns a member's command.ReplicaStatus.Problem.
+func (r *nodeRun) memberProblem() string {
+	return strings.Join(slices.DeleteFunc([]string{r.revocationsProblem(), r.portProblem()}, func(s string) bool { return s == "" }), "; ")
+}
