@@ -1,8 +1,10 @@
 package edge_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -200,5 +202,26 @@ func TestLearner_KeepsRevocationsOnAFullDiskAndReportsTheirLoss(t *testing.T) {
 		w.heal()
 		w.within(time.Minute, "the loss is repaired", func() bool { return !strings.Contains(h.status().Problem, "lost revocations") })
 		h.expectTokens(command.ErrForbidden, deleted)
+	})
+}
+
+func TestLearner_AcceptsATokenThatARestoreBringsBackDuringAPause(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		token := n1.createToken("till")
+		stream, _, err := n1.kv().Snapshot(w.ctx)
+		w.must(err)
+		defer stream.Close()
+		saved, err := io.ReadAll(stream)
+		w.must(err)
+		h := w.pausedLearner(n1)
+		n1.deleteTokens(token)
+		time.Sleep(5 * time.Second)
+		h.expectTokens(command.ErrForbidden, token)
+		_, err = n1.kv().Restore(w.ctx, bytes.NewReader(saved))
+		w.must(err)
+		time.Sleep(5 * time.Second)
+		h.expectTokens(nil, token)
 	})
 }

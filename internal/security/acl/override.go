@@ -51,9 +51,10 @@ type override struct {
 
 // Records returns the records from which m must read the token with the given hash, or the labels of a
 // site if hash is empty. If m lacks the token and cannot apply entries, Records asks the leader for it.
+// That includes a deleted token, which a restore may have brought back.
 func (o *Overrides) Records(m Member, v command.View, hash string) (Records, error) {
 	records := overlay{o, v}
-	if hash == "" || hash == Hash(anonymousSecret) || !m.CannotApply() || records.knows(spaceTokens+hash) {
+	if hash == "" || hash == Hash(anonymousSecret) || !m.CannotApply() || records.has(spaceTokens+hash) {
 		return records, nil
 	}
 	// The result serves all requests, so it must not depend on one request's context.
@@ -152,11 +153,10 @@ func (o overlay) get(name string) (s override, overridden bool) {
 	return s, overridden && s.at.isAfter(positionOf(o.view))
 }
 
-// knows reports whether the setting exists, or is known to have been deleted.
-func (o overlay) knows(name string) bool {
-	_, overridden := o.get(name)
-	_, revision, _ := o.view.Setting(name)
-	return overridden || revision > 0
+// has reports whether the setting exists.
+func (o overlay) has(name string) bool {
+	_, revision, _ := o.Setting(name)
+	return revision > 0
 }
 
 // Setting implements Records.
