@@ -31,6 +31,9 @@ func (r *readOnlyRun) replace() error {
 	switch {
 	case err == nil:
 		r.log.Warn("rejoining the cluster as a new member", "former", r.info.self.ID, "because", causeOf(r.cause))
+		if r.dir.Identity().Paused {
+			r.log.Warn("resuming replication, because this learner has lost its state while it was paused")
+		}
 		r.recovery.id, r.recovery.applied = id.ID, 0
 		return &node.Restart{Reason: "this learner has fetched a new copy of the data"}
 	case r.ctx.Err() != nil:

@@ -28,7 +28,7 @@ func newReplica() *cobra.Command {
 resume", even across restarts. The learner keeps serving increasingly stale
 reads, and immediately rejects requests that need the leader. An edge can be
 paused too. Both still get changes of tokens and policies while they reach the
-leader, but a learner forgets them if it restarts while it is cut off.`, (*client.Client).PauseReplica),
+leader.`, (*client.Client).PauseReplica),
 		newReplicaAction("resume", "Resume replication to a paused learner",
 			`Resume replication to the learner at --http-addr. It catches up from the Raft
 log or by a state transfer.`, (*client.Client).ResumeReplica),
