@@ -104,7 +104,7 @@ func isTemporary(err error) bool {
 // Config.OnHealth reports such failures, and those of renewals, while the lock is still held.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	o.TTL = cmp.Or(o.TTL, 15*time.Second)
-	for queued := true; ; {
+	for queued, waited := true, false; ; {
 		began := time.Now()
 		l, err := c.lockWithNewSession(ctx, key, o, queued)
 		lostSession := errors.Is(err, ErrLockLost) || errors.Is(err, command.ErrInvalidSession)
@@ -112,6 +112,8 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 		case errors.Is(err, errQueueWithdrawn):
 			queued = false
 		case lostSession && !o.Try && time.Since(began) >= o.TTL: // The session may have expired.
+			waited = true
+		case waited && isTemporary(err) && retry.Sleep(ctx, minRetryDelay): // The outage that ended the session continues.
 		case errors.Is(err, command.ErrOutsideSubset):
 			return nil, fmt.Errorf("cannot lock a key that cannot be monitored: %w", err)
 		default:
