@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -173,6 +174,10 @@ func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, line []strin
 	// would keep running alongside the next lock holder.
 	child.Cancel = func() error { signalDescendants(syscall.SIGTERM); return nil }
 	child.WaitDelay = lockKillAfter
+	// If this process is killed, the child must not keep running after the lock has expired.
+	child.SysProcAttr = killedWithParent()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	becomeSubreaper()
 	err := child.Start()
 	if err == nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"strconv"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -11,6 +12,9 @@ import (
 // becomeSubreaper makes this process the parent of its orphaned descendants, so that it can still
 // find them.
 func becomeSubreaper() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
+
+// killedWithParent makes the kernel kill a child when the thread that started it exits.
+func killedWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
 
 // hideMemory keeps other processes of the same user from reading the environment and the memory of
 // this one, which hold the ACL token.

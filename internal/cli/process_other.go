@@ -6,10 +6,13 @@ import (
 	"bytes"
 	"fmt"
 	"os/exec"
+	"syscall"
 )
 
 // becomeSubreaper does nothing on this platform, where init adopts orphans.
 func becomeSubreaper() {}
+
+func killedWithParent() *syscall.SysProcAttr { return nil }
 
 func hideMemory() {}
 
