@@ -161,6 +161,14 @@ type results struct {
 	afterSilence bool
 }
 
+// trailingLimit is how long a node may be behind before it asks the leader for revocations. It does
+// not grow with the round-trip time, because a slow link is the usual reason to ask.
+const trailingLimit = 3 * time.Second
+
+// trails reports whether this node has not been known to be current for longer than trailingLimit.
+// Failed probes count, because probes time out on a link that is busy with large entries.
+func (r results) trails() bool { return max(r.behind, r.failing, r.outage) > trailingLimit }
+
 func (av *availability) resultsAt(applied uint64, now time.Time) results {
 	av.mu.Lock()
 	defer av.mu.Unlock()

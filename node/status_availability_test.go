@@ -57,3 +57,22 @@ func TestAvailability_DoesNotWaitForAnIndexThatWasRolledBack(t *testing.T) {
 		t.Errorf("the node is %v behind at the leader's index", r.behind)
 	}
 }
+
+func TestAvailability_TrailsUntilItIsKnownToBeCurrent(t *testing.T) {
+	var a availability
+	began := time.Now()
+	expect := func(when string, applied uint64, after time.Duration, want bool) {
+		t.Helper()
+		if got := a.resultsAt(applied, began.Add(after)).trails(); got != want {
+			t.Errorf("%s: trails = %t, want %t", when, got, want)
+		}
+	}
+	a.recordProbe(began, 7, "", nil)
+	expect("briefly behind", 6, time.Second, false)
+	expect("behind", 6, time.Minute, true)
+	a.recordProbe(began, 0, "", context.DeadlineExceeded)
+	expect("probes fail", 7, time.Minute, true)
+	a.recordProbe(began, 9, "", nil)
+	expect("connected again", 7, time.Minute, true)
+	expect("in sync", 9, time.Minute, false)
+}

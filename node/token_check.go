@@ -17,6 +17,13 @@ func (n *Node) CannotApply() bool {
 	return n.Failure() != nil || n.disk.diskProblem() != nil || n.disk.Disk().State == command.DiskFull || n.guard.awaitsRepair() || n.pauser.Paused()
 }
 
+// Trails reports whether this node has been behind the leader, or unable to tell, for a few seconds.
+// responds reports whether the leader has responded to the last freshness probe.
+func (n *Node) Trails() (trails, responds bool) {
+	r := n.availability.results(time.Now())
+	return r.trails(), r.failure == nil
+}
+
 // CheckTokens passes a request to Config.CheckTokens on the leader, and returns its response. It does
 // not wait for a leader, and does not retry.
 func (n *Node) CheckTokens(ctx context.Context, req []byte) ([]byte, error) {
@@ -32,12 +39,15 @@ func (n *Node) CheckTokens(ctx context.Context, req []byte) ([]byte, error) {
 
 // possibleLeaders returns the other members that may be the leader, the most likely first. Raft on a
 // paused learner knows no leader, but the leader keeps asking the learner whether it is still paused.
+// A learner also forgets the leader when large entries delay the heartbeats on a slow link.
 func (n *Node) possibleLeaders() (ids []string) {
 	if !n.pauser.Paused() {
 		if leader := n.cluster.leaderID(); leader != "" && leader != n.env.id {
 			return []string{leader}
 		}
-		return nil
+		if trails, _ := n.Trails(); !trails || n.cluster.isVoter() {
+			return nil
+		}
 	}
 	heard := map[string]time.Time{}
 	for _, m := range n.cluster.state.Members() {

@@ -21,6 +21,8 @@ type tokenMember struct{ run *nodeRun }
 
 func (m tokenMember) CannotApply() bool { return m.run.node.CannotApply() }
 
+func (m tokenMember) Trails() (trails, responds bool) { return m.run.node.Trails() }
+
 func (m tokenMember) View() (command.View, error) { return m.run.node.View() }
 
 func (m tokenMember) OutdateSettings() { m.run.state.OutdateSettings() }

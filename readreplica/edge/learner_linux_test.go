@@ -225,3 +225,30 @@ func TestLearner_AcceptsATokenThatARestoreBringsBackDuringAPause(t *testing.T) {
 		h.expectTokens(nil, token)
 	})
 }
+
+func TestLearner_HonorsRevocationsBehindALargeValue(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		kept, deleted := n1.createToken("kept"), n1.createToken("deleted")
+		h := w.add("east-1", "east", command.RoleLearner, n1)
+		w.start(h)
+		w.awaitConnected(h)
+		h.expectTokens(nil, kept, deleted)
+		w.throttle("east", 16_000)
+		n1.put("large", w.noise(500_000))
+		n1.deleteTokens(deleted)
+		w.within(15*time.Second, "the token is rejected", func() bool {
+			_, _, err := h.as(deleted.SecretID).Get(w.ctx, "key", client.Stale())
+			return errors.Is(err, command.ErrForbidden)
+		})
+		h.expectTokens(nil, kept)
+		if _, _, err := h.kv().Get(w.ctx, "large", client.Stale()); err == nil {
+			w.Fatal("the large value has arrived already, so the learner was not behind")
+		}
+
+		w.cutOff("east")
+		time.Sleep(time.Minute)
+		h.expectTokens(command.ErrForbidden, deleted)
+	})
+}

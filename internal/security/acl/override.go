@@ -10,15 +10,19 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// A member that cannot apply entries, as when its disk has failed or it is paused, would keep accepting
-// tokens that have been deleted or restricted since. It therefore follows the changes of tokens, roles,
-// policies and site labels at the leader, and uses the leader's versions in place of its own. It also fetches
-// a new token at its first use, so that an operator can resume a paused learner after rotating a token.
+// A member that cannot apply entries, as when its disk has failed or it is paused, or that trails the leader,
+// as when a large value holds up a slow link, would keep accepting tokens that have been deleted or
+// restricted since. It therefore follows the changes of tokens, roles, policies and site labels at the
+// leader, and uses the leader's versions in place of its own. It also fetches a new token at its first use,
+// so that an operator can resume a paused learner after rotating a token.
 
 // Member is the node whose settings an Overrides keeps current.
 type Member interface {
 	// CannotApply reports whether a fault or a pause keeps the node from applying entries.
 	CannotApply() bool
+	// Trails reports whether the node has been behind the leader, or unable to tell, for a few seconds,
+	// and whether the leader responds promptly.
+	Trails() (trails, responds bool)
 	// View returns the node's own state.
 	View() (command.View, error)
 	// CheckTokens sends the request to the leader. It fails quickly if the node is cut off.
@@ -50,11 +54,11 @@ type override struct {
 }
 
 // Records returns the records from which m must read the token with the given hash, or the labels of a
-// site if hash is empty. If m lacks the token and cannot apply entries, Records asks the leader for it.
-// That includes a deleted token, which a restore may have brought back.
+// site if hash is empty. If m lacks the token and cannot apply entries, or trails a leader that responds,
+// Records asks the leader for it. That includes a deleted token, which a restore may have brought back.
 func (o *Overrides) Records(m Member, v command.View, hash string) (Records, error) {
 	records := overlay{o, v}
-	if hash == "" || hash == Hash(anonymousSecret) || !m.CannotApply() || records.has(spaceTokens+hash) {
+	if hash == "" || hash == Hash(anonymousSecret) || !fetchesTokens(m) || records.has(spaceTokens+hash) {
 		return records, nil
 	}
 	// The result serves all requests, so it must not depend on one request's context.
@@ -62,6 +66,12 @@ func (o *Overrides) Records(m Member, v command.View, hash string) (Records, err
 		m.OutdateSettings()
 	}
 	return records, nil
+}
+
+// fetchesTokens reports whether a request with an unknown token should wait for the leader.
+func fetchesTokens(m Member) bool {
+	trails, responds := m.Trails()
+	return trails && responds || m.CannotApply()
 }
 
 // apply stores the settings of a response that differ from the member's, and reports whether there were any.

@@ -27,8 +27,9 @@ type progress struct {
 	unreadable bool
 }
 
-// Refresh fetches the changes that m has missed, if it cannot apply entries or has lost overrides. It
-// should be called about once a second. If the leader does not respond, the next call continues the work.
+// Refresh fetches the changes that m has missed, if it cannot apply entries, trails the leader or has lost
+// overrides. It should be called about once a second. If the leader does not respond, the next call
+// continues the work.
 func (o *Overrides) Refresh(ctx context.Context, m Member) {
 	o.refreshing.Lock()
 	defer o.refreshing.Unlock()
@@ -42,7 +43,8 @@ func (o *Overrides) Refresh(ctx context.Context, m Member) {
 		// The state may now have tokens whose changes were ignored, or may have gone back.
 		*p = progress{state: state, followed: state}
 	}
-	if o.dropUpTo(state); !m.CannotApply() && !o.Lost() {
+	o.dropUpTo(state)
+	if trails, _ := m.Trails(); !trails && !m.CannotApply() && !o.Lost() {
 		return
 	}
 	for {
