@@ -21,6 +21,7 @@ type conn struct {
 	peer          *peer         // nil before the handshake
 	shaper        *wanShaper    // paces bulk writes; nil if the peer is at this site
 	canCompress   bool          // the peer accepts compressed replication
+	canResume     bool          // the peer can continue an interrupted Raft request
 	acceptsProbes bool          // the peer responds to probes
 	dialed        bool          // this node opened the connection
 	opened        time.Time

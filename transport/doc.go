@@ -28,6 +28,8 @@
 //   - limits a request to the data that the peer accepts in about two seconds (raft_append.go), and
 //     applies no timeout while the request makes progress (conn_progress.go)
 //   - compresses requests of 1 KiB or more to other sites, if that saves time (raft_compress.go)
+//   - continues a large request to another site where a broken connection has interrupted it
+//     (raft_resume.go)
 //   - sends few heartbeats to an idle learner at another site, whose own calls show that both ends
 //     are alive (raft_quiet.go)
 //   - repeats a request immediately if a pooled connection turns out to be dead

@@ -77,6 +77,8 @@ type greeting struct {
 	// Want is the server ID that the dialing side expects to reach. If it is empty, any node will
 	// do.
 	Want string `json:"want,omitempty"`
+	// Resumes is set by the accepting side of a Raft connection if it can continue an interrupted request.
+	Resumes bool `json:"resumes,omitempty"`
 	// Compression is set if the sender accepts raftCompressed messages.
 	Packs bool `json:"packs,omitempty"`
 	// Records is set if the sender can use checksummed records after the handshake. Records are
@@ -259,6 +261,7 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 	if mine.Probe = theirs.Probe; mine.Probe {
 		c.purpose |= purposeProbe
 	}
+	mine.Resumes = c.purpose == purposeRaft
 	// Register the peer before responding. Once the peer has read the response, it may rely on this
 	// node knowing it.
 	t.register(c, theirs.Hello)
@@ -343,7 +346,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string) (command.Hello, er
 	if err != nil {
 		return command.Hello{}, err
 	}
-	c.remote, c.canCompress, c.acceptsProbes = theirs.Hello, theirs.Packs, theirs.Probe
+	c.remote, c.canCompress, c.canResume, c.acceptsProbes = theirs.Hello, theirs.Packs, theirs.Resumes, theirs.Probe
 	name := want
 	if name == "" {
 		name = addr

@@ -65,6 +65,7 @@ type peer struct {
 	traffic        [purposeWatch + 1]traffic // indexed by purpose
 	window         window                    // limits bulk data in flight to another site
 	behind         atomic.Bool               // replication was held, and no pipeline was requested since
+	interrupted    atomic.Bool               // the last request that could be continued got no response
 	hurry          chan struct{}             // buffers one call to Hurry
 	reconnected    wake.Signal               // notified when the peer connects to this node
 

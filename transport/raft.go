@@ -438,10 +438,19 @@ func (rc *raftConn) exchange(kind raftKind, args, resp any) error {
 	if err != nil {
 		return err
 	}
-	if err := rc.write(b, kind, rc.stallLimit(int64(size))); err != nil {
-		return err
+	resumable := rc.canResume && rc.shaper != nil && kind == raftAppend && size-raftHeader >= minResumable
+	if resumable && rc.peer.interrupted.Load() {
+		err = rc.resume(b, size)
+	} else {
+		err = rc.write(b, kind, rc.stallLimit(int64(size)))
 	}
-	return rc.receive(resp, int64(size))
+	if err == nil {
+		err = rc.receive(resp, int64(size))
+	}
+	if resumable {
+		rc.peer.interrupted.Store(err != nil && !isRemote(err))
+	}
+	return err
 }
 
 // InstallSnapshot implements raft.Transport. It calls Node.BeforeInstall before it sends the

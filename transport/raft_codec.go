@@ -33,6 +33,9 @@ const (
 	raftResponse    raftKind = 7
 	raftError       raftKind = 8 // the body is an error message
 	raftCompressed  raftKind = 9 // a compressed raftAppend; see raft_compress.go
+	// raftAskReceived and raftContinue continue an interrupted request; see raft_resume.go.
+	raftAskReceived raftKind = 10
+	raftContinue    raftKind = 11
 )
 
 const (

@@ -28,6 +28,7 @@ func (t *Transport) serveRaft(c *conn) error {
 	r := bufio.NewReaderSize(c, raftReadBuffer)
 	response := make(chan raft.RPCResponse, 1) // empty between requests
 	var in, out []byte
+	var offered, start []byte // of an interrupted request; see raft_resume.go
 	var compressed decompressor
 	certified := IsEncrypted(c.Conn)
 	for {
@@ -42,6 +43,17 @@ func (t *Transport) serveRaft(c *conn) error {
 		if n > maxRaftBody {
 			return fmt.Errorf("%w: %d bytes", errMessage, n)
 		}
+		switch {
+		case kind == raftAskReceived && n == 0:
+			var err error
+			if offered, err = t.offerPart(c); err != nil {
+				return err
+			}
+			continue
+		case kind == raftContinue && n == 0:
+			start = offered
+			continue
+		}
 		var body []byte
 		if kind == raftEmptyAppend && n <= keepScratch {
 			// The buffer can be reused, because Raft retains nothing from a request without
@@ -53,9 +65,10 @@ func (t *Transport) serveRaft(c *conn) error {
 		} else {
 			body = make([]byte, n)
 		}
-		if _, err := io.ReadFull(r, body); err != nil {
+		if err := t.readBody(c, r, body, start); err != nil {
 			return err
 		}
+		offered, start = nil, nil
 		if kind == raftCompressed {
 			var err error
 			if body, err = compressed.decompress(body); err != nil {

@@ -77,6 +77,7 @@ type Transport struct {
 	heartbeat    atomic.Pointer[func(raft.RPC)]
 	untilDurable atomic.Pointer[func(index uint64, gone <-chan struct{}) bool]
 	entries      atomic.Pointer[raft.LogStore] // see ReadEntriesFrom
+	arriving     atomic.Pointer[arrival]       // the latest large request from another site, until it is complete
 	inject       injector
 	lead         leadership
 
