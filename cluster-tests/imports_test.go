@@ -24,9 +24,9 @@ type rule struct {
 // importMap lists what each package may import. Test files may import more, because a test of node
 // builds the real storage, for example. They may not import the packages in nobodyImports.
 var importMap = []rule{
-	{"internal/util/atomicfile", []string{"internal/util/bytesutil"},
-		"a general helper, which any layer may use"},
 	{"internal/util/bytesutil", nil,
+		"a general helper, which any layer may use"},
+	{"internal/util/atomicfile", []string{"internal/util/bytesutil"},
 		"a general helper, which any layer may use"},
 	{"internal/util/deadline", nil,
 		"a general helper, which any layer may use"},
