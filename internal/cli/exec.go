@@ -76,7 +76,7 @@ it is not found; 1 if the command line is invalid.`,
 	set.StringVar(&flags.signal, "signal", "", "`name` of a signal, such as HUP, to send to the command when its variables change")
 	set.DurationVar(&flags.debounce, "debounce", time.Second, "time without further changes before a restart or signal")
 	set.DurationVar(&flags.killAfter, "kill-after", 10*time.Second, "time that the command has to exit after SIGTERM, before it gets SIGKILL")
-	set.DurationVar(&flags.timeout, "timeout", 30*time.Second, "maximum time to wait for the cluster at the start; 0 means no limit")
+	set.DurationVar(&flags.timeout, "timeout", startTimeout, "maximum time to wait for the cluster at the start; 0 means no limit")
 	set.DurationVar(&flags.maxStale, "max-stale", 0, "maximum staleness of the keys at the start (default: no limit)")
 	return cmd
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
@@ -304,8 +306,24 @@ func TestKVFiles_KeepsFilesThatMayBeNewerThanTheKeys(t *testing.T) {
 			if err := os.Chtimes(file, time.Time{}, time.Now().Add(-time.Hour)); err != nil {
 				t.Fatal(err)
 			}
+			// The recorded revision shows that the file is newer, although its clock was slow.
+			if unix.Setxattr(t.TempDir(), revisionAttribute, []byte("1"), 0) == nil {
+				want(c.a.address, cliutil.ExitUnavailable, 2, "add --stale")
+			}
+			_, _ = unix.Removexattr(file, revisionAttribute), unix.Removexattr(dir, revisionAttribute)
 			want(c.a.address, 0, 1, "")
 		}
+	}
+}
+
+func TestKVFiles_WatchWaitsForANodeAtItsStart(t *testing.T) {
+	for _, command := range []string{"pull app/ DIR", "render --format env --output DIR/version app/"} {
+		c, dir := newFollowedCluster(t), t.TempDir()
+		c.set(c.a, down)
+		p := startProcess(t, strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --watch --http-addr "+c.a.address)...)
+		p.await("warning: waiting for the cluster")
+		c.set(c.a, healthy)
+		eventually(t, "the file is written", func() bool { return versionInFile(filepath.Join(dir, "version"))() == 1 })
 	}
 }
 

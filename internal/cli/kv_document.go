@@ -150,7 +150,12 @@ is replaced atomically, and only if its contents differ.
 
 // renderTarget returns the target that writes keys as one document to output.
 func renderTarget(cmd *cobra.Command, format document.Format, prefix, output string, allowEmpty bool) followTarget {
+	path := output
+	if output == "-" {
+		path = ""
+	}
 	return followTarget{
+		path: path,
 		write: func(records []command.Record, _ client.Meta) error {
 			text, err := document.Render(format, records, prefix)
 			if err != nil || output != "-" && fileHolds(output, text) {

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -43,6 +44,9 @@ func (f *followFlags) add(cmd *cobra.Command, target string) {
 
 // followTarget is the file or directory that a command writes keys to.
 type followTarget struct {
+	// path names the file or directory. It is empty if nothing is stored.
+	path   string
+	dryRun bool
 	// complete makes the command fail unless the token can read all keys under the prefix.
 	complete bool
 	write    func([]command.Record, client.Meta) error
@@ -59,6 +63,9 @@ func isEmptyFile(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.Mode().IsRegular() && info.Size() == 0
 }
+
+// startTimeout is how long a command that follows keys waits for a node at its start.
+const startTimeout = 30 * time.Second
 
 // errWritten ends a command without --watch after its only update.
 var errWritten = errors.New("the keys are written")
@@ -106,6 +113,9 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		switch {
 		case err == nil:
 			written = true
+			if !target.dryRun {
+				recordRevision(target.path, meta.Index)
+			}
 			warnings.succeeded()
 		case !f.watch || first && !empty:
 			return err
@@ -121,7 +131,9 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		}
 		return update(records, meta)
 	}
-	err = c.Follow(cmd.Context(), prefix, func(l *client.Listing) error {
+	listed := false
+	onListing := func(l *client.Listing) error {
+		listed = true
 		// Later listings are never older than the one that was written.
 		if !written && !f.reads.consistent {
 			if err := f.protectNewerFiles(cmd, l, target); err != nil {
@@ -136,43 +148,21 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			return err
 		}
 		return errWritten
-	}, opts...)
+	}
+	// After a power cut, this command may start before its node does.
+	waiting := retryWarner{w: cmd.ErrOrStderr(), prefix: "waiting for the cluster: "}
+	for deadline := time.Now().Add(startTimeout); ; {
+		err = c.Follow(cmd.Context(), prefix, onListing, opts...)
+		if !f.watch || listed || !isUnavailable(err) || time.Now().After(deadline) || cmd.Context().Err() != nil {
+			break
+		}
+		waiting.warn(err)
+		retry.Sleep(cmd.Context(), watchRestartDelay)
+	}
 	if err == errWritten || f.watch && cmd.Context().Err() != nil { // an interrupt is the normal way to stop
 		return nil
 	}
 	return err
-}
-
-// fileTimeResolution is the coarsest resolution of modification times, that of FAT.
-const fileTimeResolution = 2 * time.Second
-
-// protectNewerFiles checks whether writing l would undo a change that was made to the files after l was last
-// known to be current, and so may come from a later revision. If so, it replaces l with a listing that
-// the leader has confirmed, or returns an error. With --stale it only warns.
-func (f *followFlags) protectNewerFiles(cmd *cobra.Command, l *client.Listing, target followTarget) error {
-	var newer []string
-	for _, c := range target.changes(l.Records) {
-		info, err := os.Stat(c.dated)
-		if err == nil && (info.Mode().IsRegular() || c.dated != c.path) && !info.ModTime().Add(fileTimeResolution).Before(l.FreshAsOf) {
-			if c.dated != c.path {
-				c.path += " (missing)"
-			}
-			newer = append(newer, c.path)
-		}
-	}
-	if len(newer) == 0 {
-		return nil
-	}
-	names := cliutil.Printable(cliutil.Some(newer, namesShown))
-	if f.reads.stale {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the keys at node %s may be older than %s, which --stale replaces\n", l.Meta.Node, names)
-		return nil
-	}
-	if err := l.Confirm(cmd.Context()); err == nil || !isUnavailable(err) || cmd.Context().Err() != nil {
-		return err
-	}
-	return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("wait until the node can reach the leader, or add --stale to replace the files anyway",
-		"%w", command.ErrTooStale.With("nothing was written, because the keys at node %s may be older than %s", l.Meta.Node, names)))
 }
 
 // confirmDeleted returns an error unless the keys that are in before but not in now have been deleted.
@@ -242,6 +232,8 @@ a file when it sees that its key is deleted. Other files are deleted only with
 				return err
 			}
 			return p.run(cmd, p.writer.Prefix, followTarget{
+				path:     p.writer.Dir,
+				dryRun:   p.writer.DryRun,
 				complete: p.writer.Prune,
 				write:    func(records []command.Record, meta client.Meta) error { return p.write(cmd, records, meta) },
 				changes:  p.changes,

@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// revisionAttribute is the extended attribute that holds the revision of the keys in a file or directory.
+// Unlike a modification time, it does not depend on the host's clock.
+const revisionAttribute = "user.holdfast.revision"
+
+// recordRevision notes which revision path holds, if its file system has extended attributes.
+func recordRevision(path string, revision uint64) {
+	if recordedRevision(path) != revision {
+		_ = unix.Setxattr(path, revisionAttribute, strconv.AppendUint(nil, revision, 10), 0)
+	}
+}
+
+// recordedRevision returns the revision that recordRevision has noted, or 0.
+func recordedRevision(path string) uint64 {
+	var text [20]byte
+	n, err := unix.Getxattr(path, revisionAttribute, text[:])
+	if err != nil {
+		return 0
+	}
+	revision, _ := strconv.ParseUint(string(text[:n]), 10, 64)
+	return revision
+}
+
+// fileTimeResolution is the coarsest resolution of modification times, that of FAT.
+const fileTimeResolution = 2 * time.Second
+
+// protectNewerFiles checks whether writing l would undo a change that was made to the files after l was last
+// known to be current, or that is recorded to come from a later revision. If so, it replaces l with a
+// listing that the leader has confirmed, or returns an error. With --stale it only warns.
+func (f *followFlags) protectNewerFiles(cmd *cobra.Command, l *client.Listing, target followTarget) error {
+	var newer []string
+	behind := max(l.Meta.Index, l.Meta.Applied) < recordedRevision(target.path)
+	for _, c := range target.changes(l.Records) {
+		info, err := os.Stat(c.dated)
+		if err == nil && (info.Mode().IsRegular() || c.dated != c.path) && (behind || !info.ModTime().Add(fileTimeResolution).Before(l.FreshAsOf)) {
+			if c.dated != c.path {
+				c.path += " (missing)"
+			}
+			newer = append(newer, c.path)
+		}
+	}
+	if len(newer) == 0 {
+		return nil
+	}
+	names := cliutil.Printable(cliutil.Some(newer, namesShown))
+	if f.reads.stale {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the keys at node %s may be older than %s, which --stale replaces\n", l.Meta.Node, names)
+		return nil
+	}
+	if err := l.Confirm(cmd.Context()); err == nil || !isUnavailable(err) || cmd.Context().Err() != nil {
+		return err
+	}
+	return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("wait until the node can reach the leader, or add --stale to replace the files anyway",
+		"%w", command.ErrTooStale.With("nothing was written, because the keys at node %s may be older than %s", l.Meta.Node, names)))
+}
