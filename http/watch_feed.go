@@ -98,16 +98,16 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 		applied = v.Revision()
 		x.clusterHeader(v.Cluster().ID)
 		if !placed {
-			return nil
+			if f.pos = command.EndOf(applied); !f.listing {
+				return nil
+			}
 		}
-		return f.checkHistoryIsHere(v)
+		return f.checkNextEvent(v)
 	})
 	if err != nil {
 		return x.failRead(&info, err)
 	}
-	if f.history = info.History; !placed {
-		f.pos = command.EndOf(applied)
-	}
+	f.history = info.History
 	x.readHeaders(&info, max(applied, 1))
 	x.oldestHeader(&info)
 	h := x.w.Header()
@@ -128,15 +128,15 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	return nil
 }
 
-// checkHistoryIsHere returns command.ErrHistoryAway if this node has not yet received the history
-// that the feed needs next, so that the client tries another node.
-func (f *feed) checkHistoryIsHere(v command.View) (err error) {
+// checkNextEvent returns an error if the feed's next event is corrupt, or is in history that this node
+// has not yet received. A stream that has begun could not tell the client why it should try another node.
+func (f *feed) checkNextEvent(v command.View) (err error) {
 	if f.listing {
-		err = v.ScanKeysAt(f.prefix, f.listed, f.pos.Revision, func(string, uint64) bool { return false })
+		err = v.ScanAt(f.prefix, f.listed, f.pos.Revision, func(command.Record) bool { return false })
 	} else {
 		err = v.ChangesAfter(f.prefix, f.pos, f.pos.Revision+1, func(command.Change) bool { return false })
 	}
-	if errors.Is(err, command.ErrHistoryAway) {
+	if errors.Is(err, command.ErrHistoryAway) || errors.Is(err, command.ErrDamaged) {
 		return err
 	}
 	return nil // other errors become an event or end the stream later

@@ -2,6 +2,7 @@ package edge_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"net/http"
 	"os"
@@ -75,6 +76,13 @@ func TestEdge_ServesAllButACorruptKeyWhileCutOffAndRepairsItLater(t *testing.T) 
 		w.expectDamaged("a read of the key", err)
 		_, _, err = e.kv().List(w.ctx, "")
 		w.expectDamaged("a list", err)
+		for _, prefix := range []string{"", "b"} { // the corrupt key is the second of the listing, or its first
+			ctx, cancel := context.WithTimeout(w.ctx, 20*time.Second)
+			_, err = e.kv().Cache(ctx, prefix, client.CacheOptions{})
+			if cancel(); err == nil || !strings.Contains(err.Error(), "corrupt") {
+				w.Errorf("a cache of %q does not name the corruption: %v", prefix, err)
+			}
+		}
 		e.expectMetric("holdfast_damaged_ranges", "1")
 		if s := e.status(); s.Status != "damaged" || !strings.Contains(s.Degraded, "corrupt") || !e.isReady("") || e.isReady("?strict") {
 			w.Errorf("ready: %v, strictly: %v, status: %+v", e.isReady(""), e.isReady("?strict"), s)
