@@ -85,7 +85,7 @@ func (v *CacheView) equals(records *recordTree) bool {
 	}
 	for a := range v.List("") {
 		b, ok := records.Get(a.Key)
-		if !ok || a.ModifyRevision != b.ModifyRevision || a.Flags != b.Flags || a.TTL != b.TTL || a.Session != b.Session || !bytes.Equal(a.Value, b.Value) {
+		if !ok || a.ModifyRevision != b.ModifyRevision || a.Session != b.Session || !a.Content().Equal(b.Content()) {
 			return false
 		}
 	}

@@ -261,7 +261,7 @@ func (d *draft) getToReplace(op *command.TxnOp) (rec command.Record, ok, same bo
 		return d.b.GetToReplace(op.Key, op.Value, op.Flags)
 	}
 	rec, ok, err = d.Get(op.Key)
-	return rec, ok, ok && rec.Flags == op.Flags && bytes.Equal(rec.Value, op.Value), err
+	return rec, ok, ok && rec.Content().Without(command.AttrLifetime).Equal(command.Content{Value: op.Value, Flags: op.Flags}), err
 }
 
 // deleteTree deletes all keys that begin with the prefix.

@@ -1,7 +1,6 @@
 package http
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -141,7 +140,7 @@ func (x *exchange) awaitEcho(w *forwardedWrite) (shown bool) {
 		info, _ := x.s.unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 			rec, err := v.Get(w.Key)
 			if shown = errors.Is(err, command.ErrKeyNotFound); w.method == nethttp.MethodPut {
-				shown = err == nil && rec.Flags == w.Flags && bytes.Equal(rec.Value, w.Value)
+				shown = err == nil && rec.Copied().Equal(command.Content{Value: w.Value, Flags: w.Flags})
 			}
 			return nil
 		})

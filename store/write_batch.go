@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -228,7 +227,7 @@ func (b *Batch) replaced(key string, l located, value []byte, flags uint64) (rec
 		return command.Record{Key: key, Flags: l.stored.Flags, CreateRevision: l.stored.Created, ModifyRevision: l.at.Rev}, false, nil
 	}
 	rec, err = b.peek(key, l)
-	if same = rec.Flags == flags && bytes.Equal(rec.Value, value); !same {
+	if same = rec.Content().Without(command.AttrLifetime).Equal(command.Content{Value: value, Flags: flags}); !same {
 		rec.Value = nil
 	}
 	return rec, same, err

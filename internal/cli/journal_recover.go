@@ -214,7 +214,7 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 		return err
 	}
 	switch k.current = now.ModifyRevision; {
-	case k.Action == "delete" && !exists, k.Action == "put" && exists && now.Flags == k.last.Flags && now.TTL == k.last.TTL && bytes.Equal(now.Value, k.last.Value):
+	case k.Action == "delete" && !exists, k.Action == "put" && exists && now.Copied().Equal(k.last.Copied()):
 		k.Action = "none"
 	case now.Session != "":
 		k.Conflict = "locked"

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -127,7 +126,7 @@ func describeLock(ch client.Change) (op client.Op, note string) {
 		return ch.Op, ""
 	case ch.Op == client.OpDelete:
 		return ch.Op, fmt.Sprintf("session %.8s ended, or a client deleted its key", was.Session)
-	case is.Flags != was.Flags || !bytes.Equal(is.Value, was.Value): // the end of a session changes neither
+	case !is.Copied().Equal(was.Copied()): // the end of a session changes nothing else
 		return client.OpUnlock, fmt.Sprintf("session %.8s released it", was.Session)
 	}
 	return client.OpUnlock, fmt.Sprintf("session %.8s ended or released it", was.Session)

@@ -147,9 +147,7 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 	return nil
 }
 
-func same(a, b *command.Record) bool {
-	return a.Flags == b.Flags && a.TTL == b.TTL && bytes.Equal(a.Value, b.Value)
-}
+func same(a, b *command.Record) bool { return a.Copied().Equal(b.Copied()) }
 
 func existsError(key string) error {
 	return command.ErrKeyExists.With("%q has different contents", key)

@@ -197,7 +197,7 @@ func same(a, b *command.Record) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return a.Flags == b.Flags && a.TTL == b.TTL && bytes.Equal(a.Value, b.Value)
+	return a.Copied().Equal(b.Copied())
 }
 
 func describe(rec *command.Record) *command.UndoValue {

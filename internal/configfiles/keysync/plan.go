@@ -3,7 +3,6 @@
 package keysync
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -71,7 +70,7 @@ func NewPlan(desired, stored []command.Record, o Options) (*Plan, error) {
 		switch {
 		case !exists:
 			p.Changes = append(p.Changes, Change{Action: Create, Key: want.Key, New: want})
-		case old.Flags == want.Flags && old.TTL == 0 && bytes.Equal(old.Value, want.Value):
+		case old.Copied().Equal(command.Content{Value: want.Value, Flags: want.Flags}):
 			p.Unchanged = append(p.Unchanged, old)
 		case old.Session != "":
 			return nil, lockedError(old)
