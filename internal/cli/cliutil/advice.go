@@ -66,6 +66,7 @@ var adviceByCode = map[string]string{
 	"not_home":               "start the node with --role learner and without --home",
 	"not_leader":             "set --http-addr to the leader, which holdfast status shows",
 	"not_learner":            "set --http-addr to a learner, because pausing a voter would endanger the quorum",
+	"not_stored":             "free space on that node's disk or repair it, and run the command again",
 	"not_on_edge":            "set --http-addr to a voter or a learner",
 	"out_of_bounds":          "the counter was not changed; use a smaller step, or change --min or --max",
 	"outside_subset":         "run holdfast kv list --held for the keys of this edge, or set --http-addr to a voter or a learner",
