@@ -60,9 +60,9 @@ func (l *Lock) tryAcquire(ctx context.Context, value []byte) (bool, error) {
 	return ok, err
 }
 
-// applyKeepingValue locks or unlocks the key, depending on verb, without changing the key's value
-// and flags. It returns false unless the key's current session equals holder. Locking and unlocking
-// both overwrite the value and flags, so applyKeepingValue reads them first and retries if the key
+// applyKeepingValue locks or unlocks the key, depending on verb, without changing the key's value,
+// flags and TTL. It returns false unless the key's current session equals holder. Locking and unlocking
+// both overwrite them, so applyKeepingValue reads them first and retries if the key
 // changes in between.
 func (l *Lock) applyKeepingValue(ctx context.Context, verb command.Verb, holder string) (bool, error) {
 	for {
@@ -75,7 +75,7 @@ func (l *Lock) applyKeepingValue(ctx context.Context, verb command.Verb, holder 
 		if missing {
 			same = TxnOp{Verb: command.VerbCheckNotExists, Key: l.Key}
 		}
-		res, _, err := l.c.Txn(ctx, []TxnOp{same, {Verb: verb, Key: l.Key, Value: rec.Value, Flags: rec.Flags, Session: l.Session}}, Once())
+		res, _, err := l.c.Txn(ctx, []TxnOp{same, {Verb: verb, Key: l.Key, Value: rec.Value, Flags: rec.Flags, TTL: rec.TTL, Session: l.Session}}, Once())
 		if err != nil || res.OK {
 			return res.OK, err
 		}
