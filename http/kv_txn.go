@@ -119,7 +119,7 @@ func (t *txn) add(index int, e *txnElement) error {
 // addArguments sets the TTL and the increment of op. It rejects the fields that its verb would ignore.
 func (kv *txnKV) addArguments(op *command.TxnOp) (err error) {
 	switch {
-	case kv.TTL != "" && !op.Verb.TakesTTL():
+	case kv.TTL != nil && *kv.TTL != "" && !op.Verb.TakesTTL():
 		return errors.New("TTL does not apply to the verb " + kv.Verb)
 	case op.Verb != command.VerbIncr && cmp.Or(kv.Delta, kv.Min, kv.Max) != nil:
 		return errors.New("the fields Delta, Min and Max only apply to the verb incr")
@@ -128,8 +128,8 @@ func (kv *txnKV) addArguments(op *command.TxnOp) (err error) {
 	case op.Verb == command.VerbIncr:
 		op.Incr, err = newIncrement(kv.Delta, kv.Min, kv.Max)
 	}
-	if err == nil && kv.TTL != "" {
-		op.TTL, err = parseTTL(kv.TTL)
+	if err == nil && kv.TTL != nil && op.Verb.TakesTTL() {
+		op.TTL, err = parseTTL(*kv.TTL)
 	}
 	return err
 }

@@ -19,7 +19,7 @@ type txnKV struct {
 	Flags     uint64
 	Index     uint64
 	Session   string
-	TTL       string
+	TTL       *string
 	// Delta, Min and Max are the arguments of the verb incr.
 	Delta, Min, Max *int64
 	Namespace       string
@@ -84,7 +84,8 @@ func (s *txnScanner) field(kv *txnKV) bool {
 	case s.skip(`"Session":`):
 		return s.text(&kv.Session)
 	case s.skip(`"TTL":`):
-		return s.text(&kv.TTL)
+		kv.TTL = new(string)
+		return s.text(kv.TTL)
 	}
 	return false
 }

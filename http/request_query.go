@@ -219,6 +219,9 @@ func (q *query) parse(raw string, allowed params) error {
 			continue // not a known parameter
 		}
 		p, known := paramsByName[name]
+		if !known && allowed.has(paramTTL) && strings.EqualFold(name, "ttl") { // ignoring it would make the key permanent
+			return badRequest("Invalid parameter " + name + ": names of parameters are case-sensitive").advise("write ttl")
+		}
 		if !known {
 			continue
 		}
