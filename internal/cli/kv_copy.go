@@ -161,7 +161,14 @@ func (f *copier) explain(err error, res client.CopyResult) error {
 	if res.Steps > 0 {
 		err = fmt.Errorf("%s %s of %s, and then stopped: %w", f.done, units.Count(res.Keys), units.Plural(res.Total, "key"), err)
 	}
-	switch {
+	switch unknown := errors.Is(err, command.ErrOutcomeUnknown) && f.options.Recurse; {
+	case unknown && res.Steps > 0:
+		return problem.New("run the same command again to resume", "%w; the next step, of up to %s keys, may have been applied too", err, units.Count(command.CopyStepKeys))
+	case unknown:
+		return problem.New("check the target, and run the same command again to resume, unless the target keys also start with FROM",
+			"%s either no keys or those of the first step, up to %s: %w", f.done, units.Count(command.CopyStepKeys), err)
+	case errors.Is(err, command.ErrKeyExists) && strings.Contains(err.Error(), "would remain in the list"):
+		return problem.New("delete the list at the target first, or choose another target", "%w", err)
 	case errors.Is(err, command.ErrKeyExists):
 		return problem.New("compare it with its source, and add --overwrite to replace it, or choose another target", "%w", err)
 	case errors.Is(err, command.ErrKeyNotFound) && !f.options.Recurse:

@@ -4,12 +4,16 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 )
 
-// serveInTurn responds to each request with the next of the bodies.
+// serveInTurn responds to each request with the next of the bodies, and then drops the connection.
 func serveInTurn(t *testing.T, bodies ...string) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if len(bodies) == 0 {
+			panic(http.ErrAbortHandler)
+		}
 		w.Header().Set("X-Consul-Index", "9")
 		_, _ = io.WriteString(w, bodies[0])
 		bodies = bodies[1:]
@@ -26,6 +30,15 @@ func TestKVCopy_FailsIfTheSourceChangedBetweenSteps(t *testing.T) {
 	cli(t, "", "kv", "mv", "--recurse", "a/", "b/").wantError(t, `such as ["a/counter"]; stop the writers, and compare these keys`)
 	serveInTurn(t, first, `{"Keys":1,"SourceChanged":true}`, `[]`)
 	cli(t, "", "kv", "mv", "--recurse", "a/", "b/").wantError(t, "moved 3 keys of 4")
+}
+
+func TestKVMove_SaysHowFarItGotIfItsNodeDies(t *testing.T) {
+	for want, steps := range map[string][]string{"either no keys or those of the first step": nil, "moved 2 of 4 keys": {`{"Keys":2,"Total":4,"After":"a/2"}`}} {
+		serveInTurn(t, steps...)
+		if r := cli(t, "", "kv", "mv", "--recurse", "a/", "b/"); r.status != 2 || !strings.Contains(r.err, want) {
+			t.Errorf("got the status %d and %q, want %q", r.status, r.err, want)
+		}
+	}
 }
 
 func TestKVCopy_RejectsAnEmptyTarget(t *testing.T) {

@@ -8,6 +8,7 @@ package keycopy
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -119,6 +120,11 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 		if err := r.CheckKey(key); err != nil {
 			return err
 		}
+		if r.Recurse && from.IsList() {
+			if err := r.checkListReplaced(v, key); err != nil {
+				return err
+			}
+		}
 		to, err := v.Get(key)
 		exists := err == nil
 		if !exists && !errors.Is(err, command.ErrKeyNotFound) {
@@ -145,6 +151,24 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 	}
 	s.Ops = append(s.Ops, writes...)
 	return nil
+}
+
+// checkListReplaced returns an error if keys under the target of a list would outlast the step, because
+// they would become elements of that list.
+func (r *Request) checkListReplaced(v command.View, list string) error {
+	var conflict error
+	err := v.ScanKeys(list, "", func(key string, _ uint64) bool {
+		if r.Move && strings.HasPrefix(key, r.From) {
+			return true // the key is moved away
+		}
+		if _, conflict = v.Get(r.From + key[len(r.To):]); errors.Is(conflict, command.ErrKeyNotFound) {
+			mixed := command.ErrKeyExists.With("%q would remain in the list %q, although the source's list does not have it", key, list)
+			mixed.Hint = "delete the list at the target first, or choose another target"
+			conflict = mixed
+		}
+		return conflict == nil
+	})
+	return cmp.Or(err, conflict)
 }
 
 func same(a, b *command.Record) bool { return a.Copied().Equal(b.Copied()) }

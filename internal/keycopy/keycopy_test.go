@@ -107,6 +107,18 @@ func TestPlan_CopiesAndMoves(t *testing.T) {
 	}
 }
 
+func TestPlan_DoesNotMixTwoLists(t *testing.T) {
+	for contents, want := range map[string]error{"a/l/0=x b/l/0=y b/l/1=z": command.ErrKeyExists, "a/l/0=x a/l/1=y b/l/0=z b/other=1": nil} {
+		for _, move := range []bool{false, true} {
+			c := newCluster(t, contents)
+			c.apply(&command.Put{Key: "a/l/", Flags: 72_70_0004})
+			if _, err := c.step(command.CopyRequest{From: "a/", To: "b/", Recurse: true, Overwrite: true}, move); !errors.Is(err, want) {
+				t.Errorf("%s, move %t: got %v, want %v", contents, move, err, want)
+			}
+		}
+	}
+}
+
 func TestPlan_KeepsFlagsAndTTLButNoLock(t *testing.T) {
 	c := newCluster(t, "")
 	c.apply(&command.SessionCreate{Session: command.Session{ID: "s"}})
