@@ -111,7 +111,11 @@ func (e *etcd) responseError(res *http.Response) error {
 		return rejection(res.Status)
 	}
 	text := strings.Join(strings.Fields(string(body)), " ")
-	if text == "" || res.StatusCode == http.StatusNotFound || !strings.HasPrefix(res.Header.Get("Content-Type"), "text/plain") {
+	if res.StatusCode == http.StatusNotFound {
+		return e.link.Failed(fmt.Errorf("the response is %s, which does not come from the JSON gateway of etcd 3.4 or later; "+
+			"if etcd is started with a configuration file, set enable-grpc-gateway: true there", res.Status))
+	}
+	if text == "" || !strings.HasPrefix(res.Header.Get("Content-Type"), "text/plain") {
 		return e.link.Failed(fmt.Errorf("the response is %s, which does not come from the JSON gateway of etcd 3.4 or later", res.Status))
 	}
 	return e.link.Failed(fmt.Errorf("%s: %.300s", res.Status, text))
