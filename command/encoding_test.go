@@ -57,6 +57,7 @@ var everyCommand = []Command{
 		{KV: KV{Key: "c", Value: []byte{}}, Touch: true, Revision: 3},
 	}},
 	&Transfer{Expect: []byte{}, Cursor: []byte{}, Writes: []TransferWrite{{KV: KV{Key: "a", Value: []byte("v")}, Revision: 1}}},
+	&Transfer{Expect: []byte{}, Cursor: []byte{}, Writes: []TransferWrite{{KV: KV{Key: "a", Value: []byte{}}, TTL: time.Hour, Touch: true}}},
 	&MirrorSet{Mirror: Mirror{ID: "m", Scope: Scope{Prefix: "a/", Except: []string{"b/"}}, Forward: true}, Release: true},
 	&Stage{ID: "a", Piece: 7, Data: []byte("piece")},
 	&Restore{ID: "a", Pieces: 8, SHA256: [32]byte{3, 31: 4}},

@@ -232,7 +232,8 @@ func (r *KeyResult) Plain() bool {
 // KeyVersion describes the state of a key at the source or the target.
 type KeyVersion struct {
 	Index, Size, Flags uint64
-	Time               time.Time `json:",omitzero"` // time of the original write, if the store knows it
+	TTL                string    `json:",omitempty"` // see FormatTTL
+	Time               time.Time `json:",omitzero"`  // time of the original write, if the store knows it
 }
 
 // JobResults is one page of the results of a job's run.

@@ -80,7 +80,7 @@ func (c *Transfer) op(i int) (TxnOp, bool) {
 	if w.Delete {
 		return TxnOp{Verb: VerbDelete, Key: w.Key}, true
 	}
-	return TxnOp{Verb: VerbSet, Key: w.Key, Value: w.Value, Flags: w.Flags}, true
+	return TxnOp{Verb: VerbSet, Key: w.Key, Value: w.Value, Flags: w.Flags, TTL: w.TTL}, true
 }
 
 func (c *Lock) op(i int) (TxnOp, bool) {

@@ -143,6 +143,9 @@ func (c *QuotaSet) traits() Traits {
 func (c *Transfer) traits() Traits {
 	t := keyTraits(c.Puts())
 	t.Mirror = c.Mirror
+	if slices.ContainsFunc(c.Writes, func(w TransferWrite) bool { return w.TTL != 0 }) {
+		t.Level = LevelFleets
+	}
 	return t
 }
 

@@ -3,6 +3,7 @@ package command
 import (
 	"encoding/binary"
 	"slices"
+	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
@@ -25,6 +26,9 @@ type Transfer struct {
 // TransferWrite sets, deletes or touches one key.
 type TransferWrite struct {
 	KV
+	// TTL is the key's TTL, which starts with the write. It needs LevelFleets. A touch starts it again
+	// if the key has that TTL. The keys of a mirror do not expire before the mirror is released.
+	TTL    time.Duration
 	Delete bool
 	// Touch gives the key a new revision without changing anything else, if its ModifyRevision
 	// still equals Revision. A touch fails only if the key does not exist. It is ignored if Delete
@@ -48,6 +52,12 @@ const (
 	transferDelete
 	transferTouch
 )
+
+// transferHasTTL is added to the action of a write whose TTL follows the action.
+const transferHasTTL byte = 0x80
+
+// Content returns what the key contains after the write.
+func (w *TransferWrite) Content() Content { return Content{Value: w.Value, Flags: w.Flags, TTL: w.TTL} }
 
 func (w *TransferWrite) action() byte {
 	switch {
@@ -79,7 +89,11 @@ func (c *Transfer) append(b []byte) []byte {
 	b = binary.AppendUvarint(bytesutil.GrowLarge(b, size), uint64(len(c.Writes)))
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		b = append(b, w.action())
+		if w.TTL == 0 {
+			b = append(b, w.action())
+		} else {
+			b = binary.AppendUvarint(append(b, w.action()|transferHasTTL), uint64(w.TTL))
+		}
 		b = binary.AppendUvarint(b, w.Revision)
 		b = binary.AppendVarint(b, w.Written)
 		b = binary.AppendUvarint(b, w.Flags)
@@ -97,9 +111,12 @@ func decodeTransfer(body *reader) *Transfer {
 	}
 	c.Writes = make([]TransferWrite, 0, n)
 	for range n {
-		action := body.Byte()
+		action, ttl := body.Byte(), time.Duration(0)
+		if action&transferHasTTL != 0 {
+			action, ttl = action&^transferHasTTL, time.Duration(body.Uvarint())
+		}
 		c.Writes = append(c.Writes, TransferWrite{
-			Delete: action == transferDelete, Touch: action == transferTouch, Revision: body.Uvarint(), Written: body.Varint(),
+			TTL: ttl, Delete: action == transferDelete, Touch: action == transferTouch, Revision: body.Uvarint(), Written: body.Varint(),
 			KV: KV{Flags: body.Uvarint(), Key: body.string(), Value: body.Bytes()},
 		})
 	}

@@ -80,6 +80,11 @@ func (c *Transfer) validate() error {
 	if len(c.Cursor) > MaxCursor {
 		return ErrInvalidCommand.With("cursor of %d bytes", len(c.Cursor))
 	}
+	for i := range c.Writes {
+		if err := validTTL(c.Writes[i].TTL); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

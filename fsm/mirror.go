@@ -67,6 +67,12 @@ func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 		}
 		others = append(others, c.Mirror)
 	}
+	if len(others) < len(mirrors) && mirrorsKeepTTLs(b) {
+		// Clients could not renew the keys here until now, so they get the whole TTL to do so.
+		if err := b.RenewAll(c.Mirror.Scope); err != nil {
+			return command.Result{}, err
+		}
+	}
 	b.Delete(store.SpaceCursors + c.Mirror.ID)
 	return command.Result{OK: true}, b.SetMirrors(others)
 }

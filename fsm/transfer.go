@@ -44,7 +44,10 @@ func mayWrite(b *store.Batch, w *command.TransferWrite) (bool, error) {
 		return w.Delete && !exists, nil
 	}
 	rec, ok, err := b.Get(w.Key)
-	return ok && rec.Flags == w.Flags && bytes.Equal(rec.Value, w.Value), err
+	if w.TTL == 0 {
+		rec.TTL = 0 // members below command.LevelFleets let such a write remove a TTL, and all must agree
+	}
+	return ok && rec.Copied().Equal(w.Content()), err
 }
 
 // transferMirrored applies all writes of a mirror and advances its cursor, or does nothing if the
@@ -91,16 +94,34 @@ func (t *transferWriter) write(w *command.TransferWrite) error {
 		return erase(t.b, w.Key)
 	}
 	if w.Touch {
-		return touch(t.b, w.Key, w.Revision)
+		return touch(t.b, w)
 	}
-	return t.b.Set(w.Key, w.Value, w.Flags)
+	if w.TTL == 0 {
+		return t.b.Set(w.Key, w.Value, w.Flags)
+	}
+	rec, exists, err := t.b.Get(w.Key)
+	if err != nil {
+		return err
+	}
+	if !exists {
+		rec = command.Record{Key: w.Key, CreateRevision: t.b.NextRevision()}
+	}
+	if !rec.Copied().Equal(w.Content()) {
+		rec.Value, rec.Flags, rec.TTL = w.Value, w.Flags, w.TTL
+		t.b.Put(rec)
+	}
+	return t.b.Renew(w.Key, w.TTL)
 }
 
-// touch gives key a new revision if its ModifyRevision equals revision.
-func touch(b *store.Batch, key string, revision uint64) error {
-	rec, ok, err := b.Get(key)
-	if ok && rec.ModifyRevision == revision {
+// touch gives the key a new revision if its ModifyRevision equals w.Revision. It starts the key's TTL
+// again, so that the copy does not expire before the source that a move deletes would have.
+func touch(b *store.Batch, w *command.TransferWrite) error {
+	rec, ok, err := b.Get(w.Key)
+	if ok && rec.ModifyRevision == w.Revision {
 		b.Put(rec)
+	}
+	if ok && w.TTL != 0 && rec.TTL == w.TTL {
+		return b.Renew(w.Key, w.TTL)
 	}
 	return err
 }

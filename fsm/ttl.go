@@ -39,9 +39,13 @@ func expireKey(b *store.Batch, d command.Deadline) error {
 	}
 	b.By(nil)
 	defer b.By(command.ExpiryAuthor)
-	if mirrored {
-		// The key got its TTL before a mirror took it over. Only the mirror's source can delete it now.
+	// Only a mirror's source can delete a mirrored key, because renewals there are not mirrored.
+	if mirrored && !mirrorsKeepTTLs(b) {
 		return b.Set(d.Key, rec.Value, rec.Flags)
 	}
 	return b.Renew(d.Key, rec.TTL)
 }
+
+// mirrorsKeepTTLs reports whether mirrored keys keep their TTLs. Members below command.LevelFleets
+// remove them. The first transfer with a TTL proves that there are no such members.
+func mirrorsKeepTTLs(b *store.Batch) bool { return b.HasUsedLevel(command.LevelFleets) }

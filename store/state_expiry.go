@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -35,6 +36,29 @@ func (b *Batch) Renew(key string, ttl time.Duration) error {
 	value := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(d.At)), uint64(b.meta.Wall+int64(ttl)))
 	b.Put(command.Record{Key: queuedName(d), CreateRevision: b.NextRevision()})
 	return b.Set(spaceExpiry+key, value, 0)
+}
+
+// RenewAll starts the TTLs of all keys in the scope again.
+func (b *Batch) RenewAll(s command.Scope) error {
+	var keys []string
+	if err := b.ScanKeys(spaceExpiry+s.Prefix, func(name string) bool {
+		if key := name[len(spaceExpiry):]; s.Contains(key) {
+			keys = append(keys, strings.Clone(key))
+		}
+		return true
+	}); err != nil {
+		return err
+	}
+	for _, key := range keys {
+		rec, _, err := b.Get(key)
+		if err == nil {
+			err = b.Renew(key, rec.TTL)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // unqueue deletes the record of key from the queue, if it has one.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
 	"testing"
 	"time"
 
@@ -243,44 +242,26 @@ func TestExpiry_StartsAgainWhenAKeyIsWrittenBack(t *testing.T) {
 	})
 }
 
-func TestExpiry_IsNotCopiedToAnotherCluster(t *testing.T) {
+func TestExpiry_OfAMirroredKeyWaitsForItsSourceOrTheRelease(t *testing.T) {
 	t.Parallel()
 	const ttl = 20 * time.Second
 	withPair(t, plan{}, plan{}, func(t *testing.T, a, b *side) {
-		for _, mode := range []string{"sent", "moved"} {
-			a.putExpiring(mode+"/k", ttl)
-			job := jobTo(command.JobSend, mode, b.at(mode+"/"))
-			result := "copied without its session, lease or TTL"
-			if mode == "moved" {
-				job.Mode, result = command.ModeMove, "kept at the source, because it is locked or expires there"
-			}
-			a.begin(job)
-			a.wantResults(mode, false, result)
-			a.wantTTL(mode+"/k", ttl)
-			b.wantTTL(mode+"/k", 0)
+		b.putExpiring("m/k", ttl) // the mirror takes over this key, which equals the source's
+		a.putExpiring("m/k", ttl)
+		job := jobTo(command.JobMirror, "m", b.at("m/"))
+		job.Replace = true
+		a.begin(job)
+		a.putExpiring("m/gone", ttl)
+		for range 9 { // renewals are not mirrored
+			a.putExpiring("m/k", ttl)
+			time.Sleep(ttl / 4)
+			b.wantTTL("m/k", ttl)
 		}
-		for _, id := range []string{"mirrored", "released"} {
-			b.putExpiring(id+"/k", ttl/2) // the mirror takes over this key, which has the source's value
-			a.putExpiring(id+"/k", ttl)
-			a.putExpiring(id+"/new", ttl)
-			job := jobTo(command.JobMirror, id, b.at(id+"/"))
-			job.Replace = true
-			a.begin(job)
-			b.wantTTL(id+"/new", 0)
-		}
+		b.awaitKeys("m/k=1")
 		mirrors, err := b.kv.Mirrors(b.ctx)
 		b.must(err)
-		time.Sleep(ttl / 2)
-		for _, m := range mirrors {
-			if m.Prefix == "released/" {
-				b.must(b.kv.ReleaseMirror(b.ctx, m.ID))
-			}
-		}
-		b.wantTTL("mirrored/k", 0)
-		a.awaitKeys("")
-		time.Sleep(ttl)
-		if got, want := fmt.Sprint(b.keys("")), "map[moved/k:1 released/k:1 released/new:1 sent/k:1]"; got != want {
-			t.Errorf("the target has %s, want %s", got, want)
-		}
+		due := time.Now().Add(ttl)
+		b.must(b.kv.ReleaseMirror(b.ctx, mirrors[0].ID))
+		b.wantExpiry("m/k", due, 2*time.Second)
 	})
 }

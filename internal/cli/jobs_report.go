@@ -83,6 +83,9 @@ func versionText(v *command.KeyVersion) string {
 	if v.Flags != 0 {
 		text += fmt.Sprint(", flags ", v.Flags)
 	}
+	if v.TTL != "" {
+		text += ", TTL " + v.TTL
+	}
 	if v.Index != 0 {
 		text += fmt.Sprint(", index ", v.Index)
 	}

@@ -25,7 +25,10 @@ type Cluster struct {
 func (c *Cluster) call(ctx context.Context, r Request) (*Reply, error) {
 	r.Scope = c.Scope
 	if info := c.info.Load(); info != nil {
-		r.Cluster = info.Cluster
+		r.Cluster, r.TTLs = info.Cluster, info.TTLs
+	}
+	if !r.TTLs {
+		r.Items = withoutTTLs(r.Items)
 	}
 	reply, err := c.Call(ctx, &r)
 	if err != nil {

@@ -45,7 +45,7 @@ func (c *copier) run(ctx context.Context, rules equality, compare func(context.C
 	return c.batching(ctx, func(ctx context.Context) error {
 		return compare(ctx, &differ{
 			from: c.from, to: target, equality: rules, values: true, tally: c.to.tally,
-			found: func(pairs []pair) error { return c.resolve(ctx, pairs) },
+			found: func(pairs []pair) error { return c.resolve(ctx, rules, pairs) },
 		})
 	})
 }
@@ -67,7 +67,7 @@ func (c *copier) batching(ctx context.Context, fill func(context.Context) error)
 
 // resolve handles differing keys according to the send mode: it copies them, deletes them, or
 // reports them as conflicts.
-func (c *copier) resolve(ctx context.Context, pairs []pair) error {
+func (c *copier) resolve(ctx context.Context, rules equality, pairs []pair) error {
 	var (
 		keys   []string // keys whose values must still be read
 		seen   []*Item  // the target's item for each of those keys
@@ -78,8 +78,8 @@ func (c *copier) resolve(ctx context.Context, pairs []pair) error {
 		case p.from == nil && c.mode == command.ModeRepair:
 			absent = append(absent, p)
 		case p.from == nil: // keep the target's extra key
-		case p.to != nil && (c.mode == command.ModeKeep || c.mode == command.ModeMove):
-			c.to.tally.add(p.result(c.to.index, command.OutcomeConflict), 0)
+		case p.to != nil && (c.mode == command.ModeKeep || c.mode == command.ModeMove), rules.onlyHeld(p):
+			c.to.tally.add(rules.result(p, c.to.index, command.OutcomeConflict), 0)
 		case p.from.loaded():
 			c.add(ctx, *p.from, p.to)
 		default:
@@ -132,17 +132,4 @@ func (c *copier) flush(ctx context.Context) {
 			return err
 		})
 	}
-}
-
-// result returns the KeyResult that describes how the pair differs.
-func (p pair) result(target int, outcome command.Outcome) command.KeyResult {
-	r := command.KeyResult{Key: p.key(), Target: target, Outcome: outcome, From: p.from.version(), To: p.to.version()}
-	switch {
-	case p.from == nil || p.to == nil:
-	case p.from.Sum != p.to.Sum:
-		r.Detail = "values differ"
-	default:
-		r.Detail = "flags differ"
-	}
-	return r
 }

@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -72,9 +73,9 @@ func (t *Counter) add(r command.KeyResult, bytes uint64) {
 // recipient is a store that a task writes to, with the details needed to report the results.
 type recipient struct {
 	Store
-	index   int  // index in Task.To
-	source  bool // the store is the source of a move
-	noFlags bool
+	index   int                // index in Task.To
+	source  bool               // the store is the source of a move
+	lacking command.Attributes // see Info.lacking
 	tally   *Counter
 }
 
@@ -102,12 +103,31 @@ func (to recipient) write(ctx context.Context, b Batch) (Applied, error) {
 			r.Outcome = command.OutcomeMoved
 		case it.Deleted:
 			r.Outcome = command.OutcomeDeleted
-		case it.Flags != 0 && to.noFlags:
-			r.Detail = fmt.Sprintf("copied without its flags (%d)", it.Flags)
-		case it.Held:
-			r.Detail = "copied without its session, lease or TTL"
+		default:
+			r.Detail = describeLoss(it, to.lacking)
 		}
 		to.tally.add(r, it.bytes())
 	}
 	return applied, nil
+}
+
+// describeLoss names everything that a copy of the item loses at a target that lacks the given
+// attributes. It returns "" if the copy is complete.
+func describeLoss(it *Item, lacking command.Attributes) string {
+	var lost []string
+	if it.Flags != 0 && lacking&command.AttrFlags != 0 {
+		lost = append(lost, fmt.Sprintf("its flags (%d)", it.Flags))
+	}
+	if it.TTL != 0 && lacking&command.AttrTTL != 0 {
+		lost = append(lost, fmt.Sprintf("its TTL (%v)", it.TTL))
+	}
+	if it.Held && it.TTL != 0 {
+		lost = append(lost, "its session")
+	} else if it.Held {
+		lost = append(lost, "its session, lease or TTL")
+	}
+	if len(lost) == 0 {
+		return ""
+	}
+	return "copied without " + strings.Join(lost, " and ")
 }

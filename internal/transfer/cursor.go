@@ -16,6 +16,8 @@ type Cursor struct {
 	At Position `json:",omitzero"`
 	// Incomplete is true if the target has rejected keys since the start of the last resync.
 	Incomplete bool `json:",omitempty"`
+	// TTLs is true if the last resync has copied TTLs.
+	TTLs bool `json:",omitempty"`
 	// Origins lists every store that the keys have passed through. It is used to detect cycles of
 	// mirrors.
 	Origins []Origin `json:",omitempty"`

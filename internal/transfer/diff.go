@@ -14,37 +14,12 @@ type pair struct{ from, to *Item }
 
 func (p pair) key() string { return cmp.Or(p.from, p.to).Key }
 
-// same reports whether both sides agree. If both sides have the key, Sum must be set in both items.
-func (p pair) same(noFlags bool) bool {
-	if p.from == nil || p.to == nil {
-		return p.from == p.to
-	}
-	return p.from.Sum == p.to.Sum && (noFlags || p.from.Flags == p.to.Flags)
-}
-
 // nilIfDeleted returns nil if the item represents an absent key, and the item itself otherwise.
 func nilIfDeleted(it *Item) *Item {
 	if it.Deleted {
 		return nil
 	}
 	return it
-}
-
-// equality lists the differences between two stores that are ignored because one of the stores
-// cannot represent them.
-type equality struct {
-	noFlags bool
-	// noFolderMarker is set if one side is the root of a store, which cannot hold the key of the prefix itself.
-	noFolderMarker bool
-}
-
-func equalityOf(from, to *Info) equality {
-	return equality{noFlags: from.NoFlags || to.NoFlags, noFolderMarker: from.isRoot() || to.isRoot()}
-}
-
-// skips reports whether the pair is a folder marker that only one side can hold.
-func (e equality) skips(p pair) bool {
-	return e.noFolderMarker && (p.from == nil || p.to == nil) && cmp.Or(p.from, p.to).isFolderMarker()
 }
 
 // differ finds the keys in which two snapshots differ. It holds at most one page of each in memory.
@@ -82,11 +57,12 @@ func (d *differ) all(ctx context.Context) error {
 // that differ key by key. The argument from is the bound at which the page starts. The result is
 // the bound at which the page ends, or "" after the last page.
 func (d *differ) parts(ctx context.Context, from string) (end string, err error) {
-	ours, err := d.from.read(ctx, Query{Range: Range{From: from}, Split: true, NoFlags: d.noFlags})
+	noFlags := d.lacking&command.AttrFlags != 0
+	ours, err := d.from.read(ctx, Query{Range: Range{From: from}, Split: true, NoFlags: noFlags})
 	if err != nil {
 		return "", err
 	}
-	theirs, err := d.to.read(ctx, Query{Range: Range{From: from}, Match: ours.Parts, NoFlags: d.noFlags})
+	theirs, err := d.to.read(ctx, Query{Range: Range{From: from}, Match: ours.Parts, NoFlags: noFlags, ListTTLs: d.rewriteTTLs})
 	if err != nil {
 		return "", err
 	}
@@ -143,7 +119,7 @@ func (d *differ) comparePairs(pairs []pair) error {
 	pairs = slices.DeleteFunc(pairs, d.skips)
 	different := pairs[:0]
 	for _, p := range pairs {
-		if !p.same(d.noFlags) {
+		if !d.same(p) {
 			different = append(different, p)
 		}
 	}

@@ -128,9 +128,11 @@ type Mirror struct {
 	stored      []byte        // the encoded cursor that the target stores
 	written     time.Time     // when this run last stored the cursor
 	compared    time.Time     // when this run last compared all keys
+	reached     uint64        // the cursor's revision before a resync cleared it
 	resyncTook  time.Duration // the duration of the last resync
 	needsResync bool          // the cursor cannot be trusted
 	following   atomic.Bool
+	losses      atomic.Pointer[string]
 	meter       meter
 }
 
@@ -138,11 +140,6 @@ var (
 	errReleased = command.ErrInvalidJob.With("the mirror was released at its target, so it can no longer write there")
 	// errSourceInconsistent restarts a resync in which two reads of the source disagreed.
 	errSourceInconsistent = errors.New("two reads of the source disagree")
-	// errSourceRebuilt stops a mirror whose source appears to have been rebuilt from scratch, so
-	// that the mirror does not empty its target. The identity check cannot catch this case, because
-	// a rebuilt Consul or etcd cluster can have the same identity as before.
-	errSourceRebuilt = command.ErrInvalidJob.With("the source has gone back to an earlier revision and has no keys under the prefix, so it may have been rebuilt, and nothing was deleted at the target: " +
-		"restore the source and resume the job, or remove the job and delete the target's keys if the source is meant to be empty")
 )
 
 // Run mirrors the source until ctx is done or a permanent error occurs. If Switch is set, it also
@@ -165,7 +162,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 		case errors.Is(err, command.ErrCompacted):
 			m.requestResync("the source's history does not continue from the target's position (%v)", err)
 		case err == errReleased && m.Switch: // an earlier run released it, but stopped before reporting that
-			return m.compare(ctx)
+			return cmp.Or(m.compare(ctx), m.findLosses(ctx))
 		default:
 			return err
 		}
@@ -253,6 +250,9 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	if err := cmp.Or(m.Known.check(m.fromInfo, m.toInfo), checkCircle(&m.fromInfo, &m.toInfo)); err != nil {
 		return err
 	}
+	if m.cursor.At.Revision != 0 && !m.cursor.TTLs && m.carriesTTLs() {
+		m.requestResync("both clusters have been upgraded, so the keys get their TTLs")
+	}
 	if !reflect.DeepEqual(m.fromInfo.origins(), m.cursor.Origins) {
 		return m.advance(ctx, nil, m.cursor)
 	}
@@ -268,7 +268,7 @@ func (m *Mirror) adopt(stored []byte) {
 }
 
 func (m *Mirror) recipient() recipient {
-	return recipient{Store: m.to, noFlags: m.toInfo.NoFlags, tally: m.Counter}
+	return recipient{Store: m.to, lacking: m.toInfo.lacking(), tally: m.Counter}
 }
 
 // advance atomically writes items and moves the target's cursor to next.
@@ -335,25 +335,10 @@ func (m *Mirror) verifySource(ctx context.Context) error {
 }
 
 func (m *Mirror) equality() equality {
-	return equality{noFlags: m.toInfo.NoFlags, noFolderMarker: m.toInfo.isRoot()}
+	return equality{lacking: m.toInfo.lacking() | m.fromInfo.lacking()&command.AttrTTL, noFolderMarker: m.toInfo.isRoot()}
 }
 
-// checkNotRebuilt returns errSourceRebuilt if the source has no keys, the target has some, and the
-// source's revision is lower than the revision in the mirror's cursor. If users had deleted the
-// keys, the source's revision would have grown. So the source has lost its data, and a resync must
-// not empty the target.
-func (m *Mirror) checkNotRebuilt(ctx context.Context, source *Info) error {
-	if source.Index == 0 || source.Index >= m.cursor.At.Revision {
-		return nil
-	}
-	if it, err := firstItem(ctx, m.from); err != nil || it != nil {
-		return err
-	}
-	if it, err := firstItem(ctx, m.to); err != nil || it == nil {
-		return err
-	}
-	return errSourceRebuilt
-}
+func (m *Mirror) carriesTTLs() bool { return m.fromInfo.TTLs && m.toInfo.TTLs }
 
 // resync compares all keys and makes the target equal to the source's current state. It clears the
 // cursor before it takes the source snapshot. That fences other nodes that run this mirror, so the
@@ -363,9 +348,8 @@ func (m *Mirror) resync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := m.checkNotRebuilt(ctx, &source); err != nil {
-		return err
-	}
+	last := m.cursor
+	m.reached = cmp.Or(last.At.Revision, m.reached)
 	if err := m.advance(ctx, nil, Cursor{}); err != nil {
 		return err
 	}
@@ -376,9 +360,15 @@ func (m *Mirror) resync(ctx context.Context) error {
 		return err
 	}
 	defer from.Close()
+	if err := m.checkNotRebuilt(ctx, from, m.reached); err != nil {
+		// Nothing was written, so the cursor still holds. A resumed job needs it for the same check.
+		return cmp.Or(m.advance(ctx, nil, last), err)
+	}
 	m.Counter.resetComparison()
 	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
-	if err := c.run(ctx, m.equality(), func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {
+	rules := m.equality()
+	rules.rewriteTTLs = m.carriesTTLs()
+	if err := c.run(ctx, rules, func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {
 		return err
 	}
 	if n := m.Counter.Counts().Conflicts; n > 0 {
@@ -388,12 +378,42 @@ func (m *Mirror) resync(ctx context.Context) error {
 	m.compared, m.resyncTook = time.Now(), time.Since(began)
 	m.meter.setCaughtUp(began)
 	m.meter.verified.Store(source.Interruptions)
-	return m.advance(ctx, nil, Cursor{At: from.At, Incomplete: m.Counter.Counts().Refused > 0})
+	return m.advance(ctx, nil, Cursor{At: from.At, TTLs: m.carriesTTLs(), Incomplete: m.Counter.Counts().Refused > 0})
 }
 
 func (m *Mirror) compare(ctx context.Context) error {
 	t := Task{From: m.from, To: []Store{m.to}, Counter: m.Counter, Known: m.Known}
 	return t.Compare(ctx, SnapshotOptions{})
+}
+
+// Losses returns a note on the keys that a switchover has made permanent, or "" if there are none. It
+// is safe to call concurrently with Run.
+func (m *Mirror) Losses() string { return *cmp.Or(m.losses.Load(), new(string)) }
+
+// findLosses sets the result of Losses. The source has ended those keys so far, and nothing does at the target.
+func (m *Mirror) findLosses(ctx context.Context) error {
+	from, err := m.from.Snapshot(ctx, SnapshotOptions{})
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	var (
+		count uint64
+		first string
+	)
+	err = (&Task{}).eachSelected(ctx, from, func(items []Item) error {
+		for i := range items {
+			if items[i].outlived(m.toInfo.lacking()) {
+				count, first = count+1, cmp.Or(first, m.toInfo.Scope.Prefix+items[i].Key)
+			}
+		}
+		return nil
+	})
+	if err == nil && count > 0 {
+		note := fmt.Sprintf("keys that have lost their session, lease or TTL, and are now permanent at the target: %d, such as %q", count, first)
+		m.losses.Store(&note)
+	}
+	return err
 }
 
 // switchOver releases the target if it equals the source.
@@ -404,6 +424,9 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 	if n := m.Counter.Counts().Different; n > 0 {
 		m.requestResync("%d keys differed at the switchover; check whether clients still write to the source", n)
 		return false, nil
+	}
+	if err := m.findLosses(ctx); err != nil {
+		return false, err
 	}
 	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID) })
 }

@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"hash"
+	"math"
+	"strconv"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -47,6 +49,8 @@ type Query struct {
 	Match []Part `json:",omitempty"`
 	// NoFlags excludes flags from the hashes of parts.
 	NoFlags bool `json:",omitempty"`
+	// ListTTLs makes Match report each part as different that has a key with a TTL.
+	ListTTLs bool `json:",omitempty"`
 	// Keys requests the given keys, in the given order. An absent key is returned as an item with
 	// Deleted set.
 	Keys []string `json:",omitempty"`
@@ -151,7 +155,7 @@ func (q *Query) match(t table) (p Page, err error) {
 			if r.endsBefore(it.Key) {
 				return false
 			}
-			if surplus = h.full(); !surplus {
+			if surplus = h.full() || q.ListTTLs && it.TTL != 0; !surplus {
 				h.add(it)
 			}
 			return !surplus
@@ -167,6 +171,9 @@ func (q *Query) match(t table) (p Page, err error) {
 // item is encoded as follows, with numbers as uvarints:
 //
 //	length of key | key | flags | length of value | value
+//
+// An item that expires is preceded by lifetimeMark, its TTL and Held. Older releases do not hash those,
+// which only causes its part to be listed.
 type partHash struct {
 	hash        hash.Hash
 	noFlags     bool
@@ -174,12 +181,19 @@ type partHash struct {
 	head        []byte
 }
 
+// lifetimeMark cannot be mistaken for the length of a key.
+const lifetimeMark = math.MaxUint64
+
 func (h *partHash) add(it *Item) {
 	flags := it.Flags
 	if h.noFlags {
 		flags = 0
 	}
-	h.head = append(binary.AppendUvarint(h.head[:0], uint64(len(it.Key))), it.Key...)
+	if h.head = h.head[:0]; it.expires() {
+		h.head = binary.AppendUvarint(binary.AppendUvarint(h.head, lifetimeMark), uint64(it.TTL))
+		h.head = strconv.AppendBool(h.head, it.Held)
+	}
+	h.head = append(binary.AppendUvarint(h.head, uint64(len(it.Key))), it.Key...)
 	h.head = binary.AppendUvarint(binary.AppendUvarint(h.head, flags), it.Size)
 	h.hash.Write(h.head)
 	bytesutil.WriteLarge(h.hash, it.Value)

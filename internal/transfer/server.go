@@ -71,6 +71,9 @@ func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error
 	default:
 		reply.Info, err = c.info(ctx, r.Stale)
 	}
+	if !r.TTLs {
+		reply.Items = withoutTTLs(reply.Items)
+	}
 	if err == nil && len(reply.Items) > 0 {
 		err = c.mayRead(ctx) // the token may have expired while the read waited
 	}
@@ -151,9 +154,14 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		o = readStale
 	}
 	err = c.view(ctx, o, func(v command.View) error {
+		members, err := v.Members()
+		if err != nil {
+			return err
+		}
 		mirrors, err := Mirrors(v)
 		mirrors = slices.DeleteFunc(mirrors, func(m Owned) bool { return !m.Overlaps(c.scope) })
 		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
+		info.TTLs = !slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets })
 		return err
 	})
 	return info, err

@@ -142,7 +142,7 @@ func (t *viewTable) item(ch *command.Change) Item {
 	rec := &ch.Record
 	it := Item{
 		Key: rec.Key[len(t.scope.Prefix):], Value: rec.Value, Size: uint64(len(rec.Value)), Flags: rec.Flags,
-		Revision: ch.At.Revision, Deleted: ch.Deleted, Held: rec.Session != "" || rec.TTL != 0,
+		Revision: ch.At.Revision, Deleted: ch.Deleted, Held: rec.Session != "", TTL: rec.TTL,
 	}
 	if !bytes.Equal(ch.Author, t.author) {
 		t.author, t.written = ch.Author, cmp.Or(command.DecodeAuthor(ch.Author), &command.Author{}).Written

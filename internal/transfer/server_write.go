@@ -39,7 +39,7 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fe
 		}
 		indexes = append(indexes, i)
 		t.Writes = append(t.Writes, command.TransferWrite{
-			KV: command.KV{Key: key, Value: it.Value, Flags: it.Flags}, Delete: it.Deleted, Touch: b.Touch,
+			KV: command.KV{Key: key, Value: it.Value, Flags: it.Flags}, TTL: it.TTL, Delete: it.Deleted, Touch: b.Touch,
 			Revision: it.Revision, Written: it.Written,
 		})
 	}
@@ -118,6 +118,8 @@ func (c *call) rejectReason(key string, it *Item) string {
 		return "the key is under an excluded prefix"
 	case it.Size > c.MaxValue || !it.loaded():
 		return fmt.Sprintf("the value is too large: %d bytes, and --max-value is %d", it.Size, c.MaxValue)
+	case it.TTL != 0 && command.CheckTTL(it.TTL) != nil:
+		return fmt.Sprintf("invalid TTL: %v", command.CheckTTL(it.TTL))
 	case c.who != nil && !c.who.May(acl.Write, acl.Key, key):
 		return fmt.Sprintf("token %s may not write this key", c.who.Accessor)
 	}

@@ -42,14 +42,38 @@ type Item struct {
 	Size  uint64
 	Sum   [16]byte
 	Flags uint64
+	// TTL is zero if the key does not expire, or if the store lacks Info.TTLs.
+	TTL time.Duration
 	// Revision is the revision of the change. In a Batch, it is the write's condition, as in
 	// command.TransferWrite.
 	Revision uint64
 	// Written is the time of the original write in Unix nanoseconds, or 0 if it is unknown.
 	Written int64
 	Deleted bool
-	// Held is true if the key is locked by a session, is attached to an etcd lease, or has a TTL.
+	// Held is true if the key is locked by a session, is attached to an etcd lease, or has a TTL that
+	// the store does not report.
 	Held bool
+}
+
+// Content returns what the key contains. The item must have its value.
+func (it *Item) Content() command.Content {
+	return command.Content{Value: it.Value, Flags: it.Flags, TTL: it.TTL, Held: it.Held}
+}
+
+// hashed is like Content, with the hash in place of the value.
+func (it *Item) hashed() command.Content {
+	c := it.Content()
+	c.Value = it.Sum[:]
+	return c
+}
+
+// expires reports whether the key may end without a client's delete.
+func (it *Item) expires() bool { return it.Held || it.TTL != 0 }
+
+// outlived reports whether the key may end in a way that a copy does not inherit, given the
+// attributes that the target lacks.
+func (it *Item) outlived(lacking command.Attributes) bool {
+	return it.Held || it.TTL != 0 && lacking&command.AttrTTL != 0
 }
 
 func (it *Item) loaded() bool { return uint64(len(it.Value)) == it.Size }
@@ -66,7 +90,7 @@ func (it *Item) version() *command.KeyVersion {
 	if it == nil {
 		return nil
 	}
-	v := &command.KeyVersion{Index: it.Revision, Size: it.Size, Flags: it.Flags}
+	v := &command.KeyVersion{Index: it.Revision, Size: it.Size, Flags: it.Flags, TTL: command.FormatTTL(it.TTL)}
 	if it.Written != 0 {
 		v.Time = time.Unix(0, it.Written).UTC()
 	}
@@ -95,6 +119,9 @@ type Info struct {
 	MaxValue uint64 `json:",omitempty"`
 	// NoFlags is true if the store's keys have no flags.
 	NoFlags bool `json:",omitempty"`
+	// TTLs is true if the store reports and accepts Item.TTL. A cluster does once all of its members
+	// support command.LevelFleets.
+	TTLs bool `json:",omitempty"`
 	// Mirrors lists the mirrors that own keys in the scope.
 	Mirrors []Owned `json:",omitempty"`
 	// MinWait is the minimum ChangeQuery.Wait that a mirror should use. It is set by stores for
@@ -103,6 +130,17 @@ type Info struct {
 	// Index is the newest revision of the whole store, and Interruptions is as in Link.Interruptions. Only Consul and etcd
 	// set them, because they have no lineage that would reveal a restore.
 	Index, Interruptions uint64 `json:"-"`
+}
+
+// lacking returns the attributes, other than the session, that the store cannot represent.
+func (i *Info) lacking() (a command.Attributes) {
+	if i.NoFlags {
+		a |= command.AttrFlags
+	}
+	if !i.TTLs {
+		a |= command.AttrTTL
+	}
+	return a
 }
 
 // isRoot reports whether the scope is a whole store, in which the key of the prefix itself would have no name.

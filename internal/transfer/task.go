@@ -102,9 +102,10 @@ func (t *Task) compareOnce(ctx context.Context, look SnapshotOptions, from *Snap
 	}
 	defer to.Close()
 	t.Counter.resetComparison()
-	d := differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[0]), tally: t.Counter, found: func(pairs []pair) error {
+	rules := equalityOf(&fromInfo, &toInfo[0])
+	d := differ{from: from, to: to, equality: rules, tally: t.Counter, found: func(pairs []pair) error {
 		for _, p := range pairs {
-			t.Counter.add(p.result(0, command.OutcomeDifferent), 0)
+			t.Counter.add(rules.result(p, 0, command.OutcomeDifferent), 0)
 		}
 		return ctx.Err()
 	}}
@@ -135,15 +136,15 @@ func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toIn
 	}
 	targets, sending := errgroup.WithContext(ctx)
 	for i, target := range t.To {
-		c := copier{from: from, mode: mode, to: recipient{Store: target, index: i, noFlags: toInfo[i].NoFlags, tally: t.Counter}}
+		c := copier{from: from, mode: mode, to: recipient{Store: target, index: i, lacking: toInfo[i].lacking(), tally: t.Counter}}
 		targets.Go(func() error {
-			return c.run(sending, equalityOf(&fromInfo, &toInfo[i]), func(ctx context.Context, d *differ) error { return t.compareSelected(ctx, d, i) })
+			return c.run(sending, equalityOfSend(&fromInfo, &toInfo[i]), func(ctx context.Context, d *differ) error { return t.compareSelected(ctx, d, i) })
 		})
 	}
 	if err := targets.Wait(); err != nil || mode != command.ModeMove {
 		return err
 	}
-	return t.deleteMoved(ctx, from, toInfo)
+	return t.deleteMoved(ctx, from, &fromInfo, toInfo)
 }
 
 // effectiveMode returns the mode in which differences are resolved. Overwriting a range of

@@ -10,7 +10,7 @@ import (
 // deleteMoved completes a move. It reads each key back from all targets, and deletes the key at the
 // source if every target has it and the source's key is unchanged. The caller must have read toInfo
 // after it took the source snapshot.
-func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, toInfo []Info) error {
+func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, fromInfo *Info, toInfo []Info) error {
 	var targets []*Snapshot
 	for _, target := range t.To {
 		s, err := target.Snapshot(ctx, SnapshotOptions{Live: true})
@@ -23,7 +23,7 @@ func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, toInfo []Info) e
 	c := copier{to: recipient{Store: t.From, source: true, tally: t.Counter}}
 	return c.batching(ctx, func(ctx context.Context) error {
 		return t.eachSelected(ctx, from, func(items []Item) error {
-			items, err := t.safeToDelete(ctx, items, targets, toInfo)
+			items, err := t.safeToDelete(ctx, items, targets, fromInfo, toInfo)
 			for i := range items {
 				c.add(ctx, Item{Key: items[i].Key, Deleted: true}, &items[i])
 			}
@@ -33,21 +33,21 @@ func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, toInfo []Info) e
 }
 
 // safeToDelete returns the source items that have an equal copy at every target and are not locked.
-func (t *Task) safeToDelete(ctx context.Context, items []Item, targets []*Snapshot, toInfo []Info) ([]Item, error) {
+func (t *Task) safeToDelete(ctx context.Context, items []Item, targets []*Snapshot, fromInfo *Info, toInfo []Info) ([]Item, error) {
 	for i, target := range targets {
 		pairs, err := pairUp(ctx, items, target)
 		if err != nil {
 			return nil, err
 		}
 		var copies []pair
+		rules := equalityOfSend(fromInfo, &toInfo[i])
 		for _, p := range pairs {
-			switch {
-			case p.from == nil || !p.same(toInfo[i].NoFlags):
-			case !p.same(false):
-				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "kept at the source, because its flags would be lost"}, 0)
-			case p.from.Held:
-				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "kept at the source, because it is locked or expires there"}, 0)
-			default:
+			if p.from == nil || !rules.same(p) {
+				continue
+			}
+			if reason := reasonToKeep(p.from, p.to.hashed()); reason != "" {
+				t.Counter.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: reason}, 0)
+			} else {
 				copies = append(copies, p)
 			}
 		}
@@ -56,6 +56,18 @@ func (t *Task) safeToDelete(ctx context.Context, items []Item, targets []*Snapsh
 		}
 	}
 	return items, nil
+}
+
+// reasonToKeep returns why a move must not delete an item whose copy is as equal as the target allows.
+// It returns "" only if the copy has every attribute.
+func reasonToKeep(from *Item, copied command.Content) string {
+	switch lost := from.hashed().Diff(copied); {
+	case lost&command.AttrFlags != 0:
+		return "kept at the source, because its flags would be lost"
+	case lost != 0 || from.Held:
+		return "kept at the source, because it is locked or expires there"
+	}
+	return ""
 }
 
 // touchCopies makes sure that the target's copy of each key was written after the source snapshot
@@ -74,7 +86,7 @@ func (t *Task) touchCopies(ctx context.Context, target int, old uint64, pairs []
 		b, applied, unsafe := Batch{Touch: true}, Applied{}, map[string]bool{}
 		for _, p := range some {
 			if p.to.Revision <= old {
-				b.Items = append(b.Items, Item{Key: p.to.Key, Revision: p.to.Revision, Written: p.to.Written})
+				b.Items = append(b.Items, Item{Key: p.to.Key, TTL: p.to.TTL, Revision: p.to.Revision, Written: p.to.Written})
 			}
 		}
 		if len(b.Items) > 0 && old != 0 {

@@ -23,8 +23,9 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 		defer to.Close()
 		deletions := &deletionCheck{source: from}
 		defer deletions.close()
-		targets[i] = &differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[i]), tally: t.Counter, found: func(pairs []pair) error {
-			return t.previewPairs(ctx, i, pairs, deletions)
+		rules := equalityOfSend(&fromInfo, &toInfo[i])
+		targets[i] = &differ{from: from, to: to, equality: rules, tally: t.Counter, found: func(pairs []pair) error {
+			return t.previewPairs(ctx, rules, i, pairs, deletions)
 		}}
 		if err := t.compareSelected(ctx, targets[i], i); err != nil {
 			return err
@@ -38,31 +39,31 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 
 // previewPairs reports how copier.resolve would handle the differing pairs. Like resolve, it
 // confirms deletes with a second read.
-func (t *Task) previewPairs(ctx context.Context, target int, pairs []pair, deletions *deletionCheck) error {
+func (t *Task) previewPairs(ctx context.Context, rules equality, target int, pairs []pair, deletions *deletionCheck) error {
 	var absent []pair
 	for _, p := range pairs {
 		if p.from != nil {
-			t.previewPair(target, p)
+			t.previewPair(rules, target, p)
 		} else if t.effectiveMode() == command.ModeRepair {
 			absent = append(absent, p)
 		}
 	}
 	deletable, err := deletions.filter(ctx, absent, target, t.Counter)
 	for _, p := range deletable {
-		t.previewPair(target, p)
+		t.previewPair(rules, target, p)
 	}
 	return cmp.Or(err, ctx.Err())
 }
 
 // previewPair reports the change that would resolve one difference.
-func (t *Task) previewPair(target int, p pair) {
-	r := p.result(target, command.OutcomeDifferent)
+func (t *Task) previewPair(rules equality, target int, p pair) {
+	r := rules.result(p, target, command.OutcomeDifferent)
 	switch mode := t.effectiveMode(); {
 	case p.from == nil:
 		r.Detail = "would be deleted at the target"
 	case p.to == nil:
 		r.Detail = "would be created"
-	case mode == command.ModeKeep || mode == command.ModeMove:
+	case mode == command.ModeKeep || mode == command.ModeMove || rules.onlyHeld(p):
 		r.Outcome = command.OutcomeConflict
 	default:
 		r.Detail = "would be overwritten"
@@ -80,7 +81,14 @@ func (t *Task) previewMoved(ctx context.Context, items []Item, targets []*differ
 		}
 		items = nil
 		for _, p := range slices.DeleteFunc(pairs, d.skips) {
-			if p.from != nil && !p.from.Held && (p.to == nil || p.same(false)) {
+			if p.from == nil {
+				continue
+			}
+			copied := p.from.hashed().Without(d.lacking)
+			if p.to != nil {
+				copied = p.to.hashed()
+			}
+			if reasonToKeep(p.from, copied) == "" {
 				items = append(items, *p.from)
 			}
 		}

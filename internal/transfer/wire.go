@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -12,7 +14,7 @@ import (
 
 // A request or reply is one line of JSON, followed by its items. Each item has this layout:
 //
-//	bits (1) | key | flags | revision | written | size | value, or its hash (16)
+//	bits (1) | key | flags | revision | written | TTL, with bitTTL | size | value, or its hash (16)
 //
 // Numbers are uvarints, and the key is prefixed with its length. Revision and written are stored as
 // signed differences from the previous item, because adjacent items often come from the same write.
@@ -20,6 +22,7 @@ const (
 	bitDeleted = 1 << iota
 	bitHeld
 	bitHashed
+	bitTTL // older releases cannot decode this; see Request.TTLs
 )
 
 const (
@@ -43,6 +46,8 @@ type Request struct {
 	Cluster string `json:",omitempty"`
 	// Stale allows the node to serve Info from its own replica.
 	Stale bool `json:",omitempty"`
+	// TTLs allows the items of the reply to have TTLs. Those of a request need Info.TTLs.
+	TTLs bool `json:",omitempty"`
 
 	Snapshot *SnapshotOptions `json:",omitempty"`
 	// Query reads the state at the position At, or the newest state if At is zero.
@@ -101,6 +106,15 @@ func Decode(b []byte, head any) (items []Item, err error) {
 	return items, f.Err()
 }
 
+// withoutTTLs returns the items as a peer without support for TTLs knows them.
+func withoutTTLs(items []Item) []Item {
+	items = slices.Clone(items)
+	for i := range items {
+		items[i].Held, items[i].TTL = items[i].expires(), 0
+	}
+	return items
+}
+
 func appendItem(b []byte, it, prev *Item) []byte {
 	bits, value := byte(0), it.Value
 	if it.Deleted {
@@ -109,6 +123,9 @@ func appendItem(b []byte, it, prev *Item) []byte {
 	if it.Held {
 		bits |= bitHeld
 	}
+	if it.TTL != 0 {
+		bits |= bitTTL
+	}
 	if !it.loaded() {
 		bits, value = bits|bitHashed, it.Sum[:]
 	}
@@ -116,6 +133,9 @@ func appendItem(b []byte, it, prev *Item) []byte {
 	b = binary.AppendUvarint(b, it.Flags)
 	b = binary.AppendVarint(b, int64(it.Revision-prev.Revision))
 	b = binary.AppendVarint(b, it.Written-prev.Written)
+	if it.TTL != 0 {
+		b = binary.AppendUvarint(b, uint64(it.TTL))
+	}
 	return bytesutil.AppendLarge(binary.AppendUvarint(b, it.Size), value)
 }
 
@@ -124,6 +144,9 @@ func takeItem(f *bytesutil.Fields, prev *Item) Item {
 	it := Item{
 		Deleted: bits&bitDeleted != 0, Held: bits&bitHeld != 0, Key: string(f.Bytes()), Flags: f.Uvarint(),
 		Revision: prev.Revision + uint64(f.Varint()), Written: prev.Written + f.Varint(),
+	}
+	if bits&bitTTL != 0 {
+		it.TTL = time.Duration(f.Uvarint())
 	}
 	if bits&bitHashed == 0 {
 		it.Value = f.Bytes()

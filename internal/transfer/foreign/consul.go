@@ -428,7 +428,7 @@ func (c *consul) conflictUnlessApplied(ctx context.Context, it *transfer.Item) e
 	if _, _, err := c.read(ctx, c.names.toForeign(it.Key), "", func(d *json.Decoder) error { return d.Decode(&now) }); err != nil {
 		return err
 	}
-	if it.Deleted && len(now) == 0 || !it.Deleted && len(now) == 1 && now[0].Flags == it.Flags && bytes.Equal(now[0].Value, it.Value) {
+	if it.Deleted && len(now) == 0 || !it.Deleted && len(now) == 1 && it.Content().Without(command.AttrLifetime).Equal(command.Content{Value: now[0].Value, Flags: now[0].Flags}) {
 		return nil
 	}
 	return rejection("")

@@ -1,7 +1,6 @@
 package foreign
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -198,7 +197,7 @@ func (e *etcd) conflictUnlessApplied(ctx context.Context, it *transfer.Item) err
 	if err != nil {
 		return err
 	}
-	if it.Deleted && len(now.KVs) == 0 || !it.Deleted && len(now.KVs) == 1 && bytes.Equal(now.KVs[0].Value, it.Value) {
+	if it.Deleted && len(now.KVs) == 0 || !it.Deleted && len(now.KVs) == 1 && it.Content().Without(command.AttrFlags|command.AttrLifetime).Equal(command.Content{Value: now.KVs[0].Value}) {
 		return nil
 	}
 	return rejection("")

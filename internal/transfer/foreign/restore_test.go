@@ -135,21 +135,30 @@ func TestMirror_KeepsEachChangeAfterSourceRestarts(t *testing.T) {
 	})
 }
 
-func TestMirror_EmptiesTargetUnlessSourceWentBack(t *testing.T) {
-	for history, want := range map[string]string{"x=1 app/a=1 app/a x=2": "", "x=1": "app/a=1"} {
+func TestMirror_StopsIfSourceAppearsRebuilt(t *testing.T) {
+	const few, many = "app/a=1 app/b=1 app/c=1", "app/0=1 app/1=1 app/2=1 app/3=1 app/4=1 app/5=1 app/6=1 app/7=1 app/8=1 app/9=1"
+	busy := strings.Repeat("x=1 x=2 ", 10)
+	for _, c := range []struct{ before, history, want string }{
+		{few, "x=1", few},
+		{few, "app/new=1", few},
+		{few, busy, few},
+		{many, busy + "app/new=1", many},
+		{few, "app/a=1 app/b=2", "app/a=1 app/b=2"}, // a restore
+		{few, busy + "app/a=1", "app/a=1"},          // a few deletes
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			m := newEtcdMirror(t, "x=1 app/a=1")
+			m := newEtcdMirror(t, c.before)
 			_ = m.stop()
-			m.source.restore(history, true)
+			m.source.restore(c.history, true)
 			m.source.mu.Lock()
 			m.source.compacted = len(m.source.history)
 			m.source.mu.Unlock()
 			for range 2 { // resuming the job does not change the outcome
 				m.start()
-				if err := m.stop(); errors.Is(err, command.ErrInvalidJob) != (want != "") {
-					t.Errorf("after %q the mirror ended with %v", history, err)
+				if err := m.stop(); errors.Is(err, command.ErrInvalidJob) != (c.want == c.before) {
+					t.Errorf("after %q the mirror ended with %v", c.history, err)
 				}
-				m.want(want)
+				m.want(c.want)
 			}
 		})
 	}

@@ -261,6 +261,9 @@ func (r *run) progress() command.JobProgress {
 			problem = cmp.Or(problem, errIncomplete)
 		}
 	}
+	if r.mirror != nil && r.mirror.Losses() != "" {
+		p.Notes = append(slices.Clip(p.Notes), r.mirror.Losses())
+	}
 	if r.failing > 0 {
 		p.State = command.JobWaiting
 	}
