@@ -47,6 +47,9 @@ func (d *differ) all(ctx context.Context) error {
 		if len(first.Items) == 0 {
 			return d.merge(ctx, &listing{s: d.from, q: Query{Range: rest, Values: d.values}}, &listing{ended: true})
 		}
+		if d.listAll {
+			return d.merge(ctx, &listing{s: d.from, q: Query{Range: rest}}, &listing{s: d.to, q: Query{Range: rest}})
+		}
 		if rest.From, err = d.parts(ctx, rest.From); err != nil || rest.From == "" {
 			return err
 		}

@@ -16,6 +16,8 @@ type equality struct {
 	// rewriteTTLs makes every key with a TTL differ. A mirror writes such keys once, because a target
 	// that has never received a TTL from a transfer removes the TTLs of mirrored keys.
 	rewriteTTLs bool
+	// listAll compares key by key, because the hashes of an older cluster hide that a copy expires.
+	listAll bool
 	// noFolderMarker is set if one side is the root of a store, which cannot hold the key of the prefix itself.
 	noFolderMarker bool
 }
@@ -28,6 +30,7 @@ func equalityOf(from, to *Info) equality {
 func equalityOfSend(from, to *Info) equality {
 	e := equalityOf(from, to)
 	e.sessions = true
+	e.listAll = !to.TTLs && to.Index == 0
 	return e
 }
 

@@ -78,6 +78,23 @@ func TestSend_ComparesLifetimes(t *testing.T) {
 	}
 }
 
+func TestSend_DoesNotTrustTheHashesOfAnOlderTarget(t *testing.T) {
+	a, b := newNode(t, "a"), newNode(t, "b")
+	a.putContent(permanent)
+	b.putContent(expiring)
+	b.setLevel(command.LevelExpiry)
+	older := &Cluster{Call: func(ctx context.Context, r *Request) (*Reply, error) {
+		reply, err := b.under("").Call(ctx, r)
+		for i := range reply.Page.Same {
+			reply.Page.Same[i] = true
+		}
+		return reply, err
+	}}
+	if got := send(t, command.JobSpec{Mode: command.ModeMove}, a.under(""), older); got != "conflict:k" {
+		t.Errorf("the results are %q", got)
+	}
+}
+
 func TestCompare_FindsDifferentTTLs(t *testing.T) {
 	a, b := newNode(t, "a"), newNode(t, "b")
 	a.putContent(permanent)
