@@ -165,7 +165,7 @@ var importMap = []rule{
 		"it declares the interface that it needs from a node"},
 	{"internal/configfiles/document", []string{"command", "internal/util/problem"},
 		"it converts between text and records, and does no I/O"},
-	{"internal/configfiles/keydir", []string{"command", "internal/util/problem", "internal/util/units"},
+	{"internal/configfiles/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
 		"it converts between files and records, and knows nothing about the network"},
 	{"internal/transfer", []string{
 		"command", "internal/security/acl", "internal/util/bytesutil", "internal/util/retry", "store/disk",
@@ -216,7 +216,7 @@ var importMap = []rule{
 	{"internal/cli/otlp", nil,
 		"it exports spans, whatever they describe"},
 	{"internal/cli/cliutil", []string{
-		"client", "command", "internal/util/problem", "internal/util/termsafe", "internal/util/units",
+		"client", "command", "internal/util/atomicfile", "internal/util/problem", "internal/util/termsafe", "internal/util/units",
 	},
 		"it has the helpers that all commands share"},
 	{"internal/cli/agentcmd", []string{

@@ -161,7 +161,7 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 			if err != nil || output != "-" && fileHolds(output, text) {
 				return err
 			}
-			_, err = cliutil.WriteOutput(cmd, output, func(w io.Writer) error {
+			_, err = cliutil.WriteSharedOutput(cmd, output, func(w io.Writer) error {
 				_, err := w.Write(text)
 				return err
 			})

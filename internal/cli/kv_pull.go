@@ -231,6 +231,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			if err := p.configure(args[0], args[1]); err != nil {
 				return err
 			}
+			p.writer.Warn = cliutil.Warner(cmd)
 			return p.run(cmd, p.writer.Prefix, followTarget{
 				path:     p.writer.Dir,
 				dryRun:   p.writer.DryRun,

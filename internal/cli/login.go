@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -71,7 +72,7 @@ Other commands log in by themselves with --auth-method and --bearer-token-file.`
 			}
 			var root *string // of the first token
 			login := func() (time.Duration, error) {
-				t, err := loginToFile(cmd.Context(), c, how, sink, root)
+				t, err := loginToFile(cmd, c, how, sink, root)
 				if err != nil {
 					return 0, err
 				}
@@ -87,7 +88,7 @@ Other commands log in by themselves with --auth-method and --bearer-token-file.`
 	}
 	fs := cmd.Flags()
 	fs.StringVar(&method, "method", "", "`name` of the auth method (default: --auth-method)")
-	fs.StringVar(&sink, "token-sink-file", "", "`file` to write the secret to, with mode 0600, instead of printing it")
+	fs.StringVar(&sink, "token-sink-file", "", "`file` to write the secret to instead of printing it; a new file has mode 0600")
 	fs.StringArrayVar(&meta, "meta", nil, "`KEY=VALUE` to add to the token's description (repeatable)")
 	fs.BoolVar(&renew, "renew", false, "keep running, and renew the token in --token-sink-file")
 	conn.Add(cmd)
@@ -97,29 +98,23 @@ Other commands log in by themselves with --auth-method and --bearer-token-file.`
 // loginToFile logs in, and atomically replaces the file at path with the secret. It returns the token
 // without its secret. It creates its temporary file first, so that a wrong path costs no token. If root
 // is not nil, the token must have that root prefix, because the file's readers would not notice a change.
-func loginToFile(ctx context.Context, c *client.Client, how client.Login, path string, root *string) (client.Token, error) {
+func loginToFile(cmd *cobra.Command, c *client.Client, how client.Login, path string, root *string) (client.Token, error) {
 	if there, err := os.Lstat(path); err == nil && !there.Mode().IsRegular() {
 		return client.Token{}, problem.New("name a regular file, or a new one", "%s is not a regular file", path)
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // with mode 0600
-	if err != nil {
-		return client.Token{}, problem.File(path, err)
-	}
-	defer func() { _, _ = f.Close(), os.Remove(f.Name()) }() // both fail harmlessly after a commit
-	t, _, err := c.Login(ctx, how)
-	if err != nil {
-		return t, err
-	}
-	if root != nil && t.Root != *root {
-		return client.Token{}, problem.New("restart this command and the programs that read the file", "the login now gives the root prefix %q instead of %q", t.Root, *root)
-	}
-	if _, err = f.WriteString(t.SecretID); err == nil {
-		err = atomicfile.Commit(f, path)
-	}
-	if t.SecretID = ""; err != nil {
-		return t, problem.File(path, err)
-	}
-	return t, nil
+	var t client.Token
+	err := cliutil.ReplaceFile(path, atomicfile.Options{Privacy: atomicfile.Secret, Warn: cliutil.Warner(cmd)}, func(w io.Writer) (err error) {
+		if t, _, err = c.Login(cmd.Context(), how); err != nil {
+			return err
+		}
+		if root != nil && t.Root != *root {
+			return problem.New("restart this command and the programs that read the file", "the login now gives the root prefix %q instead of %q", t.Root, *root)
+		}
+		_, err = io.WriteString(w, t.SecretID)
+		return err
+	})
+	t.SecretID = ""
+	return t, err
 }
 
 // keepLoggedIn calls login whenever half of the last token's lifetime has passed, until the command

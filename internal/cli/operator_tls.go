@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
 func newTLS() *cobra.Command {
@@ -70,16 +69,8 @@ operator ca".`,
 	}
 }
 
-// printSecret writes a secret to standard output. If that is an empty file, as after a shell redirection, it first makes
-// the file private. A file with other contents, such as a log, keeps its mode.
 func printSecret(cmd *cobra.Command, secret string) error {
-	if f, ok := termsafe.Unwrap(cmd.OutOrStdout()).(*os.File); ok {
-		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() == 0 {
-			if err := f.Chmod(info.Mode().Perm() &^ 0o077); err != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: other users may be able to read the output file: %v\n", err)
-			}
-		}
-	}
+	cliutil.ProtectOutput(cmd)
 	_, err := fmt.Fprintln(cmd.OutOrStdout(), secret)
 	return err
 }
@@ -161,6 +152,7 @@ with --register.`,
 				}
 			}
 			if conn.JSON {
+				cliutil.ProtectOutput(cmd)
 				return cliutil.WriteJSON(cmd.OutOrStdout(), struct{ ID, Token string }{parsed.ID, token})
 			}
 			return printSecret(cmd, token)

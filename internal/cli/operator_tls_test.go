@@ -32,3 +32,21 @@ func TestOperatorTLS_ExplainsUndecided(t *testing.T) {
 	})
 	cli(t, "", "operator", "tls").wantOutput(t, "TLS between nodes is undecided: the cluster starts to require it a few seconds after all members use it\n")
 }
+
+func TestOutput_IsPrivateIfItHoldsSecrets(t *testing.T) {
+	_, root := startBootstrapped(t)
+	for _, args := range [][]string{{"acl", "token", "create", "--policy=global-management"}, {"acl", "token", "create", "--policy=global-management", "--json"}, {"snapshot", "save", "-"}, {"kv", "export"}} {
+		f, err := os.Create(filepath.Join(t.TempDir(), "secret"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		if err := f.Chmod(0o644); err != nil {
+			t.Fatal(err)
+		}
+		status := execute(t.Context(), append(args, "--token", root), nil, f, io.Discard, nil)
+		if info, _ := f.Stat(); status != 0 || info.Mode().Perm() != 0o600 {
+			t.Errorf("%q: exit status %d, mode %v", args, status, info.Mode())
+		}
+	}
+}

@@ -20,6 +20,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
 func writes(text string) func(io.Writer) error {
@@ -47,7 +48,7 @@ func TestReplaceFile_KeepsLinksAndPermissions(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"new", "link", "dangling"} {
-		if err := cliutil.ReplaceFile(at(name), writes("text of "+name)); err != nil {
+		if err := cliutil.ReplaceFile(at(name), atomicfile.Options{Privacy: atomicfile.Shared}, writes("text of "+name)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -58,12 +59,12 @@ func TestReplaceFile_KeepsLinksAndPermissions(t *testing.T) {
 		t.Errorf("the link leads to %q, %v", to, err)
 	}
 	for name, cause := range map[string]string{"loop": "symbolic links", ".": "is a directory"} {
-		if err := cliutil.ReplaceFile(at(name), writes("x")); err == nil || !strings.Contains(err.Error(), cause) {
+		if err := cliutil.ReplaceFile(at(name), atomicfile.Options{Privacy: atomicfile.Shared}, writes("x")); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	failure := errors.New("cut off")
-	if err := cliutil.ReplaceFile(at("new"), func(w io.Writer) error { _ = writes("half")(w); return failure }); !errors.Is(err, failure) {
+	if err := cliutil.ReplaceFile(at("new"), atomicfile.Options{Privacy: atomicfile.Shared}, func(w io.Writer) error { _ = writes("half")(w); return failure }); !errors.Is(err, failure) {
 		t.Error(err)
 	}
 	wantFile("new", "text of new", 0o640)
@@ -258,7 +259,7 @@ func TestReplaceFile_ResolvesRelativeLinkInLinkedDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, err := range []error{
 		os.MkdirAll("disk/backups", 0o700), os.Symlink("disk/backups", "backups"), os.Symlink("../monday", "backups/latest"),
-		cliutil.ReplaceFile("backups/latest", writes("data")),
+		cliutil.ReplaceFile("backups/latest", atomicfile.Options{Privacy: atomicfile.Shared}, writes("data")),
 	} {
 		if err != nil {
 			t.Fatal(err)

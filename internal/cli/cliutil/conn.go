@@ -165,6 +165,7 @@ func (f *Conn) Secure() (*tls.Config, []string, error) {
 
 // Table prints v as JSON if --json is set, and otherwise prints rows as a table.
 func (f *Conn) Table(cmd *cobra.Command, v any, rows [][]string) error {
+	protectToken(cmd, v)
 	if f.JSON {
 		return WriteJSON(cmd.OutOrStdout(), v)
 	}
@@ -173,7 +174,15 @@ func (f *Conn) Table(cmd *cobra.Command, v any, rows [][]string) error {
 
 // Line prints v as JSON if --json is set, and otherwise prints one formatted line.
 func (f *Conn) Line(cmd *cobra.Command, v any, format string, args ...any) error {
+	protectToken(cmd, v)
 	return f.LineTo(cmd.OutOrStdout(), v, format, args...)
+}
+
+// protectToken calls ProtectOutput if the result v is a token with its secret.
+func protectToken(cmd *cobra.Command, v any) {
+	if t, ok := v.(client.Token); ok && t.SecretID != "" {
+		ProtectOutput(cmd)
+	}
 }
 
 // LineTo is like Line, but prints to w.

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"syscall"
 	"time"
 	"unicode/utf8"
 
@@ -20,6 +21,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
@@ -31,21 +33,39 @@ var descriptorPath = regexp.MustCompile(`^/(dev/std(out|err)|(dev|proc/self)/fd/
 // WriteOutput calls write to produce a command's output at path. A regular file is replaced as by
 // ReplaceFile, "-" means standard output, and a device or pipe is written to in place. The returned
 // writer is for status messages: it is standard error if the data went to standard output.
+//
+// A new file is private to its owner, because the output may hold the secrets of the whole store.
 func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (messages io.Writer, err error) {
+	return writeOutput(cmd, path, atomicfile.Private, write)
+}
+
+// WriteSharedOutput is like WriteOutput, for a file that is meant for other programs. The umask sets the
+// mode of a new file.
+func WriteSharedOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (messages io.Writer, err error) {
+	return writeOutput(cmd, path, atomicfile.Shared, write)
+}
+
+func writeOutput(cmd *cobra.Command, path string, privacy atomicfile.Privacy, write func(io.Writer) error) (messages io.Writer, err error) {
 	stdout := cmd.OutOrStdout()
-	if path == "-" {
+	toStdout := func() (io.Writer, error) {
+		if privacy != atomicfile.Shared {
+			ProtectOutput(cmd)
+		}
 		return cmd.ErrOrStderr(), Buffered(DataOutput(cmd), write)
+	}
+	if path == "-" {
+		return toStdout()
 	}
 	if path == "" {
 		return stdout, problem.New("name a file, or - for standard output", "the file name is empty")
 	}
 	there, err := os.Stat(path)
 	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
-		return stdout, ReplaceFile(path, write)
+		return stdout, ReplaceFile(path, atomicfile.Options{Privacy: privacy, Warn: Warner(cmd)}, write)
 	}
 	if out, ok := termsafe.Unwrap(stdout).(*os.File); ok {
 		if fi, err := out.Stat(); err == nil && os.SameFile(fi, there) {
-			return cmd.ErrOrStderr(), Buffered(DataOutput(cmd), write)
+			return toStdout()
 		}
 	}
 	how := os.O_WRONLY
@@ -69,59 +89,57 @@ func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	return stdout, err
 }
 
-// ReplaceFile writes a temporary file next to path, syncs it, and renames it to path. If any step
-// fails, path is unchanged. If path is a symbolic link, its target is replaced. The new file keeps
-// the permissions of the old one.
-func ReplaceFile(path string, write func(io.Writer) error) (err error) {
+// ProtectOutput prepares standard output for a secret. If that is an empty file, as after a shell
+// redirection, it makes the file private. A file with other contents, such as a log, keeps its mode.
+func ProtectOutput(cmd *cobra.Command) {
+	f, ok := termsafe.Unwrap(cmd.OutOrStdout()).(*os.File)
+	if !ok {
+		return
+	}
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return
+	}
+	mode := info.Mode().Perm()
+	if private := info.Size() == 0 && f.Chmod(mode&0o700) == nil; !private && mode&0o044 != 0 {
+		Warner(cmd)(fmt.Sprintf("other users may be able to read the output file, which has mode %04o; restrict it with chmod 600", mode))
+	}
+}
+
+// Warner returns a function that prints a warning.
+func Warner(cmd *cobra.Command) func(message string) {
+	return func(message string) { fmt.Fprintln(cmd.ErrOrStderr(), "warning:", Printable(message)) }
+}
+
+// ReplaceFile replaces the file at path as atomicfile.Replace does, and syncs its directory. If path is a
+// symbolic link, its target is replaced.
+func ReplaceFile(path string, o atomicfile.Options, write func(io.Writer) error) error {
 	target, err := followLinks(path)
 	if err != nil {
 		return problem.File(path, err)
 	}
-	mode := fs.FileMode(0o666) // reduced by the umask
-	there, err := os.Stat(target)
-	if err == nil {
-		if there.IsDir() {
-			return problem.New("name a file in it", "%s is a directory", path)
-		}
-		mode = there.Mode().Perm()
+	if there, err := os.Stat(target); err == nil && there.IsDir() {
+		return problem.New("name a file in it", "%s is a directory", path)
 	}
-	f, err := createBeside(target, mode)
-	if err != nil {
+	atomicfile.RemoveAbandoned(atomicfile.Host, filepath.Dir(target))
+	var writeErr error
+	err = atomicfile.Replace(atomicfile.Host, target, o, func(w io.Writer) error {
+		writeErr = Buffered(w, write)
+		return writeErr
+	})
+	switch {
+	case writeErr != nil:
+		return writeErr
+	case errors.Is(err, atomicfile.ErrOwnership):
+		return problem.New("run the command as root, or as the file's owner and a member of its group", "%s was not replaced: %w", path, err)
+	case err != nil:
 		return problem.File(path, err)
 	}
-	defer func() {
-		if err != nil {
-			_ = f.Close()
-			_ = os.Remove(f.Name())
-		}
-	}()
-	if err := Buffered(f, write); err != nil {
-		return err
-	}
-	if there != nil {
-		if err := f.Chmod(mode); err != nil {
-			return problem.File(path, err)
-		}
-	}
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return problem.File(path, err)
-	}
-	if err := os.Rename(f.Name(), target); err != nil {
+	// A directory that the user cannot read cannot be synced, and some file systems sync none.
+	if err := atomicfile.Sync(filepath.Dir(target)); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
 		return problem.File(path, err)
 	}
 	return nil
-}
-
-// createBeside creates a new temporary file in the directory of path.
-func createBeside(path string, mode fs.FileMode) (*os.File, error) {
-	for i := range 10_000 {
-		name := filepath.Join(filepath.Dir(path), fmt.Sprintf(".%s.%d-%d", filepath.Base(path), os.Getpid(), i))
-		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-		if !errors.Is(err, fs.ErrExist) {
-			return f, err
-		}
-	}
-	return nil, fs.ErrExist
 }
 
 // followLinks resolves symbolic links in the last element of path. The target need not exist.

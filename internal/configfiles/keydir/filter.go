@@ -6,6 +6,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
 // Filter selects the names that take part in a transfer. A name that it skips is neither written nor
@@ -20,7 +22,7 @@ type Filter struct {
 // neverTransferred matches the files of editors and desktops, the internals of Kubernetes volumes,
 // and this package's temporary files.
 var neverTransferred = []string{
-	"*~", "#*#", ".#*", "*.swp", "*.swo", "*.bak", "*.orig", ".DS_Store", "._*", "Thumbs.db", "desktop.ini", "..?*", temporaryPrefix + "*",
+	"*~", "#*#", ".#*", "*.swp", "*.swo", "*.bak", "*.orig", ".DS_Store", "._*", "Thumbs.db", "desktop.ini", "..?*", atomicfile.TemporaryPrefix + "*",
 }
 
 // Skips reports whether the filter skips a slash-separated name or one of the directories above it.

@@ -203,3 +203,19 @@ func TestWriter_DetectsNamesThatDifferOnlyInCase(t *testing.T) {
 	}
 	wantTree(t, w.Dir, "A=1 D/b=3")
 }
+
+func TestWriter_RemovesTheTemporaryFilesOfAKilledRun(t *testing.T) {
+	for _, c := range []struct {
+		prune bool
+		key   string
+	}{{true, "db=1"}, {false, "db/host=1"}} {
+		dir := t.TempDir()
+		left := filepath.Join(dir, "db", ".holdfast-tmp-"+strings.Repeat("A", 26))
+		must(t, os.Mkdir(filepath.Dir(left), 0o700))
+		must(t, os.WriteFile(left, nil, 0o600))
+		failed := write(t, &Writer{Dir: dir, Prune: c.prune}, c.key)
+		if _, err := os.Stat(left); err == nil || failed != "" {
+			t.Errorf("%+v: the file is left, or %q failed", c, failed)
+		}
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
 // Writer makes a directory equal to the keys under a prefix, once or repeatedly.
@@ -27,6 +28,8 @@ type Writer struct {
 	// saw its key, and the file still has that key's value.
 	Prune  bool
 	DryRun bool
+	// Warn, unless nil, is told about a file whose owner or group could not be kept.
+	Warn func(message string)
 
 	// known holds the hash of each file that an earlier call has written or found to be current.
 	known map[string][sha256.Size]byte
@@ -135,6 +138,7 @@ func (p *pass) run() {
 	if p.Prune {
 		p.prune(".", false)
 	} else {
+		p.removeAbandoned()
 		p.deleteKnown()
 	}
 	for _, dir := range p.markers {
@@ -146,6 +150,17 @@ func (p *pass) run() {
 	}
 	for dir := range p.changed {
 		p.check(dir+"/", syncDir(p.root, dir))
+	}
+}
+
+// removeAbandoned removes the temporary files that a killed run has left in the desired directories.
+func (p *pass) removeAbandoned() {
+	if p.DryRun {
+		return
+	}
+	atomicfile.RemoveAbandoned(p.root, ".")
+	for dir := range p.folders {
+		atomicfile.RemoveAbandoned(p.root, dir)
 	}
 }
 
@@ -163,6 +178,8 @@ func (p *pass) prune(dir string, inTheWay bool) (emptied bool) {
 	left := len(entries)
 	for _, e := range entries {
 		switch name := path.Join(dir, e.Name()); {
+		case atomicfile.IfAbandoned(p.root, dir, e, p.remove):
+			left--
 		case p.Filter.Skips(name):
 		case e.IsDir():
 			_, isFile := p.files[name]
@@ -293,7 +310,7 @@ func (p *pass) update(name string, value []byte) error {
 		p.known[name] = sha256.Sum256(value)
 		return nil
 	case !p.DryRun:
-		if err := replaceFile(p.root, name, value, old, p.Mode); err != nil {
+		if err := p.replaceFile(name, value); err != nil {
 			return err
 		}
 		p.changed[path.Dir(name)], p.known[name] = true, sha256.Sum256(value)

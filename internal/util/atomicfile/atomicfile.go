@@ -23,6 +23,9 @@ func WriteSteps(path, tmp string, data []byte, perm os.FileMode, step func(name 
 	if err != nil {
 		return err
 	}
+	if old, err := os.Lstat(path); err == nil {
+		keepOwner(f, old) // A command that root runs must not take a file from the node's user.
+	}
 	if err = step("create"); err == nil {
 		_, err = f.Write(data)
 	}

@@ -1,0 +1,47 @@
+package atomicfile
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"syscall"
+)
+
+// ErrOwnership means that a file was not replaced, because its owner or group could no longer have read it.
+var ErrOwnership = errors.New("this user cannot give a new file the same owner and group, who would lose access to it")
+
+// inherit gives f the permissions of the file at path, which old describes.
+func inherit(f *os.File, path string, old fs.FileInfo, o Options) error {
+	mode := cmp.Or(o.Mode, old.Mode().Perm())
+	if o.Privacy == Secret && mode&0o007 != 0 {
+		mode &= 0o700
+	}
+	was := old.Sys().(*syscall.Stat_t)
+	ownerKept, groupKept := keepOwner(f, old)
+	if !groupKept && mode&0o044 == 0o040 || !ownerKept && was.Uid != 0 && mode&0o044 == 0 {
+		return ErrOwnership
+	}
+	if !groupKept { // The rights of the old group must not pass to another one.
+		mode &= 0o707 | mode&0o007<<3
+	}
+	if (!ownerKept || !groupKept) && o.Warn != nil {
+		o.Warn(fmt.Sprintf("%s belonged to %d:%d, which this user cannot keep; check that its readers still have access", path, was.Uid, was.Gid))
+	}
+	if err := copyAccessList(f, path); err != nil {
+		return fmt.Errorf("cannot keep the access list: %w", err)
+	}
+	return f.Chmod(mode)
+}
+
+// keepOwner gives f the owner and the group of old, as far as this user may. Only root can give a file away.
+func keepOwner(f *os.File, old fs.FileInfo) (ownerKept, groupKept bool) {
+	info, err := f.Stat()
+	if err != nil {
+		return false, false
+	}
+	was, is := old.Sys().(*syscall.Stat_t), info.Sys().(*syscall.Stat_t)
+	groupKept = is.Gid == was.Gid || f.Chown(-1, int(was.Gid)) == nil
+	return is.Uid == was.Uid || f.Chown(int(was.Uid), -1) == nil, groupKept
+}
