@@ -74,13 +74,22 @@ var decoders = map[string]func(text []byte, into any) error{
 	"env": decodeDotenv, "dotenv": decodeDotenv,
 }
 
-// decodeDotenv decodes NAME=value lines into a *map[string]any.
+// decodeDotenv decodes NAME=value lines into a *map[string]any. Its errors quote nothing from the file,
+// because a rejected line may be a secret.
 func decodeDotenv(text []byte, into any) error {
 	env, err := gotenv.StrictParse(bytes.NewReader(text))
+	if err != nil {
+		for i, line := range strings.Split(string(text), "\n") {
+			if strings.Contains(err.Error(), "`"+strings.TrimSpace(line)+"`") {
+				return fmt.Errorf("line %d does not have the form NAME=value", i+1)
+			}
+		}
+		return errors.New("a line does not have the form NAME=value, or a quote is never closed")
+	}
 	for name, value := range env {
 		(*into.(*map[string]any))[name] = value
 	}
-	return err
+	return nil
 }
 
 // readConfigFile returns the settings in a configuration file, with their keys in lower case. It
@@ -121,6 +130,10 @@ func readConfigFile(cmd *cobra.Command, path string) (map[string]any, error) {
 	slices.Sort(keys)
 	for _, key := range keys {
 		if f := cmd.Flags().Lookup(key); f == nil || !IsSetting(cmd, f) {
+			// A secret in base64 looks like a name without a value.
+			if value, ok := file[key].(string); ok && strings.HasSuffix(kind, "env") && strings.Trim(value, "=") == "" {
+				return nil, problem.New("remove that line", "configuration file %s has an unknown key without a value", path)
+			}
 			return nil, problem.New(DidYouMean(key, known, "", cmd.CommandPath()+" --help lists the flags, whose names are the valid keys"),
 				"configuration file %s has an unknown key %q", path, key)
 		}

@@ -52,3 +52,15 @@ func TestApplySettings_ReadsConfigFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestReadConfigFile_QuotesNoRejectedLine(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "x.env")
+	for text, want := range map[string]string{"a=1\ntoken hunter2\n": "line 2", "a=\"hunter2\n": "quote", "hunter2==\n": "unknown key"} {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := readConfigFile(&cobra.Command{}, path); err == nil || strings.Contains(err.Error(), "hunter2") || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+}
