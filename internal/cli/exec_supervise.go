@@ -29,7 +29,8 @@ type supervisor struct {
 	killAfter time.Duration
 	log       io.Writer
 
-	pid int
+	witness *witness
+	pid     int
 	// killAt is set once the command has been asked to exit, and kill fires at that time.
 	killAt time.Time
 	kill   <-chan time.Time
@@ -50,7 +51,9 @@ func (s *supervisor) run(ctx context.Context, updates <-chan []string) error {
 	if ctx.Err() != nil {
 		return cliutil.WithStatus(execFailed, ctx.Err())
 	}
-	becomeSubreaper()
+	s.witness = startWitness()
+	defer s.witness.stop()
+	trackDescendants()
 	hideMemory()
 	if err := s.start(); err != nil {
 		return err
@@ -116,15 +119,17 @@ func (s *supervisor) collect() (status syscall.WaitStatus, exited bool) {
 }
 
 // cleanUp stops the processes that the command has left behind, which could hold its ports or files.
-// It then handles the signals that have arrived meanwhile, since they may cancel a restart.
+// It also handles the signals that arrive meanwhile, since they may cancel a restart.
 func (s *supervisor) cleanUp(signals <-chan os.Signal) {
-	if !s.terminated {
-		s.terminate()
+	forwardPending := func() {
+		for len(signals) > 0 {
+			s.forward((<-signals).(syscall.Signal))
+		}
 	}
+	forwardPending()
+	s.terminate(false)
 	awaitDescendants(time.Until(s.killAt))
-	for len(signals) > 0 {
-		s.forward((<-signals).(syscall.Signal))
-	}
+	forwardPending()
 }
 
 // beginExit starts the time that the command has to exit, unless it is already running.
@@ -134,11 +139,24 @@ func (s *supervisor) beginExit() {
 	}
 }
 
-// terminate asks the command and its child processes to exit.
-func (s *supervisor) terminate() {
+// terminate asks the command and its child processes to exit, unless it has done so before. If
+// groupAsked is true, those in the process group of this process already have a SIGTERM.
+func (s *supervisor) terminate(groupAsked bool) {
+	if s.terminated {
+		return
+	}
 	s.beginExit()
 	s.terminated = true
-	signalDescendants(syscall.SIGTERM)
+	for _, pid := range descendants() {
+		if !groupAsked || !inOwnGroup(pid) {
+			_ = syscall.Kill(pid, syscall.SIGTERM)
+		}
+	}
+}
+
+func inOwnGroup(pid int) bool {
+	group, err := syscall.Getpgid(pid)
+	return err == nil && group == syscall.Getpgrp()
 }
 
 func (s *supervisor) signal(sig syscall.Signal) {
@@ -159,7 +177,7 @@ func (s *supervisor) update(env []string) {
 	default:
 		fmt.Fprintf(s.log, "holdfast: restarting %s, because %s changed\n", s.line[0], names)
 		s.restarting = true
-		s.terminate()
+		s.terminate(false)
 	}
 }
 
@@ -168,15 +186,25 @@ func (s *supervisor) forward(sig syscall.Signal) {
 	if sig == syscall.SIGTERM || sig == syscall.SIGINT || sig == syscall.SIGQUIT || sig == syscall.SIGHUP && s.pid == 0 {
 		s.restarting = false
 	}
-	switch {
-	case (sig == syscall.SIGINT || sig == syscall.SIGQUIT || sig == syscall.SIGWINCH) && inForeground():
-		// The terminal has sent the signal to the command too, which may be an interactive program
-		// that survives it. Many programs take a second interrupt as an order to exit uncleanly.
-	case sig == syscall.SIGTERM:
-		s.terminate()
-	case sig == syscall.SIGINT:
-		s.beginExit()
-		s.signal(sig)
+	// The command must not get a signal twice, because many programs then exit uncleanly.
+	switch sig {
+	case syscall.SIGTERM:
+		s.terminate(s.witness.sharedWithGroup(sig))
+	case syscall.SIGINT, syscall.SIGQUIT:
+		shared := s.witness.sharedWithGroup(sig)
+		if shared && inForeground() {
+			return // The command may be an interactive program that survives the keystroke.
+		}
+		if sig == syscall.SIGINT {
+			s.beginExit()
+		}
+		if !shared || !inOwnGroup(s.pid) {
+			s.signal(sig)
+		}
+	case syscall.SIGWINCH:
+		if !inForeground() {
+			s.signal(sig)
+		}
 	default:
 		s.signal(sig)
 	}

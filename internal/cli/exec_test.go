@@ -216,3 +216,25 @@ func TestChildCommands_StayAtTheParentsSite(t *testing.T) {
 		startProcess(t, append(strings.Fields(parent), "--", "/bin/sh", "-c", `echo "[$HOLDFAST_ROOT_SITE]"`)...).wantExit(0, "[home]")
 	}
 }
+
+func TestExec_DeliversEachSignalOnce(t *testing.T) {
+	_, root := startBootstrapped(t)
+	t.Setenv(cliutil.EnvName("token"), root)
+	for _, toGroup := range []bool{false, true} {
+		p := startExec(t, "--prefix app/ --allow-empty --restart", "sh", "-c",
+			`trap "echo TERM" TERM; trap "echo HUP" HUP; echo started; while :; do sleep 60 & wait; done`)
+		p.await("started")
+		target := p.cmd.Process.Pid
+		if toGroup {
+			target = -target
+		}
+		_ = syscall.Kill(target, syscall.SIGTERM)
+		p.await("TERM")
+		_ = p.cmd.Process.Signal(syscall.SIGTERM)
+		_ = p.cmd.Process.Signal(syscall.SIGHUP)
+		p.await("HUP")
+		if n := strings.Count(p.printed(), "TERM"); n != 1 {
+			t.Errorf("to the group %v: the command got %d SIGTERMs", toGroup, n)
+		}
+	}
+}

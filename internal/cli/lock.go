@@ -121,6 +121,7 @@ func lockHolder(ctx context.Context, c *client.Client, key string) string {
 // command running without the lock. The first signal cancels cmd's context, the second kills all
 // descendants, and a third has its default effect. The caller must call stop.
 func trapSignals(cmd *cobra.Command) (stop func()) {
+	inherited() // A signal may arrive before the command is started.
 	ctx, end := context.WithCancel(cmd.Context())
 	cmd.SetContext(ctx)
 	signals, done := make(chan os.Signal, 1), make(chan struct{})
@@ -178,7 +179,7 @@ func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, line []strin
 	child.SysProcAttr = killedWithParent()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	becomeSubreaper()
+	trackDescendants()
 	err := child.Start()
 	if err == nil {
 		// Forward an interrupt of this process to the child command.

@@ -2,24 +2,48 @@ package cli
 
 import (
 	"os"
+	"slices"
+	"sync"
 	"syscall"
 	"time"
 )
 
-// process is the ID of a running process and of its parent.
-type process struct{ pid, parent int }
+// process describes a running process. started tells it apart from a later one with the same ID.
+type process struct {
+	pid, parent int
+	started     string
+}
 
-// descendants returns the IDs of this process's children, their children, and so on.
+// inherited returns the descendants that this process had before it started a command. A shell that
+// replaces itself with this program leaves it children, such as a logger, which must not be stopped.
+var inherited = sync.OnceValue(func() []process { return descendantsExcept(nil) })
+
+// trackDescendants must be called before a command is started, so that descendants finds the command's
+// processes and no others.
+func trackDescendants() {
+	becomeSubreaper()
+	inherited()
+}
+
+// descendants returns the IDs of the children that this process has started, their children, and so on.
 func descendants() (pids []int) {
+	for _, p := range descendantsExcept(inherited()) {
+		pids = append(pids, p.pid)
+	}
+	return pids
+}
+
+// descendantsExcept returns the descendants of this process, without the given ones and theirs.
+func descendantsExcept(spared []process) (found []process) {
 	all := processes()
 	for from := []int{os.Getpid()}; len(from) > 0; from = from[1:] {
 		for _, p := range all {
-			if p.parent == from[0] {
-				pids, from = append(pids, p.pid), append(from, p.pid)
+			if p.parent == from[0] && !slices.ContainsFunc(spared, func(s process) bool { return s.pid == p.pid && s.started == p.started }) {
+				found, from = append(found, p), append(from, p.pid)
 			}
 		}
 	}
-	return pids
+	return found
 }
 
 func signalDescendants(sig syscall.Signal) {

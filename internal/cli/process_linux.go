@@ -30,6 +30,9 @@ func reap() {
 	}
 }
 
+// startTimeField is the position of the start time in /proc/PID/stat, counted from the state.
+const startTimeField = 19
+
 // processes lists all processes of the system except zombies.
 func processes() (all []process) {
 	entries, err := os.ReadDir("/proc")
@@ -47,11 +50,11 @@ func processes() (all []process) {
 		}
 		// The format is "pid (name) state parent ...". The name may contain any character.
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-		if len(fields) < 2 || fields[0][0] == 'Z' {
+		if len(fields) <= startTimeField || fields[0][0] == 'Z' {
 			continue
 		}
 		if parent, err := strconv.Atoi(string(fields[1])); err == nil {
-			all = append(all, process{pid, parent})
+			all = append(all, process{pid, parent, string(fields[startTimeField])})
 		}
 	}
 	return all

@@ -19,7 +19,12 @@ const endsStarted = "TEST_ENDS_STARTED"
 func init() { subprocesses[endsStarted] = startAndEnd }
 
 func startAndEnd(pids string) error {
-	becomeSubreaper()
+	logger := exec.Command("sleep", "60")
+	if err := logger.Start(); err != nil {
+		return err
+	}
+	defer logger.Process.Kill()
+	trackDescendants()
 	// Start a normal process, an orphan, and a process that ignores SIGTERM.
 	cmd := exec.Command("sh", "-c", `sleep 60 & echo $! >>"$0"; (sleep 60 & echo $! >>"$0"); (trap "" TERM; sleep 60 & echo $! >>"$0"; wait) & wait`, pids)
 	if err := cmd.Start(); err != nil {
@@ -36,6 +41,9 @@ func startAndEnd(pids string) error {
 	signalDescendants(syscall.SIGTERM)
 	_ = cmd.Wait()
 	stopDescendants(200 * time.Millisecond)
+	if err := syscall.Kill(logger.Process.Pid, 0); err != nil {
+		return fmt.Errorf("a child from before the command was stopped too: %w", err)
+	}
 	return nil
 }
 
