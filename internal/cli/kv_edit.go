@@ -134,7 +134,7 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 		return true, problem.New("your text is in "+e.file, "%s was not changed, because the editor %q failed: %w", e.base.Key, editor, editorErr)
 	case unchanged:
 		return false, e.conn.Line(e.cmd, editReport{writeReport: writeReport{OK: true, Index: e.base.ModifyRevision}}, "%s was not changed, because the file was not modified", e.base.Key)
-	case len(value) == 0 && !e.raw:
+	case len(bytes.TrimSpace(value)) == 0 && !e.raw:
 		return false, problem.New("add --raw to store an empty value, or use holdfast kv delete", "%s was not changed, because the file is empty", e.base.Key)
 	}
 	// Ctrl-C in the editor has cancelled the command's context, but was not meant for this process.

@@ -107,6 +107,9 @@ records that were already imported change nothing.
 			if err := waits.check(done.Awaited, done.Index); err != nil && done.Records > 0 {
 				return err
 			}
+			if done.Records == 0 { // This is no error, because the export of an empty prefix is valid.
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: nothing was imported, because the input has no records; check the command that produced it")
+			}
 			report := importReport{Records: done.Records, Bytes: done.Bytes, Index: done.Index, Retries: done.Retries, Seconds: p.Elapsed().Seconds()}
 			retries := ""
 			if done.Retries > 0 {

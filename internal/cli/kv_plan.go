@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -53,7 +55,7 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.diff, "diff", false, "also show how the values differ, which may reveal secrets")
 	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
-	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+", with which --prune deletes all keys under PREFIX")
+	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values")
 	fs.BoolVar(&f.force, "force", false, "allow --prune although none of the existing keys is in the "+source)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
 }
@@ -161,6 +163,9 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	if err != nil {
 		return nil, err
 	}
+	if err := f.checkEmpty(cmd, prefix, source, stored, plan); err != nil {
+		return nil, err
+	}
 	// A wrong directory or prefix is the likely reason why the two have nothing in common.
 	unrelated := len(source.records) > 0 && len(plan.Unchanged)+plan.Count(keysync.Update) == 0
 	if deletes := plan.Count(keysync.Delete); f.prune && deletes > 0 && unrelated && !f.force {
@@ -176,6 +181,40 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		}
 	}
 	return plan, nil
+}
+
+// checkEmpty holds a plan that erases values because the source, or an entry in it, is empty. That is
+// what a failed template or a truncated file looks like.
+func (f *planFlags) checkEmpty(cmd *cobra.Command, prefix string, source planSource, stored []command.Record, plan *keysync.Plan) error {
+	if source.replaces && !f.prune && document.ReplacesAll(source.records, stored, prefix) && slices.ContainsFunc(source.records, document.HasValue) {
+		return problem.New("check the file and the prefix, or add --prune --force", "nothing was changed, because %s would replace all keys under %q: one is a list, and the other a map", source.name, cmp.Or(prefix, "/"))
+	}
+	if f.allowEmpty {
+		return nil
+	}
+	var blanked, pruned []string
+	for _, c := range plan.Changes {
+		switch {
+		case !document.HasValue(c.Old) || document.HasValue(c.New):
+		case c.Action == keysync.Update:
+			blanked = append(blanked, c.Key)
+		case f.prune:
+			pruned = append(pruned, c.Key)
+		}
+	}
+	some := func(keys []string) string { return cliutil.Printable(cliutil.Some(keys, namesShown)) }
+	if erased := slices.Concat(blanked, pruned); len(erased) > 0 && !slices.ContainsFunc(source.records, document.HasValue) {
+		return problem.New("check its contents, or add --allow-empty", "nothing was changed, because %s has only empty values, and would erase %s", source.name, some(erased))
+	}
+	if source.replaces && !f.prune {
+		if emptied := document.Emptied(source.records, stored, prefix); len(emptied) > 0 {
+			return problem.New("remove the entry to keep those keys, or add --allow-empty to delete them", "nothing was changed, because an empty entry in %s would delete the keys under %s", source.name, cmp.Or(some(emptied), "/"))
+		}
+	}
+	if len(blanked) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has no value for %s, and the stored value is replaced\n", source.name, some(blanked))
+	}
+	return nil
 }
 
 // hidesKeys reports whether ACLs may have hidden keys from the listing of prefix that returned meta.
