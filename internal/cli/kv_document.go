@@ -22,6 +22,7 @@ func newKVLoad() *cobra.Command {
 	var (
 		flags  planFlags
 		format string
+		number int
 	)
 	cmd := &cobra.Command{
 		Use:   "load FILE PREFIX",
@@ -45,7 +46,7 @@ holdfast kv sync.`,
 			if name == "-" {
 				name = "standard input"
 			}
-			records, err := readDocument(cmd, args[0], name, format, prefix)
+			records, err := readDocument(cmd, args[0], name, format, prefix, number)
 			if err != nil {
 				return err
 			}
@@ -56,6 +57,7 @@ holdfast kv sync.`,
 	}
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&format, "format", "", "format of FILE: yaml, json or env (default: from its name)")
+	cmd.Flags().IntVar(&number, "document", 0, "`number` of the document to load from a YAML file that has several, counted from 1")
 	return cmd
 }
 
@@ -63,7 +65,7 @@ holdfast kv sync.`,
 const maxDocument = 32 << 20
 
 // readDocument returns the keys of the file at path. Messages refer to the file by name.
-func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string) ([]command.Record, error) {
+func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string, number int) ([]command.Record, error) {
 	in, err := cliutil.OpenSource(cmd, path)
 	if err != nil {
 		return nil, err
@@ -76,6 +78,10 @@ func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string) ([]
 	if format == "" {
 		return nil, problem.New("set --format to yaml, json or env", "cannot tell the format of %s from its name", name)
 	}
+	selects := cmd.Flags().Changed("document")
+	if selects && format != document.YAML {
+		return nil, problem.New("remove the flag", "--document only applies to YAML")
+	}
 	file, err := io.ReadAll(io.LimitReader(in, maxDocument+1))
 	if err != nil {
 		return nil, problem.File(name, err)
@@ -86,6 +92,11 @@ func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string) ([]
 	text, err := cliutil.WholeText(file)
 	if err != nil {
 		return nil, problem.New(cliutil.SaveAsUTF8, "%s: %w", name, err)
+	}
+	if selects {
+		if text, err = document.SelectYAML(text, number); err != nil {
+			return nil, err
+		}
 	}
 	records, err := document.Parse(format, text, prefix)
 	if p, ok := errors.AsType[*problem.Problem](err); ok {

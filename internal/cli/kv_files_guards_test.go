@@ -123,3 +123,27 @@ func TestKVFiles_Guards(t *testing.T) {
 		}
 	})
 }
+
+func TestKVFiles_HoldEmptyInput(t *testing.T) {
+	startBootstrapped(t)
+	load := func(text string, flags ...string) cliResult {
+		return cli(t, text, append([]string{"kv", "load", "--format=yaml", "-", "app"}, flags...)...)
+	}
+	const all = "{db: {host: h}, hosts: [a], name: x}"
+	load(all).wantResult(t, 0, "4 created")
+	for _, text := range []string{"[]", "[null]", "db:", "{db: null, name: y}", "{db: '', name: y}", "{db: [], name: y}", "{hosts: {}, name: y}", "{hosts: ~, name: y}", "name:"} {
+		load(text).wantError(t, "--allow-empty")
+	}
+	load("{hosts: []}", "--prune").wantError(t, "--allow-empty")
+	load("[a]").wantError(t, "--prune --force")
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "name"), []byte("\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cli(t, "", "kv", "sync", dir, "app").wantError(t, "only empty values")
+	load(all).wantResult(t, 0, "no changes")
+
+	load("{db: {}, hosts: []}").wantResult(t, 0, "1 deleted")
+	load("db:", "--allow-empty").wantResult(t, 0, "2 deleted")
+	load("a: 1\n---\nb: 2\nc: 3", "--document=2").wantResult(t, 0, "2 created")
+}

@@ -55,6 +55,9 @@ func TestParse_ProducesKeys(t *testing.T) {
 		{YAML, "a: &a {k: u, l: v}\nb: &b {k: w, m: x}\nc: {l: own, <<: [*a, *b]}\nd: *b", "a/k=u a/l=v b/k=w b/m=x c/k=u c/l=own c/m=x d/k=w d/m=x"},
 		{YAML, "---\r\na: |\r\n  x\r\n  z\r\n---\r\n# end\r\n", "a=x\nz\n"},
 		{YAML, "# only a comment", ""},
+		{YAML, "a: what?\nb: ['?x']\n? c\n: d", "a=what? b/=(4) b/0=?x c=d"},
+		{JSON, "// c\n{\"a\": /* \" */ \"x\\\"//y\"} // c", `a=x"//y`},
+		{Env, "A=`it's \"x\"\n#` # c\nB=`a`b", "A=it's \"x\"\n# B=`a`b"},
 		{YAML, "%YAML 1.2\n---\na: !!float 1\nb: ! 12", "a=1.0(1) b=12"},
 		{JSON, `{"a/b": "", "..": "", "": "", "5%": "", "%2F": ""}`, "%= %252F= %2E%2E= 5%= a%2Fb="},
 		{JSON, `[1e3, 12345678901234567890123, null, true, "true"]`, "=(4) 0=1e3(1) 1=12345678901234567890123(1) 2=null(1) 3=true(1) 4=true"},
@@ -94,7 +97,11 @@ func TestParse_NamesTheCauseAndTheLine(t *testing.T) {
 		{YAML, bomb, "more than 100000 keys"},
 		{JSON, "{\"a\": 1,\n\"a\": 2}", `line 2: "a" is already defined on line 1`},
 		{JSON, "{\n\"a\": 1,\n}", "line 2: JSON does not allow a comma"},
-		{JSON, "{\n// c\n}", "line 2: JSON does not allow comments"},
+		{JSON, "{\n# c\n}", "line 2: JSON does not allow comments"},
+		{JSON, "{/*\n*/\n/* c }", "line 3: the comment is never closed"},
+		{YAML, "a: 1\nb: [?x]", "line 2: a value within brackets"},
+		{YAML, "[" + strings.Repeat("1,", maxNodes+1) + "\t@", "more than 100000 keys"},
+		{YAML, strings.Repeat("- 1\n", maxNodes+1) + "@", "more than 100000 keys"},
 		{JSON, "{\n“a”: 1}", "line 2: JSON does not allow the quotation mark “"},
 		{JSON, "{}\n{}", "line 2"},
 		{JSON, "{\n\"a\": 1", "line 2: the JSON ends"},
@@ -216,4 +223,29 @@ func FuzzRender_KeepsNamesAndValues(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestRender_QuotesWhatRubyTakesForAnotherType(t *testing.T) {
+	for _, text := range []string{"80,443", "1,000.5", ":8080", "tRue"} {
+		if got := render(t, YAML, []command.Record{{Key: "p/a", Value: []byte(text)}}); got != `a: "`+text+"\"\n" {
+			t.Errorf("%s is rendered as %s", text, got)
+		}
+	}
+}
+
+func TestCountYAMLEntries_IgnoresText(t *testing.T) {
+	const source = "a: |\n  - [x, y]\n\n  b: c\nd: \"[x,\n- y\" # [x, y]\ne: it's [x, y]\nf: &f [1, 'x,''y', 3]\n"
+	if got := countYAMLEntries(source); got != 6 {
+		t.Errorf("got %d, want 6", got)
+	}
+}
+
+func TestSelectYAML_KeepsLineNumbers(t *testing.T) {
+	const text = "# c\n---\na: 1\n---\n--- # c\nb: |\n  ---\n---\n"
+	if got, err := SelectYAML([]byte(text), 2); err != nil || string(got) != "\n\n\n\n\nb: |\n  ---\n\n" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if _, err := SelectYAML([]byte(text), 3); err == nil {
+		t.Error("a third document was found")
+	}
 }

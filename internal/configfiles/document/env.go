@@ -18,6 +18,7 @@ var (
 	envAssignment = regexp.MustCompile(`^(?:export[ \t]+)?([\pL\pN_.-]+)[ \t]*=`)
 	envComment    = regexp.MustCompile(`[ \t]#.*`)
 	envQuoted     = regexp.MustCompile(`(?s)^(?:'[^']*'|"(?:[^"\\]|\\.)*")`)
+	envTicked     = regexp.MustCompile("^`([^`]*)`[ \t]*(?:#.*)?(?:\n|$)")
 	envBare       = regexp.MustCompile(`^[\w@%+=:,./-]*$`)
 
 	envUnescaper = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\$`, `$`, "\\`", "`", `\n`, "\n", `\r`, "\r", `\t`, "\t", "\\\n", "")
@@ -40,6 +41,9 @@ func parseEnv(source string) (*node, error) {
 			// The line is not quoted in the message, because it may be part of a secret.
 			return nil, problem.New("begin a comment with #, and put a value of several lines in quotes", "line %d does not have the form NAME=value", line)
 		}
+		if len(root.members) == maxKeys {
+			return nil, errTooLarge
+		}
 		source = source[len(assignment[0]):]
 		value, rest, err := envValue(source, line)
 		if err == nil {
@@ -57,6 +61,9 @@ func parseEnv(source string) (*node, error) {
 // envValue parses the value at the start of source. rest begins at the line after it.
 func envValue(source string, line int) (value, rest string, err error) {
 	trimmed := strings.TrimLeft(source, " \t")
+	if m := envTicked.FindStringSubmatch(trimmed); m != nil { // Node's dotenv takes backticks for quotes.
+		return m[1], trimmed[len(m[0]):], nil
+	}
 	switch first, _ := utf8.DecodeRuneInString(trimmed); first {
 	case '"', '\'':
 	case '“', '‘', '„':

@@ -15,6 +15,10 @@ import (
 )
 
 func parseJSON(source string) (*node, error) {
+	source = blankComments(source)
+	if strings.TrimSpace(source) == "" {
+		return &node{kind: kindMap}, nil
+	}
 	// Unmarshal reports the exact position of an error and limits the nesting. Decoder.Token does neither.
 	if bad, ok := errors.AsType[*json.SyntaxError](json.Unmarshal([]byte(source), new(json.RawMessage))); ok {
 		return nil, explainJSON(source, bad)
@@ -24,6 +28,37 @@ func parseJSON(source string) (*node, error) {
 	return p.value()
 }
 
+// blankComments replaces the // and /* */ comments in source with spaces, and keeps their line breaks.
+func blankComments(source string) string {
+	text, quoted := []byte(source), false
+	for i := 0; i < len(text); i++ {
+		length := 0
+		switch rest := source[i:]; {
+		case quoted && rest[0] == '\\':
+			i++
+		case rest[0] == '"':
+			quoted = !quoted
+		case quoted:
+		case strings.HasPrefix(rest, "//"):
+			comment, _, _ := strings.Cut(rest, "\n")
+			length = len(comment)
+		case strings.HasPrefix(rest, "/*"):
+			comment, _, closed := strings.Cut(rest[2:], "*/")
+			if !closed {
+				return string(text)
+			}
+			length = len(comment) + len("/**/")
+		}
+		for j := i; j < i+length; j++ {
+			if text[j] != '\n' {
+				text[j] = ' '
+			}
+		}
+		i += max(length-1, 0)
+	}
+	return string(text)
+}
+
 // explainJSON names the usual mistakes in files that people edit.
 func explainJSON(source string, err *json.SyntaxError) error {
 	at := max(0, int(err.Offset)-1)
@@ -31,8 +66,10 @@ func explainJSON(source string, err *json.SyntaxError) error {
 	switch c, _ := utf8.DecodeRuneInString(rest); {
 	case strings.Contains(err.Error(), "unexpected end"):
 		return problem.New("check that the file is complete", "line %d: the JSON ends before all brackets and quotes are closed", line)
-	case strings.HasPrefix(rest, "//"), strings.HasPrefix(rest, "/*"), c == '#':
-		return problem.New("remove the comment", "line %d: JSON does not allow comments", line)
+	case strings.HasPrefix(rest, "/*"):
+		return problem.New("close it with */", "line %d: the comment is never closed", line)
+	case c == '#':
+		return problem.New("begin the comment with //", "line %d: JSON does not allow comments with #", line)
 	case (c == '}' || c == ']') && strings.HasSuffix(strings.TrimSpace(source[:at]), ","):
 		return problem.New("remove the comma", "line %d: JSON does not allow a comma before %c", lineAt(source, strings.LastIndexByte(source[:at], ',')), c)
 	case strings.ContainsRune("'‘’“”„", c):
@@ -48,6 +85,7 @@ type jsonParser struct {
 	source  string
 	decoder *json.Decoder
 	line    int
+	values  int   // the number of members so far
 	counted int64 // the offset up to which line has been counted
 }
 
@@ -81,6 +119,9 @@ func (p *jsonParser) value() (*node, error) {
 
 // member reads the next member of the container n.
 func (p *jsonParser) member(n *node) error {
+	if p.values++; p.values > maxNodes {
+		return errTooLarge
+	}
 	first, err := p.value()
 	if err != nil {
 		return err

@@ -98,6 +98,8 @@ func (n *node) pushElement(value *node) {
 const (
 	maxKeys  = 100_000
 	maxBytes = 256 << 20
+	// maxNodes stops the parsing of a large file early. It leaves room for the maps around maxKeys values.
+	maxNodes = 5 * maxKeys
 )
 
 // flattener collects the keys of a document.

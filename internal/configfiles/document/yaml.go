@@ -17,9 +17,10 @@ import (
 )
 
 // typedElsewhere matches scalars that the yaml package may take for strings, but other parsers do
-// not: the Booleans, base 60 numbers and dates of YAML 1.1, and numbers that overflow 64 bits.
-var typedElsewhere = regexp.MustCompile(`^((?i:y|n|yes|no|on|off)|=|<<|\d{4}-\d\d?-\d\d?([Tt ]+\d.*)?|` +
-	`[-+]?((\d[\d_]*(:[0-5]?\d)*(\.[\d_]*)?|\.\d[\d_]*)([eE][-+]?\d+)?|0[box][\da-fA-F_]+))$`)
+// not: the Booleans, base 60 numbers and dates of YAML 1.1, numbers that overflow 64 bits, and Ruby's
+// symbols and numbers with commas.
+var typedElsewhere = regexp.MustCompile(`^((?i:y|n|yes|no|on|off|true|false|null|[-+]?\.inf|\.nan)|=|<<|:\S+|\d{4}-\d\d?-\d\d?([Tt ]+\d.*)?|` +
+	`[-+]?((\d[\d_,]*(:[0-5]?\d)*(\.[\d_]*)?|\.\d[\d_]*)([eE][-+]?\d+)?|0[box][\da-fA-F_,]+))$`)
 
 // plainTag returns the tag of text as a scalar without quotes.
 func plainTag(text string) string { return (&yaml.Node{Kind: yaml.ScalarNode, Value: text}).ShortTag() }
@@ -34,6 +35,9 @@ func needsQuotes(text string) bool {
 var version12 = regexp.MustCompile(`^((?:[ \t]*(?:#.*)?\n)*%YAML[ \t]+1\.)2\b`)
 
 func parseYAML(source string) (*node, error) {
+	if countYAMLEntries(source) > maxNodes {
+		return nil, errTooLarge
+	}
 	source = version12.ReplaceAllString(source, "${1}1")
 	root, found := &node{kind: kindMap}, false
 	for d := yaml.NewDecoder(strings.NewReader(source)); ; {
@@ -50,10 +54,12 @@ func parseYAML(source string) (*node, error) {
 			continue
 		}
 		if found {
-			return nil, problem.New("put each document in its own file", "line %d: a second YAML document begins", doc.Line)
+			return nil, problem.New("choose one with --document, such as --document 1", "line %d: a second YAML document begins", doc.Line)
 		}
 		found = true
-		restoreStringTags(top, source)
+		if err := repairScalars(top, source); err != nil {
+			return nil, err
+		}
 		if root, err = (&yamlConverter{converted: map[*yaml.Node]*node{}}).convert(top); err != nil {
 			return nil, err
 		}
@@ -95,11 +101,12 @@ func explainYAML(source string, err error) error {
 	return problem.New("correct the YAML syntax at or after that line", "%s", message)
 }
 
-// restoreStringTags gives the tag !!str to the scalars under top that have the tag "!", which means the
-// same. The yaml package drops that tag, but a scalar's position still points at it.
-func restoreStringTags(top *yaml.Node, source string) {
-	if !strings.Contains(source, "! ") {
-		return
+// repairScalars finds the scalars under top that the yaml package has misread, by the text at their
+// position. It restores the tag "!", which means !!str. It rejects ?x within brackets, which is a string
+// that the package takes for a name.
+func repairScalars(top *yaml.Node, source string) error {
+	if !strings.Contains(source, "! ") && !strings.Contains(source, "?") {
+		return nil
 	}
 	var lines [][]rune
 	for line := range strings.Lines(source) {
@@ -108,13 +115,17 @@ func restoreStringTags(top *yaml.Node, source string) {
 	for queue := []*yaml.Node{top}; len(queue) > 0; queue = queue[1:] {
 		y := queue[0]
 		queue = append(queue, y.Content...)
-		if y.Kind != yaml.ScalarNode || y.Style != 0 || y.Value == "" || y.Line > len(lines) {
+		if y.Kind != yaml.ScalarNode || y.Value == "" || y.Line > len(lines) || y.Column > len(lines[y.Line-1]) {
 			continue
 		}
-		if line := lines[y.Line-1]; y.Column <= len(line) && line[y.Column-1] == '!' {
+		switch line := lines[y.Line-1]; {
+		case y.Column > 1 && line[y.Column-2] == '?':
+			return problem.New("put it in quotes", "line %d: a value within brackets begins with a question mark", y.Line)
+		case y.Style == 0 && line[y.Column-1] == '!':
 			y.Tag, y.Style = "!!str", yaml.TaggedStyle
 		}
 	}
+	return nil
 }
 
 // pastedSpaceError rejects a no-break space after a colon or a dash. The line looks like part of a map
