@@ -104,9 +104,9 @@ func providerOf(q url.Values) (credentials.Provider, error) {
 	case iam:
 		return &credentials.IAM{}, nil
 	case q.Has("profile"):
-		return &credentials.FileAWSCredentials{Profile: q.Get("profile")}, nil
+		return newAWSProfile(q.Get("profile")), nil
 	}
-	return &credentials.Chain{Providers: []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}}, nil
+	return &credentials.Chain{Providers: []credentials.Provider{&credentials.EnvAWS{}, newAWSProfile("")}}, nil
 }
 
 func (b *bucket) dial(ctx context.Context, network, address string) (net.Conn, error) {

@@ -8,7 +8,7 @@ import (
 
 // This test only checks which provider is chosen. It never requests credentials from one.
 func TestProviderOf_UsesHostRoleOnlyOnRequest(t *testing.T) {
-	const role, profile, usual, refused = "*credentials.IAM", "*credentials.FileAWSCredentials", "*credentials.Chain", "<nil>"
+	const role, profile, usual, refused = "*credentials.IAM", "*journal.awsProfile", "*credentials.Chain", "<nil>"
 	for query, want := range map[string]string{
 		"": usual, "iam": role, "iam=true": role, "iam=false": usual, "iam=0": usual, "iam=false&profile=p": profile,
 		"iam=no": refused, "iam&profile=p": refused,

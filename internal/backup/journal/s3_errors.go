@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -74,7 +73,7 @@ func (b *bucket) whyAnonymous() string {
 	if b.profile == "" && (os.Getenv("AWS_ACCESS_KEY_ID") == "") != (os.Getenv("AWS_SECRET_ACCESS_KEY") == "") {
 		return "only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set"
 	}
-	if _, err := (&credentials.FileAWSCredentials{Profile: b.profile}).RetrieveWithCredContext(nil); errors.Is(err, fs.ErrNotExist) {
+	if _, err := newAWSProfile(b.profile).Retrieve(); errors.Is(err, fs.ErrNotExist) {
 		return "AWS_ACCESS_KEY_ID is not set and there is no AWS credentials file; to use the host's role, add ?iam to the location"
 	} else if err != nil {
 		return fmt.Sprintf("the AWS profile cannot be used: %v", err)

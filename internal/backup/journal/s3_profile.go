@@ -1,0 +1,105 @@
+package journal
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"gopkg.in/ini.v1"
+)
+
+// awsProfile provides the credentials of a profile in the AWS files. It runs a credential_process itself,
+// because minio-go rejects a command without arguments, and does not understand quotes.
+type awsProfile struct{ credentials.FileAWSCredentials }
+
+func newAWSProfile(name string) *awsProfile {
+	return &awsProfile{credentials.FileAWSCredentials{Profile: name}}
+}
+
+// Retrieve implements credentials.Provider.
+func (p *awsProfile) Retrieve() (credentials.Value, error) { return p.RetrieveWithCredContext(nil) }
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (p *awsProfile) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	words := splitCommand(p.process())
+	if len(words) == 0 {
+		return p.FileAWSCredentials.RetrieveWithCredContext(cc)
+	}
+	out, err := exec.Command(words[0], words[1:]...).Output()
+	if err != nil {
+		return credentials.Value{}, fmt.Errorf("credential_process %s: %w", words[0], err)
+	}
+	var printed struct {
+		AccessKeyID, SecretAccessKey, SessionToken string
+		Expiration                                 time.Time
+	}
+	if json.Unmarshal(out, &printed) != nil || printed.AccessKeyID == "" || printed.SecretAccessKey == "" {
+		return credentials.Value{}, errors.New("credential_process " + words[0] + " did not print credentials as JSON")
+	}
+	p.SetExpiration(printed.Expiration, credentials.DefaultExpiryWindow)
+	return credentials.Value{
+		AccessKeyID: printed.AccessKeyID, SecretAccessKey: printed.SecretAccessKey, SessionToken: printed.SessionToken,
+		Expiration: printed.Expiration, SignerType: credentials.SignatureV4,
+	}, nil
+}
+
+// process returns the profile's credential_process, or "" if it has none or another source takes precedence.
+func (p *awsProfile) process() (line string) {
+	name := cmp.Or(p.Profile, os.Getenv("AWS_PROFILE"), "default")
+	configSections := []string{"profile " + name}
+	if name == "default" {
+		configSections = []string{name, "profile " + name}
+	}
+	for _, source := range []struct {
+		path     string
+		sections []string
+	}{
+		{awsFile("AWS_CONFIG_FILE", "config"), configSections},
+		{awsFile("AWS_SHARED_CREDENTIALS_FILE", "credentials"), []string{name}},
+	} {
+		file, err := ini.LoadSources(ini.LoadOptions{PreserveSurroundedQuote: true}, source.path)
+		if err != nil {
+			continue // minio-go reports a file that matters.
+		}
+		for _, section := range source.sections {
+			for key, value := range file.Section(section).KeysHash() {
+				if key == "credential_process" {
+					line = value
+				} else if value != "" && (key == "aws_access_key_id" || key == "aws_secret_access_key" || strings.HasPrefix(key, "sso_")) {
+					return ""
+				}
+			}
+		}
+	}
+	return line
+}
+
+// awsFile returns the path that a variable names, or else that of a file in ~/.aws. It is "" without either.
+func awsFile(variable, name string) string {
+	if home, err := os.UserHomeDir(); err == nil {
+		return cmp.Or(os.Getenv(variable), filepath.Join(home, ".aws", name))
+	}
+	return os.Getenv(variable)
+}
+
+var (
+	quotedText  = regexp.MustCompile(`"([^"]*)"|'([^']*)'`)
+	commandWord = regexp.MustCompile(`(?:` + quotedText.String() + `|\S)+`)
+)
+
+// splitCommand splits line at the spaces that are not within quotes, and removes the quotes.
+func splitCommand(line string) []string {
+	words := commandWord.FindAllString(line, -1)
+	for i, word := range words {
+		words[i] = quotedText.ReplaceAllString(word, "$1$2")
+	}
+	return words
+}
