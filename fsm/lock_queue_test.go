@@ -110,6 +110,13 @@ func TestLockQueue_HandsOverInOrderAndWakesOneWaiter(t *testing.T) {
 	if level, err := m.s.LevelUsed(); level != command.LevelQueues || err != nil {
 		t.Errorf("the level in use is %d: %v", level, err)
 	}
+	pieces, restore := staging("id", archiveOf(t, newMachine(t).s))
+	for _, c := range append(pieces, restore) {
+		m.must(c)
+	}
+	if level, err := m.s.LevelUsed(); level != command.LevelQueues || err != nil {
+		t.Errorf("after a restore, the level in use is %d: %v", level, err)
+	}
 }
 
 func TestLockQueue_SkipsWaitersThatHaveLeft(t *testing.T) {

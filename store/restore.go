@@ -255,6 +255,12 @@ func (r *restorer) complete(b *Batch) (err error) {
 		}
 	}()
 	r.deriveMeta(&b.meta)
+	// The restored state has no queues, but the log may still have their commands.
+	if _, used, err := b.Get(QueuesUsed); err != nil {
+		return err
+	} else if used {
+		r.meta.Level = max(r.meta.Level, command.LevelQueues)
+	}
 	r.out.limiter = rateLimiter{}
 	r.out.start()
 	if err := r.addRestoreRevision(b); err != nil {
