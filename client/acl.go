@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // Anonymous is the accessor ID of the anonymous token, which applies to requests that carry no
@@ -120,6 +122,20 @@ type Decision struct {
 // one.
 func (c *Client) BootstrapACL(ctx context.Context, secret string) (Token, Meta, error) {
 	return callJSON[Token](ctx, c, putRequest("/v1/acl/bootstrap", ""), struct{ BootstrapSecret string }{secret})
+}
+
+// ACLMode returns the ACL mode that all nodes of the cluster enforce at least. It is "unknown" during an
+// upgrade from a version that recorded none.
+func (c *Client) ACLMode(ctx context.Context) (command.ACLMode, Meta, error) {
+	v, meta, err := call[struct{ Mode command.ACLMode }](ctx, c, getRequest("/v1/acl/mode"))
+	return v.Mode, meta, err
+}
+
+// SetACLMode turns ACLs on or off for the whole cluster. It needs a token with acl write permission, even
+// while ACLs are off, and fails if a voter was started with stricter flags.
+func (c *Client) SetACLMode(ctx context.Context, mode command.ACLMode) (Meta, error) {
+	_, meta, err := callJSON[bool](ctx, c, putRequest("/v1/acl/mode", ""), struct{ Mode command.ACLMode }{mode})
+	return meta, err
 }
 
 // Tokens returns all ACL tokens, without their secrets.

@@ -25,6 +25,19 @@ var released = sync.OnceValues(func() (string, error) { return buildRelease(firs
 // secondRelease is the commit of the release that introduced ACLs.
 const secondRelease = "ca15011"
 
+// releaseOrSkip returns the binary of a release, or skips the test if the checkout lacks its commit.
+func releaseOrSkip(t *testing.T, commit string) string {
+	t.Helper()
+	if out, err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
+		t.Skipf("this checkout has no history back to the release %s: %v %s", commit, err, out)
+	}
+	program, err := buildRelease(commit)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return program
+}
+
 // buildRelease builds the binary of an earlier commit, and returns its path.
 func buildRelease(commit string) (string, error) {
 	sources, program := filepath.Join(buildDir, commit), filepath.Join(buildDir, "holdfast-"+commit)
@@ -129,13 +142,7 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 
 func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 	t.Parallel()
-	if out, err := exec.Command("git", "cat-file", "-e", secondRelease+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("this checkout has no history back to the release %s: %v %s", secondRelease, err, out)
-	}
-	old, err := buildRelease(secondRelease)
-	if err != nil {
-		t.Fatal(err)
-	}
+	old := releaseOrSkip(t, secondRelease)
 	c := newCluster(t, append(slices.Clone(voters), threeSites[3]))
 	c.skipFinalCheck = true // the final check has no token
 	for _, n := range c.nodes {

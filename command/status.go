@@ -157,7 +157,8 @@ type ReplicaStatus struct {
 	Damaged []Damage
 	// Disk is the state of the node's disk.
 	Disk DiskState
-	// Unguarded is true if the cluster uses ACL tokens but this node does not enforce them.
+	// Unguarded is true if the cluster uses ACL tokens but this node does not enforce them. Only
+	// earlier versions set it.
 	Unguarded bool `json:",omitempty"`
 	// Refused is the reason why another node recently rejected this node's connection, or empty.
 	Refused string `json:",omitempty"`

@@ -26,7 +26,7 @@ const (
 
 // errACLDisabled has the text that Consul's clients match to detect that ACLs are off.
 var errACLDisabled = &problem{
-	status: nethttp.StatusUnauthorized, code: codeACLDisabled, text: "ACL support disabled", hint: "start every node with --acl to enable ACLs",
+	status: nethttp.StatusUnauthorized, code: codeACLDisabled, text: "ACL support disabled", hint: "start a voter with --acl to enable ACLs",
 }
 
 // maxACLBody is the maximum request body for a token, policy or role. It leaves room for the
@@ -72,7 +72,7 @@ func aclRoutes(everywhere, reads, writes params) []route {
 	for i := range all {
 		handle := all[i].handle
 		all[i].handle = func(s *Server, x *exchange) error {
-			if s.tokens == nil {
+			if !s.checksTokens() {
 				return errACLDisabled
 			}
 			return handle(s, x)
@@ -253,7 +253,7 @@ func (s *Server) bootstrapACL(x *exchange) error {
 		return err
 	}
 	t := &acl.Token{Secret: acl.Hash(secret), Accessor: accessor, Description: "Bootstrap Token (Global Management)", Policies: []string{acl.ManagementPolicy}, Created: time.Now().UTC()}
-	again := false
+	again, self := false, s.status.Status().Name
 	if s.cfg.ACL.Reset != nil {
 		if again, err = s.cfg.ACL.Reset(); err != nil {
 			return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: "Permission denied: " + err.Error(), hint: "run holdfast acl reset on a voter's host, and send the request to a voter"}
@@ -268,7 +268,13 @@ func (s *Server) bootstrapACL(x *exchange) error {
 				hint: "to bootstrap again, run holdfast acl reset on a voter's host",
 			}
 		}
-		return acl.Bootstrap(before, t), err
+		c := acl.Bootstrap(before, t)
+		if err == nil && before == 0 {
+			var mode command.SettingChange
+			mode, err = s.firstACLSetting(v, self)
+			c.Changes = append(c.Changes, mode)
+		}
+		return c, err
 	})
 	if err != nil {
 		return err

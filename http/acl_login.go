@@ -126,8 +126,8 @@ func (x *exchange) passLogin(l command.Login) (*tokenReply, error) {
 // ServeLogin is called on the leader for each login and logout, whichever node has received it. It
 // trusts nothing in l but the site, and returns the JSON form of the token that it has created or deleted.
 func (s *Server) ServeLogin(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	if s.tokens == nil {
-		return nil, command.ErrNotReady.With("the leader runs without --acl")
+	if !s.checksTokens() {
+		return nil, command.ErrNotReady.With("the leader does not enforce ACLs")
 	}
 	serve := s.logIn
 	if l.Logout != "" {
@@ -310,7 +310,7 @@ func (s *Server) logOut(ctx context.Context, l command.Login) (*tokenReply, erro
 // sweepLoginsLoop calls sweepLogins periodically while this node leads, until the server stops.
 func (s *Server) sweepLoginsLoop() {
 	for retry.Sleep(s.stopping, loginSweepInterval) {
-		if s.status.Status().State != "Leader" {
+		if !s.checksTokens() || s.status.Status().State != "Leader" {
 			continue
 		}
 		if err := s.sweepLogins(s.stopping, time.Now()); err != nil {

@@ -255,6 +255,9 @@ const useReportInterval = time.Minute
 // reportUsesLoop calls reportUses periodically until the server stops.
 func (s *Server) reportUsesLoop() {
 	for retry.Sleep(s.stopping, useReportInterval) {
+		if !s.checksTokens() {
+			continue
+		}
 		if err := s.reportUses(s.stopping); err != nil {
 			s.log.Debug("cannot record when tokens were last used", "error", err)
 		}

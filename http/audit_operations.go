@@ -31,6 +31,7 @@ var operatorActions = map[string]string{
 	"POST /v1/operator/raft/transfer-leader":   "an operator transferred leadership",
 	"PUT /v1/operator/autopilot/configuration": "changed the autopilot configuration",
 	"PUT /v1/operator/tls":                     "changed whether TLS between nodes is required",
+	"PUT " + aclModePath:                       "changed the cluster's ACL mode",
 	"PUT " + readmissionsPath:                  "readmitted a node or site",
 	"DELETE " + readmissionsPath + "/*name":    "cancelled a readmission",
 	"PUT " + lockoutsPath:                      "an operator added a lockout",

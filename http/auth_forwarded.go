@@ -33,10 +33,14 @@ func (x *exchange) attachProof(rt *route) {
 // command.ErrForbidden unless the client's token allows the request. Otherwise it returns the
 // author to record, with the token fields taken from the leader's own state.
 func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
-	if s.tokens == nil || needsNoToken(f) || s.isFirstBootstrap(ctx, f) {
+	mode := s.aclMode()
+	if mode == command.ACLOff || needsNoToken(f) || s.isFirstBootstrap(ctx, f) {
 		return f.Author, nil
 	}
 	who, err := s.identifyForwarded(ctx, f)
+	if mode == "" && s.enforcement.ofLeader.Load() == 0 && (err != nil || who.Accessor == acl.Anonymous) {
+		return nil, s.unknownModeError()
+	}
 	if err == nil {
 		who, err = who.At(f.Site)
 	}

@@ -47,8 +47,14 @@ type ACL struct {
 	Expired func(time.Time)
 	// Records, if set, is acl.Resolver.Records.
 	Records func(v command.View, hash string) (acl.Records, error)
-	// Default is the access to resources that no rule matches.
+	// Default is the access to resources that no rule matches, unless the cluster's mode is stricter.
 	Default acl.Access
+	// Optional is set if the node enforces ACLs only while the cluster does. Default is then ignored.
+	Optional bool
+	// View, if set, returns the local state, from which the node learns the cluster's mode. Enforcing
+	// must then be set too. It is called before the node checks its first token, and may be called again.
+	View      func() (command.View, error)
+	Enforcing func()
 	// Reset reports whether an operator on this host has requested a second bootstrap. It returns
 	// an error if this node cannot allow one. Done clears the request after the bootstrap.
 	Reset func() (wanted bool, err error)
@@ -214,6 +220,9 @@ func (g *guard) identify() error {
 // stillAllowed reports whether a long-running request may continue. It also refreshes the client's
 // permissions.
 func (x *exchange) stillAllowed() bool {
+	if x.guard == nil && x.s.checksTokens() {
+		return false
+	}
 	return x.checkAddress(x.s.cfg.Access()) == nil && (x.guard == nil || x.guard.identify() == nil)
 }
 

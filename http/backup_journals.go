@@ -77,6 +77,8 @@ func (s *Server) getJournalChanges(x *exchange) error {
 	// The call may have blocked, so check the token again.
 	if err == nil && x.guard != nil {
 		_, err = guardedWriter{io.Discard, x.guard}.Write(nil)
+	} else if err == nil {
+		err = s.errIfEnforcing()
 	}
 	if err != nil {
 		return err

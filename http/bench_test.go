@@ -207,7 +207,7 @@ func BenchmarkGuard(b *testing.B) {
 			n := newInstant()
 			n.fakeNode = tokens.n
 			s := newTestServer(b, n)
-			s.tokens = tokens.tokens
+			s.tokens, s.cfg.ACL = tokens.tokens, tokens.cfg.ACL
 			body := bytes.NewReader(make([]byte, size))
 			req := httptest.NewRequest(method, "/v1/kv/app/config/key", body)
 			req.Header.Set("X-Consul-Token", secret)

@@ -175,12 +175,8 @@ func (x *exchange) serve(rt route) error {
 			return err
 		}
 	}
-	if x.s.tokens != nil {
-		if err := x.authorize(&rt); err != nil {
-			return err
-		}
-	} else if headerValue(x.r.Header, headerReason) != "" {
-		x.store = &storeWithReason{x.s.unguarded, x}
+	if err := x.guardRequest(&rt); err != nil {
+		return err
 	}
 	if !rt.edge && x.s.isEdge() {
 		return x.s.notOnEdge(rt.method + " " + x.base)

@@ -106,6 +106,7 @@ func routeOptions() map[string]options {
 		"GET /v1/operator/autopilot/health":   consulStatus,
 		"GET /v1/operator/autopilot/state":    consulStatus,
 		"GET /v1/operator/raft/configuration": {readBarrier: true},
+		"GET /v1/operator/tls":                {tolerated: set(paramIndex)}, // an earlier release accepted it
 		"GET /v1/snapshot":                    {tolerated: set(paramIndex)},
 
 		"GET /v1/sites":            clusterState,

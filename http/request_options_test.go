@@ -131,7 +131,9 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/operator/join-tokens":             boundedRead,
 	"PUT /v1/operator/join-tokens":             "",
 	"DELETE /v1/operator/join-tokens/*id":      "",
-	"GET /v1/operator/tls":                     boundedRead,
+	"GET /v1/acl/mode":                         boundedRead,
+	"PUT /v1/acl/mode":                         "",
+	"GET /v1/operator/tls":                     boundedRead + "~index",
 	"PUT /v1/operator/tls":                     "Idempotency-Key",
 
 	"GET /v1/site-labels":            boundedRead,
@@ -266,6 +268,7 @@ func askWithOption(t *testing.T, rt route, option string) *httptest.ResponseReco
 		"/v1/txn":          `[{"KV": {"Verb": "set", "Key": "a"}}]`,
 		"/v1/copy":         `{"From": "a", "To": "b"}`,
 		"/v1/move":         `{"From": "a", "To": "b"}`,
+		"/v1/acl/mode":     `{"Mode": "deny"}`,
 		"/v1/operator/tls": `{"Nodes": "optional"}`,
 	}[rt.path], "{}")
 	if base, open := rt.base(); open && strings.HasPrefix(base, "/v1/acl/") {

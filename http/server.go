@@ -89,7 +89,7 @@ type Config struct {
 	// all addresses, with generous connection limits.
 	Access func() *Access
 
-	// ACL turns on token-based authorization. If it is nil, every request is allowed.
+	// ACL configures token-based authorization. If it is nil, every request is allowed.
 	ACL *ACL
 	// Logins serves the routes that log in and out. If it is nil, they fail.
 	Logins Logins
@@ -205,7 +205,9 @@ type Server struct {
 	limiter        *connlimit.Limiter
 	clients        clients
 	rates          tokenRates
-	tokens         *acl.Resolver  // nil if ACLs are off
+	tokens         *acl.Resolver // nil if Config.ACL is
+	enforcement    enforcement
+	untilEnforced  *untilEnforced
 	verifier       login.Verifier // used only on the leader
 	workloads      workloadLimit  // used only on the leader
 	// scopesByToken is set once all members run a version that gives each token its own namespace
@@ -249,8 +251,9 @@ func New(cfg Config, n Node) *Server {
 	s.feeds, s.pageSlots, s.responseMemory = newFeedHub(s), newPageSlots(), semaphore.NewWeighted(maxResponseMemory)
 	s.copies = semaphore.NewWeighted(maxCopies)
 	s.admission = newAdmission(cfg.MaxValue)
+	s.untilEnforced = &untilEnforced{n, s}
 	if cfg.ACL != nil {
-		s.tokens = &acl.Resolver{Read: s.lookUpTokens, Changed: n.SettingsChanged, Records: cfg.ACL.Records, Default: cfg.ACL.Default, Now: cfg.ACL.Now, Expired: cfg.ACL.Expired, Site: n.Status().Site}
+		s.tokens = &acl.Resolver{Read: s.lookUpTokens, Changed: n.SettingsChanged, Records: cfg.ACL.Records, Default: s.defaultAccess, Now: cfg.ACL.Now, Expired: cfg.ACL.Expired, Site: n.Status().Site}
 		s.verifier.FetchFailed = func(method string, err error) {
 			s.log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
 		}
@@ -293,6 +296,9 @@ func (s *Server) Serve(l net.Listener) error {
 	if s.tokens != nil {
 		go s.reportUsesLoop()
 		go s.sweepLoginsLoop()
+		if s.cfg.ACL.View != nil {
+			go s.recordACLModeLoop()
+		}
 	}
 	s.listener.Store(&l)
 	go func() {

@@ -16,7 +16,7 @@ var kindTransfer = []string{transfer.ContentType}
 // call to that server is authorized with the current permissions of the given author's token.
 func (s *Server) Transfers(a command.Author) *transfer.Server {
 	t := &transfer.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots, Log: s.log}
-	if s.tokens != nil {
+	if s.checksTokens() {
 		t.Who = func(ctx context.Context) (*acl.Identity, error) {
 			who, err := s.tokens.ResolveAccessor(ctx, a.Accessor)
 			if errors.Is(err, acl.ErrNotFound) {

@@ -24,6 +24,7 @@ import (
 //     revision.
 //   - The current TLS setting is kept. The file's setting could cut off members that have no
 //     certificate, or admit unauthenticated peers.
+//   - The current ACL mode is kept. A cluster that has none takes the file's.
 //   - If the file has no tokens, the current tokens, policies and roles are kept. Otherwise the
 //     first client to ask would get a token with full rights.
 //   - Journals, the backup, jobs and mirrors are kept. See command.SettingsOfBackups and
@@ -32,6 +33,7 @@ import (
 
 const (
 	tlsSettingKey = SpaceSettings + command.SettingTLS
+	aclModeKey    = SpaceSettings + command.SettingACLMode
 	spaceTokens   = SpaceSettings + command.SettingsOfTokens
 	spaceUses     = SpaceSettings + command.SettingsOfUses
 	spaceSites    = SpaceSettings + command.SettingsOfSites
@@ -49,11 +51,13 @@ func isPreserved(key string) bool {
 
 // Restorable reports whether a restore may take the record with this key from the snapshot file, as
 // opposed to the current state.
-func Restorable(key string) bool { return replacedByRestore(key) || mergedByRestore(key) }
+func Restorable(key string) bool {
+	return replacedByRestore(key) || mergedByRestore(key) || key == aclModeKey
+}
 
 // replacedByRestore reports whether the snapshot file alone determines a record.
 func replacedByRestore(key string) bool {
-	return !isSystem(key) || key != tlsSettingKey && !strings.HasPrefix(key, SpaceSessions) && !isPreserved(key)
+	return !isSystem(key) || key != tlsSettingKey && key != aclModeKey && !strings.HasPrefix(key, SpaceSessions) && !isPreserved(key)
 }
 
 // mergedByRestore reports whether a restore takes a record from the snapshot file only if the
@@ -175,6 +179,7 @@ type restoredTotals struct {
 	changed   bool // a record is dropped or unlocked
 	hasTokens bool
 	uses      map[string]bool
+	aclMode   []byte // the value of the file's command.SettingACLMode, or nil
 	// sites holds the snapshot file's site settings. They are not included in the totals, because
 	// the current state decides which of them are restored.
 	sites []command.Record
@@ -184,6 +189,9 @@ func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 	switch {
 	case mergedByRestore(rec.Key):
 		k.changed, k.sites = true, append(k.sites, cloneRecord(*rec))
+		return nil
+	case rec.Key == aclModeKey:
+		k.changed, k.aclMode = true, slices.Clone(rec.Value)
 		return nil
 	case !replacedByRestore(rec.Key):
 		k.changed = true
@@ -224,6 +232,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		if err := p.addSiteSettings(a.totals.sites, s.Members()); err != nil {
 			return err
 		}
+		p.addACLMode(&a.totals)
 		for _, rec := range p.tokens {
 			if !a.totals.hasTokens && !a.totals.uses[rec.Key] {
 				p.records = append(p.records, rec)
@@ -248,7 +257,7 @@ type preservedState struct {
 	held     command.Held
 	revision uint64
 	home     string           // the home site
-	records  []command.Record // sessions, locked keys, the TLS setting, then preservedSpaces
+	records  []command.Record // sessions, locked keys, the TLS setting, the ACL mode, then preservedSpaces
 	tokens   []command.Record // access control settings
 }
 
@@ -282,10 +291,12 @@ func (s *State) preservedState() (p preservedState, err error) {
 		}
 		p.held.Keys[key] = p.add(rec)
 	}
-	if rec, err := v.Get(tlsSettingKey); err == nil {
-		p.add(rec)
-	} else if !errors.Is(err, command.ErrKeyNotFound) {
-		return p, err
+	for _, key := range []string{tlsSettingKey, aclModeKey} {
+		if rec, err := v.Get(key); err == nil {
+			p.add(rec)
+		} else if !errors.Is(err, command.ErrKeyNotFound) {
+			return p, err
+		}
 	}
 	for _, space := range preservedSpaces {
 		if err := v.Scan(space, "", func(rec command.Record) bool { p.add(rec); return true }); err != nil {
@@ -293,10 +304,24 @@ func (s *State) preservedState() (p preservedState, err error) {
 		}
 	}
 	err = v.Scan(spaceTokens, "", func(rec command.Record) bool {
-		p.tokens = append(p.tokens, cloneRecord(rec))
+		if rec.Key != aclModeKey {
+			p.tokens = append(p.tokens, cloneRecord(rec))
+		}
 		return true
 	})
 	return p, err
+}
+
+// addACLMode adds the snapshot file's ACL mode, unless the cluster has one. If an earlier version has
+// written the file, its tokens count as enforced, so that a node without --acl does not expose its keys.
+func (p *preservedState) addACLMode(file *restoredTotals) {
+	value := file.aclMode
+	if value == nil && file.hasTokens && len(p.tokens) == 0 {
+		value, _ = json.Marshal(command.ACLSetting{WasEnforced: true}) // plain fields cannot fail to encode
+	}
+	if value != nil && !slices.ContainsFunc(p.records, func(rec command.Record) bool { return rec.Key == aclModeKey }) {
+		p.add(command.Record{Key: aclModeKey, Value: value, CreateRevision: 1})
+	}
 }
 
 // cloneRecord returns a deep copy of rec, which stays valid after its view is closed.

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"time"
 
@@ -23,6 +24,7 @@ import (
 
 // ACL configures the authorization of requests by their tokens.
 type ACL struct {
+	// Enabled makes the node enforce ACLs even if the cluster does not.
 	Enabled bool
 	// Allow permits requests that no rule matches. Otherwise they are rejected.
 	Allow bool
@@ -47,20 +49,25 @@ func AllowBootstrap(dir string) error {
 	return nil
 }
 
-// acl returns the access control settings for the HTTP API, or nil if ACLs are disabled. A run calls
-// it once, before it serves clients.
-func (r *nodeRun) acl() *http.ACL {
+// acl returns the access control settings for the HTTP API. view returns the node's local state. A run
+// calls it once, before it serves clients.
+func (r *nodeRun) acl(view func() (command.View, error)) *http.ACL {
 	cfg := r.cfg
-	if !cfg.ACL.Enabled {
-		return nil
-	}
-	a := &http.ACL{Default: acl.Deny, Now: r.clock().Latest, Expired: r.clock().Expired}
+	a := &http.ACL{Default: acl.Deny, Optional: !cfg.ACL.Enabled, View: view, Now: r.clock().Latest, Expired: r.clock().Expired}
 	if cfg.ACL.Allow {
 		a.Default = acl.Write
 	}
 	if cfg.Role != command.RoleEdge {
-		r.keepRevocations()
 		a.Records = r.tokenRecords
+	}
+	a.Enforcing = sync.OnceFunc(func() {
+		if cfg.Role != command.RoleEdge {
+			r.keepRevocations()
+		}
+		r.checksTokens.Store(true)
+	})
+	if cfg.ACL.Enabled {
+		a.Enforcing()
 	}
 	file := filepath.Join(cfg.DataDir, resetFile)
 	a.Reset = func() (bool, error) {
@@ -103,14 +110,11 @@ func (r *nodeRun) requireProofs() {
 	}
 }
 
-const unguardedWarning = "the cluster uses ACLs, but this node allows all reads; start it with --acl"
-
 // tokensPeriod is how often the node checks the cluster's ACL bootstrap state.
 const tokensPeriod = 2 * time.Second
 
-// watchACLBootstrap logs a warning when a new bootstrap token is created anywhere in the cluster,
-// and when the cluster has tokens but this node runs without ACLs. It also calls requireProofs
-// while that is needed. It returns when the run ends.
+// watchACLBootstrap logs a warning when a new bootstrap token is created anywhere in the cluster.
+// It also calls requireProofs while that is needed. It returns when the run ends.
 func (r *nodeRun) watchACLBootstrap() {
 	known, looked := uint64(0), false
 	for retry.Sleep(r.ctx, tokensPeriod) {
@@ -120,16 +124,16 @@ func (r *nodeRun) watchACLBootstrap() {
 		}
 		now, err := acl.Bootstrapped(view)
 		_, required, _ := view.Setting(command.SettingProofsRequired)
+		setting, _, _ := command.ReadACLSetting(view)
 		view.Close()
-		if r.cfg.ACL.Enabled && now > 0 && required == 0 {
+		enforced := r.cfg.ACL.Enabled || setting.Mode.Enforces()
+		if enforced && now > 0 && required == 0 {
 			r.requireProofs()
 		}
 		switch {
 		case err != nil:
 			continue
-		case !r.cfg.ACL.Enabled && now > 0 && !r.unguarded.Swap(true):
-			r.log.Warn(unguardedWarning)
-		case r.cfg.ACL.Enabled && looked && known > 0 && now > known:
+		case enforced && looked && known > 0 && now > known:
 			r.log.Warn("an operator has reset the ACL bootstrap and created a new management token", "revision", now)
 		}
 		known, looked = now, true

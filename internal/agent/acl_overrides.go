@@ -62,7 +62,9 @@ func (r *nodeRun) tokenRecords(v command.View, hash string) (acl.Records, error)
 
 // refreshOverrides keeps revocations working while a member cannot apply entries. It returns when the run ends.
 func (r *nodeRun) refreshOverrides() {
-	if r.cfg.ACL.Enabled {
-		retry.Every(r.ctx, overridesPeriod, func() { r.recovery.overrides.Refresh(r.ctx, tokenMember{r}) })
-	}
+	retry.Every(r.ctx, overridesPeriod, func() {
+		if r.checksTokens.Load() {
+			r.recovery.overrides.Refresh(r.ctx, tokenMember{r})
+		}
+	})
 }

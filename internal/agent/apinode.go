@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
@@ -15,8 +14,7 @@ import (
 type apiNode struct {
 	*node.Node
 	replica      *readreplica.Replica
-	certificates *certificates // nil without TLS
-	unguarded    *atomic.Bool
+	certificates *certificates    // nil without TLS
 	clock        *homeclock.Clock // nil on a voter or a spare
 	problem      func() string
 }
@@ -27,7 +25,7 @@ func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 
 func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status := s.replica.ReplicaStatus()
-	status.Refused, status.Unguarded = s.RefusedBecause(), s.unguarded.Load()
+	status.Refused = s.RefusedBecause()
 	status.ClockProblem, status.Problem = s.clock.Problem(), s.problem()
 	if s.certificates != nil {
 		tls := s.certificates.state()

@@ -51,22 +51,21 @@ func (r *nodeRun) keepTime(home homeclock.Home, written, proven time.Time) {
 		return
 	}
 	clock.Seed(written, proven)
-	log, path, period := r.log.Named("clock"), filepath.Join(r.cfg.DataDir, clockFile), clockSavePeriod
-	if r.cfg.ACL.Enabled {
-		period = clockSavePeriodWithACLs
-	}
+	log, path := r.log.Named("clock"), filepath.Join(r.cfg.DataDir, clockFile)
 	r.background.Go(func() { clock.Follow(r.ctx, home, log) })
 	// The run does not wait for this goroutine, because the disk may hang. Only the first write
 	// creates the file, so that none appears at the mount point of a disk that has gone.
 	go func() {
-		tick := time.NewTicker(period)
-		defer tick.Stop()
 		for first, urgent := true, false; ; first = false {
 			if err := clock.Save(path, first, first || urgent); err != nil && first {
 				log.Debug("cannot record the time", "error", err)
 			}
+			period := clockSavePeriod
+			if r.cfg.ACL.Enabled || r.checksTokens.Load() {
+				period = clockSavePeriodWithACLs
+			}
 			select {
-			case <-tick.C:
+			case <-time.After(period):
 				urgent = false
 			case <-clock.Urgent():
 				urgent = true

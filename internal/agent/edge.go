@@ -16,7 +16,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/docs"
 	"github.com/holdfast-db/holdfast/http"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -178,7 +177,7 @@ func (r *edgeRun) newEdge() error {
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
 		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Edges: r.edge, Edge: r.edge, Logins: r.edge,
-		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI,
+		Access: r.clientAccess(), ACL: r.acl(func() (command.View, error) { return r.replica.View() }), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI,
 		Metrics: slices.Concat(edgeMetrics(r.edge, r.replica), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
 	}, apiEdge{r.edge, r})
 	return nil
@@ -232,23 +231,6 @@ func (r *edgeRun) saveSiblings(records []command.EdgeRecord) {
 	}
 }
 
-// isUnguarded reports whether the cluster uses ACLs although this edge does not enforce them.
-func (r *edgeRun) isUnguarded() bool {
-	if r.cfg.ACL.Enabled {
-		return false
-	}
-	view, err := r.replica.View()
-	if err != nil {
-		return false
-	}
-	defer view.Close()
-	first, _ := acl.Bootstrapped(view)
-	if first > 0 && !r.unguarded.Swap(true) {
-		r.log.Warn(unguardedWarning)
-	}
-	return first > 0
-}
-
 // problem implements edge.Config.Problem.
 func (r *edgeRun) problem() string {
 	if r.identityUnsaved && datadir.LacksIdentity(r.cfg.DataDir) {
@@ -263,9 +245,6 @@ func (r *edgeRun) problem() string {
 			r.log.Error(text, "data-dir", r.cfg.DataDir)
 		}
 		return text
-	}
-	if r.isUnguarded() {
-		return unguardedWarning
 	}
 	if r.certificates != nil {
 		if s := r.certificates.keeper.State(); s.Invalid {
@@ -305,7 +284,7 @@ type apiEdge struct {
 
 func (a apiEdge) ReplicaStatus() command.ReplicaStatus {
 	status := a.Edge.ReplicaStatus()
-	status.Unguarded, status.ClockProblem, status.Problem = a.run.isUnguarded(), a.run.clock().Problem(), a.run.portProblem()
+	status.ClockProblem, status.Problem = a.run.clock().Problem(), a.run.portProblem()
 	if c := a.run.certificates; c != nil {
 		status.TLS = new(c.state())
 	}

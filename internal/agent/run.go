@@ -156,9 +156,9 @@ type nodeRun struct {
 	outdated datadir.Identity // the stored identity; reset if its Outdated is set
 	// promoted is true if the stored identity records a promotion of this site to the home site,
 	// and the node's flags already reflect that promotion.
-	promoted  bool
-	ranges    *nodeRanges
-	unguarded atomic.Bool // the cluster has tokens, but this node runs without ACLs
+	promoted     bool
+	ranges       *nodeRanges
+	checksTokens atomic.Bool // the node has begun to enforce ACLs
 	// certificates is nil without TLS.
 	certificates *certificates
 	transport    *transport.Transport
@@ -370,14 +370,14 @@ func (r *nodeRun) newNode() (err error) {
 	r.certifyFromState()
 	cfg := r.cfg
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
-	front := apiNode{n, r.replica, r.certificates, &r.unguarded, r.clock(), r.memberProblem}
+	front := apiNode{n, r.replica, r.certificates, r.clock(), r.memberProblem}
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.edges = edge.NewMemberServer(feedingMember{front}, r.log.Named("edges"))
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
 		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Lockouts: n, Logins: n, Edges: n, Quotas: r.state.Quotas, Dial: r.host.dial,
-		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
+		Access: r.clientAccess(), ACL: r.acl(r.state.View), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
 	}, front)
 	return nil
 }

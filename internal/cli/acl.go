@@ -25,16 +25,17 @@ func newACL() *cobra.Command {
 		Use:   "acl",
 		Short: "Manage ACL tokens, policies, roles and auth methods",
 	}
-	return group(cmd, newACLBootstrap(), newACLReset(), newACLCan(), newACLToken(), newACLPolicy(), newACLRole(), newACLAuthMethod(), newACLBindingRule())
+	return group(cmd, newACLBootstrap(), newACLMode(), newACLReset(), newACLCan(), newACLToken(), newACLPolicy(), newACLRole(), newACLAuthMethod(), newACLBindingRule())
 }
 
 func newACLBootstrap() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
 		Short: "Create the first management token",
-		Long: `Create the first ACL token of a cluster whose nodes run with --acl. The token
-has every permission, and its secret is shown only once. A cluster can be
-bootstrapped only once; if you lose the token, see "holdfast acl reset".`,
+		Long: `Create the first ACL token at a node that runs with --acl. From then on, every
+node enforces ACLs; see "holdfast acl mode". The token has every permission, and
+its secret is shown only once. A cluster can be bootstrapped only once; if you
+lose the token, see "holdfast acl reset".`,
 		Example: `  holdfast acl bootstrap`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {

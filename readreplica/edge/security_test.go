@@ -107,19 +107,6 @@ func TestTokens_AreValidAtAnEdgeExactlyWhileTheyAreValidAtItsSite(t *testing.T) 
 	})
 }
 
-func TestEdge_WithoutACLsCannotWriteAndIsReported(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHomeWithACLs()
-		e := w.addEdges("shop", 1)[0]
-		e.cfg.ACL.Enabled = false
-		w.start(e)
-		if _, _, err := e.as("").Put(w.ctx, "key", nil); err == nil {
-			w.Error("the leader has accepted a write without a token")
-		}
-		w.within(5*time.Second, "the problem is reported", func() bool { return strings.Contains(n1.reports()[e.name].Problem, "ACL") })
-	})
-}
-
 func TestEdge_RenewsItsCertificateWithoutItsJoinToken(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.useTLS()

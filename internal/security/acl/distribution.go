@@ -23,7 +23,7 @@ type Placement struct {
 	Withdrawn bool
 }
 
-// Distribution tracks which ACL settings the edges of each site need. An edge needs the record of the
+// Distribution tracks which ACL settings the edges of each site need. An edge needs the mode, the record of the
 // bootstrap, and the tokens that are valid at its site. Each token comes with its index entries, and
 // with the roles and policies that it refers to and their index entries.
 //
@@ -76,7 +76,7 @@ func NewDistribution() *Distribution {
 		sites: map[string]command.Labels{}, records: map[string]*record{}, changed: map[placed]bool{}, perSite: map[*record]bool{},
 		byName: map[string]map[*record]bool{}, byPattern: map[string]map[*record]bool{},
 	}
-	d.refer(Everywhere, 1, bootstrapped)
+	d.refer(Everywhere, 1, bootstrapped, command.SettingACLMode)
 	return d
 }
 

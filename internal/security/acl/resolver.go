@@ -43,8 +43,8 @@ type Resolver struct {
 	// Records, if set, returns the records from which to read the token with the given hash in place
 	// of the view. The hash is empty for the labels of sites. See Overrides.
 	Records func(v command.View, hash string) (Records, error)
-	// Default is the access that applies when no rule matches.
-	Default Access
+	// Default returns the access that applies in a state when no rule matches. If it is nil, that is Deny.
+	Default func(command.View) Access
 	// Now returns the time by which tokens expire. If it is nil, the host's clock is used.
 	Now func() time.Time
 	// Expired, if set, is called with the expiry of each token that is rejected because of it.
@@ -358,13 +358,17 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 			rules = append(rules, of...)
 		}
 	}
+	defaultAccess := Deny
+	if r.Default != nil {
+		defaultAccess = r.Default(v)
+	}
 	seen, _ := r.uses.LoadOrStore(t.Accessor, &uses{})
 	id := &Identity{Token: t, ID: command.ParseUUID(t.Accessor), uses: seen.(*uses)}
 	if !t.PerSite && len(perSite) == 0 {
-		id.Authorizer = New(rules, r.Default)
+		id.Authorizer = New(rules, defaultAccess)
 		return id, nil
 	}
-	id.sites = &siteIdentities{token: t, fixed: rules, perSite: perSite, defaultAccess: r.Default}
+	id.sites = &siteIdentities{token: t, fixed: rules, perSite: perSite, defaultAccess: defaultAccess}
 	return id.At(r.Site)
 }
 

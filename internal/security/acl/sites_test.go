@@ -87,8 +87,8 @@ func TestDistribution_SelectsTokensWithWhatTheyReferTo(t *testing.T) {
 		d.Delete(name)
 	}
 	d.Changes(func(Placement) {})
-	if n := len(d.records) + len(d.byName) + len(d.byPattern); n != 1 {
-		t.Errorf("without any settings, %d records and selectors remain; want only that of the bootstrap", n)
+	if n := len(d.records) + len(d.byName) + len(d.byPattern); n != 2 {
+		t.Errorf("without any settings, %d records and selectors remain; want only those of the bootstrap and the mode", n)
 	}
 }
 

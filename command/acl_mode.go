@@ -1,0 +1,110 @@
+package command
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+)
+
+// SettingACLMode names the setting that holds the cluster's ACLSetting. It exists only in a cluster
+// that has tokens. Earlier versions ignore it.
+const SettingACLMode = SettingsOfTokens + "mode"
+
+// ACLMode says whether ACLs are enforced, and how requests are treated that no rule matches.
+type ACLMode string
+
+// The values of ACLMode, from the least to the most strict. The zero value means that the mode is unknown.
+const (
+	ACLOff   ACLMode = "off"
+	ACLAllow ACLMode = "allow"
+	ACLDeny  ACLMode = "deny"
+)
+
+func (m ACLMode) strictness() int { return slices.Index([]ACLMode{ACLOff, ACLAllow, ACLDeny}, m) }
+
+// Valid reports whether m is one of the three modes.
+func (m ACLMode) Valid() bool { return m.strictness() >= 0 }
+
+// Enforces reports whether requests are authorized by their tokens.
+func (m ACLMode) Enforces() bool { return m == ACLAllow || m == ACLDeny }
+
+// Compare returns a positive number if m is stricter than other, and a negative one if it is less strict.
+func (m ACLMode) Compare(other ACLMode) int { return cmp.Compare(m.strictness(), other.strictness()) }
+
+// AtLeast returns the stricter of two modes.
+func (m ACLMode) AtLeast(other ACLMode) ACLMode {
+	if m.Compare(other) < 0 {
+		return other
+	}
+	return m
+}
+
+// ACLSetting records the least that every node enforces, whatever its own flags are.
+//
+// The flags of a majority of the voters raise the mode, and only an operator lowers it. A mistake in one
+// node's flags can therefore neither expose the cluster nor lock out the clients of other nodes.
+type ACLSetting struct {
+	// Mode is empty if the tokens come from a version that recorded no mode, until a majority of the
+	// voters have recorded their flags.
+	Mode ACLMode `json:",omitempty"`
+	// Flags holds the mode with which each voter and spare was started, by its name.
+	Flags map[string]ACLMode `json:",omitempty"`
+	// WasEnforced is set while Mode is empty, if the tokens are known to have been in use.
+	WasEnforced bool `json:",omitempty"`
+	// Unflagged is set if no voter's flags are as strict as Mode. The setting then needs LevelFleets,
+	// because an older version would follow only its flags.
+	Unflagged bool `json:",omitempty"`
+}
+
+// ReadACLSetting returns the cluster's ACLSetting and its revision, which is 0 if there is none.
+func ReadACLSetting(v View) (s ACLSetting, revision uint64, err error) {
+	value, revision, err := v.Setting(SettingACLMode)
+	if err == nil && revision > 0 && json.Unmarshal(value, &s) != nil {
+		err = ErrDamaged.With("setting %q is not valid JSON", SettingACLMode)
+	}
+	return s, revision, err
+}
+
+// WithFlags returns the setting after the member with the given name has reported its flags.
+func (s ACLSetting) WithFlags(members []Member, name string, flags ACLMode) ACLSetting {
+	known := map[string]ACLMode{name: flags}
+	var modes []ACLMode
+	next := ACLSetting{Flags: map[string]ACLMode{}}
+	for _, m := range members {
+		if !m.Role.MayVote() {
+			continue
+		}
+		mode := cmp.Or(known[m.Name], s.Flags[m.Name])
+		if modes = append(modes, mode); mode != "" {
+			next.Flags[m.Name] = mode
+		}
+	}
+	if len(modes) == 0 {
+		return s
+	}
+	slices.SortFunc(modes, ACLMode.Compare)
+	majority, strictest := modes[(len(modes)-1)/2], modes[len(modes)-1]
+	switch next.Mode = s.Mode.AtLeast(majority); {
+	case next.Mode == "":
+		next.WasEnforced = s.WasEnforced
+	case s.Mode == "" && majority == ACLOff && strictest.Enforces():
+		next.Mode = strictest
+	case s.Mode == "" && majority == ACLOff && s.WasEnforced:
+		next.Mode = ACLDeny
+	}
+	upgraded := !slices.ContainsFunc(members, func(m Member) bool { return m.Level < LevelFleets })
+	next.Unflagged = upgraded && modes[0] != "" && next.Mode.Compare(strictest) > 0
+	return next
+}
+
+// StricterThan returns the sorted names of the voters and spares whose flags are stricter than mode.
+func (s ACLSetting) StricterThan(mode ACLMode) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Flags)), func(name string) bool { return s.Flags[name].Compare(mode) <= 0 })
+}
+
+// isUnflagged reports whether a setting is an ACLSetting that needs LevelFleets.
+func isUnflagged(s Setting) bool {
+	var record ACLSetting
+	return s.Name == SettingACLMode && json.Unmarshal(s.Value, &record) == nil && record.Unflagged
+}

@@ -1,0 +1,196 @@
+package http
+
+import (
+	"cmp"
+	"fmt"
+	nethttp "net/http"
+	"strings"
+	"sync/atomic"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// A node enforces the stricter of its own flags and the cluster's command.ACLSetting.
+
+const aclModePath = "/v1/acl/mode"
+
+// enforcement holds what a node knows about the mode that it must enforce.
+type enforcement struct {
+	cached atomic.Pointer[cachedMode]
+	// ofLeader holds the leaderVerdict.
+	ofLeader atomic.Int32
+}
+
+// cachedMode is the node's mode while StatusSource.SettingsChanged has one particular value.
+type cachedMode struct {
+	changed uint64
+	mode    command.ACLMode
+}
+
+// flags returns the mode with which the node was started.
+func (a *ACL) flags() command.ACLMode {
+	switch {
+	case a == nil || a.Optional:
+		return command.ACLOff
+	case a.Default == acl.Deny:
+		return command.ACLDeny
+	}
+	return command.ACLAllow
+}
+
+// aclMode returns the mode that the node enforces now. It is empty if the node has no flags, and cannot
+// tell whether the cluster enforces its tokens. The node then serves only requests with a valid token.
+func (s *Server) aclMode() command.ACLMode {
+	if s.cfg.ACL == nil || s.cfg.ACL.View == nil {
+		return s.cfg.ACL.flags()
+	}
+	changed, last := s.status.SettingsChanged(), s.enforcement.cached.Load()
+	if last == nil || last.changed != changed {
+		last = s.readACLMode(changed, last)
+	}
+	if last.mode == "" && s.enforcement.ofLeader.Load() == leaderIgnoresTokens {
+		return command.ACLOff
+	}
+	return last.mode
+}
+
+// readACLMode reads and caches the mode. While the state cannot be read, it keeps the last one, which may be nil.
+func (s *Server) readACLMode(changed uint64, last *cachedMode) *cachedMode {
+	v, err := s.cfg.ACL.View()
+	if err != nil { // nothing else can be read either
+		return cmp.Or(last, &cachedMode{mode: s.cfg.ACL.flags()})
+	}
+	mode, err := s.modeIn(v)
+	v.Close()
+	if err != nil && last != nil {
+		return last
+	}
+	if mode != command.ACLOff {
+		s.cfg.ACL.Enforcing()
+	}
+	next := &cachedMode{changed, mode}
+	if err != nil {
+		next.changed-- // so that it is read again
+	}
+	if s.enforcement.cached.CompareAndSwap(last, next) && mode != "" {
+		if last != nil && last.mode != mode {
+			s.log.Warn("the ACL mode of this node has changed", "from", cmp.Or(last.mode, "unknown"), "to", mode)
+		} else if last == nil && mode != s.cfg.ACL.flags() {
+			s.log.Info("enforcing the cluster's ACL mode, which is stricter than this node's flags", "mode", mode)
+		}
+	}
+	return next
+}
+
+// modeIn returns the mode that the node enforces with the state v, also if it returns an error.
+func (s *Server) modeIn(v command.View) (command.ACLMode, error) {
+	flags := s.cfg.ACL.flags()
+	setting, _, err := command.ReadACLSetting(v)
+	if setting.Mode != "" || flags.Enforces() {
+		return flags.AtLeast(setting.Mode), err
+	}
+	first, firstErr := acl.Bootstrapped(v)
+	if first == 0 && firstErr == nil {
+		return command.ACLOff, nil
+	}
+	return "", cmp.Or(err, firstErr)
+}
+
+// defaultAccess implements acl.Resolver.Default.
+func (s *Server) defaultAccess(v command.View) acl.Access {
+	if mode, err := s.modeIn(v); mode == command.ACLAllow && (err == nil || s.cfg.ACL.flags() == mode) {
+		return acl.Write
+	}
+	return acl.Deny
+}
+
+// checksTokens reports whether the node authorizes requests by their tokens.
+func (s *Server) checksTokens() bool { return s.aclMode() != command.ACLOff }
+
+// unknownModeError returns the error for a request without a valid token while the mode is unknown.
+func (s *Server) unknownModeError() error {
+	if s.enforcement.ofLeader.Load() == leaderChecksTokens {
+		return &problem{
+			status: nethttp.StatusForbidden, code: codeForbidden, local: true,
+			text: "Permission denied: the cluster enforces ACLs, and this node was started without --acl",
+			hint: "send a valid token, or restart the node with the cluster's --acl and --acl-default",
+		}
+	}
+	return command.ErrNotReady.With("the cluster has ACL tokens, and this node, which was started without --acl, cannot tell yet whether they are enforced")
+}
+
+// guardRequest puts the store behind the checks that the node's mode requires.
+func (x *exchange) guardRequest(rt *route) error {
+	mode := x.s.aclMode()
+	// Turning ACLs on needs a management token, so that it cannot lock out the operator.
+	if mode == command.ACLOff && (rt.path != aclModePath || rt.method == nethttp.MethodGet || x.s.tokens == nil) {
+		if x.s.tokens != nil {
+			x.store = x.s.untilEnforced
+		}
+		if headerValue(x.r.Header, headerReason) != "" {
+			x.store = &storeWithReason{x.store, x}
+		}
+		return nil
+	}
+	err := x.authorize(rt)
+	if mode == "" && rt.rule != ruleOpen {
+		if who := x.identity(); who == nil || who.Accessor == acl.Anonymous {
+			return x.s.unknownModeError()
+		}
+	}
+	return err
+}
+
+// aclModeSetting is the body of the route aclModePath.
+type aclModeSetting struct{ Mode command.ACLMode }
+
+// getACLMode serves GET /v1/acl/mode. The mode is "unknown" while none is recorded for existing tokens.
+func getACLMode(v command.View) (aclModeSetting, error) {
+	setting, _, err := command.ReadACLSetting(v)
+	first, firstErr := acl.Bootstrapped(v)
+	if first == 0 {
+		setting.Mode = command.ACLOff
+	}
+	return aclModeSetting{cmp.Or(setting.Mode, "unknown")}, cmp.Or(err, firstErr)
+}
+
+// putACLMode serves PUT /v1/acl/mode.
+func (s *Server) putACLMode(x *exchange) error {
+	if s.tokens == nil {
+		return errACLDisabled
+	}
+	var wanted aclModeSetting
+	if err := x.decodeACLBody("ACL mode", &wanted); err != nil {
+		return err
+	}
+	if !wanted.Mode.Valid() {
+		return badRequest(`Mode must be "off", "allow" or "deny"`)
+	}
+	self := s.status.Status().Name
+	_, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+		setting, at, err := command.ReadACLSetting(v)
+		members, membersErr := v.Members()
+		if err := cmp.Or(err, membersErr, checkSupport(v, command.LevelFleets, "an ACL mode for the whole cluster")); err != nil {
+			return nil, err
+		}
+		x.object = &auditObject{Name: string(wanted.Mode)}
+		setting.Mode = wanted.Mode
+		setting = setting.WithFlags(members, self, s.cfg.ACL.flags())
+		if names := setting.StricterThan(wanted.Mode); len(names) > 0 {
+			return nil, &problem{
+				status: nethttp.StatusConflict, code: codeChanged, hintInText: true,
+				text: fmt.Sprintf("The flags of %s are stricter than the mode %s", strings.Join(names, ", "), wanted.Mode),
+				hint: "first restart these nodes without --acl; the cluster keeps its mode in the meantime",
+			}
+		}
+		return &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(setting, at)}}, nil
+	})
+	return x.replyOrFail(true, err)
+}
+
+// putACLSetting returns the change that replaces the setting with the revision at.
+func putACLSetting(setting command.ACLSetting, at uint64) command.SettingChange {
+	return command.SettingChange{Name: command.SettingACLMode, Value: bytesutil.MustJSON(setting), CAS: true, Index: at}
+}

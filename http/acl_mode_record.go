@@ -1,0 +1,102 @@
+package http
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// The values of enforcement.ofLeader, which is 0 until the leader has been asked.
+const (
+	leaderChecksTokens = iota + 1
+	leaderIgnoresTokens
+)
+
+const (
+	// aclModePeriod is how often a node checks whether it has to record its flags or to ask the leader.
+	aclModePeriod = 500 * time.Millisecond
+	// aclModeTimeout limits one such attempt.
+	aclModeTimeout = 10 * time.Second
+)
+
+// recordACLModeLoop keeps a voter's flags in the cluster's command.ACLSetting until the server stops.
+func (s *Server) recordACLModeLoop() {
+	var recorded bool
+	for seen := uint64(0); ; {
+		changed := s.status.SettingsChanged()
+		ctx, cancel := context.WithTimeout(s.stopping, aclModeTimeout)
+		s.aclMode() // logs a change, even if no request arrives
+		if last := s.enforcement.cached.Load(); last != nil && last.mode == "" {
+			s.askLeaderAboutTokens(ctx)
+		}
+		if !recorded || seen != changed {
+			err := s.recordACLFlags(ctx)
+			if seen, recorded = changed, err == nil; !recorded {
+				s.log.Debug("cannot record this node's ACL flags yet", "error", err)
+			}
+		}
+		if cancel(); !retry.Sleep(s.stopping, aclModePeriod) {
+			return
+		}
+	}
+}
+
+// askLeaderAboutTokens finds out whether the leader checks tokens. That is all that tells whether a cluster of
+// an earlier version enforces ACLs, or has turned them off. It renews no session with an invalid token.
+func (s *Server) askLeaderAboutTokens(ctx context.Context) {
+	leads := func() bool { return s.status.Status().State == "Leader" }
+	if s.enforcement.ofLeader.Load() != 0 || leads() {
+		return
+	}
+	_, err := s.unguarded.RenewSession(command.WithProof(ctx, command.Proof{Secret: newUUID()}), newUUID())
+	switch {
+	case errors.Is(err, command.ErrForbidden) && strings.Contains(err.Error(), acl.ErrNotFound.Error()):
+		s.enforcement.ofLeader.Store(leaderChecksTokens)
+		s.log.Warn("the cluster enforces ACLs, so this node serves only requests with a token until the voters have recorded the ACL mode")
+	case (errors.Is(err, command.ErrSessionNotFound) || errors.Is(err, command.ErrForbidden)) && !leads():
+		s.enforcement.ofLeader.Store(leaderIgnoresTokens)
+		s.log.Warn("the cluster has ACL tokens, but its leader does not enforce them, so neither does this node")
+	}
+}
+
+// recordACLFlags writes this node's flags to the setting, if it is a voter or a spare of a cluster with tokens.
+func (s *Server) recordACLFlags(ctx context.Context) error {
+	v, err := s.cfg.ACL.View()
+	if err != nil {
+		return err
+	}
+	first, firstErr := acl.Bootstrapped(v)
+	setting, at, err := command.ReadACLSetting(v)
+	members, membersErr := v.Members()
+	v.Close()
+	if err := cmp.Or(err, firstErr, membersErr); err != nil || first == 0 {
+		return err
+	}
+	name, next := s.status.Status().Name, setting
+	next.WasEnforced = next.WasEnforced || s.enforcement.ofLeader.Load() == leaderChecksTokens
+	if next = next.WithFlags(members, name, s.cfg.ACL.flags()); next.Flags[name] == "" || reflect.DeepEqual(next, setting) {
+		return nil
+	}
+	// If another voter is faster, its change causes the next attempt.
+	_, err = s.unguarded.Propose(ctx, &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(next, at)}})
+	return err
+}
+
+// firstACLSetting returns the change that records the mode together with the first token. self is this node's name.
+func (s *Server) firstACLSetting(v command.View, self string) (command.SettingChange, error) {
+	setting, at, err := command.ReadACLSetting(v)
+	members, membersErr := v.Members()
+	keys, _, sizeErr := v.TreeSize("")
+	// A cluster with keys has clients, which the flags of a single node must not lock out.
+	if setting.Mode = s.cfg.ACL.flags(); keys > 0 {
+		setting.Mode = command.ACLAllow
+	}
+	return putACLSetting(setting.WithFlags(members, self, s.cfg.ACL.flags()), at), cmp.Or(err, membersErr, sizeErr)
+}

@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// aclModeEffects describes each ACL mode as an action.
+var aclModeEffects = map[command.ACLMode]string{
+	command.ACLOff:   "let every client read and write all keys without a token",
+	command.ACLAllow: "allow every request that no ACL rule matches, also without a token",
+	command.ACLDeny:  "reject every request that no ACL rule allows",
+}
+
+func newACLMode() *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "mode [off|allow|deny]",
+		Short: "Show or change whether the cluster enforces ACLs",
+		Long: `Show or change the cluster's ACL mode. Every node enforces this mode, even if it
+was started without --acl. "allow" and "deny" say how requests are treated that
+no rule matches.
+
+A change needs a token with acl write permission, even while ACLs are off. A
+node whose own flags are stricter keeps following them, so restart the nodes
+without --acl before you relax the mode.`,
+		Example: `  holdfast acl mode
+  holdfast acl mode deny --yes`,
+		Args:      cliutil.Args(0, 1),
+		ValidArgs: []string{"off", "allow", "deny"},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
+		var result struct{ Mode command.ACLMode }
+		if len(args) == 0 {
+			if result.Mode, _, err = c.ACLMode(cmd.Context()); err != nil {
+				return err
+			}
+			return conn.Line(cmd, result, "%s", result.Mode)
+		}
+		if result.Mode = command.ACLMode(args[0]); !result.Mode.Valid() {
+			return problem.New("use off, allow or deny", "%.40q is not an ACL mode", args[0])
+		}
+		if err := cliutil.Confirm(cmd, yes, aclModeEffects[result.Mode]); err != nil {
+			return err
+		}
+		if _, err := c.SetACLMode(cmd.Context(), result.Mode); err != nil {
+			return err
+		}
+		return conn.Line(cmd, result, "The cluster's ACL mode is %s. Each node follows it once it has received the change, unless its own flags are stricter.", result.Mode)
+	})
+}

@@ -1,0 +1,137 @@
+package edge_test
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/agent"
+)
+
+// expectAnonymous waits until the hosts respond with the status to a read without a token.
+func (w *world) expectAnonymous(status int, hosts ...*host) {
+	w.Helper()
+	for _, h := range hosts {
+		w.within(settleTime, h.name+" responds with "+http.StatusText(status), func() bool {
+			got, _ := h.request(http.MethodGet, "/v1/kv/key?stale", "", "", "")
+			return got == status
+		})
+	}
+}
+
+func restartWithACL(flags agent.ACL, hosts ...*host) {
+	for _, h := range hosts {
+		stop(h)
+		h.cfg.ACL = flags
+		h.w.start(h)
+	}
+}
+
+func (w *world) bootstrapAt(h *host) {
+	w.Helper()
+	token, _, err := h.as("").BootstrapACL(w.ctx, "")
+	w.must(err)
+	w.token = token.SecretID
+}
+
+func TestACLMode_IsEnforcedByNodesWithoutTheFlag(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		w.configure = nil
+		learner, edge := w.startLearner("east"), w.startEdge("shop")
+		restartWithACL(agent.ACL{}, n1)
+		expect := func() {
+			for _, h := range []*host{n1, learner, edge} {
+				if status, body := h.request(http.MethodGet, "/v1/kv/key?stale", "", "", ""); status != http.StatusForbidden {
+					w.Errorf("%s responds to a read without a token with %d %s", h, status, body)
+				}
+				h.expect("key", "value", client.Stale())
+			}
+		}
+		expect()
+		w.cutOff("east")
+		w.cutOff("shop")
+		stop(learner, edge)
+		launch(learner, edge)
+		w.awaitValue(settleTime, "key", "value", learner, edge)
+		expect()
+	})
+}
+
+func TestACLMode_IsRaisedByAMajorityAndLoweredByAnOperator(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(3)
+		n2, n3, edge := w.voters[1], w.voters[2], w.startEdge("shop")
+		n1.put("key", "value")
+		restartWithACL(agent.ACL{Enabled: true}, n1)
+		w.bootstrapAt(n1)
+		time.Sleep(time.Minute)
+		w.expectAnonymous(http.StatusOK, n2, n3, edge) // one voter's flags lock nobody out elsewhere
+
+		restartWithACL(agent.ACL{Enabled: true}, n2)
+		w.expectAnonymous(http.StatusForbidden, n3, edge)
+		if _, err := n3.kv().SetACLMode(w.ctx, command.ACLOff); err == nil {
+			w.Error("ACLs were reported to be off, although two voters run with --acl")
+		}
+		restartWithACL(agent.ACL{}, n1, n2)
+		time.Sleep(time.Minute)
+		w.expectAnonymous(http.StatusForbidden, w.hosts...)
+		_, err := n3.kv().SetACLMode(w.ctx, command.ACLOff)
+		w.must(err)
+		w.expectAnonymous(http.StatusOK, w.hosts...)
+
+		if _, err := n3.as("").SetACLMode(w.ctx, command.ACLDeny); err == nil {
+			w.Error("a client without a management token has turned ACLs on")
+		}
+		ctx, cancel := context.WithCancel(w.ctx)
+		defer cancel()
+		go func() {
+			_ = edge.as("").Watch(ctx, "key", client.Start{}, func(e client.Event) error {
+				w.Errorf("a watch that began without ACLs got %+v", e)
+				return nil
+			})
+		}()
+		time.Sleep(time.Second)
+		_, err = n3.kv().SetACLMode(w.ctx, command.ACLDeny)
+		w.must(err)
+		w.expectAnonymous(http.StatusForbidden, w.hosts...)
+		n1.put("key", "secret")
+		time.Sleep(time.Minute)
+	})
+}
+
+func TestACLMode_ComesWithARestoreIntoANodeWithoutTheFlag(t *testing.T) {
+	var saved []byte
+	var token string
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		stream, _, err := n1.kv().Snapshot(w.ctx)
+		w.must(err)
+		defer stream.Close()
+		saved, err = io.ReadAll(stream)
+		w.must(err)
+		token = w.token
+	})
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		_, err := n1.kv().Restore(w.ctx, bytes.NewReader(saved))
+		w.must(err)
+		w.expectAnonymous(http.StatusForbidden, n1)
+		w.token = token
+		n1.expect("key", "value")
+
+		// A cluster that has a mode keeps it.
+		_, err = n1.kv().SetACLMode(w.ctx, command.ACLOff)
+		w.must(err)
+		_, err = n1.kv().Restore(w.ctx, bytes.NewReader(saved))
+		w.must(err)
+		w.expectAnonymous(http.StatusOK, n1)
+	})
+}
