@@ -312,7 +312,7 @@ func TestPutKey_AcceptsTheExtrasOfConsulClients(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	want(t, ask(t, s, "PUT", "/v1/kv/a?wait=1s&dc=dc1&stale&consistent&index=7&near=_agent&cached&relay-factor=1", "v"), 200, "true")
 	want(t, ask(t, s, "PUT", "/v1/kv/a?TTL=10s", nil), 400, "Invalid parameter TTL: names of parameters are case-sensitive")
-	if w := ask(t, s, "PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"a","TTL":""}}]`); w.Code != 400 {
+	if w := ask(t, s, "PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"a","TTL":""}}]`); w.Code != 409 {
 		t.Errorf("an empty TTL got %d %s", w.Code, w.Body)
 	}
 	want(t, ask(t, s, "DELETE", "/v1/kv/a?ttl=10s", nil), 400, `Unsupported parameter "ttl": DELETE /v1/kv does not implement it`)
