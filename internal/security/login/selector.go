@@ -16,12 +16,29 @@ const (
 	maxParserSteps = 200_000
 )
 
+// stringLiteral matches a string of a selector, with the operator before or after it that makes it a value.
+var stringLiteral = regexp.MustCompile(`((?:==|!=|\bcontains|\bmatches)\s*)?("[^"]*"|` + "`[^`]*`" + `)(\s+(?:not\s+)?in\s)?`)
+
+// protectPaths puts the values that begin with a slash in backquotes. In double quotes, go-bexpr
+// parses such a value as a JSON pointer, and drops the slash.
+func protectPaths(selector string) string {
+	return stringLiteral.ReplaceAllStringFunc(selector, func(match string) string {
+		parts := stringLiteral.FindStringSubmatch(match)
+		before, literal, after := parts[1], parts[2], parts[3]
+		// A string with a backslash or a backquote is not a JSON pointer, and so is parsed correctly.
+		if before+after == "" || !strings.HasPrefix(literal, `"/`) || strings.ContainsAny(literal, "\\`") {
+			return match
+		}
+		return before + "`" + strings.Trim(literal, `"`) + "`" + after
+	})
+}
+
 // matches reports whether the claims satisfy a selector. The empty selector matches all claims.
 func (c *Claims) matches(selector string) (bool, error) {
 	if selector == "" {
 		return true, nil
 	}
-	e, err := bexpr.CreateEvaluator(selector, bexpr.WithMaxExpressions(maxParserSteps))
+	e, err := bexpr.CreateEvaluator(protectPaths(selector), bexpr.WithMaxExpressions(maxParserSteps))
 	if err != nil {
 		return false, err
 	}
@@ -37,7 +54,7 @@ func (c *Claims) checkSelector(selector string) error {
 	if len(selector) > maxSelector {
 		return fmt.Errorf("it is longer than %d bytes", maxSelector)
 	}
-	tree, err := grammar.Parse("", []byte(selector), grammar.MaxExpressions(maxParserSteps))
+	tree, err := grammar.Parse("", []byte(protectPaths(selector)), grammar.MaxExpressions(maxParserSteps))
 	if err == nil {
 		err = c.checkExpression(tree, nil)
 	}
