@@ -90,6 +90,17 @@ func TestLogin_AppliesBindingRules(t *testing.T) {
 	}
 }
 
+func TestBindingRule_FollowsARenaming(t *testing.T) {
+	for _, kind := range []string{"policy", "role"} {
+		s := newLoginServer(t, binds(kind, "old", ""), binds(kind, "old", `value.ns == "b"`))
+		var created struct{ ID string }
+		s.json(&created, s.root, "PUT", "/v1/acl/"+kind, `{"Name": "old"}`)
+		s.json(new(any), s.root, "PUT", "/v1/acl/"+kind+"/"+created.ID, `{"Name": "new"}`)
+		_, w := s.loginAs("a")
+		wantCode(t, kind, w, 200, `"Name":"new"`)
+	}
+}
+
 func TestBindingRule_IsValidated(t *testing.T) {
 	s := newLoginServer(t, binds("policy", "${value.ns}", `any list.groups as g { g matches "^d" }`))
 	for _, rule := range []bindingReply{

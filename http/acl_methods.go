@@ -349,6 +349,35 @@ func checkBindingRule(v command.View, b *acl.BindingRule) error {
 	return err
 }
 
+// renameInRules adds to c the changes with which the binding rules follow the renaming of a role or a
+// policy, as tokens do. It returns a warning for each rule that it changes.
+func renameInRules(v command.View, c *command.SettingsChange, bindType, from, to string) (warnings []string, err error) {
+	if from == to {
+		return nil, nil
+	}
+	rules, err := acl.BindingRules(v, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range rules {
+		if b.BindType != bindType || b.BindName != from {
+			continue
+		}
+		b.BindName = to
+		put, err := acl.PutBindingRule(v, b)
+		if err != nil {
+			return nil, err
+		}
+		for _, change := range put.Changes { // the rules of one method share the change of its version
+			if !slices.ContainsFunc(c.Changes, func(other command.SettingChange) bool { return other.Name == change.Name }) {
+				c.Changes = append(c.Changes, change)
+			}
+		}
+		warnings = append(warnings, fmt.Sprintf("binding rule %s of auth method %s now names %s instead of %s", b.ID, b.AuthMethod, to, from))
+	}
+	return warnings, nil
+}
+
 // deleteBindingRule serves DELETE /v1/acl/binding-rule/ID.
 func (s *Server) deleteBindingRule(x *exchange) error {
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {

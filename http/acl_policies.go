@@ -148,10 +148,10 @@ func (s *Server) putPolicy(x *exchange) error {
 	}
 	x.object = &auditObject{p.ID, p.Name}
 	var wasLiteral bool
-	at, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+	var renamed []string
+	at, err := x.changeACL(x.store, func(v command.View) (_ *command.SettingsChange, err error) {
 		var old *acl.Policy
 		if id != "" {
-			var err error
 			if old, err = acl.PolicyByID(v, id); err != nil {
 				return nil, notFound("policy", err)
 			}
@@ -167,7 +167,13 @@ func (s *Server) putPolicy(x *exchange) error {
 		} else if err != nil && !errors.Is(err, acl.ErrNotFound) {
 			return nil, err
 		}
-		return acl.PutPolicy(old, p), checkPerSiteSupport(v, p.PerSite)
+		c := acl.PutPolicy(old, p)
+		if old != nil {
+			if renamed, err = renameInRules(v, c, "policy", old.Name, p.Name); err != nil {
+				return nil, err
+			}
+		}
+		return c, checkPerSiteSupport(v, p.PerSite)
 	})
 	if err != nil {
 		return err
@@ -178,6 +184,7 @@ func (s *Server) putPolicy(x *exchange) error {
 	if wasLiteral && p.PerSite {
 		notes = append(notes, "{site} was matched literally in this policy, and now stands for the site that receives the request")
 	}
+	notes = append(notes, renamed...)
 	reply := policyReplyOf(p)
 	reply.Warnings = notes
 	if !p.AppliesIn(s.cfg.Datacenter) {
@@ -296,8 +303,14 @@ func (s *Server) putRole(x *exchange) error {
 		if role.Policies, err = policyIDs(v, r.Policies); err != nil {
 			return nil, err
 		}
+		c := acl.PutRole(old, role)
+		if old != nil {
+			if _, err := renameInRules(v, c, "role", old.Name, role.Name); err != nil {
+				return nil, err
+			}
+		}
 		policies, err = namesOfPolicies(v)
-		return acl.PutRole(old, role), err
+		return c, err
 	})
 	if err != nil {
 		return err
