@@ -32,17 +32,20 @@ type Conn struct {
 	TLS       client.TLS
 	JSON      bool
 
-	// AuthMethod and BearerTokenFile make the client log in, unless it has a token.
+	// AuthMethod and BearerTokenFile make the client log in, unless it has a token. See Secret.
 	AuthMethod, BearerTokenFile string
+
+	flags *pflag.FlagSet // nil unless Add was called
 }
 
 // Add adds the connection flags and --json to cmd.
 func (f *Conn) Add(cmd *cobra.Command) {
+	f.flags = cmd.Flags()
 	InSection(cmd.Flags(), ConnectionFlags, func(fs *pflag.FlagSet) {
 		fs.StringSliceVar(&f.Addresses, "http-addr", []string{client.DefaultAddress}, "comma-separated `addresses` of nodes, tried in order until one can serve the request")
 		fs.StringVar(&f.Token, "token", "", "ACL token to send with each request")
 		fs.StringVar(&f.RootSite, "root-site", "", "`site` whose keys to use if the token's root prefix or policies have {site} (default: the site of the first address)")
-		fs.StringVar(&f.AuthMethod, "auth-method", "", "`name` of the auth method to log in with, if there is no token")
+		fs.StringVar(&f.AuthMethod, "auth-method", "", "`name` of the auth method to log in with; as a flag, it overrides a token in the environment")
 		fs.StringVar(&f.BearerTokenFile, "bearer-token-file", "", "`file` with the JWT to log in with")
 		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify https:// addresses; does not turn on TLS")
 		fs.StringVar(&f.TLS.CAPath, "ca-path", "", "`directory` with the CA certificates that verify https:// addresses")
@@ -89,8 +92,11 @@ func (f *Conn) Open() (*client.Client, error) {
 }
 
 // Secret returns the token to send. It comes from --token, or else from Consul's environment
-// variables.
+// variables. There is none if the command line asks for a login and gives no token itself.
 func (f *Conn) Secret() (token string, err error) {
+	if asksForLogin(f.flags) && !onCommandLine(f.flags, "token") {
+		return "", nil
+	}
 	token = f.Token
 	if token == "" {
 		if token, err = client.EnvironmentToken(); err != nil {
@@ -101,6 +107,11 @@ func (f *Conn) Secret() (token string, err error) {
 		return "", problem.New("pass only the token's secret ID", "the token contains line breaks or control characters")
 	}
 	return token, nil
+}
+
+// asksForLogin reports whether the command line has a flag for a login. fs may be nil.
+func asksForLogin(fs *pflag.FlagSet) bool {
+	return fs != nil && (onCommandLine(fs, "auth-method") || onCommandLine(fs, "bearer-token-file"))
 }
 
 // Authenticates reports whether requests carry a token, either a given one or one from a login.

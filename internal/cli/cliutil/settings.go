@@ -54,12 +54,16 @@ func ApplySettings(cmd *cobra.Command) (err error) {
 			return err
 		}
 	}
+	if fs := cmd.Flags(); onCommandLine(fs, "auth-method") && onCommandLine(fs, "token") {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: --token is used, and --auth-method is ignored; give only one of them")
+	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if err != nil || f.Changed || !IsSetting(cmd, f) {
 			return
 		}
 		if value := os.Getenv(EnvName(f.Name)); value != "" {
 			err = setFlag(cmd, f, EnvName(f.Name), value)
+			_ = cmd.Flags().SetAnnotation(f.Name, fromEnvironment, nil) // the flag exists
 		} else if value := file[f.Name]; value != nil {
 			err = setFlag(cmd, f, f.Name+" in "+path, value)
 			_ = cmd.Flags().SetAnnotation(f.Name, fromFile, nil) // the flag exists
@@ -237,6 +241,19 @@ func setFlag(cmd *cobra.Command, f *pflag.Flag, source string, value any) error 
 
 // fromFile is the annotation of a flag whose value came from the configuration file.
 const fromFile = "from-file"
+
+// fromEnvironment is the annotation of a flag whose value came from its environment variable.
+const fromEnvironment = "from-environment"
+
+// onCommandLine reports whether a flag has a value that is not empty and did not come from the environment.
+func onCommandLine(fs *pflag.FlagSet, name string) bool {
+	f := fs.Lookup(name)
+	if f == nil {
+		return false
+	}
+	_, inherited := f.Annotations[fromEnvironment]
+	return f.Changed && !inherited && f.Value.String() != ""
+}
 
 // SetByFile reports whether ApplySettings took a flag's value from the configuration file.
 func SetByFile(cmd *cobra.Command, name string) bool {
