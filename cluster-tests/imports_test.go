@@ -228,14 +228,14 @@ var importMap = []rule{
 		"it turns flags into the configuration of an agent"},
 	{"internal/cli/doctor", []string{
 		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/util/problem",
-		"internal/util/units", "store/disk",
+		"internal/security/login", "internal/util/units", "store/disk",
 	},
 		"it sees nodes from outside, as an operator does"},
 	{"internal/cli", []string{
 		"client", "command", "internal/agent", "internal/backup/journal", "internal/cli/agentcmd",
 		"internal/cli/cliutil", "internal/cli/doctor", "internal/devtools/bench",
 		"internal/configfiles/document", "internal/configfiles/keydir", "internal/configfiles/keysync",
-		"internal/devtools/devcluster", "internal/security/acl", "internal/security/pki", "internal/transfer",
+		"internal/devtools/devcluster", "internal/security/acl", "internal/security/login", "internal/security/pki", "internal/transfer",
 		"internal/transfer/foreign", "internal/transfer/jobs", "internal/util/atomicfile", "internal/util/problem", "internal/util/retry",
 		"internal/util/termsafe", "internal/util/units", "internal/util/wake", "node", "store", "store/datadir", "transport",
 	},

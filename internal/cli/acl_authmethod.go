@@ -3,7 +3,9 @@ package cli
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/login"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -55,6 +58,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 	ttl := fs.Duration("max-token-ttl", 0, "lifetime of tokens, up to 24h (default 1h)")
 	scope := fs.String("token-scope", "", "`scope` in which tokens are valid: cluster, or site for only the site of the login (default cluster)")
 	rate := fs.Float64("token-rate-limit", 0, "`requests` per second that each node serves for one JWT subject; 0 means no limit")
+	jwksFile := fs.String("jwks-file", "", "`file` with a JSON Web Key Set, whose keys become the configuration's JWTValidationPubKeys")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		m, write, done := client.AuthMethod{Name: args[0], Type: "jwt"}, c.CreateAuthMethod, "created"
 		if update {
@@ -65,6 +69,16 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 		}
 		if len(args) == 2 {
 			if m.Config, err = readMethodConfig(cmd, args[1]); err != nil {
+				return err
+			}
+		}
+		if *jwksFile != "" {
+			if m.Config, err = withStaticKeys(cmd, m.Config, *jwksFile); err != nil {
+				return err
+			}
+		}
+		if len(args) == 2 {
+			if err := checkIssuer(cmd, m.Config); err != nil {
 				return err
 			}
 		}
@@ -83,6 +97,40 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 		}
 		return conn.Line(cmd, m, "%s auth method %s", done, m.Name)
 	})
+}
+
+// withStaticKeys returns a configuration whose JWTValidationPubKeys are the keys in a JWKS file.
+func withStaticKeys(cmd *cobra.Command, config map[string]any, path string) (map[string]any, error) {
+	text, err := cliutil.ReadInput(cmd, path)
+	if err != nil {
+		return nil, err
+	}
+	keys, err := login.PEMKeys(text)
+	if err != nil {
+		return nil, problem.New("for Kubernetes, save the output of kubectl get --raw /openid/v1/jwks", "cannot use %s: %w", path, err)
+	}
+	with := map[string]any{}
+	maps.Copy(with, config)
+	with["JWTValidationPubKeys"] = keys
+	return with, nil
+}
+
+// checkIssuer warns or asks if the keys of a configuration cannot be fetched. It does not fail by
+// itself, because the voters may reach an issuer that this host cannot.
+func checkIssuer(cmd *cobra.Command, config map[string]any) error {
+	if err := login.CheckIssuer(cmd.Context(), config); err != nil {
+		return warnOrAsk(cmd, fmt.Sprintf("this host cannot fetch the issuer's keys, and logins fail unless the voters can: %v", err), "save the auth method anyway")
+	}
+	return nil
+}
+
+// warnOrAsk prints a warning. At a terminal, it returns an error unless the user then confirms the action.
+func warnOrAsk(cmd *cobra.Command, warning, action string) error {
+	fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cliutil.Printable(warning))
+	if cliutil.Confirm(cmd, !cliutil.Interactive(cmd), action) != nil {
+		return errors.New("nothing was changed")
+	}
+	return nil
 }
 
 // setIfGiven sets a field to a flag's value if the flag is on the command line.

@@ -62,6 +62,13 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		if err := checkPlaceholderSupport(cmd.Context(), c, *selector, *bindName); err != nil {
 			return err
 		}
+		missing, err := cliutil.MissingBindings(cmd.Context(), c, b)
+		if err == nil && len(missing) > 0 {
+			err = warnOrAsk(cmd, missing[0], "save the rule anyway")
+		}
+		if err != nil {
+			return err
+		}
 		if b, _, err = c.PutBindingRule(cmd.Context(), b); err != nil {
 			return err
 		}

@@ -56,6 +56,8 @@ func (c Cluster) diagnose(r reporter) {
 	c.Backups.diagnose(r)
 	c.Jobs.diagnose(r)
 	c.Placeholders.diagnose(r)
+	c.Quotas.diagnose(r)
+	c.Logins.diagnose(r)
 	voters, versions := 0, map[string][]string{}
 	for _, s := range c.servers() {
 		versions[s.Version] = append(versions[s.Version], s.Name)

@@ -24,6 +24,8 @@ type Cluster struct {
 	Jobs         Jobs
 	Edges        Edges
 	Placeholders Placeholders `json:",omitzero"`
+	Logins       Logins       `json:",omitzero"`
+	Quotas       Quotas       `json:",omitzero"`
 	// Readmissions is examined only if the cluster uses TLS.
 	Readmissions Readmissions `json:",omitzero"`
 }
@@ -94,7 +96,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 	c.examineEdges(ctx, dial, timeout)
 	c.Backups.Unexamined = "no leader is known"
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return !n.isEdge() && hasLeader(n.sites) }); i >= 0 {
-		const requests = 10 // roughly the number that the fetches make
+		const requests = 15 // roughly the number that the fetches make
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
 		c.Backups = Backups{}
@@ -112,6 +114,12 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		older := slices.ContainsFunc(c.servers(), func(s command.Server) bool { return s.Level < command.LevelFleets })
 		if err := c.Placeholders.fetch(ctx, dial, c.Nodes[i].Address, older, c.Edges.All); err != nil {
 			c.Placeholders.Unexamined, c.Placeholders.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
+		}
+		if err := c.Quotas.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
+			c.Quotas.Unexamined = cliutil.Plain(err.Error())
+		}
+		if err := c.Logins.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
+			c.Logins.Unexamined = cliutil.Plain(err.Error())
 		}
 	}
 	return c

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -35,6 +36,10 @@ const (
 
 // keySource says where an auth method's keys come from.
 type keySource struct{ jwksURL, discoveryURL, ca, boundIssuer string }
+
+func (c *Config) keySource() keySource {
+	return keySource{c.JWKSURL, c.OIDCDiscoveryURL, c.JWKSCACert + c.OIDCDiscoveryCACert, c.BoundIssuer}
+}
 
 // keySet is the result of a successful fetch.
 type keySet struct {
@@ -133,22 +138,66 @@ func (r *remoteKeys) fetch(ctx context.Context) (set keySet, err error) {
 		}
 		keysURL, set.issuer = doc.Keys, doc.Issuer
 	}
-	var doc struct{ Keys []json.RawMessage }
+	var doc keyDocument
 	if err := getJSON(ctx, client, keysURL, &doc); err != nil {
 		return set, err
 	}
+	if set.keys, err = doc.signingKeys(); err != nil {
+		return set, fmt.Errorf("%s %w", keysURL, err)
+	}
+	set.fetched = time.Now()
+	return set, nil
+}
+
+// keyDocument is a JSON Web Key Set.
+type keyDocument struct{ Keys []json.RawMessage }
+
+func (doc keyDocument) signingKeys() (keys []jose.JSONWebKey, err error) {
 	for _, raw := range doc.Keys {
 		// A key of an unknown type must not make the others unusable.
 		var key jose.JSONWebKey
 		if key.UnmarshalJSON(raw) == nil && isUsableKey(key.Key) && (key.Use == "" || key.Use == "sig") {
-			set.keys = append(set.keys, key)
+			keys = append(keys, key)
 		}
 	}
-	if n := len(set.keys); n == 0 || n > maxKeys {
-		return set, fmt.Errorf("%s has %d public signing keys, but must have 1 to %d", keysURL, n, maxKeys)
+	if n := len(keys); n == 0 || n > maxKeys {
+		return nil, fmt.Errorf("has %d public signing keys, but must have 1 to %d", n, maxKeys)
 	}
-	set.fetched = time.Now()
-	return set, nil
+	return keys, nil
+}
+
+// PEMKeys returns the public signing keys of a JSON Web Key Set in the format of JWTValidationPubKeys.
+func PEMKeys(jwks []byte) (texts []string, err error) {
+	var doc keyDocument
+	if err := json.Unmarshal(jwks, &doc); err != nil {
+		return nil, err
+	}
+	keys, err := doc.signingKeys()
+	if err != nil {
+		return nil, fmt.Errorf("it %w", err)
+	}
+	for _, key := range keys {
+		der, err := x509.MarshalPKIXPublicKey(key.Key)
+		if err != nil {
+			return nil, err
+		}
+		texts = append(texts, string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})))
+	}
+	return texts, nil
+}
+
+// CheckIssuer fetches the keys of an auth method's configuration, and returns the error with which
+// that fails. It returns nil for static keys, and for an invalid configuration, which no node accepts.
+func CheckIssuer(ctx context.Context, config map[string]any) error {
+	raw, _ := json.Marshal(config) // ParseConfig rejects the result of a failure
+	c, invalid := ParseConfig(raw)
+	if invalid != nil || len(c.static) > 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	_, err := (&remoteKeys{source: c.keySource()}).fetch(ctx)
+	return err
 }
 
 // mayFollow reports whether the issuer may send the leader to a URL. It may never leave https.

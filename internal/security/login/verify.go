@@ -57,12 +57,15 @@ func (c *Claims) Workload() string {
 // It returns command.ErrForbidden for an invalid JWT, and command.ErrIssuer if it lacks the key that
 // would decide and cannot fetch it.
 func (v *Verifier) Verify(ctx context.Context, method string, c *Config, token string) (*Claims, error) {
-	allowed := []jose.SignatureAlgorithm{jose.RS256}
-	if len(c.JWTSupportedAlgs) > 0 {
-		allowed = nil
-		for _, alg := range c.JWTSupportedAlgs {
-			allowed = append(allowed, jose.SignatureAlgorithm(alg))
-		}
+	names := c.JWTSupportedAlgs
+	if len(names) == 0 && len(c.static) > 0 {
+		names = algorithms // as in Consul, the type of each key decides
+	} else if len(names) == 0 {
+		names = []string{string(jose.RS256)}
+	}
+	var allowed []jose.SignatureAlgorithm
+	for _, name := range names {
+		allowed = append(allowed, jose.SignatureAlgorithm(name))
 	}
 	// The library's errors quote parts of the JWT, so they are not passed on.
 	signed, err := jose.ParseSignedCompact(token, allowed)
@@ -102,7 +105,7 @@ func (v *Verifier) keysOf(method string, c *Config) *remoteKeys {
 	if len(c.static) > 0 {
 		return nil
 	}
-	source := keySource{c.JWKSURL, c.OIDCDiscoveryURL, c.JWKSCACert + c.OIDCDiscoveryCACert, c.BoundIssuer}
+	source := c.keySource()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if r := v.remote[method]; r != nil && r.source == source {

@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/security/login/logintest"
+)
+
+func TestAuthMethod_MistakesAreReported(t *testing.T) {
+	startBootstrapped(t)
+	issuer := logintest.New("")
+	server := httptest.NewUnstartedServer(issuer)
+	issuer.URL = "http://" + server.Listener.Addr().String()
+	server.Start()
+	defer server.Close()
+	run := func(input, args string) cliResult { return cli(t, input, strings.Fields(args)...) }
+	const config = `{"OIDCDiscoveryURL": %q, "BoundAudiences": ["holdfast"]}`
+	wantParts(t, run(fmt.Sprintf(config, issuer.URL), "acl auth-method create good -"), 0, "!warning")
+	wantParts(t, run("", "acl binding-rule create --method good --bind-type policy --bind-name global-management"), 0, "!warning")
+	run("", "quota set a/ --keys 1")
+	wantParts(t, run("", "doctor"), 0, "!auth method", "!quota")
+
+	wantParts(t, run(fmt.Sprintf(config, issuer.URL+"/typo"), "acl auth-method create wrong -"), 0, "warning: this host cannot fetch")
+	wantParts(t, run("", "acl binding-rule create --method good --bind-type role --bind-name typo"), 0, `warning: a binding rule of auth method good names the role "typo"`)
+	issuer.Down.Store(true)
+	run("", "kv put a/1 v")
+	r := run("", "doctor")
+	wantParts(t, r, r.status, "signing keys of auth method good", `the role "typo"`, "under 1 quota")
+}
+
+// staticMethod creates the auth method k8s, whose logins have the root team/, from a key set. It returns a file with a JWT.
+func staticMethod(t *testing.T) string {
+	issuer, keys, dir := logintest.New("https://kubernetes.default.svc"), httptest.NewRecorder(), t.TempDir()
+	issuer.ServeHTTP(keys, httptest.NewRequest("GET", "/openid/v1/jwks", nil))
+	for name, text := range map[string]string{"jwks": keys.Body.String(), "jwt": issuer.JWT("a", nil)} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantParts(t, cli(t, `{"BoundAudiences": ["holdfast"]}`, "acl", "auth-method", "create", "k8s", "-", "--jwks-file", filepath.Join(dir, "jwks")), 0, "!warning")
+	cli(t, `key_prefix "" { policy = "write" }`, "acl", "policy", "put", "team", "-")
+	for kind, name := range map[string]string{"policy": "team", "root": "team/"} {
+		wantParts(t, cli(t, "", "acl", "binding-rule", "create", "--method", "k8s", "--bind-type", kind, "--bind-name", name), 0, "!warning")
+	}
+	return filepath.Join(dir, "jwt")
+}
+
+func TestLoginFlags_WinOverATokenInTheEnvironment(t *testing.T) {
+	startBootstrapped(t)
+	admin := os.Getenv("CONSUL_HTTP_TOKEN")
+	t.Setenv("HOLDFAST_TOKEN", admin)
+	put := []string{"kv", "put", "--auth-method", "k8s", "--bearer-token-file", staticMethod(t)}
+	wantParts(t, cli(t, "", append(put, "a", "1")...), 0, "!warning")
+	wantParts(t, cli(t, "", "kv", "get", "team/a"), 0, "1")
+	wantParts(t, cli(t, "", append(put, "b", "2", "--token", admin)...), 0, "warning: --token")
+	wantParts(t, cli(t, "", "kv", "get", "b"), 0, "2")
+}
