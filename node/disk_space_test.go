@@ -66,6 +66,17 @@ func TestReclaim_FullDisksDropDeletedValuesAndTheLog(t *testing.T) {
 	})
 }
 
+func TestReclaim_FullDisksKeepHistoryThatWouldFreeTooLittle(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, disks := withDeletedValues(t, 1)
+		c.fillDisks(disks, fullDisk)
+		pass(time.Minute)
+		if oldest := c.leader().state.OldestRevision(); oldest > 0 {
+			t.Errorf("history before revision %d was dropped, although the disks stay full", oldest)
+		}
+	})
+}
+
 func TestReclaim_OneFullFollowerCostsHistoryOnlyIfThatHelps(t *testing.T) {
 	for mib, helps := range map[int]bool{1: false, 4: true} {
 		t.Run(fmt.Sprint(mib, " MiB"), func(t *testing.T) {
@@ -83,7 +94,7 @@ func TestReclaim_OneFullFollowerCostsHistoryOnlyIfThatHelps(t *testing.T) {
 
 func TestReclaim_WaitsForARunningJournalButNotForever(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, disks := withDeletedValues(t, 1)
+		c, disks := withDeletedValues(t, 2)
 		leader := c.leader()
 		acknowledge := func(d time.Duration) {
 			for began := time.Now(); time.Since(began) < d; pass(time.Second) {

@@ -19,7 +19,7 @@ const (
 	// reclaimSettle is how long a disk must stay full, with compaction idle, before history is
 	// dropped. Trimming the log, or the previous step, may free enough space in that time.
 	reclaimSettle = 3 * time.Second
-	// History is dropped only if that frees at least 1/reclaimMinShare of the disk reserve.
+	// History is never dropped to free less than 1/reclaimMinShare of the disk reserve.
 	reclaimMinShare = 128
 	// reclaimJournalWait is how long running journals get to copy history before it is dropped.
 	reclaimJournalWait = 30 * time.Second
@@ -64,9 +64,9 @@ func (cp *compactor) reclaimLoop() {
 
 // spaceWanted returns two sizes in bytes. The first is how much history to drop for the voters
 // whose disks are full or within half a disk reserve of being full. It is 0 if there are no such
-// voters. The second is the smallest amount of history that is worth dropping. While the cluster
-// still accepts puts, an amount is worth dropping only if it would make a difference to one of
-// those voters.
+// voters. The second is the smallest amount of history that is worth dropping. An amount is worth
+// dropping only if it would make a difference to one of those voters, or if deletes are waiting for
+// its space. History may be the only way to undo a mistake.
 func (cp *compactor) spaceWanted() (want, least uint64) {
 	d := cp.disk.Disk()
 	least = math.MaxUint64
@@ -89,7 +89,11 @@ func (cp *compactor) spaceWanted() (want, least uint64) {
 		}
 	}
 	if d.State == command.DiskFull || cp.disk.quorumIsFull() {
-		least = d.Reserve / reclaimMinShare
+		// The estimate of what history takes omits the overhead of its pages.
+		least /= 2
+		if cp.deletes.isExhausted() {
+			least = d.Reserve / reclaimMinShare
+		}
 	}
 	return want, least
 }
