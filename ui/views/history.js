@@ -26,13 +26,16 @@ export default async function showHistory({ root, key, query, signal, live }) {
 
   const refresh = live("data", async () => {
     const changes = [];
-    let next;
+    let next, oldest;
     for (let i = 0; i < pages && next !== null; i++) {
       const reply = await read(target, { limit: page, to: next }, signal);
       changes.push(...await body(reply) ?? []);
       next = reply.headers.get("X-Holdfast-Next");
+      oldest = Number(reply.headers.get("X-Holdfast-Oldest"));
     }
-    if (changes.length === 0) return render(list, empty("No history", "The retained history has no changes to this key."));
+    const compacted = !next && oldest > 1 && h("p.muted", `History before revision ${number(oldest)} has been compacted, so older changes may be missing. `,
+      h("code", "holdfast kv history"), " continues in the backup.");
+    if (changes.length === 0) return render(list, empty("No history", "The retained history has no changes to this key."), compacted);
     const to = await versionAt(chosen.to || changes[0].Index, changes);
     const from = to && await versionAt(chosen.from || to.Index - 1, changes);
     const pair = { from: from?.Index, to: to?.Index };
@@ -40,7 +43,7 @@ export default async function showHistory({ root, key, query, signal, live }) {
       pages++;
       refresh();
     };
-    render(list, rows(changes, pair), next && h("div", button("Older versions", older)));
+    render(list, rows(changes, pair), next && h("div", button("Older versions", older)), compacted);
     if (drawn !== `${pair.from} ${pair.to}`) fill(compared, comparison(from, to));
     drawn = `${pair.from} ${pair.to}`;
   });
