@@ -25,6 +25,7 @@ import (
 type ChangeSource interface {
 	ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error
 	SortChanges(ctx context.Context, log undo.Log) undo.Past
+	FindTime(ctx context.Context, at time.Time) (command.Found, error)
 }
 
 // parseTime parses an RFC 3339 parameter. It treats a space as a plus sign that the client did not
@@ -75,6 +76,8 @@ type undoRun struct {
 	waits waits
 	// oldest is the oldest revision in this node's history.
 	oldest uint64
+	// cutShort is set if the request gives no start of its range, and history has been compacted.
+	cutShort bool
 }
 
 // begin parses the parameters that all kinds of undo share, checks the token, and fixes the
@@ -157,7 +160,12 @@ func (u *undoRun) fromCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	found, err := x.s.cfg.Backups.FindInHistory(revision, at)
+	var found command.Found
+	if revision > 0 {
+		found, err = x.s.cfg.Backups.FindInHistory(revision, at)
+	} else {
+		found, err = x.s.cfg.Changes.FindTime(ctx, at)
+	}
 	if err == nil {
 		err = u.fromHistory(ctx, found)
 	}
@@ -287,9 +295,18 @@ func (u *undoRun) parseSelection() (revision uint64, since time.Time, err error)
 	case q.get(paramIndex) != "":
 		err = badRequest("Missing start of the range: with index, give the plan's Selection.First as first_rev")
 	default:
-		revision = max(u.oldest, 1)
+		revision, u.cutShort = max(u.oldest, 1), u.oldest > 1
 	}
 	return revision, since, err
+}
+
+// findTime returns the revision that was current at a time, from history or else from the backup.
+func (s *Server) findTime(ctx context.Context, at time.Time) (command.Found, error) {
+	found, err := s.cfg.Changes.FindTime(ctx, at)
+	if errors.Is(err, command.ErrCompacted) {
+		err = s.cfg.Changes.ChangesOfBackup(ctx, 0, at, "", 0, func(f command.Found, _ undo.Past) error { found = f; return nil })
+	}
+	return found, err
 }
 
 // findUntil converts the time in the "until" parameter to the last revision that was made at or
@@ -299,10 +316,7 @@ func (u *undoRun) findUntil(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	found, err := u.x.s.cfg.Backups.FindInHistory(0, until)
-	if errors.Is(err, command.ErrCompacted) {
-		err = u.x.s.cfg.Changes.ChangesOfBackup(ctx, 0, until, "", 0, func(f command.Found, _ undo.Past) error { found = f; return nil })
-	}
+	found, err := u.x.s.findTime(ctx, until)
 	u.req.Last = min(found.Revision, u.req.Index)
 	return err
 }
@@ -391,7 +405,13 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 		}
 		return command.ErrStopping
 	})
-	if none, ok := errors.AsType[*undo.NoMatchError](err); ok {
+	if none, ok := errors.AsType[*undo.NoMatchError](err); ok && u.cutShort {
+		return &problem{
+			status: nethttp.StatusNotFound, code: command.ErrKeyNotFound.Code,
+			text: fmt.Sprintf("history before revision %d has been compacted and was not searched; after it, %v", u.oldest, none),
+			hint: "give the start of the range, so that the undo can use the backup, or undo from a journal",
+		}
+	} else if ok {
 		return &problem{
 			status: nethttp.StatusNotFound, code: command.ErrKeyNotFound.Code,
 			text: "nothing to undo: " + none.Error(), hint: "check the prefix and the selection against the history of a key",

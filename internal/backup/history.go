@@ -24,7 +24,7 @@ func (s *Service) FindInHistory(revision uint64, at time.Time) (found command.Fo
 	if found, err = s.state.MomentAt(at); err != nil {
 		return found, err
 	}
-	return found, s.checkTimelines(at, found)
+	return found, s.checkTimelines(at, found, nil)
 }
 
 // ChangesOfBackup looks up a point in the backup by revision or time, as FindInHistory does in
@@ -127,12 +127,16 @@ func wrapReadError(err error) error {
 }
 
 // PastOfSnapshot returns the records under prefix in a snapshot file, sorted by key. The returned
-// function sets *moment to the snapshot's point in time before it emits the first change.
+// function sets *moment to the snapshot's point in time before it emits the first change. It fails
+// if the cluster has keys under prefix that the file does not cover.
 func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past {
 	return s.sorted(ctx, func(fn func(*command.Change) error) error {
 		info, err := store.ReplaySnapshot(archive, store.Under(&prefix, fn))
 		*moment = command.Moment{Cluster: command.ShortID(info.Cluster), Revision: info.Revision, Time: info.Wall}
-		return err
+		if err != nil {
+			return err
+		}
+		return s.state.CheckPrefixRestore(&info, prefix)
 	})
 }
 

@@ -93,8 +93,9 @@ func (s *Service) historyCoverage() (command.Coverage, error) {
 
 // checkTimelines returns an error if a lookup by time is ambiguous. at is the requested time, and
 // found is the point that this node's history has for it. The lookup is ambiguous if the time also
-// falls within an earlier timeline that the backup or a journal still holds.
-func (s *Service) checkTimelines(at time.Time, found command.Found) error {
+// falls within an earlier timeline that the backup or a journal still holds. Those timelines come
+// from the coverage records, and from abandoned.
+func (s *Service) checkTimelines(at time.Time, found command.Found, abandoned command.Coverage) error {
 	coverage, err := s.historyCoverage()
 	if err != nil {
 		return err
@@ -108,6 +109,13 @@ func (s *Service) checkTimelines(at time.Time, found command.Found) error {
 	}
 	for _, r := range records {
 		coverage = append(coverage, r.Coverage[:max(len(r.Coverage)-1, 0)]...) // skip the last interval, the current timeline
+	}
+	for _, i := range abandoned {
+		if !slices.ContainsFunc(coverage, func(o command.Interval) bool {
+			return o.Source == i.Source && o.Timeline == i.Timeline && o.Last.Revision == i.Last.Revision
+		}) {
+			coverage = append(coverage, i)
+		}
 	}
 	// Clear each interval's Until, so that Find can get a match only from foundInHistory. The
 	// intervals of earlier timelines then serve only to make Find report that the time is

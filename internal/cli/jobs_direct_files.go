@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"os"
@@ -29,15 +30,34 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 	}
 	defer func() { _ = f.Close() }()
 	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
+	var partial *partialFileError
 	spool, err := transfer.NewSpool("", func(add func(transfer.Item) error) (err error) {
 		d.notes, err = readKeys(f, names, func(it transfer.Item) error { return cmp.Or(cmd.Context().Err(), add(it)) })
+		if partial, _ = errors.AsType[*partialFileError](err); partial != nil {
+			return nil
+		}
 		return err
 	})
 	if err != nil {
 		return nil, problem.New("specify a Holdfast, Consul or etcd snapshot file, or the output of holdfast kv export", "cannot read file %s: %w", path, err)
 	}
 	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
+	switch {
+	case partial == nil:
+	case d.Spec.Mode == command.ModeRepair:
+		return nil, problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.prefix), "%s %w, so a repair would delete all others", path, partial)
+	default:
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s %v, and says nothing about the others\n", path, partial)
+	}
 	return spool, nil
+}
+
+// partialFileError means that all keys of a snapshot file have been read, but that the file does not
+// cover the whole prefix that was requested.
+type partialFileError struct{ prefix string }
+
+func (e *partialFileError) Error() string {
+	return fmt.Sprintf("holds only the keys that begin with %q", e.prefix)
 }
 
 // isBlank reports whether r contains only a byte-order mark and white space, as when a shell
@@ -61,7 +81,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 	case foreign.IsConsulSnapshot(whole()):
 		return foreign.ReadConsulSnapshot(whole(), names.Adding(add))
 	case string(magic[:]) == "\x1f\x8b": // gzip
-		_, err := store.ReadSnapshotWithTimes(whole(), func(r command.Record, written time.Time) error {
+		info, err := store.ReadSnapshotWithTimes(whole(), func(r command.Record, written time.Time) error {
 			if !names.Contains(r.Key) {
 				return nil
 			}
@@ -71,6 +91,9 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 			}
 			return add(it)
 		})
+		if err == nil && !info.Covers(names.Prefix) {
+			err = &partialFileError{info.Prefix}
+		}
 		return nil, err
 	}
 	names.MayBeOurs = true

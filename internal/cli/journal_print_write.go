@@ -56,6 +56,7 @@ next base snapshot replaces all keys.`,
 			if len(r.Spans) == 0 || errors.Is(incomplete, command.ErrNoMoment) {
 				return incomplete
 			}
+			warnIfEndUnknown(cmd, r)
 			return cmp.Or(cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 				return printJournal(cmd.Context(), r, prefix, from, to, func(ch client.Change) error { return printChange(w, ch, asJSON) })
 			}), r.Err(), incomplete)

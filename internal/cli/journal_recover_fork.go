@@ -30,6 +30,7 @@ type fork struct {
 // first.
 func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Reader) (forks []fork, err error) {
 	ctx, coverage := cmd.Context(), r.Coverage()
+	warnIfEndUnknown(cmd, r)
 	newest, err := intactEnd(r)
 	if err != nil {
 		return nil, err

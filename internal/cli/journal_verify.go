@@ -44,12 +44,25 @@ be read.`,
 			if len(v.Faults) > 0 {
 				return problem.New("run holdfast journal --repair --to LOCATION to list the files to quarantine", "%w", command.ErrJournal)
 			}
+			warnIfEndUnknown(cmd, r)
 			return err
 		},
 	}
 	files.addIdentity(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
+}
+
+const (
+	endUnknown       = "the location has no manifest.json, so its newest files may be missing too"
+	endUnknownRemedy = "if it is a copy, copy the rest of it; only early releases wrote no manifest"
+)
+
+// warnIfEndUnknown tells the user if nothing proves that the journal's last file is its newest.
+func warnIfEndUnknown(cmd *cobra.Command, r *journal.Reader) {
+	if r.EndUnknown() {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; %s\n", endUnknown, endUnknownRemedy)
+	}
 }
 
 func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader, v journal.VerifyResult, err error) {
@@ -76,10 +89,11 @@ type verifyReport struct {
 	Files, Bytes uint64
 	Faults       []string
 	Sealed       bool
+	EndUnknown   bool `json:",omitempty"`
 }
 
 func newVerifyReport(v *journal.VerifyResult) verifyReport {
-	return verifyReport{Restorable: v.Left.Coverage(), Files: v.Left.Files, Bytes: v.Left.Bytes, Faults: append([]string{}, v.Faults...), Sealed: v.Sealed}
+	return verifyReport{Restorable: v.Left.Coverage(), Files: v.Left.Files, Bytes: v.Left.Bytes, Faults: append([]string{}, v.Faults...), Sealed: v.Sealed, EndUnknown: v.EndUnknown}
 }
 
 func printVerifyResult(w io.Writer, v *journal.VerifyResult) error {
@@ -101,7 +115,11 @@ func printVerifyResult(w io.Writer, v *journal.VerifyResult) error {
 			fmt.Fprintln(w, "fault:", cliutil.Printable(fault))
 		}
 		if len(v.Faults) == 0 {
-			fmt.Fprintf(w, "intact: %s, %s\n", units.Plural(v.Left.Files, "file"), units.Bytes(v.Left.Bytes))
+			verdict := "intact"
+			if v.EndUnknown {
+				verdict = "valid, but perhaps incomplete"
+			}
+			fmt.Fprintf(w, "%s: %s, %s\n", verdict, units.Plural(v.Left.Files, "file"), units.Bytes(v.Left.Bytes))
 		}
 		if v.Quarantined > 0 {
 			fmt.Fprintf(w, "note: a repair has quarantined %s, named quarantine-*\n", units.Plural(v.Quarantined, "file"))

@@ -65,16 +65,21 @@ with empty data directories.`,
 				return err
 			}
 			return f.withSnapshotFile(cmd, folder, func(a snapshotFile) error {
+				if f.output == "" {
+					if err := checkCoverage(cmd.Context(), c, &a.SnapshotInfo, prefix); err != nil {
+						return err
+					}
+				}
 				switch {
 				case f.output != "" && folder != nil && a.Keys == 0:
 					return problem.New("check the prefix with holdfast journal print", "no key begins with %q at revision %d", prefix, a.Revision)
 				case f.output != "" && f.dryRun:
 					return f.conn.Line(cmd, a, "would save %s at index %d to %s", units.Plural(a.Keys, "key"), a.Revision, f.output)
-				case f.output != "" && folder != nil:
+				case f.output != "" && a.Prefix != "":
 					if err := f.save(cmd, a, f.output); err != nil {
 						return err
 					}
-					fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %q; a full restore of it deletes all other keys\n", prefix)
+					fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %q\n", a.Prefix)
 					return nil
 				case f.output != "":
 					return f.save(cmd, a, f.output)

@@ -105,7 +105,7 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 		defer progress.Clear()
 		restored, err = store.RestoreDir(cmd.Context(), to, store.RestoreSource{Replay: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
 			info, err := store.ReplaySnapshot(plain, fn)
-			if err == nil && info.Prefix != "" {
+			if err == nil && !info.Covers("") {
 				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",
 					"%s holds only the keys that begin with %q", f.files.location, info.Prefix)
 			}

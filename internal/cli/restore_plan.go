@@ -56,8 +56,8 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 			return err
 		})
 	}
-	// A file that holds one prefix may look like a full one. The keys that survive are those of the file
-	// that need not be recreated.
+	// A file of one prefix looks like a full one if an older release wrote it. The keys that survive are
+	// those of the file that need not be recreated.
 	if surviving := keys - min(keys, sum.Created); err == nil && sum.Deleted > surviving {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this restore would delete most of the cluster's keys (%s); if you want to restore only one prefix, "+
 			"or the file holds only one, use holdfast restore --from FILE --prefix PREFIX\n", units.Plural(sum.Deleted, "key"))

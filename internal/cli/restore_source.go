@@ -39,6 +39,15 @@ func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use fun
 	}, func(file *io.SectionReader) error { return use(snapshotFile{info, file}) })
 }
 
+// checkCoverage rejects a restore of prefix that would delete keys which the snapshot file does not
+// cover. The node checks this too, unless it runs an older release.
+func checkCoverage(ctx context.Context, c *client.Client, info *store.SnapshotInfo, prefix string) error {
+	return info.CheckRestore(prefix, func(prefix string) (uint64, error) {
+		keys, _, err := c.Count(ctx, prefix, client.Consistent())
+		return uint64(keys), err
+	})
+}
+
 // keeps reports whether the record with this key goes into the snapshot file. A file that is sent
 // to a cluster omits the records that the node would drop, so that the node need not rewrite it.
 func (f *undoFlags) keeps(key string) bool { return f.output != "" || store.Restorable(key) }
@@ -71,6 +80,9 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 		source += ", which ends there"
 	}
 	printPointInTime(cmd, p.Found, source)
+	if !f.when.given() {
+		warnIfEndUnknown(cmd, r)
+	}
 	if !f.when.given() && r.Timeline == 0 && len(r.Spans) > 1 {
 		for _, note := range timelineNotes(r.Coverage()[len(r.Spans)-2:]) {
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
@@ -158,7 +170,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 					}
 					return fn(c)
 				}))
-				if prefix != nil && len(*prefix) > len(info.Prefix) {
+				if prefix != nil && info.Covers(*prefix) {
 					info.Prefix = *prefix
 				}
 				return err

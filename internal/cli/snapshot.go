@@ -164,6 +164,9 @@ or the outcome is unknown.`,
 			if err != nil {
 				return err
 			}
+			if err := checkCoverage(cmd.Context(), c, &r.SnapshotInfo, ""); err != nil {
+				return err
+			}
 			if flags.dryRun || cliutil.MustConfirm(cmd, flags.yes) {
 				if err := flags.confirmRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), r.Keys); err != nil || flags.dryRun {
 					return err
@@ -226,13 +229,17 @@ not be read.`,
 			if r.Meta.Index > 0 { // a file that was built from a backup has no Raft position
 				index += fmt.Sprintf(" (Raft index %d, term %d)", r.Meta.Index, r.Meta.Term)
 			}
+			keys := fmt.Sprintf("%s (%s)", units.Count(r.Keys), units.Bytes(r.Bytes))
+			if !r.Covers("") {
+				keys += fmt.Sprintf(", only those with the prefix %q", r.Prefix)
+			}
 			return cliutil.WithStatus(exitUncheckable, cliutil.Table(cmd.OutOrStdout(), [][]string{
 				{"File", fmt.Sprintf("%s (%s)", r.File, units.Bytes(r.Size))},
 				{"Cluster", r.Cluster},
 				{"Datacenter", r.Datacenter},
 				{"Index", index},
 				{"As of", r.Wall.Local().Format(time.RFC3339)},
-				{"Keys", fmt.Sprintf("%s (%s)", units.Count(r.Keys), units.Bytes(r.Bytes))},
+				{"Keys", keys},
 				{"Sessions", units.Count(r.Sessions)},
 				{"Tokens", units.Count(counts.Tokens)},
 				{"Policies", units.Count(counts.Policies)},

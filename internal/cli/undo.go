@@ -91,6 +91,9 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 				return f.undoFromJournal(cmd, c, args[0], o)
 			}
 			return f.withSnapshotFile(cmd, &args[0], func(a snapshotFile) error {
+				if err := checkCoverage(cmd.Context(), c, &a.SnapshotInfo, args[0]); err != nil {
+					return err
+				}
 				o.Archive, o.Time, o.Revision = a.file, time.Time{}, 0
 				return f.undo(cmd, c, args[0], o)
 			})

@@ -95,6 +95,9 @@ func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 		by = fmt.Sprintf(" by %q", p.Selection.Author)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "undoing the changes%s in revisions %d to %d, from %s\n", by, p.Selection.First, p.Selection.Last, p.Source)
+	if p.Source == command.SourceHistory && p.Selection.First > 2 && len(givenFlags(cmd, "to", "rev", "change", "first-rev", "since")) == 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: older history has been compacted; to select earlier changes from the backup, add --since or --first-rev")
+	}
 	if len(p.To.Also) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed the start time after revisions %v; use --first-rev to choose\n", p.To.Also)
 	}
@@ -130,6 +133,7 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, prefix string, o client.Und
 	}
 	if cmp.Or(o.Change, o.LastRevision) == 0 && end == start.Span.Last.Revision {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), end, formatZoned(start.Span.Last.Time))
+		warnIfEndUnknown(cmd, r)
 	}
 	return start.Revision + 1, end, cliutil.Buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)

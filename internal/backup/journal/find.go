@@ -47,6 +47,10 @@ func (r *Reader) Newest() (Point, error) {
 	return p, err
 }
 
+// EndUnknown reports whether the location has no manifest, so that Newest and Verify cannot notice
+// that the last files are missing. That is no fault, because early releases wrote no manifest.
+func (r *Reader) EndUnknown() bool { return r.manifest == nil && r.manifestErr == nil }
+
 // empty returns the error for a location that has no usable span.
 func (r *Reader) empty() error {
 	if missing := r.missingEnd(); missing != "" {

@@ -15,6 +15,8 @@ type VerifyResult struct {
 	// Sealed is true if the reader had no key for some files, so that only their checksums and
 	// block headers were verified.
 	Sealed bool
+	// EndUnknown is the result of Reader.EndUnknown.
+	EndUnknown bool
 	// Drop lists the files that Repair would quarantine: corrupt files, files of other clusters,
 	// and files that can no longer be reached from a base.
 	Drop []File
@@ -30,7 +32,7 @@ type VerifyResult struct {
 // reported in the result. An error means that the verification could not be completed.
 func (r *Reader) Verify(ctx context.Context) (VerifyResult, error) {
 	r.Catalog, r.Skipped = r.listed, nil
-	v := VerifyResult{Faults: slices.Clone(r.Faults), Left: r.Catalog, Drop: slices.Clone(r.foreign)}
+	v := VerifyResult{Faults: slices.Clone(r.Faults), EndUnknown: r.EndUnknown(), Left: r.Catalog, Drop: slices.Clone(r.foreign)}
 	for _, o := range r.others {
 		if strings.HasPrefix(o.Name, quarantinePrefix) {
 			v.Quarantined++
