@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
@@ -142,6 +143,23 @@ func DecodeAuthor(b []byte) *Author {
 
 // UUID is a 16-byte identifier. The zero value means that there is no identifier.
 type UUID [16]byte
+
+// workloadOffset is the index at which the accessor ID of a login token begins to identify its workload.
+const workloadOffset = 10
+
+// OfWorkload returns the random ID with its last six bytes replaced by a hash of workload. History
+// stores the accessor ID of each author, and so still shows which logins belong together when their
+// tokens are gone. The hash must not be used to grant access.
+func (id UUID) OfWorkload(workload string) UUID {
+	sum := sha256.Sum256([]byte(workload))
+	copy(id[workloadOffset:], sum[:])
+	return id
+}
+
+// SameWorkload reports whether OfWorkload has returned both IDs for the same workload.
+func (id UUID) SameWorkload(o UUID) bool {
+	return string(id[workloadOffset:]) == string(o[workloadOffset:])
+}
 
 // ParseUUID parses the usual text form of a UUID. It returns the zero UUID if text is not valid.
 func ParseUUID(text string) (id UUID) {

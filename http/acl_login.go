@@ -214,6 +214,9 @@ func newLoginToken(m *acl.AuthMethod, claims *login.Claims, l command.Login, sec
 	if m.TokenScope == command.TokenScopeSite {
 		t.Sites = []string{l.Site}
 	}
+	if claims.Subject != "" {
+		t.Accessor = command.ParseUUID(t.Accessor).OfWorkload(fmt.Sprintf("%q %q %q", m.Name, t.Workload, t.Sites)).String()
+	}
 	if m.TokenRateLimit > 0 {
 		t.RateLimit, t.RateGroup = m.TokenRateLimit, "login/"+m.Name+"/"+t.Workload
 	}

@@ -50,7 +50,7 @@ func backupRoutes() []route {
 		{method: del, path: "/v1/backup", params: everywhere, handle: (*Server).deleteBackup, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup/losses/*name", params: everywhere, handle: (*Server).acknowledgeLosses, rule: ruleOperatorWrite},
 
-		{method: get, path: "/v1/revision", params: everywhere | paramsOfReads&^set(paramIndex) | set(paramAt), handle: (*Server).getRevision, rule: ruleToken},
+		{method: get, path: "/v1/revision", params: everywhere | paramsOfReads&^set(paramIndex) | set(paramAt, paramIn), handle: (*Server).getRevision, rule: ruleToken},
 		{method: get, path: "/v1/undo/*prefix", params: undoes, handle: (*Server).undo, rule: ruleData},
 		{method: put, path: "/v1/undo/*prefix", params: undoes, handle: (*Server).undo, rule: ruleData},
 		{method: post, path: "/v1/restore/*prefix", params: ofArchive, handle: (*Server).restorePrefix, rule: ruleACLWrite},

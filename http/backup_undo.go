@@ -26,6 +26,7 @@ type ChangeSource interface {
 	ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error
 	SortChanges(ctx context.Context, log undo.Log) undo.Past
 	FindTime(ctx context.Context, at time.Time) (command.Found, error)
+	KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, oldest uint64, err error)
 }
 
 // parseTime parses an RFC 3339 parameter. It treats a space as a plus sign that the client did not
@@ -39,16 +40,19 @@ func (x *exchange) parseTime(p param) (time.Time, error) {
 }
 
 // getRevision serves GET /v1/revision?at=TIME. It responds with the revision that was current at
-// that time.
+// that time. With in=backup, it also searches the backup.
 func (s *Server) getRevision(x *exchange) error {
 	at, wrong := x.parseTime(paramAt)
 	o, err := x.readOptions()
-	if err = cmp.Or(wrong, err); err != nil {
+	inBackup, badIn := x.inBackup()
+	if err = cmp.Or(wrong, err, badIn); err != nil {
 		return err
 	}
 	var found command.Found
 	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
-	if err == nil {
+	if err == nil && inBackup {
+		found, err = s.findTime(x.r.Context(), at)
+	} else if err == nil {
 		found, err = s.cfg.Backups.FindInHistory(0, at)
 	}
 	if err != nil {
@@ -121,7 +125,7 @@ func (u *undoRun) begin() (err error) {
 			return err
 		}
 		if g.identity().Accessor != acl.Anonymous {
-			u.req.Who = g.identity().ID
+			u.req.Who, u.req.Login = g.identity().ID, g.identity().AuthMethod != ""
 		}
 	}
 	if u.waits, err = x.parseWaits(); err != nil {

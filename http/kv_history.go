@@ -117,8 +117,12 @@ func (s *Server) getHistory(x *exchange) error {
 	if err == nil {
 		c, err = x.readChanges(historyLimit)
 	}
-	if err != nil {
+	inBackup, badIn := x.inBackup()
+	if err = cmp.Or(err, badIn); err != nil {
 		return err
+	}
+	if inBackup {
+		return s.getHistoryOfBackup(x, key, opts, &c)
 	}
 	var (
 		known bool   // the key has a history

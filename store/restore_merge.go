@@ -218,6 +218,9 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		if err := ready(); err != nil {
 			return err
 		}
+		if err := s.checkFullRestore(&a.info); err != nil {
+			return err
+		}
 		if level := s.Level(); a.info.Format == snapshotExpiryFormat && level < command.LevelExpiry {
 			return command.ErrCommandLevel.With("the snapshot file has keys with a TTL, which require protocol version %d, but a member supports only version %d", command.LevelExpiry, level)
 		}

@@ -101,9 +101,6 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooledSnapsho
 	case err != nil:
 		return err
 	}
-	if err := s.checkFullRestore(&a.info); err != nil {
-		return err
-	}
 	if _, err := spool.Seek(0, io.SeekStart); err != nil {
 		return err
 	}

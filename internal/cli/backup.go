@@ -48,24 +48,33 @@ func awaitBackup(ctx context.Context, c *client.Client, limit time.Duration, don
 }
 
 func newBackupStatus() *cobra.Command {
+	var strict bool
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the backup's state and coverage",
 		Long: `Show the backup's state, its last check, and which points in time can be
 restored from history, the backup and each journal.
 
-Exit status: 0 if the backup is up to date or there is none; 1 if it is failing
-or behind, its check has failed, or a loss of coverage has not been
-acknowledged; 2 if no node responds. To check that a backup is configured, test
-that Settings is not null in the output of --json.`,
-		Example: `  holdfast backup status`,
+Exit status: 0 if the backup is up to date; 1 if it is failing or behind, its
+check has failed, or a loss of coverage has not been acknowledged; 2 if no node
+responds. If no backup is configured, the status is 1 with --strict, and
+otherwise 0 with a warning.`,
+		Example: `  holdfast backup status --strict`,
 	}
+	cmd.Flags().BoolVar(&strict, "strict", false, "fail if no backup is configured")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		b, err := awaitBackup(cmd.Context(), c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Journal != nil })
 		if err != nil {
 			return err
 		}
-		return cmp.Or(printBackup(cmd, conn, &b), backupProblem(&b))
+		if err := cmp.Or(printBackup(cmd, conn, &b), backupProblem(&b)); err != nil || b.Settings != nil {
+			return err
+		}
+		if strict {
+			return problem.New("start one with holdfast backup set --to LOCATION", "the cluster has no backup")
+		}
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the exit status is 0 although the cluster has no backup; use --strict in monitoring scripts")
+		return nil
 	})
 }
 

@@ -18,12 +18,16 @@ func newJournalVerify() *cobra.Command {
 	var (
 		files  journalFlags
 		asJSON bool
+		strict bool
 	)
 	cmd := &cobra.Command{
 		Use:   "verify LOCATION",
 		Short: "Verify a backup or journal and show its coverage",
 		Long: `Read and verify a whole backup or journal, and show the points in time that it
 can restore. No cluster is needed.
+
+Without manifest.json, the command cannot tell whether the newest files are
+missing. It then warns, or fails with --strict.
 
 Exit status: 0 if it is intact, 1 if it is corrupt or missing, 2 if it could not
 be read.`,
@@ -44,12 +48,16 @@ be read.`,
 			if len(v.Faults) > 0 {
 				return problem.New("run holdfast journal --repair --to LOCATION to list the files to quarantine", "%w", command.ErrJournal)
 			}
+			if strict && v.EndUnknown {
+				return problem.New(endUnknownRemedy, "%w", command.ErrJournal.With(endUnknown))
+			}
 			warnIfEndUnknown(cmd, r)
 			return err
 		},
 	}
 	files.addIdentity(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&strict, "strict", false, "fail if the location has no manifest.json")
 	return cmd
 }
 

@@ -66,7 +66,8 @@ func newKVGet() *cobra.Command {
 		Short: "Print the value of a key",
 		Long: `Print the value of a key, followed by a newline. With --recurse, print
 "key:value" for every key that starts with KEY. With --keys, print only the key
-names.`,
+names. With --rev or --at, a single key is read from the backup if history is
+too short.`,
 		Example: `  holdfast kv get app/colour
   holdfast kv get --recurse app/
 
@@ -84,6 +85,9 @@ names.`,
 			if err != nil {
 				return err
 			}
+			if opts, err = reads.resolveAt(cmd, c, opts); err != nil {
+				return err
+			}
 			if keys {
 				return printKeys(cmd, conn, c, reads, args[0], separator, false, opts)
 			}
@@ -96,6 +100,11 @@ names.`,
 				})
 			}
 			rec, meta, err := c.Get(cmd.Context(), args[0], opts...)
+			if errors.Is(err, command.ErrCompacted) {
+				if old, failed := getFromBackup(cmd.Context(), c, args[0], reads.rev); failed == nil || errors.Is(failed, command.ErrKeyNotFound) {
+					rec, err = old, failed
+				}
+			}
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 				return err
 			}
@@ -119,6 +128,7 @@ names.`,
 	conn.Add(cmd)
 	reads.add(cmd)
 	reads.addRev(cmd)
+	reads.addAt(cmd)
 	cmd.Flags().BoolVar(&raw, "raw", false, "print the exact bytes of the value, without a newline")
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "print all keys that start with KEY, and their values")
 	cmd.Flags().BoolVar(&keys, "keys", false, "print only the names of the keys that start with KEY")

@@ -45,9 +45,10 @@ func newKVHistory() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "history KEY",
 		Short: "List the changes to a key",
-		Long: `List the changes to a key that are still in history, newest first. Times come
-from the leader's clock. The BY column shows the author, if the write used an
-ACL token or --reason. Long values are shortened unless you use --json.
+		Long: `List the changes to a key from history and then from the backup, newest first.
+A note says if older changes may be missing. Times come from the leader's clock.
+The BY column shows the author, if the write used an ACL token or --reason. Long
+values are shortened unless you use --json.
 
 The table shows when a lock was acquired or released, and the LOCK column names
 the session. History does not record whether a session released its lock or
@@ -66,15 +67,24 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			if err != nil {
 				return err
 			}
+			since, err := applyTimes(cmd, c, &span, opts)
+			if err != nil {
+				return err
+			}
 			changes, meta, err := c.History(cmd.Context(), args[0], span, opts...)
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 				return err
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
-			if err != nil {
+			changes, note := continueInBackup(cmd.Context(), c, args[0], span, changes, meta.Oldest, opts)
+			if note != "" {
+				defer fmt.Fprintln(cmd.ErrOrStderr(), "note:", cliutil.Printable(note))
+			}
+			if err != nil && len(changes) == 0 {
 				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w",
 					&rewordedError{fmt.Sprintf("key %q does not exist, and has no changes in history", args[0]), err})
 			}
+			changes = slices.DeleteFunc(changes, func(ch client.Change) bool { return !ch.Time.IsZero() && ch.Time.Before(since) })
 			list := make([]kvChange, len(changes))
 			for i, ch := range changes {
 				list[i] = changeOf(ch)
@@ -90,6 +100,8 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 	reads.add(cmd)
 	cmd.Flags().Uint64Var(&span.From, "from", 0, "first revision to list")
 	cmd.Flags().Uint64Var(&span.To, "to", 0, "last revision to list")
+	cmd.Flags().String("since", "", "list the changes made after this time, "+timeHelp)
+	cmd.Flags().String("until", "", "list the changes made up to this time (default: now)")
 	cmd.Flags().IntVar(&span.Limit, "limit", 100, "maximum number of changes to list")
 	return cmd
 }

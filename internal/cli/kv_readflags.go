@@ -47,6 +47,31 @@ func (f *readFlags) addRev(cmd *cobra.Command) {
 	cmd.Flags().Uint64Var(&f.rev, "rev", 0, "past revision to read from history")
 }
 
+// addAt adds --at, for commands that have --rev.
+func (f *readFlags) addAt(cmd *cobra.Command) {
+	cmd.Flags().String("at", "", "past point in time to read, "+timeHelp)
+}
+
+// resolveAt sets the revision to the one that was current at the time in --at, if there is one, and
+// returns opts with that revision.
+func (f *readFlags) resolveAt(cmd *cobra.Command, c *client.Client, opts []client.ReadOption) ([]client.ReadOption, error) {
+	if !cmd.Flags().Changed("at") {
+		return opts, nil
+	}
+	at, err := pastTime(cmd, "at")
+	switch {
+	case err != nil:
+		return nil, err
+	case f.rev > 0:
+		return nil, problem.New("remove one of them", "--at and --rev cannot be used together")
+	case at.IsZero():
+		return nil, problem.New("specify a time, or omit --at to read the current state", "--at is empty")
+	}
+	found, err := revisionAt(cmd.Context(), c, at, opts)
+	f.rev = found.Revision
+	return append(opts, client.AtRevision(f.rev, f.wait)), err
+}
+
 // addHeld adds --held, for commands that list keys.
 func (f *readFlags) addHeld(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.held, "held", false, "at an edge, include only the keys that it holds instead of failing")

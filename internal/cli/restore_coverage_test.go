@@ -79,9 +79,15 @@ func TestRestore_KeepsKeysThatTheFileDoesNotCover(t *testing.T) {
 func TestBackup_AbsenceIsReported(t *testing.T) {
 	l := newSingleNode(t)
 	startNodeWithKeys(t, l, "a")
+	if r := succeed(t, "backup", "status"); !strings.Contains(r.err, "--strict") {
+		t.Errorf("%+v", r)
+	}
+	if r := cli(t, "", "backup", "status", "--strict"); r.status != 1 {
+		t.Errorf("%+v", r)
+	}
 	dir, copied := filepath.Join(filepath.Dir(l.cfg.DataDir), "backup"), t.TempDir()
 	succeed(t, "backup", "set", "--to", dir)
-	succeed(t, "journal", "verify", dir)
+	succeed(t, "journal", "verify", dir, "--strict")
 
 	bases, _ := filepath.Glob(filepath.Join(dir, "*.base"))
 	if err := os.Link(bases[0], filepath.Join(copied, filepath.Base(bases[0]))); err != nil {
@@ -96,5 +102,7 @@ func TestBackup_AbsenceIsReported(t *testing.T) {
 			t.Errorf("%q: %+v", args, r)
 		}
 	}
-
+	if r := cli(t, "", "journal", "verify", copied, "--strict"); r.status != 1 {
+		t.Errorf("%+v", r)
+	}
 }

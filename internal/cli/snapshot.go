@@ -141,8 +141,9 @@ discarded, so the restore can only be undone from a backup or journal.
 At a terminal the command lists the changes and asks for confirmation. Without a
 terminal, as in a script, it restores at once, even without --yes.
 
-Keys that are not in the file are deleted. To restore only one prefix, or a file
-that holds only one prefix, use "holdfast restore --from FILE --prefix PREFIX".
+Keys that are not in the file are deleted. A file that holds only one prefix is
+rejected if the cluster has other keys. To restore only one prefix, use
+"holdfast restore --from FILE --prefix PREFIX".
 
 The file is verified first, and nothing changes if anything fails. Sessions and
 the keys that they hold stay as they are; all other keys are unlocked. Keys keep

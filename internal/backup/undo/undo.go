@@ -48,8 +48,10 @@ type Request struct {
 	// These fields decide whose writes the undo may overwrite. Force allows it to overwrite any
 	// value. Otherwise the value must have been written either by the token whose accessor ID is in
 	// Who, or at the revision in Mistake. Who is zero for a request without a token.
+	// If Login is set, that token is from a login, and the workload's other logins count as well.
 	Force   bool
 	Who     command.UUID
+	Login   bool
 	Mistake uint64
 	// Apply makes Run write the changes. Otherwise Run only reports them.
 	Apply bool
@@ -364,10 +366,15 @@ func (r *run) conflictOf(it *item) string {
 			return command.ConflictOthers
 		}
 	case it.now == nil, s.Index == r.Mistake: // recreating a key overwrites nothing
-	case r.Who == (command.UUID{}) || s.Author == nil || s.Author.Accessor != r.Who:
+	case r.Who == (command.UUID{}) || s.Author == nil || !r.isOwn(s.Author.Accessor):
 		return command.ConflictOthers
 	}
 	return ""
+}
+
+// isOwn reports whether a token is that of the request, or is from another login of its workload.
+func (r *Request) isOwn(accessor command.UUID) bool {
+	return accessor == r.Who || r.Login && accessor.SameWorkload(r.Who)
 }
 
 // OnlyChange returns the revision that changed the prefix in the range (after, through], if exactly

@@ -22,16 +22,17 @@ func contents(t *testing.T, c Cluster, revision uint64) string {
 }
 
 func TestRun_KeepsWritesByOtherAuthors(t *testing.T) {
-	me, other := command.UUID{1}, command.UUID{2}
+	me, other := command.UUID{1}.OfWorkload("me"), command.UUID{2}.OfWorkload("other")
 	for name, test := range map[string]struct {
 		Request
 		want      string
 		conflicts uint64
 	}{
-		"by its author":   {Request{Who: me}, "f/again=2 f/changed=0 f/deleted=0 f/later=0 f/locked=2 f/theirs=2 g=1", 3},
-		"without a token": {Request{}, "f/again=2 f/changed=1 f/deleted=0 f/later=0 f/locked=2 f/made=1 f/theirs=2 g=1", 5},
-		"the change":      {Request{Last: 4}, "f/again=2 f/changed=0 f/deleted=0 f/locked=2 f/theirs=2 g=1", 2},
-		"by force":        {Request{Force: true}, "f/again=0 f/changed=0 f/deleted=0 f/later=0 f/locked=2 g=1", 1},
+		"by its author":    {Request{Who: me}, "f/again=2 f/changed=0 f/deleted=0 f/later=0 f/locked=2 f/theirs=2 g=1", 3},
+		"without a token":  {Request{}, "f/again=2 f/changed=1 f/deleted=0 f/later=0 f/locked=2 f/made=1 f/theirs=2 g=1", 5},
+		"by a later login": {Request{Who: command.UUID{3}.OfWorkload("me"), Login: true}, "f/again=2 f/changed=0 f/deleted=0 f/later=0 f/locked=2 f/theirs=2 g=1", 3},
+		"the change":       {Request{Last: 4}, "f/again=2 f/changed=0 f/deleted=0 f/locked=2 f/theirs=2 g=1", 2},
+		"by force":         {Request{Force: true}, "f/again=0 f/changed=0 f/deleted=0 f/later=0 f/locked=2 g=1", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, r := journaltest.NewCluster(t, "c"), test.Request

@@ -1,0 +1,58 @@
+package http
+
+import (
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// inBackup reports whether the request has the parameter in=backup.
+func (x *exchange) inBackup() (bool, error) {
+	switch {
+	case !x.q.has(paramIn):
+		return false, nil
+	case x.q.get(paramIn) != command.SourceBackup:
+		return false, badRequest("Invalid in: the only value is backup")
+	case x.s.cfg.Changes == nil:
+		return false, badRequest("Invalid in: an edge cannot read the backup").advise("send the request to a voter or a learner")
+	}
+	return true, nil
+}
+
+// getHistoryOfBackup serves GET /v1/history/KEY?in=backup. It lists the changes of a key that the
+// backup has, newest first. They begin at the revision in the parameter "to", or else where history ends.
+func (s *Server) getHistoryOfBackup(x *exchange, key string, opts command.ReadOptions, c *changes) error {
+	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
+		return v.KeyHistory(key, func(command.Change) bool { return false }) // authorizes the request
+	})
+	if err != nil {
+		return x.failRead(&info, err)
+	}
+	if !x.q.has(paramTo) {
+		c.to = info.Oldest
+	}
+	c.limit = min(c.limit, historyLimit) // the values are held in memory
+	found, oldest, err := s.cfg.Changes.KeyHistoryOfBackup(x.r.Context(), x.root()+key, c.from, max(c.to, 1), int(c.limit)+1)
+	x.extendWriteDeadline()
+	if err != nil {
+		return err
+	}
+	c.begin()
+	for _, ch := range found {
+		if ch.Record.Key = key; ch.At.Revision < c.from {
+			break
+		}
+		if c.full(ch.At.Revision) {
+			c.next = ch.At.Revision
+			break
+		}
+		if !c.add(plainChange(&ch)) {
+			return c.err
+		}
+	}
+	x.closeList()
+	x.readHeaders(&info, max(info.Revision, 1))
+	x.oldestHeader(&command.ReadInfo{Oldest: oldest})
+	if c.next > 0 {
+		c.nextHeader()
+	}
+	return x.replyList()
+}

@@ -1,0 +1,72 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
+)
+
+// KeyHistoryOfBackup returns the newest changes of key that the backup has up to the revision passed
+// as through, newest first, and at most limit of them. It stops early once it has reached the
+// revision passed as from. oldest is the revision from which on the backup has no gap. As in
+// history, the last change may be older than that, and then gives the key's state at that revision.
+// It returns command.ErrNoMoment if there is no backup, or if the backup ends before through.
+func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, oldest uint64, err error) {
+	select {
+	case s.sorting <- struct{}{}: // it costs about as much as an undo from the backup
+		defer func() { <-s.sorting }()
+	case <-ctx.Done():
+		return nil, 0, ctx.Err()
+	}
+	r, err := s.openBackup(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer r.Close()
+	// Find rejects a revision that lies on two timelines.
+	p, err := r.Find(ctx, command.Selector{Revision: through})
+	if err != nil {
+		return nil, 0, wrapReadError(err)
+	}
+	if p.Cluster != s.cluster() {
+		return nil, 0, command.ErrJournal.With("the backup belongs to cluster %s", p.Cluster)
+	}
+	span := *p.Span
+	for i, base := range slices.Backward(span.Bases) {
+		start := base.To.Revision
+		if i > 0 && start >= through {
+			continue
+		}
+		var found []command.Change
+		if err := r.Tolerate(func() error {
+			found = nil
+			_, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: base.To}, Span: &span}, through, &key, func(c *command.Change) error {
+				// The record in a later base is also in the preceding files, which have its time and author.
+				if c.Record.Key == key && (i == 0 || c.At.Revision > start) {
+					found = append(found[max(len(found)+1-(limit-len(changes)), 0):], cloneChange(c, key))
+				}
+				return nil
+			})
+			return err
+		}); err != nil {
+			return nil, 0, wrapReadError(err)
+		}
+		slices.Reverse(found)
+		if changes, through = append(changes, found...), start; len(changes) >= limit || start < from {
+			break
+		}
+	}
+	return changes, span.First().Revision, nil
+}
+
+// cloneChange returns a copy of c, a change of key, that shares no memory with it.
+func cloneChange(c *command.Change, key string) command.Change {
+	clone := *c
+	rec := &clone.Record
+	rec.Key, rec.Session, rec.Value, clone.Author = key, strings.Clone(rec.Session), bytes.Clone(rec.Value), bytes.Clone(c.Author)
+	return clone
+}
