@@ -223,3 +223,20 @@ type listedJobs struct {
 }
 
 func (j listedJobs) List(context.Context) ([]command.Job, error) { return slices.Clone(j.all), nil }
+
+// A client that gets only a part of a transaction must learn of that from the same response.
+func TestChanges_ReportsARightThatWasLostWhileWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newGuarded(t)
+		s.n.waits = true
+		secret, accessor := s.token(readAll)
+		target, answer := fmt.Sprint("/v1/changes/?wait=5m&from=", s.n.revision+1), make(chan *httptest.ResponseRecorder)
+		go func() { answer <- ask(t, s, "GET", target, nil, "X-Consul-Token", secret) }()
+		synctest.Wait()
+		s.revoke(accessor, "without policies")
+		put(s.n, "a", "new")
+		if w := <-answer; w.Code != 200 || w.Header().Get(headerFiltered) != "true" {
+			t.Errorf("status %d, headers %v", w.Code, w.Header())
+		}
+	})
+}

@@ -218,6 +218,9 @@ func (s *Server) getChanges(x *exchange) error {
 			waiting = x.whileListed(func(ctx context.Context) bool { return s.awaitRevision(ctx, c.next, x.limitToTokenExpiry(deadline)) })
 			continue
 		}
+		if !x.mayReadTree(prefix) { // The token may have lost a right while the request was waiting.
+			x.markFiltered()
+		}
 		x.readHeaders(&info, max(index, 1))
 		x.oldestHeader(&info)
 		c.nextHeader()
