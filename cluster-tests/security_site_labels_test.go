@@ -89,3 +89,18 @@ func TestSitePlaceholder_OneTokenAndOneQuotaServeAllShops(t *testing.T) {
 	run(0, "kv get shops/shop-2/open", "two")
 	run(0, "quota list", "shops/shop-1/", "shops/shop-2/", "1 of 1")
 }
+
+func TestSitePolicy_CanGiveNoKeysToEdgesWithoutAPolicy(t *testing.T) {
+	t.Parallel()
+	c, _ := startShops(t, append(twoShops[:2:2], threeSites[3]))
+	shop, east, run := c.nodes[1], c.nodes[2], c.expectStatus
+	run(0, "kv put config/secret 1 --await site:shop-1 --wait 30s")
+	run(1, "sites unset shop-*", "site shop-1 would hold more keys", "--allow-wider")
+	run(0, "sites set * --no-keys")
+	run(0, "sites unset shop-*")
+	c.expectSoon(shop, false, "no keys", "kv", "get", "config/secret")
+	c.expect(shop, false, "", "kv", "put", "config/secret", "2")
+	c.expect(east, true, "", "kv", "put", "config/secret", "3") // members are not affected
+	run(0, "sites set shop-* --prefix config/ --allow-wider")
+	c.expectSoon(shop, true, "3", "kv", "get", "config/secret")
+}

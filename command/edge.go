@@ -99,7 +99,7 @@ func EdgeIn(ctx context.Context) *EdgeOrigin { return valueIn[EdgeOrigin](ctx) }
 func CheckFeeder(feeder Member, voter bool, policy *SitePolicy, site string, members []Member) error {
 	switch {
 	case voter:
-	case policy != nil && !policy.Unrestricted:
+	case policy.RestrictsMembers():
 		return ErrForbidden.With("%s may not feed edges, because the site policy %q restricts its site %s; connect the edge to a node at another site", feeder.Name, policy.Site, feeder.Site)
 	case site != feeder.Site && slices.ContainsFunc(members, func(m Member) bool { return m.Site == site }):
 		return ErrForbidden.With("%s may not feed the edges of site %s, which has members of its own; connect the edge to one of those, or to a voter", feeder.Name, site)

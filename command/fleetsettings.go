@@ -22,11 +22,11 @@ func levelOfChanges(changes []SettingChange) uint32 {
 	return 0
 }
 
-// isFleetPolicy reports whether a setting is a site policy that selects by label or limits history.
+// isFleetPolicy reports whether a setting is a site policy that selects by label, limits history or has NoKeys.
 func isFleetPolicy(s Setting) bool {
 	var p SitePolicy
 	return strings.HasPrefix(s.Name, SettingsOfSitePolicies) && json.Unmarshal(s.Value, &p) == nil &&
-		(p.HistoryAge != "" || SelectsByLabel(p.Site))
+		(p.HistoryAge != "" || p.NoKeys || SelectsByLabel(p.Site))
 }
 
 // isPerSite reports whether a setting is a quota or an ACL record in which {site} is a placeholder.

@@ -52,6 +52,9 @@ func (l Labels) String() string {
 // SiteLabels holds the labels of all sites that have any, by the site's name.
 type SiteLabels map[string]Labels
 
+// Names returns the sorted names of the sites.
+func (s SiteLabels) Names() []string { return slices.Sorted(maps.Keys(s)) }
+
 // SettingsReader is the part of a View that reads settings.
 type SettingsReader interface {
 	Setting(name string) (value []byte, modifyRevision uint64, err error)

@@ -21,6 +21,9 @@ const (
 	// send the client's token secret with forwarded requests. From then on, the leader accepts a
 	// remote node's claim about the client's token only if the secret comes with it.
 	SettingProofsRequired = SettingsOfSites + "proofs-required"
+	// SettingSiteRulesVersion names an empty setting that is written with every site policy and label, so that
+	// such a change can be made conditional on all the others.
+	SettingSiteRulesVersion = SettingsOfSites + "rules-version"
 )
 
 // SitePlaceholder stands for the name of a site in a key or a prefix.
@@ -43,6 +46,9 @@ type SitePolicy struct {
 	// ReadOnly or WritePrefixes is set, they are also the only prefixes that the site may change. A site with such a
 	// policy can have only edges, because members hold all keys.
 	Prefixes []string `json:",omitempty"`
+	// NoKeys makes the site's edges hold no keys. Unlike Prefixes it does not affect members, so the
+	// policy for * can have it, which then covers every edge that has no other policy.
+	NoKeys bool `json:",omitempty"`
 	// Unrestricted exempts the site from the less specific policies that select it.
 	Unrestricted bool `json:",omitempty"`
 	// HistoryAge, if it is set, is a duration such as "10m". The site's edges then hold only the history of that
@@ -75,10 +81,12 @@ func (p *SitePolicy) Validate() error {
 		return err
 	}
 	switch {
-	case kinds > 1, kinds == 0 && len(p.Prefixes) == 0:
+	case kinds > 1, kinds == 0 && len(p.Prefixes) == 0 && !p.NoKeys:
 		return errors.New("a policy must have prefixes, or exactly one of read-only, write prefixes and unrestricted")
 	case p.Unrestricted && len(p.Prefixes) > 0:
 		return errors.New("an unrestricted site cannot be limited to prefixes")
+	case p.NoKeys && (p.Unrestricted || len(p.Prefixes) > 0):
+		return errors.New("a site whose edges hold no keys cannot have prefixes or be unrestricted")
 	case p.HistoryAge != "" && p.HistoryLimit() < MinHistoryAge:
 		return fmt.Errorf("the history age %.80q is not a duration of at least one minute, such as 10m or 24h", p.HistoryAge)
 	case len(p.Prefixes) > MaxSubsetPrefixes:
@@ -99,6 +107,11 @@ func (p *SitePolicy) Validate() error {
 	return nil
 }
 
+// RestrictsMembers reports whether the policy, which may be nil, limits what the members of a site may do.
+func (p *SitePolicy) RestrictsMembers() bool {
+	return p != nil && (p.ReadOnly || len(p.WritePrefixes)+len(p.Prefixes) > 0)
+}
+
 // Matches reports whether the policy selects a site that has no labels.
 func (p *SitePolicy) Matches(site string) bool { return MatchSite(p.Site, site) }
 
@@ -115,6 +128,9 @@ func (p *SitePolicy) AllowsPrefix(site, prefix string) bool {
 
 // Subset returns the keys that the edges of a site hold under this policy, which may be nil.
 func (p *SitePolicy) Subset(site string) Subset {
+	if p != nil && p.NoKeys {
+		return nil
+	}
 	if p == nil || len(p.Prefixes) == 0 {
 		return AllKeys()
 	}
@@ -129,6 +145,9 @@ func (p *SitePolicy) Subset(site string) Subset {
 // {site}.
 func (p *SitePolicy) Describe(site string) string {
 	var parts []string
+	if p.NoKeys {
+		parts = append(parts, "edges hold no keys")
+	}
 	if len(p.Prefixes) > 0 {
 		parts = append(parts, "holds only "+strings.Join(p.Prefixes, ", "))
 	}

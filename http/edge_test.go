@@ -223,8 +223,7 @@ func TestSitePolicy_KeepsPrefixesFromSitesWithMembers(t *testing.T) {
 	n := newFakeNode()
 	n.others = []command.Member{{Name: "e1", Site: "shop-hq", Level: command.LevelSites}}
 	n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
-		put := c.(*command.SettingPut)
-		return n.apply(&command.SettingsChange{Changes: []command.SettingChange{{Name: put.Name, Value: put.Value}}}), nil
+		return n.apply(c), nil
 	}
 	s := newTestServer(t, n)
 	step := func(method, name, body string, status int, text string) {

@@ -38,6 +38,7 @@ func (s *Server) putSiteLabels(x *exchange) error {
 		x.object = &auditObject{ID: site, Name: plan.Labels.String()}
 		res, err := x.propose(&command.SettingsChange{Changes: []command.SettingChange{
 			{Name: command.SettingsOfSiteLabels + site, Value: bytesutil.MustJSON(plan.Labels), CAS: true, Index: plan.revision},
+			plan.guard,
 		}})
 		if err != nil {
 			return err
@@ -47,13 +48,14 @@ func (s *Server) putSiteLabels(x *exchange) error {
 			return x.replyValue(&plan.LabeledSite)
 		}
 	}
-	return command.ErrBusy.With("the change kept conflicting with concurrent changes of the site's labels")
+	return command.ErrBusy.With("the change kept conflicting with concurrent changes of labels and site policies")
 }
 
 // labelPlan is the outcome that a change of labels has if their setting is still at revision.
 type labelPlan struct {
 	command.LabeledSite
 	revision uint64
+	guard    command.SettingChange
 }
 
 // planLabels applies a change to the labels that a site has in v, and checks its effect on the site's policy.
@@ -70,6 +72,9 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 		return plan, err
 	}
 	plan.Site, plan.revision = site, revision
+	if plan.guard, err = siteRulesGuard(v); err != nil {
+		return plan, err
+	}
 	if plan.Labels, err = change.Apply(old); err != nil {
 		return plan, badRequest("Invalid labels: " + err.Error())
 	}
@@ -87,18 +92,14 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 			return plan, errSubsetOfMember("Invalid labels", plan.Policy, &m)
 		}
 	}
-	if err == nil && !change.AllowWider {
-		err = checkNoGain("Invalid labels", site, was, plan.Policy, "AllowWider")
+	if err != nil || change.AllowWider {
+		return plan, err
+	}
+	wider, err := newGainMeter(v).measure(site, was, plan.Policy)
+	if wider != nil {
+		err = errWider("Invalid labels", "AllowWider", *wider)
 	}
 	return plan, err
-}
-
-// describePolicy names the policy of a site, which may be nil, and says what it allows.
-func describePolicy(p *command.SitePolicy, site string) string {
-	if p == nil {
-		return "no policy (all keys)"
-	}
-	return fmt.Sprintf("the policy %s (%s)", p.Site, p.Describe(site))
 }
 
 // parseSelector returns the site selector in a parameter. A + that was not escaped in the query

@@ -1,14 +1,11 @@
 package http
 
 import (
-	"cmp"
-	"encoding/json"
 	"fmt"
-	"maps"
 	nethttp "net/http"
-	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 const sitePoliciesPath = "/v1/site-policies"
@@ -16,8 +13,8 @@ const sitePoliciesPath = "/v1/site-policies"
 func sitePolicyRoutes(everywhere params) []route {
 	return []route{
 		{method: nethttp.MethodGet, path: sitePoliciesPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSitePolicies, rule: ruleToken, edge: true},
-		{method: nethttp.MethodPut, path: sitePoliciesPath + "/*name", params: everywhere | set(paramForce), handle: (*Server).putSitePolicy, rule: ruleOperatorWrite},
-		{method: nethttp.MethodDelete, path: sitePoliciesPath + "/*name", params: everywhere | set(paramForce), handle: (*Server).deleteSitePolicy, rule: ruleOperatorWrite},
+		{method: nethttp.MethodPut, path: sitePoliciesPath + "/*name", params: everywhere | set(paramForce, paramDryRun, paramCAS), handle: (*Server).putSitePolicy, rule: ruleOperatorWrite},
+		{method: nethttp.MethodDelete, path: sitePoliciesPath + "/*name", params: everywhere | set(paramForce, paramDryRun, paramCAS), handle: (*Server).deleteSitePolicy, rule: ruleOperatorWrite},
 		{method: nethttp.MethodGet, path: siteLabelsPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSiteLabels, rule: ruleToken, edge: true},
 		{method: nethttp.MethodPut, path: siteLabelsPath + "/*name", params: everywhere, handle: (*Server).putSiteLabels, rule: ruleOperatorWrite},
 	}
@@ -51,98 +48,175 @@ func (s *Server) getSitePolicies(x *exchange) error {
 	return x.replyOrFail(x.readSitePolicies(o))
 }
 
-// putSitePolicy serves PUT /v1/site-policies/NAME, which replaces the policy of a site, a
-// pattern or a label.
+// putSitePolicy serves PUT /v1/site-policies/NAME, which changes the fields in the body in the policy
+// of a site, a pattern or a label.
 func (s *Server) putSitePolicy(x *exchange) error {
-	p := command.SitePolicy{Site: x.pathArg()}
-	err := x.decodeSetting("Site policy", decodeStrictly, &p)
-	if err == nil {
-		err = x.checkSitePolicy(&p)
+	change := command.SitePolicyChange{Site: x.pathArg()}
+	if err := x.decodeSetting("Site policy", decodeStrictly, &change); err != nil {
+		return err
 	}
+	if change.Site != x.pathArg() {
+		return badRequest("Invalid site policy: its Site differs from the name in the path")
+	}
+	return x.changeSitePolicy(change.Site, &change)
+}
+
+// deleteSitePolicy serves DELETE /v1/site-policies/NAME.
+func (s *Server) deleteSitePolicy(x *exchange) error { return x.changeSitePolicy(x.pathArg(), nil) }
+
+// changeSitePolicy changes the named policy, or removes it if change is nil. For a dry run, it only
+// responds with the plan.
+func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChange) error {
+	force, err := x.q.boolean(paramForce)
 	if err != nil {
 		return err
 	}
-	value, _ := json.Marshal(p) // plain fields cannot fail to encode
-	return x.storeSitePolicy(p.Site, value, p.Describe(""))
+	dryRun, err := x.q.boolean(paramDryRun)
+	if err != nil {
+		return err
+	}
+	var (
+		plan      command.SitePolicyPlan
+		described = "removed"
+	)
+	_, err = x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+		guard, err := siteRulesGuard(v)
+		if err == nil {
+			err = x.checkCAS(guard.Index)
+		}
+		if err == nil {
+			plan, err = planSitePolicy(v, name, change)
+		}
+		if plan.Index = guard.Index; err != nil || dryRun {
+			return nil, err
+		}
+		if plan.NeedsForce && !force {
+			return nil, errWider("Invalid site policy", "force", plan.Wider...)
+		}
+		put := command.SettingChange{Name: command.SettingsOfSitePolicies + name}
+		if plan.Policy != nil {
+			put.Value, described = bytesutil.MustJSON(plan.Policy), plan.Policy.Describe("")
+		}
+		x.object = &auditObject{ID: name, Name: described}
+		return &command.SettingsChange{Changes: []command.SettingChange{put, guard}}, nil
+	})
+	if err != nil {
+		return err
+	}
+	if dryRun {
+		return x.replyValue(&plan)
+	}
+	x.logAction("changed a site policy", "policy", name, "now", described)
+	return x.replyValue(true)
 }
 
-func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
-	if p.Site != x.pathArg() {
-		return badRequest("Invalid site policy: its Site differs from the name in the path")
+// planSitePolicy checks a change of the named policy, or its removal if change is nil, and returns its effect.
+func planSitePolicy(v command.View, name string, change *command.SitePolicyChange) (plan command.SitePolicyPlan, err error) {
+	before, err := command.ReadSitePolicies(v)
+	if err != nil {
+		return plan, err
 	}
+	sites, err := remoteSites(v)
+	if err != nil {
+		return plan, err
+	}
+	var bases []*command.SitePolicy
+	switch {
+	case change != nil && *change == command.SitePolicyChange{Site: name}:
+		err = checkSitePolicy(v, change.Apply(nil)) // says what a policy needs
+	case change != nil:
+		bases = before.Bases(name, sites)
+		plan.Policy = change.Apply(bases[0])
+		err = checkSitePolicy(v, plan.Policy)
+	case before.Named(name) == nil:
+		err = errNoSuchPolicy(before.Select(name, sites[name]))
+	}
+	after := before.With(name, plan.Policy)
+	if err == nil {
+		err = checkMembersKeepAllKeys(v, name, before, after, sites)
+	}
+	if err != nil {
+		return plan, err
+	}
+	for _, base := range bases {
+		if change.Apply(base).Describe("") != plan.Policy.Describe("") {
+			return plan, badRequest(fmt.Sprintf("Invalid site policy: %s would replace both %s and %s, so it is not clear what to keep", name, describePolicy(bases[0], ""), describePolicy(base, ""))).
+				advise("give the whole policy with --replace (Replace in the API)")
+		}
+		if base != nil && base.Site != name && change.Apply(nil).Describe("") != plan.Policy.Describe("") {
+			plan.CopiedFrom = base.Site
+		}
+	}
+	// Scripts of earlier releases widen sites on purpose, so that needs no permission by default.
+	fallback := before.Named("*")
+	strict := fallback != nil && fallback.NoKeys
+	byLabel := func(p *command.SitePolicy) bool { return p != nil && command.SelectsByLabel(p.Site) }
+	meter := newGainMeter(v)
+	for _, site := range sites.Names() {
+		was, is := before.Select(site, sites[site]), after.Select(site, sites[site])
+		wider, err := meter.measure(site, was, is)
+		if err != nil {
+			return plan, err
+		}
+		if wider != nil {
+			unnamedKeys := !change.NamesKeys() && !was.Subset(site).Includes(is.Subset(site))
+			plan.Wider = append(plan.Wider, *wider)
+			plan.NeedsForce = plan.NeedsForce || strict || unnamedKeys || byLabel(was) || byLabel(is)
+		}
+	}
+	return plan, nil
+}
+
+// remoteSites returns the labels of every remote site that has members, edges or labels.
+func remoteSites(v command.View) (command.SiteLabels, error) {
+	sites, err := command.ReadSiteLabels(v)
+	if err != nil {
+		return nil, err
+	}
+	edges, err := command.ReadEdges(v)
+	if err != nil {
+		return nil, err
+	}
+	add := func(site string) {
+		if sites[site] == nil {
+			sites[site] = command.Labels{}
+		}
+	}
+	for _, e := range edges {
+		add(e.Site)
+	}
+	members, err := v.Members()
+	for _, m := range members {
+		add(m.Site)
+	}
+	delete(sites, v.Cluster().HomeSite)
+	return sites, err
+}
+
+// checkSitePolicy returns an error unless p is valid, and all members support it.
+func checkSitePolicy(v command.View, p *command.SitePolicy) error {
 	if err := p.Validate(); err != nil {
 		return badRequest("Invalid site policy: " + err.Error()).advise("see holdfast sites set --help for examples")
 	}
-	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-		if p.Site == v.Cluster().HomeSite {
-			return badRequest("Invalid site policy: " + p.Site + " is the home site, which is never restricted").advise("use ACLs to restrict its clients")
-		}
-		members, err := v.Members()
-		for _, m := range members {
-			if m.Level < command.LevelSites {
-				return command.ErrCommandLevel.With("%s runs version %s, which does not support site policies", m.Name, m.Version)
-			}
-			if m.Level < command.LevelFleets && command.SelectsByLabel(p.Site) {
-				return command.ErrCommandLevel.With("%s runs version %s, which does not support site labels", m.Name, m.Version)
-			}
-			if m.Level < command.LevelFleets && p.HistoryAge != "" {
-				return command.ErrCommandLevel.With("%s runs version %s, which cannot limit the history of edges", m.Name, m.Version)
-			}
-			if m.Level < command.LevelEdges && len(p.Prefixes) > 0 {
-				return command.ErrCommandLevel.With("%s runs version %s, which does not support the prefixes of edge sites", m.Name, m.Version)
-			}
-		}
-		return cmp.Or(err, x.checkPolicyChange(v, p.Site, p))
-	})
-	return err
-}
-
-// checkPolicyChange checks the effect on the sites of replacing the named policy with p, or of
-// removing it if p is nil.
-func (x *exchange) checkPolicyChange(v command.View, name string, p *command.SitePolicy) error {
-	allowWider, err := x.q.boolean(paramForce)
-	if err != nil {
-		return err
+	if p.Site == v.Cluster().HomeSite {
+		return badRequest("Invalid site policy: " + p.Site + " is the home site, which is never restricted").advise("use ACLs to restrict its clients")
 	}
-	before, err := command.ReadSitePolicies(v)
-	if err != nil {
-		return err
-	}
-	after := slices.DeleteFunc(slices.Clone(before), func(p command.SitePolicy) bool { return p.Site == name })
-	if p != nil {
-		after = append(after, *p)
-		slices.SortFunc(after, func(a, b command.SitePolicy) int { return cmp.Compare(a.Site, b.Site) })
-	}
-	labels, err := command.ReadSiteLabels(v)
-	if err != nil {
-		return err
-	}
-	if err := checkMembersKeepAllKeys(v, name, before, after, labels); err != nil || allowWider {
-		return err
-	}
-	// Only a site with labels can have a policy that selects by label.
-	byLabel := func(p *command.SitePolicy) bool { return p != nil && command.SelectsByLabel(p.Site) }
-	for _, site := range slices.Sorted(maps.Keys(labels)) {
-		was, is := before.Select(site, labels[site]), after.Select(site, labels[site])
-		if site == v.Cluster().HomeSite || !byLabel(was) && !byLabel(is) {
-			continue
-		}
-		if err := checkNoGain("Invalid site policy", site, was, is, "force"); err != nil {
+	for _, feature := range []struct {
+		used  bool
+		level uint32
+		name  string
+	}{
+		{true, command.LevelSites, "site policies"},
+		{command.SelectsByLabel(p.Site), command.LevelFleets, "site labels"},
+		{p.HistoryAge != "", command.LevelFleets, "limiting the history of edges"},
+		{p.NoKeys, command.LevelFleets, "edges that hold no keys"},
+		{len(p.Prefixes) > 0, command.LevelEdges, "the prefixes of edge sites"},
+	} {
+		if err := checkSupport(v, feature.level, feature.name); feature.used && err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// checkNoGain rejects a change with which a site would hold or could change more than before. The
-// argument override says how a client of the API permits that.
-func checkNoGain(title, site string, was, is *command.SitePolicy, override string) error {
-	gain := command.SiteGain(site, was, is)
-	if gain == "" {
-		return nil
-	}
-	return badRequest(fmt.Sprintf("%s: site %s would %s, because it would go from %s to %s", title, site, gain, describePolicy(was, site), describePolicy(is, site))).
-		advise("if that is intended, repeat the change with --allow-wider (" + override + " in the API)")
 }
 
 // checkMembersKeepAllKeys rejects a change of the named policy that would limit a site with members
@@ -169,34 +243,12 @@ func errSubsetOfMember(title string, p *command.SitePolicy, m *command.Member) e
 	return badRequest(fmt.Sprintf("%s: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", title, p.Site, m.Site, m.Name)).advise(hint)
 }
 
-// deleteSitePolicy serves DELETE /v1/site-policies/NAME.
-func (s *Server) deleteSitePolicy(x *exchange) error {
-	name := x.pathArg()
-	all, err := x.readSitePolicies(command.ReadOptions{Mode: command.ReadConsistent})
-	if err == nil && !slices.ContainsFunc(all, func(p command.SitePolicy) bool { return p.Site == name }) {
-		missing := &problem{status: nethttp.StatusNotFound, code: "unknown_site", text: "No site policy has that name", hint: "list the policies with holdfast sites policies"}
-		labels, _, _ := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.Labels, error) { return command.ReadLabels(v, name) })
-		if p := all.Select(name, labels); p != nil {
-			missing.hint = "the policy " + p.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
-		}
-		err = missing
+// errNoSuchPolicy returns the error for a name that no policy has. applies is the policy that
+// selects a site of that name, or nil.
+func errNoSuchPolicy(applies *command.SitePolicy) error {
+	missing := &problem{status: nethttp.StatusNotFound, code: "unknown_site", text: "No site policy has that name", hint: "list the policies with holdfast sites policies"}
+	if applies != nil {
+		missing.hint = "the policy " + applies.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
 	}
-	if err == nil {
-		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
-			return x.checkPolicyChange(v, name, nil)
-		})
-	}
-	if err != nil {
-		return err
-	}
-	return x.storeSitePolicy(name, nil, "removed")
-}
-
-func (x *exchange) storeSitePolicy(name string, value []byte, described string) error {
-	x.object = &auditObject{ID: name, Name: described}
-	err := x.proposeAndReply(&command.SettingPut{Name: command.SettingsOfSitePolicies + name, Value: value}, "")
-	if err == nil && x.w.Status() == nethttp.StatusOK {
-		x.logAction("changed a site policy", "policy", name, "now", described)
-	}
-	return err
+	return missing
 }

@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -11,12 +12,7 @@ import (
 func TestSitePolicy_ChangeWithLabelsMustNotWidenASite(t *testing.T) {
 	const config, more = `{"Prefixes": ["config/"]}`, `{"Prefixes": ["config/", "more/"]}`
 	s := newGuarded(t)
-	s.n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
-		if put, ok := c.(*command.SettingPut); ok {
-			c = &command.SettingsChange{Changes: []command.SettingChange{{Name: put.Name, Value: put.Value}}}
-		}
-		return s.n.apply(c), nil
-	}
+	s.n.propose = func(_ context.Context, c command.Command) (command.Result, error) { return s.n.apply(c), nil }
 	want200 := func(method, path, body string) {
 		t.Helper()
 		if w := ask(t, s, method, path, body, "X-Consul-Token", s.root); w.Code != 200 {
@@ -28,9 +24,9 @@ func TestSitePolicy_ChangeWithLabelsMustNotWidenASite(t *testing.T) {
 		{"PUT", "shop-*", config, ""},
 		{"PUT", "shop-*", more, ""}, // no label selects either policy
 		{"PUT", "region=south", `{"Unrestricted": true}`, ""},
-		{"PUT", "region=north", `{"ReadOnly": true}`, "hold more keys"},
+		{"PUT", "region=north", `{"ReadOnly": true, "Replace": true}`, "hold more keys"},
 		{"PUT", "region=north", `{"Prefixes": ["config/"], "ReadOnly": true}`, ""},
-		{"PUT", "region=north", config, "change more keys"},
+		{"PUT", "region=north", `{"ReadOnly": false}`, "change more keys"},
 		{"PUT", "region=north+ring=canary", more, "hold more keys"},
 		{"DELETE", "region=north+ring=canary", "", ""},
 		{"PUT", "shop-1", more, "hold more keys"},
@@ -48,4 +44,28 @@ func TestSitePolicy_ChangeWithLabelsMustNotWidenASite(t *testing.T) {
 		}
 		want200(c.method, path, c.body)
 	}
+}
+
+func TestSitePolicy_IsCheckedAgainAfterAConcurrentChange(t *testing.T) {
+	s := newGuarded(t)
+	put := func(path, body string) *httptest.ResponseRecorder {
+		return ask(t, s, "PUT", path, body, "X-Consul-Token", s.root)
+	}
+	var meanwhile func()
+	s.n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
+		if f := meanwhile; f != nil {
+			meanwhile = nil
+			f()
+		}
+		return s.n.apply(c), nil
+	}
+	wantCode(t, "the pattern", put(sitePoliciesPath+"/shop-*", `{"Prefixes": ["config/"]}`), 200, "true")
+
+	// Each of these changes is harmless without the other.
+	label := func() *httptest.ResponseRecorder { return put(siteLabelsPath+"/shop-1", `{"Set": {"ring": "canary"}}`) }
+	meanwhile = func() { put(sitePoliciesPath+"/ring=canary", `{"Unrestricted": true}`) }
+	wantCode(t, "the label", label(), 400, "hold more keys")
+	meanwhile = func() { put(siteLabelsPath+"/shop-2", `{"Set": {"ring": "beta"}}`) }
+	wantCode(t, "the policy", put(sitePoliciesPath+"/ring=beta", `{"Unrestricted": true}`), 400, "hold more keys")
+	wantCode(t, "an outdated preview", put(sitePoliciesPath+"/ring=beta?force&cas=1", `{"Unrestricted": true}`), 409, "modified")
 }

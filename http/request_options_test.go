@@ -142,8 +142,8 @@ var promisesOfRoutes = map[string]string{
 	"PUT /v1/quotas/*prefix":         "",
 	"DELETE /v1/quotas/*prefix":      "",
 	"PUT /v1/site-labels/*name":      "",
-	"PUT /v1/site-policies/*name":    "",
-	"DELETE /v1/site-policies/*name": "",
+	"PUT /v1/site-policies/*name":    "cas ~dry_run",
+	"DELETE /v1/site-policies/*name": "cas ~dry_run",
 
 	"GET /v1/sites":               blockingRead,
 	"GET /v1/sites/:name/applied": "index",

@@ -17,7 +17,7 @@ func (az *authorizer) authorizeEdge(ctx context.Context, rules *siteRules, feede
 	if err := az.checkFeeder(rules, feeder, edge.Site); err != nil {
 		return nil, err
 	}
-	policy := rules.restriction(edge.Site)
+	policy := rules.edgeRestriction(edge.Site)
 	if err := az.checkEdgeRequest(edge, policy.Subset(edge.Site), f.Command); err != nil || recordsOnlyUses(f.Command) {
 		return nil, err
 	}

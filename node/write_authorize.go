@@ -69,9 +69,17 @@ func (az *authorizer) requiresProofs() bool {
 	return err == nil && rules.proofsRequired
 }
 
-// restriction returns the policy that restricts a site, or nil.
-func (r *siteRules) restriction(site string) *command.SitePolicy {
+// edgeRestriction returns the policy that restricts the edges of a site, or nil.
+func (r *siteRules) edgeRestriction(site string) *command.SitePolicy {
 	if p := r.policies.Select(site, r.labels[site]); p != nil && !p.Unrestricted && site != r.home {
+		return p
+	}
+	return nil
+}
+
+// restriction returns the policy that restricts the members of a site, or nil.
+func (r *siteRules) restriction(site string) *command.SitePolicy {
+	if p := r.edgeRestriction(site); p.RestrictsMembers() {
 		return p
 	}
 	return nil

@@ -107,7 +107,10 @@ func editSitePolicies(c cluster) {
 	p.clicks("Edit shop-*").types("Prefixes that its edges hold", "config/")
 	c.ask("PUT", "site-policies/shop-*", `{"ReadOnly":true}`)
 	p.clicks("Save").sees(overtaken).saves("Save").sees("shop-* config/ none")
-	p.clicks("Delete shop-*").saves("Delete").sees("No site is restricted")
+	c.at("n1").ask("PUT", "site-labels/shop-1", `{"Set":{"ring":"canary"}}`)
+	p.clicks("New site policy…").types("Site or pattern", "shop-2").saves("Create").sees("shop-2 config/ none")
+	p.clicks("Delete shop-2").saves("Delete")
+	p.clicks("Delete shop-*").clicks("Delete").sees("site shop-1 would hold more keys").saves("Delete").sees("No site is restricted")
 }
 
 func editQuotas(c cluster) {

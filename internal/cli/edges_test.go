@@ -126,24 +126,6 @@ func TestEdgesRemove_SendsTheName(t *testing.T) {
 	}
 }
 
-func TestSitesSet_WarnsWhenEdgesGetAllKeys(t *testing.T) {
-	serveEdges(t, []command.Edge{edgeAt("shop-1", "a", "e1")}, command.SitePolicy{Site: "shop-*", Prefixes: []string{"config/"}})
-	for args, want := range map[string]string{
-		"set shop-* --read-only":             "the edges of shop-* now receive ALL keys, instead of only those under config/",
-		"set shop-1 --read-only":             "the edges of shop-1 now receive ALL keys",
-		"set *shop-1 --read-only":            "the edges of shop-1 now receive ALL keys",
-		"unset shop-*":                       "the edges of shop-* now receive ALL keys",
-		"set shop-1 --read-only --prefix a/": "!warning",
-		"set shop-1 --prefix a/,b/":          "one prefix that contains a comma",
-		"set shop-1 --unrestricted":          "holdfast edges --behind",
-		"set east --read-only":               "!--behind",
-		"set west --read-only":               "changed the site policies at revision",
-		"set depot-* --read-only":            "!warning",
-	} {
-		wantParts(t, cli(t, "", strings.Fields("sites "+args)...), 0, want)
-	}
-}
-
 func TestAwait_NamesTheSitesThatLackTheWrite(t *testing.T) {
 	n := newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Query().Get("await") == "site:shop-*,east" {

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 const allowWiderHelp = "accept that a site then holds, or may change, more than before"
@@ -20,20 +23,22 @@ func newSitesSet() *cobra.Command {
 	var (
 		conn       cliutil.Conn
 		policy     command.SitePolicy
+		replace    bool
 		allowWider bool
 	)
 	cmd := &cobra.Command{
 		Use:   "set SITE",
 		Short: "Restrict what a remote site can change, and which keys its edges hold",
-		Long: `Set the policy of a remote site, replacing any existing policy. SITE may be a
-pattern in which * matches any text, or a label such as region=north. The leader
-enforces the policy with or without ACLs, and rejects the writes that it forbids.
-The home site is never restricted.
+		Long: `Set or change the policy of a remote site. SITE may be a pattern in which *
+matches any text, or a label such as region=north. The leader enforces the policy
+with or without ACLs. The home site is never restricted.
+
+Only what the flags name changes, unless you give --replace. A new policy starts
+as a copy of the one that applied to its sites before.
 
 With --prefix, the site's edges hold only the keys under those prefixes. The site
 can then change only those keys, unless --read-only or --write-prefix says
-otherwise. Such a site cannot have members. Repeat all prefixes whenever you set
-the policy, because a policy without --prefix lets the edges hold all keys.
+otherwise. Such a site cannot have members. The prefixes replace the earlier ones.
 
 Only TLS between nodes proves which site a node is at. Without it, a policy
 prevents mistakes, but an intruder can claim to be at another site.
@@ -42,24 +47,31 @@ One policy applies to each site: the one with its name, or else the one with the
 most labels, then the longest pattern, then the first in alphabetical order.
 A restricted site cannot change settings, tokens, jobs or members.
 
-If a site's old or new policy selects by label, and the site would hold or could
-change more than before, the change is rejected unless you give --allow-wider.
-So is a new prefix such as shops/{site}, which gives shop-1 the keys of shop-10.`,
-		Example: `  holdfast sites set east --read-only
+If a site would hold or could change more than before, the command shows the
+number of keys and bytes, and asks. Without a terminal, it warns and continues,
+but needs --allow-wider if the flags do not name the added keys, if a label selects
+the site's policy, or if the policy for * has --no-keys. A new prefix such as
+shops/{site}, which gives shop-1 the keys of shop-10, always needs --allow-wider.`,
+		Example: `  holdfast sites set '*' --no-keys
+  holdfast sites set east --read-only
   holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'
   holdfast sites set 'shop-*' --prefix config/ --prefix 'shops/{site}/'
   holdfast sites set 'shop-*+ring=canary' --prefix config/ --prefix canary/`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			policy.Site = args[0]
-			if err := policy.Validate(); err != nil {
-				return problem.New("see holdfast sites set --help for the flags and examples", "%w", err)
+			given := cmd.Flags().Changed
+			change := &command.SitePolicyChange{
+				Site: args[0], Replace: replace, ReadOnly: pointerIf(given("read-only"), policy.ReadOnly),
+				Prefixes: pointerIf(given("prefix"), policy.Prefixes), WritePrefixes: pointerIf(given("write-prefix"), policy.WritePrefixes),
+				NoKeys: pointerIf(given("no-keys"), policy.NoKeys), Unrestricted: pointerIf(given("unrestricted"), policy.Unrestricted),
+				HistoryAge: pointerIf(given("history-age"), policy.HistoryAge),
 			}
+			policy.Site = args[0]
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
-			if err := changeSitePolicy(cmd, &conn, c, policy.Site, &policy, allowWider); err != nil {
+			if err := changeSitePolicy(cmd, &conn, c, policy.Site, change, allowWider); err != nil {
 				return err
 			}
 			warnOfPrefixes(cmd, "--prefix", policy.Prefixes)
@@ -73,17 +85,26 @@ So is a new prefix such as shops/{site}, which gives shop-1 the keys of shop-10.
 	cmd.Flags().BoolVar(&policy.ReadOnly, "read-only", false, "reject all writes through the site")
 	cmd.Flags().StringArrayVar(&policy.WritePrefixes, "write-prefix", nil, "key prefix that the site may change; {site} stands for its name (repeatable)")
 	cmd.Flags().StringVar(&policy.HistoryAge, "history-age", "", "maximum age of the history that the site's edges hold, as a `duration` of at least 1m; by default they hold as much as the members")
+	cmd.Flags().BoolVar(&policy.NoKeys, "no-keys", false, "give the site's edges no keys; with the pattern *, this covers all edges that have no other policy")
+	cmd.Flags().BoolVar(&replace, "replace", false, "clear the parts of the policy that the other flags do not name")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
 	cmd.Flags().BoolVar(&allowWider, "allow-wider", false, allowWiderHelp)
 	return cmd
+}
+
+func pointerIf[T any](given bool, value T) *T {
+	if given {
+		return &value
+	}
+	return nil
 }
 
 // checkNewPrefixes rejects the prefixes of p that misuse {site}. The API accepts them, as earlier
 // versions did. So does this check if the stored policy has them, so that it can still be edited.
 func checkNewPrefixes(p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
 	var kept []string
-	if i := slices.IndexFunc(stored, func(old command.SitePolicy) bool { return old.Site == p.Site }); i >= 0 {
-		kept = slices.Concat(stored[i].Prefixes, stored[i].WritePrefixes)
+	if old := stored.Named(p.Site); old != nil {
+		kept = slices.Concat(old.Prefixes, old.WritePrefixes)
 	}
 	for _, prefix := range slices.Concat(p.Prefixes, p.WritePrefixes) {
 		if slices.Contains(kept, prefix) {
@@ -116,33 +137,31 @@ func warnOfPrefixes(cmd *cobra.Command, flag string, prefixes []string) {
 	}
 }
 
-// changeSitePolicy replaces the named policy with p, or removes it if p is nil, and prints the
-// revision of the change.
-func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, p *command.SitePolicy, allowWider bool) error {
+// changeSitePolicy changes the named policy, or removes it if change is nil, and prints the revision
+// of the change.
+func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange, allowWider bool) error {
 	before, _, err := c.SitePolicies(cmd.Context())
 	if err != nil {
 		return err
 	}
-	after := slices.DeleteFunc(slices.Clone(before), func(p command.SitePolicy) bool { return p.Site == name })
-	if p != nil {
-		if err := checkNewPrefixes(p, before, allowWider); err != nil {
+	if change != nil {
+		if err := checkNewPrefixes(change.Apply(nil), before, allowWider); err != nil {
 			return err
 		}
-		after = append(after, *p)
-		slices.SortFunc(after, func(a, b command.SitePolicy) int { return cmp.Compare(a.Site, b.Site) })
 	}
 	var meta client.Meta
-	switch {
-	case allowWider:
-		meta, err = c.WidenSitePolicy(cmd.Context(), name, p)
-	case p == nil:
-		meta, err = c.DeleteSitePolicy(cmd.Context(), name)
-	default:
-		meta, err = c.SetSitePolicy(cmd.Context(), *p)
+	plan, err := c.PlanSitePolicy(cmd.Context(), name, change)
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusBadRequest && strings.Contains(e.Message, "dry_run") {
+		plan.Policy, meta, err = changeSitePolicyAtOlderNode(cmd, c, before, name, change, allowWider)
+	} else if err == nil {
+		if err = confirmWidening(cmd, plan, allowWider); err == nil {
+			meta, err = c.ChangeSitePolicy(cmd.Context(), name, change, plan)
+		}
 	}
 	if err != nil {
 		return err
 	}
+	after := before.With(name, plan.Policy)
 	report := fmt.Sprintf("changed the site policies at revision %d", meta.Index)
 	// A policy without prefixes also changes a subset, if it overrides a pattern that has them.
 	if hasPrefixes(policyOf(before, name)) || hasPrefixes(policyOf(after, name)) {
@@ -152,7 +171,9 @@ func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, 
 	if conn.JSON {
 		w = cmd.ErrOrStderr() // the JSON output is the list of policies
 	}
-	warnIfWidened(cmd, c, name, before, after)
+	if plan.CopiedFrom != "" {
+		report += fmt.Sprintf("\nthe new policy %s has copied the rest from %s, and does not follow its later changes", name, plan.CopiedFrom)
+	}
 	_, err = fmt.Fprintln(w, report)
 	return err
 }
@@ -162,34 +183,45 @@ func policyOf(all command.SitePolicies, selector string) *command.SitePolicy {
 	return all.Select(command.SplitSiteSelector(selector))
 }
 
-func hasPrefixes(p *command.SitePolicy) bool { return p != nil && len(p.Prefixes) > 0 }
+func hasPrefixes(p *command.SitePolicy) bool { return !p.Subset("").Covers("") }
 
-// warnIfWidened warns if a change of the named policy gives all keys to edges that held a subset.
-func warnIfWidened(cmd *cobra.Command, c *client.Client, name string, before, after command.SitePolicies) {
-	if !slices.ContainsFunc(before, func(p command.SitePolicy) bool { return hasPrefixes(&p) }) {
-		return
+// confirmWidening shows the sites that a plan widens, and returns an error unless the user accepts that.
+func confirmWidening(cmd *cobra.Command, plan command.SitePolicyPlan, allowWider bool) error {
+	if len(plan.Wider) == 0 {
+		return nil
 	}
-	var (
-		widened []string
-		was     *command.SitePolicy // the former policy of the first of them
-	)
-	check := func(shown, site string, labels command.Labels) {
-		if old := before.Select(site, labels); !old.Subset(site).Covers("") && after.Select(site, labels).Subset(site).Covers("") {
-			widened, was = append(widened, shown), cmp.Or(was, old)
-		}
+	slices.SortStableFunc(plan.Wider, func(a, b command.WiderSite) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	const shown = 5
+	for _, site := range plan.Wider[:min(len(plan.Wider), shown)] {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cliutil.Printable(site.Description))
 	}
-	// The name stands for the sites that match it, including those that have no edges yet.
-	pattern, labels := command.SplitSiteSelector(name)
-	if check(name, pattern, labels); len(widened) == 0 {
-		for _, site := range fetchEdgeSites(cmd, c) {
-			check(site.name(), site.name(), site[0].Labels)
-		}
+	sites := units.Plural(len(plan.Wider), "site")
+	if len(plan.Wider) > shown {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the change widens %s, and these gain the most\n", sites)
 	}
-	if len(widened) == 0 {
-		return
+	if allowWider || !plan.NeedsForce && !cliutil.Interactive(cmd) || cliutil.Confirm(cmd, false, "widen "+sites) == nil {
+		return nil
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "warning: the edges of %s now receive ALL keys, instead of only those under %s; to limit them again, run holdfast sites set with --prefix\n",
-		cliutil.Some(widened, maxListedSites), strings.Join(was.Prefixes, ", "))
+	return problem.New("if that is intended, repeat the change with --allow-wider", "nothing was changed, because the change would widen %s", sites)
+}
+
+// changeSitePolicyAtOlderNode makes a change through a node of an earlier release, which cannot preview
+// it, and replaces whole policies. It returns the new policy.
+func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before command.SitePolicies, name string, change *command.SitePolicyChange, allowWider bool) (p *command.SitePolicy, meta client.Meta, err error) {
+	bases := before.Bases(name, nil)
+	if change != nil {
+		p = change.Apply(bases[0])
+	}
+	next := cmp.Or(p, policyOf(before.With(name, nil), name))
+	if !allowWider && !change.NamesKeys() && slices.ContainsFunc(bases, func(was *command.SitePolicy) bool { return !was.Subset(name).Includes(next.Subset(name)) }) {
+		return nil, meta, problem.New("if that is intended, repeat the change with --allow-wider", "nothing was changed, because the edges of %s would hold more keys; this node is too old to count them", name)
+	}
+	if p == nil {
+		meta, err = c.DeleteSitePolicy(cmd.Context(), name)
+	} else {
+		meta, err = c.SetSitePolicy(cmd.Context(), *p)
+	}
+	return p, meta, err
 }
 
 // unknownSiteWarning returns a warning if a selector is a name, but not that of one of the sites. The
@@ -219,8 +251,8 @@ func newSitesUnset() *cobra.Command {
 		Long: `Remove the policy of a site, pattern or label. Its sites fall back to the next
 policy that selects them. A site without a policy holds and may change all keys.
 
-If a site's old or new policy selects by label, and the site would hold or could
-change more than before, the change is rejected unless you give --allow-wider.`,
+If a site would then hold more keys, the command shows their number and size, and
+asks. Without a terminal, it needs --allow-wider. See also holdfast sites set.`,
 		Example: "  holdfast sites unset east",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

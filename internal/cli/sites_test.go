@@ -30,9 +30,36 @@ func TestSitesSet_RejectsNewPrefixesThatMisuseThePlaceholder(t *testing.T) {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}
-	for _, args := range []string{"old-* --prefix a/{site}", "old-* --prefix b/${site}/", "shop-* --prefix a/{site} --allow-wider"} {
+	startBootstrapped(t)
+	wantParts(t, cli(t, "", "sites", "set", "old-*", "--prefix", "a/{site}", "--allow-wider"), 0, "warning:")
+	for _, args := range []string{"old-* --prefix a/{site}", "old-* --prefix a/,b/"} {
 		wantParts(t, cli(t, "", strings.Fields("sites set "+args)...), 0, "warning:", "changed the site policies")
 	}
+}
+
+func TestSitesSet_ChangesOnlyWhatItNames(t *testing.T) {
+	startBootstrapped(t)
+	run := func(args string) cliResult { return cli(t, "", strings.Fields(args)...) }
+	run("kv put config/a 1")
+	run("kv put hq/salaries 123456789")
+	run("sites label shop-1,shop-2,shop-30,depot-1 kind=any") // makes the sites known
+	wantParts(t, run("sites set shop-* --prefix config/ --history-age 10m"), 0, "!warning", "--behind")
+	const frozen = "holds only config/; read-only; edges keep 10m of history"
+	for _, name := range []string{"shop-2", "*shop-9", "shop-3*"} {
+		wantParts(t, run("sites set "+name+" --read-only"), 0, name+" "+frozen, "copied the rest from shop-*", "!would")
+	}
+	wantParts(t, run("sites set kind=any --read-only"), 1, "not clear what to keep", "--replace")
+	wantParts(t, run("sites set shop-* --read-only"), 0, "shop-* "+frozen)
+	wantParts(t, run("sites unset shop-2"), 0, "!would")
+
+	for _, args := range []string{"unset shop-*", "set shop-1 --read-only --replace"} {
+		wantParts(t, run("sites "+args), 1, "site shop-1 would hold more keys (now 1 more key, 20 B)", "--allow-wider")
+	}
+	wantParts(t, run("sites set shop-1 --prefix config/ --prefix hq/"), 0, "warning: site shop-1 would hold more keys (now 1 more key, 20 B)")
+	wantParts(t, run("sites set * --no-keys"), 0, "* edges hold no keys depot-1")
+	wantParts(t, run("sites set Shop-4 --read-only"), 0, "Shop-4 edges hold no keys; read-only")
+	wantParts(t, run("sites set depot-1 --prefix hq/"), 1, "1 more key", "--allow-wider")
+	wantParts(t, run("sites set depot-1 --prefix hq/ --allow-wider"), 0, "depot-1 holds only hq/")
 }
 
 func TestCLI_SendsNoFleetSettingToAnOlderCluster(t *testing.T) {

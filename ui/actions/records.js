@@ -75,8 +75,8 @@ export function editRecord({ noun, record, isNew, fields, content, load, save, .
   });
 }
 
-/** deleteRecord asks for confirmation and deletes a record, unless it has changed since the user saw it. */
-export function deleteRecord({ noun, record, target, load, query, label = "Delete", done = `Deleted the ${noun}`, ...options }) {
+/** deleteRecord asks for confirmation and deletes a record, unless it has changed since the user saw it. remove(signal) replaces the request. */
+export function deleteRecord({ noun, record, target, load, remove, label = "Delete", done = `Deleted the ${noun}`, ...options }) {
   async function run({ signal }) {
     const latest = await latestOf(load, record, signal);
     if (!latest) throw conflict(`This ${noun} no longer exists`);
@@ -85,7 +85,7 @@ export function deleteRecord({ noun, record, target, load, query, label = "Delet
       emit("administered");
       throw conflict(`Someone else has just changed this ${noun}`, "Cancel, and review it first.");
     }
-    await send("DELETE", target, { query: { cas: record.ModifyIndex, ...query }, signal });
+    await (remove ? remove(signal) : send("DELETE", target, { query: { cas: record.ModifyIndex }, signal }));
     toast(done);
   }
   return dialog({ writes: true, ...options, choices: [{ label, kind: "danger", run }] });

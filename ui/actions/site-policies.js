@@ -1,9 +1,9 @@
 // Creating, editing and deleting site policies.
 
 import { consistent } from "../kit/admin.js";
-import { get, path } from "../kit/api.js";
-import { h } from "../kit/dom.js";
-import { flagField, linesField, textField } from "../kit/fields.js";
+import { get, path, request } from "../kit/api.js";
+import { fill, h } from "../kit/dom.js";
+import { linesField, textField } from "../kit/fields.js";
 import { field, notice, select, toast } from "../kit/parts.js";
 import { deleteRecord, editRecord, send } from "./records.js";
 
@@ -32,27 +32,54 @@ function writesField(policy) {
   };
 }
 
+/**
+ * sender returns a function that changes or deletes a policy. If the change widens a site, the first call writes nothing
+ * and shows the preview in the given element. A second call with the same outcome makes the change.
+ */
+function sender(preview) {
+  let shown;
+  return async (method, name, json, signal) => {
+    const target = path("site-policies", name);
+    const { Policy, Wider = [], Index } = await (await request(target, { method, body: JSON.stringify(json), query: { dry_run: true }, signal })).json();
+    const outcome = JSON.stringify([Policy, Index, Wider.map(({ Site }) => Site)]);
+    if (Wider.length > 0 && outcome !== shown) {
+      shown = outcome;
+      const most = Wider.toSorted((a, b) => b.Bytes - a.Bytes).slice(0, 5);
+      fill(preview, notice("warn", `Sites that would hold or could change more: ${Wider.length}`, h("ul", most.map(({ Description }) => h("li", Description)))));
+      throw Object.assign(new Error("This change widens sites"), { hint: "Review them above, then repeat the change or cancel.", outcome: "Nothing was written." });
+    }
+    await send(method, target, { json, query: { force: Wider.length > 0, cas: String(Index) }, signal });
+  };
+}
+
 /** editSitePolicy edits a site policy, or creates one if none is given. */
 export function editSitePolicy(policy = { ReadOnly: true }) {
   const isNew = !policy.Site;
+  const preview = h("div");
+  const change = sender(preview);
+  const fields = [
+    textField(policy, "Site", "Site or pattern", { required: true, autofocus: isNew, disabled: !isNew, hint: "In a pattern such as shop-*, the * matches any text. A label such as region=north selects the sites that have it." }),
+    writesField(policy),
+    linesField(policy, "Prefixes", "Prefixes that its edges hold", { rows: 3, placeholder: isNew ? "the keys that they hold now" : "all keys", hint: "One per line. Edges drop all other keys. A site with such prefixes cannot have voters or learners." }),
+    textField(policy, "HistoryAge", "History that its edges hold", { placeholder: isNew ? "as much as now" : "as much as the members", hint: "A duration of at least a minute, such as 10m or 24h." }),
+  ];
   return editRecord({
-    noun, title: isNew ? "New site policy" : `Edit the site policy ${policy.Site}`, record: policy, isNew, load,
-    fields: [
-      textField(policy, "Site", "Site or pattern", { required: true, autofocus: isNew, disabled: !isNew, hint: "In a pattern such as shop-*, the * matches any text. A label such as region=north selects the sites that have it." }),
-      writesField(policy),
-      linesField(policy, "Prefixes", "Prefixes that its edges hold", { rows: 3, placeholder: "all keys", hint: "One per line. Edges drop all other keys. A site with such prefixes cannot have voters or learners." }),
-      textField(policy, "HistoryAge", "History that its edges hold", { placeholder: "as much as the members", hint: "A duration of at least a minute, such as 10m or 24h." }),
-      flagField("force", "Let sites that a label selects hold or change more than before"),
-    ],
-    async save({ force, ...json }, signal) {
-      await send("PUT", path("site-policies", json.Site), { json, query: { force }, signal });
+    noun, title: isNew ? "New site policy" : `Edit the site policy ${policy.Site}`, record: policy, isNew, load, fields,
+    content: [fields.map((f) => f.node), preview],
+    async save(json, signal) {
+      if (json.Prefixes?.length > 0 || json.Unrestricted) delete json.NoKeys;
+      await change("PUT", json.Site, json, signal);
       toast(`Saved the site policy ${json.Site}`);
     },
   });
 }
 
-export const deleteSitePolicy = (policy) => deleteRecord({
-  noun, title: `Delete the site policy ${policy.Site}?`, record: policy, target: path("site-policies", policy.Site), load,
-  query: { force: true }, // the user has confirmed the warning below
-  content: notice("warn", "Its sites fall back to the next policy that matches them.", "If there is none, they may change every key, and their edges fetch all keys."),
-});
+export function deleteSitePolicy(policy) {
+  const preview = h("div");
+  const change = sender(preview);
+  return deleteRecord({
+    noun, title: `Delete the site policy ${policy.Site}?`, record: policy, load,
+    remove: (signal) => change("DELETE", policy.Site, undefined, signal),
+    content: [notice("warn", "Its sites fall back to the next policy that matches them.", "If there is none, they may change every key, and their edges fetch all keys."), preview],
+  });
+}

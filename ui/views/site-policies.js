@@ -15,7 +15,7 @@ export default function showSitePolicies(view) {
     none: state.edge ? "This site is not restricted." : "No site is restricted.",
     words: (p) => [p.Site, ...p.Prefixes ?? [], ...p.WritePrefixes ?? []],
     columns: ["Sites", "Keys held", "May change"],
-    row: (p) => [h("strong", p.Site), prefixList(p.Prefixes) || "all", p.ReadOnly ? "none" : prefixList(p.WritePrefixes ?? p.Prefixes) || "all"],
+    row: (p) => [h("strong", p.Site), p.NoKeys ? "none at edges" : prefixList(p.Prefixes) || "all", p.ReadOnly ? "none" : prefixList(p.WritePrefixes ?? p.Prefixes) || "all"],
     actions: (p, writable) => (writable ? [rowButton("Edit", p.Site, () => editSitePolicy(p)), rowButton("Delete", p.Site, () => deleteSitePolicy(p), "danger")] : []),
   });
 }

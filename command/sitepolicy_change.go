@@ -1,0 +1,148 @@
+package command
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// SitePolicyChange names the fields of a SitePolicy to change. A field that is nil keeps its value,
+// and an empty one is cleared.
+type SitePolicyChange struct {
+	Site          string    `json:",omitempty"`
+	ReadOnly      *bool     `json:",omitempty"`
+	WritePrefixes *[]string `json:",omitempty"`
+	Prefixes      *[]string `json:",omitempty"`
+	NoKeys        *bool     `json:",omitempty"`
+	Unrestricted  *bool     `json:",omitempty"`
+	HistoryAge    *string   `json:",omitempty"`
+	// Replace clears the fields that are nil.
+	Replace bool `json:",omitempty"`
+}
+
+// Apply returns the policy that results from changing base, which may be nil. A field that the
+// change sets also clears the fields of base that exclude it.
+func (c *SitePolicyChange) Apply(base *SitePolicy) *SitePolicy {
+	var p SitePolicy
+	if base != nil && !c.Replace && !valueOr(c.Unrestricted, false) {
+		p = *base
+	}
+	if valueOr(c.ReadOnly, false) || len(valueOr(c.WritePrefixes, nil)) > 0 {
+		p.ReadOnly, p.WritePrefixes, p.Unrestricted = false, nil, false
+	}
+	if valueOr(c.NoKeys, false) || len(valueOr(c.Prefixes, nil)) > 0 {
+		p.NoKeys, p.Prefixes, p.Unrestricted = false, nil, false
+	}
+	return &SitePolicy{
+		Site: c.Site, ReadOnly: valueOr(c.ReadOnly, p.ReadOnly), WritePrefixes: valueOr(c.WritePrefixes, p.WritePrefixes),
+		Prefixes: valueOr(c.Prefixes, p.Prefixes), NoKeys: valueOr(c.NoKeys, p.NoKeys),
+		Unrestricted: valueOr(c.Unrestricted, p.Unrestricted), HistoryAge: valueOr(c.HistoryAge, p.HistoryAge),
+	}
+}
+
+func valueOr[T any](p *T, fallback T) T {
+	if p == nil {
+		return fallback
+	}
+	return *p
+}
+
+// NamesKeys reports whether the change, which may be nil, itself says which keys the edges hold.
+func (c *SitePolicyChange) NamesKeys() bool {
+	return c != nil && (len(valueOr(c.Prefixes, nil)) > 0 || valueOr(c.Unrestricted, false))
+}
+
+// SitePolicyPlan is the preview of a change of a site policy.
+type SitePolicyPlan struct {
+	// Policy is the policy after the change, or nil if it is removed.
+	Policy *SitePolicy `json:",omitempty"`
+	// CopiedFrom names the policy from which a new one takes the fields that the change does not name.
+	CopiedFrom string `json:",omitempty"`
+	// Wider lists the sites that would hold or could change more than before.
+	Wider []WiderSite `json:",omitempty"`
+	// NeedsForce is true if the change is rejected unless the request accepts the widening.
+	NeedsForce bool `json:",omitempty"`
+	// Index identifies the policies and labels that the plan is based on, for check-and-set.
+	Index uint64
+}
+
+// WiderSite describes what one site gains from a change of its policy.
+type WiderSite struct {
+	Site string
+	// Keys and Bytes count the existing keys that the site's edges would receive in addition.
+	Keys, Bytes uint64
+	// Description is a sentence for people.
+	Description string
+}
+
+// Named returns the policy with exactly the given name, or nil.
+func (all SitePolicies) Named(name string) *SitePolicy {
+	if i := slices.IndexFunc(all, func(p SitePolicy) bool { return p.Site == name }); i >= 0 {
+		return &all[i]
+	}
+	return nil
+}
+
+// With returns a copy of the policies in which p replaces the named one. If p is nil, that one is removed.
+func (all SitePolicies) With(name string, p *SitePolicy) SitePolicies {
+	next := slices.DeleteFunc(slices.Clone(all), func(p SitePolicy) bool { return p.Site == name })
+	if p != nil {
+		next = append(next, *p)
+		slices.SortFunc(next, func(a, b SitePolicy) int { return cmp.Compare(a.Site, b.Site) })
+	}
+	return next
+}
+
+// Bases returns the policies that a change of the named policy starts from, and at least one
+// element. That is the named policy, if it exists. A new policy starts from those that it hides at
+// the given remote sites, where nil stands for a site without a policy. If it applies to none of
+// the sites yet, it starts from the policies that it would hide at future sites.
+func (all SitePolicies) Bases(name string, sites SiteLabels) (bases []*SitePolicy) {
+	if own := all.Named(name); own != nil {
+		return []*SitePolicy{own}
+	}
+	if IsSiteName(name) {
+		return []*SitePolicy{all.Select(name, sites[name])}
+	}
+	next := all.With(name, &SitePolicy{Site: name})
+	hides := func(site string, labels Labels) {
+		if p, was := next.Select(site, labels), all.Select(site, labels); p != nil && p.Site == name && !slices.Contains(bases, was) {
+			bases = append(bases, was)
+		}
+	}
+	for _, site := range sites.Names() {
+		hides(site, sites[site])
+	}
+	if len(bases) > 0 {
+		return bases
+	}
+	// A pattern matches itself, so it can stand for the name of a future site.
+	pattern, labels := SplitSiteSelector(name)
+	for _, other := range all {
+		if otherPattern, _ := SplitSiteSelector(other.Site); SelectsSite(other.Site, otherPattern, labels) {
+			hides(commonSite(pattern, otherPattern), labels)
+		}
+	}
+	if bases = slices.DeleteFunc(bases, func(p *SitePolicy) bool { return p == nil }); len(bases) == 0 {
+		return []*SitePolicy{nil}
+	}
+	return bases
+}
+
+// commonSite returns a text that both patterns match, if there is one.
+func commonSite(a, b string) string {
+	switch {
+	case MatchSite(b, a):
+		return a
+	case MatchSite(a, b):
+		return b
+	}
+	longer := func(x, y string) string {
+		if len(x) > len(y) {
+			return x
+		}
+		return y
+	}
+	partsA, partsB := strings.Split(a, "*"), strings.Split(b, "*")
+	return longer(partsA[0], partsB[0]) + "*" + a + b + "*" + longer(partsA[len(partsA)-1], partsB[len(partsB)-1])
+}

@@ -1,0 +1,84 @@
+package http
+
+import (
+	"fmt"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// siteRulesGuard returns the change to commit together with every change of a site policy or of
+// labels. It fails if another such change was committed after v, so that the checks in v still hold.
+func siteRulesGuard(v command.View) (command.SettingChange, error) {
+	_, revision, err := v.Setting(command.SettingSiteRulesVersion)
+	return command.SettingChange{Name: command.SettingSiteRulesVersion, CAS: true, Index: revision}, err
+}
+
+// gainMeter measures what sites gain from other policies. It counts each prefix once, because many
+// sites share it.
+type gainMeter struct {
+	view  command.View
+	sizes map[string]treeSize
+}
+
+type treeSize struct{ keys, bytes uint64 }
+
+func newGainMeter(v command.View) *gainMeter { return &gainMeter{v, map[string]treeSize{}} }
+
+func (m *gainMeter) size(s command.Subset) (total treeSize, err error) {
+	for _, prefix := range s {
+		size, known := m.sizes[prefix]
+		if !known {
+			if size.keys, size.bytes, err = m.view.TreeSize(prefix); err != nil {
+				return total, err
+			}
+			m.sizes[prefix] = size
+		}
+		total.keys, total.bytes = total.keys+size.keys, total.bytes+size.bytes
+	}
+	return total, nil
+}
+
+// measure returns what a site gains if it goes from one policy to another, or nil if it gains nothing.
+func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.WiderSite, error) {
+	gain := command.SiteGain(site, was, is)
+	if gain == "" {
+		return nil, nil
+	}
+	wider := &command.WiderSite{Site: site}
+	if old, next := was.Subset(site), is.Subset(site); !old.Includes(next) {
+		all, err := m.size(next)
+		if err != nil {
+			return nil, err
+		}
+		kept, err := m.size(next.Intersect(old))
+		if err != nil {
+			return nil, err
+		}
+		wider.Keys, wider.Bytes = all.keys-kept.keys, all.bytes-kept.bytes
+		gain += fmt.Sprintf(" (now %s, %s)", units.Plural(wider.Keys, "more key"), units.Bytes(wider.Bytes))
+	}
+	wider.Description = fmt.Sprintf("site %s would %s, because it would go from %s to %s", site, gain, describePolicy(was, site), describePolicy(is, site))
+	return wider, nil
+}
+
+// describePolicy names the policy of a site, which may be nil, and says what it allows.
+func describePolicy(p *command.SitePolicy, site string) string {
+	if p == nil {
+		return "no policy (all keys)"
+	}
+	if p.Subset(site).Covers("") {
+		return fmt.Sprintf("the policy %s (holds all keys; %s)", p.Site, p.Describe(site))
+	}
+	return fmt.Sprintf("the policy %s (%s)", p.Site, p.Describe(site))
+}
+
+// errWider returns the error for a change that widens sites without permission. The argument
+// override says how a client of the API gives it.
+func errWider(title, override string, wider ...command.WiderSite) error {
+	text := title + ": " + wider[0].Description
+	if len(wider) > 1 {
+		text += fmt.Sprintf("; %s would also be widened", units.Plural(len(wider)-1, "other site"))
+	}
+	return badRequest(text).advise("if that is intended, repeat the change with --allow-wider (" + override + " in the API)")
+}
