@@ -90,7 +90,7 @@ func AddedSiteSettings(present, archived map[string]string) (added []string, err
 			continue
 		}
 		for _, pattern := range policies {
-			if !pattern.Unrestricted && (!policy.ReadOnly || len(pattern.Prefixes) > 0) && mayOverride(policy, pattern) {
+			if !pattern.Unrestricted && (!policy.ReadOnly || len(pattern.Prefixes) > 0 || pattern.NoKeys) && mayOverride(policy, pattern) {
 				return nil, command.ErrArchive.With("its site policy %q (%s) would override the cluster's policy %q (%s): "+
 					"first run 'holdfast sites set' for %[1]q, or 'holdfast sites unset' for %[3]q",
 					policy.Site, policy.Describe(""), pattern.Site, pattern.Describe(""))

@@ -32,6 +32,10 @@ func TestAddedSiteSettings_NeverOverridesARestriction(t *testing.T) {
 			t.Errorf("%+v: got %q, %v", c, added, err)
 		}
 	}
+	noKeys, frozen := command.SitePolicy{Site: "*", NoKeys: true}, command.SitePolicy{Site: "shop-1", ReadOnly: true}
+	if added, err := AddedSiteSettings(settings(noKeys), settings(frozen)); !errors.Is(err, command.ErrArchive) {
+		t.Errorf("a read-only policy gives a site without keys all of them: %q, %v", added, err)
+	}
 }
 
 func TestAddSiteSettings_KeepsPresentRecordsAndNeedsCurrentMembers(t *testing.T) {
