@@ -93,8 +93,7 @@ func (s ACLSetting) WithFlags(members []Member, name string, flags ACLMode) ACLS
 	case s.Mode == "" && majority == ACLOff && s.WasEnforced:
 		next.Mode = ACLDeny
 	}
-	upgraded := !slices.ContainsFunc(members, func(m Member) bool { return m.Level < LevelFleets })
-	next.Unflagged = upgraded && modes[0] != "" && next.Mode.Compare(strictest) > 0
+	next.Unflagged = AllSupport(members, LevelFleets) && modes[0] != "" && next.Mode.Compare(strictest) > 0
 	return next
 }
 

@@ -79,6 +79,16 @@ type Member struct {
 	Level uint32 `json:"level"`
 }
 
+// AllSupport reports whether every one of the members supports a command level.
+func AllSupport(members []Member, level uint32) bool {
+	for i := range members {
+		if members[i].Level < level {
+			return false
+		}
+	}
+	return true
+}
+
 // Cluster is the identity of a cluster. Init sets it.
 type Cluster struct {
 	ID         string `json:"id"`

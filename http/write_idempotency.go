@@ -3,7 +3,6 @@ package http
 import (
 	"crypto/sha256"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -65,7 +64,7 @@ func (x *exchange) storedIdempotencyKey(key string, c command.Command) string {
 	_, _ = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		if !x.s.scopesByToken.Load() {
 			members, err := v.Members()
-			if len(members) == 0 || slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelSites }) {
+			if len(members) == 0 || !command.AllSupport(members, command.LevelSites) {
 				return err
 			}
 			if first, err := acl.Bootstrapped(v); first == 0 {

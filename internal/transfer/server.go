@@ -161,7 +161,7 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		mirrors, err := Mirrors(v)
 		mirrors = slices.DeleteFunc(mirrors, func(m Owned) bool { return !m.Overlaps(c.scope) })
 		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
-		info.TTLs = !slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets })
+		info.TTLs = command.AllSupport(members, command.LevelFleets)
 		return err
 	})
 	return info, err

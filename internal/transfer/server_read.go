@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -54,7 +53,7 @@ func withLineage(v command.View, at command.Position) (Position, error) {
 		return Position{}, err
 	}
 	members, err := v.Members()
-	if slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelSites }) {
+	if !command.AllSupport(members, command.LevelSites) {
 		// An older member would not recognize the hashed lineage, and would conclude that the
 		// position belongs to a different history.
 		return Position{at, lineage[:]}, err
