@@ -20,35 +20,27 @@ const (
 	kindPlain
 	kindBinary
 	kindMap
-	kindList
+	kindList kind = command.DocumentList
 )
 
 func (k kind) isContainer() bool { return k == kindMap || k == kindList }
 
-const (
-	// flagsBase is added to a kind, so that the small numbers that applications use as flags are not
-	// taken for kinds. 72 and 70 are the codes of "HF".
-	flagsBase = 72_70_0000
-	// flagsPlainName is added if the value's name is itself a plain scalar, as in "80: http".
-	flagsPlainName = 10
-)
-
 func encodeFlags(k kind, plainName bool) uint64 {
 	switch {
 	case plainName:
-		return flagsBase + flagsPlainName + uint64(k)
+		return command.DocumentFlags + command.DocumentPlainName + uint64(k)
 	case k == kindString:
 		return 0
 	}
-	return flagsBase + uint64(k)
+	return command.DocumentFlags + uint64(k)
 }
 
 func decodeFlags(flags uint64) (k kind, plainName bool) {
-	n := flags - flagsBase // smaller flags wrap around, and are out of range too
-	if k = kind(n % flagsPlainName); n >= 2*flagsPlainName || k > kindList {
+	n := flags - command.DocumentFlags // smaller flags wrap around, and are out of range too
+	if k = kind(n % command.DocumentPlainName); n >= 2*command.DocumentPlainName || k > kindList {
 		return kindString, false
 	}
-	return k, n >= flagsPlainName
+	return k, n >= command.DocumentPlainName
 }
 
 // node is a value in a document of any format.
