@@ -21,10 +21,16 @@ func (s *Service) FindInHistory(revision uint64, at time.Time) (found command.Fo
 		found.Moment, err = s.state.Moment(revision)
 		return found, err
 	}
-	if found, err = s.state.MomentAt(at); err != nil {
+	return s.findTime(at, nil)
+}
+
+// findTime looks up a time in this node's history. abandoned is passed to checkTimelines.
+func (s *Service) findTime(at time.Time, abandoned command.Coverage) (command.Found, error) {
+	found, err := s.state.MomentAt(at)
+	if err != nil {
 		return found, err
 	}
-	return found, s.checkTimelines(at, found, nil)
+	return found, s.checkTimelines(at, found, abandoned)
 }
 
 // ChangesOfBackup looks up a point in the backup by revision or time, as FindInHistory does in

@@ -15,12 +15,7 @@ const listingTimeout = 3 * time.Second
 // such a timeline until the backup's writer has reported it. If the backup cannot be read, the
 // records have to do, because an undo from history must not depend on the backup.
 func (s *Service) FindTime(ctx context.Context, at time.Time) (command.Found, error) {
-	abandoned := s.abandonedTimelines(ctx)
-	found, err := s.state.MomentAt(at)
-	if err != nil {
-		return found, err
-	}
-	return found, s.checkTimelines(at, found, abandoned)
+	return s.findTime(at, s.abandonedTimelines(ctx))
 }
 
 // abandonedTimelines returns the intervals of the backup whose end is not in this node's history.

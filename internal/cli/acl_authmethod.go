@@ -126,7 +126,7 @@ func checkIssuer(cmd *cobra.Command, config map[string]any) error {
 
 // warnOrAsk prints a warning. At a terminal, it returns an error unless the user then confirms the action.
 func warnOrAsk(cmd *cobra.Command, warning, action string) error {
-	fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cliutil.Printable(warning))
+	cliutil.Warner(cmd)(warning)
 	if cliutil.Confirm(cmd, !cliutil.Interactive(cmd), action) != nil {
 		return errors.New("nothing was changed")
 	}

@@ -193,7 +193,7 @@ func confirmWidening(cmd *cobra.Command, plan command.SitePolicyPlan, allowWider
 	slices.SortStableFunc(plan.Wider, func(a, b command.WiderSite) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	const shown = 5
 	for _, site := range plan.Wider[:min(len(plan.Wider), shown)] {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cliutil.Printable(site.Description))
+		cliutil.Warner(cmd)(site.Description)
 	}
 	sites := units.Plural(len(plan.Wider), "site")
 	if len(plan.Wider) > shown {
