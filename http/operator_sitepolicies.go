@@ -212,7 +212,10 @@ func checkSitePolicy(v command.View, p *command.SitePolicy) error {
 		{p.NoKeys, command.LevelFleets, "edges that hold no keys"},
 		{len(p.Prefixes) > 0, command.LevelEdges, "the prefixes of edge sites"},
 	} {
-		if err := checkSupport(v, feature.level, feature.name); feature.used && err != nil {
+		if !feature.used {
+			continue
+		}
+		if err := checkSupport(v, feature.level, feature.name); err != nil {
 			return err
 		}
 	}
