@@ -68,14 +68,16 @@ func ReadACLSetting(v View) (s ACLSetting, revision uint64, err error) {
 
 // WithFlags returns the setting after the member with the given name has reported its flags.
 func (s ACLSetting) WithFlags(members []Member, name string, flags ACLMode) ACLSetting {
-	known := map[string]ACLMode{name: flags}
 	var modes []ACLMode
 	next := ACLSetting{Flags: map[string]ACLMode{}}
 	for _, m := range members {
 		if !m.Role.MayVote() {
 			continue
 		}
-		mode := cmp.Or(known[m.Name], s.Flags[m.Name])
+		mode := s.Flags[m.Name]
+		if m.Name == name {
+			mode = flags
+		}
 		if modes = append(modes, mode); mode != "" {
 			next.Flags[m.Name] = mode
 		}

@@ -19,7 +19,7 @@ const aclModePath = "/v1/acl/mode"
 // enforcement holds what a node knows about the mode that it must enforce.
 type enforcement struct {
 	cached atomic.Pointer[cachedMode]
-	// ofLeader holds the leaderVerdict.
+	// ofLeader is leaderChecksTokens or leaderIgnoresTokens, or 0 until askLeaderAboutTokens has succeeded.
 	ofLeader atomic.Int32
 }
 
@@ -124,11 +124,10 @@ func (s *Server) unknownModeError() error {
 // guardRequest puts the store behind the checks that the node's mode requires.
 func (x *exchange) guardRequest(rt *route) error {
 	mode := x.s.aclMode()
-	// Turning ACLs on needs a management token, so that it cannot lock out the operator.
-	if mode == command.ACLOff && (rt.path != aclModePath || rt.method == nethttp.MethodGet || x.s.tokens == nil) {
-		if x.s.tokens != nil {
-			x.store = x.s.untilEnforced
-		}
+	// Setting the mode needs a management token even while ACLs are off, so that it cannot lock out the operator.
+	setsMode := rt.path == aclModePath && rt.method == nethttp.MethodPut && x.s.tokens != nil
+	if mode == command.ACLOff && !setsMode {
+		x.store = x.s.untilEnforced
 		if headerValue(x.r.Header, headerReason) != "" {
 			x.store = &storeWithReason{x.store, x}
 		}

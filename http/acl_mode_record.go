@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// The values of enforcement.ofLeader, which is 0 until the leader has been asked.
+// The values of enforcement.ofLeader.
 const (
 	leaderChecksTokens = iota + 1
 	leaderIgnoresTokens
@@ -48,8 +48,9 @@ func (s *Server) recordACLModeLoop() {
 	}
 }
 
-// askLeaderAboutTokens finds out whether the leader checks tokens. That is all that tells whether a cluster of
-// an earlier version enforces ACLs, or has turned them off. It renews no session with an invalid token.
+// askLeaderAboutTokens finds out whether the leader checks tokens, because the state of an earlier version
+// does not say whether ACLs are on. It tries to renew a random session with a random token. A leader
+// that checks tokens rejects the token, and any other does not find the session.
 func (s *Server) askLeaderAboutTokens(ctx context.Context) {
 	leads := func() bool { return s.status.Status().State == "Leader" }
 	if s.enforcement.ofLeader.Load() != 0 || leads() {

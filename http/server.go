@@ -205,7 +205,7 @@ type Server struct {
 	limiter        *connlimit.Limiter
 	clients        clients
 	rates          tokenRates
-	tokens         *acl.Resolver // nil if Config.ACL is
+	tokens         *acl.Resolver // nil if Config.ACL is nil
 	enforcement    enforcement
 	untilEnforced  *untilEnforced
 	verifier       login.Verifier // used only on the leader

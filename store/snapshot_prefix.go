@@ -19,7 +19,7 @@ func (i *SnapshotInfo) CheckRestore(prefix string, count func(prefix string) (ui
 		return nil
 	}
 	if !strings.HasPrefix(i.Prefix, prefix) {
-		return i.NotCovered(fmt.Sprintf("it says nothing about %q", prefix))
+		return i.notCovered(fmt.Sprintf("it says nothing about %q", prefix))
 	}
 	covered, err := count(i.Prefix)
 	if err != nil {
@@ -27,14 +27,14 @@ func (i *SnapshotInfo) CheckRestore(prefix string, count func(prefix string) (ui
 	}
 	all, err := count(prefix)
 	if err == nil && all > covered {
-		return i.NotCovered(fmt.Sprintf("the restore would delete other keys (%d)", all-covered))
+		return i.notCovered(fmt.Sprintf("the restore would delete other keys (%d)", all-covered))
 	}
 	return err
 }
 
-// NotCovered returns the error for a use of the file that reaches beyond its prefix, and has the
+// notCovered returns the error for a use of the file that reaches beyond its prefix, and has the
 // given consequence.
-func (i *SnapshotInfo) NotCovered(consequence string) error {
+func (i *SnapshotInfo) notCovered(consequence string) error {
 	err := command.ErrArchive.With("it holds only the keys that begin with %q, so %s", i.Prefix, consequence)
 	err.Hint = fmt.Sprintf("use a complete snapshot file, or restore only that prefix with holdfast restore --from FILE --prefix %q", i.Prefix)
 	return err
@@ -70,7 +70,7 @@ func (s *State) checkFullRestore(info *SnapshotInfo) error {
 	var lost error
 	if err := v.ScanKeys(SpaceSettings, "", func(key string, _ uint64) bool {
 		if replacedByRestore(key) && !strings.HasPrefix(key, spaceTokens) {
-			lost = info.NotCovered(fmt.Sprintf("the restore would delete the setting %q", key[len(SpaceSettings):]))
+			lost = info.notCovered(fmt.Sprintf("the restore would delete the setting %q", key[len(SpaceSettings):]))
 		}
 		return lost == nil
 	}); err != nil {

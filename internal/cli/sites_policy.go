@@ -164,7 +164,7 @@ func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, 
 	after := before.With(name, plan.Policy)
 	report := fmt.Sprintf("changed the site policies at revision %d", meta.Index)
 	// A policy without prefixes also changes a subset, if it overrides a pattern that has them.
-	if hasPrefixes(policyOf(before, name)) || hasPrefixes(policyOf(after, name)) {
+	if limitsKeys(policyOf(before, name)) || limitsKeys(policyOf(after, name)) {
 		report += fmt.Sprintf("; check that the edges have it with holdfast edges --behind %d", meta.Index)
 	}
 	w := cmd.OutOrStdout()
@@ -183,7 +183,8 @@ func policyOf(all command.SitePolicies, selector string) *command.SitePolicy {
 	return all.Select(command.SplitSiteSelector(selector))
 }
 
-func hasPrefixes(p *command.SitePolicy) bool { return !p.Subset("").Covers("") }
+// limitsKeys reports whether a policy, which may be nil, gives edges only some keys, or none.
+func limitsKeys(p *command.SitePolicy) bool { return !p.Subset("").Covers("") }
 
 // confirmWidening shows the sites that a plan widens, and returns an error unless the user accepts that.
 func confirmWidening(cmd *cobra.Command, plan command.SitePolicyPlan, allowWider bool) error {
