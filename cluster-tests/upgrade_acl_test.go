@@ -1,7 +1,6 @@
 package clustertests
 
 import (
-	"encoding/json"
 	"net/http"
 	"slices"
 	"testing"
@@ -15,18 +14,7 @@ func TestUpgrade_KeepsACLsAsTheyWereAlthoughNoNodeGetsTheFlag(t *testing.T) {
 	old := releaseOrSkip(t, thirdRelease)
 	for name, want := range map[string]int{"enforced": http.StatusForbidden, "turned off": http.StatusOK} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, append(slices.Clone(voters), threeSites[3]))
-			c.skipFinalCheck = true // the final check has no token
-			for _, n := range c.nodes {
-				n.bin, n.args = old, append(n.args, "--acl")
-				c.start(n)
-			}
-			for _, n := range c.nodes {
-				c.waitReady(n)
-			}
-			var first struct{ SecretID string }
-			c.must(json.Unmarshal([]byte(c.expect(c.nodes[0], true, "", "acl", "bootstrap", "--json")), &first))
-			admin := first.SecretID
+			c, admin := startReleaseWithACLs(t, old)
 			c.expect(c.nodes[0], true, "", "kv", "put", "key", "value", "--token", admin)
 			restart := func(n *node, program string) {
 				c.expectSoon(c.nodes[0], true, "", "operator", "autopilot", "health", "--token", admin)

@@ -140,13 +140,14 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 	c.waitReady(learner)
 }
 
-func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
-	t.Parallel()
-	old := releaseOrSkip(t, secondRelease)
-	c := newCluster(t, append(slices.Clone(voters), threeSites[3]))
+// startReleaseWithACLs runs a binary as three voters and a learner with --acl, and returns the secret
+// of the management token.
+func startReleaseWithACLs(t *testing.T, program string) (c *cluster, secret string) {
+	t.Helper()
+	c = newCluster(t, append(slices.Clone(voters), threeSites[3]))
 	c.skipFinalCheck = true // the final check has no token
 	for _, n := range c.nodes {
-		n.bin, n.args = old, append(n.args, "--acl")
+		n.bin, n.args = program, append(n.args, "--acl")
 		c.start(n)
 	}
 	for _, n := range c.nodes {
@@ -154,7 +155,14 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 	}
 	var admin struct{ SecretID string }
 	c.must(json.Unmarshal([]byte(c.expect(c.nodes[0], true, "", "acl", "bootstrap", "--json")), &admin))
-	c.env = append(c.env, "HOLDFAST_TOKEN="+admin.SecretID)
+	return c, admin.SecretID
+}
+
+func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
+	t.Parallel()
+	old := releaseOrSkip(t, secondRelease)
+	c, admin := startReleaseWithACLs(t, old)
+	c.env = append(c.env, "HOLDFAST_TOKEN="+admin)
 	useAll := func(step string) {
 		for _, n := range c.nodes {
 			c.expect(n, true, "", "kv", "put", step+"/"+n.name, "1")
@@ -165,7 +173,7 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 	east := c.nodes[3]
 	once := func() string { // sends an idempotent write; returns its status and index
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, east.api().URL+"/v1/kv/once", nil)
-		req.Header = http.Header{"X-Consul-Token": {admin.SecretID}, "Idempotency-Key": {"first"}}
+		req.Header = http.Header{"X-Consul-Token": {admin}, "Idempotency-Key": {"first"}}
 		res, err := http.DefaultClient.Do(req)
 		c.must(err)
 		defer res.Body.Close()

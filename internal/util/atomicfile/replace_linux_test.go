@@ -49,7 +49,7 @@ func TestReplace_KeepsTheModeUnlessItExposesASecret(t *testing.T) {
 func TestReplace_KeepsOwnerAndGroup(t *testing.T) {
 	path := oldFile(t, 0o640)
 	if err := os.Chown(path, 4321, 4322); err != nil {
-		t.Skip(err)
+		t.Skipf("this test runs only as root: %v", err)
 	}
 	if s := replaceWith(t, path, Options{}, func() {}).Sys().(*syscall.Stat_t); s.Uid != 4321 || s.Gid != 4322 {
 		t.Errorf("the file belongs to %d:%d", s.Uid, s.Gid)
@@ -62,7 +62,7 @@ func TestReplace_KeepsTheAccessListOrItsAbsence(t *testing.T) {
 		"\x04\x00\x00\x00" + anyone + "\x10\x00\x04\x00" + anyone + "\x20\x00\x00\x00" + anyone)
 	with, without := oldFile(t, 0o640), oldFile(t, 0o640)
 	if err := cmp.Or(syscall.Setxattr(with, accessListAttribute, list, 0), syscall.Setxattr(filepath.Dir(without), "system.posix_acl_default", list, 0)); err != nil {
-		t.Skip(err)
+		t.Skipf("this test runs only on a file system with POSIX access lists: %v", err)
 	}
 	for path, want := range map[string][]byte{with: list, without: nil} {
 		replaceWith(t, path, Options{}, func() {})
