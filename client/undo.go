@@ -22,8 +22,8 @@ func (c *Client) RevisionAt(ctx context.Context, t time.Time, opts ...ReadOption
 }
 
 // InBackup makes [Client.RevisionAt] also search the cluster's backup, and makes [Client.History]
-// list the changes in the backup instead of those in history. Meta.Oldest is then the revision from
-// which on the backup has no gap. Both return [command.ErrNoMoment] if the backup does not cover
+// list the changes in the backup instead of those in history. Meta.Oldest is then the oldest revision
+// after which the backup has no gap. Both return [command.ErrNoMoment] if the backup does not cover
 // the request. An edge or an older node rejects the option.
 func InBackup() ReadOption {
 	return func(o *readOptions) { o.query.Set("in", command.SourceBackup) }

@@ -36,7 +36,8 @@ func (r *Record) Content() Content {
 	return Content{Value: r.Value, Flags: r.Flags, TTL: r.TTL, Held: r.Session != ""}
 }
 
-// Copied returns what a copy of the key contains. A session holds a name, so no copy inherits it.
+// Copied returns the content that a copy of the key gets. That excludes the session, because a lock
+// stays with the original key.
 func (r *Record) Copied() Content { return r.Content().Without(AttrSession) }
 
 // Diff returns the attributes in which c and o differ.

@@ -39,7 +39,8 @@ func (m *gainMeter) size(s command.Subset) (total treeSize, err error) {
 	return total, nil
 }
 
-// measure returns what a site gains if it goes from one policy to another, or nil if it gains nothing.
+// measure returns the keys and write access that a site gains if its policy changes from was to is. It
+// returns nil if there are none.
 func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.WiderSite, error) {
 	gain := command.SiteGain(site, was, is)
 	if gain == "" {
@@ -62,7 +63,7 @@ func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.
 	return wider, nil
 }
 
-// describePolicy names the policy of a site, which may be nil, and says what it allows.
+// describePolicy returns the name and the restrictions of a site's policy, for a message. p may be nil.
 func describePolicy(p *command.SitePolicy, site string) string {
 	if p == nil {
 		return "no policy (all keys)"

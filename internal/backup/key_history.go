@@ -12,7 +12,7 @@ import (
 
 // KeyHistoryOfBackup returns the newest changes of key that the backup has up to the revision passed
 // as through, newest first, and at most limit of them. It stops early once it has reached the
-// revision passed as from. oldest is the revision from which on the backup has no gap. As in
+// revision passed as from. oldest is the first revision after which the backup has no gap. As in
 // history, the last change may be older than that, and then gives the key's state at that revision.
 // It returns command.ErrNoMoment if there is no backup, or if the backup ends before through.
 func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, oldest uint64, err error) {

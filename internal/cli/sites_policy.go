@@ -33,8 +33,8 @@ func newSitesSet() *cobra.Command {
 matches any text, or a label such as region=north. The leader enforces the policy
 with or without ACLs. The home site is never restricted.
 
-Only what the flags name changes, unless you give --replace. A new policy starts
-as a copy of the one that applied to its sites before.
+The command changes only the settings whose flags you give, unless you use
+--replace. A new policy starts as a copy of the one that applied to its sites.
 
 With --prefix, the site's edges hold only the keys under those prefixes. The site
 can then change only those keys, unless --read-only or --write-prefix says

@@ -372,7 +372,7 @@ func (r *run) conflictOf(it *item) string {
 	return ""
 }
 
-// isOwn reports whether a token is that of the request, or is from another login of its workload.
+// isOwn reports whether accessor is the request's token, or a token from another login of the same workload.
 func (r *Request) isOwn(accessor command.UUID) bool {
 	return accessor == r.Who || r.Login && accessor.SameWorkload(r.Who)
 }
