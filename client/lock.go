@@ -104,16 +104,22 @@ func isTemporary(err error) bool {
 // Config.OnHealth reports such failures, and those of renewals, while the lock is still held.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	o.TTL = cmp.Or(o.TTL, 15*time.Second)
+	var outage error // why the previous attempt could not create a session
 	for queued, waited := true, false; ; {
 		began := time.Now()
 		l, err := c.lockWithNewSession(ctx, key, o, queued)
 		lostSession := errors.Is(err, ErrLockLost) || errors.Is(err, command.ErrInvalidSession)
+		previous := outage
+		outage = nil
 		switch {
+		case previous != nil && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) && time.Since(began) < o.TTL:
+			return nil, fmt.Errorf("%w; the previous attempt failed: %w", err, previous)
 		case errors.Is(err, errQueueWithdrawn):
 			queued = false
 		case lostSession && !o.Try && time.Since(began) >= o.TTL: // The session may have expired.
 			waited = true
 		case waited && isTemporary(err) && retry.Sleep(ctx, minRetryDelay): // The outage that ended the session continues.
+			outage = err
 		case errors.Is(err, command.ErrOutsideSubset):
 			return nil, fmt.Errorf("cannot lock a key that cannot be monitored: %w", err)
 		default:
