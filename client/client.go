@@ -101,6 +101,7 @@ type Client struct {
 	current  atomic.Int64
 	moved    wake.Signal // notified when a failure or a stale server has changed current
 	health   healthReporter
+	rebuilt  rebuildCheck
 	seen     revisionTracker
 	rootSite rootSite
 	cluster  followedCluster
@@ -303,6 +304,9 @@ type Meta struct {
 	// Edge reports that the responding node is an edge. It is set only by Sites, Edges,
 	// Sessions and ReplicaStatus.
 	Edge bool
+	// WrongCluster reports that the responding node's peers belong to another cluster, as they do after
+	// a rebuild. The node gets no more updates.
+	WrongCluster bool
 
 	rootSite string // the value of headerRootSite
 	cluster  string // the cluster's ID, if the response states it

@@ -35,6 +35,8 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			a.hasTTL = true
 		case "X-Holdfast-Cluster":
 			m.cluster = value
+		case "X-Holdfast-Wrong-Cluster":
+			m.WrongCluster = value == "true"
 		case "X-Holdfast-History":
 			a.history = number(value)
 		case "X-Holdfast-Node":

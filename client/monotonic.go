@@ -36,7 +36,7 @@ func isDefaultMode(q query) bool {
 
 // send is like sendOnce, but ensures monotonic reads (see tryMonotonic).
 func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
-	err = c.tryMonotonic(&r, func() (Meta, error) {
+	err = c.tryMonotonic(ctx, &r, func() (Meta, error) {
 		if res != nil {
 			// Drain the body so that the connection can be reused. A body of unknown length may be a
 			// stream that never ends.
@@ -50,7 +50,7 @@ func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (
 		}
 		return parseMeta(s, res.Header), nil
 	})
-	if err == errOtherCluster && res != nil {
+	if (err == errOtherCluster || err == errReplaced) && res != nil {
 		_ = res.Body.Close()
 		res = nil
 	}
@@ -59,7 +59,7 @@ func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (
 
 // fetch is like send, but reads the whole response body, into buf if it fits.
 func (c *Client) fetch(ctx context.Context, s server, r request, buf []byte) (res response, sent bool, err error) {
-	err = c.tryMonotonic(&r, func() (Meta, error) {
+	err = c.tryMonotonic(ctx, &r, func() (Meta, error) {
 		res.Answer, sent, err = c.fetchOnce(ctx, s, r, buf)
 		res.responseInfo = parseFields(s, res.Fields)
 		return res.meta, err
@@ -71,13 +71,18 @@ func (c *Client) fetch(ctx context.Context, s server, r request, buf []byte) (re
 // the response. If a read without a consistency option returns an older state than the client has
 // already seen, tryMonotonic repeats it as a consistent read. If that state is also older, the
 // cluster must have been rebuilt, and the recorded revision is lowered to match.
-func (c *Client) tryMonotonic(r *request, try func() (Meta, error)) error {
+func (c *Client) tryMonotonic(ctx context.Context, r *request, try func() (Meta, error)) error {
 	revisions := func() (index, applied uint64, err error) {
 		meta, err := try()
 		if missing := notFoundMeta(err); missing != nil {
 			meta = *missing
 		} else if err != nil {
 			return 0, 0, err
+		}
+		if meta.WrongCluster && r.defaultMode && r.scope == anyServer && r.only == nil && !c.cluster.isKnown() {
+			if later := c.revisionElsewhere(ctx, *r, meta.Address); later > meta.Applied {
+				return 0, 0, errReplaced
+			}
 		}
 		if follows := r.pings && r.reads; meta.cluster != "" && (follows || r.isProbe) {
 			if err := c.cluster.note(meta, follows); err != nil {

@@ -146,12 +146,21 @@ func (c *Client) checkCluster(ctx context.Context, s server, key string) error {
 func (c *Client) identify(ctx context.Context, s server, r request, follow bool) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	res, _, err := c.sendOnce(ctx, s, r, nil)
-	if missing := notFoundMeta(err); missing != nil {
-		return c.cluster.note(*missing, follow)
-	} else if err != nil {
+	meta, err := c.readHeaders(ctx, s, r)
+	if err != nil {
 		return err
 	}
+	return c.cluster.note(meta, follow)
+}
+
+// readHeaders sends the read r to s, and returns the metadata of the response, also for a missing key.
+func (c *Client) readHeaders(ctx context.Context, s server, r request) (Meta, error) {
+	res, _, err := c.sendOnce(ctx, s, r, nil)
+	if missing := notFoundMeta(err); missing != nil {
+		return *missing, nil
+	} else if err != nil {
+		return Meta{}, err
+	}
 	defer func() { _ = res.Body.Close() }()
-	return c.cluster.note(parseMeta(s, res.Header), follow)
+	return parseMeta(s, res.Header), nil
 }

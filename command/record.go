@@ -315,6 +315,9 @@ type ReadInfo struct {
 	FreshAsOf time.Time
 	// KnownLeader is true if the node knows a leader.
 	KnownLeader bool
+	// WrongCluster is true if the node knows no leader because its peers belong to another cluster, as
+	// they do after a rebuild.
+	WrongCluster bool
 	// LastContact is the time since the node last heard from the leader. It is 0 on the leader.
 	LastContact time.Duration
 }

@@ -72,7 +72,9 @@ func TestGetKey_AlwaysSetsReadHeaders(t *testing.T) {
 	w = ask(t, s, "GET", "/v1/kv/a?stale", nil)
 	wantHeaders(t, w, "X-Consul-KnownLeader", "false", "X-Holdfast-Staleness", "unknown", "X-Holdfast-Fresh-As-Of", "2026-05-01T11:00:00Z")
 	n.info.FreshAsOf = time.Time{}
-	wantHeaders(t, ask(t, s, "GET", "/v1/kv/a", nil), "X-Holdfast-Staleness", "unknown", "X-Holdfast-Fresh-As-Of", "")
+	wantHeaders(t, ask(t, s, "GET", "/v1/kv/a", nil), "X-Holdfast-Staleness", "unknown", "X-Holdfast-Fresh-As-Of", "", "X-Holdfast-Wrong-Cluster", "")
+	n.info.WrongCluster = true
+	wantHeaders(t, ask(t, s, "GET", "/v1/kv/a", nil), "X-Holdfast-Wrong-Cluster", "true")
 }
 
 func TestGetKey_IndexDependsOnKeyOrPrefix(t *testing.T) {

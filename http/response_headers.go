@@ -63,6 +63,9 @@ func (x *exchange) readHeaders(info *command.ReadInfo, index uint64) (tag string
 		x.setHeader("X-Consul-Index", all[1:endIndex-1])
 	}
 	x.setHeader("X-Consul-Knownleader", strconv.FormatBool(info.KnownLeader))
+	if info.WrongCluster {
+		x.setHeader("X-Holdfast-Wrong-Cluster", "true")
+	}
 	x.setHeader("X-Consul-Lastcontact", all[endIndex:endContact])
 	x.setHeader("X-Holdfast-Applied", all[endContact:endApplied])
 	x.setHeader("X-Holdfast-Node", info.Node)

@@ -338,6 +338,9 @@ func (n *Node) Refused(by command.Hello, reason error) { n.peers.Refused(by, rea
 // none did.
 func (n *Node) RefusedBecause() string { return n.peers.RefusedBecause() }
 
+// WrongCluster reports whether a peer has recently rejected this node as a member of another cluster.
+func (n *Node) WrongCluster() bool { return n.peers.WrongCluster() }
+
 // NoteSecretReplaced records that the cluster secret has been replaced, and that no earlier
 // certificate authority is trusted any more. Until a member connects again, this node does not know
 // whether the member holds the new secret. The caller must then close all encrypted connections.

@@ -225,7 +225,7 @@ func (pe *peers) mayReject(id string) bool {
 
 // Refused implements [Node.Refused].
 func (pe *peers) Refused(by command.Hello, reason error) {
-	pe.refusal.Store(&refusal{fmt.Sprintf("%s at %s rejects this node: %v", by.Name, by.RaftAddr, reason), time.Now()})
+	pe.refusal.Store(&refusal{fmt.Sprintf("%s at %s rejects this node: %v", by.Name, by.RaftAddr, reason), reason, time.Now()})
 	if !errors.Is(reason, command.ErrWentBack) {
 		return
 	}
@@ -238,8 +238,9 @@ func (pe *peers) Refused(by command.Hello, reason error) {
 
 // refusal records why and when a peer rejected this node's handshake.
 type refusal struct {
-	why string
-	at  time.Time
+	why   string
+	cause error
+	at    time.Time
 }
 
 // refusalTTL is how long a rejection is reported. A node that stays rejected tries again within
@@ -252,6 +253,12 @@ func (pe *peers) RefusedBecause() string {
 		return r.why
 	}
 	return ""
+}
+
+// WrongCluster implements [Node.WrongCluster].
+func (pe *peers) WrongCluster() bool {
+	r := pe.refusal.Load()
+	return r != nil && time.Since(r.at) < refusalTTL && errors.Is(r.cause, command.ErrWrongCluster)
 }
 
 // refused returns RefusedBecause as a suffix for a message that says that no leader is known. It

@@ -26,6 +26,8 @@ type Source interface {
 	Self() command.Member
 	Learner() bool
 	KnowsLeader() bool
+	// WrongCluster reports whether a peer has recently rejected this node as a part of another cluster.
+	WrongCluster() bool
 	// RoundTrip returns the round-trip time to the home site. Timeouts that involve the leader are
 	// extended in proportion to it.
 	RoundTrip() time.Duration
@@ -324,7 +326,7 @@ const unknownContact = 100 * 365 * 24 * time.Hour
 func (r *Reader) info(asOf node.Instant, known bool) command.ReadInfo {
 	self := r.node.Self()
 	info := command.ReadInfo{Node: self.Name, Site: self.Site, Revision: r.state.Revision(), Oldest: r.state.OldestRevision(), StalenessKnown: known, KnownLeader: r.node.KnowsLeader()}
-	info.History = r.node.Divergences()
+	info.History, info.WrongCluster = r.node.Divergences(), !info.KnownLeader && r.node.WrongCluster()
 	contact, heard := r.node.LastContact()
 	if known {
 		info.Staleness = age(asOf, r.clock)

@@ -173,6 +173,7 @@ func (n *fakeNode) State() node.State                  { return &n.state }
 func (n *fakeNode) Clock() node.Clock                  { return &n.clock }
 func (n *fakeNode) Self() command.Member               { return command.Member{Name: "e1", Site: "east"} }
 func (n *fakeNode) Learner() bool                      { return n.learner }
+func (n *fakeNode) WrongCluster() bool                 { return false }
 func (n *fakeNode) KnowsLeader() bool                  { return n.reachable.Load() }
 func (n *fakeNode) LastContact() (time.Duration, bool) { return 0, n.reachable.Load() }
 func (n *fakeNode) CatchUp() command.CatchUp {

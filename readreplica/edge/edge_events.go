@@ -110,6 +110,13 @@ func refusalIn(err error) string {
 	return ""
 }
 
+// lastFailure returns the error of the last round of dialing, or nil if that has succeeded.
+func (s *statusLog) lastFailure() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.failure
+}
+
 // cutOffFor returns for how long the edge has had no path to a member.
 func (s *statusLog) cutOffFor() time.Duration {
 	s.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -69,6 +70,9 @@ func (e *Edge) KnowsLeader() bool {
 	r := e.route()
 	return r.Fresh && r.Leader != ""
 }
+
+// WrongCluster reports whether the edge's last attempt to connect reached another cluster.
+func (e *Edge) WrongCluster() bool { return errors.Is(e.status.lastFailure(), command.ErrWrongCluster) }
 
 // RoundTrip returns the round-trip time to the member at the end of the edge's path.
 func (e *Edge) RoundTrip() time.Duration {

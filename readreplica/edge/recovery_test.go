@@ -253,6 +253,9 @@ func TestEdge_RefusesARebuiltCluster(t *testing.T) {
 			if s := h.status(); s.Status != "cut-off" || !strings.Contains(s.Refused, command.ErrWrongCluster.Message) {
 				w.Errorf("%s reports %+v", h, s)
 			}
+			if _, meta, _ := h.kv().Get(w.Context(), "key"); !meta.WrongCluster {
+				w.Errorf("the reads of %s do not say that it belongs to another cluster", h)
+			}
 		}
 		if reports := n1.reports(); len(reports) > 0 {
 			w.Errorf("the new cluster has registered %v", reports)
