@@ -21,6 +21,8 @@ var (
 	errReload = errors.New("the cluster's history or the token's permissions have changed")
 	// errOlderListing ends a listing that would take the cache back to an earlier revision.
 	errOlderListing = errors.New("the node's state is older than the cache")
+	// errCameBackEmpty means that the cache keeps its keys, because the cluster may have lost them by mistake.
+	errCameBackEmpty = errors.New("the cluster was replaced by one that has no keys under the prefix; keeping the last known keys until it has some")
 	// errListed ends a stream after its initial listing.
 	errListed = errors.New("the listing is complete")
 )
@@ -144,6 +146,9 @@ func (f *cacheFollower) load(ctx context.Context) (err error) {
 	}
 	if err := f.checkAnonymous(ctx); err != nil {
 		return err
+	}
+	if old != nil && old.records.Len() > 0 && next.records.Len() == 0 && old.cluster != next.cluster && old.cluster != "" && next.cluster != "" {
+		return errCameBackEmpty
 	}
 	if old != nil && old.cluster == next.cluster && old.revision <= next.revision {
 		next.freshAsOf = old.freshAsOf

@@ -314,6 +314,23 @@ func TestCache_ReloadsWhenItCannotContinue(t *testing.T) {
 	}
 }
 
+func TestCache_KeepsItsKeysWhileAReplacementClusterHasNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newCachedCluster(t, "x=1", "y=2")
+		cache := l.cache("a")
+		l.update(time.Minute, func() { l.id, l.revisions = "two", []string{""} })
+		wantView(t, cache.View(), "2: x=1 y=2")
+		if err := cache.Err(); !errors.Is(err, errCameBackEmpty) {
+			t.Errorf("the cache reports %v, want %v", err, errCameBackEmpty)
+		}
+		l.update(time.Minute, func() { l.revisions = append(l.revisions, "x=3") })
+		wantView(t, cache.View(), "2: x=3")
+		if err := cache.Err(); err != nil {
+			t.Errorf("the cache still reports %v", err)
+		}
+	})
+}
+
 func TestCache_DoesNotTakeMissingPermissionsForMissingKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newCachedCluster(t, "x=1")
