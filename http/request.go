@@ -167,7 +167,7 @@ func (x *exchange) serve(rt route) error {
 	if p := x.checkAccess(); p != nil {
 		return p
 	}
-	if err := x.q.parse(x.r.URL.RawQuery, rt.params); err != nil {
+	if err := x.q.parse(x.r.Method, x.r.URL.RawQuery, rt.params); err != nil {
 		return err
 	}
 	if rt.scoped() {

@@ -4,6 +4,7 @@ import (
 	nethttp "net/http"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -225,4 +226,26 @@ func (q *query) boolean(p param) (bool, error) {
 		return false, badRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(q.get(p)) + " is neither true nor false")
 	}
 	return b, nil
+}
+
+// wordSeparators removes the characters in which first_rev, first-rev and firstRev differ.
+var wordSeparators = strings.NewReplacer("_", "", "-", "")
+
+// checkSpelling rejects an unknown parameter of a write if it is another spelling of an option that
+// must not be ignored. Otherwise a write with CAS or dryRun would be unconditional.
+func checkSpelling(method, name string, allowed params) error {
+	if method == nethttp.MethodGet || method == nethttp.MethodHead {
+		return nil
+	}
+	options, letters := allowed&paramsAlwaysChecked|set(paramDryRun), wordSeparators.Replace(name)
+	for p, right := range paramNames {
+		switch {
+		case !options.has(param(p)) || !strings.EqualFold(letters, wordSeparators.Replace(right)):
+		case strings.EqualFold(name, right):
+			return badRequest("Invalid parameter " + name + ": names of parameters are case-sensitive").advise("write " + right)
+		default:
+			return badRequest("Invalid parameter " + name + ": it is misspelled").advise("write " + right)
+		}
+	}
+	return nil
 }

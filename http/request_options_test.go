@@ -369,3 +369,30 @@ var paramsHarmless = paramsEverywhere | set(
 	paramStrict, paramID, paramAddress, paramSite, paramConfirm, paramForce, paramAccessor, paramPolicy, paramRole,
 	paramServiceName, paramAuthMethod, paramPartial, paramHeld, paramBehind, paramKeep, paramMaxSteps,
 )
+
+func TestDeleteKey_RecursesOnlyIfAsked(t *testing.T) {
+	for value, left := range map[string]int{"": 0, "true": 0, "1": 0, "yes": 0, "false": 1, "False": 1, "0": 1, "no": 1, "off": 1} {
+		s := newTestServer(t, newFakeNode())
+		ask(t, s, "PUT", "/v1/kv/a", "x")
+		ask(t, s, "PUT", "/v1/kv/a/1", "y")
+		ask(t, s, "PUT", "/v1/kv/b", "z")
+		want(t, ask(t, s, "DELETE", "/v1/kv/a?recurse="+value, nil), 200, "true")
+		if es := entries(t, ask(t, s, "GET", "/v1/kv/?recurse", nil)); len(es) != left+1 {
+			t.Errorf("recurse=%s left %+v", value, es)
+		}
+	}
+	want(t, ask(t, newTestServer(t, newFakeNode()), "DELETE", "/v1/kv/?recurse=false", nil), 400, "Missing key name")
+}
+
+func TestQuery_RejectsAMisspelledSafeguardOfAWrite(t *testing.T) {
+	s := newTestServer(t, newFakeNode())
+	ask(t, s, "PUT", "/v1/kv/a", "x")
+	for _, name := range []string{"CAS", "Cas", "dryRun", "dryrun", "DRY-RUN", "Journaled"} {
+		for _, method := range []string{"PUT", "DELETE"} {
+			if w := ask(t, s, method, "/v1/kv/a?"+name+"=7", nil); w.Code != 400 {
+				t.Errorf("%s with %s: %d %s", method, name, w.Code, w.Body)
+			}
+		}
+	}
+	want(t, ask(t, s, "GET", "/v1/kv/a?raw&CAS=7", nil), 200, "x")
+}

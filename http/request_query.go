@@ -208,7 +208,7 @@ func (q *query) get(p param) string {
 // allowed parameter is an error, because dropping the parameter could remove the condition of a
 // write. For the same reason, a parameter that sets a condition or selects changes may not be
 // repeated with a different value.
-func (q *query) parse(raw string, allowed params) error {
+func (q *query) parse(method, raw string, allowed params) error {
 	q.given, q.undeclared = 0, 0
 	for raw != "" {
 		var pair string
@@ -219,10 +219,10 @@ func (q *query) parse(raw string, allowed params) error {
 			continue // not a known parameter
 		}
 		p, known := paramsByName[name]
-		if !known && allowed.has(paramTTL) && strings.EqualFold(name, "ttl") { // ignoring it would make the key permanent
-			return badRequest("Invalid parameter " + name + ": names of parameters are case-sensitive").advise("write ttl")
-		}
 		if !known {
+			if err := checkSpelling(method, name, allowed); err != nil {
+				return err
+			}
 			continue
 		}
 		if !allowed.has(p) {
@@ -241,7 +241,19 @@ func (q *query) parse(raw string, allowed params) error {
 		q.given |= 1 << p
 		q.values[p] = value
 	}
+	// As in Consul, recurse counts whatever its value is, except where that would delete more than was asked.
+	if method == nethttp.MethodDelete && meansFalse(q.get(paramRecurse)) {
+		q.given &^= set(paramRecurse)
+	}
 	return nil
+}
+
+func meansFalse(value string) bool {
+	switch strings.ToLower(value) {
+	case "false", "f", "0", "no", "off":
+		return true
+	}
+	return false
 }
 
 func unescape(s string) (string, error) {
