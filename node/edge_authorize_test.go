@@ -18,13 +18,22 @@ func asEdge(t *testing.T, name, site string) context.Context {
 
 // atEveryFeeder runs a test for a member that is the leader, and for one that forwards to it. The
 // cluster has the edges a and b at shop-1, c at shop-2, and free at a site without a policy.
-func atEveryFeeder(t *testing.T, edit func(*node.Config), test func(t *testing.T, c *cluster, feeder *node.Node)) {
+func atEveryFeeder(t *testing.T, test feederTest) {
+	atEveryFeederWith(t, func() (func(*node.Config), feederTest) { return nil, test })
+}
+
+type feederTest = func(t *testing.T, c *cluster, feeder *node.Node)
+
+// atEveryFeederWith is like atEveryFeeder, but also edits the nodes' configuration. The runs are
+// parallel, so each calls setUp for functions of its own.
+func atEveryFeederWith(t *testing.T, setUp func() (edit func(*node.Config), test feederTest)) {
 	for role, choose := range map[string]func(*cluster) *member{
 		"leader":  (*cluster).leader,
 		"learner": func(c *cluster) *member { return c.add("e1", "east", command.RoleLearner) },
 	} {
 		t.Run(role, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
+				edit, test := setUp()
 				c := newCluster(t, edit)
 				feeder := choose(c)
 				c.setPolicy(command.SitePolicy{Site: "shop-*", Prefixes: []string{"config/", "{site}/"}, WritePrefixes: []string{"{site}/", "inbox/"}})
@@ -44,7 +53,7 @@ func onceOf(key string, c command.Command) *command.Once {
 }
 
 func TestPropose_LimitsAnEdgeToItsSite(t *testing.T) {
-	atEveryFeeder(t, nil, func(t *testing.T, c *cluster, feeder *node.Node) {
+	atEveryFeeder(t, func(t *testing.T, c *cluster, feeder *node.Node) {
 		set := command.TxnOp{Verb: command.VerbSet, Key: "shop-1/k"}
 		setting := func(name string) command.Command {
 			return &command.SettingsChange{Changes: []command.SettingChange{{Name: name, Value: []byte("{}")}}}
@@ -100,38 +109,40 @@ func TestPropose_RejectsEdgeOfRestrictedMember(t *testing.T) {
 }
 
 func TestPropose_AuthorizesAndRecordsTheEdge(t *testing.T) {
-	var seen atomic.Pointer[command.Forwarded]
-	atEveryFeeder(t, func(cfg *node.Config) {
-		cfg.Authorize = func(_ context.Context, f *command.Forwarded) (*command.Author, error) {
-			seen.Store(f)
-			return f.Author, nil
-		}
-	}, func(t *testing.T, c *cluster, feeder *node.Node) {
-		plain := asEdge(t, "free", "plant")
-		claimed := command.WithAuthor(command.WithProof(plain, command.Proof{Secret: "s"}), &command.Author{Node: "n1", Site: "home"})
-		for i, ctx := range []context.Context{plain, claimed} {
-			res, err := feeder.Propose(ctx, &command.Put{Key: fmt.Sprint(i)})
-			if err != nil {
-				t.Fatal(err)
+	atEveryFeederWith(t, func() (func(*node.Config), feederTest) {
+		var seen atomic.Pointer[command.Forwarded]
+		return func(cfg *node.Config) {
+				cfg.Authorize = func(_ context.Context, f *command.Forwarded) (*command.Author, error) {
+					seen.Store(f)
+					return f.Author, nil
+				}
+			}, func(t *testing.T, c *cluster, feeder *node.Node) {
+				plain := asEdge(t, "free", "plant")
+				claimed := command.WithAuthor(command.WithProof(plain, command.Proof{Secret: "s"}), &command.Author{Node: "n1", Site: "home"})
+				for i, ctx := range []context.Context{plain, claimed} {
+					res, err := feeder.Propose(ctx, &command.Put{Key: fmt.Sprint(i)})
+					if err != nil {
+						t.Fatal(err)
+					}
+					if f := seen.Swap(nil); f.Node != "free" || f.Site != "plant" || f.Voter || f.Lenient || (f.Proof != nil && f.Proof.Secret == "s") != (ctx == claimed) {
+						t.Errorf("authorized as %+v", f)
+					}
+					v, err := c.leader().state.View()
+					if err != nil {
+						t.Fatal(err)
+					}
+					change, err := v.ChangeAt(command.Position{Revision: res.Revision})
+					if a := command.DecodeAuthor(change.Author); err != nil || a == nil || a.Node != "free" || a.Site != "plant" {
+						t.Errorf("the author is %+v: %v", a, err)
+					}
+					v.Close()
+				}
 			}
-			if f := seen.Swap(nil); f.Node != "free" || f.Site != "plant" || f.Voter || f.Lenient || (f.Proof != nil && f.Proof.Secret == "s") != (ctx == claimed) {
-				t.Errorf("authorized as %+v", f)
-			}
-			v, err := c.leader().state.View()
-			if err != nil {
-				t.Fatal(err)
-			}
-			change, err := v.ChangeAt(command.Position{Revision: res.Revision})
-			if a := command.DecodeAuthor(change.Author); err != nil || a == nil || a.Node != "free" || a.Site != "plant" {
-				t.Errorf("the author is %+v: %v", a, err)
-			}
-			v.Close()
-		}
 	})
 }
 
 func TestPropose_LimitsAnEdgeToItsSitesSessions(t *testing.T) {
-	atEveryFeeder(t, nil, func(t *testing.T, c *cluster, feeder *node.Node) {
+	atEveryFeeder(t, func(t *testing.T, c *cluster, feeder *node.Node) {
 		for _, owner := range []string{"b", "c", "free", "n1"} {
 			c.propose(&command.SessionCreate{Session: command.Session{ID: "of-" + owner, Node: owner}})
 		}
@@ -164,7 +175,7 @@ func TestPropose_LimitsAnEdgeToItsSitesSessions(t *testing.T) {
 }
 
 func TestPropose_ReplaysOnlyAnEdgesOwnResults(t *testing.T) {
-	atEveryFeeder(t, nil, func(t *testing.T, c *cluster, feeder *node.Node) {
+	atEveryFeeder(t, func(t *testing.T, c *cluster, feeder *node.Node) {
 		c.write("shop-1/k", "own")
 		c.write("shop-2/k", "foreign")
 		readAndWrite := func(site string, read command.Verb) *command.Txn {
