@@ -108,7 +108,7 @@ function policyTable(policies) {
   return [
     h("h2", "Site policies"),
     table("Site policies", ["Sites", "Keys held", "Keys that it may change"], policies.slice(0, policiesShown).map((p) =>
-      [h("strong", p.Site), list(p.Prefixes) || "all", p.ReadOnly ? "none" : list(p.WritePrefixes ?? p.Prefixes) || "all"])),
+      [h("strong", p.Site), p.NoKeys ? "none" : list(p.Prefixes) || "all", p.ReadOnly ? "none" : list(p.WritePrefixes ?? p.Prefixes) || "all"])),
     policies.length > policiesShown && h("p.muted", `The first ${policiesShown} of ${number(policies.length)} policies are shown. Use the filter to find others.`),
   ];
 }
