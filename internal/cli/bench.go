@@ -25,7 +25,7 @@ import (
 func newBench() *cobra.Command {
 	var (
 		conn      cliutil.Conn
-		cfg       bench.Config
+		cfg       = bench.Config{KeepOtherData: true}
 		mix       string
 		library   bool
 		valueSize cliutil.ByteSize = 256
@@ -35,10 +35,9 @@ func newBench() *cobra.Command {
 		Use:   "bench",
 		Short: "Measure a cluster's throughput and latency",
 		Long: `Generate load and report throughput and latency. Connections are spread over all
-addresses in --http-addr, and do not fail over. Do not run a benchmark against
-data that you care about: every key under --prefix is written before the load
-starts, and stays afterwards. "holdfast kv delete --recurse bench/" removes
-them.
+addresses in --http-addr, and do not fail over. The benchmark's keys are --prefix
+followed by ten digits. It does not start if they hold other data, and leaves
+them in place afterwards. "holdfast kv delete --recurse bench/000" removes them.
 
 Without --rate, each connection sends a request as soon as the previous one
 completes (a closed loop). This measures peak throughput but hides stalls. On

@@ -95,3 +95,11 @@ func TestBench_ProgressLine(t *testing.T) {
 		}
 	}
 }
+
+func TestBench_DoesNotOverwriteOtherData(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "orders/0000000001")
+	args := []string{"bench", "--keys", "2", "--connections", "1", "--count", "1", "--warm-up", "0s"}
+	cli(t, "", append(args, "--prefix", "orders/")...).wantError(t, "would overwrite", "another --prefix")
+	succeed(t, args...)
+	succeed(t, append(args, "--seed", "777")...)
+}

@@ -123,6 +123,19 @@ func (f *fake) set(key string, value []byte) {
 	f.changed.Broadcast()
 }
 
+// list responds with the values under a prefix, each in a JSON field with the given name.
+func (f *fake) list(w http.ResponseWriter, prefix, field string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var found []map[string][]byte
+	for key, value := range f.values {
+		if strings.HasPrefix(key, prefix) {
+			found = append(found, map[string][]byte{field: value})
+		}
+	}
+	_ = json.NewEncoder(w).Encode(found)
+}
+
 func (f *fake) decode(body []byte, v any) {
 	d := json.NewDecoder(strings.NewReader(string(body)))
 	d.DisallowUnknownFields()
@@ -141,7 +154,7 @@ func (f *fake) serveConsul(mux *http.ServeMux, target Target) {
 		f.set(r.PathValue("key"), body)
 		_, _ = io.WriteString(w, "true")
 	}))
-	mux.HandleFunc("GET /v1/kv/{key...}", f.kv("get", func(w http.ResponseWriter, r *http.Request, _ []byte) {
+	get := f.kv("get", func(w http.ResponseWriter, r *http.Request, _ []byte) {
 		q := r.URL.Query()
 		for mode := range q {
 			f.asked[mode]++
@@ -163,7 +176,14 @@ func (f *fake) serveConsul(mux *http.ServeMux, target Target) {
 			return
 		}
 		_ = json.NewEncoder(w).Encode([]map[string]any{{"LockIndex": 0, "Key": key, "Value": value}})
-	}))
+	})
+	mux.HandleFunc("GET /v1/kv/{key...}", func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("recurse") {
+			f.list(w, r.PathValue("key"), "Value")
+		} else {
+			get(w, r)
+		}
+	})
 	mux.HandleFunc("PUT /v1/txn", f.kv("txn", func(w http.ResponseWriter, _ *http.Request, body []byte) {
 		var sent []struct {
 			KV struct {
@@ -242,7 +262,7 @@ func (f *fake) serveEtcd(mux *http.ServeMux) {
 		f.set(string(p.Key), p.Value)
 		_, _ = io.WriteString(w, `{"header":{"revision":"2"}}`)
 	}))
-	mux.HandleFunc("POST /v3/kv/range", f.kv("get", func(w http.ResponseWriter, _ *http.Request, body []byte) {
+	get := f.kv("get", func(w http.ResponseWriter, _ *http.Request, body []byte) {
 		var g struct {
 			Key          []byte
 			Serializable bool
@@ -257,7 +277,16 @@ func (f *fake) serveEtcd(mux *http.ServeMux) {
 			return
 		}
 		_, _ = fmt.Fprintf(w, `{"header":{"revision":"2"}, "kvs":[{"key":%q, "value":%q}], "count":"1"}`, text64(g.Key), text64(value))
-	}))
+	})
+	mux.HandleFunc("POST /v3/kv/range", func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if strings.Contains(string(body), `"range_end"`) {
+			f.list(w, string(valuesIn(body, "key")[0]), "value")
+			return
+		}
+		r.Body = io.NopCloser(strings.NewReader(string(body)))
+		get(w, r)
+	})
 	mux.HandleFunc("POST /v3/kv/txn", f.kv("txn", func(w http.ResponseWriter, _ *http.Request, body []byte) {
 		var sent struct {
 			Success []struct {

@@ -46,6 +46,8 @@ type Config struct {
 	ValueSize int
 	// Fill writes each key once before the load begins.
 	Fill bool
+	// KeepOtherData makes Run fail before it writes if the keys hold values that no benchmark has written.
+	KeepOtherData bool
 	// Seed determines the requests of each connection.
 	Seed uint64
 	// WarmUp is how long the load runs before measuring starts. The measurement then lasts for
@@ -247,10 +249,13 @@ func (r *run) fillBatch() uint64 {
 	return uint64(max(1, min(r.product.largestTxn, batchBytes/(r.cfg.ValueSize+len(r.cfg.Prefix)))))
 }
 
-// prepare sends the target's setup request, if it has one, and writes every key once if Config.Fill
-// is set.
+// prepare checks that the keys are unused, sends the target's setup request if it has one, and writes
+// every key once if Config.Fill is set.
 func (r *run) prepare(ctx context.Context) error {
 	p := r.peer(0)
+	if err := r.checkExisting(ctx, p); err != nil {
+		return err
+	}
 	if setup := p.dialect.setup(); setup != nil {
 		defer p.close()
 		if v := p.send(ctx, setup, &request{op: Put}, r.cfg.Timeout); v.failure != "" {

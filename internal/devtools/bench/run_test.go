@@ -23,6 +23,7 @@ func config(target Target, url string) Config {
 	return Config{
 		Target: target, Addresses: []string{url}, Connections: 4, Mix: Mix{Put: 1, Get: 1, Stale: 1, Consistent: 1, Txn: 1}, TxnOps: 3,
 		Keys: 20, Prefix: "bench/", Distribution: Uniform, ValueSize: 16, Fill: true, Seed: 1, Count: 400, Timeout: 10 * time.Second,
+		KeepOtherData: true,
 	}
 }
 

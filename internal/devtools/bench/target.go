@@ -112,6 +112,9 @@ type dialect interface {
 	classify(r *request, status int, body []byte) outcome
 	// setup returns the request that must precede all writes, such as creating a table, or nil.
 	setup() []byte
+	// sample returns a request that reads the first keys under a prefix with their values, or nil if
+	// the benchmark has a table of its own.
+	sample(prefix string) []byte
 	// watch returns a request that watches key. For blocking queries, index is the index of the
 	// previous response.
 	watch(by WatchBy, key []byte, index uint64) []byte
@@ -255,6 +258,10 @@ func (d *consulDialect) classify(r *request, status int, body []byte) outcome {
 
 func (*consulDialect) setup() []byte { return nil }
 
+func (d *consulDialect) sample(prefix string) []byte { // Consul ignores the limit
+	return d.request("GET", d.kv([]byte(prefix), fmt.Sprint("?recurse&limit=", sampleKeys)), d.fields)
+}
+
 func (d *consulDialect) watch(by WatchBy, key []byte, index uint64) []byte {
 	if by == WatchStream {
 		return d.request("GET", "/v1/changes/"+string(key)+"?stream", d.fields)
@@ -326,6 +333,13 @@ func (d *etcdDialect) classify(r *request, status int, body []byte) outcome {
 
 func (*etcdDialect) setup() []byte { return nil }
 
+func (d *etcdDialect) sample(prefix string) []byte {
+	b := appendBase64(append(d.body[:0], `{"key":"`...), []byte(cmp.Or(prefix, "0"))) // etcd rejects an empty key
+	b = appendBase64(append(b, `","range_end":"`...), []byte(prefix+":"))             // the character after 9
+	d.body = fmt.Appendf(b, `","limit":%d}`, sampleKeys)
+	return d.request("POST", "/v3/kv/range", d.fields)
+}
+
 func (d *etcdDialect) watch(_ WatchBy, key []byte, _ uint64) []byte {
 	d.body = append(appendBase64(append(d.body[:0], `{"create_request":{"key":"`...), key), `"}}`...)
 	return d.request("POST", "/v3/watch", d.fields)
@@ -379,6 +393,8 @@ func (d *rqliteDialect) setup() []byte {
 	d.body = append(d.body[:0], `["CREATE TABLE IF NOT EXISTS bench (key TEXT NOT NULL PRIMARY KEY, value TEXT)"]`...)
 	return d.request("POST", "/db/execute", d.fields)
 }
+
+func (*rqliteDialect) sample(string) []byte { return nil }
 
 func (*rqliteDialect) watch(WatchBy, []byte, uint64) []byte { return nil }
 
