@@ -34,8 +34,8 @@ type Aside struct {
 	Compacted uint64
 }
 
-// asideChange is one line of the file. It is a superset of the format that "kv import" reads.
-type asideChange struct {
+// AsideChange is one line of a set-aside file. It is a superset of the format that "kv import" reads.
+type AsideChange struct {
 	Revision uint64    `json:"revision"`
 	At       time.Time `json:"at"`
 	Op       string    `json:"op"` // "put" or "delete"
@@ -43,6 +43,8 @@ type asideChange struct {
 	Flags    uint64    `json:"flags"`
 	Value    []byte    `json:"value"`
 	TTL      string    `json:"ttl,omitempty"`
+	// After is the last revision that the node had in common with the cluster.
+	After uint64 `json:"after,omitempty"`
 }
 
 // asidePage is the number of changes that are read under one view.
@@ -72,7 +74,7 @@ func (s *State) SetAside(ctx context.Context, after uint64, path string) (a Asid
 			err = fmt.Errorf("set changes aside: %w", err)
 		}
 	}()
-	w := &asideWriter{out: bufio.NewWriterSize(f, 1<<20), keys: map[string]struct{}{}}
+	w := &asideWriter{out: bufio.NewWriterSize(f, 1<<20), after: after, keys: map[string]struct{}{}}
 	if err := s.writeAside(ctx, after, w); err != nil {
 		return a, err
 	}
@@ -134,12 +136,13 @@ func (s *State) asidePage(after command.Position, w *asideWriter) (at command.Po
 
 type asideWriter struct {
 	Aside
-	out  *bufio.Writer
-	keys map[string]struct{}
+	after uint64
+	out   *bufio.Writer
+	keys  map[string]struct{}
 }
 
 func (w *asideWriter) write(c *command.Change) error {
-	line := asideChange{Revision: c.At.Revision, At: c.Wall.UTC(), Op: "put", Key: c.Record.Key, Flags: c.Record.Flags, Value: c.Record.Value, TTL: command.FormatTTL(c.Record.TTL)}
+	line := AsideChange{Revision: c.At.Revision, At: c.Wall.UTC(), Op: "put", Key: c.Record.Key, Flags: c.Record.Flags, Value: c.Record.Value, TTL: command.FormatTTL(c.Record.TTL), After: w.after}
 	if c.Deleted {
 		line.Op, line.Value = "delete", nil
 	}

@@ -19,7 +19,7 @@ func asideLinesOf(t *testing.T, path string) (lines []string) {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(b)) {
-		var c asideChange
+		var c AsideChange
 		if err := json.Unmarshal([]byte(line), &c); err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,7 +40,8 @@ func newJournalRecover() *cobra.Command {
 		Short: "Recover writes that were lost in a site promotion",
 		Long: `After a site promotion, the backup or a journal may have writes that never
 reached the new home site. This command finds them, shows them, and writes them
-to the cluster as new changes.
+to the cluster as new changes. LOCATION can also be a set-aside file, which
+"holdfast rejoin" or a node has saved.
 
 Each key gets the last state that it had at the old home site. A key that has
 also been changed at the new home site is a conflict, and is kept unless you use
@@ -99,31 +101,14 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	r, err := f.files.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	forks, err := f.findForks(cmd, c, r)
-	if err != nil {
-		return err
-	}
 	lost, incomplete := map[string]*lostKey{}, error(nil)
-	for _, fork := range forks { // oldest first, so that each key ends up with its latest state
-		settings, err := f.readLost(ctx, r, fork, lost)
-		if err != nil {
-			return err
-		}
-		span := fork.Span
-		fmt.Fprintf(cmd.ErrOrStderr(), "timeline %d has %s after revision %d, up to %s\n", span.Timeline.Number,
-			units.Plural(span.Last.Revision-fork.Revision, "revision"), fork.Revision, formatZoned(span.Last.Time))
-		if len(settings) > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: these also changed, and are not recovered: %s\n", cliutil.Printable(strings.Join(settings, "; ")))
-		}
-		if reached := r.Quarantined(span.Timeline); reached > span.Last.Revision {
-			incomplete = problem.New("to recover them, find the missing files and remove the prefix quarantine- from the quarantined files' names",
-				"revisions %d to %d of timeline %d are not recovered, because a repair quarantined them", span.Last.Revision+1, reached, span.Timeline.Number)
-		}
+	if info, statErr := os.Stat(f.files.location); statErr == nil && !info.IsDir() {
+		err = f.readSetAside(lost)
+	} else {
+		incomplete, err = f.readJournal(cmd, c, lost)
+	}
+	if err != nil {
+		return err
 	}
 	keys := slices.AppendSeq([]*lostKey{}, maps.Values(lost))
 	slices.SortFunc(keys, func(a, b *lostKey) int { return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key)) })
@@ -160,6 +145,38 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		return cmp.Or(err, incomplete)
 	}
 	return problem.New("use --force to overwrite the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
+}
+
+// readJournal adds the keys that the journal changed after each fork to the map lost. The result
+// incomplete describes lost changes that the journal no longer has.
+func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[string]*lostKey) (incomplete, err error) {
+	ctx := cmd.Context()
+	r, err := f.files.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	forks, err := f.findForks(cmd, c, r)
+	if err != nil {
+		return nil, err
+	}
+	for _, fork := range forks { // oldest first, so that each key ends up with its latest state
+		settings, err := f.readLost(ctx, r, fork, lost)
+		if err != nil {
+			return nil, err
+		}
+		span := fork.Span
+		fmt.Fprintf(cmd.ErrOrStderr(), "timeline %d has %s after revision %d, up to %s\n", span.Timeline.Number,
+			units.Plural(span.Last.Revision-fork.Revision, "revision"), fork.Revision, formatZoned(span.Last.Time))
+		if len(settings) > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: these also changed, and are not recovered: %s\n", cliutil.Printable(strings.Join(settings, "; ")))
+		}
+		if reached := r.Quarantined(span.Timeline); reached > span.Last.Revision {
+			incomplete = problem.New("to recover them, find the missing files and remove the prefix quarantine- from the quarantined files' names",
+				"revisions %d to %d of timeline %d are not recovered, because a repair quarantined them", span.Last.Revision+1, reached, span.Timeline.Number)
+		}
+	}
+	return incomplete, nil
 }
 
 // readLost finds the keys that the journal changed after the fork, and adds them to the map lost.
@@ -212,6 +229,9 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 	exists := err == nil
 	if !exists && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
+	}
+	if !k.settled && now.ModifyRevision <= k.fork { // a set-aside file does not have the shared state
+		k.shared = now.ModifyRevision
 	}
 	switch k.current = now.ModifyRevision; {
 	case k.Action == "delete" && !exists, k.Action == "put" && exists && now.Copied().Equal(k.last.Copied()):

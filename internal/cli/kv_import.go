@@ -81,7 +81,11 @@ records that were already imported change nothing.
 			if err != nil {
 				return err
 			}
-			recorded := &headRecorder{r: in}
+			buffered := bufio.NewReader(in)
+			if start, _ := buffered.Peek(len(asideStart)); string(start) == asideStart {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: importing a set-aside file overwrites newer values; holdfast journal recover FILE keeps them")
+			}
+			recorded := &headRecorder{r: buffered}
 			counted := &countingReader{r: recorded}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			var last client.ImportResult
@@ -242,6 +246,7 @@ func parsePair(raw []byte) (client.Pair, string) {
 		Flags uint64
 		Value importValue
 		TTL   string
+		Op    any // of a change in a set-aside file
 
 		Namespace, Partition string
 		// These are the other fields of a record in the HTTP API. They are accepted and ignored.
@@ -262,6 +267,8 @@ func parsePair(raw []byte) (client.Pair, string) {
 		return p, "the value is not base64: " + err.Error()
 	case v.Key == nil:
 		return p, "the record has no key"
+	case v.Op == "delete":
+		return p, "the record is a delete, which only holdfast journal recover can apply"
 	case !v.Value.given:
 		// A record may omit an empty value. But a record with an unknown field may have misspelled
 		// "value", and importing it would empty the key.

@@ -1,0 +1,55 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"math"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// asideStart is how every line of a set-aside file begins.
+const asideStart = `{"revision":`
+
+// readSetAside adds the last change of each key in a set-aside file to the map lost.
+func (f *recovery) readSetAside(lost map[string]*lostKey) error {
+	path := f.files.location
+	in, err := os.Open(path)
+	if err != nil {
+		return problem.File(path, err)
+	}
+	defer func() { _ = in.Close() }()
+	fork := uint64(math.MaxUint64)
+	for d, n := json.NewDecoder(in), 1; ; n++ {
+		var c store.AsideChange
+		err := d.Decode(&c)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		var ttl time.Duration
+		if err == nil && c.TTL != "" {
+			ttl, err = time.ParseDuration(c.TTL)
+		}
+		if err != nil || c.Revision == 0 || c.Key == "" || c.Op != "put" && c.Op != "delete" {
+			return problem.New("give the location of a backup or journal, or a file that a node or holdfast rejoin has set aside",
+				"%s is not a set-aside file: record %d is not a valid change", path, n)
+		}
+		// Files of earlier releases lack After. The result is the same after a promotion, which skips
+		// the revisions between the fork and the first lost change.
+		fork = min(fork, cmp.Or(c.After, c.Revision-1))
+		if strings.HasPrefix(c.Key, f.prefix) {
+			lost[c.Key] = &lostKey{Key: c.Key, Action: c.Op, Revision: c.Revision, last: command.Record{Value: c.Value, Flags: c.Flags, TTL: ttl}}
+		}
+	}
+	for _, k := range lost {
+		k.fork = cmp.Or(f.after, fork)
+	}
+	return nil
+}

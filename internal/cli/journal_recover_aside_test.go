@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
+)
+
+func TestJournalRecover_KeepsNewerValuesThanThoseOfASetAsideFile(t *testing.T) {
+	for name, recordsFork := range map[string]bool{"current file": true, "file of an earlier release": false} {
+		t.Run(name, func(t *testing.T) {
+			l := newSingleNode(t)
+			startNodeWithKeys(t, l, "changed", "deleted", "lost", "obsolete")
+			c, err := client.New(client.Config{Addresses: []string{l.cfg.HTTP}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			_, meta, err := c.Put(t.Context(), "shared", []byte("1"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			succeed(t, "kv", "put", "changed", "newer")
+			succeed(t, "kv", "delete", "deleted")
+
+			revision, after := meta.Index, ""
+			if recordsFork { // The first lost revisions need not have changed a key.
+				revision, after = meta.Index+10, fmt.Sprintf(`,"after":%d`, meta.Index)
+			}
+			var lines strings.Builder
+			for _, change := range []string{"put changed", "put deleted", "put lost", "delete obsolete", "put brief", "delete brief"} {
+				op, key, _ := strings.Cut(change, " ")
+				revision++
+				fmt.Fprintf(&lines, `{"revision":%d,"op":%q,"key":%q,"flags":0,"value":"eA=="%s}`+"\n", revision, op, key, after)
+			}
+			file := filepath.Join(t.TempDir(), "set-aside.jsonl")
+			if err := os.WriteFile(file, []byte(lines.String()), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if r := cli(t, "", "journal", "recover", file, "--yes"); r.status != 1 || !strings.Contains(r.out, "recovered 2 keys; 2 conflicts") {
+				t.Fatalf("%+v", r)
+			}
+			succeed(t, "kv", "list").wantOutput(t, "changed\nlost\nshared\n")
+			succeed(t, "kv", "get", "changed").wantOutput(t, "newer\n")
+			succeed(t, "kv", "get", "lost").wantOutput(t, "x\n")
+		})
+	}
+}
+
+func TestJournalRecover_RejectsAnotherKindOfFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "export")
+	if err := os.WriteFile(file, []byte(`{"key":"a","value":"eA=="}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cli(t, "", "journal", "recover", file).wantError(t, "is not a set-aside file")
+}
+
+func TestKVImport_DoesNotTurnASetAsideDeleteIntoAnEmptyValue(t *testing.T) {
+	n := newFakeNode(t)
+	const put = `{"revision":7,"op":"put","key":"a","flags":0,"value":"eA=="}` + "\n"
+	if r := cli(t, put+put, "kv", "import"); r.status != 0 || strings.Count(r.err, "holdfast journal recover") != 1 {
+		t.Errorf("%+v", r)
+	}
+	if r := cli(t, `{"revision":8,"op":"delete","key":"a","flags":0,"value":null}`, "kv", "import"); r.status != 1 || !strings.Contains(r.err, "is a delete") {
+		t.Errorf("%+v", r)
+	}
+	if got := string(n.entries["a"].Value); got != "x" {
+		t.Errorf("the value is %q", got)
+	}
+}
