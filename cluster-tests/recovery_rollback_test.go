@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -124,5 +125,31 @@ func TestDiskRollback_OfAllNodesRequiresRebuild(t *testing.T) {
 			t.Errorf("who waits with an index of the former cluster gets %d, %v", code, err)
 		}
 		cancel()
+	}
+}
+
+// A cluster that has grown from one node still has --bootstrap-expect 1 on that node.
+func TestDiskLoss_FirstVoterDoesNotServeASecondCluster(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, voters)
+	n := c.node("n1")
+	c.write("a", 1)
+	c.kill(n)
+	c.wipe(n)
+	joining := n.args
+	n.args = append(slices.Clone(joining[:slices.Index(joining, "--bootstrap-expect")]), "--bootstrap-expect", "1")
+	for range 2 { // a restart by a supervisor changes nothing
+		c.start(n)
+		c.wait(30*time.Second, n.name+" names the remedy", func() bool {
+			ok, why := n.ready()
+			return !ok && strings.Contains(why, "replace --bootstrap-expect with --join")
+		})
+		c.kill(n)
+	}
+	n.args = joining
+	c.start(n)
+	c.waitReady(n)
+	if a, err := read(n, "a", "consistent"); err != nil || len(a.entries) != 1 {
+		t.Errorf("it reads %+v, %v", a, err)
 	}
 }

@@ -269,6 +269,8 @@ func (p peerSide) Refused(by command.Hello, reason error) {
 	}
 }
 
+func (peerSide) Mistaken(command.Hello, string) {}
+
 func (p peerSide) HoldsEntry(index, term uint64) bool {
 	n := p.m.n.Load()
 	return n != nil && !p.m.noHoldsEntry && n.HoldsEntry(index, term)

@@ -246,6 +246,7 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 			return fmt.Errorf("%s did not agree to form the cluster: %v", m.Name, err) // not %w, so that the error never counts as permanent
 		}
 	}
+	jn.forming.at = time.Now()
 	jn.forming.init = &command.Init{
 		Cluster: command.Cluster{ID: p.ClusterID, Datacenter: jn.cfg.Datacenter, HomeSite: jn.cfg.Self.Site, Epoch: 1},
 		Members: members,
@@ -256,6 +257,26 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 	}
 	jn.electFirstLeader(ctx)
 	return nil
+}
+
+// mistakeWindow is how long a single-node cluster counts as new. A leader tries to reach a missing
+// member once a second. The limit keeps another cluster from stopping one that is in use.
+const mistakeWindow = 5 * time.Minute
+
+// mistaken implements [Node.Mistaken].
+func (jn *joiner) mistaken(by command.Hello, want string) {
+	sameName := len(want) == len(jn.id) && strings.HasPrefix(want, jn.cfg.Self.Name+"-")
+	if jn.cfg.BootstrapExpect != 1 || !sameName || len(jn.cluster.servers()) != 1 {
+		return
+	}
+	jn.forming.Lock()
+	isNew := time.Since(jn.forming.at) < mistakeWindow
+	jn.forming.Unlock()
+	if isNew {
+		jn.fence.markOutdated(command.Outdated{Ahead: true, Why: fmt.Sprintf(
+			"%s has formed an empty cluster, although it is a member of the running cluster %s; replace --bootstrap-expect with --join %s",
+			jn.cfg.Self.Name, by.ClusterID, by.RaftAddr)})
+	}
 }
 
 // accept durably records this node's promise to be an initial voter of the cluster. It accepts the

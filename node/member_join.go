@@ -28,8 +28,11 @@ type joiner struct {
 	cluster *clusterView
 	pauser  interface{ Paused() bool }
 	writes  commandProposer
-	fence   interface{ fencedOff() error }
-	raft    interface {
+	fence   interface {
+		fencedOff() error
+		markOutdated(o command.Outdated)
+	}
+	raft interface {
 		BootstrapCluster(configuration raft.Configuration) raft.Future
 		wait(f raft.Future) error
 	}
@@ -42,6 +45,7 @@ type joiner struct {
 	forming struct {               // locked while this node forms a cluster or makes a promise
 		sync.Mutex
 		init *command.Init // set once all candidates have promised to join
+		at   time.Time     // when init was set
 	}
 	firstVoters addressBook
 }

@@ -247,6 +247,9 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 		err = forkErr
 	case theirs.Want != "" && theirs.Want != mine.ID:
 		err = command.ErrWrongIdentity.With("expected node %s, but this is node %s", theirs.Want, mine.ID)
+		if p == purposeRaft && theirs.ClusterID != mine.ClusterID {
+			t.cfg.Node.Mistaken(theirs.Hello, theirs.Want)
+		}
 	default:
 		err = checkPeer(mine.Hello, theirs.Hello, p)
 	}

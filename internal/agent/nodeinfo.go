@@ -166,6 +166,12 @@ func (a *nodeInfo) Refused(by command.Hello, reason error) {
 	}
 }
 
+func (a *nodeInfo) Mistaken(by command.Hello, want string) {
+	if n := a.node.Load(); n != nil {
+		n.Mistaken(by, want)
+	}
+}
+
 func (a *nodeInfo) MayStand() bool {
 	n := a.node.Load()
 	return n != nil && n.MayStand()
