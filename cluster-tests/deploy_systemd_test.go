@@ -46,6 +46,10 @@ func TestAgent_NotifiesSystemdAndReloadsConfig(t *testing.T) {
 	c.awaitLog(n, "request completed")
 	c.must(n.signal(syscall.SIGUSR1, func() {}))
 	c.awaitLog(n, "reloading the configuration")
+	c.must(n.signal(syscall.SIGHUP, func() {}))
+	c.awaitLog(n, "signal=hangup")
+	c.must(os.WriteFile(config, []byte("log-level: loud"), 0o600))
+	c.awaitLog(n, "the new configuration is invalid") // so the node is still running
 
 	c.stop(n)
 	hears("STOPPING=1")

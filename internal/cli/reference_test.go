@@ -255,7 +255,10 @@ or ´1GiB´. To check the settings without starting a node, run ´holdfast agent
 ## Reloading
 
 A node that has a configuration file reloads it when the file changes, and on SIGUSR1, which ´systemctl reload´ sends.
-SIGHUP stops the node. The settings that are marked in the tables take effect immediately. If any other setting has changed,
+SIGHUP does the same under systemd, under nohup and in the first process of a container. Elsewhere it means that the
+terminal was closed, and stops the node.
+
+The settings that are marked in the tables take effect immediately. If any other setting has changed,
 the node logs that it needs a restart. If the new file is invalid, the node logs a warning and keeps its settings.
 
 `))

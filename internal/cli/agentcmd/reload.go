@@ -26,12 +26,15 @@ type ArgsKey struct{}
 // configPeriod is how often the configuration file is checked for changes.
 const configPeriod = time.Second
 
-// WatchConfig reloads the configuration when its file changes, and on SIGUSR1 (SIGHUP stops the
-// node). It applies the access rules and the log level. All other settings need a restart. It
-// returns when ctx is cancelled.
+// WatchConfig reloads the configuration when its file changes, on SIGUSR1, and on SIGHUP unless
+// that stops the node. It applies the access rules and the log level. All other settings need a
+// restart. It returns when ctx is cancelled.
 func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Access], loggers *agent.Loggers) {
 	log, reload := loggers.Node, make(chan os.Signal, 1)
 	signal.Notify(reload, syscall.SIGUSR1)
+	if signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(reload, syscall.SIGHUP)
+	}
 	defer signal.Stop(reload)
 	args, _ := ctx.Value(ArgsKey{}).([]string)
 	// The zero value forces a first reload, because the file may have changed since startup.
@@ -39,8 +42,8 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 	for {
 		select {
 		case <-time.After(configPeriod):
-		case <-reload:
-			log.Info("reloading the configuration", "file", cfg.ConfigFile)
+		case sig := <-reload:
+			log.Info("reloading the configuration", "file", cfg.ConfigFile, "signal", sig)
 			seen = fileStamp{}
 		case <-ctx.Done():
 			return

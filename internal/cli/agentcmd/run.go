@@ -3,7 +3,9 @@ package agentcmd
 import (
 	"context"
 	"os"
+	"os/signal"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
@@ -21,6 +23,11 @@ func Run(ctx context.Context, cfg Config) error {
 		limitMemory(ctx, cfg.MaxValue)
 	}
 	raiseMaxProcs()
+	if os.Getenv("NOTIFY_SOCKET") != "" || os.Getpid() == 1 {
+		// A service or a container has no terminal that could hang up. SIGHUP comes from an operator or a
+		// log rotation that wants a reload, as Consul does one.
+		signal.Ignore(syscall.SIGHUP)
+	}
 	var host agent.Host
 	host.Loggers = agent.NewLoggers(cfg.Config, host)
 	if cfg.ignoredDataDir != "" {
