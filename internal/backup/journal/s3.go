@@ -34,7 +34,8 @@ type bucket struct {
 	sending                sync.Map // the names of the files that Put is uploading
 	credentials            *credentials.Credentials
 	profile                string
-	reached                atomic.Bool // a connection has been made
+	reached                atomic.Bool  // a connection has been made
+	lifetime               atomic.Int64 // see expirer
 }
 
 // locateBucket parses a location of the form
@@ -143,6 +144,9 @@ func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReade
 		return b.wrapError("write to", err)
 	}
 	info, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
+	if err == nil {
+		b.noteExpiry(info)
+	}
 	if err == nil && info.Size != contents.Size() {
 		err = errors.New("the stored object has the wrong size")
 	}
