@@ -33,8 +33,8 @@ To resume after an interruption, run the command again. The second run does not
 detect changes that were made during the first. Leave out --overwrite if you
 can, so that keys which now differ are reported instead of replaced.
 
-Do not repeat a command whose target keys also start with FROM, such as one from
-a/ to a/old/. A second run would treat those keys as part of the source.`
+If TO is inside FROM, as a/old/ is inside a/, the keys that TO already has are
+part of the source. The command warns about them, and asks at a terminal.`
 
 // maxKeysNamed is the number of keys that an error gives as examples.
 const maxKeysNamed = 3
@@ -111,6 +111,11 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	if err != nil {
 		return err
 	}
+	if o.Recurse {
+		if err := f.checkNested(cmd, c, from, to); err != nil {
+			return err
+		}
+	}
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())
 	o.Progress = func(r client.CopyResult) {
 		progress.Show(cliutil.ProgressState{Records: r.Keys, Bytes: r.Bytes, Done: int64(r.Keys), Total: int64(r.Total)})
@@ -135,6 +140,20 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		what += fmt.Sprintf(", replacing %s,", units.Plural(res.Replaced, "key"))
 	}
 	return f.conn.Line(cmd, copyReport{writeReport{OK: true, Index: meta.Index}, res}, "%s at index %d", what, meta.Index)
+}
+
+// checkNested warns if the target is inside the source and already has keys, which is usually because
+// the command has run before.
+func (f *copier) checkNested(cmd *cobra.Command, c *client.Client, from, to string) error {
+	rest, nested := strings.CutPrefix(to, from)
+	if !nested || rest == "" {
+		return nil
+	}
+	keys, _, err := c.Keys(cmd.Context(), to, "", client.Consistent(), client.Limit(1))
+	if err != nil || len(keys) == 0 {
+		return err
+	}
+	return warnOrAsk(cmd, fmt.Sprintf("%q already has keys, perhaps from an earlier run; they are part of the source, and will be %s to %q", to, f.done, to+rest), "continue anyway")
 }
 
 // explainChange returns the error for a source that has changed between the steps.

@@ -44,3 +44,13 @@ func TestKVMove_SaysHowFarItGotIfItsNodeDies(t *testing.T) {
 func TestKVCopy_RejectsAnEmptyTarget(t *testing.T) {
 	withoutNode(t, "kv", "mv", "--recurse", "--overwrite", "a/", "").wantError(t, "TO is empty")
 }
+
+func TestKVMove_WarnsIfItWouldMoveItsOwnTarget(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a/1")
+	for _, repeated := range []bool{false, true} {
+		r := succeed(t, "kv", "mv", "--recurse", "a/", "a/old/")
+		if strings.Contains(r.err, `"a/old/old/"`) != repeated {
+			t.Errorf("repeated = %v: %+v", repeated, r)
+		}
+	}
+}
