@@ -95,7 +95,11 @@ func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 		by = fmt.Sprintf(" by %q", p.Selection.Author)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "undoing the changes%s in revisions %d to %d, from %s\n", by, p.Selection.First, p.Selection.Last, p.Source)
-	if p.Source == command.SourceHistory && p.Selection.First > 2 && len(givenFlags(cmd, "to", "rev", "change", "first-rev", "since")) == 0 {
+	unbounded := len(givenFlags(cmd, "to", "rev", "change", "first-rev", "since")) == 0
+	if unbounded {
+		cliutil.Warner(cmd)("the range has no start, so this selects all of the author's changes, not only the latest; --since or --first-rev sets a start")
+	}
+	if unbounded && p.Source == command.SourceHistory && p.Selection.First > 2 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: older history has been compacted; to select earlier changes from the backup, add --since or --first-rev")
 	}
 	if len(p.To.Also) > 0 {

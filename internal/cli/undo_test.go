@@ -82,3 +82,15 @@ func TestUndo_DoesNotCallARecreatedKeyReverted(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestUndo_WarnsOfAnAuthorWithoutARange(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	succeed(t, "kv", "put", "a", "2", "--reason", "deploy")
+	const warning = "not only the latest"
+	if r := succeed(t, "undo", "a", "--author", "reason:deploy", "--dry-run"); !strings.Contains(r.err, warning) {
+		t.Errorf("without a range: %+v", r)
+	}
+	if r := succeed(t, "undo", "a", "--author", "reason:deploy", "--first-rev", "2", "--dry-run"); strings.Contains(r.err, warning) {
+		t.Errorf("with a range: %+v", r)
+	}
+}
